@@ -35,8 +35,10 @@ type State struct {
 	Address      string // address that receives the account's emails and can recover it, or ""
 	Proven       bool   // whether Address is known to belong to the holder of the credentials
 	Retired      string // proven address that was replaced without a successor; it receives only notices
-	AddressTaken bool   // for [Recover] and [Release], whether another account has Address as a name
+	AddressTaken bool   // whether another account has Address as a name or, for [Edit], in the address index
 	SelfNamed    bool   // whether the account's names were chosen without an administrator
+	Assigned     bool   // whether an administrator chose them; release 0.2 recorded neither
+	Checked      bool   // whether any proof has passed [Step]; release 0.2.0 accepted the mailbox alone
 	Anonymous    bool
 	HasFactor    bool // whether the account has a second factor
 	Revision     Revision
@@ -52,12 +54,14 @@ func (s State) Suspended(p Policy) bool {
 	return s.Deactivated || !p.Admins && !s.Activated && s.Confirmed && !p.Approve
 }
 
-// Releases reports whether the owner of a mailbox can remove its address from the account.
+// Releases reports whether the owner of a mailbox can remove its address from the account. An
+// account of unknown origin counts as self-named, unless an administrator has disabled it.
 func (s State) Releases(address string) bool {
+	selfNamed := s.SelfNamed || !s.Assigned && !s.Disabled
 	if Same(s.Address, address) {
-		return s.SelfNamed && !s.Proven
+		return selfNamed && !s.Proven
 	}
-	return Same(s.Email, address) || s.SelfNamed && Same(s.Username, address)
+	return Same(s.Email, address) || selfNamed && Same(s.Username, address)
 }
 
 // NeedsFactor reports whether proving an address also requires the account's second factor.

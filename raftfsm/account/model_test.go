@@ -255,6 +255,7 @@ func violated(old, m *modeled, r request, effects []Effect) string {
 		{5, a.name == "writes-back" && old.Proven && moved && m.Address != "", "a copy of the entity replaced a proven address"},
 		{5, old.lost != "" && moved && kind != Prove && !r.evidence.Has(Intent), "a retired address got a successor without intent or proof"},
 		{6, cmp.Or(old.Address, old.lost) != "" && !notified && (kind == Add || moved && kind != Release && (old.Proven || !admin)), "the owner was not notified"},
+		{6, old.Proven && !admin && !notified && (kind == Delete || old.Username != m.Username), "a rename or deletion was not reported"},
 		{7, m.Activated && (m.banned || m.awaitsApproval && kind != SignUp), "the account was activated without an administrator"},
 		{8, m.Activated && m.awaitsApproval, "a sign-up skipped approval"},
 	} {

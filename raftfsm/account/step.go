@@ -64,6 +64,7 @@ func step(rules []invariant, s State, p Policy, e Event) (State, []Effect, error
 func (t *transition) byAdmin() bool      { return t.Evidence.Has(Administrator) }
 func (t *transition) lacksFactor() bool  { return t.old.HasFactor && !t.Evidence.Has(SecondFactor) }
 func (t *transition) changesEmail() bool { return Differ(t.old.Email, t.next.Email) }
+func (t *transition) renames() bool      { return Differ(t.old.Username, t.next.Username) }
 func (t *transition) revoke(a Access)    { t.effects = append(t.effects, Effect{Revoke: a}) }
 func (t *transition) send(m Message)     { t.effects = append(t.effects, Effect{Send: m}) }
 
@@ -81,7 +82,7 @@ func (t *transition) apply() error {
 		}
 		n.Username, n.Email, n.Address = t.Profile.Username, t.Profile.Email, addressIn(t.Profile.Email)
 		n.Anonymous, n.SelfNamed, n.Activated = t.Anonymous, !t.assignsAddresses(), true
-		n.Proven = t.Address != ""
+		n.Assigned, n.Checked, n.Proven = !n.SelfNamed, true, t.Address != ""
 		n.Confirmed = n.Proven || t.Evidence.Has(Issuer) && n.Address != ""
 	case Edit:
 		t.edit()
@@ -171,6 +172,10 @@ func proofBindsMailbox(t *transition) error {
 	if !ok {
 		return errMailbox
 	}
+	// Proving another address does not settle an unchecked proof, because its providers stay linked.
+	if t.next.Proven && (!t.old.Proven || t.Kind == Recover && !t.Keep || t.Kind == Edit && t.Address != "") {
+		t.next.Checked = true
+	}
 	return nil
 }
 
@@ -193,8 +198,9 @@ func onlyProofReserves(t *transition) error {
 			return errStatus
 		}
 	case Edit:
-		takesName := Differ(t.old.Username, n.Username) && addressIn(n.Username) != ""
+		takesName := t.renames() && addressIn(n.Username) != ""
 		n.SelfNamed = n.SelfNamed || !t.assignsAddresses() && (takesName || n.Address != t.old.Address)
+		n.Assigned = n.Assigned && !n.SelfNamed
 	case Recover:
 		if t.old.Releases(t.Address) {
 			if t.lacksFactor() {
@@ -235,7 +241,12 @@ func sessionIsNotEnough(t *transition) error {
 	var needsFactor bool
 	switch t.Kind {
 	case Edit:
-		needsFactor = t.changesEmail() || Differ(t.old.Username, t.next.Username) || t.old.Activated != t.next.Activated
+		// A reset by address would find only the other account.
+		hides := t.old.AddressTaken && !t.old.Proven && t.changesEmail() && Same(t.old.Email, t.old.Address)
+		if hides && !t.Evidence.Has(Credential) {
+			return errReauth
+		}
+		needsFactor = t.changesEmail() || t.renames() || t.old.Activated != t.next.Activated
 	case Delete:
 		needsFactor = true
 	case Prove:
@@ -283,6 +294,7 @@ func recoveryIsComplete(t *transition) error {
 
 // ownerIsNotified reports changes of credentials and addresses to the previous address. It omits an
 // administrator's changes of passwords, PINs and unproven addresses, which migrations make in bulk.
+// A proven address also learns of a new username or a deletion, unless an administrator caused it.
 func ownerIsNotified(t *transition) error {
 	var notify bool
 	switch t.Kind {
@@ -292,6 +304,7 @@ func ownerIsNotified(t *transition) error {
 		notify = Differ(t.old.Address, t.next.Address) && (t.old.Proven || !t.byAdmin())
 	default:
 	}
+	notify = notify || t.old.Proven && !t.byAdmin() && (t.Kind == Delete || t.renames())
 	if to := cmp.Or(t.old.Address, t.old.Retired); notify && to != "" {
 		t.effects = append(t.effects, Effect{Send: SecurityNotice, To: to})
 	}

@@ -201,8 +201,8 @@ const (
 // Credential kinds that are written to the field "account", because release 0.2 rejects unknown
 // kinds in "credentials".
 const (
-	RetiredEmail = "retired"    // verified address that was replaced without a successor
-	SelfNamed    = "self-named" // "true" if the names were chosen without an administrator
+	RetiredEmail = "retired" // verified address that was replaced without a successor
+	Origin       = "origin"  // flags for the origin of the names and the proof, as a decimal number
 )
 
 // Values of a [Marker] credential.

@@ -75,7 +75,7 @@ func (w *Writer) Entity(collection []byte, e *entity.Entity, permissions []strin
 	}
 	var general, account []Credential
 	for _, c := range credentials {
-		if c.Kind == RetiredEmail || c.Kind == SelfNamed {
+		if c.Kind == RetiredEmail || c.Kind == Origin {
 			account = append(account, c)
 		} else {
 			general = append(general, c)

@@ -17,7 +17,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/internal/password"
 	"github.com/trellisdb/trellis/api/internal/redirect"
-	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/setting"
@@ -145,10 +144,10 @@ type Mail struct {
 type Recipient struct {
 	Name, Address string
 	role          recipientRole
-	noticeOf      entity.ID      // for a security notice, the account that has changed
-	changed       account.Access // for a security notice, the credential that has changed, if any
-	proven        bool           // whether the account has proven Address
-	named         bool           // whether Address is the account's email property
+	noticeOf      entity.ID   // for a security notice, the account that has changed
+	changed       noticeTopic // for a security notice, what has changed
+	proven        bool        // whether the account has proven Address
+	named         bool        // whether Address is the account's email property
 }
 
 // recipientRole determines which per-recipient limits apply to an email.

@@ -161,7 +161,10 @@ func (ch *Change) Compose(effects []account.Effect, t SignUpRules) (emails []acc
 	for _, effect := range effects {
 		switch effect.Send {
 		case account.SecurityNotice:
-			to := Recipient{Address: effect.To, noticeOf: p.ID, changed: ch.Event.Access, proven: p.Proves(effect.To)}
+			to := Recipient{Address: effect.To, noticeOf: p.ID, changed: noticeTopic{access: ch.Event.Access}, proven: p.Proves(effect.To)}
+			if ch.Event.Access == 0 {
+				to.changed = noticeTopic{kind: ch.Event.Kind, byOwner: ch.Call.IsOwner(p.Account)}
+			}
 			ch.Send(EmailKey(p.Account, ch.noticeTemplate()), []Recipient{to}, map[string]string{"change": ch.Notice})
 		case account.ConfirmationLink:
 			ch.Confirmation(p)

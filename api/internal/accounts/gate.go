@@ -94,7 +94,7 @@ func (c *Call) CompleteSignIn(a *directory.Account, to Destination) (*wire.Respo
 		c.Result = resultSecondFactor
 		c.countSignIn(nil)
 		c.StartAttempt("mfa")
-		if err := records.Retry(func() error { return c.useCode(a, code) }); err != nil {
+		if err := records.Retry(func() error { return c.useCode(a, code, false) }); err != nil {
 			return nil, OAuthMFAError(err)
 		}
 		return c.FinishSignIn(a, to)
@@ -214,7 +214,7 @@ func (c *Call) PassSecondStep(token, code string, to Destination) (a *directory.
 		}
 		switch a, link = p.Account, p.link; p.Step {
 		case stepCode:
-			return c.useCode(a, code, p.use)
+			return c.useCode(a, code, false, p.use)
 		case StepNone: // The user has just enrolled on the hosted page.
 			c.Evidence |= account.SecondFactor
 			_, err := c.Accounts.Do(c.Req.Context(), a.App, records.Change(p.use))

@@ -75,18 +75,18 @@ func TestLockoutGrowsAndEnds(t *testing.T) {
 	now := valid.Add(-3 * time.Minute)
 	var f FactorState
 	for _, wait := range []time.Duration{0, 0, 0, 0, time.Minute, 2 * time.Minute} {
-		if ok, err := f.attempt(secret, "x", now); ok || err != nil {
+		if ok, err := f.attempt(secret, "x", false, now); ok || err != nil {
 			t.Fatal(ok, err)
 		}
 		now = now.Add(wait)
 		if wait > 0 {
-			if _, err := f.attempt(secret, code, now.Add(-time.Second)); err == nil {
+			if _, err := f.attempt(secret, code, false, now.Add(-time.Second)); err == nil {
 				t.Fatalf("no lockout of %v", wait)
 			}
 		}
 	}
 	for _, want := range []bool{true, false} {
-		if ok, err := f.attempt(secret, code, valid); ok != want || err != nil {
+		if ok, err := f.attempt(secret, code, false, valid); ok != want || err != nil {
 			t.Errorf("got %v, %v; want %v", ok, err, want)
 		}
 	}

@@ -77,9 +77,17 @@ type bucket struct {
 	tenant   entity.ID
 	mailbox  string
 	template string
-	changed  account.Access
+	changed  noticeTopic
 
 	proven, named bool // see [Recipient]
+}
+
+// noticeTopic separates the limits of an account's notices, so that one type of change cannot
+// prevent another. It has either a credential, or an event and its caller.
+type noticeTopic struct {
+	access  account.Access
+	kind    account.Kind
+	byOwner bool
 }
 
 // mailCharge is a number of emails to be counted in a bucket.
@@ -112,6 +120,9 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 	// address, so notices to an unproven one also count toward limits of the client that causes them.
 	if len(m.To) == 1 && !m.To[0].noticeOf.IsZero() {
 		to := m.To[0]
+		if to.changed.kind == account.Release { // It must not fail, and the limit for renames bounds it.
+			return nil
+		}
 		add(bucket{scope: scopeRecipient, class: classSecurity, tenant: from.app, mailbox: to.noticeOf.String(), changed: to.changed, admin: from.admin}, noticesPerAccount, 1)
 		if !to.proven && from.client != (fairshare.Client{}) {
 			add(bucket{scope: scopeClient, class: classSecurity, client: from.client, mailbox: MailboxOf(to.Address)}, noticesPerAccount, 1)
@@ -259,7 +270,7 @@ func (o *Outbox) charge(m *Mail) error {
 		charges = c.Accounts.Config.MailLimits.charges(from, m)
 	}
 	exceeded, wait := c.Accounts.mailLimiter.take(time.Now(), charges, len(m.To))
-	if exceeded != nil && exceeded.client == (fairshare.Client{}) && c.HidesRejection() && len(m.To) == 1 && m.To[0].role == 0 {
+	if exceeded != nil && exceeded.client == (fairshare.Client{}) && c.Recovery && !c.Req.Access.Everything() && len(m.To) == 1 && m.To[0].role == 0 {
 		charges = reserveCharges(from, m, charges)
 		exceeded, wait = c.Accounts.mailLimiter.take(time.Now(), charges, 1)
 	}

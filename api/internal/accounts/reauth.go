@@ -114,7 +114,7 @@ func (c *Call) requireCode(a *directory.Account) (enrolled bool, err error) {
 	case code == "":
 		return true, fault.New(fault.MFARequired, "account has a second factor, so this change requires the mfa_code parameter")
 	}
-	return true, records.Retry(func() error { return c.useCode(a, code) })
+	return true, records.Retry(func() error { return c.useCode(a, code, c.IsOwner(a)) })
 }
 
 // CheckPasswordChange requires the second factor for a password change that is authorized by the
@@ -165,7 +165,7 @@ func (c *Call) CheckOptionalCode(a *directory.Account, code string) error {
 	if code == "" {
 		return nil
 	}
-	return records.Retry(func() error { return c.useCode(a, code) })
+	return records.Retry(func() error { return c.useCode(a, code, c.IsOwner(a)) })
 }
 
 func anonymousError(action string) error {

@@ -39,6 +39,10 @@ type FactorState struct {
 	Failures    int      `json:"failures,omitempty"` // number of consecutive wrong codes
 	LockedUntil int64    `json:"locked,omitempty"`   // in Unix milliseconds
 	Recovery    []string `json:"recovery"`           // hashes of the unused recovery codes
+
+	// Wrong codes within sessions count separately, so that a stolen token cannot prevent a sign-in.
+	SessionFailures     int   `json:"sessionFailures,omitempty"`
+	SessionsLockedUntil int64 `json:"sessionsLocked,omitempty"`
 }
 
 // ReadFactor returns the record of an account's second factor, which may not exist.
@@ -84,16 +88,20 @@ func hashRecoveryCode(owner entity.ID, code string) string {
 
 // attempt checks a normalized one-time code and updates the state. It returns an error, without
 // checking the code, during a lockout.
-func (f *FactorState) attempt(secret, code string, now time.Time) (bool, error) {
-	if wait := f.LockedUntil - now.UnixMilli(); wait > 0 {
+func (f *FactorState) attempt(secret, code string, inSession bool, now time.Time) (bool, error) {
+	failures, lockedUntil := &f.Failures, &f.LockedUntil
+	if inSession {
+		failures, lockedUntil = &f.SessionFailures, &f.SessionsLockedUntil
+	}
+	if wait := *lockedUntil - now.UnixMilli(); wait > 0 {
 		return false, fault.New(fault.TooManyRequests, "too many wrong codes; retry in %d seconds or use a recovery code", wait/1000+1)
 	}
 	if step, ok := MatchStep(secret, code, now, f.LastStep); ok {
-		f.LastStep, f.Failures, f.LockedUntil = step, 0, 0
+		*f = FactorState{LastStep: step, Recovery: f.Recovery}
 		return true, nil
 	}
-	if f.Failures++; f.Failures >= freeAttempts {
-		f.LockedUntil = now.Add(min(firstLockout<<min(f.Failures-freeAttempts, 16), maxLockout)).UnixMilli()
+	if *failures++; *failures >= freeAttempts {
+		*lockedUntil = now.Add(min(firstLockout<<min(*failures-freeAttempts, 16), maxLockout)).UnixMilli()
 	}
 	return false, nil
 }
@@ -105,7 +113,7 @@ func (f *FactorState) attempt(secret, code string, now time.Time) (bool, error) 
 // The result is reported only after a compare-and-swap has recorded the attempt, so concurrent
 // guesses on any nodes count one by one. Recovery codes are too long to guess. They are exempt from
 // the lockout, so that an attacker who has the password cannot lock the owner out.
-func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.RecordChange) (err error) {
+func (c *Call) useCode(a *directory.Account, code string, inSession bool, onSuccess ...command.RecordChange) (err error) {
 	defer func() {
 		if c.auditCode(a, err); err == nil {
 			c.Evidence |= account.SecondFactor
@@ -124,13 +132,13 @@ func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.R
 		if i < 0 {
 			return InvalidCode()
 		}
-		state.Recovery, state.Failures, state.LockedUntil = slices.Delete(state.Recovery, i, i+1), 0, 0
+		state = FactorState{LastStep: state.LastStep, Recovery: slices.Delete(state.Recovery, i, i+1)}
 	} else {
 		secret, err := record.Open(c.Directory)
 		if err != nil {
 			return err
 		}
-		if right, err = state.attempt(string(secret), code, time.Now()); err != nil {
+		if right, err = state.attempt(string(secret), code, inSession, time.Now()); err != nil {
 			return err
 		}
 	}

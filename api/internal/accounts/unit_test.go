@@ -62,7 +62,7 @@ func TestRecipients(t *testing.T) {
 		{"Ana", "Ana"}, {"", ""}, {"ana@example.org", ""}, {strings.Repeat("é", 150), strings.Repeat("é", 100)},
 	} {
 		got := RecipientsOf([]*directory.Account{{Name: tc.name, Email: "ana@example.org", DeliveryEmail: "ana@example.org"}, {Name: "has none", Email: "x@example.org"}})
-		if want := []Recipient{{Name: tc.want, Address: "ana@example.org", named: true}}; !cmp.Equal(got, want, cmp.AllowUnexported(Recipient{})) {
+		if want := []Recipient{{Name: tc.want, Address: "ana@example.org", named: true}}; !cmp.Equal(got, want, cmp.AllowUnexported(Recipient{}, noticeTopic{})) {
 			t.Errorf("%q: %v", tc.name, got)
 		}
 	}

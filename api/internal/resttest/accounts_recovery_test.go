@@ -18,7 +18,7 @@ func (w providerWorld) adminEdit(user string, body any) call {
 // addDecoy registers a user that receives emails at an address without having it as a name.
 func (w providerWorld) addDecoy(name, address string) (token string) {
 	_, token = w.join(name, address)
-	w.OK(editAccount(token, object{"email": name + "@decoy.example"}))
+	w.OK(editAccount(token, object{"email": name + "@decoy.example", "password": password}))
 	return token
 }
 

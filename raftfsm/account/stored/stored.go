@@ -25,9 +25,25 @@ const (
 	AddressPrefix = "address/"
 )
 
-// SelfNamedKind is the kind of the credential that stores [account.State.SelfNamed] for application
+// OriginKind is the kind of the credential that stores one byte of origin flags for application
 // users, who have no password history. A new kind would change the cost of released commands.
-const SelfNamedKind = entity.CredentialHistory
+const OriginKind = entity.CredentialHistory
+
+// Origin flags, which store the fields of [account.State] with the same names.
+const (
+	SelfNamed byte = 1 << iota
+	Assigned
+	Checked
+)
+
+func originOf(s *account.State) (flags byte) {
+	for bit, set := range [...]bool{s.SelfNamed, s.Assigned, s.Checked} {
+		if set {
+			flags |= 1 << bit
+		}
+	}
+	return flags
+}
 
 // RetiredPrefix marks the value of an unverified address as [account.State.Retired].
 const RetiredPrefix = "\x00"
@@ -114,11 +130,15 @@ func Load(r tables.Reader, app entity.AppID, e *entity.Entity) (a Account, err e
 		return a, err
 	}
 	if app == entity.Management { // Any member of an organization can create an admin user.
-		a.SelfNamed = e.ID != entity.SuperuserID
+		a.SelfNamed, a.Assigned, a.Checked = e.ID != entity.SuperuserID, e.ID == entity.SuperuserID, true
 		return a, nil
 	}
-	if a.SelfNamed, err = credentials.Has(r, SelfNamedKind); err != nil {
+	origin, _, err := credentials.Get(r, OriginKind)
+	if err != nil {
 		return a, err
+	}
+	if v := origin.Value; len(v) > 0 {
+		a.SelfNamed, a.Assigned, a.Checked = v[0]&SelfNamed != 0, v[0]&Assigned != 0, v[0]&Checked != 0
 	}
 	a.Anonymous, err = storage.IsAnonymous(r, app, e.ID)
 	return a, err

@@ -67,8 +67,8 @@ func Credentials(app entity.AppID, old, next *account.State) (list []command.Cre
 	case old.Proven && !next.Proven:
 		list = append(list, command.Credential{Kind: entity.CredentialVerifiedEmail})
 	}
-	if next.SelfNamed && !old.SelfNamed && app != entity.Management {
-		list = append(list, command.Credential{Kind: SelfNamedKind, Value: []byte{1}})
+	if origin := originOf(next); origin != originOf(old) && app != entity.Management {
+		list = append(list, command.Credential{Kind: OriginKind, Value: []byte{origin}})
 	}
 	return list
 }

@@ -151,14 +151,15 @@ func loadAccount(tx *Tx, op *command.ChangeAccount) (stored.Account, error) {
 	return a, err
 }
 
-// stepAccount calls [account.Step], and rejects the command unless op has the required emails.
+// stepAccount calls [account.Step], and rejects the command unless op has the required emails. A
+// release is exempt, because the account's holder could prevent it by changing what it requires.
 func stepAccount(a *stored.Account, op *command.ChangeAccount) (next account.State, revoked account.Access, err error) {
 	next, effects, err := account.Step(a.State, op.Policy, op.Event)
 	if err != nil {
 		return next, 0, command.RejectWith(err)
 	}
 	for _, effect := range effects {
-		if effect.Send != 0 && !slices.Contains(op.Emails, effect) {
+		if effect.Send != 0 && op.Event.Kind != account.Release && !slices.Contains(op.Emails, effect) {
 			return next, 0, command.Reject(fault.Conflict, "this change requires an email to the account; retry with a request for this user only")
 		}
 	}
@@ -216,6 +217,11 @@ func stepWrite(tx *Tx, c *catalog.Collection, old, next *entity.Entity) error {
 		if op.Event.Kind, op.Event.Profile = account.Edit, stored.ProfileOf(c.App, next.JSON); op.Event.Profile == a.Profile {
 			return nil
 		}
+		holder, _, err := stored.Addressee(tx.Batch, c.App, a.Address)
+		if err != nil {
+			return err
+		}
+		a.AddressTaken = !holder.IsZero() && holder != a.ID
 	}
 	// Admin users are not subject to rules either, so a change of their address must supply evidence.
 	mayBeOwner := c.App == entity.Management && a.ID != entity.SuperuserID && op.Event.Profile.Email != a.Email

@@ -222,7 +222,7 @@ func restoredCredentials(c *catalog.Collection, op *command.ImportEntities, item
 	if c.Name != users {
 		return item.Credentials
 	}
-	kinds := []byte{entity.CredentialUnverifiedEmail, entity.CredentialVerifiedEmail, stored.SelfNamedKind}
+	kinds := []byte{entity.CredentialUnverifiedEmail, entity.CredentialVerifiedEmail, stored.OriginKind}
 	if op.WithCredentials {
 		kinds = append(kinds, entity.CredentialPassword)
 	}

@@ -73,7 +73,7 @@ func (h userHooks) Intercept(c *entities.Call) (resp *wire.Response, done bool, 
 		resp, err = entities.ServeGet(c, t)
 		return resp, true, err
 	case c.Req.Method() == "DELETE" && len(c.Segments()) == 2:
-		return nil, false, emailaddress.SupplyDeletionCode(h.accounts, c)
+		return nil, false, emailaddress.PrepareDeletion(h.accounts, c)
 	case setsPassword(c):
 		resp, err = servePassword(h.accounts, c, c.Segments()[1])
 		return resp, true, err

@@ -32,7 +32,7 @@ type edit struct {
 func editOps(c *accounts.Call, a *directory.Account, e edit) (ops []command.Op, err error) {
 	byOwner, changesEmail := c.IsOwner(a) && !c.Administers(), account.Differ(a.Email, e.email)
 	switch {
-	case !byOwner || !changesEmail || a.DeliveryEmail != "": // Only a first address needs a credential.
+	case !byOwner || !changesEmail || a.Proven: // No credential is needed.
 	case len(a.Password.Value) == 0:
 		_, err = c.CheckRecentSignIn(a)
 	case e.password != "":
@@ -45,7 +45,9 @@ func editOps(c *accounts.Call, a *directory.Account, e edit) (ops []command.Op, 
 		return nil, err
 	}
 	ch := c.NewChange(a, account.Event{Kind: account.Edit, Profile: account.Profile{Username: e.username, Email: e.email}})
-	ch.Notice = "an administrator replaced the email address"
+	if ch.Notice = "the username was changed"; c.Administers() {
+		ch.Notice = "an administrator replaced the email address"
+	}
 	if e.explicit || e.proves {
 		ch.Event.Evidence |= account.Intent
 	}
@@ -155,7 +157,7 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 	}
 	e := edit{username: cmp.Or(username, a.Username), email: email, proves: verifies, explicit: explicit, code: cmp.Or(c.Req.Query(accounts.MFACodeParam), code)}
 	// An action always identifies itself, because the address may differ when the write is applied.
-	if !changes && !verifies && !explicit && !byAction && (admin || !account.Differ(a.Username, e.username) || e.code == "") {
+	if !changes && !verifies && !explicit && !byAction && (admin || !account.Differ(a.Username, e.username) || e.code == "" && !a.Proven) {
 		return nil
 	}
 	e.password, _ = doc.Secret("password")
@@ -178,23 +180,27 @@ func rejectStaleCopy(c *entities.Call, doc *document.Document, t *command.Target
 	return err
 }
 
-// SupplyDeletionCode verifies the mfa_code parameter of a request with which users delete their own
-// account, and adds the evidence to the request's command.
-func SupplyDeletionCode(s *accounts.Accounts, c *entities.Call) error {
-	user, signedIn := c.Req.User()
-	code := c.Req.Query(accounts.MFACodeParam)
-	if !signedIn || code == "" {
+// PrepareDeletion adds the notice to the command of a request that deletes one user. If users
+// delete their own account, it also verifies the mfa_code parameter and adds that evidence.
+func PrepareDeletion(s *accounts.Accounts, c *entities.Call) error {
+	call, code := s.CallFor(c.Req), c.Req.Query(accounts.MFACodeParam)
+	if call.Administers() {
 		return nil
 	}
-	call := s.CallFor(c.Req)
-	a, err := s.Directory.Account(c.Req.Context(), c.Req.App.Number, user.String())
-	if err == nil {
-		err = call.CheckOptionalCode(a, code)
-	}
+	t, err := c.Target(c.Segments()[1])
 	if err != nil {
 		return err
 	}
-	ops, err := call.NewChange(a, account.Event{Kind: account.Delete}).Prepare()
+	a, err := TargetAccount(s, c, &t)
+	if err == nil && call.IsOwner(a) {
+		err = call.CheckOptionalCode(a, code)
+	}
+	if err != nil || a == nil || code == "" && !a.Proven {
+		return err
+	}
+	ch := call.NewChange(a, account.Event{Kind: account.Delete})
+	ch.Notice = "the account was deleted"
+	ops, err := ch.Prepare()
 	c.AddCommands(ops...)
 	return err
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
-	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/document"
@@ -13,7 +12,6 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
@@ -28,9 +26,7 @@ func profileForm(c *accounts.Call) (names []string, users jsontext.Value, err er
 		return nil, nil, nil
 	}
 	collection := accounts.UserRealm.Rules.Collection
-	if err := c.CheckGuestMay([]string{collection}, auth.Post); fault.Is(err, fault.ForbiddenOperation) {
-		return nil, nil, nil
-	} else if err != nil {
+	if open, err := guestsCanSignUp(c); err != nil || !open {
 		return nil, nil, err
 	}
 	err = cluster.Read(c.Req.Context(), c.Cluster, c.AppNumber(), func(v *storage.View) error {

@@ -42,11 +42,38 @@ func openMailboxLink(c *accounts.Call, text string, signsUp bool) (link accounts
 		} else if holder == nil {
 			continue
 		}
-		if state, err := c.StateOf(holder); err != nil || state.Releases(link.Address) {
+		if ok, err := CanRelease(c, holder, link.Address); err != nil || ok {
 			return link, holder, err
 		}
 	}
 	return link, nil, nil
+}
+
+// CanRelease reports whether the owner of a mailbox can remove its address from holder. An account
+// of unknown origin counts as created by an administrator, unless it is anonymous, a provider
+// created it, or guests can sign up.
+func CanRelease(c *accounts.Call, holder *directory.Account, address string) (bool, error) {
+	state, err := c.StateOf(holder)
+	if err != nil || !state.Releases(address) {
+		return false, err
+	}
+	if state.Assigned = true; state.Releases(address) || state.Anonymous {
+		return true, nil
+	}
+	links, first, err := c.Accounts.LinksOf(c.Req.Context(), holder)
+	if err != nil || first != "" || slices.ContainsFunc(links, func(l entity.IdentityLink) bool { return l.Created <= holder.Created }) {
+		return err == nil, err
+	}
+	return guestsCanSignUp(c)
+}
+
+// guestsCanSignUp reports whether guests can create users with a password.
+func guestsCanSignUp(c *accounts.Call) (bool, error) {
+	err := c.CheckGuestMay([]string{accounts.UserRealm.Rules.Collection}, auth.Post)
+	if fault.Is(err, fault.ForbiddenOperation) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // Release removes the address of an emailed link from the account that holds it without proof. If
@@ -92,13 +119,19 @@ func newRelease(c *accounts.Call, holder *directory.Account, address string) *ac
 	// The new username is random, because another account could take a predictable one.
 	e := account.Event{Kind: account.Release, Evidence: account.Mailbox, Address: address}
 	e.Profile.Username = "user-" + strings.ToLower(rand.Text())
-	return c.NewChange(holder, e)
+	ch := c.NewChange(holder, e)
+	ch.Notice = "the username was another person's email address, and is now " + e.Profile.Username
+	return ch
 }
 
 // releaseLifetime is the time for which [RepeatRelease] can repeat a release.
 const releaseLifetime = time.Hour
 
-func readRelease(c *accounts.Call, address string) (records.Record[records.Empty], error) {
+// readRelease returns the record of a release by any client, or by the request's client.
+func readRelease(c *accounts.Call, address string, anyClient bool) (records.Record[records.Empty], error) {
+	if !anyClient {
+		address += " " + c.Req.Address().String()
+	}
 	return releases.Get(c.SignInRecords(), c.AppNumber(), fmt.Sprintf("%x", sha256.Sum256([]byte(keys.Fold(address)))))
 }
 
@@ -108,32 +141,38 @@ func rememberRelease(c *accounts.Call, ch *accounts.Change) error {
 	if c.Req.App == nil {
 		return nil
 	}
-	record, err := readRelease(c, ch.Event.Address)
-	if err != nil {
-		return err
+	for _, anyClient := range []bool{true, false} {
+		record, err := readRelease(c, ch.Event.Address, anyClient)
+		if err != nil {
+			return err
+		}
+		record.Expires = c.Now() + releaseLifetime.Milliseconds()
+		put, err := record.Put()
+		if err != nil {
+			return err
+		}
+		ch.Add(records.Change(put))
 	}
-	record.Expires = c.Now() + releaseLifetime.Milliseconds()
-	put, err := record.Put()
-	ch.Add(records.Change(put))
-	return err
+	return nil
 }
 
 // RepeatRelease returns the change that removes the address of an identity from holder, if the
 // address was recently released and holder has not proven it. Otherwise it returns nil. The issuer
-// must be trusted, unless providers are the only way to sign up.
+// must be trusted, unless providers are the only way to sign up and the same client has released
+// the address.
 func RepeatRelease(c *accounts.Call, holder *directory.Account, link *entity.IdentityLink) (*accounts.Change, error) {
 	if holder == nil {
 		return nil, nil
 	}
 	if !link.Trusted {
-		if err := c.CheckGuestMay([]string{accounts.UserRealm.Rules.Collection}, auth.Post); !fault.Is(err, fault.ForbiddenOperation) {
+		if open, err := guestsCanSignUp(c); err != nil || open {
 			return nil, err
 		}
 	}
-	if record, err := readRelease(c, link.Email); err != nil || !record.Exists() {
+	if record, err := readRelease(c, link.Email, link.Trusted); err != nil || !record.Exists() {
 		return nil, err
 	}
-	if state, err := c.StateOf(holder); err != nil || !state.Releases(link.Email) {
+	if ok, err := CanRelease(c, holder, link.Email); err != nil || !ok {
 		return nil, err
 	}
 	return newRelease(c, holder, link.Email), nil

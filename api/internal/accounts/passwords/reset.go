@@ -118,7 +118,7 @@ func sendToMailbox(c *accounts.Call, holder *directory.Account, address string) 
 	if err != nil || holder == nil || account.Same(holder.DeliveryEmail, address) {
 		return err
 	}
-	if state, err := c.StateOf(holder); err != nil || !state.Releases(address) {
+	if ok, err := emailaddress.CanRelease(c, holder, address); err != nil || !ok {
 		return err
 	}
 	return activation.SendUnauthenticatedEmail(c, "release "+keys.Fold(address), holder.ID, func() error {

@@ -19,6 +19,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strconv"
 
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
@@ -356,7 +357,7 @@ func (e *exporter) credentials(owner entity.ID) ([]transfer.Credential, error) {
 		{entity.CredentialPassword, transfer.Password},
 		{entity.CredentialUnverifiedEmail, transfer.UnverifiedEmail},
 		{entity.CredentialVerifiedEmail, transfer.VerifiedEmail},
-		{stored.SelfNamedKind, transfer.SelfNamed},
+		{stored.OriginKind, transfer.Origin},
 	} {
 		if kind.name == transfer.Password && !e.Credentials {
 			continue
@@ -367,8 +368,8 @@ func (e *exporter) credentials(owner entity.ID) ([]transfer.Credential, error) {
 		}
 		switch address, retired := bytes.CutPrefix(c.Value, []byte(stored.RetiredPrefix)); {
 		case len(c.Value) == 0:
-		case kind.name == transfer.SelfNamed:
-			list = append(list, transfer.Credential{Kind: kind.name, Value: "true"})
+		case kind.name == transfer.Origin:
+			list = append(list, transfer.Credential{Kind: kind.name, Value: strconv.Itoa(int(c.Value[0]))})
 		case kind.name == transfer.UnverifiedEmail && retired:
 			list = append(list, transfer.Credential{Kind: transfer.RetiredEmail, Value: string(address)})
 		default:

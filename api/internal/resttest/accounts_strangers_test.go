@@ -1,0 +1,189 @@
+package resttest_test
+
+import (
+	"fmt"
+	"net/netip"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/server"
+)
+
+const accountExists = "400 account_exists"
+
+func trustLoopbackProxy(c *server.Config) {
+	c.API.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+}
+
+func fromClient(n int, c call) call {
+	c.Header = map[string]string{"X-Forwarded-For": fmt.Sprint("192.0.2.", n)}
+	return c
+}
+
+// reimportAs02 replaces users with copies that lack everything that release 0.2 did not store.
+func (w providerWorld) reimportAs02(t *testing.T, users ...string) {
+	t.Helper()
+	env := &testEnv{Server: w.Server, T: t}
+	lines := env.export("shop", w.Super, "&credentials=true")
+	lines = regexp.MustCompile(`,"account":\[[^\]]*\]|,\\"checked\\":true`).ReplaceAllString(lines, "")
+	lines = lines[:strings.LastIndexByte(strings.TrimSpace(lines), '\n')+1] // Drop the checksum.
+	for _, user := range users {
+		w.OK(call{Method: "DELETE", Path: shopUsers + "/" + user, Token: w.Acme.Owner})
+	}
+	if sum := env.load("shop", w.Super, lines, "&credentials=true"); sum.Imported < len(users) {
+		t.Fatal(sum)
+	}
+}
+
+func TestAddressSquattedIn02IsReleased(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	w.join(anasAddress, "")
+	for _, name := range []string{"factor", "disabled", "closed"} {
+		w.join(name, name+"@example.org")
+	}
+	w.trust("https://other.example")
+	external := w.OK(w.provider("eve", "external@example.org")).Str("user", "uuid")
+	w.reimportAs02(t, anasAddress, "factor", "disabled", "closed", external)
+	release := func(address, template string) call {
+		return followLink(reset(w.world, shopUsers, address, template, address), object{"stranger": true})
+	}
+	enroll(w.world, myFactor, w.OK(signInUser("factor")).Str("access_token"), password)
+	w.OK(release(anasAddress, "user-address"))
+	w.OK(release("factor@example.org", resetEmail))
+	w.join(anasAddress, "factor@example.org")
+
+	w.OK(w.adminEdit("disabled", object{"disabled": true}))
+	w.Rejected(arg, release("disabled@example.org", resetEmail))
+	w.OK(call{Method: "DELETE", Path: "/acme/shop/roles/guest/permissions?permission=post:/users", Token: w.Acme.Owner})
+	w.Rejected(arg, release("closed@example.org", resetEmail))
+	w.OK(release("external@example.org", resetEmail))
+}
+
+func TestProofFrom02AdmitsNoProvider(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	signIn := func(name string) call { return w.provider(name, name+"@example.org") }
+	names := []string{"joined", "later", "moved", "honest", "code"}
+	for _, name := range names {
+		w.join(name, name+"@example.org")
+		w.OK(w.adminEdit(name, object{"proven": true}))
+		if name != "later" {
+			w.OK(signIn(name))
+		}
+	}
+	w.reimportAs02(t, append(names, w.OK(signIn("external")).Str("user", "uuid"))...)
+	w.OK(signIn("joined")) // Without confirmations, no proof is doubtful.
+	setShopProperties(w.world, object{"registration_requires_email_confirmation": true})
+	w.OK(signIn("external"))
+
+	for _, name := range []string{"joined", "later"} {
+		w.Rejected(accountExists, signIn(name))
+		resetPassword(w.world, name+"@example.org", "pw4victim")
+		w.OK(signIn(name))
+		w.Rejected(grant, signInUser(name))
+	}
+	w.OK(emailCodeGrant(w.world, "code@example.org"))
+	w.Rejected(grant, signInUser("code"))
+
+	w.OK(call{Method: "POST", Path: myProviders, Token: w.OK(signInUser("honest")).Str("access_token"), Body: object{
+		"provider": "id", "token": idToken("honest", "honest@example.org"), "password": password,
+	}})
+	w.OK(signIn("honest"))
+
+	// The attacker cannot remove the doubt with another mailbox.
+	const other = "eve@example.org"
+	w.OK(editAccount(w.OK(signInUser("moved")).Str("access_token"), object{"email": other}))
+	w.OK(followLink(pathOf(w.world, w.Emails.Take(t, "user-address", other).Link), object{"password": password}))
+	w.OK(followLink(reset(w.world, shopUsers, other, resetEmail, other), object{"password1": password, "password2": password, "keep_credentials": true}))
+	w.Rejected(accountExists, signIn("moved"))
+}
+
+func TestOtherClientCannotRepeatRelease(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t, trustLoopbackProxy)
+	w.trust("https://other.example")
+	w.join(anasAddress, "")
+	w.OK(call{Method: "DELETE", Path: "/acme/shop/roles/guest/permissions?permission=post:/users", Token: w.Acme.Owner})
+	w.OK(fromClient(1, followLink(reset(w.world, shopUsers, anasAddress, "user-address", anasAddress), object{"stranger": true})))
+	w.OK(fromClient(2, w.provider("early", anasAddress)))
+	w.OK(fromClient(1, w.provider("ana", anasAddress)))
+	w.Rejected(accountExists, fromClient(2, w.provider("late", anasAddress)))
+}
+
+func TestStolenTokenDoesNotLockSignInCodes(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	secret, enabled := enroll(w.world, myFactor, w.Acme.User, "pw4lee")
+	guess := call{Method: "DELETE", Path: myFactor + "?mfa_code=wrong", Token: enabled.Str("access_token")}
+	if got := countStatuses(w.world, 8, guess); got[400] != 5 || got[429] != 3 {
+		t.Errorf("guesses: %v", got)
+	}
+	w.OK(passwordGrant(shopToken, "lee", "pw4lee", oneTimeCode(t, secret, 1)))
+}
+
+// TestUsersCannotHaveUniqueKeys pins a restriction without which a stranger could make a recovery
+// fail as a duplicate.
+func TestUsersCannotHaveUniqueKeys(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	w.Rejected(arg, call{Method: "PUT", Path: shopUsers + "/_settings", Token: w.Acme.Owner, Body: object{"unique": [][]string{{"city", "confirmed"}}}})
+}
+
+func TestEarlierDecoyDoesNotHideAccount(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	w.addDecoy("decoy", anasAddress)
+	_, token := w.join("ana", anasAddress)
+	w.Rejected("403 reauth_required", editAccount(token, object{"email": "thief@example.org"}))
+	w.Rejected("403 reauth_required", editAccount(token, object{"email": nil}))
+	w.OK(editAccount(token, object{"email": "new@example.org", "password": password}))
+}
+
+func TestRenameReleaseAndDeletionAreReported(t *testing.T) {
+	t.Parallel()
+	for protocol, notice := range map[uint32]string{11: "user-mfa-changed", 12: signInNotice} {
+		w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
+		const taken = "bo@example.org"
+		id, token := w.join("ana", anasAddress)
+		w.OK(w.adminEdit(id, object{"proven": true}))
+		w.OK(editAccount(token, object{"username": taken}))
+		w.Emails.Take(t, notice, anasAddress)
+		w.OK(followLink(reset(w.world, shopUsers, taken, "user-address", taken), object{"stranger": true}))
+		w.Emails.Take(t, notice, anasAddress)
+		if protocol == 12 { // A query cannot carry the notice.
+			w.Rejected("409 conflict", call{Method: "DELETE", Path: shopUsers + "?ql=email%3D'" + anasAddress + "'", Token: token})
+		}
+		w.OK(call{Method: "DELETE", Path: shopUsers + "/" + id, Token: w.Acme.User})
+		w.Emails.Take(t, notice, anasAddress)
+	}
+}
+
+func TestOwnerSignsInDuringFlood(t *testing.T) {
+	t.Parallel()
+	for _, reveal := range []bool{false, true} {
+		w := newProviderWorld(t, trustLoopbackProxy, func(c *server.Config) {
+			c.Accounts.RevealAccounts, c.Accounts.MailLimits.PerApplication = reveal, 2
+		})
+		w.join("ana", anasAddress)
+		client := 1
+		flood := func() {
+			for n, status := 0, 0; n < 4 || status != 429; n++ {
+				if client++; n == 60 {
+					t.Fatal("wrong passwords are not throttled")
+				}
+				w.Request(fromClient(client, requestReset("ana", nil)))
+				status = w.Request(fromClient(client, passwordGrant(shopToken, "ana", "wrong", ""))).Status
+			}
+		}
+		for range 2 { // Use up the application's limit.
+			reset(w.world, shopUsers, "lee", resetEmail, "lee@example.org")
+		}
+		flood()
+		link := pathOf(w.world, w.Emails.Take(t, resetEmail, anasAddress).Link)
+		w.OK(fromClient(1, followLink(link, chosenPassword("pw4victim"))))
+		flood()
+		w.OK(fromClient(1, passwordGrant(shopToken, "ana", "pw4victim", "")))
+	}
+}
