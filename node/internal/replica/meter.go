@@ -98,12 +98,15 @@ type meteredMachine struct {
 	waitDurable func(index uint64) error
 	applies     metrics.Timer
 	opened      time.Time
+	busy        atomic.Bool  // whether ApplyBatch is running or waiting
 	total       atomic.Int64 // time spent in completed ApplyBatch calls, in nanoseconds
 	started     atomic.Int64 // start time of the current ApplyBatch call, in nanoseconds since m.opened; 0 if idle
 }
 
 // ApplyBatch implements raft.BatchingFSM.
 func (m *meteredMachine) ApplyBatch(entries []*raft.Log) []any {
+	m.busy.Store(true)
+	defer m.busy.Store(false)
 	if err := m.waitDurable(entries[len(entries)-1].Index); err != nil {
 		// The entries could not be made durable, so do not apply them. The log store has already
 		// halted the node.

@@ -271,6 +271,7 @@ func (q *queue) send(batch []*Proposal) {
 		q.complete(f, outcomes, err)
 		q.releaseSlot(f)
 	}()
+	q.pad(size)
 }
 
 // failWhenClosed makes future.Error return [raft.ErrRaftShutdown] when stop is closed. Call it

@@ -128,6 +128,7 @@ type Replica struct {
 	reads        reads
 	commitPoller commitPoller
 	allowance    allowance
+	backlog      atomic.Int64 // bytes received since the state machine was last seen idle
 
 	// respondedIndex is the index of the latest log entry whose outcomes were returned to callers
 	// early, before the entry's effects were visible to readers.

@@ -17,8 +17,9 @@ import (
 func (r *Replica) startTransport() error {
 	tc := transport.DefaultConfig(r.id)
 	tc.OnDisk, tc.Entry = r.store.DurableIndex, r.store.GetLog
+	tc.AdmitEntries = r.admitAppend
 	if r.cfg.Space != nil {
-		tc.AdmitEntries, tc.AdmitSnapshot, tc.Rejecting = r.admitEntries, r.admitSnapshot, r.isRejecting
+		tc.AdmitSnapshot, tc.Rejecting = r.admitSnapshot, r.isRejecting
 	}
 	if r.cfg.Network == nil {
 		tc.Stream = transport.NewStandalone(r.id)

@@ -1,0 +1,47 @@
+package replica
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/trellisdb/trellis/node/simtest"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+func TestLargeEntriesArePadded(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 3)
+		leader := g.leader()
+		r := g.replicas[leader]
+		before := r.raft.LastIndex()
+		cmd := command.Command{Request: command.RequestID(entity.NewID()), Time: 1, Op: command.TermStart{Node: strings.Repeat("x", 2*bytesPerIndex)}}
+		_, err := r.Propose(t.Context(), command.AppendCommand(nil, &cmd))
+		if err := errors.Join(err, g.create(leader)); err != nil {
+			t.Fatal(err)
+		}
+		if got := r.raft.LastIndex() - before; got != 4 || g.count((leader+1)%3) != 1 {
+			t.Errorf("got %d entries, want 2 commands and 2 for padding", got)
+		}
+	})
+}
+
+func TestBusyFollowerLimitsItsBacklog(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		g := newStoppedGroup(t, 3)
+		g.open(0, g.servers())
+		r := g.replicas[0]
+		req := &raft.AppendEntriesRequest{Entries: []*raft.Log{{Data: make([]byte, maxBacklog/2+1)}}}
+		for range 2 {
+			for i, want := range []error{nil, nil, errBacklog} {
+				r.fsm.busy.Store(i > 0)
+				if err := r.admitAppend(req); !errors.Is(err, want) {
+					t.Fatalf("append %d: got %v, want %v", i, err, want)
+				}
+			}
+		}
+	})
+}
