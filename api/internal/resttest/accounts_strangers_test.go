@@ -152,11 +152,13 @@ func TestRenameReleaseAndDeletionAreReported(t *testing.T) {
 		w.Emails.Take(t, notice, anasAddress)
 		w.OK(followLink(reset(w.world, shopUsers, taken, "user-address", taken), object{"stranger": true}))
 		w.Emails.Take(t, notice, anasAddress)
-		if protocol == 12 { // A query cannot carry the notice.
-			w.Rejected("409 conflict", call{Method: "DELETE", Path: shopUsers + "?ql=email%3D'" + anasAddress + "'", Token: token})
-		}
 		w.OK(call{Method: "DELETE", Path: shopUsers + "/" + id, Token: w.Acme.User})
 		w.Emails.Take(t, notice, anasAddress)
+
+		// A query cannot carry the notice, but Usergrid clients may use it.
+		id, token = w.join("cy", "cy@example.org")
+		w.OK(w.adminEdit(id, object{"proven": true}))
+		w.OK(call{Method: "DELETE", Path: shopUsers + "?ql=username%3D'cy'", Token: token})
 	}
 }
 

@@ -153,13 +153,16 @@ func loadAccount(tx *Tx, op *command.ChangeAccount) (stored.Account, error) {
 
 // stepAccount calls [account.Step], and rejects the command unless op has the required emails. A
 // release is exempt, because the account's holder could prevent it by changing what it requires.
+// So are renames and deletions, which Usergrid clients can request by query.
 func stepAccount(a *stored.Account, op *command.ChangeAccount) (next account.State, revoked account.Access, err error) {
 	next, effects, err := account.Step(a.State, op.Policy, op.Event)
 	if err != nil {
 		return next, 0, command.RejectWith(err)
 	}
+	kind := op.Event.Kind
+	exempt := kind == account.Release || kind == account.Delete || kind == account.Edit && next.Email == a.Email && next.Address == a.Address
 	for _, effect := range effects {
-		if effect.Send != 0 && op.Event.Kind != account.Release && !slices.Contains(op.Emails, effect) {
+		if effect.Send != 0 && (!exempt || effect.Send != account.SecurityNotice) && !slices.Contains(op.Emails, effect) {
 			return next, 0, command.Reject(fault.Conflict, "this change requires an email to the account; retry with a request for this user only")
 		}
 	}
