@@ -19,6 +19,7 @@ type storedNotification struct {
 	rev           entity.Seq
 	facts         entity.NotificationProperties
 	payloads      jsontext.Fields
+	payloadsErr   error // reason why the payloads were not parsed
 	pathQuery     []byte
 	filters       []byte
 	useGraph      bool
@@ -72,7 +73,7 @@ func parseNotification(e *entity.Entity) (*storedNotification, error) {
 	if err := json.Unmarshal(e.JSON, &p); err != nil {
 		return nil, fmt.Errorf("decode notification %s: %w", e.ID, err)
 	}
-	if !isNull(p.Payloads) {
+	if n.payloadsErr = checkMembers("payloads", p.Payloads); n.payloadsErr == nil && !isNull(p.Payloads) {
 		if n.payloads, err = jsontext.ParseFields(p.Payloads); err != nil {
 			return nil, fmt.Errorf("decode payloads of notification %s: %w", e.ID, err)
 		}

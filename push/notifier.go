@@ -12,6 +12,9 @@ import (
 // ParseNotifier builds a notifier from its stored properties and secrets. The secrets are a JSON
 // object keyed by property name, or nil if the notifier has no secrets.
 func ParseNotifier(properties, secrets []byte) (*provider.Notifier, error) {
+	if err := checkMembers("notifier", properties); err != nil {
+		return nil, err
+	}
 	n := provider.Notifier{Secrets: provider.Secrets{}}
 	if err := json.Unmarshal(properties, &n.Properties); err != nil {
 		return nil, fmt.Errorf("push: stored notifier properties are malformed")
@@ -40,7 +43,8 @@ func (e *Engine) CheckNotifier(ctx context.Context, in provider.Input) (properti
 	if err := e.verify(ctx, n); err != nil {
 		return nil, nil, err
 	}
-	return provider.Marshal(n.Properties), provider.Marshal(map[string]string(n.Secrets)), nil
+	properties = provider.Marshal(n.Properties)
+	return properties, provider.Marshal(map[string]string(n.Secrets)), checkMembers("notifier", properties)
 }
 
 // verify checks the notifier's credentials with the push service, and records the result in the

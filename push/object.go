@@ -5,8 +5,24 @@ import (
 	"encoding/json"
 
 	"github.com/trellisdb/trellis/push/provider"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
+
+// maxMembers limits the properties of a notifier and the payloads of a notification.
+const maxMembers = 1000
+
+// checkMembers returns an IllegalArgument error if an object has too many members to be parsed.
+// Stored objects need this check, because an import does not validate them.
+func checkMembers(what string, object []byte) error {
+	n := 0
+	for range jsontext.Members(object) {
+		if n++; n > maxMembers {
+			return fault.New(fault.IllegalArgument, "%s must have at most %d properties", what, maxMembers)
+		}
+	}
+	return nil
+}
 
 // textOf returns the value of a property, or "" if it is absent or not a string.
 func textOf(properties jsontext.Fields, name string) string {

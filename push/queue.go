@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // appQueue holds the in-memory delivery state of one application on the leader of its partition.
@@ -64,6 +65,9 @@ func (b *claimSet) release(deliveries ...deliveryKey) {
 	defer b.mu.Unlock()
 	for _, at := range deliveries {
 		delete(b.deliveries, at)
+	}
+	if len(b.deliveries) == 0 {
+		b.deliveries = map[deliveryKey]struct{}{} // A map never shrinks.
 	}
 }
 
@@ -186,7 +190,7 @@ func (l *appQueue) setRejection(notification entity.Seq, why string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if _, ok := l.mu.rejections[notification]; ok || len(l.mu.rejections) < maxRejections {
-		l.mu.rejections[notification] = why
+		l.mu.rejections[notification] = fault.Ellipsize(why, 512)
 	}
 }
 

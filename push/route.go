@@ -88,6 +88,9 @@ func (r *route) payloadOf(n *storedNotification) []byte {
 }
 
 func newRoute(e *entity.Entity, set provider.Set) (*route, error) {
+	if err := checkMembers("notifier", e.JSON); err != nil {
+		return nil, err
+	}
 	o, err := jsontext.ParseFields(e.JSON)
 	if err != nil {
 		return nil, fmt.Errorf("decode notifier %s: %w", e.ID, err)

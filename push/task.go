@@ -216,8 +216,8 @@ func (s *stepper) page() (items []command.NewDelivery, next []byte, err error) {
 	if s.task.Attempts >= maxUncaught && strings.HasPrefix(s.task.LastError, string(fault.QuotaExceeded)+":") {
 		return nil, nil, fault.New(fault.QuotaExceeded, "the application's storage quota allows no more deliveries in progress")
 	}
-	if s.notif.pathQuery == nil {
-		return nil, nil, nil
+	if s.notif.pathQuery == nil || s.notif.payloadsErr != nil {
+		return nil, nil, s.notif.payloadsErr
 	}
 	err = s.view(func(v *storage.View) error {
 		routes, err := routesOf(v, s.task.App, s.notif, s.cfg.Providers)

@@ -41,8 +41,8 @@ func VerbID(r Reader, app entity.AppID, name string) (entity.VerbID, bool, error
 	return entity.VerbID(number), ok, err
 }
 
-// VerbNames returns the names of all verbs of an application, keyed by ID.
-func VerbNames(v *View, app entity.AppID) (list map[entity.VerbID]string, err error) {
+// VerbNames returns the names of the wanted verbs of an application, keyed by ID.
+func VerbNames(v *View, app entity.AppID, wanted map[entity.VerbID]bool) (list map[entity.VerbID]string, err error) {
 	it, err := v.Scan(keys.NameRange(v.Partition(), app, keys.Verbs))
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func VerbNames(v *View, app entity.AppID) (list map[entity.VerbID]string, err er
 		if !ok || size != len(it.Value()) || n == 0 || n > 1<<32-1 {
 			return nil, fault.New(fault.Corrupt, "partition %d: malformed dictionary entry at key %x", v.Partition(), it.Key())
 		}
-		if text != "" {
+		if text != "" && wanted[entity.VerbID(n)] {
 			list[entity.VerbID(n)] = text
 		}
 	}

@@ -131,9 +131,14 @@ func ReadCollection(r Reader, app entity.AppID, name string) (Collection, bool, 
 	return c, true, nil
 }
 
+// maxCollectionListBytes limits the result of [Collections], in which each collection takes the
+// length of its name plus collectionBytes.
+const maxCollectionListBytes, collectionBytes = 8 << 20, 64
+
 // Collections returns the collections of an application, sorted by name. It omits dropped
-// collections.
+// collections. It returns a QueryTooCostly error if the list would take too much memory.
 func Collections(v *View, app entity.AppID) (list []Collection, err error) {
+	size := 0
 	it, err := v.Scan(keys.NameRange(v.Partition(), app, 0))
 	if err != nil {
 		return nil, err
@@ -152,7 +157,10 @@ func Collections(v *View, app entity.AppID) (list []Collection, err error) {
 			return nil, err
 		}
 		if ok && !c.Dropped {
-			list = append(list, c)
+			list, size = append(list, c), size+len(name)+collectionBytes
+		}
+		if size > maxCollectionListBytes {
+			return nil, fault.New(fault.QueryTooCostly, "list of collections exceeds %d bytes; drop some collections, such as %q", maxCollectionListBytes, name)
 		}
 	}
 	return list, it.Err()

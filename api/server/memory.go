@@ -128,6 +128,7 @@ func (b MemoryBudget) ScalePools(sc *Config) {
 	// Running requests use memory that no pool counts, so their number follows the whole budget.
 	sc.API.Handlers = max(int(int64(sc.API.Handlers)*min(b.Bytes, maxBudget)/referenceBudget), sc.API.Handlers/4)
 
+	sc.Transfer.MaxSteps = int(b.scale(int64(sc.Transfer.MaxSteps), 2))
 	sc.API.WindowsBytes = b.scale(sc.API.WindowsBytes, 4)
 	sc.Validation.CacheBytes = int(b.scale(int64(sc.Validation.CacheBytes), 4))
 	sc.Sites.CacheBytes = b.scale(sc.Sites.CacheBytes, 4)

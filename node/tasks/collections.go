@@ -2,7 +2,6 @@ package tasks
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -115,14 +115,7 @@ func startOrphanWalk(view *storage.View, app entity.AppID, w *entity.Walk) (none
 // isOrphanedRole reports whether e is a role scoped to a group that no longer exists. The result
 // cannot become stale, because a deleted group cannot gain roles.
 func isOrphanedRole(view *storage.View, app entity.AppID, e *entity.Entity) (bool, error) {
-	var role map[string]json.RawMessage
-	var name string
-	if err := json.Unmarshal(e.JSON, &role); err != nil {
-		return false, fault.Wrap(err, fault.Corrupt, "role %s contains invalid JSON", e.ID)
-	}
-	if json.Unmarshal(role["name"], &name) != nil {
-		return false, nil
-	}
+	name, _ := jsontext.FindText(e.JSON, "name")
 	id, _, scoped := strings.Cut(name, ":")
 	group, isID := entity.ParseID(id)
 	if !scoped || !isID {

@@ -99,7 +99,7 @@ func NewClient(cfg Config, opt ClientOptions) *Client {
 	}
 	t := &http.Transport{
 		Proxy:                  nil, // Ignore proxy environment variables, which could divert credentials.
-		DialContext:            dialForRequest(dialer),
+		DialContext:            TrackDials(dialForRequest(dialer)),
 		TLSClientConfig:        tlsConfig,
 		TLSHandshakeTimeout:    cfg.Timeout,
 		ForceAttemptHTTP2:      true,
@@ -146,7 +146,7 @@ func (c *Client) Reconnect() {
 
 func (c *Client) roundTrip(req *http.Request) (*http.Response, error) {
 	// Call the transport directly, because an http.Client would follow redirects.
-	send := c.transport.RoundTrip
+	send := func(req *http.Request) (*http.Response, error) { return SendTracked(c.transport, req) }
 	if c.h2 != nil {
 		send = c.h2.roundTrip
 	}

@@ -49,7 +49,7 @@ func (s *Service) Apply(req *wire.Request, app *directory.Application, text []by
 		return nil, err
 	}
 	res := &Result{Unmanaged: t.keepUnmanaged(st, o.Prune), Warnings: t.warnings}
-	if err := req.Compute(memoryFactor*(st.bytes+len(text)), func() error { res.Changes = t.diff(st); return nil }); err != nil {
+	if err := req.Compute(memoryFactor*(st.bytes+len(text)), func() (err error) { res.Changes, err = t.diff(st); return err }); err != nil {
 		return nil, err
 	}
 	op, err := t.command(req, st, o.By)
@@ -129,7 +129,7 @@ func (t *target) targets(collection string) bool {
 }
 
 // diff returns the changes from the stored configuration to the target.
-func (t *target) diff(st *state) []Change {
+func (t *target) diff(st *state) ([]Change, error) {
 	for name := range t.Collections {
 		if entity.IsBuiltIn(name) && st.Collections[name] == nil { // Built-in collections always exist.
 			st.Collections[name] = &Collection{}
@@ -143,7 +143,10 @@ func (t *target) diff(st *state) []Change {
 		path, _ := jsontext.FindText(group.JSON, "path")
 		d.changes = append(d.changes, Change{Path: "groups." + path, To: path})
 	}
-	return d.changes
+	if d.pathBytes > maxPathBytes {
+		return nil, invalid("paths of the changes exceed %d bytes; apply the configuration in several steps", maxPathBytes)
+	}
+	return d.changes, nil
 }
 
 func (t *target) enablesNameKeys(st *state) bool {

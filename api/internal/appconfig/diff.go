@@ -38,11 +38,16 @@ func members(object json.RawMessage) map[string]json.RawMessage {
 	return all
 }
 
+// maxPathBytes limits the total size of the paths of all changes, as JSON. Each path repeats the
+// names of its parents, so the size of the documents does not limit it.
+const maxPathBytes = 4 << 20
+
 // differ computes the changes between two documents.
 type differ struct {
-	st      *state
-	target  *target
-	changes []Change
+	st        *state
+	target    *target
+	changes   []Change
+	pathBytes int // the comparison stops when this exceeds maxPathBytes
 }
 
 // isContainer reports whether the changes within the object at a path are reported individually.
@@ -72,7 +77,7 @@ func (d *differ) compare(path []string, from, to json.RawMessage) {
 		}
 		return
 	}
-	if equal(from, to) {
+	if d.pathBytes > maxPathBytes || equal(from, to) {
 		return
 	}
 	change := Change{Path: strings.Join(path, "."), Destructive: d.isDestructive(path, from, to)}
@@ -82,6 +87,7 @@ func (d *differ) compare(path []string, from, to json.RawMessage) {
 	if to != nil {
 		change.To = to
 	}
+	d.pathBytes += len(mustMarshal(change.Path))
 	d.changes = append(d.changes, change)
 }
 

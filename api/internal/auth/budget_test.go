@@ -2,6 +2,7 @@ package auth
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -54,5 +55,26 @@ func TestOrdinaryPermissionsStayWithinBudget(t *testing.T) {
 		if path := []string{"things7", entity.NewID().String()}; !access.May(Put, path) || !access.MayAt(Get, Literal(path)) {
 			t.Fatal(access.DenialError())
 		}
+	}
+}
+
+func TestSetFitsItsCharge(t *testing.T) {
+	var before, after runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&before)
+	var list []*Permission
+	for i := range MaxGranteeSize / 4 {
+		p, err := ParsePermission(fmt.Sprintf("a%[1]d,b%[1]d,c%[1]d,d%[1]d", i))
+		if err != nil {
+			t.Fatal(err)
+		}
+		list = append(list, p)
+	}
+	set := NewSet(list)
+	runtime.GC()
+	runtime.ReadMemStats(&after)
+	runtime.KeepAlive(set)
+	if n := (int(after.HeapAlloc) - int(before.HeapAlloc)) / MaxGranteeSize; n > UnitBytes {
+		t.Errorf("a unit takes %d bytes, want at most %d", n, UnitBytes)
 	}
 }

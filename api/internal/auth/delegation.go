@@ -2,7 +2,6 @@ package auth
 
 import (
 	"iter"
-	"maps"
 	"math/bits"
 
 	"github.com/trellisdb/trellis/api/schema"
@@ -61,23 +60,9 @@ func (a *Access) covers(op Op, given *pattern, self bool) bool {
 // patterns returns an iterator over all patterns in the index.
 func (o *opIndex) patterns() iter.Seq[*pattern] {
 	return func(yield func(*pattern) bool) {
-		all := func(list []*pattern) bool {
+		for _, list := range [...][]*pattern{o.rest, o.sorted} {
 			for _, p := range list {
 				if !yield(p) {
-					return false
-				}
-			}
-			return true
-		}
-		if !all(o.rest) {
-			return
-		}
-		for b := range maps.Values(o.first) {
-			if !all(b.rest) {
-				return
-			}
-			for list := range maps.Values(b.second) {
-				if !all(list) {
 					return
 				}
 			}

@@ -152,17 +152,12 @@ func (s *Set) grantsAt(op Op, p *elementLookup, caller Caller) bool {
 		}
 		return false
 	}
-	if b := o.first[p.first]; b != nil {
-		for _, second := range p.seconds {
-			if any(b.second[second]) {
-				return true
-			}
-		}
-		if any(b.rest) {
+	for _, second := range p.seconds {
+		if any(o.find(p.first, second)) {
 			return true
 		}
 	}
-	return any(o.rest)
+	return any(o.find(p.first, anySecond)) || any(o.rest)
 }
 
 // elementLookup holds path elements and the keys used to look them up in a [Set].

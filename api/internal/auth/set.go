@@ -1,7 +1,10 @@
 package auth
 
 import (
+	"cmp"
 	"math/bits"
+	"slices"
+	"sort"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/inflect"
@@ -15,17 +18,14 @@ type Set struct {
 	byOp       [4]opIndex // pattern index for each operation, by bit position
 }
 
-// opIndex holds the patterns of one operation.
+// opIndex holds the patterns of one operation. It has no maps, which would exceed [UnitBytes].
 type opIndex struct {
-	first map[string]*bucket
-	rest  []*pattern // patterns whose first segment is not a literal
+	sorted []*pattern // patterns whose first segment is a literal, ordered by their keys
+	rest   []*pattern // all other patterns
 }
 
-// bucket holds the patterns that start with the same collection.
-type bucket struct {
-	second map[string][]*pattern // patterns keyed by their literal second segment; single-segment patterns use the key ""
-	rest   []*pattern            // patterns whose second segment is not a literal
-}
+// anySecond is the key of a second segment that is not a literal.
+const anySecond = "*"
 
 // NewSet returns a set that contains the given permissions.
 func NewSet(permissions []*Permission) *Set {
@@ -41,6 +41,9 @@ func NewSet(permissions []*Permission) *Set {
 			}
 		}
 	}
+	for i := range s.byOp {
+		slices.SortFunc(s.byOp[i].sorted, func(a, b *pattern) int { return a.compareKeys(b.segments[0].canonical, b.secondKey()) })
+	}
 	return s
 }
 
@@ -53,23 +56,28 @@ func (o *opIndex) add(pat *pattern) {
 		o.rest = append(o.rest, pat)
 		return
 	}
-	if o.first == nil {
-		o.first = make(map[string]*bucket)
+	o.sorted = append(o.sorted, pat)
+}
+
+// secondKey returns the index key of the second segment, or "" if there is only one segment.
+func (pat *pattern) secondKey() string {
+	if len(pat.segments) == 1 {
+		return ""
 	}
-	b := o.first[segments[0].canonical]
-	if b == nil {
-		b = &bucket{second: make(map[string][]*pattern)}
-		o.first[segments[0].canonical] = b
+	return cmp.Or(pat.segments[1].literal, anySecond)
+}
+
+func (pat *pattern) compareKeys(first, second string) int {
+	if c := strings.Compare(pat.segments[0].canonical, first); c != 0 {
+		return c
 	}
-	if len(segments) > 1 && segments[1].literal == "" {
-		b.rest = append(b.rest, pat)
-		return
-	}
-	second := ""
-	if len(segments) > 1 {
-		second = segments[1].literal
-	}
-	b.second[second] = append(b.second[second], pat)
+	return strings.Compare(pat.secondKey(), second)
+}
+
+// find returns the patterns whose first two segments have the given keys.
+func (o *opIndex) find(first, second string) []*pattern {
+	tail := o.sorted[sort.Search(len(o.sorted), func(i int) bool { return o.sorted[i].compareKeys(first, second) >= 0 }):]
+	return tail[:sort.Search(len(tail), func(i int) bool { return tail[i].compareKeys(first, second) > 0 })]
 }
 
 // pathLookup holds a path and the keys used to look it up in a [Set].
@@ -96,10 +104,8 @@ func (s *Set) grants(op Op, p *pathLookup, caller Caller) bool {
 		return true
 	}
 	o := &s.byOp[bits.TrailingZeros8(byte(op))]
-	if b := o.first[p.first]; b != nil && (anyMatches(b.second[p.second], op, p, caller) || anyMatches(b.rest, op, p, caller)) {
-		return true
-	}
-	return anyMatches(o.rest, op, p, caller)
+	return anyMatches(o.find(p.first, p.second), op, p, caller) || anyMatches(o.find(p.first, anySecond), op, p, caller) ||
+		anyMatches(o.rest, op, p, caller)
 }
 
 func anyMatches(patterns []*pattern, op Op, p *pathLookup, caller Caller) bool {

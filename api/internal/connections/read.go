@@ -252,6 +252,10 @@ func writeMerged(c *entities.Call, v *storage.View, owners []Owner, r *relation,
 		n, _ := binary.Uvarint(position)
 		offset = int(n)
 	}
+	const seenBytes = 40 // memory for an entry of seen
+	if err := c.Req.ReservePage(seenBytes * offset); err != nil {
+		return err
+	}
 	seen, at := map[entity.ID]bool{}, ""
 	s := c.NewPageWriter(v, queryReq, resp, func(*schema.Type) string { return at })
 	found := &query.Page{}

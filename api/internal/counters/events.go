@@ -372,7 +372,6 @@ func (c *call) queue(p *entities.Params) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	messages := []byte{'['}
 	err = c.Read(func(v *storage.View) (err error) {
 		if queryReq.From, err = c.Source(v, c.Type); err != nil {
 			return err
@@ -386,19 +385,19 @@ func (c *call) queue(p *entities.Params) (*wire.Response, error) {
 		}
 		for i := range page.Rows {
 			e := &page.Rows[i].Entity
-			if i > 0 {
-				messages = append(messages, ',')
-			}
-			messages = appendMessage(messages, e)
 			last = e.ID.String()
 			e.JSON = withMessage(e.JSON)
 		}
-		return c.WritePage(v, resp, &queryReq, &query.Page{Rows: page.Rows})
+		if err := c.WritePage(v, resp, &queryReq, &query.Page{Rows: page.Rows}); err != nil {
+			return err
+		}
+		return resp.ListField("messages", len(page.Rows), func(dst []byte, i int) ([]byte, error) {
+			return appendMessage(dst, &page.Rows[i].Entity), nil
+		})
 	})
 	if err != nil {
 		return nil, err
 	}
-	resp.RawField("messages", append(messages, ']'))
 	if last != "" {
 		resp.Field("last", last)
 	}

@@ -15,6 +15,11 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
+const (
+	maxReportedName = 256  // length in bytes at which a name in a grant or warning is truncated
+	maxRuleWarnings = 1000 // maximum number of warnings about missing rules
+)
+
 // UnrestrictedCallers reports which kinds of callers have unrestricted access to an application
 // through the guest and default roles. The result contains "guests", "users", both or neither.
 func (d *Directory) UnrestrictedCallers(ctx context.Context, app entity.AppID) ([]string, error) {
@@ -62,7 +67,11 @@ func (d *Directory) AuditRules(ctx context.Context, app entity.AppID) (names, wa
 				names = append(names, all[i].Name)
 			}
 			for _, warning := range schema.OpenRuleWarnings(&s.Rules) {
-				warnings = append(warnings, "collection "+all[i].Name+": "+warning)
+				if len(warnings) < maxRuleWarnings {
+					warnings = append(warnings, "collection "+fault.Ellipsize(all[i].Name, maxReportedName)+": "+warning)
+				} else if len(warnings) == maxRuleWarnings {
+					warnings = append(warnings, "further warnings about missing rules are omitted")
+				}
 			}
 		}
 		return nil
@@ -234,7 +243,7 @@ func (w *grantWalk) membership(key []byte) error {
 			if err != nil {
 				return err
 			}
-			w.name = text(record, "name")
+			w.name = fault.Ellipsize(text(record, "name"), maxReportedName)
 		}
 	}
 	e, found, err := storage.ReadEntity(w.v, w.app, far.Collection, far.Seq)
@@ -262,5 +271,5 @@ func grantFor(collection string, e *entity.Entity) (Grant, error) {
 		return Grant{}, err
 	}
 	typ := schema.Default(collection)
-	return Grant{Type: typ.Name, UUID: e.ID.String(), Name: text(record, typ.Aliases[0])}, nil
+	return Grant{Type: typ.Name, UUID: e.ID.String(), Name: fault.Ellipsize(text(record, typ.Aliases[0]), maxReportedName)}, nil
 }

@@ -146,10 +146,14 @@ func queryToken(collection string, p *entities.Params) (pathToken, error) {
 	case q.Where != nil || q.Direct != nil:
 		token.Query = strings.TrimSpace(p.Text())
 	}
-	if len(token.Query) > maxTargetQuery {
-		return pathToken{}, fault.New(fault.IllegalArgument, "target query must be at most %d bytes long (got %d)", maxTargetQuery, len(token.Query))
+	return token, checkQuerySize(token.Query)
+}
+
+func checkQuerySize(text string) error {
+	if len(text) > maxTargetQuery {
+		return fault.New(fault.IllegalArgument, "target query must be at most %d bytes long (got %d)", maxTargetQuery, len(text))
 	}
-	return token, nil
+	return nil
 }
 
 // maxTargetQuery is the maximum size, in bytes, of a query that selects a notification's

@@ -284,8 +284,11 @@ func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (notifiers []
 		if err != nil {
 			return nil, err
 		}
-		// A notifier has many spellings, but the view charges for it only once.
+		// A notifier has many spellings, but is kept only once.
 		if found && !seen[n.Seq] {
+			if err := c.Req.ReserveLoaded(&n); err != nil {
+				return nil, err
+			}
 			seen[n.Seq] = true
 			notifiers = append(notifiers, n)
 		}

@@ -132,6 +132,9 @@ func parseTarget(pathQuery []byte) (steps []step, by query.Viewer, err error) {
 // because the position at which to resume reading its results can then be saved in a few bytes.
 // The result does not depend on the index settings, which can change before the query runs.
 func targetQuery(text string) (*ql.Query, error) {
+	if err := checkQuerySize(text); err != nil { // An import can store any target.
+		return nil, err
+	}
 	q, err := entities.ParseQuery(text)
 	if err != nil {
 		return nil, err
@@ -313,6 +316,10 @@ func (w *walk) page(i int, typ *schema.Type, col entity.CollectionID, owner enti
 	if i == len(w.steps)-1 {
 		req.Limit = min(w.limit-len(w.found), entities.MaxLimit)
 		req.Transient = true // The devices that are kept are reserved by visit.
+		// A task has no page budget. A list of names has no cursor, so its page must not end early.
+		if wire.PagesIn(w.ctx) == nil && s.query.Direct == nil {
+			req.HasCapacity = func(_, bytes int) bool { return bytes <= maxWalkBytes }
+		}
 	} else {
 		req.OmitJSON = true
 	}

@@ -20,3 +20,9 @@ func TestLongTargetIsRejectedWithoutDecodingIt(t *testing.T) {
 		t.Errorf("allocated %d bytes and returned %v, want at most 2 MiB and an error", n, err)
 	}
 }
+
+func TestStoredTargetQueryIsLimited(t *testing.T) {
+	if _, err := targetQuery("a=1" + strings.Repeat(" or a=1", maxTargetQuery/7) + " or a=1"); err == nil || !strings.Contains(err.Error(), "bytes long") {
+		t.Errorf("got %v, want an error about the length", err)
+	}
+}

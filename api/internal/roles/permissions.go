@@ -128,9 +128,14 @@ func (h *Handlers) addPermissions(c *entities.Call, o *connections.Owner, held, 
 func removePermissions(c *entities.Call, o *connections.Owner, held, permissions []string) error {
 	byForm := groupByCanonicalForm(held)
 	op := command.SetPermissions{Collection: o.Type().Collection, Owner: o.ID()}
-	missing := ""
+	missing, seen := "", map[string]bool{}
 	for _, text := range permissions {
-		stored := byForm[canonicalForm(text)]
+		form := canonicalForm(text)
+		if seen[form] { // A form can have many stored spellings.
+			continue
+		}
+		seen[form] = true
+		stored := byForm[form]
 		if stored == nil {
 			missing = strings.ToLower(strings.TrimSpace(text))
 			stored = []string{missing}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"hash"
 	"io"
+	"math"
 	"slices"
 	"strings"
 
@@ -25,8 +26,10 @@ const (
 	maxEntries = 2 * maxFiles
 	// entryBytes is the allowance for the headers and padding of each entry of an archive.
 	entryBytes = 4 << 10
+	// maxHeaderBytes limits the headers of one entry, which take many times their size when parsed.
+	maxHeaderBytes = 128 << 10
 	// packerBytes is the approximate memory use of a packer's buffers, compressor and decompressor,
-	// including the largest header that package tar accepts.
+	// including the largest header.
 	packerBytes = 3 << 20
 )
 
@@ -41,6 +44,7 @@ type budget interface {
 type packer struct {
 	budget  budget
 	archive *tar.Reader
+	source  io.LimitedReader // input of archive; limited only while headers are read
 	inputs  []*limitedReader // the archive before and after decompression
 	limit   int64            // maximum size of the blob
 
@@ -109,18 +113,19 @@ func newPacker(b budget, archive io.Reader, limit int64) (*packer, error) {
 		p.inputs = append(p.inputs, r)
 		return r
 	}
+	p.archive = tar.NewReader(noEOF{&p.source})
 	buffered := bufio.NewReaderSize(bound(archive), packChunkBytes)
 	if magic, err := buffered.Peek(2); err != nil {
 		return nil, archiveError(err)
 	} else if string(magic) != "\x1f\x8b" {
-		p.archive = tar.NewReader(noEOF{buffered})
+		p.source.R = buffered
 		return p, nil
 	}
 	z, err := gzip.NewReader(buffered)
 	if err != nil {
 		return nil, archiveError(err)
 	}
-	p.archive = tar.NewReader(noEOF{bound(z)})
+	p.source.R = bound(z)
 	return p, nil
 }
 
@@ -161,7 +166,12 @@ func (p *packer) errTooLarge() error {
 
 // nextFile processes the next header of the archive.
 func (p *packer) nextFile() error {
+	p.source.N = maxHeaderBytes
 	h, err := p.archive.Next()
+	if p.source.N == 0 {
+		return fault.New(fault.RequestTooLarge, "archive has too many bytes of headers for one entry (maximum %d)", maxHeaderBytes)
+	}
+	p.source.N = math.MaxInt64
 	if errors.Is(err, io.EOF) {
 		return p.finish()
 	}

@@ -68,11 +68,15 @@ type Config struct {
 	MaxExports  int           // maximum number of concurrent streamed exports per node; one organization may use at most half
 	MaxDuration time.Duration // time limit for a streamed export; deleted data stays on disk while an export runs
 	FileBytes   int           // approximate size of each exported file, in bytes; the file is buffered in memory
+	// MaxSteps is the maximum number of concurrent import and export steps per node, each of which
+	// buffers a file or a row. One organization may use at most half. The worker pool does not limit
+	// them, because they give up their slot while they wait for an object store.
+	MaxSteps int
 }
 
 // DefaultConfig returns the default configuration, which has no object store.
 func DefaultConfig() Config {
-	return setting.WithDefaults(Config{MaxExports: 8, MaxDuration: 2 * time.Hour, FileBytes: 8 << 20})
+	return setting.WithDefaults(Config{MaxExports: 8, MaxSteps: 8, MaxDuration: 2 * time.Hour, FileBytes: 8 << 20})
 }
 
 // Handlers serves exports and imports and runs the steps of their tasks. It is safe for concurrent
@@ -97,7 +101,7 @@ type Handlers struct {
 // New returns the export and import handlers.
 func New(cfg Config, cluster Cluster, dir Directory, data Data, apps Settings, engine *query.Engine, schemas *validation.Validator) *Handlers {
 	return &Handlers{
-		exportSlots: fairshare.NewPool(int64(cfg.MaxExports)), stepSlots: fairshare.NewPool(maxConcurrentSteps),
+		exportSlots: fairshare.NewPool(int64(cfg.MaxExports)), stepSlots: fairshare.NewPool(int64(cfg.MaxSteps)),
 		cfg: cfg, cluster: cluster, dir: dir, data: data, apps: apps, engine: engine, schemas: schemas,
 	}
 }

@@ -24,7 +24,7 @@ func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) 
 		if len(seed) == 0 {
 			return nil
 		}
-		ops, err := extendBatch[settings](b, line.Number, 0, limit{items: batchSettings})
+		ops, err := extendBatch[settings](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
 		if err == nil {
 			*ops = append(*ops, seed...)
 		}
@@ -79,7 +79,7 @@ func (p *planner) addCollectionModel(b *batch, line *transfer.Line, typ *schema.
 	if unused && put.Rules != nil || !keeps && (declared != nil || !p.o.replace) {
 		change.Changed = command.AllModelFields
 	}
-	op, err := extendBatch[command.Configure](b, line.Number, 0, limit{items: batchSettings})
+	op, err := extendBatch[command.Configure](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
 	if err == nil {
 		op.Collections = append(op.Collections, change)
 	}

@@ -26,6 +26,7 @@ import (
 const (
 	batchSettings   = 32
 	batchEntities   = 300
+	settingsBytes   = 2 << 20   // maximum bytes of settings, unless the batch is a single item
 	batchBytes      = 512 << 10 // maximum bytes of data, unless the batch is a single item
 	batchEdges      = 500
 	batchActivities = command.MaxDelivered // maximum number of activities across all feeds
@@ -137,6 +138,9 @@ func (p *planner) next() (*batch, error) {
 	}
 	return b, err
 }
+
+// lineBytes returns the size of the current line.
+func (p *planner) lineBytes() int { return int(p.afterLine.Offset - p.at.Position.Offset) }
 
 // fill adds lines to a new batch until it is full.
 func (p *planner) fill() (*batch, error) {
@@ -351,7 +355,7 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 		}
 		op = put
 	}
-	ops, err := extendBatch[settings](b, line.Number, 0, limit{items: batchSettings})
+	ops, err := extendBatch[settings](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
 	if err == nil {
 		*ops = append(*ops, op)
 	}

@@ -92,7 +92,7 @@ func (p *planner) restoreCollection(b *batch, line *transfer.Line, typ *schema.T
 			return false, err
 		}
 	}
-	op, err := extendBatch[command.Configure](b, line.Number, 0, limit{items: batchSettings})
+	op, err := extendBatch[command.Configure](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
 	if err == nil {
 		op.Restore, op.Collections = true, append(op.Collections, change)
 	}
@@ -371,6 +371,9 @@ func (t *restoreTarget) lockOthers(b *batch, reason string, exposes func(collect
 				return nil, err
 			} else if exposed {
 				ops = append(ops, command.PutSettings{Collection: c.Name, Task: entity.NewID(), By: "import", Rules: lockedRules()})
+				if len(b.warnings) >= maxErrors {
+					continue
+				}
 				b.warnings = append(b.warnings, fmt.Sprintf("collection %s is not in the export and was locked, because %s; its rules were %s",
 					c.Name, reason, cmp.Or(string(transfer.SettingsOf(&s).Rules), "null")))
 			}
@@ -470,7 +473,7 @@ func (t *restoreTarget) conflictWarnings(v *storage.View, s *entity.Settings, op
 }
 
 // namesakes returns stored entities that have a unique value of an object or, if names are unique
-// per owner, its owner and name. s holds the settings of the collection.
+// per owner, its owner and name. It omits their JSON. s holds the settings of the collection.
 func namesakes(v *storage.View, app entity.AppID, s *entity.Settings, rules *command.Rules, object []byte) (list []entity.Entity, err error) {
 	c, exists, err := storage.ReadCollectionID(v, app, rules.Collection)
 	if err != nil || !exists {
@@ -478,6 +481,7 @@ func namesakes(v *storage.View, app entity.AppID, s *entity.Settings, rules *com
 	}
 	add := func(e entity.Entity, found bool, failed error) {
 		if err = cmp.Or(err, failed); found {
+			e.JSON = nil
 			list = append(list, e)
 		}
 	}

@@ -29,12 +29,6 @@ func (h *Handlers) Tasks() []background.Kind {
 	}
 }
 
-// maxConcurrentSteps is the maximum number of import and export tasks on a node that may access
-// object stores at the same time. One organization may use at most half of this number. A separate
-// limit is needed because these tasks give up their slot in the worker pool while they wait for a
-// store, which may be arbitrarily slow. Each running export buffers one file in memory.
-const maxConcurrentSteps = 16
-
 // sealedJob is the credential kind under which Directory.Seal encrypts the state of an import or
 // export task.
 const sealedJob byte = 'j'

@@ -177,7 +177,8 @@ func sign(secrets []string, id, timestamp string, body []byte) (string, error) {
 			return "", errors.New("malformed webhook secret")
 		}
 		mac := hmac.New(sha256.New, key)
-		_, _ = fmt.Fprintf(mac, "%s.%s.%s", id, timestamp, body) // Writing to a hash never returns an error.
+		_, _ = fmt.Fprintf(mac, "%s.%s.", id, timestamp) // Writing to a hash never returns an error.
+		_, _ = mac.Write(body)
 		signatures[i] = "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))
 	}
 	return strings.Join(signatures, " "), nil

@@ -63,7 +63,7 @@ func (p *Provider) Open(n provider.Notifier) (provider.Sender, error) {
 		if err != nil {
 			return nil, fmt.Errorf("open Apple notifier: %w", err)
 		}
-		opt.Certificate = &tls.Certificate{Certificate: pair.chain, PrivateKey: pair.key, Leaf: pair.leaf}
+		opt.Certificate = &tls.Certificate{Certificate: pair.chain, PrivateKey: pair.key} // A parsed Leaf can be large.
 		s.certificate = true
 	}
 	s.client = egress.NewClient(p.cfg.Egress(), opt)

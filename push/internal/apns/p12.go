@@ -74,6 +74,9 @@ func openP12(content []byte, password string) (*keyPair, error) {
 	return matchKeyPair(key, append([]*x509.Certificate{leaf}, others...))
 }
 
+// maxEntries limits the entries of a file's certificates that take far more memory when parsed.
+const maxEntries = 512
+
 // matchKeyPair finds the certificate that matches key, at any position in certificates, and uses it
 // as the leaf.
 func matchKeyPair(key any, certificates []*x509.Certificate) (*keyPair, error) {
@@ -90,7 +93,12 @@ func matchKeyPair(key any, certificates []*x509.Certificate) (*keyPair, error) {
 		return nil, errors.New("no certificate matches the private key")
 	}
 	p := &keyPair{leaf: certificates[at], key: key, chain: [][]byte{certificates[at].Raw}}
+	entries := 0
 	for i, c := range certificates {
+		entries += len(c.URIs) + len(c.Extensions) + len(c.Policies) + len(c.UnknownExtKeyUsage) + len(c.Subject.Names) + len(c.Issuer.Names)
+		if entries > maxEntries {
+			return nil, fmt.Errorf("certificates exceed %d names, extensions and policies", maxEntries)
+		}
 		if i != at {
 			p.chain = append(p.chain, c.Raw)
 		}

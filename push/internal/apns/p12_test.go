@@ -1,12 +1,15 @@
 package apns
 
 import (
+	"crypto/ed25519"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/asn1"
 	"io"
 	"log"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -126,6 +129,16 @@ func TestCertificateRejectedDuringHandshake(t *testing.T) {
 	for range 3 {
 		if got := sender.Send(t.Context(), provider.Message{Token: "ab12", Payload: payload}); got.Outcome != provider.Blocked || got.Code != "BadCertificate" {
 			t.Errorf("unexpected result: %+v", got)
+		}
+	}
+}
+
+func TestCertificateEntriesAreLimited(t *testing.T) {
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	for _, n := range []int{maxEntries, maxEntries + 1} {
+		_, err := matchKeyPair(key, []*x509.Certificate{{PublicKey: key.Public(), URIs: make([]*url.URL, n)}})
+		if (err != nil) != (n > maxEntries) {
+			t.Errorf("%d names: got the error %v", n, err)
 		}
 	}
 }

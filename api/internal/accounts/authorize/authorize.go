@@ -47,6 +47,9 @@ func checkAuthorization(c *accounts.Call, w *accounts.Authorization) (rejection 
 	return nil, nil
 }
 
+// maxRepeatedBytes limits the parameters that the sign-in form repeats for each provider.
+const maxRepeatedBytes = 8 << 10
+
 // requestError returns a message that describes why an authorization request is invalid, or "" if
 // it is valid. At an application's endpoint, the client ID must belong to that application or to
 // its organization.
@@ -58,6 +61,8 @@ func requestError(c *accounts.Call, w *accounts.Authorization) string {
 		}
 	}
 	switch {
+	case len(w.ClientID)+len(w.RedirectURI)+len(w.Scope)+len(w.State) > maxRepeatedBytes:
+		return "client_id, redirect_uri, scope and state must be at most 8 KiB in total"
 	case w.ResponseType != "" && w.ResponseType != "code":
 		return "response_type must be code"
 	case w.CodeChallenge == "" && w.CodeChallengeMethod == "":

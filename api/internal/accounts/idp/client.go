@@ -53,7 +53,7 @@ func newClient(cfg HTTP) (*client, error) {
 		// Ignore HTTP_PROXY and similar environment variables, which could divert tokens to a third
 		// party.
 		Proxy:                  nil,
-		DialContext:            dialer.DialContext,
+		DialContext:            egress.TrackDials(dialer.DialContext),
 		TLSClientConfig:        &tls.Config{RootCAs: cfg.RootCAs, MinVersion: tls.VersionTLS12},
 		TLSHandshakeTimeout:    cfg.Timeout,
 		ForceAttemptHTTP2:      true,
@@ -92,7 +92,7 @@ type limitedTransport struct{ *http.Transport }
 
 // RoundTrip implements [http.RoundTripper].
 func (b limitedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	resp, err := b.Transport.RoundTrip(req)
+	resp, err := egress.SendTracked(b.Transport, req)
 	if err == nil {
 		resp.Body = &limitedBody{ReadCloser: resp.Body, left: maxDocumentBytes}
 	}

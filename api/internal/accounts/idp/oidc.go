@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/big"
 	"net/url"
 	"slices"
 	"strings"
@@ -289,6 +290,8 @@ const (
 	maxKeys    = 32
 	maxRSABits = 8192 // maximum RSA key size, in bits; larger keys make signature verification too expensive
 	maxKeyName = 1024 // maximum combined length of a key's ID and algorithm name, in bytes
+
+	maxKeyBytes = 16 << 10 // maximum size of a key's JSON, whose certificates grow when parsed
 )
 
 func readKeys(body []byte) ([]jose.JSONWebKey, error) {
@@ -302,11 +305,14 @@ func readKeys(body []byte) ([]jose.JSONWebKey, error) {
 	for _, raw := range set.Keys[:min(len(set.Keys), 2*maxKeys)] {
 		var key jose.JSONWebKey
 		// Ignore unsupported keys (RFC 7517, section 5).
-		if json.Unmarshal(raw, &key) != nil || !key.IsPublic() || key.Use == "enc" || len(key.KeyID)+len(key.Algorithm) > maxKeyName {
+		if len(raw) > maxKeyBytes || json.Unmarshal(raw, &key) != nil || !key.IsPublic() || key.Use == "enc" || len(key.KeyID)+len(key.Algorithm) > maxKeyName {
 			continue
 		}
-		if long, ok := key.Key.(*rsa.PublicKey); ok && long.N.BitLen() > maxRSABits {
-			continue
+		if long, ok := key.Key.(*rsa.PublicKey); ok {
+			if long.N.BitLen() > maxRSABits {
+				continue
+			}
+			long.N = new(big.Int).Set(long.N) // Free the space of leading zeros.
 		}
 		// Drop the key's certificates, which are never used.
 		key = jose.JSONWebKey{Key: key.Key, KeyID: key.KeyID, Algorithm: key.Algorithm}

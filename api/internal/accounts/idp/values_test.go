@@ -1,6 +1,7 @@
 package idp
 
 import (
+	"crypto/rsa"
 	"errors"
 	"fmt"
 	"net/http"
@@ -23,5 +24,17 @@ func TestResponseValuesAreLimited(t *testing.T) {
 	defer c.close()
 	if _, err := c.get(t.Context(), at, "", maxDocumentBytes); !errors.Is(err, errTooLong) {
 		t.Errorf("got %v, want %v", err, errTooLong)
+	}
+}
+
+func TestKeysAreLimited(t *testing.T) {
+	padded := func(n int) []byte {
+		return []byte(`{"keys":[{"kty":"RSA","e":"AQAB","n":"` + strings.Repeat("A", n) + strings.Repeat("_", 344) + `"}]}`)
+	}
+	if _, err := readKeys(padded(maxKeyBytes)); err == nil {
+		t.Error("an oversized key was accepted")
+	}
+	if keys, err := readKeys(padded(maxKeyBytes / 2)); err != nil || cap(keys[0].Key.(*rsa.PublicKey).N.Bits()) > 100 {
+		t.Errorf("the key was rejected or kept its leading zeros: %v", err)
 	}
 }

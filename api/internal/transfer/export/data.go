@@ -54,7 +54,7 @@ func (e *exporter) data(c entity.CollectionID, owner *entity.Entity) (err error)
 		if err != nil {
 			return fmt.Errorf("export file of entity %s: %w", owner.ID, err)
 		}
-		e.w.Data(e.names[c], &line)
+		e.w.Data(e.quotedName(c), &line)
 		e.at.Chunk++
 	}
 	e.at.Blob, e.at.Chunk = entity.ID{}, 0

@@ -41,11 +41,8 @@ func (o *edgeHeap) Pop() any {
 // edges writes all edges in sequence number order. Because edges are not stored in that order, it
 // scans them repeatedly. Each scan selects as many of the oldest unwritten edges as the memory
 // limit allows.
-func (e *exporter) edges() error {
-	verbs, err := storage.VerbNames(e.view, e.App)
-	if err != nil {
-		return err
-	}
+func (e *exporter) edges() (err error) {
+	var verbs map[entity.VerbID]string
 	ids := e.entityIDs()
 	for more := true; more; {
 		var next []edge
@@ -56,6 +53,11 @@ func (e *exporter) edges() error {
 			if err := e.checkLimits(); err != nil {
 				return err
 			}
+			if _, loaded := verbs[next[i].verb]; !loaded {
+				if verbs, err = e.verbsOf(next[i:]); err != nil {
+					return err
+				}
+			}
 			if err := e.edge(ids, verbs, &next[i]); err != nil {
 				return err
 			}
@@ -63,6 +65,18 @@ func (e *exporter) edges() error {
 		}
 	}
 	return e.w.Err()
+}
+
+// maxVerbs is the maximum number of verb names that an export holds at a time.
+const maxVerbs = 10_000
+
+// verbsOf returns the names of the first maxVerbs distinct verbs of the edges.
+func (e *exporter) verbsOf(edges []edge) (map[entity.VerbID]string, error) {
+	wanted := map[entity.VerbID]bool{}
+	for i := 0; i < len(edges) && len(wanted) < maxVerbs; i++ {
+		wanted[edges[i].verb] = true
+	}
+	return storage.VerbNames(e.view, e.App, wanted)
 }
 
 // oldestEdges returns the next batch of edges after the given sequence number, in order, and
@@ -114,7 +128,7 @@ func (e *exporter) edge(ids *entityIDs, verbs map[entity.VerbID]string, one *edg
 	if err != nil || !ok {
 		return err
 	}
-	e.w.Edge(member, e.names[one.source.Collection], from, transfer.MustMarshal(verb), e.names[one.target.Collection], to)
+	e.w.Edge(member, e.quotedName(one.source.Collection), from, transfer.MustMarshal(verb), e.quotedName(one.target.Collection), to)
 	return nil
 }
 
@@ -134,7 +148,7 @@ func (ids *entityIDs) of(end entity.End) (entity.ID, bool, error) {
 	if id, ok := ids.known[end]; ok {
 		return id, true, nil
 	}
-	if ids.e.names[end.Collection] == nil {
+	if ids.e.names[end.Collection] == "" {
 		return entity.ID{}, false, nil
 	}
 	one, ok, err := storage.ReadEntity(ids.e.view, ids.e.App, end.Collection, end.Seq)

@@ -114,7 +114,7 @@ type exporter struct {
 	ctx      context.Context
 	view     *storage.View
 	w        *transfer.Writer
-	names    map[entity.CollectionID][]byte // collection names as quoted JSON strings
+	names    map[entity.CollectionID]string // unquoted, because escapes can take six times the memory
 	onlyID   entity.CollectionID            // ID of the collection Only, if it exists
 	at       Checkpoint
 	maxBytes int64  // size limit of the current file, in bytes
@@ -122,15 +122,17 @@ type exporter struct {
 	chunkBuf []byte // reusable buffer for one chunk of an attached file
 }
 
+func (e *exporter) quotedName(c entity.CollectionID) []byte { return transfer.MustMarshal(e.names[c]) }
+
 // application writes all lines between the header and the trailer.
 func (e *exporter) application() error {
 	collections, err := storage.Collections(e.view, e.App)
 	if err != nil {
 		return err
 	}
-	e.names = make(map[entity.CollectionID][]byte, len(collections))
+	e.names = make(map[entity.CollectionID]string, len(collections))
 	for i := range collections {
-		e.names[collections[i].ID] = transfer.MustMarshal(collections[i].Name)
+		e.names[collections[i].ID] = collections[i].Name
 	}
 	if collections, err = e.withoutDropping(collections); err != nil {
 		return err
@@ -324,7 +326,7 @@ func (e *exporter) entity(c *storage.Collection, it, grants *storage.Iterator) e
 			return err
 		}
 	}
-	e.w.Entity(e.names[c.ID], &one, permissions, credentials)
+	e.w.Entity(e.quotedName(c.ID), &one, permissions, credentials)
 	e.at.Collection, e.at.Seq = c.Name, one.Seq
 	if one.Blob.IsZero() || e.NoData {
 		return nil

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -19,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/goldentest"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
@@ -230,5 +232,23 @@ func TestSettingsOfFirstFileAreLimited(t *testing.T) {
 	_, _, err := export.WriteNext(t.Context(), populatedView(t), options(), export.Checkpoint{}, transfer.NewWriter(&bytes.Buffer{}), -16<<20)
 	if err == nil || !strings.Contains(err.Error(), "use a streamed export") {
 		t.Errorf("got %v, want an error about the size of the settings", err)
+	}
+}
+
+func TestListOfCollectionsIsLimited(t *testing.T) {
+	state := storagetest.Open(t, storagetest.NewDisk()).State()
+	machine, err := raftfsm.Open(raftfsm.Config{Partition: partition, State: state, DedupEntries: 100, Halt: func(err error) { t.Errorf("halted: %v", err) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range 8000 {
+		op := command.CreateEntities{Rules: command.Rules{Collection: fmt.Sprintf("c%01000ds", i), Type: "c"}}
+		entry := commandtest.Entry(command.Command{App: app, Time: 1000, Request: command.RequestID{1, byte(i), byte(i >> 8)}, Op: op})
+		machine.Apply(&raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogCommand, Data: entry})
+	}
+	view := state.View(partition)
+	defer view.Close()
+	if err := export.Write(t.Context(), view, options(), transfer.NewWriter(io.Discard)); !fault.Is(err, fault.QueryTooCostly) {
+		t.Errorf("got %v, want %s", err, fault.QueryTooCostly)
 	}
 }

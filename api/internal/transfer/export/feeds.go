@@ -102,7 +102,7 @@ func (f *feedWriter) flush() error {
 		if f.list == keys.Outbox {
 			f.line.List = transfer.ListOutbox
 		}
-		f.e.w.Feed(f.e.names[f.owner.Collection], &f.line)
+		f.e.w.Feed(f.e.quotedName(f.owner.Collection), &f.line)
 	}
 	f.line.Activities = f.line.Activities[:0]
 	return f.e.w.Err()

@@ -176,6 +176,7 @@ func (w *Writer) appendCells(dst []byte) []byte {
 		}
 		dst = append(append(dst, cell...), separator)
 	}
+	clear(w.cells) // Free the cells before the caller waits for its client.
 	dst[len(dst)-1] = '\n'
 	return dst
 }
