@@ -2,6 +2,7 @@ package query
 
 import (
 	"cmp"
+	"maps"
 
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -9,6 +10,10 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
+
+// maxCachedBytes is the value of meter.cached above which a search discards the state of the
+// collections that have no matcher. Failing instead could reveal a connection to a hidden entity.
+const maxCachedBytes = 4 << 20
 
 // collectionState holds the data that a search needs for one of the collections that it reads.
 type collectionState struct {
@@ -19,6 +24,7 @@ type collectionState struct {
 	// invalid is the reason why the query is invalid for this collection. It is reported at the first
 	// readable entity, because an earlier error would reveal a connection to a hidden one.
 	invalid error
+	cached  int // the collection's part of meter.cached
 
 	// The following fields are nil unless the read rule can hide entities from the viewer.
 	readRule *rule.Rule
@@ -37,6 +43,12 @@ func (p *collectionState) hidesAll() bool {
 func (s *search) collectionState(c entity.CollectionID) *collectionState {
 	if p, ok := s.parts[c]; ok {
 		return p
+	}
+	if s.meter.cached > maxCachedBytes {
+		maps.DeleteFunc(s.parts, func(_ entity.CollectionID, p *collectionState) bool { return p != nil && p.matcher == nil })
+		if s.meter.cached = 0; s.fail(s.meter.yield()) {
+			return nil
+		}
 	}
 	var p *collectionState
 	if from, ok := s.source(c); ok {
@@ -73,7 +85,28 @@ func (s *search) loadReadRule(p *collectionState) error {
 	if p.rule = r.Condition(&s.caller.Caller); p.rule != nil {
 		p.readRule = r
 	}
-	return nil
+	return s.cache(p, conditionSize(p.rule))
+}
+
+// cache accounts for data that was loaded into p. An error also fails the search.
+func (s *search) cache(p *collectionState, bytes int) error {
+	p.cached, s.meter.cached = p.cached+bytes, s.meter.cached+bytes
+	err := s.meter.reserve()
+	s.fail(err)
+	return err
+}
+
+// countingReader counts the bytes of the values that it returns.
+type countingReader struct {
+	storage.Reader
+	bytes int
+}
+
+// Get implements [storage.Reader].
+func (r *countingReader) Get(dst, key []byte) ([]byte, bool, error) {
+	value, ok, err := r.Reader.Get(dst, key)
+	r.bytes += len(value)
+	return value, ok, err
 }
 
 // checkQuery calls [checkVisible], [checkIndexed] and [checkExact] for the query and the collection
@@ -154,8 +187,9 @@ func (s *search) admit(c entity.CollectionID, e *entity.Entity) bool {
 // settings returns the result of [settingsFor] for p's collection, reading it on first use.
 func (s *search) settings(p *collectionState) (*entity.Settings, error) {
 	if p.settings == nil {
-		settings, err := storage.ReadSettings(s.view, s.req.App, p.from.ID)
-		if err != nil {
+		r := &countingReader{Reader: s.view}
+		settings, err := storage.ReadSettings(r, s.req.App, p.from.ID)
+		if err = cmp.Or(err, s.cache(p, r.bytes)); err != nil {
 			return nil, err
 		}
 		p.settings = settingsFor(s.req.Query, &settings)
@@ -172,7 +206,9 @@ func (s *search) matcher(c entity.CollectionID) *matcher {
 	}
 	if p.matcher == nil {
 		settings, err := s.settings(p)
-		if s.fail(err) || s.fail(s.meter.retain(conditionSize(p.condition))) {
+		size := p.cached + conditionSize(p.condition) + s.order.matcherSize()
+		s.meter.cached, p.cached = s.meter.cached-p.cached, 0
+		if s.fail(err) || s.fail(s.meter.retain(size)) {
 			return nil
 		}
 		p.matcher = &matcher{settings: settings, meter: &s.meter}

@@ -187,6 +187,12 @@ func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, res
 			e.counts.count(s, errors.Is(s.err, errTooCostly))
 			e.logSlow(s)
 		}
+		// The page refers to the search after its reservation ends, so keep only the fields that
+		// Page.Truncate needs.
+		*s = search{cfg: s.cfg, view: s.view, req: s.req, meter: s.meter, order: s.order, requestHash: s.requestHash}
+		if s.order != nil {
+			clear(s.order.collators)
+		}
 	}()
 	if page, err = s.execute(); err == nil && req.OmitJSON {
 		page.dropJSON()
@@ -468,6 +474,7 @@ func (s *search) positionOf(row *Row) ([]byte, error) {
 	}
 	l := s.matcher(row.Collection)
 	if l == nil {
+		s.fail(fault.New(fault.Overloaded, "failed to create a cursor; retry later"))
 		return nil, s.err
 	}
 	_, err := l.match(&row.Entity)

@@ -224,15 +224,18 @@ func (c *catalog) contains(n *ql.Contains) *term {
 	}
 	w := wordIndex{
 		property: p.name,
+		name:     p.name + " words",
 		words:    keys.AppendWords(nil, c.s.view.Partition(), c.s.req.App, c.c, p.id),
 		values:   keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.c, p.id),
 	}
 	if ql.HasWildcard(n.Text) {
 		return w.patternTerm(n.Text)
 	}
-	some := &term{kind: anyOf}
+	some, seen := &term{kind: anyOf}, map[string]bool{}
 	for _, part := range index.Parts(nil, n.Text) {
-		some.parts = append(some.parts, w.part(&part)...)
+		if !seen[part.Text] {
+			seen[part.Text], some.parts = true, append(some.parts, w.part(&part)...)
+		}
 	}
 	switch len(some.parts) {
 	case 0:
@@ -248,6 +251,7 @@ func (c *catalog) contains(n *ql.Contains) *term {
 // word is stored only in the ordered index; see [index.IsWord].
 type wordIndex struct {
 	property      string
+	name          string // name of the word index in query plans
 	words, values []byte // key prefixes of the word index and the ordered index
 }
 
@@ -265,7 +269,7 @@ func (w *wordIndex) part(part *index.Part) []*term {
 	for _, word := range slices.Compact(entries) {
 		run := keys.AppendWord(bytes.Clone(w.words), word)
 		inexact := run[len(run)-1] == truncatedEnd || len(part.Graphemes) > 1
-		all.parts = append(all.parts, &term{kind: atRun, leaf: &leaf{index: w.property + " words", run: run, inexact: inexact}})
+		all.parts = append(all.parts, &term{kind: atRun, leaf: &leaf{index: w.name, run: run, inexact: inexact}})
 	}
 	if len(part.Graphemes) > 1 {
 		return []*term{all}
@@ -282,7 +286,7 @@ func (w *wordIndex) whole(word string) *term {
 // prefixLeaf returns the index lookup that finds all words that start with text.
 func (w *wordIndex) prefixLeaf(text string) *leaf {
 	lower := keys.AppendWordPrefix(bytes.Clone(w.words), text)
-	return &leaf{index: w.property + " words", ranges: []keyRange{{lower: lower, upper: keys.Successor(lower)}}, inexact: true}
+	return &leaf{index: w.name, ranges: []keyRange{{lower: lower, upper: keys.Successor(lower)}}, inexact: true}
 }
 
 // patternTerm returns the term for a word search with wildcards.

@@ -10,6 +10,8 @@ import (
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // numberedTerms returns n copies of a pattern, with each # replaced by the number of the copy.
@@ -154,5 +156,65 @@ func TestRingsOfATinyCircleEnd(t *testing.T) {
 	new(search).eachRing(&ql.Within{Meters: 5e-324}, func(float64, int64, int64) bool { rings++; return rings < 100 })
 	if rings != 1 {
 		t.Errorf("visited %d rings, want 1", rings)
+	}
+}
+
+// connectedCollections returns a query over connections to n collections with the given settings.
+func connectedCollections(t *testing.T, n int, text string, configure func(*entity.Settings)) (*fixture, *Request) {
+	w, near := newFixture(t), entity.End{Collection: 1, Seq: 1}
+	for _, name := range numberedTerms(n, "c#") {
+		k := w.addCollection(name, name)
+		w.commit(func(b *storage.Batch) {
+			configure(&k.settings)
+			k.putSettings(b)
+			w.connect(b, near, 1, k.end(k.add(b, entity.NewID(), 1, 1, `{"a":"x"}`)))
+		})
+	}
+	edges := &Edges{Near: near, Direction: keys.Outbound, Verbs: []entity.VerbID{1}, Collection: w.collection}
+	return w, &Request{App: testApp, Edges: edges, Query: mustParse(t, text), Limit: n}
+}
+
+func TestSettingsOfConnectedCollectionsAreCharged(t *testing.T) {
+	// Collections in which the viewer can read nothing must not cause an error.
+	for text, fails := range map[string]bool{"a = 'x'": true, "a = 'y'": false} {
+		r, _, err := rule.Parse(text, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w, req := connectedCollections(t, 70, "order by a", func(s *entity.Settings) {
+			s.Plan.All, s.Plan.Fields = false, numberedTerms(1000, strings.Repeat("x", 500)+"#")
+			s.Rules[entity.RuleRead] = entity.RowRule{Text: text, Tree: r.Tree()}
+		})
+		memory := &scarceMemory{}
+		w.engine.cfg.Memory = memory
+		_, err = w.page(req)
+		if fails && !fault.Is(err, fault.QueryTooCostly) || !fails && err != nil || memory.waits == 0 || memory.held != 0 {
+			t.Errorf("rule %s: error %v, memory %+v", text, err, memory)
+		}
+	}
+}
+
+func TestPageDoesNotKeepMatchers(t *testing.T) {
+	w, req := connectedCollections(t, 8, "where a = 'x' or "+anyOfN(100, "p%d = 1")+" order by a collate 'de'", func(*entity.Settings) {})
+	v := w.state.View(testPartition)
+	defer v.Close()
+	run := func() *Page {
+		page, err := w.engine.Run(t.Context(), v, req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return page
+	}
+	checkCharge(t, "pages", func(n int) (any, int) {
+		pages := make([]*Page, n)
+		for i := range pages {
+			pages[i] = run()
+		}
+		return pages, n * 16 << 10
+	})
+	page := run()
+	req.Limit = 3
+	if ok, err := page.Truncate(3); !ok || page.Cursor != run().Cursor {
+		t.Errorf("truncated page has the wrong cursor (error: %v)", err)
 	}
 }

@@ -19,6 +19,7 @@ const maxWindowBytes = 4 << 20
 // changes. It is not safe for concurrent use.
 type LiveResult struct {
 	// Page is the result as of the last call to [LiveResult.Refresh]. Its entities are not masked.
+	// It is empty once the result becomes stale.
 	Page *Page
 
 	engine  *Engine
@@ -46,21 +47,30 @@ func (e *Engine) NewLiveResult(req *Request, scope *Scope) (*LiveResult, error) 
 // entities of a window, and includes the query and the scope, which can outlive their subscriber.
 func (r *LiveResult) Size() int {
 	size := liveResultSize + ParsedSize(r.req.Query) + r.scope.Size() + cap(r.last) + len(r.Page.Cursor)
-	for _, key := range r.matcher.order.keys {
-		size += propertyTestsSize + len(key.property) + 2*r.matcher.order.maxStringLen
-	}
+	size += r.matcher.order.matcherSize()
 	if a := r.Page.Aggregation; a != nil {
 		size += a.Size() + propertyTestsSize*len(a.spec.Outputs)
 	}
 	return size
 }
 
+// GroupsSize returns the part of [LiveResult.Size] that [LiveResult.Apply] can increase.
+func (r *LiveResult) GroupsSize() int {
+	if r.Page.Aggregation == nil {
+		return 0
+	}
+	return r.Page.Aggregation.size
+}
+
 // releaseScratch drops the working memory for one entity, which [LiveResult.Size] does not count.
+// It also drops a stale page.
 func (r *LiveResult) releaseScratch() {
 	l := &r.matcher
 	l.meter, l.scratch, l.words, l.flat = nil, nil, nil, index.Flattener{}
-	clear(l.collators)
-	if r.Page != nil && r.Page.Aggregation != nil {
+	clear(l.order.collators)
+	if r.stale {
+		r.Page = &Page{}
+	} else if r.Page.Aggregation != nil {
 		v := &r.Page.Aggregation.current
 		clear(v.values)
 		*v = entityValues{a: v.a, outputs: v.outputs, paths: v.paths, values: v.values}
@@ -71,7 +81,7 @@ func (r *LiveResult) releaseScratch() {
 func (r *LiveResult) Stale() bool { return r.stale }
 
 // Invalidate makes the next refresh run the query. Call it if some changes are unknown.
-func (r *LiveResult) Invalidate() { r.stale = true }
+func (r *LiveResult) Invalidate() { r.stale, r.Page = true, &Page{} }
 
 // Apply records that an entity has changed since the last refresh. It must be called at most once
 // per entity between refreshes. former is nil if the entity is new, and current is nil if it was

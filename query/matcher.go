@@ -40,9 +40,8 @@ type matcher struct {
 	err   error // error returned by the meter, which stops the evaluation of the current entity
 
 	searches      []*searchTest
-	alwaysTrue    []int32     // condition tree nodes that are true for every entity
-	testsPresence bool        // whether some property is tested with "is null"
-	collators     []*collator // by sort key; nil for the keys without a collation
+	alwaysTrue    []int32 // condition tree nodes that are true for every entity
+	testsPresence bool    // whether some property is tested with "is null"
 }
 
 const (

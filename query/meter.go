@@ -97,6 +97,7 @@ type meter struct {
 
 	// The working memory of the search is the sum of the following fields, in bytes.
 	retained int // memory for sets, sort candidates and compiled conditions
+	cached   int // memory for the settings and read rules of collections that have no matcher
 	rows     int // memory for fetched entities, except those that the caller accounts for through Request.HasCapacity
 	entity   int // memory for the copies of the largest entity read so far
 	scratch  int // largest size passed to Scratch
@@ -225,7 +226,7 @@ func (m *meter) release() {
 // is used. Actual memory use can exceed the cap only slightly, because the size of an entity is
 // limited.
 func (m *meter) needed() int {
-	n := m.retained + m.rows + m.entity + m.scratch - freeMemory
+	n := m.retained + m.cached + m.rows + m.entity + m.scratch - freeMemory
 	if m.restricted {
 		return min(n, MaxMemory)
 	}

@@ -37,6 +37,8 @@ type order struct {
 	near         *ql.Within // condition whose center is the origin for Row.Distance; may be nil
 	listed       bool       // whether the query reads an activity list, which has its own default order
 	search       *ql.Search // the query's search condition; may be nil
+
+	collators map[string]*collator // by language tag; shared by the matchers of all collections
 }
 
 // sortKind identifies the kind of value that a sort key compares.
@@ -83,6 +85,7 @@ func newOrder(q *ql.Query, oldestFirst, oneType bool) (*order, error) {
 	case len(q.Order) > maxSortKeys:
 		return nil, fault.New(fault.IllegalArgument, "too many sort keys: %d (maximum %d)", len(q.Order), maxSortKeys)
 	case o.explicit:
+		o.collators = map[string]*collator{}
 		for _, k := range q.Order {
 			key := newSortKey(k, near)
 			if oneType && key.kind == byType {
@@ -154,9 +157,17 @@ func (o *order) seq(rank uint64) entity.Seq {
 	return entity.Seq(^rank)
 }
 
+// matcherSize estimates the memory that the sort keys need in each matcher, in bytes.
+func (o *order) matcherSize() (size int) {
+	for _, key := range o.keys {
+		size += propertyTestsSize + len(key.property) + 2*o.maxStringLen
+	}
+	return size
+}
+
 // addSortKeys registers the sort keys of the order, so that the matcher records their values.
 func (l *matcher) addSortKeys() {
-	l.encodedKeys, l.collators = make([][]byte, len(l.order.keys)), make([]*collator, len(l.order.keys))
+	l.encodedKeys = make([][]byte, len(l.order.keys))
 	for i := range l.order.keys {
 		key := &l.order.keys[i]
 		if key.kind != byValue && key.kind != byDistance && key.kind != byCollation {
@@ -179,12 +190,12 @@ func (l *matcher) addSortKeys() {
 // sort uses the largest.
 func (l *matcher) sortValue(key int32, v *entity.Value) {
 	if k := &l.order.keys[key]; k.kind == byCollation && v.Class == entity.StringClass {
-		if l.collators[key] == nil {
-			l.collators[key] = &collator{Collator: collate.New(language.Make(k.collation))}
+		if l.order.collators[k.collation] == nil {
+			l.order.collators[k.collation] = &collator{Collator: collate.New(language.Make(k.collation))}
 			l.Pace(yieldSteps) // Creating a collator is slow.
 		}
 		l.spend(keySteps)
-		v = &entity.Value{Class: entity.StringClass, String: l.collators[key].key(v.String)}
+		v = &entity.Value{Class: entity.StringClass, String: l.order.collators[k.collation].key(v.String)}
 	}
 	l.scratch = truncateEncoded(keys.AppendValue(l.scratch[:0], v), l.order.maxStringLen)
 	l.updateSortValue(key)

@@ -291,7 +291,7 @@ type rival struct {
 func (p *planner) newRival(name string) *rival {
 	base := p.s
 	own := *base.collectionState(p.c.c)
-	own.matcher, own.readable = nil, nil
+	own.matcher, own.readable, own.cached = nil, nil, 0
 	s := &search{cfg: base.cfg, tune: base.tune, view: base.view, req: base.req, order: base.order, after: base.after, caller: base.caller}
 	s.parts = map[entity.CollectionID]*collectionState{p.c.c: &own}
 	s.meter = meter{ctx: base.meter.ctx, app: base.meter.app, scheduler: base.meter.scheduler, memory: base.meter.memory}

@@ -88,7 +88,7 @@ func (s *search) findUnindexed(part *collectionState) {
 		limit = 0
 	}
 	names := s.queriedProperties()
-	cursor := &runCursor{s: s}
+	cursor, distinct := &runCursor{s: s}, 0
 	for _, name := range names {
 		if name == "type" || !settings.Plan.Covers(name) || s.err != nil {
 			continue
@@ -102,6 +102,12 @@ func (s *search) findUnindexed(part *collectionState) {
 		if bucket == index.RequiredBucket && s.mayUseComposite(settings, name, names) {
 			bucket, _ = index.OmissionMark(name)
 			s.collectUnindexed(omission{property: name, compositeOnly: true}, cursor.newOmittedRun(part.from.ID, bucket, mark), limit)
+		}
+		s.fail(s.meter.Scratch(rankSize * len(s.unindexedSeqs)))
+		if len(s.unindexedSeqs) > 2*distinct { // Many properties can be omitted from the same entities.
+			slices.Sort(s.unindexedSeqs)
+			s.unindexedSeqs = slices.Compact(s.unindexedSeqs)
+			distinct = len(s.unindexedSeqs)
 		}
 	}
 	slices.Sort(s.unindexedSeqs)
