@@ -93,3 +93,19 @@ func TestLowMemoryStopsRunningRequests(t *testing.T) {
 	close(finish)
 	kept.Wait()
 }
+
+func TestResponseIsChargedWhileTheBodyIsDiscarded(t *testing.T) {
+	const size = 1 << 20
+	ts := start(t, func(c *Config, p *Parts) {
+		c.BodyTimeout = time.Hour
+		setData(p, func(*wire.Request) (*wire.Response, error) {
+			return wire.Raw(200, "image/png", make([]byte, size)), nil
+		})
+	})
+	conn := ts.dial(t)
+	defer conn.Close()
+	if _, err := io.WriteString(conn, "GET /acme/shop/a HTTP/1.1\r\nHost: a\r\nContent-Type: image/png\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	waittest.Until(t, "the response is charged", func() bool { return ts.limits.Responses.Used() >= size })
+}

@@ -1,6 +1,7 @@
 package assets
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -117,7 +118,11 @@ func (f *Files) sendThumbnail(req *wire.Request, original storedFile, size entit
 	}
 	file.mediaType, file.name = image.MediaType, thumbnailName(file.name, image.MediaType)
 	return file.respond(req, int64(len(image.Data)), func(status int, part Range) (*wire.Response, error) {
-		return wire.Raw(status, image.MediaType, image.Data[part.Offset:][:part.Size]), nil
+		data := image.Data[part.Offset:][:part.Size]
+		if len(data) < len(image.Data)/2 {
+			data = bytes.Clone(data) // Only the range is charged while it is sent.
+		}
+		return wire.Raw(status, image.MediaType, data), nil
 	})
 }
 

@@ -168,7 +168,8 @@ func (m *formMeter) Read(p []byte) (int, error) {
 		return n, err
 	}
 	if m.read += n; m.read > freeFormBytes && m.read <= freeFormBytes+MaxFormProperties {
-		if err := m.req.Reserve(formCopies * n); err != nil {
+		escaped := jsontext.AppendString(nil, string(p[:n])) // Escaping can multiply the size by six.
+		if err := m.req.Reserve(formCopies * (len(escaped) - len(`""`))); err != nil {
 			return 0, err
 		}
 	}

@@ -47,9 +47,15 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 	}
 	all, refs := h.data.Operations(c.Req), references{}
 	grow := limitGrowth(c.Req.Reserve)
-	adds := make([][]command.Addend, len(list))
+	adds, addedBytes := make([][]command.Addend, len(list)), 0
 	for i, element := range list {
 		o, err := parse(element)
+		for _, path := range o.addedPaths { // The command and the results repeat each parent name.
+			addedBytes += len(path)
+		}
+		if addedBytes > maxAddedBytes {
+			return nil, fault.New(fault.RequestTooLarge, `property paths in "add" must have at most %d bytes in one batch`, maxAddedBytes)
+		}
 		if err == nil {
 			adds[i], err = o.Add, addOperation(all, refs, &o, grow)
 		}

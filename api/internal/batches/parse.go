@@ -19,7 +19,9 @@ const (
 	maxVersions = 100 // maximum number of versions in an ifMatch array
 	maxAdded    = 100 // maximum number of properties in an "add" object
 
-	maxAddedPath = 1024 // maximum length of a property path in an "add" object, in bytes
+	maxAddedPath  = 1024     // maximum length of a property path in an "add" object, in bytes
+	maxAddedBytes = 1 << 20  // maximum total length of those paths in a batch, in bytes
+	maxPath       = 16 << 10 // maximum length of an operation's path, in bytes
 )
 
 // operation is a parsed batch operation. It may contain unresolved references to entities created
@@ -98,6 +100,9 @@ func parse(text []byte) (o operation, err error) {
 	}
 	if !strings.HasPrefix(path, "/") {
 		return o, fault.New(fault.IllegalArgument, "operation path must start with a slash (got %.100q)", path)
+	}
+	if len(path) > maxPath {
+		return o, fault.New(fault.IllegalArgument, "operation path must have at most %d bytes", maxPath)
 	}
 	if strings.ContainsAny(path, "?#") {
 		return o, fault.New(fault.IllegalArgument, "operation path must not contain a query string or fragment")

@@ -3,6 +3,7 @@ package changes
 import (
 	"errors"
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
@@ -10,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
 )
 
@@ -68,5 +70,38 @@ func TestRefreshReportsABriefShortageOfMemory(t *testing.T) {
 	})
 	if !errors.Is(err, errNoMemory) {
 		t.Errorf("got %v, want the error of the reservation", err)
+	}
+}
+
+func TestAppliedChangesAreCharged(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	const window, aggregate = "b = 1", "select a as x, a as y, a as z, count(*) group by x, y, z"
+	for _, tc := range []struct {
+		query        string
+		size, copies int // copies is 0 if the memory must be denied
+	}{{window, 10 << 10, 2}, {window, 1 << 20, 0}, {aggregate, 10 << 10, 9}, {aggregate, 128 << 10, 0}} {
+		f, state := feedWithoutCluster(t), storagetest.Open(t, storagetest.NewDisk()).State()
+		e := &entity.Entity{ID: entity.NewID(), Seq: 1, Rev: 1, Generation: 1, JSON: []byte(`{"a":"` + strings.Repeat("x", tc.size) + `"}`)}
+		b := state.NewBatch(1)
+		b.Set(keys.AppendEntity(nil, 1, f.app.Number, 1, e.Seq), entity.AppendRecord(nil, e))
+		must(errors.Join(b.Commit(), b.Close()))
+		v, w, shared := state.View(1), f.newWorker(t.Context(), false), f.results.shared
+		q, err := ql.Parse(tc.query)
+		must(err)
+		s, err := query.NewScope(v, f.app.Number, query.Collection{Name: "items", Type: "item"}, q, f.viewer)
+		must(err)
+		f.queries, f.scopes = []collectionQuery{{query: q, limit: 1}}, []*query.Scope{s}
+		w.queue, shared.memory = fairshare.NewQueue(1, 1), f.h.messages.Reserve(f.client, 0)
+		_, err = f.refresh(w, v, 0, nil, func(int) error { return nil })
+		must(errors.Join(err, f.applyChange(w, v, 1, &entity.JournalEntry{Seq: e.Seq}, []int{0}), v.Close()))
+		live, charge := shared.live[0], shared.memory.Size()
+		if live.Stale() != (tc.copies == 0) || charge < max(tc.copies*tc.size, live.GroupsSize()) {
+			t.Errorf("%+v: stale is %t, and %d bytes are charged", tc, live.Stale(), charge)
+		}
 	}
 }

@@ -388,6 +388,9 @@ func (b *batch) matchCurrent(from *source, seq entity.Seq, pinned int) (*changed
 		if ok, err := from.restricted.Admit(row); err != nil {
 			return nil, err
 		} else if !ok {
+			if err := b.w.reserve(b.retained + pinned); err != nil {
+				return nil, err
+			}
 			return c, b.w.skip(len(e.JSON))
 		}
 	}

@@ -79,6 +79,19 @@ type sharedResults struct {
 	last      *update // nil if there are no results yet
 	notBefore time.Time
 	memory    fairshare.Reservation
+	kept      int // part of memory that the results use while changes are applied, in bytes
+}
+
+// reserveScratch reserves memory for the results and for n more bytes. If the memory is not
+// available, it invalidates the given queries and returns false.
+func (s *sharedResults) reserveScratch(n int, queries []int) bool {
+	ok := s.memory.Grow(s.kept + n)
+	if !ok {
+		for _, i := range queries {
+			s.live[i].Invalidate()
+		}
+	}
+	return ok
 }
 
 // update is the state of a feed's queries at one point in the log.
@@ -313,6 +326,8 @@ func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64) error 
 	if shared.last == nil {
 		return nil
 	}
+	shared.kept = shared.memory.Size()
+	defer func() { shared.memory.Shrink(shared.kept) }()
 	byCollection := map[entity.CollectionID][]int{}
 	for i := range f.results.queries.all {
 		if id := f.scopes[i].From.ID; floors[i] > shared.last.at {
@@ -330,8 +345,8 @@ func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64) error 
 }
 
 // applyJournal passes the changes of one collection to the given queries. It applies the oldest
-// replaced version and the current version of each changed entity. If there are too many changes,
-// it invalidates the results instead.
+// replaced version and the current version of each changed entity. If there are too many changes
+// or memory is short, it invalidates the results instead.
 func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, queries []int) (err error) {
 	shared, app := f.results.shared, f.app.Number
 	journal := &journalReader{from: &source{id: id}}
@@ -348,6 +363,9 @@ func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, 
 			return nil
 		}
 		r, err := entity.DecodeJournalEntry(journal.it.Value())
+		if !shared.reserveScratch(len(r.Former), queries) {
+			return err
+		}
 		if err == nil {
 			err = w.count(recordBytes + len(r.Former))
 		}
@@ -374,15 +392,24 @@ func (f *feed) applyChange(w *worker, v *storage.View, id entity.CollectionID, r
 	if found {
 		current = &e
 	}
-	for _, i := range queries {
-		if err == nil {
-			err = w.count(len(r.Former) + len(e.JSON))
-		}
-		if err == nil {
-			err = f.results.shared.live[i].Apply(former, current, w)
-		}
+	// The worker yields while it holds both versions and the case-folded text of one.
+	shared, scratch := f.results.shared, len(r.Former)+len(e.JSON)+max(len(r.Former), len(e.JSON))
+	if err != nil || !shared.reserveScratch(scratch, queries) {
+		return err
 	}
-	return err
+	for _, i := range queries {
+		if err := w.count(len(r.Former) + len(e.JSON)); err != nil {
+			return err
+		}
+		before := shared.live[i].GroupsSize()
+		err := shared.live[i].Apply(former, current, w)
+		growth := shared.live[i].GroupsSize() - before
+		if err != nil || !shared.reserveScratch(scratch+growth, queries) {
+			return err
+		}
+		shared.kept += growth
+	}
+	return nil
 }
 
 // messageOf returns the message that brings the client up to an update, and records it as sent. The

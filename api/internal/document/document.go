@@ -201,7 +201,17 @@ func uniqueValue(quoted []byte) []byte {
 	case len(trimmed) == len(s):
 		return quoted
 	}
-	return jsontext.AppendString(nil, trimmed)
+	return quoteValue(trimmed)
+}
+
+// quoteValue encodes a string without escaping "<", which could make it six times as large as in
+// the request.
+func quoteValue(s string) []byte {
+	var b bytes.Buffer
+	enc := json.NewEncoder(&b)
+	enc.SetEscapeHTML(false)
+	_ = enc.Encode(s) // Encoding a string cannot fail.
+	return bytes.TrimSpace(b.Bytes())
 }
 
 // ParseUUID parses a quoted JSON string as a UUID and reports whether it succeeded.
@@ -253,13 +263,13 @@ func (d *Document) Set(key string, quote, value []byte) {
 
 // SetString sets a property to a string value supplied by the server; see [Document.SetAs].
 func (d *Document) SetString(key, value string) {
-	d.SetAs(key, jsontext.AppendString(nil, value))
+	d.SetAs(key, quoteValue(value))
 }
 
 // ReplaceString replaces the value of a property with a string, and keeps the client's spelling of
 // the name.
 func (d *Document) ReplaceString(key, value string) {
-	d.Set(key, jsontext.AppendString(nil, key), jsontext.AppendString(nil, value))
+	d.Set(key, jsontext.AppendString(nil, key), quoteValue(value))
 }
 
 // SetAs sets a property to a JSON value supplied by the server. Unlike [Document.Set], it also

@@ -272,6 +272,8 @@ func (x *expander) appendRow(dst []byte, step *expandStep, row *query.Row, check
 	if err != nil || e.IsZero() {
 		return dst, err
 	}
+	row.Entity.JSON = nil // Only the visible part is charged while the child steps run.
+
 	size := shape.Size(e.Content(), nil) // The limits must not depend on the size of hidden properties.
 	if err := x.take(1, size); err != nil {
 		return nil, err
@@ -317,6 +319,7 @@ func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type,
 	if x.count(page); step.query.Aggregate != nil {
 		return x.appendAggregate(dst, page.Aggregation, step.limit)
 	}
+	clear(page.Rows[min(len(page.Rows), step.limit):]) // No memory is reserved for the extra row.
 	dst = append(dst, `{"entities":[`...)
 	for i := range min(len(page.Rows), step.limit) {
 		if i > 0 {
@@ -363,7 +366,11 @@ func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row
 }
 
 func (x *expander) appendAggregate(dst []byte, a *query.Aggregation, limit int) ([]byte, error) {
-	rows, more, err := x.c.aggregateRows(a, limit, func(bytes int) error { return x.fits(0, bytes) })
+	rows, more, err := x.c.aggregateRows(a, limit, func(bytes int) error {
+		err := cmp.Or(x.fits(0, bytes), x.resp.Reserve(expandedCopies*(x.rowBytes+bytes)+a.Size()))
+		x.full = err != nil
+		return err
+	})
 	if err == nil {
 		err = x.take(0, len(rows))
 	}

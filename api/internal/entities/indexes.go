@@ -11,6 +11,9 @@ import (
 // MaxNames is the maximum number of property or counter names listed in one response.
 const MaxNames = 20_000
 
+// maxNamesBytes is the total length of property names after which a page ends.
+const maxNamesBytes = 1 << 20
+
 // NamesAfter decodes the request's cursor for a paginated list of names, and returns the last name
 // of the previous page. It returns an empty string for the first page, and an IllegalArgument error
 // if the cursor was not created by [Call.NamesCursor].
@@ -70,15 +73,8 @@ func (c *Call) WriteIndexNames(resp *wire.Response, v *storage.View, collections
 		if next != "" && (last == "" || next < last) {
 			last = next
 		}
-		names = append(append(names, own...), "created", "modified", "type", "uuid")
+		names, last = pageOfNames(append(append(names, own...), "created", "modified", "type", "uuid"), after, last)
 		leftOut += col.LeftOut
-	}
-	slices.Sort(names)
-	names = slices.Compact(names)
-	names = slices.DeleteFunc(names, func(name string) bool { return name <= after || last != "" && name > last })
-	if len(names) > MaxNames {
-		names = names[:MaxNames]
-		last = names[MaxNames-1]
 	}
 	resp.Field("data", names)
 	if leftOut > 0 {
@@ -88,4 +84,20 @@ func (c *Call) WriteIndexNames(resp *wire.Response, v *storage.View, collections
 		resp.Field("cursor", c.NamesCursor(last))
 	}
 	return nil
+}
+
+// pageOfNames returns the first page of the distinct names in the range (after, last], and the end
+// of the range that the page covers. An empty end means that the range is unbounded.
+func pageOfNames(names []string, after, last string) (page []string, end string) {
+	names = slices.DeleteFunc(names, func(name string) bool { return name <= after || last != "" && name > last })
+	slices.Sort(names)
+	names = slices.Compact(names)
+	size := 0
+	for i, name := range names {
+		if i == MaxNames || size >= maxNamesBytes {
+			return slices.Delete(names, i, len(names)), names[i-1]
+		}
+		size += len(name)
+	}
+	return names, last
 }

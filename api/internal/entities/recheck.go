@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // A write by query selects entities from a view, so they can change before its commands are
@@ -266,7 +267,11 @@ func (w *conditionalWriter) checkProtected(v *storage.View, ch *Change) error {
 		return err
 	}
 	return compiled.WithModel(w.c.Req, &settings, len(ch.Entity.JSON)+len(ch.Patch), func(m *model.Model) error {
-		_, err := m.CheckPatch(nil, ch.Entity.JSON, ch.Patch, w.c.Viewer().Mask(&settings).For(ch.Entity.ID))
+		meter := &work.Meter{Limit: command.DefaultBudget}
+		_, err := m.CheckPatch(meter, ch.Entity.JSON, ch.Patch, w.c.Viewer().Mask(&settings).For(ch.Entity.ID))
+		if meter.Exceeded { // The state machine has the same limit, so this check did not cause the denial.
+			return nil
+		}
 		return err
 	})
 }

@@ -91,6 +91,7 @@ type PageWriter struct {
 	resp     *wire.Response
 	path     func(*schema.Type) string // returns the path prefix for entities of a type
 	shapes   map[entity.CollectionID]collectionFormat
+	cached   int                    // total size of the filters in shapes, in bytes
 	project  *projection.Projection // nil if entities are returned in full
 	in, out  bool                   // whether to include incoming and outgoing connections
 	near     bool                   // whether to include distances
@@ -139,6 +140,9 @@ type collectionFormat struct {
 	filter *visible.Filter
 }
 
+// maxFilterBytes limits the filters that a [PageWriter] caches, which are not charged.
+const maxFilterBytes = 64 << 10
+
 func (s *PageWriter) shape(id entity.CollectionID) (collectionFormat, error) {
 	if shape, ok := s.shapes[id]; ok {
 		return shape, nil
@@ -154,7 +158,10 @@ func (s *PageWriter) shape(id entity.CollectionID) (collectionFormat, error) {
 		return collectionFormat{}, err
 	}
 	shape := collectionFormat{s.c.h.shapeOf(typ, s.path(typ)), typ, s.c.h.kindOf(typ), filter}
-	s.shapes[id] = shape
+	if s.cached > maxFilterBytes {
+		s.ResetPaths()
+	}
+	s.shapes[id], s.cached = shape, s.cached+filter.Size()
 	return shape, nil
 }
 
@@ -349,4 +356,4 @@ func (s *PageWriter) OutOfMemory() bool { return s.denied }
 
 // ResetPaths clears the writer's cache of path prefixes. Call it whenever the path function passed
 // to [Call.NewPageWriter] would return different prefixes than before.
-func (s *PageWriter) ResetPaths() { clear(s.shapes) }
+func (s *PageWriter) ResetPaths() { clear(s.shapes); s.cached = 0 }

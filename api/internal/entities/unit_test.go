@@ -1,10 +1,18 @@
 package entities
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/storagetest"
 )
 
 func TestLimitOf(t *testing.T) {
@@ -47,6 +55,45 @@ func TestCutMatrix(t *testing.T) {
 		}
 		if name, own := CutParams(path[0]); fmt.Sprint(name, " ", own) != want {
 			t.Errorf("%q: %s %v, want %s", segment, name, own, want)
+		}
+	}
+}
+
+func TestPagesOfLongNames(t *testing.T) {
+	const length, perPage = 512, maxNamesBytes / 512
+	name := func(i int) string { return fmt.Sprintf("%0*d", length, i) }
+	var page []string
+	last := ""
+	for collection := range 3 {
+		for i := range perPage {
+			page = append(page, name(3*i+collection))
+		}
+		page, last = pageOfNames(page, name(0), last)
+	}
+	if len(page) != perPage || page[0] != name(1) || last != name(perPage) {
+		t.Errorf("page has %d names and ends at %s", len(page), last)
+	}
+}
+
+func TestPageWriterKeepsFewLargeMasks(t *testing.T) {
+	const app, collections = 7, entity.CollectionID(10)
+	state, settings := storagetest.Open(t, storagetest.NewDisk()).State(), entity.DefaultSettings()
+	settings.Modeled, settings.Model.Hidden = true, []string{strings.Repeat("x", maxFilterBytes/2)}
+	b := state.NewBatch(1)
+	for id := range collections {
+		b.Set(keys.AppendSettings(nil, 1, app, id), entity.AppendSettings(nil, &settings))
+	}
+	if err := errors.Join(b.Commit(), b.Close()); err != nil {
+		t.Fatal(err)
+	}
+	v := state.View(1)
+	defer v.Close()
+	c := &Call{h: New(Parts{}), Type: schema.Group.Type(), Req: &wire.Request{App: &wire.Application{Number: app}, Principal: &auth.Principal{}}}
+	c.requestState = &requestState{}
+	s := c.NewPageWriter(v, &query.Request{Query: wholeEntities}, nil, func(*schema.Type) string { return "/" })
+	for id := range collections {
+		if _, err := s.shape(id); err != nil || len(s.shapes) > 2 {
+			t.Fatalf("writer keeps %d masks (error: %v)", len(s.shapes), err)
 		}
 	}
 }

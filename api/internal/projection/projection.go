@@ -188,7 +188,11 @@ type Mark struct{ bytes, rows int }
 func (p *Projection) Mark() Mark { return Mark{len(p.list), p.n} }
 
 // Reset removes the rows that were added after m.
-func (p *Projection) Reset(m Mark) { p.list, p.n = p.list[:m.bytes], m.rows }
+func (p *Projection) Reset(m Mark) {
+	if p.list, p.n = p.list[:m.bytes], m.rows; p.n == 0 {
+		p.list = slices.Clone(p.list) // The spare capacity is not charged.
+	}
+}
 
 // Size returns the size of the result list, in bytes.
 func (p *Projection) Size() int { return len(p.list) + 1 }

@@ -3,13 +3,17 @@ package resttest_test
 import (
 	"fmt"
 	"net/http"
+	"net/url"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/teams"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
@@ -80,5 +84,78 @@ func TestWriteByQueryPaysForEntitiesThatGrow(t *testing.T) {
 	}))
 	if status, _ := r.keyed("key", "PUT", "/carts?ql=phase+contains+'op*'", `{"done":true}`); status != http.StatusServiceUnavailable {
 		t.Errorf("got status %d, want 503", status)
+	}
+}
+
+func TestExpandedAggregatePaysForItsGroups(t *testing.T) {
+	t.Parallel()
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.API.ResponsesBytes = 1 << 20 }})
+	r := restFor(t, s, s.Admin)
+	numbers := []byte("0")
+	for i := range 70 {
+		numbers = fmt.Append(numbers, ",", i)
+	}
+	r.OK("POST", "/parts", fmt.Sprintf(`{"hub":%q,"a":[%s],"b":[%[2]s]}`, apitest.UUIDOf(t, r.OK("POST", "/hubs", `{"n":1}`)), numbers))
+	r.OK("GET", "/hubs?expand="+url.QueryEscape("parts:hub(select a, count(*) group by a limit 1)"), "")
+	r.Fails("GET", "/hubs?expand="+url.QueryEscape("parts:hub(select a, b, count(*) group by a, b limit 1)"), "", http.StatusServiceUnavailable, "overloaded")
+}
+
+func TestBatchPathsAreLimited(t *testing.T) {
+	r := apitest.NewRest(t)
+	wantRejected(r, `{"method":"GET","path":"/items/`+strings.Repeat("a", 16<<10)+`"}`, 400, "illegal_argument", 0)
+	var numbers []string
+	for i := range 100 {
+		numbers = append(numbers, fmt.Sprintf(`"n%d":1`, i))
+	}
+	add := increment("/items/a", fmt.Sprintf(`{%q:{%s}}`, strings.Repeat("p", 1000), strings.Join(numbers, ",")))
+	wantRejected(r, add+strings.Repeat(","+add, 10), 413, "request_too_large", -1)
+}
+
+func TestDeniedUpdateDoesNotDecodeLargeProtectedValues(t *testing.T) {
+	app := newModeledApp(apitest.NewRest(t), "notes", `{"version":1,"access":"owner","teams":{},"collections":{"groups":{"readOnly":["p"]}}}`)
+	ana := app.signUp("ana")
+	team := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"a"}`)
+	app.OK("POST", "/users/ana/permissions", `{"permission":"get,put:/groups/**"}`)
+	for size, compared := range map[int]bool{1: true, 2 << 20: false} {
+		app.OK("PUT", "/groups/"+team, `{"p":["`+strings.Repeat("x", size)+`"]}`)
+		if a := ana.Request("PUT", "/groups?ql=name='a'", `{"p":[1]}`); strings.Contains(a.Body, "is protected") != compared || a.Status >= 500 {
+			t.Errorf("value of %d bytes: got %d %.300s", size, a.Status, a.Body)
+		}
+	}
+}
+
+// TestLiveMemberListDropsTheTeam is not parallel, because it measures the heap.
+func TestLiveMemberListDropsTheTeam(t *testing.T) {
+	const size, number = 4 << 20, entity.FirstApp + 1 // The first application is the sandbox.
+	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
+	app := newModeledApp(r, "notes", `{"version":1,"access":"owner","teams":{}}`)
+	ana := app.signUp("ana")
+	user, _ := entity.ParseID(ana.id)
+	team := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"a"}`)
+	app.OK("PUT", "/groups/"+team, `{"p":"`+strings.Repeat("x", size)+`"}`)
+	list, err := teams.ParseLiveList("_teams/" + team + "/members")
+	if err != nil {
+		t.Fatal(err)
+	}
+	v, err := r.Node.View(t.Context(), number)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer v.Close()
+	// Nest the reads, so that their copies would far exceed the allocations of other goroutines.
+	const readers = 16
+	var heap []int
+	var read func(_, _ int) error
+	read = func(_, _ int) (err error) {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		if heap = append(heap, int(stats.HeapAlloc)); len(heap) <= readers {
+			_, err = list.Read(v, number, user, read)
+		}
+		return err
+	}
+	if err := read(0, 0); err != nil || len(heap) <= readers || heap[readers]-heap[0] > readers*size/2 {
+		t.Errorf("heap sizes are %d (error: %v)", heap, err)
 	}
 }

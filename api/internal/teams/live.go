@@ -76,6 +76,7 @@ func (l *LiveList) write(v *storage.View, c *reader, out listWriter) error {
 		return c.writeTeams(v, out)
 	}
 	t, ok, err := c.readTeam(v, l.team)
+	t.JSON = nil // The scan yields, and no memory is reserved for the team.
 	switch {
 	case !ok || t.role == "":
 		return err

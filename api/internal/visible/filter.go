@@ -45,6 +45,9 @@ func (r Reader) FilterByID(v *storage.View, typ *schema.Type, id entity.Collecti
 	return &Filter{reader: r, view: v, typ: typ, collection: id, mask: mask}, nil
 }
 
+// Size estimates the memory that the filter's mask uses, in bytes.
+func (f *Filter) Size() int { return len(f.mask.Key()) }
+
 // A PathGrant reports whether the caller's permission for the request path, such as
 // /users/me/devices, includes reading an entity that the path selects.
 type PathGrant func(*query.Row) (bool, error)

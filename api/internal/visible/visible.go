@@ -6,6 +6,8 @@
 package visible
 
 import (
+	"bytes"
+
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -30,6 +32,9 @@ func (e *Entity) Content() *entity.Entity {
 func masked(e *entity.Entity, mask *model.Mask) Entity {
 	result := Entity{content: *e, checked: true}
 	mask.Apply(&result.content)
+	if text := result.content.JSON; len(text) < len(e.JSON)/2 {
+		result.content.JSON = bytes.Clone(text) // Callers are charged for the length, not the capacity.
+	}
 	return result
 }
 

@@ -268,7 +268,7 @@ func (r *Request) ReserveResponse(n int) error {
 		return nil
 	case size > MaxResponseBytes:
 		r.limits.Stats.Denied.Add(1)
-		return fault.New(fault.QueryTooCostly, "response would exceed %d bytes; request fewer entities or properties", MaxResponseBytes)
+		return errResponseSize()
 	case r.resizeReservation(min(size+reserveStep, MaxResponseBytes)) || r.resizeReservation(size):
 		return nil
 	}
@@ -390,3 +390,7 @@ func (r *Request) detachReservation(n int64) (release func(), ok bool) {
 }
 
 func errResponseMemory() error { return overloaded("large responses") }
+
+func errResponseSize() error {
+	return fault.New(fault.QueryTooCostly, "response would exceed %d bytes; request fewer entities or properties", MaxResponseBytes)
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
@@ -71,5 +72,17 @@ func TestMembersOutsideTheBodyAreReserved(t *testing.T) {
 	}
 	if err != nil || r.budget.body != 1000*memberBytes {
 		t.Errorf("reserved %d bytes: %v", r.budget.body, err)
+	}
+}
+
+func TestFieldIsMeasuredBeforeItIsEncoded(t *testing.T) {
+	type row struct{ Name any }
+	// Encoding would fail at the first row, with another error.
+	rows, name := []*row{{func() {}}}, strings.Repeat("\x01", 1<<20)
+	for range 11 {
+		rows = append(rows, &row{name})
+	}
+	if err := Object().Field("data", map[string]any{"rows": rows}).err; !fault.Is(err, fault.QueryTooCostly) {
+		t.Errorf("got %v, want an error about the size", err)
 	}
 }

@@ -58,13 +58,19 @@ func (r *Request) Finish(p *Response, err error) Failure {
 	defer r.release()
 	r.body.raw, r.body.content, r.body.form = nil, nil, nil
 	r.releaseBody() // Release memory first, because discarding a rejected body can take a long time.
-	r.finishBody()
 	if err == nil && p == nil {
 		err = fault.New(fault.Uncaught, "handler returned neither a response nor an error")
 	}
 	if err == nil && p.err != nil {
 		err = p.err
 	}
+	if err == nil && p.req == nil && !p.shared {
+		err = r.ReserveResponse(len(p.raw) + len(p.fields))
+	}
+	if err != nil {
+		p = nil // Do not hold an uncharged response while waiting for the client.
+	}
+	r.finishBody()
 	var body *streamBody
 	if err == nil && p.kind == streamResponse {
 		size := int64(streamChunkBytes)
@@ -72,9 +78,6 @@ func (r *Request) Finish(p *Response, err error) Failure {
 			size = downloadChunkBytes
 		}
 		body, err = r.streamBody(p.stream, size)
-	}
-	if err == nil && p.kind == rawResponse && !p.shared {
-		err = r.ReserveResponse(len(p.raw))
 	}
 	if r.site {
 		setHeader(r.fh, "X-Content-Type-Options", "nosniff")

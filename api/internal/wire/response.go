@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"reflect"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/visible"
@@ -183,8 +184,20 @@ func (p *Response) Unavailable() *Response { p.status = 503; return p }
 // Status sets the status code of a successful response.
 func (p *Response) Status(status int) *Response { p.status = status; return p }
 
-// Field adds a top-level field whose value is encoded with encoding/json.
+// Field adds a top-level field whose value is encoded with encoding/json. It measures the value
+// first, because a value that repeats a string can be far smaller than its encoding. A response
+// without a request can only be checked against [MaxResponseBytes].
 func (p *Response) Field(name string, value any) *Response {
+	switch size := minEncodedSize(reflect.ValueOf(value), MaxResponseBytes); {
+	case p.err != nil:
+	case p.req != nil:
+		p.err = p.Reserve(size)
+	case len(p.fields)+size > MaxResponseBytes:
+		p.err = errResponseSize()
+	}
+	if p.err != nil {
+		return p
+	}
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
@@ -193,6 +206,38 @@ func (p *Response) Field(name string, value any) *Response {
 		return p
 	}
 	return p.RawField(name, bytes.TrimRight(b.Bytes(), "\n"))
+}
+
+// minEncodedSize estimates the length of the JSON encoding of v from its strings and elements. It
+// ignores numbers and the names of struct fields, and stops once the result exceeds limit.
+func minEncodedSize(v reflect.Value, limit int) (size int) {
+	switch kind := v.Kind(); {
+	case kind == reflect.String:
+		for _, c := range []byte(v.String()) {
+			if size++; c < '\b' || c == '\v' || c > '\r' && c < ' ' {
+				size += len("u0000")
+			}
+		}
+	case kind == reflect.Pointer, kind == reflect.Interface:
+		return minEncodedSize(v.Elem(), limit)
+	case kind == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
+		return v.Len()
+	case kind == reflect.Slice, kind == reflect.Array:
+		for i := 0; i < v.Len() && size <= limit; i++ {
+			size += 1 + minEncodedSize(v.Index(i), limit-size)
+		}
+	case kind == reflect.Map:
+		for it := v.MapRange(); it.Next() && size <= limit; {
+			size += minEncodedSize(it.Key(), limit) + minEncodedSize(it.Value(), limit-size)
+		}
+	case kind == reflect.Struct:
+		for field, value := range v.Fields() {
+			if (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-" {
+				size += minEncodedSize(value, limit-size)
+			}
+		}
+	}
+	return size
 }
 
 // RawField adds a top-level field whose value is already encoded as JSON. If no memory is
