@@ -35,7 +35,7 @@ type Config struct {
 	LowMemory func() bool
 
 	Connections    int           // maximum number of open connections, divided among clients; excess connections get a 503
-	Handlers       int           // number of requests that run concurrently, divided among clients; excess requests wait
+	Handlers       int           // number of requests that one client can run concurrently; excess requests wait
 	Streams        int           // maximum number of concurrent change streams and long polls, divided among clients
 	HeadTimeout    time.Duration // timeout for reading the request headers, measured from the first byte
 	BodyTimeout    time.Duration // timeout for reading the request body, or each 64 KiB of an upload
@@ -88,7 +88,7 @@ func DefaultConfig() Config {
 		WindowsBytes:   128 << 20,
 		WorkingBytes:   96 << 20,
 		Connections:    4096,
-		Handlers:       256,
+		Handlers:       128,
 		Streams:        12_800, // One application can use at most 4/5 of the streams.
 		HeadTimeout:    15 * time.Second,
 		BodyTimeout:    45 * time.Second,

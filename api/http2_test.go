@@ -436,7 +436,7 @@ func TestRequestsThatAwaitBodiesHoldNoSlot(t *testing.T) {
 	const requests = 20
 	var entered atomic.Int32
 	ts := startTLS(t, func(c *Config, p *Parts) {
-		c.Handlers, c.BodyTimeout = 16, time.Hour
+		c.Handlers, c.BodyTimeout = 8, time.Hour
 		setData(p, func(req *wire.Request) (*wire.Response, error) {
 			entered.Add(1)
 			_, err := req.Body()

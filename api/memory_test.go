@@ -63,7 +63,7 @@ func TestLowMemoryStopsRunningRequests(t *testing.T) {
 	var low atomic.Bool
 	entered, finish := make(chan struct{}), make(chan struct{})
 	ts := start(t, func(c *Config, p *Parts) {
-		c.LowMemory, c.Handlers, c.RequestTimeout = low.Load, 20, time.Hour
+		c.LowMemory, c.Handlers, c.RequestTimeout = low.Load, 10, time.Hour
 		setData(p, func(req *wire.Request) (*wire.Response, error) {
 			if req.Segments()[0] == "held" {
 				entered <- struct{}{}

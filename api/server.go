@@ -35,7 +35,7 @@ const writeBuffer = 16 << 10
 
 // handlersPerCPUSlot makes the slots for large requests follow the memory budget, like
 // [Config.Handlers]. A small container can have many CPUs.
-const handlersPerCPUSlot = 64
+const handlersPerCPUSlot = 32
 
 // Server is the HTTP server of the API. Create one with [New] or [NewStarting]. It is safe for
 // concurrent use.

@@ -8,10 +8,8 @@ import (
 )
 
 const (
-	// minRunning is the number of requests that a client may run even if no slot is free.
-	minRunning = 8
-	// pausedPerSlot is the number of paused requests for each slot.
-	pausedPerSlot = 4
+	// pausedPerSlot is the number of paused requests of all clients for each slot of one client.
+	pausedPerSlot = 8
 	// lowMemoryRunning is the number of requests that a client may run while memory is low.
 	lowMemoryRunning = 4
 	// lowMemoryTotal is the number of running requests at which all new ones are rejected while
@@ -20,9 +18,9 @@ const (
 )
 
 // Admission limits the number of running requests, and thereby the memory that no pool accounts
-// for. A client may run as many requests as there are free slots, but at least a few. Its other
-// requests wait in order of arrival, so no client waits behind another one. While memory is low,
-// each client keeps only its oldest requests. An Admission is safe for concurrent use.
+// for. Each client has its own slots, because a shared limit would let the slow requests of one
+// client delay another. Further requests wait in order of arrival. While memory is low, each client
+// keeps only its oldest requests. An Admission is safe for concurrent use.
 type Admission struct {
 	slots     int
 	lowMemory func() bool
@@ -63,8 +61,8 @@ type Permit struct {
 	element *list.Element
 }
 
-// NewAdmission returns an Admission with the given number of slots, of which one client can use
-// half. It calls lowMemory for each request, and periodically while a client runs many requests.
+// NewAdmission returns an Admission with the given number of slots for each client. It calls
+// lowMemory for each request, and periodically while a client runs many requests.
 func NewAdmission(slots int, lowMemory func() bool) *Admission {
 	return &Admission{slots: slots, lowMemory: lowMemory, paused: NewPool(int64(pausedPerSlot * slots)), clients: map[Client]*admitted{}}
 }
@@ -162,7 +160,7 @@ func (a *Admission) share() int {
 	if a.low {
 		return lowMemoryRunning
 	}
-	return max(a.slots-a.stats.Running, minRunning)
+	return a.slots
 }
 
 func (a *Admission) start(c *admitted, p *Permit) {

@@ -53,23 +53,16 @@ func wantRunning(t *testing.T, jobs []*job, n int) {
 	}
 }
 
-func TestAdmissionSharesSlots(t *testing.T) {
+func TestAdmissionLimitsEachClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := fairshare.NewAdmission(64, func() bool { return false })
-		var clients [][]*job
-		for _, want := range []int{32, 16, 8, 8, 8} {
-			jobs := startJobs(t, a, 40)
-			wantRunning(t, jobs, want)
-			clients = append(clients, jobs)
+		a := fairshare.NewAdmission(32, func() bool { return false })
+		first, second := startJobs(t, a, 40), startJobs(t, a, 40)
+		wantRunning(t, first, 32)
+		wantRunning(t, second, 32)
+		for _, j := range append(first, second[0]) {
+			j.cancel()
 		}
-		for _, jobs := range clients[:4] {
-			for _, j := range jobs {
-				j.cancel()
-			}
-		}
-		wantRunning(t, clients[4], 32)
-		clients[4][0].cancel()
-		wantRunning(t, clients[4][1:], 32)
+		wantRunning(t, second[1:], 32)
 		if got, want := a.Stats(), (fairshare.AdmissionStats{Running: 32, Waiting: 7}); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
@@ -79,7 +72,7 @@ func TestAdmissionSharesSlots(t *testing.T) {
 func TestAdmissionShedsHeavyClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var low atomic.Bool
-		a := fairshare.NewAdmission(64, low.Load)
+		a := fairshare.NewAdmission(32, low.Load)
 		heavy, light := startJobs(t, a, 40), startJobs(t, a, 4)
 		low.Store(true)
 		wantRunning(t, heavy, 4)
@@ -92,13 +85,13 @@ func TestAdmissionShedsHeavyClients(t *testing.T) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 		low.Store(false)
-		wantRunning(t, heavy[32:], 4)
+		wantRunning(t, heavy[32:], 8)
 	})
 }
 
 func TestPausedRequestResumesFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := fairshare.NewAdmission(1, func() bool { return false })
+		a := fairshare.NewAdmission(8, func() bool { return false })
 		permits := make([]fairshare.Permit, 10)
 		enter := func(i int) { a.Enter(&job{Context: t.Context()}, fairshare.Client{}, &permits[i]) }
 		for i := range 8 {
