@@ -19,7 +19,9 @@ type queryScheduler struct{ queue *fairshare.Queue }
 // delay short requests. Its argument is the maximum number of connections and streams whose queries
 // may be waiting to run.
 func newQueryScheduler(clients int) queryScheduler {
-	return queryScheduler{fairshare.NewQueue(max(2, fairshare.NumCPU), 2*clients)}
+	queue := fairshare.NewQueue(max(2, fairshare.NumCPU), 2*clients)
+	queue.AddShortSlots(2)
+	return queryScheduler{queue}
 }
 
 // clientOf returns the key used for fair scheduling, which combines the caller's IP address and the

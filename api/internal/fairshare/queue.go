@@ -37,6 +37,10 @@ type Queue struct {
 	addressLimit int              // maximum number of slots per address, set by SetStrictLimits; 0 if limits are not strict
 	addressInUse map[Client]int64 // slots in use by each address; tracked only with strict limits
 
+	// These fields are set by AddShortSlots.
+	shortSlots, longSlots int
+	long                  map[Client]bool // clients that took one of their current slots while they had long jobs
+
 	// byAddress and byApp hold the number of waiting clients per address and per application. They
 	// count only clients created with Client.In.
 	byAddress map[Client]int64
@@ -48,6 +52,7 @@ type clientQueue struct {
 	client  Client
 	round   int64 // round-robin round in which the client will next be served
 	waiters []waiter
+	yielded bool // whether one of the waiters has yielded
 }
 
 // waiter is a goroutine that is waiting for slots. Closing its channel wakes it.
@@ -82,9 +87,30 @@ func (q *Queue) SetStrictLimits(client, address int) {
 	q.clientLimit, q.addressLimit, q.addressInUse = client, address, map[Client]int64{}
 }
 
+// AddShortSlots adds slots that only clients without long jobs can use. A job is long once it has
+// yielded. On overloaded CPUs, its time slices last so long that short jobs would fall behind. Call
+// AddShortSlots before the queue is used.
+func (q *Queue) AddShortSlots(n int) {
+	q.shortSlots, q.longSlots, q.long = n, q.free, map[Client]bool{}
+	q.free += n
+}
+
+func (q *Queue) hasLongJobs(h Client) bool {
+	return q.shortSlots > 0 && (q.paused[h] > 0 || q.queues[h] != nil && q.queues[h].yielded)
+}
+
+// hasLongSlot reports whether a client with long jobs may take a free slot.
+func (q *Queue) hasLongSlot() bool {
+	held := 0
+	for h := range q.long {
+		held += q.inUse[h]
+	}
+	return held < q.longSlots
+}
+
 // allows reports whether client h may take more slots under the per-client and per-address limits.
 func (q *Queue) allows(h Client, slots int) bool {
-	if q.paused[h] >= maxInterleaved {
+	if q.paused[h] >= maxInterleaved || q.hasLongJobs(h) && !q.hasLongSlot() {
 		return false
 	}
 	if q.addressLimit == 0 {
@@ -145,6 +171,9 @@ func (q *Queue) take(h Client, slots int) {
 	q.free -= slots
 	if q.inUse[h] += slots; q.inUse[h] == 0 {
 		delete(q.inUse, h)
+		delete(q.long, h)
+	} else if slots > 0 && q.hasLongJobs(h) {
+		q.long[h] = true
 	}
 	if q.addressLimit > 0 {
 		addTo(q.addressInUse, h.address(), int64(slots))
@@ -160,6 +189,7 @@ func (q *Queue) wait(h Client, slots, position int) (*clientQueue, chan struct{}
 		q.queues[h] = l
 		q.schedule(l)
 	}
+	l.yielded = l.yielded || position < maxInterleaved
 	ready := make(chan struct{})
 	l.waiters = slices.Insert(l.waiters, min(position, len(l.waiters)), waiter{ready, slots})
 	return l, ready
@@ -223,7 +253,7 @@ func (q *Queue) Yield(ctx context.Context, h Client) {
 		return
 	}
 	q.mu.Lock()
-	if len(q.scheduled) == 0 {
+	if len(q.scheduled) == 0 && q.free >= q.shortSlots {
 		q.mu.Unlock()
 		return
 	}

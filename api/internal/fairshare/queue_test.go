@@ -1,6 +1,7 @@
 package fairshare_test
 
 import (
+	"context"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func TestYieldingJobsStartInSmallGroups(t *testing.T) {
@@ -35,4 +37,31 @@ func TestYieldingJobsStartInSmallGroups(t *testing.T) {
 			jobs.Wait()
 		})
 	}
+}
+
+func TestLongJobsLeaveShortSlotsFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := fairshare.NewQueue(2, 1000)
+		q.AddShortSlots(1)
+		var jobs sync.WaitGroup
+		for range 5 {
+			jobs.Go(func() {
+				client := fairshare.ID(entity.NewID())
+				q.Enter(t.Context(), client, 1)
+				defer q.Leave(client, 1)
+				for range 10 {
+					time.Sleep(time.Minute)
+					q.Yield(t.Context(), client)
+				}
+			})
+		}
+		time.Sleep(10*time.Minute + time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if !q.Enter(ctx, fairshare.Client{}, 1) {
+			t.Error("short job waited for the time slice of a long job")
+		}
+		q.Enter(t.Context(), fairshare.Client{}, 1)
+		jobs.Wait() // Short jobs that hold most slots must not starve the long ones.
+	})
 }
