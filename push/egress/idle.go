@@ -2,12 +2,14 @@ package egress
 
 import (
 	"context"
+	"crypto/tls"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptrace"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // maxIdleConns limits the connections of all clients that no request uses. The limits of an
@@ -21,6 +23,15 @@ var idle struct {
 	sync.Mutex
 	conns []*trackedConn
 }
+
+// maxPartialHeaders limits the HTTP/1 responses of all clients whose headers have started but not
+// ended. The transport parses them into a map of up to 0.8 MB before their fields can be counted.
+// An ordinary server sends its headers at once, so the oldest response is the one to abort.
+const maxPartialHeaders = 64
+
+// partialHeaders lists the requests that count toward maxPartialHeaders, oldest first. The mutex of
+// idle guards it.
+var partialHeaders []*lease
 
 // trackedConn is a connection that is subject to maxIdleConns.
 type trackedConn struct {
@@ -62,6 +73,7 @@ type lease struct {
 	io.ReadCloser // response body
 	conns         []*trackedConn
 	released      bool
+	http1         atomic.Pointer[trackedConn] // the connection that carries the request, unless it uses HTTP/2
 }
 
 type leaseKey struct{}
@@ -75,6 +87,24 @@ func (l *lease) add(c *trackedConn) {
 	}
 	c.addUsers(1)
 	l.conns = append(l.conns, c)
+}
+
+func (l *lease) startHeaders() {
+	if l.http1.Load() == nil {
+		return
+	}
+	idle.Lock()
+	defer idle.Unlock()
+	if partialHeaders = append(partialHeaders, l); len(partialHeaders) > maxPartialHeaders {
+		_ = partialHeaders[0].http1.Load().Conn.Close() // The request fails when its read does.
+		partialHeaders = slices.Delete(partialHeaders, 0, 1)
+	}
+}
+
+func (l *lease) endHeaders() {
+	idle.Lock()
+	defer idle.Unlock()
+	partialHeaders = slices.DeleteFunc(partialHeaders, func(other *lease) bool { return other == l })
 }
 
 func (l *lease) release() {
@@ -112,9 +142,13 @@ func TrackDials(dial dialFunc) dialFunc {
 // closed the response body, the connection counts toward the process's limit on idle connections.
 func SendTracked(t *http.Transport, req *http.Request) (*http.Response, error) {
 	l := new(lease)
-	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+	defer l.endHeaders()
+	trace := &httptrace.ClientTrace{GotFirstResponseByte: l.startHeaders, GotConn: func(info httptrace.GotConnInfo) {
 		if addr, ok := info.Conn.LocalAddr().(trackedAddr); ok {
 			l.add(addr.conn)
+			if c, secure := info.Conn.(*tls.Conn); !secure || c.ConnectionState().NegotiatedProtocol != "h2" {
+				l.http1.Store(addr.conn)
+			}
 		}
 	}}
 	resp, err := t.RoundTrip(req.WithContext(httptrace.WithClientTrace(context.WithValue(req.Context(), leaseKey{}, l), trace)))

@@ -1,9 +1,13 @@
 package egress
 
 import (
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestHeaderFieldsAreLimited(t *testing.T) {
@@ -17,5 +21,37 @@ func TestHeaderFieldsAreLimited(t *testing.T) {
 			t.Errorf("%d fields: error %v", fields, err)
 		}
 		s.Close()
+	}
+}
+
+func TestStalledHeadersAreLimited(t *testing.T) {
+	const excess, requests = 3, maxPartialHeaders + 3
+	resume, results := make(chan struct{}), make(chan error, requests)
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		conn, _, err := http.NewResponseController(w).Hijack()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer conn.Close()
+		_, _ = io.WriteString(conn, "HTTP/1.1 204 No Content\r\nConnection: close\r\n")
+		<-resume
+		_, _ = io.WriteString(conn, "\r\n")
+	}))
+	defer s.Close()
+	c := NewClient(Config{Timeout: time.Hour}, ClientOptions{Connections: requests})
+	defer c.Close()
+	for range requests {
+		go func() {
+			_, err := c.Post(t.Context(), Request{URL: s.URL})
+			results <- err
+		}()
+	}
+	waittest.Until(t, "the oldest requests have failed", func() bool { return len(results) >= excess })
+	close(resume)
+	for i := range requests {
+		if err := <-results; (err != nil) != (i < excess) {
+			t.Errorf("result %d: error %v", i, err)
+		}
 	}
 }
