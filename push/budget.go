@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/panics"
 )
@@ -18,6 +19,10 @@ const (
 	// maxPartialDeliveries limits the partially sent multipart messages for which a node remembers
 	// how many parts the push service has accepted.
 	maxPartialDeliveries = 100_000
+	// maxWebSends limits the Web Push requests of a node. Tenants choose their servers, each of which
+	// can fill several hundred kilobytes of TLS and HTTP/2 buffers.
+	maxWebSends    = 256
+	lowMemorySends = 2 // limit on the sends of a node while memory is low
 
 	itemBytes        = 4 << 10 // estimated size of a claimed delivery without its token and payload
 	payloadCopies    = 4       // estimated size of a translated payload, relative to its source
@@ -79,6 +84,43 @@ func (p *pool) charge(it *item, n *preparedNotification) {
 	p.load[it.notification]++
 	p.bytes += size
 	p.e.memory.add(p.queue.app, size)
+}
+
+// sendPermit records the limits of the node that a send counts against.
+type sendPermit struct{ slot, web bool }
+
+// acquireSend reports whether the limits of the node allow another send. If so, the caller must
+// pass the permit to releaseSend.
+func (p *pool) acquireSend() (sendPermit, bool) {
+	permit := sendPermit{slot: p.inFlight >= reservedInFlight, web: p.route.kind == provider.WebPush}
+	if permit.web && p.inFlight >= p.e.webSends.room(p.queue.app) {
+		return permit, false
+	}
+	if permit.slot {
+		select {
+		case p.e.slots <- struct{}{}:
+		default:
+			return permit, false
+		}
+	}
+	if permit.web {
+		p.e.webSends.add(p.queue.app, 1)
+	}
+	if low := p.e.cfg.LowMemory(); p.e.sends.Add(1) > lowMemorySends && low {
+		p.releaseSend(permit)
+		return permit, false
+	}
+	return permit, true
+}
+
+func (p *pool) releaseSend(permit sendPermit) {
+	p.e.sends.Add(-1)
+	if permit.slot {
+		<-p.e.slots
+	}
+	if permit.web {
+		p.e.webSends.add(p.queue.app, -1)
+	}
 }
 
 // setAccepted remembers how many parts of a message have been accepted, if the application has room

@@ -234,3 +234,33 @@ func TestRetriesOfManyNotificationsAreNotLost(t *testing.T) {
 		}
 	})
 }
+
+func TestLowMemoryLimitsSends(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		s, resume := stalledService()
+		w.start(fake(s), func(c *Config) { c.LowMemory = func() bool { return true } })
+		id := w.fanOut(6, "x")
+		if time.Sleep(5 * time.Second); s.count() != lowMemorySends {
+			t.Errorf("%d messages in flight, want %d", s.count(), lowMemorySends)
+		}
+		resume()
+		w.awaitSent(id, 6)
+	})
+}
+
+func TestReservedWebPushSendsAreLimited(t *testing.T) {
+	e := &Engine{cfg: DefaultConfig(), webSends: newBudget(maxWebSends)}
+	p := &pool{e: e, queue: &appQueue{app: app}, route: &route{kind: provider.WebPush}}
+	var permits []sendPermit
+	for range maxWebSends {
+		if permit, ok := p.acquireSend(); ok {
+			permits = append(permits, permit)
+		}
+	}
+	for _, permit := range permits {
+		p.releaseSend(permit)
+	}
+	if len(permits) != maxWebSends/2 || e.webSends.room(app) != maxWebSends {
+		t.Errorf("one application got %d permits, and %d are free afterward", len(permits), e.webSends.room(app))
+	}
+}

@@ -48,6 +48,8 @@ type Config struct {
 	IdleTimeout  time.Duration // idle time after which a notifier's connections are closed
 	CloseTimeout time.Duration // time that Close allows for in-flight messages to finish
 
+	// LowMemory reports whether the heap is almost full, in which case only two sends run at once.
+	LowMemory func() bool
 	// Metrics is the registry for the engine's metrics. It may be nil.
 	Metrics prometheus.Registerer
 }
@@ -66,6 +68,7 @@ type InFlightLimits struct {
 func DefaultConfig() Config {
 	return setting.WithDefaults(Config{
 		InFlight:               InFlightLimits{Other: 20},
+		LowMemory:              func() bool { return false },
 		MaxPools:               1000,
 		MemoryBytes:            64 << 20,
 		MaxConcurrentWrites:    4,

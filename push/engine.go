@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/storage"
@@ -31,6 +32,8 @@ type Engine struct {
 	memory   *budget       // enforces Config.MemoryBytes
 	pools    *budget       // enforces Config.MaxPools
 	partials *budget       // enforces maxPartialDeliveries
+	webSends *budget       // enforces maxWebSends
+	sends    atomic.Int64  // number of sends in flight
 
 	running context.Context // canceled by Close to prevent new work
 	stop    context.CancelFunc
@@ -58,7 +61,7 @@ func Start(cfg Config, host Host, targets Targets, secrets Secrets, log *slog.Lo
 		return nil, err
 	}
 	e := &Engine{cfg: cfg, host: host, targets: targets, secrets: secrets, log: log.With("part", "push"), slots: make(chan struct{}, cfg.NodeInFlight)}
-	e.reads = make(chan struct{}, maxNodeReads)
+	e.reads, e.webSends = make(chan struct{}, maxNodeReads), newBudget(maxWebSends)
 	e.memory, e.pools, e.partials = newBudget(cfg.MemoryBytes), newBudget(cfg.MaxPools), newBudget(maxPartialDeliveries)
 	e.counts = newCounts(cfg.Metrics)
 	e.mu.queues = map[queueKey]*appQueue{}

@@ -39,7 +39,7 @@ type item struct {
 // sendResult reports the results of a completed send to the pool.
 type sendResult struct {
 	sender  *senderHandle
-	slot    bool
+	permit  sendPermit
 	items   []*item
 	results []provider.Result
 }
@@ -233,7 +233,7 @@ func (p *pool) refreshNotifier(now time.Time) error {
 }
 
 // startSends sends ready deliveries up to the pool's in-flight limit. It reports whether it stopped
-// because the node-wide limit was reached.
+// because a node-wide limit was reached.
 func (p *pool) startSends() (slotsExhausted bool) {
 	if p.sender == nil {
 		return false
@@ -243,13 +243,9 @@ func (p *pool) startSends() (slotsExhausted bool) {
 		limit = 1
 	}
 	for p.inFlight < limit && len(p.ready) > 0 && p.queue.isLeader() {
-		slot := p.inFlight >= reservedInFlight
-		if slot {
-			select {
-			case p.e.slots <- struct{}{}:
-			default:
-				return true
-			}
+		permit, ok := p.acquireSend()
+		if !ok {
+			return true
 		}
 		n := p.nextBatchSize()
 		items := slices.Clone(p.ready[:n])
@@ -259,7 +255,7 @@ func (p *pool) startSends() (slotsExhausted bool) {
 		}
 		p.inFlight++
 		p.sender.inFlight++
-		p.sendAsync(p.sender, items, slot)
+		p.sendAsync(p.sender, items, permit)
 	}
 	return false
 }

@@ -130,7 +130,7 @@ func MessageID(notification, device entity.ID) entity.ID {
 }
 
 // sendAsync sends a batch of messages for one notification in a new goroutine.
-func (p *pool) sendAsync(o *senderHandle, items []*item, slot bool) {
+func (p *pool) sendAsync(o *senderHandle, items []*item, permit sendPermit) {
 	messages := make([]provider.Message, len(items))
 	for i, it := range items {
 		messages[i] = provider.Message{
@@ -148,7 +148,7 @@ func (p *pool) sendAsync(o *senderHandle, items []*item, slot bool) {
 				panics.Run(p.e.log, "push token", func() { p.e.replaceToken(p.queue, it, results[i].NewToken) })
 			}
 		}
-		p.sendResults <- sendResult{o, slot, items, results}
+		p.sendResults <- sendResult{o, permit, items, results}
 	})
 }
 
@@ -179,9 +179,7 @@ func sendAll(ctx context.Context, s provider.Sender, messages []provider.Message
 
 func (p *pool) handleSendResult(l sendResult) {
 	p.inFlight--
-	if l.slot {
-		<-p.e.slots
-	}
+	p.releaseSend(l.permit)
 	if l.sender.inFlight--; l.sender.retired && l.sender.inFlight == 0 {
 		p.e.closeSender(l.sender.sender)
 	}

@@ -167,6 +167,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		cfg.API.LowMemory = fairshare.NewMemoryPressure(ProcessMemory().Bytes).Active
 	}
 	cfg.Changes.LowMemory, cfg.Validation.LowMemory = cfg.API.LowMemory, cfg.API.LowMemory
+	cfg.Node.Tasks.LowMemory, cfg.Push.LowMemory = cfg.API.LowMemory, cfg.API.LowMemory
 	s.newHTTPS()
 	if err := s.listen(ctx); err != nil {
 		return explainListenError(err)
@@ -245,7 +246,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.sender = webhooks.NewSender(cfg.Webhooks)
 	s.webhooks = webhooks.New(webhooks.Parts{
 		Cluster: s.Node, Directory: s.Directory, Feeds: s.changes, Sender: s.sender,
-		Key: s.Node.Cluster().Key, Keep: cfg.Changes.Retention,
+		Key: s.Node.Cluster().Key, Keep: cfg.Changes.Retention, LowMemory: cfg.API.LowMemory,
 		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
 	})
 	s.Recipients = notifications.NewRecipients(queries)
@@ -280,7 +281,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.functions, err = functions.New(cfg.Functions, functions.Parts{
 		Email: s.functionEmailSender(), Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
 		Cluster: data, Node: string(s.Node.ID()), Directory: s.Directory, Data: s.Data, Validator: s.validator, CallPeer: s.front.CallPeer, Log: cfg.Log, Metrics: reg,
-		ServeAction: s.ServeAction, Paused: s.Node.Paused, Protocol: s.Node.Protocol,
+		ServeAction: s.ServeAction, Paused: s.Node.Paused, Protocol: s.Node.Protocol, LowMemory: cfg.API.LowMemory,
 	})
 	if err != nil {
 		return err

@@ -18,6 +18,9 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
+// lowMemoryWorkers replaces Config.Workers while memory is low.
+const lowMemoryWorkers = 2
+
 // Runner runs the background tasks of the partitions led by a node.
 type Runner struct {
 	cfg     Config
@@ -37,6 +40,7 @@ type Runner struct {
 	// The remaining fields are accessed only by the Run goroutine.
 	partitions   map[entity.Partition]*partitionState
 	freeWorkers  int
+	withheld     int               // number of workers that must stay free because memory is low
 	workersByOrg map[entity.ID]int // number of busy workers, by organization ID
 	busy         map[taskKey]bool
 	running      sync.WaitGroup
@@ -273,6 +277,10 @@ func (r *Runner) handleResult(e stepResult) {
 // dispatch starts due tasks while workers are free. It returns the time at which it should be
 // called again, which is no later than until.
 func (r *Runner) dispatch(now time.Time, until time.Time) time.Time {
+	r.withheld = 0
+	if r.cfg.LowMemory() {
+		r.withheld = max(0, r.cfg.Workers-lowMemoryWorkers)
+	}
 	partitions := slices.Collect(maps.Keys(r.partitions))
 	rand.Shuffle(len(partitions), func(i, j int) { partitions[i], partitions[j] = partitions[j], partitions[i] })
 	for _, p := range partitions {
@@ -288,7 +296,7 @@ func (r *Runner) dispatch(now time.Time, until time.Time) time.Time {
 			until = earlier(until, l.next)
 			continue
 		}
-		if r.freeWorkers == 0 {
+		if r.usableWorkers() == 0 {
 			continue // No worker is free. Run calls dispatch again when a step finishes and frees its worker.
 		}
 		if err := r.startSteps(l, now); err != nil {
@@ -304,6 +312,8 @@ func (r *Runner) dispatch(now time.Time, until time.Time) time.Time {
 	return until
 }
 
+func (r *Runner) usableWorkers() int { return max(0, r.freeWorkers-r.withheld) }
+
 func earlier(a, b time.Time) time.Time {
 	if b.IsZero() || a.Before(b) {
 		return a
@@ -316,7 +326,7 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 	if protocol := r.cfg.Protocol(); l.ensured != protocol {
 		l.ensured = protocol
 		r.start(l, queuedTask{}, func() bool { return r.ensurePeriodicTasks(l, now, protocol) })
-		if r.freeWorkers == 0 {
+		if r.usableWorkers() == 0 {
 			return nil
 		}
 	}
@@ -341,10 +351,10 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 		}
 	}
 	paused := r.cfg.Paused()
-	for again := true; again && r.freeWorkers > 0; {
+	for again := true; again && r.usableWorkers() > 0; {
 		again = false
 		overShare := false // whether an organization was skipped because it has reached its worker limit
-		list, next, err := l.picker.pick(view, now.UnixMilli(), r.freeWorkers,
+		list, next, err := l.picker.pick(view, now.UnixMilli(), r.usableWorkers(),
 			func(app entity.AppID) int {
 				if !r.withinFairShare(r.host.Organization(app)) {
 					overShare = true
@@ -364,7 +374,7 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 		}
 		// Schedule another scan if due tasks may remain, either because an organization reached its
 		// worker limit or because all free workers were assigned.
-		l.needsScan = overShare || len(list) == r.freeWorkers
+		l.needsScan = overShare || len(list) == r.usableWorkers()
 		l.next = idleUntil
 		if next != never {
 			l.next = earlier(time.UnixMilli(next), idleUntil)
@@ -393,7 +403,7 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 // number of workers that it occupies, across all of its applications, is less than the number of
 // free workers.
 func (r *Runner) withinFairShare(organization entity.ID) bool {
-	return organization.IsZero() || r.workersByOrg[organization] < r.freeWorkers
+	return organization.IsZero() || r.workersByOrg[organization] < r.usableWorkers()
 }
 
 // start runs work on a free worker. The work function reports whether its proposals succeeded.

@@ -479,3 +479,29 @@ func TestNewTasksDoNotWaitBehindBacklog(t *testing.T) {
 		}
 	}
 }
+
+func TestLowMemoryLimitsSteps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		defer w.Close()
+		for range 4 {
+			w.put(someApp, "slow", entity.Normal)
+		}
+		var started atomic.Int32
+		var low atomic.Bool
+		low.Store(true)
+		_, stop := w.run(func(c *Config) { c.LowMemory, c.Poll = low.Load, time.Second },
+			Kind{Name: "slow", Run: func(ctx context.Context, _ *Job) (Step, error) {
+				started.Add(1)
+				<-ctx.Done()
+				return Step{}, ctx.Err()
+			}})
+		defer stop()
+		for _, want := range []int32{lowMemoryWorkers, 4} {
+			if waittest.Pass(3 * time.Second); started.Load() != want {
+				t.Errorf("%d steps have started, want %d", started.Load(), want)
+			}
+			low.Store(false)
+		}
+	})
+}

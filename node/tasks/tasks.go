@@ -148,6 +148,8 @@ type Config struct {
 	Paused func() bool
 	// Protocol returns the protocol version that the cluster uses.
 	Protocol func() uint32
+	// LowMemory reports whether the heap is almost full, in which case only two workers are used.
+	LowMemory func() bool
 }
 
 // DefaultConfig returns the default configuration. The caller must set Log.
@@ -160,6 +162,7 @@ func DefaultConfig() Config {
 		Backoff:     time.Second,
 		MaxBackoff:  5 * time.Minute,
 		Poll:        5 * time.Second,
+		LowMemory:   func() bool { return false },
 		Paused:      func() bool { return false },
 		Protocol:    func() uint32 { return entity.Protocol },
 	}

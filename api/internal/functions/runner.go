@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	maxAppCalls  = 64               // concurrent queued calls of one application
-	maxNodeCalls = 1024             // concurrent queued calls on one node
-	maxQueueIdle = 10 * time.Minute // idle time after which RunQueue returns, so that a purge is noticed
+	maxAppCalls    = 64               // concurrent queued calls of one application
+	maxNodeCalls   = 1024             // concurrent queued calls on one node
+	lowMemoryCalls = 2                // replaces maxNodeCalls while memory is low
+	maxQueueIdle   = 10 * time.Minute // idle time after which RunQueue returns, so that a purge is noticed
 	// fullScanInterval is the minimum time between scans from the start of a queue, which must skip
 	// the tombstones of all recently completed calls.
 	fullScanInterval = time.Second
@@ -60,10 +61,14 @@ func newRunner(reg prometheus.Registerer) *runner {
 
 // acquire takes a slot. An organization must hold fewer slots than are free, so some always remain
 // for other organizations. If acquire fails, q is woken when a slot is released.
-func (r *runner) acquire(q *callQueue, org entity.ID) bool {
+func (r *runner) acquire(q *callQueue, org entity.ID, lowMemory bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.held[org] >= r.free {
+	free := r.free
+	if lowMemory {
+		free -= maxNodeCalls - lowMemoryCalls
+	}
+	if r.held[org] >= free {
 		r.starved[q] = true
 		return false
 	}
@@ -212,8 +217,12 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 		return delay, true, nil
 	}
 	metered := context.WithValue(ctx, budgetKey{}, budget)
+	lowMemory := q.s.parts.LowMemory()
+	if lowMemory {
+		wait = min(wait, fullScanInterval) // Nothing wakes the queue when memory becomes free.
+	}
 	for _, at := range due {
-		if len(q.running) == maxAppCalls || !shared.acquire(q, app.Organization) {
+		if len(q.running) == maxAppCalls || !shared.acquire(q, app.Organization, lowMemory) {
 			break
 		}
 		q.running[at.ID] = true

@@ -68,6 +68,8 @@ type Parts struct {
 	Paused func() bool
 	// Protocol returns the protocol version that the cluster uses.
 	Protocol func() uint32
+	// LowMemory reports whether the heap is almost full.
+	LowMemory func() bool
 	// ServeAction serves a request of ctx.app in process, as the client of the application.
 	ServeAction func(app entity.ID, req *http.Request) (*http.Response, error)
 	Log         *slog.Logger

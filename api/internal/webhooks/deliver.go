@@ -72,7 +72,7 @@ func (s *Service) deliver(ctx context.Context, t *entity.Task, host background.H
 		return background.Step{}, err
 	}
 	owner := fairshare.ID(app.Organization)
-	if !s.delivering.Take(owner, 1) {
+	if s.LowMemory() && s.delivering.Used() > 0 || !s.delivering.Take(owner, 1) {
 		return background.Step{Idle: true, NotBefore: now.Add(busyDelay)}, nil
 	}
 	defer s.delivering.Release(owner, 1)

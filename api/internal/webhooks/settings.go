@@ -55,6 +55,7 @@ type Parts struct {
 	Keep       time.Duration // retention period of the change feed
 	Backoff    time.Duration // initial retry delay, which doubles after each failure
 	MaxBackoff time.Duration
+	LowMemory  func() bool // reports whether the heap is almost full; deliveries then take turns
 }
 
 // Service manages and delivers the webhooks of all applications. It is safe for concurrent use.
