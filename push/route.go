@@ -100,7 +100,7 @@ func newRoute(e *entity.Entity, set provider.Set) (*route, error) {
 		r.name = ""
 	}
 	if r.provider = set[r.kind]; r.provider == nil {
-		return nil, fmt.Errorf("notifier %s has unknown provider %q", e.ID, r.kind)
+		return nil, fmt.Errorf("notifier %s has unknown provider %.64q", e.ID, r.kind)
 	}
 	return r, nil
 }

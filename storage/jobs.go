@@ -9,13 +9,20 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// Jobs returns the jobs of an application, in unspecified order. It seeks past their files and
-// errors, which [tables.Values] would have to scan.
+// Jobs returns the jobs of an application, in unspecified order. The management application
+// can have too many to hold in memory; use [EachJob] for it.
 func Jobs(v *View, app entity.AppID) (list []entity.Job, err error) {
+	err = EachJob(v, app, func(job entity.Job) { list = append(list, job) })
+	return list, err
+}
+
+// EachJob calls visit for each job of an application. It seeks past their files and errors, which
+// [tables.Values] would have to scan.
+func EachJob(v *View, app entity.AppID, visit func(entity.Job)) (err error) {
 	jobs := tables.Jobs.In(app)
 	it, err := v.Scan(jobs.Range(v.Partition()))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for ok := it.First(); ok; ok = it.SeekGE(keys.Successor(it.Key())) {
@@ -24,11 +31,11 @@ func Jobs(v *View, app entity.AppID) (list []entity.Job, err error) {
 		}
 		_, job, err := tables.Decode(jobs, it.Key(), it.Value())
 		if err != nil {
-			return nil, err
+			return err
 		}
-		list = append(list, job)
+		visit(job)
 	}
-	return list, it.Err()
+	return it.Err()
 }
 
 // JobFiles returns up to limit files of a job, starting at the given file number.

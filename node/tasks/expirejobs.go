@@ -74,11 +74,10 @@ func findExpiredJobs(ctx context.Context, view *storage.View, from []byte, befor
 
 // appendExpiredJobs appends further expired jobs of app to found, up to a total of jobsPerStep.
 func appendExpiredJobs(view *storage.View, app entity.AppID, before int64, found []entity.ID) ([]entity.ID, error) {
-	all, err := storage.Jobs(view, app)
-	for i := range all {
-		if j := &all[i]; len(found) < jobsPerStep && j.ID != found[0] && j.State.IsTerminal() && j.Modified < before {
+	err := storage.EachJob(view, app, func(j entity.Job) {
+		if len(found) < jobsPerStep && j.ID != found[0] && j.State.IsTerminal() && j.Modified < before {
 			found = append(found, j.ID)
 		}
-	}
+	})
 	return found, err
 }

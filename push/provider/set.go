@@ -16,7 +16,7 @@ type Set map[string]Provider
 func (s Set) Of(n Notifier) (Provider, error) {
 	p, ok := s[n.Provider()]
 	if !ok {
-		return nil, fault.New(fault.IllegalArgument, "unknown provider %q", n.Provider())
+		return nil, fault.New(fault.IllegalArgument, "unknown provider %.64q", n.Provider())
 	}
 	return p, nil
 }
@@ -77,7 +77,7 @@ func (s Set) name(in *Input) (string, error) {
 	name = strings.ToLower(name)
 	if _, ok := s[name]; !ok {
 		valid := strings.Join(slices.Sorted(maps.Keys(s)), ", ")
-		return "", fault.New(fault.IllegalArgument, "unknown provider %q; must be one of %s", name, valid)
+		return "", fault.New(fault.IllegalArgument, "unknown provider %.64q; must be one of %s", name, valid)
 	}
 	return name, nil
 }

@@ -2,6 +2,7 @@ package appconfig
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -70,7 +71,7 @@ func isContainer(path []string, exists bool) bool {
 
 // compare adds the changes between two values. A missing value is nil.
 func (d *differ) compare(path []string, from, to json.RawMessage) {
-	if isContainer(path, from != nil && to != nil) && jsontext.First(slices.Concat(from, to)) == '{' {
+	if isContainer(path, from != nil && to != nil) && cmp.Or(jsontext.First(from), jsontext.First(to)) == '{' {
 		before, after := members(from), members(to)
 		for _, name := range sortedSet(slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))) {
 			d.compare(append(slices.Clip(path), name), before[name], after[name])

@@ -137,7 +137,8 @@ func (st *state) readCollection(v *storage.View, col *storage.Collection) error 
 	if err != nil || s.Dropping {
 		return err
 	}
-	if err := st.count(collectionBytes + len(entity.AppendSettings(nil, &s))); err != nil {
+	stored := collectionBytes + len(entity.AppendSettings(nil, &s))
+	if err := st.count(stored); err != nil {
 		return err
 	}
 	if err := st.readGroupPaths(v, &s.Rules); err != nil {
@@ -145,10 +146,12 @@ func (st *state) readCollection(v *storage.View, col *storage.Collection) error 
 	}
 	st.settings[col.Name], st.counts[col.Name] = s, col.Count
 	c, err := formatCollection(col.Name, &s, st.Access, st.groupPaths)
-	if err == nil && (!entity.IsBuiltIn(col.Name) || !c.isEmpty()) {
-		st.Collections[col.Name] = c
+	if err != nil || entity.IsBuiltIn(col.Name) && c.isEmpty() {
+		return err
 	}
-	return err
+	st.Collections[col.Name] = c
+	// Group paths and JSON escapes can make the document far larger than the stored settings.
+	return st.count(max(0, len(mustMarshal(col.Name))+len(mustMarshal(c))-stored))
 }
 
 // readGroupPaths adds the groups that rules refer to to st.groupPaths.
@@ -202,7 +205,7 @@ func (st *state) readRoles(v *storage.View, col entity.CollectionID) error {
 		}
 		name = keys.Fold(name)
 		st.Roles[name], st.roleIDs[name] = sortedSet(granted), role.ID
-		return st.count(len(value) + len(strings.Join(granted, ",")))
+		return st.count(len(value) + len(mustMarshal(name)) + len(mustMarshal(granted)))
 	})
 }
 

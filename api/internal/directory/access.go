@@ -372,7 +372,7 @@ func (d *Directory) grantsOf(ctx context.Context, h grantee, version entity.Vers
 	if list, g.tooLarge = parsePermissions(rawPermissions); len(list) > 0 {
 		g.set, g.size = auth.NewSet(list), size
 	}
-	d.grants.putWeighted(h, g, version.Grants, g.size)
+	d.grants.putWeighted(h, g, version.Grants, g.size+min(g.size, textWeight(rawPermissions)))
 	return g, true, nil
 }
 

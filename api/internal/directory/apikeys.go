@@ -30,7 +30,7 @@ func (d *Directory) authenticateKey(ctx context.Context, text string, registry u
 		case k.Expires != 0 && k.Expires <= now:
 			return fault.New(fault.ExpiredToken, "API key has expired")
 		}
-		s.use, size = newLastUse(k.LastUsed, owner), auth.Size(k.Permissions...)+auth.Size(k.Roles...)
+		s.use, size = newLastUse(k.LastUsed, owner), auth.Size(k.Permissions...)+textWeight(k.Permissions)+auth.Size(k.Roles...)
 		s.principal, err = keyPrincipal(v, owner, &k)
 		return err
 	})

@@ -15,6 +15,14 @@ const weightPerEntry = 50
 // Entries smaller than 1 KiB have zero weight and do not count toward the weight limit.
 func weightOf(bytes int) int { return bytes >> 10 * 16 }
 
+// textWeight returns the cache weight of the text of permissions, which auth.Size underestimates.
+func textWeight(permissions []string) (weight int) {
+	for _, text := range permissions {
+		weight += len(text) / 64
+	}
+	return weight
+}
+
 // principalWeight returns the cache weight of a principal. The weight depends on the principal's
 // size, because a user's name and email address can be very long.
 func principalWeight(p *auth.Principal) int {

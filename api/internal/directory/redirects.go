@@ -30,11 +30,11 @@ func CheckSetting(name string, value []byte) ([]byte, error) {
 	}
 	switch {
 	case keys.SameFold(name, "accesstokenttl"):
-		value = []byte(strings.Trim(string(value), `"`))
-		if n, err := strconv.ParseInt(string(value), 10, 64); err != nil || n < 0 {
+		n, err := strconv.ParseInt(strings.Trim(string(value), `"`), 10, 64)
+		if err != nil || n < 0 {
 			return nil, fault.New(fault.IllegalArgument, "accesstokenttl must be a non-negative number of milliseconds")
 		}
-		return value, nil
+		return strconv.AppendInt(nil, n, 10), nil
 	case keys.SameFold(name, SignInProperty):
 		_, err := ParseSignInSettings(value)
 		return value, err

@@ -475,7 +475,12 @@ type Membership struct {
 	Members      []*Account // the organization's administrators; nil unless the caller asked to load them
 }
 
+// maxMembershipEntries limits the applications and members in a list of memberships.
+const maxMembershipEntries = 50_000
+
 // Memberships returns at most limit organizations that an administrator belongs to, sorted by name.
+// Organizations beyond maxMembershipEntries have no applications or members. An error would let
+// others block a sign-in by adding the administrator to their organizations.
 func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bool, limit int) ([]Membership, error) {
 	var list []Membership
 	err := d.withView(ctx, entity.Management, func(v *storage.View) error {
@@ -483,13 +488,16 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bo
 		if err != nil {
 			return err
 		}
-		rows := newListing(v, admin)
+		rows, entries := newListing(v, admin), 0
 		for _, id := range ids[:min(limit, len(ids))] {
 			m, err := readMembership(ctx, v, rows, id, members)
 			if err != nil {
 				return err
 			}
 			if m != nil {
+				if entries += len(m.Applications) + len(m.Members); entries > maxMembershipEntries {
+					m.Applications, m.Members = nil, nil
+				}
 				list = append(list, *m)
 			}
 		}

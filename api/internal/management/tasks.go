@@ -140,10 +140,15 @@ func organizationTasks(c *route.Call) (*wire.Response, error) {
 				result = append(result, item)
 			}
 		}
-		jobs, err := storage.Jobs(v, entity.Management)
-		for i := range jobs {
-			t, ok, failed := tables.Tasks.Get(v, jobs[i].ID)
-			if err = errors.Join(err, failed); err == nil && ok && jobs[i].Organization == c.Org.ID && len(result) < maxTasks {
+		var jobs []entity.ID
+		err := storage.EachJob(v, entity.Management, func(j entity.Job) {
+			if j.Organization == c.Org.ID {
+				jobs = append(jobs, j.ID)
+			}
+		})
+		for _, id := range jobs {
+			t, ok, failed := tables.Tasks.Get(v, id)
+			if err = errors.Join(err, failed); err == nil && ok && len(result) < maxTasks {
 				item := newTaskResponse(&t)
 				item.Cancellable = false
 				result = append(result, item)

@@ -87,7 +87,7 @@ func formInput(secrets []string, contentType string, body []byte) (NotifierInput
 		return in, fault.New(fault.BadRequest, "multipart boundary is missing or invalid")
 	}
 	reader := multipart.NewReader(bytes.NewReader(body), parameters["boundary"])
-	for parts := 0; ; parts++ {
+	for parts, size := 0, 0; ; parts++ {
 		part, err := reader.NextPart()
 		switch {
 		// Only an unwrapped io.EOF marks the end of the form. A wrapped io.EOF means that the form
@@ -113,7 +113,11 @@ func formInput(secrets []string, contentType string, body []byte) (NotifierInput
 		case !utf8.ValidString(name) || !utf8.Valid(content):
 			return in, fault.New(fault.IllegalArgument, "form part %.100q is not valid UTF-8", name)
 		}
-		if err := in.add(name, jsontext.AppendString(nil, strings.TrimSpace(string(content)))); err != nil {
+		value := jsontext.AppendString(nil, strings.TrimSpace(string(content)))
+		if size += len(value); size > maxNotifier {
+			return in, fault.New(fault.EntityTooLarge, "notifier size exceeds %d bytes", maxNotifier)
+		}
+		if err := in.add(name, value); err != nil {
 			return in, err
 		}
 	}

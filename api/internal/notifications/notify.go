@@ -196,7 +196,7 @@ func (c *call) checkPayloads(v *storage.View, payloads []byte) ([]byte, error) {
 			err = fault.New(fault.IllegalArgument, "notifier %q not found", fault.Ellipsize(m.Name(), 128))
 		}
 		if err == nil && m.Value[0] != 'n' {
-			err = c.Push.CheckPayload(n.JSON, m.Value)
+			err = c.Req.Compute(len(n.JSON), func() error { return c.Push.CheckPayload(n.JSON, m.Value) })
 		}
 		if err != nil {
 			return nil, err

@@ -2,7 +2,9 @@ package resttest_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -27,4 +29,23 @@ func TestConfigRoundTripKeepsGuestsLockedOut(t *testing.T) {
 	}
 	send("PUT", path, s.Admin, string(config), http.StatusOK)
 	send("POST", s.App+"/users", "", `{"username":"lee"}`, http.StatusUnauthorized)
+}
+
+func TestEscapedRulesAreLimited(t *testing.T) {
+	app := newModeledApp(apitest.NewRest(t), "shop", "")
+	app.OK("POST", "/roles/guest/permissions", `{"permission":"post:/**"}`)
+	file := app.Request("GET", "/export?format=ndjson", "").Body
+	app.OK("DELETE", "/roles/guest", "")
+	app.OK("DELETE", "/roles/default", "")
+	rules := fmt.Sprintf(`{"rules":{"read":%[1]q,"create":%[1]q,"update":%[1]q,"delete":%[1]q}}`, "k = ${groups} and a = '"+strings.Repeat("<", 950)+"'")
+	for i := range 90 {
+		app.OK("PUT", fmt.Sprintf("/c%ditems/_settings", i), rules)
+	}
+	// The padding leaves about 1.7 MiB for stored settings, which the rules exceed only as JSON.
+	app.manage("PUT", "/config?dryRun=true", `{"version":1`+strings.Repeat(" ", 1_000_000)+"}", http.StatusRequestEntityTooLarge)
+
+	report := app.manage("POST", "/import?part=entities&replace=true", file, http.StatusOK).Body
+	if locked := strings.Count(report, "was locked"); locked != 90 || len(report) > 512<<10 {
+		t.Errorf("report of %d bytes lists %d locked collections: %.300s", len(report), locked, report)
+	}
 }

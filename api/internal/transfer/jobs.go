@@ -152,9 +152,11 @@ func (h *Handlers) StartExport(ctx context.Context, jobReq JobRequest, body json
 // running.
 func (h *Handlers) pruneJobs(ctx context.Context, app entity.AppID, organization entity.ID) error {
 	var all []entity.Job
-	err := h.read(ctx, app, func(v *storage.View) (err error) {
-		all, err = storage.Jobs(v, app)
-		return err
+	err := h.read(ctx, app, func(v *storage.View) error {
+		return storage.EachJob(v, app, func(j entity.Job) {
+			j.Target, j.Collection, j.Query, j.Message = "", "", "", "" // These can take kilobytes for each job.
+			all = append(all, j)
+		})
 	})
 	if err != nil {
 		return err

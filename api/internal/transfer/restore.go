@@ -356,11 +356,15 @@ func (t *restoreTarget) resetRoles() error {
 	})
 }
 
+// maxQuotedRuleBytes limits the total size of the former rules in the warnings of lockOthers.
+const maxQuotedRuleBytes = 256 << 10
+
 // lockOthers locks the collections that the restored roles would expose, and adds warnings to b.
 // The exported collections are already locked, so exposes can match only collections outside the
 // export.
 func (t *restoreTarget) lockOthers(b *batch, reason string, exposes func(collection string, rules *entity.RowRules) (bool, error)) error {
 	return t.applyPlan(func(v *storage.View) (ops []command.Op, err error) {
+		quoted := 0
 		all, err := storage.Collections(v, t.app.Number)
 		for _, c := range all {
 			s, err := storage.ReadSettings(v, t.app.Number, c.ID)
@@ -374,8 +378,11 @@ func (t *restoreTarget) lockOthers(b *batch, reason string, exposes func(collect
 				if len(b.warnings) >= maxErrors {
 					continue
 				}
-				b.warnings = append(b.warnings, fmt.Sprintf("collection %s is not in the export and was locked, because %s; its rules were %s",
-					c.Name, reason, cmp.Or(string(transfer.SettingsOf(&s).Rules), "null")))
+				rules := cmp.Or(string(transfer.SettingsOf(&s).Rules), "null")
+				if quoted += len(rules); quoted > maxQuotedRuleBytes {
+					rules = "omitted from this long report"
+				}
+				b.warnings = append(b.warnings, fmt.Sprintf("collection %s is not in the export and was locked, because %s; its rules were %s", c.Name, reason, rules))
 			}
 		}
 		return ops, err

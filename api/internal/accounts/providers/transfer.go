@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -152,6 +153,9 @@ func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Applicat
 func importedProvider(ctx context.Context, s *accounts.Accounts, name string, settings, stored json.RawMessage) (json.RawMessage, error) {
 	if folded, err := ProviderName(name); err != nil || folded != name {
 		return nil, fault.New(fault.IllegalArgument, "invalid identity provider name %.100q", name)
+	}
+	if len(settings) > maxProviderBytes || jsontext.IsTooDeep(settings) {
+		return nil, fault.New(fault.EntityTooLarge, "provider settings must be at most %d bytes long and %d levels deep", maxProviderBytes, jsontext.MaxDepth)
 	}
 	sent, err := directory.Members(settings)
 	if err != nil {
