@@ -93,6 +93,16 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	default:
 		err = take(up)
 	}
+	if err == nil && in.form != nil && !in.strict {
+		// Escaping can multiply the size of the properties by six.
+		growth := len(in.propertiesJSON())
+		for _, p := range in.form.Properties {
+			growth -= len(p.Name) + len(p.Value)
+		}
+		if growth > freeFormBytes {
+			err = c.Req.Reserve(formCopies * growth)
+		}
+	}
 	if err == nil && in.strict {
 		err = c.checkStrict(&in)
 	}
@@ -168,8 +178,7 @@ func (m *formMeter) Read(p []byte) (int, error) {
 		return n, err
 	}
 	if m.read += n; m.read > freeFormBytes && m.read <= freeFormBytes+MaxFormProperties {
-		escaped := jsontext.AppendString(nil, string(p[:n])) // Escaping can multiply the size by six.
-		if err := m.req.Reserve(formCopies * (len(escaped) - len(`""`))); err != nil {
+		if err := m.req.Reserve(formCopies * n); err != nil {
 			return 0, err
 		}
 	}

@@ -134,12 +134,8 @@ func (r *run) startAction(ctx context.Context) (err error) {
 		r.secrets, err = r.s.openSecrets(v, r.app)
 		return err
 	})
-	size := 0
-	for _, value := range r.secrets {
-		size += len(value)
-	}
 	if err == nil {
-		err = r.guest.Charge(int64(size))
+		err = r.guest.Charge(secretBytes(r.secrets))
 	}
 	if err != nil {
 		r.guest.Close()

@@ -19,7 +19,12 @@ import (
 )
 
 func TestMaskingDoesNotCopySecretsForEachLine(t *testing.T) {
-	s, secrets := &Service{masking: fairshare.NewQueue(1, 1)}, map[string]string{}
+	engine, err := sandbox.New(sandbox.Config{Memory: 64 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer engine.Close()
+	s, secrets := &Service{engine: engine, masking: fairshare.NewQueue(1, 1)}, map[string]string{}
 	mask := func(text string) string {
 		rec := logRecord{Error: text}
 		s.maskRecord(&wire.Application{}, &rec, secrets)
@@ -39,6 +44,33 @@ func TestMaskingDoesNotCopySecretsForEachLine(t *testing.T) {
 	goruntime.ReadMemStats(&after)
 	if n := after.TotalAlloc - before.TotalAlloc; n > 200<<20 {
 		t.Errorf("masking 200 bytes allocated %d bytes", n)
+	}
+}
+
+func TestRepeatedMembersRetainNoMemory(t *testing.T) {
+	long := strings.Repeat("x", 60_000)
+	m := &entity.Manifest{Functions: []entity.Function{{Name: "m", Kind: entity.FunctionMutation}}}
+	call, _, err := parseSchedule(`{"name":"m","args":"`+long+`","ARGS":1}`, m)
+	if err != nil || cap(call.Args) > 64 {
+		t.Errorf("got capacity %d and error %v", cap(call.Args), err)
+	}
+	in, err := parseRequest(`{"body":"` + long + `","BODY":1,"bodies":["` + long + `"],"BODIES":[1]}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n := cap(in.Body) + cap(in.Bodies[0]); n > 64 {
+		t.Errorf("got capacity %d", n)
+	}
+}
+
+func TestMutationCountsEncodedIncrements(t *testing.T) {
+	op := command.When{Exact: true, Op: command.UpdateEntity{}}
+	for i := range 100 {
+		op.Add = append(op.Add, command.Addend{Property: strings.Repeat("x", 1000), Nested: []string{fmt.Sprint(i)}, Amount: "1"})
+	}
+	tx := &transaction{size: maxCommand - command.MaxResult - 100_000}
+	if err := tx.buffer(op); guestFailure(err) == nil {
+		t.Errorf("got %v, want an exceeded limit", err)
 	}
 }
 

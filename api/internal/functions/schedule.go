@@ -3,7 +3,6 @@ package functions
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"math"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
@@ -20,7 +19,7 @@ var scheduleOps = map[string]hostOp{"schedule": opSchedule, "sendEmail": opSendE
 func parseSchedule(payload string, m *entity.Manifest) (call command.NewCall, f *entity.Function, err error) {
 	var in struct {
 		Name string
-		Args json.RawMessage
+		Args rawJSON
 		At   float64
 	}
 	if len(payload) > entity.MaxCallArgs+1024 {

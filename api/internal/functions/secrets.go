@@ -128,7 +128,12 @@ func (s *Service) maskRecord(app *wire.Application, rec *logRecord, secrets map[
 	defer cancel()
 	var err error
 	client := fairshare.Client{}.In(app.Number)
-	if s.masking.Enter(ctx, client, 1) {
+	size := secretBytes(secrets) // The charge of the run has ended.
+	reserved := size > 0 && s.engine.Reserve(app.Organization, size)
+	if reserved {
+		defer s.engine.Release(app.Organization, size)
+	}
+	if (reserved || size == 0) && s.masking.Enter(ctx, client, 1) {
 		defer s.masking.Leave(client, 1)
 		if secrets == nil {
 			secrets, err = s.localSecrets(app)
@@ -145,6 +150,13 @@ func (s *Service) maskRecord(app *wire.Application, rec *logRecord, secrets map[
 			*field = maskSecrets(*field, forms)
 		}
 	}
+}
+
+func secretBytes(secrets map[string]string) (n int64) {
+	for _, value := range secrets {
+		n += int64(len(value))
+	}
+	return n
 }
 
 // secretForms returns each secret as it is, as it is escaped in JSON, and as console.log escapes it

@@ -24,7 +24,6 @@ import (
 // checkedWrite is a write that has passed the sequence, except for the checks of the commit.
 type checkedWrite struct {
 	ops  []command.Op // empty if the write changes nothing
-	size int          // upper bound on the variable part of each operation, in bytes
 	next *version
 }
 
@@ -86,12 +85,6 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 		if w.ops, err = tx.finalCreation(c, &change, next); err != nil {
 			return nil, err
 		}
-	}
-	if w.size = len(change.Patch); change.Create != nil {
-		w.size += len(change.Create.JSON)
-	}
-	for _, alias := range change.Target.Aliases {
-		w.size += len(alias.Value)
 	}
 	return w, nil
 }

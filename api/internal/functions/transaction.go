@@ -3,7 +3,6 @@ package functions
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"strconv"
@@ -73,12 +72,22 @@ type version struct {
 	unread []command.Read
 }
 
+// rawJSON is like json.RawMessage, but does not reuse its buffer if a member is repeated. A short
+// value could otherwise retain the memory of a long one.
+type rawJSON []byte
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (r *rawJSON) UnmarshalJSON(text []byte) error {
+	*r = append(rawJSON(nil), text...)
+	return nil
+}
+
 // request holds the arguments of the host operations on data.
 type request struct {
 	Collection, ID, QL     string
 	Limit                  int // 0 means all results
-	Body                   json.RawMessage
-	Bodies                 []json.RawMessage
+	Body                   rawJSON
+	Bodies                 []rawJSON
 	Verb, ToCollection, To string
 	User, Role             string
 }

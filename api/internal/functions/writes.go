@@ -39,9 +39,10 @@ func (tx *transaction) countWrite(size int) error {
 	return tx.grow(size + 256)
 }
 
-// buffer appends an operation. Its errors end the run.
-func (tx *transaction) buffer(op command.Op, size int) error {
-	if err := tx.countWrite(size); err != nil {
+// buffer appends an operation and counts its encoded size. Its errors end the run.
+func (tx *transaction) buffer(op command.Op) error {
+	encoded := command.AppendCommand(nil, &command.Command{Protocol: entity.Protocol, Op: op})
+	if err := tx.countWrite(len(encoded)); err != nil {
 		return err
 	}
 	tx.commit.Ops = append(tx.commit.Ops, op)
@@ -64,7 +65,7 @@ func (tx *transaction) bufferChecked(c *collection, w *checkedWrite) error {
 		return nil
 	}
 	for _, op := range w.ops {
-		if err := tx.buffer(op, w.size+2*len(c.Collection)); err != nil {
+		if err := tx.buffer(op); err != nil {
 			return err
 		}
 	}
@@ -261,8 +262,12 @@ func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]b
 	if err != nil { // The error reveals the entity's state.
 		return nil, cmp.Or(tx.record(reads...), err)
 	}
-	w.size, w.next.unread = w.size+2*len(in.Body), reads
-	return nil, tx.bufferChecked(c, w)
+	w.next.unread = reads
+	decoded := 0 // memory of the increments beyond their encoded size
+	for _, a := range put.Add {
+		decoded += 96 + 32*len(a.Nested)
+	}
+	return nil, cmp.Or(tx.run.guest.Charge(int64(decoded)), tx.bufferChecked(c, w))
 }
 
 // link returns the operation that connects or disconnects two entities. It reads neither of them.
@@ -280,7 +285,7 @@ func link(method string) func(*transaction, context.Context, *collection, *reque
 			return nil, err
 		}
 		tx.written[writtenKey{command.ReadEdges, keys.Fold(in.Verb)}] = true
-		return nil, tx.buffer(op, len(c.Collection)+len(to.Collection)+len(in.Verb)+2*(len(in.ID)+len(in.To)))
+		return nil, tx.buffer(op)
 	}
 }
 
@@ -298,7 +303,7 @@ func (tx *transaction) createTeam(ctx context.Context, c *collection, in *reques
 	}
 	team, err := tx.write(ctx, c, op, nil, false)
 	if err == nil && ok {
-		err = tx.buffer(command.SetTeamMember{Team: op.Team.ID, User: admin, Role: entity.TeamAdmin}, 0)
+		err = tx.buffer(command.SetTeamMember{Team: op.Team.ID, User: admin, Role: entity.TeamAdmin})
 	}
 	return team, err
 }
@@ -311,5 +316,5 @@ func (tx *transaction) setMember(_ context.Context, _ *collection, in *request) 
 		return nil, invalid("a team and its member must be entities or UUIDs (got %.100q and %.100q)", in.ID, in.User)
 	}
 	tx.written[writtenKey{command.ReadEdges, entity.VerbGroups}] = true
-	return nil, tx.buffer(command.SetTeamMember{Team: team, User: user, Role: in.Role}, len(in.Role))
+	return nil, tx.buffer(command.SetTeamMember{Team: team, User: user, Role: in.Role})
 }

@@ -120,6 +120,10 @@ func (d *document) respellsIndex(ref string) bool {
 	return false
 }
 
+// schemaContainers are the keywords whose elements count as subschemas even if they are invalid,
+// because the library builds a tree of errors for each.
+var schemaContainers = []string{"allOf", "anyOf", "oneOf", "prefixItems", "properties", "patternProperties", "dependentSchemas", "$defs", "definitions"}
+
 // measure adds the JSON value v and its descendants to the document's statistics. The name argument
 // is the name of the property that holds v, and parent is the name of the enclosing property. The
 // base argument is the total length of the enclosing IDs.
@@ -128,15 +132,17 @@ func (d *document) measure(v any, parent, name string, depth, pointer, base int)
 	d.values++
 	d.depthSum += depth
 	d.pointerBytes += pointer
-	switch v := v.(type) {
-	case bool:
+	_, isObject := v.(map[string]any)
+	if _, isBool := v.(bool); isBool || isObject || slices.Contains(schemaContainers, parent) {
 		d.subschemas++
+	}
+	switch v := v.(type) {
 	case []any:
 		d.arrays[pointerEscaper.Replace(name)] = true
 		before, rivals := d.values, min(len(v), 20)
 		for _, element := range v {
 			n := d.values
-			if d.measure(element, "", "", depth+1, pointer+4, base); d.values > n+1 {
+			if d.measure(element, name, "", depth+1, pointer+4, base); d.values > n+1 {
 				rivals++
 			}
 		}
@@ -148,7 +154,6 @@ func (d *document) measure(v any, parent, name string, depth, pointer, base int)
 			d.comparisons += rivals * (d.values - before) / 2
 		}
 	case map[string]any:
-		d.subschemas++
 		before := d.idBytes
 		for key, child := range v {
 			if text, ok := child.(string); ok {
