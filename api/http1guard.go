@@ -3,7 +3,6 @@ package api
 import (
 	"bytes"
 	"net"
-	"sync/atomic"
 
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -32,10 +31,9 @@ const (
 // The guard does not validate requests. It must agree with fasthttp only on the framing of requests
 // that are neither malformed nor [ambiguous], because the others close the connection.
 type headGuard struct {
-	source  net.Conn
-	memory  reservation
-	reading atomic.Bool // whether the server is waiting for the client
-	err     error
+	source net.Conn
+	memory reservation
+	err    error
 
 	part         requestPart
 	skip         int64  // number of body bytes before the next line
@@ -51,9 +49,7 @@ func (g *headGuard) Read(p []byte) (int, error) {
 	if g.err != nil {
 		return 0, g.err
 	}
-	g.reading.Store(true)
 	n, err := g.source.Read(p)
-	g.reading.Store(false)
 	for at := 0; at < n; {
 		if g.skip > 0 {
 			skipped := min(g.skip, int64(n-at))
@@ -156,18 +152,4 @@ func (g *headGuard) responded() {
 	if g.pending--; g.pending == 0 && g.size == 0 {
 		g.memory.resize(0)
 	}
-}
-
-func (g *headGuard) closeIfWaiting() {
-	if g.reading.Load() {
-		_ = socketOf(g.source).Close() // The connection may already be closed.
-	}
-}
-
-// socketOf returns the innermost connection of conn. Closing it never blocks.
-func socketOf(conn net.Conn) net.Conn {
-	if wrapper, ok := conn.(interface{ NetConn() net.Conn }); ok {
-		return socketOf(wrapper.NetConn())
-	}
-	return conn
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/iotest"
 
@@ -108,24 +107,6 @@ func TestResponseHeadersDoNotAccumulate(t *testing.T) {
 	if releaseHeaders(&fh); cap(h.Peek("A")) > maxReusedBytes || !h.ConnectionClose() {
 		t.Errorf("got capacity %d and close %t", cap(h.Peek("A")), h.ConnectionClose())
 	}
-}
-
-func TestLowMemoryLimitsConnections(t *testing.T) {
-	var low atomic.Bool
-	ts := startTLS(t, func(c *Config, _ *Parts) {
-		c.LowMemory, c.HeadTimeout, c.IdleTimeout = low.Load, 1000*c.HeadTimeout, 1000*c.IdleTimeout
-	})
-	light := ts.dialHTTP2(2, largeWindow)
-	for range lowMemoryConns {
-		ts.dialTCP(3)
-		ts.dialHTTP2(1, largeWindow)
-		_, _ = io.WriteString(ts.dialTLS(1), openHead)
-	}
-	low.Store(true)
-	waittest.Until(t, "the heavy client loses connections", func() bool { return ts.lowMemory() && ts.open.Used() < 2*lowMemoryConns })
-	light.awaitStatus(light.get("a"), 200)
-	excess := ts.dialHTTP2(3, largeWindow)
-	excess.awaitStatus(excess.get("a"), 503)
 }
 
 // FuzzHeadGuard verifies that the guard passes its input unchanged, and that its verdict does not

@@ -17,9 +17,13 @@ const (
 	// Each byte of a header block beyond freeBlockBytes is charged as blockExpansion bytes.
 	freeBlockBytes = 2 << 10
 	blockExpansion = 32
+	// While maxHTTP2Streams handlers run, net/http queues new streams, and keeps them even if they
+	// are reset. Its own handlers are in the backlog, so queuing can start at busyHandlers.
+	busyHandlers = maxHTTP2Streams - maxBacklog
+	maxQueued    = 32
 )
 
-var errBacklog = errors.New("client does not accept the responses to its invalid HTTP/2 requests")
+var errBacklog = errors.New("client has too many invalid or canceled HTTP/2 requests")
 
 // streamBacklog counts the open streams of a connection that are not in the server's handler, and
 // that therefore no budget or timeout covers. A stream is normally in this state only briefly,
@@ -33,7 +37,9 @@ type streamBacklog struct {
 	mu       sync.Mutex
 	open     map[uint32]struct{}
 	lastID   uint32
-	handlers int
+	handlers int  // running handlers
+	orphans  int  // running handlers whose streams are closed
+	queued   int  // streams that have opened, but not started, since handlers reached busyHandlers
 	finished bool // whether the connection accepts no more streams
 
 	streams, blocks reservation // parts of http2State.backlogs and Server.heads
@@ -64,6 +70,9 @@ func (b *streamBacklog) received(header *[frameHeaderBytes]byte) bool {
 	switch {
 	case kind == frameHeaders && id > b.lastID && !b.finished:
 		b.lastID, b.open[id] = id, struct{}{}
+		if b.handlers >= busyHandlers {
+			b.queued++
+		}
 	case kind == frameReset:
 		delete(b.open, id)
 	}
@@ -93,16 +102,21 @@ func (b *streamBacklog) sent(data []byte) {
 	}
 }
 
-// addHandlers changes the number of running handlers.
-func (b *streamBacklog) addHandlers(n int) {
+// addHandlers changes the number of running handlers, and of those whose streams are closed.
+func (b *streamBacklog) addHandlers(n, orphans int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.handlers += n
+	b.handlers, b.orphans = b.handlers+n, b.orphans+orphans
+	if b.handlers < busyHandlers {
+		b.queued = 0
+	} else if n > 0 {
+		b.queued = max(0, b.queued-n)
+	}
 	b.signal()
 }
 
 // size returns the number of streams in the backlog. The caller must hold b.mu.
-func (b *streamBacklog) size() int64 { return int64(max(0, len(b.open)-b.handlers)) }
+func (b *streamBacklog) size() int64 { return int64(max(0, len(b.open)-b.handlers+b.orphans)) }
 
 // chargeBlock reserves memory for decoding a header block, and reports whether it succeeded.
 func (b *streamBacklog) chargeBlock(size int) bool {
@@ -141,11 +155,12 @@ func (b *streamBacklog) signal() {
 func (b *streamBacklog) exceeds(limit int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.finished && (b.size() > int64(limit) || !b.streams.resize(b.size()))
+	return !b.finished && (b.size() > int64(limit) || b.queued > maxQueued || !b.streams.resize(b.size()))
 }
 
-// wait blocks until the backlog has at most limit streams. It returns an error if closed is closed,
-// or if the connection makes no progress within the timeout. Calls must not be concurrent.
+// wait blocks until the backlog has at most limit streams and net/http's queue is short. It returns
+// an error if closed is closed, or if the connection makes no progress within the timeout. Calls
+// must not be concurrent.
 func (b *streamBacklog) wait(limit int, timeout time.Duration, closed <-chan struct{}) error {
 	for b.exceeds(limit) {
 		select {

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"crypto/tls"
 	"log/slog"
 	"net"
 	"net/http"
@@ -65,7 +64,7 @@ func newHTTP2State(windowsBytes int64) *http2State {
 // http2Conn is an HTTP/2 connection. It charges its streams to the client's fair shares.
 type http2Conn struct {
 	server   *Server
-	tls      *tls.Conn
+	tls      *tlsConn
 	frames   *frameGuard
 	client   fairshare.Client
 	admitted bool // false if the connection exceeds the limit, so that all its streams are rejected
@@ -99,15 +98,14 @@ func (u connUsage) slots() int64 {
 
 // serveHTTP2 serves a connection until it is closed. If admitted is true, the connection takes over
 // one slot in Server.open from the caller. Otherwise it only sends overload responses, briefly.
-func (s *Server) serveHTTP2(conn *tls.Conn, admitted bool) {
+func (s *Server) serveHTTP2(conn *tlsConn, admitted bool) {
 	s.http2.conns.Add(1)
 	defer s.http2.conns.Add(-1)
 	c := &http2Conn{server: s, tls: conn, client: s.clientOf(conn), admitted: admitted}
 	c.frames = newFrameGuard(conn, newStreamBacklog(c.reserve(s.http2.backlogs), c.reserve(s.heads)), s.cfg.HeadTimeout, s.metrics.floods.Inc)
+	c.frames.aborted = conn.socket.ctx.Done()
 	c.mu.slots, c.mu.window = c.reserve(s.open), c.reserve(s.http2.windows)
 	defer c.frames.backlog.close()
-	s.conns.add(c.client, c)
-	defer s.conns.remove(c.client, c)
 	if admitted {
 		c.mu.usage.open, c.mu.slots.held = 1, 1
 		defer c.release(connUsage{open: 1})
@@ -174,15 +172,6 @@ func (c *http2Conn) reserve(pool *fairshare.Pool) reservation {
 	return reservation{pool: pool, client: c.client}
 }
 
-func (c *http2Conn) closeIfWaiting() {
-	c.mu.Lock()
-	handlers := c.mu.usage.requests + c.mu.usage.takenOver
-	c.mu.Unlock()
-	if handlers == 0 {
-		c.abort()
-	}
-}
-
 // goAway tells the client to open no more streams. The connection closes after the last stream.
 func (c *http2Conn) goAway() {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -191,10 +180,7 @@ func (c *http2Conn) goAway() {
 }
 
 // abort closes the socket. Unlike closing the TLS connection, this never blocks.
-func (c *http2Conn) abort() {
-	c.frames.abort()
-	_ = c.tls.NetConn().Close()
-}
+func (c *http2Conn) abort() { _ = c.tls.socket.Close() }
 
 // charge adds to the connection's usage, and reports whether the client's shares allow the result.
 // If they do not, the usage is unchanged.

@@ -51,10 +51,9 @@ type frameGuard struct {
 	headTimeout time.Duration
 	onFlood     func()
 	backlog     *streamBacklog
-	expectsData atomic.Bool   // whether a request with a body is in progress
-	closed      chan struct{} // closed by Close
-	aborted     chan struct{} // closed by abort
-	abortOnce   sync.Once
+	expectsData atomic.Bool     // whether a request with a body is in progress
+	closed      chan struct{}   // closed by Close
+	aborted     <-chan struct{} // closed with the socket, to interrupt a wait for the backlog
 	closeOnce   sync.Once
 	earned      atomic.Int64 // credit that has not yet been added to the credit field
 
@@ -75,8 +74,8 @@ type frameGuard struct {
 func newFrameGuard(conn net.Conn, backlog *streamBacklog, headTimeout time.Duration, onFlood func()) *frameGuard {
 	return &frameGuard{
 		Conn: conn, headTimeout: headTimeout, onFlood: onFlood, closed: make(chan struct{}),
-		backlog: backlog, aborted: make(chan struct{}),
-		credit: maxFrameCredit, refilled: time.Now(), skip: prefaceBytes, inBlock: true, endsBlock: true,
+		backlog: backlog,
+		credit:  maxFrameCredit, refilled: time.Now(), skip: prefaceBytes, inBlock: true, endsBlock: true,
 	}
 }
 
@@ -174,12 +173,8 @@ func (g *frameGuard) startFrame() bool {
 	return g.credit >= 0
 }
 
-// abort interrupts a Read that is waiting for the backlog.
-func (g *frameGuard) abort() { g.abortOnce.Do(func() { close(g.aborted) }) }
-
 // Close implements io.Closer.
 func (g *frameGuard) Close() error {
 	defer g.closeOnce.Do(func() { close(g.closed) })
-	g.abort()
 	return g.Conn.Close()
 }

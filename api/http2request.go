@@ -27,8 +27,20 @@ var requestContexts = sync.Pool{New: func() any { return new(fasthttp.RequestCtx
 // ServeHTTP serves one stream. If the response is incomplete, it resets the stream.
 func (c *http2Conn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.server.metrics.http2Requests.Inc()
-	c.frames.backlog.addHandlers(1)
-	defer c.frames.backlog.addHandlers(-1)
+	c.tls.socket.requests.Add(1)
+	c.frames.backlog.addHandlers(1, 0)
+	stop := context.AfterFunc(r.Context(), func() {
+		_ = r.Body.Close() // After a reset, net/http refunds the window but keeps the data.
+		c.frames.backlog.addHandlers(0, 1)
+	})
+	defer func() {
+		c.tls.socket.requests.Add(-1)
+		if stop() {
+			c.frames.backlog.addHandlers(-1, 0)
+		} else {
+			c.frames.backlog.addHandlers(-1, -1)
+		}
+	}()
 	if err := c.serveStream(newHTTP2Stream(c, w, r), r); err != nil {
 		c.server.metrics.abortedStreams.Inc()
 		panic(http.ErrAbortHandler) // This is the only way to make net/http reset a stream.
@@ -68,10 +80,11 @@ func (c *http2Conn) serveStream(st *http2Stream, r *http.Request) (err error) {
 	}
 	// The stream may stay open for days, so free everything that only the request needed.
 	_ = r.Body.Close() // Closing an HTTP/2 request body cannot fail.
-	fields := len(r.Header) + len(r.Trailer)
+	fields := len(r.Header)
 	clear(r.Header)
-	head.resize(min(head.held, headCost(0, fields))) // Maps do not shrink.
-	c.charge(connUsage{takenOver: 1})                // This needs no additional reservation, so it succeeds.
+	r.URL, r.RequestURI, r.Host = nil, "", ""
+	head.resize(min(head.held, headCost(0, fields)+http2HeadCost(r))) // Maps do not shrink.
+	c.charge(connUsage{takenOver: 1})                                 // This needs no additional reservation, so it succeeds.
 	c.release(usage)
 	usage = connUsage{takenOver: 1}
 	return st.runTakeover()
@@ -80,6 +93,9 @@ func (c *http2Conn) serveStream(st *http2Stream, r *http.Request) (err error) {
 // http2HeadCost returns the [headCost] of a request.
 func http2HeadCost(r *http.Request) int64 {
 	size, fields := len(r.Method)+len(r.Host)+len(r.RequestURI), len(r.Trailer)
+	if r.Trailer != nil {
+		size += 2 * maxFrameBytes // net/http then stores all trailers, including undeclared ones.
+	}
 	for name, values := range r.Header {
 		for _, value := range values {
 			size, fields = size+len(name)+len(value), fields+1

@@ -15,17 +15,18 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
+func liveHeap() int64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.GC() // The second collection empties the pools.
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
+
 func TestConnectionsDoNotAccumulateHeaders(t *testing.T) {
 	const conns = 8
 	ts := start(t, nil)
-	measure := func() int64 {
-		var stats runtime.MemStats
-		runtime.GC()
-		runtime.GC() // The second collection empties the pools.
-		runtime.ReadMemStats(&stats)
-		return int64(stats.HeapAlloc)
-	}
-	before := measure()
+	before := liveHeap()
 	for range conns {
 		conn := ts.dial(t)
 		responses := bufio.NewReader(conn)
@@ -37,7 +38,7 @@ func TestConnectionsDoNotAccumulateHeaders(t *testing.T) {
 			read(t, responses, false).want(t, "long header", 200, "")
 		}
 	}
-	if each := (measure() - before) / conns; each > 1<<20 {
+	if each := (liveHeap() - before) / conns; each > 1<<20 {
 		t.Errorf("each idle connection retains %d bytes", each)
 	}
 }

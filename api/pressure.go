@@ -1,7 +1,11 @@
 package api
 
 import (
+	"context"
+	"crypto/tls"
+	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
@@ -10,62 +14,102 @@ import (
 const (
 	// lowMemoryConns is the number of connections that a client may have while memory is low.
 	lowMemoryConns = 32
-	// shedInterval is the minimum time between searches for connections to close.
-	shedInterval = time.Second
+	// lightLoad is the load up to which a client keeps its connections when memory becomes low.
+	lightLoad = 256
+	// shedInterval is the time between checks for low memory.
+	shedInterval = 250 * time.Millisecond
+	// shedDecay lowers the tolerated load at each check. It halves in about six seconds, which
+	// leaves time for a garbage collection to show the effect of closing connections.
+	shedDecay = 0.97
 )
 
-// sheddableConn is a connection that can be closed to free memory.
-type sheddableConn interface {
-	// closeIfWaiting closes the connection if it is idle or a request is incomplete. It must not
-	// block.
-	closeIfWaiting()
+// socket is a client's connection below TLS. It is in a [socketTable] until it is closed.
+type socket struct {
+	net.Conn
+	table    *socketTable
+	client   fairshare.Client
+	requests atomic.Int64    // running HTTP/2 handlers
+	ctx      context.Context // canceled by Close
+	cancel   context.CancelFunc
 }
 
-// connTable lists the connections of each client, except for the zero Client. It is safe for
-// concurrent use.
-type connTable struct {
-	mu       sync.Mutex
-	byClient map[fairshare.Client]map[sheddableConn]struct{}
-	lastShed time.Time
+// NetConn returns the wrapped connection.
+func (c *socket) NetConn() net.Conn { return c.Conn }
+
+// Close implements io.Closer. Unlike closing a TLS connection, it never waits for the client.
+func (c *socket) Close() error {
+	c.table.open.Delete(c)
+	c.cancel()
+	return c.Conn.Close()
 }
 
-func (t *connTable) add(client fairshare.Client, c sheddableConn) {
-	if client == (fairshare.Client{}) {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.byClient == nil {
-		t.byClient = map[fairshare.Client]map[sheddableConn]struct{}{}
-	}
-	if t.byClient[client] == nil {
-		t.byClient[client] = map[sheddableConn]struct{}{}
-	}
-	t.byClient[client][c] = struct{}{}
+// socketListener returns each connection as a [socket], or as a [tlsConn] if config is not nil.
+type socketListener struct {
+	net.Listener
+	server *Server
+	config *tls.Config
 }
 
-func (t *connTable) remove(client fairshare.Client, c sheddableConn) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if delete(t.byClient[client], c); len(t.byClient[client]) == 0 {
-		delete(t.byClient, client)
+// Accept implements [net.Listener].
+func (l socketListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
 	}
+	s := l.server
+	c := &socket{Conn: conn, table: &s.sockets, client: s.clientOf(conn)}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	if c.client != (fairshare.Client{}) {
+		s.sockets.open.Store(c, nil)
+		s.sockets.watch.Do(func() { go s.watchMemory() })
+	}
+	if l.config != nil {
+		return newTLSConn(c, l.config), nil
+	}
+	return c, nil
 }
 
-// shed closes the waiting connections of clients that have more than lowMemoryConns.
-func (t *connTable) shed() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if time.Since(t.lastShed) < shedInterval {
-		return
+// socketTable lists the sockets of all clients except the zero Client. It is safe for concurrent
+// use.
+type socketTable struct {
+	open  sync.Map  // keys have type *socket
+	watch sync.Once // starts Server.watchMemory
+}
+
+// shed closes all sockets of the clients with the highest load, which is the number of sockets plus
+// HTTP/2 requests. It takes and returns the tolerated load, which falls only gradually, so that a
+// light client is not next as soon as the heavy ones are disconnected.
+func (t *socketTable) shed(tolerated float64) (next float64, closed uint64) {
+	next = max(tolerated*shedDecay, lowMemoryConns)
+	loads := map[fairshare.Client]float64{}
+	for key := range t.open.Range {
+		c := key.(*socket)
+		loads[c.client] += float64(1 + c.requests.Load())
+		next = max(next, loads[c.client]*3/4)
 	}
-	t.lastShed = time.Now()
-	for _, conns := range t.byClient {
-		if len(conns) > lowMemoryConns {
-			for c := range conns {
-				c.closeIfWaiting()
-			}
+	for key := range t.open.Range {
+		if c := key.(*socket); loads[c.client] > next && c.Close() == nil {
+			closed++
 		}
+	}
+	return next, closed
+}
+
+// watchMemory closes connections while memory is low, until the server shuts down.
+func (s *Server) watchMemory() {
+	for tolerated := float64(lightLoad); ; {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-time.After(shedInterval):
+		}
+		if !s.lowMemory() {
+			tolerated = lightLoad
+			continue
+		}
+		var closed uint64
+		tolerated, closed = s.sockets.shed(tolerated)
+		s.shedConns.Add(closed)
 	}
 }
 
@@ -78,8 +122,7 @@ func (s *Server) admitConn(client fairshare.Client) bool {
 	return s.open.Take(client, 1)
 }
 
-// lowMemory reports whether the node must shed load, and if so closes excess connections. It logs
-// each change of that state.
+// lowMemory reports whether the node must shed load. It logs each change of that state.
 func (s *Server) lowMemory() bool {
 	low := s.cfg.LowMemory != nil && s.cfg.LowMemory()
 	switch {
@@ -88,9 +131,6 @@ func (s *Server) lowMemory() bool {
 		s.log.Warn("live heap is near the memory limit; limiting requests and closing streams")
 	default:
 		s.log.Info("live heap is below the memory limit again")
-	}
-	if low {
-		s.conns.shed()
 	}
 	return low
 }

@@ -51,7 +51,7 @@ func (l redirectListener) Accept() (net.Conn, error) {
 // ServeRedirects serves ACME challenges, health checks and redirects to HTTPS on ln until
 // [Server.Shutdown] is called. The connections count toward the API's limits.
 func (s *Server) ServeRedirects(ln net.Listener, redirects Redirects) error {
-	return s.serveListener(redirectListener{wire.LingerListener(ln), &redirects})
+	return s.serveListener(redirectListener{wire.LingerListener(socketListener{ln, s, nil}), &redirects})
 }
 
 // serveRedirect responds to a request on the port that redirects to HTTPS. It returns false for

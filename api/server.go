@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -57,9 +56,9 @@ type Server struct {
 
 	draining atomic.Bool // set by Drain
 
-	shedConns    atomic.Uint64 // connections that were rejected while the node was low on memory
+	shedConns    atomic.Uint64 // connections that were rejected or closed while memory was low
 	wasLowMemory atomic.Bool
-	conns        connTable
+	sockets      socketTable
 
 	metrics serverMetrics
 }
@@ -146,8 +145,11 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 	return s, nil
 }
 
-// Serve accepts connections on ln until [Server.Shutdown] is called, and then closes ln.
-func (s *Server) Serve(ln net.Listener) error { return s.serveListener(wire.LingerListener(ln)) }
+// Serve accepts connections on ln until [Server.Shutdown] is called, and then closes ln. For TLS,
+// use [Server.ServeTLS].
+func (s *Server) Serve(ln net.Listener) error {
+	return s.serveListener(wire.LingerListener(socketListener{ln, s, nil}))
+}
 
 // serveListener is like [Server.Serve], but passes the connections from ln to fasthttp unwrapped.
 // Handlers can then use a type assertion to recognize connections from other nodes and from the
@@ -461,13 +463,11 @@ func (s *Server) connState(conn net.Conn, state fasthttp.ConnState) {
 	case state == fasthttp.StateNew && wire.ReaderOf(conn) != nil:
 		g = &headGuard{memory: reservation{pool: s.heads, client: s.clientOf(conn)}}
 		g.source = wire.SetReader(conn, g)
-		s.conns.add(g.memory.client, g)
 	case g == nil: // The connection does not come from a listener.
 	case state == fasthttp.StateIdle:
 		g.responded()
 	case state == fasthttp.StateClosed, state == fasthttp.StateHijacked:
 		g.memory.resize(0)
-		s.conns.remove(g.memory.client, g)
 		s.open.Release(g.memory.client, 1)
 	}
 }
@@ -544,7 +544,7 @@ func (l *listener) Accept() (net.Conn, error) {
 // If too many such reads are in progress, it sends a 503 without reading the request, or closes the
 // connection if a response would require a TLS handshake.
 func (l *listener) reject(conn net.Conn) {
-	secure, isTLS := conn.(*tls.Conn)
+	secure, isTLS := conn.(*tlsConn)
 	select {
 	case l.sniffSlots <- struct{}{}:
 		l.sniffers.Go(func() {
