@@ -276,6 +276,32 @@ func TestInvalidTokensAreEvictedFirst(t *testing.T) {
 	}
 }
 
+func TestAccountCannotEvictMailboxLinks(t *testing.T) {
+	f := newAllowanceFixture(t)
+	for i := range 60 {
+		f.ok(command.PutToken{Hash: [32]byte{1, byte(i)}, Token: entity.Token{Kind: 1, Principal: idOf(2), Address: strings.Repeat("x", 25_000)}})
+	}
+	links := []entity.Token{
+		{Purpose: entity.TokenResetPassword, Address: "ann@example.org"},
+		{Purpose: entity.TokenVerifyEmail, Address: "ann@example.org"},
+		{Purpose: entity.TokenResetPassword},
+	}
+	for k, link := range links {
+		link.Kind, link.Principal = 1, idOf(1)
+		for i := range entity.MaxExtraTokens + 1 {
+			f.ok(command.PutToken{Hash: [32]byte{2, byte(k), byte(i)}, Token: link})
+		}
+	}
+	f.ok(command.DeleteEntity{Collection: "users", Target: command.Target{ID: idOf(1)}})
+	for k, link := range links {
+		for _, i := range []byte{0, entity.MaxExtraTokens} {
+			if stored := valueOrPanic(tables.Tokens.In(16).Has(f.state.NewBatch(3), [32]byte{2, byte(k), i})); stored != (link.Address != "") {
+				t.Errorf("token %d of link %d: stored = %v", i, k, stored)
+			}
+		}
+	}
+}
+
 func TestOnlyLargeJournalsAreCut(t *testing.T) {
 	f := newAllowanceFixture(t)
 	f.ok(creationIn("orders", 2, "{}"))

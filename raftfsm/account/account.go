@@ -38,7 +38,6 @@ type State struct {
 	AddressTaken bool   // whether another account has Address as a name or, for [Edit], in the address index
 	SelfNamed    bool   // whether the account's names were chosen without an administrator
 	Assigned     bool   // whether an administrator chose them; release 0.2 recorded neither
-	Checked      bool   // whether any proof has passed [Step]; release 0.2.0 accepted the mailbox alone
 	Anonymous    bool
 	HasFactor    bool // whether the account has a second factor
 	Revision     Revision

@@ -82,7 +82,7 @@ func (t *transition) apply() error {
 		}
 		n.Username, n.Email, n.Address = t.Profile.Username, t.Profile.Email, addressIn(t.Profile.Email)
 		n.Anonymous, n.SelfNamed, n.Activated = t.Anonymous, !t.assignsAddresses(), true
-		n.Assigned, n.Checked, n.Proven = !n.SelfNamed, true, t.Address != ""
+		n.Assigned, n.Proven = !n.SelfNamed, t.Address != ""
 		n.Confirmed = n.Proven || t.Evidence.Has(Issuer) && n.Address != ""
 	case Edit:
 		t.edit()
@@ -171,10 +171,6 @@ func proofBindsMailbox(t *transition) error {
 	}
 	if !ok {
 		return errMailbox
-	}
-	// Proving another address does not settle an unchecked proof, because its providers stay linked.
-	if t.next.Proven && (!t.old.Proven || t.Kind == Recover && !t.Keep || t.Kind == Edit && t.Address != "") {
-		t.next.Checked = true
 	}
 	return nil
 }

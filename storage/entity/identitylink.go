@@ -38,7 +38,6 @@ type IdentityLink struct {
 	Email    string `json:"email,omitempty"`    // address that the provider had verified
 	Trusted  bool   `json:"trusted,omitempty"`  // whether the provider's verification was trusted
 	Created  int64  `json:"created,omitempty"`  // in Unix milliseconds
-	Checked  bool   `json:"checked,omitempty"`  // whether the link is known not to rely on a proof from release 0.2.0
 }
 
 // Key returns the key of the link's sign-in record, which depends only on the identity.

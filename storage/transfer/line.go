@@ -202,7 +202,7 @@ const (
 // kinds in "credentials".
 const (
 	RetiredEmail = "retired" // verified address that was replaced without a successor
-	Origin       = "origin"  // flags for the origin of the names and the proof, as a decimal number
+	Origin       = "origin"  // flags for the origin of the names, as a decimal number
 )
 
 // Values of a [Marker] credential.

@@ -3,8 +3,6 @@ package accounts
 import (
 	"context"
 	"errors"
-	"slices"
-	"time"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
@@ -51,39 +49,9 @@ func (c *Call) CheckJoin(a *directory.Account, link *entity.IdentityLink) (comma
 	// The confirmed property is not sufficient, because the owner of a mailbox can confirm an account
 	// whose password an attacker chose.
 	if manual.Exists() || a.Anonymous || !link.Trusted || !a.Proves(link.Email) {
-		return command.RecordChange{}, AccountExists()
-	}
-	return manual.Unchanged(), c.CheckLink(a, link)
-}
-
-// CheckLink returns an AccountExists error if a link may rely on a doubtful proof.
-func (c *Call) CheckLink(a *directory.Account, link *entity.IdentityLink) error {
-	if link.Checked || !link.Trusted {
-		return nil
-	}
-	doubtful, err := c.HasDoubtfulProof(a, link.Email)
-	if err == nil && doubtful {
 		err = AccountExists()
 	}
-	return err
-}
-
-// HasDoubtfulProof reports whether the owner of an address may have proven it for an attacker's
-// account. In release 0.2.0, following a confirmation link was enough for that.
-func (c *Call) HasDoubtfulProof(a *directory.Account, address string) (bool, error) {
-	if t, err := c.SignUpRules(); err != nil || !t.Confirm || c.Accounts.protocol() < 12 {
-		return false, err
-	}
-	if state, err := c.StateOf(a); err != nil || state.Checked || !state.Proven {
-		return false, err
-	}
-	links, first, err := c.Accounts.LinksOf(c.Req.Context(), a)
-	return !slices.ContainsFunc(links, func(l entity.IdentityLink) bool {
-		// Exports do not record which identity created the account. A client can choose a later
-		// creation time, so the times must also be close.
-		isFirst := l.Identity == first || first == "" && len(a.Password.Value) == 0 && l.Created <= a.Created && a.Created-l.Created < time.Minute.Milliseconds()
-		return l.Trusted && account.Same(l.Email, address) && (l.Checked || isFirst)
-	}), err
+	return manual.Unchanged(), err
 }
 
 // joinByEmail links an identity to the account that has verified the same address, which must have
@@ -121,24 +89,21 @@ func IdentityInUse() error {
 	return fault.New(fault.IdentityInUse, "this identity is linked to another user")
 }
 
-// LinkChanges returns the change that links an identity to an account, or none if a checked link
-// exists.
+// LinkChanges returns the change that links an identity to an account, or none if the link exists.
 func (c *Call) LinkChanges(a *directory.Account, link *entity.IdentityLink) ([]command.RecordChange, error) {
 	r, err := LinkRecords.Get(c.SignInRecords(), a.App, link.Key())
 	switch {
-	case err != nil || r.Owner == a.ID && r.Value.Checked:
+	case err != nil || r.Owner == a.ID:
 		return nil, err
-	case r.Exists() && r.Owner != a.ID:
+	case r.Exists():
 		return nil, IdentityInUse()
 	}
 	if links, _, err := c.Accounts.LinksOf(c.Req.Context(), a); err != nil {
 		return nil, err
-	} else if !r.Exists() && len(links) >= entity.MaxLinks {
+	} else if len(links) >= entity.MaxLinks {
 		return nil, BadRequest("account must have at most %d linked providers", entity.MaxLinks)
 	}
-	checked := *link
-	checked.Checked = c.Evidence.Has(account.Credential) || c.Accounts.protocol() >= 12
-	change, err := PutOwned(r, a, checked)
+	change, err := PutOwned(r, a, *link)
 	return []command.RecordChange{change}, err
 }
 

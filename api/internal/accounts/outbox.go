@@ -129,7 +129,9 @@ func (o *Outbox) Send(key string, to []Recipient, variables map[string]string) {
 	}
 }
 
-// Link adds a token record to the outbox and returns a URL that ends with the token.
+// Link adds a token record to the outbox and returns a URL that ends with the token. Only links
+// of applications use an organization's base URL, because its host must not receive the tokens of
+// admin users, who can belong to other organizations.
 func (o *Outbox) Link(record entity.Token, path string) string {
 	text, op, err := o.Call.Accounts.newLink(o.Call.AppNumber(), record, o.Now)
 	if err != nil {
@@ -137,16 +139,7 @@ func (o *Outbox) Link(record entity.Token, path string) string {
 		return ""
 	}
 	o.Add(op)
-	return o.base(record.Workflow) + path + "?token=" + text
-}
-
-// base returns the base URL for email links. An organization's settings can override the server's
-// URL.
-func (o *Outbox) base(workflow entity.ID) string {
-	if custom := o.Call.setting(workflow, directory.SettingBaseURL); custom != "" {
-		return strings.TrimRight(custom, "/")
-	}
-	return o.Call.Req.BaseURL()
+	return o.Call.Req.BaseURL() + path + "?token=" + text
 }
 
 // MailSubject is the account that an email is about, with the context needed to build its links.
@@ -207,7 +200,7 @@ func (o *Outbox) LinkTo(p *MailSubject, purpose entity.TokenPurpose, page, addre
 
 // ResetMail adds a password reset email to the outbox.
 func (o *Outbox) ResetMail(p *MailSubject) {
-	variables := map[string]string{"user_uuid": p.ID.String(), "reset_url_base": o.base(p.Workflow) + p.path + "/resetpw"}
+	variables := map[string]string{"user_uuid": p.ID.String(), "reset_url_base": o.Call.Req.BaseURL() + p.path + "/resetpw"}
 	if p.App != entity.Management {
 		variables["application_id"] = o.Call.Req.App.ID.String()
 	}

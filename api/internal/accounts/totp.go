@@ -41,6 +41,7 @@ type FactorState struct {
 	Recovery    []string `json:"recovery"`           // hashes of the unused recovery codes
 
 	// Wrong codes within sessions count separately, so that a stolen token cannot prevent a sign-in.
+	// From freeAttempts on, each one also revokes its session. A sign-in does not reset the count.
 	SessionFailures     int   `json:"sessionFailures,omitempty"`
 	SessionsLockedUntil int64 `json:"sessionsLocked,omitempty"`
 }
@@ -97,7 +98,7 @@ func (f *FactorState) attempt(secret, code string, inSession bool, now time.Time
 		return false, fault.New(fault.TooManyRequests, "too many wrong codes; retry in %d seconds or use a recovery code", wait/1000+1)
 	}
 	if step, ok := MatchStep(secret, code, now, f.LastStep); ok {
-		*f = FactorState{LastStep: step, Recovery: f.Recovery}
+		f.LastStep, *failures, *lockedUntil = step, 0, 0
 		return true, nil
 	}
 	if *failures++; *failures >= freeAttempts {
@@ -132,7 +133,10 @@ func (c *Call) useCode(a *directory.Account, code string, inSession bool, onSucc
 		if i < 0 {
 			return InvalidCode()
 		}
-		state = FactorState{LastStep: state.LastStep, Recovery: slices.Delete(state.Recovery, i, i+1)}
+		state.Recovery, state.Failures, state.LockedUntil = slices.Delete(state.Recovery, i, i+1), 0, 0
+		if inSession {
+			state.SessionFailures, state.SessionsLockedUntil = 0, 0
+		}
 	} else {
 		secret, err := record.Open(c.Directory)
 		if err != nil {
@@ -150,8 +154,16 @@ func (c *Call) useCode(a *directory.Account, code string, inSession bool, onSucc
 	if right {
 		op.Changes = append(op.Changes, onSuccess...)
 	}
+	var revoke []command.Op
+	if inSession && state.SessionFailures >= freeAttempts {
+		token, err := c.Accounts.ReadAccessToken(c.Req.Context(), c.Req.Principal.Token)
+		if err != nil {
+			return err
+		}
+		revoke = append(revoke, command.RevokeToken{Hash: token.Hash})
+	}
 	// Ignore the request's idempotency key, because a replayed outcome would not count the attempt.
-	if _, err := c.Accounts.Do(c.Req.Context(), a.App, op); err != nil || right {
+	if _, err := c.Accounts.Do(c.Req.Context(), a.App, FollowedBy(op, revoke)); err != nil || right {
 		return err
 	}
 	return InvalidCode()

@@ -26,7 +26,7 @@ func (w providerWorld) reimportAs02(t *testing.T, users ...string) {
 	t.Helper()
 	env := &testEnv{Server: w.Server, T: t}
 	lines := env.export("shop", w.Super, "&credentials=true")
-	lines = regexp.MustCompile(`,"account":\[[^\]]*\]|,\\"checked\\":true`).ReplaceAllString(lines, "")
+	lines = regexp.MustCompile(`,"account":\[[^\]]*\]`).ReplaceAllString(lines, "")
 	lines = lines[:strings.LastIndexByte(strings.TrimSpace(lines), '\n')+1] // Drop the checksum.
 	for _, user := range users {
 		w.OK(call{Method: "DELETE", Path: shopUsers + "/" + user, Token: w.Acme.Owner})
@@ -61,43 +61,55 @@ func TestAddressSquattedIn02IsReleased(t *testing.T) {
 	w.OK(release("external@example.org", resetEmail))
 }
 
-func TestProofFrom02AdmitsNoProvider(t *testing.T) {
+func TestProofFrom02StaysValid(t *testing.T) {
 	t.Parallel()
 	w := newProviderWorld(t)
-	signIn := func(name string) call { return w.provider(name, name+"@example.org") }
-	names := []string{"joined", "later", "moved", "honest", "code"}
-	for _, name := range names {
-		w.join(name, name+"@example.org")
-		w.OK(w.adminEdit(name, object{"proven": true}))
-		if name != "later" {
-			w.OK(signIn(name))
-		}
-	}
-	w.reimportAs02(t, append(names, w.OK(signIn("external")).Str("user", "uuid"))...)
-	w.OK(signIn("joined")) // Without confirmations, no proof is doubtful.
+	w.join("ana", anasAddress)
+	w.OK(w.adminEdit("ana", object{"proven": true}))
+	w.OK(w.provider("ana", anasAddress))
+	w.reimportAs02(t, "ana")
 	setShopProperties(w.world, object{"registration_requires_email_confirmation": true})
-	w.OK(signIn("external"))
+	w.OK(w.provider("ana", anasAddress))
+	w.OK(emailCodeGrant(w.world, anasAddress))
+	w.OK(signInUser("ana"))
+}
 
-	for _, name := range []string{"joined", "later"} {
-		w.Rejected(accountExists, signIn(name))
-		resetPassword(w.world, name+"@example.org", "pw4victim")
-		w.OK(signIn(name))
-		w.Rejected(grant, signInUser(name))
+func TestAdminLinksIgnoreBaseURLOfOrganization(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	const org, tenant = "/management/orgs/acme", "https://tenant.example"
+	w.OK(call{Method: "POST", Path: "/management/users", Token: w.Super, Body: object{"username": "victim", "email": anasAddress, "password": password}})
+	w.OK(call{Method: "PUT", Path: org + "/config", Token: w.Super, Body: object{"usergrid.api.url.base": tenant}})
+	reset(w.world, org+"/users", anasAddress, "admin-password-reset", anasAddress) // This checks the host.
+	w.OK(call{Method: "PUT", Path: org + "/users/victim", Token: w.Acme.Owner})
+	pathOf(w.world, w.Emails.Take(t, "admin-invitation", anasAddress).Link)
+
+	w.OK(requestReset("lee", nil))
+	if link := w.Emails.Take(t, resetEmail, "lee@example.org").Link; !strings.HasPrefix(link, tenant+shopUsers) {
+		t.Errorf("link of an application user: %s", link)
 	}
-	w.OK(emailCodeGrant(w.world, "code@example.org"))
-	w.Rejected(grant, signInUser("code"))
+}
 
-	w.OK(call{Method: "POST", Path: myProviders, Token: w.OK(signInUser("honest")).Str("access_token"), Body: object{
-		"provider": "id", "token": idToken("honest", "honest@example.org"), "password": password,
-	}})
-	w.OK(signIn("honest"))
+func TestReleaseLinkOutlivesItsAccount(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t, func(c *server.Config) { c.Accounts.RevealAccounts = true })
+	id, token := w.join(anasAddress, "")
+	link := reset(w.world, shopUsers, anasAddress, "user-address", anasAddress)
+	w.OK(call{Method: "DELETE", Path: shopUsers + "/" + id, Token: token})
+	w.join(anasAddress, "")
+	if page := w.Request(call{Method: "GET", Path: link}); !strings.Contains(page.Text, "stranger") {
+		t.Errorf("page does not offer a release: %d %.200s", page.Status, page.Text)
+	}
+	w.OK(followLink(link, object{"stranger": true, "newpassword": "pw4victim"}))
+	w.OK(passwordGrant(shopToken, anasAddress, "pw4victim", ""))
+}
 
-	// The attacker cannot remove the doubt with another mailbox.
-	const other = "eve@example.org"
-	w.OK(editAccount(w.OK(signInUser("moved")).Str("access_token"), object{"email": other}))
-	w.OK(followLink(pathOf(w.world, w.Emails.Take(t, "user-address", other).Link), object{"password": password}))
-	w.OK(followLink(reset(w.world, shopUsers, other, resetEmail, other), object{"password1": password, "password2": password, "keep_credentials": true}))
-	w.Rejected(accountExists, signIn("moved"))
+func TestAssignedUserReleasesChosenName(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = 11 })
+	w.OK(call{Method: "POST", Path: shopUsers, Token: w.Acme.Owner, Body: object{"username": "eve", "password": password}})
+	w.OK(editAccount(w.OK(signInUser("eve")).Str("access_token"), object{"username": anasAddress}))
+	w.OK(followLink(reset(w.world, shopUsers, anasAddress, "user-address", anasAddress), object{"stranger": true}))
 }
 
 func TestOtherClientCannotRepeatRelease(t *testing.T) {
@@ -114,13 +126,24 @@ func TestOtherClientCannotRepeatRelease(t *testing.T) {
 
 func TestStolenTokenDoesNotLockSignInCodes(t *testing.T) {
 	t.Parallel()
-	w := newProviderWorld(t)
-	secret, enabled := enroll(w.world, myFactor, w.Acme.User, "pw4lee")
-	guess := call{Method: "DELETE", Path: myFactor + "?mfa_code=wrong", Token: enabled.Str("access_token")}
-	if got := countStatuses(w.world, 8, guess); got[400] != 5 || got[429] != 3 {
-		t.Errorf("guesses: %v", got)
+	for _, protocol := range []uint32{11, 12} {
+		w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
+		secret, enabled := enroll(w.world, myFactor, w.Acme.User, "pw4lee")
+		guess := call{Method: "DELETE", Path: myFactor + "?mfa_code=wrong", Token: enabled.Str("access_token")}
+		if got := countStatuses(w.world, 4, guess); got[400] != 4 {
+			t.Errorf("guesses: %v", got)
+		}
+		// The owner's sign-in allows no further guesses.
+		owner := w.OK(passwordGrant(shopToken, "lee", "pw4lee", enabled.Str("recovery_codes", 0))).Str("access_token")
+		if got := countStatuses(w.world, 4, guess); got[400] != 1 || got[401]+got[429] != 3 {
+			t.Errorf("guesses at the limit: %v", got)
+		}
+		if got := w.Request(guess).Status; got != 401 {
+			t.Errorf("session was not revoked: status %d", got)
+		}
+		w.OK(call{Method: "GET", Path: shopUsers + "/me", Token: owner})
+		w.OK(passwordGrant(shopToken, "lee", "pw4lee", oneTimeCode(t, secret, 1)))
 	}
-	w.OK(passwordGrant(shopToken, "lee", "pw4lee", oneTimeCode(t, secret, 1)))
 }
 
 // TestUsersCannotHaveUniqueKeys pins a restriction without which a stranger could make a recovery
@@ -158,7 +181,8 @@ func TestRenameReleaseAndDeletionAreReported(t *testing.T) {
 		// A query cannot carry the notice, but Usergrid clients may use it.
 		id, token = w.join("cy", "cy@example.org")
 		w.OK(w.adminEdit(id, object{"proven": true}))
-		w.OK(call{Method: "DELETE", Path: shopUsers + "?ql=username%3D'cy'", Token: token})
+		w.OK(call{Method: "PUT", Path: shopUsers + "?ql=username%3D'cy'", Token: token, Body: object{"username": "di", "email": "di@example.org"}})
+		w.OK(call{Method: "DELETE", Path: shopUsers + "?ql=username%3D'di'", Token: token})
 	}
 }
 

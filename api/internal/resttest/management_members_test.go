@@ -348,9 +348,9 @@ func TestOrganizationSettings(t *testing.T) {
 			t.Errorf("%s: %s", app, plain.Text)
 		}
 	}
-	// Links in the organization's emails use its base URL.
+	// Links for admin users use the server's base URL.
 	w.OK(call{Method: "POST", Path: "/management/orgs/acme/users", Token: w.Acme.Owner, Body: object{"email": "kim@example.org", "password": "pw4kim"}})
-	if m := w.Emails.Take(t, "admin-password-reset", "kim@example.org"); !strings.HasPrefix(m.Link, "https://api.acme.example/management/users/") {
+	if m := w.Emails.Take(t, "admin-password-reset", "kim@example.org"); !strings.HasPrefix(m.Link, w.URL+"/management/users/") {
 		t.Errorf("%+v", m)
 	}
 }

@@ -579,7 +579,7 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 			kind, ok, hasEmail = entity.CredentialUnverifiedEmail, auth.IsPlausibleEmail(c.Value), true
 			c.Value = stored.RetiredPrefix + c.Value
 		case transfer.Origin:
-			flags, err := strconv.ParseUint(c.Value, 10, 3)
+			flags, err := strconv.ParseUint(c.Value, 10, 2)
 			kind, ok, c.Value = stored.OriginKind, err == nil, string([]byte{byte(flags)})
 		case transfer.VerifiedEmail:
 			kind, ok = entity.CredentialVerifiedEmail, auth.IsPlausibleEmail(c.Value)
@@ -588,12 +588,6 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 			return nil, fault.New(fault.IllegalArgument, "entity %s has an invalid or unknown credential of kind %.40q", e.ID, c.Kind)
 		}
 		list = append(list, command.Credential{Kind: kind, Value: []byte(c.Value)})
-	}
-	has := func(kind byte) bool {
-		return slices.ContainsFunc(list, func(c command.Credential) bool { return c.Kind == kind })
-	}
-	if p.o.export == nil && has(entity.CredentialVerifiedEmail) && !has(stored.OriginKind) { // The importer declares the proof.
-		list = append(list, command.Credential{Kind: stored.OriginKind, Value: []byte{stored.Checked}})
 	}
 	if email, _ := jsontext.FindText(properties, "email"); !hasEmail && p.o.export == nil && auth.IsPlausibleEmail(email) {
 		list = append(list, command.Credential{Kind: entity.CredentialUnverifiedEmail, Value: []byte(email)})

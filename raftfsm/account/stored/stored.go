@@ -33,11 +33,10 @@ const OriginKind = entity.CredentialHistory
 const (
 	SelfNamed byte = 1 << iota
 	Assigned
-	Checked
 )
 
 func originOf(s *account.State) (flags byte) {
-	for bit, set := range [...]bool{s.SelfNamed, s.Assigned, s.Checked} {
+	for bit, set := range [...]bool{s.SelfNamed, s.Assigned} {
 		if set {
 			flags |= 1 << bit
 		}
@@ -130,7 +129,7 @@ func Load(r tables.Reader, app entity.AppID, e *entity.Entity) (a Account, err e
 		return a, err
 	}
 	if app == entity.Management { // Any member of an organization can create an admin user.
-		a.SelfNamed, a.Assigned, a.Checked = e.ID != entity.SuperuserID, e.ID == entity.SuperuserID, true
+		a.SelfNamed, a.Assigned = e.ID != entity.SuperuserID, e.ID == entity.SuperuserID
 		return a, nil
 	}
 	origin, _, err := credentials.Get(r, OriginKind)
@@ -138,7 +137,7 @@ func Load(r tables.Reader, app entity.AppID, e *entity.Entity) (a Account, err e
 		return a, err
 	}
 	if v := origin.Value; len(v) > 0 {
-		a.SelfNamed, a.Assigned, a.Checked = v[0]&SelfNamed != 0, v[0]&Assigned != 0, v[0]&Checked != 0
+		a.SelfNamed, a.Assigned = v[0]&SelfNamed != 0, v[0]&Assigned != 0
 	}
 	a.Anonymous, err = storage.IsAnonymous(r, app, e.ID)
 	return a, err

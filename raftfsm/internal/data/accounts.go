@@ -160,7 +160,7 @@ func stepAccount(a *stored.Account, op *command.ChangeAccount) (next account.Sta
 		return next, 0, command.RejectWith(err)
 	}
 	kind := op.Event.Kind
-	exempt := kind == account.Release || kind == account.Delete || kind == account.Edit && next.Email == a.Email && next.Address == a.Address
+	exempt := kind == account.Release || kind == account.Delete || kind == account.Edit && next.Address == a.Address
 	for _, effect := range effects {
 		if effect.Send != 0 && (!exempt || effect.Send != account.SecurityNotice) && !slices.Contains(op.Emails, effect) {
 			return next, 0, command.Reject(fault.Conflict, "this change requires an email to the account; retry with a request for this user only")

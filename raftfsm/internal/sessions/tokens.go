@@ -44,6 +44,11 @@ func admitToken(tx *txn.Tx, hash [32]byte, t *entity.Token) error {
 	if err := joinEpoch(tx, hash, t); err != nil || !tx.Ledger.Exceeds(tx.App, tables.TokenBytes) {
 		return err
 	}
+	// These links can release an address, so the account's holder must not be able to remove them.
+	// The rate limits for emails bound their number.
+	if t.Address != "" && (t.Purpose == entity.TokenResetPassword || t.Purpose == entity.TokenVerifyEmail) {
+		return nil
+	}
 	lists := tables.ExtraTokens.In(tx.App).Of(t.Principal)
 	extra, _, err := lists.Get(tx.Batch, byte(t.Purpose))
 	if err != nil || slices.Contains(extra, hash) {

@@ -156,8 +156,9 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 		email = a.Email
 	}
 	e := edit{username: cmp.Or(username, a.Username), email: email, proves: verifies, explicit: explicit, code: cmp.Or(c.Req.Query(accounts.MFACodeParam), code)}
+	plainRename := e.code == "" && !a.Proven && !auth.IsPlausibleEmail(e.username)
 	// An action always identifies itself, because the address may differ when the write is applied.
-	if !changes && !verifies && !explicit && !byAction && (admin || !account.Differ(a.Username, e.username) || e.code == "" && !a.Proven) {
+	if !changes && !verifies && !explicit && !byAction && (admin || !account.Differ(a.Username, e.username) || plainRename) {
 		return nil
 	}
 	e.password, _ = doc.Secret("password")

@@ -84,20 +84,16 @@ func Release(c *accounts.Call, token, password string) (bool, error) {
 	if err != nil || holder == nil {
 		return false, err
 	}
-	ch := newRelease(c, holder, link.Address)
-	ch.Keyed = true
-	ch.Add(command.RevokeToken{Hash: link.Hash})
 	if password == "" {
-		if err := rememberRelease(c, ch); err != nil {
-			return true, err
-		}
-		return true, ch.Commit()
+		return retryRelease(c, token, false, func(ch *accounts.Change) error {
+			if err := rememberRelease(c, ch); err != nil {
+				return err
+			}
+			return ch.Commit()
+		})
 	}
 	if c.Req.App == nil {
-		if err := addAdminWithAddress(c, ch.Outbox, link.Address, password); err != nil {
-			return true, err
-		}
-		return true, ch.Commit()
+		return releaseToNewAdmin(c, token, link.Address, password)
 	}
 	if err := c.CheckGuestMay([]string{accounts.UserRealm.Rules.Collection}, auth.Post); err != nil {
 		return true, err
@@ -112,7 +108,24 @@ func Release(c *accounts.Call, token, password string) (bool, error) {
 	}
 	id, e := entity.NewID(), account.Event{Evidence: account.Mailbox, Address: link.Address}
 	e.Profile = account.Profile{Username: cmp.Or(username, "user-"+id.String()), Email: link.Address}
-	return true, ch.Commit(c.NewSignUp(id, e, profile, hash))
+	return retryRelease(c, token, true, func(ch *accounts.Change) error { return ch.Commit(c.NewSignUp(id, e, profile, hash)) })
+}
+
+// retryRelease calls commit with a release by the current holder of a link's address, and repeats
+// that after a conflict. Callers hash passwords first, because a squatter can move the address to
+// another account in the meantime.
+func retryRelease(c *accounts.Call, token string, signsUp bool, commit func(*accounts.Change) error) (valid bool, err error) {
+	err = records.Retry(func() error {
+		link, holder, err := openMailboxLink(c, token, signsUp)
+		if valid = holder != nil; err != nil || !valid {
+			return err
+		}
+		ch := newRelease(c, holder, link.Address)
+		ch.Keyed = true
+		ch.Add(command.RevokeToken{Hash: link.Hash})
+		return commit(ch)
+	})
+	return valid, err
 }
 
 func newRelease(c *accounts.Call, holder *directory.Account, address string) *accounts.Change {
@@ -178,29 +191,31 @@ func RepeatRelease(c *accounts.Call, holder *directory.Account, link *entity.Ide
 	return newRelease(c, holder, link.Email), nil
 }
 
-// addAdminWithAddress adds the registration of an admin user with a proven address to an outbox.
-func addAdminWithAddress(c *accounts.Call, o *accounts.Outbox, address, password string) error {
+// releaseToNewAdmin is the part of [Release] that registers an admin user with a proven address.
+func releaseToNewAdmin(c *accounts.Call, token, address, password string) (bool, error) {
 	if err := c.MayRegister(); err != nil {
-		return err
+		return true, err
 	}
 	// The owner of an address may use the part of the limit that other registrations leave free.
 	if err := c.MayAddRecord(command.Admins().Collection, c.Accounts.Config.MaxAdmins); err != nil {
-		return err
+		return true, err
 	}
 	t, err := c.SignUpRules()
 	if err != nil {
-		return err
+		return true, err
 	}
 	admin := &directory.Account{
 		App: entity.Management, Username: address, Name: address, Email: address, DeliveryEmail: address, Activated: !t.Approve, Confirmed: true,
 	}
 	item, err := c.Accounts.NewAdmin(c.Req.Context(), admin, password, nil)
 	if err != nil {
-		return err
+		return true, err
 	}
 	item.Credentials = append(item.Credentials, command.Credential{Kind: entity.CredentialVerifiedEmail, Value: []byte(address)})
-	o.Add(command.CreateEntities{Rules: accounts.AdminRealm.Rules, Items: []command.NewEntity{*item}})
 	t.Confirm = false
-	o.StartActivation(c.MailSubject(admin, entity.ID{}), t)
-	return nil
+	return retryRelease(c, token, true, func(ch *accounts.Change) error {
+		ch.Add(command.CreateEntities{Rules: accounts.AdminRealm.Rules, Items: []command.NewEntity{*item}})
+		ch.StartActivation(c.MailSubject(admin, entity.ID{}), t)
+		return ch.Commit()
+	})
 }

@@ -197,13 +197,7 @@ func useEmailCode(c *accounts.Call, address, code string) (*directory.Account, e
 	if err != nil {
 		return nil, err
 	}
-	claims := right && !a.Proven
-	if right && a.Proven {
-		if claims, err = c.HasDoubtfulProof(a, address); err != nil {
-			return nil, err
-		}
-	}
-	if claims {
+	if right && !a.Proven {
 		// An account with a second factor is not claimed, because the code alone does not sign in to it.
 		if factor, err := c.ReadFactor(a); err != nil {
 			return nil, err

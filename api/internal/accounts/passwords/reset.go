@@ -137,10 +137,19 @@ func hint(c *accounts.Call, a *directory.Account) string {
 	return a.DeliveryEmail
 }
 
+// linkAccount returns the account in the path, which may be nil. A link can still release an
+// address after its account was deleted.
+func linkAccount(c *accounts.Call) (*directory.Account, error) {
+	if args := (wire.Args{Req: c.Req}); c.Req.App != nil && args.Get("token") != "" {
+		return c.Directory.FindAccount(c.Req.Context(), c.AppNumber(), c.Who)
+	}
+	return c.PathAccount()
+}
+
 // serveAccountForm serves the page that a password reset or address verification link opens. If the
 // token is missing or invalid, it serves the form for requesting a new link.
 func serveAccountForm(c *accounts.Call) (*wire.Response, error) {
-	a, err := c.PathAccount()
+	a, err := linkAccount(c)
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +169,7 @@ func serveAccountForm(c *accounts.Call) (*wire.Response, error) {
 
 // serveReset handles the submission of the forms that [serveAccountForm] serves.
 func serveReset(c *accounts.Call) (*wire.Response, error) {
-	user, err := c.PathAccount()
+	user, err := linkAccount(c)
 	if err != nil {
 		return nil, err
 	}

@@ -59,9 +59,6 @@ func FindOrCreateExternalUser(c *accounts.Call, p *accounts.ExternalIdentity) (*
 			return nil, nil, err
 		}
 		if u != nil {
-			if err := c.CheckLink(u, &p.Link); err != nil {
-				return nil, nil, err
-			}
 			u, err = updateProfile(c, u, p, profile)
 			return u, nil, err
 		}

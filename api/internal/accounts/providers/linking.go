@@ -36,8 +36,7 @@ func Identify(c *accounts.Call, p *accounts.ExternalIdentity, name string, s *ac
 	return err
 }
 
-// linkedUser returns the user that an identity is linked to, or nil. If the link has a record, it
-// replaces p.Link with the stored link.
+// linkedUser returns the user that an identity is linked to, or nil.
 func linkedUser(c *accounts.Call, p *accounts.ExternalIdentity) (*directory.Account, error) {
 	ctx := accounts.Latest(c.Req.Context())
 	r, err := accounts.LinkRecords.Get(c.SignInRecords(), c.AppNumber(), p.Link.Key())
@@ -53,7 +52,6 @@ func linkedUser(c *accounts.Call, p *accounts.ExternalIdentity) (*directory.Acco
 		if r, err = accounts.LinkRecords.Get(c.SignInRecords(), c.AppNumber(), p.Link.Key()); err != nil || r.Owner != u.ID {
 			return nil, err
 		}
-		p.Link = r.Value
 		return u, nil
 	}
 	u, matches, err := findExternalUser(ctx, c.Accounts, c.AppNumber(), p)
