@@ -62,6 +62,7 @@ type Config struct {
 	QueueBytes     int            // maximum total size of a partition's queued and in-flight commands, in bytes
 	EntryCommands  int            // maximum number of commands per log entry
 	EntryBytes     int            // maximum size of a log entry, in bytes; a larger command gets its own entry
+	LargeSlots     int            // maximum number of concurrent large applies, and of large appends
 	ProposeTimeout time.Duration  // timeout for a proposal, including retries
 	ReadTimeout    time.Duration  // maximum time that a read waits for the local replica to catch up
 	DrainTimeout   time.Duration  // maximum time that Close waits for in-flight commands
@@ -131,6 +132,7 @@ func DefaultConfig(dir string) Config {
 		QueueBytes:     64 << 20,
 		EntryCommands:  256,
 		EntryBytes:     1 << 20,
+		LargeSlots:     3,
 		Replication:    3,
 		MinWeightBytes: 1 << 30,
 		NameWait:       30 * time.Second,
@@ -164,6 +166,8 @@ func (c *Config) validate() error {
 		return fmt.Errorf("node: EntryCommands must be positive (got %d)", c.EntryCommands)
 	case c.EntryBytes < 1:
 		return fmt.Errorf("node: EntryBytes must be positive (got %d)", c.EntryBytes)
+	case c.LargeSlots < 1:
+		return fmt.Errorf("node: LargeSlots must be positive (got %d)", c.LargeSlots)
 	case c.Expect < 1 || c.Expect > systemVoters:
 		return fmt.Errorf("node: expected node count must be between 1 and %d (got %d)", systemVoters, c.Expect)
 	case (c.Expect > 1 || len(c.Join) > 0) && len(c.Secret) == 0:

@@ -57,7 +57,7 @@ func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []
 		QueueCommands: n.cfg.QueueCommands, QueueBytes: n.cfg.QueueBytes, EntryCommands: n.cfg.EntryCommands, EntryBytes: n.cfg.EntryBytes,
 		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, SlowApply: n.cfg.StallLimit,
 		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
-		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.rejects, LargeApplies: n.largeApplies,
+		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
 		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener,
 	}, bootstrap)
 }

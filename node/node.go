@@ -41,6 +41,7 @@ type Node struct {
 	advertised struct{ cluster, gossip string }
 
 	largeApplies chan struct{} // see [replica.Config.LargeApplies]
+	largeAppends chan struct{} // see [replica.Config.LargeAppends]
 
 	replicas atomic.Pointer[[]*replica.Replica] // indexed by partition; nil for partitions without a local replica
 	// owners caches the organization that owns each application, for the task runner. It maps an
@@ -119,7 +120,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), lastSeen: map[entity.NodeID]time.Time{}, converged: map[entity.Partition]uint64{}}
 	n.counters = newCounters(cfg.Metrics)
-	n.largeApplies = make(chan struct{}, 1)
+	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, cfg.LargeSlots)
 	n.replicas.Store(&[]*replica.Replica{})
 	n.leaving.Store(&[]entity.Partition{})
 	n.loads.Store(&Loads{})

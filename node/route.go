@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -235,6 +236,13 @@ func (n *Node) services() rpc.Services {
 func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.ProposalResult {
 	results := make([]rpc.ProposalResult, len(list))
 	waits := make([]*replica.Proposal, len(list))
+	var total atomic.Int64 // size of the outcomes so far, which arrive in any order
+	accept := func(out command.Outcome) error {
+		if size := int64(outcomeSize(&out)); total.Add(size)-size >= maxOutcomeBytes && size > maxOutcomeBytes/rpc.MaxProposals {
+			return fault.New(fault.Timeout, "write was not confirmed because the leader's response is full")
+		}
+		return nil
+	}
 	for i := range list {
 		r := n.hosted(list[i].Partition)
 		if r == nil || !r.IsLeader() {
@@ -245,21 +253,17 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 			continue
 		}
 		var err error
-		if waits[i], err = r.Enqueue(list[i].Data); err != nil {
+		if waits[i], err = r.Enqueue(list[i].Data, accept); err != nil {
 			results[i].Fault = toProposalError(err)
 		}
 	}
-	kept := 0 // total size of the outcomes in results
 	for i, p := range waits {
 		if p == nil {
 			continue
 		}
-		out, err := p.Wait(ctx)
-		switch size := outcomeSize(&out); {
-		case kept >= maxOutcomeBytes && size > maxOutcomeBytes/rpc.MaxProposals:
-			results[i].Fault = fault.New(fault.Timeout, "write was not confirmed because the leader's response is full")
+		switch out, err := p.Wait(ctx); {
 		case err == nil:
-			results[i].Outcome, kept = out, kept+size
+			results[i].Outcome = out
 		case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 			results[i] = n.notLeaderResult(n.hosted(list[i].Partition))
 		default:

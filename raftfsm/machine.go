@@ -37,16 +37,18 @@ type Config struct {
 	OnConfiguration func(raft.Configuration)
 	// OnOutcomes, if non-nil, is called with the outcomes of a log entry's commands as soon as they
 	// are final. The callback must return quickly. Readers see the effects slightly later, when
-	// [Machine.Applied] reaches the entry's index.
-	OnOutcomes func(entry *raft.Log, outcomes []command.Outcome)
+	// [Machine.Applied] reaches the entry's index. Unless the callback returns true,
+	// [Machine.ApplyBatch] drops the outcomes, which can be far larger than the entry.
+	OnOutcomes func(entry *raft.Log, outcomes []command.Outcome) (keep bool)
 	// OnTasksChanged, if non-nil, is called after tasks have been created or modified. It must
 	// return quickly.
 	OnTasksChanged func()
 	// OnChange, if non-nil, is called after each commit, once for every [ChangeScope] that the
 	// commit affected. It is also called after [Machine.Restore]. It must return quickly.
 	OnChange func(ChangeScope)
-	// AdmitLarge, if non-nil, blocks until the current log entry may use more than 8 MiB of working
-	// memory. The machine calls release after that entry, and waits only for storage until then.
+	// AdmitLarge, if non-nil, blocks until the current log entry may use much memory. It is called
+	// when a command exceeds [work.Large], or fills the storage batch or the catalog. The machine
+	// calls release after that entry, and waits only for storage until then.
 	AdmitLarge func() (release func())
 	// DedupEntries is the size of the deduplication window in log entries. Zero means
 	// [DefaultDedupEntries]. The value must be the same on all replicas and must never change.
@@ -76,8 +78,8 @@ type Machine struct {
 	// be much larger than the command itself.
 	maxApply int
 
-	allocated int    // bytes that the current entry has passed to [work.Meter.Allocate]
-	release   func() // result of Config.AdmitLarge for the current entry, or nil
+	onLarge func() // m.admitLarge, bound once to avoid an allocation for each command
+	release func() // result of Config.AdmitLarge for the current entry, or nil
 
 	// Scratch space that is reused across commands.
 	decoder command.Decoder
@@ -114,12 +116,12 @@ func Open(cfg Config) (*Machine, error) {
 	if cfg.DedupEntries == 0 {
 		cfg.DedupEntries = DefaultDedupEntries
 	}
-	m := &Machine{cfg: cfg, log: cfg.Log, maxApply: 64 << 20}
+	m := &Machine{cfg: cfg, log: cfg.Log, maxApply: 8 << 20}
 	if m.log == nil {
 		m.log = slog.New(slog.DiscardHandler)
 	}
 	m.tx = data.NewTx(txn.New(cfg.State, cfg.Partition, m.dispatch))
-	m.tx.Meter.OnAllocate = m.allocate
+	m.onLarge = m.admitLarge
 	if err := m.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("partition %d: open state machine: %w", cfg.Partition, err), m.tx.Batch.Close())
 	}
@@ -207,11 +209,10 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 		if err != nil {
 			return m.halt(len(entries), fmt.Errorf("partition %d: apply log entry %d: %w", m.cfg.Partition, entry.Index, err))
 		}
-		responses[i] = outcomes
-		if m.cfg.OnOutcomes != nil {
-			m.cfg.OnOutcomes(entry, outcomes)
+		if m.cfg.OnOutcomes == nil || m.cfg.OnOutcomes(entry, outcomes) {
+			responses[i] = outcomes
 		}
-		if m.tx.Batch.Size() > m.maxApply || m.tx.Batch.Rescanned() > maxRescanned || m.tx.Catalog.IsFull() {
+		if m.isFull() || m.tx.Batch.Rescanned() > maxRescanned {
 			if err := m.commit(); err != nil {
 				return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.tx.Index, err))
 			}
@@ -228,10 +229,12 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 	return responses
 }
 
-// allocate implements [work.Meter.OnAllocate]; see [Config.AdmitLarge].
-func (m *Machine) allocate(bytes int) {
-	const largeEntry = 8 << 20
-	if m.allocated += bytes; m.allocated > largeEntry && m.release == nil && m.cfg.AdmitLarge != nil {
+// isFull reports whether the machine must commit after the current entry to free memory.
+func (m *Machine) isFull() bool { return m.tx.Batch.Size() > m.maxApply || m.tx.Catalog.IsFull() }
+
+// admitLarge calls [Config.AdmitLarge], at most once for each entry.
+func (m *Machine) admitLarge() {
+	if m.release == nil && m.cfg.AdmitLarge != nil {
 		m.release = m.cfg.AdmitLarge()
 	}
 }
@@ -240,7 +243,7 @@ func (m *Machine) releaseMemory() {
 	if m.release != nil {
 		m.release()
 	}
-	m.allocated, m.release = 0, nil
+	m.release = nil
 }
 
 // publish announces the committed changes. It invalidates caches before it wakes any reader.
@@ -310,6 +313,9 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 		if outcomes[i], err = m.applyOnce(&cmds[i]); err != nil {
 			return nil, fmt.Errorf("apply command %d of kind %d: %w", i, cmds[i].Kind(), err)
 		}
+		if m.isFull() {
+			m.admitLarge()
+		}
 		if used += m.tx.Meter.Used; m.tx.Protocol >= 10 {
 			outcomes[i].Work = m.tx.Meter.Used
 		}
@@ -337,6 +343,7 @@ func sliceOf(cmd *command.Command) work.Units {
 // returns the recorded outcome instead.
 func (m *Machine) applyOnce(cmd *command.Command) (command.Outcome, error) {
 	m.tx.Begin(cmd)
+	m.tx.Meter.OnLarge = m.onLarge
 	if cmd.Idempotent != nil {
 		return m.applyIdempotent(cmd, cmd.Idempotent)
 	}
@@ -354,7 +361,7 @@ func (m *Machine) applyOnce(cmd *command.Command) (command.Outcome, error) {
 	}
 	rec, err := data.RecordOutcome(m.tx, cmd, &res)
 	if err == nil {
-		err = dedup.Offload(m.tx.Unmetered, cmd, &rec, m.tx.Ledger.Quota(cmd.App))
+		err = m.window.Offload(m.tx.Unmetered, cmd, &rec, m.tx.Ledger.Quota(cmd.App))
 	}
 	if err == nil {
 		m.window.Remember(cmd.Request, &rec)

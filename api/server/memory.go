@@ -125,8 +125,9 @@ func (b MemoryBudget) ScalePools(sc *Config) {
 	// The write queue only shrinks, because a longer one would add latency but no throughput.
 	sc.Node.QueueBytes = min(sc.Node.QueueBytes, int(b.scale(int64(sc.Node.QueueBytes), 2)))
 
-	// Running requests use memory that no pool counts, so their number follows the whole budget.
+	// Requests and applies use memory that no pool counts, so their number follows the whole budget.
 	sc.API.Handlers = max(int(int64(sc.API.Handlers)*min(b.Bytes, maxBudget)/referenceBudget), sc.API.Handlers/4)
+	sc.Node.LargeSlots = max(int(int64(sc.Node.LargeSlots)*min(b.Bytes, maxBudget)/referenceBudget), 1)
 
 	sc.Transfer.MaxSteps = int(b.scale(int64(sc.Transfer.MaxSteps), 2))
 	sc.API.WindowsBytes = b.scale(sc.API.WindowsBytes, 4)

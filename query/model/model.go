@@ -261,8 +261,6 @@ func Equal(meter *work.Meter, a, b []byte) (bool, error) {
 	if a[0] != '{' && a[0] != '[' {
 		return rule.EqualValues(a, b), nil
 	}
-	const expansion = 70 // maximum ratio of decoded to encoded size, which nested objects reach
-	meter.Allocate(expansion * (len(a) + len(b)))
 	return EqualJSON(a, b), nil
 }
 

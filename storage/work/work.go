@@ -39,15 +39,21 @@ type Meter struct {
 	Ceiling Units
 	// Aborted reports whether a call to Charge has failed solely because of Ceiling.
 	Aborted bool
-	// OnAllocate, if not nil, receives the sizes that are passed to [Meter.Allocate].
-	OnAllocate func(bytes int)
+	// OnLarge, if not nil, is called once, when Used first exceeds [Large]. It may block until
+	// memory is available.
+	OnLarge func()
 }
 
-// Allocate reports memory that can be far larger than the computation's input, and may block until
-// it is available. It never affects a result, so the size may depend on caches. m may be nil.
-func (m *Meter) Allocate(bytes int) {
-	if m != nil && m.OnAllocate != nil {
-		m.OnAllocate(bytes)
+// Large is the work above which a computation may need much memory. Computations keep up to about
+// one byte for each unit. The value never affects a result.
+const Large = 10 * Millisecond
+
+// MarkLarge calls OnLarge unless it has been called. Only code that uses memory without counting
+// work needs to call it. m may be nil.
+func (m *Meter) MarkLarge() {
+	if m != nil && m.OnLarge != nil {
+		m.OnLarge()
+		m.OnLarge = nil
 	}
 }
 
@@ -65,7 +71,9 @@ func (m *Meter) Charge(cost Units) bool {
 		m.Exceeded, m.Aborted = true, true
 		return false
 	}
-	m.Used += cost
+	if m.Used += cost; m.Used > Large {
+		m.MarkLarge()
+	}
 	return true
 }
 
@@ -73,6 +81,8 @@ func (m *Meter) Charge(cost Units) bool {
 // subsequent calls to Charge fail.
 func (m *Meter) Add(cost Units) {
 	if m != nil {
-		m.Used += cost
+		if m.Used += cost; m.Used > Large {
+			m.MarkLarge()
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/raft"
 
@@ -44,4 +45,43 @@ func TestBusyFollowerLimitsItsBacklog(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestOnlyLargeAppendsNeedASlot(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 1)
+		r := g.replicas[g.leader()]
+		r.cfg.LargeAppends <- struct{}{}
+		if err := g.create(0); err != nil {
+			t.Fatal(err)
+		}
+		before := r.entries.appended.Load()
+		cmd := command.Command{Time: 1, Op: command.TermStart{Node: strings.Repeat("x", largeAppend)}}
+		p, err := r.Enqueue(command.AppendCommand(nil, &cmd), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if synctest.Wait(); r.entries.appended.Load() != before {
+			t.Error("the entry was appended without a slot")
+		}
+		<-r.cfg.LargeAppends
+		if _, err := p.Wait(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestUnacceptedOutcomeIsDropped(t *testing.T) {
+	r := &fakeRaft{gate: make(chan struct{})}
+	close(r.gate)
+	q := testQueue(r, nil)
+	defer q.close()
+	full := errors.New("full")
+	p, err := q.enqueue(encoded(1), func(command.Outcome) error { return full })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := <-p.done; got.outcome.Created || !errors.Is(got.err, full) {
+		t.Errorf("got %+v", got)
+	}
 }

@@ -41,6 +41,7 @@ type meteredLog struct {
 	appended    atomic.Uint64             // bytes appended since the replica was opened
 	configIndex atomic.Uint64             // index of the latest configuration entry appended since the replica was opened
 	storing     atomic.Bool               // whether StoreLogs is running
+	large       chan struct{}             // see [Config.LargeAppends]
 	syncs       metrics.Timer
 	lastSync    atomic.Int64 // time that the most recent append took to become durable, in nanoseconds
 	onAppend    func()       // called after each append; must return quickly
@@ -52,6 +53,14 @@ func (l *meteredLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raf
 // StoreLogs implements raft.LogStore.
 func (l *meteredLog) StoreLogs(entries []*raft.Log) error {
 	l.storing.Store(true)
+	var n uint64
+	for _, e := range entries {
+		n += uint64(len(e.Data))
+	}
+	if n > largeAppend { // The store copies the entries twice.
+		l.large <- struct{}{}
+		defer func() { <-l.large }()
+	}
 	start := time.Now()
 	l.start.Store(&start)
 	err := l.Store.StoreLogs(entries)
@@ -62,9 +71,7 @@ func (l *meteredLog) StoreLogs(entries []*raft.Log) error {
 	if last := entries[len(entries)-1].Index; l.DurableIndex(last) == last {
 		l.recordSync(start)
 	}
-	var n uint64
 	for _, e := range entries {
-		n += uint64(len(e.Data))
 		if e.Type == raft.LogConfiguration {
 			l.configIndex.Store(e.Index)
 		}

@@ -29,6 +29,7 @@ type Proposal struct {
 	data       []byte // the encoded command
 	members    int    // number of JSON object keys in the command
 	done       chan result
+	accept     func(command.Outcome) error // see [Replica.Enqueue]
 	enqueuedAt time.Time
 	origin     command.Origin
 	// abandoned is set when the caller has stopped waiting. An abandoned command is dropped if it
@@ -110,10 +111,15 @@ func (r *Replica) Propose(ctx context.Context, data []byte) (command.Outcome, er
 
 // Enqueue adds an encoded command to the queue without blocking. Call [Proposal.Wait] to obtain the
 // outcome. Possible error codes are Overloaded and Stopping.
-func (r *Replica) Enqueue(data []byte) (*Proposal, error) { return r.queue.enqueue(data) }
+//
+// If accept is not nil, another goroutine calls it as soon as the outcome is known. An error from
+// accept replaces the outcome.
+func (r *Replica) Enqueue(data []byte, accept func(command.Outcome) error) (*Proposal, error) {
+	return r.queue.enqueue(data, accept)
+}
 
 func (q *queue) propose(ctx context.Context, data []byte) (command.Outcome, error) {
-	p, err := q.enqueue(data)
+	p, err := q.enqueue(data, nil)
 	if err != nil {
 		return command.Outcome{}, err
 	}
@@ -121,7 +127,7 @@ func (q *queue) propose(ctx context.Context, data []byte) (command.Outcome, erro
 }
 
 // enqueue adds a command to the queue without blocking.
-func (q *queue) enqueue(data []byte) (*Proposal, error) {
+func (q *queue) enqueue(data []byte, accept func(command.Outcome) error) (*Proposal, error) {
 	size := int64(len(data))
 	// Exempt small commands from the byte limit so that large commands cannot starve them. The
 	// limit on the number of queued commands already bounds the total size of the small commands.
@@ -131,7 +137,7 @@ func (q *queue) enqueue(data []byte) (*Proposal, error) {
 		q.rejected.Add(1)
 		return nil, fault.New(fault.Overloaded, "too many writes are queued; try again")
 	}
-	p := &Proposal{data: data, members: command.Members(data), origin: command.OriginOf(data), done: make(chan result, 1), enqueuedAt: time.Now()}
+	p := &Proposal{data: data, accept: accept, members: command.Members(data), origin: command.OriginOf(data), done: make(chan result, 1), enqueuedAt: time.Now()}
 	q.outstanding.Add(1)
 	select {
 	case q.waiting <- p:
@@ -164,6 +170,11 @@ func (q *queue) release(p *Proposal) {
 
 func (q *queue) respond(p *Proposal, a result) {
 	q.release(p)
+	if a.err == nil && p.accept != nil {
+		if err := p.accept(a.outcome); err != nil {
+			a = result{err: err}
+		}
+	}
 	p.done <- a
 }
 
@@ -292,14 +303,19 @@ func failWhenClosed(future raft.ApplyFuture, stop chan struct{}) {
 // onDecided is called by the state machine with the results of a log entry, before the entry's
 // effects are visible to readers. If q.respondEarly allows it, onDecided delivers the results to
 // the waiting callers immediately. It ignores entries that this queue did not send, such as those
-// from other leaders or from before a restart.
-func (q *queue) onDecided(entry *raft.Log, outcomes []command.Outcome) {
+// from other leaders or from before a restart. It reports whether the queue still needs the
+// results from Raft.
+func (q *queue) onDecided(entry *raft.Log, outcomes []command.Outcome) bool {
 	f := q.newest.Load()
-	if f == nil || len(entry.Data) != len(f.entry) || &entry.Data[0] != &f.entry[0] || !q.respondEarly(entry.Index) {
-		return
+	if f == nil || len(entry.Data) != len(f.entry) || &entry.Data[0] != &f.entry[0] {
+		return false
+	}
+	if !q.respondEarly(entry.Index) {
+		return true
 	}
 	q.complete(f, outcomes, nil)
 	q.releaseSlot(f)
+	return false
 }
 
 // releaseSlot allows the next entry to be sent. Only the first call for an entry has an effect.

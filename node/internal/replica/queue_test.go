@@ -290,12 +290,16 @@ func TestEarlyResponses(t *testing.T) {
 			created := []command.Outcome{{Created: true}}
 			// The queue must ignore entries that it did not send. Simulate an entry from another
 			// leader by passing a copy of the first entry's data.
-			q.onDecided(&raft.Log{Index: 7, Data: bytes.Clone(first)}, created)
+			if q.onDecided(&raft.Log{Index: 7, Data: bytes.Clone(first)}, created) {
+				t.Error("queue needs the outcomes of an entry that it did not propose")
+			}
 			q.onDecided(&raft.Log{Index: 7}, nil)
 			if len(r.sizes()) != 1 || responded.Load() != 0 {
 				t.Error("queue responded to an entry that it did not propose")
 			}
-			q.onDecided(&raft.Log{Index: 7, Data: first}, created)
+			if keep := q.onDecided(&raft.Log{Index: 7, Data: first}, created); keep == early {
+				t.Errorf("onDecided returned %t", keep)
+			}
 			if early {
 				waittest.Until(t, "the second entry is sent", func() bool { return len(r.sizes()) == 2 })
 				waittest.Until(t, "the first command completes", func() bool { return responded.Load() == 1 })

@@ -61,6 +61,9 @@ type Config struct {
 	Metrics   *Metrics
 	// LargeApplies is the node's semaphore for [raftfsm.Config.AdmitLarge]. It must not be nil.
 	LargeApplies chan struct{}
+	// LargeAppends is the node's semaphore for large writes to the log. It must not be nil. It is
+	// separate so that Raft's main loop never waits for another partition's state machine.
+	LargeAppends chan struct{}
 
 	QueueCommands   int           // maximum number of queued commands; Enqueue rejects further commands
 	QueueBytes      int           // maximum size of queued and in-flight commands, in bytes
@@ -195,7 +198,7 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 			return nil, fmt.Errorf("partition %d: hold unarchived log entries: %w", p, err)
 		}
 	}
-	r.entries = &meteredLog{Store: r.store, syncs: cfg.Metrics.logSync, onAppend: r.commitPoller.wake}
+	r.entries = &meteredLog{Store: r.store, large: cfg.LargeAppends, syncs: cfg.Metrics.logSync, onAppend: r.commitPoller.wake}
 	r.fsm = &meteredMachine{Machine: r.machine, waitDurable: r.entries.waitDurable, applies: cfg.Metrics.apply, opened: time.Now()}
 	r.snaps = r.store.Snapshots()
 

@@ -27,7 +27,7 @@ const (
 	maxCollections = 4096
 	maxPaths       = 1 << 16 // maximum number of cached properties across all collections
 	maxVerbs       = 4096
-	maxBytes       = 8 << 20 // maximum encoded size of the cached settings and property names
+	maxBytes       = 16 << 20 // maximum of Catalog.bytes
 )
 
 // Catalog is the collection cache of a partition. It is not safe for concurrent use.
@@ -47,7 +47,7 @@ type Catalog struct {
 	known   map[name]*Collection
 	changed []*Collection
 	paths   int // number of cached properties
-	bytes   int // size of the settings and property names cached since the last eviction
+	bytes   int // estimated memory of the cached settings, their compiled forms and property names
 	verbs   map[name]entity.VerbID
 	names   map[collectionKey]string // collection names cached by NameOf
 	save    savepoint
@@ -91,12 +91,14 @@ func (cat *Catalog) Cached(app entity.AppID, collection string) *Collection {
 // Exists set to false and the settings that a new collection would receive. Read consults only
 // committed collection data, because every collection that the current batch has changed is cached.
 func (cat *Catalog) Read(app entity.AppID, collection string) (*Collection, error) {
-	view, before := cat.state.View(cat.batch.Partition()), cat.bytes
+	view := cat.state.View(cat.batch.Partition())
 	found, err := cat.readFrom(view, app, collection)
 	if closed := view.Close(); err == nil {
 		err = closed
 	}
-	cat.meter.Allocate(cat.bytes - before)
+	if cat.bytes > maxBytes { // Before protocol 12, the size of settings does not count as work.
+		cat.meter.MarkLarge()
+	}
 	return found, err
 }
 
@@ -134,7 +136,7 @@ func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection st
 	}
 	c.last = entity.PropertyID(next - 1)
 	cat.known[name{app, collection}] = c
-	cat.bytes += len(c.encodeSettings())
+	cat.bytes += c.decodedSize(c.encodeSettings())
 	return c, nil
 }
 

@@ -348,3 +348,25 @@ func TestNameOf(t *testing.T) {
 		t.Errorf("a collection that does not exist: %v", err)
 	}
 }
+
+func TestDecodedSettingsFillTheCache(t *testing.T) {
+	schema := `{"properties":{"a":{}`
+	for i := range 1000 {
+		schema += fmt.Sprintf(`,"p%d":{}`, i)
+	}
+	for name, s := range map[string]entity.Settings{
+		"schema": {Schema: schema + "}}"},
+		"fields": {Plan: entity.IndexPlan{Fields: slices.Repeat([]string{"ab"}, 20_000)}},
+	} {
+		f := newFixture(t)
+		for i := range 60 {
+			c := f.begin(fmt.Sprint("c", i))
+			f.register(c)
+			c.SetSettings(s, nil)
+			c.Paths()
+		}
+		if f.commit(); f.Cached(app, "c0") != nil {
+			t.Errorf("%s: the cache was not cleared", name)
+		}
+	}
+}

@@ -301,7 +301,7 @@ func (c *Collection) flush() {
 		cat.key = keys.AppendSettings(cat.key[:0], c.Partition, c.App, c.ID)
 		encoded := c.encodeSettings()
 		cat.batch.Set(cat.key, encoded)
-		cat.bytes += len(encoded)
+		cat.bytes += c.decodedSize(encoded)
 	}
 	for _, p := range c.counted {
 		p.flush(c)
@@ -318,6 +318,16 @@ func (c *Collection) encodeSettings() []byte {
 	}
 	c.catalog.value = entity.AppendSettings(c.catalog.value[:0], &settings)
 	return c.catalog.value
+}
+
+// expansion is the estimated memory for each encoded byte of a structure. For example, the length
+// of a string becomes a string header.
+const expansion = 16
+
+// decodedSize estimates the memory of the settings from their encoding. Text counts twice, because
+// the compiled forms can copy it.
+func (c *Collection) decodedSize(encoded []byte) int {
+	return 2*len(encoded) + expansion*max(0, len(encoded)-c.SettingsSize())
 }
 
 // Model returns the compiled data modeling settings of the collection.
@@ -339,8 +349,7 @@ func (c *Collection) Paths() *model.Paths {
 	p := c.paths
 	if p.Paths == nil {
 		p.Paths = model.CompilePaths(c.Name, &c.Settings)
-		c.catalog.paths += p.Size / 16
-		c.Meter.Allocate(model.BytesPerStep * p.Size)
+		c.catalog.bytes += model.BytesPerStep * p.Size
 	}
 	if c.catalog.firstUse(&p.paid) {
 		c.Meter.Add(p.Cost)

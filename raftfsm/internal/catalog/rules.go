@@ -28,6 +28,7 @@ func (c *Collection) Rules() (*Rules, error) {
 	var err error
 	for i := range c.Settings.Rules {
 		if tree := c.Settings.Rules[i].Tree; tree != "" {
+			c.catalog.bytes += expansion * len(tree)
 			if compiled.Rows[i], err = rule.Decode(tree); err != nil {
 				return nil, err
 			}

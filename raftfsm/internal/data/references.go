@@ -184,7 +184,6 @@ func readReferenced(tx *Tx, collection string, id entity.ID) (*referenced, error
 		return nil, err
 	}
 	tx.referenced.bytes += len(target.JSON)
-	tx.Meter.Allocate(len(target.JSON))
 	switch {
 	case !tx.caller.subjectToRules:
 	case collection == groups:

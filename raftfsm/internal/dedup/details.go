@@ -19,7 +19,7 @@ const (
 	detailOverhead = 48 // charged for the key and the framing of one outcome's details
 )
 
-// KeepDetails stores the details of a command's outcome, unless they are empty.
+// KeepDetails stores the details of a command's outcome, unless they are empty or too large.
 //
 // An application's details form two generations, each of at most half its limit. When the current
 // generation is full, the previous one is deleted. The newest details are therefore always kept,
@@ -27,10 +27,10 @@ const (
 func KeepDetails(b *storage.Batch, cmd *command.Command, d *entity.Details, quota int64) error {
 	capacity := tables.OutcomeBytes.Limit(quota) / 2
 	if uint64(d.Size())+detailOverhead > capacity {
-		d.Errors = nil // The limits of the other parts are lower than any capacity.
+		d.Errors = nil
 	}
 	size := uint64(d.Size()) + detailOverhead
-	if size == detailOverhead {
+	if size == detailOverhead || size > capacity { // Only an offloaded record can be too large.
 		return nil
 	}
 	head, found, err := tables.DetailsHead.In(cmd.App).Get(b)
@@ -69,11 +69,14 @@ func nextGeneration(b *storage.Batch, app entity.AppID, head entity.DetailsHead,
 	return entity.DetailsHead{Generation: head.Generation + 1, Started: now}
 }
 
-// maxWindowItems is the number of entities, steps and errors above which [Offload] moves a record.
-const maxWindowItems = 8
+// Limits above which [Window.Offload] moves a record.
+const (
+	maxWindowItems = 8 // entities, steps and errors
+	maxWindowBytes = 1 << 10
+)
 
 // errOffloaded is the outcome of a retry whose record was moved to details that have been evicted.
-var errOffloaded = fault.Replicated(fault.Timeout, "the write was applied, but its result is no longer available")
+var errOffloaded = fault.Replicated(fault.Timeout, "the write was processed, but its result is no longer available")
 
 func offloadedID(request command.RequestID) command.RequestID {
 	return command.RequestID(entity.HashID([]byte("record"), request[:]))
@@ -82,16 +85,20 @@ func offloadedID(request command.RequestID) command.RequestID {
 // Offload moves a long record of an application with a quota to the application's details, because
 // no quota covers the deduplication window. It replaces rec with a short record for the window,
 // which still prevents a retry from being applied.
-func Offload(b *storage.Batch, cmd *command.Command, rec *command.Record, quota int64) error {
-	if o := &rec.Outcome; quota == 0 || len(o.Entities)+len(o.Steps)+len(o.Errors) <= maxWindowItems {
+func (w *Window) Offload(b *storage.Batch, cmd *command.Command, rec *command.Record, quota int64) error {
+	if quota == 0 {
 		return nil
 	}
-	d := entity.Details{Result: command.AppendRecord(nil, rec)}
+	encoded := command.AppendRecord(w.arena[len(w.arena):], rec) // The free space avoids an allocation.
+	if o := &rec.Outcome; len(encoded) <= maxWindowBytes && len(o.Entities)+len(o.Steps)+len(o.Errors) <= maxWindowItems {
+		return nil
+	}
+	d := entity.Details{Result: encoded}
 	*rec = command.Record{App: rec.App, Kind: rec.Kind, Outcome: command.Outcome{Fault: errOffloaded}}
 	return KeepDetails(b, &command.Command{App: cmd.App, Time: cmd.Time, Request: offloadedID(cmd.Request)}, &d, quota)
 }
 
-// reload reverses [Offload] if the details still exist, and otherwise returns rec.
+// reload reverses [Window.Offload] if the details still exist, and otherwise returns rec.
 func reload(b *storage.Batch, request command.RequestID, rec *command.Record) (command.Record, error) {
 	if f := rec.Outcome.Fault; f == nil || f.Code != errOffloaded.Code {
 		return *rec, nil

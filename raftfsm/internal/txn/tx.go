@@ -81,7 +81,7 @@ func (tx *Tx) Begin(cmd *command.Command) {
 	byAdmin := !cmd.By.SubjectToRules && !isTaskStep
 	*tx = Tx{
 		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol, isTaskStep: isTaskStep,
-		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget, OnAllocate: tx.Meter.OnAllocate}, Slice: command.Slice(cmd.Budget),
+		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget}, Slice: command.Slice(cmd.Budget),
 		MayStop: protocol >= 10 && command.MayStop(cmd.Op),
 		Calls:   CallContext{Cause: entity.Cause{User: cmd.By.User, Admin: byAdmin}},
 	}
