@@ -45,6 +45,7 @@ type Aggregation struct {
 
 	maxGroups int
 	maxWork   int64
+	maxSize   int    // limit on size during a live update; 0 before the first one
 	meter     *meter // nil once the query has finished
 
 	current entityValues
@@ -144,7 +145,7 @@ func errTooManyGroups(limit int) error {
 func (a *Aggregation) retain(bytes, text int) error {
 	a.size, a.strings = a.size+bytes, a.strings+text
 	switch {
-	case a.strings > maxGroupBytes:
+	case a.strings > maxGroupBytes, a.maxSize > 0 && a.size > a.maxSize:
 		return errTooManyGroups(a.maxGroups)
 	case a.meter == nil:
 		return nil

@@ -15,6 +15,9 @@ import (
 // collections that have no matcher. Failing instead could reveal a connection to a hidden entity.
 const maxCachedBytes = 4 << 20
 
+// collectionStateSize is the size of a [collectionState] with its names and empty settings.
+const collectionStateSize = 2 << 10
+
 // collectionState holds the data that a search needs for one of the collections that it reads.
 type collectionState struct {
 	from      Collection
@@ -53,7 +56,7 @@ func (s *search) collectionState(c entity.CollectionID) *collectionState {
 	var p *collectionState
 	if from, ok := s.source(c); ok {
 		p = &collectionState{from: from, condition: conditionOf(s.req.Query)}
-		if s.fail(s.loadReadRule(p)) {
+		if s.req.Edges != nil && s.cache(p, collectionStateSize) != nil || s.fail(s.loadReadRule(p)) {
 			return nil
 		}
 		if p.invalid = s.checkQuery(p); (s.req.Edges == nil || s.req.Edges.Only == c) && s.fail(p.invalid) {
@@ -189,12 +192,21 @@ func (s *search) settings(p *collectionState) (*entity.Settings, error) {
 	if p.settings == nil {
 		r := &countingReader{Reader: s.view}
 		settings, err := storage.ReadSettings(r, s.req.App, p.from.ID)
-		if err = cmp.Or(err, s.cache(p, r.bytes)); err != nil {
+		if err = cmp.Or(err, s.cache(p, r.bytes+listOverhead(&settings))); err != nil {
 			return nil, err
 		}
 		p.settings = settingsFor(s.req.Query, &settings)
 	}
 	return p.settings, nil
+}
+
+// listOverhead returns the size of the string headers in the lists of s that can be long.
+func listOverhead(s *entity.Settings) int {
+	n := len(s.Model.ReadOnly) + len(s.Model.Immutable) + len(s.Model.Hidden) + len(s.Model.Public) + len(s.Unvalidated)
+	for _, p := range append([]entity.IndexPlan{s.Plan}, s.Older...) {
+		n += len(p.Fields) + len(p.Declared) + len(p.Stamped) + len(p.Required)
+	}
+	return 16 * n
 }
 
 // matcher returns the matcher for a collection, or nil if the collection is unknown or the search

@@ -218,3 +218,12 @@ func TestPageDoesNotKeepMatchers(t *testing.T) {
 		t.Errorf("truncated page has the wrong cursor (error: %v)", err)
 	}
 }
+
+func TestConnectedCollectionsWithoutSettingsAreCharged(t *testing.T) {
+	s := &search{req: &Request{For: Unrestricted, Edges: &Edges{Collection: func(c entity.CollectionID) (Collection, bool) {
+		return Collection{ID: c}, true
+	}}}}
+	if s.collectionState(1) == nil || s.meter.cached < 1<<10 {
+		t.Errorf("charged %d bytes (error: %v)", s.meter.cached, s.err)
+	}
+}

@@ -88,6 +88,9 @@ func (r *LiveResult) Invalidate() { r.stale, r.Page = true, &Page{} }
 // deleted. The evaluation is charged to meter. After an error, the result is stale.
 func (r *LiveResult) Apply(former, current *entity.Entity, meter Meter) (err error) {
 	r.matcher.meter = meter
+	if a := r.Page.Aggregation; a != nil {
+		a.maxSize = a.size + 1<<20 // Leave more growth to the query, which reserves memory first.
+	}
 	defer r.releaseScratch()
 	for i, e := range []*entity.Entity{former, current} {
 		if e == nil || r.stale {

@@ -48,7 +48,10 @@ type taskHost struct {
 	node *node.Node
 }
 
-func (h taskHost) Wake() { h.node.WakeTask(h.Partition, h.Task.ID) }
+func (h taskHost) Waker() func() {
+	n, partition, id := h.node, h.Partition, h.Task.ID
+	return func() { n.WakeTask(partition, id) }
+}
 
 // restorePollInterval is the interval at which a notification task checks whether its deleted
 // application has been restored.

@@ -68,23 +68,31 @@ func fillActor(doc *document.Document, poster *entity.Entity) error {
 // set, it also adds the username, display name, picture and type fields.
 func fillFromUser(actor []byte, user *entity.Entity, allFields bool) []byte {
 	actor = setDefaultString(actor, "uuid", user.ID.String())
-	if email, ok := jsontext.FindText(user.JSON, "email"); ok {
-		actor = setDefaultString(actor, "email", email)
-	}
+	actor = copyString(actor, "email", user, "email")
 	if !allFields {
 		return actor
 	}
-	username, _ := jsontext.FindText(user.JSON, "username")
-	name, ok := jsontext.FindText(user.JSON, "name")
-	if !ok {
-		name = username
-	}
-	actor = setDefaultString(actor, "username", username)
-	actor = setDefaultString(actor, "displayName", name)
-	if picture, ok := jsontext.FindText(user.JSON, "picture"); ok {
-		actor = setDefaultString(actor, "picture", picture)
-	}
+	actor = setDefaultString(copyString(actor, "username", user, "username"), "username", "")
+	actor = setDefaultString(copyString(actor, "displayName", user, "name", "username"), "displayName", "")
+	actor = copyString(actor, "picture", user, "picture")
 	return setDefaultString(setDefaultString(actor, "entityType", "user"), "objectType", "person")
+}
+
+// maxActorValue is the maximum size of a user's property that is copied to an actor, in bytes.
+const maxActorValue = 512 << 10
+
+// copyString sets a missing member of actor to the first of the user's properties that is a string
+// within [maxActorValue]. It keeps the stored encoding, because escaping can multiply the size.
+func copyString(actor []byte, name string, user *entity.Entity, properties ...string) []byte {
+	if _, has := jsontext.Find(actor, name); has {
+		return actor
+	}
+	for _, property := range properties {
+		if m, ok := jsontext.Find(user.JSON, property); ok && m.Value[0] == '"' && len(m.Value) <= maxActorValue {
+			return withMember(actor, name, m.Value)
+		}
+	}
+	return actor
 }
 
 // fillFromTopLevel copies properties that describe the actor, such as "username", from the top

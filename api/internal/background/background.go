@@ -33,8 +33,9 @@ type Host interface {
 	// Release frees the worker slot that the calling task occupies, so that another task can use
 	// it. The calling task keeps running.
 	Release()
-	// Wake runs an idle task before its NotBefore. It may be called after the step has returned.
-	Wake()
+	// Waker returns a function that runs the idle task before its NotBefore. The function may be
+	// called after the step has returned, and does not keep the task in memory.
+	Waker() func()
 	// BatchSize takes the default maximum number of items per command and returns the maximum that
 	// the current task step should use.
 	BatchSize(usual int) int

@@ -58,7 +58,7 @@ type Config struct {
 	ConditionBytes int64 // memory for parsed and compiled conditions, in bytes
 
 	// LowMemory, which may be nil, reports whether the heap is almost full. While it returns true,
-	// each stream closes when it next has work to do.
+	// all but a few streams, long polls and listeners of each client and application end.
 	LowMemory func() bool
 }
 
@@ -103,14 +103,16 @@ type Handlers struct {
 
 	messages, conditions *fairshare.Pool
 
-	ctx     context.Context // parent context of all streams, configured to allow stale reads from the local replica
-	stop    context.CancelFunc
-	running sync.WaitGroup
-	mu      struct {
+	ctx        context.Context // parent context of all streams, configured to allow stale reads from the local replica
+	stop       context.CancelFunc
+	running    sync.WaitGroup
+	subscribed chan struct{} // signals a new subscriber to watchMemory
+	mu         struct {
 		sync.Mutex
-		closed  bool
-		tails   map[entity.AppID]*tailer
-		results map[fingerprint]*sharedResults
+		closed      bool
+		subscribers map[*feed]context.CancelCauseFunc // cancels feed.subscription
+		tails       map[entity.AppID]*tailer
+		results     map[fingerprint]*sharedResults
 	}
 }
 
@@ -168,6 +170,8 @@ func New(cfg Config, parts Parts) *Handlers {
 	h.Log = h.Log.With("part", "changes")
 	h.ctx, h.stop = context.WithCancel(entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}))
 	h.mu.tails, h.mu.results = map[entity.AppID]*tailer{}, map[fingerprint]*sharedResults{}
+	h.mu.subscribers, h.subscribed = map[*feed]context.CancelCauseFunc{}, make(chan struct{}, 1)
+	h.running.Go(h.watchMemory)
 	h.Cluster.Listen(h.onChange)
 	return h
 }

@@ -1,6 +1,7 @@
 package changes
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"strings"
@@ -22,7 +23,8 @@ func feedWithoutCluster(t *testing.T) *feed {
 		ctx:   t.Context(), counts: newCounts(nil), messages: fairshare.NewPool(1 << 20),
 	}
 	h.mu.tails = map[entity.AppID]*tailer{}
-	return &feed{h: h, app: &wire.Application{Number: 7}, results: feedResults{shared: &sharedResults{}}}
+	h.mu.subscribers = map[*feed]context.CancelCauseFunc{}
+	return &feed{h: h, subscription: t.Context(), app: &wire.Application{Number: 7}, results: feedResults{shared: &sharedResults{}}}
 }
 
 func TestPanicStopsOnlyTheTailer(t *testing.T) {
@@ -102,6 +104,30 @@ func TestAppliedChangesAreCharged(t *testing.T) {
 		live, charge := shared.live[0], shared.memory.Size()
 		if live.Stale() != (tc.copies == 0) || charge < max(tc.copies*tc.size, live.GroupsSize()) {
 			t.Errorf("%+v: stale is %t, and %d bytes are charged", tc, live.Stale(), charge)
+		}
+	}
+}
+
+func TestShedSparesLightClients(t *testing.T) {
+	for _, tc := range []struct{ clients, apps, want int }{{1, 100, lowMemoryPerAddress}, {2000, 1, lowMemoryPerApp}, {2000, 100, lowMemoryTotal}, {100, 10, 400}} {
+		h, kept := feedWithoutCluster(t).h, 2000
+		for i := range kept {
+			client, app := i%tc.clients, entity.AppID(16+i%tc.apps)
+			f := &feed{app: &wire.Application{Number: app}, client: fairshare.ID(entity.ID{byte(client), byte(client >> 8)}).In(app)}
+			h.mu.subscribers[f] = func(error) { kept-- }
+		}
+		if h.shed(); kept != tc.want {
+			t.Errorf("%+v: kept %d subscribers", tc, kept)
+		}
+	}
+}
+
+func TestRemovingALargeGroupRequestsATrim(t *testing.T) {
+	for size, want := range map[int]bool{freeBytes: false, 1 << 20: true} {
+		tail, f := &tailer{wake: make(chan struct{}, 1)}, &feed{}
+		f.waiter.subscriberGroup = &subscriberGroup{feed: f, refs: 1, size: size}
+		if tail.unsubscribeLocked(&f.waiter); tail.trimDue.Load() != want || (len(tail.wake) == 1) != want {
+			t.Errorf("size %d: trimDue is %t, with %d signals", size, tail.trimDue.Load(), len(tail.wake))
 		}
 	}
 }

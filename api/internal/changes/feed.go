@@ -72,6 +72,8 @@ type feed struct {
 	// truncated message contains entities as of this index, although its position is earlier.
 	viewIndex uint64
 
+	subscription context.Context // set by acquireTailer; canceled if the tailer stops or the feed is shed
+
 	rebound bool // true if the fingerprint has changed since the last message
 
 	// client identifies the CPU and memory quotas that the feed is charged to. Ordinary subscribers

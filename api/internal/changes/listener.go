@@ -29,7 +29,7 @@ func (h *Handlers) Listen(app *wire.Application, collection, condition string) (
 		return nil, err
 	}
 	q.IndexedOnly = false // A later change of the index settings must not change the result.
-	f := &feed{h: h, app: app, internal: true, viewer: query.Unrestricted, waiter: waiter{inbox: make(chan *message, 1)}}
+	f := &feed{h: h, app: app, internal: true, parsed: len(condition), viewer: query.Unrestricted, waiter: waiter{inbox: make(chan *message, 1)}}
 	f.setClient(fairshare.ID(app.Organization), auth.Identity{})
 	return &Listener{f}, f.add(collection, q, nil)
 }
@@ -78,9 +78,12 @@ func (l *Listener) Next(ctx context.Context, position string, since time.Time) (
 // Await waits in the background for further changes. It must be called only after an [Update] whose
 // More field is false. It calls done(true) when there may be new changes, or done(false) if ctx is
 // canceled or the server shuts down first. Await returns immediately, and the listener must not be
-// used afterward.
+// used afterward. It returns an Overloaded error while memory is low.
 func (l *Listener) Await(ctx context.Context, done func(changed bool)) error {
 	f := l.feed
+	if f.h.lowMemory() {
+		return errLowMemory
+	}
 	if err := f.h.beginRequest(); err != nil {
 		return err
 	}
@@ -100,8 +103,7 @@ func (l *Listener) Await(ctx context.Context, done func(changed bool)) error {
 // ctx is canceled or the server shuts down first.
 func (f *feed) waitForChange(ctx context.Context) bool {
 	t := f.h.acquireTailer(f)
-	defer f.h.releaseTailer(t)
-	defer t.unsubscribe(f)
+	defer f.h.releaseTailer(t, f)
 	if !t.join(f, false) {
 		return true
 	}
@@ -109,10 +111,8 @@ func (f *feed) waitForChange(ctx context.Context) bool {
 	select {
 	case <-f.waiter.inbox:
 		return true
-	case <-t.unavailable:
-		return true
-	case <-f.h.ctx.Done():
-		return false
+	case <-f.subscription.Done():
+		return f.h.ctx.Err() == nil
 	case <-ctx.Done():
 		return false
 	}

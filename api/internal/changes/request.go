@@ -2,6 +2,8 @@ package changes
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"strconv"
 	"time"
 
@@ -124,8 +126,7 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 		return nil, err
 	}
 	t := f.h.acquireTailer(f)
-	defer f.h.releaseTailer(t)
-	defer t.unsubscribe(f)
+	defer f.h.releaseTailer(t, f)
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	ctx := entity.WithFreshness(req.Context(), entity.Freshness{Stale: true})
@@ -137,11 +138,12 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 			// f.next builds the response below.
 			case <-f.waiter.inbox:
 				f.at = positionAfter(f.waiter.from)
-			// This node can no longer serve the application, so return the empty message. The
-			// client's next request will be forwarded to another node or fail.
-			case <-t.unavailable:
-				return m, nil
-			case <-f.h.ctx.Done(): // The node is shutting down, so the client's next request will go to another node.
+				// If this node is stopping or can no longer serve the application, return the empty message.
+			// The client's next request will be forwarded to another node or fail.
+			case <-f.subscription.Done():
+				if err := context.Cause(f.subscription); errors.Is(err, errLowMemory) {
+					return nil, err // After an empty message, the client would poll again immediately.
+				}
 				return m, nil
 			case <-req.Abandoned():
 				return m, nil

@@ -62,14 +62,13 @@ func (f *feed) streamResponse(first *message, release func()) *wire.Response {
 		unwatch()
 
 		f.waiter.stream, s.tail, s.keepAliveTimer = s, f.h.acquireTailer(f), time.AfterFunc(f.h.cfg.KeepAliveInterval, s.wake)
-		unwatch = context.AfterFunc(s.tail.ctx, s.interrupt)
+		unwatch = context.AfterFunc(s.subscription, s.interrupt)
 		unwatchClient := context.AfterFunc(wire.ClientContext(conn), s.wake)
 		s.release = func() {
 			unwatch()
 			unwatchClient()
 			s.keepAliveTimer.Stop()
-			s.tail.unsubscribe(f)
-			f.h.releaseTailer(s.tail)
+			f.h.releaseTailer(s.tail, f)
 			f.h.counts.streams.Dec()
 			release()
 			f.h.running.Done()
@@ -153,7 +152,7 @@ func writeEscaped(w io.Writer, b []byte) error {
 
 // keepAlive sends an event that contains only the current position.
 func (s *stream) keepAlive() error {
-	return s.write(s.tail.ctx, []byte("id: "+s.encodePosition(&s.at)+"\n\n"))
+	return s.write(s.subscription, []byte("id: "+s.encodePosition(&s.at)+"\n\n"))
 }
 
 // interrupt aborts any blocked write and wakes the stream, so that the stream notices that its
@@ -175,7 +174,7 @@ func (s *stream) wake() {
 func (s *stream) work() {
 	for calls := s.wakeups.Load(); calls > 0; calls = s.wakeups.Add(-calls) {
 		if err := panics.Catch(s.h.Log, "live query stream", s.run); err != nil {
-			if s.tail.ctx.Err() == nil {
+			if s.subscription.Err() == nil {
 				s.h.Log.Debug("live query stream closed", "application", s.app.Number, "error", err)
 			}
 			s.release()
@@ -187,12 +186,9 @@ func (s *stream) work() {
 // run sends messages until the stream has to wait for more changes. A non-nil error means that the
 // stream must be closed.
 func (s *stream) run() error {
-	for s.tail.ctx.Err() == nil {
+	for s.subscription.Err() == nil {
 		if err := wire.ClientContext(s.conn).Err(); err != nil {
 			return err
-		}
-		if low := s.h.cfg.LowMemory; low != nil && low() {
-			return fault.New(fault.Overloaded, "node is low on memory")
 		}
 		m, err := s.receive()
 		if err != nil || s.waiting {
@@ -209,7 +205,7 @@ func (s *stream) run() error {
 			return err
 		}
 	}
-	return s.tail.ctx.Err()
+	return s.subscription.Err()
 }
 
 // send writes a message, unless it contains nothing that the client needs.
@@ -223,7 +219,7 @@ func (s *stream) send(m *message) error {
 	}
 	s.morePending = m.more
 	s.h.counts.messages.Inc()
-	return s.write(s.tail.ctx, m.encoded().event)
+	return s.write(s.subscription, m.encoded().event)
 }
 
 // catchUp builds a message specifically for this stream, for use when it cannot use the tailer's
@@ -232,7 +228,7 @@ func (s *stream) send(m *message) error {
 func (s *stream) catchUp() (*message, error) {
 	s.h.counts.behind.Inc()
 	defer s.h.counts.behind.Dec()
-	return s.next(s.tail.ctx, !s.at.listing)
+	return s.next(s.subscription, !s.at.listing)
 }
 
 // receive returns the message that the tailer has delivered. It returns nil if the stream is still
@@ -290,7 +286,7 @@ func (s *stream) acceptMessage(m *message) (*message, error) {
 		}
 	}
 	if m.size > sliceBytes {
-		w := s.newWorker(s.tail.ctx, false)
+		w := s.newWorker(s.subscription, false)
 		if err := w.enter(); err != nil {
 			return nil, err
 		}

@@ -54,15 +54,15 @@ var roundLimit = batchLimit{changes: 1 << 20, bytes: 16 << 20}
 // tailer follows the log on behalf of all up-to-date subscribers of an application. It is reference
 // counted and stops when the last subscriber releases it.
 type tailer struct {
-	h           *Handlers
-	app         entity.AppID
-	wake        chan struct{}
-	unavailable chan struct{}   // closed when the node can no longer serve the application
-	ctx         context.Context // canceled when unavailable is closed or the node shuts down
-	stop        context.CancelFunc
-	refs        int // number of subscribers; guarded by Handlers.mu
+	h    *Handlers
+	app  entity.AppID
+	wake chan struct{}
+	ctx  context.Context // canceled when the node can no longer serve the application, or shuts down
+	stop context.CancelFunc
+	refs int // number of subscribers; guarded by Handlers.mu
 
 	accessChanged chan struct{} // signals that credentials or permissions may have changed
+	trimDue       atomic.Bool   // true if removed groups, which are no longer charged, hold too much memory
 	rechecks      atomic.Uint64 // starts at 1, and increases whenever all streams must recheck their callers' access
 
 	// The following fields are accessed only by the tailer's goroutine.
@@ -86,6 +86,7 @@ type tailer struct {
 		groups map[fingerprint]*subscriberGroup
 		// true if subscriber groups were added or removed since the last rebuild of the query index
 		changed   bool
+		removed   int                           // total size of the indexed groups that were removed since the last trim
 		unindexed map[*subscriberGroup]struct{} // subscriber groups created since the last rebuild of the query index
 		recent    []*subscriberGroup            // groups that have a cached last message
 	}
@@ -96,6 +97,7 @@ type subscriberGroup struct {
 	feed       *feed // feed that represents the whole group; it supplies the compiled queries and their fingerprint
 	usesGroups bool  // true if the query results depend on the viewer's group memberships
 	refs       int
+	size       int // approximate memory of the queries, in bytes
 	waiting    map[*waiter]struct{}
 
 	cachedSince uint64 // log index after which the group's cached last message contains every change
@@ -218,7 +220,7 @@ func (h *Handlers) acquireTailer(f *feed) *tailer {
 	defer h.mu.Unlock()
 	t := h.mu.tails[app]
 	if t == nil {
-		t = &tailer{h: h, app: app, wake: make(chan struct{}, 1), accessChanged: make(chan struct{}, 1), unavailable: make(chan struct{}), upToDate: time.Now()}
+		t = &tailer{h: h, app: app, wake: make(chan struct{}, 1), accessChanged: make(chan struct{}, 1), upToDate: time.Now()}
 		t.rechecks.Store(1)
 		t.mu.groups, t.mu.unindexed = map[fingerprint]*subscriberGroup{}, map[*subscriberGroup]struct{}{}
 		t.ctx, t.stop = context.WithCancel(h.ctx)
@@ -233,12 +235,22 @@ func (h *Handlers) acquireTailer(f *feed) *tailer {
 		})
 	}
 	t.refs++
+	f.subscription, h.mu.subscribers[f] = context.WithCancelCause(t.ctx)
+	notify(h.subscribed)
 	return t
 }
 
-func (h *Handlers) releaseTailer(t *tailer) {
+// releaseTailer permanently removes a feed from its tailer.
+func (h *Handlers) releaseTailer(t *tailer, f *feed) {
+	t.mu.Lock()
+	t.unsubscribeLocked(&f.waiter)
+	t.mu.Unlock()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if cancel := h.mu.subscribers[f]; cancel != nil {
+		cancel(nil)
+		delete(h.mu.subscribers, f)
+	}
 	if t.refs--; t.refs == 0 {
 		t.stop()
 		if h.mu.tails[t.app] == t {
@@ -275,7 +287,7 @@ func (t *tailer) join(f *feed, morePending bool) bool {
 	if a == nil {
 		a = &subscriberGroup{
 			feed:    &feed{h: f.h, app: f.app, queries: f.queries, multiQuery: f.multiQuery, scopes: f.scopes, fingerprint: f.fingerprint, sharingKey: f.sharingKey, strict: f.strict, hashes: f.hashes},
-			waiting: map[*waiter]struct{}{}, cachedSince: notIndexed,
+			waiting: map[*waiter]struct{}{}, cachedSince: notIndexed, size: max(freeBytes, f.conditions.Size()),
 		}
 		for i, s := range f.scopes {
 			a.usesGroups = a.usesGroups || s.UsesGroups() || f.queries[i].teamList != nil
@@ -312,13 +324,6 @@ func (t *tailer) leave(f *feed) bool {
 	return true
 }
 
-// unsubscribe permanently removes a feed from the tailer.
-func (t *tailer) unsubscribe(f *feed) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.unsubscribeLocked(&f.waiter)
-}
-
 // acknowledge records that the subscriber has written the message that it received. The caller must
 // hold the tailer's mutex.
 func (w *waiter) acknowledge() {
@@ -341,6 +346,13 @@ func (t *tailer) unsubscribeLocked(w *waiter) {
 	delete(a.waiting, w)
 	if a.refs--; a.refs > 0 {
 		return
+	}
+	if a.cachedSince != notIndexed {
+		// The allowance grows with the index, because a trim forces a rebuild.
+		if t.mu.removed += a.size; t.mu.removed > 256<<10+freeBytes*len(t.mu.groups) {
+			t.trimDue.Store(true)
+			t.signal()
+		}
 	}
 	delete(t.mu.unindexed, a)
 	if t.mu.groups[a.feed.sharingKey] == a {
@@ -409,6 +421,9 @@ func (t *tailer) run(ctx context.Context) {
 		delivering := time.Now()
 		sent := t.deliver(ctx, list)
 		t.memory.Release()
+		if t.trimDue.Load() {
+			t.trim()
+		}
 		idle := time.Since(delivering) - sent
 		wait(ctx, nil, max(minRoundDelay, delayFactor*(t.worker.busy+sent)-idle))
 	}
@@ -423,6 +438,8 @@ func (t *tailer) trim() {
 		return // Keep the cache, because more changes are about to be delivered.
 	}
 	t.dropRecent()
+	t.mu.removed = 0
+	t.trimDue.Store(false)
 	if t.mu.changed { // Free the outdated index. The next journal scan rebuilds it.
 		t.sources, t.owners, t.indexed.groups, t.indexed.at = nil, nil, nil, time.Time{}
 	}
@@ -486,7 +503,6 @@ func (t *tailer) shutdown() {
 		delete(t.h.mu.tails, t.app)
 	}
 	t.h.mu.Unlock()
-	close(t.unavailable)
 	t.stop()
 }
 

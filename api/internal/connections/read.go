@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -54,6 +55,9 @@ func mayRead(c *entities.Call, v *storage.View, o *Owner, r *relation, row *quer
 	return mayAccess(c, v, o, r, auth.Get, typ, row)
 }
 
+// maxVerbs is the maximum number of verbs that a path step can match.
+const maxVerbs = 100_000
+
 // verbsOf returns the IDs of the connection verbs matched by a path step. The result is empty if
 // there are no matching connections.
 func verbsOf(c *entities.Call, v *storage.View, o *Owner, r *relation) ([]entity.VerbID, error) {
@@ -64,9 +68,12 @@ func verbsOf(c *entities.Call, v *storage.View, o *Owner, r *relation) ([]entity
 		}
 		return []entity.VerbID{id}, nil
 	}
-	list, err := storage.Verbs(v, c.Req.App.Number, o.end, r.direction, 0)
+	list, err := storage.Verbs(v, c.Req.App.Number, o.end, r.direction, maxVerbs+1)
 	if err != nil {
 		return nil, err
+	}
+	if len(list) > maxVerbs {
+		return nil, fault.New(fault.QueryTooCostly, "entity has connections with more than %d verbs; specify a verb", maxVerbs)
 	}
 	var ids []entity.VerbID
 	for _, verb := range list {
@@ -328,7 +335,11 @@ func getIndexes(c *entities.Call, v *storage.View, owners []Owner, r *relation) 
 				}
 				if !slices.Contains(reached, typ.Collection) {
 					reached = append(reached, typ.Collection)
+					c.Req.KeepPage(len(typ.Collection) + 32) // Include the list element and spare capacity.
 				}
+			}
+			if err := c.Req.ReservePage(0); err != nil {
+				return nil, err
 			}
 		}
 	}

@@ -55,6 +55,10 @@ func (o *Organization) size() int {
 // application's data.
 type Application struct {
 	wire.Application
+	// Detached is a copy of the embedded Application for callers that may hold it for long. A pointer
+	// to the embedded value would keep Record in memory.
+	Detached *wire.Application
+
 	Partition entity.Partition
 	TokenTTL  int64 // the accesstokenttl setting, in milliseconds; 0 means that tokens never expire
 	HasTTL    bool  // whether the application has an accesstokenttl setting
@@ -227,6 +231,7 @@ func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
 	a.DisplayName, a.ReturnURL = text(v, DisplayName), text(v, ReturnURL)
 	a.Connections = o.Settings[SettingConnections]
 	a.OrganizationRates = o.Rates
+	a.Detached = new(a.Application)
 	return a, nil
 }
 

@@ -173,6 +173,7 @@ func readApplicationByID(v *storage.View, id entity.ID) (*Application, error) {
 	if id == entity.ManagementID {
 		a := &Application{Partition: entity.System}
 		a.ID, a.Number, a.Name, a.OrganizationName = id, entity.Management, "management", "management"
+		a.Detached = new(a.Application)
 		return a, nil
 	}
 	e, ok, err := find(v, entity.Management, applicationsName, id)

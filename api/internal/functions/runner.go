@@ -273,7 +273,7 @@ func (s *Service) runnableApplication(ctx context.Context, number entity.AppID) 
 	if err != nil {
 		return nil, err
 	}
-	return &app.Application, s.checkEnabled(ctx, &app.Application)
+	return app.Detached, s.checkEnabled(ctx, app.Detached)
 }
 
 func (s *Service) warnUnlessTransient(ctx context.Context, message string, app entity.AppID, err error) {

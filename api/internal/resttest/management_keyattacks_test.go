@@ -4,7 +4,6 @@ import (
 	"io"
 	"math"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -179,17 +178,5 @@ func TestApplyDoesNotMoveProviderSecrets(t *testing.T) {
 	w.OK(apply(provider(first, "b"), provider(second, "a")))
 	if a := w.Rejected(arg, apply(provider(second, "b"), provider(second, "a"))); !strings.Contains(a.Text, "stored secret") {
 		t.Errorf("changed issuer: %s", a.Text)
-	}
-}
-
-func TestStreamsCloseWhenMemoryIsLow(t *testing.T) {
-	t.Parallel()
-	var low atomic.Bool
-	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.API.LowMemory = low.Load }})
-	stream := openStream(w, w.Acme.AppToken)
-	low.Store(true)
-	w.OK(call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: object{"n": 1}})
-	if _, err := io.ReadAll(stream); err != nil {
-		t.Error(err)
 	}
 }

@@ -123,7 +123,7 @@ func (r *Resolver) Resolve(ctx context.Context, organization, application string
 	if err != nil {
 		return nil, err
 	}
-	return &a.Application, nil
+	return a.Detached, nil
 }
 
 // ResolveID looks up an application by UUID.
@@ -132,7 +132,7 @@ func (r *Resolver) ResolveID(ctx context.Context, id entity.ID) (*wire.Applicati
 	if err != nil {
 		return nil, err
 	}
-	return &a.Application, nil
+	return a.Detached, nil
 }
 
 // Access returns the permissions that a principal has in an application.

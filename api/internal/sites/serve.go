@@ -69,7 +69,7 @@ func (s *Service) Serve(req *wire.Request, host Host, admit func(*wire.Applicati
 	if err != nil {
 		return nil, err
 	}
-	req.App = &app.Application
+	req.App = app.Detached
 	if err := admit(req.App); err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/background"
@@ -43,7 +44,10 @@ func (s *Service) Tasks() []background.Kind {
 }
 
 // idleWaiter represents an idle webhook that is waiting to be woken by the next data change.
-type idleWaiter struct{ cancel context.CancelFunc }
+type idleWaiter struct {
+	id           entity.ID
+	cancel, wake func()
+}
 
 // deliver runs the next step of a webhook's background task, posting a message if one is pending.
 // Before it waits for the receiver's response, deliver frees the task's worker. If
@@ -76,7 +80,7 @@ func (s *Service) deliver(ctx context.Context, t *entity.Task, host background.H
 		return background.Step{Idle: true, NotBefore: now.Add(busyDelay)}, nil
 	}
 	defer s.delivering.Release(owner, 1)
-	listener, err := s.Feeds.Listen(&app.Application, h.Collection, h.Condition)
+	listener, err := s.Feeds.Listen(app.Detached, h.Collection, h.Condition)
 	if err != nil {
 		return background.Step{}, err
 	}
@@ -92,7 +96,7 @@ func (s *Service) deliver(ctx context.Context, t *entity.Task, host background.H
 	}
 	if next.Empty && (next.More || !h.Partial) {
 		if !next.More && now.Sub(time.UnixMilli(h.PositionSavedAt)) < s.refresh {
-			return background.Step{Idle: true, NotBefore: now.Add(s.wakeOnChange(t.ID, listener, host.Wake))}, nil
+			return background.Step{Idle: true, NotBefore: now.Add(s.wakeOnChange(app.Number, t.ID, listener, host.Waker()))}, nil
 		}
 	} else {
 		host.Release()
@@ -147,30 +151,43 @@ func messageID(id entity.ID, h *hook, content []byte) string {
 
 // wakeOnChange arranges for the wake callback to be called after the next change. It returns the
 // delay after which the webhook must poll even if it has not been woken.
-func (s *Service) wakeOnChange(id entity.ID, listener *changes.Listener, wake func()) time.Duration {
+func (s *Service) wakeOnChange(app entity.AppID, id entity.ID, listener *changes.Listener, wake func()) time.Duration {
 	ctx, cancel := context.WithTimeout(context.Background(), s.refresh)
-	w := &idleWaiter{cancel}
-	s.mu.Lock()
-	previous := s.mu.waits[id]
-	s.mu.waits[id] = w
-	s.mu.Unlock()
-	if previous != nil {
-		previous.cancel()
-	}
-	err := listener.Await(ctx, func(changed bool) {
+	w := &idleWaiter{id, cancel, wake}
+	s.addWaiter(app, w)
+	done := func(changed bool) {
 		cancel()
 		s.mu.Lock()
-		if s.mu.waits[id] == w {
-			delete(s.mu.waits, id)
+		s.mu.waits[app] = slices.DeleteFunc(s.mu.waits[app], func(o *idleWaiter) bool { return o == w })
+		if len(s.mu.waits[app]) == 0 {
+			delete(s.mu.waits, app)
 		}
 		s.mu.Unlock()
 		if changed {
 			wake()
 		}
-	})
-	if err != nil { // The server is shutting down.
-		cancel()
+	}
+	if listener.Await(ctx, done) != nil { // The server is shutting down or low on memory.
+		done(false)
 		return time.Second
 	}
 	return s.refresh
+}
+
+// addWaiter registers w in place of its webhook's previous waiter. It limits the waiters of an
+// application, because deleting a webhook does not cancel its waiter, which may be on another node.
+func (s *Service) addWaiter(app entity.AppID, w *idleWaiter) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list := s.mu.waits[app]
+	i := slices.IndexFunc(list, func(o *idleWaiter) bool { return o.id == w.id })
+	if i < 0 && len(list) >= 2*MaxHooks {
+		i = 0
+		list[i].wake() // If the webhook still exists, it waits again.
+	}
+	if i >= 0 {
+		list[i].cancel()
+		list = slices.Delete(list, i, i+1)
+	}
+	s.mu.waits[app] = append(list, w)
 }

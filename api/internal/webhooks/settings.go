@@ -67,14 +67,14 @@ type Service struct {
 
 	mu struct {
 		sync.Mutex
-		waits map[entity.ID]*idleWaiter
+		waits map[entity.AppID][]*idleWaiter // oldest first
 	}
 }
 
 // New creates a Service. A Service does not need to be closed.
 func New(parts Parts) *Service {
 	s := &Service{Parts: parts, key: auth.DeriveKey(parts.Key, "webhook"), refresh: min(10*time.Minute, parts.Keep/4), delivering: fairshare.NewPool(maxConcurrentDeliveries)}
-	s.mu.waits = map[entity.ID]*idleWaiter{}
+	s.mu.waits = map[entity.AppID][]*idleWaiter{}
 	return s
 }
 

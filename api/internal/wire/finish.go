@@ -137,7 +137,7 @@ func (r *Request) Finish(p *Response, err error) Failure {
 			var scratch [40]byte
 			r.fh.Response.Header.SetBytesV("ETag", append(p.etag.Append(append(scratch[:0], '"')), '"'))
 		}
-		if len(p.entities)+len(p.fields) > maxPooledEntityBytes {
+		if len(p.entities)+len(p.fields) > maxCopiedBytes {
 			r.sendLarge(buf, p)
 			break
 		}
@@ -218,9 +218,6 @@ func (r *Request) send(buf *buffer, b []byte) {
 		r.fh.Response.SetBody(b) // Copy the body, because an idle connection keeps its buffer.
 		return
 	}
-	if cap(b) > 2*len(b) {
-		b = append([]byte(nil), b...) // Only the length is charged.
-	}
 	buf.b = nil
 	r.sendBuffers(buf, net.Buffers{b}, len(b))
 }
@@ -299,7 +296,10 @@ func (r *Request) sendBuffers(buf *buffer, parts net.Buffers, memory int) {
 		return
 	}
 	size := 0
-	for _, part := range parts {
+	for i, part := range parts {
+		if cap(part) > len(part)*3/2 {
+			parts[i] = bytes.Clone(part) // Spare capacity is not charged.
+		}
 		size += len(part)
 	}
 	r.fh.Response.SetBodyStream(&bufferedBody{Buffers: parts, release: release}, size)

@@ -223,7 +223,7 @@ func (r *Request) release() {
 	query, entities := r.query, r.response.entities
 	clear(query)
 	*r = Request{query: query[:0]}
-	if cap(entities) <= maxPooledEntityBytes {
+	if cap(entities) <= smallResponseBytes { // The next request holds the buffer without a charge.
 		r.response.entities = entities[:0]
 	}
 	requests.Put(r)

@@ -28,9 +28,9 @@ const (
 	hijackResponse // the handler takes over the connection
 )
 
-// maxPooledEntityBytes is the maximum capacity of an entity buffer that may be reused for another
-// request. It is enough for a few hundred typical entities.
-const maxPooledEntityBytes = 256 << 10
+// maxCopiedBytes is the maximum size of the entities and fields that are copied into a response's
+// envelope. It is enough for a few hundred typical entities.
+const maxCopiedBytes = 256 << 10
 
 // Response is the result of a [Handler]. Its status is 200 unless the constructor or a method sets
 // another.
