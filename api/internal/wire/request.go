@@ -225,6 +225,8 @@ func (r *Request) release() {
 	*r = Request{query: query[:0]}
 	if cap(entities) <= smallResponseBytes { // The next request holds the buffer without a charge.
 		r.response.entities = entities[:0]
+	} else if cap(entities) <= maxCopiedBytes {
+		pageBuffers.Put(&buffer{entities[:0]})
 	}
 	requests.Put(r)
 }

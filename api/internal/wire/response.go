@@ -8,6 +8,7 @@ import (
 	"net"
 	"reflect"
 	"slices"
+	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -89,10 +90,21 @@ func (p *Response) Reserve(n int) error {
 // Grow preallocates space for n more bytes of entities, to avoid repeatedly copying a large
 // response as it grows. It does nothing if the memory cannot be reserved.
 func (p *Response) Grow(n int) {
-	if n > cap(p.entities)-len(p.entities) && p.Reserve(n) == nil {
-		p.entities = append(make([]byte, 0, len(p.entities)+n+entityExtra), p.entities...)
+	if n <= cap(p.entities)-len(p.entities) || p.Reserve(n) != nil {
+		return
 	}
+	size := len(p.entities) + n + entityExtra
+	if size > smallResponseBytes && size <= maxCopiedBytes {
+		if buf, ok := pageBuffers.Get().(*buffer); ok && cap(buf.b) >= size {
+			p.entities = append(buf.b, p.entities...)
+			return
+		}
+	}
+	p.entities = append(make([]byte, 0, size), p.entities...)
 }
+
+// pageBuffers holds empty entity buffers that are too large to stay with a pooled request.
+var pageBuffers sync.Pool
 
 // extend prepares to append an n-byte element to the entities array. It reserves n+spare bytes in
 // the request's memory budget, grows the buffer to hold n more bytes, and writes the separating
