@@ -122,10 +122,11 @@ func (l *lease) Close() error {
 	return l.ReadCloser.Close()
 }
 
-type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+// DialFunc opens a connection, like [net.Dialer.DialContext].
+type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
 // TrackDials returns the dial function for a transport that is used with [SendTracked].
-func TrackDials(dial dialFunc) dialFunc {
+func TrackDials(dial DialFunc) DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
 		l, ok := ctx.Value(leaseKey{}).(*lease)
