@@ -133,6 +133,11 @@ func (m *meter) yield() error {
 		m.scheduler.Yield(m.ctx, m.app)
 	}
 	runtime.Gosched()
+	return m.checkpoint()
+}
+
+// checkpoint checks the deadline, and lets competing plans run.
+func (m *meter) checkpoint() error {
 	if err := m.ctx.Err(); err != nil {
 		return fault.Wrap(err, fault.Timeout, "query timed out")
 	}
@@ -150,6 +155,11 @@ func (m *meter) add(n int) error {
 	m.examined += n
 	if m.examined < m.check {
 		return nil
+	}
+	// A short query never yields, because a query that yields waits while the CPUs are overloaded.
+	if m.examined < min(checkEvery, m.limit) {
+		m.startSlice()
+		return m.checkpoint()
 	}
 	return m.Pause(0)
 }

@@ -35,7 +35,7 @@ func TestLongSearchesYield(t *testing.T) {
 		if _, err := k.w.page(req); err != nil {
 			t.Fatal(err)
 		}
-		if scheduler.entered != 1 || scheduler.left != 1 || scheduler.yielded < least || least == 0 && scheduler.yielded > 1 {
+		if scheduler.entered != 1 || scheduler.left != 1 || scheduler.yielded < least || least == 0 && scheduler.yielded > 0 {
 			t.Errorf("%q: %+v, want %d at least", text, scheduler, least)
 		}
 	}
