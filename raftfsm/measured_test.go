@@ -83,7 +83,14 @@ func TestAccountRecordsAreMeasured(t *testing.T) {
 	f.setCharged(tables.AccountBytes, 8<<20)
 	f.want(fault.QuotaExceeded, user, addPasskey("b"))
 	f.ok(addressOfUser(user, "ann@example.org"))
+	f.ok(put("mfa/a", user))
+	f.ok(put("mfa-setup/a", user))
 	f.setCharged(tables.AccountBytes, 24<<20)
+	for name, revision := range map[string]entity.ID{"mfa/a": user, "mfa-setup/a": user, "pin/a": {}, "email-code/a": {}} {
+		counted := &entity.NamedRecord{Owner: user, Revision: idOf(2), Value: []byte(`{"failures":1}`)}
+		f.ok(command.ChangeRecords{Changes: []command.RecordChange{{Name: name, Expect: revision, Record: counted}}})
+	}
+	f.want(fault.QuotaExceeded, entity.ID{}, put("mfa/b", user))
 	f.want(fault.QuotaExceeded, entity.ID{}, put("b", user))
 	f.ok(put("challenge", entity.ID{}))
 	f.ok(recoveryOfUser(user, "ann@example.org"))

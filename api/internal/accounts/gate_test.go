@@ -119,3 +119,18 @@ func TestChallengesExpire(t *testing.T) {
 		}
 	}
 }
+
+func TestPINGuessesPerYear(t *testing.T) {
+	var p pinCounter
+	start := time.Unix(1_700_000_000, 0)
+	for minute := range time.Duration(365 * 24 * 60) {
+		p.attempt(false, start.Add(minute*time.Minute))
+	}
+	guesses := p.Failures
+	if guesses > 750 {
+		t.Errorf("%d guesses were compared, want at most 750", guesses)
+	}
+	if !p.attempt(true, time.UnixMilli(p.LockedUntil)) || p.Failures != guesses-2 {
+		t.Errorf("after the lockout, a right PIN left %d of %d failures", p.Failures, guesses)
+	}
+}

@@ -14,6 +14,9 @@ import (
 // FactorRecords holds second factors, keyed by account UUID.
 var FactorRecords = records.Declare[FactorState](entity.SecondFactorRecordPrefix, records.Unlimited)
 
+// pinRecords holds the counts of wrong PINs, keyed by account UUID.
+var pinRecords = records.Declare[pinState]("pin/", records.Unlimited)
+
 // PasskeyIndexes holds the lists of passkeys, keyed by account UUID.
 var PasskeyIndexes = records.Declare[stored.PasskeyIndex](stored.PasskeyIndexPrefix, records.Unlimited)
 

@@ -15,6 +15,7 @@ func TestSignInRecordsAreStable(t *testing.T) {
 		"link":            entity.IdentityLink{},
 		"passkey index":   stored.PasskeyIndex{},
 		"pending sign-in": PendingSignIn{},
+		"pin":             pinState{},
 		"second factor":   FactorState{},
 	})
 }

@@ -115,15 +115,6 @@ func (s *Accounts) SealPin(user entity.ID, pin string) (command.Credential, erro
 	return command.Credential{Kind: entity.CredentialPin, Value: sealed}, err
 }
 
-// Store runs a command that creates or updates one account, and returns that account.
-func (s *Accounts) Store(ctx context.Context, app entity.AppID, op command.Op) (*directory.Account, error) {
-	out, err := s.Do(ctx, app, op)
-	if err != nil {
-		return nil, err
-	}
-	return AccountOf(app, &out)
-}
-
 // AccountOf returns the account that a command wrote.
 func AccountOf(app entity.AppID, out *command.Outcome) (*directory.Account, error) {
 	if len(out.Entities) != 1 {

@@ -1,12 +1,17 @@
 package accounts
 
 import (
+	"cmp"
 	"context"
+	"net/netip"
+	"reflect"
+	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -71,7 +76,7 @@ func (s *Accounts) VerifySecret(ctx context.Context, app entity.AppID, who strin
 		found, who = *a, a.ID.String() // Throttle by UUID so that the username and email address share one limit.
 	}
 	if kind == entity.CredentialPin {
-		ok, err := s.Passwords.Try(ctx, app, who, func() (bool, error) { return s.pinMatches(ctx, app, found.ID, secret) })
+		ok, err := s.verifyPin(ctx, app, who, &found, secret)
 		return a, ok, err
 	}
 	ok, err := s.Passwords.Check(ctx, app, who, found.Password.Value, secret)
@@ -84,8 +89,7 @@ func (s *Accounts) VerifySecret(ctx context.Context, app entity.AppID, who strin
 	return a, ok, err
 }
 
-// upgradeHash replaces an imported legacy hash with a native one after the password has been
-// verified.
+// upgradeHash replaces an imported legacy hash with a native one. password must be correct.
 func (s *Accounts) upgradeHash(ctx context.Context, a *directory.Account, password string) error {
 	hash, err := s.Passwords.Hash(ctx, password)
 	if err != nil {
@@ -94,12 +98,12 @@ func (s *Accounts) upgradeHash(ctx context.Context, a *directory.Account, passwo
 	set := SetSecret(a.App, a.ID, command.Credential{Kind: entity.CredentialPassword, Value: hash})
 	set.Expect = a.Password.Value
 	_, err = cluster.Run(ctx, s.Cluster, command.Unrestricted(), command.Command{App: a.App, Time: time.Now().UnixMilli(), Op: set})
-	if !fault.Is(err, fault.Conflict) {
+	if err == nil {
 		a.Password.Value = hash
-		return err
+		return nil
 	}
-	// A concurrent request has replaced the hash. Adopt its hash if the password is the same, because
-	// the replacement would otherwise count as a password change.
+	// A failed write must not prevent the sign-in. If the hash was replaced nevertheless, adopt it
+	// for the same password, because the replacement would otherwise count as a password change.
 	current, err := s.Directory.FindAccount(Latest(ctx), a.App, a.ID.String())
 	if err != nil || current == nil {
 		return err
@@ -111,24 +115,85 @@ func (s *Accounts) upgradeHash(ctx context.Context, a *directory.Account, passwo
 	return err
 }
 
-// pinMatches reports whether pin is the user's PIN.
-func (s *Accounts) pinMatches(ctx context.Context, app entity.AppID, user entity.ID, pin string) (bool, error) {
-	stored, err := s.Pin(ctx, app, user)
-	return err == nil && pin != "" && stored != "" && auth.SecretsEqual(stored, pin), err
+const maxPinAddresses = 8 // maximum length of pinState.Addresses
+
+// pinState is the value of the sign-in record that limits guesses of a user's PIN.
+type pinState struct {
+	Set       int64      `json:"set"`       // time at which the PIN was set, in Unix milliseconds
+	Addresses []string   `json:"addresses"` // hashes of the IP addresses that sent a right PIN
+	Known     pinCounter `json:"known"`     // attempts from addresses that have signed in before
+	Others    pinCounter `json:"others"`
 }
 
-// Pin returns a user's PIN, or "" if the user has none.
-func (s *Accounts) Pin(ctx context.Context, app entity.AppID, user entity.ID) (string, error) {
+type pinCounter struct {
+	Failures    int   `json:"failures"`
+	LockedUntil int64 `json:"locked"` // in Unix milliseconds
+}
+
+// attempt counts a guess and reports whether it is accepted. A right PIN cancels only two failures,
+// because each sign-in of the owner would otherwise allow another series of guesses.
+func (p *pinCounter) attempt(right bool, now time.Time) bool {
+	switch {
+	case now.UnixMilli() < p.LockedUntil:
+		return false
+	case right:
+		p.Failures = max(0, p.Failures-2)
+	default:
+		countFailure(&p.Failures, &p.LockedUntil, now)
+	}
+	return right
+}
+
+// verifyPin reports whether pin is the PIN of a, which is zero for an unknown account. A lockout
+// looks like a wrong PIN, and every attempt proposes the same kind of command, so that neither the
+// response nor a rejected command reveals the account or the PIN.
+func (s *Accounts) verifyPin(ctx context.Context, app entity.AppID, who string, a *directory.Account, pin string) (ok bool, err error) {
+	ip := auth.AddressOf(ctx).Unmap()
+	from := saltedHash(a.ID, netip.PrefixFrom(ip, min(ip.BitLen(), 64)).Masked().String())[:16]
+	err = records.Retry(func() error {
+		record, err := pinRecords.Get(records.Latest(ctx, s.Cluster), app, a.ID.String())
+		stored, set, pinErr := s.Pin(Latest(ctx), app, a.ID)
+		if err := cmp.Or(err, pinErr); err != nil {
+			return err
+		}
+		state := record.Value
+		if state.Set != set {
+			state = pinState{Set: set, Addresses: state.Addresses}
+		}
+		counter, listed := &state.Others, slices.Contains(state.Addresses, from)
+		if listed || s.Passwords.Trusts(ctx, app, who) {
+			counter = &state.Known
+			s.Passwords.PINs.Trust(ctx, app, who)
+		}
+		ok, err = s.Passwords.PINs.Try(ctx, app, who, func() (bool, error) {
+			right := counter.attempt(stored != "" && auth.SecretsEqual(stored, pin), time.Now())
+			if right && !listed {
+				state.Addresses = append([]string{from}, state.Addresses[:min(len(state.Addresses), maxPinAddresses-1)]...)
+			}
+			change, err := PutOwned(record, a, state)
+			if err == nil {
+				change.CheckOnly = stored == "" || reflect.DeepEqual(state, record.Value)
+				_, err = s.Do(ctx, app, records.Change(change))
+			}
+			return right, err
+		})
+		return err
+	})
+	return ok, err
+}
+
+// Pin returns a user's PIN, or "" if the user has none, and the time at which it was set.
+func (s *Accounts) Pin(ctx context.Context, app entity.AppID, user entity.ID) (pin string, set int64, err error) {
 	var sealed entity.Credential
-	err := cluster.Read(ctx, s.Cluster, app, func(v *storage.View) (err error) {
+	err = cluster.Read(ctx, s.Cluster, app, func(v *storage.View) (err error) {
 		sealed, _, err = tables.Credentials.In(app).Of(user).Get(v, entity.CredentialPin)
 		return err
 	})
 	if err != nil || len(sealed.Value) == 0 {
-		return "", err
+		return "", 0, err
 	}
 	plain, err := s.Directory.Open(user, entity.CredentialPin, sealed.Value)
-	return string(plain), err
+	return string(plain), sealed.Changed, err
 }
 
 // ApplicationSignIn returns the current sign-in settings of the request's application.

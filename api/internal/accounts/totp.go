@@ -77,12 +77,12 @@ func NewRecoveryCodes(owner entity.ID) (codes, hashes []string) {
 	for range recoveryCodeCount {
 		code := strings.ToLower(rand.Text()[:recoveryCodeLength])
 		codes = append(codes, fmt.Sprintf("%s-%s-%s-%s", code[:4], code[4:8], code[8:12], code[12:]))
-		hashes = append(hashes, hashRecoveryCode(owner, code))
+		hashes = append(hashes, saltedHash(owner, code))
 	}
 	return codes, hashes
 }
 
-func hashRecoveryCode(owner entity.ID, code string) string {
+func saltedHash(owner entity.ID, code string) string {
 	sum := sha256.Sum256(append(owner[:], code...))
 	return base64.RawStdEncoding.EncodeToString(sum[:])
 }
@@ -101,10 +101,15 @@ func (f *FactorState) attempt(secret, code string, inSession bool, now time.Time
 		f.LastStep, *failures, *lockedUntil = step, 0, 0
 		return true, nil
 	}
+	countFailure(failures, lockedUntil, now)
+	return false, nil
+}
+
+// countFailure counts a wrong code or PIN, and starts a lockout if there have been too many.
+func countFailure(failures *int, lockedUntil *int64, now time.Time) {
 	if *failures++; *failures >= freeAttempts {
 		*lockedUntil = now.Add(min(firstLockout<<min(*failures-freeAttempts, 16), maxLockout)).UnixMilli()
 	}
-	return false, nil
 }
 
 // useCode verifies and uses up a one-time code or a recovery code, atomically with the changes in
@@ -129,7 +134,7 @@ func (c *Call) useCode(a *directory.Account, code string, inSession bool, onSucc
 	}
 	state, right := record.Value, true
 	if code = NormalizeCode(code); len(code) == recoveryCodeLength {
-		i := slices.Index(state.Recovery, hashRecoveryCode(a.ID, code))
+		i := slices.Index(state.Recovery, saltedHash(a.ID, code))
 		if i < 0 {
 			return InvalidCode()
 		}
@@ -155,12 +160,14 @@ func (c *Call) useCode(a *directory.Account, code string, inSession bool, onSucc
 		op.Changes = append(op.Changes, onSuccess...)
 	}
 	var revoke []command.Op
-	if inSession && state.SessionFailures >= freeAttempts {
+	if inSession { // Also read for a right code, so that a failed read reveals nothing.
 		token, err := c.Accounts.ReadAccessToken(c.Req.Context(), c.Req.Principal.Token)
 		if err != nil {
 			return err
 		}
-		revoke = append(revoke, command.RevokeToken{Hash: token.Hash})
+		if state.SessionFailures >= freeAttempts {
+			revoke = append(revoke, command.RevokeToken{Hash: token.Hash})
+		}
 	}
 	// Ignore the request's idempotency key, because a replayed outcome would not count the attempt.
 	if _, err := c.Accounts.Do(c.Req.Context(), a.App, FollowedBy(op, revoke)); err != nil || right {

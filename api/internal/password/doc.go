@@ -1,5 +1,5 @@
 // Package password validates, hashes and compares passwords. Secrets from unauthenticated clients
-// must be compared through [Checker.Try], which throttles failed attempts.
+// must be compared through [Checker.Check], which throttles failed attempts.
 //
 // Passwords are hashed with bcrypt in a bounded number of concurrent slots. If too many requests
 // are waiting for a slot, further requests fail with an Overloaded error. A check for a nonexistent

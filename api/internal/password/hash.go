@@ -22,10 +22,12 @@ import (
 // Checker hashes and compares passwords with bounded concurrency, so that a flood of sign-ins
 // cannot starve other requests of CPU. It is safe for concurrent use.
 type Checker struct {
-	cost     int
-	slots    *fairshare.Queue
-	dummy    []byte // hash of a random password, used to equalize timing for unknown accounts
-	failures *throttle.Throttle
+	*throttle.Throttle // counts wrong passwords
+
+	cost  int
+	slots *fairshare.Queue
+	dummy []byte             // hash of a random password, used to equalize timing for unknown accounts
+	PINs  *throttle.Throttle // separate, so that PINs do not affect the limits for passwords
 
 	size       int // number of slots
 	overloaded func() bool
@@ -48,7 +50,8 @@ func New(cfg Config) (*Checker, error) {
 	}
 	p := &Checker{
 		cost: cfg.BcryptCost, size: cfg.PasswordSlots, overloaded: cfg.Overloaded, slots: fairshare.NewQueue(cfg.PasswordSlots, cfg.PasswordQueue),
-		failures: throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
+		Throttle: throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
+		PINs:     throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
 	}
 	p.slots.SetClientLimit(max(1, cfg.PasswordSlots/2))
 	secret, err := Random()
@@ -121,7 +124,7 @@ func decodeUsergridHash(hash []byte) []byte {
 }
 
 // Is reports whether password matches hash. If hash is empty, it takes the usual time and returns
-// false. Is does not throttle, so use [Checker.Try] for input from unauthenticated clients.
+// false. Is does not throttle, so use [Checker.Check] for input from unauthenticated clients.
 func (p *Checker) Is(ctx context.Context, hash []byte, password string) (bool, error) {
 	release, err := p.slot(ctx)
 	if err != nil {
@@ -155,20 +158,7 @@ func (p *Checker) Is(ctx context.Context, hash []byte, password string) (bool, e
 	return false, nil
 }
 
-// Try calls compare to verify a password or PIN of the named account, and records the result. It
-// returns a TooManyRequests error without calling compare if the account or the client's IP address
-// is throttled.
-func (p *Checker) Try(ctx context.Context, app entity.AppID, who string, compare func() (bool, error)) (bool, error) {
-	return p.failures.Try(ctx, app, who, compare)
-}
-
-// Trust exempts the client's IP address from the failures that others cause for an account.
-func (p *Checker) Trust(ctx context.Context, app entity.AppID, who string) {
-	p.failures.Trust(ctx, app, who)
-}
-
-// Check compares password with an account's hash, with the throttling of [Checker.Try]. hash is nil
-// if the account does not exist.
+// Check is like [Checker.Is], but throttles failures. hash is nil if the account does not exist.
 func (p *Checker) Check(ctx context.Context, app entity.AppID, who string, hash []byte, password string) (bool, error) {
 	return p.Try(ctx, app, who, func() (bool, error) { return p.Is(ctx, hash, password) })
 }

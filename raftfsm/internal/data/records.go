@@ -2,6 +2,7 @@ package data
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -64,6 +65,10 @@ func changeRecord(tx *Tx, change *command.RecordChange) error {
 	}
 	if change.CheckOnly {
 		return nil
+	}
+	// These records count wrong guesses, which no quota may prevent. They are bounded per account.
+	if kind, _, _ := strings.Cut(change.Name, "/"); kind == "pin" || kind == "email-code" || found && (kind == "mfa" || kind == "mfa-setup") {
+		defer tx.Ledger.Suspend(tables.AccountBytes)()
 	}
 	if found {
 		deleteRecord(tx, stored.Owner, change.Name)

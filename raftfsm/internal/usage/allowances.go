@@ -149,9 +149,15 @@ func (l *Ledger) ChargeComposites(app entity.AppID, before, after int) {
 // WaiveDerived runs write, which belongs to a deletion or a recovery, and prevents the composite
 // index entries and model records that it adds from rejecting the command. They are still charged.
 func (l *Ledger) WaiveDerived(write func()) {
-	composites, records := l.charged[tables.CompositeBytes], l.charged[tables.ModelBytes]
+	defer l.Suspend(tables.CompositeBytes)()
+	defer l.Suspend(tables.ModelBytes)()
 	write()
-	l.charged[tables.CompositeBytes], l.charged[tables.ModelBytes] = composites, records
+}
+
+// Suspend prevents the growth of an allowance from rejecting the command, until resume is called.
+func (l *Ledger) Suspend(a tables.Allowance) (resume func()) {
+	before := l.charged[a]
+	return func() { l.charged[a] = before }
 }
 
 // RequireSpace makes [Ledger.CheckAllowances] reject the command if an allowance is above the

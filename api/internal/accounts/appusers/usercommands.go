@@ -165,7 +165,7 @@ func sendPin(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	pin, err := s.Pin(c.Req.Context(), c.Req.App.Number, id)
+	pin, _, err := s.Pin(c.Req.Context(), c.Req.App.Number, id)
 	if err != nil {
 		return nil, err
 	}

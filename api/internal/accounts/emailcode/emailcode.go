@@ -182,31 +182,29 @@ func useEmailCode(c *accounts.Call, address, code string) (*directory.Account, e
 	}
 	accounts.AuditAttempt(ctx, c.AppNumber(), "email_code", a)
 	state := record.Value
-	right := matchesEmailCode(c.Accounts, cmp.Or(a, &directory.Account{}), &state, code, now) && a != nil
-	switch {
-	case right:
+	owner := cmp.Or(a, &directory.Account{})
+	right := matchesEmailCode(c.Accounts, owner, &state, code, now) && a != nil
+	if right {
 		state.Generation = entity.NewID().String()
-	case a == nil || len(state.Failures) >= maxGuesses:
-		_, err := c.Accounts.Do(ctx, c.AppNumber(), command.RevokeToken{}) // This no-op takes as long as recording an attempt.
-		return nil, cmp.Or(err, badEmailCode())
-	default:
+	} else {
 		state.Failures = append(state.Failures, now.UnixMilli())
 	}
 	record.Expires = now.Add(guessWindow).UnixMilli()
-	change, err := accounts.PutOwned(record, a, state)
-	if err != nil {
+	change, putErr := accounts.PutOwned(record, owner, state)
+	factor, err := accounts.FactorRecords.Get(c.SignInRecords(), c.AppNumber(), owner.ID.String())
+	if err := cmp.Or(putErr, err); err != nil {
 		return nil, err
 	}
-	if right && !a.Proven {
-		// An account with a second factor is not claimed, because the code alone does not sign in to it.
-		if factor, err := c.ReadFactor(a); err != nil {
-			return nil, err
-		} else if !factor.Exists() {
-			return claim(c, a, records.Change(change, factor.Unchanged()))
-		}
-	}
-	if _, err := c.Accounts.Do(ctx, a.App, records.Change(change)); err != nil || !right {
+	// An account with a second factor is not claimed, because the code alone does not sign in to it.
+	claims := right && !a.Proven && !factor.Exists()
+	// Every attempt starts with the same kind of command, so that its rejection reveals nothing.
+	attempt := change
+	attempt.CheckOnly = claims || a == nil || len(state.Failures) > maxGuesses
+	if _, err := c.Accounts.Do(ctx, c.AppNumber(), records.Change(attempt)); err != nil || !right {
 		return nil, cmp.Or(err, badEmailCode())
+	}
+	if claims {
+		return claim(c, a, records.Change(change, factor.Unchanged()))
 	}
 	return a, nil
 }

@@ -98,13 +98,13 @@ func updateProfile(c *accounts.Call, u *directory.Account, p *accounts.ExternalI
 		return u, err
 	}
 	patch := directory.Fields{p.Service: profile}
-	updated, err := c.Accounts.Store(ctx, u.App, command.UpdateEntity{Rules: accounts.UserRealm.Rules, Target: command.Target{ID: u.ID}, Patch: patch.JSON()})
-	switch fault.CodeOf(err) {
-	case fault.QuotaExceeded, fault.DiskFull, fault.IllegalArgument, fault.Rejected, fault.FunctionFailed, fault.FunctionsDisabled, fault.TooManyRequests, fault.Overloaded:
-		return u, nil // Keep the old profile, because no limit, schema or hook may prevent a sign-in.
+	out, err := c.Accounts.Do(ctx, u.App, command.UpdateEntity{Rules: accounts.UserRealm.Rules, Target: command.Target{ID: u.ID}, Patch: patch.JSON()})
+	if err != nil { // This write must not prevent a sign-in. A deleted account still gets no token.
+		c.Accounts.Log.DebugContext(ctx, "failed to store provider profile; keeping the old one", "error", err)
+		return u, nil
 	}
-	if err == nil {
-		// A command's outcome has no credentials.
+	updated, err := accounts.AccountOf(u.App, &out)
+	if err == nil { // A command's outcome has no credentials.
 		updated.Password, updated.DeliveryEmail, updated.Proven = u.Password, u.DeliveryEmail, u.Proven
 	}
 	return updated, err

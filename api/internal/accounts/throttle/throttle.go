@@ -47,7 +47,7 @@ type Throttle struct {
 	mu                  struct {
 		sync.Mutex
 		failures map[counterKey]failures
-		trusted  map[counterKey]struct{}
+		trusted  map[counterKey]bool
 	}
 }
 
@@ -73,7 +73,7 @@ const resetAfter = 15 * time.Minute
 func New(after, addressAfter int, maxDelay time.Duration, max int) *Throttle {
 	t := &Throttle{after: after, addressAfter: addressAfter, maxDelay: maxDelay, max: max}
 	t.mu.failures = make(map[counterKey]failures)
-	t.mu.trusted = make(map[counterKey]struct{})
+	t.mu.trusted = make(map[counterKey]bool)
 	return t
 }
 
@@ -98,7 +98,7 @@ func (t *Throttle) start(a account, from netip.Addr, now time.Time) (attempt, er
 	at.keys, at.after = []counterKey{{account: a}}, []int{t.after}
 	if at.from != (fairshare.Client{}) {
 		pair := counterKey{a, at.from}
-		if _, trusted := t.mu.trusted[pair]; trusted {
+		if t.mu.trusted[pair] {
 			at.keys[0] = pair
 		}
 		at.keys, at.after = append(at.keys, counterKey{from: at.from}), append(at.after, t.addressAfter)
@@ -167,11 +167,29 @@ func (t *Throttle) finish(at *attempt, o outcome, now time.Time) {
 	}
 	if o == succeeded && at.from != (fairshare.Client{}) {
 		pair := counterKey{at.account, at.from}
-		if _, known := t.mu.trusted[pair]; !known {
-			evictIfFull(t.mu.trusted, t.max)
-			t.mu.trusted[pair] = struct{}{}
+		if !t.mu.trusted[pair] && len(t.mu.trusted) >= t.max {
+			t.evictTrusted(at.from)
+		}
+		t.mu.trusted[pair] = true
+	}
+}
+
+// evictTrusted makes room for a pair with the given IP address. An address that has many pairs
+// displaces its own, and the superuser's are displaced last, because it has no password reset.
+func (t *Throttle) evictTrusted(from fairshare.Client) {
+	const pairsPerAddress = 64
+	victim, own, superuser := counterKey{}, 0, accountOf(entity.Management, entity.SuperuserID.String())
+	for pair := range t.mu.trusted {
+		if victim == (counterKey{}) || pair.account != superuser {
+			victim = pair
+		}
+		if pair.from == from && pair.account != superuser {
+			if own++; own == pairsPerAddress {
+				break
+			}
 		}
 	}
+	delete(t.mu.trusted, victim)
 }
 
 // recordFailure returns f updated with one more failure and the resulting backoff.
@@ -212,6 +230,13 @@ func (t *Throttle) Try(ctx context.Context, app entity.AppID, who string, compar
 // shown by other means that it owns the account.
 func (t *Throttle) Trust(ctx context.Context, app entity.AppID, who string) {
 	t.finish(&attempt{account: accountOf(app, who), from: fairshare.Address(auth.AddressOf(ctx))}, succeeded, time.Now())
+}
+
+// Trusts reports whether the client's IP address has signed in to an account.
+func (t *Throttle) Trusts(ctx context.Context, app entity.AppID, who string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.trusted[counterKey{accountOf(app, who), fairshare.Address(auth.AddressOf(ctx))}]
 }
 
 // Count counts a request toward the limits of an account and of the client's IP address, in the

@@ -160,3 +160,23 @@ func TestCountersDoNotRetainNames(t *testing.T) {
 	}
 	runtime.KeepAlive(throttle)
 }
+
+func TestOneAddressCannotDisplaceOthers(t *testing.T) {
+	x := &testThrottle{New(5, 20, time.Minute, 100), t, time.Unix(1_700_000_000, 0)}
+	signIn := func(a account, from string) {
+		if err := x.try(a, from, succeeded); err != nil {
+			t.Fatal(err)
+		}
+	}
+	owner := accountOf(16, "lee")
+	signIn(owner, "192.0.2.7")
+	for i := range 2000 {
+		signIn(accountOf(17, fmt.Sprint(i)), "192.0.2.8")
+	}
+	for pair := range x.mu.trusted {
+		if pair.account == owner {
+			return
+		}
+	}
+	t.Error("the owner's address was evicted")
+}

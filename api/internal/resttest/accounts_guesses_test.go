@@ -1,0 +1,93 @@
+package resttest_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// commandFilter rejects the commands for which check returns an error.
+type commandFilter struct {
+	cluster.Proposer
+	check func(*command.Command) error
+}
+
+func (p commandFilter) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	if err := p.check(&cmd); err != nil {
+		return command.Outcome{}, err
+	}
+	return p.Proposer.Propose(ctx, app, cmd)
+}
+
+func filterAccountCommands(check func(*command.Command) error) func(*server.Config) {
+	return func(c *server.Config) {
+		c.AccountProposer = func(p cluster.Proposer) cluster.Proposer { return commandFilter{p, check} }
+	}
+}
+
+func TestWrongPINsLockOutOnlyStrangers(t *testing.T) {
+	t.Parallel()
+	var full atomic.Bool
+	w := newProviderWorld(t, trustLoopbackProxy, filterAccountCommands(func(cmd *command.Command) error {
+		if full.Load() && cmd.Tier() <= command.TierSignIn {
+			return fault.New(fault.DiskFull, "disk is full")
+		}
+		return nil
+	}))
+	try := func(client int, who, pin string) call {
+		return fromClient(client, call{Method: "POST", Path: shopToken, Body: object{"grant_type": "pin", "username": who, "pin": pin}})
+	}
+	set := call{Method: "POST", Path: shopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: object{"pin": "1234"}}
+	w.OK(set)
+	w.OK(try(1, "lee", "1234"))
+	for i := range 5 {
+		w.Rejected(grant, try(10+i, "lee", "0000"))
+	}
+	if locked, unknown := w.Rejected(grant, try(2, "lee", "1234")), w.Rejected(grant, try(2, "nobody", "1234")); locked.Text != unknown.Text {
+		t.Errorf("locked account: %s; unknown account: %s", locked.Text, unknown.Text)
+	}
+	w.OK(try(1, "lee", "1234"))
+	w.OK(fromClient(3, passwordGrant(shopToken, "lee", "pw4lee", "")))
+	w.OK(try(3, "lee", "1234"))
+	w.Rejected(grant, try(2, "lee", "1234"))
+	w.OK(set)
+	w.OK(try(2, "lee", "1234"))
+
+	full.Store(true)
+	for _, c := range []call{try(1, "lee", "1234"), try(1, "lee", "0000"), try(1, "nobody", "0000")} {
+		w.Rejected("503 disk_full", c)
+	}
+	full.Store(false)
+	for range 20 {
+		w.Request(try(4, "lee", "0000"))
+	}
+	w.OK(fromClient(5, passwordGrant(shopToken, "lee", "pw4lee", "")))
+	w.OK(try(1, "lee", "1234"))
+}
+
+func TestRejectedProfileDoesNotPreventSignIn(t *testing.T) {
+	t.Parallel()
+	var rejected atomic.Bool
+	w := newProviderWorld(t, func(c *server.Config) {
+		c.Services = []accounts.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_", Check: facebook}}
+	}, filterAccountCommands(func(cmd *command.Command) error {
+		if op, ok := cmd.Op.(command.UpdateEntity); ok && op.Rules.Collection == "users" {
+			rejected.Store(true)
+			return fault.New(fault.EntityTooLarge, "entity is too large")
+		}
+		return nil
+	}))
+	for range 2 {
+		w.OK(call{Path: "/acme/sandbox/auth/facebook?fb_access_token=of-ann"})
+	}
+	if !rejected.Load() {
+		t.Error("no sign-in tried to store the profile")
+	}
+}
