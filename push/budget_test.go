@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/notifier"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -186,7 +187,7 @@ func TestReceiptOmitsOversizedPayload(t *testing.T) {
 
 func TestNotifierNameIsLimited(t *testing.T) {
 	e := Engine{cfg: Config{Providers: fake(&service{}), Verify: VerifyOff}}
-	members := map[string]json.RawMessage{"provider": provider.Marshal("fake"), "name": provider.Marshal(strings.Repeat("n", maxNameBytes+1))}
+	members := map[string]json.RawMessage{"provider": provider.Marshal("fake"), "name": provider.Marshal(strings.Repeat("n", notifier.MaxName+1))}
 	if _, _, err := e.CheckNotifier(t.Context(), provider.Input{Members: members}); err == nil {
 		t.Error("an oversized name was accepted")
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/notifier"
 )
 
 // ParseNotifier builds a notifier from its stored properties and secrets. The secrets are a JSON
@@ -37,8 +38,8 @@ func (e *Engine) CheckNotifier(ctx context.Context, in provider.Input) (properti
 	if err != nil {
 		return nil, nil, err
 	}
-	if size := len(n.Text("name")); size > maxNameBytes {
-		return nil, nil, fault.New(fault.IllegalArgument, "notifier name must not be longer than %d bytes (got %d)", maxNameBytes, size)
+	if err := notifier.CheckSizes(provider.Marshal(n.Properties)); err != nil {
+		return nil, nil, err
 	}
 	if err := e.verify(ctx, n); err != nil {
 		return nil, nil, err

@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/notifier"
 )
 
 // route is a stored notifier together with its provider. Notifications store one payload per
@@ -21,10 +22,6 @@ type route struct {
 	kind     string // provider name
 	provider provider.Provider
 }
-
-// maxNameBytes limits the name of a notifier, because every route and receipt holds a copy. A
-// notifier that was stored with a longer name is addressed only by its UUID.
-const maxNameBytes = 2 << 10
 
 // tokenSuffix is the suffix of the device properties that store tokens.
 const tokenSuffix = ".notifier.id"
@@ -96,8 +93,8 @@ func newRoute(e *entity.Entity, set provider.Set) (*route, error) {
 		return nil, fmt.Errorf("decode notifier %s: %w", e.ID, err)
 	}
 	r := &route{number: e.Seq, id: e.ID, rev: e.Rev, name: textOf(o, "name"), kind: textOf(o, "provider")}
-	if len(r.name) > maxNameBytes {
-		r.name = ""
+	if len(r.name) > notifier.MaxName {
+		r.name = "" // The notifier is addressed only by its UUID.
 	}
 	if r.provider = set[r.kind]; r.provider == nil {
 		return nil, fmt.Errorf("notifier %s has unknown provider %.64q", e.ID, r.kind)

@@ -1,6 +1,7 @@
 package push
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -13,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/notifier"
 	"github.com/trellisdb/trellis/storage/panics"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -93,7 +95,7 @@ func (e *Engine) openSender(r *route, properties, sealed []byte) (*senderHandle,
 		}
 	}
 	n, err := ParseNotifier(properties, plain)
-	if err != nil {
+	if err = cmp.Or(err, notifier.CheckSettings(properties)); err != nil { // Older imports had no limits.
 		return nil, err
 	}
 	s, err := r.provider.Open(*n)

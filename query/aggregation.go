@@ -298,6 +298,7 @@ func (a *Aggregation) eachGroup(e *entity.Entity, typ string, visit func(*group)
 		g, err := a.groupOf(cells[:len(a.grouping)])
 		if err = cmp.Or(err, a.spend(1)); err == nil {
 			err = visit(g)
+			err = cmp.Or(err, a.current.err)
 		}
 		k := 0
 		for ; k < len(a.grouping); k++ {
@@ -558,7 +559,7 @@ func (v *entityValues) addDistinct(values *outputValues, value *entity.Value) {
 }
 
 // spelling returns the JSON encoding of a string as the entity has it at a path. It returns "" for
-// any other value.
+// any other value. It sets v.err if the query must stop.
 func (v *entityValues) spelling(path string, c *cell) string {
 	if c.Class != entity.StringClass {
 		return ""
@@ -566,8 +567,10 @@ func (v *entityValues) spelling(path string, c *cell) string {
 	if v.spellings == nil {
 		// Record only the strings that the result can contain. The entity may have far more.
 		v.spellings = map[[2]string][]byte{}
+		needed := map[string]bool{}
 		for i := range v.values {
 			property, values := v.a.spec.Outputs[i].Property, &v.values[i]
+			needed[property] = needed[property] || values.best.Class == entity.StringClass || len(values.distinct) > 0
 			v.spellings[[2]string{property, values.best.String}] = nil
 			for k := range values.distinct {
 				v.spellings[[2]string{property, values.distinct[k].String}] = nil
@@ -575,6 +578,12 @@ func (v *entityValues) spelling(path string, c *cell) string {
 		}
 		v.spellings[[2]string{"type", keys.Fold(v.typ)}] = model.Quote(v.typ)
 		for _, path := range v.paths {
+			if !needed[path] || v.err != nil {
+				continue
+			}
+			if len(v.entity.JSON) > maxRespelledBytes && v.a.meter != nil {
+				v.err = v.a.meter.Pause(0)
+			}
 			eachString(v.entity.JSON, path, func(text []byte) {
 				key := [2]string{path, keys.Fold(jsontext.Unquote(text))}
 				if first, wanted := v.spellings[key]; wanted && first == nil {

@@ -445,7 +445,7 @@ func (s *search) page() (*Page, error) {
 		}
 		next := cursor.Encode(&s.cfg.CursorKey, s.requestHash, pos)
 		if last {
-			p.Cursor = next
+			p.Cursor, p.end = next, pos
 		}
 		if s.req.Cursors {
 			s.rows[i].Cursor = next

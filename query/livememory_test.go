@@ -227,3 +227,30 @@ func TestConnectedCollectionsWithoutSettingsAreCharged(t *testing.T) {
 		t.Errorf("charged %d bytes (error: %v)", s.meter.cached, s.err)
 	}
 }
+
+func TestWindowChargesLargeRowAndDoesNotMatchItAgain(t *testing.T) {
+	w := newFixture(t)
+	k := w.addCollection("things", "thing")
+	w.commit(func(b *storage.Batch) {
+		k.add(b, entity.NewID(), 1, 1, `{"n":1,"t":"`+strings.Repeat(" ", maxWindowBytes)+`"}`)
+	})
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	v, q := w.state.View(testPartition), mustParse(t, "where n = 1")
+	defer func() { must(v.Close()) }()
+	s, err := NewScope(v, testApp, k.source(), q, Viewer{})
+	must(err)
+	r, err := w.engine.NewLiveResult(&Request{App: testApp, From: k.source(), Query: q, Limit: 1}, s)
+	must(err)
+	r.matcher.order = &order{oldest: true} // A second evaluation would yield another position.
+	reserved := 0
+	_, err = r.Refresh(t.Context(), v, Viewer{}, func(n int) error { reserved = n; return nil })
+	must(err)
+	if reserved < maxWindowBytes || len(r.last) != 8 || r.last[0] != 0xff {
+		t.Errorf("reserved %d bytes, and the window ends at %x", reserved, r.last)
+	}
+}

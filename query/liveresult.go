@@ -144,8 +144,8 @@ func (r *LiveResult) Refresh(ctx context.Context, v *storage.View, viewer Viewer
 	}
 	var denied error
 	req := r.req
-	req.HasCapacity = func(_, bytes int) bool {
-		if bytes <= maxWindowBytes && denied == nil {
+	req.HasCapacity = func(rows, bytes int) bool {
+		if (bytes <= maxWindowBytes || rows == 1) && denied == nil { // A page always keeps its first row.
 			denied = reserve(bytes)
 		}
 		return bytes <= maxWindowBytes && denied == nil
@@ -155,12 +155,10 @@ func (r *LiveResult) Refresh(ctx context.Context, v *storage.View, viewer Viewer
 		err = denied
 	}
 	if r.last = nil; err == nil && len(page.Rows) == req.Limit {
-		last := &page.Rows[len(page.Rows)-1].Entity
-		_, err = r.matcher.match(last)
-		r.last = r.matcher.appendPosition(nil, last, last.Seq)
+		r.last = page.end
 	}
 	if err == nil {
-		page.search = nil // Do not retain the view.
+		page.search, page.end = nil, nil // Do not retain the view.
 		r.Page, r.stale = page, false
 	}
 	return true, err
@@ -169,6 +167,9 @@ func (r *LiveResult) Refresh(ctx context.Context, v *storage.View, viewer Viewer
 // maxRespelled is the number of groups above which running the query again is preferred to looking
 // up their spellings.
 const maxRespelled = 32
+
+// maxRespelledBytes is the size of the largest entity that is read for a spelling without a meter.
+const maxRespelledBytes = 64 << 10
 
 // restoreSpellings finds the newest entity of each group that has lost the entity that spelled it.
 // It marks the result as stale if it cannot.
@@ -180,7 +181,7 @@ func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) erro
 		}
 		req := r.req
 		req.Query, req.Limit = &ql.Query{Where: req.Query.Where}, 1
-		req.HasCapacity = func(int, int) bool { return true } // The only row is charged to the view.
+		req.HasCapacity = func(int, int) bool { return true } // A large row is dropped immediately.
 		for k, output := range a.grouping {
 			o := &a.spec.Outputs[output]
 			r.stale = r.stale || o.Func != ql.Value || g.cells[k].Class == 0
@@ -195,7 +196,8 @@ func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) erro
 		if err != nil {
 			return err
 		}
-		if r.stale = len(page.Rows) == 0 || a.respell(g, &page.Rows[0].Entity, r.scope.From.Type) != nil; r.stale {
+		r.stale = len(page.Rows) == 0 || len(page.Rows[0].Entity.JSON) > maxRespelledBytes
+		if r.stale = r.stale || a.respell(g, &page.Rows[0].Entity, r.scope.From.Type) != nil; r.stale {
 			return nil
 		}
 	}

@@ -90,6 +90,7 @@ type Page struct {
 	Examined int    // number of keys examined
 
 	search *search // search that produced the page; nil if the page cannot have a cursor
+	end    []byte  // sort position at which the search filled the page; nil if it did not
 
 	// Total is the number of readable entities that match the query, on all pages. It is nil unless
 	// Request.Total is set.

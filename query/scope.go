@@ -156,6 +156,7 @@ func (s *Scope) Size() int {
 	}
 	if s.rule != nil {
 		size += conditionSize(s.rule) + 2*len(s.basis.rule) + nodeSize + len(entity.ID{})*len(s.caller.Groups)
+		size += 80 * len(s.caller.Roles)
 	}
 	return size
 }

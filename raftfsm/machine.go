@@ -212,7 +212,8 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 		if m.cfg.OnOutcomes == nil || m.cfg.OnOutcomes(entry, outcomes) {
 			responses[i] = outcomes
 		}
-		if m.isFull() || m.tx.Batch.Rescanned() > maxRescanned {
+		// A large entry can leave a large buffer in the batch even if it was rolled back.
+		if m.release != nil || m.isFull() || m.tx.Batch.Rescanned() > maxRescanned {
 			if err := m.commit(); err != nil {
 				return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.tx.Index, err))
 			}

@@ -378,6 +378,10 @@ func (s *Service) parseSchemas(ctx context.Context, st *state, t *target, collec
 		if t.Collections[typ.Collection], err = formatCollection(typ.Collection, &settings, t.Access, st.groupPaths); err != nil {
 			return err
 		}
+		// Group paths can make the document far larger than the submitted text.
+		if err := st.count(max(0, len(mustMarshal(t.Collections[typ.Collection]))-submittedWeight*len(collections[name]))); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -441,7 +441,7 @@ func (t *tailer) trim() {
 	t.mu.removed = 0
 	t.trimDue.Store(false)
 	if t.mu.changed { // Free the outdated index. The next journal scan rebuilds it.
-		t.sources, t.owners, t.indexed.groups, t.indexed.at = nil, nil, nil, time.Time{}
+		t.sources, t.owners, t.collections, t.indexed.groups, t.indexed.at = nil, nil, nil, nil, time.Time{}
 	}
 }
 

@@ -1,8 +1,8 @@
 package connections
 
 import (
+	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -108,11 +108,11 @@ func runEdges(c *entities.Call, v *storage.View, o *Owner, r *relation, queryReq
 	edges.Collection = func(id entity.CollectionID) (query.Collection, bool) {
 		typ, err := c.TypeOf(v, id)
 		if err != nil || typ == nil {
-			failed = errors.Join(failed, err)
+			failed = cmp.Or(failed, err)
 			return query.Collection{}, false
 		}
 		listed, err := mayAccess(c, v, o, r, auth.Get, typ, nil)
-		failed = errors.Join(failed, err)
+		failed = cmp.Or(failed, err)
 		return entities.SourceOf(id, typ), listed
 	}
 	queryReq.Edges, queryReq.Binding = edges, []byte(o.path+"/"+r.displayPath)

@@ -76,8 +76,10 @@ func AppendApplicationEntity(dst []byte, app *wire.Application, record *entity.E
 // ApplicationEntitySize estimates the number of bytes that [AppendApplicationEntity] appends.
 func ApplicationEntitySize(record *entity.Entity, collections []storage.Collection) int {
 	size := len(record.JSON)
+	var quoted []byte
 	for i := range collections {
-		size += 4*len(collections[i].Name) + 64
+		quoted = jsontext.AppendString(quoted[:0], collections[i].Name)
+		size += 4*len(quoted) + 56
 	}
 	return size
 }

@@ -476,7 +476,8 @@ type Membership struct {
 	Members      []*Account // the organization's administrators; nil unless the caller asked to load them
 }
 
-// maxMembershipEntries limits the applications and members in a list of memberships.
+// maxMembershipEntries limits the applications and members in a list of memberships. A member
+// counts as 10 entries, because its escaped names can take several KiB.
 const maxMembershipEntries = 50_000
 
 // Memberships returns at most limit organizations that an administrator belongs to, sorted by name.
@@ -496,7 +497,7 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bo
 				return err
 			}
 			if m != nil {
-				if entries += len(m.Applications) + len(m.Members); entries > maxMembershipEntries {
+				if entries += len(m.Applications) + 10*len(m.Members); entries > maxMembershipEntries {
 					m.Applications, m.Members = nil, nil
 				}
 				list = append(list, *m)

@@ -47,7 +47,7 @@ func (c *Call) Target(segment string) (command.Target, error) {
 	if value == "" {
 		return command.Target{}, c.MissingError()
 	}
-	return targetNamed(c, value), nil
+	return targetNamed(c, strings.Clone(value)), nil // Do not retain the segment's padding.
 }
 
 // targetNamed returns a target that looks up name in each alias property of the call's type.

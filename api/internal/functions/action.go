@@ -208,8 +208,8 @@ func (s *Service) serveAction(req *wire.Request, r *run) (*command.FunctionResul
 		return nil, err
 	}
 	// The arguments stay in memory for minutes. Limit them by caller, so that one caller cannot take
-	// the organization's whole share.
-	size, from := 2*int64(len(r.args)), fairshare.Address(req.Address()).In(req.App.Number)
+	// the organization's whole share. The request also keeps its body, which can be far larger.
+	size, from := int64(len(r.args)+max(len(r.args), req.BodyMemory())), fairshare.Address(req.Address()).In(req.App.Number)
 	if !s.actionArgs.Take(from, size) {
 		return nil, errNoMemory()
 	}

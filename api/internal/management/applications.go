@@ -3,6 +3,7 @@ package management
 import (
 	"cmp"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -162,7 +163,7 @@ func showApplication(c *route.Call) (*wire.Response, error) {
 	}
 	return applicationResponse(c, "get", c.App.ID, c.App.Name).
 		Field("uri", c.Req.BaseURL()+"/"+c.App.FullName()).
-		Field("entities", []json.RawMessage{rendered}), nil
+		RawField("entities", slices.Concat([]byte("["), []byte(rendered), []byte("]"))), nil
 }
 
 // restorePassword is the name of the query parameter that carries the password required to restore

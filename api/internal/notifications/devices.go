@@ -21,6 +21,11 @@ import (
 // and records the registration time. It accepts a token for an unknown notifier, because that
 // notifier may be created later.
 func (c *call) checkTokens(doc *document.Document) error {
+	for i := range doc.Properties {
+		if err := CheckTokenSize(doc.Properties[i].Key, doc.Properties[i].Value); err != nil {
+			return err
+		}
+	}
 	if err := recordRegistrations(doc, c.Now()); err != nil {
 		return err
 	}
@@ -28,9 +33,6 @@ func (c *call) checkTokens(doc *document.Document) error {
 	for i := range doc.Properties {
 		p := &doc.Properties[i]
 		if _, ok := notifierOfToken(p.Key); ok && p.Value != nil && !p.Empty {
-			if len(p.Value) > maxTokenBytes {
-				return fault.New(fault.IllegalArgument, "push token must be at most %d bytes long (got %d)", maxTokenBytes, len(p.Value))
-			}
 			tokens = append(tokens, p)
 		}
 	}
@@ -86,6 +88,14 @@ const (
 	// subscriptions encoded as strings.
 	maxTokenBytes = 16 << 10
 )
+
+// CheckTokenSize returns an IllegalArgument error if a device property is an oversized push token.
+func CheckTokenSize(property string, value []byte) error {
+	if _, isToken := notifierOfToken(property); isToken && len(value) > maxTokenBytes {
+		return fault.New(fault.IllegalArgument, "push token must be at most %d bytes long (got %d)", maxTokenBytes, len(value))
+	}
+	return nil
+}
 
 // claimToken removes a push token from every device that has it, except the device that was updated
 // most recently.

@@ -238,17 +238,16 @@ func (c *call) notificationsReceivedBy(v *storage.View, devices []entity.ID) ([]
 
 // hasToken reports whether a device has a push token for any of the given notifiers.
 func (c *call) hasToken(device []byte, notifiers []entity.Entity) bool {
+	byKey := map[string][][]byte{}
 	for i := range notifiers {
 		name, _ := jsontext.FindText(notifiers[i].JSON, "name")
-		id := notifiers[i].ID.String()
-		has := false
-		for m := range jsontext.Members(device) {
-			of, ok := notifierOfToken(m.Name())
-			if ok && (of == id || name != "" && of == keys.Fold(name)) && c.Push.HasToken(notifiers[i].JSON, m.Value) {
-				has = true
-			}
+		for _, key := range []string{notifiers[i].ID.String(), keys.Fold(name)} {
+			byKey[key] = append(byKey[key], notifiers[i].JSON)
 		}
-		if has {
+	}
+	for m := range jsontext.Members(device) {
+		of, ok := notifierOfToken(m.Name())
+		if ok && slices.ContainsFunc(byKey[of], func(notifier []byte) bool { return c.Push.HasToken(notifier, m.Value) }) {
 			return true
 		}
 	}

@@ -167,7 +167,7 @@ func (r Recipients) Devices(
 		return nil, nil, err
 	}
 	done, err := w.walkStep(0, entity.End{})
-	if err != nil || done {
+	if err = cmp.Or(err, ctx.Err()); err != nil || done {
 		return w.found, nil, err
 	}
 	return w.found, appendPositions(nil, w.positions), nil
@@ -369,14 +369,16 @@ func (w *walk) matchesFilters(device []byte) bool {
 	if len(w.filters) == 0 || w.filters[0] != '{' {
 		return true
 	}
-	some, passes := false, false
+	some := false
 	for f := range jsontext.Members(w.filters) {
-		some = true
+		if some = true; w.ctx.Err() != nil {
+			return false // Devices returns the error.
+		}
 		if held, ok := jsontext.Find(device, f.Name()); ok && sameValue(held.Value, f.Value) {
-			passes = true
+			return true
 		}
 	}
-	return passes || !some
+	return !some
 }
 
 // sameValue reports whether two JSON values are equal under query semantics: strings are compared

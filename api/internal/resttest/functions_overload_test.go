@@ -111,3 +111,11 @@ func TestActionArgumentsAreLimitedToAQuarterOfTheMemory(t *testing.T) {
 	s.fails("503 overloaded", "no memory left", s.eval("act", strings.Repeat(" ", 7<<19)))
 	s.returns("1", s.eval("act", "return 1"))
 }
+
+func TestPaddingOfActionArgumentsIsCharged(t *testing.T) {
+	s := newGatedShop(t, 12<<20, actor, func(context.Context, command.Command) error { return nil })
+	call := s.eval("act", "return 1")
+	s.returns("1", call)
+	call.Body = `"return 1"` + strings.Repeat(" ", 7<<19)
+	s.fails("503 overloaded", "no memory left", call)
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/document"
+	"github.com/trellisdb/trellis/api/internal/notifications"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -19,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/notifier"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -493,13 +495,39 @@ func (p *planner) foreignEntity(typ *schema.Type, e *transfer.Entity) (item comm
 // largeEntity is held while a large entity is converted, which can take many times its size.
 var largeEntity sync.Mutex
 
-// convertEntity calls convert, for one large entity at a time.
+// convertEntity calls convert and checks the result, for one large entity at a time.
 func convertEntity(convert func(*schema.Type, *transfer.Entity) (command.NewEntity, error), typ *schema.Type, e *transfer.Entity) (command.NewEntity, error) {
 	if len(e.JSON) > batchBytes {
 		largeEntity.Lock()
 		defer largeEntity.Unlock()
 	}
-	return convert(typ, e)
+	item, err := convert(typ, e)
+	if err != nil {
+		return item, err
+	}
+	return item, checkBuiltInSizes(typ, item.JSON)
+}
+
+// checkBuiltInSizes applies the size limits of a built-in collection's routes to an entity.
+// Restores are not exempt, because anyone can write an export.
+func checkBuiltInSizes(typ *schema.Type, object []byte) error {
+	switch typ.Collection {
+	case "users":
+		for _, property := range []string{"username", "email"} {
+			if text, _ := jsontext.FindText(object, property); len(text) > directory.MaxIdentifier {
+				return fault.New(fault.IllegalArgument, "%s must be at most %d bytes long (got %d)", property, directory.MaxIdentifier, len(text))
+			}
+		}
+	case "devices":
+		for m := range jsontext.Members(object) {
+			if err := notifications.CheckTokenSize(m.Name(), m.Value); err != nil {
+				return err
+			}
+		}
+	case "notifiers":
+		return notifier.CheckSizes(object)
+	}
+	return nil
 }
 
 // item builds the import item for an entity that is about to be added to b.

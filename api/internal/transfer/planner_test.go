@@ -189,3 +189,19 @@ func TestLargeRowIsRejectedBeforeRenaming(t *testing.T) {
 		}
 	}
 }
+
+func TestImportsApplySizeLimitsOfBuiltInCollections(t *testing.T) {
+	verbatim := func(_ *schema.Type, e *transfer.Entity) (command.NewEntity, error) {
+		return command.NewEntity{JSON: e.JSON}, nil
+	}
+	for path, rejected := range map[string]bool{
+		"users/username": true, "users/email": true, "devices/a.notifier.id": true, "notifiers/name": true, "notifiers/subject": true, "notifiers/sid": true,
+		"users/other": false, "devices/other": false, "notifiers/other": false, "things/subject": false,
+	} {
+		collection, property, _ := strings.Cut(path, "/")
+		e := &transfer.Entity{JSON: fmt.Appendf(nil, "{%q:%q}", property, strings.Repeat("x", 20_000))}
+		if _, err := convertEntity(verbatim, &schema.Type{Collection: collection}, e); fault.Is(err, fault.IllegalArgument) != rejected {
+			t.Errorf("%s: got %v, want rejection: %t", path, err, rejected)
+		}
+	}
+}

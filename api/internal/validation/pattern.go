@@ -13,6 +13,7 @@ import (
 
 const (
 	maxInstructions = 1_000     // maximum total number of instructions in a schema's compiled regular expressions
+	maxGroups       = 100       // maximum number of capturing groups; each matcher thread allocates 16 bytes per group
 	maxPatternSteps = 5_000_000 // maximum work for parsing one regular expression, which cannot be interrupted
 )
 
@@ -69,17 +70,19 @@ func (s *Session) parsePattern(text string) (*syntax.Regexp, error) {
 }
 
 // minInstructions estimates the smallest size of an expression's program, without expanding
-// counted repetitions. The parser limits the product of nested repetition counts to 1,000.
+// counted repetitions. Counts saturate above maxInstructions, because nesting could overflow them.
 func minInstructions(re *syntax.Regexp) int {
 	n := 0
 	for _, sub := range re.Sub {
-		n += minInstructions(sub)
+		n = min(n+minInstructions(sub), maxInstructions+1)
 	}
 	switch {
 	case re.Op == syntax.OpLiteral:
 		return len(re.Rune)
+	case re.Op == syntax.OpRepeat && re.Max < 0:
+		return n*max(re.Min, 1) + 1
 	case re.Op == syntax.OpRepeat:
-		return n * max(re.Min, re.Max, 1)
+		return n*max(re.Max, 1) + re.Max - re.Min
 	case re.Op == syntax.OpCapture, re.Op == syntax.OpStar, re.Op == syntax.OpPlus, re.Op == syntax.OpQuest, len(re.Sub) == 0:
 		return n + 1
 	}
@@ -107,6 +110,9 @@ func (p *patternCompiler) compile(text string) (jsonschema.Regexp, error) {
 		p.instructions += n
 		return nil, tooLong
 	}
+	if parsed.MaxCap() > maxGroups {
+		return nil, fmt.Errorf("regular expression must have at most %d capturing groups; use (?:...) instead", maxGroups)
+	}
 	program, err := syntax.Compile(parsed.Simplify())
 	if err != nil {
 		return nil, err
@@ -114,6 +120,7 @@ func (p *patternCompiler) compile(text string) (jsonschema.Regexp, error) {
 	if p.instructions += len(program.Inst); p.instructions > maxInstructions {
 		return nil, tooLong
 	}
+	p.memory += 16 * parsed.MaxCap() * len(program.Inst)
 	memory := 1024
 	for i := range program.Inst {
 		memory += 128 + 8*len(program.Inst[i].Rune)

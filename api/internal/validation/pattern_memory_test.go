@@ -24,3 +24,16 @@ func TestPatternsDoNotCopyClasses(t *testing.T) {
 		t.Errorf("compiling allocated %d bytes, and %d without the prefix", got, allocated(""))
 	}
 }
+
+func TestPatternsCannotHideGroups(t *testing.T) {
+	s := NewValidator(DefaultConfig(), nil).Start(t.Context())
+	defer s.Close()
+	for text, want := range map[string]string{
+		strings.Repeat("(?:(?:", 8) + "()" + strings.Repeat("){0}){512}", 8): "too complex",
+		"(?:" + strings.Repeat("()", maxGroups) + "){0}()":                   "capturing groups",
+	} {
+		if reason, err := s.Validate(`{"pattern":"`+text+`"}`, []byte("{}")); err != nil || !strings.Contains(reason, "not supported") {
+			t.Errorf("%s: got %q, %v; want a rejected schema", want, reason, err)
+		}
+	}
+}

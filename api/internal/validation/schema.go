@@ -122,7 +122,7 @@ func (d *document) respellsIndex(ref string) bool {
 
 // schemaContainers are the keywords whose elements count as subschemas even if they are invalid,
 // because the library builds a tree of errors for each.
-var schemaContainers = []string{"allOf", "anyOf", "oneOf", "prefixItems", "properties", "patternProperties", "dependentSchemas", "$defs", "definitions"}
+var schemaContainers = []string{"allOf", "anyOf", "oneOf", "prefixItems", "properties", "patternProperties", "dependentSchemas", "dependencies", "$defs", "definitions"}
 
 // measure adds the JSON value v and its descendants to the document's statistics. The name argument
 // is the name of the property that holds v, and parent is the name of the enclosing property. The
@@ -133,7 +133,7 @@ func (d *document) measure(v any, parent, name string, depth, pointer, base int)
 	d.depthSum += depth
 	d.pointerBytes += pointer
 	_, isObject := v.(map[string]any)
-	if _, isBool := v.(bool); isBool || isObject || slices.Contains(schemaContainers, parent) {
+	if _, isBool := v.(bool); isBool || isObject || slices.Contains(schemaContainers, parent) || parent == "items" && name == "" {
 		d.subschemas++
 	}
 	switch v := v.(type) {

@@ -183,7 +183,8 @@ func (s *Service) addWaiter(app entity.AppID, w *idleWaiter) {
 	i := slices.IndexFunc(list, func(o *idleWaiter) bool { return o.id == w.id })
 	if i < 0 && len(list) >= 2*MaxHooks {
 		i = 0
-		list[i].wake() // If the webhook still exists, it waits again.
+		// If the webhook still exists, it waits again and evicts another, so delay the wake.
+		time.AfterFunc(5*time.Second, list[i].wake)
 	}
 	if i >= 0 {
 		list[i].cancel()

@@ -61,6 +61,14 @@ func (r *Request) Park() (release func(), err error) {
 	return func() { streams.Release(client, 1) }, nil
 }
 
+// BodyMemory returns the bytes that the request keeps for its body, including a parsed form.
+func (r *Request) BodyMemory() int {
+	if r.body.kind == FormBody {
+		return cap(r.body.raw) + 2*len(r.body.content)
+	}
+	return cap(r.body.raw)
+}
+
 // DisableJSONP turns off JSONP for the response, even if the request has a callback parameter.
 func (r *Request) DisableJSONP() { r.callback = "" }
 

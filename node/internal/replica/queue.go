@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"reflect"
@@ -344,6 +345,7 @@ func (q *queue) complete(f *inFlightEntry, outcomes []command.Outcome, err error
 			q.respond(p, result{err: err})
 		case !outcomes[i].Deferred:
 			q.metrics.proposal.Observe(now.Sub(p.enqueuedAt))
+			detach(&outcomes[i], len(p.data), len(f.entry))
 			q.respond(p, result{outcome: outcomes[i]})
 		case !open:
 			q.respond(p, result{err: Stopping()})
@@ -352,6 +354,19 @@ func (q *queue) complete(f *inFlightEntry, outcomes []command.Outcome, err error
 			case q.requeued <- struct{}{}:
 			default:
 			}
+		}
+	}
+}
+
+// detach copies the entities of an outcome that may point into a log entry much larger than their
+// command. The proposer is charged only for their length, but would keep the whole entry in memory.
+func detach(out *command.Outcome, commandBytes, entryBytes int) {
+	if entryBytes <= 2*commandBytes+8<<10 {
+		return
+	}
+	for i := range out.Entities {
+		if e := &out.Entities[i]; len(e.JSON) <= commandBytes {
+			e.JSON = bytes.Clone(e.JSON)
 		}
 	}
 }

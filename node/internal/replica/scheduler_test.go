@@ -194,3 +194,12 @@ func TestHeavyOriginsAreThrottledOnlyUnderCongestionAndContention(t *testing.T) 
 		})
 	}
 }
+
+func TestOutcomeDoesNotKeepSharedEntry(t *testing.T) {
+	entry := make([]byte, 1<<20)
+	out := command.Outcome{Entities: []entity.Entity{{JSON: entry[:100]}}}
+	detach(&out, 200, len(entry))
+	if got := out.Entities[0].JSON; len(got) != 100 || &got[0] == &entry[0] {
+		t.Error("the entity was not copied")
+	}
+}

@@ -370,3 +370,19 @@ func TestDecodedSettingsFillTheCache(t *testing.T) {
 		}
 	}
 }
+
+func TestDiscardedPropertiesFillTheCatalog(t *testing.T) {
+	f := newFixture(t)
+	for i := range 150 {
+		c := f.begin(fmt.Sprint("things", i))
+		for k := range 1000 {
+			if _, err := c.property(fmt.Sprint(k)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.DiscardProvisional()
+	}
+	if !f.IsFull() {
+		t.Error("the empty slots of 150,000 properties do not fill the catalog")
+	}
+}

@@ -141,7 +141,7 @@ func (c *Collection) property(path string) (*property, error) {
 	}
 	c.properties[path], c.numbered[p.id] = p, p
 	c.catalog.paths++
-	c.catalog.bytes += len(path)
+	c.catalog.bytes += len(path) + 128 // The maps keep their slots if the property is discarded.
 	return p, nil
 }
 
