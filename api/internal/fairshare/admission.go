@@ -12,9 +12,8 @@ const (
 	pausedPerSlot = 8
 	// lowMemoryRunning is the number of requests that a client may run while memory is low.
 	lowMemoryRunning = 4
-	// lowMemoryTotal is the number of running requests at which all new ones are rejected while
-	// memory is low.
-	lowMemoryTotal = 256
+	// lowMemoryClients is the number of clients that may run requests while memory is low.
+	lowMemoryClients = 64
 )
 
 // Admission limits the number of running requests, and thereby the memory that no pool accounts
@@ -69,11 +68,11 @@ func NewAdmission(slots int, lowMemory func() bool) *Admission {
 
 // Enter blocks until client h may run a request, and stores its slot in p. The caller must then
 // call [Permit.Leave]. Enter returns false if the job ends first, or if memory is low and many
-// requests are running.
+// other clients are running requests.
 func (a *Admission) Enter(job Job, h Client, p *Permit) bool {
 	low := a.lowMemory()
 	a.mu.Lock()
-	if a.low = low; low && a.stats.Running >= lowMemoryTotal {
+	if a.low = low; low && len(a.clients) >= lowMemoryClients && a.clients[h] == nil {
 		a.stats.Shed++
 		a.mu.Unlock()
 		return false
