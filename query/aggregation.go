@@ -592,6 +592,9 @@ func (v *entityValues) spelling(path string, c *cell) string {
 			})
 		}
 	}
+	if v.err != nil { // The query fails, so do not escape a string that may be large.
+		return ""
+	}
 	if text := v.spellings[[2]string{path, c.String}]; text != nil {
 		return string(text)
 	}

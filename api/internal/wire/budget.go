@@ -349,6 +349,8 @@ func (r *Request) Retain(entities []entity.Entity) {
 	for i := range entities {
 		if e := &entities[i]; r.ReserveLoaded(e) != nil {
 			e.Truncate()
+		} else if n := len(e.JSON); cap(e.JSON) > n+n/4+1024 { // A merge or a mask keeps the former capacity.
+			e.JSON = bytes.Clone(e.JSON)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
@@ -20,6 +21,14 @@ func FuzzCountMembers(f *testing.F) {
 			t.Errorf("%s has %d members, want 3", text, n)
 		}
 	})
+}
+
+func TestRetainDropsSpareCapacity(t *testing.T) {
+	list := []entity.Entity{{JSON: append(make([]byte, 0, 1<<20), "{}"...)}}
+	(&Request{budget: new(budget)}).Retain(list)
+	if got := list[0].JSON; string(got) != "{}" || cap(got) > 1024 {
+		t.Errorf("got %q with a capacity of %d", got, cap(got))
+	}
 }
 
 func testLimits() *Limits {
