@@ -18,6 +18,7 @@ const (
 	googleTokenURL    = "https://oauth2.googleapis.com/token"
 	scope             = "https://www.googleapis.com/auth/firebase.messaging"
 	assertionLifetime = 3600    // lifetime of a JWT assertion, in seconds
+	maxTokenURL       = 2 << 10 // maximum length of token_uri, in bytes
 	maxKeySize        = 6 << 10 // maximum size of a private key, in bytes; an 8192-bit RSA key needs fewer than 5,000 bytes
 )
 
@@ -61,6 +62,9 @@ func parseAccount(text, tokens string) (*account, error) {
 	if !a.operatorEndpoint {
 		if a.tokenURL = parsed.Tokens; a.tokenURL == "" {
 			a.tokenURL = googleTokenURL
+		}
+		if len(a.tokenURL) > maxTokenURL {
+			return nil, fault.New(fault.IllegalArgument, "token_uri in serviceAccount must be at most %d bytes long (got %d)", maxTokenURL, len(a.tokenURL))
 		}
 		if u, err := egress.ParseURL(a.tokenURL); err != nil || !isGoogle(u) {
 			return nil, fault.New(fault.IllegalArgument, "token_uri in serviceAccount must be a Google https URL")

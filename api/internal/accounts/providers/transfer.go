@@ -60,10 +60,31 @@ func (s Settings) Carried(ctx context.Context, app entity.ID, secrets bool) (a t
 	return a, nil
 }
 
+// Limits of imported application settings. They bound the memory for encoding the settings and
+// reporting their errors, which precedes the checks of what can be stored.
+const (
+	maxImportedNames     = 256 << 10 // total length of the property names
+	maxImportedProviders = 100
+)
+
+func checkImportSize(a *transfer.Application) error {
+	size := 0
+	for name := range a.Properties {
+		size += len(name)
+	}
+	if size > maxImportedNames || len(a.Providers) > maxImportedProviders {
+		return fault.New(fault.EntityTooLarge, "imported application must have at most %d bytes of property names and %d providers", maxImportedNames, maxImportedProviders)
+	}
+	return nil
+}
+
 // Carry applies imported application settings. Settings that the import omits are removed if exact
 // is true, and otherwise left unchanged. A provider keeps the secrets that the import omits. Carry
 // applies all valid settings and returns an error that lists the invalid ones.
 func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Application, exact bool) error {
+	if err := checkImportSize(a); err != nil {
+		return err
+	}
 	var former transfer.Application // the settings to remove unless the import has them
 	if exact {
 		var err error
