@@ -337,7 +337,8 @@ func (a *Aggregation) respell(g *group, e *entity.Entity, typ string) error {
 		values := &a.current.values[output]
 		values.distinct = append(values.distinct, g.cells[k])
 	}
-	return a.spell(g)
+	err := a.spell(g)
+	return cmp.Or(err, a.current.err)
 }
 
 // cellOf returns the value of an output in a group's row.

@@ -35,6 +35,8 @@ type Type struct {
 	Routes         []string // segments after the collection name that select a route instead of an entity
 	RestrictedPath bool     // whether the path property may contain only letters, digits, '-', '.' and '/'
 	NoRowRules     bool     // whether row-level rules and stamps (server-assigned properties) are disallowed
+	PushTokens     bool     // whether entities hold the tokens of notifiers
+	PushService    bool     // whether entities hold the settings of a push service
 	Sealed         []string // secret properties that are stored encrypted and separately from the entity
 
 	secret []string // credential properties that are stored separately from the entity and never returned
@@ -101,7 +103,7 @@ var defaults = map[string]*Type{
 			{"activated", Boolean}, {"confirmed", Boolean}, {"disabled", Boolean}, {"deactivated", Integer}},
 	},
 	"devices": {
-		Collection: "devices", Name: "device", Default: true, Supported: true, Routes: []string{"notification", "notifications"},
+		Collection: "devices", Name: "device", PushTokens: true, Default: true, Supported: true, Routes: []string{"notification", "notifications"},
 		Aliases: byName, Unique: byName, declared: []declaration{{"name", String}, {"badge", Integer}},
 	},
 	"groups": {
@@ -135,7 +137,7 @@ var defaults = map[string]*Type{
 		declared: []declaration{{"state", String}, {"debug", Boolean}, {"saveReceipts", Boolean}, {"useGraph", Boolean}, {"pathQuery", Undeclared}},
 	},
 	"notifiers": {
-		Collection: "notifiers", Name: "notifier", NoRowRules: true, Default: true, Supported: true, Aliases: byName, Unique: byName, declared: named,
+		Collection: "notifiers", Name: "notifier", PushService: true, NoRowRules: true, Default: true, Supported: true, Aliases: byName, Unique: byName, declared: named,
 		Sealed: []string{"p12Certificate", "certificatePassword", "authKey", "apiKey", "serviceAccount", "clientSecret", "vapidPrivateKey"},
 	},
 	"receipts": {

@@ -301,6 +301,9 @@ func (s *Store) putObject(ctx context.Context, app entity.AppID, key string, blo
 			b, _, err := tables.Blobs.In(app).Get(v, blob)
 			if key = b.Object; err == nil && (b.State != entity.BlobOpen || key == "") {
 				err = fault.New(fault.Conflict, "file %s is attached to an entity or is being deleted", blob)
+			} else if err == nil && b.Size != uint64(size) { // #nosec G115 -- not negative
+				// The quota counts the recorded size.
+				err = fault.New(fault.Conflict, "file %s was started with %d bytes (got %d)", blob, b.Size, size)
 			}
 			return err
 		})

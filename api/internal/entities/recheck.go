@@ -276,12 +276,18 @@ func (w *conditionalWriter) checkProtected(v *storage.View, ch *Change) error {
 	})
 }
 
-// ruleMatchers caches the update or delete rule of each collection for one view.
+// ruleMatchers caches the update or delete rules of a few collections for one view.
 type ruleMatchers map[entity.CollectionID]func(*entity.Entity) (bool, error)
+
+// maxRuleMatchers limits [ruleMatchers], because each matcher has a copy of the caller's groups.
+const maxRuleMatchers = 8
 
 // ruleAllows reports whether the stored entity satisfies the update or delete rule for a change.
 func (w *conditionalWriter) ruleAllows(v *storage.View, ch *Change, cache ruleMatchers) (allowed bool, err error) {
 	if cache[ch.Collection] == nil {
+		if len(cache) == maxRuleMatchers {
+			clear(cache)
+		}
 		settings, err := storage.ReadSettings(v, w.c.Req.App.Number, ch.Collection)
 		if err != nil {
 			return false, err
@@ -306,6 +312,9 @@ func (w *conditionalWriter) ruleAllows(v *storage.View, ch *Change, cache ruleMa
 func (w *conditionalWriter) refresh(v *storage.View) error {
 	rules := ruleMatchers{}
 	for n, bytes := 0, 0; w.hasCapacity(n, bytes); {
+		if err := w.c.Req.Context().Err(); err != nil {
+			return fault.Wrap(err, fault.Timeout, "timed out while checking the selected entities; the request may have taken effect")
+		}
 		ch := &w.pending[n]
 		e, keep, err := storage.ReadEntityByID(v.Transient(), w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
 		if err == nil && keep && (!ch.matched || e.ETag() != ch.Entity.ETag()) {

@@ -511,20 +511,20 @@ func convertEntity(convert func(*schema.Type, *transfer.Entity) (command.NewEnti
 // checkBuiltInSizes applies the size limits of a built-in collection's routes to an entity.
 // Restores are not exempt, because anyone can write an export.
 func checkBuiltInSizes(typ *schema.Type, object []byte) error {
-	switch typ.Collection {
-	case "users":
+	switch {
+	case typ.Grantee == schema.User:
 		for _, property := range []string{"username", "email"} {
 			if text, _ := jsontext.FindText(object, property); len(text) > directory.MaxIdentifier {
 				return fault.New(fault.IllegalArgument, "%s must be at most %d bytes long (got %d)", property, directory.MaxIdentifier, len(text))
 			}
 		}
-	case "devices":
+	case typ.PushTokens:
 		for m := range jsontext.Members(object) {
 			if err := notifications.CheckTokenSize(m.Name(), m.Value); err != nil {
 				return err
 			}
 		}
-	case "notifiers":
+	case typ.PushService:
 		return notifier.CheckSizes(object)
 	}
 	return nil

@@ -200,7 +200,11 @@ func TestImportsApplySizeLimitsOfBuiltInCollections(t *testing.T) {
 	} {
 		collection, property, _ := strings.Cut(path, "/")
 		e := &transfer.Entity{JSON: fmt.Appendf(nil, "{%q:%q}", property, strings.Repeat("x", 20_000))}
-		if _, err := convertEntity(verbatim, &schema.Type{Collection: collection}, e); fault.Is(err, fault.IllegalArgument) != rejected {
+		typ, err := schema.Of(collection)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := convertEntity(verbatim, typ, e); fault.Is(err, fault.IllegalArgument) != rejected {
 			t.Errorf("%s: got %v, want rejection: %t", path, err, rejected)
 		}
 	}
