@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -92,7 +93,7 @@ func TestFeedTasksAreLimited(t *testing.T) {
 	for i := range 3 {
 		f.ok(postOfUser(1000+100*i, 100))
 	}
-	f.machine.tx.TaskCounts[16] = entity.MaxTasks - 1
+	f.machine.tx.TaskCounts[16] = txn.TaskCount{Others: entity.MaxTasks - 1}
 	f.want(fault.TooManyRequests, idOf(1), postOfUser(2000, 100))
 	f.want(fault.TooManyRequests, idOf(9), followOfUser(9))
 	f.ok(postOfUser(2000, 100))
@@ -105,6 +106,50 @@ func TestFeedTasksAreLimited(t *testing.T) {
 	f.want(fault.TooManyRequests, idOf(1), postOfUser(4000, 100))
 	f.ok(command.StepTask{ID: idOf(3000), Finish: true})
 	f.want("", idOf(1), postOfUser(4000, 100))
+}
+
+func emailTask(id, size int) command.Op {
+	return command.PutTask{Task: command.NewTask{ID: idOf(id), Kind: entity.TaskEmail, Body: make([]byte, size)}}
+}
+
+func TestOtherTasksDoNotBlockEmails(t *testing.T) {
+	f := newAllowanceFixture(t)
+	f.ok(emailTask(100, 0))
+	f.setCharged(tables.TaskBytes, 1<<30)
+	f.machine.tx.TaskCounts[16] = txn.TaskCount{Others: entity.MaxTasks}
+	f.want(fault.TooManyRequests, entity.ID{}, command.PutTask{Task: command.NewTask{ID: idOf(101), Kind: "test"}})
+	f.ok(emailTask(102, 0))
+
+	f.setCharged(tables.TaskBytes, 0)
+	f.machine.tx.TaskCounts[16] = txn.TaskCount{Emails: entity.MaxTasks}
+	f.want(fault.TooManyRequests, entity.ID{}, emailTask(103, 0))
+	f.ok(command.PutTask{Task: command.NewTask{ID: idOf(104), Kind: "test"}})
+}
+
+func TestFailedEmailsDoNotBlockEmails(t *testing.T) {
+	const size, emails = entity.MaxTaskBody, 600 // more than twice the allowance
+	f := newAllowanceFixture(t)
+	f.ok(command.PutTask{Task: command.NewTask{ID: idOf(98), Kind: "test"}})
+	f.ok(command.FailTask{ID: idOf(98), Dead: true})
+	f.ok(emailTask(99, size))
+	for id := 100; id < 100+emails; id++ {
+		f.ok(emailTask(id, size))
+		f.ok(command.FailTask{ID: idOf(id), NotBefore: int64(id), Dead: true})
+	}
+	if used := f.charged(tables.EmailBytes); used > 17<<20 {
+		t.Errorf("emails use %d bytes", used)
+	}
+	// Only old emails that have failed are deleted.
+	f.want(fault.EntityNotFound, entity.ID{}, command.CancelTask{ID: idOf(100)})
+	for _, id := range []int{98, 99, 100 + emails - 1} {
+		f.ok(command.CancelTask{ID: idOf(id)})
+	}
+	f.checkReplica()
+
+	// The limit on their number also applies without a quota.
+	f.ok(command.SetQuota{Bytes: new(int64(0))})
+	f.machine.tx.TaskCounts[16] = txn.TaskCount{Emails: entity.MaxTasks}
+	f.ok(emailTask(1000, 0))
 }
 
 func TestBackgroundDataIsCharged(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -19,7 +20,7 @@ func TestInvitationIsRejectedWithItsEmail(t *testing.T) {
 	b.Close()
 	f.machine = f.open(3, 0)
 	f.do(command.CreateTeam{Rules: command.Rules{Collection: groups}, Team: command.NewEntity{ID: idOf(1), JSON: []byte(`{}`)}})
-	f.machine.tx.TaskCounts = map[entity.AppID]int{16: entity.MaxTasks}
+	f.machine.tx.TaskCounts = map[entity.AppID]txn.TaskCount{16: {Emails: entity.MaxTasks}}
 	out := f.do(command.Together{
 		First: command.InviteToTeam{ID: idOf(2), Team: idOf(1), Email: "bo@example.org", Role: entity.TeamMember, Token: [32]byte{1}},
 		Then:  []command.Op{command.PutTask{Task: command.NewTask{ID: idOf(3), Kind: entity.TaskEmail}}},

@@ -32,7 +32,8 @@ const (
 )
 
 // MaxTasks is the maximum number of tasks per application, excluding cleanup tasks created by
-// deletions. It is not configurable, because all replicas must apply commands identically.
+// deletions. Emails have a separate limit of the same size. It is not configurable, because all
+// replicas must apply commands identically.
 const MaxTasks = 10_000
 
 // Task kinds. Some tasks are created as a side effect of commands, some exist in every partition,

@@ -31,8 +31,9 @@ const (
 	AccountBytes                          // Sign-ups and further ways to sign in are rejected.
 	ModelBytes                            // New sequence counters, teams and team roles are rejected.
 	CompositeBytes                        // Writes that add entries beyond those that are free are rejected.
+	EmailBytes                            // Failed emails are deleted. If there are none, new emails are rejected.
 
-	LastAllowance = CompositeBytes
+	LastAllowance = EmailBytes
 )
 
 // minWorkspace is the minimum size, in bytes, of the allowances for the server's own work.
@@ -61,6 +62,7 @@ var allowances = [...]struct {
 	AccountBytes:     {name: "accounts", factor: 8, max: entity.MaxQuota, rejects: true},
 	ModelBytes:       {name: "model", factor: 4, max: entity.MaxQuota, rejects: true},
 	CompositeBytes:   {name: "composites", factor: 4, max: entity.MaxQuota, rejects: true},
+	EmailBytes:       {name: "emails", min: minWorkspace, max: entity.MaxQuota},
 }
 
 // String returns the name of the allowance in responses and stored error messages.
@@ -145,6 +147,7 @@ var bounds = []Bound{
 	{scope: appScope, Prefixes: "d", Class: Limited, Allowance: NameBytes},
 	{scope: appScope, Prefixes: "s", Class: Limited, Allowance: SettingsBytes},
 	{scope: appScope, Prefixes: "q Q", Class: Limited, Allowance: DeliveryBytes},
+	// The tasks that send emails are charged to EmailBytes.
 	{scope: partitionScope, Prefixes: "t q", Class: Limited, Allowance: TaskBytes},
 
 	// Single records, and the deployment with its schedules and secrets.

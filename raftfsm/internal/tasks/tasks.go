@@ -47,8 +47,10 @@ func Put(tx *txn.Tx, op *command.PutTask) (txn.Result, error) {
 	if err := tx.CheckNotPurged(tx.App); err != nil {
 		return txn.Result{}, err
 	}
-	if err := tx.CheckTaskLimit(); err != nil {
-		return txn.Result{}, err
+	if tx.Protocol < 12 {
+		if err := tx.CheckTaskLimit(); err != nil {
+			return txn.Result{}, err
+		}
 	}
 	return txn.Result{}, tx.PutTask(&t)
 }

@@ -8,12 +8,13 @@ import (
 // savepoint records the changes to the cached task counts that a rollback must revert.
 type savepoint struct {
 	open  bool
-	tasks []taskCount // task count changes since the savepoint
+	tasks []taskChange // task count changes since the savepoint
 }
 
-type taskCount struct {
-	app    entity.AppID
-	change int
+type taskChange struct {
+	app     entity.AppID
+	isEmail bool
+	delta   int
 }
 
 // Atomically runs an operation that may fail after it has started writing. On failure, it reverts
@@ -43,7 +44,8 @@ func (tx *Tx) Atomically(run func() (Result, error)) (Result, error) {
 	tx.Ledger.Forget(tx.App)
 	tx.ForgetDeployment()
 	for _, t := range tx.savepoint.tasks {
-		tx.adjustTaskCount(t.app, -t.change)
+		t.delta = -t.delta
+		tx.adjustTaskCount(t)
 	}
 	tx.journaled, tx.Changed = journaled, changed
 	return Result{}, err

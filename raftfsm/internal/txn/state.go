@@ -33,7 +33,7 @@ type State struct {
 	Counters    *counters.Counters
 	Ledger      *usage.Ledger
 	Idempotency *dedup.IdempotencyStore
-	TaskCounts  map[entity.AppID]int // cached number of tasks per application; see [Tx.PutTask]
+	TaskCounts  map[entity.AppID]TaskCount // cached number of tasks per application; see [Tx.PutTask]
 	Changed     Changes
 
 	Key, Value []byte // scratch buffers, which any function that receives the Tx may overwrite

@@ -34,15 +34,31 @@ const reservedTasks = 1000
 // deletion, or exist once per application.
 var unlimitedTasks = []string{entity.TaskDropEdges, entity.TaskDropBlob, entity.TaskDropCollection, entity.TaskCascade, entity.TaskCalls}
 
-// PutTask writes a task, replacing any task with the same ID. Since protocol 12, it applies
-// [Tx.CheckTaskLimit] to a new task.
+// TaskCount is the number of an application's tasks. Emails have their own limit, because accounts
+// cannot be changed or recovered without them.
+type TaskCount struct{ Emails, Others int }
+
+func (n *TaskCount) add(isEmail bool, change int) {
+	if isEmail {
+		n.Emails += change
+	} else {
+		n.Others += change
+	}
+}
+
+// PutTask writes a task, replacing any task with the same ID. Since protocol 12, it rejects a new
+// task if the application has too many.
 //
 // Only PutTask and RemoveTask modify tasks, and both check whether the task is already stored
 // before they adjust the cached task count. The cached count therefore always equals the count that
 // a restarted replica would compute, so all replicas enforce the task limit identically.
 func (tx *Tx) PutTask(t *entity.Task) error {
 	replaced, err := tx.removeTask(t.ID)
-	if err == nil && !replaced && tx.Protocol >= 12 && !slices.Contains(unlimitedTasks, t.Kind) {
+	switch {
+	case err != nil, replaced, tx.Protocol < 12, slices.Contains(unlimitedTasks, t.Kind):
+	case t.Kind == entity.TaskEmail:
+		err = tx.admitEmail()
+	default:
 		err = tx.CheckTaskLimit()
 	}
 	if err != nil {
@@ -52,7 +68,7 @@ func (tx *Tx) PutTask(t *entity.Task) error {
 	tx.Key = keys.AppendQueued(tx.Key[:0], tx.Partition, keys.QueuedOf(t))
 	tx.Batch.Set(tx.Key, []byte(t.Kind))
 	tx.Ledger.ChargeTask(t, 1)
-	tx.adjustTaskCount(t.App, 1)
+	tx.adjustTaskCount(taskChange{t.App, t.Kind == entity.TaskEmail, 1})
 	return nil
 }
 
@@ -71,19 +87,37 @@ func (tx *Tx) removeTask(id entity.ID) (existed bool, err error) {
 	tx.Batch.Delete(tx.Key)
 	tables.Tasks.Delete(tx.Batch, id)
 	tx.Ledger.ChargeTask(&t, -1)
-	tx.adjustTaskCount(t.App, -1)
+	tx.adjustTaskCount(taskChange{t.App, t.Kind == entity.TaskEmail, -1})
 	return true, nil
 }
 
-// adjustTaskCount adds change to an application's cached task count.
-func (tx *Tx) adjustTaskCount(app entity.AppID, change int) {
-	if n, known := tx.TaskCounts[app]; known {
-		tx.TaskCounts[app] = n + change
+// adjustTaskCount applies a change to an application's cached task count.
+func (tx *Tx) adjustTaskCount(c taskChange) {
+	if n, known := tx.TaskCounts[c.app]; known {
+		n.add(c.isEmail, c.delta)
+		tx.TaskCounts[c.app] = n
 	}
 	if tx.savepoint.open {
-		tx.savepoint.tasks = append(tx.savepoint.tasks, taskCount{app, change})
+		tx.savepoint.tasks = append(tx.savepoint.tasks, c)
 	}
 	tx.Changed.Tasks = true
+}
+
+// countTasks returns the task count of the command's application.
+func (tx *Tx) countTasks() (TaskCount, error) {
+	n, known := tx.TaskCounts[tx.App]
+	if known {
+		return n, nil
+	}
+	err := tx.eachQueued(func(_ entity.ID, isEmail bool) bool { n.add(isEmail, 1); return true }, entity.TaskDead, entity.TaskReady)
+	if err != nil {
+		return n, err
+	}
+	if tx.TaskCounts == nil || len(tx.TaskCounts) >= maxTaskCounts {
+		tx.TaskCounts = make(map[entity.AppID]TaskCount)
+	}
+	tx.TaskCounts[tx.App] = n
+	return n, nil
 }
 
 // CheckTaskLimit rejects a new task if the application already has too many pending tasks. A
@@ -92,24 +126,47 @@ func (tx *Tx) CheckTaskLimit() error {
 	if tx.App < entity.FirstApp {
 		return nil
 	}
-	n, known := tx.TaskCounts[tx.App]
-	if !known {
-		if err := tx.eachQueued(func([]byte) bool { n++; return true }); err != nil {
-			return err
-		}
-		if tx.TaskCounts == nil || len(tx.TaskCounts) >= maxTaskCounts {
-			tx.TaskCounts = make(map[entity.AppID]int)
-		}
-		tx.TaskCounts[tx.App] = n
+	count, err := tx.countTasks()
+	if err != nil {
+		return err
 	}
-	limit := entity.MaxTasks
-	if tx.Protocol >= 12 && tx.ceiling() != usage.AdminCeiling {
+	n, limit := count.Others, entity.MaxTasks
+	if tx.Protocol < 12 {
+		n += count.Emails
+	} else if tx.ceiling() != usage.AdminCeiling {
 		limit -= reservedTasks
 	}
 	if n >= limit || tx.Ledger.ExceedsCeiling(tx.App, tables.TaskBytes, tx.ceiling()) {
 		return command.Reject(fault.TooManyRequests, "application has reached the limit of %d background tasks", n)
 	}
 	return nil
+}
+
+// maxEvictedEmails is the number of failed emails that are deleted at a time. It spreads the cost of
+// finding them over many commands, and is part of the replication protocol.
+const maxEvictedEmails = 64
+
+// admitEmail rejects a new email if too many are waiting to be sent. At the limit, it first deletes
+// the oldest emails that have failed permanently, because any guest can cause such failures.
+func (tx *Tx) admitEmail() error {
+	n, err := tx.countTasks()
+	if err != nil || n.Emails < entity.MaxTasks && !tx.Ledger.Exceeds(tx.App, tables.EmailBytes) {
+		return err
+	}
+	var failed []entity.ID
+	err = tx.eachQueued(func(id entity.ID, isEmail bool) bool {
+		if isEmail {
+			failed = append(failed, id)
+		}
+		return len(failed) < maxEvictedEmails
+	}, entity.TaskDead)
+	if err != nil {
+		return err
+	}
+	if len(failed) == 0 {
+		return command.Reject(fault.TooManyRequests, "too many emails are waiting to be sent; retry later")
+	}
+	return tx.Exempt(func() error { return tx.removeTasks(failed) })
 }
 
 // maxRemovedTasks limits the memory of [Tx.RemoveTasks], because cleanup tasks have no maximum
@@ -120,24 +177,34 @@ const maxRemovedTasks = 2 * entity.MaxTasks
 // failed ones. The task runner removes any others when they are due.
 func (tx *Tx) RemoveTasks() error {
 	var ids []entity.ID
-	err := tx.eachQueued(func(key []byte) bool {
-		ids = append(ids, entity.ID(key[len(key)-len(entity.ID{}):]))
+	err := tx.eachQueued(func(id entity.ID, _ bool) bool {
+		ids = append(ids, id)
 		return len(ids) < maxRemovedTasks
-	})
+	}, entity.TaskDead, entity.TaskReady)
+	if err != nil {
+		return err
+	}
+	return tx.removeTasks(ids)
+}
+
+func (tx *Tx) removeTasks(ids []entity.ID) (err error) {
 	for i := 0; i < len(ids) && err == nil; i++ {
 		err = tx.RemoveTask(ids[i])
 	}
 	return err
 }
 
-// eachQueued calls visit with the queue key of each of the application's tasks, until visit returns
-// false.
-func (tx *Tx) eachQueued(visit func(key []byte) bool) (err error) {
+// eachQueued calls visit for each of the application's tasks in the given states, in queue order,
+// until visit returns false.
+func (tx *Tx) eachQueued(visit func(id entity.ID, isEmail bool) bool, states ...entity.TaskState) (err error) {
 	more := true
-	for _, state := range []entity.TaskState{entity.TaskDead, entity.TaskReady} {
+	for _, state := range states {
 		for priority := entity.Urgent; priority <= entity.Idle && more && err == nil; priority++ {
 			lower, upper := keys.QueuedRange(tx.Partition, state, priority, tx.App)
-			err = tx.Unmetered.Scan(lower, upper, func(key, _ []byte) bool { more = visit(key); return more })
+			err = tx.Unmetered.Scan(lower, upper, func(key, kind []byte) bool {
+				more = visit(entity.ID(key[len(key)-len(entity.ID{}):]), string(kind) == entity.TaskEmail)
+				return more
+			})
 		}
 	}
 	return err

@@ -201,7 +201,11 @@ func (l *Ledger) ChargeSettings(app entity.AppID, c entity.CollectionID, before,
 // ChargeTask charges a task while it is stored. It also reserves the feed entries of a fan-out, so
 // that later posts are not admitted to the same space. sign is 1 to charge and -1 to release.
 func (l *Ledger) ChargeTask(t *entity.Task, sign int64) {
-	l.Charge(t.App, tables.TaskBytes, sign*int64(taskOverhead+len(t.Body)+len(t.LastError)))
+	allowance := tables.TaskBytes
+	if t.Kind == entity.TaskEmail {
+		allowance = tables.EmailBytes
+	}
+	l.Charge(t.App, allowance, sign*int64(taskOverhead+len(t.Body)+len(t.LastError)))
 	if t.Kind != entity.TaskFanOut || l.Quota(t.App) == 0 {
 		return
 	}
