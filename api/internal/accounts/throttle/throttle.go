@@ -32,14 +32,24 @@ func accountOf(app entity.AppID, name string) account {
 type counterKey struct {
 	account account
 	from    fairshare.Client
+	first   bool // whether this is the account's counter for the first attempts of other addresses
 }
+
+// Each IP address has firstAttempts attempts per account and firstAttemptsWindow that other
+// addresses can throttle only with their own first attempts.
+const (
+	firstAttempts       = 3
+	firstAttemptsWindow = 24 * time.Hour
+)
 
 // Throttle applies exponential backoff to an account after repeated wrong passwords. It does the
 // same for an IP address, using a higher threshold that counts failures across all accounts. It
 // treats unknown accounts like existing ones and tracks a bounded number of counters.
 //
 // Attempts from an IP address that has signed in to the account before are counted separately, so
-// that an attacker cannot lock the owner out. A Throttle is safe for concurrent use.
+// that an attacker cannot lock the owner out. So are the first attempts of any other address, so
+// that an attacker needs many addresses to keep the owner from signing in at a new one. A Throttle
+// is safe for concurrent use.
 type Throttle struct {
 	after, addressAfter int
 	maxDelay            time.Duration
@@ -48,6 +58,7 @@ type Throttle struct {
 		sync.Mutex
 		failures map[counterKey]failures
 		trusted  map[counterKey]bool
+		first    map[counterKey]windowCount // first attempts, by account and IP address
 	}
 }
 
@@ -74,6 +85,7 @@ func New(after, addressAfter int, maxDelay time.Duration, max int) *Throttle {
 	t := &Throttle{after: after, addressAfter: addressAfter, maxDelay: maxDelay, max: max}
 	t.mu.failures = make(map[counterKey]failures)
 	t.mu.trusted = make(map[counterKey]bool)
+	t.mu.first = make(map[counterKey]windowCount)
 	return t
 }
 
@@ -97,13 +109,41 @@ func (t *Throttle) start(a account, from netip.Addr, now time.Time) (attempt, er
 	defer t.mu.Unlock()
 	at.keys, at.after = []counterKey{{account: a}}, []int{t.after}
 	if at.from != (fairshare.Client{}) {
-		pair := counterKey{a, at.from}
+		pair := counterKey{account: a, from: at.from}
 		if t.mu.trusted[pair] {
 			at.keys[0] = pair
+		} else {
+			at.keys[0].first = t.firstAttemptsOf(pair, now).count < firstAttempts
 		}
 		at.keys, at.after = append(at.keys, counterKey{from: at.from}), append(at.after, t.addressAfter)
 	}
-	return at, t.admit(&at, now)
+	err := t.admit(&at, now)
+	if err == nil {
+		t.countFirstAttempt(&at, 1, now)
+	}
+	return at, err
+}
+
+// firstAttemptsOf returns the first attempts of an IP address for an account in the current window.
+func (t *Throttle) firstAttemptsOf(pair counterKey, now time.Time) windowCount {
+	if w := t.mu.first[pair]; now.Sub(w.start) < firstAttemptsWindow {
+		return w
+	}
+	return windowCount{start: now}
+}
+
+// countFirstAttempt adds n to the first attempts of an IP address, if at is one of them.
+func (t *Throttle) countFirstAttempt(at *attempt, n int, now time.Time) {
+	if len(at.keys) == 0 || !at.keys[0].first {
+		return
+	}
+	pair := counterKey{account: at.account, from: at.from}
+	w := t.firstAttemptsOf(pair, now)
+	delete(t.mu.first, pair)
+	if w.count += n; w.count > 0 {
+		evictIfFull(t.mu.first, t.max)
+		t.mu.first[pair] = w
+	}
 }
 
 func (t *Throttle) admit(at *attempt, now time.Time) error {
@@ -165,8 +205,18 @@ func (t *Throttle) finish(at *attempt, o outcome, now time.Time) {
 		}
 		t.mu.failures[key] = f
 	}
+	if o != failed {
+		t.countFirstAttempt(at, -1, now)
+	} else if at.keys[0].first { // First attempts must not raise the account's threshold.
+		all := counterKey{account: at.account}
+		f, known := t.mu.failures[all]
+		if !known {
+			evictIfFull(t.mu.failures, t.max)
+		}
+		t.mu.failures[all] = t.recordFailure(f, t.after, now)
+	}
 	if o == succeeded && at.from != (fairshare.Client{}) {
-		pair := counterKey{at.account, at.from}
+		pair := counterKey{account: at.account, from: at.from}
 		if !t.mu.trusted[pair] && len(t.mu.trusted) >= t.max {
 			t.evictTrusted(at.from)
 		}
@@ -236,7 +286,7 @@ func (t *Throttle) Trust(ctx context.Context, app entity.AppID, who string) {
 func (t *Throttle) Trusts(ctx context.Context, app entity.AppID, who string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.mu.trusted[counterKey{accountOf(app, who), fairshare.Address(auth.AddressOf(ctx))}]
+	return t.mu.trusted[counterKey{account: accountOf(app, who), from: fairshare.Address(auth.AddressOf(ctx))}]
 }
 
 // Count counts a request toward the limits of an account and of the client's IP address, in the

@@ -1,6 +1,7 @@
 package throttle
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"runtime"
@@ -138,6 +139,29 @@ func TestThrottleOfAddresses(t *testing.T) {
 	_ = y.try(owner, "192.0.2.9", failed)
 	if err := y.try(various(2), "::ffff:192.0.2.9", failed); !fault.Is(err, fault.TooManyRequests) {
 		t.Errorf("the same address, mapped: %v", err)
+	}
+}
+
+func TestFewAddressesCannotLockOutANewAddress(t *testing.T) {
+	x := &testThrottle{New(10, 100, 5*time.Minute, 10_000), t, time.Unix(1_700_000_000, 0)}
+	owner, guesses := accountOf(16, "lee"), 0
+	for second := range 6 * 3600 {
+		for i := range 10 {
+			if x.try(owner, fmt.Sprint("198.51.100.", i), failed) == nil {
+				guesses++
+			}
+		}
+		if second > 2*3600 && second%3600 == 1 {
+			from := fmt.Sprint("203.0.113.", second/3600)
+			if err := cmp.Or(x.try(owner, from, failed), x.try(owner, from, succeeded)); err != nil {
+				t.Fatalf("owner after %d s: %v", second, err)
+			}
+		}
+		x.now = x.now.Add(time.Second)
+	}
+	// The attackers get their first attempts, and otherwise one guess per maximum delay.
+	if limit := 10*firstAttempts + 6*12; guesses > limit {
+		t.Errorf("%d guesses were compared, want at most %d", guesses, limit)
 	}
 }
 
