@@ -68,6 +68,11 @@ func (t *transition) renames() bool      { return Differ(t.old.Username, t.next.
 func (t *transition) revoke(a Access)    { t.effects = append(t.effects, Effect{Revoke: a}) }
 func (t *transition) send(m Message)     { t.effects = append(t.effects, Effect{Send: m}) }
 
+// takesAddressAsName reports whether the new username would keep others from using an address.
+func (t *transition) takesAddressAsName() bool {
+	return t.renames() && addressIn(t.next.Username) != ""
+}
+
 // assignsAddresses reports whether the caller can decide who owns an address.
 func (t *transition) assignsAddresses() bool { return t.byAdmin() && !t.Evidence.Has(Function) }
 
@@ -104,7 +109,7 @@ func (t *transition) apply() error {
 	default:
 		return fault.Replicated(fault.IllegalArgument, "unknown account event %d", t.Kind)
 	}
-	if n.Anonymous && (t.Kind == Add || t.changesEmail() && n.Email != "") {
+	if n.Anonymous && (t.Kind == Add || t.changesEmail() && n.Email != "" || t.takesAddressAsName()) {
 		return errAnonymous
 	}
 	return nil
@@ -194,8 +199,7 @@ func onlyProofReserves(t *transition) error {
 			return errStatus
 		}
 	case Edit:
-		takesName := t.renames() && addressIn(n.Username) != ""
-		n.SelfNamed = n.SelfNamed || !t.assignsAddresses() && (takesName || n.Address != t.old.Address)
+		n.SelfNamed = n.SelfNamed || !t.assignsAddresses() && (t.takesAddressAsName() || n.Address != t.old.Address)
 		n.Assigned = n.Assigned && !n.SelfNamed
 	case Recover:
 		if t.old.Releases(t.Address) {

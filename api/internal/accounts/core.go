@@ -110,8 +110,13 @@ func (s *Accounts) AccountPolicy(app entity.AppID, t SignUpRules) account.Policy
 }
 
 // Prepare returns the commands of the change. It runs [account.Step] in advance in order to compose
-// the emails, and the state machine runs it again.
-func (ch *Change) Prepare() ([]command.Op, error) {
+// the emails, and the state machine runs it again. If it fails, it refunds the emails.
+func (ch *Change) Prepare() (_ []command.Op, err error) {
+	defer func() {
+		if err != nil {
+			ch.Refund()
+		}
+	}()
 	c, a := ch.Call, ch.Subject.Account
 	t, err := c.SignUpRules()
 	if err != nil {

@@ -83,8 +83,8 @@ type requestState struct {
 	afterSuccess []func() error // functions that run after the request succeeds
 	extraOps     []command.Op   // additional commands to apply atomically with the request's main command
 	selected     selected       // entities selected by a bulk write
-	// undo holds the cleanup functions returned by [CreationEffects]. They run if the next proposed
-	// command is rejected.
+	// undo holds the cleanup functions of [CreationEffects] and [Call.AddCommands]. They run if the
+	// next proposed command is rejected.
 	undo []func()
 
 	writes        visible.Writes     // not recorded for callers with full access

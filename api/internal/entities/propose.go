@@ -157,8 +157,10 @@ func (c *Call) Propose(op command.Op) (command.Outcome, error) {
 }
 
 // AddCommands adds commands to be applied atomically with the one passed to [Call.Propose]. It is
-// intended for use by [WriteHooks.BeforeUpdate].
-func (c *Call) AddCommands(ops ...command.Op) { c.extraOps = append(c.extraOps, ops...) }
+// intended for use by [WriteHooks.BeforeUpdate]. If the commands are rejected, it calls undo.
+func (c *Call) AddCommands(ops []command.Op, undo func()) {
+	c.extraOps, c.undo = append(c.extraOps, ops...), append(c.undo, undo)
+}
 
 // ProposeStep proposes one of several commands of a request. The request's condition applies to the
 // first command.

@@ -186,6 +186,24 @@ func TestRenameReleaseAndDeletionAreReported(t *testing.T) {
 	}
 }
 
+func TestRejectedDeletionsDoNotUseUpNotices(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	id, _ := w.join("ana", anasAddress)
+	w.OK(w.adminEdit(id, object{"proven": true}))
+	setRule := func(rule string) {
+		w.OK(call{Method: "PUT", Path: shopUsers + "/_settings", Token: w.Acme.Owner, Body: object{"rules": object{"delete": rule}}})
+	}
+	remove := call{Method: "DELETE", Path: shopUsers + "/" + id, Token: w.Acme.User}
+	setRule("username = 'bo'")
+	for range 70 {
+		w.Rejected("401 unauthorized", remove)
+	}
+	setRule("username = 'ana'")
+	w.OK(remove)
+	w.Emails.Take(t, signInNotice, anasAddress)
+}
+
 func TestOwnerSignsInDuringFlood(t *testing.T) {
 	t.Parallel()
 	for _, reveal := range []bool{false, true} {

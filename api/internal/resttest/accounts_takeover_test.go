@@ -345,6 +345,9 @@ func TestAnonymousUsersCannotEscalate(t *testing.T) {
 	// Rules cannot rely on groups that anonymous users can join.
 	w.OK(admin("DELETE", "/roles/default/permissions?permission="+url.QueryEscape("get,put,post,delete:/**"), nil))
 	w.OK(admin("POST", "/roles", object{"name": "anonymous"}))
+	w.OK(admin("POST", "/roles/anonymous/permissions", object{"permission": "put:/users/me"}))
+	w.OK(editAccount(token, object{"username": "eve"}))
+	w.Rejected(forbidden, editAccount(token, object{"username": "victim@example.org"}))
 	everything := admin("POST", "/roles/anonymous/permissions", object{"permission": "post:/**"})
 	rules := admin("PUT", "/notes/_settings", object{"rules": object{"read": "${groups} = 'staff'"}})
 	w.OK(admin("POST", "/groups", object{"path": "staff"}))

@@ -27,9 +27,9 @@ type edit struct {
 	password, code  string // the owner's optional credentials
 }
 
-// editOps returns the commands that must follow a write of the names of account a. They supply the
+// newEdit returns the change that must follow a write of the names of account a. It supplies the
 // evidence and the emails. If the owner requests a new address, it receives a verification link.
-func editOps(c *accounts.Call, a *directory.Account, e edit) (ops []command.Op, err error) {
+func newEdit(c *accounts.Call, a *directory.Account, e edit) (ch *accounts.Change, err error) {
 	byOwner, changesEmail := c.IsOwner(a) && !c.Administers(), account.Differ(a.Email, e.email)
 	switch {
 	case !byOwner || !changesEmail || a.Proven: // No credential is needed.
@@ -44,7 +44,7 @@ func editOps(c *accounts.Call, a *directory.Account, e edit) (ops []command.Op, 
 	if err != nil {
 		return nil, err
 	}
-	ch := c.NewChange(a, account.Event{Kind: account.Edit, Profile: account.Profile{Username: e.username, Email: e.email}})
+	ch = c.NewChange(a, account.Event{Kind: account.Edit, Profile: account.Profile{Username: e.username, Email: e.email}})
 	if ch.Notice = "the username was changed"; c.Administers() {
 		ch.Notice = "an administrator replaced the email address"
 	}
@@ -59,10 +59,17 @@ func editOps(c *accounts.Call, a *directory.Account, e edit) (ops []command.Op, 
 	if byOwner && changesEmail && auth.IsPlausibleEmail(e.email) {
 		VerificationMail(ch.Outbox, ch.Subject, e.email)
 	}
-	if ops, err = ch.Prepare(); err != nil {
-		ch.Refund()
+	return ch, nil
+}
+
+// attach adds the commands of a change to those of a data request. The emails of a rejected request
+// count toward no limit, so a caller without permission cannot use up the limits of an account.
+func attach(c *entities.Call, ch *accounts.Change) error {
+	ops, err := ch.Prepare()
+	if err == nil {
+		c.AddCommands(ops, ch.Refund)
 	}
-	return ops, err
+	return err
 }
 
 // NoAddressToProve returns the error for an account that has no address to verify.
@@ -77,8 +84,8 @@ func VerificationMail(o *accounts.Outbox, p *accounts.MailSubject, address strin
 	o.Send(accounts.RealmOf(p.App).Address, []accounts.Recipient{{Address: address}}, map[string]string{"proof_url": url})
 }
 
-// AdminEditOps is like [editOps] for a PUT request that updates the admin user c.Admin. Names
-// that the request omits are empty. It also sets the "confirmed" property in the patch.
+// AdminEditOps returns the commands of [newEdit] for a PUT request that updates the admin user
+// c.Admin. Names that the request omits are empty. It also sets the "confirmed" property in the patch.
 func AdminEditOps(c *accounts.Call, username, email string, patch directory.Fields) ([]command.Op, error) {
 	a, args := c.Admin, wire.Args{Req: c.Req}
 	e := edit{
@@ -93,11 +100,15 @@ func AdminEditOps(c *accounts.Call, username, email string, patch directory.Fiel
 		patch.Set("confirmed", e.proves)
 	}
 	// Unchanged names also need the evidence, because they may differ when the patch is applied.
-	return editOps(c, a, e)
+	ch, err := newEdit(c, a, e)
+	if err != nil {
+		return nil, err
+	}
+	return ch.Prepare()
 }
 
 // ApplyUserEmailChange checks the username and email address in a PUT request for an application
-// user, and adds the commands returned by [editOps]. If the caller is an administrator,
+// user, and adds the commands of [newEdit]. If the caller is an administrator,
 // the request can also mark the address as verified. The target t is nil for an update by query,
 // which carries neither credentials nor emails.
 func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.Document, t *command.Target) error {
@@ -162,9 +173,11 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 		return nil
 	}
 	e.password, _ = doc.Secret("password")
-	ops, err := editOps(s.CallFor(c.Req), a, e)
-	c.AddCommands(ops...)
-	return err
+	ch, err := newEdit(s.CallFor(c.Req), a, e)
+	if err != nil {
+		return err
+	}
+	return attach(c, ch)
 }
 
 // rejectStaleCopy returns a Conflict error if doc is a copy of an earlier version of the user,
@@ -201,9 +214,7 @@ func PrepareDeletion(s *accounts.Accounts, c *entities.Call) error {
 	}
 	ch := call.NewChange(a, account.Event{Kind: account.Delete})
 	ch.Notice = "the account was deleted"
-	ops, err := ch.Prepare()
-	c.AddCommands(ops...)
-	return err
+	return attach(c, ch)
 }
 
 // TargetAccount returns the user that a PUT updates. It returns nil if t is nil, or if the user
