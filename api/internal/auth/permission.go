@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Op is a bit set of the operations that a permission can grant.
@@ -129,6 +130,11 @@ func (p *Permission) Grants(op Op, path []string, caller Caller) bool {
 	}
 	return false
 }
+
+// Selected replaces a path segment that selects several entities, such as a query, in a permission
+// check. Only the pattern segments * and ** match it. It is not valid UTF-8, so that it cannot equal
+// an entity's name.
+const Selected = "\xff"
 
 // MaxPathSegments exceeds the number of segments in any permission or request path.
 const MaxPathSegments = 1024
@@ -265,8 +271,13 @@ type self struct {
 	budget *budget
 }
 
+// identities omits a username that a path would treat as the UUID of another entity.
 func (c Caller) identities() [2]self {
-	return [2]self{{name: strings.ToLower(c.Username), budget: c.budget}, {name: c.ID.String(), id: true, budget: c.budget}}
+	name := keys.Fold(c.Username)
+	if _, isID := entity.ParseID(name); isID {
+		name = ""
+	}
+	return [2]self{{name: name, budget: c.budget}, {name: c.ID.String(), id: true, budget: c.budget}}
 }
 
 // at returns the value of ${user} for pattern segment s, given the preceding segment of the path.
@@ -375,10 +386,13 @@ func (s *segment) matches(text string, first bool, user string, b *budget) bool 
 	if s.data {
 		return first && schema.IsData(text)
 	}
-	if first {
+	switch {
+	case text == Selected:
+		return len(s.parts) == 1 && s.parts[0].kind == partRun
+	case first:
 		text = inflect.Collection(text)
-	} else {
-		text = strings.ToLower(text)
+	default:
+		text = keys.Fold(text)
 	}
 	switch {
 	case s.literal != "" && first:

@@ -48,7 +48,7 @@ func stepElements(c *entities.Call, v *storage.View, r *relation, tail []string)
 	}
 	switch {
 	case r.selected:
-		return append(elements, auth.Literal([]string{entities.Selected})...), nil
+		return append(elements, auth.Literal([]string{auth.Selected})...), nil
 	case r.target == nil:
 		return append(elements, auth.Literal(named)...), nil
 	}

@@ -82,7 +82,7 @@ func authorizeBothDirections(c *entities.Call, v *storage.View, op auth.Op, o *O
 	near := []auth.PathElement{words[0], c.Reader().PathElementOf(o.typ, &e), words[1]}
 	// An entity that the request is about to create has no name yet. Represent it with a
 	// placeholder that only a wildcard matches.
-	far := auth.PathElement{Spellings: [][]string{{entities.Selected}}, User: r.typ.Grantee == schema.User}
+	far := auth.PathElement{Spellings: [][]string{{auth.Selected}}, User: r.typ.Grantee == schema.User}
 	if row != nil {
 		far = c.Reader().PathElementOf(r.typ, &row.Entity)
 		near = append(near, far)

@@ -13,11 +13,6 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// Selected is a placeholder that permission checks substitute for any path segment that selects
-// several entities, such as a query. It matches the wildcards * and ** in a permission. It is
-// deliberately not valid UTF-8, so that it cannot equal any entity name.
-const Selected = "\xff"
-
 // authorize checks the caller's permission for the path as the client sent it. If that check fails,
 // authorize tries the equivalent paths in which each entity is identified by its UUID or another of
 // its names. An unauthorized caller cannot learn whether an entity exists.
@@ -41,7 +36,7 @@ func (c *Call) Permitted(op auth.Op) (granted bool, err error) {
 	// A bulk PUT or DELETE requires permission for both the full path and its parent, which omits
 	// the final query segment.
 	whole := len(path) - 1
-	if whole == 0 || path[whole] != Selected || op&(auth.Put|auth.Delete) == 0 {
+	if whole == 0 || path[whole] != auth.Selected || op&(auth.Put|auth.Delete) == 0 {
 		whole = len(path)
 	}
 	if c.Req.Access.May(op, path) && c.Req.Access.May(op, path[:whole]) || c.Req.Access.Everything() {
@@ -76,12 +71,12 @@ func pinEntity(c *Call, element *auth.PathElement) {
 // path, which omits the final query segment.
 func (c *Call) MayAt(op auth.Op, elements []auth.PathElement) bool {
 	last := len(elements) - 1
-	many := last > 0 && op&(auth.Put|auth.Delete) != 0 && elements[last].Spellings[0][0] == Selected
+	many := last > 0 && op&(auth.Put|auth.Delete) != 0 && elements[last].Spellings[0][0] == auth.Selected
 	return c.Req.Access.MayAt(op, elements) && (!many || c.Req.Access.MayAt(op, elements[:last]))
 }
 
 // CheckedPath returns the request path in the form that is used for permission checks. Parameters
-// are removed, and each segment that selects several entities is replaced by [Selected]. A path
+// are removed, and each segment that selects several entities is replaced by [auth.Selected]. A path
 // that consists of only a collection and a query is reduced to the collection name.
 func (c *Call) CheckedPath() (path []string, err error) {
 	path = slices.Clone(c.Segments())
@@ -92,15 +87,15 @@ func (c *Call) CheckedPath() (path []string, err error) {
 			return nil, err
 		}
 		if path[i+1], _ = CutParams(path[i+1]); every {
-			path[i+1] = Selected
+			path[i+1] = auth.Selected
 		}
 	}
 	switch {
 	// In a path such as /items;ql=…/likes, the query on the collection takes the place of an entity
-	// name, so insert the Selected placeholder at that position.
+	// name, so insert the auth.Selected placeholder at that position.
 	case len(path) > 1 && len(c.CollectionParams()) > 0:
-		return slices.Insert(path, 1, Selected), nil
-	case len(path) == 2 && path[1] == Selected:
+		return slices.Insert(path, 1, auth.Selected), nil
+	case len(path) == 2 && path[1] == auth.Selected:
 		return path[:1], nil
 	}
 	return path, nil
@@ -164,7 +159,7 @@ func (c *Call) PathElements(v *storage.View, path []string) ([]auth.PathElement,
 func (c *Call) SourcePathElements(v *storage.View, path []string) (elements []auth.PathElement, rest []string, err error) {
 	elements = auth.Literal(path[:1])
 	segments := c.Segments()
-	if len(c.resource.params) > 0 || path[1] == Selected {
+	if len(c.resource.params) > 0 || path[1] == auth.Selected {
 		return append(elements, auth.Literal(path[1:2])...), segments[len(segments)-len(path)+2:], nil
 	}
 	t, n, _, err := c.FindNamed(v, segments[1:])

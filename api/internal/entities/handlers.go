@@ -132,6 +132,10 @@ func serve(c *Call) (*wire.Response, error) {
 			return nil, err
 		}
 		if segments := c.Segments(); len(segments) == 3 && keys.AnyFold(c.Kind.Commands, segments[2]) {
+			// The path would be authorized as a relation of the entities that the parameters select.
+			if len(c.CollectionParams()) > 0 {
+				return nil, fault.New(fault.IllegalArgument, "operation %s applies to one entity, so the collection must not have parameters", segments[2])
+			}
 			if err := c.Req.LimitBody(wire.MaxParameterBytes); err != nil {
 				return nil, err
 			}

@@ -302,7 +302,7 @@ func (c *call) authorizeBroadcast() error {
 	may := func(path ...string) bool { return c.Req.Access.May(auth.Post, path) }
 	switch {
 	case c.Req.Access.Everything(),
-		may(deviceCollection, entities.Selected, notificationCollection),
+		may(deviceCollection, auth.Selected, notificationCollection),
 		may(deviceCollection, notificationCollection) && !may(deviceCollection, anyDevice):
 		return c.Req.Access.Err()
 	}

@@ -71,7 +71,7 @@ func (c *call) authorizeDeviceList(v *storage.View, named bool, ids []entity.ID,
 		return nil
 	}
 	if !named {
-		if c.Req.Access.May(auth.Get, []string{deviceCollection, entities.Selected, word}) {
+		if c.Req.Access.May(auth.Get, []string{deviceCollection, auth.Selected, word}) {
 			return nil
 		}
 		return c.Req.Access.DenialError()
