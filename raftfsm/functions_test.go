@@ -242,6 +242,27 @@ func TestCommitValidationIsBounded(t *testing.T) {
 	}
 }
 
+func TestFullQueueDoesNotBlockRecovery(t *testing.T) {
+	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
+	f.do(creationIn(users, 1, `{"username":"ann","email":"ann@example.org","activated":true}`))
+	f.do(addressOfUser(idOf(1), "ann@example.org"))
+	f.do(deployOf(entity.Function{Name: "changed", Kind: entity.FunctionAfter, Collection: users}))
+	b := f.state.NewBatch(3)
+	tables.CallQueue.In(16).Put(b, entity.CallQueue{Calls: entity.MaxCalls})
+	if err := b.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	b.Close()
+	f.machine = f.open(3, 0)
+	if out := f.do(recoveryOfUser(idOf(1), "ann@example.org")); out.Fault != nil {
+		t.Fatal(out.Fault)
+	}
+	if q, _, err := tables.CallQueue.In(16).Get(f.machine.tx.Unmetered); err != nil || q.Failed != 1 {
+		t.Errorf("queue is %+v (%v), want the trigger as a failed call", q, err)
+	}
+	wantFault(t, f.do(creationIn(users, 2, `{}`)), fault.TooManyRequests, functions.ErrQueueFull.Fault.Message)
+}
+
 func TestFullQueueRejectsBeforeWriting(t *testing.T) {
 	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
 	f.do(deployOf(itemsTrigger))

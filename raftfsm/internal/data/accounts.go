@@ -21,6 +21,7 @@ type accountEvidence struct {
 	session   [32]byte
 	signingUp entity.ID // account whose current write has already passed account.Step
 	anonymous bool      // whether signingUp is a new anonymous user
+	patching  bool      // whether patchAccount is running
 
 	drafted entity.ID     // account whose update has been drafted, but not written
 	writes  stored.Writes // changes that accompany that update
@@ -170,14 +171,15 @@ func stepAccount(a *stored.Account, op *command.ChangeAccount) (next account.Sta
 }
 
 // patchAccount stores the properties that [account.Step] has changed. It skips the size limit, the
-// quotas, the schema and the hook, with which the account's holder could prevent a recovery.
+// quotas, the schema, the hook and the limit of queued calls, with which the account's holder or
+// another user could prevent a recovery.
 func patchAccount(tx *Tx, op *command.ChangeAccount, patch []byte) error {
 	c, old, err := findExisting(tx, op.Rules.Collection, op.Rules.Unique, op.ID)
 	if err != nil {
 		return err
 	}
-	defer func(skip bool) { tx.validation.hooks.skip = skip }(tx.validation.hooks.skip)
-	tx.validation.hooks.skip = true
+	defer func(skip bool) { tx.validation.hooks.skip, tx.accounts.patching = skip, false }(tx.validation.hooks.skip)
+	tx.validation.hooks.skip, tx.accounts.patching = true, true
 	d := draftAt(tx, 0)
 	d.entity = old
 	d.entity.Modified, d.entity.Rev = max(tx.Time, old.Modified+1), c.Next

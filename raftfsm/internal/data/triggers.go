@@ -34,13 +34,17 @@ func triggerOf(tx *Tx, c *catalog.Collection) (string, error) {
 	return d.Bound(c.Name, entity.FunctionAfter), nil
 }
 
+// ignoresFullQueue reports whether the current write must not fail because other callers have filled
+// the queue; see [queueTrigger]. That is true for cascades and for changes of an account's state.
+func ignoresFullQueue(tx *Tx) bool { return tx.cascading || tx.accounts.patching }
+
 // chargeTrigger charges for the trigger of a change and checks that the queue accepts it. It must
 // be called before the change's first write. Either version may be nil.
 func chargeTrigger(tx *Tx, c *catalog.Collection, former, next *entity.Entity) error {
 	if function, err := triggerOf(tx, c); err != nil || function == "" {
 		return err
 	}
-	if !tx.cascading { // A cascade must not fail; see queueTrigger.
+	if !ignoresFullQueue(tx) {
 		if err := functions.AdmitCalls(tx.Tx); err != nil {
 			return err
 		}
@@ -73,7 +77,7 @@ func queueTrigger(tx *Tx, c *catalog.Collection, former, next *entity.Entity) er
 	}
 	if call.Cause.Depth++; call.Cause.Depth > entity.MaxTriggerDepth {
 		call.State, call.LastError = entity.CallFailed, "triggers exceed the maximum depth of 8"
-	} else if tx.cascading {
+	} else if ignoresFullQueue(tx) {
 		q, _, err := tables.CallQueue.In(c.App).Get(tx.Unmetered)
 		if err != nil {
 			return err
