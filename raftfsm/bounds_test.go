@@ -109,7 +109,7 @@ func TestFeedTasksAreLimited(t *testing.T) {
 }
 
 func emailTask(id, size int) command.Op {
-	return command.PutTask{Task: command.NewTask{ID: idOf(id), Kind: entity.TaskEmail, Body: make([]byte, size)}}
+	return command.PutTask{Task: command.NewTask{ID: idOf(id), Kind: entity.TaskEmail, Priority: entity.Normal, Body: make([]byte, size)}}
 }
 
 func TestOtherTasksDoNotBlockEmails(t *testing.T) {
@@ -121,8 +121,10 @@ func TestOtherTasksDoNotBlockEmails(t *testing.T) {
 	f.ok(emailTask(102, 0))
 
 	f.setCharged(tables.TaskBytes, 0)
-	f.machine.tx.TaskCounts[16] = txn.TaskCount{Emails: entity.MaxTasks}
+	f.machine.tx.TaskCounts[16] = txn.TaskCount{Emails: entity.MaxTasks - 1}
 	f.want(fault.TooManyRequests, entity.ID{}, emailTask(103, 0))
+	f.ok(command.PutTask{Task: command.NewTask{ID: idOf(105), Kind: entity.TaskEmail, Priority: entity.Urgent}})
+	f.want(fault.TooManyRequests, entity.ID{}, command.PutTask{Task: command.NewTask{ID: idOf(106), Kind: entity.TaskEmail, Priority: entity.Urgent}})
 	f.ok(command.PutTask{Task: command.NewTask{ID: idOf(104), Kind: "test"}})
 }
 

@@ -217,6 +217,7 @@ type Accounts struct {
 	Passwords     *password.Checker
 	MailThrottle  *throttle.Throttle // limits emails requested by unauthenticated clients
 	NameProbes    *throttle.Window   // counts, per IP address, attempts to register a name that is already in use
+	CodeGuesses   *throttle.Window   // counts, per IP address, wrong emailed codes
 	Services      []Service
 	Providers     IdentityProviders
 	Log           *slog.Logger
@@ -260,6 +261,7 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 		grantTypes: grantTypes, forms: p.Forms,
 		Config: cfg, Cluster: p.Cluster, AuditMFAReset: p.AuditMFAReset, Directory: p.Directory, tokenKey: auth.DeriveKey(p.Key, "token"), Passwords: p.Passwords,
 		MailThrottle: throttle.New(mailsPerAccount, mailsPerClientIP, time.Hour, cfg.MaxTracked),
+		CodeGuesses:  throttle.NewWindow(cfg.AddressAfter, time.Hour, cfg.MaxTracked),
 		NameProbes:   throttle.NewWindow(maxTakenNames, time.Minute, cfg.MaxTracked),
 		mailLimiter:  newMailLimiter(maxBuckets, p.Metrics),
 		mailer:       p.Mailer, pages: p.Pages, Services: p.Services, Providers: p.IdentityProviders, Log: p.Log.With("part", "accounts"),

@@ -178,7 +178,7 @@ func (ch *Change) Compose(effects []account.Effect, t SignUpRules) (emails []acc
 			if p.App == entity.Management {
 				about = map[string]string{"confirmed_email": p.Email}
 			}
-			ch.Send(RealmOf(p.App).confirmed, p.Recipient(), about)
+			ch.Inform(RealmOf(p.App).confirmed, p.Recipient(), about)
 		case account.ApprovalLink:
 			ch.approval(p)
 		case account.ActivationNotice:

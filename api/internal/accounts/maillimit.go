@@ -96,7 +96,10 @@ type mailCharge struct {
 	perHour, count int
 }
 
-func (c *mailCharge) duration() time.Duration {
+// isShared reports whether other clients can use up the limit.
+func (c mailCharge) isShared() bool { return c.client == fairshare.Client{} }
+
+func (c mailCharge) duration() time.Duration {
 	return time.Duration(c.count) * (time.Hour / time.Duration(c.perHour))
 }
 
@@ -180,10 +183,25 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 // owner of the address the very email that the owner needs. Any number of accounts can receive
 // emails at an address, so those that hold it by proof or by name have separate reserves.
 func reserveCharges(from mailSender, m *Mail, charges []mailCharge) []mailCharge {
-	own := slices.DeleteFunc(slices.Clone(charges), func(c mailCharge) bool { return c.client == fairshare.Client{} })
+	own := slices.DeleteFunc(slices.Clone(charges), mailCharge.isShared)
 	reserve := bucket{scope: scopeRecipient, class: classReserve, tenant: from.app, mailbox: strings.ToLower(m.To[0].Address), template: m.Key}
 	reserve.proven, reserve.named = m.To[0].proven, m.To[0].named
 	return append(own, mailCharge{reserve, 1, 1})
+}
+
+// newcomerCharges drops the charges for a recipient that other clients share, and instead charges
+// the client's whole limit for that recipient. A client that has sent the mailbox nothing recently
+// can therefore always send one email, such as the confirmation of a sign-up.
+func newcomerCharges(charges []mailCharge) (own []mailCharge) {
+	for _, c := range charges {
+		if c.scope == scopeRecipient {
+			if c.count = c.perHour; c.isShared() {
+				continue
+			}
+		}
+		own = append(own, c)
+	}
+	return own
 }
 
 // MailboxOf normalizes an address so that common variants of the same mailbox compare equal. It
@@ -257,9 +275,21 @@ func (l *mailLimiter) refund(now time.Time, charges []mailCharge) {
 	}
 }
 
-// charge counts an email against the rate limits, and returns a TooManyRequests error if it exceeds
-// one. The superuser is exempt.
-func (o *Outbox) charge(m *Mail) error {
+// overflows charges c if it is within its limit, and otherwise returns true. It updates no metrics.
+func (l *mailLimiter) overflows(now time.Time, c mailCharge) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	key := maphash.Comparable(l.seed, c.bucket)
+	if l.mu.buckets[key].Debt(now)+c.duration() > time.Hour {
+		return true
+	}
+	l.mu.buckets.Charge(now, key, c.duration(), l.capacity)
+	return false
+}
+
+// charge counts an email against the rate limits. If it would exceed one, charge returns that limit
+// and the time to wait. The superuser is exempt.
+func (o *Outbox) charge(m *Mail) (exceeded *mailCharge, wait time.Duration) {
 	c := o.Call
 	from := mailSender{client: fairshare.Address(c.Req.Address()), admin: c.isAdmin(), recovery: c.Recovery, organization: c.Workflow()}
 	if c.Req.App != nil {
@@ -269,19 +299,42 @@ func (o *Outbox) charge(m *Mail) error {
 	if p := c.Req.Principal; p == nil || p.Kind != auth.Superuser {
 		charges = c.Accounts.Config.MailLimits.charges(from, m)
 	}
-	exceeded, wait := c.Accounts.mailLimiter.take(time.Now(), charges, len(m.To))
-	if exceeded != nil && exceeded.client == (fairshare.Client{}) && c.Recovery && !c.Req.Access.Everything() && len(m.To) == 1 && m.To[0].role == 0 {
+	exceeded, wait = c.Accounts.mailLimiter.take(time.Now(), charges, len(m.To))
+	switch {
+	case exceeded == nil || !exceeded.isShared() || len(m.To) > 1 || m.To[0].role != 0 || !m.To[0].noticeOf.IsZero():
+	case c.Recovery && !c.Req.Access.Everything():
 		charges = reserveCharges(from, m, charges)
 		exceeded, wait = c.Accounts.mailLimiter.take(time.Now(), charges, 1)
+	case !c.Recovery && exceeded.scope == scopeRecipient && from.client != (fairshare.Client{}):
+		charges = newcomerCharges(charges)
+		if again, _ := c.Accounts.mailLimiter.take(time.Now(), charges, 1); again == nil {
+			exceeded = nil
+		}
 	}
 	if exceeded == nil {
 		o.charges = append(o.charges, charges...)
-		return nil
 	}
+	return exceeded, wait
+}
+
+// limitError returns the error for an email that exceeds a limit, and sets the Retry-After header.
+func (c *Call) limitError(exceeded *mailCharge, wait time.Duration) error {
 	if !c.HidesRejection() {
 		c.Req.SetResponseHeader("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
 	}
 	return fault.New(fault.TooManyRequests, "request exceeds the limit of %d emails per hour for this %s; create fewer users or retry later", exceeded.perHour, exceeded.scope)
+}
+
+// isUrgent reports whether an email is sent first, and may use the whole queue.
+func (c *Call) isUrgent(to Recipient) bool {
+	// Notices to proven addresses have no limit per client, so a flood of them must yield.
+	if perHour := c.Accounts.Config.MailLimits.PerClient; to.proven && !to.noticeOf.IsZero() && perHour > 0 {
+		b := bucket{scope: scopeClient, class: classSecurity, client: fairshare.Address(c.Req.Address()), proven: true}
+		return !c.Accounts.mailLimiter.overflows(time.Now(), mailCharge{b, perHour, 1})
+	}
+	// Emails to the admin users of all organizations share one queue, in which invitations must not
+	// delay password resets.
+	return c.Req.App != nil || !c.isAdmin() || c.Recovery
 }
 
 // Refund reverses the rate limit charges for the emails in the outbox. Call it only if the emails

@@ -89,8 +89,19 @@ func (o *Outbox) Flush() error {
 const maxRecipients = 100
 
 // Send adds an email to the outbox, unless the email has no recipients. It counts the email against
-// the rate limits and sets o.err if a limit is exceeded. All emails must be added through send.
+// the rate limits and sets o.Err if a limit is exceeded.
 func (o *Outbox) Send(key string, to []Recipient, variables map[string]string) {
+	o.send(key, to, variables, true)
+}
+
+// Inform is like [Outbox.Send] for an email that only reports progress. If the email exceeds a limit
+// for its recipient or one that other clients share, Inform logs and omits it, because those clients
+// could otherwise prevent the change.
+func (o *Outbox) Inform(key string, to []Recipient, variables map[string]string) {
+	o.send(key, to, variables, false)
+}
+
+func (o *Outbox) send(key string, to []Recipient, variables map[string]string, required bool) {
 	if len(to) == 0 || o.Err != nil {
 		return
 	}
@@ -103,9 +114,15 @@ func (o *Outbox) Send(key string, to []Recipient, variables map[string]string) {
 		o.Err = err
 		return
 	}
-	if o.Err = o.charge(&Mail{Key: key, To: to}); o.Err != nil {
+	if exceeded, wait := o.charge(&Mail{Key: key, To: to}); exceeded != nil {
+		if required || !exceeded.isShared() && exceeded.scope == scopeClient {
+			o.Err = o.Call.limitError(exceeded, wait)
+		} else {
+			o.Call.Accounts.Log.Warn("email limit exceeded; skipping notification", "mail", key, "request", o.Call.Req.ID(), "limit", exceeded.scope)
+		}
 		return
 	}
+	urgent := o.Call.isUrgent(to[0])
 	for len(to) > 0 {
 		n := min(len(to), maxRecipients)
 		task, err := o.Call.Accounts.mailer.Task(Mail{Key: key, To: to[:n], Variables: variables, Branding: branding})
@@ -120,9 +137,7 @@ func (o *Outbox) Send(key string, to []Recipient, variables map[string]string) {
 		}
 		// Stagger the due times so that emails are sent in the order in which they were added.
 		task.NotBefore = o.Now + int64(len(o.Ops))
-		// Emails to admin users of all organizations share one task queue. Give invitations a lower
-		// priority so that they do not delay password reset emails.
-		if o.Call.Req.App == nil && o.Call.isAdmin() && !o.Call.Recovery {
+		if !urgent {
 			task.Priority = entity.Normal
 		}
 		o.Add(command.PutTask{Task: task})
@@ -265,11 +280,11 @@ func (o *Outbox) approval(p *MailSubject) {
 // activated, if the sign-up rules require them.
 func (o *Outbox) Activated(p *MailSubject, t SignUpRules) {
 	if t.notifyUser {
-		o.Send(RealmOf(p.App).activated, p.Recipient(), nil)
+		o.Inform(RealmOf(p.App).activated, p.Recipient(), nil)
 	}
 	if t.NotifyApprovers {
 		to, about := o.approvers(p)
-		o.Send(RealmOf(p.App).activatedNotice, to, about)
+		o.Inform(RealmOf(p.App).activatedNotice, to, about)
 	}
 }
 

@@ -204,6 +204,57 @@ func TestRejectedDeletionsDoNotUseUpNotices(t *testing.T) {
 	w.Emails.Take(t, signInNotice, anasAddress)
 }
 
+func TestUsernameDoesNotMatchASelection(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/access", Token: w.Acme.Owner, Body: object{"access": "owner"}})
+	_, victim := w.join("ana", anasAddress)
+	_, attacker := w.join("eve", "eve@example.org")
+	w.OK(editAccount(attacker, object{"username": "\ufffd"}))
+	for _, path := range []string{"/*/devices", ";limit=5/devices", "/%FF/devices"} {
+		w.Rejected("401 unauthorized", call{Path: shopUsers + path, Token: attacker})
+	}
+	for _, token := range []string{attacker, w.Acme.Owner} {
+		w.Rejected(arg, call{Method: "POST", Path: shopUsers + ";limit=1/ana/deactivate", Token: token})
+	}
+	w.OK(call{Path: myAccount, Token: victim})
+}
+
+func TestEmailsToAMailboxDoNotBlockItsOwner(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t, trustLoopbackProxy)
+	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"registration_requires_email_confirmation": true}})
+	signUp := func(client int, name string) call {
+		return fromClient(client, call{Method: "POST", Path: shopUsers, Body: object{"username": name, "email": name + "@example.org", "password": password}})
+	}
+	for i := range 10 {
+		w.OK(signUp(2, fmt.Sprint("ana+", i)))
+	}
+	w.Rejected("429 too_many_requests", signUp(2, "ana+10"))
+	w.OK(signUp(3, "ana+11"))
+	w.Rejected("429 too_many_requests", signUp(3, "ana+12"))
+
+	w.OK(signUp(1, "ana"))
+	link := pathOf(w.world, w.Emails.Take(t, "user-confirmation", "ana@example.org").Link)
+	w.OK(fromClient(1, call{Path: strings.Replace(link, "/_confirm", "/confirm", 1)}))
+	w.OK(passwordGrant(shopToken, "ana", password, ""))
+}
+
+func TestWrongEmailCodesAreLimitedPerClient(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t, trustLoopbackProxy, func(c *server.Config) { c.Accounts.AddressAfter = 3 })
+	guess := func(client, account int) call {
+		request := call{Method: "POST", Path: "/management/_emailcode", Body: object{"email": fmt.Sprint(account, "@example.org")}}
+		body := object{"grant_type": "email_code", "email_token": w.OK(request).Str("data", "email_token"), "code": "00000000"}
+		return fromClient(client, call{Method: "POST", Path: "/management/token", Body: body})
+	}
+	for account := range 3 {
+		w.Rejected("400 invalid_grant", guess(1, account))
+	}
+	w.Rejected("429 too_many_requests", guess(1, 3))
+	w.Rejected("400 invalid_grant", guess(2, 3))
+}
+
 func TestOwnerSignsInDuringFlood(t *testing.T) {
 	t.Parallel()
 	for _, reveal := range []bool{false, true} {

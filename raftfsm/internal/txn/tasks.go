@@ -57,7 +57,7 @@ func (tx *Tx) PutTask(t *entity.Task) error {
 	switch {
 	case err != nil, replaced, tx.Protocol < 12, slices.Contains(unlimitedTasks, t.Kind):
 	case t.Kind == entity.TaskEmail:
-		err = tx.admitEmail()
+		err = tx.admitEmail(t.Priority)
 	default:
 		err = tx.CheckTaskLimit()
 	}
@@ -148,9 +148,14 @@ const maxEvictedEmails = 64
 
 // admitEmail rejects a new email if too many are waiting to be sent. At the limit, it first deletes
 // the oldest emails that have failed permanently, because any guest can cause such failures.
-func (tx *Tx) admitEmail() error {
+// Half of the queue is reserved for urgent emails.
+func (tx *Tx) admitEmail(priority entity.Priority) error {
+	limit, ceiling := entity.MaxTasks/2, usage.UserCeiling
+	if priority == entity.Urgent {
+		limit, ceiling = 2*limit, 2*ceiling
+	}
 	n, err := tx.countTasks()
-	if err != nil || n.Emails < entity.MaxTasks && !tx.Ledger.Exceeds(tx.App, tables.EmailBytes) {
+	if err != nil || n.Emails < limit && !tx.Ledger.ExceedsCeiling(tx.App, tables.EmailBytes, ceiling) {
 		return err
 	}
 	var failed []entity.ID

@@ -46,7 +46,7 @@ func admitOrganization(o *accounts.Outbox, org *directory.Organization, owners [
 				"organization_name": org.Name, "organization_owners": addresses(owners), "activation_url": organizationLink(o, org),
 			})
 		}
-		o.Send(mailOrgConfirmed, accounts.RecipientsOf(owners), map[string]string{"organization_name": org.Name})
+		o.Inform(mailOrgConfirmed, accounts.RecipientsOf(owners), map[string]string{"organization_name": org.Name})
 	case r.ConfirmOrganizations:
 		o.Send(mailOrgConfirmation, accounts.RecipientsOf(owners), map[string]string{
 			"organization_name": org.Name, "confirmation_url": organizationLink(o, org),
@@ -67,7 +67,7 @@ func organizationLink(o *accounts.Outbox, org *directory.Organization) string {
 
 func notifyOperatorOfOrganization(o *accounts.Outbox, org *directory.Organization, owners []*directory.Account) {
 	if r := &o.Call.Accounts.Config.Registration; r.NotifyOfOrganizations {
-		o.Send(mailOperatorOrgActive, accounts.Operator(accounts.FirstNonBlank(r.OrganizationOperator, r.Operator)), map[string]string{
+		o.Inform(mailOperatorOrgActive, accounts.Operator(accounts.FirstNonBlank(r.OrganizationOperator, r.Operator)), map[string]string{
 			"organization_name": org.Name, "organization_owners": addresses(owners),
 		})
 	}
@@ -137,7 +137,7 @@ func activateOrganization(c *accounts.Call, org *directory.Organization, notify 
 	o := c.Outbox()
 	notifyOperatorOfOrganization(o, org, members)
 	if notify {
-		o.Send(mailOrgActivated, accounts.RecipientsOf(members), map[string]string{"organization_name": org.Name})
+		o.Inform(mailOrgActivated, accounts.RecipientsOf(members), map[string]string{"organization_name": org.Name})
 	}
 	// Activate the organization's members as well, except in two cases. If admin users must confirm
 	// their email addresses, each member must still do so. If admin users need the operator's

@@ -110,7 +110,7 @@ func inviteAdmin(c *accounts.Call, admin *directory.Account, email, password str
 }
 
 func invitation(o *accounts.Outbox, org *directory.Organization, p *accounts.MailSubject) {
-	o.Send("admin-invited", p.Recipient(), map[string]string{"organization_name": org.Name})
+	o.Inform("admin-invited", p.Recipient(), map[string]string{"organization_name": org.Name})
 }
 
 // leave removes the admin user c.Admin from the organization c.Org, and deletes any invitation

@@ -158,6 +158,10 @@ func SignIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 	if _, ok := c.Accounts.UnsealChallenge(c.AppNumber(), "email code "+to.Purpose(), token, &address); !ok || code == "" {
 		return nil, accounts.OAuthError(badEmailCode())
 	}
+	// The limit of each account does not stop a client that tries many accounts.
+	if err := c.Accounts.CodeGuesses.Check(c.Req.Context()); err != nil {
+		return nil, err
+	}
 	var a *directory.Account
 	err := records.Retry(func() (err error) {
 		a, err = useEmailCode(c, address, accounts.NormalizeCode(code))
@@ -165,6 +169,9 @@ func SignIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 	})
 	if fault.Is(err, fault.TooManyRequests) { // Conflicts would reveal that the account exists.
 		err = badEmailCode()
+	}
+	if fault.Is(err, fault.InvalidGrant) {
+		c.Accounts.CodeGuesses.Count(c.Req.Context())
 	}
 	if err != nil {
 		return nil, accounts.OAuthError(err)
