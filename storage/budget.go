@@ -19,8 +19,11 @@ const freeListsBytes = 3 * FreeValueBytes
 // itemBytes is the estimated memory for an item of a list, in addition to its stored size.
 const itemBytes = 32
 
-// A Budget accounts for the large values and lists that are read through one view. It must be safe
-// for concurrent use.
+// movesPerCheck is the number of moves of an iterator between calls of [Budget.Err].
+const movesPerCheck = 64
+
+// A Budget accounts for the large values and lists that are read through one view, and can stop the
+// view's scans. It must be safe for concurrent use.
 //
 // A value with a key is charged for as long as the reader may keep it. A nil key denotes a
 // transient value, which the reader drops before it reads the next one, so only the largest such
@@ -36,7 +39,10 @@ type Budget interface {
 	// Collect charges the list with the given name, which has grown to size bytes. It may block,
 	// and returns an error if the list must be abandoned.
 	Collect(name []byte, size int) error
-	// Close is called when the view is closed. It returns the first error of Wait or Collect.
+	// Err returns an error if the reader must stop scanning. It is called before and during each
+	// scan, and must not block.
+	Err() error
+	// Close is called when the view is closed. It returns the first error of Wait, Collect or Err.
 	Close() error
 }
 
@@ -96,7 +102,8 @@ func (l *List) Add(size int) error {
 }
 
 // Prepaid returns an alias of v that charges nothing and never waits for memory. It is for readers
-// that reserve their working memory in a pool of their own. The alias must not be closed.
+// that reserve their working memory in a pool of their own, and check their own deadline. The alias
+// must not be closed.
 func (v *View) Prepaid() *View {
 	alias := *v
 	alias.budget = nil
@@ -149,16 +156,19 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 }
 
 // collect adds the item to which the iterator has moved, if any, to its list. It reports whether
-// the item may be read.
+// the item may be read, which is false once the budget has stopped the scan.
 func (i *Iterator) collect(moved bool) bool {
-	if !moved || i.list.budget == nil {
+	if i.budget == nil {
 		return moved
 	}
-	if i.valueErr == nil {
+	if i.moves++; i.moves%movesPerCheck == 0 && i.valueErr == nil {
+		i.valueErr = i.budget.Err()
+	}
+	if moved && i.list.budget != nil && i.valueErr == nil {
 		lazy := pebbleIterator(i.it).LazyValue()
 		i.valueErr = i.list.Add(len(i.it.Key()) + lazy.Len())
 	}
-	return i.valueErr == nil
+	return moved && i.valueErr == nil
 }
 
 // charge charges the iterator's current value before Pebble loads it from a blob file.

@@ -9,6 +9,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -260,6 +261,24 @@ func (b *budget) wait(key []byte, size int, mayOverdraw bool) error {
 	} else if l.total+size-l.kept[string(key)].size > MaxBytes {
 		err = fault.New(fault.QueryTooCostly, "request would hold more than %d bytes of stored data; request fewer entities", MaxBytes)
 	}
+	b.denied = cmp.Or(b.denied, err)
+	return err
+}
+
+// Err implements [storage.Budget]. It stops the scans of a request whose deadline has passed, which
+// includes a request that was shed. It never stops a request that may have written, or a reader
+// that outlives its request or has none.
+func (b *budget) Err() error {
+	cause := b.ctx.Err()
+	if !errors.Is(cause, context.DeadlineExceeded) {
+		return nil
+	}
+	a, l := b.lock()
+	defer l.mu.Unlock()
+	if a.closed.Load() || a.wrote.Load() {
+		return nil
+	}
+	var err error = fault.Wrap(cause, fault.Timeout, "request timed out while reading stored data")
 	b.denied = cmp.Or(b.denied, err)
 	return err
 }

@@ -83,6 +83,56 @@ func TestViewsChargeTheirReader(t *testing.T) {
 	}
 }
 
+// expiringContext is a context whose deadline passes when the test sets err.
+type expiringContext struct {
+	context.Context
+	err error
+}
+
+func (c *expiringContext) Err() error { return c.err }
+
+func TestScansOfExpiredRequestsFail(t *testing.T) {
+	const count = 1000
+	state := storagetest.Open(t, storagetest.NewDisk()).State()
+	batch := state.NewBatch(1)
+	for i := range count {
+		batch.Set(key(i), nil)
+	}
+	if err := batch.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	for reader, stops := range map[string]bool{"list": true, "streaming scan": true, "write": false, "finished request": false, "no request": false} {
+		parent, account := newRequest(t)
+		ctx, view := &expiringContext{Context: parent}, state.View(1)
+		view.SetBudget(readbudget.NewPool(1<<30).ForContext(ctx, entity.FirstApp))
+		v := view
+		switch reader {
+		case "streaming scan":
+			v = view.Streaming()
+		case "write":
+			readbudget.Wrote(ctx)
+		case "finished request":
+			account.Close()
+		case "no request":
+			ctx.Context = t.Context()
+		}
+		visited := 0
+		running := v.Each(nil, nil, func(_, _ []byte) error {
+			visited, ctx.err = visited+1, context.DeadlineExceeded
+			return nil
+		})
+		if (visited < count) != stops {
+			t.Errorf("%s: visited %d of %d keys", reader, visited, count)
+		}
+		short := v.Each(key(0), key(1), func(_, _ []byte) error { return nil })
+		for step, err := range map[string]error{"running scan": running, "short scan": short, "Close": view.Close()} {
+			if stops && !fault.Is(err, fault.Timeout) || !stops && err != nil {
+				t.Errorf("%s: %s returned %v", reader, step, err)
+			}
+		}
+	}
+}
+
 func TestOnlyReadersThatHoldNothingWait(t *testing.T) {
 	for _, c := range []struct {
 		name                        string
