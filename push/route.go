@@ -1,6 +1,7 @@
 package push
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -156,12 +157,16 @@ func findNotifier(v storage.Reader, app entity.AppID, c entity.CollectionID, key
 	return storage.ReadEntityByAlias(v, app, c, "name", key)
 }
 
-// chooseRoute returns the first route for which the device has a token.
-func chooseRoute(routes []*route, device []byte) (*route, bool) {
+// chooseRoute returns the first route for which the device has a token, or nil. It fails once ctx is
+// canceled, because each route searches the whole device.
+func chooseRoute(ctx context.Context, routes []*route, device []byte) (*route, error) {
 	for _, r := range routes {
+		if err := ctx.Err(); err != nil {
+			return nil, fmt.Errorf("choose notifier of device: %w", err)
+		}
 		if _, ok := r.tokenOf(device); ok {
-			return r, true
+			return r, nil
 		}
 	}
-	return nil, false
+	return nil, nil
 }

@@ -233,7 +233,11 @@ func (s *stepper) page() (items []command.NewDelivery, next []byte, err error) {
 			return err
 		}
 		for i := range found {
-			if r, ok := chooseRoute(routes, found[i].JSON); ok {
+			r, err := chooseRoute(s.ctx, routes, found[i].JSON)
+			if err != nil {
+				return err
+			}
+			if r != nil {
 				items = append(items, command.NewDelivery{Device: found[i].Seq, Notifier: r.number})
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -205,5 +206,14 @@ func TestStoredSecretsStaySecret(t *testing.T) {
 		if _, err := ParseNotifier([]byte(bad[0]), []byte(bad[1])); err == nil || strings.Contains(err.Error(), "1") {
 			t.Errorf("%s: %v", bad, err)
 		}
+	}
+}
+
+func TestChooseRouteStopsAtTheDeadline(t *testing.T) {
+	ctx, cancel := context.WithDeadline(t.Context(), time.Unix(0, 0))
+	defer cancel()
+	_, err := chooseRoute(ctx, []*route{{name: "a"}}, []byte(`{}`))
+	if s := (&stepper{}); !errors.Is(err, context.DeadlineExceeded) || !s.isTransient(err) {
+		t.Errorf("got %v, want a transient deadline error", err)
 	}
 }
