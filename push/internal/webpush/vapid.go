@@ -16,6 +16,9 @@ const (
 	tokenReuseTime = 8 * time.Hour
 	maxOrigins     = 32  // maximum number of push service origins in each cache
 	maxOriginBytes = 270 // length of the longest origin that is cached; longer host names are invalid in DNS
+	// maxTokenBytes is the length of the longest token that is cached. Only a subject with many
+	// escaped characters exceeds it.
+	maxTokenBytes = 1536
 )
 
 // newOriginCache returns an empty cache that is keyed by the origin of a push service.
@@ -53,7 +56,7 @@ func (v *vapid) authorization(origin string) (string, error) {
 		return "", err
 	}
 	cached := signedToken{header: "vapid t=" + token + ", k=" + v.public, signed: now}
-	if len(origin) <= maxOriginBytes {
+	if len(origin) <= maxOriginBytes && len(token) <= maxTokenBytes {
 		v.tokens.Add(origin, cached)
 	}
 	return cached.header, nil

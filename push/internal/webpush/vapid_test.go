@@ -29,3 +29,16 @@ func TestTokenCacheIsSmall(t *testing.T) {
 		t.Errorf("the cache holds %d bytes of tokens", size)
 	}
 }
+
+func TestTokensWithEscapedSubjectsAreNotCached(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for letter, want := range map[string]int{"a": 1, "\u2028": 0} {
+		v := vapid{key: key, subject: "mailto:" + strings.Repeat(letter, 500), now: time.Now, tokens: newOriginCache[signedToken]()}
+		if _, err := v.authorization("https://push.example.com"); err != nil || v.tokens.Len() != want {
+			t.Errorf("%q: cached %d tokens, want %d; error %v", letter, v.tokens.Len(), want, err)
+		}
+	}
+}
