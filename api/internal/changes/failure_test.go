@@ -131,3 +131,20 @@ func TestRemovingALargeGroupRequestsATrim(t *testing.T) {
 		}
 	}
 }
+
+func TestFeedsShareOnlyQueriesThatTheyPayFor(t *testing.T) {
+	keyOf := func(parsed int) fingerprint {
+		f := feedWithoutCluster(t)
+		f.conditions, f.parsed = fairshare.NewPool(1<<20).Reserve(f.client, freeBytes), parsed
+		if err := f.reserveConditions(0); err != nil {
+			t.Fatal(err)
+		}
+		return f.computeSharingKey()
+	}
+	if keyOf(100) != keyOf(freeBytes) || keyOf(40<<10) != keyOf(60<<10) {
+		t.Error("feeds with similar charges do not share a group")
+	}
+	if keyOf(100) == keyOf(60<<10) {
+		t.Error("a free feed can keep the queries of a large one in memory")
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"math/bits"
 	"net/netip"
 	"slices"
 	"strings"
@@ -371,9 +372,11 @@ func (f *feed) computeFingerprint(scopes []*query.Scope) (p fingerprint) {
 	return p
 }
 
-// computeSharingKey returns the value of f.sharingKey.
+// computeSharingKey returns the value of f.sharingKey. The key includes the magnitude of the feed's
+// charge for conditions, because a group keeps the queries of its first subscriber after that
+// subscriber has left. Each remaining subscriber thus pays for at least half of them.
 func (f *feed) computeSharingKey() fingerprint {
-	b := slices.Clone(f.fingerprint[:])
+	b := binary.AppendVarint(slices.Clone(f.fingerprint[:]), int64(bits.Len(uint(f.conditions.Size()-1))))
 	for _, s := range f.scopes {
 		b = s.Basis().AppendKey(b)
 	}
