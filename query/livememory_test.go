@@ -1,6 +1,7 @@
 package query
 
 import (
+	"context"
 	"fmt"
 	"runtime"
 	"strings"
@@ -253,4 +254,25 @@ func TestWindowChargesLargeRowAndDoesNotMatchItAgain(t *testing.T) {
 	if reserved < maxWindowBytes || len(r.last) != 8 || r.last[0] != 0xff {
 		t.Errorf("reserved %d bytes, and the window ends at %x", reserved, r.last)
 	}
+}
+
+func TestLongGroupValueIsNotLookedUp(t *testing.T) {
+	a := &Aggregation{spec: mustParse(t, "select t, count(*) group by t").Aggregate, grouping: []int{0}}
+	a.groups = map[string]*group{"": {cells: []cell{{Value: entity.Value{Class: entity.StringClass, String: strings.Repeat("x", maxRespelledBytes+1)}}}}}
+	w := newFixture(t)
+	k := w.addCollection("things", "thing")
+	v := w.state.View(testPartition)
+	defer v.Close()
+	r := &LiveResult{engine: w.engine, Page: &Page{Aggregation: a}, req: Request{App: testApp, From: k.source(), Query: &ql.Query{}}}
+	r.engine.cfg.Scheduler = rejectingScheduler{}
+	if err := r.restoreSpellings(t.Context(), v); err != nil || !r.stale {
+		t.Errorf("stale is %t; error %v", r.stale, err)
+	}
+}
+
+// rejectingScheduler makes every query fail.
+type rejectingScheduler struct{ Scheduler }
+
+func (rejectingScheduler) Enter(context.Context, entity.AppID) error {
+	return fault.New(fault.Overloaded, "unexpected query")
 }

@@ -184,7 +184,8 @@ func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) erro
 		req.HasCapacity = func(int, int) bool { return true } // A large row is dropped immediately.
 		for k, output := range a.grouping {
 			o := &a.spec.Outputs[output]
-			r.stale = r.stale || o.Func != ql.Value || g.cells[k].Class == 0
+			// The lookup would copy a long value without a charge.
+			r.stale = r.stale || o.Func != ql.Value || g.cells[k].Class == 0 || len(g.cells[k].String) > maxRespelledBytes
 			_ = req.Query.Restrict(&ql.Compare{Property: o.Property, Op: ql.Equal, Value: g.cells[k].Value, Literal: true}) // It fails only for direct queries.
 		}
 		// A search or a location would change the order of the lookup.
