@@ -1,6 +1,7 @@
 package entities
 
 import (
+	"context"
 	"crypto/sha256"
 	"slices"
 
@@ -234,12 +235,25 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 		cmd.Request, cmd.Idempotent = idem.Command, &command.Idempotent{Key: idem.Key, Fingerprint: idem.Fingerprint, Selected: c.selected.next}
 		c.selected.next = nil // Attach the list of selected entities only to the request's first command.
 	}
-	out, err := cluster.Run(c.Req.Context(), c.h.parts.Cluster, by, cmd)
+	out, err := cluster.Run(c.Req.Context(), retainingProposer{c.h.parts.Cluster, c.Req}, by, cmd)
 	if out.Fault != nil {
 		runAll(c.undo)
 	}
 	c.undo = nil
-	c.Req.Retain(out.Entities)
+	return out, err
+}
+
+// retainingProposer charges each outcome to a request when it arrives, because [command.Complete]
+// collects the outcomes of many commands.
+type retainingProposer struct {
+	inner cluster.Proposer
+	req   *wire.Request
+}
+
+// Propose implements [cluster.Proposer].
+func (p retainingProposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	out, err := p.inner.Propose(ctx, app, cmd)
+	p.req.Retain(out.Entities)
 	return out, err
 }
 

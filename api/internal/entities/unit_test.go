@@ -1,6 +1,7 @@
 package entities
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
@@ -95,5 +97,44 @@ func TestPageWriterKeepsFewLargeMasks(t *testing.T) {
 		if _, err := s.shape(id); err != nil || len(s.shapes) > 2 {
 			t.Fatalf("writer keeps %d masks (error: %v)", len(s.shapes), err)
 		}
+	}
+}
+
+func TestWriteByQueryCachesFewRuleMatchers(t *testing.T) {
+	v := storagetest.Open(t, storagetest.NewDisk()).State().View(1)
+	defer v.Close()
+	req, done := wire.Internal(t.Context(), &wire.Application{Number: entity.FirstApp}, &auth.Principal{}, auth.Access{})
+	defer done()
+	w, cache := conditionalWriter{c: &Call{Req: req}}, ruleMatchers{}
+	for id := range entity.CollectionID(3 * maxRuleMatchers) {
+		allowed, err := w.ruleAllows(v, &Change{Row: query.Row{Collection: id + 1}}, cache)
+		if err != nil || !allowed || len(cache) > maxRuleMatchers {
+			t.Fatalf("collection %d: allowed is %t with %d matchers; error %v", id+1, allowed, len(cache), err)
+		}
+	}
+}
+
+// oneByOneCluster creates one entity for each command, in an oversized buffer. It records whether
+// the request still held such a buffer when it proposed the next command.
+type oneByOneCluster struct {
+	Cluster
+	last      []entity.Entity
+	uncharged bool
+}
+
+func (c *oneByOneCluster) Propose(_ context.Context, _ entity.AppID, cmd command.Command) (command.Outcome, error) {
+	c.uncharged = c.uncharged || c.last != nil && cap(c.last[0].JSON) > 1024
+	c.last = []entity.Entity{{JSON: append(make([]byte, 0, 1<<20), "{}"...)}}
+	return command.Outcome{Entities: c.last, Remaining: len(cmd.Op.(command.CreateEntities).Items) - 1}, nil
+}
+
+func TestEachOutcomeOfAContinuedCommandIsCharged(t *testing.T) {
+	req, done := wire.Internal(t.Context(), &wire.Application{Number: entity.FirstApp}, &auth.Principal{}, auth.Access{})
+	defer done()
+	node := new(oneByOneCluster)
+	c := (&Handlers{parts: Parts{Cluster: node}}).NewCall(req)
+	out, err := c.ProposeIn(entity.FirstApp, command.Unrestricted(), command.CreateEntities{Items: make([]command.NewEntity, 3)}, Nth(0))
+	if err != nil || len(out.Entities) != 3 || node.uncharged {
+		t.Errorf("got %d entities and error %v; an outcome was uncharged: %t", len(out.Entities), err, node.uncharged)
 	}
 }
