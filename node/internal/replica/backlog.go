@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,7 +14,8 @@ import (
 )
 
 // hashicorp/raft limits appends and the queue of the state machine by their number of entries. This
-// file limits them in bytes, so that a follower that catches up cannot exhaust a node's memory.
+// file limits them in bytes, so that a follower that catches up, or a replica that replays its
+// log, cannot exhaust a node's memory.
 
 const (
 	// bytesPerIndex is the maximum average size of consecutive log entries. It is slightly above the
@@ -23,6 +25,9 @@ const (
 	largeAppend = 8 << 20
 	// maxBacklog is the number of bytes that a follower accepts while its state machine is busy.
 	maxBacklog = 16 << 20
+	// maxReplay is the number of bytes that Raft may load for the state machine while it is busy. It
+	// exceeds maxBacklog by more than one append, so that only the replay of a long log reaches it.
+	maxReplay = 5 * maxBacklog / 2
 )
 
 var errBacklog = errors.New("state machine has not applied the previous entries")
@@ -58,4 +63,35 @@ func (r *Replica) admitAppend(req *raft.AppendEntriesRequest) error {
 		return nil
 	}
 	return r.admitEntries(req)
+}
+
+// pacedLog is a [raft.LogStore] that delays the reads with which Raft fills the queue of the state
+// machine. After a restart, Raft would otherwise load all entries since the last marker.
+type pacedLog struct {
+	*meteredLog
+	fsm    *meteredMachine
+	raft   atomic.Pointer[raft.Raft] // nil while Raft starts
+	loaded atomic.Int64              // bytes loaded since the state machine was last seen idle
+}
+
+// GetLog implements raft.LogStore. It waits only while the state machine is busy, because Raft
+// passes on the entries that it has loaded only in full batches.
+func (l *pacedLog) GetLog(index uint64, entry *raft.Log) error {
+	for l.loaded.Load() > maxReplay && l.fsm.busy.Load() && l.isDue(index) {
+		time.Sleep(time.Millisecond)
+	}
+	if !l.fsm.busy.Load() {
+		l.loaded.Store(0)
+	}
+	err := l.meteredLog.GetLog(index, entry)
+	if l.isDue(index) {
+		l.loaded.Add(int64(len(entry.Data)))
+	}
+	return err
+}
+
+// isDue reports whether an entry is committed, but not yet queued for the state machine.
+func (l *pacedLog) isDue(index uint64) bool {
+	r := l.raft.Load()
+	return r != nil && r.AppliedIndex() < index && index <= r.CommitIndex()
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestLargeEntriesArePadded(t *testing.T) {
@@ -84,4 +85,32 @@ func TestUnacceptedOutcomeIsDropped(t *testing.T) {
 	if got := <-p.done; got.outcome.Created || !errors.Is(got.err, full) {
 		t.Errorf("got %+v", got)
 	}
+}
+
+func TestReplayLoadsALimitedPartOfTheLog(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 2)
+		r := g.replicas[g.leader()]
+		cmd := command.Command{Time: 1, Op: command.TermStart{Node: strings.Repeat("x", 1_000_000)}}
+		for range maxReplay>>20 + 2*appendEntries {
+			cmd.Request = command.RequestID(entity.NewID())
+			if _, err := r.Propose(t.Context(), command.AppendCommand(nil, &cmd)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		last := r.raft.LastIndex()
+		g.closeAll()
+
+		g.open(0, nil)
+		r = g.replicas[0]
+		resume := make(chan struct{})
+		r.fsm.waitDurable = func(uint64) error { <-resume; return nil }
+		g.open(1, nil)
+		waittest.Until(t, "the log is committed", func() bool { return r.raft.CommitIndex() >= last })
+		if synctest.Wait(); r.raft.AppliedIndex() >= last {
+			t.Error("the whole log was queued for a busy state machine")
+		}
+		close(resume)
+		waittest.Until(t, "the log is replayed", func() bool { return r.raft.AppliedIndex() >= last })
+	})
 }

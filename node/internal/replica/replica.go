@@ -295,9 +295,11 @@ func (r *Replica) startRaft(bootstrap []raft.Server, logger hclog.Logger) error 
 			return fmt.Errorf("bootstrap raft group: %w", err)
 		}
 	}
-	if r.raft, err = raft.NewRaft(rc, r.fsm, r.entries, r.store, r.snaps, r.trans); err != nil {
+	paced := &pacedLog{meteredLog: r.entries, fsm: r.fsm}
+	if r.raft, err = raft.NewRaft(rc, r.fsm, paced, r.store, r.snaps, r.trans); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
+	paced.raft.Store(r.raft)
 	r.standalone.Store(len(r.Servers()) == 1)
 	r.trans.Attach(r.raft)
 	r.store.Overlap(func() bool { return r.raft.State() == raft.Leader && !r.standalone.Load() })
