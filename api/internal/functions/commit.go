@@ -149,7 +149,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		wanted := tx.rewritten()
 		var failed *command.Read
 		if busy := position.busy(wanted); !first || !writes || busy == nil {
-			out, err := r.propose(ctx, request, &commit, tx.size, o, func() { position.yield(ctx, tx.written) })
+			out, err := r.propose(ctx, request, &commit, tx.size+tx.decoded, o, func() { position.yield(ctx, tx.written) })
 			if out.Conflict == nil {
 				return resultOf(&out, err)
 			}

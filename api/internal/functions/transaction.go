@@ -39,6 +39,7 @@ type transaction struct {
 
 	commit      command.Commit
 	size        int             // upper bound on the encoded size of commit
+	decoded     int             // memory of commit's increments beyond their encoded size
 	recorded    map[string]bool // entity reads in commit
 	collections map[string]*collection
 	// written holds the names of the written collections, the descriptions of the written entities
@@ -92,6 +93,15 @@ type request struct {
 	User, Role             string
 }
 
+// parsingCost estimates the memory for parsing the request's bodies, one at a time.
+func (in *request) parsingCost() int64 {
+	cost := wire.MembersCost(in.Body)
+	for _, body := range in.Bodies {
+		cost = max(cost, wire.MembersCost(body))
+	}
+	return int64(cost)
+}
+
 func newTransaction(r *run, v *storage.View, data entities.Direct) (*transaction, error) {
 	index, err := v.Applied()
 	return &transaction{
@@ -127,6 +137,11 @@ func onCollection(fixed string, op func(*transaction, context.Context, *collecti
 		if err != nil {
 			return "", err
 		}
+		parsing := in.parsingCost()
+		if err := r.guest.Charge(parsing); err != nil {
+			return "", err
+		}
+		defer r.guest.Release(parsing)
 		result, err := op(r.tx, ctx, c, in)
 		if rejected, ok := errors.AsType[*hookRejection](err); ok {
 			return rejected.response(), r.guest.Check()

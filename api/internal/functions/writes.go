@@ -263,10 +263,11 @@ func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]b
 		return nil, cmp.Or(tx.record(reads...), err)
 	}
 	w.next.unread = reads
-	decoded := 0 // memory of the increments beyond their encoded size
+	decoded := 0
 	for _, a := range put.Add {
 		decoded += 96 + 32*len(a.Nested)
 	}
+	tx.decoded += decoded
 	return nil, cmp.Or(tx.run.guest.Charge(int64(decoded)), tx.bufferChecked(c, w))
 }
 

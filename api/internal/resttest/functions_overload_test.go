@@ -2,6 +2,7 @@ package resttest_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -118,4 +119,39 @@ func TestPaddingOfActionArgumentsIsCharged(t *testing.T) {
 	s.returns("1", call)
 	call.Body = `"return 1"` + strings.Repeat(" ", 7<<19)
 	s.fails("503 overloaded", "no memory left", call)
+}
+
+func TestParsedWritesOfMutationsAreCharged(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		const gauge, writes = "trellis_functions_memory_bytes", 20
+		var s *shop
+		var committing atomic.Int64
+		s = shopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(c *server.Config) {
+			c.Functions.Memory = 80 << 20
+			c.Proposer = func(p cluster.Proposer) cluster.Proposer {
+				return gate{p, func(_ context.Context, cmd command.Command) error {
+					if _, ok := cmd.Op.(command.Commit); !ok {
+						return nil
+					}
+					committing.Store(int64(s.metric(gauge)))
+					return fault.New(fault.Overloaded, "the write queue is full")
+				}}
+			}
+		}}))
+		s.deploy(evaluators)
+		s.fails("503 overloaded", "write queue", s.eval("write", fmt.Sprintf(`let sums = {}
+			for (let i = 0; i < 100; i++) sums['n' + i] = 1
+			for (let i = 0; i < 15; i++) sums = {a: sums}
+			for (let i = 0; i < %d; i++) await c('things').add('a', sums)`, writes)))
+		// Each increment has 16 names, whose string headers alone take 256 bytes.
+		if got, want := committing.Load()-int64(s.metric(gauge)), int64(writes*100*256); got < want {
+			t.Errorf("the increments reserved %d bytes during the commit, want at least %d", got, want)
+		}
+
+		// The body has less than 2 MB, but its 300,000 properties exceed the organization's share.
+		s.fails("503 overloaded", "memory", s.eval("write", `const part = {}
+			for (let i = 0; i < 10; i++) part[i] = 0
+			await c('things').create({list: Array(30000).fill(part)})`))
+	})
 }

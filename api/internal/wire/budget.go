@@ -144,11 +144,14 @@ func (r *Request) admit(content []byte) error {
 // ReserveMembers reserves the memory for parsing the members of a JSON document that is not the
 // request's body, such as a part of a form. It returns the same errors as [Request.Reserve].
 func (r *Request) ReserveMembers(document []byte) error {
-	if cost := memberBytes * countMembers(document); cost > freeWork {
+	if cost := MembersCost(document); cost > freeWork {
 		return r.Reserve(cost)
 	}
 	return nil
 }
+
+// MembersCost estimates the memory for parsing the members of a JSON document, in bytes.
+func MembersCost(document []byte) int { return memberBytes * countMembers(document) }
 
 // countMembers estimates the number of JSON object members by counting the colons outside strings.
 // It treats a line break as the end of a string, so that an invalid line in an import cannot hide
