@@ -442,6 +442,9 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 		if err == nil {
 			err = data.ReplanOutdated(tx)
 		}
+		if err == nil {
+			err = data.CheckCollectionList(tx)
+		}
 		// Only the net effect of the whole command counts toward a quota, so a batch can delete data
 		// to free space for its other operations.
 		if err == nil && hasQuota && reversible {

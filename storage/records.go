@@ -131,9 +131,26 @@ func ReadCollection(r Reader, app entity.AppID, name string) (Collection, bool, 
 	return c, true, nil
 }
 
-// maxCollectionListBytes limits the result of [Collections], in which each collection takes the
-// length of its name plus collectionBytes.
-const maxCollectionListBytes, collectionBytes = 8 << 20, 64
+// DroppedCollections returns the set of an application's collections that are stored as dropped.
+func DroppedCollections(b *Batch, app entity.AppID) (map[entity.CollectionID]bool, error) {
+	dropped := map[entity.CollectionID]bool{}
+	var malformed error
+	lower, upper := keys.CollectionRange(b.Partition(), app)
+	err := b.Scan(lower, upper, func(key, value []byte) bool {
+		var c Collection
+		if id, ok := keys.DecodeCollection(key); !ok || !c.decodeCounters(value) {
+			malformed = fault.New(fault.Corrupt, "partition %d: malformed collection counters at key %x", b.Partition(), key)
+		} else if c.Dropped {
+			dropped[id] = true
+		}
+		return malformed == nil
+	})
+	return dropped, errors.Join(err, malformed)
+}
+
+// maxCollectionListBytes limits the result of [Collections]. It exceeds
+// [entity.MaxCollectionListBytes], so only collections from before protocol 12 can reach it.
+const maxCollectionListBytes = 8 << 20
 
 // Collections returns the collections of an application, sorted by name. It omits dropped
 // collections. It returns a QueryTooCostly error if the list would take too much memory.
@@ -157,7 +174,7 @@ func Collections(v *View, app entity.AppID) (list []Collection, err error) {
 			return nil, err
 		}
 		if ok && !c.Dropped {
-			list, size = append(list, c), size+len(name)+collectionBytes
+			list, size = append(list, c), size+len(name)+entity.ListedCollectionBytes
 		}
 		if size > maxCollectionListBytes {
 			return nil, fault.New(fault.QueryTooCostly, "list of collections exceeds %d bytes; drop some collections, such as %q", maxCollectionListBytes, name)

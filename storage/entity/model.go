@@ -241,6 +241,15 @@ func IsBuiltIn(collection string) bool {
 // in an application that has [AppModel.NameKeys] set.
 const MaxUserCollections = 200
 
+// These constants limit an application's collections. They are part of the replication protocol.
+const (
+	// MaxCollectionListBytes is the size of the list of collections beyond which only built-in
+	// collections can be created.
+	MaxCollectionListBytes = 8_000_000
+	// ListedCollectionBytes is the size of a collection in that list, excluding its name.
+	ListedCollectionBytes = 64
+)
+
 // AppModel holds the application-wide data modeling settings and statistics. The zero value
 // describes an application that has never used them.
 type AppModel struct {

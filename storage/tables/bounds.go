@@ -151,7 +151,7 @@ var bounds = []Bound{
 	{scope: partitionScope, Prefixes: "t q", Class: Limited, Allowance: TaskBytes},
 
 	// Single records, and the deployment with its schedules and secrets.
-	{scope: appScope, Prefixes: "e r w Ya va vb ud um uc us uz ur S" + zeroID + "\x00", Class: Capped},
+	{scope: appScope, Prefixes: "e r w Ya va vb vl ud um uc us uz ur S" + zeroID + "\x00", Class: Capped},
 
 	// The deduplication window.
 	{scope: partitionScope, Prefixes: "D", Class: Capped},

@@ -184,6 +184,9 @@ var (
 	Creators = perApp(table[entity.End, entity.ID]("vc", "creator"))
 	// AllowanceUsage holds the bytes that are charged to each [Allowance] while there is a quota.
 	AllowanceUsage = perApp(table[byte, int64]("vb", "allowance usage"))
+	// CollectionListSize holds the size of the list of collections, once there are enough of them
+	// to reach [entity.MaxCollectionListBytes].
+	CollectionListSize = perApp(row[int64]("vl", "collection list size"))
 	// JournalSizes holds the size of each change journal that was written under a quota.
 	JournalSizes = perApp(table[entity.CollectionID, JournalSize]("vj", "journal size"))
 	// ExtraTokens holds each account's tokens beyond [TokenBytes], by purpose.

@@ -81,6 +81,7 @@ func sampleKeys() map[string][]byte {
 		"UserUsage":           UserUsage.In(app).Key(p, a),
 		"Reservations":        Reservations.In(app).Key(p, a),
 		"AllowanceUsage":      AllowanceUsage.In(app).Key(p, byte(TokenBytes)),
+		"CollectionListSize":  CollectionListSize.In(app).Key(p),
 		"JournalSizes":        JournalSizes.In(app).Key(p, 1),
 		"ExtraTokens":         ExtraTokens.In(app).Of(entity.ID{1}).Key(p, 3),
 		"Creators":            Creators.In(app).Key(p, user),

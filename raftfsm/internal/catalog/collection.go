@@ -221,6 +221,9 @@ func (c *Collection) Register() error {
 		cat.putNumber(c.App, 0, "", next+1)
 		c.markSettingsChanged()
 		cat.known[name{c.App, c.Name}] = c
+		if err := c.resizeList(1); err != nil {
+			return err
+		}
 	}
 	if c.Dropped {
 		if err := c.setDropped(false); err != nil {
@@ -383,13 +386,15 @@ func (c *Collection) setDropped(dropped bool) error {
 	if err != nil {
 		return err
 	}
+	sign := int64(1)
 	if dropped {
 		a.Dropped++
+		sign = -1
 	} else {
 		a.Dropped--
 	}
 	tables.AppModel.In(c.App).Put(batch, a)
 	c.Dropped = dropped
 	c.markSettingsChanged()
-	return nil
+	return c.resizeList(sign)
 }

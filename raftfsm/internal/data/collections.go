@@ -121,6 +121,20 @@ func checkCollectionLimit(tx *Tx, c *catalog.Collection, pending uint64) error {
 	return err
 }
 
+// CheckCollectionList rejects a command that has created so many collections that the application
+// could soon no longer be listed or exported. It must be called at the end of every command.
+func CheckCollectionList(tx *Tx) error {
+	if tx.Protocol < 12 {
+		return nil
+	}
+	full, err := tx.Catalog.OverfillsList(tx.App)
+	if err == nil && full {
+		return command.Reject(fault.IllegalArgument, "application's collections must take at most %d bytes, counting %d bytes plus the name for each; drop a collection first",
+			entity.MaxCollectionListBytes, entity.ListedCollectionBytes)
+	}
+	return txn.OverBudget(err)
+}
+
 // touch invalidates an application's cached account data after the given collection has changed. It
 // does so only if the collection holds users, groups or roles, or if the application is the
 // management application.
