@@ -145,7 +145,7 @@ func (c *Call) tokenResponse(a *directory.Account, g IssuedToken) (*wire.Respons
 		}
 		return resp, nil
 	}
-	list, err := c.Directory.OrganizationsOf(c.Req.Context(), a, false)
+	list, more, err := c.Directory.OrganizationsOf(c.Req.Context(), a, false)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +153,7 @@ func (c *Call) tokenResponse(a *directory.Account, g IssuedToken) (*wire.Respons
 	if err != nil {
 		return nil, err
 	}
-	object.Organizations = directory.OrganizationObjectsByName(list, false)
+	object.Organizations, object.OrganizationsTruncated = directory.OrganizationObjectsByName(list, false), more
 	resp := grantResponse(g)
 	if c.Req.InSession() {
 		c.Req.SetSessionToken(g.Token, g.life)

@@ -70,17 +70,19 @@ func (d *Directory) AnyOrganization(ctx context.Context, segment string) (org *O
 }
 
 // DeletedOrganizationsOf returns the deleted organizations that an administrator belongs to. It
-// examines at most limit memberships. Only the ID and Name fields of the results are set.
-func (d *Directory) DeletedOrganizationsOf(ctx context.Context, admin entity.ID, limit int) (list []*Organization, err error) {
+// examines at most limit memberships, and reports whether there are more. Only the ID and Name
+// fields of the results are set.
+func (d *Directory) DeletedOrganizationsOf(ctx context.Context, admin entity.ID, limit int) (list []*Organization, more bool, err error) {
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		ids, err := organizationIDs(v, admin)
 		if err != nil {
 			return err
 		}
+		more = len(ids) > limit
 		list, err = namedOrganizations(v, ids[:min(limit, len(ids))], true)
 		return err
 	})
-	return list, err
+	return list, more, err
 }
 
 // IsApplicationDeleted reports whether an application or its organization is deleted and not yet

@@ -474,22 +474,27 @@ type Membership struct {
 	Organization *Organization
 	Applications []AppName
 	Members      []*Account // the organization's administrators; nil unless the caller asked to load them
+	Truncated    bool       // whether Applications and Members were omitted because of maxMembershipEntries
 }
+
+// MaxListedOrganizations limits the organizations in a list of an administrator's memberships.
+const MaxListedOrganizations = 10_000
 
 // maxMembershipEntries limits the applications and members in a list of memberships. A member
 // counts as 10 entries, because its escaped names can take several KiB.
 const maxMembershipEntries = 50_000
 
-// Memberships returns at most limit organizations that an administrator belongs to, sorted by name.
-// Organizations beyond maxMembershipEntries have no applications or members. An error would let
-// others block a sign-in by adding the administrator to their organizations.
-func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bool, limit int) ([]Membership, error) {
-	var list []Membership
-	err := d.withView(ctx, entity.Management, func(v *storage.View) error {
+// Memberships returns at most limit organizations that an administrator belongs to, sorted by name,
+// and reports whether there are more. Organizations beyond maxMembershipEntries are marked as
+// truncated. An error would let others block a sign-in by adding the administrator to their
+// organizations.
+func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bool, limit int) (list []Membership, more bool, err error) {
+	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		ids, err := organizationIDs(v, admin)
 		if err != nil {
 			return err
 		}
+		more = len(ids) > limit
 		rows, entries := newListing(v, admin), 0
 		for _, id := range ids[:min(limit, len(ids))] {
 			m, err := readMembership(ctx, v, rows, id, members)
@@ -498,7 +503,7 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bo
 			}
 			if m != nil {
 				if entries += len(m.Applications) + 10*len(m.Members); entries > maxMembershipEntries {
-					m.Applications, m.Members = nil, nil
+					m.Applications, m.Members, m.Truncated = nil, nil, true
 				}
 				list = append(list, *m)
 			}
@@ -506,7 +511,7 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bo
 		return nil
 	})
 	slices.SortFunc(list, func(a, b Membership) int { return strings.Compare(a.Organization.Key(), b.Organization.Key()) })
-	return list, err
+	return list, more, err
 }
 
 // Describe returns an organization with its applications and, if members is true, its members. It

@@ -28,6 +28,8 @@ type AdminObject struct {
 	Truncated     bool                          `json:"propertiesTruncated,omitempty"`
 	Token         string                        `json:"token,omitempty"`
 	Organizations map[string]OrganizationObject `json:"organizations,omitzero"`
+
+	OrganizationsTruncated bool `json:"organizationsTruncated,omitempty" doc:"whether further organizations were omitted"`
 }
 
 // NewAdminObject returns the API representation of an administrator, without organizations.
@@ -64,6 +66,8 @@ type OrganizationObject struct {
 	Truncated    bool                   `json:"propertiesTruncated,omitempty"`
 	Applications map[string]string      `json:"applications,omitzero"`
 	Users        map[string]AdminObject `json:"users,omitzero"`
+
+	ListsTruncated bool `json:"listsTruncated,omitempty" doc:"whether the applications and users were omitted to limit the response; request the organization to get them"`
 	// Invited is true if the administrator whom the response describes has been invited to the
 	// organization but is not yet a member.
 	Invited bool `json:"invited,omitempty"`
@@ -105,7 +109,7 @@ func OrganizationObjectsByName(list []Membership, shallow bool) map[string]Organ
 	for i := range list {
 		o := NewOrganizationObject(list[i].Organization, false)
 		if !shallow {
-			o.Applications = ApplicationIDsByName(list[i].Applications)
+			o.Applications, o.ListsTruncated = ApplicationIDsByName(list[i].Applications), list[i].Truncated
 			if list[i].Members != nil {
 				o.Users = userMap(list[i].Members)
 			}
@@ -129,15 +133,18 @@ const maxSuperuserOrganizations = 10
 
 // OrganizationsOf returns the organizations to include in an administrator's profile. These are the
 // organizations that the administrator belongs to or, for the superuser, the newest organizations
-// in the cluster.
-func (d *Directory) OrganizationsOf(ctx context.Context, a *Account, members bool) ([]Membership, error) {
+// in the cluster. It also reports whether there are more.
+func (d *Directory) OrganizationsOf(ctx context.Context, a *Account, members bool) (list []Membership, more bool, err error) {
 	if !a.Superuser() {
-		return d.Memberships(ctx, a.ID, members, 10_000)
+		return d.Memberships(ctx, a.ID, members, MaxListedOrganizations)
 	}
-	var list []Membership
-	err := d.withView(ctx, entity.Management, func(v *storage.View) error {
-		rows := newListing(v, a.ID)
-		return scan(v, organizationsName, maxSuperuserOrganizations, func(e entity.Entity) error {
+	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
+		rows, scanned := newListing(v, a.ID), 0
+		return scan(v, organizationsName, maxSuperuserOrganizations+1, func(e entity.Entity) error {
+			if scanned++; scanned > maxSuperuserOrganizations {
+				more = true
+				return nil
+			}
 			m, err := readMembership(ctx, v, rows, e.ID, members)
 			if m != nil {
 				list = append(list, *m)
@@ -145,5 +152,5 @@ func (d *Directory) OrganizationsOf(ctx context.Context, a *Account, members boo
 			return err
 		})
 	})
-	return list, err
+	return list, more, err
 }

@@ -125,3 +125,52 @@ func TestCustomPropertiesAreLimitedInTotal(t *testing.T) {
 	enlarge(r, command.Organizations(), org.ID, "p:small", 10)
 	manage(r, 200, "PUT", "/orgs/acme", r.Admin, `{"properties":{"small":"x"}}`, "")
 }
+
+func TestTruncatedMembershipsAreMarked(t *testing.T) {
+	t.Parallel()
+	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
+	profile := manage(r, 200, "GET", "/users/me", r.Admin, "", "")
+	if strings.Contains(profile, "Truncated") {
+		t.Errorf("a complete profile is marked: %s", profile)
+	}
+	acme, err := r.Directory.Organization(t.Context(), "acme")
+	if err != nil {
+		t.Fatal(err)
+	}
+	owners, err := r.Directory.Members(t.Context(), acme.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	do := func(op command.Op) {
+		if _, err := cluster.Do(t.Context(), r.Node, command.Unrestricted(), entity.Management, op); err != nil {
+			t.Error(err)
+		}
+	}
+	// Each member counts as 10 entries, so about 5,000 memberships reach the limit.
+	const n = 72
+	var orgs, admins [n + 1]entity.ID
+	for i := range orgs {
+		name := fmt.Sprint("name", i)
+		orgs[i], admins[i] = entity.NewID(), entity.NewID()
+		do(command.CreateOrganization{
+			Name: name, Organization: command.NewEntity{ID: orgs[i], JSON: fmt.Appendf(nil, `{"name":%q}`, name)},
+			Owner: &command.NewEntity{ID: admins[i], JSON: fmt.Appendf(nil, `{"username":%q,"email":"%s@example.org"}`, name, name)},
+		})
+	}
+	var wg sync.WaitGroup
+	for _, org := range orgs {
+		wg.Go(func() {
+			for _, admin := range append(admins[1:n:n], owners[0].ID) {
+				do(command.SetMembership{Organization: org, Admin: admin, Member: true})
+			}
+		})
+	}
+	wg.Wait()
+	manage(r, 200, "GET", "/users/me", r.Admin, "", `"listsTruncated":true`)
+
+	signIn := fmt.Sprintf(`{"grant_type":"password","username":%q,"password":%q}`, apitest.SuperuserName, apitest.SuperuserPassword)
+	manage(r, 200, "POST", "/token", "", signIn, `"organizationsTruncated":true`)
+	if list, more, err := r.Directory.Memberships(t.Context(), admins[1], false, n); err != nil || len(list) != n || !more {
+		t.Errorf("got %d organizations, more = %t, error %v; want %d and more", len(list), more, err, n)
+	}
+}

@@ -19,7 +19,7 @@ import (
 // serveShowAdmin responds with an admin user, the user's organizations and an access token.
 func serveShowAdmin(c *accounts.Call) (*wire.Response, error) {
 	shallow := c.Req.Query("shallow") == "true"
-	list, err := c.Directory.OrganizationsOf(c.Req.Context(), c.Admin, !shallow)
+	list, more, err := c.Directory.OrganizationsOf(c.Req.Context(), c.Admin, !shallow)
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func serveShowAdmin(c *accounts.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	object.Organizations = directory.OrganizationObjectsByName(list, shallow)
+	object.Organizations, object.OrganizationsTruncated = directory.OrganizationObjectsByName(list, shallow), more
 	switch {
 	case c.Req.InSession(): // Omit the token, because the portal's session token must be sent only in its cookie.
 	case c.Req.Principal.Token != "":
@@ -281,31 +281,37 @@ func serveAdminPassword(c *accounts.Call) (*wire.Response, error) {
 // serveAdminOrganizations lists an admin user's organizations. Query parameters select deleted
 // organizations or pending invitations instead.
 func serveAdminOrganizations(c *accounts.Call) (*wire.Response, error) {
-	const action = "get user management"
-	respond := func(list []*directory.Organization, err error) (*wire.Response, error) {
-		names := make(map[string]string, len(list))
-		for _, o := range list {
-			names[o.Key()] = o.ID.String()
-		}
-		return wire.Management(action).Field("data", names), err
-	}
+	var (
+		list []*directory.Organization
+		more bool
+		err  error
+	)
 	switch invited, deleted := c.Req.Query("invited") == "true", c.Req.Query("deleted") == "true"; {
 	case invited && deleted:
-		return nil, accounts.BadRequest(`parameters "invited" and "deleted" cannot be combined`)
+		err = accounts.BadRequest(`parameters "invited" and "deleted" cannot be combined`)
 	case invited:
-		return respond(c.Directory.InvitedTo(c.Req.Context(), c.Admin))
+		list, err = c.Directory.InvitedTo(c.Req.Context(), c.Admin)
 	case deleted:
-		return respond(c.Directory.DeletedOrganizationsOf(c.Req.Context(), c.Admin.ID, 10_000))
+		list, more, err = c.Directory.DeletedOrganizationsOf(c.Req.Context(), c.Admin.ID, directory.MaxListedOrganizations)
+	default:
+		var memberships []directory.Membership
+		memberships, more, err = c.Directory.Memberships(c.Req.Context(), c.Admin.ID, false, directory.MaxListedOrganizations)
+		for i := range memberships {
+			list = append(list, memberships[i].Organization)
+		}
 	}
-	list, err := c.Directory.Memberships(c.Req.Context(), c.Admin.ID, false, 10_000)
 	if err != nil {
 		return nil, err
 	}
 	names := make(map[string]string, len(list))
-	for i := range list {
-		names[list[i].Organization.Key()] = list[i].Organization.ID.String()
+	for _, o := range list {
+		names[o.Key()] = o.ID.String()
 	}
-	return wire.Management(action).Field("data", names), nil
+	resp := wire.Management("get user management").Field("data", names)
+	if more {
+		resp.Field("organizationsTruncated", true)
+	}
+	return resp, nil
 }
 
 // MayCreateOrganization is like [accounts.Call.MayRegister], but also rate-limits attempts to

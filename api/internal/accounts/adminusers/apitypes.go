@@ -44,6 +44,11 @@ type organizationsParams struct {
 	Deleted bool `json:"deleted,omitempty" doc:"list deleted organizations instead"`
 }
 
+type organizationsResponse struct {
+	route.Result[map[string]string]
+	OrganizationsTruncated bool `json:"organizationsTruncated,omitempty" doc:"whether further organizations were omitted"`
+}
+
 // memberObject describes a member. For a non-member, it has only the identifier in the request.
 type memberObject struct {
 	*directory.AdminObject

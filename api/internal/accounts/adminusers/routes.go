@@ -29,7 +29,7 @@ func Routes(s *accounts.Accounts) []route.Route {
 		Pattern: "GET " + route.Admin + "/orgs", Handle: s.Handle(serveAdminOrganizations),
 		Allow: route.Self, Audit: route.NotAudited,
 		Doc:    "Lists the organizations of an administrator.",
-		Params: organizationsParams{}, Response: route.Result[map[string]string]{},
+		Params: organizationsParams{}, Response: organizationsResponse{},
 	}, {
 		Pattern: "PUT " + route.Admin + "/orgs/{org}", Handle: s.Handle(serveJoinOrganization),
 		Allow: route.Invited, Audit: "member.add", Flags: route.UserMayBeOutsider,

@@ -76,6 +76,8 @@ export function Home() {
 
 /** Links to the applications of an organization. */
 function ApplicationList({ organization }) {
+  if (organization.listsTruncated)
+    return html`<p class="quiet">Open the organization to see its applications.</p>`
   return html`<div class="link-list">${applications(organization).map(
     (app) => html`<a href="#/${segment(organization.name)}/${segment(app)}">
       <${Icon} name="box" />${app}
