@@ -14,6 +14,9 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
+// maxFileAttempts is the number of versions of a file that one request tries to read.
+const maxFileAttempts = 3
+
 // urlOptions holds the query parameters of a file URL that affect the response.
 type urlOptions struct {
 	thumb    string // thumbnail size; empty for the original file
@@ -64,7 +67,34 @@ func (f *Files) ServeURL(c *entities.Call, name string) (*wire.Response, error) 
 	if err != nil {
 		return nil, err
 	}
-	var file storedFile
+	// A file can be replaced after its entity has been read, especially while a thumbnail waits for
+	// memory. Reading the entity again also authorizes the new version, or rejects a signed URL.
+	var missing entity.ID
+	var notFound error
+	for range maxFileAttempts {
+		file, err := f.findByURL(c, name, o)
+		if err != nil {
+			return nil, err
+		}
+		if file.id == missing { // The file was not replaced, so its object is lost.
+			return nil, notFound
+		}
+		var resp *wire.Response
+		if o.thumb != "" {
+			resp, err = f.sendThumbnail(c.Req, file, o.size)
+		} else {
+			resp, err = f.store.send(c.Req, c.Req.App.Number, &file)
+		}
+		if !fault.Is(err, fault.EntityNotFound) {
+			return resp, err
+		}
+		missing, notFound = file.id, err
+	}
+	return nil, fault.New(fault.Overloaded, "file was replaced repeatedly while it was being read; retry later")
+}
+
+// findByURL authorizes the request for a file URL, and returns the current version of its file.
+func (f *Files) findByURL(c *entities.Call, name string, o urlOptions) (file storedFile, err error) {
 	find := func(v *storage.View, e *entity.Entity) (err error) {
 		if file, err = findFile(v, c.Req.App.Number, e); err != nil {
 			return err
@@ -79,14 +109,8 @@ func (f *Files) ServeURL(c *entities.Call, name string) (*wire.Response, error) 
 	} else {
 		err = c.ReadAuthorized(find)
 	}
-	if err != nil {
-		return nil, err
-	}
 	file.attachment, file.cacheControl = o.download, cacheControl
-	if o.thumb != "" {
-		return f.sendThumbnail(c.Req, file, o.size)
-	}
-	return f.store.send(c.Req, c.Req.App.Number, &file)
+	return file, err
 }
 
 // Routes documents file URLs, which are operations of the data route.

@@ -2,16 +2,21 @@ package resttest_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"image"
 	imagejpeg "image/jpeg"
+	"io"
 	"net/url"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/objects"
+	"github.com/trellisdb/trellis/storage/objects/objectstest"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -264,4 +269,63 @@ func TestFileMetadataCannotBeForged(t *testing.T) {
 		}
 		guest.OK("PUT", "/docs/d", `{"file-metadata.content-length":null,"file-metadata2.a":1}`)
 	})
+}
+
+// vanishingBucket is an object store whose objects are missing if a function reports so.
+type vanishingBucket struct {
+	assets.Bucket
+	vanishes func() bool
+}
+
+// Get implements assets.Objects.
+func (b vanishingBucket) Get(ctx context.Context, key string, offset, size int64) (io.ReadCloser, error) {
+	if b.vanishes() {
+		key += "-deleted"
+	}
+	return b.Bucket.Get(ctx, key, offset, size)
+}
+
+func TestThumbnailOfFileThatIsBeingReplaced(t *testing.T) {
+	t.Parallel()
+	bucket, err := objects.Open(objectstest.Start(t, "data").Config("data"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(bucket.Close)
+	beforeRead := make(chan func(), 3)
+	r := newClientWithOptions(t, apitest.Options{Config: func(c *server.Config) {
+		c.NewObjects, c.Objects = true, vanishingBucket{assets.Bucket{Client: bucket}, func() bool {
+			select {
+			case run := <-beforeRead:
+				run()
+				return true
+			default:
+				return false
+			}
+		}}
+	}})
+	r.as(r.Admin).OK("PUT", "/pics/_settings", `{"thumbnails":["20x20f"]}`)
+	upload := func(width, height int) {
+		file := photo(t, width, height)
+		file.content = append(file.content, make([]byte, 300<<10)...) // Small files stay in the cluster.
+		r.upload("PUT", "/pics/p", file)
+	}
+	replace := func() { upload(30, 60) }
+	const path = "/pics/p/_file?thumb=20x20f"
+
+	upload(60, 30)
+	beforeRead <- replace
+	r.wantThumbnail(path, 10, 20)
+
+	replace()
+	beforeRead <- replace
+	r.wantStatus(404, r.sign("pics", "entity=p&thumb=20x20f")[0].Path)
+
+	beforeRead <- func() {} // The object is lost.
+	r.wantStatus(404, path)
+
+	for range cap(beforeRead) {
+		beforeRead <- replace
+	}
+	r.wantStatus(503, path)
 }
