@@ -224,6 +224,19 @@ func TestBrowserPortalDesignKeepsSettings(t *testing.T) {
 	d.write("Settings", `{"unique":[["price"]]}`)
 	d.save()
 	d.expect("items", `{"unique":[["price"]]}`)
+
+	// The schema of users must omit status properties, and allow the picture that a sign-up adds.
+	admin.OK("PUT", "/users/_settings", `{"public":["activated"]}`)
+	d.open("#" + s.App + "/design/users")
+	d.see(`//button[@title="Edit activated"]`)
+	d.addProperty("name", "string", "maxLength", "5")
+	d.tap("[name=closed]")
+	d.click("Rules")
+	d.fill("[name=guestBytes]", "2000")
+	d.save()
+	d.expect("users", `{"guestBytes":2000,"public":["activated"],"schema":{"type":"object","additionalProperties":false,
+		"properties":{"name":{"type":"string","maxLength":5},"picture":{}}}}`)
+	admin.OK("POST", "/users", `{"username":"ann","email":"ann@example.org","name":"Ann"}`)
 	for _, complaint := range d.takeComplaints() {
 		if !strings.Contains(complaint, "412") {
 			t.Errorf("browser console error: %s", complaint)

@@ -3,7 +3,7 @@
 // The server stores a property's definition in several settings, such as schema, defaults and
 // references. readProperty collects those parts, and writeProperty distributes them again.
 
-import { stringify } from './api.js'
+import { isBuiltIn, stringify } from './api.js'
 
 export const ruleNames = ['read', 'create', 'update', 'delete']
 export const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata']
@@ -17,6 +17,12 @@ const maps = ['references', 'sequences', 'stamp', 'defaults']
 /** Reports whether a collection can have rules and stamps. */
 export const supportsRules = (name) =>
   !/^(roles|events|notifications|notifiers|receipts)$/.test(name)
+
+/** Reports whether a collection's schema can describe a property. The server manages account status. */
+export const supportsType = (collection, name = '') =>
+  collection === 'users'
+    ? !/^(activated|confirmed|deactivated|disabled|proven)$/i.test(name.trim())
+    : !isBuiltIn(collection)
 
 export const isObject = (value) =>
   !!value && typeof value === 'object' && !Array.isArray(value) && !JSON.isRawJSON?.(value)

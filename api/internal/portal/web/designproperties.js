@@ -1,6 +1,6 @@
 // The designer's list of properties.
 
-import { isBuiltIn, stringify } from './api.js'
+import { stringify } from './api.js'
 import { html, useState, Badge, Card, Empty, Icon } from './ui.js'
 import { Check, IconButton, Problem } from './designfields.js'
 import { PropertyForm } from './designproperty.js'
@@ -11,6 +11,7 @@ import {
   propertyNames,
   protectionOf,
   readProperty,
+  supportsType,
   typeOf,
   types,
   usesOf,
@@ -21,15 +22,17 @@ import {
 export function Properties({ collection, config, settings, stored, sample, change, problem }) {
   const [editing, setEditing] = useState()
   const names = propertyNames(settings)
-  const builtIn = isBuiltIn(collection)
+  const isUsers = collection === 'users'
   const undeclared = Object.keys(sample).filter((name) => !hasName(names, name))
   const add = (name, value) => {
     const type = Array.isArray(value) ? 'array' : JSON.isRawJSON?.(value) ? 'number' : typeof value
     setEditing({ name, schema: types[type].schema })
   }
-  const description = builtIn
-    ? 'Set defaults, protection and visibility. Built-in collections do not have types.'
-    : 'Every write is validated against these properties. The server adds uuid, type, created and modified.'
+  const description = isUsers
+    ? 'Sign-ups and changes of a profile are validated against these properties. Status properties, such as activated, do not have types.'
+    : supportsType(collection)
+      ? 'Every write is validated against these properties. The server adds uuid, type, created and modified.'
+      : 'Set defaults, protection and visibility. This collection does not have types.'
   return html`<${Card} title="Properties" description=${description}
       actions=${html`<button onClick=${() => add('', '')}><${Icon} name="plus" />Add property</button>`}>
     ${
@@ -54,8 +57,9 @@ export function Properties({ collection, config, settings, stored, sample, chang
     ${
       settings.schema &&
       html`<${Check} label="Reject properties that are not listed here" name="closed"
+      hint=${isUsers && 'Sign-ups need picture, which the server sets, and a property for each sign-in provider.'}
       checked=${settings.schema.additionalProperties === false}
-      change=${(closed) => change(withClosedSchema(settings, closed))} />`
+      change=${(closed) => change(withClosedSchema(collection, settings, closed))} />`
     }
     ${
       editing &&
@@ -66,10 +70,11 @@ export function Properties({ collection, config, settings, stored, sample, chang
 }
 
 /** Sets additionalProperties. A closed schema must also declare references and untyped properties. */
-function withClosedSchema(settings, closed) {
-  for (const name of closed ? propertyNames(settings) : []) {
+function withClosedSchema(collection, settings, closed) {
+  const addedOnSignUp = collection === 'users' ? ['picture'] : []
+  for (const name of closed ? [...propertyNames(settings), ...addedOnSignUp] : []) {
     const property = readProperty(settings, name)
-    if (!property.hidden && !property.sequences)
+    if (supportsType(collection, name) && !property.hidden && !property.sequences)
       settings = writeProperty(settings, { ...property, schema: property.schema ?? {} })
   }
   return {

@@ -13,6 +13,7 @@ import {
   propertyNames,
   protectionOf,
   referencesTo,
+  supportsType,
   systemProperties,
   toggle,
   typeOf,
@@ -40,7 +41,10 @@ export function PropertyForm({ collection, config, settings, initial, isSaved, c
   const exists = hasName(propertyNames(settings), initial.name)
   const others = writeProperty(settings, { name: initial.name })
   const type = typeOf(property)
-  const typed = !isBuiltIn(collection) && !property.hidden
+  const typed = supportsType(collection, property.name) && !property.hidden
+  const offered = isBuiltIn(collection)
+    ? patch(types, { reference: undefined, sequence: undefined })
+    : types
   const setType = (next) =>
     next !== type &&
     set({
@@ -66,7 +70,7 @@ export function PropertyForm({ collection, config, settings, initial, isSaved, c
       ${
         typed &&
         html`
-        <${Tiles} label="Type" options=${types} value=${type} change=${setType} />
+        <${Tiles} label="Type" options=${offered} value=${type} change=${setType} />
         ${
           type === 'reference' &&
           html`<${Reference} config=${config} settings=${others}
@@ -95,7 +99,7 @@ export function PropertyForm({ collection, config, settings, initial, isSaved, c
       }
       ${
         property.hidden &&
-        !isBuiltIn(collection) &&
+        supportsType(collection, property.name) &&
         html`<p class="notice">
         A hidden property has no type or constraints, because validation errors could reveal its value.</p>`
       }

@@ -98,6 +98,13 @@ export function Rules({
       hint="Comma-separated, and shared by all collections. The roles admin and member always exist."
       value=${teams.roles} change=${(roles) => edit({ teams: patch(teams, { roles }) })} />`
     }
+    ${
+      /^(users|devices)$/.test(collection) &&
+      html`<${Input} kind="number" label="Size limit for guests, in bytes" name="guestBytes" min="1" step="1"
+      placeholder=${config.access === 'owner' ? '16384' : 'No limit'}
+      hint="The maximum size of an entity and its file that a guest or an anonymous user writes."
+      value=${settings.guestBytes} change=${(guestBytes) => edit({ settings: patch(settings, { guestBytes }) })} />`
+    }
   <//>
   <${Card} title="Test as user" description="Simulates a request with the rules above, including unsaved changes. Nothing is written.">
     ${base.guestRead !== design.guestRead && html`<p class="notice">The test uses the saved permissions. Your change to the permission of guests applies only after you save it.</p>`}
