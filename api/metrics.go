@@ -65,6 +65,20 @@ func (m *serverMetrics) timings(method, route string) *wire.Timings {
 
 func statusClass(class int) string { return strconv.Itoa(class) + "xx" }
 
+// exportPools registers the metrics of the server's pools.
+func (s *Server) exportPools(reg prometheus.Registerer) {
+	s.open.Export(reg, "connections")
+	s.forwarding.Export(reg, "forwarded_requests")
+	s.heads.Export(reg, "request_head_bytes")
+	s.http2.windows.Export(reg, "http2_window_bytes")
+	s.http2.backlogs.Export(reg, "http2_backlog")
+	s.http2.rejected.Export(reg, "http2_rejected_streams")
+	s.limits.Bodies.Export(reg, "body_bytes")
+	s.limits.Responses.Export(reg, "response_bytes")
+	s.limits.Streams.Export(reg, "streams")
+	s.limits.Processing.Export(reg, "body_processing_bytes", 1)
+}
+
 // collect reports the metrics that are read from the server's state at each scrape.
 func (s *Server) collect(out metrics.Scrape) {
 	out.Gauge("trellis_http_connections", "Open API connections. An HTTP/2 connection with several requests in progress counts once for each.", float64(s.open.Used()))

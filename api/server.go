@@ -142,6 +142,7 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 		Logger:                       connLogger{s.log},
 	}
 	metrics.OnScrape(cfg.Metrics, s.collect)
+	s.exportPools(cfg.Metrics)
 	return s, nil
 }
 

@@ -154,6 +154,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 func (s *Server) start(ctx context.Context) (err error) {
 	cfg, reg := &s.cfg, s.registry
 	cfg.API.Metrics, cfg.Node.Metrics, cfg.RequestCounter.Metrics, cfg.Query.Metrics, cfg.Push.Metrics = reg, reg, reg, reg, reg
+	cfg.Transfer.Metrics = reg
 	var started atomic.Pointer[node.Node]
 	var overload fairshare.Overload
 	cfg.API.Urgent = func() bool {
@@ -179,6 +180,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	cfg.Node.HTTPAddr, cfg.Node.Log = s.Addr().String(), cfg.Log
 	s.ReadMemory = readbudget.NewPool(cfg.ReadBytes)
 	s.ReadMemory.SuspendWhile(cfg.API.LowMemory)
+	s.ReadMemory.Export(reg)
 	cfg.Node.ReadBudgets = s.ReadMemory
 	cfg.Node.WriteScheduler = newWriteScheduler(&cfg.Node, cfg.API.Connections)
 	if s.Node, err = node.Start(ctx, cfg.Node); err != nil {
@@ -225,7 +227,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
 	scheduler := newQueryScheduler(cfg.API.Connections + cfg.API.Streams)
 	scheduler.queue.GiveWayTo(cfg.API.Urgent)
-	s.QueryMemory = fairshare.NewPoolWithMinShare(cfg.QueryBytes, minQueryShare)
+	s.QueryMemory = fairshare.NewPoolWithMinShare(cfg.QueryBytes, minQueryShare).Export(reg, "query_bytes")
 	s.QueryMemory.SuspendWhile(cfg.API.LowMemory)
 	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.QueryMemory}
 	cfg.Query.Log = cfg.Log.With("part", "query")
@@ -247,7 +249,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.webhooks = webhooks.New(webhooks.Parts{
 		Cluster: s.Node, Directory: s.Directory, Feeds: s.changes, Sender: s.sender,
 		Key: s.Node.Cluster().Key, Keep: cfg.Changes.Retention, LowMemory: cfg.API.LowMemory,
-		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
+		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff, Metrics: reg,
 	})
 	s.Recipients = notifications.NewRecipients(queries)
 	pushes, err := s.startPush()

@@ -50,7 +50,7 @@ func checkMonitoredMetricsExist(t *testing.T, exposed string) {
 	lazy := []string{"trellis_application_used_bytes", "trellis_application_requests_total", "trellis_read_index_duration_seconds", "trellis_peer_connections_rejected_total", "trellis_push_sent_total", "trellis_push_retries_total", "trellis_push_failed_total", "trellis_certificate_expires_timestamp_seconds", "trellis_certificate_order_failures", "trellis_certificate_renewal_timestamp_seconds"}
 	// These metrics exist only if an object store is configured.
 	lazy = append(lazy, "trellis_tombstones_written_total", "trellis_tombstones_expired_total", "trellis_files_moved_bytes_total")
-	lazy = append(lazy, "trellis_application_quota_used_ratio") // only if a quota is set
+	lazy = append(lazy, "trellis_application_quota_used_ratio", "trellis_application_allowance_used_ratio") // only if a quota is set
 	known, err := os.ReadFile("../../api/internal/resttest/testdata/metrics.golden")
 	if err != nil {
 		t.Fatal(err)

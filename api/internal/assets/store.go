@@ -92,6 +92,7 @@ type Store struct {
 // be nil.
 func New(cluster Cluster, spool *Spool, reg prometheus.Registerer) *Store {
 	metrics.GaugeFunc(reg, "trellis_uploads_spooled_bytes", "Bytes of uploads that are being received or waiting to be stored. Near the --uploads-mb limit, further uploads are rejected with status 503.", spool.Used)
+	spool.capacity.Export(reg, "upload_spool_bytes")
 	return &Store{
 		cluster: cluster, spool: spool, slots: fairshare.NewQueue(storing, maxQueuedUploads),
 

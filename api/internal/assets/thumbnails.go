@@ -97,6 +97,8 @@ func newThumbnailer(store *Store, cfg ThumbnailConfig, reg prometheus.Registerer
 			"Total number of requests for thumbnails, by result: cached, created, rejected (the file is not a supported image or is too large) or failed (for example, because of overload).", "result"),
 		duration: metrics.NewTimer(metrics.Durations(reg, "trellis_thumbnails_create_seconds", "Time to decode, scale and encode an image, including waits for a CPU.")),
 	}
+	t.files.queue.Export(reg, "thumbnail_file_bytes", 1)
+	t.pixels.queue.Export(reg, "thumbnail_pixel_bytes", 1)
 	for _, result := range []string{"cached", "created", "rejected", "failed"} {
 		t.requests.WithLabelValues(result)
 	}

@@ -166,6 +166,8 @@ func New(cfg Config, parts Parts) *Handlers {
 	}
 	metrics.GaugeFunc(parts.Metrics, "trellis_changes_message_bytes", "Memory reserved for messages of live queries and webhooks that are being built or sent.", h.messages.Used)
 	metrics.GaugeFunc(parts.Metrics, "trellis_changes_condition_bytes", "Memory reserved for large conditions of live queries and webhooks.", h.conditions.Used)
+	h.messages.Export(parts.Metrics, "change_message_bytes")
+	h.conditions.Export(parts.Metrics, "change_condition_bytes")
 	h.authorizing.SetClientLimit(fairshare.NumCPU)
 	h.Log = h.Log.With("part", "changes")
 	h.ctx, h.stop = context.WithCancel(entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}))

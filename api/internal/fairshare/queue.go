@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/storage/entity"
@@ -23,9 +24,11 @@ import (
 // A Queue is safe for concurrent use.
 type Queue struct {
 	waiting *Pool
-	urgent  func() bool // set by GiveWayTo; may be nil
+	urgent  func() bool  // set by GiveWayTo; may be nil
+	denials atomic.Int64 // calls of Enter that returned false
 
 	mu          sync.Mutex
+	size        int // total number of slots
 	clientLimit int // maximum number of slots per client, which a single large job may exceed
 	free        int // number of free slots; negative if the last job took more slots than were free
 	inUse       map[Client]int
@@ -64,7 +67,7 @@ type waiter struct {
 // NewQueue returns a queue with the given number of slots and the given maximum number of waiters.
 func NewQueue(size, waiting int) *Queue {
 	return &Queue{
-		waiting: NewPool(int64(waiting)), clientLimit: size, free: size, inUse: map[Client]int{}, queues: map[Client]*clientQueue{},
+		waiting: NewPool(int64(waiting)), size: size, clientLimit: size, free: size, inUse: map[Client]int{}, queues: map[Client]*clientQueue{},
 		paused: map[Client]int64{}, byAddress: map[Client]int64{}, byApp: map[entity.AppID]int64{},
 	}
 }
@@ -92,7 +95,7 @@ func (q *Queue) SetStrictLimits(client, address int) {
 // AddShortSlots before the queue is used.
 func (q *Queue) AddShortSlots(n int) {
 	q.shortSlots, q.longSlots, q.long = n, q.free, map[Client]bool{}
-	q.free += n
+	q.size, q.free = q.size+n, q.free+n
 }
 
 func (q *Queue) hasLongJobs(h Client) bool {
@@ -135,6 +138,7 @@ func (q *Queue) Enter(ctx context.Context, h Client, slots int) bool {
 	}
 	if !q.waiting.Take(h, 1) {
 		q.mu.Unlock()
+		q.denials.Add(1)
 		return false
 	}
 	defer q.waiting.Release(h, 1)
@@ -153,6 +157,7 @@ func (q *Queue) Enter(ctx context.Context, h Client, slots int) bool {
 	}
 	for q.free > 0 && q.next() { // The canceled waiter may have been blocking a smaller request from the same client.
 	}
+	q.denials.Add(1)
 	return false
 }
 

@@ -18,6 +18,7 @@ import (
 	"net/netip"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/storage/backoff"
@@ -99,6 +100,7 @@ type Pool struct {
 	minShare int64 // total usage up to which Take ignores the shares; see NewPoolWithMinShare
 
 	suspended func() bool // set by SuspendWhile; may be nil
+	denials   atomic.Int64
 
 	mu     sync.Mutex
 	used   int64
@@ -162,12 +164,14 @@ func (p *Pool) isSuspended() bool { return p.suspended != nil && p.suspended() }
 
 func (p *Pool) take(h Client, n, factor, minShare int64) bool {
 	if p.isSuspended() {
+		p.denials.Add(1)
 		return false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	left := p.size - p.used - n
 	if left < 0 || h != (Client{}) && p.used+n > minShare && factor*p.load(h, n) > left {
+		p.denials.Add(1)
 		return false
 	}
 	p.add(h, n)

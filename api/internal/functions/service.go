@@ -148,10 +148,11 @@ func New(config Config, parts Parts) (*Service, error) {
 		egress: egress.NewClient(outbound, egress.ClientOptions{Guarded: true, Connections: 256}), stopping: stopping, stopActions: stopActions,
 		fetches: metrics.CounterVec(parts.Metrics, "trellis_functions_fetches_total", "Outbound requests of functions by outcome: ok, failed or blocked.", "outcome"),
 
-		parts: parts, config: config, library: library, engine: engine, actionArgs: fairshare.NewPool(config.Memory / 4),
+		parts: parts, config: config, library: library, engine: engine,
+		actionArgs: fairshare.NewPool(config.Memory/4).Export(parts.Metrics, "action_argument_bytes"),
 		programs:   programs{engine: engine, byApp: map[entity.AppID]*deployed{}},
 		logs:       logs{engine: engine, limit: config.Memory / 4, orgLimit: config.Memory / 16, orgs: map[entity.ID]*orgLog{}},
-		hookValues: fairshare.NewPool(max(hookValueBytes, config.Memory/4)),
+		hookValues: fairshare.NewPool(max(hookValueBytes, config.Memory/4)).Export(parts.Metrics, "hook_value_bytes"),
 		converting: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32),
 		masking:    fairshare.NewQueue(maskingSlots, math.MaxInt32),
 		runner:     newRunner(parts.Metrics),

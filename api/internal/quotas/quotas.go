@@ -59,13 +59,19 @@ type allowance struct {
 	Used  uint64 `json:"used" doc:"bytes in use; for outcomes and journals, only those of the newer half"`
 }
 
-// readAllowances returns the allowances of an application that has a quota, by name.
-func readAllowances(v *storage.View, app entity.AppID, quota int64) (map[string]allowance, error) {
+// UsedAllowances returns the bytes that an application with a quota uses of each allowance.
+func UsedAllowances(v *storage.View, app entity.AppID) (map[tables.Allowance]uint64, error) {
 	details, _, err := tables.DetailsHead.In(app).Get(v)
 	used := map[tables.Allowance]uint64{tables.OutcomeBytes: details.Bytes}
 	err = errors.Join(err,
 		tables.Each(v, tables.ResponseShards.In(app), func(_ byte, shard entity.ResponseTable) { used[tables.IdempotencyBytes] += shard.Bytes }),
 		tables.Each(v, tables.AllowanceUsage.In(app), func(a byte, n int64) { used[tables.Allowance(a)] = uint64(max(n, 0)) }))
+	return used, err
+}
+
+// readAllowances returns the allowances of an application that has a quota, by name.
+func readAllowances(v *storage.View, app entity.AppID, quota int64) (map[string]allowance, error) {
+	used, err := UsedAllowances(v, app)
 	all := map[string]allowance{}
 	for a := tables.OutcomeBytes; a <= tables.LastAllowance; a++ {
 		all[a.String()] = allowance{Bytes: a.Limit(quota), Used: used[a]}

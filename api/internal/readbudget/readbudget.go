@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/storage"
@@ -47,6 +49,9 @@ func NewPool(size int64) *Pool { return &Pool{fairshare.NewPoolWithMinShare(size
 
 // SuspendWhile denies new charges while condition returns true. Call it before the pool is used.
 func (p *Pool) SuspendWhile(condition func() bool) { p.bytes.SuspendWhile(condition) }
+
+// Export registers the pool's metrics with reg.
+func (p *Pool) Export(reg prometheus.Registerer) { p.bytes.Export(reg, "read_bytes") }
 
 // Used returns the number of bytes that are charged.
 func (p *Pool) Used() int64 { return p.bytes.Used() }

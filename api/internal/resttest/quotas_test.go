@@ -141,6 +141,8 @@ func TestApplicationQuota(t *testing.T) {
 	waitForJob(sandboxManagement+"/imports", `{"collection":"items","format":"csv","size":4}`, "n\n1\n", "storage quota")
 	if text, err := c.Metrics(); err != nil || !strings.Contains(text, `trellis_application_quota_used_ratio{application="acme/sandbox"} 1.00`) {
 		t.Errorf("the metrics lack the application: %v", err)
+	} else if !strings.Contains(text, `trellis_application_allowance_used_ratio{allowance="permissions",application="acme/sandbox"} `) {
+		t.Error("the metrics lack the application's allowances")
 	}
 
 	c.OK("DELETE", "/items/box", "")

@@ -2,6 +2,7 @@ package resttest_test
 
 import (
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ import (
 // conditionalMetrics lists the metrics that appear only with backups, TLS, clustering, push
 // deliveries, quotas or an object store.
 var conditionalMetrics = []string{
+	"trellis_application_allowance_used_ratio",
 	"trellis_application_quota_used_ratio",
 	"trellis_archive_dropped_bytes_total",
 	"trellis_archive_failures_total",
@@ -97,6 +99,27 @@ func TestMetricsMatchGoldenFiles(t *testing.T) {
 				t.Errorf("%s has a series without observations: %v", name, m.GetLabel())
 			}
 		}
+	}
+}
+
+func TestPoolsAreDocumented(t *testing.T) {
+	t.Parallel()
+	text, err := apitest.NewWorldWith(t, apitest.Options{Direct: true}).Metrics()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var exported, documented []string
+	for _, m := range regexp.MustCompile(`(?m)^trellis_pool_size\{pool="(\w+)"\} [1-9]`).FindAllStringSubmatch(text, -1) {
+		exported = append(exported, m[1])
+	}
+	page := strings.Join(readLines(t, "../../../docs/operations/monitoring.md"), "\n")
+	_, table, _ := strings.Cut(page, "| Pool | Resource |")
+	table, _, _ = strings.Cut(table, "\n\n")
+	for _, m := range regexp.MustCompile("`(\\w+)`").FindAllStringSubmatch(table, -1) {
+		documented = append(documented, m[1])
+	}
+	if slices.Sort(documented); len(exported) == 0 || !slices.Equal(exported, documented) {
+		t.Errorf("exported pools are %q, but monitoring.md lists %q", exported, documented)
 	}
 }
 

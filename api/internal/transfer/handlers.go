@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
@@ -72,6 +74,8 @@ type Config struct {
 	// buffers a file or a row. One organization may use at most half. The worker pool does not limit
 	// them, because they give up their slot while they wait for an object store.
 	MaxSteps int
+
+	Metrics prometheus.Registerer // may be nil
 }
 
 // DefaultConfig returns the default configuration, which has no object store.
@@ -101,7 +105,9 @@ type Handlers struct {
 // New returns the export and import handlers.
 func New(cfg Config, cluster Cluster, dir Directory, data Data, apps Settings, engine *query.Engine, schemas *validation.Validator) *Handlers {
 	return &Handlers{
-		exportSlots: fairshare.NewPool(int64(cfg.MaxExports)), stepSlots: fairshare.NewPool(int64(cfg.MaxSteps)),
+		exportSlots: fairshare.NewPool(int64(cfg.MaxExports)).Export(cfg.Metrics, "streamed_exports"),
+		stepSlots:   fairshare.NewPool(int64(cfg.MaxSteps)).Export(cfg.Metrics, "transfer_steps"),
+
 		cfg: cfg, cluster: cluster, dir: dir, data: data, apps: apps, engine: engine, schemas: schemas,
 	}
 }

@@ -101,8 +101,8 @@ func (v *Validator) GiveWayTo(urgent func() bool) { v.cpu.GiveWayTo(urgent) }
 func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
 	shortTotal, longTotal := cfg.WorkingBytes/4, cfg.WorkingBytes/4*3
 	v := &Validator{
-		short:       fairshare.NewQueue(shortTotal/memoryUnit, maxWaiting),
-		long:        fairshare.NewQueue(longTotal/memoryUnit, maxWaiting),
+		short:       fairshare.NewQueue(shortTotal/memoryUnit, maxWaiting).Export(reg, "schema_short_bytes", memoryUnit),
+		long:        fairshare.NewQueue(longTotal/memoryUnit, maxWaiting).Export(reg, "schema_long_bytes", memoryUnit),
 		cpu:         fairshare.NewQueue(max(1, fairshare.NumCPU/2), maxWaiting),
 		compiling:   fairshare.NewQueue(1, maxWaiting),
 		entitySteps: maxEntitySteps,

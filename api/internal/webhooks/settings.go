@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/changes"
 	"github.com/trellisdb/trellis/api/internal/cluster"
@@ -56,6 +58,8 @@ type Parts struct {
 	Backoff    time.Duration // initial retry delay, which doubles after each failure
 	MaxBackoff time.Duration
 	LowMemory  func() bool // reports whether the heap is almost full; deliveries then take turns
+
+	Metrics prometheus.Registerer // may be nil
 }
 
 // Service manages and delivers the webhooks of all applications. It is safe for concurrent use.
@@ -74,6 +78,7 @@ type Service struct {
 // New creates a Service. A Service does not need to be closed.
 func New(parts Parts) *Service {
 	s := &Service{Parts: parts, key: auth.DeriveKey(parts.Key, "webhook"), refresh: min(10*time.Minute, parts.Keep/4), delivering: fairshare.NewPool(maxConcurrentDeliveries)}
+	s.delivering.Export(parts.Metrics, "webhook_deliveries")
 	s.mu.waits = map[entity.AppID][]*idleWaiter{}
 	return s
 }

@@ -82,6 +82,7 @@ func New(config Config) (*Engine, error) {
 	); err != nil {
 		return nil, fmt.Errorf("register function metrics: %w", err)
 	}
+	e.pool.Export(config.Metrics, "function_bytes")
 	return e, nil
 }
 

@@ -1,0 +1,34 @@
+package fairshare
+
+import (
+	"maps"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+func TestExportReportsUsageAndDenials(t *testing.T) {
+	reg := prometheus.NewRegistry()
+	p, q := NewPool(10).Export(reg, "p"), NewQueue(2, 0).Export(reg, "q", 100)
+	p.Take(Client{}, 4)
+	p.Take(Client{}, 7)
+	q.Enter(t.Context(), Client{}, 3)
+	q.Enter(t.Context(), Client{}, 1)
+	families, err := reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]float64{}
+	for _, f := range families {
+		for _, m := range f.GetMetric() {
+			got[m.GetLabel()[0].GetValue()+" "+f.GetName()] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
+		}
+	}
+	want := map[string]float64{
+		"p trellis_pool_size": 10, "p trellis_pool_used": 4, "p trellis_pool_denials_total": 1,
+		"q trellis_pool_size": 200, "q trellis_pool_used": 300, "q trellis_pool_denials_total": 1,
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
