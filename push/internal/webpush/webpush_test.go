@@ -1,6 +1,7 @@
 package webpush_test
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -91,8 +92,10 @@ func TestSuite(t *testing.T) {
 			return r.subscribe("flaky")
 		},
 		Hanging: func() (string, <-chan struct{}) {
-			r.service.Always("hangs", providertest.Response{Hang: true})
-			return r.subscribe("hangs"), r.service.Arrived("hangs")
+			// A request of an earlier subtest can arrive late, and must still find its own keys.
+			device := "hangs-" + rand.Text()
+			r.service.Always(device, providertest.Response{Hang: true})
+			return r.subscribe(device), r.service.Arrived(device)
 		},
 		Echoing: func() string {
 			r.service.Always("echo", providertest.Response{Status: 400, Echo: true})
