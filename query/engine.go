@@ -171,6 +171,7 @@ func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, res
 	// The meter charges the search's reads, because a search must not wait in its CPU slot.
 	s := &search{cfg: &e.cfg, tune: &e.tune, view: v.Prepaid(), req: &reqCopy}
 	s.meter = meter{ctx: ctx, app: req.App, scheduler: e.cfg.Scheduler, memory: e.cfg.Memory, limit: e.cfg.MaxKeys - req.Spent, reserved: reserved}
+	s.meter.yieldTime = e.tune.yieldTime
 	defer s.meter.release()
 	if e.cfg.Scheduler != nil {
 		if err := e.cfg.Scheduler.Enter(ctx, req.App); err != nil {

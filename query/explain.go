@@ -38,12 +38,18 @@ func filtered(from *Plan, needed bool) *Plan {
 
 // estimate counts the keys that have the given prefix, up to maxEstimate.
 func (s *search) estimate(prefix []byte) (n int) {
+	if s.err != nil {
+		return 0
+	}
 	it, err := s.view.Scan(prefix, keys.Successor(prefix))
 	if err != nil {
 		return 0
 	}
 	for ok := it.First(); ok && n < maxEstimate; ok = it.Next() {
 		n++
+	}
+	if it.Skipped() >= checkEvery { // An estimate does not count toward the limit on examined keys.
+		s.fail(s.meter.yield())
 	}
 	s.fail(it.Close())
 	return n

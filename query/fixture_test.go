@@ -71,7 +71,9 @@ type link struct {
 func newFixture(t testing.TB) *fixture {
 	cfg := DefaultConfig()
 	cfg.CursorKey = cursor.Key{7}
-	return &fixture{t: t, state: storagetest.Open(t, storagetest.NewDisk()).State(), engine: New(cfg), kinds: map[entity.CollectionID]*testCollection{}}
+	engine := New(cfg)
+	engine.tune.yieldTime = 0 // Yields must not depend on the speed of the machine.
+	return &fixture{t: t, state: storagetest.Open(t, storagetest.NewDisk()).State(), engine: engine, kinds: map[entity.CollectionID]*testCollection{}}
 }
 
 func (w *fixture) addCollection(name, typ string) *testCollection {

@@ -27,6 +27,8 @@ const (
 	// yieldBytes is the number of bytes of entity data that a search reads before it yields to
 	// other queries.
 	yieldBytes = 64 << 10
+	// clockEvery is the number of calls of [meter.add] between readings of the clock.
+	clockEvery = 8
 )
 
 // These constants are used for memory accounting. All sizes are in bytes.
@@ -82,8 +84,11 @@ type meter struct {
 	memory    Memory    // shares working memory between queries; may be nil
 	examined  int
 	limit     int
-	check     int // number of examined keys at which the search next yields to other queries
-	bytes     int // entity bytes read since the last yield
+	check     int           // number of examined keys at which the search next yields to other queries
+	bytes     int           // entity bytes read since the last yield
+	calls     int           // number of calls of add
+	resumed   time.Time     // time of the last yield, or of the first call of add
+	yieldTime time.Duration // see [tuning]
 
 	// restricted is set if a read rule can hide entities from the viewer. Errors must not reveal
 	// hidden entities, so a restricted search has a deadline instead of a key limit; see
@@ -133,7 +138,9 @@ func (m *meter) yield() error {
 		m.scheduler.Yield(m.ctx, m.app)
 	}
 	runtime.Gosched()
-	return m.checkpoint()
+	err := m.checkpoint()
+	m.resumed = time.Now()
+	return err
 }
 
 // checkpoint checks the deadline, and lets competing plans run.
@@ -153,6 +160,9 @@ func (m *meter) checkpoint() error {
 // add accounts for n more examined keys.
 func (m *meter) add(n int) error {
 	m.examined += n
+	if m.calls++; m.calls%clockEvery == 1 && m.yieldTime > 0 && m.isOverdue() {
+		return m.Pause(0)
+	}
 	if m.examined < m.check {
 		return nil
 	}
@@ -162,6 +172,16 @@ func (m *meter) add(n int) error {
 		return m.checkpoint()
 	}
 	return m.Pause(0)
+}
+
+// isOverdue reports whether the search has run for yieldTime without yielding. This catches storage
+// work that is not counted, such as slow disk reads and the merging of a value's updates.
+func (m *meter) isOverdue() bool {
+	if m.resumed.IsZero() {
+		m.resumed = time.Now()
+		return false
+	}
+	return time.Since(m.resumed) >= m.yieldTime
 }
 
 // Pause implements [Meter].

@@ -2,6 +2,7 @@ package query
 
 import (
 	"slices"
+	"time"
 
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -23,10 +24,16 @@ type tuning struct {
 	// several query plans run in alternation. baseSlice applies to the base plan, and rivalSlice
 	// applies to each plan that competes with it; see restricted.go.
 	baseSlice, rivalSlice int
+	// yieldTime is the time after which a search yields even if it has counted little work. It is
+	// long, so that short queries rarely reach it on overloaded CPUs. Zero disables the check.
+	yieldTime time.Duration
 }
 
 func defaultTuning() tuning {
-	return tuning{probe: 128, trial: 64, streams: 32, walkFactor: 1, maxUnindexed: 1000, minUUIDWalk: 10_000, baseSlice: checkEvery, rivalSlice: checkEvery}
+	return tuning{
+		probe: 128, trial: 64, streams: 32, walkFactor: 1, maxUnindexed: 1000, minUUIDWalk: 10_000,
+		baseSlice: checkEvery, rivalSlice: checkEvery, yieldTime: 100 * time.Millisecond,
+	}
 }
 
 // planner chooses indexes for a query over one collection and executes the query.

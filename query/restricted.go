@@ -294,7 +294,7 @@ func (p *planner) newRival(name string) *rival {
 	own.matcher, own.readable, own.cached = nil, nil, 0
 	s := &search{cfg: base.cfg, tune: base.tune, view: base.view, req: base.req, order: base.order, after: base.after, caller: base.caller}
 	s.parts = map[entity.CollectionID]*collectionState{p.c.c: &own}
-	s.meter = meter{ctx: base.meter.ctx, app: base.meter.app, scheduler: base.meter.scheduler, memory: base.meter.memory}
+	s.meter = meter{ctx: base.meter.ctx, app: base.meter.app, scheduler: base.meter.scheduler, memory: base.meter.memory, yieldTime: base.meter.yieldTime}
 	s.meter.restrict(base.meter.deadline)
 	// Share the base plan's cache of property metadata, because the compiled condition holds
 	// pointers into that cache.

@@ -4,24 +4,28 @@ import (
 	"github.com/trellisdb/trellis/storage"
 )
 
-// skipCheckInterval is the number of keys that a scan examines before it checks again how many
-// deleted keys the storage iterator has skipped.
-const skipCheckInterval = 1024
+const (
+	// minSkipCharge is the number of skipped keys from which a scan charges them. It hides the steps
+	// that the storage iterator takes even if no key is deleted.
+	minSkipCharge = 32
+	// maxSkipCharge is the maximum number of skipped keys that are charged for one move. A client
+	// cannot force a compaction, so a query must be able to cross a few gaps of any length.
+	maxSkipCharge = 1 << 16
+)
 
 // scan is a storage iterator that charges the keys it examines to the search. A positioning method
 // returns false at the end of the range or on an error, which is recorded in the search.
 type scan struct {
-	s         *search
-	lower     []byte
-	it        *storage.Iterator
-	keys      int // number of keys examined
-	skipped   int // number of tombstones that the storage iterator has skipped; included in the count of examined keys
-	nextCheck int // number of examined keys at which the count of skipped tombstones is next updated
+	s       *search
+	lower   []byte
+	it      *storage.Iterator
+	keys    int // number of keys examined, including deleted keys
+	skipped int // value of [storage.Iterator.Skipped] at the last charge
 }
 
 // scan opens an iterator over [lower, upper). The iterator is closed when the search is closed.
 func (s *search) scan(lower, upper []byte) *scan {
-	c := &scan{s: s, lower: lower, nextCheck: skipCheckInterval}
+	c := &scan{s: s, lower: lower}
 	if s.err != nil {
 		return c
 	}
@@ -67,34 +71,26 @@ func (c *scan) key() []byte { return c.it.Key() }
 // value returns the current value, which is valid until the iterator moves.
 func (c *scan) value() []byte { return c.it.Value() }
 
+// moved charges a move of the iterator and the deleted keys that it skipped. Any move can skip many
+// keys, even one that finds nothing.
 func (c *scan) moved(ok bool) bool {
-	if !ok {
-		_ = c.s.fail(c.it.Err()) || c.s.fail(c.s.meter.add(1))
+	skipped := 0
+	if total := c.it.Skipped(); total-c.skipped >= minSkipCharge {
+		skipped, c.skipped = min(total-c.skipped, maxSkipCharge), total
+	}
+	c.keys += skipped
+	if ok {
+		c.keys++
+	} else if c.s.fail(c.it.Err()) {
 		return false
 	}
-	n := 1
-	if c.keys++; c.keys >= c.nextCheck {
-		n += c.takeSkipped()
-	}
-	return !c.s.fail(c.s.meter.add(n))
-}
-
-// takeSkipped returns the number of deleted keys that the storage iterator has skipped since the
-// previous call, and adds that number to the count of examined keys.
-func (c *scan) takeSkipped() int {
-	total := c.it.Skipped()
-	n := max(0, total-c.skipped)
-	c.skipped = total
-	c.keys += n
-	c.nextCheck = c.keys + skipCheckInterval
-	return n
+	return !c.s.fail(c.s.meter.add(1+skipped)) && ok
 }
 
 func (c *scan) close() error {
 	if c.it == nil {
 		return nil
 	}
-	c.s.meter.examined += c.takeSkipped()
 	err := c.it.Close()
 	c.it = nil
 	return err

@@ -3,9 +3,14 @@ package query
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // countingScheduler is a [Scheduler] that counts the calls to its methods.
@@ -45,4 +50,49 @@ func TestLongSearchesYield(t *testing.T) {
 	if _, err := k.w.page(req); !errors.Is(err, scheduler.enterErr) || scheduler.left != 0 {
 		t.Errorf("rejected query: error %v, scheduler %+v", err, scheduler)
 	}
+}
+
+// TestSeeksOverDeletedKeysAreCharged verifies that a query that finds only deleted keys yields
+// after each seek, and stops at the limit on examined keys.
+func TestSeeksOverDeletedKeysAreCharged(t *testing.T) {
+	const deleted, terms = 400, 20
+	k := collectionOf(t, `{"x":0}`)
+	k.w.commit(func(b *storage.Batch) {
+		for i := range deleted {
+			k.remove(b, k.add(b, entity.ID{byte(i), byte(i >> 8), 15: 2}, 1, 1, fmt.Sprintf(`{"x":%d}`, 1000+i)))
+		}
+	})
+	req, err := k.request(anyOfN(terms, "x > 1%d"), 10)
+	if err != nil {
+		t.Fatal(err)
+	}
+	scheduler := &countingScheduler{}
+	k.w.engine.cfg.Scheduler = scheduler
+	if _, err := k.w.page(req); err != nil || scheduler.yielded < terms {
+		t.Errorf("got %d yields and error %v, want at least %d yields", scheduler.yielded, err, terms)
+	}
+	k.w.engine.cfg.MaxKeys = deleted * terms / 2
+	if _, err := k.w.page(req); !fault.Is(err, fault.QueryTooCostly) {
+		t.Errorf("above the limit: got error %v, want %s", err, fault.QueryTooCostly)
+	}
+}
+
+// TestSlowSearchYields verifies that a search yields once for each interval of yieldTime, however
+// few keys it examines.
+func TestSlowSearchYields(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		scheduler := &countingScheduler{}
+		m := meter{ctx: t.Context(), scheduler: scheduler, limit: 1000, yieldTime: defaultTuning().yieldTime}
+		for want := range 3 {
+			for range 2 * clockEvery {
+				if err := m.add(1); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if scheduler.yielded != want {
+				t.Errorf("got %d yields, want %d", scheduler.yielded, want)
+			}
+			time.Sleep(m.yieldTime)
+		}
+	})
 }
