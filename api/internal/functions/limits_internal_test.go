@@ -109,6 +109,33 @@ func TestLogsOfManyOrganizationsLeaveMemoryForRuns(t *testing.T) {
 	}
 }
 
+func TestManifestsLeaveMemoryForRuns(t *testing.T) {
+	const memory = 1 << 20
+	engine, err := sandbox.New(sandbox.Config{Memory: memory})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer engine.Close()
+	p := programs{engine: engine, limit: memory / 8, byApp: map[entity.AppID]*deployed{}}
+	add := func(d *deployed) {
+		if !engine.Reserve(d.org, d.size) {
+			t.Fatalf("no memory for the manifest of application %d", d.app)
+		}
+		p.add(d)
+	}
+	small, org := &deployed{app: 1, org: entity.NewID(), size: 1000}, entity.NewID()
+	add(small)
+	for app := range entity.AppID(100) {
+		add(&deployed{app: 2 + app, org: org, size: memory / 64})
+	}
+	if !engine.Reserve(org, memory/4) {
+		t.Error("manifests hold the organization's share of the pool")
+	}
+	if small.dropped {
+		t.Error("the deployment of another organization was dropped")
+	}
+}
+
 func TestOutputIsWithheldWithoutAMaskingSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, rec := &Service{masking: fairshare.NewQueue(1, 1)}, logRecord{Error: "text"}

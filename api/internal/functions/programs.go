@@ -43,8 +43,11 @@ type deployed struct {
 // programs caches the newest deployment of each application.
 type programs struct {
 	engine *sandbox.Engine
-	mu     sync.Mutex
-	byApp  map[entity.AppID]*deployed
+	limit  int64 // maximum total size of the cached manifests, which the engine cannot evict
+
+	mu    sync.Mutex
+	byApp map[entity.AppID]*deployed
+	size  int64 // total size of the cached manifests, in bytes
 }
 
 // get returns the deployment in v. If there is none, its manifest is empty.
@@ -87,19 +90,31 @@ func (p *programs) get(v *storage.View, app *wire.Application) (*deployed, error
 	} else if other != nil {
 		p.drop(other)
 	}
-	for _, other := range p.byApp {
-		if len(p.byApp) < maxPrograms {
-			break
-		}
-		p.drop(other)
-	}
-	p.byApp[app.Number], d.dropped = d, false
+	p.add(d)
 	return d, nil
+}
+
+// add caches a deployment whose size is reserved. If the cache is full, it drops deployments of the
+// organization that occupies the most. The caller must hold p.mu.
+func (p *programs) add(d *deployed) {
+	for len(p.byApp) >= maxPrograms || len(p.byApp) > 0 && p.size+d.size > p.limit {
+		var largest *deployed
+		sizes := map[entity.ID]int64{d.org: d.size}
+		for _, other := range p.byApp {
+			if sizes[other.org] += other.size; largest == nil || sizes[other.org] > sizes[largest.org] {
+				largest = other
+			}
+		}
+		p.drop(largest)
+	}
+	p.byApp[d.app], d.dropped = d, false
+	p.size += d.size
 }
 
 // drop removes a deployment from the cache. The caller must hold p.mu.
 func (p *programs) drop(d *deployed) {
 	delete(p.byApp, d.app)
+	p.size -= d.size
 	p.engine.Release(d.org, d.size)
 	if d.dropped = true; d.program != nil {
 		d.program.Close()

@@ -150,7 +150,7 @@ func New(config Config, parts Parts) (*Service, error) {
 
 		parts: parts, config: config, library: library, engine: engine,
 		actionArgs: fairshare.NewPool(config.Memory/4).Export(parts.Metrics, "action_argument_bytes"),
-		programs:   programs{engine: engine, byApp: map[entity.AppID]*deployed{}},
+		programs:   programs{engine: engine, limit: config.Memory / 8, byApp: map[entity.AppID]*deployed{}},
 		logs:       logs{engine: engine, limit: config.Memory / 4, orgLimit: config.Memory / 16, orgs: map[entity.ID]*orgLog{}},
 		hookValues: fairshare.NewPool(max(hookValueBytes, config.Memory/4)).Export(parts.Metrics, "hook_value_bytes"),
 		converting: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32),
