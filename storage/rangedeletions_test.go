@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // TestOverlappingRangeDeletions verifies that many small range deletions and many that cover them
@@ -25,6 +26,12 @@ func TestOverlappingRangeDeletions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := bulkStore(t)
+			// Pebble starts with small memtables, which would fill up during the test.
+			setChunks(t, s, entity.NewID(), 1024, 8<<10)
+			if err := s.State().Flush(); err != nil {
+				t.Fatal(err)
+			}
+			flushed := s.Metrics().Flushes
 			b := s.State().NewBatch(2)
 			commit := func() {
 				if err := b.Commit(); err != nil {
@@ -65,7 +72,7 @@ func TestOverlappingRangeDeletions(t *testing.T) {
 			if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 32<<20 {
 				t.Errorf("a scan allocated %d MiB, want at most 32", allocated>>20)
 			}
-			if flushes := s.Metrics().Flushes; flushes > 20 {
+			if flushes := s.Metrics().Flushes - flushed; flushes > 20 {
 				t.Errorf("got %d flushes, want at most 20", flushes)
 			}
 		})
