@@ -3,6 +3,7 @@ package query
 import (
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -256,12 +257,18 @@ func (a *Aggregation) accumulate(to *accumulator, output int, age uint64) error 
 	return a.retain(2*growth, growth)
 }
 
+var errNotAggregated = errors.New("query: removed entity is not part of the aggregation")
+
 // remove removes an entity that was added with the same arguments. It returns false if the
-// aggregation must be computed again, because the entity held a minimum or maximum.
+// aggregation must be computed again, because the entity held a minimum or maximum. It fails at the
+// first group that has no entities, so the number of existing groups bounds its work.
 func (a *Aggregation) remove(e *entity.Entity, typ string, age uint64) (valid bool, err error) {
 	a.matches--
 	valid = true
 	err = a.eachGroup(e, typ, func(g *group) error {
+		if g.count == 0 {
+			return errNotAggregated
+		}
 		if g.newest == age {
 			g.newest = 0
 		}

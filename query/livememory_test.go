@@ -270,6 +270,20 @@ func TestLongGroupValueIsNotLookedUp(t *testing.T) {
 	}
 }
 
+func TestRemovingAnEntityThatWasNotAggregatedStopsEarly(t *testing.T) {
+	w := newFixture(t)
+	k := w.addCollection("things", "thing")
+	v := w.state.View(testPartition)
+	defer v.Close()
+	page, err := w.engine.Run(t.Context(), v, &Request{App: testApp, From: k.source(), Query: mustParse(t, "select a, b, count(*) group by a, b"), Limit: 10, MaxGroups: 10})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := page.Aggregation.remove(&entity.Entity{JSON: []byte(`{"a":[1,2,3],"b":[1,2,3]}`)}, "thing", 1); err == nil {
+		t.Error("remove visited the groups of an entity that was never added")
+	}
+}
+
 // rejectingScheduler makes every query fail.
 type rejectingScheduler struct{ Scheduler }
 
