@@ -88,6 +88,7 @@ func allActions() []*action {
 		{actor: "attacker", name: "sets-email " + attackers, event: edit, edit: email(attackers), needs: Sessions},
 		{actor: "attacker", name: "sets-username " + owners, event: edit, edit: func(p *Profile) { p.Username = owners }, needs: Sessions},
 		{actor: "attacker", name: "activates", event: edit, edit: func(p *Profile) { p.Activated, p.Deactivated = true, false }},
+		{actor: "attacker", name: "deactivates", event: edit, edit: func(p *Profile) { p.Activated, p.Deactivated = false, true }, needs: Sessions},
 		{actor: "attacker", name: "deletes", event: Event{Kind: Delete}, needs: Sessions},
 		{actor: "attacker", name: "links-provider", event: Event{Kind: Add, Access: Link}, needs: Sessions},
 		{actor: "attacker", name: "adds-factor", event: Event{Kind: Add, Access: Factor}, needs: Sessions},
@@ -221,6 +222,9 @@ func (m *modeled) track(a *action, effects []Effect, p Policy) Access {
 	if a.actor == "admin" && a.event.Kind != SignUp {
 		m.banned, m.awaitsApproval = m.Deactivated, m.awaitsApproval && !m.Activated
 	}
+	if a.name == "deactivates" && m.Proven && !m.squatted { // Only a thief of the password can do this.
+		m.banned = true
+	}
 	m.squatted = m.squatted && (m.owner&Password == 0 || m.needsAdministrator())
 	return revoked
 }
@@ -248,6 +252,7 @@ func violated(old, m *modeled, r request, effects []Effect) string {
 		{2, attackerRemains && !old.Proven, "the attacker kept access after a claim"},
 		{3, kind == Release && old.Proven && (moved || !m.Proven), "a proven address was released"},
 		{4, a.actor == "attacker" && !hasCredential && (kind == Add || kind == Edit && moved), "a session changed sign-in or recovery"},
+		{4, a.name == "deactivates" && old.Proven && !old.Deactivated && !hasCredential, "a session suspended an account that cannot be released"},
 		{4, a.actor == "function" && moved, "a function changed recovery"},
 		{4, !r.evidence.Has(Administrator) && !hasFactor && (kind == Delete || kind == Edit && old.Profile != m.Profile || kind == Prove && moved), "the second factor was skipped"},
 		{5, attackerRemains && old.Proven, "the attacker kept access after a reset"},

@@ -109,7 +109,7 @@ func TestSampleTraces(t *testing.T) {
 	// These actions need a link that the server sends only under other policies, need a deployed
 	// function, or add no state.
 	actions := slices.DeleteFunc(allActions(), func(a *action) bool {
-		return a.event.Kind == Confirm || a.event.Anonymous || a.event.Evidence.Has(Issuer) || a.name == "suspends" || a.actor == "function"
+		return a.event.Kind == Confirm || a.event.Anonymous || a.event.Evidence.Has(Issuer) || a.name == "suspends" || a.name == "deactivates" || a.actor == "function"
 	})
 	nodes, _ := (&model{invariants[:], Policy{}, actions}).search(scope{})
 	// The server sends only three links in a row for one account.

@@ -243,7 +243,9 @@ func sessionIsNotEnough(t *transition) error {
 	case Edit:
 		// A reset by address would find only the other account.
 		hides := t.old.AddressTaken && !t.old.Proven && t.changesEmail() && Same(t.old.Email, t.old.Address)
-		if hides && !t.Evidence.Has(Credential) {
+		// Neither a reset nor a release would end the suspension of an account with a proven address.
+		suspendsItself := t.Evidence.Has(Session) && t.old.Proven && !t.old.Suspended(t.policy) && t.next.Suspended(t.policy)
+		if (hides || suspendsItself) && !t.Evidence.Has(Credential) {
 			return errReauth
 		}
 		needsFactor = t.changesEmail() || t.renames() || t.old.Activated != t.next.Activated

@@ -243,6 +243,9 @@ func stepWrite(tx *Tx, c *catalog.Collection, old, next *entity.Entity) error {
 			}
 		}
 	}
+	if tx.By.User == a.ID {
+		op.Event.Evidence |= account.Session
+	}
 	state, revoked, err := stepAccount(&a, &op)
 	if err != nil {
 		return err

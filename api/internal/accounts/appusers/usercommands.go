@@ -38,7 +38,7 @@ func Routes() []route.Route {
 		Doc:     "Sends a user's PIN to that user by email.", Response: route.Envelope{},
 	}, {
 		Pattern: "POST " + route.User + "/deactivate",
-		Doc:     "Deactivates a user and revokes the user's tokens.", Response: deactivatedResult{},
+		Doc:     "Deactivates a user and revokes the user's tokens. Users with a proven address must send their password to deactivate themselves.", Response: deactivatedResult{},
 	}, {
 		Pattern: "GET,PUT " + route.User + "/credentials", Flags: route.ClosedToActions,
 		Doc:     "Exports or imports a user's password hash. Requires the superuser.",
@@ -95,10 +95,14 @@ func deactivate(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) 
 	if err != nil {
 		return nil, err
 	}
+	evidence, err := deactivationEvidence(s, c, id)
+	if err != nil {
+		return nil, err
+	}
 	patch := strconv.AppendInt([]byte(`{"activated":false,"deactivated":`), c.Now(), 10)
 	out, err := c.Propose(command.Together{
 		First: command.UpdateEntity{Rules: c.Type.Rules(), Target: command.Target{ID: id}, Patch: append(patch, '}')},
-		Then:  []command.Op{accounts.RevokeAllSessions(id), accounts.RevokeAll(c.Req.App.Number, id)},
+		Then:  append(evidence, accounts.RevokeAllSessions(id), accounts.RevokeAll(c.Req.App.Number, id)),
 	})
 	if err != nil {
 		return nil, err
@@ -112,6 +116,34 @@ func deactivate(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) 
 		result = wire.AppendEntity(result, &changed[i], c.Shape(), nil)
 	}
 	return wire.Management("Deactivate user").RawField("entities", append(result, ']')), nil
+}
+
+// deactivationEvidence verifies the password, or the recent sign-in, that users with a proven address
+// need in order to deactivate themselves. It returns the commands that supply this evidence.
+func deactivationEvidence(s *accounts.Accounts, c *entities.Call, id entity.ID) ([]command.Op, error) {
+	if caller, ok := c.Req.User(); !ok || caller != id {
+		return nil, nil
+	}
+	user, err := s.Directory.Account(c.Req.Context(), c.Req.App.Number, id.String())
+	if err != nil || !user.Proven {
+		return nil, err
+	}
+	call, verified := s.CallFor(c.Req), false
+	password, err := c.Req.Param("password")
+	switch {
+	case err != nil:
+	case len(user.Password.Value) == 0:
+		verified, err = call.CheckRecentSignIn(user)
+	case password != "":
+		verified, err = call.CheckPassword(user, password)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !verified {
+		return nil, fault.New(fault.ReauthRequired, "deactivating your own account requires your password, or a recent sign-in if you have none")
+	}
+	return call.NewChange(user, account.Event{Kind: account.Edit, Profile: account.Profile{Username: user.Username, Email: user.Email}}).Prepare()
 }
 
 // setPin sets the PIN that a user can sign in with. The caller must be an administrator, or must be
