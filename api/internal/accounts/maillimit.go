@@ -169,6 +169,10 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 		}
 		add(bucket{scope: scopeClient, class: class, client: from.client, admin: from.admin}, perHour, count)
 	}
+	// One request can email many approvers, which must not use up the limits for other recipients.
+	if m.To[0].role != 0 {
+		class = classNotice
+	}
 	if !from.app.IsZero() {
 		add(bucket{scope: scopeApplication, class: class, tenant: from.app}, l.PerApplication, len(m.To))
 	}
@@ -256,7 +260,6 @@ func (l *mailLimiter) take(now time.Time, charges []mailCharge, n int) (exceeded
 		}
 	}
 	if exceeded != nil {
-		l.rejected.WithLabelValues(exceeded.scope).Add(float64(n))
 		return exceeded, wait
 	}
 	for i := range charges {
@@ -313,6 +316,8 @@ func (o *Outbox) charge(m *Mail) (exceeded *mailCharge, wait time.Duration) {
 	}
 	if exceeded == nil {
 		o.charges = append(o.charges, charges...)
+	} else {
+		c.Accounts.mailLimiter.rejected.WithLabelValues(exceeded.scope).Add(float64(len(m.To)))
 	}
 	return exceeded, wait
 }

@@ -94,9 +94,9 @@ func (o *Outbox) Send(key string, to []Recipient, variables map[string]string) {
 	o.send(key, to, variables, true)
 }
 
-// Inform is like [Outbox.Send] for an email that only reports progress. If the email exceeds a limit
-// for its recipient or one that other clients share, Inform logs and omits it, because those clients
-// could otherwise prevent the change.
+// Inform is like [Outbox.Send] for an email that reports progress or goes to approvers. If the email
+// exceeds a limit for its recipient or one that other clients share, Inform logs and omits it,
+// because those clients could otherwise prevent the change.
 func (o *Outbox) Inform(key string, to []Recipient, variables map[string]string) {
 	o.send(key, to, variables, false)
 }
@@ -272,7 +272,7 @@ func (o *Outbox) approval(p *MailSubject) {
 	to, about := o.approvers(p)
 	if len(to) > 0 {
 		about["activation_url"] = o.LinkTo(p, entity.TokenActivate, "_activate", "")
-		o.Send(RealmOf(p.App).approval, to, about)
+		o.Inform(RealmOf(p.App).approval, to, about)
 	}
 }
 

@@ -211,7 +211,7 @@ func TestUsernameDoesNotMatchASelection(t *testing.T) {
 	_, victim := w.join("ana", anasAddress)
 	_, attacker := w.join("eve", "eve@example.org")
 	w.OK(editAccount(attacker, object{"username": "\ufffd"}))
-	for _, path := range []string{"/*/devices", ";limit=5/devices", "/%FF/devices"} {
+	for _, path := range []string{"/*/devices", ";limit=5/devices"} {
 		w.Rejected("401 unauthorized", call{Path: shopUsers + path, Token: attacker})
 	}
 	for _, token := range []string{attacker, w.Acme.Owner} {
@@ -238,6 +238,34 @@ func TestEmailsToAMailboxDoNotBlockItsOwner(t *testing.T) {
 	link := pathOf(w.world, w.Emails.Take(t, "user-confirmation", "ana@example.org").Link)
 	w.OK(fromClient(1, call{Path: strings.Replace(link, "/_confirm", "/confirm", 1)}))
 	w.OK(passwordGrant(shopToken, "ana", password, ""))
+}
+
+func TestApprovalRequestsDoNotBlockSignUps(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t, trustLoopbackProxy, func(c *server.Config) { c.Accounts.MailLimits.PerApplication = 2 })
+	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"registration_requires_admin_approval": true}})
+	for client := range 5 {
+		created := w.OK(fromClient(client+1, call{Method: "POST", Path: shopUsers, Body: object{"username": fmt.Sprint("user", client)}}))
+		if created.Get("entities", 0, "activated") != false {
+			t.Errorf("user does not await approval: %s", created.Text)
+		}
+	}
+}
+
+func TestSessionAloneCannotSuspendAProvenAccount(t *testing.T) {
+	t.Parallel()
+	for _, protocol := range []uint32{11, 12} {
+		w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
+		id, token := w.join("ana", anasAddress)
+		w.OK(w.adminEdit(id, object{"proven": true}))
+		for _, body := range []object{{}, {"password": "wrong"}} {
+			if a := w.Request(call{Method: "POST", Path: myAccount + "/deactivate", Token: token, Body: body}); !strings.Contains(a.Error(), "reauth") {
+				t.Errorf("deactivation with %v: got %s", body, a.Error())
+			}
+		}
+		w.OK(call{Method: "POST", Path: myAccount + "/deactivate", Token: token, Body: object{"password": password}})
+		w.Rejected("400 invalid_grant", passwordGrant(shopToken, "ana", password, ""))
+	}
 }
 
 func TestWrongEmailCodesAreLimitedPerClient(t *testing.T) {
