@@ -28,11 +28,18 @@ func newAuthor(from string) (author, error) {
 	return author{address: a, domain: domain}, nil
 }
 
+// headerAddress returns the address of a recipient for the To header. It omits backslashes from the
+// name, because net/mail leaves them unescaped in an encoded word. A relay could reject such a
+// header, and the holder of an account chooses the name.
+func headerAddress(to Recipient) *netmail.Address {
+	return &netmail.Address{Name: strings.ReplaceAll(oneLine(to.Name), `\`, ""), Address: to.Address}
+}
+
 // compose builds the email for one recipient of m, with UTF-8 text and HTML parts.
 func (a author) compose(m *Message, r Rendered, to Recipient, now time.Time) *gomail.Msg {
 	msg := gomail.NewMsg(gomail.WithCharset(gomail.CharsetUTF8), gomail.WithEncoding(gomail.EncodingQP), gomail.WithNoDefaultUserAgent())
 	msg.FromMailAddress(a.address)
-	msg.ToMailAddress(&netmail.Address{Name: oneLine(to.Name), Address: to.Address})
+	msg.ToMailAddress(headerAddress(to))
 	msg.Subject(r.Subject)
 	msg.SetDateWithValue(now)
 	msg.SetMessageIDWithValue(mailID(m, to) + "@" + a.domain)

@@ -98,3 +98,12 @@ func FuzzMail(f *testing.F) {
 		}
 	})
 }
+
+func TestNameCannotMakeTheHeaderInvalid(t *testing.T) {
+	for c := range rune(128) {
+		header := headerAddress(Recipient{Name: "é" + string(c), Address: "ann@example.org"}).String()
+		if a, err := netmail.ParseAddress(header); err != nil || a.Address != "ann@example.org" {
+			t.Errorf("header %s: %v", header, err)
+		}
+	}
+}
