@@ -268,6 +268,20 @@ func TestSessionAloneCannotSuspendAProvenAccount(t *testing.T) {
 	}
 }
 
+func TestPasswordAloneDoesNotAddAMemberWithASecondFactor(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	kim := object{"username": "kim", "email": "kim@example.org", "password": password}
+	w.OK(call{Method: "POST", Path: "/management/users", Body: kim})
+	token := w.OK(passwordGrant("/management/token", "kim", password, "")).Str("access_token")
+	enroll(w.world, "/management/users/me/_mfa", token, password)
+	members := call{Path: "/management/orgs/acme/users", Token: w.Acme.Owner}
+	w.OK(call{Method: "POST", Path: members.Path, Token: members.Token, Body: kim})
+	if list := w.OK(members); strings.Contains(list.Text, "kim@") {
+		t.Errorf("the administrator became a member: %s", list.Text)
+	}
+}
+
 func TestWrongEmailCodesAreLimitedPerClient(t *testing.T) {
 	t.Parallel()
 	w := newProviderWorld(t, trustLoopbackProxy, func(c *server.Config) { c.Accounts.AddressAfter = 3 })

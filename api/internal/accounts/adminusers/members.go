@@ -87,7 +87,7 @@ func serveInvite(c *accounts.Call) (*wire.Response, error) {
 }
 
 // inviteAdmin invites an existing admin user. If the caller supplies that user's password, the user
-// becomes a member immediately.
+// becomes a member immediately, unless the account has a second factor.
 func inviteAdmin(c *accounts.Call, admin *directory.Account, email, password string) (*wire.Response, error) {
 	const action = "create user"
 	c.Admin = admin
@@ -95,6 +95,11 @@ func inviteAdmin(c *accounts.Call, admin *directory.Account, email, password str
 	hasConsent := false
 	if err == nil && !member && password != "" {
 		_, hasConsent, err = c.Accounts.VerifySecret(c.Req.Context(), entity.Management, admin.ID.String(), entity.CredentialPassword, password)
+	}
+	if err == nil && hasConsent {
+		var step accounts.SignInStep
+		step, err = c.NextStep(admin)
+		hasConsent = step == accounts.StepNone
 	}
 	if err != nil {
 		return nil, err
