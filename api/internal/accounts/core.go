@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -224,9 +225,9 @@ func (ch *Change) Commit(others ...*Change) (err error) {
 		}
 		ops = append(ops, more...)
 	}
-	// Devices may not fit into one command. Unlink them while a failure leaves the evidence usable,
-	// and again once the revoked sessions can add no more.
-	if err := ch.revokeDevices(); err != nil {
+	// Devices may not fit into one command. Unlink some while a failure leaves the evidence usable,
+	// and the rest once the revoked sessions can add no more.
+	if err := ch.revokeDevices(ctx, pagesBeforeRecovery); err != nil {
 		return err
 	}
 	cmd, by := command.Command{App: a.App, Time: ch.Now, Op: FollowedBy(ops[0], ops[1:])}, all[len(all)-1].by
@@ -239,14 +240,16 @@ func (ch *Change) Commit(others ...*Change) (err error) {
 	if mayHaveApplied = out.Fault == nil; err != nil {
 		return err
 	}
-	return ch.revokeDevices()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unlinkTimeout)
+	defer cancel()
+	return ch.revokeDevices(ctx, math.MaxInt)
 }
 
-func (ch *Change) revokeDevices() error {
+func (ch *Change) revokeDevices(ctx context.Context, pages int) error {
 	if ch.revoked&account.Devices == 0 {
 		return nil
 	}
-	return ch.Call.Accounts.unlinkDevices(ch.Call.Req.Context(), ch.Subject.Account)
+	return ch.Call.Accounts.unlinkDevices(ctx, ch.Subject.Account, pages)
 }
 
 // NewSignUp starts the creation of an application user with the given properties and credentials.

@@ -3,6 +3,7 @@ package accounts
 import (
 	"bytes"
 	"context"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
@@ -13,11 +14,20 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// unlinkDevices removes all links from a user to devices, so that the devices no longer receive the
-// user's push notifications. If ctx expires first, the links that were removed stay removed.
-func (s *Accounts) unlinkDevices(ctx context.Context, a *directory.Account) error {
+const (
+	// pagesBeforeRecovery limits the devices that are unlinked before a recovery is committed,
+	// because the account's holder could otherwise link so many that the request times out.
+	pagesBeforeRecovery = 8
+	// unlinkTimeout limits the time for unlinking the other devices afterward.
+	unlinkTimeout = 2 * time.Minute
+)
+
+// unlinkDevices removes the links from a user to devices, so that the devices no longer receive the
+// user's push notifications. It stops after the given number of pages of [linkedDevices]. If ctx
+// expires first, the links that were removed stay removed.
+func (s *Accounts) unlinkDevices(ctx context.Context, a *directory.Account, pages int) error {
 	user := command.Ref{Collection: UserRealm.Rules.Collection, Target: command.Target{ID: a.ID}}
-	for from, more := []byte(nil), a.App != entity.Management; more; more = from != nil {
+	for from, more := []byte(nil), a.App != entity.Management; more && pages > 0; more, pages = from != nil, pages-1 {
 		var devices []command.Ref
 		err := cluster.Read(Latest(ctx), s.Cluster, a.App, func(v *storage.View) (err error) {
 			devices, from, err = linkedDevices(v, a, from)
