@@ -157,8 +157,8 @@ func findNotifier(v storage.Reader, app entity.AppID, c entity.CollectionID, key
 	return storage.ReadEntityByAlias(v, app, c, "name", key)
 }
 
-// chooseRoute returns the first route for which the device has a token, or nil. It fails once ctx is
-// canceled, because each route searches the whole device.
+// chooseRoute returns the first route for which the device has a token, or nil. It fails once ctx
+// is canceled, because each route searches the whole device.
 func chooseRoute(ctx context.Context, routes []*route, device []byte) (*route, error) {
 	for _, r := range routes {
 		if err := ctx.Err(); err != nil {

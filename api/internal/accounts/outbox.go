@@ -94,9 +94,9 @@ func (o *Outbox) Send(key string, to []Recipient, variables map[string]string) {
 	o.send(key, to, variables, true)
 }
 
-// Inform is like [Outbox.Send] for an email that reports progress or goes to approvers. If the email
-// exceeds a limit for its recipient or one that other clients share, Inform logs and omits it,
-// because those clients could otherwise prevent the change.
+// Inform is like [Outbox.Send] for an email that reports progress or goes to approvers. If the
+// email exceeds a limit for its recipient or one that other clients share, Inform logs and omits
+// it, because those clients could otherwise prevent the change.
 func (o *Outbox) Inform(key string, to []Recipient, variables map[string]string) {
 	o.send(key, to, variables, false)
 }

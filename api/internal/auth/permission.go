@@ -132,8 +132,8 @@ func (p *Permission) Grants(op Op, path []string, caller Caller) bool {
 }
 
 // Selected replaces a path segment that selects several entities, such as a query, in a permission
-// check. Only the pattern segments * and ** match it. It is not valid UTF-8, so that it cannot equal
-// an entity's name.
+// check. Only the pattern segments * and ** match it. It is not valid UTF-8, so that it cannot
+// equal an entity's name.
 const Selected = "\xff"
 
 // MaxPathSegments exceeds the number of segments in any permission or request path.

@@ -42,7 +42,7 @@ func TestCommandsAreProposedThroughThisPackage(t *testing.T) {
 	// Outside this package, only two kinds of code may call Propose directly: wrappers that forward
 	// the commands that they receive, such as schema validation and metering, and background tasks
 	// that schedule other tasks.
-	if want := []string{"../../internal/cluster/cluster.go", "../../internal/functions/throttle.go", "../../internal/transfer/exportjob.go", "../../internal/validation/proposer.go", "../../server/server.go"}; !slices.Equal(proposers, want) {
+	if want := []string{"../../internal/cluster/cluster.go", "../../internal/entities/propose.go", "../../internal/functions/throttle.go", "../../internal/transfer/exportjob.go", "../../internal/validation/proposer.go", "../../server/server.go"}; !slices.Equal(proposers, want) {
 		t.Errorf("commands are proposed by %v, want %v", proposers, want)
 	}
 }

@@ -76,8 +76,8 @@ func (c *Call) MayAt(op auth.Op, elements []auth.PathElement) bool {
 }
 
 // CheckedPath returns the request path in the form that is used for permission checks. Parameters
-// are removed, and each segment that selects several entities is replaced by [auth.Selected]. A path
-// that consists of only a collection and a query is reduced to the collection name.
+// are removed, and each segment that selects several entities is replaced by [auth.Selected]. A
+// path that consists of only a collection and a query is reduced to the collection name.
 func (c *Call) CheckedPath() (path []string, err error) {
 	path = slices.Clone(c.Segments())
 	path[0], _ = CutParams(path[0])

@@ -43,7 +43,8 @@ type Catalog struct {
 	meter *work.Meter
 	// command is a serial number that identifies the command being applied. It is never zero.
 	command uint64
-	// extended is the serial number of the last command that created a collection that is not built in.
+	// extended is the serial number of the last command that created a collection that is not built
+	// in.
 	extended uint64
 
 	known   map[name]*Collection

@@ -34,8 +34,9 @@ func triggerOf(tx *Tx, c *catalog.Collection) (string, error) {
 	return d.Bound(c.Name, entity.FunctionAfter), nil
 }
 
-// ignoresFullQueue reports whether the current write must not fail because other callers have filled
-// the queue; see [queueTrigger]. That is true for cascades and for changes of an account's state.
+// ignoresFullQueue reports whether the current write must not fail because other callers have
+// filled the queue; see [queueTrigger]. That is true for cascades and for changes of an account's
+// state.
 func ignoresFullQueue(tx *Tx) bool { return tx.cascading || tx.accounts.patching }
 
 // chargeTrigger charges for the trigger of a change and checks that the queue accepts it. It must

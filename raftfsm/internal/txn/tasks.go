@@ -142,8 +142,8 @@ func (tx *Tx) CheckTaskLimit() error {
 	return nil
 }
 
-// maxEvictedEmails is the number of failed emails that are deleted at a time. It spreads the cost of
-// finding them over many commands, and is part of the replication protocol.
+// maxEvictedEmails is the number of failed emails that are deleted at a time. It spreads the cost
+// of finding them over many commands, and is part of the replication protocol.
 const maxEvictedEmails = 64
 
 // admitEmail rejects a new email if too many are waiting to be sent. At the limit, it first deletes

@@ -118,8 +118,9 @@ func deactivate(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) 
 	return wire.Management("Deactivate user").RawField("entities", append(result, ']')), nil
 }
 
-// deactivationEvidence verifies the password, or the recent sign-in, that users with a proven address
-// need in order to deactivate themselves. It returns the commands that supply this evidence.
+// deactivationEvidence verifies the password, or the recent sign-in, that users with a proven
+// address need in order to deactivate themselves. It returns the commands that supply this
+// evidence.
 func deactivationEvidence(s *accounts.Accounts, c *entities.Call, id entity.ID) ([]command.Op, error) {
 	if caller, ok := c.Req.User(); !ok || caller != id {
 		return nil, nil

@@ -85,7 +85,8 @@ func VerificationMail(o *accounts.Outbox, p *accounts.MailSubject, address strin
 }
 
 // AdminEditOps returns the commands of [newEdit] for a PUT request that updates the admin user
-// c.Admin. Names that the request omits are empty. It also sets the "confirmed" property in the patch.
+// c.Admin. Names that the request omits are empty. It also sets the "confirmed" property in the
+// patch.
 func AdminEditOps(c *accounts.Call, username, email string, patch directory.Fields) ([]command.Op, error) {
 	a, args := c.Admin, wire.Args{Req: c.Req}
 	e := edit{
