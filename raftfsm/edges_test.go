@@ -349,7 +349,7 @@ func TestManyEdgesAreRemovedInSteps(t *testing.T) {
 	hub := endOf(t, f.view(), 0)
 	before := f.view()
 	f.must(command.DeleteEntity{Collection: "things", Target: command.Target{ID: thingID(0)}})
-	id := data.EdgeTaskID(entity.TaskDropEdges, 16, hub, 0)
+	id := entity.EdgeTaskID(entity.TaskDropEdges, 16, hub, 0)
 	task, ok, err := tables.Tasks.Get(f.view(), id)
 	if err != nil || !ok || task.Kind != entity.TaskDropEdges || task.App != 16 {
 		t.Fatalf("task: %+v, %v, %v", task, ok, err)

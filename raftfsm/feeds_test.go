@@ -284,7 +284,7 @@ func TestManyListEntriesAreRemovedInSteps(t *testing.T) {
 	}
 	f.must(command.DeleteEntity{Collection: "activities", Target: command.Target{ID: idOf(10_000)}})
 	end := entity.End{Collection: 3, Seq: 1}
-	id := data.EdgeTaskID(entity.TaskDropEdges, 16, end, 0)
+	id := entity.EdgeTaskID(entity.TaskDropEdges, 16, end, 0)
 	task, ok, err := tables.Tasks.Get(f.view(), id)
 	if err != nil || !ok {
 		t.Fatalf("task: %v, %v", ok, err)
@@ -307,7 +307,7 @@ func TestManyListEntriesAreRemovedInSteps(t *testing.T) {
 		f.must(postActivities(fromUser(0), 20_000+i*1000, 1000))
 	}
 	f.must(follow(1, 0))
-	if task, ok, err := tables.Tasks.Get(f.view(), data.EdgeTaskID(entity.TaskFollow, 16, entity.End{Collection: 1, Seq: 2}, 1)); err != nil || !ok || task.Kind != entity.TaskFollow {
+	if task, ok, err := tables.Tasks.Get(f.view(), entity.EdgeTaskID(entity.TaskFollow, 16, entity.End{Collection: 1, Seq: 2}, 1)); err != nil || !ok || task.Kind != entity.TaskFollow {
 		t.Errorf("task of a follower: %+v, %v, %v", task, ok, err)
 	}
 	if n := f.entries(); n != 6000+maxInlineFanOut {

@@ -62,6 +62,7 @@ var handlers = handlerTable(
 	handle(data.DetachBlob),
 	handle(data.Disconnect),
 	handle(data.DropEdges),
+	handle(data.UnlinkDevices),
 	handle(data.ExpireRecords),
 	handle(data.FinishDrop),
 	handle(data.ImportCounters),

@@ -204,6 +204,7 @@ func entityExamples(r *rejectionTest) {
 	r.checkCommand(command.Command{App: r.app, Protocol: entity.Protocol, Budget: command.MinBudget, Op: command.DeleteEntity{Collection: "items", Target: one.Target}})
 	r.check(
 		command.DropEdges{Ends: []entity.End{{Collection: 1, Seq: 1}}, Limit: 10},
+		command.UnlinkDevices{Links: entity.DeviceLinks{User: entity.End{Collection: 1, Seq: 1}, Before: 1}},
 		command.SetQuota{Bytes: new(int64(1 << 20))},
 		command.PurgeApplication{},
 	)

@@ -38,7 +38,7 @@ var unsearchedKinds = map[string][]command.Kind{
 		command.KindExpireTokens, command.KindExpireRecords, command.KindForgetAnswers, command.KindCutChanges, command.KindCountUsage,
 		command.KindRecordUses, command.KindDropEdges, command.KindDropJobs, command.KindDeliver, command.KindQueueDeliveries,
 		command.KindRecordDeliveryResults, command.KindPutJob, command.KindImportData, command.KindImportFeeds, command.KindImportCounters,
-		command.KindDropMemberships,
+		command.KindDropMemberships, command.KindUnlinkDevices,
 	},
 	"it is a wrapper or a variant of operations that have a workload": {
 		command.KindStepTask, command.KindTogether, command.KindPutSettings, command.KindReturningBatch, command.KindRestoreSettings,

@@ -122,6 +122,17 @@ func (o DropEdges) fields(c *codec) Op {
 	return o
 }
 
+// UnlinkDevices removes some of the selected links. Each step of an [entity.TaskUnlinkDevices] task
+// applies this operation.
+type UnlinkDevices struct{ Links entity.DeviceLinks }
+
+func (UnlinkDevices) kind() Kind { return KindUnlinkDevices }
+
+func (o UnlinkDevices) fields(c *codec) Op {
+	o.Links.Fields(&c.Codec)
+	return o
+}
+
 // DeleteEntities deletes at most [MaxMany] entities from one collection like [DeleteEntity],
 // skipping entities that no longer exist. Outcome.Entities contains their final states, in the same
 // order as the IDs field. Outcome.Handled is the number of IDs processed, which may be fewer than

@@ -138,6 +138,7 @@ const (
 	KindDropMemberships Kind = 142
 	KindReturningBatch  Kind = 143
 	KindChangeAccount   Kind = 144
+	KindUnlinkDevices   Kind = 145
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -195,6 +196,7 @@ var specs = [...]spec{
 	KindDropBlob:            {op: DropBlob{}, scope: ScopeFiles, tier: TierRecovery, role: effect | followUp},
 	KindMarkBlobForDeletion: {op: MarkBlobForDeletion{}, scope: ScopeFiles, tier: TierRecovery, role: effect},
 	KindDropEdges:           {op: DropEdges{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
+	KindUnlinkDevices:       {op: UnlinkDevices{}, since: 12, scope: ScopeConnections, tier: TierRecovery, role: effect},
 	KindDropMemberships:     {op: DropMemberships{}, since: 12, scope: ScopeConnections, tier: TierRecovery},
 	KindDropJobs:            {op: DropJobs{}, scope: ScopeApplications, tier: TierRecovery, role: effect | followUp},
 	KindClearStep:           {op: ClearStep{}, scope: ScopeApplications, tier: TierRecovery, role: effect},

@@ -42,6 +42,8 @@ func (c *checker) body(k []byte, t *entity.Task) {
 	switch t.Kind {
 	case entity.TaskDropEdges:
 		c.notePendingCleanup(k, t)
+	case entity.TaskUnlinkDevices:
+		_, err = entity.DecodeDeviceLinks(t.Body)
 	case entity.TaskFanOut:
 		_, err = entity.DecodeFanOut(t.Body)
 	case entity.TaskFollow:

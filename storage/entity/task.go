@@ -45,6 +45,7 @@ const (
 	TaskTrimJournals     = "cut-changes"
 	TaskReseal           = "reseal"
 	TaskDropEdges        = "drop-edges"
+	TaskUnlinkDevices    = "unlink-devices"
 	TaskReindex          = "reindex"
 	TaskClear            = "clear-collection"
 	TaskEmail            = "mail"

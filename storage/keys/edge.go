@@ -55,6 +55,13 @@ func EdgeRange(p entity.Partition, app entity.AppID, direction byte, near entity
 	return rangeOf(binary.BigEndian.AppendUint32(k, uint32(verb)))
 }
 
+// DeviceLinksRange returns the key range of the outbound edges that links selects. verb is the ID
+// of [entity.VerbDevices].
+func DeviceLinksRange(p entity.Partition, app entity.AppID, verb entity.VerbID, links *entity.DeviceLinks) (lower, upper []byte) {
+	_, upper = EdgeRange(p, app, Outbound, links.User, verb)
+	return AppendEdgeFrom(nil, p, app, Outbound, links.User, verb, links.Before-1), upper
+}
+
 // EdgesRange returns the key range of all of an entity's edges in the given direction, grouped by
 // verb.
 func EdgesRange(p entity.Partition, app entity.AppID, direction byte, near entity.End) (lower, upper []byte) {

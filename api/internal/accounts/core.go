@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -218,17 +217,13 @@ func (ch *Change) Commit(others ...*Change) (err error) {
 		}
 	}()
 	var ops []command.Op
+	legacy := c.Accounts.protocol() < 12
 	for _, one := range all {
 		more, err := one.Prepare()
 		if err != nil {
 			return err
 		}
 		ops = append(ops, more...)
-	}
-	// Devices may not fit into one command. Unlink some while a failure leaves the evidence usable,
-	// and the rest once the revoked sessions can add no more.
-	if err := ch.revokeDevices(ctx, pagesBeforeRecovery); err != nil {
-		return err
 	}
 	cmd, by := command.Command{App: a.App, Time: ch.Now, Op: FollowedBy(ops[0], ops[1:])}, all[len(all)-1].by
 	var out command.Outcome
@@ -237,19 +232,10 @@ func (ch *Change) Commit(others ...*Change) (err error) {
 	} else {
 		out, err = cluster.Run(ctx, c.Accounts.Cluster, by, cmd)
 	}
-	if mayHaveApplied = out.Fault == nil; err != nil {
-		return err
+	if mayHaveApplied = out.Fault == nil; err == nil && legacy && ch.revoked&account.Devices != 0 {
+		err = c.Accounts.unlinkDevices(ctx, a)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unlinkTimeout)
-	defer cancel()
-	return ch.revokeDevices(ctx, math.MaxInt)
-}
-
-func (ch *Change) revokeDevices(ctx context.Context, pages int) error {
-	if ch.revoked&account.Devices == 0 {
-		return nil
-	}
-	return ch.Call.Accounts.unlinkDevices(ctx, ch.Subject.Account, pages)
+	return err
 }
 
 // NewSignUp starts the creation of an application user with the given properties and credentials.

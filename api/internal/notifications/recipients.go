@@ -250,7 +250,7 @@ func (w *walk) walkStep(i int, owner entity.End) (done bool, err error) {
 				}
 			}
 			p.at, p.past = at, false
-			if done, err := w.visit(i, col, &rows[j]); err != nil || !done {
+			if done, err := w.visit(i, col, owner, &rows[j]); err != nil || !done {
 				return false, err
 			}
 			p.past = true
@@ -267,7 +267,7 @@ func (w *walk) walkStep(i int, owner entity.End) (done bool, err error) {
 
 // visit adds a device to the result if it matches the filters. Given a group or a user, visit
 // instead descends into the group's users or the user's devices.
-func (w *walk) visit(i int, col entity.CollectionID, row *query.Row) (done bool, err error) {
+func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *query.Row) (done bool, err error) {
 	w.left--
 	if i < len(w.steps)-1 {
 		row.Entity.JSON = nil
@@ -275,6 +275,11 @@ func (w *walk) visit(i int, col entity.CollectionID, row *query.Row) (done bool,
 	}
 	if !w.matchesFilters(row.Entity.JSON) {
 		return true, nil
+	}
+	if i > 0 {
+		if revoked, err := storage.IsRevokedDevice(w.v, w.app, owner, entity.End{Collection: col, Seq: row.Entity.Seq}); err != nil || revoked {
+			return true, err
+		}
 	}
 	w.bytes += len(row.Entity.JSON)
 	if budget := wire.PagesIn(w.ctx); budget != nil {
@@ -304,7 +309,7 @@ func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner
 			return true, err
 		}
 	}
-	return w.visit(i, col, row)
+	return w.visit(i, col, owner, row)
 }
 
 // page reads the current page of the entities that step i of the recipient path selects. If the

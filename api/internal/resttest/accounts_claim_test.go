@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestConfirmationWithoutPasswordProvesNothing(t *testing.T) {
@@ -63,5 +66,22 @@ func TestClaimUnlinksDevicesAndCancelsAddressChange(t *testing.T) {
 	w.OK(emailCodeGrant(w.world, "lee@example.org"))
 	if devices("lee") != 1 {
 		t.Error("a device was unlinked from an account that was not claimed")
+	}
+}
+
+// TestResetUnlinksMoreDevicesThanOneCommand verifies that a task removes the remaining links.
+func TestResetUnlinksMoreDevicesThanOneCommand(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	for i := range 12 {
+		w.OK(call{Method: "POST", Path: shopUsers + "/me/devices", Token: w.Acme.User, Body: object{"name": fmt.Sprint("old", i), "padding": strings.Repeat("x", 900_000)}})
+	}
+	resetPassword(w.world, "lee@example.org", "pw4victim")
+	w.OK(call{Method: "POST", Path: shopUsers + "/lee/devices", Token: w.Acme.Owner, Body: object{"name": "new"}})
+	waittest.Until(t, "the task has finished", func() bool {
+		return !strings.Contains(w.OK(call{Path: "/management/orgs/acme/apps/shop/tasks", Token: w.Acme.Owner}).Text, entity.TaskUnlinkDevices)
+	})
+	if a := w.OK(call{Path: shopUsers + "/lee/devices", Token: w.Acme.Owner}); fmt.Sprint(a.Each("entities", "name")) != "[new]" {
+		t.Errorf("linked devices are %v, want only the new one", a.Each("entities", "name"))
 	}
 }

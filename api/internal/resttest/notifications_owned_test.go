@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -170,5 +171,33 @@ func TestRecipientBatchesAreLimitedInBytes(t *testing.T) {
 	})
 	if got, want := sortedNames(r.recipients(id, 100)), "ana0 ana1 big0 big1 big2"; got != want {
 		t.Errorf("recipients = %s, want %s", got, want)
+	}
+}
+
+// TestRevokedDevicesAreNotRecipients verifies that a device receives no notifications for its user
+// while it waits to be unlinked after a recovery.
+func TestRevokedDevicesAreNotRecipients(t *testing.T) {
+	r := newPush(t)
+	var links entity.DeviceLinks
+	r.withView(func(v *storage.View, app entity.AppID) (err error) {
+		id, _ := entity.ParseID(apitest.UUIDOf(t, r.OK("GET", "/users/ana", "")))
+		links.User, _, err = storage.LocateID(v, app, id)
+		return err
+	})
+	links.Before = 2 // ana0 has the application's first edge.
+	out, err := r.Node.Propose(r.Context(), entity.FirstApp, command.Command{App: entity.FirstApp, Op: command.PutTask{Task: command.NewTask{
+		ID: entity.EdgeTaskID(entity.TaskUnlinkDevices, entity.FirstApp, links.User, 0), Kind: entity.TaskUnlinkDevices,
+		Body: entity.AppendDeviceLinks(nil, &links), NotBefore: time.Now().Add(time.Hour).UnixMilli(),
+	}}})
+	if err != nil || out.Fault != nil {
+		t.Fatal(err, out.Fault)
+	}
+	for path, want := range map[string]string{
+		"/users/ana": "[ana1]", "/users/ana/devices/ana0": "[]", "/groups/team/red": "[bo1 bo0 ana1]", "/devices/ana0": "[ana0]",
+	} {
+		id := apitest.UUIDOf(t, r.OK("POST", path+"/notifications", `{"payloads":{"fake":"x"}}`))
+		if got := fmt.Sprint(r.recipients(id, 10)); got != want {
+			t.Errorf("%s: recipients are %s, want %s", path, got, want)
+		}
 	}
 }

@@ -116,6 +116,11 @@ func applyEvent(tx *Tx, op *command.ChangeAccount) error {
 			return err
 		}
 	}
+	if revoked&account.Devices != 0 && tx.App != entity.Management {
+		if err := revokeDevices(tx, a.ID); err != nil {
+			return err
+		}
+	}
 	if revoked&account.Sessions == 0 {
 		return nil
 	}

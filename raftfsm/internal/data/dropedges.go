@@ -2,8 +2,6 @@ package data
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/binary"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -35,26 +33,9 @@ func unlinkDeleted(tx *Tx, ends []entity.End) error {
 		return err
 	}
 	return tx.PutTask(&entity.Task{
-		ID: EdgeTaskID(entity.TaskDropEdges, tx.App, left[0], 0), Kind: entity.TaskDropEdges, App: tx.App, Priority: entity.Normal, State: entity.TaskReady,
+		ID: entity.EdgeTaskID(entity.TaskDropEdges, tx.App, left[0], 0), Kind: entity.TaskDropEdges, App: tx.App, Priority: entity.Normal, State: entity.TaskReady,
 		Created: tx.Time, Body: command.AppendEnds(nil, left),
 	})
-}
-
-// EdgeTaskID derives a task ID from the task kind, an entity, and the edge sequence number eseq,
-// which is 0 if no edge is involved. The same inputs always produce the same ID, so the task is
-// never duplicated. The inputs are hashed so that a client cannot cause a collision by choosing an
-// entity's UUID.
-func EdgeTaskID(kind string, app entity.AppID, end entity.End, eseq entity.Seq) entity.ID {
-	b := binary.BigEndian.AppendUint32([]byte(kind), uint32(app))
-	b = binary.BigEndian.AppendUint32(b, uint32(end.Collection))
-	b = binary.BigEndian.AppendUint64(b, uint64(end.Seq))
-	if eseq != 0 {
-		b = binary.BigEndian.AppendUint64(b, uint64(eseq))
-	}
-	sum := sha256.Sum256(b)
-	id := entity.ID(sum[:16])
-	id[6], id[8] = id[6]&0x0f|0x80, id[8]&0x3f|0x80 // UUID version 8 (custom)
-	return id
 }
 
 // DropEdges applies a [command.DropEdges].
@@ -78,6 +59,50 @@ func DropEdges(tx *Tx, op *command.DropEdges) (txn.Result, error) {
 		_, err := dropEnds(tx, deleted, &dropQuota{edges: min(int(op.Limit), maxDropped), bytes: maxDroppedBytes})
 		return err
 	})
+}
+
+// revokedDevicesQuota limits the links to devices that one command removes. It is part of the
+// replication protocol.
+var revokedDevicesQuota = dropQuota{edges: 250, bytes: 4 << 20}
+
+// revokeDevices ends all current links from a user to devices. The account's holder chooses their
+// number and size, so it removes only some of them and schedules a task for the remainder. The task
+// also marks those links as revoked; see [storage.IsRevokedDevice].
+func revokeDevices(tx *Tx, id entity.ID) error {
+	user, found, err := locate(tx, id)
+	if err != nil || !found {
+		return err
+	}
+	links := entity.DeviceLinks{User: user}
+	if links.Before, err = peekEdgeNumber(tx); err != nil {
+		return err
+	}
+	if done, err := dropDeviceLinks(tx, &links); err != nil || done {
+		return err
+	}
+	return tx.RestartTask(&entity.Task{
+		ID: entity.EdgeTaskID(entity.TaskUnlinkDevices, tx.App, user, 0), Kind: entity.TaskUnlinkDevices, App: tx.App, Priority: entity.Normal,
+		Body: entity.AppendDeviceLinks(nil, &links),
+	})
+}
+
+// UnlinkDevices applies a [command.UnlinkDevices].
+func UnlinkDevices(tx *Tx, op *command.UnlinkDevices) (txn.Result, error) {
+	return txn.Result{}, tx.Opportunistically(func() error {
+		_, err := dropDeviceLinks(tx, &op.Links)
+		return err
+	})
+}
+
+// dropDeviceLinks removes some of the given links, and reports whether it removed all of them.
+func dropDeviceLinks(tx *Tx, links *entity.DeviceLinks) (done bool, err error) {
+	verb, known, err := tx.Catalog.Verb(tx.App, entity.VerbDevices)
+	if err != nil || !known {
+		return true, err
+	}
+	quota := revokedDevicesQuota
+	lower, upper := keys.DeviceLinksRange(tx.Partition, tx.App, verb, links)
+	return dropRange(tx, lower, upper, keys.Outbound, &quota)
 }
 
 // dropEnds removes edges and activity list entries of deleted entities until the quota is

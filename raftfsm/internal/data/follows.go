@@ -54,7 +54,7 @@ func backfillFeed(tx *Tx, e *edge) error {
 		return err
 	}
 	return tx.PutTask(&entity.Task{
-		ID: EdgeTaskID(entity.TaskFollow, tx.App, e.source, e.eseq), Kind: entity.TaskFollow, App: tx.App, Priority: entity.Normal,
+		ID: entity.EdgeTaskID(entity.TaskFollow, tx.App, e.source, e.eseq), Kind: entity.TaskFollow, App: tx.App, Priority: entity.Normal,
 		State: entity.TaskReady, Created: tx.Time,
 		Body: entity.AppendOutbox(nil, &entity.Outbox{Follower: e.source, Followed: e.target, After: list[len(list)-1], Until: posts.Next}),
 	})

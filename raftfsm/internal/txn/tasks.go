@@ -31,8 +31,10 @@ const maxTaskCounts = 4096
 const reservedTasks = 1000
 
 // unlimitedTasks lists the kinds that are exempt from the task limit. They clean up after a
-// deletion, or exist once per application.
-var unlimitedTasks = []string{entity.TaskDropEdges, entity.TaskDropBlob, entity.TaskDropCollection, entity.TaskCascade, entity.TaskCalls}
+// deletion or a recovery, or exist once per application.
+var unlimitedTasks = []string{
+	entity.TaskDropEdges, entity.TaskUnlinkDevices, entity.TaskDropBlob, entity.TaskDropCollection, entity.TaskCascade, entity.TaskCalls,
+}
 
 // TaskCount is the number of an application's tasks. Emails have their own limit, because accounts
 // cannot be changed or recovered without them.

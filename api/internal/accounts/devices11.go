@@ -14,20 +14,16 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-const (
-	// pagesBeforeRecovery limits the devices that are unlinked before a recovery is committed,
-	// because the account's holder could otherwise link so many that the request times out.
-	pagesBeforeRecovery = 8
-	// unlinkTimeout limits the time for unlinking the other devices afterward.
-	unlinkTimeout = 2 * time.Minute
-)
+// unlinkTimeout limits the time for [Accounts.unlinkDevices].
+const unlinkTimeout = 2 * time.Minute
 
-// unlinkDevices removes the links from a user to devices, so that the devices no longer receive the
-// user's push notifications. It stops after the given number of pages of [linkedDevices]. If ctx
-// expires first, the links that were removed stay removed.
-func (s *Accounts) unlinkDevices(ctx context.Context, a *directory.Account, pages int) error {
+// unlinkDevices removes the links from a user to devices after a recovery under protocol 11, whose
+// commands do not remove them. It continues if ctx is canceled.
+func (s *Accounts) unlinkDevices(ctx context.Context, a *directory.Account) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unlinkTimeout)
+	defer cancel()
 	user := command.Ref{Collection: UserRealm.Rules.Collection, Target: command.Target{ID: a.ID}}
-	for from, more := []byte(nil), a.App != entity.Management; more && pages > 0; more, pages = from != nil, pages-1 {
+	for from, more := []byte(nil), a.App != entity.Management; more; more = from != nil {
 		var devices []command.Ref
 		err := cluster.Read(Latest(ctx), s.Cluster, a.App, func(v *storage.View) (err error) {
 			devices, from, err = linkedDevices(v, a, from)
