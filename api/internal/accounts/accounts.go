@@ -37,6 +37,9 @@ type Config struct {
 
 	MaxAdmins int `key:"max-admins,noflag" default:"10000" range:"1," help:"number of administrators beyond which only the superuser can create more"`
 
+	// Exposed reports whether other machines can reach the server; see [Accounts.IsOwnerOf].
+	Exposed bool
+
 	PublicRegistration bool `key:"public-registration,noflag" default:"true" help:"lets any client register administrators and organizations; the default is false if the server is reachable from other machines"`
 	LegacyApproval     bool `key:"users-legacy-approval,noflag" help:"lets application users sign in before an administrator has approved them, as Usergrid does, provided that approval is the only remaining requirement"`
 	PinSignIn          bool `key:"pin-sign-in,noflag" default:"true" help:"lets application users sign in with a PIN"`
@@ -148,6 +151,7 @@ type Recipient struct {
 	changed       noticeTopic // for a security notice, what has changed
 	proven        bool        // whether the account has proven Address
 	named         bool        // whether Address is the account's email property
+	addressee     bool        // whether [directory.Directory.Addressee] finds the account by Address
 }
 
 // recipientRole determines which per-recipient limits apply to an email.

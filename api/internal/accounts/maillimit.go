@@ -79,7 +79,7 @@ type bucket struct {
 	template string
 	changed  noticeTopic
 
-	proven, named bool // see [Recipient]
+	proven, named, addressee bool // see [Recipient]
 }
 
 // noticeTopic separates the limits of an account's notices, so that one type of change cannot
@@ -185,11 +185,11 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 // reserveCharges replaces the charges that other clients share with one email per hour for the
 // application, the exact address and the template. A client that uses up this reserve has sent the
 // owner of the address the very email that the owner needs. Any number of accounts can receive
-// emails at an address, so those that hold it by proof or by name have separate reserves.
+// emails at an address, so each account that a reset by address can find has its own reserve.
 func reserveCharges(from mailSender, m *Mail, charges []mailCharge) []mailCharge {
 	own := slices.DeleteFunc(slices.Clone(charges), mailCharge.isShared)
 	reserve := bucket{scope: scopeRecipient, class: classReserve, tenant: from.app, mailbox: strings.ToLower(m.To[0].Address), template: m.Key}
-	reserve.proven, reserve.named = m.To[0].proven, m.To[0].named
+	reserve.proven, reserve.named, reserve.addressee = m.To[0].proven, m.To[0].named, m.To[0].addressee
 	return append(own, mailCharge{reserve, 1, 1})
 }
 

@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -222,7 +223,12 @@ func (o *Outbox) ResetMail(p *MailSubject) {
 	url := o.LinkTo(p, entity.TokenResetPassword, "resetpw", p.DeliveryEmail)
 	variables["reset_url"] = url
 	_, variables["raw_token"], _ = strings.Cut(url, "?token=")
-	o.Send(RealmOf(p.App).reset, p.Recipient(), variables)
+	to := p.Recipient()
+	if len(to) == 1 && !to[0].proven && !to[0].named {
+		addressee, err := o.Call.Directory.Addressee(o.Call.Req.Context(), p.App, p.DeliveryEmail)
+		to[0].addressee, o.Err = addressee != nil && addressee.ID == p.ID, cmp.Or(o.Err, err)
+	}
+	o.Send(RealmOf(p.App).reset, to, variables)
 }
 
 // Confirmation adds an address confirmation email to the outbox. It adds nothing while an address

@@ -67,6 +67,21 @@ func TestDecoysDoNotBlockRecovery(t *testing.T) {
 	}
 }
 
+func TestDecoysDoNotBlockRecoveryAfterAddressChange(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	_, token := w.join("ana", anasAddress)
+	w.OK(w.adminEdit("ana", object{"proven": false}))
+	w.OK(editAccount(token, object{"email": "next@example.org"}))
+	w.addDecoy("decoy0", anasAddress)
+	w.addDecoy("decoy1", anasAddress)
+	for i := range 6 {
+		reset(w.world, shopUsers, fmt.Sprint("decoy", i%2), resetEmail, anasAddress)
+	}
+	w.OK(followLink(reset(w.world, shopUsers, "ana", resetEmail, anasAddress), chosenPassword("pw4victim")))
+	w.OK(passwordGrant(shopToken, "ana", "pw4victim", ""))
+}
+
 func TestLaterDecoyDoesNotHideAccount(t *testing.T) {
 	t.Parallel()
 	w := newProviderWorld(t)
