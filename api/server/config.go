@@ -59,7 +59,7 @@ type Config struct {
 	SuperuserPassword string `key:"superuser-password,noflag" help:"the superuser's password; if it is empty, the first start generates one"`
 
 	TLS *tls.Config // TLS configuration of the REST API; nil means plain HTTP
-	// Exposed reports whether other machines can reach the server. It only enables warnings.
+	// Exposed reports whether other machines can reach the server. It enables warnings.
 	Exposed bool
 
 	Node           node.Config

@@ -182,6 +182,7 @@ func (c *Config) Resolve(log *slog.Logger) (Config, error) {
 	r.Node.ClusterAdvertise = c.clusterAdvertise()
 	r.Uploads.Dir = filepath.Join(c.Node.Storage.Dir, uploadsName)
 	r.Exposed = c.exposedBy() != ""
+	r.Accounts.Exposed = r.Exposed
 	r.Sites.Development, r.API.LocalOnly = !r.Exposed, !r.Exposed
 	for _, step := range []func() error{r.readKeys, r.resolveTLS, r.resolveHTTPS, r.resolveStores, r.resolvePush, r.resolveAccounts} {
 		if err := step(); err != nil {

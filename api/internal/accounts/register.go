@@ -188,6 +188,15 @@ func (c *Call) MayRegister() error {
 	return BadRequest("public registration is disabled; only the superuser can register organizations and administrators")
 }
 
+// IsOwnerOf reports whether access that is meant for the given username, UUID or email address may
+// be granted to admin user a, whom that name identifies. Any account can take an unused address as
+// a name, so an address must be proven. As in Usergrid, a server that is not exposed also accepts
+// the unproven address at which the account receives its emails.
+func (s *Accounts) IsOwnerOf(a *directory.Account, name string) bool {
+	name = strings.TrimSpace(name)
+	return !auth.IsPlausibleEmail(name) || a.Proves(name) || !s.Config.Exposed && account.Same(a.DeliveryEmail, name)
+}
+
 // MayUseOrganization returns an error if an organization still awaits approval or confirmation,
 // unless the caller is the superuser. This check is needed in addition to the one at sign-in,
 // because an admin user who can already sign in may create another organization.

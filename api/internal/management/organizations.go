@@ -156,6 +156,8 @@ func (h *Handlers) createOrganization(c *route.Call) (*wire.Response, error) {
 	if isSuperuser && strings.TrimSpace(password) == "" {
 		if owner, err = c.Directory.AccountBy(c.Req.Context(), entity.Management, "email", email); err == nil && owner == nil {
 			err = illegalArgument("password is required to create administrator %q", email)
+		} else if err == nil && !h.Accounts.IsOwnerOf(owner, email) {
+			err = illegalArgument("administrator %q has not proven the address %q; use POST /management/users/{user}/orgs to make that account the owner", owner.Username, email)
 		}
 	} else {
 		r := &h.Accounts.Config.Registration

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/testscale"
@@ -405,4 +406,35 @@ func (r *traceReplay) state() string {
 	}
 	return fmt.Sprintf("email=%s address=%s proven=%t factor=%v session=%t link=%t", email, delivery, proven, get("/_mfa").Get("data", "enabled"),
 		r.Request(call{Path: myAccount, Token: r.stolen}).Status == 200, get("/_providers").Str("data", 0, "id") != "")
+}
+
+// TestInvitedOwnerOfSquattedAdminAddress verifies that an admin user who requests the address of
+// another person neither receives that person's memberships nor keeps that person from registering.
+func TestInvitedOwnerOfSquattedAdminAddress(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewEmptyWorld(t, t.TempDir(), func(c *accounts.Config) { c.Exposed, c.PublicRegistration = true, false })
+	super := w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
+	for _, name := range []string{"corp", "evil"} {
+		w.OK(call{Method: "POST", Path: "/management/orgs", Token: super, Body: object{"organization": name, "username": name, "email": name + "@example.org", "password": password}})
+	}
+	eve := w.Login("evil", password)
+	const requested, registered = "bob@example.org", "carol@example.org"
+	w.OK(call{Method: "PUT", Path: "/management/users/me", Token: eve, Body: object{"email": requested}})
+	w.OK(call{Method: "POST", Path: "/management/orgs/evil/users", Token: eve, Body: object{"username": "decoy", "email": registered, "password": password}})
+	uninvited := pathOf(w, w.Emails.Take(t, "admin-address", requested).Link)
+	w.Rejected(arg, followLink(uninvited, object{"stranger": true, "newpassword": "pw4victim"}))
+
+	for address, squatter := range map[string]string{requested: eve, registered: w.Login("decoy", password)} {
+		w.Rejected(arg, call{Method: "POST", Path: "/management/orgs", Token: super, Body: object{"organization": "own", "email": address}})
+		w.OK(call{Method: "POST", Path: "/management/orgs/corp/users", Token: super, Body: object{"email": address, "password": "pw4victim"}})
+		w.OK(call{Method: "PUT", Path: "/management/orgs/corp/users/" + address, Token: super})
+		w.OK(call{Method: "PUT", Path: "/management/users/" + address + "/orgs/corp", Token: super})
+		w.Rejected("401 unauthorized", call{Path: "/management/orgs/corp/credentials", Token: squatter})
+
+		invitation := pathOf(w, w.Emails.Take(t, "admin-invitation", address).Link)
+		w.OK(followLink(invitation, object{"stranger": true, "newpassword": "pw4victim"}))
+		owner := w.Login(address, "pw4victim")
+		w.OK(call{Method: "PUT", Path: "/management/users/me/orgs/corp", Token: owner})
+		w.OK(call{Path: "/management/orgs/corp/credentials", Token: owner})
+	}
 }

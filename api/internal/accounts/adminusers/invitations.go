@@ -38,16 +38,16 @@ func nonMemberResponse(action, who string, invited bool) *wire.Response {
 }
 
 // addOrInvite adds the admin user c.Admin to the organization, or invites that user. It adds the
-// user directly if the user has consented or the caller is the superuser. Otherwise it sends an
-// invitation to the given username or email address. An invitation to an email address can be
-// accepted by whichever account verifies that address. addOrInvite does nothing if the user is
-// already a member.
+// user directly if the user has consented, or if the caller is the superuser and the user owns the
+// given name. Otherwise it sends an invitation to that username or email address. An invitation to
+// an email address can be accepted by whichever account verifies that address. addOrInvite does
+// nothing if the user is already a member.
 func addOrInvite(c *accounts.Call, who string, hasConsent bool) (invited bool, err error) {
 	member, err := c.Directory.IsMember(c.Req.Context(), c.Org.ID, c.Admin.ID)
 	if err != nil || member {
 		return false, err
 	}
-	if hasConsent || c.Req.Principal.Kind == auth.Superuser {
+	if hasConsent || c.Req.Principal.Kind == auth.Superuser && c.Accounts.IsOwnerOf(c.Admin, who) {
 		return false, join(c, false)
 	}
 	who = strings.TrimSpace(who)

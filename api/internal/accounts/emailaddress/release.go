@@ -93,7 +93,7 @@ func Release(c *accounts.Call, token, password string) (bool, error) {
 		})
 	}
 	if c.Req.App == nil {
-		return releaseToNewAdmin(c, token, link.Address, password)
+		return releaseToNewAdmin(c, token, &link, password)
 	}
 	if err := c.CheckGuestMay([]string{accounts.UserRealm.Rules.Collection}, auth.Post); err != nil {
 		return true, err
@@ -191,15 +191,29 @@ func RepeatRelease(c *accounts.Call, holder *directory.Account, link *entity.Ide
 	return newRelease(c, holder, link.Email), nil
 }
 
+// mayCreateAdmin returns an error unless the recipient of a link may create an admin user. If the
+// link is an open invitation, it sets c.Org, which is charged as if it had created the account.
+func mayCreateAdmin(c *accounts.Call, link *accounts.TokenRecord) error {
+	closed := c.MayRegister()
+	if closed == nil { // The owner of an address may use the capacity that registrations leave free.
+		return c.MayAddRecord(command.Admins().Collection, c.Accounts.Config.MaxAdmins)
+	}
+	open, err := c.Directory.Invitations(c.Req.Context(), link.Workflow)
+	if err != nil || !slices.ContainsFunc(open, func(i directory.Invitation) bool { return i.Invitee == directory.AddressID(link.Address) }) {
+		return cmp.Or(err, closed)
+	}
+	if c.Org, err = c.Directory.Organization(c.Req.Context(), link.Workflow.String()); err != nil {
+		return err
+	}
+	return c.MayAddAdmin()
+}
+
 // releaseToNewAdmin is the part of [Release] that registers an admin user with a proven address.
-func releaseToNewAdmin(c *accounts.Call, token, address, password string) (bool, error) {
-	if err := c.MayRegister(); err != nil {
+func releaseToNewAdmin(c *accounts.Call, token string, link *accounts.TokenRecord, password string) (bool, error) {
+	if err := mayCreateAdmin(c, link); err != nil {
 		return true, err
 	}
-	// The owner of an address may use the part of the limit that other registrations leave free.
-	if err := c.MayAddRecord(command.Admins().Collection, c.Accounts.Config.MaxAdmins); err != nil {
-		return true, err
-	}
+	address := link.Address
 	t, err := c.SignUpRules()
 	if err != nil {
 		return true, err
@@ -216,6 +230,9 @@ func releaseToNewAdmin(c *accounts.Call, token, address, password string) (bool,
 	return retryRelease(c, token, true, func(ch *accounts.Change) error {
 		ch.Add(command.CreateEntities{Rules: accounts.AdminRealm.Rules, Items: []command.NewEntity{*item}})
 		ch.StartActivation(c.MailSubject(admin, entity.ID{}), t)
+		if err := ch.CountAdmin(admin.ID); err != nil {
+			return err
+		}
 		return ch.Commit()
 	})
 }
