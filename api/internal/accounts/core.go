@@ -56,10 +56,11 @@ func (c *Call) NewChange(a *directory.Account, e account.Event) *Change {
 	return &Change{Outbox: o, Subject: c.MailSubject(a, c.Workflow()), Event: e}
 }
 
-// Administers reports whether the caller is an administrator of the request's accounts.
+// Administers reports whether the caller is an administrator of the request's accounts. The
+// superuser administers its own account only with its password, because a token can be stolen.
 func (c *Call) Administers() bool {
-	if c.Req.App == nil {
-		return c.Req.Principal.Kind == auth.Superuser
+	if p := c.Req.Principal; c.Req.App == nil {
+		return p.Kind == auth.Superuser && (p.Token == "" || !c.IsOwner(c.Admin))
 	}
 	return c.Req.Access.Everything()
 }

@@ -150,7 +150,7 @@ func (c *Call) CheckPassword(a *directory.Account, password string) (bool, error
 }
 
 // CheckRecentSignIn reports whether the request's session belongs to account a and started within
-// recentSignIn, and records the evidence. The account must have no password.
+// recentSignIn, and records the evidence. Only the superuser may have a password.
 func (c *Call) CheckRecentSignIn(a *directory.Account) (bool, error) {
 	token, err := c.Accounts.ReadAccessToken(c.Req.Context(), c.Req.Principal.Token)
 	if err != nil || !token.BelongsTo(a) || token.Created <= a.Password.RevokedBefore || c.Now()-token.Created > recentSignIn.Milliseconds() {

@@ -197,6 +197,14 @@ func (s *Accounts) IsOwnerOf(a *directory.Account, name string) bool {
 	return !auth.IsPlausibleEmail(name) || a.Proves(name) || !s.Config.Exposed && account.Same(a.DeliveryEmail, name)
 }
 
+// RequireOwnerOf returns an IllegalArgument error unless [Accounts.IsOwnerOf] is true.
+func (s *Accounts) RequireOwnerOf(a *directory.Account, name string) error {
+	if s.IsOwnerOf(a, name) {
+		return nil
+	}
+	return BadRequest("admin user %q has not proven the address %q; if that is the intended account, identify it by its UUID %s", a.Username, name, a.ID)
+}
+
 // MayUseOrganization returns an error if an organization still awaits approval or confirmation,
 // unless the caller is the superuser. This check is needed in addition to the one at sign-in,
 // because an admin user who can already sign in may create another organization.

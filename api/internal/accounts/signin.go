@@ -51,9 +51,11 @@ func (s *Accounts) SignIn(ctx context.Context, app entity.AppID, who string, kin
 // admin user with a pending address change may still sign in, because the new address may contain a
 // typo or may have been set by an attacker, and the user would otherwise be locked out.
 func (s *Accounts) CheckCanSignIn(a *directory.Account) error {
+	// A session clears Confirmed by requesting another address, even if it then cancels the request.
+	confirmed := a.Confirmed || a.Activated && a.Proven
 	switch {
 	case s.Directory.CanAlwaysSignIn(a):
-	case a.App == entity.Management && s.Config.Registration.ConfirmAdmins && !a.Confirmed && (a.DeliveryEmail == "" || keys.SameFold(a.Email, a.DeliveryEmail)):
+	case a.App == entity.Management && s.Config.Registration.ConfirmAdmins && !confirmed && (a.DeliveryEmail == "" || keys.SameFold(a.Email, a.DeliveryEmail)):
 		return &wire.OAuthError{Status: 403, Code: fault.InvalidGrant, Description: "User must be confirmed to authenticate"}
 	case a.Disabled:
 		return fault.New(fault.InvalidGrant, "user disabled")

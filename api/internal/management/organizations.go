@@ -156,8 +156,8 @@ func (h *Handlers) createOrganization(c *route.Call) (*wire.Response, error) {
 	if isSuperuser && strings.TrimSpace(password) == "" {
 		if owner, err = c.Directory.AccountBy(c.Req.Context(), entity.Management, "email", email); err == nil && owner == nil {
 			err = illegalArgument("password is required to create administrator %q", email)
-		} else if err == nil && !h.Accounts.IsOwnerOf(owner, email) {
-			err = illegalArgument("administrator %q has not proven the address %q; use POST /management/users/{user}/orgs to make that account the owner", owner.Username, email)
+		} else if err == nil {
+			err = h.Accounts.RequireOwnerOf(owner, email)
 		}
 	} else {
 		r := &h.Accounts.Config.Registration
@@ -190,6 +190,11 @@ func (h *Handlers) createAdminOrganization(c *route.Call) (*wire.Response, error
 	}
 	if err := checkOrganizationName(name); err != nil {
 		return nil, err
+	}
+	if c.Req.Principal.ID != c.Admin.ID {
+		if err := h.Accounts.RequireOwnerOf(c.Admin, c.Segment("user")); err != nil {
+			return nil, err
+		}
 	}
 	n, err := h.newOrganization(c, name)
 	if err != nil {

@@ -418,14 +418,17 @@ func TestInvitedOwnerOfSquattedAdminAddress(t *testing.T) {
 		w.OK(call{Method: "POST", Path: "/management/orgs", Token: super, Body: object{"organization": name, "username": name, "email": name + "@example.org", "password": password}})
 	}
 	eve := w.Login("evil", password)
-	const requested, registered = "bob@example.org", "carol@example.org"
+	const requested, registered, named = "bob@example.org", "carol@example.org", "dan@example.org"
 	w.OK(call{Method: "PUT", Path: "/management/users/me", Token: eve, Body: object{"email": requested}})
 	w.OK(call{Method: "POST", Path: "/management/orgs/evil/users", Token: eve, Body: object{"username": "decoy", "email": registered, "password": password}})
+	w.OK(call{Method: "POST", Path: "/management/orgs/evil/users", Token: eve, Body: object{"username": named, "email": "d@evil.test", "password": password}})
 	uninvited := pathOf(w, w.Emails.Take(t, "admin-address", requested).Link)
 	w.Rejected(arg, followLink(uninvited, object{"stranger": true, "newpassword": "pw4victim"}))
 
-	for address, squatter := range map[string]string{requested: eve, registered: w.Login("decoy", password)} {
+	for address, squatter := range map[string]string{requested: eve, registered: w.Login("decoy", password), named: w.Login(named, password)} {
 		w.Rejected(arg, call{Method: "POST", Path: "/management/orgs", Token: super, Body: object{"organization": "own", "email": address}})
+		w.Rejected(arg, call{Method: "POST", Path: "/management/users/" + address + "/orgs", Token: super, Body: object{"organization": "own"}})
+		w.Rejected(arg, call{Method: "PUT", Path: "/management/users/" + address, Token: super, Body: object{"proven": true}})
 		w.OK(call{Method: "POST", Path: "/management/orgs/corp/users", Token: super, Body: object{"email": address, "password": "pw4victim"}})
 		w.OK(call{Method: "PUT", Path: "/management/orgs/corp/users/" + address, Token: super})
 		w.OK(call{Method: "PUT", Path: "/management/users/" + address + "/orgs/corp", Token: super})
@@ -436,5 +439,30 @@ func TestInvitedOwnerOfSquattedAdminAddress(t *testing.T) {
 		owner := w.Login(address, "pw4victim")
 		w.OK(call{Method: "PUT", Path: "/management/users/me/orgs/corp", Token: owner})
 		w.OK(call{Path: "/management/orgs/corp/credentials", Token: owner})
+	}
+}
+
+func TestSuperuserTokenDoesNotReplacePassword(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	const path = "/management/users/me/password"
+	_, enabled := enroll(w, "/management/users/me/_mfa", w.Super, apitest.SuperuserPassword)
+	token := enabled.Str("access_token")
+	w.Rejected(arg, call{Method: "PUT", Path: path, Token: token, Body: object{"newpassword": "pw4thief"}})
+	w.Rejected(needsCode, call{Method: "PUT", Path: "/management/users/me", Token: token, Body: object{"email": "thief@example.org", "proven": true}})
+	w.OK(call{Method: "PUT", Path: path, Token: token, Body: object{"oldpassword": apitest.SuperuserPassword, "newpassword": "pw4owner"}})
+}
+
+func TestCanceledAddressChangeDoesNotBlockAdmin(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewEmptyWorld(t, t.TempDir(), func(c *accounts.Config) { c.Registration.ConfirmAdmins = true })
+	super := w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
+	w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "ana", "email": anasAddress, "password": password}})
+	w.OK(call{Path: pathOf(w, w.Emails.Take(t, "admin-confirmation", anasAddress).Link)})
+	w.OK(call{Method: "PUT", Path: "/management/users/ana", Token: super, Body: object{"proven": true}})
+	stolen := w.Login("ana", password)
+	for _, address := range []string{"thief@example.org", anasAddress} {
+		w.OK(call{Method: "PUT", Path: "/management/users/me", Token: stolen, Body: object{"email": address}})
+		w.Login("ana", password)
 	}
 }

@@ -246,7 +246,7 @@ func adminPatch(c *accounts.Call, username, name, email string) (directory.Field
 }
 
 // serveAdminPassword handles PUT and POST requests that change an admin user's password. The old
-// password authorizes the request; the superuser does not need it.
+// password authorizes the request; see [mayOmitOldPassword] for the superuser.
 func serveAdminPassword(c *accounts.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
 	old, next := a.Exact("oldpassword"), a.Exact("newpassword")
@@ -256,7 +256,10 @@ func serveAdminPassword(c *accounts.Call) (*wire.Response, error) {
 	if a.Err != nil {
 		return nil, a.Err
 	}
-	super := c.Req.Principal.Kind == auth.Superuser
+	super, err := mayOmitOldPassword(c)
+	if err != nil {
+		return nil, err
+	}
 	if super && next == "" {
 		next = old
 	}
@@ -276,6 +279,19 @@ func serveAdminPassword(c *accounts.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	return wire.Management("set user password"), nil
+}
+
+// mayOmitOldPassword reports whether the caller can set the password of c.Admin without knowing it.
+// Usergrid lets the superuser do so even for its own account. Because a token can be stolen, that
+// requires a recent sign-in here, and an account without a second factor.
+func mayOmitOldPassword(c *accounts.Call) (bool, error) {
+	if c.Administers() || c.Req.Principal.Kind != auth.Superuser {
+		return c.Administers(), nil
+	}
+	if step, err := c.NextStep(c.Admin); err != nil || step != accounts.StepNone {
+		return false, err
+	}
+	return c.CheckRecentSignIn(c.Admin)
 }
 
 // serveAdminOrganizations lists an admin user's organizations. Query parameters select deleted

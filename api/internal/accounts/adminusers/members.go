@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -67,11 +68,11 @@ func serveInvite(c *accounts.Call) (*wire.Response, error) {
 	if email == "" {
 		return nil, accounts.BadRequest("email is required")
 	}
-	if existing {
+	if existing && auth.IsPlausibleEmail(email) {
 		if err := c.Accounts.MayLookUp(c.Call, email); err != nil {
 			return nil, err
 		}
-		admin, err := c.Directory.AccountBy(c.Req.Context(), entity.Management, "email", email)
+		admin, err := c.Directory.FindAccount(c.Req.Context(), entity.Management, email)
 		if err != nil {
 			return nil, err
 		}

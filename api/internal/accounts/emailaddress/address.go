@@ -97,6 +97,11 @@ func AdminEditOps(c *accounts.Call, username, email string, patch directory.Fiel
 	if args.Err != nil || username == "" && email == "" && !e.proves {
 		return nil, args.Err
 	}
+	if e.proves {
+		if err := c.Accounts.RequireOwnerOf(a, c.Who); err != nil {
+			return nil, err
+		}
+	}
 	if e.proves || account.Differ(a.Email, e.email) {
 		patch.Set("confirmed", e.proves)
 	}
