@@ -411,6 +411,8 @@ func (s *Server) openAccounts(proposer cluster.Proposer, passwords *password.Che
 		Services: s.cfg.Services, IdentityProviders: s.cfg.IdentityProviders, Log: s.cfg.Log, Metrics: s.registry,
 		BaseURL: s.cfg.API.BaseURL, AuditMFAReset: s.AuditLog.RecordSuperuserMFAReset,
 		GrantTypes: s.grantTypes(), Forms: authorize.Forms(),
+		// s.Data is created later, because it depends on the accounts.
+		CheckUsername: func(username string) error { return s.Data.CheckUsername(username) },
 	})
 }
 

@@ -183,6 +183,9 @@ type Parts struct {
 	GrantTypes []GrantType // declared by the sign-in methods
 	Forms      Forms
 
+	// CheckUsername returns an error if the data API reserves a username of application users.
+	CheckUsername func(username string) error
+
 	// AuditMFAReset, if not nil, is called after a setting has removed the superuser's second factor.
 	AuditMFAReset func()
 
@@ -215,6 +218,7 @@ type Accounts struct {
 	// The subpackages share these dependencies, most of which come from [Parts]. They must not be
 	// replaced after New.
 	AuditMFAReset func()
+	CheckUsername func(username string) error
 	Cluster       cluster.Node
 	Directory     *directory.Directory
 	CodeKeys      auth.SigningKeys
@@ -262,7 +266,7 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 		grantTypes[t.Name] = t
 	}
 	return &Accounts{
-		grantTypes: grantTypes, forms: p.Forms,
+		grantTypes: grantTypes, forms: p.Forms, CheckUsername: p.CheckUsername,
 		Config: cfg, Cluster: p.Cluster, AuditMFAReset: p.AuditMFAReset, Directory: p.Directory, tokenKey: auth.DeriveKey(p.Key, "token"), Passwords: p.Passwords,
 		MailThrottle: throttle.New(mailsPerAccount, mailsPerClientIP, time.Hour, cfg.MaxTracked),
 		CodeGuesses:  throttle.NewWindow(cfg.AddressAfter, time.Hour, cfg.MaxTracked),

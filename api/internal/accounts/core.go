@@ -141,6 +141,11 @@ func (ch *Change) Prepare() (_ []command.Op, err error) {
 	} else if err != nil {
 		return nil, err
 	}
+	if a.App != entity.Management && next.Username != current.Username {
+		if err := c.Accounts.CheckUsername(next.Username); err != nil {
+			return nil, err
+		}
+	}
 	ch.Next, ch.revoked = next, account.Revoked(effects)
 	if ch.Entity != nil {
 		write, err := ch.Entity(&next)

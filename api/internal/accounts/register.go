@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const maxPin = 128 // maximum PIN length, in bytes
@@ -86,7 +87,7 @@ func (who *Applicant) check(id entity.ID) error {
 	switch {
 	case id == entity.SuperuserID: // The superuser's name is not validated, because it comes from the configuration.
 	case who.App == entity.Management:
-		if err := CheckUsername(who.username); err != nil {
+		if err := CheckAdminUsername(who.username); err != nil {
 			return err
 		}
 		return CheckEmail(who.Email)
@@ -123,10 +124,10 @@ func AccountOf(app entity.AppID, out *command.Outcome) (*directory.Account, erro
 	return directory.AccountOf(out.Entities[0], app)
 }
 
-// CheckUsername returns an error if an admin username is reserved by a route or cannot be used in a
-// URL path.
-func CheckUsername(username string) error {
-	if strings.EqualFold(username, "me") || strings.EqualFold(username, "resetpw") {
+// CheckAdminUsername returns an error if an admin username is reserved by a management route or
+// cannot be used in a URL path. [Change.Prepare] checks the usernames of application users.
+func CheckAdminUsername(username string) error {
+	if keys.AnyFold([]string{"me", "resetpw", ".", ".."}, username) {
 		return BadRequest("username %q is reserved", username)
 	}
 	return directory.CheckName("username", username)

@@ -18,22 +18,25 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// isAddressable reports whether a path can identify an entity of the call's collection by name.
-func (c *Call) isAddressable(name string) bool {
-	if c.Type.Default {
+// isAddressable reports whether a path can identify an entity of type t by name.
+func (h *Handlers) isAddressable(t *schema.Type, name string) bool {
+	if t.ReservedName != "" && strings.EqualFold(name, t.ReservedName) {
+		return false
+	}
+	if t.Default {
 		// Names are case-insensitive, so a user named "ALL" would make /users/all ambiguous for
 		// every caller; see [Call.RejectAmbiguous].
 		name = keys.Fold(name)
 	}
 	segments := []string{name}
-	if c.Kind.Paths != nil {
+	if h.kindOf(t).Paths != nil {
 		segments = auth.SplitPath(name)
 	}
 	for i, segment := range segments {
 		// Many clients do not escape semicolons, which then start matrix parameters.
 		word, _, _ := strings.Cut(segment, ";")
 		selects := word == "all" || word == "*" || strings.HasPrefix(segment, "{")
-		isRoute := i == 0 && (segment == schema.ChangesWord || c.h.subresource(segment) != nil || slices.Contains(c.Type.Routes, segment))
+		isRoute := i == 0 && (segment == schema.ChangesWord || h.subresource(segment) != nil || slices.Contains(t.Routes, segment))
 		// Clients and proxies resolve dot segments before the server sees them.
 		if selects || isRoute || segment == "." || segment == ".." || strings.ContainsRune(segment, wire.ParamMark) {
 			return false
@@ -50,7 +53,7 @@ func (c *Call) CheckName(doc *document.Document, t *command.Target) error {
 	}
 	property := c.Type.Aliases[0]
 	name, ok := doc.Text(property)
-	if !ok || c.isAddressable(name) {
+	if !ok || c.h.isAddressable(c.Type, name) {
 		return nil
 	}
 	if !c.Type.Default { // A name that is not part of a unique key never identifies an entity.
@@ -67,6 +70,18 @@ func (c *Call) CheckName(doc *document.Document, t *command.Target) error {
 			return nil
 		}
 	}
+	return reservedName(property, name)
+}
+
+// CheckUsername is like [Call.CheckName] for a username that an account route assigns.
+func (h *Handlers) CheckUsername(username string) error {
+	if h.isAddressable(schema.User.Type(), username) {
+		return nil
+	}
+	return reservedName("username", username)
+}
+
+func reservedName(property, name string) error {
 	return fault.New(fault.IllegalArgument, "%s %.100q is reserved, because it has another meaning in a path", property, name)
 }
 

@@ -40,7 +40,7 @@ func (t *TestAccount) Check() error {
 	if _, err := applicationName(&directory.Organization{Name: t.Organization}, t.Application); err != nil {
 		return err
 	}
-	if err := accounts.CheckUsername(t.Username); err != nil {
+	if err := accounts.CheckAdminUsername(t.Username); err != nil {
 		return err
 	}
 	return accounts.CheckEmail(t.Email)

@@ -183,3 +183,26 @@ func TestUnchangedPasswordDoesNotHideNewPIN(t *testing.T) {
 		t.Error(a.Text)
 	}
 }
+
+func TestEverySignUpRejectsReservedUsernames(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	setSignIn(w.world, object{"anonymous": true})
+	anonymous := w.OK(call{Method: "POST", Path: shopToken, Body: object{"grant_type": "anonymous"}}).Str("access_token")
+	w.join(anasAddress, "")
+	link := reset(w.world, shopUsers, anasAddress, "user-address", anasAddress)
+	for _, name := range []string{"all", "ALL", "indexes", "_settings", "..", "*", "Me", "resetpw"} {
+		body := object{"username": name, "email": "bo@example.org", "password": password}
+		for _, c := range []call{
+			{Method: "POST", Path: shopUsers, Body: body},
+			{Method: "POST", Path: shopUsers + "/me/_upgrade", Token: anonymous, Body: body},
+			followLink(link, object{"stranger": true, "newpassword": password, "profile": object{"username": name}}),
+		} {
+			if a := w.Request(c); a.Status != 400 || !strings.Contains(a.Text, "is reserved") {
+				t.Errorf("%s with username %q: %d %s", c.Path, name, a.Status, a.Text)
+			}
+		}
+	}
+	w.OK(followLink(link, object{"stranger": true, "newpassword": password, "profile": object{"username": "ana"}}))
+	w.Rejected(arg, call{Method: "PUT", Path: "/management/users/me", Token: w.Acme.Owner, Body: object{"username": ".."}})
+}

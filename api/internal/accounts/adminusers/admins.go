@@ -222,7 +222,7 @@ func RejectSuspension(c *accounts.Call, active bool) error {
 func adminPatch(c *accounts.Call, username, name, email string) (directory.Fields, error) {
 	patch := directory.Fields{}
 	if username != "" && username != c.Admin.Username {
-		if err := accounts.CheckUsername(username); err != nil {
+		if err := accounts.CheckAdminUsername(username); err != nil {
 			return nil, err
 		}
 		if c.Admin.Superuser() {

@@ -131,7 +131,7 @@ func serveUpgrade(c *accounts.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	if u.Username != "" {
-		if err := accounts.CheckUsername(u.Username); err != nil {
+		if err := directory.CheckName("username", u.Username); err != nil {
 			return nil, err
 		}
 	}

@@ -85,7 +85,7 @@ func newProfile(c *accounts.Call) (fields directory.Fields, username string, err
 		return nil, "", err
 	}
 	if username, _ = doc.Text("username"); username != "" {
-		if err := accounts.CheckUsername(username); err != nil {
+		if err := directory.CheckName("username", username); err != nil {
 			return nil, "", err
 		}
 	}

@@ -124,7 +124,7 @@ func newExternalName(c *accounts.Call, p *accounts.ExternalIdentity, collided bo
 	if err != nil || u != nil || collided {
 		return random, randomName, err
 	}
-	if u, err = c.Directory.FindAccount(ctx, c.AppNumber(), p.Username); err != nil || u != nil {
+	if u, err = c.Directory.FindAccount(ctx, c.AppNumber(), p.Username); err != nil || u != nil || c.Accounts.CheckUsername(p.Username) != nil {
 		return id, randomName, err
 	}
 	return id, p.Username, nil
