@@ -39,6 +39,9 @@ type Destination struct {
 	Page *Authorization // validated request of the hosted sign-in page
 	// MultiFactor is set if the method verified two factors by itself, so that no code is needed.
 	MultiFactor bool
+	// NeedsFactor is set if the method's evidence suffices only together with a second factor that
+	// the account already has.
+	NeedsFactor bool
 	Link        *entity.IdentityLink // identity that joins the account once all factors are passed; may be nil
 }
 
@@ -75,6 +78,8 @@ func (c *Call) CompleteSignIn(a *directory.Account, to Destination) (*wire.Respo
 	}
 	args := wire.Args{Req: c.Req}
 	switch code := args.Get(MFACodeParam); {
+	case step != stepCode && to.NeedsFactor: // The factor was removed concurrently.
+		return nil, OAuthError(fault.New(fault.InvalidGrant, "second factor of the account was removed; sign in again"))
 	case step == stepCode && to.MultiFactor:
 		return c.FinishSignIn(a, to)
 	case step == StepNone:

@@ -91,3 +91,34 @@ func TestRejectedProfileDoesNotPreventSignIn(t *testing.T) {
 		t.Error("no sign-in tried to store the profile")
 	}
 }
+
+func TestRemovingFactorDuringEmailCodeDoesNotSkipClaim(t *testing.T) {
+	t.Parallel()
+	var race atomic.Pointer[func()]
+	w := newProviderWorld(t, filterAccountCommands(func(cmd *command.Command) error {
+		if _, ok := cmd.Op.(command.ChangeRecords); ok {
+			if f := race.Swap(nil); f != nil {
+				(*f)()
+			}
+		}
+		return nil
+	}))
+	setSignIn(w.world, object{"emailCode": true})
+	const lee, factor = "lee@example.org", shopUsers + "/me/_mfa"
+	_, squatter := enroll(w.world, factor, w.Acme.User, "pw4lee")
+	signIn := func() call {
+		token := w.OK(call{Method: "POST", Path: "/acme/shop/_emailcode", Body: object{"email": lee}}).Str("data", "email_token")
+		return call{Method: "POST", Path: shopToken, Body: object{"grant_type": "email_code", "email_token": token, "code": takeCode(w.world, "user-sign-in-code", lee)}}
+	}
+	removeFactor := func() {
+		a, err := w.Try(call{Method: "DELETE", Path: factor, Token: squatter.Str("access_token"), Body: object{"mfa_code": squatter.Str("recovery_codes", 0)}})
+		if err != nil || a.Status != 200 {
+			t.Errorf("remove factor: %v, %v", a, err)
+		}
+	}
+	racing := signIn()
+	race.Store(&removeFactor)
+	w.Rejected(grant, racing)
+	w.OK(signIn())
+	w.Rejected(grant, passwordGrant(shopToken, "lee", "pw4lee", ""))
+}

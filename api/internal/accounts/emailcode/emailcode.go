@@ -176,6 +176,7 @@ func SignIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 	if err != nil {
 		return nil, accounts.OAuthError(err)
 	}
+	to.NeedsFactor = !a.Proven // Only its second factor exempts such an account from the claim.
 	return c.CompleteSignIn(a, to)
 }
 
