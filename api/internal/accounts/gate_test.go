@@ -121,16 +121,16 @@ func TestChallengesExpire(t *testing.T) {
 }
 
 func TestPINGuessesPerYear(t *testing.T) {
-	var p pinCounter
+	var p pinState
 	start := time.Unix(1_700_000_000, 0)
 	for minute := range time.Duration(365 * 24 * 60) {
-		p.attempt(false, start.Add(minute*time.Minute))
+		p.attempt("known", true, false, start.Add(minute*time.Minute))
 	}
-	guesses := p.Failures
+	guesses := p.Known.Failures
 	if guesses > 750 {
 		t.Errorf("%d guesses were compared, want at most 750", guesses)
 	}
-	if !p.attempt(true, time.UnixMilli(p.LockedUntil)) || p.Failures != guesses-2 {
-		t.Errorf("after the lockout, a right PIN left %d of %d failures", p.Failures, guesses)
+	if !p.attempt("known", true, true, time.UnixMilli(p.Known.LockedUntil)) || p.Known.Failures != guesses-2 {
+		t.Errorf("after the lockout, a right PIN left %d of %d failures", p.Known.Failures, guesses)
 	}
 }

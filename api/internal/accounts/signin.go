@@ -117,13 +117,19 @@ func (s *Accounts) upgradeHash(ctx context.Context, a *directory.Account, passwo
 	return err
 }
 
-const maxPinAddresses = 8 // maximum length of pinState.Addresses
+const (
+	maxPinAddresses = 8  // maximum length of pinState.Addresses
+	maxPinGuessers  = 32 // maximum length of pinState.Guessers
+	firstPinGuesses = 2  // wrong PINs of one IP address that count in pinState.First; too few to lock it
+)
 
 // pinState is the value of the sign-in record that limits guesses of a user's PIN.
 type pinState struct {
 	Set       int64      `json:"set"`       // time at which the PIN was set, in Unix milliseconds
 	Addresses []string   `json:"addresses"` // hashes of the IP addresses that sent a right PIN
+	Guessers  []string   `json:"guessers"`  // hash of the IP address of each recent failure in First
 	Known     pinCounter `json:"known"`     // attempts from addresses that have signed in before
+	First     pinCounter `json:"first"`     // first attempts of any other address
 	Others    pinCounter `json:"others"`
 }
 
@@ -132,18 +138,43 @@ type pinCounter struct {
 	LockedUntil int64 `json:"locked"` // in Unix milliseconds
 }
 
-// attempt counts a guess and reports whether it is accepted. A right PIN cancels only two failures,
-// because each sign-in of the owner would otherwise allow another series of guesses.
-func (p *pinCounter) attempt(right bool, now time.Time) bool {
+// attempt counts a guess from the IP address with the hash from, and reports whether it is
+// accepted. It does not modify the slices of p in place.
+//
+// First and Others divide the guesses that one counter would allow: First gets the odd ones, and
+// Others the even ones. A single address can therefore lock only Others, and the total rate is that
+// of one counter. A right PIN cancels only two failures, because each sign-in of the owner would
+// otherwise allow another series of guesses.
+func (p *pinState) attempt(from string, known, right bool, now time.Time) bool {
+	counter, lockout := &p.Known, lockoutAfter
+	otherGuessers := slices.DeleteFunc(slices.Clone(p.Guessers), func(hash string) bool { return hash == from })
 	switch {
-	case now.UnixMilli() < p.LockedUntil:
+	case known:
+	case len(p.Guessers)-len(otherGuessers) < firstPinGuesses:
+		counter, lockout = &p.First, func(n int) time.Duration { return lockoutAfter(2*n-1) + lockoutAfter(2*n) }
+	default:
+		counter, lockout = &p.Others, func(n int) time.Duration { return lockoutAfter(2*n) + lockoutAfter(2*n+1) }
+	}
+	switch {
+	case now.UnixMilli() < counter.LockedUntil:
 		return false
 	case right:
-		p.Failures = max(0, p.Failures-2)
+		counter.Failures, p.Guessers = max(0, counter.Failures-2), otherGuessers
+		if !slices.Contains(p.Addresses, from) {
+			p.Addresses = prepend(from, p.Addresses, maxPinAddresses)
+		}
 	default:
-		countFailure(&p.Failures, &p.LockedUntil, now)
+		countFailure(&counter.Failures, &counter.LockedUntil, lockout, now)
+		if counter == &p.First {
+			p.Guessers = prepend(from, p.Guessers, maxPinGuessers)
+		}
 	}
 	return right
+}
+
+// prepend returns a new list of at most limit items that starts with item and continues with list.
+func prepend(item string, list []string, limit int) []string {
+	return append([]string{item}, list[:min(len(list), limit-1)]...)
 }
 
 // verifyPin reports whether pin is the PIN of a, which is zero for an unknown account. A lockout
@@ -162,16 +193,12 @@ func (s *Accounts) verifyPin(ctx context.Context, app entity.AppID, who string, 
 		if state.Set != set {
 			state = pinState{Set: set, Addresses: state.Addresses}
 		}
-		counter, listed := &state.Others, slices.Contains(state.Addresses, from)
-		if listed || s.Passwords.Trusts(ctx, app, who) {
-			counter = &state.Known
+		known := slices.Contains(state.Addresses, from) || s.Passwords.Trusts(ctx, app, who)
+		if known {
 			s.Passwords.PINs.Trust(ctx, app, who)
 		}
 		ok, err = s.Passwords.PINs.Try(ctx, app, who, func() (bool, error) {
-			right := counter.attempt(stored != "" && auth.SecretsEqual(stored, pin), time.Now())
-			if right && !listed {
-				state.Addresses = append([]string{from}, state.Addresses[:min(len(state.Addresses), maxPinAddresses-1)]...)
-			}
+			right := state.attempt(from, known, stored != "" && auth.SecretsEqual(stored, pin), time.Now())
 			change, err := PutOwned(record, a, state)
 			if err == nil {
 				change.CheckOnly = stored == "" || reflect.DeepEqual(state, record.Value)

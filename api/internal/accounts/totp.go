@@ -101,14 +101,23 @@ func (f *FactorState) attempt(secret, code string, inSession bool, now time.Time
 		f.LastStep, *failures, *lockedUntil = step, 0, 0
 		return true, nil
 	}
-	countFailure(failures, lockedUntil, now)
+	countFailure(failures, lockedUntil, lockoutAfter, now)
 	return false, nil
 }
 
-// countFailure counts a wrong code or PIN, and starts a lockout if there have been too many.
-func countFailure(failures *int, lockedUntil *int64, now time.Time) {
-	if *failures++; *failures >= freeAttempts {
-		*lockedUntil = now.Add(min(firstLockout<<min(*failures-freeAttempts, 16), maxLockout)).UnixMilli()
+// lockoutAfter returns the lockout that follows a number of wrong codes or PINs.
+func lockoutAfter(failures int) time.Duration {
+	if failures < freeAttempts {
+		return 0
+	}
+	return min(firstLockout<<min(failures-freeAttempts, 16), maxLockout)
+}
+
+// countFailure counts a wrong code or PIN, and starts the lockout for the new count, if any.
+func countFailure(failures *int, lockedUntil *int64, lockout func(int) time.Duration, now time.Time) {
+	*failures++
+	if d := lockout(*failures); d > 0 {
+		*lockedUntil = now.Add(d).UnixMilli()
 	}
 }
 

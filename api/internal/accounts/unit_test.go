@@ -1,8 +1,10 @@
 package accounts
 
 import (
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -87,6 +89,36 @@ func TestApplicants(t *testing.T) {
 	} {
 		if err := tc.who.check(tc.id); fault.Is(err, fault.IllegalArgument) != tc.rejected || (err != nil) != tc.rejected {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// TestPINGuessRate simulates 30 days in which clients guess whenever they can. They must never get
+// more guesses than a single counter allows, and a few of them must not keep a new address out.
+func TestPINGuessRate(t *testing.T) {
+	for _, tc := range []struct{ clients, lockedMinutes int }{{1, 0}, {2, 15}, {40, 30 * 24 * 60}} {
+		var state pinState
+		var single pinCounter
+		locked := 0
+		for minute := range 30 * 24 * 60 {
+			now := time.UnixMilli(0).Add(time.Duration(minute) * time.Minute)
+			for now.UnixMilli() >= single.LockedUntil {
+				countFailure(&single.Failures, &single.LockedUntil, lockoutAfter, now)
+			}
+			if minute < 60 || now.UnixMilli() >= min(state.First.LockedUntil, state.Others.LockedUntil) {
+				for i := range 5 * tc.clients {
+					state.attempt(strconv.Itoa(i%tc.clients), false, false, now)
+				}
+			}
+			if guesses := state.First.Failures + state.Others.Failures; guesses > single.Failures {
+				t.Fatalf("%d clients: %d guesses after %d minutes, want at most %d", tc.clients, guesses, minute, single.Failures)
+			}
+			if probe := state; !probe.attempt("owner", false, true, now) {
+				locked++
+			}
+		}
+		if locked > tc.lockedMinutes || len(state.Guessers) > maxPinGuessers {
+			t.Errorf("%d clients: locked for %d minutes, with %d stored guessers", tc.clients, locked, len(state.Guessers))
 		}
 	}
 }

@@ -122,3 +122,17 @@ func TestRemovingFactorDuringEmailCodeDoesNotSkipClaim(t *testing.T) {
 	w.OK(signIn())
 	w.Rejected(grant, passwordGrant(shopToken, "lee", "pw4lee", ""))
 }
+
+func TestOneClientCannotLockPIN(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t, trustLoopbackProxy)
+	try := func(client int, pin string) call {
+		return fromClient(client, call{Method: "POST", Path: shopToken, Body: object{"grant_type": "pin", "username": "lee", "pin": pin}})
+	}
+	w.OK(call{Method: "POST", Path: shopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: object{"pin": "1234"}})
+	for range 8 {
+		w.Rejected(grant, try(1, "0000"))
+	}
+	w.Rejected(grant, try(1, "1234"))
+	w.OK(try(2, "1234"))
+}
