@@ -190,14 +190,19 @@ func restrictOrganizations(v *storage.View, p *auth.Principal) error {
 	return nil
 }
 
-// RequiresMFA reports whether an organization of an administrator requires a second factor.
+// RequiresMFA reports whether an organization of an administrator requires a second factor. It
+// ignores deleted organizations, because their members cannot leave them.
 func (d *Directory) RequiresMFA(ctx context.Context, admin entity.ID) (required bool, err error) {
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		ids, err := organizationIDs(v, admin)
 		for i := 0; i < len(ids) && err == nil && !required; i++ {
 			var policy records.Record[records.Empty]
 			policy, err = MFAPolicies.Read(v, entity.Management, ids[i].String())
-			required = policy.Exists()
+			if err == nil && policy.Exists() {
+				var live []*Organization
+				live, err = namedOrganizations(v, ids[i:i+1], false)
+				required = len(live) > 0
+			}
 		}
 		return err
 	})

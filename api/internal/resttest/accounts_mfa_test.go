@@ -243,3 +243,25 @@ func TestSecondFactorOfAdministrators(t *testing.T) {
 	w.OK(call{Method: "DELETE", Path: own, Token: enabled.Str("access_token"), Body: object{"mfa_code": enabled.Str("recovery_codes", 0)}})
 	w.OK(basic)
 }
+
+func TestOrganizationCannotImposeFactorOnUnwillingMember(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	const own, leave = "/management/users/me/_mfa", "/management/users/me/orgs/acme"
+	create := func(name string) string {
+		w.OK(call{Method: "POST", Path: "/management/orgs/acme/users", Token: w.Acme.Owner, Body: object{"username": name, "email": name + "@example.org", "password": password}})
+		return w.Login(name, password)
+	}
+	kim, pat := create("kim"), create("pat")
+	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/_mfa", Token: w.Super, Body: object{"required": true}})
+
+	w.Rejected(no, call{Method: "DELETE", Path: "/management/users/pat/orgs/acme", Token: kim})
+	w.OK(call{Method: "DELETE", Path: leave, Token: kim})
+	w.Rejected(no, call{Method: "DELETE", Path: leave, Token: kim})
+
+	_, enabled := enroll(w, own, pat, password)
+	remove := call{Method: "DELETE", Path: own, Token: enabled.Str("access_token"), Body: object{"mfa_code": enabled.Str("recovery_codes", 0)}}
+	w.Rejected("403 forbidden_service_operation", remove)
+	w.OK(call{Method: "DELETE", Path: "/management/orgs/acme?confirm_organization_identifier=acme", Token: w.Super})
+	w.OK(remove)
+}

@@ -147,20 +147,27 @@ func serveJoinOrganization(c *accounts.Call) (*wire.Response, error) {
 
 // serveLeaveOrganization is like [serveRemoveMember], but serves the route under the admin user's
 // URL instead of the organization's. An invited user sends this request to decline the invitation.
+// A member can leave even without a second factor that the organization requires, because members
+// can be added without their consent.
 func serveLeaveOrganization(c *accounts.Call) (*wire.Response, error) {
 	const action = "remove user from organization"
 	if manages(c) {
 		_, err := serveRemoveMember(c)
 		return wire.Management(action).Field("data", directory.NewOrganizationObject(c.Org, true)), err
 	}
-	if err := requireInvitation(c); err != nil {
+	var err error
+	if c.Org != nil && c.IsSelf() && slices.Contains(c.Req.Principal.Restricted, c.Org.ID) {
+		err = leave(c)
+	} else if err = requireInvitation(c); err == nil {
+		as := directory.InviteeIDs(c.Admin)
+		_, err = withdraw(c, func(i directory.Invitation) bool { return slices.Contains(as, i.Invitee) })
+	}
+	if err != nil {
 		return nil, err
 	}
-	as := directory.InviteeIDs(c.Admin)
-	_, err := withdraw(c, func(i directory.Invitation) bool { return slices.Contains(as, i.Invitee) })
 	// Omit the organization's properties, which only members may see.
 	object := directory.OrganizationObject{ID: c.Org.ID.String(), Name: c.Org.Name, Properties: json.RawMessage("{}")}
-	return wire.Management(action).Field("data", object), err
+	return wire.Management(action).Field("data", object), nil
 }
 
 // serveRemoveMember removes an admin user from an organization, or withdraws an invitation. An
