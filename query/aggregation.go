@@ -39,7 +39,7 @@ type Aggregation struct {
 
 	groups  map[string]*group
 	matches int64  // number of entities
-	work    int64  // number of combinations of an entity and a group
+	work    int64  // number of combinations of an entity and a group in this query or live update
 	size    int    // memory in use, in bytes
 	strings int    // total size of the strings in the result, in bytes
 	index   string // name of the index that provided the values; empty if there is none
@@ -47,7 +47,7 @@ type Aggregation struct {
 	maxGroups int
 	maxWork   int64
 	maxSize   int    // limit on size during a live update; 0 before the first one
-	meter     *meter // nil once the query has finished
+	meter     *meter // of the running query or live update; nil between them, so that no work is free
 
 	current entityValues
 }
@@ -145,11 +145,8 @@ func errTooManyGroups(limit int) error {
 // strings of the result use.
 func (a *Aggregation) retain(bytes, text int) error {
 	a.size, a.strings = a.size+bytes, a.strings+text
-	switch {
-	case a.strings > maxGroupBytes, a.maxSize > 0 && a.size > a.maxSize:
+	if a.strings > maxGroupBytes || a.maxSize > 0 && a.size > a.maxSize {
 		return errTooManyGroups(a.maxGroups)
-	case a.meter == nil:
-		return nil
 	}
 	return a.meter.retain(bytes)
 }
@@ -184,9 +181,6 @@ func (a *Aggregation) sizeOf(key []byte) int {
 
 // spend accounts for n combinations of an entity and a group.
 func (a *Aggregation) spend(n int64) error {
-	if a.meter == nil {
-		return nil
-	}
 	if a.work += n; a.work > a.maxWork {
 		return fault.New(fault.QueryTooCostly, "total or aggregate must cover at most %d entities; add a condition", a.maxWork)
 	}
@@ -317,10 +311,8 @@ func (a *Aggregation) eachGroup(e *entity.Entity, typ string, visit func(*group)
 		if err != nil || k == len(a.grouping) {
 			return err
 		}
-		if a.meter != nil {
-			if err := a.meter.add(1 + len(a.computed) + sizeKeys(len(a.current.key))); err != nil {
-				return err
-			}
+		if err := a.meter.add(1 + len(a.computed) + sizeKeys(len(a.current.key))); err != nil {
+			return err
 		}
 	}
 }
@@ -497,7 +489,7 @@ func (v *entityValues) read(e *entity.Entity, typ string) error {
 			values.distinct = append(values.distinct, cell{})
 		}
 	}
-	if v.err == nil && v.a.meter != nil {
+	if v.err == nil {
 		v.err = v.a.meter.add(sizeKeys(len(e.JSON)))
 	}
 	return v.err
@@ -507,7 +499,7 @@ func (v *entityValues) read(e *entity.Entity, typ string) error {
 func (v *entityValues) keep(value *entity.Value) cell {
 	c := cell{Value: *value}
 	if v.kept == "" && value.String != "" {
-		if size := len(v.text) + len(value.String); size > maxKeptScratch && v.a.meter != nil {
+		if size := len(v.text) + len(value.String); size > maxKeptScratch {
 			// Finding the spelling takes a second copy.
 			if v.err = v.a.meter.Scratch(2 * size); v.err != nil {
 				return cell{}
@@ -524,7 +516,7 @@ func (v *entityValues) keep(value *entity.Value) cell {
 func (v *entityValues) Scalar(path []byte, value *entity.Value) {
 	v.kept = ""
 	for _, output := range v.outputs[string(path)] {
-		if v.visited++; v.visited%checkEvery == 0 && v.err == nil && v.a.meter != nil {
+		if v.visited++; v.visited%checkEvery == 0 && v.err == nil {
 			v.err = v.a.meter.Pause(0)
 		}
 		switch f, values := v.a.spec.Outputs[output].Func, &v.values[output]; {
@@ -561,7 +553,7 @@ func (v *entityValues) addDistinct(values *outputValues, value *entity.Value) {
 	}
 	if values.seen[c.Value] = true; len(values.distinct) > v.a.maxGroups {
 		v.err = errTooManyGroups(v.a.maxGroups)
-	} else if v.a.meter != nil {
+	} else {
 		v.err = v.a.meter.Scratch(len(v.text) + ql.MaxGrouping*2*cellSize*len(values.distinct))
 	}
 }
@@ -589,7 +581,7 @@ func (v *entityValues) spelling(path string, c *cell) string {
 			if !needed[path] || v.err != nil {
 				continue
 			}
-			if len(v.entity.JSON) > maxRespelledBytes && v.a.meter != nil {
+			if len(v.entity.JSON) > maxRespelledBytes {
 				v.err = v.a.meter.Pause(0)
 			}
 			eachString(v.entity.JSON, path, func(text []byte) {

@@ -2,6 +2,7 @@ package query
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"strings"
@@ -118,7 +119,7 @@ func checkLiveCharges(t *testing.T, k *testCollection, text string) {
 			_, err = r.Refresh(t.Context(), v, Viewer{}, func(int) error { return nil })
 			must(err)
 			if i%2 == 0 {
-				must(r.Apply(nil, e, nil))
+				must(r.Apply(nil, e, &stoppingMeter{}))
 			}
 			r.Page.Rows = nil // The caller charges for the entities.
 			results[i], charge = r, charge+r.Size()
@@ -279,8 +280,53 @@ func TestRemovingAnEntityThatWasNotAggregatedStopsEarly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	page.Aggregation.meter = &meter{ctx: t.Context(), limit: 1000}
 	if _, err := page.Aggregation.remove(&entity.Entity{JSON: []byte(`{"a":[1,2,3],"b":[1,2,3]}`)}, "thing", 1); err == nil {
 		t.Error("remove visited the groups of an entity that was never added")
+	}
+}
+
+// memorylessMeter is a [Meter] that denies all memory.
+type memorylessMeter struct{ stoppingMeter }
+
+func (*memorylessMeter) Scratch(int) error { return errNoMemory }
+
+func TestLiveAggregateChargesItsCaller(t *testing.T) {
+	w := newFixture(t)
+	k := w.addCollection("things", "thing")
+	w.commit(func(b *storage.Batch) { k.add(b, entity.NewID(), 1, 1, `{}`) })
+	v := w.state.View(testPartition)
+	defer v.Close()
+	numbers := "[" + strings.Join(numberedTerms(30, "#"), ",") + "]"
+	long := `{"a":"` + strings.Repeat("x", 300<<10) + `"}`
+	for name, tc := range map[string]struct {
+		query, json string
+		meter       Meter
+		want        error
+	}{
+		"long array":   {"select sum(a)", `{"a":[` + strings.Repeat("1,", 1000) + `1]}`, &stoppingMeter{stopAt: 2}, context.Canceled},
+		"many groups":  {"select a, b, count(*) group by a, b", `{"a":` + numbers + `,"b":` + numbers + `}`, &stoppingMeter{stopAt: 2}, context.Canceled},
+		"large entity": {"select sum(a)", long, &stoppingMeter{stopAt: 1}, context.Canceled},
+		"long string":  {"select min(a)", long, &memorylessMeter{}, nil},
+	} {
+		q := mustParse(t, tc.query)
+		s, err := NewScope(v, testApp, k.source(), q, Viewer{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, err := w.engine.NewLiveResult(&Request{App: testApp, From: k.source(), Query: q, Limit: 1, MaxGroups: 1000}, s)
+		if err == nil {
+			_, err = r.Refresh(t.Context(), v, Viewer{}, func(int) error { return nil })
+		}
+		if err == nil {
+			err = r.Apply(nil, &entity.Entity{Seq: 2, JSON: []byte(`{"a":1}`)}, tc.meter)
+		}
+		if err != nil || r.Stale() {
+			t.Fatalf("%s: a small entity was not applied: %v", name, err)
+		}
+		if err := r.Apply(nil, &entity.Entity{Seq: 3, JSON: []byte(tc.json)}, tc.meter); !errors.Is(err, tc.want) || !r.Stale() {
+			t.Errorf("%s: error is %v, want %v; stale is %t", name, err, tc.want, r.Stale())
+		}
 	}
 }
 

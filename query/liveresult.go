@@ -3,6 +3,7 @@ package query
 import (
 	"bytes"
 	"context"
+	"math"
 	"slices"
 
 	"github.com/trellisdb/trellis/index"
@@ -70,8 +71,9 @@ func (r *LiveResult) releaseScratch() {
 	clear(l.order.collators)
 	if r.stale {
 		r.Page = &Page{}
-	} else if r.Page.Aggregation != nil {
-		v := &r.Page.Aggregation.current
+	} else if a := r.Page.Aggregation; a != nil {
+		a.meter = nil
+		v := &a.current
 		clear(v.values)
 		*v = entityValues{a: v.a, outputs: v.outputs, paths: v.paths, values: v.values}
 	}
@@ -85,10 +87,14 @@ func (r *LiveResult) Invalidate() { r.stale, r.Page = true, &Page{} }
 
 // Apply records that an entity has changed since the last refresh. It must be called at most once
 // per entity between refreshes. former is nil if the entity is new, and current is nil if it was
-// deleted. The evaluation is charged to meter. After an error, the result is stale.
-func (r *LiveResult) Apply(former, current *entity.Entity, meter Meter) (err error) {
-	r.matcher.meter = meter
+// deleted. Matching and aggregating are charged to caller, which must not be nil. After an error,
+// the result is stale. If caller denies memory for aggregating, the result becomes stale without an
+// error.
+func (r *LiveResult) Apply(former, current *entity.Entity, caller Meter) (err error) {
+	r.matcher.meter = caller
+	m := &meter{ctx: context.Background(), limit: math.MaxInt, caller: caller} // The caller checks its own deadline.
 	if a := r.Page.Aggregation; a != nil {
+		a.meter, a.work = m, 0
 		a.maxSize = a.size + 1<<20 // Leave more growth to the query, which reserves memory first.
 	}
 	defer r.releaseScratch()
@@ -109,7 +115,7 @@ func (r *LiveResult) Apply(former, current *entity.Entity, meter Meter) (err err
 			r.applyMatch(e, i == 0)
 		}
 	}
-	return nil
+	return m.callerErr
 }
 
 // applyMatch adds or removes the version of an entity that the matcher has just matched.
@@ -168,13 +174,14 @@ func (r *LiveResult) Refresh(ctx context.Context, v *storage.View, viewer Viewer
 // up their spellings.
 const maxRespelled = 32
 
-// maxRespelledBytes is the size of the largest entity that is read for a spelling without a meter.
+// maxRespelledBytes is the size of the largest entity that is read for a spelling without yielding.
 const maxRespelledBytes = 64 << 10
 
 // restoreSpellings finds the newest entity of each group that has lost the entity that spelled it.
 // It marks the result as stale if it cannot.
 func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) error {
 	a, lookups := r.Page.Aggregation, 0
+	a.meter = &meter{ctx: ctx, limit: math.MaxInt} // The lookups pay for the entities, which are few and small.
 	for _, g := range a.groups {
 		if g.newest != 0 || !slices.ContainsFunc(g.cells, func(c cell) bool { return c.Class == entity.StringClass }) {
 			continue

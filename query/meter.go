@@ -90,6 +90,11 @@ type meter struct {
 	resumed   time.Time     // time of the last yield, or of the first call of add
 	yieldTime time.Duration // see [tuning]
 
+	// caller, if it is not nil, provides the CPU time and memory instead of scheduler and memory. It
+	// is set during the update of a live aggregate, which runs in the caller's CPU slot.
+	caller    Meter
+	callerErr error // error with which caller.Pause has stopped the update
+
 	// restricted is set if a read rule can hide entities from the viewer. Errors must not reveal
 	// hidden entities, so a restricted search has a deadline instead of a key limit; see
 	// [meter.restrict].
@@ -134,6 +139,10 @@ func (m *meter) read(bytes int) error {
 // short requests that are waiting for a CPU.
 func (m *meter) yield() error {
 	m.bytes = 0
+	if m.caller != nil {
+		m.callerErr = m.caller.Pause(0)
+		return m.callerErr
+	}
 	if m.scheduler != nil {
 		m.scheduler.Yield(m.ctx, m.app)
 	}
@@ -268,6 +277,8 @@ func (m *meter) needed() int {
 func (m *meter) reserve() error {
 	more := m.needed() - m.reserved
 	switch {
+	case m.caller != nil && m.scratch > freeMemory: // The caller itself charges for entities and groups.
+		return m.caller.Scratch(m.scratch - freeMemory)
 	case m.memory == nil:
 		return nil
 	case m.needed() > MaxMemory, m.restricted && m.retained > MaxMemory/2:

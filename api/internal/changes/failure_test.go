@@ -99,6 +99,7 @@ func TestAppliedChangesAreCharged(t *testing.T) {
 		must(err)
 		f.queries, f.scopes = []collectionQuery{{query: q, limit: 1}}, []*query.Scope{s}
 		w.queue, shared.memory = fairshare.NewQueue(1, 1), f.h.messages.Reserve(f.client, 0)
+		w.memory = new(f.h.messages.Reserve(f.client, 0))
 		_, err = f.refresh(w, v, 0, nil, func(int) error { return nil })
 		must(errors.Join(err, f.applyChange(w, v, 1, &entity.JournalEntry{Seq: e.Seq}, []int{0}), v.Close()))
 		live, charge := shared.live[0], shared.memory.Size()
