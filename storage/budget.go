@@ -155,9 +155,11 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 	}
 }
 
-// collect adds the item to which the iterator has moved, if any, to its list. It reports whether
-// the item may be read, which is false once the budget has stopped the scan.
+// collect releases the previous value, and adds the item to which the iterator has moved, if any,
+// to its list. It reports whether the item may be read, which is false once the budget has stopped
+// the scan.
 func (i *Iterator) collect(moved bool) bool {
+	i.releaseValue()
 	if i.budget == nil {
 		return moved
 	}

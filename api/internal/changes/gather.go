@@ -147,10 +147,10 @@ func (r *journalReader) updatePosition(ok bool) error {
 	return nil
 }
 
-// suspend closes the iterator to free the memory of its records while other journals are read. It
-// leaves the iterator open if all of them were small.
+// suspend closes the iterator to free the memory of its current record while other journals are
+// read. It leaves the iterator open if the record is small.
 func (r *journalReader) suspend() error {
-	if r.more && max(len(r.it.Value()), r.it.LargestValue()) <= freeBytes {
+	if r.more && len(r.it.Value()) <= freeBytes {
 		return nil
 	}
 	return r.close()
