@@ -21,7 +21,8 @@
 // priority. To prevent starvation, every eighth scheduling pass reverses the priority order. An
 // application runs at most Config.PerApp steps concurrently in a partition, and a node runs at most
 // Config.Workers steps in total. Steps that are waiting for external systems do not count toward
-// these limits; see [Job.Release].
+// these limits; see [Job.Release]. After a failed proposal, the tasks of that application back off,
+// and those of other applications continue.
 //
 // # Concurrency
 //

@@ -41,8 +41,9 @@ type fakeHost struct {
 	owners  map[entity.AppID]entity.ID // owning organization of each application; may be empty
 	// delivery chooses the fault to inject for each proposal. If it is nil, every command is
 	// applied and its outcome is returned.
-	delivery func() delivery
-	late     []delayedCommand
+	delivery  func() delivery
+	late      []delayedCommand
+	throttled entity.AppID // if not zero, the application whose proposals all fail
 }
 
 // delivery specifies how a proposal and its response are delivered.
@@ -100,6 +101,9 @@ func (w *fakeHost) ProposeIn(ctx context.Context, p entity.Partition, cmd comman
 	defer w.mu.Unlock()
 	if ctx.Err() != nil {
 		return command.Outcome{}, fault.New(fault.Timeout, "too late")
+	}
+	if w.throttled != 0 && cmd.App == w.throttled {
+		return command.Outcome{}, fault.New(fault.Overloaded, "write was throttled")
 	}
 	become := responseDelivered
 	if w.delivery != nil {

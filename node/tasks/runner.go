@@ -54,19 +54,33 @@ type taskKey struct {
 
 // partitionState is the scheduling state of a partition led by this node.
 type partitionState struct {
-	partition  entity.Partition
-	ctx        context.Context
-	stop       context.CancelFunc
-	picker     picker
-	steps      map[entity.ID]*running
-	apps       map[entity.AppID]int // number of running steps, by application
-	ensured    uint32               // protocol version whose periodic tasks have been created; 0 if none
-	idle       map[entity.ID]idle   // tasks that are due but reported that they have no work
-	needsScan  bool                 // whether the task queue may contain due tasks
-	next       time.Time            // due time of the next task; zero if none is known
-	retryAt    time.Time            // earliest time at which steps may start again after a failed proposal
-	retryDelay time.Duration
-	halvings   sync.Map // number of times that the batch size has been halved, by task ID; see Job.BatchSize
+	partition entity.Partition
+	ctx       context.Context
+	stop      context.CancelFunc
+	picker    picker
+	steps     map[entity.ID]*running
+	apps      map[entity.AppID]int // number of running steps, by application
+	ensured   uint32               // protocol version whose periodic tasks have been created; 0 if none
+	idle      map[entity.ID]idle   // tasks that are due but reported that they have no work
+	needsScan bool                 // whether the task queue may contain due tasks
+	next      time.Time            // due time of the next task; zero if none is known
+	retryAt   time.Time            // earliest time at which the queue may be read again after an error
+	postponed map[entity.AppID]postponement
+	halvings  sync.Map // number of times that the batch size has been halved, by task ID; see Job.BatchSize
+}
+
+// The backoff after a failed proposal doubles from minPostponement up to maxPostponement.
+const (
+	minPostponement = 100 * time.Millisecond
+	maxPostponement = 10 * time.Second
+)
+
+// postponement is the backoff of an application's tasks in a partition after a failed proposal. It
+// applies to one application, because the failure may be specific to it, as throttling is. The
+// tasks that belong to no application share the backoff of [entity.NoApp].
+type postponement struct {
+	until time.Time // earliest time at which steps may start again
+	delay time.Duration
 }
 
 type running struct {
@@ -89,8 +103,9 @@ type idle struct {
 type stepResult struct {
 	partitionState *partitionState
 	id             entity.ID // task ID; zero for the result of ensurePeriodicTasks
-	failed         bool      // whether a proposal failed
-	releaseOnly    bool      // whether the step has released its worker but is still running
+	app            entity.AppID
+	failed         bool // whether a proposal failed
+	releaseOnly    bool // whether the step has released its worker but is still running
 }
 
 // New returns a runner for the tasks of host. Call [Runner.Handle] and then [Runner.Run] to start
@@ -204,7 +219,10 @@ func (r *Runner) refreshPartitions(ctx context.Context, all bool) {
 		led[p] = true
 		l := r.partitions[p]
 		if l == nil {
-			l = &partitionState{partition: p, steps: map[entity.ID]*running{}, apps: map[entity.AppID]int{}, idle: map[entity.ID]idle{}, needsScan: true}
+			l = &partitionState{
+				partition: p, steps: map[entity.ID]*running{}, apps: map[entity.AppID]int{}, idle: map[entity.ID]idle{},
+				postponed: map[entity.AppID]postponement{}, needsScan: true,
+			}
 			l.ctx, l.stop = context.WithCancel(ctx)
 			r.partitions[p] = l
 		}
@@ -267,11 +285,14 @@ func (r *Runner) handleResult(e stepResult) {
 		delete(l.steps, e.id)
 	}
 	if !e.failed {
-		l.retryDelay = 0
+		// A step that was already running must not end the backoff that another one has started.
+		if !l.isPostponed(e.app, time.Now()) {
+			delete(l.postponed, e.app)
+		}
 		return
 	}
-	l.retryDelay = min(max(2*l.retryDelay, 100*time.Millisecond), 10*time.Second)
-	l.retryAt = time.Now().Add(l.retryDelay/2 + rand.N(l.retryDelay))
+	delay := min(max(2*l.postponed[e.app].delay, minPostponement), maxPostponement)
+	l.postponed[e.app] = postponement{until: time.Now().Add(delay/2 + rand.N(delay)), delay: delay}
 }
 
 // dispatch starts due tasks while workers are free. It returns the time at which it should be
@@ -312,6 +333,10 @@ func (r *Runner) dispatch(now time.Time, until time.Time) time.Time {
 	return until
 }
 
+func (l *partitionState) isPostponed(app entity.AppID, now time.Time) bool {
+	return now.Before(l.postponed[app].until)
+}
+
 func (r *Runner) usableWorkers() int { return max(0, r.freeWorkers-r.withheld) }
 
 func earlier(a, b time.Time) time.Time {
@@ -323,7 +348,7 @@ func earlier(a, b time.Time) time.Time {
 
 // startSteps starts steps for the due tasks of a partition, up to the number of free workers.
 func (r *Runner) startSteps(l *partitionState, now time.Time) error {
-	if protocol := r.cfg.Protocol(); l.ensured != protocol {
+	if protocol := r.cfg.Protocol(); l.ensured != protocol && !l.isPostponed(entity.NoApp, now) {
 		l.ensured = protocol
 		r.start(l, queuedTask{}, func() bool { return r.ensurePeriodicTasks(l, now, protocol) })
 		if r.usableWorkers() == 0 {
@@ -342,12 +367,19 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 			s.stop() // Stop the running step, because its task was canceled or has just finished.
 		}
 	}
-	idleUntil := time.Time{} // earliest time at which an idle task becomes due again
+	idleUntil := time.Time{} // earliest time at which an idle or postponed task becomes due again
 	for id, i := range l.idle {
 		if now.Before(i.until) {
 			idleUntil = earlier(i.until, idleUntil)
 		} else {
 			delete(l.idle, id)
+		}
+	}
+	for app, p := range l.postponed {
+		if now.Before(p.until) {
+			idleUntil = earlier(p.until, idleUntil)
+		} else if l.apps[app] == 0 && now.Sub(p.until) > maxPostponement {
+			delete(l.postponed, app)
 		}
 	}
 	paused := r.cfg.Paused()
@@ -356,6 +388,9 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 		overShare := false // whether an organization was skipped because it has reached its worker limit
 		list, next, err := l.picker.pick(view, now.UnixMilli(), r.usableWorkers(),
 			func(app entity.AppID) int {
+				if l.isPostponed(app, now) {
+					return 0
+				}
 				if !r.withinFairShare(r.host.Organization(app)) {
 					overShare = true
 					return 0
@@ -412,7 +447,7 @@ func (r *Runner) start(l *partitionState, q queuedTask, work func() bool) {
 	r.running.Go(func() {
 		ok := false
 		panics.Run(r.log, "task", func() { ok = work() })
-		r.results <- stepResult{partitionState: l, id: q.ID, failed: !ok}
+		r.results <- stepResult{partitionState: l, id: q.ID, app: q.App, failed: !ok}
 	})
 }
 

@@ -172,6 +172,35 @@ func TestFullDiskDoesNotRepeatExternalWork(t *testing.T) {
 	})
 }
 
+func TestFailedProposalsDelayOnlyTheirApplication(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		defer w.Close()
+		stuck := w.put(someApp+1, "throttled", entity.Normal)
+		w.throttled = someApp + 1
+		var attempts atomic.Int64
+		_, stop := w.run(pollRarely, countingKind(20), Kind{Name: "throttled", Run: func(context.Context, *Job) (Step, error) {
+			attempts.Add(1)
+			return Step{Finish: true}, nil
+		}})
+		defer stop()
+		waittest.Pass(time.Minute)
+		id := w.put(someApp, "count", entity.Normal)
+		synctest.Wait()
+		w.checkStepsAppliedOnce([]entity.ID{id}, 20)
+		if n := attempts.Load(); n < 5 || n > 20 {
+			t.Errorf("throttled task ran %d times, want 5 to 20", n)
+		}
+		w.mu.Lock()
+		w.throttled = 0
+		w.mu.Unlock()
+		waittest.Pass(20 * time.Second)
+		if _, exists := w.task(appPartition, stuck); exists {
+			t.Error("task was not retried after its backoff")
+		}
+	})
+}
+
 // TestRejectedEffectIsAFailure verifies that a step whose effect is rejected counts as a failure,
 // and is not mistaken for a conflict with another runner's step.
 func TestRejectedEffectIsAFailure(t *testing.T) {

@@ -23,7 +23,7 @@ const maxHalvings = 12
 const diskFullDelay = 5 * time.Second
 
 // step runs one step of a task. It returns false if the task could not be read or a proposal
-// failed, in which case the runner backs off before running more steps in the partition. If the
+// failed, in which case the runner backs off before running more steps of the application. If the
 // handler reports that the task has no work, step sets *idle to the time at which the task should
 // run again.
 func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle *time.Time) bool {
