@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/ql"
@@ -303,7 +305,7 @@ func (w *wordIndex) patternTerm(text string) *term {
 		word := key[len(w.words) : len(key)-8]
 		if keys.KindOf(key) == keys.KindOrdered {
 			word = word[1:] // Skip the leading byte, which identifies the value's type.
-			if text := word[:len(word)-2]; bytes.IndexByte(text, ' ') >= 0 || word[len(word)-1] != truncatedEnd && !index.IsWord(unsafeString(text)) {
+			if text := word[:len(word)-2]; hasSeparator(text) || word[len(word)-1] != truncatedEnd && !index.IsWord(unsafeString(text)) {
 				// Skip a string that is not a single word, because its words have their own entries
 				// in the word index.
 				return no
@@ -315,6 +317,14 @@ func (w *wordIndex) patternTerm(text string) *term {
 		return matches(&pattern, word)
 	}
 	return &term{kind: inRanges, leaf: l}
+}
+
+// hasSeparator reports whether a space proves that a string with the given prefix is not a single
+// word. Leading white space proves nothing, because it forms one word with a following letter that
+// extends the previous character, such as U+FF9E.
+func hasSeparator(prefix []byte) bool {
+	first, _ := utf8.DecodeRune(prefix)
+	return bytes.IndexByte(prefix, ' ') >= 0 && !unicode.IsSpace(first)
 }
 
 // coverCells is the maximum number of S2 cells used to cover a circle.

@@ -95,3 +95,30 @@ func rare(n int) string {
 	}
 	return ""
 }
+
+// TestWildcardFindsWordThatStartsWithSpace covers strings that are a single word although they
+// contain a space, and so have no entry in the word index.
+func TestWildcardFindsWordThatStartsWithSpace(t *testing.T) {
+	w := newFixture(t)
+	k := w.addCollection("things", "thing")
+	values := []string{" \uff9e", "\u3000 \uff9e", " " + strings.Repeat("\uff9e", 100), "a \uff9e", " a b"}
+	w.commit(func(b *storage.Batch) {
+		for i := range 200 {
+			value := "other"
+			if i < len(values) {
+				value = values[i]
+			}
+			k.add(b, entity.NewID(), 1, 1, `{"a":"`+value+`"}`)
+		}
+	})
+	for text, want := range map[string]int64{"*\uff9e": 4, "*a?b": 0} {
+		q := mustParse(t, "select count(*) where a contains '"+text+"'")
+		page, err := w.page(&Request{From: k.source(), Query: q, Limit: 1, MaxGroups: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := page.Aggregation.matches; got != want {
+			t.Errorf("%q matches %d entities, want %d", text, got, want)
+		}
+	}
+}
