@@ -86,11 +86,11 @@ type exportFile struct {
 // callback receives a storage view and returns the file's name, media type and write function. The
 // callback must not retain req.
 func (h *Handlers) streamResponse(req *wire.Request, app *wire.Application, open func(*storage.View) (exportFile, error)) (*wire.Response, error) {
-	owner := fairshare.ID(app.Organization)
-	if !h.exportSlots.Take(owner, 1) {
+	slot := &exportSlot{organization: fairshare.ID(app.Organization), site: fairshare.Site(req.Address())}
+	if !h.exportSlots.take(slot) {
 		return nil, fault.New(fault.Overloaded, "too many concurrent exports for this organization; retry later")
 	}
-	s := &stream{release: func() { h.exportSlots.Release(owner, 1) }}
+	s := &stream{release: func() { h.exportSlots.release(slot) }}
 	var err error
 	if s.view, err = h.cluster.LongView(req.Context(), app.Number); err != nil {
 		s.release()
@@ -104,6 +104,7 @@ func (h *Handlers) streamResponse(req *wire.Request, app *wire.Application, open
 	s.write = f.write
 	s.ctx, s.cancel = context.WithTimeoutCause(req.StreamContext(), h.cfg.MaxDuration,
 		fault.New(fault.Timeout, "export exceeded the time limit of %s", h.cfg.MaxDuration))
+	h.exportSlots.started(slot, func() { _ = s.Close() }) // The client of an aborted export gets the error of Read.
 	return wire.Stream(f.mediaType, s).Header("Content-Disposition", attachment(f.name)), nil
 }
 
@@ -148,7 +149,8 @@ func (s *stream) fill(w io.Writer) error {
 	return panics.Catch(slog.Default(), "export", func() error { return errors.Join(s.write(s.ctx, buffered), buffered.Flush()) })
 }
 
-// Close stops the export, even if it is incomplete, and releases its resources.
+// Close stops the export, even if it is incomplete, and releases its resources. It may be called
+// concurrently with Read, which then fails.
 func (s *stream) Close() (err error) {
 	s.closed.Do(func() {
 		s.cancel()

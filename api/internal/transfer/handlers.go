@@ -93,7 +93,7 @@ type Handlers struct {
 	apps        Settings
 	engine      *query.Engine
 	schemas     *validation.Validator
-	exportSlots *fairshare.Pool // limits concurrent streamed exports
+	exportSlots *exportSlots
 	stepSlots   *fairshare.Pool // limits the number of import and export task steps that run concurrently
 	largeRow    sync.Mutex      // held while a large row is converted, which takes many times its size
 	stores      struct {
@@ -105,7 +105,7 @@ type Handlers struct {
 // New returns the export and import handlers.
 func New(cfg Config, cluster Cluster, dir Directory, data Data, apps Settings, engine *query.Engine, schemas *validation.Validator) *Handlers {
 	return &Handlers{
-		exportSlots: fairshare.NewPool(int64(cfg.MaxExports)).Export(cfg.Metrics, "streamed_exports"),
+		exportSlots: &exportSlots{pool: fairshare.NewPool(int64(cfg.MaxExports)).Export(cfg.Metrics, "streamed_exports")},
 		stepSlots:   fairshare.NewPool(int64(cfg.MaxSteps)).Export(cfg.Metrics, "transfer_steps"),
 
 		cfg: cfg, cluster: cluster, dir: dir, data: data, apps: apps, engine: engine, schemas: schemas,
