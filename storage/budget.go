@@ -23,7 +23,7 @@ const itemBytes = 32
 const movesPerCheck = 64
 
 // A Budget accounts for the large values and lists that are read through one view, and can stop the
-// view's scans. It must be safe for concurrent use.
+// view's reads. It must be safe for concurrent use.
 //
 // A value with a key is charged for as long as the reader may keep it. A nil key denotes a
 // transient value, which the reader drops before it reads the next one, so only the largest such
@@ -39,8 +39,8 @@ type Budget interface {
 	// Collect charges the list with the given name, which has grown to size bytes. It may block,
 	// and returns an error if the list must be abandoned.
 	Collect(name []byte, size int) error
-	// Err returns an error if the reader must stop scanning. It is called before and during each
-	// scan, and must not block.
+	// Err returns an error if the reader must stop. It is called before each read from the database
+	// and during each scan, and must not block.
 	Err() error
 	// Close is called when the view is closed. It returns the first error of Wait, Collect or Err.
 	Close() error
@@ -122,6 +122,11 @@ func (v *View) Wait(size int) error { return v.budget.Wait(nil, size) }
 // load reads key from Pebble, and charges a large value before it appends the value to dst. If
 // shared is true, dst must be empty, and the caller must not modify the result.
 func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
+	if v.budget != nil {
+		if err := v.budget.Err(); err != nil {
+			return dst, false, err
+		}
+	}
 	charged := key
 	if v.transient {
 		charged = nil

@@ -54,7 +54,7 @@ func (c *call) checkTokens(doc *document.Document) error {
 	return c.ReadLatest(func(v *storage.View) error {
 		for _, p := range tokens {
 			name, _ := notifierOfToken(p.Key)
-			n, found, err := c.notifier(v, name)
+			n, found, err := c.briefNotifier(v, name)
 			if err == nil && found {
 				err = c.Push.CheckToken(n.JSON, p.Value)
 			}

@@ -220,6 +220,25 @@ func (c *call) notifier(v *storage.View, name string) (entity.Entity, bool, erro
 	return storage.ReadEntityByAlias(v, c.Req.App.Number, col, "name", name)
 }
 
+// briefNotifier is like notifier, but keeps only the properties that identify and interpret push
+// tokens. The cost of checking a token then does not depend on the size of the notifier.
+func (c *call) briefNotifier(v *storage.View, name string) (n entity.Entity, found bool, err error) {
+	if n, found, err = c.notifier(v.Transient(), name); err != nil || !found {
+		return n, false, err
+	}
+	err = c.Req.Compute(len(n.JSON), func() error {
+		var kept []jsontext.Member
+		for _, property := range []string{"name", "provider"} {
+			if m, ok := jsontext.Find(n.JSON, property); ok && len(m.Value) <= maxTokenBytes {
+				kept = append(kept, m)
+			}
+		}
+		n.JSON = jsontext.ObjectOf(kept...)
+		return nil
+	})
+	return n, err == nil, err
+}
+
 // tokenSuffix is the name suffix of each device property that holds a push token. The rest of the
 // name identifies the notifier.
 const tokenSuffix = ".notifier.id"
@@ -266,7 +285,7 @@ func (c *call) registeredNotifiers(v *storage.View, t *command.Target) (ids []en
 		if !ok || len(ids) == entities.MaxLimit {
 			continue
 		}
-		n, found, err := c.notifier(v, name)
+		n, found, err := c.briefNotifier(v, name)
 		if err != nil {
 			return nil, err
 		}

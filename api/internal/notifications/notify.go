@@ -195,8 +195,13 @@ func (c *call) checkPayloads(v *storage.View, payloads []byte) ([]byte, error) {
 		if err == nil && !found {
 			err = fault.New(fault.IllegalArgument, "notifier %q not found", fault.Ellipsize(m.Name(), 128))
 		}
-		if err == nil && m.Value[0] != 'n' {
-			err = c.Req.Compute(len(n.JSON), func() error { return c.Push.CheckPayload(n.JSON, m.Value) })
+		if err == nil {
+			err = c.Req.Compute(len(n.JSON), func() error {
+				if m.Value[0] == 'n' { // Reading the notifier must still be charged.
+					return nil
+				}
+				return c.Push.CheckPayload(n.JSON, m.Value)
+			})
 		}
 		if err != nil {
 			return nil, err

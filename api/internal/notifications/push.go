@@ -16,9 +16,9 @@ type Push interface {
 	// The notifier argument contains the notifier's stored properties.
 	CheckPayload(notifier, payload []byte) error
 	// CheckToken returns an IllegalArgument error if value is not a valid push token for the
-	// notifier.
+	// notifier, of which only the name and provider properties are given.
 	CheckToken(notifier, value []byte) error
-	// HasToken reports whether value contains a push token for the notifier.
+	// HasToken reports whether value contains a push token for a notifier as for CheckToken.
 	HasToken(notifier, value []byte) bool
 }
 

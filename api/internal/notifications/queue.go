@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const (
@@ -252,11 +253,15 @@ func (c *call) prospectiveDevices(v *storage.View, e *entity.Entity, position []
 			return nil, nil, err
 		}
 		for i := range batch {
-			if c.hasToken(batch[i].JSON, notifiers) {
-				if err := c.Req.ReserveLoaded(&batch[i]); err != nil {
-					return nil, nil, err
+			err := c.Req.Compute(len(batch[i].JSON), func() error {
+				if !c.hasToken(batch[i].JSON, notifiers) {
+					return nil
 				}
 				devices = append(devices, batch[i])
+				return c.Req.ReserveLoaded(&batch[i])
+			})
+			if err != nil {
+				return nil, nil, err
 			}
 		}
 		if next = rest; next == nil || len(devices) == limit {
@@ -269,18 +274,19 @@ func (c *call) prospectiveDevices(v *storage.View, e *entity.Entity, position []
 	return devices, next, nil
 }
 
-// payloadNotifiers returns the notifiers for which a notification has payloads.
-func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (notifiers []entity.Entity, err error) {
+// payloadNotifiers returns the notifiers for which a notification has payloads, as from
+// [call.briefNotifier]. Each is listed under its UUID and its case-folded name.
+func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (map[string][][]byte, error) {
 	payloads, ok := jsontext.Find(e.JSON, "payloads")
 	if !ok || payloads.Value[0] != '{' {
 		return nil, nil
 	}
-	seen := map[entity.Seq]bool{}
+	notifiers, seen := map[string][][]byte{}, map[entity.Seq]bool{}
 	for m := range jsontext.Members(payloads.Value) {
 		if m.Value[0] == 'n' {
 			continue
 		}
-		n, found, err := c.notifier(v, m.Name())
+		n, found, err := c.briefNotifier(v, m.Name())
 		if err != nil {
 			return nil, err
 		}
@@ -290,7 +296,10 @@ func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (notifiers []
 				return nil, err
 			}
 			seen[n.Seq] = true
-			notifiers = append(notifiers, n)
+			name, _ := jsontext.FindText(n.JSON, "name")
+			for _, key := range []string{n.ID.String(), keys.Fold(name)} {
+				notifiers[key] = append(notifiers[key], n.JSON)
+			}
 		}
 	}
 	return notifiers, nil

@@ -12,7 +12,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // interceptReceipts rejects POST and PUT requests for receipts, which only the server may write.
@@ -236,18 +235,11 @@ func (c *call) notificationsReceivedBy(v *storage.View, devices []entity.ID) ([]
 	return list, nil
 }
 
-// hasToken reports whether a device has a push token for any of the given notifiers.
-func (c *call) hasToken(device []byte, notifiers []entity.Entity) bool {
-	byKey := map[string][][]byte{}
-	for i := range notifiers {
-		name, _ := jsontext.FindText(notifiers[i].JSON, "name")
-		for _, key := range []string{notifiers[i].ID.String(), keys.Fold(name)} {
-			byKey[key] = append(byKey[key], notifiers[i].JSON)
-		}
-	}
+// hasToken reports whether a device has a push token for any result of [call.payloadNotifiers].
+func (c *call) hasToken(device []byte, notifiers map[string][][]byte) bool {
 	for m := range jsontext.Members(device) {
 		of, ok := notifierOfToken(m.Name())
-		if ok && slices.ContainsFunc(byKey[of], func(notifier []byte) bool { return c.Push.HasToken(notifier, m.Value) }) {
+		if ok && slices.ContainsFunc(notifiers[of], func(notifier []byte) bool { return c.Push.HasToken(notifier, m.Value) }) {
 			return true
 		}
 	}

@@ -270,7 +270,7 @@ func (b *budget) wait(key []byte, size int, mayOverdraw bool) error {
 	return err
 }
 
-// Err implements [storage.Budget]. It stops the scans of a request whose deadline has passed, which
+// Err implements [storage.Budget]. It stops the reads of a request whose deadline has passed, which
 // includes a request that was shed. It never stops a request that may have written, or a reader
 // that outlives its request or has none.
 func (b *budget) Err() error {

@@ -91,7 +91,7 @@ type expiringContext struct {
 
 func (c *expiringContext) Err() error { return c.err }
 
-func TestScansOfExpiredRequestsFail(t *testing.T) {
+func TestReadsOfExpiredRequestsFail(t *testing.T) {
 	const count = 1000
 	state := storagetest.Open(t, storagetest.NewDisk()).State()
 	batch := state.NewBatch(1)
@@ -125,7 +125,8 @@ func TestScansOfExpiredRequestsFail(t *testing.T) {
 			t.Errorf("%s: visited %d of %d keys", reader, visited, count)
 		}
 		short := v.Each(key(0), key(1), func(_, _ []byte) error { return nil })
-		for step, err := range map[string]error{"running scan": running, "short scan": short, "Close": view.Close()} {
+		_, _, point := v.Get(nil, key(0))
+		for step, err := range map[string]error{"running scan": running, "point read": point, "short scan": short, "Close": view.Close()} {
 			if stops && !fault.Is(err, fault.Timeout) || !stops && err != nil {
 				t.Errorf("%s: %s returned %v", reader, step, err)
 			}

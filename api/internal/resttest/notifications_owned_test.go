@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -198,6 +199,39 @@ func TestRevokedDevicesAreNotRecipients(t *testing.T) {
 		id := apitest.UUIDOf(t, r.OK("POST", path+"/notifications", `{"payloads":{"fake":"x"}}`))
 		if got := fmt.Sprint(r.recipients(id, 10)); got != want {
 			t.Errorf("%s: recipients are %s, want %s", path, got, want)
+		}
+	}
+}
+
+// notifierSizeCheck fails a test if a push token is checked against a large notifier.
+type notifierSizeCheck struct {
+	apitest.Providers
+	t *testing.T
+}
+
+func (p notifierSizeCheck) CheckToken(notifier, _ []byte) error {
+	if len(notifier) > 100 || !strings.Contains(string(notifier), `"provider":"noop"`) {
+		p.t.Errorf("token was checked against a notifier of %d bytes: %.100s", len(notifier), notifier)
+	}
+	return nil
+}
+
+func (p notifierSizeCheck) HasToken(notifier, value []byte) bool {
+	return p.CheckToken(notifier, value) == nil
+}
+
+func TestTokenChecksDoNotParseWholeNotifier(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.CheckPush = notifierSizeCheck{t: t} }})
+	post := func(path string, body object) string {
+		return w.OK(call{Method: "POST", Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: body}).Str("entities", 0, "uuid")
+	}
+	post("/notifiers", object{"name": "n", "provider": "noop", "padding": strings.Repeat("x", 1000)})
+	device := post("/devices", object{"n.notifier.id": "token"})
+	id := post("/devices/*/notifications", object{"payloads": object{"n": "x"}, "deliver": time.Now().Add(time.Hour).UnixMilli()})
+	for _, path := range []string{"/notifications/" + id + "/queue", "/devices/" + device + "/notifiers"} {
+		if a := w.OK(call{Path: "/acme/shop" + path, Token: w.Acme.Owner}); len(a.Each("entities", "uuid")) != 1 {
+			t.Errorf("%s: got %s, want one entity", path, a.Text)
 		}
 	}
 }
