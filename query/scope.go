@@ -26,6 +26,7 @@ type Scope struct {
 
 	// The following fields are set only if the read rule can hide entities from the viewer.
 	readRule *rule.Rule
+	viewer   Viewer
 	caller   rule.Caller
 	rule     ql.Node // readRule with the caller's user ID and groups substituted
 }
@@ -92,7 +93,7 @@ func NewScope(v *storage.View, app entity.AppID, from Collection, q *ql.Query, v
 	}
 	s.groups = r.UsesGroups()
 	if s.rule = r.Condition(&caller.Caller); s.rule != nil {
-		s.readRule, s.caller = r, caller.Caller
+		s.readRule, s.viewer, s.caller = r, viewer, caller.Caller
 		s.keepFields(plan, propertiesOf(nil, s.rule))
 		s.fingerprint = append(append(s.fingerprint, 0), ql.Format(s.rule)...)
 	}
@@ -132,12 +133,11 @@ func (s *Scope) Admit(row *Row) (bool, error) {
 	if s.fingerprint == nil || row.Collection != s.From.ID {
 		return false, nil
 	}
-	viewer := Viewer{User: s.caller.User}
-	if s.rule == nil || row.admitted && row.viewer == viewer {
+	if s.rule == nil || row.admitted && row.viewer == s.viewer {
 		return true, nil
 	}
 	hidden, err := s.Hides(&row.Entity)
-	row.admitted, row.viewer = !hidden && err == nil, viewer
+	row.admitted, row.viewer = !hidden && err == nil, s.viewer
 	return row.admitted, err
 }
 

@@ -17,6 +17,7 @@ import (
 // expose data.
 type Viewer struct {
 	User         entity.ID // ID of the application user; zero for a guest
+	Anonymous    bool      // whether User counts as anonymous even in a view that follows an upgrade
 	unrestricted bool
 }
 
@@ -101,7 +102,9 @@ func (c *caller) decode(v *storage.View, app entity.AppID, tree string) (*rule.R
 		if err := LoadGroups(v, app, &c.Caller); err != nil {
 			return nil, err
 		}
-		c.groupsLoaded = true
+		if c.groupsLoaded = true; c.viewer.Anonymous && c.Registered {
+			c.Groups, c.Registered = append(c.Groups, entity.AnonymousGroup), false
+		}
 	}
 	if r.UsesRoles() && c.Roles == nil {
 		if c.Roles, err = storage.RolesOf(v, app, c.User); err != nil {

@@ -207,6 +207,10 @@ func onlyProofReserves(t *transition) error {
 				return errFactor
 			}
 			n.Proven = usable
+			// An admin user who needs no approval can only be waiting for the previous holder's
+			// organization, which must not keep the owner out.
+			p := t.policy
+			n.Activated = n.Activated || usable && p.Admins && !p.Confirm && !p.Approve
 		}
 	case Release:
 		if !t.Evidence.Has(Mailbox) || !t.old.Releases(t.Address) {
@@ -345,7 +349,9 @@ func signUpFollowsPolicy(t *transition) error {
 	}
 	p, n := t.policy, &t.next
 	unconfirmed, unapproved := p.Confirm && !n.Confirmed, p.Approve && (p.Confirm || !p.LegacyApproval)
-	n.Activated = !unconfirmed && !unapproved
+	if n.Activated = !unconfirmed && !unapproved; t.old.Anonymous && !n.Activated {
+		t.revoke(Sessions) // Their requests in flight would otherwise count as those of a full user.
+	}
 	switch {
 	case unconfirmed && n.Address != "":
 		t.send(ConfirmationLink)

@@ -100,7 +100,7 @@ func (ch *Change) translateWrites(current *stored.Account) (ops []command.Op, er
 	if len(w.Records) > 0 && ch.Event.Kind != account.Edit { // A user's command cannot change records.
 		ops = append(ops, records.Change(w.Records...))
 	}
-	if ch.revoked&account.Sessions != 0 {
+	if ch.revoked&account.Sessions != 0 && ch.Event.Kind != account.SignUp { // It would revoke the new links.
 		ops = append(ops, RevokeAllSessions(a.ID), RevokeAll(a.App, a.ID))
 	}
 	return ops, nil

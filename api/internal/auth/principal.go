@@ -126,6 +126,8 @@ type Application struct {
 
 // Access represents the permissions of a principal in one application.
 type Access struct {
+	AnonymousUser bool // whether the caller was authenticated as an anonymous user
+
 	everything    bool
 	cannotGrant   bool // set for limited API keys, whose grants would outlive them
 	grants        []*Set
@@ -183,7 +185,7 @@ func (p *Principal) Permissions(sets []*Set) Access {
 	a := Access{grants: sets, caller: Caller{budget: &state.budget}}
 	switch p.Kind {
 	case AppUser:
-		a.caller.Username, a.caller.ID = p.Username, p.ID
+		a.caller.Username, a.caller.ID, a.AnonymousUser = p.Username, p.ID, p.AnonymousUser
 		a.grants = append(append(state.sets[:0], sets...), builtin)
 	case APIKey:
 		a.cannotGrant, a.denialMessage = true, "API key does not have permission to access this resource"

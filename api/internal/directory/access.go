@@ -34,8 +34,9 @@ type granteePermissions struct {
 
 // callerIn identifies a caller and the application that it accesses.
 type callerIn struct {
-	app    entity.AppID
-	caller auth.Identity
+	app       entity.AppID
+	caller    auth.Identity
+	anonymous bool // whether the caller was authenticated as an anonymous user
 }
 
 // granteeList lists the users, groups and roles from which a principal gets its permissions in an
@@ -180,7 +181,7 @@ func (d *Directory) HasRole(ctx context.Context, app entity.AppID, p *auth.Princ
 // granteesOf returns the roles, groups and user whose permissions apply to a guest, an
 // application user or a limited API key.
 func (d *Directory) granteesOf(ctx context.Context, app entity.AppID, p *auth.Principal, version entity.Version) (granteeList, error) {
-	key := callerIn{app, p.Identity()}
+	key := callerIn{app, p.Identity(), p.AnonymousUser}
 	if h, at, ok := d.grantees.get(key); ok && at == version.Principals {
 		return h, nil
 	}
@@ -194,7 +195,7 @@ func (d *Directory) granteesOf(ctx context.Context, app entity.AppID, p *auth.Pr
 			if p.Kind == auth.Anonymous {
 				h, err = guestGrantees(v, app)
 			} else {
-				h, err = userGrantees(v, app, p.ID)
+				h, err = userGrantees(v, app, p.ID, p.AnonymousUser)
 			}
 			return err
 		})
@@ -221,13 +222,14 @@ func guestGrantees(v *storage.View, app entity.AppID) (granteeList, error) {
 }
 
 // userGrantees collects the user, the default role, the user's groups and roles, and the roles of
-// those groups.
-func userGrantees(v *storage.View, app entity.AppID, user entity.ID) (granteeList, error) {
+// those groups. A user who was anonymous during authentication stays so, because a concurrent
+// upgrade may have left the account waiting for confirmation or approval.
+func userGrantees(v *storage.View, app entity.AppID, user entity.ID, wasAnonymous bool) (granteeList, error) {
 	h := granteeList{ids: []entity.ID{user}}
 	role := defaultRole
 	if anonymous, err := storage.IsAnonymous(v, app, user); err != nil {
 		return h, err
-	} else if anonymous {
+	} else if anonymous || wasAnonymous {
 		role = anonymousRole
 	}
 	e, ok, err := findBy(v, app, "roles", "name", role)

@@ -8,9 +8,13 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -227,4 +231,59 @@ func TestDeviceLinkedDuringClaimIsUnlinked(t *testing.T) {
 	if a := w.OK(call{Path: shopUsers + "/lee/devices", Token: w.Acme.Owner}); len(a.Each("entities", "uuid")) != 0 {
 		t.Errorf("device is still linked: %s", a.Text)
 	}
+}
+
+// TestRequestInFlightStaysAnonymous upgrades a user to a pending account after the user's other
+// requests have been authenticated.
+func TestRequestInFlightStaysAnonymous(t *testing.T) {
+	t.Parallel()
+	w := newInterruptedWorld(t)
+	setSignIn(w.world, object{"anonymous": true})
+	setShopProperties(w.world, object{"registration_requires_email_confirmation": true})
+	admin := func(method, path string, body object) {
+		w.OK(call{Method: method, Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: body})
+	}
+	admin("POST", "/roles", object{"name": "anonymous"})
+	admin("POST", "/roles/anonymous/permissions", object{"permission": "post:/notes"})
+	admin("POST", "/roles/default/permissions", object{"permission": "get:/notes"})
+	admin("POST", "/notes", object{"name": "n"})
+	admin("PUT", "/notes/_settings", object{"rules": object{"read": "${groups} = '$registered'"}})
+	token := w.OK(call{Method: "POST", Path: shopToken, Body: object{"grant_type": "anonymous"}}).Str("access_token")
+	principal, err := w.Directory.AuthenticateToken(t.Context(), token)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	w.overtakeWith(call{Method: "POST", Path: shopUsers + "/me/_upgrade", Token: token, Body: object{"email": anasAddress, "password": password}})
+	w.Rejected(revoked, call{Method: "POST", Path: "/acme/shop/notes", Token: token, Body: object{}})
+
+	app, err := w.Directory.Application(t.Context(), "acme", "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	access, err := w.Directory.Access(t.Context(), principal, &app.Application.Application, app.Number)
+	if err != nil || access.May(auth.Get, []string{"notes"}) {
+		t.Errorf("pending user has the default role; error: %v", err)
+	}
+	err = cluster.Read(t.Context(), w.Node, app.Number, func(v *storage.View) error {
+		notes, _, err := storage.ReadCollectionID(v, app.Number, "notes")
+		row := query.Row{Collection: notes}
+		if err == nil {
+			row.Entity, _, err = storage.ReadEntityByAlias(v, app.Number, notes, "name", "n")
+		}
+		if err != nil {
+			return err
+		}
+		sees, err := visible.ViewerOf(principal.ID, &access).Admit(v, app.Number, &row)
+		if sees {
+			t.Error("pending user counts as registered")
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	w.OK(call{Path: pathOf(w.world, w.Emails.Take(t, "user-confirmation", anasAddress).Link)})
+	w.OK(passwordGrant(shopToken, anasAddress, password, ""))
 }

@@ -422,6 +422,7 @@ func TestInvitedOwnerOfSquattedAdminAddress(t *testing.T) {
 	w.OK(call{Method: "PUT", Path: "/management/users/me", Token: eve, Body: object{"email": requested}})
 	w.OK(call{Method: "POST", Path: "/management/orgs/evil/users", Token: eve, Body: object{"username": "decoy", "email": registered, "password": password}})
 	w.OK(call{Method: "POST", Path: "/management/orgs/evil/users", Token: eve, Body: object{"username": named, "email": "d@evil.test", "password": password}})
+	w.Emails.Take(t, "admin-password-reset", registered)
 	uninvited := pathOf(w, w.Emails.Take(t, "admin-address", requested).Link)
 	w.Rejected(arg, followLink(uninvited, object{"stranger": true, "newpassword": "pw4victim"}))
 
@@ -435,6 +436,9 @@ func TestInvitedOwnerOfSquattedAdminAddress(t *testing.T) {
 		w.Rejected("401 unauthorized", call{Path: "/management/orgs/corp/credentials", Token: squatter})
 
 		invitation := pathOf(w, w.Emails.Take(t, "admin-invitation", address).Link)
+		if address == registered { // Any link to an invited address works.
+			invitation = reset(w, "/management/users", address, "admin-password-reset", address)
+		}
 		w.OK(followLink(invitation, object{"stranger": true, "newpassword": "pw4victim"}))
 		owner := w.Login(address, "pw4victim")
 		w.OK(call{Method: "PUT", Path: "/management/users/me/orgs/corp", Token: owner})
@@ -465,4 +469,13 @@ func TestCanceledAddressChangeDoesNotBlockAdmin(t *testing.T) {
 		w.OK(call{Method: "PUT", Path: "/management/users/me", Token: stolen, Body: object{"email": address}})
 		w.Login("ana", password)
 	}
+}
+
+func TestPendingOrganizationDoesNotBlockAddress(t *testing.T) {
+	t.Parallel()
+	w := newRegistrationWorld(t, func(r *accounts.Registration) { r.ApproveOrganizations = true })
+	w.OK(call{Method: "POST", Path: "/management/orgs", Body: object{"organization": "spam", "username": "squatter", "email": anasAddress, "password": password}})
+	w.OK(followLink(reset(w, "/management/users", anasAddress, "admin-password-reset", anasAddress), chosenPassword("pw4victim")))
+	token := w.Login(anasAddress, "pw4victim")
+	w.Rejected("403 forbidden_operation", call{Path: "/management/orgs/spam/credentials", Token: token})
 }

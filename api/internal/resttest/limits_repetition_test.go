@@ -54,7 +54,8 @@ func TestRepeatedValuesAreBounded(t *testing.T) {
 	manage("PUT", "/config?dryRun=true", `{"version":1,"access":"open","collections":{`+collections+`}}`, http.StatusBadRequest, "paths of the changes exceed")
 }
 
-func TestQueueChargesItsNotifiers(t *testing.T) {
+// TestQueueDoesNotRetainNotifiers uses notifiers that together exceed the memory for responses.
+func TestQueueDoesNotRetainNotifiers(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.API.ResponsesBytes = 1 << 20 }})
 	r := (&apitest.Rest{T: t, Server: s}).As(s.Admin)
@@ -63,5 +64,5 @@ func TestQueueChargesItsNotifiers(t *testing.T) {
 		r.OK("POST", "/notifiers", fmt.Sprintf(`{"name":"n%d","provider":"noop","large":%q}`, i, strings.Repeat("-", 60<<10)))
 	}
 	id := apitest.UUIDOf(t, r.OK("POST", "/devices/*/notifications", `{"deliver":4000000000,"payloads":{`+numberedList(notifiers, `"n%d":"x"`)+`}}`))
-	r.Fails("GET", "/notifications/"+id+"/queue", "", http.StatusServiceUnavailable, "overloaded")
+	r.OK("GET", "/notifications/"+id+"/queue", "")
 }

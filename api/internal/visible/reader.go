@@ -29,7 +29,7 @@ func ViewerOf(user entity.ID, access *auth.Access) query.Viewer {
 	if access.Everything() {
 		return query.Unrestricted
 	}
-	return query.Viewer{User: user}
+	return query.Viewer{User: user, Anonymous: access.AnonymousUser}
 }
 
 // IsCaller reports whether an entity is the caller's own account.

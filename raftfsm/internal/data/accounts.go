@@ -124,8 +124,8 @@ func applyEvent(tx *Tx, op *command.ChangeAccount) error {
 	if revoked&account.Sessions == 0 {
 		return nil
 	}
-	if _, err := tx.Apply(command.RevokeSessions{Account: a.ID, Others: true}); err != nil {
-		return err
+	if _, err := tx.Apply(command.RevokeSessions{Account: a.ID, Others: true}); err != nil || op.Event.Kind == account.SignUp {
+		return err // Revoking all tokens would also invalidate the links that a sign-up sends.
 	}
 	_, err = SetCredential(tx, &command.SetCredential{
 		Collection: op.Rules.Collection, Owner: a.ID, Credential: command.Credential{Kind: entity.CredentialPassword}, RevokeTokens: true,

@@ -83,7 +83,7 @@ func serveInvite(c *accounts.Call) (*wire.Response, error) {
 	return registerAdmin(c, email, password, func(o *accounts.Outbox, p *accounts.MailSubject) {
 		o.ResetMail(p)
 		invitation(o, c.Org, p)
-		o.Add(command.SetMembership{Organization: c.Org.ID, Admin: p.ID, Member: true})
+		o.Add(command.SetMembership{Organization: c.Org.ID, Admin: p.ID, Member: true, Invitations: []entity.ID{directory.AddressID(email)}})
 	})
 }
 

@@ -191,21 +191,33 @@ func RepeatRelease(c *accounts.Call, holder *directory.Account, link *entity.Ide
 	return newRelease(c, holder, link.Email), nil
 }
 
-// mayCreateAdmin returns an error unless the recipient of a link may create an admin user. If the
-// link is an open invitation, it sets c.Org, which is charged as if it had created the account.
+// maxInviters limits the inviting organizations that [mayCreateAdmin] considers.
+const maxInviters = 8
+
+// mayCreateAdmin returns an error unless the recipient of a link may create an admin user. If that
+// needs an invitation, it sets c.Org, which is charged as if it had created the account.
 func mayCreateAdmin(c *accounts.Call, link *accounts.TokenRecord) error {
-	closed := c.MayRegister()
-	if closed == nil { // The owner of an address may use the capacity that registrations leave free.
+	if c.MayRegister() == nil { // The owner of an address may use the capacity that registrations leave free.
 		return c.MayAddRecord(command.Admins().Collection, c.Accounts.Config.MaxAdmins)
 	}
-	open, err := c.Directory.Invitations(c.Req.Context(), link.Workflow)
-	if err != nil || !slices.ContainsFunc(open, func(i directory.Invitation) bool { return i.Invitee == directory.AddressID(link.Address) }) {
-		return cmp.Or(err, closed)
-	}
-	if c.Org, err = c.Directory.Organization(c.Req.Context(), link.Workflow.String()); err != nil {
+	inviters, err := c.Directory.InvitedTo(c.Req.Context(), &directory.Account{Email: link.Address, DeliveryEmail: link.Address, Proven: true})
+	if err != nil {
 		return err
 	}
-	return c.MayAddAdmin()
+	// The sender of the link comes first, so that other organizations cannot displace it.
+	if i := slices.IndexFunc(inviters, func(o *directory.Organization) bool { return o.ID == link.Workflow }); i > 0 {
+		inviters[0], inviters[i] = inviters[i], inviters[0]
+	}
+	err = accounts.BadRequest("public registration is disabled, so a new account requires an invitation; leave the password empty to only remove the address")
+	for _, inviter := range inviters[:min(len(inviters), maxInviters)] {
+		if c.Org, err = c.Directory.Organization(c.Req.Context(), inviter.ID.String()); err == nil {
+			err = c.MayAddAdmin()
+		}
+		if err == nil {
+			break
+		}
+	}
+	return err
 }
 
 // releaseToNewAdmin is the part of [Release] that registers an admin user with a proven address.
