@@ -113,7 +113,7 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 		Responses:         fairshare.NewPoolWithMinShare(cfg.ResponsesBytes, wire.MaxResponseBytes),
 		Streams:           fairshare.NewPool(int64(cfg.Streams)),
 		Running:           fairshare.NewAdmission(cfg.Handlers, s.lowMemory),
-		CPU:               wire.NewCPUQueue(cfg.Handlers/handlersPerCPUSlot, 2*cfg.Connections),
+		CPU:               wire.NewCPUQueue(cfg.Handlers/handlersPerCPUSlot, 2*cfg.Connections).AddSpareSlots(cfg.Metrics, "requests"),
 	}
 	s.limits.CPU.GiveWayTo(cfg.Urgent)
 	s.limits.SetWorkingMemory(cfg.WorkingBytes, 2*cfg.Connections)

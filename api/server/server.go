@@ -226,6 +226,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.Sites = sites.New(cfg.sitesConfig(), sites.Parts{Cluster: s.Node, Directory: s.Directory, Assets: s.Assets, Metrics: reg})
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
 	scheduler := newQueryScheduler(cfg.API.Connections + cfg.API.Streams)
+	scheduler.queue.AddSpareSlots(reg, "queries")
 	scheduler.queue.GiveWayTo(cfg.API.Urgent)
 	s.QueryMemory = fairshare.NewPoolWithMinShare(cfg.QueryBytes, minQueryShare).Export(reg, "query_bytes")
 	s.QueryMemory.SuspendWhile(cfg.API.LowMemory)

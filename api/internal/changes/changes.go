@@ -160,7 +160,7 @@ func New(cfg Config, parts Parts) *Handlers {
 		Parts: parts, cfg: cfg,
 		messages:     fairshare.NewPoolWithMinShare(cfg.MessageBytes, MinMessageShare),
 		conditions:   fairshare.NewPoolWithMinShare(cfg.ConditionBytes, MinConditionShare),
-		catchUpQueue: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32),
+		catchUpQueue: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32).AddSpareSlots(parts.Metrics, "catch_up"),
 		authorizing:  fairshare.NewQueue(2*fairshare.NumCPU, math.MaxInt32),
 		counts:       newCounts(parts.Metrics),
 	}

@@ -30,7 +30,7 @@ type Queue struct {
 	mu          sync.Mutex
 	size        int // total number of slots
 	clientLimit int // maximum number of slots per client, which a single large job may exceed
-	free        int // number of free slots; negative if the last job took more slots than were free
+	free        int // number of free slots; negative if the last job took more than were free, or if spare slots are in use
 	inUse       map[Client]int
 	paused      map[Client]int64 // number of jobs in Pause
 	scheduled   []*clientQueue   // queues of the waiting clients, in the order in which they will be served
@@ -43,6 +43,8 @@ type Queue struct {
 	// These fields are set by AddShortSlots.
 	shortSlots, longSlots int
 	long                  map[Client]bool // clients that took one of their current slots while they had long jobs
+
+	overruns overruns // see AddSpareSlots
 
 	// byAddress and byApp hold the number of waiting clients per address and per application. They
 	// count only clients created with Client.In.
@@ -78,8 +80,7 @@ func (q *Queue) SetClientLimit(most int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.clientLimit = most
-	for q.free > 0 && q.next() {
-	}
+	q.grant()
 }
 
 // SetStrictLimits limits the number of slots per client and per address. Unlike with
@@ -111,9 +112,25 @@ func (q *Queue) hasLongSlot() bool {
 	return held < q.longSlots
 }
 
-// allows reports whether client h may take more slots under the per-client and per-address limits.
+// hasSlotFor reports whether a regular, short or spare slot is available to client h.
+func (q *Queue) hasSlotFor(h Client) bool {
+	long := q.hasLongJobs(h)
+	if spare := q.overruns.spare(); spare > 0 {
+		switch held := q.overruns.holders[h.site()]; {
+		case held.overrunning:
+			return false
+		case held.slots == 0:
+			// Count long clients instead of their slots, because an overrunning address may also
+			// hold the short slots.
+			return q.free+spare > 0 && (!long || len(q.long) < q.longSlots+spare)
+		}
+	}
+	return q.free > 0 && (!long || q.hasLongSlot())
+}
+
+// allows reports whether client h may take more slots now.
 func (q *Queue) allows(h Client, slots int) bool {
-	if q.paused[h] >= maxInterleaved || q.hasLongJobs(h) && !q.hasLongSlot() {
+	if q.paused[h] >= maxInterleaved || !q.hasSlotFor(h) {
 		return false
 	}
 	if q.addressLimit == 0 {
@@ -131,7 +148,7 @@ func (q *Queue) Enter(ctx context.Context, h Client, slots int) bool {
 	q.mu.Lock()
 	// Fast path: admit the caller without queuing. This does not overtake any eligible waiter,
 	// because a slot remains free only if no waiter is allowed to take it.
-	if q.free > 0 && q.queues[h] == nil && q.allows(h, slots) {
+	if q.queues[h] == nil && q.allows(h, slots) {
 		q.take(h, slots)
 		q.mu.Unlock()
 		return true
@@ -155,8 +172,7 @@ func (q *Queue) Enter(ctx context.Context, h Client, slots int) bool {
 	if !l.cancel(ready) {
 		q.leave(h, slots) // The slots were granted concurrently with the cancellation.
 	}
-	for q.free > 0 && q.next() { // The canceled waiter may have been blocking a smaller request from the same client.
-	}
+	q.grant() // The canceled waiter may have been blocking a smaller request from the same client.
 	q.denials.Add(1)
 	return false
 }
@@ -174,6 +190,7 @@ func (l *clientQueue) cancel(ready chan struct{}) bool {
 // take marks slots as in use by h. A negative number releases slots.
 func (q *Queue) take(h Client, slots int) {
 	q.free -= slots
+	q.overruns.take(h, slots)
 	if q.inUse[h] += slots; q.inUse[h] == 0 {
 		delete(q.inUse, h)
 		delete(q.long, h)
@@ -194,6 +211,7 @@ func (q *Queue) wait(h Client, slots, position int) (*clientQueue, chan struct{}
 		q.queues[h] = l
 		q.schedule(l)
 	}
+	q.watchOverruns()
 	l.yielded = l.yielded || position < maxInterleaved
 	ready := make(chan struct{})
 	l.waiters = slices.Insert(l.waiters, min(position, len(l.waiters)), waiter{ready, slots})
@@ -304,7 +322,12 @@ func (q *Queue) Leave(h Client, slots int) {
 
 func (q *Queue) leave(h Client, slots int) {
 	q.take(h, -slots)
-	for q.free > 0 && q.next() {
+	q.grant()
+}
+
+// grant passes the free slots to waiting clients.
+func (q *Queue) grant() {
+	for q.free+q.overruns.spare() > 0 && q.next() {
 	}
 }
 

@@ -84,10 +84,16 @@ func Address(a netip.Addr) Client {
 
 // Site is like [Address], but maps a whole IPv6 /48, the usual limit for one subscriber, to one
 // client. Use it for a resource of which every client is guaranteed a part.
-func Site(a netip.Addr) Client {
-	h := Address(a)
+func Site(a netip.Addr) Client { return Address(a).site() }
+
+// site returns the key that groups all clients in h's [Site], across applications and accounts. A
+// client without an IP address is its own group.
+func (h Client) site() Client {
+	if h.kind != byAddress {
+		return h
+	}
 	clear(h.id[6:8])
-	return h
+	return h.address()
 }
 
 // ID returns the client for the user, application or organization with the given UUID.

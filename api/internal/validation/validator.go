@@ -103,7 +103,7 @@ func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
 	v := &Validator{
 		short:       fairshare.NewQueue(shortTotal/memoryUnit, maxWaiting).Export(reg, "schema_short_bytes", memoryUnit),
 		long:        fairshare.NewQueue(longTotal/memoryUnit, maxWaiting).Export(reg, "schema_long_bytes", memoryUnit),
-		cpu:         fairshare.NewQueue(max(1, fairshare.NumCPU/2), maxWaiting),
+		cpu:         fairshare.NewQueue(max(1, fairshare.NumCPU/2), maxWaiting).AddSpareSlots(reg, "schemas"),
 		compiling:   fairshare.NewQueue(1, maxWaiting),
 		entitySteps: maxEntitySteps,
 		lowMemory:   cfg.LowMemory,

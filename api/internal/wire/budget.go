@@ -242,7 +242,7 @@ func (r *Request) Yield() error {
 }
 
 // NewCPUQueue returns a queue for Limits.CPU that leaves one CPU free for small requests. It has at
-// most maxSlots slots, because the temporary memory of their work is not reserved.
+// most maxSlots regular slots, because the temporary memory of their work is not reserved.
 func NewCPUQueue(maxSlots, waiting int) *fairshare.Queue {
 	return fairshare.NewQueue(max(1, min(maxSlots, fairshare.NumCPU-1)), waiting)
 }
