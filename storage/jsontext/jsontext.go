@@ -135,6 +135,45 @@ func Elements(array []byte) iter.Seq[[]byte] {
 	}
 }
 
+// Walk calls visit for each member or element of the object or array at the start of b, and returns
+// the length of that object or array. It returns -1 if the input is incomplete.
+//
+// The function receives the member's raw name, or nil for an element, and the input from the start
+// of the value onward. It returns the value's length, or 0 to skip the value. A negative result
+// stops the walk. Recursive code should use Walk, because [Members] and [Elements] scan each value
+// before they return it, and therefore scan nested data once for each level.
+func Walk(b []byte, visit func(key, rest []byte) int) int {
+	if len(b) == 0 || b[0] != '{' && b[0] != '[' {
+		return -1
+	}
+	rest := skipSpace(b[1:])
+	for len(rest) > 0 && rest[0] != '}' && rest[0] != ']' {
+		var key []byte
+		if b[0] == '{' {
+			size := StringEnd(rest)
+			if size < 0 {
+				return -1
+			}
+			key, rest = rest[:size:size], skipSpace(rest[size:])
+			if rest = skipSpace(bytes.TrimPrefix(rest, []byte{':'})); len(rest) == 0 {
+				return -1
+			}
+		}
+		size := visit(key, rest)
+		if size == 0 {
+			size = ValueEnd(rest)
+		}
+		if size < 0 {
+			return -1
+		}
+		rest = skipSpace(bytes.TrimPrefix(skipSpace(rest[size:]), []byte{','}))
+	}
+	if len(rest) == 0 {
+		return -1
+	}
+	return len(b) - len(rest) + 1
+}
+
 func isSpace(c byte) bool { return c == ' ' || c == '\n' || c == '\t' || c == '\r' }
 
 // skipSpace returns b without leading white space.

@@ -183,3 +183,43 @@ func TestFind(t *testing.T) {
 		t.Errorf("FindText of a number = %q, %v", text, ok)
 	}
 }
+
+// FuzzRecursiveWalk verifies that Walk finds the same nested values as Members and Elements.
+func FuzzRecursiveWalk(f *testing.F) {
+	for _, seed := range []string{`{ "a" : [ 1 , { } , [ ] , "]" ] , "b\"" : null } `, `[[1],2]`, `{"a":`, `[1,`, `{1}`, `7`} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		var got, want []string
+		var walk func(key, rest []byte) int
+		walk = func(key, rest []byte) int {
+			size := jsontext.ValueEnd(rest)
+			if rest[0] == '{' || rest[0] == '[' {
+				size = jsontext.Walk(rest, walk)
+			}
+			got = append(got, string(key), string(rest[:max(size, 0)]))
+			return size
+		}
+		var scan func(key, value []byte)
+		scan = func(key, value []byte) {
+			for m := range jsontext.Members(value) {
+				scan(m.Key, m.Value)
+			}
+			for element := range jsontext.Elements(value) {
+				scan(nil, element)
+			}
+			want = append(want, string(key), string(value))
+		}
+		text := bytes.TrimSpace([]byte(s))
+		if len(text) == 0 {
+			return
+		}
+		if walk(nil, text); !json.Valid(text) {
+			return
+		}
+		scan(nil, text)
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("%s: %s", text, diff)
+		}
+	})
+}
