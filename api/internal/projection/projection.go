@@ -89,8 +89,8 @@ func Of(q *ql.Query) *Projection {
 
 // child returns the node for a JSON object member, or false if the member is not selected. The
 // member's name may contain dots.
-func (n node) child(m jsontext.Member) (node, bool) {
-	prefix, list := m.Folded()+".", n.children
+func (n node) child(key []byte) (node, bool) {
+	prefix, list := jsontext.Member{Key: key}.Folded()+".", n.children
 	list = list[sort.Search(len(list), func(i int) bool { return list[i].path[n.offset:] >= prefix }):]
 	list = list[:sort.Search(len(list), func(i int) bool { return !strings.HasPrefix(list[i].path[n.offset:], prefix) })]
 	child := node{children: list, offset: n.offset + len(prefix)}
@@ -140,7 +140,7 @@ func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) e
 	if p.labeled {
 		return p.appendColumns(make([]byte, 0, row), false), nil
 	}
-	if reduced := reduce(make([]byte, 0, object), whole, p.paths, true); len(reduced) > 0 {
+	if reduced, _ := reduce(make([]byte, 0, object), whole, p.paths, true); len(reduced) > 0 {
 		return reduced, nil
 	}
 	return []byte("{}"), nil
@@ -203,10 +203,11 @@ func (p *Projection) Finish(reply *wire.Response) {
 	reply.Count(p.n)
 }
 
-// collect scans a JSON value and records the matches for all selected paths below n.
-func (p *Projection) collect(text []byte, n node) {
+// collect scans the JSON value at the start of text, records the matches for all selected paths
+// below n, and returns the value's length.
+func (p *Projection) collect(text []byte, n node) int {
 	if len(n.children) == 0 || text[0] != '{' && text[0] != '[' {
-		return
+		return jsontext.ValueEnd(text)
 	}
 	p.opened++
 	c := container{number: p.opened, array: text[0] == '['}
@@ -216,19 +217,23 @@ func (p *Projection) collect(text []byte, n node) {
 	if c.array {
 		c.arrays++
 	}
-	if p.open = append(p.open, c); c.array {
-		for element := range jsontext.Elements(text) {
-			p.collect(element, n)
+	p.open = append(p.open, c)
+	length := jsontext.Walk(text, func(key, rest []byte) int {
+		if c.array {
+			return p.collect(rest, n)
 		}
-	} else {
-		for m := range jsontext.Members(text) {
-			if child, ok := n.child(m); ok {
-				p.found(child.value, m.Value)
-				p.collect(m.Value, child)
-			}
+		child, ok := n.child(key)
+		if !ok {
+			return 0
 		}
-	}
+		size := p.collect(rest, child)
+		if size > 0 {
+			p.found(child.value, rest[:size:size])
+		}
+		return size
+	})
 	p.open = p.open[:len(p.open)-1]
+	return length
 }
 
 // found records text as a match for v. It does nothing if v is nil.
@@ -271,36 +276,38 @@ func (p *Projection) found(v *value, text []byte) {
 	v.text, v.at = append(v.text, text...), p.opened
 }
 
-// reduce appends to dst the parts of a JSON value that match the selected paths below n. It appends
-// nothing if no path matches. If top is true, it omits the "uuid" and "type" properties.
-func reduce(dst, text []byte, n node, top bool) []byte {
-	start := len(dst)
-	switch text[0] {
-	case '[':
-		for element := range jsontext.Elements(text) {
-			at := len(dst)
-			if dst = reduce(append(dst, ','), element, n, false); len(dst) == at+1 {
-				dst = dst[:at]
-			}
-		}
-	case '{':
-		for m := range jsontext.Members(text) {
-			child, ok := n.child(m)
-			if !ok || top && (m.Is("uuid") || m.Is("type")) {
-				continue
-			}
-			at := len(dst)
-			dst = append(append(append(dst, ','), m.Key...), ':')
-			if size := len(dst); child.value != nil {
-				dst = append(dst, m.Value...)
-			} else if dst = reduce(dst, m.Value, child, false); len(dst) == size {
-				dst = dst[:at]
-			}
-		}
+// reduce appends to dst the parts of the JSON value at the start of text that match the selected
+// paths below n. It appends nothing if no path matches. If top is true, it omits the "uuid" and
+// "type" properties. It also returns the value's length.
+func reduce(dst, text []byte, n node, top bool) ([]byte, int) {
+	if text[0] != '{' && text[0] != '[' {
+		return dst, jsontext.ValueEnd(text)
 	}
-	if len(dst) == start {
-		return dst
+	start := len(dst)
+	length := jsontext.Walk(text, func(key, rest []byte) (size int) {
+		at := len(dst)
+		if key == nil {
+			if dst, size = reduce(append(dst, ','), rest, n, false); len(dst) == at+1 {
+				dst = dst[:at]
+			}
+			return size
+		}
+		child, ok := n.child(key)
+		if m := (jsontext.Member{Key: key}); !ok || top && (m.Is("uuid") || m.Is("type")) {
+			return 0
+		}
+		dst = append(append(append(dst, ','), key...), ':')
+		if valueAt := len(dst); child.value != nil {
+			size = jsontext.ValueEnd(rest)
+			dst = append(dst, rest[:max(size, 0)]...)
+		} else if dst, size = reduce(dst, rest, child, false); len(dst) == valueAt {
+			dst = dst[:at]
+		}
+		return size
+	})
+	if len(dst) == start || length < 0 {
+		return dst[:start], length
 	}
 	dst[start] = text[0]
-	return append(dst, text[len(text)-1])
+	return append(dst, text[length-1]), length
 }

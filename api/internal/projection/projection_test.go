@@ -83,3 +83,14 @@ func TestPathSegmentsNeedNoMemory(t *testing.T) {
 		t.Errorf("%.0f allocations for one column", n)
 	}
 }
+
+// TestNestedValuesAreScannedOnce would scan 800 GB if each level scanned its contents.
+func TestNestedValuesAreScannedOnce(t *testing.T) {
+	nest := func(s string) string { return strings.Repeat("[", 50_000) + s + strings.Repeat("]", 50_000) }
+	e := entity.Entity{JSON: []byte(`{"a":` + nest(`{"z":"`+strings.Repeat("x", 8<<20)+`","b":1}`) + `}`)}
+	p := Of(&ql.Query{Columns: []ql.Column{{Property: "a.b"}}})
+	got, err := p.Reduce(visibletest.Whole(t, e), "book", unlimited)
+	if err != nil || string(got) != `{"a":`+nest(`{"b":1}`)+`}` || string(p.list[1:]) != "["+nest("1")+"]" {
+		t.Errorf("got %.100s and %.100s, %v", got, p.list, err)
+	}
+}
