@@ -601,24 +601,31 @@ func (v *entityValues) spelling(path string, c *cell) string {
 	return string(model.Quote(c.String))
 }
 
-// eachString calls visit with each JSON string at a case-folded path within a value.
-func eachString(value []byte, path string, visit func(text []byte)) {
+// eachString calls visit with each JSON string at a case-folded path within the value at the start
+// of text. It returns the value's length.
+func eachString(text []byte, path string, visit func(text []byte)) int {
 	switch {
-	case value[0] == '"' && path == "":
-		visit(value)
-	case value[0] == '[':
-		for element := range jsontext.Elements(value) {
-			if element[0] != '[' {
-				eachString(element, path, visit)
+	case text[0] == '[':
+		return jsontext.Walk(text, func(_, element []byte) int {
+			if element[0] == '[' {
+				return 0
 			}
-		}
-	case value[0] == '{' && path != "":
-		for m := range jsontext.Members(value) {
-			if rest, ok := strings.CutPrefix(path, m.Folded()); ok && (rest == "" || rest[0] == '.') {
-				eachString(m.Value, strings.TrimPrefix(rest, "."), visit)
+			return eachString(element, path, visit)
+		})
+	case text[0] == '{' && path != "":
+		return jsontext.Walk(text, func(key, value []byte) int {
+			rest, ok := strings.CutPrefix(path, jsontext.Member{Key: key}.Folded())
+			if !ok || rest != "" && rest[0] != '.' {
+				return 0
 			}
-		}
+			return eachString(value, strings.TrimPrefix(rest, "."), visit)
+		})
 	}
+	size := jsontext.ValueEnd(text)
+	if text[0] == '"' && path == "" && size > 0 {
+		visit(text[:size:size])
+	}
+	return size
 }
 
 // periodStart returns the start of the period that contains a time, in Unix milliseconds. The value
