@@ -139,73 +139,93 @@ func normalizeActivity(doc *document.Document) error {
 		if len(p.Value) == 0 || p.Empty {
 			continue
 		}
-		value, err := normalizeMember(p.Key, p.Value, "actor", "object", "generator")
-		if err != nil {
-			return err
+		n := normalizer{out: jsontext.BuildArray(nil)}
+		size := n.member(p.Key, p.Value, "actor", "object", "generator")
+		if n.err != nil {
+			return n.err
 		}
-		p.Value = value
+		if size > 0 {
+			array := n.out.Finish()
+			p.Value = array[1 : len(array)-1]
+		}
 	}
 	return nil
 }
 
-// normalizeMember returns the normalized value of one field of an activity, or of an object nested
-// in an activity. The variadic argument names the fields, in addition to "author", whose values are
-// nested objects and are passed to normalizeObject.
-func normalizeMember(name string, value []byte, objects ...string) ([]byte, error) {
-	switch {
-	case keys.AnyFold(objects, name), keys.SameFold(name, "author"):
-		return normalizeObject(value)
-	case keys.AnyFold([]string{"image", "icon"}, name):
-		return normalizeLink(value), nil
-	case keys.SameFold(name, "attachments") && value[0] == '[':
-		b := []byte{'['}
-		for element := range jsontext.Elements(value) {
-			normalized, err := normalizeObject(element)
-			if err != nil {
-				return nil, err
-			}
-			if len(b) > 1 {
-				b = append(b, ',')
-			}
-			b = append(b, normalized...)
-		}
-		return append(b, ']'), nil
-	}
-	return value, nil
+// normalizer builds the stored form of one property of an activity, in a single pass because
+// objects can be nested deeply. Its methods read the value at the start of their input, and return
+// its length like a callback of [jsontext.Walk].
+type normalizer struct {
+	out jsontext.Builder // an array whose only element is the result
+	err error
 }
 
-// normalizeObject returns the stored form of an object nested in an activity, such as the actor. A
-// value that is not a JSON object is returned unchanged.
-func normalizeObject(value []byte) ([]byte, error) {
-	if value[0] != '{' {
-		return value, nil
+// member appends the normalized value of one field of an activity, or of an object nested in an
+// activity. It appends nothing and returns 0 if the value needs no normalization. The variadic
+// argument names the fields, in addition to "author", whose values are nested objects.
+func (n *normalizer) member(name string, text []byte, objects ...string) int {
+	switch {
+	case text[0] == '{' && (keys.AnyFold(objects, name) || keys.SameFold(name, "author")):
+		return n.object(text)
+	case text[0] == '{' && keys.AnyFold([]string{"image", "icon"}, name):
+		link := firstValue(text)
+		n.out.Raw(normalizeLink(link))
+		return len(link)
+	case text[0] == '[' && keys.SameFold(name, "attachments"):
+		n.out.StartArray()
+		defer n.out.EndArray()
+		return jsontext.Walk(text, func(_, element []byte) int {
+			if element[0] == '{' {
+				return n.object(element)
+			}
+			return n.copy(element)
+		})
 	}
-	var b jsontext.Builder
-	for m := range jsontext.Members(value) {
-		name := m.Name()
-		if m.Value[0] == 'n' {
-			continue
+	return 0
+}
+
+// object appends the stored form of an object nested in an activity, such as the actor.
+func (n *normalizer) object(text []byte) int {
+	n.out.StartObject()
+	defer n.out.EndObject()
+	return jsontext.Walk(text, func(key, rest []byte) int {
+		if rest[0] == 'n' {
+			return 0
 		}
+		name := jsontext.Unquote(key)
 		if name == "uuid" {
-			if _, ok := document.ParseUUID(m.Value); !ok {
-				return nil, fault.New(fault.IllegalArgument, "invalid UUID in activity: %.100s", m.Value)
+			value := firstValue(rest)
+			if _, ok := document.ParseUUID(value); !ok {
+				n.err = fault.New(fault.IllegalArgument, "invalid UUID in activity: %.100s", value)
+				return -1
 			}
 		}
-		normalized, err := normalizeMember(name, m.Value)
-		if err != nil {
-			return nil, err
+		n.out.Key(key)
+		if size := n.member(name, rest); size != 0 {
+			return size
 		}
-		b.Key(m.Key).Raw(normalized)
+		return n.copy(rest)
+	})
+}
+
+// copy appends a value unchanged.
+func (n *normalizer) copy(text []byte) int {
+	value := firstValue(text)
+	n.out.Raw(value)
+	return len(value)
+}
+
+// firstValue returns the JSON value at the start of text, or all of text if it is malformed.
+func firstValue(text []byte) []byte {
+	if size := jsontext.ValueEnd(text); size > 0 {
+		return text[:size]
 	}
-	return b.Finish(), nil
+	return text
 }
 
 // normalizeLink returns the stored form of a media link, in which null members are omitted and the
 // duration, height and width default to zero.
 func normalizeLink(value []byte) []byte {
-	if value[0] != '{' {
-		return value
-	}
 	link := withoutNulls(value)
 	for _, name := range []string{"duration", "height", "width"} {
 		if _, has := jsontext.Find(link, name); !has {
