@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"encoding/binary"
 	"errors"
@@ -462,13 +463,14 @@ func firstSize(length int) int {
 func (r *Request) gunzip(compressed []byte) (raw []byte, err error) {
 	read := func(size, maxSize int) error {
 		return r.Compute(max(maxSize, len(compressed)), func() error {
-			z, err := gzipReaders.Get(bytes.NewReader(compressed))
+			src := &yieldingReader{req: r, src: bytes.NewReader(compressed)}
+			z, err := gzipReaders.Get(src)
 			if err != nil {
-				return BodyError(err)
+				return cmp.Or(src.err, BodyError(err))
 			}
 			defer gzipReaders.Put(z)
 			raw, err = r.readAll(io.LimitReader(z, int64(maxSize)+1), size+1, size)
-			return err
+			return cmp.Or(src.err, err)
 		})
 	}
 	// First try the decompressed size that is recorded in the gzip trailer. That size can be
@@ -484,6 +486,32 @@ func (r *Request) gunzip(compressed []byte) (raw []byte, err error) {
 		err = read(firstChunk, r.body.limit)
 	}
 	return raw, err
+}
+
+// yieldInterval is the amount of compressed input between two yields, in bytes. The most expensive
+// input, a series of empty blocks, takes several milliseconds for this amount.
+const yieldInterval = 16 << 10
+
+// yieldingReader calls [Request.Yield] while a decompressor reads from it. Yielding between reads
+// of the output would not suffice, because any amount of input can produce no output.
+type yieldingReader struct {
+	req  *Request
+	src  io.Reader
+	read int   // bytes read since the last yield
+	err  error // error from the last yield
+}
+
+// Read implements io.Reader.
+func (y *yieldingReader) Read(b []byte) (int, error) {
+	if y.read >= yieldInterval {
+		if y.err = y.req.Yield(); y.err != nil {
+			return 0, y.err
+		}
+		y.read = 0
+	}
+	n, err := y.src.Read(b[:min(len(b), yieldInterval)])
+	y.read += n
+	return n, err
 }
 
 // readAll reads src until EOF into a buffer with the given initial size, and reserves memory before

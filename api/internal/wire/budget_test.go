@@ -1,6 +1,8 @@
 package wire
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
 	"net/netip"
 	"strings"
@@ -93,5 +95,23 @@ func TestFieldIsMeasuredBeforeItIsEncoded(t *testing.T) {
 	}
 	if err := Object().Field("data", map[string]any{"rows": rows}).err; !fault.Is(err, fault.QueryTooCostly) {
 		t.Errorf("got %v, want an error about the size", err)
+	}
+}
+
+func TestDecompressionStopsAtTheDeadline(t *testing.T) {
+	var compressed bytes.Buffer
+	z := gzip.NewWriter(&compressed)
+	for compressed.Len() < 2*yieldInterval {
+		if err := z.Flush(); err != nil { // Each call writes an empty block.
+			t.Fatal(err)
+		}
+	}
+	if err := z.Close(); err != nil {
+		t.Fatal(err)
+	}
+	r, _ := admitNow(t, testLimits(), 1, "")
+	r.body.limit = 1 << 20
+	if _, err := r.gunzip(compressed.Bytes()); !fault.Is(err, fault.Overloaded) {
+		t.Errorf("got %v, want an Overloaded error", err)
 	}
 }

@@ -142,7 +142,7 @@ func (u *Upload) open(encoding string) error {
 		if r.body.read {
 			break // The buffered body is already decompressed.
 		}
-		z, err := gzipReaders.Get(u.src)
+		z, err := gzipReaders.Get(pacedReader{r, u.src}) // Input can be expensive and produce no output.
 		if err != nil {
 			return BodyError(err)
 		}
