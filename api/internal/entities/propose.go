@@ -224,7 +224,8 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 		auditOp(c, part)
 	}
 	cmd := command.Command{App: app, Op: op, Strict: c.strict}
-	if !by.User.IsZero() && app == c.Req.App.Number && command.NeedsSession(op) {
+	// The command of an anonymous user would count as that of a full user after a concurrent upgrade.
+	if !by.User.IsZero() && app == c.Req.App.Number && (command.NeedsSession(op) || c.Req.Principal.AnonymousUser) {
 		cmd.Session = SessionOf(c.Req)
 	}
 	idem, ok, err := c.Req.PrepareCommand(step.number())

@@ -477,5 +477,5 @@ func TestPendingOrganizationDoesNotBlockAddress(t *testing.T) {
 	w.OK(call{Method: "POST", Path: "/management/orgs", Body: object{"organization": "spam", "username": "squatter", "email": anasAddress, "password": password}})
 	w.OK(followLink(reset(w, "/management/users", anasAddress, "admin-password-reset", anasAddress), chosenPassword("pw4victim")))
 	token := w.Login(anasAddress, "pw4victim")
-	w.Rejected("403 forbidden_operation", call{Path: "/management/orgs/spam/credentials", Token: token})
+	w.Rejected("403 forbidden_service_operation", call{Path: "/management/orgs/spam/credentials", Token: token})
 }
