@@ -15,9 +15,6 @@ import (
 // Raft returns the Raft instance of this node's replica of partition p.
 func (n *Node) Raft(p entity.Partition) *raft.Raft { return n.hosted(p).Raft() }
 
-// Organization returns the organization that owns app, as seen by the task runner.
-func (n *Node) Organization(app entity.AppID) entity.ID { return taskHost{n}.Organization(app) }
-
 // Reconcile applies one change to bring the Raft configuration of partition p closer to the
 // placement table. This node must be the partition's leader.
 func (n *Node) Reconcile(ctx context.Context, p entity.Partition) error {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/push/provider"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/notifier"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -46,7 +47,7 @@ func stalledService() (s *service, resume func()) {
 func TestApplicationIsLimitedToItsShare(t *testing.T) {
 	for name, c := range map[string]struct{ memory, pools, most int }{
 		"memory":             {400 << 10, 1000, 5},
-		"oversized delivery": {1, 1000, maxAppReads},
+		"oversized delivery": {1, 1000, maxNodeReads / 2},
 		"pools":              {64 << 20, 8, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -60,18 +61,75 @@ func TestApplicationIsLimitedToItsShare(t *testing.T) {
 				if n := s.count(); n == 0 || n > c.most {
 					t.Errorf("%d messages in flight, want 1 to %d", n, c.most)
 				}
-				if e.pools.room(app+1) <= 0 || c.memory > 1 && e.memory.room(app+1) <= 0 {
+				sibling := e.queueFor(partition, app+1).tenant()
+				if e.pools.room(sibling) <= 0 || c.memory > 1 && e.memory.room(sibling) <= 0 {
 					t.Error("no room is left for another application")
 				}
 				resume()
 				w.awaitSent(id, 12)
 				assertSentOnce(t, s, tokens(12))
 				synctest.Wait()
-				if got := e.memory.room(app); got != c.memory {
-					t.Errorf("%d bytes are free, want %d", got, c.memory)
+				if got := e.memory.used(); got != 0 {
+					t.Errorf("%d bytes are still charged", got)
 				}
 			})
 		})
+	}
+}
+
+func TestOrganizationCannotExhaustResources(t *testing.T) {
+	send := func(kind string, inFlight int) func(*pool) bool {
+		return func(p *pool) bool {
+			p.route, p.inFlight = &route{kind: kind}, inFlight
+			_, ok := p.acquireSend()
+			return ok
+		}
+	}
+	// Each function takes one more unit of a resource, and reports whether it was available.
+	for name, take := range map[string]func(*pool) bool{
+		"pools":  func(p *pool) bool { return p.e.startPool(newPool(p.queue, 1)) },
+		"memory": func(p *pool) bool { return p.charge(&item{}, &preparedNotification{bytes: 1 << 20}) },
+		"memory for the largest delivery": func(p *pool) bool {
+			size := 1 << 20
+			if p.e.memory.room(p.tenant) < 2*size {
+				size = payloadCopies*command.MaxEntity + maxReceiptPayload
+			}
+			return p.charge(&item{}, &preparedNotification{bytes: size})
+		},
+		"partial deliveries": func(p *pool) bool {
+			at := deliveryKey{device: entity.Seq(len(p.accepted))}
+			p.setAccepted(at, 1)
+			return p.accepted[at] == 1
+		},
+		"shared sends":     send(provider.Noop, reservedInFlight),
+		"Web Push sends":   send(provider.WebPush, 0),
+		"low-memory sends": send(provider.Noop, 0),
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				n := w.start(nil, func(c *Config) { c.LowMemory = func() bool { return name == "low-memory sends" } })
+				synctest.Wait()
+				n.leads.Store(false) // Keep the pools from exiting before the clock advances.
+				for i := range entity.AppID(1000) {
+					for p := newPool(n.engine.queueFor(partition, app+i), 1); take(p); {
+					}
+				}
+				if !take(newPool(n.engine.queueFor(partition, otherApp), 1)) {
+					t.Error("nothing is left for another organization")
+				}
+			})
+		})
+	}
+}
+
+func TestCanceledWaiterIsNotCharged(t *testing.T) {
+	b := newBudget(1)
+	b.add(tenant{}, 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := b.acquire(ctx, tenant{})
+	if b.add(tenant{}, -1); err == nil || b.used() != 0 {
+		t.Errorf("acquire returned %v, and %d units are in use", err, b.used())
 	}
 }
 
@@ -123,7 +181,7 @@ func TestOnlyNeededPartsOfNotificationAreKept(t *testing.T) {
 		if err != nil || len(routes) != 1 {
 			t.Fatalf("got %d routes and error %v, want 1 route", len(routes), err)
 		}
-		pass := claimPass{pool: newPool(&appQueue{app: app}, notifier.Seq), v: v, properties: notifier.JSON}
+		pass := claimPass{pool: newPool(&appQueue{e: &Engine{host: &fakeNode{}}, app: app}, notifier.Seq), v: v, properties: notifier.JSON}
 		pass.route = routes[0]
 		got, err := pass.prepare(n.number)
 		if err != nil || got.payload == nil || got.payloads != nil || got.filters != nil || got.pathQuery != nil {
@@ -136,8 +194,11 @@ func TestConcurrentReadsAreLimited(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		e := w.start(nil, nil).engine
 		var reading atomic.Int64
-		for i, want := range []int64{maxAppReads, maxNodeReads, maxNodeReads} {
-			l := e.queueFor(partition, app+entity.AppID(i))
+		for _, c := range []struct {
+			app  entity.AppID
+			want int64
+		}{{app, 2}, {app + 1, 3}, {app + 2, 3}, {otherApp, maxNodeReads}, {app + 3, maxNodeReads}} {
+			l := e.queueFor(partition, c.app)
 			for range 10 {
 				e.done.Go(func() {
 					_ = l.limitRead(e.running, func() error {
@@ -147,8 +208,8 @@ func TestConcurrentReadsAreLimited(t *testing.T) {
 					})
 				})
 			}
-			if synctest.Wait(); reading.Load() != want {
-				t.Errorf("%d applications have %d reads, want %d", i+1, reading.Load(), want)
+			if synctest.Wait(); reading.Load() != c.want {
+				t.Errorf("%d reads after application %d started, want %d", reading.Load(), c.app, c.want)
 			}
 		}
 	})
@@ -157,7 +218,7 @@ func TestConcurrentReadsAreLimited(t *testing.T) {
 func TestExpiryWritesReceiptsInLimitedBatches(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		e := w.start(nil, nil).engine
-		e.pools.add(app+1, e.cfg.MaxPools) // Keep the deliveries unclaimed.
+		e.pools.add(tenant{}, e.cfg.MaxPools) // Keep the deliveries unclaimed.
 		w.notifier("n", "noop")
 		w.devices("n", tokens(10)...)
 		id := w.notify(fmt.Sprintf(`{"n":%q}`, strings.Repeat("x", maxBatchBytes/4)), fmt.Sprintf(`,"expire":%d`, time.Now().Add(5*time.Second).UnixMilli()))
@@ -241,8 +302,8 @@ func TestLowMemoryLimitsSends(t *testing.T) {
 		s, resume := stalledService()
 		w.start(fake(s), func(c *Config) { c.LowMemory = func() bool { return true } })
 		id := w.fanOut(6, "x")
-		if time.Sleep(5 * time.Second); s.count() != lowMemorySends {
-			t.Errorf("%d messages in flight, want %d", s.count(), lowMemorySends)
+		if time.Sleep(5 * time.Second); s.count() != lowMemorySends/2 {
+			t.Errorf("%d messages in flight, want %d", s.count(), lowMemorySends/2)
 		}
 		resume()
 		w.awaitSent(id, 6)
@@ -250,8 +311,8 @@ func TestLowMemoryLimitsSends(t *testing.T) {
 }
 
 func TestReservedWebPushSendsAreLimited(t *testing.T) {
-	e := &Engine{cfg: DefaultConfig(), webSends: newBudget(maxWebSends)}
-	p := &pool{e: e, queue: &appQueue{app: app}, route: &route{kind: provider.WebPush}}
+	e := &Engine{cfg: DefaultConfig(), webSends: newBudget(maxWebSends), sends: newBudget(lowMemorySends)}
+	p := &pool{e: e, route: &route{kind: provider.WebPush}}
 	var permits []sendPermit
 	for range maxWebSends {
 		if permit, ok := p.acquireSend(); ok {
@@ -261,7 +322,7 @@ func TestReservedWebPushSendsAreLimited(t *testing.T) {
 	for _, permit := range permits {
 		p.releaseSend(permit)
 	}
-	if len(permits) != maxWebSends/2 || e.webSends.room(app) != maxWebSends {
-		t.Errorf("one application got %d permits, and %d are free afterward", len(permits), e.webSends.room(app))
+	if len(permits) != maxWebSends/2 || e.webSends.used()+e.sends.used() != 0 {
+		t.Errorf("one application got %d permits, and %d are free afterward", len(permits), e.webSends.room(p.tenant))
 	}
 }

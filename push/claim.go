@@ -22,6 +22,9 @@ const (
 	minQuantum    = 16 // minimum number of deliveries claimed from one notification before moving to the next
 )
 
+// errNoMemory ends a scan whose next delivery must wait for memory.
+var errNoMemory = errors.New("no memory for the delivery")
+
 // preparedNotification is a notification with its payload translated for the pool's notifier. It
 // omits the notification's target and original payloads.
 type preparedNotification struct {
@@ -64,6 +67,9 @@ func (p *pool) claimDue(now time.Time) (err error) {
 		}
 		if err := t.scanNotification(number, w); err != nil {
 			p.scans.restart(number)
+			if errors.Is(err, errNoMemory) {
+				break
+			}
 			return err
 		}
 	}
@@ -198,8 +204,11 @@ func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 	if err != nil || !t.queue.claim(it.deliveryKey) {
 		return err
 	}
+	if !t.charge(it, n) {
+		t.queue.claims.release(it.deliveryKey)
+		return errNoMemory
+	}
 	t.found++
-	t.charge(it, n)
 	t.prepared[it.notification] = n
 	attempts := int(d.Attempts)
 	switch {

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/storage"
@@ -25,15 +24,15 @@ type Engine struct {
 	targets Targets
 	secrets Secrets
 	log     *slog.Logger
-	slots   chan struct{} // semaphore that enforces Config.NodeInFlight
 	counts  *counts
 
-	reads    chan struct{} // semaphore that enforces maxNodeReads
-	memory   *budget       // enforces Config.MemoryBytes
-	pools    *budget       // enforces Config.MaxPools
-	partials *budget       // enforces maxPartialDeliveries
-	webSends *budget       // enforces maxWebSends
-	sends    atomic.Int64  // number of sends in flight
+	slots    *budget // enforces Config.NodeInFlight
+	reads    *budget // enforces maxNodeReads
+	memory   *budget // enforces Config.MemoryBytes
+	pools    *budget // enforces Config.MaxPools
+	partials *budget // enforces maxPartialDeliveries
+	webSends *budget // enforces maxWebSends
+	sends    *budget // counts all sends, and enforces lowMemorySends while memory is low
 
 	running context.Context // canceled by Close to prevent new work
 	stop    context.CancelFunc
@@ -45,7 +44,6 @@ type Engine struct {
 		sync.Mutex
 		closed bool
 		queues map[queueKey]*appQueue
-		pools  int
 	}
 }
 
@@ -60,8 +58,9 @@ func Start(cfg Config, host Host, targets Targets, secrets Secrets, log *slog.Lo
 	if err := cfg.validate(log); err != nil {
 		return nil, err
 	}
-	e := &Engine{cfg: cfg, host: host, targets: targets, secrets: secrets, log: log.With("part", "push"), slots: make(chan struct{}, cfg.NodeInFlight)}
-	e.reads, e.webSends = make(chan struct{}, maxNodeReads), newBudget(maxWebSends)
+	e := &Engine{cfg: cfg, host: host, targets: targets, secrets: secrets, log: log.With("part", "push")}
+	e.slots, e.webSends, e.sends = newBudget(cfg.NodeInFlight), newBudget(maxWebSends), newBudget(lowMemorySends)
+	e.reads = newBudget(maxNodeReads)
 	e.memory, e.pools, e.partials = newBudget(cfg.MemoryBytes), newBudget(cfg.MaxPools), newBudget(maxPartialDeliveries)
 	e.counts = newCounts(cfg.Metrics)
 	e.mu.queues = map[queueKey]*appQueue{}
@@ -229,18 +228,13 @@ func waitingNotifiers(v *storage.View, app entity.AppID) (list []entity.Seq, err
 func (e *Engine) startPool(p *pool) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.mu.closed || e.pools.room(p.queue.app) <= 0 {
+	if e.mu.closed || !e.pools.take(p.tenant, 1) {
 		return false
 	}
-	e.mu.pools++
-	e.pools.add(p.queue.app, 1)
 	e.done.Go(func() {
 		p.run()
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		e.mu.pools--
-		e.pools.add(p.queue.app, -1)
-		e.partials.add(p.queue.app, -len(p.accepted))
+		e.pools.add(p.tenant, -1)
+		e.partials.add(p.tenant, -len(p.accepted))
 	})
 	return true
 }

@@ -491,7 +491,7 @@ func TestUnresponsiveServiceAffectsOnlyItsNotifier(t *testing.T) {
 		s := &service{latency: 50 * time.Millisecond, respond: func(context.Context, provider.Message) provider.Result {
 			return provider.Result{}
 		}}
-		w.start(provider.Set{"hangs": hangs, "fake": s}, func(c *Config) { c.NodeInFlight = 30 })
+		w.start(provider.Set{"hangs": hangs, "fake": s}, func(c *Config) { c.NodeInFlight = 60 })
 		w.notifier("h", "hangs")
 		w.notifier("n", "fake")
 		w.devices("h", tokens(500)...)
@@ -502,7 +502,7 @@ func TestUnresponsiveServiceAffectsOnlyItsNotifier(t *testing.T) {
 		waittest.Until(t, "the broadcast is in progress", func() bool { return s.count() > 100 })
 		start := time.Now()
 		w.awaitFinished(broadcast)
-		// The node allows 30 in-flight messages that are shared among all notifiers, and the
+		// The application gets 30 in-flight messages that its notifiers share, and the
 		// unresponsive notifier uses 18 of them. The working notifier can use the other 12, plus 2
 		// that are reserved for it, so it sends 14 messages at a time.
 		if took := time.Since(start); took > 3000/14*50*time.Millisecond+5*time.Second {

@@ -21,6 +21,9 @@ type Host interface {
 	// Propose replicates a command through Raft in the application's partition and returns its
 	// outcome.
 	Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error)
+	// Organization returns the ID of the organization that owns app, or the zero ID if the owner is
+	// unknown.
+	Organization(app entity.AppID) entity.ID
 }
 
 // Targets finds the devices to which notifications are sent. Implementations must be safe for

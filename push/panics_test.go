@@ -8,9 +8,9 @@ import (
 )
 
 func TestPanicsAreContained(t *testing.T) {
-	e := &Engine{log: slog.New(slog.DiscardHandler), reads: make(chan struct{}, 1)}
-	l := &appQueue{e: e, reads: make(chan struct{}, 1)}
-	if err := l.limitRead(t.Context(), func() error { panic("scan") }); err == nil || len(l.reads)+len(e.reads) > 0 {
+	e := &Engine{log: slog.New(slog.DiscardHandler), host: &fakeNode{}, reads: newBudget(1)}
+	l := &appQueue{e: e}
+	if err := l.limitRead(t.Context(), func() error { panic("scan") }); err == nil || e.reads.used() > 0 {
 		t.Errorf("scan returned %v, or kept a slot", err)
 	}
 	e.closeSender(struct{ provider.Sender }{})

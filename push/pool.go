@@ -48,6 +48,7 @@ type sendResult struct {
 type pool struct {
 	queue        *appQueue
 	e            *Engine
+	tenant       tenant
 	notifier     entity.Seq
 	woken        chan struct{}
 	sendResults  chan sendResult
@@ -84,7 +85,7 @@ type pool struct {
 
 func newPool(l *appQueue, notifier entity.Seq) *pool {
 	p := &pool{
-		queue: l, e: l.e, notifier: notifier, woken: make(chan struct{}, 1), sendResults: make(chan sendResult), writeResults: make(chan writeResult),
+		queue: l, e: l.e, tenant: l.tenant(), notifier: notifier, woken: make(chan struct{}, 1), sendResults: make(chan sendResult), writeResults: make(chan writeResult),
 		accepted: map[deliveryKey]int{}, scans: scanQueue{states: map[entity.Seq]*scanState{}, needsDiscovery: true}, lastUsed: time.Now(),
 	}
 	p.resetClaims()
@@ -117,7 +118,7 @@ func (p *pool) run() {
 	turnEnd := time.Now().Add(p.e.cfg.IdleTimeout)
 	for {
 		now := time.Now()
-		short := p.queue.shortOfPools(now)
+		short := p.queue.shortOfPools(p.tenant, now)
 		p.yielding = short && now.After(turnEnd)
 		done, isLeader := p.queue.ctx.Done(), p.queue.isLeader()
 		until := now.Add(rescanInterval)
@@ -310,7 +311,7 @@ func (p *pool) releaseClaims(deliveries []deliveryKey) {
 		}
 	}
 	p.bytes -= size
-	p.e.memory.add(p.queue.app, -size)
+	p.e.memory.add(p.tenant, -size)
 	if len(p.claimed) == 0 {
 		p.resetClaims()
 	}

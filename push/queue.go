@@ -17,7 +17,6 @@ type appQueue struct {
 	ctx       context.Context // canceled when leadership is lost; no new work starts afterward
 	stop      context.CancelFunc
 	claims    *claimSet
-	reads     chan struct{} // semaphore that enforces maxAppReads
 
 	mu struct {
 		sync.Mutex
@@ -78,12 +77,16 @@ func (b *claimSet) count() int {
 }
 
 func newAppQueue(e *Engine, p entity.Partition, app entity.AppID, b *claimSet) *appQueue {
-	l := &appQueue{e: e, app: app, partition: p, claims: b, reads: make(chan struct{}, maxAppReads)}
+	l := &appQueue{e: e, app: app, partition: p, claims: b}
 	l.ctx, l.stop = context.WithCancel(e.running)
 	l.mu.pools = map[entity.Seq]*pool{}
 	l.mu.halted, l.mu.awaited, l.mu.rejections = map[entity.Seq]bool{}, map[entity.Seq]bool{}, map[entity.Seq]string{}
 	return l
 }
+
+// tenant returns the tenant to charge for the queue's work. The caller must use the same value for
+// the refund, because the organization may become known in the meantime.
+func (l *appQueue) tenant() tenant { return tenant{l.e.host.Organization(l.app), l.app} }
 
 // isLeader reports whether the queue is running and the node leads its partition, so that new work
 // may start.
@@ -109,10 +112,10 @@ func (l *appQueue) wake(notifier, notification entity.Seq) {
 
 // shortOfPools reports whether the application has used up its share of the pools, or did so
 // recently enough that some of its idle pools may not have noticed.
-func (l *appQueue) shortOfPools(now time.Time) bool {
+func (l *appQueue) shortOfPools(t tenant, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return now.Sub(l.mu.poolDenied) < 2*rescanInterval || l.e.pools.room(l.app) <= 0
+	return now.Sub(l.mu.poolDenied) < 2*rescanInterval || l.e.pools.room(t) <= 0
 }
 
 func (l *appQueue) wakeAll() {

@@ -480,5 +480,13 @@ func (w *world) receipts() map[string][]jsontext.Fields {
 	return by
 }
 
-// Organization implements tasks.Host.
-func (n *fakeNode) Organization(entity.AppID) entity.ID { return entity.ID{} }
+// otherApp is the only application that does not belong to the organization of app.
+const otherApp = app + 5000
+
+// Organization implements Host and tasks.Host.
+func (n *fakeNode) Organization(a entity.AppID) entity.ID {
+	if a == otherApp {
+		return entity.ID{2}
+	}
+	return entity.ID{1}
+}
