@@ -88,7 +88,7 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 // then its result, and then its patch.
 func (h *hookRunner) hold(value []byte) error {
 	if more := int64(len(value)) - h.held; more > storage.FreeValueBytes {
-		if !h.s.hookValues.Take(fairshare.ID(h.app.ID), more) {
+		if !h.s.hookValues.Take(fairshare.ID(h.app.Organization), more) {
 			return errHooksBusy()
 		}
 		h.held += more
@@ -98,7 +98,7 @@ func (h *hookRunner) hold(value []byte) error {
 
 func (h *hookRunner) release() {
 	if h.held > 0 {
-		h.s.hookValues.Release(fairshare.ID(h.app.ID), h.held)
+		h.s.hookValues.Release(fairshare.ID(h.app.Organization), h.held)
 		h.held = 0
 	}
 }
@@ -161,7 +161,7 @@ func (h *hookRunner) omitRecord(rec *logRecord) bool {
 // conversion waits for its turn, because it takes many times that size.
 func (h *hookRunner) convert(ctx context.Context, size int, f func() ([]byte, error)) ([]byte, error) {
 	if size > smallConversion {
-		client, slots := fairshare.ID(h.app.ID), min(fairshare.NumCPU, 1+size*fairshare.NumCPU/conversionBytes)
+		client, slots := fairshare.ID(h.app.Organization), min(fairshare.NumCPU, 1+size*fairshare.NumCPU/conversionBytes)
 		if !h.s.converting.Enter(ctx, client, slots) {
 			return nil, errHooksBusy()
 		}

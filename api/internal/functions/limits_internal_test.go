@@ -180,6 +180,21 @@ func TestValuesOfHooksNeedMemory(t *testing.T) {
 	}
 }
 
+func TestValuesOfHooksAreSharedByOrganization(t *testing.T) {
+	s := &Service{hookValues: fairshare.NewPool(1 << 20)}
+	value := make([]byte, 128<<10)
+	hold := func(organization entity.ID) error {
+		h := hookRunner{s: s, app: new(wire.Application)}
+		h.app.ID, h.app.Organization = entity.NewID(), organization
+		return h.hold(value)
+	}
+	for greedy := entity.NewID(); hold(greedy) == nil; {
+	}
+	if err := hold(entity.NewID()); err != nil {
+		t.Errorf("another organization got %v", err)
+	}
+}
+
 func TestNewEntityKeepsNoSpaceForNullProperties(t *testing.T) {
 	doc, err := document.NormalizeStrict(&schema.Type{}, []byte(`{"`+strings.Repeat("x", 1<<20)+`":null}`), document.ForCreate, 1)
 	if err != nil {
