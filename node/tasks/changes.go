@@ -1,6 +1,7 @@
 package tasks
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sort"
@@ -11,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -18,34 +20,97 @@ const (
 	// journals. trimIdleInterval applies instead if the partition has no journals.
 	trimInterval     = time.Minute
 	trimIdleInterval = 5 * time.Minute
+	// journalsPerGroup is the number of journals above which an application takes several steps.
+	journalsPerGroup = 200
 )
 
 // TrimJournals returns the task kind that limits the size of change journals. The task deletes
 // expired journals and changes that are older than retention. If an application's journals exceed
-// maxBytes on disk, it also deletes their oldest changes.
+// maxBytes on disk, it also deletes their oldest changes. Each step handles one page of journals.
 func TrimJournals(retention time.Duration, maxBytes uint64) Kind {
 	return Kind{Name: entity.TaskTrimJournals, EveryPartition: true, Delay: trimInterval, Run: func(ctx context.Context, job *Job) (Step, error) {
-		view, err := job.View()
+		var groups []journalGroup
+		var trims []journalTrim
+		step, err := job.sweepStep(min(trimInterval, retention), func(v *storage.View, from []byte) (next []byte, err error) {
+			if groups, next, err = journalPage(v, from); err == nil {
+				trims, err = planTrims(v, groups, job.Now, retention, maxBytes)
+			}
+			return next, err
+		})
 		if err != nil {
 			return Step{}, err
 		}
-		trims, journals, err := planTrims(ctx, view, job.Now, retention, maxBytes)
-		if err = errors.Join(err, view.Close()); err != nil {
-			return Step{}, err
-		}
 		for _, c := range trims {
-			// Ignore a NotFound error, which means that the application has been deleted.
-			if err := job.Propose(ctx, c.app, c.op); err != nil && !fault.Is(err, fault.NotFound) {
+			// NotFound means that the application has been deleted. A throttled application must not
+			// delay the others, so its journals are left for the next sweep.
+			err := job.Propose(ctx, c.app, c.op)
+			if err != nil && !fault.Is(err, fault.NotFound) && !fault.Is(err, fault.Overloaded) {
 				return Step{}, err
 			}
 		}
-		step := job.Keep()
-		step.NotBefore = job.Now.Add(trimIdleInterval)
-		if journals > 0 {
-			step.NotBefore = job.Now.Add(min(trimInterval, retention))
+		if len(groups) == 0 && len(job.Task.Body) == 0 {
+			step.NotBefore = job.Now.Add(trimIdleInterval)
 		}
 		return step, nil
 	}}
+}
+
+// journalGroup holds consecutive journals of one application.
+type journalGroup struct {
+	list    []storage.CollectionJournal
+	partial bool // whether the application has further journals in other pages
+}
+
+// journalPage returns fewer than 2*journalsPerGroup journals, starting at the given key. It also
+// returns the key at which to resume, or nil if none remain. Both keys omit the partition prefix.
+func journalPage(v *storage.View, from []byte) (groups []journalGroup, next []byte, err error) {
+	lower, upper := tables.Journals.Range(v.Partition())
+	if len(from) > 0 {
+		lower = append(lower[:4:4], from...)
+	}
+	count := 0
+	err = v.While(lower, upper, func(key, value []byte) (bool, error) {
+		app, c, j, err := tables.DecodeGrouped(tables.Journals, key, value)
+		if err != nil {
+			return false, err
+		}
+		if len(groups) == 0 || groups[len(groups)-1].list[0].App != app {
+			if count >= journalsPerGroup {
+				start, _ := tables.Journals.Of(app).Range(v.Partition())
+				next = start[4:]
+				return false, nil
+			}
+			// A page starts at the key of a journal only if it continues an application.
+			groups = append(groups, journalGroup{partial: bytes.Equal(key, lower)})
+		}
+		g := &groups[len(groups)-1]
+		if len(g.list) == journalsPerGroup {
+			g.partial, next = true, bytes.Clone(key[4:])
+			return false, nil
+		}
+		g.list = append(g.list, storage.CollectionJournal{App: app, Collection: c, Journal: j})
+		count++
+		return true, nil
+	})
+	return groups, next, err
+}
+
+// sizeLimit returns the group's part of its application's limit, in proportion to its disk usage.
+func (g *journalGroup) sizeLimit(v *storage.View, maxBytes uint64) (uint64, error) {
+	if !g.partial {
+		return maxBytes, nil
+	}
+	size := func(first, last entity.CollectionID) (uint64, error) {
+		lower, _ := keys.ChangeRange(v.Partition(), g.list[0].App, first)
+		_, upper := keys.ChangeRange(v.Partition(), g.list[0].App, last)
+		return v.Estimate(lower, upper)
+	}
+	total, err := size(0, ^entity.CollectionID(0))
+	if err != nil || total <= maxBytes {
+		return maxBytes, err
+	}
+	own, err := size(g.list[0].Collection, g.list[len(g.list)-1].Collection)
+	return uint64(float64(maxBytes) * float64(own) / float64(total)), err
 }
 
 // journalTrim describes a range of entries to delete from a change journal.
@@ -54,27 +119,24 @@ type journalTrim struct {
 	op  command.CutChanges
 }
 
-// planTrims returns the journal ranges to delete in a partition, and the number of journals in the
-// partition.
-func planTrims(ctx context.Context, v *storage.View, now time.Time, retention time.Duration, maxBytes uint64) (trims []journalTrim, journals int, err error) {
-	list, err := storage.Journals(v)
-	if err != nil {
-		return nil, 0, err
-	}
+// planTrims returns the ranges to delete from a page of journals.
+func planTrims(v *storage.View, groups []journalGroup, now time.Time, retention time.Duration, maxBytes uint64) (trims []journalTrim, err error) {
 	applied, err := v.Applied()
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
-	for len(list) > 0 && err == nil && ctx.Err() == nil {
-		n := 1
-		for n < len(list) && list[n].App == list[0].App {
-			n++
+	for _, g := range groups {
+		limit, err := g.sizeLimit(v, maxBytes)
+		if err != nil {
+			return nil, err
 		}
-		var of []journalTrim
-		of, err = planAppTrims(v, list[:n], applied, now, retention, maxBytes)
-		trims, journals, list = append(trims, of...), journals+n, list[n:]
+		more, err := planAppTrims(v, g.list, applied, now, retention, limit)
+		if err != nil {
+			return nil, err
+		}
+		trims = append(trims, more...)
 	}
-	return trims, journals, errors.Join(err, ctx.Err())
+	return trims, nil
 }
 
 // planAppTrims returns the ranges to delete from the journals of one application.

@@ -1,13 +1,17 @@
 package tasks
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -83,4 +87,71 @@ func TestJournalsAreTrimmed(t *testing.T) {
 		stop()
 		w.Close()
 	})
+}
+
+// subscribe creates n collections in an application. Each has a journal with one change.
+func (w *fakeHost) subscribe(app entity.AppID, n int, until time.Time) {
+	w.t.Helper()
+	for i := range n {
+		rules := command.Rules{Collection: fmt.Sprintf("c%ds", i), Type: fmt.Sprintf("c%d", i)}
+		create := func() {
+			item := command.NewEntity{ID: entity.NewID(), JSON: fmt.Appendf(nil, `{"a":%q}`, strings.Repeat("x", 100))}
+			w.do(appPartition, app, command.CreateEntities{Rules: rules, Items: []command.NewEntity{item}})
+		}
+		create()
+		w.do(appPartition, app, command.KeepChanges{Collection: rules.Collection, Until: until.UnixMilli()})
+		create()
+	}
+}
+
+func TestJournalsAreTrimmedInPages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		until := time.Now().Add(time.Second)
+		w.subscribe(someApp, 1, until)
+		w.subscribe(someApp+1, 2*journalsPerGroup, until)
+		w.subscribe(someApp+2, 1, until)
+		w.throttled = someApp
+		kind := TrimJournals(time.Hour, 1<<30)
+		trim := kind.Run
+		kind.Run = func(ctx context.Context, job *Job) (Step, error) {
+			_, before := w.changes()
+			step, err := trim(ctx, job)
+			if _, after := w.changes(); before-after > journalsPerGroup {
+				t.Errorf("one step deleted %d journals", before-after)
+			}
+			return step, err
+		}
+		_, stop := w.run(pollRarely, kind)
+		waittest.Pass(2 * trimInterval)
+		if _, journals := w.changes(); journals != 1 {
+			t.Errorf("%d journals are left, want only that of the throttled application", journals)
+		}
+		stop()
+		w.Close()
+	})
+}
+
+func TestPagesShareSizeLimitOfApplication(t *testing.T) {
+	w := newFakeHost(t, appPartition)
+	defer w.Close()
+	w.subscribe(someApp, 2*journalsPerGroup, time.Now())
+	w.subscribe(someApp+1, 1, time.Now())
+	if err := w.State().Flush(); err != nil {
+		t.Fatal(err)
+	}
+	v := w.Machines.View(appPartition)
+	defer v.Close()
+	const maxBytes = 1000
+	var from []byte
+	for page, whole := range []bool{false, false, true} {
+		groups, next, err := journalPage(v, from)
+		if err != nil || len(groups) != 1 {
+			t.Fatalf("page %d: got %d groups and error %v, want 1 group", page, len(groups), err)
+		}
+		if limit, err := groups[0].sizeLimit(v, maxBytes); err != nil || limit == 0 || (limit == maxBytes) != whole {
+			t.Errorf("page %d: got limit %d of %d and error %v", page, limit, maxBytes, err)
+		}
+		from = next
+	}
 }
