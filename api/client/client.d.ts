@@ -1112,6 +1112,8 @@ declare class App<C extends {
         email: string;
         password: string;
         username?: string;
+        /** Properties to add to the user, such as those that the schema of `users` requires. */
+        profile?: Record<string, unknown>;
     }): Promise<{
         activated: boolean;
     }>;

@@ -211,19 +211,25 @@ func errProtected(name string) error {
 // value. Like all functions that take a meter, it returns [work.ErrExceeded] if the meter reaches
 // its limit.
 func (m *Model) CheckCreate(meter *work.Meter, object []byte) ([]byte, error) {
-	return m.check(meter, object, m.defaults, readOnly, nil)
+	return m.check(meter, object, m.defaults, readOnly, nil, false)
 }
 
 // CheckPatch returns an Unauthorized error if a user may not apply a patch to an entity with the
 // stored properties. It returns the patch without the protected properties that repeat their stored
 // value. The mask, which may be nil, specifies which properties the user cannot read.
 func (m *Model) CheckPatch(meter *work.Meter, stored, patch []byte, mask *Mask) ([]byte, error) {
-	return m.check(meter, patch, stored, immutable, mask)
+	return m.check(meter, patch, stored, immutable, mask, false)
+}
+
+// CheckUpgrade is like [Model.CheckPatch] for the upgrade of an anonymous user. The patch may set an
+// immutable property that has no value yet or is part of the account's state.
+func (m *Model) CheckUpgrade(meter *work.Meter, stored, patch []byte) ([]byte, error) {
+	return m.check(meter, patch, stored, immutable, nil, true)
 }
 
 // check verifies that each member of object that is protected at the given level or above has the
 // same value as in current, and returns object without those members.
-func (m *Model) check(meter *work.Meter, object, current []byte, level protection, mask *Mask) ([]byte, error) {
+func (m *Model) check(meter *work.Meter, object, current []byte, level protection, mask *Mask, upgrade bool) ([]byte, error) {
 	if len(m.protected) == 0 {
 		return object, nil
 	}
@@ -239,6 +245,9 @@ func (m *Model) check(meter *work.Meter, object, current []byte, level protectio
 		values, err := index.Values(meter, current, name)
 		if err != nil {
 			return false, err
+		}
+		if upgrade && m.protected[name] == immutable && (values[0] == nil || IsAccountState(name)) {
+			return true, nil
 		}
 		same, err := Equal(meter, values[0], member.Value)
 		if err == nil && !same {

@@ -72,6 +72,9 @@ type Writer struct {
 	Strict bool // see [command.Command.Strict]
 	// Anonymous reports whether the written entity is an anonymous user.
 	Anonymous bool
+	// Upgrade reports whether an update turns an anonymous user into a full user. It is a sign-up, so
+	// it must satisfy the create rule, and can set the immutable properties that have no value.
+	Upgrade bool
 }
 
 // New returns a Writer that applies the current protocol within the budget of one command. It is
@@ -136,7 +139,12 @@ func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []strin
 	accountWrite := w.IsAccountWrite(patch)
 	if w.By.SubjectToRules && w.Settings.Modeled {
 		w.Meter.Add(model.FoldCost(w.Settings.Model.Hidden, w.Settings.Model.Public))
-		if patch, err = w.Model.CheckPatch(w.Meter, old.JSON, patch, model.MaskOf(w.Settings, w.By.User).For(old.ID)); err != nil {
+		if w.Upgrade {
+			patch, err = w.Model.CheckUpgrade(w.Meter, old.JSON, patch)
+		} else {
+			patch, err = w.Model.CheckPatch(w.Meter, old.JSON, patch, model.MaskOf(w.Settings, w.By.User).For(old.ID))
+		}
+		if err != nil {
 			return Denial{rejection(err), "protection"}
 		}
 	}
@@ -163,6 +171,9 @@ func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []strin
 			return Denial{rejection(err), "stamp"}
 		}
 	}
+	if w.Upgrade {
+		return w.approve(entity.RuleCreate, old, next)
+	}
 	if accountWrite {
 		return w.Host.CheckRule(entity.RuleUpdate, next)
 	}
@@ -186,7 +197,7 @@ func (w *Writer) approve(which int, former, next *entity.Entity) error {
 
 // ApplyHookPatch merges the changes of a hook, which must be a valid JSON object, into next.
 func (w *Writer) ApplyHookPatch(next *entity.Entity, patch []byte, isUpdate bool) error {
-	if err := model.CheckHookPatch(w.Meter, w.Collection, w.Settings, patch, isUpdate && w.By.SubjectToRules); err != nil {
+	if err := model.CheckHookPatch(w.Meter, w.Collection, w.Settings, patch, isUpdate && w.By.SubjectToRules && !w.Upgrade); err != nil {
 		return rejection(err)
 	}
 	patch, err := w.checkSpelling(patch)

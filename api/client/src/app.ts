@@ -125,6 +125,8 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
     email: string
     password: string
     username?: string
+    /** Properties to add to the user, such as those that the schema of `users` requires. */
+    profile?: Record<string, unknown>
   }): Promise<{ activated: boolean }> {
     const token = await this.session.accessToken()
     const { data } = await sendToAccount(this, 'POST', '_upgrade', account)

@@ -280,7 +280,9 @@ test('anonymous users', async () => {
   await app.renew()
   assert.equal((await app.signInAnonymously()).uuid, user.uuid)
   assert.equal(app.isAnonymous, true)
-  assert.deepEqual(await app.upgrade({ email: 'jo@example.org', password }), { activated: true })
+  const account = { email: 'jo@example.org', password, profile: { name: 'Jo' } }
+  assert.deepEqual(await app.upgrade(account), { activated: true })
+  assert.equal((await app.request('GET', '/users/me')).entities[0].name, 'Jo')
   assert.deepEqual([app.isAnonymous, app.user.email], [false, 'jo@example.org'])
   await app.collection('notes').create({ text: 'mine' })
   assert.equal((await connect('game').signIn('jo@example.org', password)).uuid, user.uuid)

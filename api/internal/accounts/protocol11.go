@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -39,6 +40,8 @@ func (ch *Change) translate(current *stored.Account) (ops []command.Op, err erro
 	case kind == account.SignUp:
 		if create, ok := ch.Ops[0].(command.CreateEntities); ok {
 			err = ch.Call.CheckCreateRule(a, create.Items[0].JSON)
+		} else if upgrade, ok := ch.Ops[0].(command.UpdateEntity); ok && !model.HasOnlyAccountState(upgrade.Patch, true) {
+			err = fault.New(fault.NotImplemented, "cannot upgrade an anonymous user with a profile until all nodes are upgraded")
 		}
 		return append(ch.Ops, writes...), err
 	case patch != nil && a.App != entity.Management && (kind == account.Confirm || kind == account.Approve):

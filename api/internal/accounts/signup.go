@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"encoding/json"
 	"strconv"
 	"strings"
 
@@ -8,7 +9,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
@@ -114,4 +117,44 @@ func (c *Call) CheckCreateRule(a *directory.Account, patch []byte) error {
 func Declares(m *entity.Model, property string) bool {
 	_, hasDefault := jsontext.Find([]byte(m.Defaults), property)
 	return hasDefault || keys.AnyFold(m.ReadOnly, property) || keys.AnyFold(m.Hidden, property)
+}
+
+// maxProfile is the maximum size of the profile in a release or an upgrade, in bytes.
+const maxProfile = 64 << 10
+
+// ParseProfile returns the properties in the profile of a sign-up, without account state, and the
+// chosen username, if any. text must not be empty. The state machine checks the properties like
+// those of any guest's sign-up.
+func (c *Call) ParseProfile(text []byte) (fields directory.Fields, username string, err error) {
+	if len(text) > maxProfile || text[0] != '{' {
+		return nil, "", BadRequest("profile must be an object of at most %d bytes", maxProfile)
+	}
+	if err := wire.CheckJSON(text); err != nil {
+		return nil, "", err
+	}
+	doc, err := document.Normalize(schema.User.Type(), text, document.ForCreate, c.Now())
+	if err != nil {
+		return nil, "", err
+	}
+	if username, _ = doc.Text("username"); username != "" {
+		if err := directory.CheckName("username", username); err != nil {
+			return nil, "", err
+		}
+	}
+	if err := doc.CheckNames(schema.User.Type()); err != nil {
+		return nil, "", err
+	}
+	if text, err = doc.JSON(document.ForCreate); err != nil {
+		return nil, "", err
+	}
+	fields = directory.Fields{}
+	for m := range jsontext.Members(text) {
+		if name := jsontext.Unquote(m.Key); !model.IsAccountState(keys.Fold(name)) {
+			fields[name] = json.RawMessage(m.Value)
+		}
+	}
+	if username != "" {
+		err = c.Accounts.MayClaim(c.Req, c.AppNumber(), username)
+	}
+	return fields, username, err
 }

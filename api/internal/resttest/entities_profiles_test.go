@@ -48,6 +48,14 @@ func TestUserHook(t *testing.T) {
 		s.fails(functionFailed, "must not", shopRequest(s.admin, "PUT", "/users/kim", `{"set":{`+change+`}}`))
 	}
 	s.rest("DELETE", "/users/kim", nil)
+
+	s.OK(shopRequest(s.admin, "PUT", "", `{"sign_in_settings":{"anonymous":true}}`))
+	token := s.OK(shopRequest("", "POST", "/token", `{"grant_type":"anonymous"}`)).Str("access_token")
+	s.Rejected(rejected, upgradeWithProfile(token, object{"name": "bad"}))
+	s.OK(upgradeWithProfile(token, object{"name": " Ana "}))
+	if a := s.OK(shopRequest(token, "GET", "/users/me", "")); a.Str("entities", 0, "name") != "Ana" {
+		t.Error(a.Text)
+	}
 }
 
 func TestAccountWritesBypassSchemaAndHook(t *testing.T) {

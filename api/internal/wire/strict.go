@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // StrictHeader is the response header that confirms that the server has applied strict=true.
@@ -50,6 +51,41 @@ func (r *Request) EnsureStrict() (err error) {
 		_, err = r.Strict()
 	}
 	return err
+}
+
+// CheckBodyFields returns an IllegalArgument error if a form or JSON body has a top-level field
+// that is neither a credential nor listed in known. A JSON body must be an object.
+func (r *Request) CheckBodyFields(known ...string) error {
+	check := func(name string) error {
+		if name == "access_token" || name == "client_id" || name == "client_secret" {
+			return nil
+		}
+		return fault.CheckKnown("field", name, known...)
+	}
+	kind, err := r.Kind()
+	if err != nil {
+		return err
+	}
+	for _, p := range r.body.form {
+		if err := check(p.name); err != nil {
+			return err
+		}
+	}
+	if kind != JSONBody {
+		return nil
+	}
+	text, err := r.ObjectText()
+	if err != nil {
+		return err
+	}
+	return r.Compute(len(text), func() error {
+		for m := range jsontext.Members(text) {
+			if err := check(m.Name()); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // BoolQuery returns the value of a query parameter that must be true or false. An absent parameter

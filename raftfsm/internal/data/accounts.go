@@ -3,6 +3,7 @@ package data
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -77,8 +78,16 @@ func changeAccount(tx *Tx, op *command.ChangeAccount) error {
 	for i, nested := range op.Ops {
 		if i == 0 && op.Event.Kind == account.SignUp {
 			tx.accounts.signingUp, tx.accounts.anonymous = op.ID, op.Event.Anonymous
-			if _, creates := nested.(command.CreateEntities); creates {
+			switch write := nested.(type) {
+			case command.CreateEntities:
 				tx.By, tx.caller = by, restricted
+			case command.UpdateEntity:
+				// An upgrade that adds properties is a guest's write. Any other upgrade must succeed
+				// even if the anonymous user has reached the size limit for guests.
+				if !model.HasOnlyAccountState(write.Patch, true) {
+					tx.By, tx.caller = by, restricted
+					tx.caller.upgrading = op.ID
+				}
 			}
 		}
 		if res, err := tx.Apply(nested); err != nil {

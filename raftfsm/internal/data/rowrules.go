@@ -31,6 +31,9 @@ type caller struct {
 	// team is the team that the current operation manages. The caller is one of its admins, so
 	// row-level rules do not apply to it.
 	team entity.ID
+	// upgrading is the anonymous user that the current operation upgrades. An upgrade is a sign-up,
+	// so the create rule applies to that user instead of the other rules.
+	upgrading entity.ID
 }
 
 func callerOf(by command.Caller) caller {
@@ -246,7 +249,7 @@ func checkAccess(tx *Tx, c *catalog.Collection, e *entity.Entity, which int) err
 // checkRules implements the row-level checks of [checkAccess].
 func checkRules(tx *Tx, c *catalog.Collection, e *entity.Entity, which int) error {
 	rules, err := rulesFor(tx, c, e.ID)
-	if err != nil || rules == nil {
+	if err != nil || rules == nil || e.ID == tx.caller.upgrading {
 		return err
 	}
 	if c.Name != users || e.ID != tx.caller.identity.User {

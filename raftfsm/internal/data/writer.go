@@ -111,6 +111,7 @@ func completeUpdate(tx *Tx, c *catalog.Collection, old, next *entity.Entity, pat
 			return err
 		}
 	}
+	w.Upgrade = old.ID == tx.caller.upgrading
 	if w.IsAccountWrite(patch) {
 		tx.validation.hooks.account = old.ID
 	}

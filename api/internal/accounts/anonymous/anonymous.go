@@ -109,14 +109,14 @@ func (cr *creator) createAnonymous(c *accounts.Call, limit int64) (*directory.Ac
 	return ch.Create(nil)
 }
 
-// serveUpgrade turns the calling anonymous user into a full user with an email address and a
-// password.
+// serveUpgrade turns the calling anonymous user into a full user with an email address, a password
+// and an optional profile.
 func serveUpgrade(c *accounts.Call) (*wire.Response, error) {
 	a, err := c.CredentialOwner(false)
 	if err != nil {
 		return nil, err
 	}
-	args := wire.Args{Req: c.Req}
+	args := wire.Args{Req: c.Req, Err: c.Req.CheckBodyFields("email", "password", "username", "profile")}
 	u := account.Profile{Email: args.Get("email"), Username: args.Get("username")}
 	password := args.Exact("password")
 	switch {
@@ -141,14 +141,41 @@ func serveUpgrade(c *accounts.Call) (*wire.Response, error) {
 	if err := c.Accounts.MayRename(c.Req, a.App, a, u.Username, u.Email); err != nil {
 		return nil, err
 	}
+	profile, username, err := upgradeProfile(c)
+	if err != nil {
+		return nil, err
+	}
+	if u.Username = cmp.Or(u.Username, username); username != "" && username != u.Username {
+		return nil, accounts.BadRequest("username and profile.username must not differ")
+	}
 	hash, err := c.Accounts.Hash(c.Req.Context(), a.App, password)
 	if err != nil {
 		return nil, err
 	}
-	if a, err = upgrade(c, a, account.Event{Kind: account.SignUp, Profile: u}, accounts.SetSecret(a.App, a.ID, hash)); err != nil {
+	if a, err = upgrade(c, a, account.Event{Kind: account.SignUp, Profile: u}, profile, accounts.SetSecret(a.App, a.ID, hash)); err != nil {
 		return nil, err
 	}
 	return wire.Management("upgrade user").Field("data", upgradedUser{UUID: a.ID.String(), Username: a.Username, Email: a.Email, Activated: a.Activated}), nil
+}
+
+// upgradeProfile returns the properties and the username in the optional profile of an upgrade.
+func upgradeProfile(c *accounts.Call) (directory.Fields, string, error) {
+	if kind, err := c.Req.Kind(); err != nil {
+		return nil, "", err
+	} else if kind == wire.JSONBody {
+		body, err := c.Req.Object()
+		if err != nil {
+			return nil, "", err
+		}
+		if profile := body.Get("profile"); profile != nil {
+			return c.ParseProfile(profile)
+		}
+	}
+	text, err := c.Req.Param("profile")
+	if err == nil && text != "" {
+		err = accounts.BadRequest("profile must be an object in a JSON body")
+	}
+	return directory.Fields{}, "", err
 }
 
 // UpgradeWithProvider turns an anonymous user into a full user and applies the changes of a link.
@@ -156,16 +183,16 @@ func UpgradeWithProvider(c *accounts.Call, a *directory.Account, link *entity.Id
 	if err := c.CheckGuestMay([]string{"auth", link.Provider}, auth.Get, auth.Post); err != nil {
 		return err
 	}
-	_, err := upgrade(c, a, ProviderSignUp(link, "", link.Email), records.Change(changes...))
+	_, err := upgrade(c, a, ProviderSignUp(link, "", link.Email), directory.Fields{}, records.Change(changes...))
 	if fault.Is(err, fault.Duplicate) {
 		return accounts.AccountExists()
 	}
 	return err
 }
 
-// upgrade atomically removes a user's anonymous marker and stores the new credentials, under the
-// same registration settings as any other sign-up.
-func upgrade(c *accounts.Call, a *directory.Account, e account.Event, credential command.Op) (*directory.Account, error) {
+// upgrade atomically removes a user's anonymous marker and stores the new properties and
+// credentials, under the same registration settings as any other sign-up.
+func upgrade(c *accounts.Call, a *directory.Account, e account.Event, properties directory.Fields, credential command.Op) (*directory.Account, error) {
 	t, err := c.SignUpRules()
 	if err != nil {
 		return nil, err
@@ -204,7 +231,7 @@ func upgrade(c *accounts.Call, a *directory.Account, e account.Event, credential
 	ch := c.NewChange(&upgraded, e)
 	ch.Keyed = true
 	ch.Entity = func(next *account.State) (command.Op, error) {
-		patch := accounts.WithProfile(directory.Fields{}, next).JSON()
+		patch := accounts.WithProfile(properties, next).JSON()
 		return command.UpdateEntity{Rules: accounts.UserRealm.Rules, Target: command.Target{ID: a.ID}, Patch: patch}, c.CheckCreateRule(a, patch)
 	}
 	ch.Add(credential)

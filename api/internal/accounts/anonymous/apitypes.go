@@ -1,9 +1,13 @@
 package anonymous
 
+import "github.com/trellisdb/trellis/api/internal/route"
+
 type upgradeRequest struct {
 	Email    string `json:"email"`
 	Password string `json:"password"`
 	Username string `json:"username,omitempty"`
+
+	Profile route.Object `json:"profile,omitempty" doc:"properties to add to the user; only in a JSON body"`
 }
 
 type upgradedUser struct {

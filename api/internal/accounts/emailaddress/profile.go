@@ -7,17 +7,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
-	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
 )
-
-// maxProfile is the maximum size of the profile in a release, in bytes.
-const maxProfile = 64 << 10
 
 // profileForm returns the properties that the release form asks for, and the schema of users that
 // requires them. It returns nothing unless guests may sign up.
@@ -67,42 +60,12 @@ func submittedProfile(c *accounts.Call) ([]byte, error) {
 	return fields.JSON(), args.Err
 }
 
-// newProfile returns the properties of the user that a release creates, without account state, and
-// the chosen username, if any. The state machine checks them like those of any guest's sign-up.
+// newProfile returns the properties of the user that a release creates, and the chosen username,
+// if any; see [accounts.Call.ParseProfile].
 func newProfile(c *accounts.Call) (fields directory.Fields, username string, err error) {
 	text, err := submittedProfile(c)
 	if err != nil {
 		return nil, "", err
 	}
-	if len(text) > maxProfile || text[0] != '{' {
-		return nil, "", accounts.BadRequest("profile must be an object of at most %d bytes", maxProfile)
-	}
-	if err := wire.CheckJSON(text); err != nil {
-		return nil, "", err
-	}
-	doc, err := document.Normalize(schema.User.Type(), text, document.ForCreate, c.Now())
-	if err != nil {
-		return nil, "", err
-	}
-	if username, _ = doc.Text("username"); username != "" {
-		if err := directory.CheckName("username", username); err != nil {
-			return nil, "", err
-		}
-	}
-	if err := doc.CheckNames(schema.User.Type()); err != nil {
-		return nil, "", err
-	}
-	if text, err = doc.JSON(document.ForCreate); err != nil {
-		return nil, "", err
-	}
-	fields = directory.Fields{}
-	for m := range jsontext.Members(text) {
-		if name := jsontext.Unquote(m.Key); !model.IsAccountState(keys.Fold(name)) {
-			fields[name] = json.RawMessage(m.Value)
-		}
-	}
-	if username != "" {
-		err = c.Accounts.MayClaim(c.Req, c.AppNumber(), username)
-	}
-	return fields, username, err
+	return c.ParseProfile(text)
 }
