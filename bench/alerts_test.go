@@ -49,8 +49,8 @@ func TestAlerts(t *testing.T) {
 	// This alert needs a restored cluster. alerts.test.yaml tests its rule, and api/internal/resttest
 	// tests its metric.
 	covered = append(covered, "ClusterPaused")
-	// TestApplicationQuota checks the metric of this alert, and alerts.test.yaml checks its rule.
-	covered = append(covered, "QuotaAlmostReached")
+	// api/internal/resttest tests the metrics of these alerts, and alerts.test.yaml tests their rules.
+	covered = append(covered, "QuotaAlmostReached", "AllowanceAlmostFull")
 	for _, c := range []struct {
 		alerts string
 		// fault causes the failure that should trigger the alerts, and repairs it before returning.

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -17,6 +20,7 @@ import (
 type quotaState struct {
 	Bytes, UserBytes, Used, UsedByFiles uint64
 	Counting                            bool
+	Allowances                          map[string]struct{ Bytes, Used uint64 }
 }
 
 func (c *functionsClient) quotaPath() string {
@@ -45,6 +49,7 @@ func newQuotaShow() *cobra.Command {
 		if *user != "" {
 			fmt.Fprintf(cmd.OutOrStdout(), "Used by %s: %s\n", escapeLine(*user), formatBytes(ofUser.Used))
 		}
+		printAllowances(cmd, &quota)
 		return nil
 	})
 }
@@ -109,6 +114,19 @@ func printQuota(cmd *cobra.Command, q *quotaState) {
 		fmt.Fprintln(out, "Existing data is still being counted, so quotas are not enforced yet.")
 	case q.Bytes != 0 && q.Used >= q.Bytes:
 		fmt.Fprintln(out, "The application has reached its quota, so writes that add data are rejected.")
+	}
+}
+
+// printAllowances prints the allowances that are in use, starting with the fullest.
+func printAllowances(cmd *cobra.Command, q *quotaState) {
+	percent := func(name string) float64 {
+		return 100 * float64(q.Allowances[name].Used) / float64(q.Allowances[name].Bytes)
+	}
+	fullestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(percent(b), percent(a)), cmp.Compare(a, b)) }
+	for _, name := range slices.SortedFunc(maps.Keys(q.Allowances), fullestFirst) {
+		if a := q.Allowances[name]; a.Used > 0 {
+			fmt.Fprintf(cmd.OutOrStdout(), "Allowance for %s: %s of %s (%.0f%%)\n", escapeLine(name), formatBytes(a.Used), formatBytes(a.Bytes), percent(name))
+		}
 	}
 }
 

@@ -37,6 +37,7 @@ func TestQuotaCommands(t *testing.T) {
 	resp.Body.Close()
 	for _, c := range []struct{ args, want string }{
 		{"show", `Quota: 3.0 MiB\nQuota per user: unlimited\nUsed: `},
+		{"show", `\nAllowance for permissions: \d+ B of 3.0 MiB \(0%\)\n`},
 		{"set --bytes 512 --user-bytes 1GiB", `Quota: 512 B\nQuota per user: 1.0 GiB\n.*reached its quota`},
 		{"set --bytes 0", `Quota: unlimited\nQuota per user: 1.0 GiB`},
 		{"show --user nobody", `trellis: .*not found`},

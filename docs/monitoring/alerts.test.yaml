@@ -139,6 +139,22 @@ tests:
         exp_samples:
           - {labels: '{alertname="TrellisQuotaAlmostReached",application="acme/full"}', value: 1}
 
+  - name: an almost full allowance fires across a change of leader, unless it evicts old data
+    interval: 1m
+    input_series:
+      - {series: 'trellis_application_allowance_used_ratio{job="trellis",instance="a",application="acme/shop",allowance="names"}', values: 0.95x9 stale}
+      - {series: 'trellis_application_allowance_used_ratio{job="trellis",instance="b",application="acme/shop",allowance="names"}', values: _x10 0.95x20}
+      - {series: 'trellis_application_allowance_used_ratio{job="trellis",instance="a",application="acme/shop",allowance="calls"}', values: 0.49x30}
+      - {series: 'trellis_application_allowance_used_ratio{job="trellis",instance="a",application="acme/shop",allowance="feeds"}', values: 0.8x30}
+      - {series: 'trellis_application_allowance_used_ratio{job="trellis",instance="a",application="acme/shop",allowance="idempotency"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m, exp_samples: []}
+      - expr: count by (alertname, allowance) (ALERTS{alertstate="firing"})
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{alertname="TrellisAllowanceAlmostFull",allowance="names"}', value: 1}
+          - {labels: '{alertname="TrellisAllowanceAlmostFull",allowance="calls"}', value: 1}
+
   - name: a paused cluster fires after an hour
     interval: 1m
     input_series:

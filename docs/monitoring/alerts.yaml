@@ -186,6 +186,18 @@ groups:
           meaning: At 100%, writes that add data fail with 403 quota_exceeded. Reads, deletes and sign-ins continue.
           action: Raise the quota with "trellis quota set", or ask the application's owner to delete data. See docs/operations/quotas.md#monitor-quotas.
 
+      # The excluded allowances evict old data in normal operation. Waiting calls can use only half of theirs.
+      - alert: TrellisAllowanceAlmostFull
+        expr: >-
+          max by (job, application, allowance) (trellis_application_allowance_used_ratio{allowance!~"outcomes|idempotency|journals"}) > 0.9
+          or max by (job, application, allowance) (trellis_application_allowance_used_ratio{allowance="calls"}) > 0.45
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: Application {{ $labels.application }} has used {{ $value | humanizePercentage }} of its allowance for {{ $labels.allowance }}.
+          meaning: At 100%, or 50% for waiting calls, most allowances reject the users' writes that add such data with 403 quota_exceeded or 429, even if the storage quota is not reached.
+          action: Run "trellis quota show". Raise the quota with "trellis quota set", or ask the application's owner to delete such data. See docs/operations/quotas.md#allowances.
+
       - alert: TrellisAuditEventsNotStored
         expr: increase(trellis_audit_events_dropped_total[15m]) > 0 or min_over_time(rate(trellis_audit_write_failures_total[2m])[5m:1m]) > 0
         labels: {severity: ticket}
