@@ -111,16 +111,16 @@ type Pool struct {
 	mu     sync.Mutex
 	used   int64
 	usedBy map[Client]int64
+	bySite map[Client]int64 // usage by [Site] or UUID, summed over all applications and accounts
 
 	// The following totals include only clients created with Client.In.
 	byAddressAndApp map[Client]int64 // usage by address and application, summed over all accounts
-	byAddress       map[Client]int64
 	byApp           map[entity.AppID]int64
 }
 
 // NewPool returns a pool of size units.
 func NewPool(size int64) *Pool {
-	return &Pool{size: size, usedBy: map[Client]int64{}, byAddressAndApp: map[Client]int64{}, byAddress: map[Client]int64{}, byApp: map[entity.AppID]int64{}}
+	return &Pool{size: size, usedBy: map[Client]int64{}, byAddressAndApp: map[Client]int64{}, bySite: map[Client]int64{}, byApp: map[entity.AppID]int64{}}
 }
 
 // NewPoolWithMinShare returns a pool of size units in which [Pool.Take] always succeeds while the
@@ -176,12 +176,21 @@ func (p *Pool) take(h Client, n, factor, minShare int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	left := p.size - p.used - n
-	if left < 0 || h != (Client{}) && p.used+n > minShare && factor*p.load(h, n) > left {
+	if left < 0 || h != (Client{}) && p.used+n > minShare && max(factor*p.load(h, n), p.siteLoad(h, n)) > left {
 		p.denials.Add(1)
 		return false
 	}
 	p.add(h, n)
 	return true
+}
+
+// siteLoad is like [Pool.load], but counts a quarter of all units of h's [Site]. A subscriber can
+// therefore use at most 4/5 of the pool, whichever addresses, applications and accounts it combines.
+func (p *Pool) siteLoad(h Client, n int64) int64 {
+	if h.kind != byAddress {
+		return 0
+	}
+	return (p.bySite[h.site()] + n) / 4
 }
 
 // load returns the weighted usage that client h would have after taking n more units. The pool
@@ -190,7 +199,7 @@ func (p *Pool) take(h Client, n, factor, minShare int64) bool {
 // For a client created with [Client.In], the weighted usage is the sum of:
 //   - the client's own units
 //   - half of the units held by other accounts with the same address and application
-//   - a quarter of the remaining units held by the same address or by the same application,
+//   - a quarter of the remaining units held by the same site or by the same application,
 //     whichever holds more
 //
 // As a result, one account can use at most 1/2 of the pool. One address can use at most 2/3 within
@@ -201,7 +210,7 @@ func (p *Pool) load(h Client, n int64) int64 {
 		return own
 	}
 	client := p.byAddressAndApp[h.As(entity.ID{})]
-	related := max(p.byAddress[h.address()], p.byApp[h.app])
+	related := max(p.bySite[h.address().site()], p.byApp[h.app])
 	return own + n + (client-own)/2 + (related-client)/4
 }
 
@@ -209,14 +218,14 @@ func (p *Pool) load(h Client, n int64) int64 {
 func (p *Pool) add(h Client, n int64) {
 	p.used += n
 	addTo(p.usedBy, h, n)
+	if h.kind != 0 {
+		addTo(p.bySite, h.address().site(), n)
+	}
 	if h.app == entity.NoApp {
 		return
 	}
 	addTo(p.byAddressAndApp, h.As(entity.ID{}), n)
 	addTo(p.byApp, h.app, n)
-	if h.kind != 0 {
-		addTo(p.byAddress, h.address(), n)
-	}
 }
 
 // addTo adds n to totals[key] and returns the result. It deletes the entry if the result is zero.

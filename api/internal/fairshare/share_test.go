@@ -3,6 +3,7 @@ package fairshare_test
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net/netip"
 	"strings"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func address(text string) fairshare.Client { return fairshare.Address(netip.MustParseAddr(text)) }
@@ -76,7 +78,7 @@ func TestPoolAccounting(t *testing.T) {
 				has += one
 			}
 			took := p.Take(h, n)
-			if want := size-used-n >= has; took != want {
+			if want := size-used-n >= max(has, (has+n)/4); took != want {
 				t.Fatalf("with %d of %d units used, a client holding %d requested %d: Take = %t", used, size, has, n, took)
 			}
 			if took {
@@ -268,4 +270,25 @@ func TestLongWorkGivesWayToUrgentWork(t *testing.T) {
 			t.Error("the long work did not resume")
 		}
 	})
+}
+
+// TestOneSubscriberLeavesPartOfPoolFree combines all identities that one subscriber can assume.
+func TestOneSubscriberLeavesPartOfPoolFree(t *testing.T) {
+	const size = 66_000
+	for seed := range uint64(200) {
+		random, p := rand.New(rand.NewPCG(seed, 0)), fairshare.NewPoolWithMinShare(size, 48_000)
+		for range 300 {
+			h := address("192.0.2.1")
+			if seed%2 == 0 {
+				h = address(fmt.Sprintf("2001:db8:0:%x::1", random.IntN(1<<16)))
+			}
+			if random.IntN(2) == 0 {
+				h = h.In(entity.FirstApp + entity.AppID(random.IntN(3))).As(entity.ID{byte(random.IntN(3))})
+			}
+			p.Take(h, 1+random.Int64N(size>>random.IntN(12)))
+		}
+		if free := size - p.Used(); free < size/5-1 {
+			t.Fatalf("seed %d: %d of %d units are free", seed, free, size)
+		}
+	}
 }

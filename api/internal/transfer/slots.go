@@ -59,7 +59,11 @@ func (e *exportSlots) displaceable(s *exportSlot) int {
 	}
 	found, most := -1, 1
 	for i, held := range slices.Backward(e.mu.held) {
-		if n := max(counts[held.organization], counts[held.site]-counts[s.site]); n > most && held.abort != nil {
+		n := counts[held.organization]
+		if held.site != s.site {
+			n = max(n, counts[held.site]) - counts[s.site]
+		}
+		if n > most && held.abort != nil {
 			found, most = i, n
 		}
 	}

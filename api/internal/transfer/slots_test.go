@@ -21,6 +21,7 @@ func TestExportDisplacesOnlyClientsThatHaveSeveral(t *testing.T) {
 		"one address":                {"abcdefghi", "111111123", []int{6}},
 		"caller has an export":       {"aaaabbcdd", "123456789", nil},
 		"caller has the same number": {"abcdefghi", "111122222", nil},
+		"caller's address has more":  {"aabcdefgh", "112222222", nil},
 		"one export each":            {"abcdefghi", "123456789", nil},
 	} {
 		slots := &exportSlots{pool: fairshare.NewPool(8)}
