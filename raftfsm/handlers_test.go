@@ -187,6 +187,8 @@ func entityExamples(r *rejectionTest) {
 		command.Configure{Restore: true, Collections: []command.CollectionChange{{Settings: command.PutSettings{Collection: "restored"}}}},
 		command.Connect{Source: one, Verb: entity.VerbDevices, Target: two},
 		command.DropMemberships{IDs: []entity.ID{idOf(1)}},
+		command.Connect{Source: one, Verb: entity.VerbDevices, Target: two},
+		command.UnlinkDevices{Links: entity.DeviceLinks{User: entity.End{Collection: 1, Seq: 1}, Before: 100}},
 		command.ImportEdges{Edges: []command.ImportEdge{{Source: one, Verb: "owns", Target: two}}},
 		command.PutSettings{Collection: "items", Task: idOf(90), Composites: &[][]entity.CompositeKey{{{Property: "name"}, {Property: "n"}}}},
 		command.ReindexStep{Collection: "items", Seqs: []entity.Seq{1, 3}},
@@ -204,7 +206,6 @@ func entityExamples(r *rejectionTest) {
 	r.checkCommand(command.Command{App: r.app, Protocol: entity.Protocol, Budget: command.MinBudget, Op: command.DeleteEntity{Collection: "items", Target: one.Target}})
 	r.check(
 		command.DropEdges{Ends: []entity.End{{Collection: 1, Seq: 1}}, Limit: 10},
-		command.UnlinkDevices{Links: entity.DeviceLinks{User: entity.End{Collection: 1, Seq: 1}, Before: 1}},
 		command.SetQuota{Bytes: new(int64(1 << 20))},
 		command.PurgeApplication{},
 	)

@@ -242,6 +242,7 @@ func samples() []Command {
 		Command{App: 16, Op: ImportEntities{Rules: rules, Replace: true, Restore: true, WithFiles: true, WithCredentials: true, Exported: 1700000000000, Items: []ImportItem{{NewEntity: item}}}},
 		Command{App: 16, Op: Configure{Restore: true, NameKeys: true}},
 		Command{App: 16, Op: DropMemberships{IDs: []entity.ID{idOf(1), idOf(2)}}},
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: UnlinkDevices{Links: entity.DeviceLinks{User: entity.End{Collection: 3, Seq: 300}, Before: 7}}},
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Batch{Ops: []Op{DeleteEntity{Collection: "items"}}, Returning: true}},
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
 			Settings: PutSettings{Collection: "devices"}, Changed: ModelGuestBytes, Model: entity.Model{GuestBytes: 300},

@@ -206,7 +206,7 @@ func TestProviderJoinsConfirmedAccount(t *testing.T) {
 	// An upgrade of an anonymous user needs the same confirmation as a sign-up.
 	anonymous = w.OK(call{Method: "POST", Path: shopToken, Body: object{"grant_type": "anonymous"}}).Str("access_token")
 	w.OK(call{Method: "POST", Path: shopUsers + "/me/_upgrade", Token: anonymous, Body: object{"username": "fay", "email": "fay@example.org", "password": password}})
-	w.Rejected("401 authentication", call{Path: shopUsers + "/me", Token: anonymous})
+	w.Rejected(revoked, call{Path: shopUsers + "/me", Token: anonymous})
 	w.Rejected(grant, signInUser("fay"))
 	confirm("fay")
 	w.OK(signInUser("fay"))

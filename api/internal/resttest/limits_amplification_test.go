@@ -112,7 +112,7 @@ func TestAmplification(t *testing.T) {
 	size := *amplificationScale * 40 << 10
 	w := &victim{size: size, budget: 24 * size, statuses: map[int]int{}}
 	opts := apitest.Options{Direct: true, Config: func(c *server.Config) {
-		c.API.ResponsesBytes = int64(max(w.budget, 1<<20))
+		c.API.ResponsesBytes = int64(max(w.budget, 1<<20*5/4)) // One address can use 4/5 of it.
 		// Use a long timeout, so that the test fails if the server blocks waiting for a request
 		// body.
 		c.API.BodyTimeout = time.Hour
