@@ -145,7 +145,7 @@ func (c *Call) tokenResponse(a *directory.Account, g IssuedToken) (*wire.Respons
 		}
 		return resp, nil
 	}
-	list, more, err := c.Directory.OrganizationsOf(c.Req.Context(), a, false)
+	list, more, err := c.Directory.OrganizationsOf(c.Req.Context(), a, directory.WithApplications)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +187,7 @@ func (c *Call) clientGrant(client *auth.Principal, life int64) (*wire.Response, 
 	if client.Kind == auth.AppClient {
 		return resp.Field("application", client.ID.String()), nil
 	}
-	org, err := c.Directory.Describe(c.Req.Context(), client.ID, true)
+	org, err := c.Directory.Describe(c.Req.Context(), client.ID, directory.WithMembers)
 	if err != nil {
 		return nil, err
 	}

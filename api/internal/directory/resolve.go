@@ -200,7 +200,7 @@ func (d *Directory) Applications(ctx context.Context, org entity.ID, deleted boo
 	return names, err
 }
 
-func readApplicationNames(v *storage.View, rows *storage.List, org entity.ID, deleted bool) ([]AppName, error) {
+func readApplicationNames(v *storage.View, rows *listing, org entity.ID, deleted bool) ([]AppName, error) {
 	relation, collection := tables.OrgApps, applicationsName
 	if deleted {
 		relation, collection = tables.OrgDeletedApps, deletedName
@@ -218,6 +218,7 @@ func readApplicationNames(v *storage.View, rows *storage.List, org entity.ID, de
 		if !ok {
 			return nil, fault.New(fault.Corrupt, "missing record for application %s of organization %s", id, org)
 		}
+		rows.count(&e, 32)
 		name, err := recordName(&e)
 		if err != nil {
 			return nil, err
@@ -431,14 +432,20 @@ func listedOrganization(ctx context.Context, e entity.Entity) (*Organization, er
 // its names and custom properties.
 const listedBytes = 384
 
-// newListing returns the list that charges a request for the organizations, applications and
-// members that it collects for one organization or administrator.
-func newListing(v *storage.View, owner entity.ID) *storage.List {
-	rows := v.List(owner[:])
-	return &rows
+// listing charges a request for the organizations, applications and members that it collects for
+// one organization or administrator.
+type listing struct {
+	storage.List
+	cost int
 }
 
-func readMembers(ctx context.Context, v *storage.View, rows *storage.List, org entity.ID) ([]*Account, error) {
+func newListing(v *storage.View, owner entity.ID) *listing { return &listing{List: v.List(owner[:])} }
+
+// count adds the size of a record beyond 256 bytes to the cost. discount is 1 for a record that
+// is parsed, and higher for one that is only read.
+func (l *listing) count(e *entity.Entity, discount int) { l.cost += max(0, len(e.JSON)-256) / discount }
+
+func readMembers(ctx context.Context, v *storage.View, rows *listing, org entity.ID) ([]*Account, error) {
 	ids, err := tables.Keys(v, tables.OrgAdmins.Of(org))
 	if err != nil {
 		return nil, wrapRead("list members of "+org.String(), err)
@@ -452,6 +459,7 @@ func readMembers(ctx context.Context, v *storage.View, rows *storage.List, org e
 		if !ok {
 			continue
 		}
+		rows.count(&e, 1)
 		a, err := AccountOf(e, entity.Management)
 		if err == nil {
 			err = a.readEmailAddresses(v)
@@ -477,6 +485,16 @@ type Membership struct {
 	Truncated    bool       // whether Applications and Members were omitted because of maxMembershipEntries
 }
 
+// Detail selects the lists of a [Membership] that are loaded.
+type Detail byte
+
+// Levels of detail. Each includes the lists of the previous one.
+const (
+	WithoutLists Detail = iota
+	WithApplications
+	WithMembers
+)
+
 // MaxListedOrganizations limits the organizations in a list of an administrator's memberships.
 const MaxListedOrganizations = 10_000
 
@@ -484,11 +502,15 @@ const MaxListedOrganizations = 10_000
 // counts as 10 entries, because its escaped names can take several KiB.
 const maxMembershipEntries = 50_000
 
+// maxMembershipCost limits the size of the records that a list of memberships reads, as computed by
+// [listing.count]. Other tenants choose that size, and every sign-in lists the memberships.
+const maxMembershipCost = 2 << 20
+
 // Memberships returns at most limit organizations that an administrator belongs to, sorted by name,
 // and reports whether there are more. Organizations beyond maxMembershipEntries are marked as
-// truncated. An error would let others block a sign-in by adding the administrator to their
-// organizations.
-func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bool, limit int) (list []Membership, more bool, err error) {
+// truncated, and those beyond maxMembershipCost are omitted. An error would let others block a
+// sign-in by adding the administrator to their organizations.
+func (d *Directory) Memberships(ctx context.Context, admin entity.ID, detail Detail, limit int) (list []Membership, more bool, err error) {
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		ids, err := organizationIDs(v, admin)
 		if err != nil {
@@ -497,7 +519,14 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bo
 		more = len(ids) > limit
 		rows, entries := newListing(v, admin), 0
 		for _, id := range ids[:min(limit, len(ids))] {
-			m, err := readMembership(ctx, v, rows, id, members)
+			if rows.cost > maxMembershipCost {
+				more = true
+				break
+			}
+			if entries > maxMembershipEntries {
+				detail = WithoutLists
+			}
+			m, err := readMembership(ctx, v, rows, id, detail)
 			if err != nil {
 				return err
 			}
@@ -514,12 +543,12 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bo
 	return list, more, err
 }
 
-// Describe returns an organization with its applications and, if members is true, its members. It
+// Describe returns an organization with its applications and members, as selected by detail. It
 // returns a Management error if the organization does not exist.
-func (d *Directory) Describe(ctx context.Context, org entity.ID, members bool) (*Membership, error) {
+func (d *Directory) Describe(ctx context.Context, org entity.ID, detail Detail) (*Membership, error) {
 	var m *Membership
 	err := d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
-		m, err = readMembership(ctx, v, newListing(v, org), org, members)
+		m, err = readMembership(ctx, v, newListing(v, org), org, detail)
 		return err
 	})
 	if err == nil && m == nil {
@@ -528,22 +557,22 @@ func (d *Directory) Describe(ctx context.Context, org entity.ID, members bool) (
 	return m, err
 }
 
-func readMembership(ctx context.Context, v *storage.View, rows *storage.List, id entity.ID, members bool) (*Membership, error) {
+func readMembership(ctx context.Context, v *storage.View, rows *listing, id entity.ID, detail Detail) (*Membership, error) {
 	e, ok, err := find(v, entity.Management, organizationsName, id)
-	if err != nil || !ok || isDeleted(&e) {
+	if rows.count(&e, 1); err != nil || !ok || isDeleted(&e) {
 		return nil, err
 	}
 	m := new(Membership)
 	if m.Organization, err = listedOrganization(ctx, e); err != nil {
 		return nil, err
 	}
-	if err := rows.Add(listedBytes + len(m.Organization.Name)); err != nil {
-		return nil, err
+	if err := rows.Add(listedBytes + len(m.Organization.Name)); err != nil || detail == WithoutLists {
+		return m, err
 	}
 	if m.Applications, err = readApplicationNames(v, rows, id, false); err != nil {
 		return nil, err
 	}
-	if members {
+	if detail == WithMembers {
 		m.Members, err = readMembers(ctx, v, rows, id)
 	}
 	return m, err

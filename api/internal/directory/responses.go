@@ -134,9 +134,9 @@ const maxSuperuserOrganizations = 10
 // OrganizationsOf returns the organizations to include in an administrator's profile. These are the
 // organizations that the administrator belongs to or, for the superuser, the newest organizations
 // in the cluster. It also reports whether there are more.
-func (d *Directory) OrganizationsOf(ctx context.Context, a *Account, members bool) (list []Membership, more bool, err error) {
+func (d *Directory) OrganizationsOf(ctx context.Context, a *Account, detail Detail) (list []Membership, more bool, err error) {
 	if !a.Superuser() {
-		return d.Memberships(ctx, a.ID, members, MaxListedOrganizations)
+		return d.Memberships(ctx, a.ID, detail, MaxListedOrganizations)
 	}
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		rows, scanned := newListing(v, a.ID), 0
@@ -145,7 +145,7 @@ func (d *Directory) OrganizationsOf(ctx context.Context, a *Account, members boo
 				more = true
 				return nil
 			}
-			m, err := readMembership(ctx, v, rows, e.ID, members)
+			m, err := readMembership(ctx, v, rows, e.ID, detail)
 			if m != nil {
 				list = append(list, *m)
 			}

@@ -18,7 +18,7 @@ import (
 )
 
 func showOrganization(c *route.Call) (*wire.Response, error) {
-	org, err := c.Directory.Describe(c.Req.Context(), c.Org.ID, true)
+	org, err := c.Directory.Describe(c.Req.Context(), c.Org.ID, directory.WithMembers)
 	if err != nil {
 		return nil, err
 	}

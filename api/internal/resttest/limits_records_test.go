@@ -10,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -170,7 +171,28 @@ func TestTruncatedMembershipsAreMarked(t *testing.T) {
 
 	signIn := fmt.Sprintf(`{"grant_type":"password","username":%q,"password":%q}`, apitest.SuperuserName, apitest.SuperuserPassword)
 	manage(r, 200, "POST", "/token", "", signIn, `"organizationsTruncated":true`)
-	if list, more, err := r.Directory.Memberships(t.Context(), admins[1], false, n); err != nil || len(list) != n || !more {
+	if list, more, err := r.Directory.Memberships(t.Context(), admins[1], directory.WithoutLists, n); err != nil || len(list) != n || !more {
 		t.Errorf("got %d organizations, more = %t, error %v; want %d and more", len(list), more, err, n)
 	}
+}
+
+// TestSignInReadsBoundedDataOfOrganizations adds an admin user to organizations whose records are
+// together too large to read at every sign-in.
+func TestSignInReadsBoundedDataOfOrganizations(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	const count = 16
+	for i := range count {
+		name := fmt.Sprint("large", i)
+		w.OK(call{Method: "POST", Path: "/management/users/me/orgs", Token: w.Acme.Owner, Body: object{"organization": name}})
+		for _, property := range []string{"a", "b", "c", "d"} {
+			w.OK(call{Method: "PUT", Path: "/management/orgs/" + name, Token: w.Acme.Owner, Body: object{"properties": object{property: strings.Repeat("x", 50<<10)}}})
+		}
+	}
+	a := w.OK(passwordGrant("/management/token", "acmeowner", password, ""))
+	listed, _ := a.Get("user", "organizations").(map[string]any)
+	if len(listed) == 0 || len(listed) >= count || a.Get("user", "organizationsTruncated") != true {
+		t.Errorf("got %d of %d organizations; truncated: %v", len(listed), count, a.Get("user", "organizationsTruncated"))
+	}
+	w.OK(call{Path: fmt.Sprint("/management/orgs/large", count-1), Token: a.Str("access_token")})
 }

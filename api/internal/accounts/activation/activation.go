@@ -302,7 +302,7 @@ func restartActivation(c *accounts.Call, a *directory.Account) error {
 		o.Activated(p, t)
 		return o.Flush()
 	} else if r := &c.Accounts.Config.Registration; r.AdminsOpen() && !r.OrganizationsOpen() {
-		list, _, err := c.Directory.Memberships(c.Req.Context(), a.ID, false, 100)
+		list, _, err := c.Directory.Memberships(c.Req.Context(), a.ID, directory.WithoutLists, 100)
 		if err != nil {
 			return err
 		}

@@ -19,7 +19,11 @@ import (
 // serveShowAdmin responds with an admin user, the user's organizations and an access token.
 func serveShowAdmin(c *accounts.Call) (*wire.Response, error) {
 	shallow := c.Req.Query("shallow") == "true"
-	list, more, err := c.Directory.OrganizationsOf(c.Req.Context(), c.Admin, !shallow)
+	detail := directory.WithMembers
+	if shallow {
+		detail = directory.WithApplications
+	}
+	list, more, err := c.Directory.OrganizationsOf(c.Req.Context(), c.Admin, detail)
 	if err != nil {
 		return nil, err
 	}
@@ -311,7 +315,7 @@ func serveAdminOrganizations(c *accounts.Call) (*wire.Response, error) {
 		list, more, err = c.Directory.DeletedOrganizationsOf(c.Req.Context(), c.Admin.ID, directory.MaxListedOrganizations)
 	default:
 		var memberships []directory.Membership
-		memberships, more, err = c.Directory.Memberships(c.Req.Context(), c.Admin.ID, false, directory.MaxListedOrganizations)
+		memberships, more, err = c.Directory.Memberships(c.Req.Context(), c.Admin.ID, directory.WithoutLists, directory.MaxListedOrganizations)
 		for i := range memberships {
 			list = append(list, memberships[i].Organization)
 		}

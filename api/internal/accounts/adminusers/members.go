@@ -37,7 +37,7 @@ func serveShowMember(c *accounts.Call) (*wire.Response, error) {
 	if c.IsSelf() {
 		return serveShowAdmin(c)
 	}
-	m, err := c.Directory.Describe(c.Req.Context(), c.Org.ID, true)
+	m, err := c.Directory.Describe(c.Req.Context(), c.Org.ID, directory.WithMembers)
 	if err != nil {
 		return nil, err
 	}

@@ -119,7 +119,7 @@ func history(ctx context.Context, s *accounts.Accounts, a *directory.Account) (f
 	if a.App != entity.Management {
 		return nil, 0, nil
 	}
-	of, _, err := s.Directory.Memberships(ctx, a.ID, false, directory.MaxListedOrganizations)
+	of, _, err := s.Directory.Memberships(ctx, a.ID, directory.WithoutLists, directory.MaxListedOrganizations)
 	if err != nil {
 		return nil, 0, err
 	}
