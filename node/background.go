@@ -87,8 +87,8 @@ func readOrganizationID(system *storage.View, app entity.AppID) (owner entity.ID
 // LedPartitions returns the partitions that this node currently believes it leads.
 func (n *Node) LedPartitions() []entity.Partition { return taskHost{n}.LedPartitions() }
 
-// Organization returns the ID of the organization that owns app, or the zero ID if the local replica
-// of the system partition does not contain the application.
+// Organization returns the ID of the organization that owns app, or the zero ID if the local
+// replica of the system partition does not contain the application.
 func (n *Node) Organization(app entity.AppID) entity.ID { return taskHost{n}.Organization(app) }
 
 // Leads reports whether this node currently believes it is the leader of partition p. It does not

@@ -105,8 +105,8 @@ func (b *budget) addLocked(t tenant, n int) {
 	}
 }
 
-// take charges n to the tenant if it has any room, and reports whether it did. The charge may exceed
-// the room, so that no delivery is too large to be sent.
+// take charges n to the tenant if it has any room, and reports whether it did. The charge may
+// exceed the room, so that no delivery is too large to be sent.
 func (b *budget) take(t tenant, n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -221,8 +221,8 @@ func (m *Model) CheckPatch(meter *work.Meter, stored, patch []byte, mask *Mask) 
 	return m.check(meter, patch, stored, immutable, mask, false)
 }
 
-// CheckUpgrade is like [Model.CheckPatch] for the upgrade of an anonymous user. The patch may set an
-// immutable property that has no value yet or is part of the account's state.
+// CheckUpgrade is like [Model.CheckPatch] for the upgrade of an anonymous user. The patch may set
+// an immutable property that has no value yet or is part of the account's state.
 func (m *Model) CheckUpgrade(meter *work.Meter, stored, patch []byte) ([]byte, error) {
 	return m.check(meter, patch, stored, immutable, nil, true)
 }

@@ -185,7 +185,8 @@ func (p *Pool) take(h Client, n, factor, minShare int64) bool {
 }
 
 // siteLoad is like [Pool.load], but counts a quarter of all units of h's [Site]. A subscriber can
-// therefore use at most 4/5 of the pool, whichever addresses, applications and accounts it combines.
+// therefore use at most 4/5 of the pool, whichever addresses, applications and accounts it
+// combines.
 func (p *Pool) siteLoad(h Client, n int64) int64 {
 	if h.kind != byAddress {
 		return 0
