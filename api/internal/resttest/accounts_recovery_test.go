@@ -221,3 +221,25 @@ func TestCodeInBodyIsNotStored(t *testing.T) {
 		t.Error(a.Text)
 	}
 }
+
+// TestExpensiveProfileBlocksNeitherReleaseNorSuspension uses a profile whose update needs more than
+// the work budget of a command.
+func TestExpensiveProfileBlocksNeitherReleaseNorSuspension(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	squatter := w.OK(call{Method: "POST", Path: shopUsers, Body: object{"username": anasAddress, "password": password}}).Str("entities", 0, "uuid")
+	token := w.OK(signInUser(anasAddress)).Str("access_token")
+	for part := range 2 {
+		properties := object{}
+		for i := range 40_000 {
+			properties[fmt.Sprintf("p%x", part*40_000+i)] = part*40_000 + i
+		}
+		w.OK(editAccount(token, properties))
+	}
+	w.OK(editAccount(token, object{"a": make([]int, 450_000)}))
+
+	w.OK(followLink(reset(w.world, shopUsers, anasAddress, "user-address", anasAddress), object{"stranger": true, "newpassword": "pw4victim"}))
+	w.OK(passwordGrant(shopToken, anasAddress, "pw4victim", ""))
+	w.OK(w.adminEdit(squatter, object{"disabled": true}))
+	w.OK(call{Method: "POST", Path: shopUsers + "/" + squatter + "/deactivate", Token: w.Acme.Owner, Body: object{}})
+}

@@ -60,7 +60,7 @@ func ChangeAccount(tx *Tx, op *command.ChangeAccount) (txn.Result, error) {
 		return txn.Result{}, changeAccount(tx, op)
 	}
 	// The holder of an account must not be able to make its recovery exceed the budget.
-	return txn.Result{}, tx.Exempt(func() error { return changeAccount(tx, op) })
+	return txn.Result{}, tx.Waive(func() error { return changeAccount(tx, op) })
 }
 
 func changeAccount(tx *Tx, op *command.ChangeAccount) error {

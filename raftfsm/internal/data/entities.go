@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -434,7 +435,19 @@ func checkIDUnused(tx *Tx, c *catalog.Collection, rules *command.Rules, id entit
 }
 
 // UpdateEntity applies a [command.UpdateEntity].
-func UpdateEntity(tx *Tx, op *command.UpdateEntity) (txn.Result, error) {
+func UpdateEntity(tx *Tx, op *command.UpdateEntity) (res txn.Result, err error) {
+	if tx.Protocol < 12 || op.Rules.Collection != users || tx.caller.subjectToRules || len(op.Patch) == 0 || !model.HasOnlyAccountState(op.Patch, false) {
+		return updateEntity(tx, op)
+	}
+	// A user must not be able to prevent a suspension by storing an expensive profile.
+	err = tx.Waive(func() (err error) {
+		res, err = updateEntity(tx, op)
+		return err
+	})
+	return res, err
+}
+
+func updateEntity(tx *Tx, op *command.UpdateEntity) (txn.Result, error) {
 	c, old, found, err := LookUp(tx, op.Rules.Collection, op.Rules.Unique, &op.Target)
 	if err != nil {
 		return txn.Result{}, err

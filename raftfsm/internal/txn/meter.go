@@ -162,6 +162,18 @@ func (tx *Tx) Exempt(run func() error) error {
 	return err
 }
 
+// Waive is like [Tx.Exempt], but also leaves the later operations of the command their budget. It
+// is for work on an account, whose holder must not be able to make those operations fail. It
+// extends the limit at most once per command.
+func (tx *Tx) Waive(run func() error) error {
+	before, small := tx.Meter.Used, command.Slice(tx.Budget)
+	err := tx.Exempt(run)
+	if tx.Meter.Limit == tx.Budget && before < small && tx.Meter.Used >= small {
+		tx.Meter.Limit += tx.Meter.Used - before
+	}
+	return err
+}
+
 // Opportunistically runs optional work that a background task can finish later, limiting it to half
 // of the remaining budget. The callback must stop when [work.Meter.Charge] returns false. Reaching
 // the limit does not fail the command.
