@@ -326,3 +326,45 @@ func backgroundExamples(r *rejectionTest) {
 		command.Commit{Deployment: 1, Ops: []command.Op{newItem(3, `{}`)}, Calls: []command.NewCall{{ID: idOf(13)}}},
 	)
 }
+
+// TestLaterIndexSettingsDoNotLiftWorkLimit stores entities cheaply, and then makes them expensive
+// to index. Updates that are exempt from the ordinary budget must still have a limit.
+func TestLaterIndexSettingsDoNotLiftWorkLimit(t *testing.T) {
+	const budget = 5 * work.Millisecond
+	f := newFixture(t, 3, 4)
+	apply := func(budget work.Units, op command.Op) command.Outcome {
+		return f.applyAt(entity.Protocol, command.Command{App: 16, Time: 1000, Protocol: entity.Protocol, Budget: budget, Op: op})[0]
+	}
+	prefix := strings.Repeat("p", 400)
+	members := generate(5000, func(i int) string { return fmt.Sprintf(`"m%d":0`, i) })
+	large := fmt.Sprintf(`{"username":"a","email":"a@example.org","ref":"%s",%q:{%s}}`, idOf(1), prefix, strings.Join(members, ","))
+	cheap := &command.Fields{List: []string{"ref"}}
+	expensive := &command.Fields{List: generate(900, func(i int) string { return fmt.Sprintf("%s.%03d_", prefix, i) })}
+	for _, op := range []command.Op{
+		command.PutSettings{Collection: "users", Task: idOf(90), Fields: cheap},
+		command.Configure{Collections: []command.CollectionChange{{
+			Settings: command.PutSettings{Collection: "items", Task: idOf(91), Fields: cheap}, Changed: command.AllModelFields,
+			Model: entity.Model{References: []entity.Reference{{Property: "ref", Collection: "items", OnDelete: entity.Clear}}},
+		}}},
+		newItem(1, `{}`), newItem(2, large), newOne("users", 3, large),
+		command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}},
+		command.PutSettings{Collection: "users", Task: idOf(92), Fields: expensive},
+		command.PutSettings{Collection: "items", Task: idOf(93), Fields: expensive},
+	} {
+		if out := apply(command.DefaultBudget, op); out.Fault != nil {
+			t.Fatalf("%T: %v", op, out.Fault)
+		}
+	}
+	part := command.CascadePart{Collection: f.peek("items").ID, Deleted: idOf(1), Referrer: f.settings("items").Referrers[0], Seqs: []entity.Seq{2}}
+	proof := account.Event{Kind: account.Edit, Evidence: account.Administrator, Address: "a@example.org"}
+	status := command.UpdateEntity{Rules: typeOf("users"), Target: command.Target{ID: idOf(3)}, Patch: []byte(`{"disabled":true}`)}
+	for _, op := range []command.Op{
+		status,
+		command.ChangeAccount{Rules: typeOf("users"), ID: idOf(3), Event: proof, Ops: []command.Op{status}},
+		command.Cascade{Parts: []command.CascadePart{part}},
+	} {
+		if out := apply(budget, op); out.Fault == nil || !strings.Contains(out.Fault.Error(), "work limit") || out.Work > 9*budget {
+			t.Errorf("%T: used %.1f budgets; rejection: %v", op, float64(out.Work)/float64(budget), out.Fault)
+		}
+	}
+}

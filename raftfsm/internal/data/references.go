@@ -398,14 +398,21 @@ func cascadePart(tx *Tx, part *command.CascadePart, progressed bool) error {
 	position := entity.CascadePosition{Referrer: part.Referrer}
 	var connected []entity.End
 	for _, seq := range part.Seqs {
-		// The first dependent has no work limit, so that the task always makes progress. It costs
-		// about as much as writing the dependent did.
-		if tx.Meter.Limit = 0; progressed && tx.Protocol >= 10 {
+		// The first dependent has no work limit, so that the task always makes progress. Deleting it
+		// costs about as much as writing it did. If an update is too expensive, the task fails.
+		firstUpdate := !progressed && tx.Protocol >= 12 && r.OnDelete != entity.Cascade
+		if tx.Meter.Limit = 0; firstUpdate {
+			tx.Meter.Limit = tx.RewriteLimit()
+		} else if progressed && tx.Protocol >= 10 {
 			if tx.Meter.Limit = tx.Slice; tx.Meter.Used >= tx.Slice {
 				break
 			}
 		}
-		if err := cascadeTo(tx, c, r, part.Deleted, seq, &connected); txn.IsOverBudget(err) {
+		err := cascadeTo(tx, c, r, part.Deleted, seq, &connected)
+		if txn.IsOverBudget(err) && firstUpdate { // A retry with fewer dependents would not help.
+			return command.Reject(fault.Conflict, "clearing a reference in collection %q exceeds the work limit; index fewer properties and retry the task", c.Name)
+		}
+		if txn.IsOverBudget(err) {
 			break
 		} else if err != nil {
 			return err

@@ -162,13 +162,22 @@ func (tx *Tx) Exempt(run func() error) error {
 	return err
 }
 
-// Waive is like [Tx.Exempt], but also leaves the later operations of the command their budget. It
-// is for work on an account, whose holder must not be able to make those operations fail. It
-// extends the limit at most once per command.
+// RewriteLimit returns the work limit for an update that must succeed for every stored entity. It
+// covers any entity that was written under the current settings. It is finite because an update
+// also applies later settings, which can multiply the cost. It is part of the replication protocol.
+func (tx *Tx) RewriteLimit() work.Units { return 8 * tx.Budget }
+
+// Waive is like [Tx.Exempt], but for an update of an account, whose holder must not be able to make
+// the command fail. It limits run to [Tx.RewriteLimit], and leaves the later operations of the
+// command their budget. It extends the limit at most once per command.
 func (tx *Tx) Waive(run func() error) error {
 	before, small := tx.Meter.Used, command.Slice(tx.Budget)
-	err := tx.Exempt(run)
-	if tx.Meter.Limit == tx.Budget && before < small && tx.Meter.Used >= small {
+	if tx.Meter.Limit != tx.Budget || before >= small {
+		return run()
+	}
+	tx.Meter.Limit = tx.RewriteLimit()
+	err := run()
+	if tx.Meter.Limit = tx.Budget; tx.Meter.Used >= small {
 		tx.Meter.Limit += tx.Meter.Used - before
 	}
 	return err
