@@ -38,7 +38,7 @@ type Proposal struct {
 	abandoned atomic.Bool
 
 	// The scheduler sets these fields while it selects the commands for an entry.
-	appWork, originWork, estimate work.Units
+	tenantWork, appWork, originWork, estimate work.Units
 	// whether the command's cost is unknown, because its client has sent no recent commands to base
 	// an estimate on
 	unknown   bool
@@ -87,7 +87,7 @@ func newQueue(cfg *Config, respondEarly func(index uint64) bool, delayLimit func
 		waiting:      make(chan *Proposal, cfg.QueueCommands),
 		maxBytes:     int64(cfg.QueueBytes),
 		entryCount:   cfg.EntryCommands,
-		scheduler:    newScheduler(cfg.EntryCommands, cfg.EntryBytes),
+		scheduler:    newScheduler(cfg.EntryCommands, cfg.EntryBytes, cfg.Organization),
 		requeued:     make(chan struct{}, 1),
 		inFlight:     make(chan struct{}, maxEntriesInFlight),
 		stop:         make(chan struct{}),

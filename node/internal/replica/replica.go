@@ -81,6 +81,10 @@ type Config struct {
 	// concurrently.
 	Rejects func(entity.NodeID) bool
 
+	// Organization, if not nil, returns the ID of the organization that owns an application, or the
+	// zero ID. It is called concurrently, and must return quickly.
+	Organization func(entity.AppID) entity.ID
+
 	// KeepLogFrom, if not nil, returns the index of the first entry that truncation must keep for
 	// the log archive. It is called concurrently.
 	KeepLogFrom func() uint64

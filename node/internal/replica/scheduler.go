@@ -52,7 +52,8 @@ const (
 //     expensive commands wait for this cooldown even when no cheap command is pending. The cooldown
 //     lets followers catch up, which linearizable reads depend on.
 //   - Within each class, commands are ordered by least attained service: first by the recent work
-//     of their application, and then by the recent work of their user.
+//     of their application, and then by the recent work of their user. An application is charged
+//     at least the expensive work of its organization, which could otherwise rotate applications.
 //   - An entry is filled until the estimated work of its commands reaches one slice of the work
 //     budget.
 //   - If the CPUs are overloaded, a command that uses its whole budget blocks the partition for
@@ -63,10 +64,13 @@ const (
 // an estimate was too low. A scheduler is safe for concurrent use.
 type scheduler struct {
 	maxCommands, maxBytes int // limits per log entry
+	// organization returns the owner of an application, or the zero ID. It may be nil.
+	organization func(entity.AppID) entity.ID
 
 	mu        sync.Mutex
 	pending   []*Proposal // proposals waiting to be sent; those from the same client are in order of arrival
 	closed    bool
+	orgs      map[entity.ID]usage // counts only expensive commands
 	apps      map[entity.AppID]usage
 	origins   map[command.Origin]usage
 	decayedAt time.Time
@@ -124,11 +128,19 @@ func halve[K comparable](m map[K]usage, n int) {
 	}
 }
 
-func newScheduler(maxCommands, maxBytes int) *scheduler {
+func newScheduler(maxCommands, maxBytes int, organization func(entity.AppID) entity.ID) *scheduler {
 	return &scheduler{
-		maxCommands: maxCommands, maxBytes: maxBytes,
-		apps: make(map[entity.AppID]usage), origins: make(map[command.Origin]usage),
+		maxCommands: maxCommands, maxBytes: maxBytes, organization: organization,
+		orgs: make(map[entity.ID]usage), apps: make(map[entity.AppID]usage), origins: make(map[command.Origin]usage),
 	}
+}
+
+// ownerOf returns the organization of an application, or the zero ID if it is unknown.
+func (s *scheduler) ownerOf(app entity.AppID) entity.ID {
+	if s.organization == nil || app < entity.FirstApp {
+		return entity.ID{}
+	}
+	return s.organization(app)
 }
 
 // add appends p to the pending proposals.
@@ -162,6 +174,9 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 		}
 		u := s.origins[p.origin]
 		p.appWork, p.originWork = max(s.apps[p.origin.App].total, lightUsage), max(u.total, lightUsage)
+		if p.tenantWork = p.appWork; len(s.orgs) > 0 {
+			p.tenantWork = max(p.appWork, s.orgs[s.ownerOf(p.origin.App)].total)
+		}
 		p.estimate, p.unknown = max(u.estimate, work.Of(len(p.data), workPerByte)), u.estimate == 0
 		if p.estimate >= expensiveWork {
 			anyExpensive = true
@@ -177,7 +192,7 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 		return nil, dropped, cooldown
 	}
 	slices.SortStableFunc(s.pending, func(a, b *Proposal) int {
-		return cmp.Or(cmp.Compare(a.appWork, b.appWork), cmp.Compare(a.originWork, b.originWork))
+		return cmp.Or(cmp.Compare(a.tenantWork, b.tenantWork), cmp.Compare(a.appWork, b.appWork), cmp.Compare(a.originWork, b.originWork))
 	})
 	entry = s.take(anyExpensive && (cooldown <= 0 || !anyCheap))
 	// Move commands whose cost cannot be estimated to the end of the entry. If such a command turns
@@ -231,6 +246,7 @@ func (s *scheduler) decay(now time.Time) {
 		return
 	}
 	s.decayedAt = now
+	halve(s.orgs, int(halvings))
 	halve(s.apps, int(halvings))
 	halve(s.origins, int(halvings))
 }
@@ -264,6 +280,12 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 			used = command.ThrottledWork(command.DefaultBudget)
 		}
 		s.origins[p.origin], s.apps[p.origin.App] = s.origins[p.origin].add(used), s.apps[p.origin.App].add(used)
+		if used < expensiveWork {
+			continue
+		}
+		if org := s.ownerOf(p.origin.App); !org.IsZero() {
+			s.orgs[org] = s.orgs[org].add(used)
+		}
 	}
 	if now.Sub(sent) > 2*time.Duration(total)+replicationTime {
 		s.congestedUntil = now.Add(congestionTime)

@@ -20,7 +20,7 @@ type simulation struct {
 }
 
 func newSimulation() *simulation {
-	return &simulation{scheduler: newScheduler(256, 1<<20), now: time.Unix(1e9, 0), work: map[*Proposal]work.Units{}, done: map[*Proposal]time.Time{}}
+	return &simulation{scheduler: newScheduler(256, 1<<20, nil), now: time.Unix(1e9, 0), work: map[*Proposal]work.Units{}, done: map[*Proposal]time.Time{}}
 }
 
 func (s *simulation) propose(origin command.Origin, cost work.Units) *Proposal {
@@ -201,5 +201,19 @@ func TestOutcomeDoesNotKeepSharedEntry(t *testing.T) {
 	detach(&out, 200, len(entry))
 	if got := out.Entities[0].JSON; len(got) != 100 || &got[0] == &entry[0] {
 		t.Error("the entity was not copied")
+	}
+}
+
+func TestOrganizationCannotRotateApplications(t *testing.T) {
+	const victim, cost = entity.FirstApp, 250 * work.Millisecond
+	s := newSimulation()
+	s.organization = func(app entity.AppID) entity.ID { return entity.ID{byte(min(app, victim+1))} }
+	for i := range entity.AppID(100) {
+		s.propose(command.Origin{App: victim + 1 + i}, cost)
+	}
+	// One command exceeds lightUsage, and one shares the entry of the victim. Replication adds less
+	// than a third one.
+	if wait := s.wait(s.propose(command.Origin{App: victim}, work.Microsecond)); wait > time.Duration(lightUsage+3*cost) {
+		t.Errorf("the other organization waited for %s", wait)
 	}
 }
