@@ -363,7 +363,7 @@ func TestLaterIndexSettingsDoNotLiftWorkLimit(t *testing.T) {
 		command.ChangeAccount{Rules: typeOf("users"), ID: idOf(3), Event: proof, Ops: []command.Op{status}},
 		command.Cascade{Parts: []command.CascadePart{part}},
 	} {
-		if out := apply(budget, op); out.Fault == nil || !strings.Contains(out.Fault.Error(), "work limit") || out.Work > 9*budget {
+		if out := apply(budget, op); out.Fault == nil || !strings.Contains(out.Fault.Error(), "work limit") || out.Work > 4*budget {
 			t.Errorf("%T: used %.1f budgets; rejection: %v", op, float64(out.Work)/float64(budget), out.Fault)
 		}
 	}

@@ -162,10 +162,11 @@ func (tx *Tx) Exempt(run func() error) error {
 	return err
 }
 
-// RewriteLimit returns the work limit for an update that must succeed for every stored entity. It
-// covers any entity that was written under the current settings. It is finite because an update
-// also applies later settings, which can multiply the cost. It is part of the replication protocol.
-func (tx *Tx) RewriteLimit() work.Units { return 8 * tx.Budget }
+// RewriteLimit returns the work limit for an update that must succeed for any entity that a user
+// can store. It is finite because an update also applies later settings, which can multiply the
+// cost. It is small because a rejected update can be repeated, and other partitions may be waiting.
+// It is part of the replication protocol.
+func (tx *Tx) RewriteLimit() work.Units { return 3 * tx.Budget }
 
 // Waive is like [Tx.Exempt], but for an update of an account, whose holder must not be able to make
 // the command fail. It limits run to [Tx.RewriteLimit], and leaves the later operations of the
