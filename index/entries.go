@@ -65,6 +65,7 @@ type PropertyUse struct {
 // is ready to use, and [Set.Build] reuses its memory. A Set is not safe for concurrent use.
 type Set struct {
 	arena          []byte
+	arenaCap       int // capacity of the arena at the last call to rebase
 	entries        []Entry
 	uses           []PropertyUse
 	hasOmissions   bool
@@ -115,7 +116,7 @@ const (
 // Reset empties the set.
 func (s *Set) Reset() {
 	if cap(s.arena) > maxKeptBytes || cap(s.entries) > maxKeptEntries {
-		s.arena, s.entries = nil, nil
+		s.arena, s.entries, s.arenaCap = nil, nil, 0
 	}
 	clear(s.entries) // The old entries may reference larger buffers that should be garbage collected.
 	s.arena, s.entries, s.uses, s.hasOmissions = s.arena[:0], s.entries[:0], s.uses[:0], false
@@ -150,9 +151,27 @@ func (s *Set) Build(c *Collection, plan *entity.IndexPlan, e *entity.Entity) err
 
 // add adds an entry whose key is s.arena[start:middle] and whose value is s.arena[middle:].
 func (s *Set) add(start, middle int) *Entry {
+	if len(s.entries) > 0 && cap(s.arena) != s.arenaCap && cap(s.arena) > maxKeptBytes {
+		s.rebase()
+	}
 	end := len(s.arena)
 	s.entries = append(s.entries, Entry{Key: s.arena[start:middle:middle], Value: s.arena[middle:end:end], start: uint32(start)})
 	return &s.entries[len(s.entries)-1]
+}
+
+// rebase points the entries to the current arena. Otherwise they would retain every array that the
+// arena has outgrown, which together are about four times as large.
+func (s *Set) rebase() {
+	for i := range s.entries {
+		e := &s.entries[i]
+		middle := int(e.start) + len(e.Key)
+		e.Key = s.arena[e.start:middle:middle]
+		// A value is not in the arena if it was replaced with shared flags.
+		if end := middle + len(e.Value); end <= len(s.arena) && bytes.Equal(e.Value, s.arena[middle:end]) {
+			e.Value = s.arena[middle:end:end]
+		}
+	}
+	s.arenaCap = cap(s.arena)
 }
 
 // addUnique adds the index entries for unique properties, ignoring values that are not strings. It
