@@ -58,7 +58,7 @@ func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []
 		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, SlowApply: n.cfg.StallLimit,
 		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
 		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
-		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener, Organization: n.Organization,
+		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener, Organization: n.Organization, Permits: n.permits,
 	}, bootstrap)
 }
 

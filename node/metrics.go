@@ -65,7 +65,7 @@ func (n *Node) collectPartitions(out metrics.Scrape) {
 		out.Counter("trellis_apply_over_quota_total", "Commands rejected because they exceeded the storage quota of an application or a user.", float64(p.OverQuota), "partition", label)
 		out.Counter("trellis_apply_over_allowance_total", "Commands rejected because they exceeded an allowance for data that a storage quota does not count.", float64(p.OverAllowance), "partition", label)
 		out.Counter("trellis_apply_deferred_total", "Commands deferred to a later log entry because earlier commands exhausted the entry's work budget.", float64(p.Deferred), "partition", label)
-		out.Counter("trellis_apply_throttled_total", "Attempts of expensive writes that were postponed because the partition was congested.", float64(p.Throttled), "partition", label)
+		out.Counter("trellis_apply_throttled_total", "Attempts of expensive writes that were postponed because the partition was congested or other large writes were in flight.", float64(p.Throttled), "partition", label)
 	}
 }
 

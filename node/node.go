@@ -41,6 +41,7 @@ type Node struct {
 	advertised struct{ cluster, gossip string }
 
 	largeApplies chan struct{} // see [replica.Config.LargeApplies]
+	permits      *replica.Permits
 	largeAppends chan struct{} // see [replica.Config.LargeAppends]
 
 	replicas atomic.Pointer[[]*replica.Replica] // indexed by partition; nil for partitions without a local replica
@@ -121,6 +122,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), lastSeen: map[entity.NodeID]time.Time{}, converged: map[entity.Partition]uint64{}}
 	n.counters = newCounters(cfg.Metrics)
 	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, cfg.LargeSlots)
+	n.permits = replica.NewPermits(cfg.LargeSlots)
 	n.replicas.Store(&[]*replica.Replica{})
 	n.leaving.Store(&[]entity.Partition{})
 	n.loads.Store(&Loads{})

@@ -335,7 +335,7 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 // entry have done at least this much work, cmd is deferred to a later entry.
 func sliceOf(cmd *command.Command) work.Units {
 	if cmd.Throttled {
-		return command.ThrottledWork(cmd.Budget) / 2
+		return command.ThrottledSlice(cmd.Budget)
 	}
 	return command.Slice(cmd.Budget)
 }
@@ -415,8 +415,13 @@ func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempoten
 // outcome has Throttled set so that it can be retried later.
 func (m *Machine) applyCommand(cmd *command.Command) (txn.Result, error) {
 	tx := m.tx
-	if cmd.Throttled && cmd.Kind().Throttleable() {
+	switch {
+	case !cmd.Throttled:
+	case cmd.Kind().Throttleable():
 		tx.Meter.Ceiling, tx.Slice = command.ThrottledWork(cmd.Budget), sliceOf(cmd)
+	case tx.Protocol >= 12 && !txn.IsIrreversible(cmd.Op):
+		// The slice stays unchanged, because a task step that stopped early would be rejected.
+		tx.Meter.Ceiling = command.ThrottledWork(cmd.Budget)
 	}
 	res, err := m.execute(cmd.Op)
 	if err := tx.Ledger.Err(); err != nil {

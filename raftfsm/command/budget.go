@@ -34,9 +34,12 @@ func Slice(budget work.Units) work.Units { return budget / 5 }
 // ThrottledWork returns the part of a budget that a throttled command may use.
 func ThrottledWork(budget work.Units) work.Units { return budget / 10 }
 
-// MayThrottle reports whether [Throttle] can affect an encoded command. It returns true if the
-// command has a work budget and either an idempotency key, validation results, or an operation that
-// is [Kind.Throttleable].
+// ThrottledSlice is like [Slice] for a throttled command.
+func ThrottledSlice(budget work.Units) work.Units { return ThrottledWork(budget) / 2 }
+
+// MayThrottle reports whether an encoded command may be throttled because of its client's recent
+// work. It returns true if the command has a work budget and either an idempotency key, validation
+// results, or an operation that is [Kind.Throttleable].
 func MayThrottle(data []byte) bool {
 	c := codec{Codec: record.Reader(data)}
 	var cmd Command
@@ -44,13 +47,16 @@ func MayThrottle(data []byte) bool {
 	return cmd.Budget != 0 && (kind.Throttleable() || kind == KindIdempotent || kind == KindValidated || kind == KindHooked)
 }
 
-// Throttle returns a copy of an encoded command in which [Command.Throttled] is set. [MayThrottle]
-// must be true for the command.
+// Throttle returns a copy of an encoded command in which [Command.Throttled] is set. It returns a
+// command without a work budget unchanged.
 //
 // A throttled command has a lower work limit, so a bulk command processes fewer items. If the limit
 // is too low for an atomic command or for the first item of a bulk command, the command has no
 // effect and sets [Outcome.Throttled]. Throttling never causes a rejection.
 func Throttle(data []byte) []byte {
+	if Kind(data[0]) != KindMetered {
+		return data
+	}
 	data = slices.Clone(data)
 	data[1] |= 1
 	return data

@@ -351,8 +351,8 @@ func (k Kind) MayLead() bool { return k.MayBeEffect() && k != KindTogether }
 // kind k. The state machine rejects all other kinds for such callers.
 func (k Kind) AllowedForUsers() bool { return k.spec().role&byUsers != 0 }
 
-// Throttleable reports whether [Command.Throttled] limits commands of kind k, which is the case for
-// all kinds that application users can cause.
+// Throttleable reports whether application users can cause commands of kind k. Before protocol 12,
+// [Command.Throttled] limits only these kinds.
 func (k Kind) Throttleable() bool {
 	return k.AllowedForUsers() || k == KindCommit || k == KindQueueCalls
 }

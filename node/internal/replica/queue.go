@@ -42,7 +42,10 @@ type Proposal struct {
 	// whether the command's cost is unknown, because its client has sent no recent commands to base
 	// an estimate on
 	unknown   bool
-	throttled bool
+	throttled bool // whether the client is throttled
+	tentative bool // whether the command is throttled only because its entry has no permit
+	// minimum is a lower bound for the work of the command, which an earlier attempt has revealed.
+	minimum work.Units
 }
 
 type result struct {
@@ -63,7 +66,6 @@ type queue struct {
 	maxBytes   int64
 	entryCount int
 	scheduler  *scheduler
-	requeued   chan struct{} // signaled when proposals that were deferred are returned to the scheduler
 	inFlight   chan struct{}
 	newest     atomic.Pointer[inFlightEntry]
 	// respondEarly reports whether callers may receive the outcomes of the log entry at the given
@@ -87,8 +89,7 @@ func newQueue(cfg *Config, respondEarly func(index uint64) bool, delayLimit func
 		waiting:      make(chan *Proposal, cfg.QueueCommands),
 		maxBytes:     int64(cfg.QueueBytes),
 		entryCount:   cfg.EntryCommands,
-		scheduler:    newScheduler(cfg.EntryCommands, cfg.EntryBytes, cfg.Organization),
-		requeued:     make(chan struct{}, 1),
+		scheduler:    newScheduler(cfg.EntryCommands, cfg.EntryBytes, cfg.Organization, cfg.Permits),
 		inFlight:     make(chan struct{}, maxEntriesInFlight),
 		stop:         make(chan struct{}),
 		stopped:      make(chan struct{}),
@@ -220,7 +221,7 @@ func (q *queue) awaitProposal(delay time.Duration) bool {
 	select {
 	case p := <-waiting:
 		q.scheduler.add(p)
-	case <-q.requeued:
+	case <-q.scheduler.ready:
 	case <-eligible:
 	case <-q.stop:
 		return false
@@ -261,7 +262,7 @@ func (q *queue) send(batch []*Proposal) {
 	now, size := time.Now(), 0
 	for i, p := range batch {
 		encoded[i], size = p.data, size+len(p.data)
-		if p.throttled {
+		if p.throttled || p.tentative {
 			encoded[i] = command.Throttle(p.data)
 		}
 		q.metrics.queueWait.Observe(now.Sub(p.enqueuedAt))
@@ -338,7 +339,10 @@ func (q *queue) complete(f *inFlightEntry, outcomes []command.Outcome, err error
 		err = fault.New(fault.Uncaught, "state machine returned %d results for %d commands", len(outcomes), len(f.batch))
 	}
 	now := time.Now()
-	open := err == nil && q.scheduler.finish(f.batch, outcomes, f.sent, now)
+	if err != nil {
+		outcomes = nil
+	}
+	open := q.scheduler.finish(f.batch, outcomes, f.sent, now)
 	for i, p := range f.batch {
 		switch {
 		case err != nil:
@@ -350,10 +354,7 @@ func (q *queue) complete(f *inFlightEntry, outcomes []command.Outcome, err error
 		case !open:
 			q.respond(p, result{err: Stopping()})
 		default:
-			select {
-			case q.requeued <- struct{}{}:
-			default:
-			}
+			q.scheduler.wake()
 		}
 	}
 }

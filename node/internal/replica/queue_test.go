@@ -83,7 +83,7 @@ func (r *fakeRaft) last() []byte {
 }
 
 func testQueue(r *fakeRaft, change func(*Config)) *queue {
-	cfg := Config{QueueCommands: 8192, QueueBytes: 64 << 20, EntryCommands: 256, EntryBytes: 1 << 20, Metrics: NewMetrics(nil)}
+	cfg := Config{QueueCommands: 8192, QueueBytes: 64 << 20, EntryCommands: 256, EntryBytes: 1 << 20, Metrics: NewMetrics(nil), Permits: NewPermits(1)}
 	if change != nil {
 		change(&cfg)
 	}

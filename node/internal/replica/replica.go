@@ -9,7 +9,8 @@
 // A replica calls other nodes through the [Peers] interface. Package node discovers those nodes and
 // decides which replicas run locally.
 //
-// No lock is held during Raft, disk or network calls, or while another lock is acquired.
+// No lock is held during Raft, disk or network calls. Only a scheduler acquires another lock, that
+// of [Permits], while it holds its own.
 package replica
 
 import (
@@ -61,6 +62,8 @@ type Config struct {
 	Metrics   *Metrics
 	// LargeApplies is the node's semaphore for [raftfsm.Config.AdmitLarge]. It must not be nil.
 	LargeApplies chan struct{}
+	// Permits is shared by the node's replicas. It must not be nil.
+	Permits *Permits
 	// LargeAppends is the node's semaphore for large writes to the log. It must not be nil. It is
 	// separate so that Raft's main loop never waits for another partition's state machine.
 	LargeAppends chan struct{}

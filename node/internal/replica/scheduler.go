@@ -59,6 +59,8 @@ const (
 //   - If the CPUs are overloaded, a command that uses its whole budget blocks the partition for
 //     several times longer than usual. The commands of heavy applications and users are then
 //     throttled while other clients are active; see [command.Throttle].
+//   - Only an entry that has one of the node's [Permits] may contain large commands. The commands of
+//     other entries are throttled, and one that turns out to be large waits for a permit.
 //
 // The estimates affect only the order. The state machine enforces the limits and defers commands if
 // an estimate was too low. A scheduler is safe for concurrent use.
@@ -66,11 +68,14 @@ type scheduler struct {
 	maxCommands, maxBytes int // limits per log entry
 	// organization returns the owner of an application, or the zero ID. It may be nil.
 	organization func(entity.AppID) entity.ID
+	permits      *Permits
+	// ready is signaled when pending proposals may have become eligible.
+	ready chan struct{}
 
 	mu        sync.Mutex
 	pending   []*Proposal // proposals waiting to be sent; those from the same client are in order of arrival
 	closed    bool
-	orgs      map[entity.ID]usage // counts only expensive commands
+	permitted bool // whether the latest entry has a permit
 	apps      map[entity.AppID]usage
 	origins   map[command.Origin]usage
 	decayedAt time.Time
@@ -128,10 +133,18 @@ func halve[K comparable](m map[K]usage, n int) {
 	}
 }
 
-func newScheduler(maxCommands, maxBytes int, organization func(entity.AppID) entity.ID) *scheduler {
+func newScheduler(maxCommands, maxBytes int, organization func(entity.AppID) entity.ID, permits *Permits) *scheduler {
 	return &scheduler{
-		maxCommands: maxCommands, maxBytes: maxBytes, organization: organization,
-		orgs: make(map[entity.ID]usage), apps: make(map[entity.AppID]usage), origins: make(map[command.Origin]usage),
+		maxCommands: maxCommands, maxBytes: maxBytes, organization: organization, permits: permits, ready: make(chan struct{}, 1),
+		apps: make(map[entity.AppID]usage), origins: make(map[command.Origin]usage),
+	}
+}
+
+// wake signals s.ready without blocking.
+func (s *scheduler) wake() {
+	select {
+	case s.ready <- struct{}{}:
+	default:
 	}
 }
 
@@ -165,22 +178,31 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.decay(now)
-	var anyCheap, anyExpensive bool
+	orgs := s.permits.organizations(now)
+	var anyCheap, anyExpensive, anyLarge bool
+	var leastWork work.Units // least expensive work of a tenant that has a large command
 	s.pending = slices.DeleteFunc(s.pending, func(p *Proposal) bool {
 		p.throttled = now.Before(s.congestedUntil) && s.crowdsOutOthers(p.origin, now) && command.MayThrottle(p.data)
 		if p.abandoned.Load() || p.throttled && len(p.data) > maxThrottledBytes {
 			dropped = append(dropped, p)
 			return true
 		}
-		u := s.origins[p.origin]
-		p.appWork, p.originWork = max(s.apps[p.origin.App].total, lightUsage), max(u.total, lightUsage)
-		if p.tenantWork = p.appWork; len(s.orgs) > 0 {
-			p.tenantWork = max(p.appWork, s.orgs[s.ownerOf(p.origin.App)].total)
+		u, app := s.origins[p.origin], s.apps[p.origin.App]
+		orgWork := app.expensive
+		if len(orgs) > 0 {
+			orgWork = max(orgWork, orgs[s.ownerOf(p.origin.App)].total)
 		}
-		p.estimate, p.unknown = max(u.estimate, work.Of(len(p.data), workPerByte)), u.estimate == 0
-		if p.estimate >= expensiveWork {
+		p.appWork, p.originWork = max(app.total, lightUsage), max(u.total, lightUsage)
+		p.tenantWork = max(p.appWork, orgWork)
+		p.estimate, p.unknown = max(u.estimate, p.minimum, work.Of(len(p.data), workPerByte)), u.estimate == 0
+		switch {
+		case p.needsPermit():
+			if !anyLarge || orgWork < leastWork {
+				anyLarge, leastWork = true, orgWork
+			}
+		case p.estimate >= expensiveWork:
 			anyExpensive = true
-		} else {
+		default:
 			anyCheap = true
 			s.cheap.record(p.origin, now)
 			s.cheapApps.record(command.Origin{App: p.origin.App}, now)
@@ -188,13 +210,23 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 		return false
 	})
 	cooldown := s.expensive.at.Sub(now)
-	if !anyCheap && cooldown > 0 && s.cheap.otherThan(s.expensive.origin, now) {
+	if len(s.pending) == 0 || !anyCheap && cooldown > 0 && s.cheap.otherThan(s.expensive.origin, now) {
+		s.permits.release(s, now)
+		if len(s.pending) == 0 {
+			return nil, dropped, 0
+		}
 		return nil, dropped, cooldown
+	}
+	expensiveTurn := cooldown <= 0 || !anyCheap
+	permitted, retry := s.permits.acquire(s, anyLarge && expensiveTurn, leastWork, now)
+	if !permitted && !anyCheap && !anyExpensive {
+		return nil, dropped, retry
 	}
 	slices.SortStableFunc(s.pending, func(a, b *Proposal) int {
 		return cmp.Or(cmp.Compare(a.tenantWork, b.tenantWork), cmp.Compare(a.appWork, b.appWork), cmp.Compare(a.originWork, b.originWork))
 	})
-	entry = s.take(anyExpensive && (cooldown <= 0 || !anyCheap))
+	s.permitted = permitted
+	entry = s.take(expensiveTurn && (anyExpensive || anyLarge && permitted))
 	// Move commands whose cost cannot be estimated to the end of the entry. If such a command turns
 	// out to be expensive, the state machine defers all commands after it, so it should precede as
 	// few as possible.
@@ -210,20 +242,30 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 	return entry, dropped, 0
 }
 
+// needsPermit reports whether the command is expected to be large, and is not already limited by
+// throttling. Commands of the system partition need no permit, because there is only one such
+// partition.
+func (p *Proposal) needsPermit() bool {
+	return p.estimate > work.Large && !p.throttled && p.origin.App >= entity.FirstApp
+}
+
 // take removes and returns as many pending proposals of one class, cheap or expensive, as fit in an
 // entry.
 func (s *scheduler) take(expensive bool) (entry []*Proposal) {
 	var size, members int
 	var estimate work.Units
-	full := false
+	full, slice := false, command.Slice(command.DefaultBudget)
+	if !s.permitted {
+		slice = command.ThrottledSlice(command.DefaultBudget)
+	}
 	s.pending = slices.DeleteFunc(s.pending, func(p *Proposal) bool {
-		if full || (p.estimate >= expensiveWork) != expensive {
+		if full || (p.estimate >= expensiveWork) != expensive || !s.permitted && p.needsPermit() {
 			return false
 		}
 		size, members, estimate = size+len(p.data), members+p.members, estimate+p.estimate
-		full = len(entry) > 0 && (len(entry) == s.maxCommands || size > s.maxBytes || members > command.MaxMembers ||
-			estimate > command.Slice(command.DefaultBudget))
+		full = len(entry) > 0 && (len(entry) == s.maxCommands || size > s.maxBytes || members > command.MaxMembers || estimate > slice)
 		if !full {
+			p.tentative = !s.permitted && !p.throttled && p.origin.App >= entity.FirstApp
 			entry = append(entry, p)
 		}
 		return !full
@@ -246,21 +288,30 @@ func (s *scheduler) decay(now time.Time) {
 		return
 	}
 	s.decayedAt = now
-	halve(s.orgs, int(halvings))
 	halve(s.apps, int(halvings))
 	halve(s.origins, int(halvings))
 }
 
-// finish records the work used by an applied entry and makes its deferred proposals pending again.
-// The two time arguments are the time at which the entry was proposed and the current time. If the
+// finish records the work used by an entry and makes its deferred proposals pending again. It marks
+// the outcomes of commands that need a permit as deferred. If the entry failed, outcomes is nil. The
+// two time arguments are the time at which the entry was proposed and the current time. If the
 // scheduler is closed, finish returns false, and the caller must respond to the deferred proposals.
 func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.permitted {
+		defer s.permits.release(s, now)
+	}
+	if outcomes == nil {
+		return false
+	}
 	var deferred []*Proposal
 	var total work.Units
 	for i, p := range entry {
 		used := outcomes[i].Work
+		if p.tentative && outcomes[i].Throttled {
+			p.minimum, outcomes[i].Deferred = command.ThrottledWork(command.DefaultBudget), true
+		}
 		if outcomes[i].Deferred {
 			deferred = append(deferred, p)
 		}
@@ -284,7 +335,7 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 			continue
 		}
 		if org := s.ownerOf(p.origin.App); !org.IsZero() {
-			s.orgs[org] = s.orgs[org].add(used)
+			s.permits.record(org, used)
 		}
 	}
 	if now.Sub(sent) > 2*time.Duration(total)+replicationTime {
@@ -302,5 +353,6 @@ func (s *scheduler) close() []*Proposal {
 	defer s.mu.Unlock()
 	pending := s.pending
 	s.pending, s.closed = nil, true
+	s.permits.release(s, time.Now())
 	return pending
 }

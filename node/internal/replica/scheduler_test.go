@@ -20,7 +20,7 @@ type simulation struct {
 }
 
 func newSimulation() *simulation {
-	return &simulation{scheduler: newScheduler(256, 1<<20, nil), now: time.Unix(1e9, 0), work: map[*Proposal]work.Units{}, done: map[*Proposal]time.Time{}}
+	return &simulation{scheduler: newScheduler(256, 1<<20, nil, NewPermits(1)), now: time.Unix(1e9, 0), work: map[*Proposal]work.Units{}, done: map[*Proposal]time.Time{}}
 }
 
 func (s *simulation) propose(origin command.Origin, cost work.Units) *Proposal {
@@ -215,5 +215,92 @@ func TestOrganizationCannotRotateApplications(t *testing.T) {
 	// than a third one.
 	if wait := s.wait(s.propose(command.Origin{App: victim}, work.Microsecond)); wait > time.Duration(lightUsage+3*cost) {
 		t.Errorf("the other organization waited for %s", wait)
+	}
+}
+
+// partitions returns the schedulers of a node that has one permit. Applications 16 and 17 belong to
+// organizations of their own, and all other applications to a third one.
+func partitions(n int) []*scheduler {
+	permits, list := NewPermits(1), make([]*scheduler, n)
+	for i := range list {
+		list[i] = newScheduler(256, 1<<20, func(app entity.AppID) entity.ID { return entity.ID{byte(min(app, 18))} }, permits)
+	}
+	return list
+}
+
+// largeProposal returns a proposal that is known to need a permit.
+func largeProposal(app entity.AppID) *Proposal {
+	return &Proposal{origin: command.Origin{App: app}, minimum: 2 * work.Large}
+}
+
+func TestLargeCommandsWaitBeforeTheyAreProposed(t *testing.T) {
+	list, now := partitions(2), time.Unix(1e9, 0)
+	holder, other := list[0], list[1]
+	holder.add(largeProposal(18))
+	held, _, _ := holder.next(now)
+	if len(held) != 1 || held[0].tentative {
+		t.Fatal("the first large command did not get the permit")
+	}
+
+	// The cost of the first command of a client is unknown, so it is tried with a low limit.
+	surprise := &Proposal{origin: command.Origin{App: 19}}
+	other.add(surprise)
+	entry, _, _ := other.next(now)
+	outcomes := []command.Outcome{{Throttled: true}}
+	if other.finish(entry, outcomes, now, now); !surprise.tentative || !outcomes[0].Deferred {
+		t.Fatal("a command without a permit was not throttled and queued again")
+	}
+	if entry, _, delay := other.next(now); len(entry) != 0 || delay <= 0 {
+		t.Fatalf("got %d commands and the delay %v; want the large command to wait", len(entry), delay)
+	}
+
+	cheap := &Proposal{origin: command.Origin{App: 16}}
+	other.add(cheap)
+	if entry, _, _ = other.next(now); !slices.Equal(entry, []*Proposal{cheap}) {
+		t.Fatal("the waiting command blocks a cheap one")
+	}
+	other.finish(entry, make([]command.Outcome, 1), now, now)
+
+	holder.finish(held, nil, now, now) // An entry that fails also returns its permit.
+	if len(other.ready) != 1 {
+		t.Error("the waiting partition was not woken")
+	}
+	if entry, _, _ = other.next(now); !slices.Equal(entry, []*Proposal{surprise}) || surprise.tentative {
+		t.Error("the large command was not proposed with its whole budget")
+	}
+}
+
+func TestPermitGoesToTheLightestOrganization(t *testing.T) {
+	list, now := partitions(9), time.Unix(1e9, 0)
+	var held []*Proposal
+	for i, s := range list[:8] {
+		s.add(largeProposal(entity.AppID(18 + i)))
+		if entry, _, _ := s.next(now); i == 0 {
+			held = entry
+		}
+	}
+	list[0].finish(held, []command.Outcome{{Work: command.DefaultBudget}}, now, now)
+	for _, s := range list[1:8] { // The other partitions now see the work of the organization.
+		if entry, _, _ := s.next(now); len(entry) > 0 {
+			list[0], held = s, entry
+		}
+	}
+	list[8].add(largeProposal(16))
+	list[8].next(now)
+	list[0].finish(held, []command.Outcome{{Work: command.DefaultBudget}}, now, now)
+	if entry, _, _ := list[8].next(now); len(entry) != 1 {
+		t.Error("an idle organization waits behind one that has large commands in every partition")
+	}
+}
+
+func TestPermitOfAStalledPartitionExpires(t *testing.T) {
+	list, now := partitions(2), time.Unix(1e9, 0)
+	for i, s := range list {
+		s.add(largeProposal(entity.AppID(16 + i)))
+	}
+	list[0].next(now)
+	_, _, delay := list[1].next(now)
+	if entry, _, _ := list[1].next(now.Add(delay)); delay != permitLease || len(entry) != 1 {
+		t.Errorf("got %d commands after %v; want 1 after %v", len(entry), delay, permitLease)
 	}
 }
