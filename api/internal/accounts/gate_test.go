@@ -124,13 +124,13 @@ func TestPINGuessesPerYear(t *testing.T) {
 	var p pinState
 	start := time.Unix(1_700_000_000, 0)
 	for minute := range time.Duration(365 * 24 * 60) {
-		p.attempt("known", true, false, start.Add(minute*time.Minute))
+		p.attempt("known", "known", true, false, start.Add(minute*time.Minute))
 	}
 	guesses := p.Known.Failures
 	if guesses > 750 {
 		t.Errorf("%d guesses were compared, want at most 750", guesses)
 	}
-	if !p.attempt("known", true, true, time.UnixMilli(p.Known.LockedUntil)) || p.Known.Failures != guesses-2 {
+	if !p.attempt("known", "known", true, true, time.UnixMilli(p.Known.LockedUntil)) || p.Known.Failures != guesses-2 {
 		t.Errorf("after the lockout, a right PIN left %d of %d failures", p.Known.Failures, guesses)
 	}
 }

@@ -20,7 +20,8 @@ import (
 )
 
 // MailLimits sets the number of emails per hour that one node accepts. A client that has been idle
-// for an hour may send that many in a burst. Zero disables a limit.
+// for an hour may send that many in a burst. Zero disables a limit. A
+// [fairshare.Site] counts as one IP address.
 type MailLimits struct {
 	// PerClient is the number of emails per hour that one IP address may trigger with administrator
 	// or client credentials. Requests from guests and application users at that address are counted
@@ -294,7 +295,7 @@ func (l *mailLimiter) overflows(now time.Time, c mailCharge) bool {
 // and the time to wait. The superuser is exempt.
 func (o *Outbox) charge(m *Mail) (exceeded *mailCharge, wait time.Duration) {
 	c := o.Call
-	from := mailSender{client: fairshare.Address(c.Req.Address()), admin: c.isAdmin(), recovery: c.Recovery, organization: c.Workflow()}
+	from := mailSender{client: fairshare.Site(c.Req.Address()), admin: c.isAdmin(), recovery: c.Recovery, organization: c.Workflow()}
 	if c.Req.App != nil {
 		from.app = c.Req.App.ID
 	}
@@ -334,7 +335,7 @@ func (c *Call) limitError(exceeded *mailCharge, wait time.Duration) error {
 func (c *Call) isUrgent(to Recipient) bool {
 	// Notices to proven addresses have no limit per client, so a flood of them must yield.
 	if perHour := c.Accounts.Config.MailLimits.PerClient; to.proven && !to.noticeOf.IsZero() && perHour > 0 {
-		b := bucket{scope: scopeClient, class: classSecurity, client: fairshare.Address(c.Req.Address()), proven: true}
+		b := bucket{scope: scopeClient, class: classSecurity, client: fairshare.Site(c.Req.Address()), proven: true}
 		return !c.Accounts.mailLimiter.overflows(time.Now(), mailCharge{b, perHour, 1})
 	}
 	// Emails to the admin users of all organizations share one queue, in which invitations must not

@@ -127,7 +127,7 @@ const (
 type pinState struct {
 	Set       int64      `json:"set"`       // time at which the PIN was set, in Unix milliseconds
 	Addresses []string   `json:"addresses"` // hashes of the IP addresses that sent a right PIN
-	Guessers  []string   `json:"guessers"`  // hash of the IP address of each recent failure in First
+	Guessers  []string   `json:"guessers"`  // hash of the site of each recent failure in First
 	Known     pinCounter `json:"known"`     // attempts from addresses that have signed in before
 	First     pinCounter `json:"first"`     // first attempts of any other address
 	Others    pinCounter `json:"others"`
@@ -138,16 +138,16 @@ type pinCounter struct {
 	LockedUntil int64 `json:"locked"` // in Unix milliseconds
 }
 
-// attempt counts a guess from the IP address with the hash from, and reports whether it is
-// accepted. It does not modify the slices of p in place.
+// attempt counts a guess, and reports whether it is accepted. from and site are the hashes of the
+// client's IP address and of its site. attempt does not modify the slices of p in place.
 //
 // First and Others divide the guesses that one counter would allow: First gets the odd ones, and
-// Others the even ones. A single address can therefore lock only Others, and the total rate is that
+// Others the even ones. A single site can therefore lock only Others, and the total rate is that
 // of one counter. A right PIN cancels only two failures, because each sign-in of the owner would
 // otherwise allow another series of guesses.
-func (p *pinState) attempt(from string, known, right bool, now time.Time) bool {
+func (p *pinState) attempt(from, site string, known, right bool, now time.Time) bool {
 	counter, lockout := &p.Known, lockoutAfter
-	otherGuessers := slices.DeleteFunc(slices.Clone(p.Guessers), func(hash string) bool { return hash == from })
+	otherGuessers := slices.DeleteFunc(slices.Clone(p.Guessers), func(hash string) bool { return hash == site })
 	switch {
 	case known:
 	case len(p.Guessers)-len(otherGuessers) < firstPinGuesses:
@@ -166,7 +166,7 @@ func (p *pinState) attempt(from string, known, right bool, now time.Time) bool {
 	default:
 		countFailure(&counter.Failures, &counter.LockedUntil, lockout, now)
 		if counter == &p.First {
-			p.Guessers = prepend(from, p.Guessers, maxPinGuessers)
+			p.Guessers = prepend(site, p.Guessers, maxPinGuessers)
 		}
 	}
 	return right
@@ -182,7 +182,10 @@ func prepend(item string, list []string, limit int) []string {
 // response nor a rejected command reveals the account or the PIN.
 func (s *Accounts) verifyPin(ctx context.Context, app entity.AppID, who string, a *directory.Account, pin string) (ok bool, err error) {
 	ip := auth.AddressOf(ctx).Unmap()
-	from := saltedHash(a.ID, netip.PrefixFrom(ip, min(ip.BitLen(), 64)).Masked().String())[:16]
+	hashPrefix := func(bits int) string {
+		return saltedHash(a.ID, netip.PrefixFrom(ip, min(ip.BitLen(), bits)).Masked().String())[:16]
+	}
+	from, site := hashPrefix(64), hashPrefix(48) // Stored forms of fairshare.Address and fairshare.Site.
 	err = records.Retry(func() error {
 		record, err := pinRecords.Get(records.Latest(ctx, s.Cluster), app, a.ID.String())
 		stored, set, pinErr := s.Pin(Latest(ctx), app, a.ID)
@@ -198,7 +201,7 @@ func (s *Accounts) verifyPin(ctx context.Context, app entity.AppID, who string, 
 			s.Passwords.PINs.Trust(ctx, app, who)
 		}
 		ok, err = s.Passwords.PINs.Try(ctx, app, who, func() (bool, error) {
-			right := state.attempt(from, known, stored != "" && auth.SecretsEqual(stored, pin), time.Now())
+			right := state.attempt(from, site, known, stored != "" && auth.SecretsEqual(stored, pin), time.Now())
 			change, err := PutOwned(record, a, state)
 			if err == nil {
 				change.CheckOnly = stored == "" || reflect.DeepEqual(state, record.Value)

@@ -107,13 +107,13 @@ func TestPINGuessRate(t *testing.T) {
 			}
 			if minute < 60 || now.UnixMilli() >= min(state.First.LockedUntil, state.Others.LockedUntil) {
 				for i := range 5 * tc.clients {
-					state.attempt(strconv.Itoa(i%tc.clients), false, false, now)
+					state.attempt(strconv.Itoa(i), strconv.Itoa(i%tc.clients), false, false, now)
 				}
 			}
 			if guesses := state.First.Failures + state.Others.Failures; guesses > single.Failures {
 				t.Fatalf("%d clients: %d guesses after %d minutes, want at most %d", tc.clients, guesses, minute, single.Failures)
 			}
-			if probe := state; !probe.attempt("owner", false, true, now) {
+			if probe := state; !probe.attempt("owner", "owner", false, true, now) {
 				locked++
 			}
 		}

@@ -76,9 +76,10 @@ func bcryptInput(password string) []byte {
 
 // slot waits for a hashing slot and returns a function that releases it. IP addresses are served in
 // round-robin order, and each may use at most half of the slots. It returns an Overloaded error if
-// the address's share of the queue is full or ctx is canceled.
+// the address's share of the queue is full or ctx is canceled. A [fairshare.Site] counts as one
+// address.
 func (p *Checker) slot(ctx context.Context) (func(), error) {
-	client := fairshare.Address(auth.AddressOf(ctx))
+	client := fairshare.Site(auth.AddressOf(ctx))
 	slots := 1
 	if p.overloaded != nil && p.overloaded() {
 		// Under overload, take two slots per hash. This halves the concurrency and leaves CPU time

@@ -122,9 +122,10 @@ func TestAddressIsLimitedToHalfOfTheSlots(t *testing.T) {
 			t.Fatal(err)
 		}
 		// Each IP address may take half of the slots. The first two addresses take all of them, so
-		// the third gets none.
-		for i, want := range []int{2, 2, 0} {
-			address := netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)})
+		// the third gets none. An IPv6 /48 counts as one address.
+		addresses := []string{"2001:db8:0:1::1", "2001:db8:0:2::1", "192.0.2.1", "192.0.2.2"}
+		for i, want := range []int{2, 0, 2, 0} {
+			address := netip.MustParseAddr(addresses[i])
 			ctx := context.WithValue(t.Context(), auth.AddressKey{}, address)
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			got := 0

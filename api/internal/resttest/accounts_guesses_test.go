@@ -2,6 +2,7 @@ package resttest_test
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 
@@ -135,4 +136,35 @@ func TestOneClientCannotLockPIN(t *testing.T) {
 	}
 	w.Rejected(grant, try(1, "1234"))
 	w.OK(try(2, "1234"))
+}
+
+// fromSubnet sends c from the n-th /64 of one IPv6 site.
+func fromSubnet(n int, c call) call {
+	c.Header = map[string]string{"X-Forwarded-For": fmt.Sprintf("2001:db8:0:%x::1", n)}
+	return c
+}
+
+func TestOneSiteCannotLockPIN(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t, trustLoopbackProxy)
+	w.OK(call{Method: "POST", Path: shopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: object{"pin": "1234"}})
+	w.OK(fromSubnet(0, signInPin("lee", "1234")))
+	for i := range 8 {
+		w.Rejected(grant, fromSubnet(1+i, signInPin("lee", "0000")))
+	}
+	w.Rejected(grant, fromSubnet(100, signInPin("lee", "1234")))
+	w.OK(fromSubnet(0, signInPin("lee", "1234")))
+	w.OK(fromClient(1, signInPin("lee", "1234")))
+}
+
+func TestMailLimitCountsASiteAsOneClient(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t, trustLoopbackProxy, func(c *server.Config) { c.Accounts.MailLimits.PerClient = 4 })
+	setShopProperties(w.world, object{"registration_requires_email_confirmation": true})
+	signUp := func(name string) call {
+		return call{Method: "POST", Path: shopUsers, Body: object{"username": name, "email": name + "@example.org"}}
+	}
+	w.OK(fromSubnet(1, signUp("ann")))
+	w.Rejected("429 too_many_requests", fromSubnet(2, signUp("bob")))
+	w.OK(fromClient(1, signUp("bob")))
 }

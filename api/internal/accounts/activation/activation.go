@@ -1,6 +1,7 @@
 package activation
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/account"
@@ -242,7 +244,7 @@ func SendUnauthenticatedEmail(c *accounts.Call, purpose string, id entity.ID, se
 	}
 	// The throttle also counts requests that send nothing, so clients must not share it. The mail
 	// limits bound the total for the recipient.
-	err := c.Accounts.MailThrottle.Count(c.Req.Context(), c.AppNumber(), c.Req.Address().String()+" "+purpose+" "+who)
+	err := c.Accounts.MailThrottle.Count(c.Req.Context(), c.AppNumber(), fmt.Sprint(fairshare.Site(c.Req.Address()), " ", purpose, " ", who))
 	if c.Recovery = true; err == nil && known {
 		if err = send(); err != nil && !c.HidesRejection() {
 			return err

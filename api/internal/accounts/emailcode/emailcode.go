@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/activation"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/account"
@@ -120,7 +121,7 @@ func Send(c *accounts.Call, address string, to accounts.Destination) (string, er
 	c.Recovery = true
 	// The throttle's key includes the client, so that one client cannot throttle another. The mail
 	// limits bound the total for the recipient.
-	throttled := c.Accounts.MailThrottle.Count(ctx, c.AppNumber(), fmt.Sprint("code ", auth.AddressOf(ctx), " ", accounts.MailboxOf(address)))
+	throttled := c.Accounts.MailThrottle.Count(ctx, c.AppNumber(), fmt.Sprint("code ", fairshare.Site(auth.AddressOf(ctx)), " ", accounts.MailboxOf(address)))
 	if a != nil && throttled != nil {
 		activation.LogUnsent(c, a.ID, throttled)
 	} else if a != nil {

@@ -1,5 +1,8 @@
 // Package throttle rate-limits accounts and IP addresses after too many wrong passwords or
 // unauthenticated email requests. Each node keeps its own bounded set of counters in memory.
+//
+// All addresses of a [fairshare.Site] count as one address, because one subscriber can control them.
+// Only the trust that follows a sign-in is limited to a [fairshare.Address].
 package throttle
 
 import (
@@ -33,6 +36,7 @@ type counterKey struct {
 	account account
 	from    fairshare.Client
 	first   bool // whether this is the account's counter for the first attempts of other addresses
+	prefix  bool // whether from is an IPv6 site, which has the same value as its first /64
 }
 
 // Each IP address has firstAttempts attempts per account and firstAttemptsWindow that other
@@ -57,9 +61,14 @@ type Throttle struct {
 	mu                  struct {
 		sync.Mutex
 		failures map[counterKey]failures
-		trusted  map[counterKey]bool
+		trusted  map[counterKey]trust
 		first    map[counterKey]windowCount // first attempts, by account and IP address
 	}
+}
+
+// trust describes an IP address that has signed in to an account.
+type trust struct {
+	site fairshare.Client
 }
 
 type failures struct {
@@ -84,7 +93,7 @@ const resetAfter = 15 * time.Minute
 func New(after, addressAfter int, maxDelay time.Duration, max int) *Throttle {
 	t := &Throttle{after: after, addressAfter: addressAfter, maxDelay: maxDelay, max: max}
 	t.mu.failures = make(map[counterKey]failures)
-	t.mu.trusted = make(map[counterKey]bool)
+	t.mu.trusted = make(map[counterKey]trust)
 	t.mu.first = make(map[counterKey]windowCount)
 	return t
 }
@@ -95,6 +104,11 @@ type attempt struct {
 	keys    []counterKey
 	after   []int // failure threshold for each element of keys
 	from    fairshare.Client
+	site    fairshare.Client
+}
+
+func newAttempt(a account, from netip.Addr) attempt {
+	return attempt{account: a, from: fairshare.Address(from), site: fairshare.Site(from)}
 }
 
 // start registers an attempt, or returns a TooManyRequests error if the account or IP address is
@@ -104,18 +118,19 @@ type attempt struct {
 // guesses in parallel before the first failure is counted. A counter that has reached its threshold
 // allows only one attempt at a time.
 func (t *Throttle) start(a account, from netip.Addr, now time.Time) (attempt, error) {
-	at := attempt{account: a, from: fairshare.Address(from)}
+	at := newAttempt(a, from)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	at.keys, at.after = []counterKey{{account: a}}, []int{t.after}
 	if at.from != (fairshare.Client{}) {
-		pair := counterKey{account: a, from: at.from}
-		if t.mu.trusted[pair] {
-			at.keys[0] = pair
+		pair, address := counterKey{account: a, from: at.site}, counterKey{from: at.site, prefix: from.Unmap().Is6()}
+		if _, trusted := t.mu.trusted[counterKey{account: a, from: at.from}]; trusted {
+			// Failures elsewhere in the site must not throttle a trusted address.
+			at.keys[0], address = pair, counterKey{from: at.from}
 		} else {
 			at.keys[0].first = t.firstAttemptsOf(pair, now).count < firstAttempts
 		}
-		at.keys, at.after = append(at.keys, counterKey{from: at.from}), append(at.after, t.addressAfter)
+		at.keys, at.after = append(at.keys, address), append(at.after, t.addressAfter)
 	}
 	err := t.admit(&at, now)
 	if err == nil {
@@ -137,7 +152,7 @@ func (t *Throttle) countFirstAttempt(at *attempt, n int, now time.Time) {
 	if len(at.keys) == 0 || !at.keys[0].first {
 		return
 	}
-	pair := counterKey{account: at.account, from: at.from}
+	pair := counterKey{account: at.account, from: at.site}
 	w := t.firstAttemptsOf(pair, now)
 	delete(t.mu.first, pair)
 	if w.count += n; w.count > 0 {
@@ -217,23 +232,23 @@ func (t *Throttle) finish(at *attempt, o outcome, now time.Time) {
 	}
 	if o == succeeded && at.from != (fairshare.Client{}) {
 		pair := counterKey{account: at.account, from: at.from}
-		if !t.mu.trusted[pair] && len(t.mu.trusted) >= t.max {
-			t.evictTrusted(at.from)
+		if _, trusted := t.mu.trusted[pair]; !trusted && len(t.mu.trusted) >= t.max {
+			t.evictTrusted(at.site)
 		}
-		t.mu.trusted[pair] = true
+		t.mu.trusted[pair] = trust{site: at.site}
 	}
 }
 
-// evictTrusted makes room for a pair with the given IP address. An address that has many pairs
+// evictTrusted makes room for a pair with an address of the given site. A site that has many pairs
 // displaces its own, and the superuser's are displaced last, because it has no password reset.
-func (t *Throttle) evictTrusted(from fairshare.Client) {
+func (t *Throttle) evictTrusted(site fairshare.Client) {
 	const pairsPerAddress = 64
 	victim, own, superuser := counterKey{}, 0, accountOf(entity.Management, entity.SuperuserID.String())
-	for pair := range t.mu.trusted {
+	for pair, known := range t.mu.trusted {
 		if victim == (counterKey{}) || pair.account != superuser {
 			victim = pair
 		}
-		if pair.from == from && pair.account != superuser {
+		if known.site == site && pair.account != superuser {
 			if own++; own == pairsPerAddress {
 				break
 			}
@@ -279,14 +294,16 @@ func (t *Throttle) Try(ctx context.Context, app entity.AppID, who string, compar
 // Trust treats the client's IP address as if it had signed in to an account. The client must have
 // shown by other means that it owns the account.
 func (t *Throttle) Trust(ctx context.Context, app entity.AppID, who string) {
-	t.finish(&attempt{account: accountOf(app, who), from: fairshare.Address(auth.AddressOf(ctx))}, succeeded, time.Now())
+	at := newAttempt(accountOf(app, who), auth.AddressOf(ctx))
+	t.finish(&at, succeeded, time.Now())
 }
 
 // Trusts reports whether the client's IP address has signed in to an account.
 func (t *Throttle) Trusts(ctx context.Context, app entity.AppID, who string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.mu.trusted[counterKey{account: accountOf(app, who), from: fairshare.Address(auth.AddressOf(ctx))}]
+	_, trusted := t.mu.trusted[counterKey{account: accountOf(app, who), from: fairshare.Address(auth.AddressOf(ctx))}]
+	return trusted
 }
 
 // Count counts a request toward the limits of an account and of the client's IP address, in the

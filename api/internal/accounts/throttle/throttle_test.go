@@ -123,12 +123,12 @@ func TestThrottleOfAddresses(t *testing.T) {
 	if err := x.try(owner, "203.0.113.9", succeeded); err != nil {
 		t.Errorf("owner at another address after the attack: %v", err)
 	}
-	// All addresses in an IPv6 /64 prefix share one counter.
+	// All addresses in an IPv6 /48 prefix share one counter.
 	various := func(i int) account { return accountOf(16, fmt.Sprint("user", i)) }
-	if n := through(1000, various, func(i int) string { return fmt.Sprintf("2001:db8::%x", i+1) }); n != 20 {
+	if n := through(1000, various, subnet); n != 20 {
 		t.Errorf("%d of 1000 accounts were tried from one network, want 20", n)
 	}
-	if err := x.try(various(1), "2001:db8:0:1::1", failed); err != nil {
+	if err := x.try(various(1), "2001:db8:1::1", failed); err != nil {
 		t.Errorf("from another network: %v", err)
 	}
 	if err := x.try(owner, "2001:db8::77", succeeded); !fault.Is(err, fault.TooManyRequests) {
@@ -186,6 +186,13 @@ func TestCountersDoNotRetainNames(t *testing.T) {
 }
 
 func TestOneAddressCannotDisplaceOthers(t *testing.T) {
+	testDisplacement(t, func(int) string { return "192.0.2.8" })
+}
+
+func TestOneSiteCannotDisplaceOthers(t *testing.T) { testDisplacement(t, subnet) }
+
+func testDisplacement(t *testing.T, attacker func(i int) string) {
+	t.Helper()
 	x := &testThrottle{New(5, 20, time.Minute, 100), t, time.Unix(1_700_000_000, 0)}
 	signIn := func(a account, from string) {
 		if err := x.try(a, from, succeeded); err != nil {
@@ -195,7 +202,7 @@ func TestOneAddressCannotDisplaceOthers(t *testing.T) {
 	owner := accountOf(16, "lee")
 	signIn(owner, "192.0.2.7")
 	for i := range 2000 {
-		signIn(accountOf(17, fmt.Sprint(i)), "192.0.2.8")
+		signIn(accountOf(17, fmt.Sprint(i)), attacker(i))
 	}
 	for pair := range x.mu.trusted {
 		if pair.account == owner {
@@ -203,4 +210,39 @@ func TestOneAddressCannotDisplaceOthers(t *testing.T) {
 		}
 	}
 	t.Error("the owner's address was evicted")
+}
+
+// subnet returns an address in the i-th /64 of one IPv6 site.
+func subnet(i int) string { return fmt.Sprintf("2001:db8:0:%x::1", i) }
+
+func TestOneSiteCannotLockOutOtherAddresses(t *testing.T) {
+	x := &testThrottle{New(10, 100, time.Minute, 10_000), t, time.Unix(1_700_000_000, 0)}
+	owner := accountOf(16, "lee")
+	if err := x.try(owner, subnet(0), succeeded); err != nil {
+		t.Fatal(err)
+	}
+	for i := 1; i < 200; i++ {
+		_ = x.try(owner, subnet(i), failed)
+		_ = x.try(accountOf(16, fmt.Sprint(i)), subnet(i), failed)
+	}
+	for from, want := range map[string]bool{"2001:db8:1::1": true, subnet(0): true, subnet(500): false} {
+		if err := x.try(owner, from, succeeded); (err == nil) != want {
+			t.Errorf("owner at %s: error %v, want success: %v", from, err, want)
+		}
+	}
+}
+
+func TestTrustedAddressesOfASiteShareTheirGuesses(t *testing.T) {
+	x := &testThrottle{New(10, 100, time.Minute, 10_000), t, time.Unix(1_700_000_000, 0)}
+	guesses := 0
+	for _, o := range []outcome{succeeded, failed} {
+		for i := range 50 {
+			if x.try(accountOf(16, "lee"), subnet(i), o) == nil && o == failed {
+				guesses++
+			}
+		}
+	}
+	if guesses != 10 {
+		t.Errorf("%d guesses were compared, want 10", guesses)
+	}
 }

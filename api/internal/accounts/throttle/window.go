@@ -41,7 +41,7 @@ func NewWindow(limit int, span time.Duration, max int) *Window {
 func (w *Window) Check(ctx context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if s := w.mu.counts[fairshare.Address(auth.AddressOf(ctx))]; s.count >= w.limit && time.Since(s.start) < w.span {
+	if s := w.mu.counts[fairshare.Site(auth.AddressOf(ctx))]; s.count >= w.limit && time.Since(s.start) < w.span {
 		return fault.New(fault.TooManyRequests, "too many requests; try again later")
 	}
 	return nil
@@ -50,7 +50,7 @@ func (w *Window) Check(ctx context.Context) error {
 // Count records one event for the client's IP address. Internal requests have no address and are
 // not counted.
 func (w *Window) Count(ctx context.Context) {
-	from, now := fairshare.Address(auth.AddressOf(ctx)), time.Now()
+	from, now := fairshare.Site(auth.AddressOf(ctx)), time.Now()
 	if from == (fairshare.Client{}) {
 		return
 	}

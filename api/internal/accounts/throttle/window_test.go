@@ -53,3 +53,14 @@ func TestWindow(t *testing.T) {
 		}
 	})
 }
+
+func TestWindowCountsASiteAsOneAddress(t *testing.T) {
+	from := func(i int) context.Context {
+		return context.WithValue(t.Context(), auth.AddressKey{}, netip.MustParseAddr(subnet(i)))
+	}
+	w := NewWindow(1, time.Hour, 10)
+	w.Count(from(1))
+	if w.Check(from(2)) == nil {
+		t.Error("another /64 of the site was not blocked")
+	}
+}
