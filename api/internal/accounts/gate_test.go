@@ -134,3 +134,38 @@ func TestPINGuessesPerYear(t *testing.T) {
 		t.Errorf("after the lockout, a right PIN left %d of %d failures", p.Known.Failures, guesses)
 	}
 }
+
+func TestPINFailuresDecay(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	for days, want := range map[time.Duration]int{0: 701, 1: 15, 10: 6, 15: 1, 400: 1} {
+		p := pinState{Known: pinCounter{Failures: 700, LockedUntil: now.UnixMilli()}}
+		p.attempt("known", "known", true, false, now.Add((24*days+23)*time.Hour))
+		if p.Known.Failures != want {
+			t.Errorf("a failure after %d days left a count of %d, want %d", days, p.Known.Failures, want)
+		}
+	}
+}
+
+func TestWaitingForDecayYieldsNoMoreGuesses(t *testing.T) {
+	// guesses returns the guesses per year of an attacker who pauses after each burst.
+	guesses := func(burst int, pause time.Duration) (n int) {
+		var p pinState
+		start := time.Unix(1_700_000_000, 0)
+		for now := start; now.Sub(start) < 365*24*time.Hour; {
+			p.attempt("site", "site", false, false, now)
+			now = time.UnixMilli(max(now.UnixMilli(), p.Others.LockedUntil))
+			if n++; n%burst == 0 {
+				now = now.Add(pause)
+			}
+		}
+		return n
+	}
+	limit := guesses(1, 0)
+	for burst := 1; burst < 20; burst++ {
+		for periods := range time.Duration(20) {
+			if n := guesses(burst, periods*pinDecay); n > limit {
+				t.Errorf("bursts of %d with pauses of %v: %d guesses, want at most %d", burst, periods*pinDecay, n, limit)
+			}
+		}
+	}
+}

@@ -3,9 +3,11 @@ package accounts
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/netip"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -88,6 +90,9 @@ func (s *Accounts) VerifySecret(ctx context.Context, app entity.AppID, who strin
 	if ok && err == nil && legacyhash.Is(string(found.Password.Value)) {
 		err = s.upgradeHash(ctx, a, secret)
 	}
+	if ok && err == nil {
+		s.Passwords.Trust(ctx, app, who, a.Password.Value) // verifyPin trusts the address until the password changes.
+	}
 	return a, ok, err
 }
 
@@ -121,12 +126,19 @@ const (
 	maxPinAddresses = 8  // maximum length of pinState.Addresses
 	maxPinGuessers  = 32 // maximum length of pinState.Guessers
 	firstPinGuesses = 2  // wrong PINs of one IP address that count in pinState.First; too few to lock it
+
+	// pinDecay is the time without a failure or a lockout after which a pinCounter forgets one
+	// failure. It equals the longest lockout, so waiting for it yields no more guesses than guessing.
+	pinDecay = 2 * maxLockout
+	// maxPinFailures is the count from which decay starts. Every counter has reached its longest
+	// lockout at this count.
+	maxPinFailures = 15
 )
 
 // pinState is the value of the sign-in record that limits guesses of a user's PIN.
 type pinState struct {
 	Set       int64      `json:"set"`       // time at which the PIN was set, in Unix milliseconds
-	Addresses []string   `json:"addresses"` // hashes of the IP addresses that sent a right PIN
+	Addresses []string   `json:"addresses"` // hashes of the IP addresses that sent this PIN
 	Guessers  []string   `json:"guessers"`  // hash of the site of each recent failure in First
 	Known     pinCounter `json:"known"`     // attempts from addresses that have signed in before
 	First     pinCounter `json:"first"`     // first attempts of any other address
@@ -136,6 +148,16 @@ type pinState struct {
 type pinCounter struct {
 	Failures    int   `json:"failures"`
 	LockedUntil int64 `json:"locked"` // in Unix milliseconds
+	Last        int64 `json:"last"`   // time of the last failure, in Unix milliseconds
+}
+
+// fail applies the decay since the previous failure, and counts another one.
+func (c *pinCounter) fail(lockout func(int) time.Duration, now time.Time) {
+	if periods := int(now.Sub(time.UnixMilli(max(c.Last, c.LockedUntil))) / pinDecay); periods > 0 {
+		c.Failures = max(0, min(c.Failures, maxPinFailures)-periods)
+	}
+	c.Last = now.UnixMilli()
+	countFailure(&c.Failures, &c.LockedUntil, lockout, now)
 }
 
 // attempt counts a guess, and reports whether it is accepted. from and site are the hashes of the
@@ -164,7 +186,7 @@ func (p *pinState) attempt(from, site string, known, right bool, now time.Time) 
 			p.Addresses = prepend(from, p.Addresses, maxPinAddresses)
 		}
 	default:
-		countFailure(&counter.Failures, &counter.LockedUntil, lockout, now)
+		counter.fail(lockout, now)
 		if counter == &p.First {
 			p.Guessers = prepend(site, p.Guessers, maxPinGuessers)
 		}
@@ -193,14 +215,15 @@ func (s *Accounts) verifyPin(ctx context.Context, app entity.AppID, who string, 
 			return err
 		}
 		state := record.Value
-		if state.Set != set {
-			state = pinState{Set: set, Addresses: state.Addresses}
+		if state.Set != set { // The known addresses may belong to a previous holder of the account.
+			state = pinState{Set: set}
 		}
-		known := slices.Contains(state.Addresses, from) || s.Passwords.Trusts(ctx, app, who)
+		known := slices.Contains(state.Addresses, from) || s.Passwords.Trusts(ctx, app, who, a.Password.Value)
+		key := fmt.Sprint(set, " ", strings.TrimSpace(who)) // The throttle also starts again with each PIN.
 		if known {
-			s.Passwords.PINs.Trust(ctx, app, who)
+			s.Passwords.PINs.Trust(ctx, app, key, nil)
 		}
-		ok, err = s.Passwords.PINs.Try(ctx, app, who, func() (bool, error) {
+		ok, err = s.Passwords.PINs.Try(ctx, app, key, func() (bool, error) {
 			right := state.attempt(from, site, known, stored != "" && auth.SecretsEqual(stored, pin), time.Now())
 			change, err := PutOwned(record, a, state)
 			if err == nil {

@@ -168,3 +168,24 @@ func TestMailLimitCountsASiteAsOneClient(t *testing.T) {
 	w.Rejected("429 too_many_requests", fromSubnet(2, signUp("bob")))
 	w.OK(fromClient(1, signUp("bob")))
 }
+
+func TestRecoveryEndsTrustForPINs(t *testing.T) {
+	t.Parallel()
+	for name, signIn := range map[string]call{"PIN": signInPin("lee", "1234"), "password": passwordGrant(shopToken, "lee", "pw4lee", "")} {
+		t.Run(name, func(t *testing.T) {
+			w := newProviderWorld(t, trustLoopbackProxy)
+			setPIN := func(pin string) {
+				w.OK(call{Method: "POST", Path: shopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: object{"pin": pin}})
+			}
+			setPIN("1234")
+			w.OK(fromClient(1, signIn))
+			w.OK(followLink(reset(w.world, shopUsers, "lee", resetEmail, "lee@example.org"), chosenPassword("pw4owner")))
+			setPIN("5678")
+			w.OK(fromClient(2, signInPin("lee", "5678")))
+			for range 6 {
+				w.Rejected(grant, fromClient(1, signInPin("lee", "0000")))
+			}
+			w.OK(fromClient(2, signInPin("lee", "5678")))
+		})
+	}
+}

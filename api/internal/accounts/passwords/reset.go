@@ -253,7 +253,7 @@ func resetPassword(c *accounts.Call, a *directory.Account, token, password, repe
 	}
 	if err == nil {
 		c.AuditUser(a)
-		c.Accounts.Passwords.Trust(c.Req.Context(), a.App, a.ID.String())
+		c.Accounts.Passwords.Trust(c.Req.Context(), a.App, a.ID.String(), nil)
 	}
 	return true, err
 }

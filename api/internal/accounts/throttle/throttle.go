@@ -6,6 +6,7 @@
 package throttle
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"net/netip"
@@ -68,7 +69,8 @@ type Throttle struct {
 
 // trust describes an IP address that has signed in to an account.
 type trust struct {
-	site fairshare.Client
+	site       fairshare.Client
+	credential [sha256.Size]byte // hash of the argument of [Throttle.Trust], or zero
 }
 
 type failures struct {
@@ -105,6 +107,8 @@ type attempt struct {
 	after   []int // failure threshold for each element of keys
 	from    fairshare.Client
 	site    fairshare.Client
+
+	credential [sha256.Size]byte // see trust
 }
 
 func newAttempt(a account, from netip.Addr) attempt {
@@ -232,10 +236,11 @@ func (t *Throttle) finish(at *attempt, o outcome, now time.Time) {
 	}
 	if o == succeeded && at.from != (fairshare.Client{}) {
 		pair := counterKey{account: at.account, from: at.from}
-		if _, trusted := t.mu.trusted[pair]; !trusted && len(t.mu.trusted) >= t.max {
+		known, trusted := t.mu.trusted[pair]
+		if !trusted && len(t.mu.trusted) >= t.max {
 			t.evictTrusted(at.site)
 		}
-		t.mu.trusted[pair] = trust{site: at.site}
+		t.mu.trusted[pair] = trust{at.site, cmp.Or(at.credential, known.credential)}
 	}
 }
 
@@ -292,18 +297,23 @@ func (t *Throttle) Try(ctx context.Context, app entity.AppID, who string, compar
 }
 
 // Trust treats the client's IP address as if it had signed in to an account. The client must have
-// shown by other means that it owns the account.
-func (t *Throttle) Trust(ctx context.Context, app entity.AppID, who string) {
+// shown by other means that it owns the account. credential is the stored form of the secret that
+// the client has presented, or nil.
+func (t *Throttle) Trust(ctx context.Context, app entity.AppID, who string, credential []byte) {
 	at := newAttempt(accountOf(app, who), auth.AddressOf(ctx))
+	if len(credential) > 0 {
+		at.credential = sha256.Sum256(credential)
+	}
 	t.finish(&at, succeeded, time.Now())
 }
 
-// Trusts reports whether the client's IP address has signed in to an account.
-func (t *Throttle) Trusts(ctx context.Context, app entity.AppID, who string) bool {
+// Trusts reports whether credential is the last one that [Throttle.Trust] has recorded for an
+// account and the client's IP address.
+func (t *Throttle) Trusts(ctx context.Context, app entity.AppID, who string, credential []byte) bool {
+	pair, sum := counterKey{account: accountOf(app, who), from: fairshare.Address(auth.AddressOf(ctx))}, sha256.Sum256(credential)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	_, trusted := t.mu.trusted[counterKey{account: accountOf(app, who), from: fairshare.Address(auth.AddressOf(ctx))}]
-	return trusted
+	return t.mu.trusted[pair].credential == sum
 }
 
 // Count counts a request toward the limits of an account and of the client's IP address, in the
