@@ -67,6 +67,7 @@ const (
 	scopeClient       = "client"
 	scopeApplication  = "application"
 	scopeOrganization = "organization"
+	scopeInvalid      = "invalid" // not a rate limit: the email cannot be built
 )
 
 // bucket identifies a counter. Fields that the limit does not depend on are zero.
@@ -237,10 +238,10 @@ func newMailLimiter(capacity int, reg prometheus.Registerer) *mailLimiter {
 	l := &mailLimiter{
 		seed: maphash.MakeSeed(), capacity: capacity,
 		accepted: metrics.Counter(reg, "trellis_mail_accepted_total", "Emails that were within the hourly limits, even if the request failed afterward."),
-		rejected: metrics.CounterVec(reg, "trellis_mail_rejected_total", "Emails not sent because an hourly limit was exceeded, by the scope of the limit.", "limit"),
+		rejected: metrics.CounterVec(reg, "trellis_mail_rejected_total", "Emails not sent because an hourly limit was exceeded, by the scope of the limit, or because they were invalid.", "limit"),
 	}
 	l.mu.buckets = fairshare.Buckets[uint64]{}
-	for _, scope := range []string{scopeRecipient, scopeClient, scopeApplication, scopeOrganization} {
+	for _, scope := range []string{scopeRecipient, scopeClient, scopeApplication, scopeOrganization, scopeInvalid} {
 		l.rejected.WithLabelValues(scope) // Initialize the counter so that it is exported before the first rejection.
 	}
 	return l

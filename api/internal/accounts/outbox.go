@@ -22,7 +22,7 @@ import (
 // Outbox collects the commands that send emails about a change, so that they can be committed
 // atomically with that change. The commands create the email tasks and store the tokens of the
 // links in the emails. An email that cannot be built fails the change, unless it is invalid,
-// as with a malformed address. That case is logged.
+// as with a malformed address. That case is logged and counted in a metric.
 type Outbox struct {
 	Call *Call
 	Now  int64 // timestamp of the command, in Unix milliseconds
@@ -130,6 +130,7 @@ func (o *Outbox) send(key string, to []Recipient, variables map[string]string, r
 		to = to[n:]
 		if fault.Is(err, fault.IllegalArgument) { // The email can never be sent.
 			o.Call.Accounts.Log.Warn("failed to create email task; skipping email", "mail", key, "request", o.Call.Req.ID(), "error", err)
+			o.Call.Accounts.mailLimiter.rejected.WithLabelValues(scopeInvalid).Add(float64(n))
 			continue
 		}
 		if err != nil {

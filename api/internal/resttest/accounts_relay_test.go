@@ -75,3 +75,13 @@ func TestMailLimitDoesNotRevealAccounts(t *testing.T) {
 		t.Errorf("the second email was not rejected (error %v)", err)
 	}
 }
+
+func TestInvalidEmailIsCounted(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	w.OK(call{Method: "POST", Path: shopUsers, Token: w.Acme.Owner, Body: object{"username": "bo", "email": "bo@bo@example.org"}})
+	w.OK(call{Method: "POST", Path: shopUsers + "/resetpw", Body: object{"email": "bo"}})
+	if metrics, err := w.Metrics(); err != nil || !strings.Contains(metrics, `trellis_mail_rejected_total{limit="invalid"} 1`) {
+		t.Errorf("the skipped email was not counted (error %v)", err)
+	}
+}
