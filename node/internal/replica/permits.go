@@ -100,8 +100,11 @@ func (p *Permits) grant(now time.Time) {
 	}
 }
 
-// record adds the work of an expensive command to its organization.
+// record adds the work of an expensive command to its organization, unless org is zero.
 func (p *Permits) record(org entity.ID, used work.Units) {
+	if org.IsZero() {
+		return
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.orgs = maps.Clone(p.orgs)

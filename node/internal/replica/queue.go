@@ -41,9 +41,10 @@ type Proposal struct {
 	tenantWork, appWork, originWork, estimate work.Units
 	// whether the command's cost is unknown, because its client has sent no recent commands to base
 	// an estimate on
-	unknown   bool
-	throttled bool // whether the client is throttled
-	tentative bool // whether the command is throttled only because its entry has no permit
+	unknown     bool
+	needsPermit bool // whether the command is expected to be large; see [Permits]
+	throttled   bool // whether the client is throttled
+	tentative   bool // whether the command is throttled only because its entry has no permit
 	// minimum is a lower bound for the work of the command, which an earlier attempt has revealed.
 	minimum work.Units
 }

@@ -38,6 +38,9 @@ const (
 	// heavyUsage is the throttling threshold. While the partition is congested, an application or
 	// user is throttled if its recent expensive commands have used at least this much work.
 	heavyUsage = 100 * work.Millisecond
+	// maxPresumedWait is how long a command waits for a permit if it is presumed to be large only
+	// because of its client's earlier commands. It is then tried without one.
+	maxPresumedWait = time.Second
 	// maxThrottledBytes is the maximum size of a command from a throttled client, in bytes. Larger
 	// commands from such a client are dropped instead of being replicated.
 	maxThrottledBytes = 512 << 10
@@ -194,9 +197,13 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 		}
 		p.appWork, p.originWork = max(app.total, lightUsage), max(u.total, lightUsage)
 		p.tenantWork = max(p.appWork, orgWork)
-		p.estimate, p.unknown = max(u.estimate, p.minimum, work.Of(len(p.data), workPerByte)), u.estimate == 0
+		own := max(p.minimum, work.Of(len(p.data), workPerByte))
+		p.estimate, p.unknown = max(u.estimate, own), u.estimate == 0
+		// The system partition needs no permits, because there is only one such partition.
+		p.needsPermit = !p.throttled && p.origin.App >= entity.FirstApp &&
+			(own > work.Large || p.estimate > work.Large && now.Sub(p.enqueuedAt) < maxPresumedWait)
 		switch {
-		case p.needsPermit():
+		case p.needsPermit:
 			if !anyLarge || orgWork < leastWork {
 				anyLarge, leastWork = true, orgWork
 			}
@@ -220,7 +227,7 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 	expensiveTurn := cooldown <= 0 || !anyCheap
 	permitted, retry := s.permits.acquire(s, anyLarge && expensiveTurn, leastWork, now)
 	if !permitted && !anyCheap && !anyExpensive {
-		return nil, dropped, retry
+		return nil, dropped, min(retry, maxPresumedWait/4)
 	}
 	slices.SortStableFunc(s.pending, func(a, b *Proposal) int {
 		return cmp.Or(cmp.Compare(a.tenantWork, b.tenantWork), cmp.Compare(a.appWork, b.appWork), cmp.Compare(a.originWork, b.originWork))
@@ -242,13 +249,6 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 	return entry, dropped, 0
 }
 
-// needsPermit reports whether the command is expected to be large, and is not already limited by
-// throttling. Commands of the system partition need no permit, because there is only one such
-// partition.
-func (p *Proposal) needsPermit() bool {
-	return p.estimate > work.Large && !p.throttled && p.origin.App >= entity.FirstApp
-}
-
 // take removes and returns as many pending proposals of one class, cheap or expensive, as fit in an
 // entry.
 func (s *scheduler) take(expensive bool) (entry []*Proposal) {
@@ -259,7 +259,7 @@ func (s *scheduler) take(expensive bool) (entry []*Proposal) {
 		slice = command.ThrottledSlice(command.DefaultBudget)
 	}
 	s.pending = slices.DeleteFunc(s.pending, func(p *Proposal) bool {
-		if full || (p.estimate >= expensiveWork) != expensive || !s.permitted && p.needsPermit() {
+		if full || (p.estimate >= expensiveWork) != expensive || !s.permitted && p.needsPermit {
 			return false
 		}
 		size, members, estimate = size+len(p.data), members+p.members, estimate+p.estimate
@@ -321,6 +321,11 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 			factor := max(1, used/command.Slice(command.DefaultBudget))
 			s.expensive = activity{p.origin, now.Add(min(now.Sub(sent)*time.Duration(factor), maxCooldown))}
 		}
+		// A large command excludes others for as long as its entry holds the permit, even if it turns
+		// out to need no work.
+		if held := work.Units(now.Sub(sent)) / work.Units(len(entry)); p.needsPermit && held > used {
+			s.permits.record(s.ownerOf(p.origin.App), held-used)
+		}
 		if used == 0 { // There is no work to record, because the command was deferred or its work is not measured.
 			continue
 		}
@@ -331,11 +336,8 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 			used = command.ThrottledWork(command.DefaultBudget)
 		}
 		s.origins[p.origin], s.apps[p.origin.App] = s.origins[p.origin].add(used), s.apps[p.origin.App].add(used)
-		if used < expensiveWork {
-			continue
-		}
-		if org := s.ownerOf(p.origin.App); !org.IsZero() {
-			s.permits.record(org, used)
+		if used >= expensiveWork {
+			s.permits.record(s.ownerOf(p.origin.App), used)
 		}
 	}
 	if now.Sub(sent) > 2*time.Duration(total)+replicationTime {

@@ -299,8 +299,52 @@ func TestPermitOfAStalledPartitionExpires(t *testing.T) {
 		s.add(largeProposal(entity.AppID(16 + i)))
 	}
 	list[0].next(now)
-	_, _, delay := list[1].next(now)
-	if entry, _, _ := list[1].next(now.Add(delay)); delay != permitLease || len(entry) != 1 {
-		t.Errorf("got %d commands after %v; want 1 after %v", len(entry), delay, permitLease)
+	early, _, delay := list[1].next(now.Add(permitLease - time.Millisecond))
+	if entry, _, _ := list[1].next(now.Add(permitLease)); len(early) != 0 || delay != time.Millisecond || len(entry) != 1 {
+		t.Errorf("got %d commands and the delay %v before the expiry, and %d commands after it", len(early), delay, len(entry))
+	}
+}
+
+// TestHoldingAPermitIsCharged lets one organization send large commands that do no work, such as
+// writes with a wrong precondition, but take long to replicate.
+func TestHoldingAPermitIsCharged(t *testing.T) {
+	list, now := partitions(4), time.Unix(1e9, 0)
+	victim, turns := list[3], 0
+	victim.permits.organizations(now)
+	victim.permits.record(entity.ID{16}, 100*work.Millisecond)
+	for i, s := range list[:3] {
+		for range 20 {
+			s.add(largeProposal(entity.AppID(18 + i)))
+		}
+	}
+	victim.add(largeProposal(16))
+	for ; victim.len() > 0; turns++ {
+		var holder *scheduler
+		var held []*Proposal
+		for _, s := range list {
+			if entry, _, _ := s.next(now); len(entry) > 0 {
+				holder, held = s, entry
+			}
+		}
+		sent := now
+		now = now.Add(50 * time.Millisecond)
+		holder.finish(held, make([]command.Outcome, len(held)), sent, now)
+	}
+	if turns > 5 {
+		t.Errorf("the victim got the permit in turn %d", turns)
+	}
+}
+
+func TestSmallCommandAfterALargeOneDoesNotDependOnAPermit(t *testing.T) {
+	list, now := partitions(2), time.Unix(1e9, 0)
+	s, origin := list[1], command.Origin{App: 16}
+	s.add(largeProposal(origin.App))
+	entry, _, _ := s.next(now)
+	s.finish(entry, []command.Outcome{{Work: command.DefaultBudget}}, now, now)
+	list[0].add(largeProposal(18))
+	list[0].next(now)
+	s.add(&Proposal{origin: origin, enqueuedAt: now})
+	if entry, _, _ := s.next(now.Add(maxPresumedWait)); len(entry) != 1 || !entry[0].tentative {
+		t.Error("the command was not tried without a permit")
 	}
 }
