@@ -121,6 +121,8 @@ type WriteScheduler interface {
 	// function once the command has completed. If Enter returns an error, the command must not be
 	// proposed.
 	Enter(ctx context.Context, app entity.AppID, writes, size int) (leave func(), err error)
+	// Source returns the [command.Command.Source] of the request to which ctx belongs.
+	Source(ctx context.Context) uint32
 }
 
 // DefaultConfig returns the default configuration for the data directory dir. The caller must set

@@ -36,8 +36,35 @@ func TestForwardedWritesDoNotWaitForOtherApplications(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if n := len(f.mu.apps); n > maxIdleForwards || f.mu.apps[slow] == nil {
-			t.Errorf("%d coalescers are kept; the busy one is among them: %t", n, f.mu.apps[slow] != nil)
+		if n := len(f.mu.apps); n > maxIdleForwards || f.mu.apps[forwardKey{app: slow}] == nil {
+			t.Errorf("%d coalescers are kept; the busy one is among them: %t", n, f.mu.apps[forwardKey{app: slow}] != nil)
+		}
+		close(release)
+		f.close()
+	})
+}
+
+func TestRetriedWritesDoNotDelayOtherSources(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		proposal := func(source uint32, shared bool) rpc.Proposal {
+			cmd := command.Command{App: entity.FirstApp, Protocol: 12, Budget: command.DefaultBudget, Source: source, Op: command.RecordNoOp{}}
+			return rpc.Proposal{Data: command.AppendCommand(nil, &cmd), Shared: shared}
+		}
+		release := make(chan struct{})
+		f := &forwarder{call: func(_ context.Context, list []rpc.Proposal) ([]rpc.ProposalResult, error) {
+			if command.OriginOf(list[0].Data).Source == 1 {
+				<-release
+			}
+			return make([]rpc.ProposalResult, len(list)), nil
+		}}
+		for range 2 * proposeCalls {
+			go func() { _, _ = f.forward(t.Context(), nil, proposal(1, false)) }()
+			synctest.Wait()
+		}
+		for _, shared := range []bool{true, false} { // The test deadlocks if a write waits.
+			if _, err := f.forward(t.Context(), nil, proposal(2, shared)); err != nil {
+				t.Fatal(err)
+			}
 		}
 		close(release)
 		f.close()

@@ -49,6 +49,9 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	if cmd.Time == 0 {
 		cmd.Time = time.Now().UnixMilli()
 	}
+	if n.cfg.WriteScheduler != nil {
+		cmd.Source = n.cfg.WriteScheduler.Source(ctx)
+	}
 	data, err := command.Encode(make([]byte, 0, 512), &cmd) // Most commands fit in 512 bytes.
 	if err != nil {
 		n.log.Warn("rejected a command that replicas could not decode", "kind", cmd.Kind(), "app", cmd.App)
@@ -74,13 +77,15 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 // An Overloaded, DiskFull or Stopping error means that the command was not applied. After a
 // NoQuorum or Timeout error, the command may or may not have been applied.
 func (n *Node) propose(ctx context.Context, p entity.Partition, data []byte) (command.Outcome, error) {
-	retries := 0 // number of retries since the last leader change
+	retries := 0                 // number of retries since the last leader change
+	shared := n.Protocol() >= 12 // see [rpc.Proposal.Shared]
 	for attempt := 0; ; attempt++ {
 		if attempt > 0 {
 			n.counters.retried.Inc()
 		}
-		out, changed, err := n.proposeOnce(ctx, p, data, attempt)
+		out, changed, err := n.proposeOnce(ctx, rpc.Proposal{Partition: p, Data: data, Shared: shared}, attempt)
 		if err == nil && out.Throttled {
+			shared = false
 			select {
 			case <-time.After(throttledDelay/2 + rand.N(throttledDelay)):
 				continue
@@ -125,7 +130,8 @@ func isRetryable(err error) bool {
 
 // proposeOnce attempts once to send a command to the probable leader. The returned channel, which
 // may be nil, is closed when the leader changes.
-func (n *Node) proposeOnce(ctx context.Context, p entity.Partition, data []byte, attempt int) (command.Outcome, <-chan struct{}, error) {
+func (n *Node) proposeOnce(ctx context.Context, proposal rpc.Proposal, attempt int) (command.Outcome, <-chan struct{}, error) {
+	p, data := proposal.Partition, proposal.Data
 	r := n.hosted(p)
 	if r != nil && r.IsLeader() {
 		if full := n.checkSpace(r, data); full != nil {
@@ -152,7 +158,7 @@ func (n *Node) proposeOnce(ctx context.Context, p entity.Partition, data []byte,
 	if span := trace.SpanFromContext(ctx); span.IsRecording() {
 		span.SetAttributes(attribute.String("trellis.leader", string(to)))
 	}
-	result, err := k.propose.forward(ctx, changed, rpc.Proposal{Partition: p, Data: data})
+	result, err := k.propose.forward(ctx, changed, proposal)
 	switch {
 	case err != nil:
 		n.setLeaderHint(p, "")
@@ -253,7 +259,7 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 			continue
 		}
 		var err error
-		if waits[i], err = r.Enqueue(list[i].Data, accept); err != nil {
+		if waits[i], err = r.Enqueue(list[i].Data, list[i].Shared, accept); err != nil {
 			results[i].Fault = toProposalError(err)
 		}
 	}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"hash/maphash"
 	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -85,6 +86,7 @@ type writeScheduler struct {
 	slots     int // capacity of one Raft log entry, measured in queue slots
 	slotBytes int // size of one queue slot, in bytes; large writes and writes of many entities occupy several slots
 	waiting   int
+	seed      maphash.Seed
 
 	mu     sync.Mutex
 	queues map[entity.AppID]*writeQueue // contains only the queues that are in use
@@ -98,14 +100,25 @@ type writeQueue struct {
 func newWriteScheduler(cfg *node.Config, connections int) *writeScheduler {
 	return &writeScheduler{
 		slots: cfg.EntryCommands, slotBytes: max(1, cfg.EntryBytes/cfg.EntryCommands), waiting: 2 * connections,
-		queues: make(map[entity.AppID]*writeQueue),
+		seed: maphash.MakeSeed(), queues: make(map[entity.AppID]*writeQueue),
 	}
+}
+
+// Source implements node.WriteScheduler. The hash has a random key, so the log does not reveal the
+// client's address.
+func (t *writeScheduler) Source(ctx context.Context) uint32 {
+	address := auth.AddressOf(ctx)
+	if !address.IsValid() {
+		return 0
+	}
+	const sources = 1<<28 - 1 // The value is encoded in at most four bytes.
+	return 1 + uint32(maphash.Comparable(t.seed, fairshare.Site(address))%sources)
 }
 
 // Enter implements node.WriteScheduler.
 func (t *writeScheduler) Enter(ctx context.Context, app entity.AppID, writes, size int) (leave func(), err error) {
 	queue := t.acquire(app)
-	client, slots := fairshare.Address(auth.AddressOf(ctx)), min(max(writes, 1+size/t.slotBytes), t.slots)
+	client, slots := fairshare.Site(auth.AddressOf(ctx)), min(max(writes, 1+size/t.slotBytes), t.slots)
 	if !queue.Enter(ctx, client, slots) {
 		t.release(app, queue)
 		return nil, fault.Wrap(context.Cause(ctx), fault.Overloaded, "too many pending writes; retry later")

@@ -62,9 +62,10 @@ func Throttle(data []byte) []byte {
 	return data
 }
 
-// Origin identifies the application and the user on whose behalf a command was proposed.
+// Origin identifies the application, the network and the user on whose behalf a command was proposed.
 type Origin struct {
-	App entity.AppID
+	App    entity.AppID
+	Source uint32 // see [Command.Source]
 	// User is the ID of the application user. It is zero for guests, administrators and the
 	// server's own commands.
 	User entity.ID
@@ -76,7 +77,7 @@ func OriginOf(data []byte) Origin {
 	c := codec{Codec: record.Reader(data)}
 	var cmd Command
 	c.header(&cmd)
-	return Origin{App: cmd.App, User: cmd.By.User}
+	return Origin{App: cmd.App, Source: cmd.Source, User: cmd.By.User}
 }
 
 // divisible is an operation that may stop before its last item and report the number of unprocessed

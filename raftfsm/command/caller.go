@@ -46,8 +46,9 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 	if c.Byte(&next); Kind(next) == KindMetered {
 		// Throttle sets the first flag at a fixed byte offset, so its position must not change.
 		strict, session := cmd.Strict && versioned, cmd.Session != [32]byte{} && versioned
-		c.Flags(&cmd.Throttled, &versioned, &strict, &session)
-		if c.Check(versioned || !strict && !session); c.Reading() {
+		source := cmd.Source != 0 && versioned
+		c.Flags(&cmd.Throttled, &versioned, &strict, &session, &source)
+		if c.Check(versioned || !strict && !session && !source); c.Reading() {
 			cmd.Strict = strict
 		}
 		if versioned {
@@ -59,6 +60,10 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		if session {
 			c.Fixed(cmd.Session[:])
 			c.Check(cmd.Session != [32]byte{})
+		}
+		if source {
+			c.Uvarint32(&cmd.Source)
+			c.Check(cmd.Source != 0)
 		}
 		c.Byte(&first)
 	} else {

@@ -247,7 +247,7 @@ func samples() []Command {
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
 			Settings: PutSettings{Collection: "devices"}, Changed: ModelGuestBytes, Model: entity.Model{GuestBytes: 300},
 		}}}},
-		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Session: [32]byte{1}, Op: ChangeAccount{
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Session: [32]byte{1}, Source: 1 << 27, Op: ChangeAccount{
 			Rules: Admins(), ID: idOf(1), Policy: account.Policy{Admins: true, Confirm: true, Approve: true, LegacyApproval: true, KeepTokens: true},
 			Event: account.Event{
 				Kind: account.Add, Evidence: account.Mailbox, Revision: account.Revision{2}, Address: "a@b", Access: account.Link,

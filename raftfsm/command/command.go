@@ -45,7 +45,11 @@ type Command struct {
 	Strict bool
 	// Session, if not zero, is the hash of the caller's access token. From protocol 12, the command is
 	// rejected if that token has been revoked since the request was authenticated.
-	Session    [32]byte
+	Session [32]byte
+	// Source, if not zero, identifies the network from which the client sent the request. Leaders use
+	// it to schedule commands fairly; it does not affect the outcome. It is not encoded before
+	// protocol 12.
+	Source     uint32
 	Idempotent *Idempotent // nil unless the request has an idempotency key
 	Validated  *Validated  // nil unless the proposer has run schemas or hooks for Op
 	Op         Op

@@ -58,7 +58,7 @@ func TestOnlyLargeAppendsNeedASlot(t *testing.T) {
 		}
 		before := r.entries.appended.Load()
 		cmd := command.Command{Time: 1, Op: command.TermStart{Node: strings.Repeat("x", largeAppend)}}
-		p, err := r.Enqueue(command.AppendCommand(nil, &cmd), nil)
+		p, err := r.Enqueue(command.AppendCommand(nil, &cmd), false, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -78,7 +78,7 @@ func TestUnacceptedOutcomeIsDropped(t *testing.T) {
 	q := testQueue(r, nil)
 	defer q.close()
 	full := errors.New("full")
-	p, err := q.enqueue(encoded(1), func(command.Outcome) error { return full })
+	p, err := q.enqueue(encoded(1), false, func(command.Outcome) error { return full })
 	if err != nil {
 		t.Fatal(err)
 	}

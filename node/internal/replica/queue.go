@@ -31,6 +31,7 @@ type Proposal struct {
 	members    int    // number of JSON object keys in the command
 	done       chan result
 	accept     func(command.Outcome) error // see [Replica.Enqueue]
+	shared     bool                        // see [Replica.Enqueue]
 	enqueuedAt time.Time
 	origin     command.Origin
 	// abandoned is set when the caller has stopped waiting. An abandoned command is dropped if it
@@ -38,7 +39,7 @@ type Proposal struct {
 	abandoned atomic.Bool
 
 	// The scheduler sets these fields while it selects the commands for an entry.
-	tenantWork, appWork, originWork, estimate work.Units
+	tenantWork, appWork, sourceWork, originWork, estimate work.Units
 	// whether the command's cost is unknown, because its client has sent no recent commands to base
 	// an estimate on
 	unknown     bool
@@ -115,14 +116,17 @@ func (r *Replica) Propose(ctx context.Context, data []byte) (command.Outcome, er
 // Enqueue adds an encoded command to the queue without blocking. Call [Proposal.Wait] to obtain the
 // outcome. Possible error codes are Overloaded and Stopping.
 //
+// If shared is set, other clients depend on a prompt outcome. If the command is expensive and cannot
+// be proposed soon, its outcome is then [command.Outcome.Throttled].
+//
 // If accept is not nil, another goroutine calls it as soon as the outcome is known. An error from
 // accept replaces the outcome.
-func (r *Replica) Enqueue(data []byte, accept func(command.Outcome) error) (*Proposal, error) {
-	return r.queue.enqueue(data, accept)
+func (r *Replica) Enqueue(data []byte, shared bool, accept func(command.Outcome) error) (*Proposal, error) {
+	return r.queue.enqueue(data, shared, accept)
 }
 
 func (q *queue) propose(ctx context.Context, data []byte) (command.Outcome, error) {
-	p, err := q.enqueue(data, nil)
+	p, err := q.enqueue(data, false, nil)
 	if err != nil {
 		return command.Outcome{}, err
 	}
@@ -130,7 +134,7 @@ func (q *queue) propose(ctx context.Context, data []byte) (command.Outcome, erro
 }
 
 // enqueue adds a command to the queue without blocking.
-func (q *queue) enqueue(data []byte, accept func(command.Outcome) error) (*Proposal, error) {
+func (q *queue) enqueue(data []byte, shared bool, accept func(command.Outcome) error) (*Proposal, error) {
 	size := int64(len(data))
 	// Exempt small commands from the byte limit so that large commands cannot starve them. The
 	// limit on the number of queued commands already bounds the total size of the small commands.
@@ -140,7 +144,7 @@ func (q *queue) enqueue(data []byte, accept func(command.Outcome) error) (*Propo
 		q.rejected.Add(1)
 		return nil, fault.New(fault.Overloaded, "too many writes are queued; try again")
 	}
-	p := &Proposal{data: data, accept: accept, members: command.Members(data), origin: command.OriginOf(data), done: make(chan result, 1), enqueuedAt: time.Now()}
+	p := &Proposal{data: data, shared: shared, accept: accept, members: command.Members(data), origin: command.OriginOf(data), done: make(chan result, 1), enqueuedAt: time.Now()}
 	q.outstanding.Add(1)
 	select {
 	case q.waiting <- p:

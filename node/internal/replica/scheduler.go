@@ -41,6 +41,9 @@ const (
 	// maxPresumedWait is how long a command waits for a permit if it is presumed to be large only
 	// because of its client's earlier commands. It is then tried without one.
 	maxPresumedWait = time.Second
+	// maxSharedWait is how long the command of a heavy source may stay pending while other clients
+	// wait for the same call; see [Replica.Enqueue].
+	maxSharedWait = time.Second
 	// maxThrottledBytes is the maximum size of a command from a throttled client, in bytes. Larger
 	// commands from such a client are dropped instead of being replicated.
 	maxThrottledBytes = 512 << 10
@@ -55,8 +58,9 @@ const (
 //     expensive commands wait for this cooldown even when no cheap command is pending. The cooldown
 //     lets followers catch up, which linearizable reads depend on.
 //   - Within each class, commands are ordered by least attained service: first by the recent work
-//     of their application, and then by the recent work of their user. An application is charged
+//     of their application, then of their source, and then of their user. An application is charged
 //     at least the expensive work of its organization, which could otherwise rotate applications.
+//     The source separates guests, and keeps one client from rotating accounts.
 //   - An entry is filled until the estimated work of its commands reaches one slice of the work
 //     budget.
 //   - If the CPUs are overloaded, a command that uses its whole budget blocks the partition for
@@ -80,6 +84,7 @@ type scheduler struct {
 	closed    bool
 	permitted bool // whether the latest entry has a permit
 	apps      map[entity.AppID]usage
+	sources   map[command.Origin]usage // keys have no user
 	origins   map[command.Origin]usage
 	decayedAt time.Time
 	// These fields record which clients and which applications most recently sent a cheap command.
@@ -139,8 +144,13 @@ func halve[K comparable](m map[K]usage, n int) {
 func newScheduler(maxCommands, maxBytes int, organization func(entity.AppID) entity.ID, permits *Permits) *scheduler {
 	return &scheduler{
 		maxCommands: maxCommands, maxBytes: maxBytes, organization: organization, permits: permits, ready: make(chan struct{}, 1),
-		apps: make(map[entity.AppID]usage), origins: make(map[command.Origin]usage),
+		apps: make(map[entity.AppID]usage), sources: make(map[command.Origin]usage), origins: make(map[command.Origin]usage),
 	}
+}
+
+// sourceOf returns the key under which the work of all users of an origin's source is recorded.
+func sourceOf(origin command.Origin) command.Origin {
+	return command.Origin{App: origin.App, Source: origin.Source}
 }
 
 // wake signals s.ready without blocking.
@@ -174,8 +184,8 @@ func (s *scheduler) len() int {
 }
 
 // next removes and returns the proposals for the next log entry. It also returns the proposals that
-// it dropped. A proposal is dropped if its caller has stopped waiting, or if it is a large command
-// from a throttled client. If proposals are pending but none may be sent yet, delay is the time
+// it dropped. A proposal is dropped if its caller has stopped waiting, if it is a large command
+// from a throttled client, or if it has delayed a shared call for too long. If proposals are pending but none may be sent yet, delay is the time
 // until they may be sent.
 func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.Duration) {
 	s.mu.Lock()
@@ -190,12 +200,12 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 			dropped = append(dropped, p)
 			return true
 		}
-		u, app := s.origins[p.origin], s.apps[p.origin.App]
+		u, source, app := s.origins[p.origin], s.sources[sourceOf(p.origin)], s.apps[p.origin.App]
 		orgWork := app.expensive
 		if len(orgs) > 0 {
 			orgWork = max(orgWork, orgs[s.ownerOf(p.origin.App)].total)
 		}
-		p.appWork, p.originWork = max(app.total, lightUsage), max(u.total, lightUsage)
+		p.appWork, p.sourceWork, p.originWork = max(app.total, lightUsage), max(source.total, lightUsage), max(u.total, lightUsage)
 		p.tenantWork = max(p.appWork, orgWork)
 		own := max(p.minimum, work.Of(len(p.data), workPerByte))
 		p.estimate, p.unknown = max(u.estimate, own), u.estimate == 0
@@ -203,6 +213,9 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 		p.needsPermit = !p.throttled && p.origin.App >= entity.FirstApp &&
 			(own > work.Large || p.estimate > work.Large && now.Sub(p.enqueuedAt) < maxPresumedWait)
 		switch {
+		case p.shared && now.Sub(p.enqueuedAt) > maxSharedWait && (p.needsPermit || source.expensive >= heavyUsage):
+			dropped = append(dropped, p)
+			return true
 		case p.needsPermit:
 			if !anyLarge || orgWork < leastWork {
 				anyLarge, leastWork = true, orgWork
@@ -230,7 +243,8 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 		return nil, dropped, min(retry, maxPresumedWait/4)
 	}
 	slices.SortStableFunc(s.pending, func(a, b *Proposal) int {
-		return cmp.Or(cmp.Compare(a.tenantWork, b.tenantWork), cmp.Compare(a.appWork, b.appWork), cmp.Compare(a.originWork, b.originWork))
+		return cmp.Or(cmp.Compare(a.tenantWork, b.tenantWork), cmp.Compare(a.appWork, b.appWork),
+			cmp.Compare(a.sourceWork, b.sourceWork), cmp.Compare(a.originWork, b.originWork))
 	})
 	s.permitted = permitted
 	entry = s.take(expensiveTurn && (anyExpensive || anyLarge && permitted))
@@ -289,6 +303,7 @@ func (s *scheduler) decay(now time.Time) {
 	}
 	s.decayedAt = now
 	halve(s.apps, int(halvings))
+	halve(s.sources, int(halvings))
 	halve(s.origins, int(halvings))
 }
 
@@ -336,6 +351,7 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 			used = command.ThrottledWork(command.DefaultBudget)
 		}
 		s.origins[p.origin], s.apps[p.origin.App] = s.origins[p.origin].add(used), s.apps[p.origin.App].add(used)
+		s.sources[sourceOf(p.origin)] = s.sources[sourceOf(p.origin)].add(used)
 		if used >= expensiveWork {
 			s.permits.record(s.ownerOf(p.origin.App), used)
 		}

@@ -348,3 +348,33 @@ func TestSmallCommandAfterALargeOneDoesNotDependOnAPermit(t *testing.T) {
 		t.Error("the command was not tried without a permit")
 	}
 }
+
+// TestSourcesOfAnApplicationAreSeparate lets one network queue expensive commands, as a guest or
+// with many accounts, while another guest signs in.
+func TestSourcesOfAnApplicationAreSeparate(t *testing.T) {
+	const cost = 250 * work.Millisecond
+	for name, user := range map[string]func(i int) entity.ID{
+		"guest":    func(int) entity.ID { return entity.ID{} },
+		"accounts": func(i int) entity.ID { return entity.ID{1, byte(i)} },
+	} {
+		s := newSimulation()
+		for i := range 100 {
+			s.propose(command.Origin{App: 16, Source: 1, User: user(i)}, cost)
+		}
+		// The source is served until it exceeds lightUsage, and one command can share the entry.
+		if wait := s.wait(s.propose(command.Origin{App: 16, Source: 2}, work.Microsecond)); wait > time.Duration(lightUsage+3*cost) {
+			t.Errorf("%s: the other source waited for %s", name, wait)
+		}
+	}
+}
+
+func TestHeavySourceLeavesASharedCall(t *testing.T) {
+	s, heavy := newSimulation(), command.Origin{App: 16, Source: 1}
+	s.wait(s.propose(heavy, command.DefaultBudget))
+	shared, light := s.propose(heavy, 0), s.propose(command.Origin{App: 16, Source: 2}, 0)
+	s.propose(heavy, 0)
+	shared.shared, light.shared = true, true
+	if _, dropped, _ := s.next(s.now.Add(2 * maxSharedWait)); !slices.Equal(dropped, []*Proposal{shared}) {
+		t.Errorf("%d commands were dropped; want only the shared command of the heavy source", len(dropped))
+	}
+}

@@ -10,6 +10,10 @@ import (
 
 // Proposal is a command that is forwarded to the leader of its partition.
 type Proposal struct {
+	// Shared reports that other clients wait for the same call or for its completion. The leader
+	// then returns a throttled outcome instead of delaying an expensive command for long. The value
+	// must be the same for all proposals of a call, and false before protocol 12.
+	Shared    bool
 	Partition entity.Partition
 	Data      []byte // the command, encoded by command.AppendCommand
 }

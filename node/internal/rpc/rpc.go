@@ -97,20 +97,21 @@ type Services struct {
 
 // These constants are the URL paths of the RPCs.
 const (
-	pathPropose      = "/propose"
-	pathReadIndex    = "/read-index"
-	pathProgress     = "/standings"
-	pathHeartbeat    = "/heartbeats"
-	pathJoin         = "/join"
-	pathBootstrap    = "/adopt"
-	pathHasReplica   = "/placed"
-	pathSyncRegistry = "/freshen"
-	pathDigest       = "/digest"
-	pathApplications = "/applications"
-	pathSpace        = "/space"
-	pathReport       = "/report"
-	pathTasks        = "/tasks"
-	pathAPI          = "/api"
+	pathPropose       = "/propose"
+	pathProposeShared = "/propose/shared"
+	pathReadIndex     = "/read-index"
+	pathProgress      = "/standings"
+	pathHeartbeat     = "/heartbeats"
+	pathJoin          = "/join"
+	pathBootstrap     = "/adopt"
+	pathHasReplica    = "/placed"
+	pathSyncRegistry  = "/freshen"
+	pathDigest        = "/digest"
+	pathApplications  = "/applications"
+	pathSpace         = "/space"
+	pathReport        = "/report"
+	pathTasks         = "/tasks"
+	pathAPI           = "/api"
 )
 
 // callTimeout is the server-side timeout for a call.
@@ -134,6 +135,7 @@ func NewServer(services Services, log *slog.Logger) *Server {
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	r := router.New()
 	r.POST(pathPropose, s.propose)
+	r.POST(pathProposeShared, s.propose)
 	r.POST(pathReadIndex, s.readIndex)
 	r.POST(pathProgress, s.progress)
 	r.POST(pathHeartbeat, s.heartbeat)
@@ -200,6 +202,10 @@ func (s *Server) propose(fh *fasthttp.RequestCtx) {
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, callTimeout)
 	defer cancel()
+	shared := string(fh.Path()) == pathProposeShared
+	for i := range list {
+		list[i].Shared = shared
+	}
 	fh.Response.SetBodyRaw(AppendProposalResults(nil, s.services.Propose(ctx, list)))
 }
 
@@ -346,7 +352,11 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Propose sends proposals to the node and returns the results in the same order.
 func (c *Client) Propose(ctx context.Context, list []Proposal) ([]ProposalResult, error) {
-	body, err := c.call(ctx, pathPropose, AppendProposals(nil, list))
+	path := pathPropose
+	if len(list) > 0 && list[0].Shared {
+		path = pathProposeShared
+	}
+	body, err := c.call(ctx, path, AppendProposals(nil, list))
 	if err != nil {
 		return nil, err
 	}

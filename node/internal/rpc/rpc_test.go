@@ -182,7 +182,7 @@ func TestCalls(t *testing.T) {
 			},
 			HasReplica: func(context.Context, Replica) (bool, error) { return false, errors.New("a secret of the disk") },
 		})
-		v, err := c.Propose(t.Context(), []Proposal{{1, []byte("yes")}, {2, []byte("no")}})
+		v, err := c.Propose(t.Context(), []Proposal{{Partition: 1, Data: []byte("yes")}, {Partition: 2, Data: []byte("no")}})
 		if err != nil || len(v) != 2 || !v[0].Outcome.Created || v[1].Outcome.Created {
 			t.Errorf("propose: %+v %v", v, err)
 		}
