@@ -62,7 +62,8 @@ func Throttle(data []byte) []byte {
 	return data
 }
 
-// Origin identifies the application, the network and the user on whose behalf a command was proposed.
+// Origin identifies the application, the network and the user on whose behalf a command was
+// proposed.
 type Origin struct {
 	App    entity.AppID
 	Source uint32 // see [Command.Source]

@@ -25,13 +25,27 @@ type Permits struct {
 	limit int
 
 	mu      sync.Mutex
-	holders map[*scheduler]time.Time // time at which each permit expires
-	waiters []permitWaiter           // in order of arrival
+	holders map[*scheduler]permit
+	waiters []permitWaiter // in order of arrival
 	// orgs counts the expensive commands of each organization in all partitions. The map is replaced
 	// instead of being modified.
 	orgs      map[entity.ID]usage
 	decayedAt time.Time
 }
+
+type permit struct {
+	state  permitState
+	expiry time.Time
+}
+
+// permitState tells whether and how a scheduler has obtained a permit.
+type permitState int
+
+const (
+	permitDenied  permitState = iota
+	permitFree                // no other partition wanted the permit
+	permitAwaited             // the scheduler has waited for the permit
+)
 
 type permitWaiter struct {
 	scheduler *scheduler
@@ -40,27 +54,27 @@ type permitWaiter struct {
 
 // NewPermits returns a pool of n permits, which must be at least 1.
 func NewPermits(n int) *Permits {
-	return &Permits{limit: n, holders: map[*scheduler]time.Time{}, orgs: map[entity.ID]usage{}}
+	return &Permits{limit: n, holders: map[*scheduler]permit{}, orgs: map[entity.ID]usage{}}
 }
 
 // acquire reports whether s holds a permit for its next entry. If it does not and wait is true, s
 // joins the waiters with the given usage, and is woken when it receives a permit. It must also call
 // acquire again after retry, when a permit may have expired.
-func (p *Permits) acquire(s *scheduler, wait bool, usage work.Units, now time.Time) (held bool, retry time.Duration) {
+func (p *Permits) acquire(s *scheduler, wait bool, usage work.Units, now time.Time) (state permitState, retry time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	retry = permitLease
-	for holder, expiry := range p.holders {
-		if left := expiry.Sub(now); left > 0 {
+	for holder, held := range p.holders {
+		if left := held.expiry.Sub(now); left > 0 {
 			retry = min(retry, left)
 		} else {
 			delete(p.holders, holder)
 		}
 	}
 	p.grant(now)
-	if _, held = p.holders[s]; held || len(p.holders) < p.limit {
-		p.holders[s] = now.Add(permitLease)
-		return true, 0
+	if state = p.holders[s].state; state != permitDenied || len(p.holders) < p.limit {
+		p.holders[s] = permit{permitFree, now.Add(permitLease)}
+		return max(state, permitFree), 0
 	}
 	switch i := p.position(s); {
 	case wait && i < 0:
@@ -70,7 +84,7 @@ func (p *Permits) acquire(s *scheduler, wait bool, usage work.Units, now time.Ti
 	case i >= 0:
 		p.waiters = slices.Delete(p.waiters, i, i+1)
 	}
-	return false, retry
+	return permitDenied, retry
 }
 
 // position returns the index of s among the waiters, or -1.
@@ -95,7 +109,7 @@ func (p *Permits) grant(now time.Time) {
 		next := slices.MinFunc(p.waiters, func(a, b permitWaiter) int { return cmp.Compare(a.usage, b.usage) }).scheduler
 		i := p.position(next)
 		p.waiters = slices.Delete(p.waiters, i, i+1)
-		p.holders[next] = now.Add(permitLease)
+		p.holders[next] = permit{permitAwaited, now.Add(permitLease)}
 		next.wake()
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/work"
 )
@@ -38,10 +39,14 @@ type Proposal struct {
 	// has not been sent yet.
 	abandoned atomic.Bool
 
-	// The scheduler sets these fields while it selects the commands for an entry.
-	tenantWork, appWork, sourceWork, originWork, estimate work.Units
-	// whether the command's cost is unknown, because its client has sent no recent commands to base
-	// an estimate on
+	// The scheduler sets the remaining fields.
+	org      entity.ID     // owner of the command's application, or zero
+	rank     [4]work.Units // recent work of the organization, application, source and user
+	estimate work.Units
+	// suspected is the estimate for the source of a command whose cost is unknown. If it is expensive,
+	// the client may be rotating accounts, and the command belongs to both classes.
+	suspected work.Units
+	// unknown reports that the command's user has sent no recent commands to base an estimate on.
 	unknown     bool
 	needsPermit bool // whether the command is expected to be large; see [Permits]
 	throttled   bool // whether the client is throttled
@@ -116,8 +121,8 @@ func (r *Replica) Propose(ctx context.Context, data []byte) (command.Outcome, er
 // Enqueue adds an encoded command to the queue without blocking. Call [Proposal.Wait] to obtain the
 // outcome. Possible error codes are Overloaded and Stopping.
 //
-// If shared is set, other clients depend on a prompt outcome. If the command is expensive and cannot
-// be proposed soon, its outcome is then [command.Outcome.Throttled].
+// If shared is set, other clients depend on a prompt outcome. If the command is expensive and
+// cannot be proposed soon, its outcome is then [command.Outcome.Throttled].
 //
 // If accept is not nil, another goroutine calls it as soon as the outcome is known. An error from
 // accept replaces the outcome.

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -38,6 +37,11 @@ const (
 	// heavyUsage is the throttling threshold. While the partition is congested, an application or
 	// user is throttled if its recent expensive commands have used at least this much work.
 	heavyUsage = 100 * work.Millisecond
+	// pollInterval is the interval at which commands that wait for a permit are classified again.
+	pollInterval = 50 * time.Millisecond
+	// throttleTime is the longest time for which a source stays throttled. It can then run another
+	// expensive command.
+	throttleTime = 4 * time.Second
 	// maxPresumedWait is how long a command waits for a permit if it is presumed to be large only
 	// because of its client's earlier commands. It is then tried without one.
 	maxPresumedWait = time.Second
@@ -57,20 +61,27 @@ const (
 //     commands have priority for at least as long as that entry took. If other origins are active,
 //     expensive commands wait for this cooldown even when no cheap command is pending. The cooldown
 //     lets followers catch up, which linearizable reads depend on.
-//   - Within each class, commands are ordered by least attained service: first by the recent work
-//     of their application, then of their source, and then of their user. An application is charged
-//     at least the expensive work of its organization, which could otherwise rotate applications.
-//     The source separates guests, and keeps one client from rotating accounts.
-//   - An entry is filled until the estimated work of its commands reaches one slice of the work
-//     budget.
-//   - If the CPUs are overloaded, a command that uses its whole budget blocks the partition for
-//     several times longer than usual. The commands of heavy applications and users are then
-//     throttled while other clients are active; see [command.Throttle].
-//   - Only an entry that has one of the node's [Permits] may contain large commands. The commands of
-//     other entries are throttled, and one that turns out to be large waits for a permit.
+//   - Within each class, commands are ordered by least attained service: by the recent work of
 //
-// The estimates affect only the order. The state machine enforces the limits and defers commands if
-// an estimate was too low. A scheduler is safe for concurrent use.
+// their
+//
+//	  organization, then of their application, of their source, and of their user. Each level keeps
+//	  a client from gaining service by rotating the members of the next.
+//	- An entry is filled until the estimated work of its commands reaches one slice of the work
+//	  budget.
+//	- If the CPUs are overloaded, a command that uses its whole budget blocks the partition for
+//	  several times longer than usual. The commands of heavy applications and users are then
+//	  throttled while other clients are active; see [command.Throttle].
+//	- Only an entry that has one of the node's [Permits] may contain large commands. The commands
+//
+// of
+//
+//	other entries are throttled, and one that turns out to be large waits for a permit.
+//
+// Clients can make every estimate wrong, so progress must not depend on estimates: the first
+// command of each class waits for at most one cooldown and one permit, and is deferred at most
+// once. The state machine enforces the limits and defers commands if an estimate was too low. A
+// scheduler is safe for concurrent use.
 type scheduler struct {
 	maxCommands, maxBytes int // limits per log entry
 	// organization returns the owner of an application, or the zero ID. It may be nil.
@@ -79,20 +90,27 @@ type scheduler struct {
 	// ready is signaled when pending proposals may have become eligible.
 	ready chan struct{}
 
-	mu        sync.Mutex
-	pending   []*Proposal // proposals waiting to be sent; those from the same client are in order of arrival
-	closed    bool
-	permitted bool // whether the latest entry has a permit
-	apps      map[entity.AppID]usage
-	sources   map[command.Origin]usage // keys have no user
-	origins   map[command.Origin]usage
-	decayedAt time.Time
+	mu      sync.Mutex
+	pending []*Proposal // proposals waiting to be sent; those from the same client are in order of arrival
+	closed  bool
+	// unknownDeferred reports that the first command of unknown cost in an entry was deferred. The
+	// next such command then keeps its position, so that other commands cannot starve it.
+	unknownDeferred bool
+	permitted       bool // whether the latest entry has a permit
+	orgs            map[entity.ID]usage
+	apps            map[entity.AppID]usage
+	sources         map[command.Origin]usage // keys have no user
+	origins         map[command.Origin]usage
+	decayedAt       time.Time
 	// These fields record which clients and which applications most recently sent a cheap command.
 	cheap, cheapApps recentActivity
 	congestedUntil   time.Time
 	// expensive records which client sent the last expensive command, and the time until which
 	// further expensive commands are delayed.
 	expensive activity
+	// expensiveDue is the end of the cooldown for which the pending expensive commands wait. It is
+	// zero if none is waiting.
+	expensiveDue time.Time
 }
 
 // usage records the work that recent commands from one client or one application have performed.
@@ -100,6 +118,9 @@ type usage struct {
 	total     work.Units
 	expensive work.Units // the part of total that was used by expensive commands
 	estimate  work.Units // expected work of the next command
+	// completedAt is the time at which the last expensive command ran with its whole budget. It is
+	// set only for sources.
+	completedAt time.Time
 }
 
 type activity struct {
@@ -144,7 +165,7 @@ func halve[K comparable](m map[K]usage, n int) {
 func newScheduler(maxCommands, maxBytes int, organization func(entity.AppID) entity.ID, permits *Permits) *scheduler {
 	return &scheduler{
 		maxCommands: maxCommands, maxBytes: maxBytes, organization: organization, permits: permits, ready: make(chan struct{}, 1),
-		apps: make(map[entity.AppID]usage), sources: make(map[command.Origin]usage), origins: make(map[command.Origin]usage),
+		orgs: make(map[entity.ID]usage), apps: make(map[entity.AppID]usage), sources: make(map[command.Origin]usage), origins: make(map[command.Origin]usage),
 	}
 }
 
@@ -161,16 +182,11 @@ func (s *scheduler) wake() {
 	}
 }
 
-// ownerOf returns the organization of an application, or the zero ID if it is unknown.
-func (s *scheduler) ownerOf(app entity.AppID) entity.ID {
-	if s.organization == nil || app < entity.FirstApp {
-		return entity.ID{}
-	}
-	return s.organization(app)
-}
-
 // add appends p to the pending proposals.
 func (s *scheduler) add(p *Proposal) {
+	if s.organization != nil && p.origin.App >= entity.FirstApp {
+		p.org = s.organization(p.origin.App)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending = append(s.pending, p)
@@ -184,70 +200,45 @@ func (s *scheduler) len() int {
 }
 
 // next removes and returns the proposals for the next log entry. It also returns the proposals that
-// it dropped. A proposal is dropped if its caller has stopped waiting, if it is a large command
-// from a throttled client, or if it has delayed a shared call for too long. If proposals are pending but none may be sent yet, delay is the time
-// until they may be sent.
+// it dropped; see classify. If proposals are pending but none may be sent yet, delay is the time
+// after which next must be called again.
 func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.decay(now)
-	orgs := s.permits.organizations(now)
-	var anyCheap, anyExpensive, anyLarge bool
-	var leastWork work.Units // least expensive work of a tenant that has a large command
-	s.pending = slices.DeleteFunc(s.pending, func(p *Proposal) bool {
-		p.throttled = now.Before(s.congestedUntil) && s.crowdsOutOthers(p.origin, now) && command.MayThrottle(p.data)
-		if p.abandoned.Load() || p.throttled && len(p.data) > maxThrottledBytes {
-			dropped = append(dropped, p)
-			return true
-		}
-		u, source, app := s.origins[p.origin], s.sources[sourceOf(p.origin)], s.apps[p.origin.App]
-		orgWork := app.expensive
-		if len(orgs) > 0 {
-			orgWork = max(orgWork, orgs[s.ownerOf(p.origin.App)].total)
-		}
-		p.appWork, p.sourceWork, p.originWork = max(app.total, lightUsage), max(source.total, lightUsage), max(u.total, lightUsage)
-		p.tenantWork = max(p.appWork, orgWork)
-		own := max(p.minimum, work.Of(len(p.data), workPerByte))
-		p.estimate, p.unknown = max(u.estimate, own), u.estimate == 0
-		// The system partition needs no permits, because there is only one such partition.
-		p.needsPermit = !p.throttled && p.origin.App >= entity.FirstApp &&
-			(own > work.Large || p.estimate > work.Large && now.Sub(p.enqueuedAt) < maxPresumedWait)
-		switch {
-		case p.shared && now.Sub(p.enqueuedAt) > maxSharedWait && (p.needsPermit || source.expensive >= heavyUsage):
-			dropped = append(dropped, p)
-			return true
-		case p.needsPermit:
-			if !anyLarge || orgWork < leastWork {
-				anyLarge, leastWork = true, orgWork
-			}
-		case p.estimate >= expensiveWork:
-			anyExpensive = true
-		default:
-			anyCheap = true
-			s.cheap.record(p.origin, now)
-			s.cheapApps.record(command.Origin{App: p.origin.App}, now)
-		}
-		return false
-	})
-	cooldown := s.expensive.at.Sub(now)
-	if len(s.pending) == 0 || !anyCheap && cooldown > 0 && s.cheap.otherThan(s.expensive.origin, now) {
+	waiting, dropped := s.classify(now)
+	if len(s.pending) == 0 {
+		s.expensiveDue = time.Time{}
 		s.permits.release(s, now)
-		if len(s.pending) == 0 {
-			return nil, dropped, 0
-		}
+		return nil, dropped, 0
+	}
+	// Commands that were wrongly estimated to be cheap renew the cooldown, but they must not keep the
+	// expensive class waiting.
+	if !waiting.expensive && !waiting.large {
+		s.expensiveDue = time.Time{}
+	} else if s.expensiveDue.IsZero() {
+		s.expensiveDue = s.expensive.at
+	}
+	cooldown := s.expensiveDue.Sub(now)
+	permit, retry := s.permits.acquire(s, waiting.large, waiting.leastWork, now)
+	s.permitted = permit != permitDenied
+	due := cooldown <= 0 || permit == permitAwaited && waiting.large || !waiting.cheap && !s.cheap.otherThan(s.expensive.origin, now)
+	expensive := due && (waiting.expensive || waiting.large && s.permitted)
+	switch {
+	case expensive:
+		s.expensiveDue = time.Time{}
+	case waiting.cheap:
+	case s.permitted:
+		s.permits.release(s, now)
 		return nil, dropped, cooldown
+	default:
+		return nil, dropped, min(retry, pollInterval)
 	}
-	expensiveTurn := cooldown <= 0 || !anyCheap
-	permitted, retry := s.permits.acquire(s, anyLarge && expensiveTurn, leastWork, now)
-	if !permitted && !anyCheap && !anyExpensive {
-		return nil, dropped, min(retry, maxPresumedWait/4)
+	slices.SortStableFunc(s.pending, func(a, b *Proposal) int { return slices.Compare(a.rank[:], b.rank[:]) })
+	entry = s.take(expensive)
+	if s.unknownDeferred {
+		return entry, dropped, 0
 	}
-	slices.SortStableFunc(s.pending, func(a, b *Proposal) int {
-		return cmp.Or(cmp.Compare(a.tenantWork, b.tenantWork), cmp.Compare(a.appWork, b.appWork),
-			cmp.Compare(a.sourceWork, b.sourceWork), cmp.Compare(a.originWork, b.originWork))
-	})
-	s.permitted = permitted
-	entry = s.take(expensiveTurn && (anyExpensive || anyLarge && permitted))
 	// Move commands whose cost cannot be estimated to the end of the entry. If such a command turns
 	// out to be expensive, the state machine defers all commands after it, so it should precede as
 	// few as possible.
@@ -263,6 +254,58 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 	return entry, dropped, 0
 }
 
+// pendingClasses records which classes of commands are pending. A large command is one that needs a
+// permit.
+type pendingClasses struct {
+	cheap, expensive, large bool
+	leastWork               work.Units // least expensive work of a tenant that has a large command
+}
+
+// classify ranks the pending proposals and estimates their work. It removes and returns a proposal
+// if its caller has stopped waiting, if it is a large command from a throttled client, or if it has
+// delayed a shared call for too long.
+func (s *scheduler) classify(now time.Time) (waiting pendingClasses, dropped []*Proposal) {
+	nodeWide := s.permits.organizations(now)
+	s.pending = slices.DeleteFunc(s.pending, func(p *Proposal) bool {
+		p.throttled = now.Before(s.congestedUntil) && s.crowdsOutOthers(p.origin, now) && command.MayThrottle(p.data)
+		app, source, user := s.apps[p.origin.App], s.sources[sourceOf(p.origin)], s.origins[p.origin]
+		expensiveWorkOfTenant := max(app.expensive, nodeWide[p.org].total)
+		p.rank = [...]work.Units{max(s.orgs[p.org].total, app.total, expensiveWorkOfTenant), app.total, source.total, user.total}
+		for i := range p.rank {
+			p.rank[i] = max(p.rank[i], lightUsage)
+		}
+		own := max(p.minimum, p.sizeWork())
+		p.estimate, p.unknown = max(user.estimate, own), user.estimate == 0
+		if p.suspected = 0; p.unknown {
+			p.suspected = source.estimate
+		}
+		// The system partition needs no permits, because there is only one such partition.
+		p.needsPermit = !p.throttled && p.origin.App >= entity.FirstApp &&
+			(own > work.Large || user.estimate > work.Large && now.Sub(p.enqueuedAt) < maxPresumedWait)
+		switch {
+		case p.abandoned.Load(), p.throttled && len(p.data) > maxThrottledBytes,
+			p.shared && now.Sub(p.enqueuedAt) > maxSharedWait && (p.needsPermit || source.expensive >= heavyUsage):
+			dropped = append(dropped, p)
+			return true
+		case p.needsPermit:
+			if !waiting.large || expensiveWorkOfTenant < waiting.leastWork {
+				waiting.large, waiting.leastWork = true, expensiveWorkOfTenant
+			}
+		case p.estimate >= expensiveWork:
+			waiting.expensive = true
+		default:
+			waiting.cheap, waiting.expensive = true, waiting.expensive || p.suspected >= expensiveWork
+			s.cheap.record(p.origin, now)
+			s.cheapApps.record(command.Origin{App: p.origin.App}, now)
+		}
+		return false
+	})
+	return waiting, dropped
+}
+
+// sizeWork returns the estimated work of replicating and decoding the command.
+func (p *Proposal) sizeWork() work.Units { return work.Of(len(p.data), workPerByte) }
+
 // take removes and returns as many pending proposals of one class, cheap or expensive, as fit in an
 // entry.
 func (s *scheduler) take(expensive bool) (entry []*Proposal) {
@@ -273,10 +316,11 @@ func (s *scheduler) take(expensive bool) (entry []*Proposal) {
 		slice = command.ThrottledSlice(command.DefaultBudget)
 	}
 	s.pending = slices.DeleteFunc(s.pending, func(p *Proposal) bool {
-		if full || (p.estimate >= expensiveWork) != expensive || !s.permitted && p.needsPermit {
+		inClass := (p.estimate >= expensiveWork) == expensive || expensive && p.suspected >= expensiveWork
+		if full || !inClass || !s.permitted && p.needsPermit {
 			return false
 		}
-		size, members, estimate = size+len(p.data), members+p.members, estimate+p.estimate
+		size, members, estimate = size+len(p.data), members+p.members, estimate+max(p.estimate, p.suspected)
 		full = len(entry) > 0 && (len(entry) == s.maxCommands || size > s.maxBytes || members > command.MaxMembers || estimate > slice)
 		if !full {
 			p.tentative = !s.permitted && !p.throttled && p.origin.App >= entity.FirstApp
@@ -288,8 +332,12 @@ func (s *scheduler) take(expensive bool) (entry []*Proposal) {
 }
 
 // crowdsOutOthers reports whether a client or its application has recently used a large amount of
-// work while other clients are active.
+// work while other clients are active. It is false unless the client's source has completed an
+// expensive command within throttleTime, so that no client can keep another source throttled.
 func (s *scheduler) crowdsOutOthers(origin command.Origin, now time.Time) bool {
+	if now.Sub(s.sources[sourceOf(origin)].completedAt) >= throttleTime {
+		return false
+	}
 	return s.origins[origin].expensive >= heavyUsage && s.cheap.otherThan(origin, now) ||
 		s.apps[origin.App].expensive >= heavyUsage && s.cheapApps.otherThan(command.Origin{App: origin.App}, now)
 }
@@ -302,14 +350,15 @@ func (s *scheduler) decay(now time.Time) {
 		return
 	}
 	s.decayedAt = now
+	halve(s.orgs, int(halvings))
 	halve(s.apps, int(halvings))
 	halve(s.sources, int(halvings))
 	halve(s.origins, int(halvings))
 }
 
 // finish records the work used by an entry and makes its deferred proposals pending again. It marks
-// the outcomes of commands that need a permit as deferred. If the entry failed, outcomes is nil. The
-// two time arguments are the time at which the entry was proposed and the current time. If the
+// the outcomes of commands that need a permit as deferred. If the entry failed, outcomes is nil.
+// The two time arguments are the time at which the entry was proposed and the current time. If the
 // scheduler is closed, finish returns false, and the caller must respond to the deferred proposals.
 func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, now time.Time) bool {
 	s.mu.Lock()
@@ -320,40 +369,35 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 	if outcomes == nil {
 		return false
 	}
-	var deferred []*Proposal
+	var deferred, large []*Proposal
 	var total work.Units
 	for i, p := range entry {
-		used := outcomes[i].Work
-		if p.tentative && outcomes[i].Throttled {
-			p.minimum, outcomes[i].Deferred = command.ThrottledWork(command.DefaultBudget), true
+		out := &outcomes[i]
+		if p.tentative && out.Throttled {
+			p.minimum, out.Deferred = command.ThrottledWork(command.DefaultBudget), true
 		}
-		if outcomes[i].Deferred {
+		if out.Deferred {
 			deferred = append(deferred, p)
-		}
-		if max(used, p.estimate) >= expensiveWork && !outcomes[i].Deferred {
+		} else if max(out.Work, p.estimate) >= expensiveWork {
 			// Delay the next expensive command. Scale the delay with the work that this command
 			// used, because a longer command holds up other commands more.
-			factor := max(1, used/command.Slice(command.DefaultBudget))
+			factor := max(1, out.Work/command.Slice(command.DefaultBudget))
 			s.expensive = activity{p.origin, now.Add(min(now.Sub(sent)*time.Duration(factor), maxCooldown))}
 		}
-		// A large command excludes others for as long as its entry holds the permit, even if it turns
-		// out to need no work.
-		if held := work.Units(now.Sub(sent)) / work.Units(len(entry)); p.needsPermit && held > used {
-			s.permits.record(s.ownerOf(p.origin.App), held-used)
+		if p.needsPermit {
+			large = append(large, p)
 		}
-		if used == 0 { // There is no work to record, because the command was deferred or its work is not measured.
-			continue
-		}
-		// A throttled command is aborted before it completes, so its measured work understates its
-		// cost. Instead, charge the client the maximum amount of work that a throttled command may
-		// use.
-		if total += used; outcomes[i].Throttled {
-			used = command.ThrottledWork(command.DefaultBudget)
-		}
-		s.origins[p.origin], s.apps[p.origin.App] = s.origins[p.origin].add(used), s.apps[p.origin.App].add(used)
-		s.sources[sourceOf(p.origin)] = s.sources[sourceOf(p.origin)].add(used)
-		if used >= expensiveWork {
-			s.permits.record(s.ownerOf(p.origin.App), used)
+		total += out.Work
+		s.charge(p, out, now)
+	}
+	if i := slices.IndexFunc(entry, func(p *Proposal) bool { return p.unknown }); i >= 0 {
+		s.unknownDeferred = outcomes[i].Deferred
+	}
+	// Large commands exclude others for as long as their entry holds the permit, even if they turn out
+	// to need no work.
+	if held := work.Units(now.Sub(sent)) - total; held > 0 {
+		for _, p := range large {
+			s.permits.record(p.org, held/work.Units(len(large)))
 		}
 	}
 	if now.Sub(sent) > 2*time.Duration(total)+replicationTime {
@@ -363,6 +407,30 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 		s.pending = slices.Insert(s.pending, 0, deferred...)
 	}
 	return !s.closed
+}
+
+// charge adds the work of a command to its user, source, application and organization.
+func (s *scheduler) charge(p *Proposal, out *command.Outcome, now time.Time) {
+	used := max(out.Work, p.sizeWork())
+	switch {
+	case out.Throttled:
+		// The command was aborted, so its measured work understates its cost.
+		used = command.ThrottledWork(command.DefaultBudget)
+	case out.Deferred:
+		return
+	}
+	source := s.sources[sourceOf(p.origin)].add(used)
+	if used >= expensiveWork {
+		if !p.throttled && !p.tentative {
+			source.completedAt = now
+		}
+		s.permits.record(p.org, used)
+	}
+	s.origins[p.origin], s.sources[sourceOf(p.origin)] = s.origins[p.origin].add(used), source
+	s.apps[p.origin.App] = s.apps[p.origin.App].add(used)
+	if !p.org.IsZero() {
+		s.orgs[p.org] = s.orgs[p.org].add(used)
+	}
 }
 
 // close removes and returns all pending proposals.

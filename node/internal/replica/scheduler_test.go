@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -34,22 +36,30 @@ func (s *simulation) propose(origin command.Origin, cost work.Units) *Proposal {
 // an entry takes 1 ms.
 func (s *simulation) step() (entry []*Proposal) {
 	entry, _, _ = s.next(s.now)
+	if len(entry) == 0 {
+		s.now = s.now.Add(time.Millisecond)
+		return nil
+	}
 	sent := s.now
 	outcomes := make([]command.Outcome, len(entry))
 	var used work.Units
 	for i, p := range entry {
 		if outcomes[i].Deferred = used >= command.Slice(command.DefaultBudget); !outcomes[i].Deferred {
 			outcomes[i].Work = s.work[p]
-			used += s.work[p]
+			if ceiling := command.ThrottledWork(command.DefaultBudget); p.tentative && s.work[p] > ceiling {
+				outcomes[i] = command.Outcome{Work: ceiling, Throttled: true}
+			}
+			used += outcomes[i].Work
 		}
+		s.now = s.now.Add(time.Duration(p.sizeWork()))
 	}
 	s.now = s.now.Add(time.Millisecond + time.Duration(used))
+	s.finish(entry, outcomes, sent, s.now)
 	for i, p := range entry {
 		if !outcomes[i].Deferred {
 			s.done[p] = s.now
 		}
 	}
-	s.finish(entry, outcomes, sent, s.now)
 	return entry
 }
 
@@ -376,5 +386,135 @@ func TestHeavySourceLeavesASharedCall(t *testing.T) {
 	shared.shared, light.shared = true, true
 	if _, dropped, _ := s.next(s.now.Add(2 * maxSharedWait)); !slices.Equal(dropped, []*Proposal{shared}) {
 		t.Errorf("%d commands were dropped; want only the shared command of the heavy source", len(dropped))
+	}
+}
+
+// TestThrottlingSparesOtherSources keeps an application heavy through one source. The recovery of
+// an account can be expensive because of its holder, so other sources must not be throttled for
+// long.
+func TestThrottlingSparesOtherSources(t *testing.T) {
+	s, data := newSimulation(), command.AppendCommand(nil, &command.Command{App: 16, Budget: command.DefaultBudget, Op: command.UpdateEntity{}})
+	s.congestedUntil = s.now.Add(time.Hour)
+	isThrottled := func(source uint32) bool {
+		p := s.propose(command.Origin{App: 16, Source: source}, command.DefaultBudget)
+		for p.data = data; s.done[p].IsZero(); s.step() {
+			s.propose(command.Origin{App: 17}, work.Microsecond)
+		}
+		return p.throttled
+	}
+	if isThrottled(1) || !isThrottled(1) {
+		t.Fatal("want only the second expensive command of a source to be throttled")
+	}
+	if isThrottled(2) {
+		t.Error("the first command of another source was throttled")
+	}
+	for start := s.now; isThrottled(2); isThrottled(1) {
+		if s.now.Sub(start) > throttleTime+time.Second {
+			t.Fatal("a source stays throttled")
+		}
+	}
+}
+
+// adversary is a strategy with which one network floods a partition.
+type adversary struct {
+	apps, users int          // numbers of applications and accounts that it rotates
+	costs       []work.Units // costs that it chooses from at random, so that estimates are wrong
+	bytes       int          // size of each command
+	hogsPermit  bool         // whether it also sends large commands to another partition
+}
+
+// TestNoStrategyStarvesALightClient floods a partition with every combination of strategies. A
+// client that writes rarely must be served promptly, whatever its own commands cost.
+func TestNoStrategyStarvesALightClient(t *testing.T) {
+	const ms = work.Millisecond
+	for _, costs := range [][]work.Units{{4 * ms}, {ms / 10, 23 * ms}, {ms / 10, 8 * ms, 250 * ms}, {ms / 100}} {
+		for i := range 16 {
+			a := adversary{apps: 1 + i&1*99, users: 1 + i>>1&1*1000, costs: costs, hogsPermit: i>>2&1 == 1}
+			if costs[0] == ms/100 {
+				a.bytes = 1 << 20
+			}
+			victim := command.Origin{App: 16, Source: 2}
+			if i>>3 == 1 { // The victim is a guest of the attacked application.
+				if victim.App = 18; a.apps > 1 {
+					continue
+				}
+			}
+			t.Run(fmt.Sprintf("%v/%v", a, victim.App), func(t *testing.T) { a.attack(t, victim) })
+		}
+	}
+}
+
+func (a adversary) attack(t *testing.T, victim command.Origin) {
+	const limit = 4 * time.Second // one cooldown, and a few commands that use their whole budget
+	list, rng, data := partitions(2), rand.New(rand.NewPCG(1, 2)), make([]byte, a.bytes)
+	s, other := newSimulation(), list[1]
+	s.scheduler = list[0]
+	var held []*Proposal
+	var heldSince time.Time
+	step := func() {
+		for s.len() < 100 {
+			user := rng.IntN(a.users)
+			origin := command.Origin{App: entity.AppID(18 + rng.IntN(a.apps)), Source: 1, User: entity.ID{1, byte(user), byte(user >> 8)}}
+			s.propose(origin, a.costs[rng.IntN(len(a.costs))]).data = data
+		}
+		if held != nil && s.now.Sub(heldSince) > time.Duration(command.DefaultBudget) {
+			other.finish(held, []command.Outcome{{Work: command.DefaultBudget}}, heldSince, s.now)
+			held = nil
+		}
+		if a.hogsPermit && held == nil {
+			if other.len() == 0 {
+				other.add(largeProposal(18))
+			}
+			held, _, _ = other.next(s.now)
+			heldSince = s.now
+		}
+		s.step()
+	}
+	for i := range a.users { // Make every account known for cheap commands.
+		origin := command.Origin{App: 18, Source: 1, User: entity.ID{1, byte(i), byte(i >> 8)}}
+		s.origins[origin] = s.origins[origin].add(work.Millisecond)
+	}
+	s.decayedAt = s.now
+	for _, cost := range []work.Units{work.Microsecond, 8 * work.Millisecond, work.Microsecond, 100 * work.Millisecond, work.Microsecond} {
+		for start := s.now; s.now.Sub(start) < time.Second; {
+			step()
+		}
+		for p := s.propose(victim, cost); s.done[p].IsZero(); step() {
+			if s.now.Sub(p.enqueuedAt) > limit {
+				t.Fatalf("a command that costs %v was not applied within %v", time.Duration(cost), limit)
+			}
+		}
+	}
+}
+
+// TestAllWorkOfAnOrganizationIsCharged lets an organization queue commands in 100 applications.
+// None of the commands does much work by itself.
+func TestAllWorkOfAnOrganizationIsCharged(t *testing.T) {
+	for name, bytes := range map[string]int{"cheap commands": 0, "large commands without work": 500 << 10} {
+		s, data, cost := newSimulation(), make([]byte, bytes), 4*work.Millisecond
+		if s.scheduler = partitions(1)[0]; bytes > 0 {
+			cost = work.Microsecond
+		}
+		for i := range 1000 {
+			s.propose(command.Origin{App: entity.AppID(18 + i%100)}, cost).data = data
+		}
+		if wait := s.wait(s.propose(command.Origin{App: 16}, work.Microsecond)); wait > 2*time.Duration(lightUsage) {
+			t.Errorf("%s: the other organization waited for %s", name, wait)
+		}
+	}
+}
+
+func TestAwaitedPermitIsUsedDespiteACooldown(t *testing.T) {
+	list, now := partitions(2), time.Unix(1e9, 0)
+	s, large := list[1], largeProposal(16)
+	list[0].add(largeProposal(18))
+	held, _, _ := list[0].next(now)
+	s.expensive.at = now.Add(maxCooldown)
+	s.add(large)
+	s.next(now)
+	list[0].finish(held, nil, now, now)
+	s.add(&Proposal{origin: command.Origin{App: 18}})
+	if entry, _, _ := s.next(now); !slices.Equal(entry, []*Proposal{large}) {
+		t.Error("the permit was used for a cheap command")
 	}
 }

@@ -1,8 +1,8 @@
 // Package throttle rate-limits accounts and IP addresses after too many wrong passwords or
 // unauthenticated email requests. Each node keeps its own bounded set of counters in memory.
 //
-// All addresses of a [fairshare.Site] count as one address, because one subscriber can control them.
-// Only the trust that follows a sign-in is limited to a [fairshare.Address].
+// All addresses of a [fairshare.Site] count as one address, because one subscriber can control
+// them. Only the trust that follows a sign-in is limited to a [fairshare.Address].
 package throttle
 
 import (
