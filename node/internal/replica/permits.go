@@ -19,15 +19,15 @@ const permitLease = 5 * time.Second
 // commands can use their whole budget (decision 0130). A state machine that waits for
 // [Config.LargeApplies] applies nothing else, so large commands must wait before they are proposed.
 //
-// A free permit goes to the partition whose waiting command belongs to the tenant with the least
-// recent expensive work. Permits is safe for concurrent use.
+// A free permit goes to the partition whose waiting command belongs to the organization that has
+// recently held permits for the shortest time. Permits is safe for concurrent use.
 type Permits struct {
 	limit int
 
 	mu      sync.Mutex
 	holders map[*scheduler]permit
 	waiters []permitWaiter // in order of arrival
-	// orgs counts the expensive commands of each organization in all partitions. The map is replaced
+	// orgs counts the time for which each organization has held permits. The map is replaced
 	// instead of being modified.
 	orgs      map[entity.ID]usage
 	decayedAt time.Time
@@ -114,7 +114,8 @@ func (p *Permits) grant(now time.Time) {
 	}
 }
 
-// record adds the work of an expensive command to its organization, unless org is zero.
+// record adds the time for which a command has held a permit to its organization, unless org is
+// zero.
 func (p *Permits) record(org entity.ID, used work.Units) {
 	if org.IsZero() {
 		return
@@ -125,7 +126,7 @@ func (p *Permits) record(org entity.ID, used work.Units) {
 	p.orgs[org] = p.orgs[org].add(used)
 }
 
-// organizations returns the recent expensive work of each organization. The caller must not modify
+// organizations returns the recent use of permits by each organization. The caller must not modify
 // the map.
 func (p *Permits) organizations(now time.Time) map[entity.ID]usage {
 	p.mu.Lock()

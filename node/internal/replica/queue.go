@@ -40,14 +40,15 @@ type Proposal struct {
 	abandoned atomic.Bool
 
 	// The scheduler sets the remaining fields.
-	org      entity.ID     // owner of the command's application, or zero
-	rank     [4]work.Units // recent work of the organization, application, source and user
+	org      entity.ID // owner of the command's application, or zero
+	rank     [4]int64  // see scheduler.sort
 	estimate work.Units
 	// suspected is the estimate for the source of a command whose cost is unknown. If it is expensive,
 	// the client may be rotating accounts, and the command belongs to both classes.
 	suspected work.Units
 	// unknown reports that the command's user has sent no recent commands to base an estimate on.
 	unknown     bool
+	hadTurn     bool // whether the command has been the first in round-robin order
 	needsPermit bool // whether the command is expected to be large; see [Permits]
 	throttled   bool // whether the client is throttled
 	tentative   bool // whether the command is throttled only because its entry has no permit

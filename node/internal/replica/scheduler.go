@@ -37,6 +37,8 @@ const (
 	// heavyUsage is the throttling threshold. While the partition is congested, an application or
 	// user is throttled if its recent expensive commands have used at least this much work.
 	heavyUsage = 100 * work.Millisecond
+	// overdueTime is the wait after which the scheduler alternates with round-robin order.
+	overdueTime = 500 * time.Millisecond
 	// pollInterval is the interval at which commands that wait for a permit are classified again.
 	pollInterval = 50 * time.Millisecond
 	// throttleTime is the longest time for which a source stays throttled. It can then run another
@@ -53,35 +55,39 @@ const (
 	maxThrottledBytes = 512 << 10
 )
 
+// These constants are the classes of log entries.
+const (
+	classCheap = iota
+	classExpensive
+	classes
+)
+
 // scheduler chooses the commands for a partition's next log entry. The state machine applies one
-// command at a time, so the scheduler divides its time fairly between applications, and between the
-// users of each application (decision 0069):
+// command at a time, so the scheduler divides its time fairly between organizations, and between
+// the clients of each organization (decision 0069):
 //
 //   - Cheap and expensive commands go into separate entries. After an expensive entry, cheap
 //     commands have priority for at least as long as that entry took. If other origins are active,
 //     expensive commands wait for this cooldown even when no cheap command is pending. The cooldown
 //     lets followers catch up, which linearizable reads depend on.
 //   - Within each class, commands are ordered by least attained service: by the recent work of
+//     their organization, then of their application, of their source, and of their user. Each level
+//     keeps a client from gaining service by rotating the members of the next.
+//   - While a command is overdue, every second entry of each class is instead filled in round-robin
+//     order at the same levels. Recent work thus reduces a client's share, but never to zero, even
+//     if guests have caused that work or another client's use of entries is undercharged.
+//   - An entry is filled until the estimated work of its commands reaches one slice of the work
+//     budget.
+//   - If the CPUs are overloaded, a command that uses its whole budget blocks the partition for
+//     several times longer than usual. The commands of heavy applications and users are then
+//     throttled while other clients are active; see [command.Throttle].
+//   - Only an entry that has one of the node's [Permits] may contain large commands. The commands
+//     of other entries are throttled, and one that turns out to be large waits for a permit.
 //
-// their
-//
-//	  organization, then of their application, of their source, and of their user. Each level keeps
-//	  a client from gaining service by rotating the members of the next.
-//	- An entry is filled until the estimated work of its commands reaches one slice of the work
-//	  budget.
-//	- If the CPUs are overloaded, a command that uses its whole budget blocks the partition for
-//	  several times longer than usual. The commands of heavy applications and users are then
-//	  throttled while other clients are active; see [command.Throttle].
-//	- Only an entry that has one of the node's [Permits] may contain large commands. The commands
-//
-// of
-//
-//	other entries are throttled, and one that turns out to be large waits for a permit.
-//
-// Clients can make every estimate wrong, so progress must not depend on estimates: the first
-// command of each class waits for at most one cooldown and one permit, and is deferred at most
-// once. The state machine enforces the limits and defers commands if an estimate was too low. A
-// scheduler is safe for concurrent use.
+// Clients can make every estimate wrong, so progress must not depend on estimates: a class waits
+// for at most one cooldown and one permit, and the first command in round-robin order is deferred
+// at most once. The state machine enforces the limits and defers commands if an estimate was too
+// low. A scheduler is safe for concurrent use.
 type scheduler struct {
 	maxCommands, maxBytes int // limits per log entry
 	// organization returns the owner of an application, or the zero ID. It may be nil.
@@ -90,18 +96,18 @@ type scheduler struct {
 	// ready is signaled when pending proposals may have become eligible.
 	ready chan struct{}
 
-	mu      sync.Mutex
-	pending []*Proposal // proposals waiting to be sent; those from the same client are in order of arrival
-	closed  bool
-	// unknownDeferred reports that the first command of unknown cost in an entry was deferred. The
-	// next such command then keeps its position, so that other commands cannot starve it.
-	unknownDeferred bool
-	permitted       bool // whether the latest entry has a permit
-	orgs            map[entity.ID]usage
-	apps            map[entity.AppID]usage
-	sources         map[command.Origin]usage // keys have no user
-	origins         map[command.Origin]usage
-	decayedAt       time.Time
+	mu         sync.Mutex
+	pending    []*Proposal // proposals waiting to be sent; those from the same client are in order of arrival
+	closed     bool
+	class      int           // class of the latest entry
+	roundRobin [classes]bool // whether the latest entry of each class was in round-robin order
+	applied    int64         // number of commands applied so far
+	permitted  bool          // whether the latest entry has a permit
+	orgs       map[entity.ID]usage
+	apps       map[entity.AppID]usage
+	sources    map[command.Origin]usage // keys have no user
+	origins    map[command.Origin]usage
+	decayedAt  time.Time
 	// These fields record which clients and which applications most recently sent a cheap command.
 	cheap, cheapApps recentActivity
 	congestedUntil   time.Time
@@ -116,8 +122,9 @@ type scheduler struct {
 // usage records the work that recent commands from one client or one application have performed.
 type usage struct {
 	total     work.Units
-	expensive work.Units // the part of total that was used by expensive commands
-	estimate  work.Units // expected work of the next command
+	expensive work.Units     // the part of total that was used by expensive commands
+	estimate  work.Units     // expected work of the next command
+	served    [classes]int64 // value of scheduler.applied after the last command of each class
 	// completedAt is the time at which the last expensive command ran with its whole budget. It is
 	// set only for sources.
 	completedAt time.Time
@@ -234,10 +241,19 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 	default:
 		return nil, dropped, min(retry, pollInterval)
 	}
-	slices.SortStableFunc(s.pending, func(a, b *Proposal) int { return slices.Compare(a.rank[:], b.rank[:]) })
+	s.class = classCheap
+	if expensive {
+		s.class = classExpensive
+	}
+	roundRobin := waiting.overdue && !s.roundRobin[s.class]
+	s.roundRobin[s.class] = roundRobin
+	s.sort(roundRobin)
 	entry = s.take(expensive)
-	if s.unknownDeferred {
-		return entry, dropped, 0
+	if roundRobin {
+		if entry[0].hadTurn {
+			return entry, dropped, 0
+		}
+		entry[0].hadTurn = true
 	}
 	// Move commands whose cost cannot be estimated to the end of the entry. If such a command turns
 	// out to be expensive, the state machine defers all commands after it, so it should precede as
@@ -254,26 +270,42 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 	return entry, dropped, 0
 }
 
+// sort orders the pending proposals by organization, application, source and user. At each level,
+// the one with the least recent work goes first or, if roundRobin is set, the one whose last
+// command in the current class was applied longest ago.
+func (s *scheduler) sort(roundRobin bool) {
+	for _, p := range s.pending {
+		app := s.apps[p.origin.App]
+		org := app
+		if !p.org.IsZero() {
+			org = s.orgs[p.org]
+		}
+		for i, u := range [...]usage{org, app, s.sources[sourceOf(p.origin)], s.origins[p.origin]} {
+			if p.rank[i] = int64(max(u.total, lightUsage)); roundRobin {
+				p.rank[i] = u.served[s.class]
+			}
+		}
+	}
+	slices.SortStableFunc(s.pending, func(a, b *Proposal) int { return slices.Compare(a.rank[:], b.rank[:]) })
+}
+
 // pendingClasses records which classes of commands are pending. A large command is one that needs a
 // permit.
 type pendingClasses struct {
 	cheap, expensive, large bool
-	leastWork               work.Units // least expensive work of a tenant that has a large command
+	overdue                 bool       // whether a command has waited for longer than overdueTime
+	leastWork               work.Units // least use of permits by a tenant that has a large command
 }
 
-// classify ranks the pending proposals and estimates their work. It removes and returns a proposal
+// classify estimates the work of the pending proposals. It removes and returns a proposal
 // if its caller has stopped waiting, if it is a large command from a throttled client, or if it has
 // delayed a shared call for too long.
 func (s *scheduler) classify(now time.Time) (waiting pendingClasses, dropped []*Proposal) {
 	nodeWide := s.permits.organizations(now)
 	s.pending = slices.DeleteFunc(s.pending, func(p *Proposal) bool {
 		p.throttled = now.Before(s.congestedUntil) && s.crowdsOutOthers(p.origin, now) && command.MayThrottle(p.data)
-		app, source, user := s.apps[p.origin.App], s.sources[sourceOf(p.origin)], s.origins[p.origin]
-		expensiveWorkOfTenant := max(app.expensive, nodeWide[p.org].total)
-		p.rank = [...]work.Units{max(s.orgs[p.org].total, app.total, expensiveWorkOfTenant), app.total, source.total, user.total}
-		for i := range p.rank {
-			p.rank[i] = max(p.rank[i], lightUsage)
-		}
+		source, user := s.sources[sourceOf(p.origin)], s.origins[p.origin]
+		waiting.overdue = waiting.overdue || now.Sub(p.enqueuedAt) > overdueTime
 		own := max(p.minimum, p.sizeWork())
 		p.estimate, p.unknown = max(user.estimate, own), user.estimate == 0
 		if p.suspected = 0; p.unknown {
@@ -288,8 +320,8 @@ func (s *scheduler) classify(now time.Time) (waiting pendingClasses, dropped []*
 			dropped = append(dropped, p)
 			return true
 		case p.needsPermit:
-			if !waiting.large || expensiveWorkOfTenant < waiting.leastWork {
-				waiting.large, waiting.leastWork = true, expensiveWorkOfTenant
+			if used := nodeWide[p.org].total; !waiting.large || used < waiting.leastWork {
+				waiting.large, waiting.leastWork = true, used
 			}
 		case p.estimate >= expensiveWork:
 			waiting.expensive = true
@@ -384,21 +416,16 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 			factor := max(1, out.Work/command.Slice(command.DefaultBudget))
 			s.expensive = activity{p.origin, now.Add(min(now.Sub(sent)*time.Duration(factor), maxCooldown))}
 		}
-		if p.needsPermit {
+		if p.needsPermit || s.permitted && out.Work > work.Large {
 			large = append(large, p)
 		}
 		total += out.Work
 		s.charge(p, out, now)
 	}
-	if i := slices.IndexFunc(entry, func(p *Proposal) bool { return p.unknown }); i >= 0 {
-		s.unknownDeferred = outcomes[i].Deferred
-	}
 	// Large commands exclude others for as long as their entry holds the permit, even if they turn out
 	// to need no work.
-	if held := work.Units(now.Sub(sent)) - total; held > 0 {
-		for _, p := range large {
-			s.permits.record(p.org, held/work.Units(len(large)))
-		}
+	for _, p := range large {
+		s.permits.record(p.org, max(work.Units(now.Sub(sent)), total)/work.Units(len(large)))
 	}
 	if now.Sub(sent) > 2*time.Duration(total)+replicationTime {
 		s.congestedUntil = now.Add(congestionTime)
@@ -419,17 +446,18 @@ func (s *scheduler) charge(p *Proposal, out *command.Outcome, now time.Time) {
 	case out.Deferred:
 		return
 	}
-	source := s.sources[sourceOf(p.origin)].add(used)
-	if used >= expensiveWork {
-		if !p.throttled && !p.tentative {
-			source.completedAt = now
-		}
-		s.permits.record(p.org, used)
+	s.applied++
+	add := func(u usage) usage {
+		u.served[s.class] = s.applied
+		return u.add(used)
 	}
-	s.origins[p.origin], s.sources[sourceOf(p.origin)] = s.origins[p.origin].add(used), source
-	s.apps[p.origin.App] = s.apps[p.origin.App].add(used)
+	source := add(s.sources[sourceOf(p.origin)])
+	if used >= expensiveWork && !p.throttled && !p.tentative {
+		source.completedAt = now
+	}
+	s.origins[p.origin], s.sources[sourceOf(p.origin)], s.apps[p.origin.App] = add(s.origins[p.origin]), source, add(s.apps[p.origin.App])
 	if !p.org.IsZero() {
-		s.orgs[p.org] = s.orgs[p.org].add(used)
+		s.orgs[p.org] = add(s.orgs[p.org])
 	}
 }
 

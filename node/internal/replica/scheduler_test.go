@@ -420,7 +420,11 @@ type adversary struct {
 	apps, users int          // numbers of applications and accounts that it rotates
 	costs       []work.Units // costs that it chooses from at random, so that estimates are wrong
 	bytes       int          // size of each command
-	hogsPermit  bool         // whether it also sends large commands to another partition
+	members     int          // number of object members in each command
+	// burdens specifies whether the adversary also sends expensive commands as a guest of the victim's
+	// application, which are charged to the victim's organization.
+	burdens    bool
+	hogsPermit bool // whether it also sends large commands to another partition
 }
 
 // TestNoStrategyStarvesALightClient floods a partition with every combination of strategies. A
@@ -428,13 +432,13 @@ type adversary struct {
 func TestNoStrategyStarvesALightClient(t *testing.T) {
 	const ms = work.Millisecond
 	for _, costs := range [][]work.Units{{4 * ms}, {ms / 10, 23 * ms}, {ms / 10, 8 * ms, 250 * ms}, {ms / 100}} {
-		for i := range 16 {
-			a := adversary{apps: 1 + i&1*99, users: 1 + i>>1&1*1000, costs: costs, hogsPermit: i>>2&1 == 1}
+		for i := range 32 {
+			a := adversary{burdens: i>>4 == 1, members: i & 1 * command.MaxMembers, apps: 1 + i&1*99, users: 1 + i>>1&1*1000, costs: costs, hogsPermit: i>>2&1 == 1}
 			if costs[0] == ms/100 {
 				a.bytes = 1 << 20
 			}
 			victim := command.Origin{App: 16, Source: 2}
-			if i>>3 == 1 { // The victim is a guest of the attacked application.
+			if i>>3&1 == 1 { // The victim is a guest of the attacked application.
 				if victim.App = 18; a.apps > 1 {
 					continue
 				}
@@ -451,11 +455,16 @@ func (a adversary) attack(t *testing.T, victim command.Origin) {
 	s.scheduler = list[0]
 	var held []*Proposal
 	var heldSince time.Time
+	var burden *Proposal
 	step := func() {
 		for s.len() < 100 {
 			user := rng.IntN(a.users)
 			origin := command.Origin{App: entity.AppID(18 + rng.IntN(a.apps)), Source: 1, User: entity.ID{1, byte(user), byte(user >> 8)}}
-			s.propose(origin, a.costs[rng.IntN(len(a.costs))]).data = data
+			p := s.propose(origin, a.costs[rng.IntN(len(a.costs))])
+			p.data, p.members = data, a.members
+		}
+		if a.burdens && (burden == nil || !s.done[burden].IsZero()) {
+			burden = s.propose(command.Origin{App: victim.App, Source: 1}, 42*work.Millisecond)
 		}
 		if held != nil && s.now.Sub(heldSince) > time.Duration(command.DefaultBudget) {
 			other.finish(held, []command.Outcome{{Work: command.DefaultBudget}}, heldSince, s.now)
@@ -476,7 +485,7 @@ func (a adversary) attack(t *testing.T, victim command.Origin) {
 	}
 	s.decayedAt = s.now
 	for _, cost := range []work.Units{work.Microsecond, 8 * work.Millisecond, work.Microsecond, 100 * work.Millisecond, work.Microsecond} {
-		for start := s.now; s.now.Sub(start) < time.Second; {
+		for start := s.now; s.now.Sub(start) < time.Second/2; {
 			step()
 		}
 		for p := s.propose(victim, cost); s.done[p].IsZero(); step() {
