@@ -35,13 +35,13 @@ type Proposal struct {
 	shared     bool                        // see [Replica.Enqueue]
 	enqueuedAt time.Time
 	origin     command.Origin
+	org        entity.ID // owner of the command's application, or zero
 	// abandoned is set when the caller has stopped waiting. An abandoned command is dropped if it
 	// has not been sent yet.
 	abandoned atomic.Bool
 
 	// The scheduler sets the remaining fields.
-	org      entity.ID // owner of the command's application, or zero
-	rank     [4]int64  // see scheduler.sort
+	rank     [4]int64 // see scheduler.sort
 	estimate work.Units
 	// suspected is the estimate for the source of a command whose cost is unknown. If it is expensive,
 	// the client may be rotating accounts, and the command belongs to both classes.
@@ -70,8 +70,7 @@ type applier interface {
 type queue struct {
 	raft       applier
 	waiting    chan *Proposal
-	bytes      atomic.Int64 // total size of outstanding proposals
-	maxBytes   int64
+	bytes      queueBytes
 	entryCount int
 	scheduler  *scheduler
 	inFlight   chan struct{}
@@ -95,14 +94,17 @@ func newQueue(cfg *Config, respondEarly func(index uint64) bool, delayLimit func
 		delayLimit:   delayLimit,
 		respondEarly: respondEarly,
 		waiting:      make(chan *Proposal, cfg.QueueCommands),
-		maxBytes:     int64(cfg.QueueBytes),
-		entryCount:   cfg.EntryCommands,
-		scheduler:    newScheduler(cfg.EntryCommands, cfg.EntryBytes, cfg.Organization, cfg.Permits),
-		inFlight:     make(chan struct{}, maxEntriesInFlight),
-		stop:         make(chan struct{}),
-		stopped:      make(chan struct{}),
-		batchDelay:   batchDelay{full: make(chan struct{}, 1)},
-		metrics:      cfg.Metrics,
+		bytes: queueBytes{
+			limit: int64(cfg.QueueBytes), small: int64(cfg.QueueBytes / cfg.QueueCommands),
+			orgs: map[entity.ID]int64{}, sources: map[command.Origin]int64{},
+		},
+		entryCount: cfg.EntryCommands,
+		scheduler:  newScheduler(cfg.EntryCommands, cfg.EntryBytes, cfg.Organization, cfg.Permits),
+		inFlight:   make(chan struct{}, maxEntriesInFlight),
+		stop:       make(chan struct{}),
+		stopped:    make(chan struct{}),
+		batchDelay: batchDelay{full: make(chan struct{}, 1)},
+		metrics:    cfg.Metrics,
 	}
 }
 
@@ -141,16 +143,12 @@ func (q *queue) propose(ctx context.Context, data []byte) (command.Outcome, erro
 
 // enqueue adds a command to the queue without blocking.
 func (q *queue) enqueue(data []byte, shared bool, accept func(command.Outcome) error) (*Proposal, error) {
-	size := int64(len(data))
-	// Exempt small commands from the byte limit so that large commands cannot starve them. The
-	// limit on the number of queued commands already bounds the total size of the small commands.
-	small := size <= q.maxBytes/int64(cap(q.waiting))
-	if n := q.bytes.Add(size); n > q.maxBytes && n > size && !small {
-		q.bytes.Add(-size)
+	p := &Proposal{data: data, shared: shared, accept: accept, origin: command.OriginOf(data), done: make(chan result, 1), enqueuedAt: time.Now()}
+	if p.org = q.scheduler.ownerOf(p.origin.App); !q.bytes.take(p) {
 		q.rejected.Add(1)
 		return nil, fault.New(fault.Overloaded, "too many writes are queued; try again")
 	}
-	p := &Proposal{data: data, shared: shared, accept: accept, members: command.Members(data), origin: command.OriginOf(data), done: make(chan result, 1), enqueuedAt: time.Now()}
+	p.members = command.Members(data)
 	q.outstanding.Add(1)
 	select {
 	case q.waiting <- p:
@@ -177,7 +175,7 @@ func (p *Proposal) Wait(ctx context.Context) (command.Outcome, error) {
 }
 
 func (q *queue) release(p *Proposal) {
-	q.bytes.Add(-int64(len(p.data)))
+	q.bytes.release(p)
 	q.outstanding.Add(-1)
 }
 

@@ -112,7 +112,7 @@ func testOutcomes(t *testing.T, r *fakeRaft) {
 		})
 	}
 	wg.Wait()
-	if n := q.bytes.Load(); n != 0 {
+	if n := q.bytes.total.Load(); n != 0 {
 		t.Errorf("%d bytes still counted as waiting", n)
 	}
 }
@@ -353,4 +353,30 @@ func TestUnappliedEntryFailsWhenClosed(t *testing.T) {
 			t.Errorf("got error %v, want %v", err, raft.ErrRaftShutdown)
 		}
 	})
+}
+
+func TestOneOrganizationCannotFillTheQueue(t *testing.T) {
+	r := &fakeRaft{gate: make(chan struct{})}
+	q := testQueue(r, func(cfg *Config) {
+		cfg.QueueBytes = 1 << 20
+		cfg.Organization = func(app entity.AppID) entity.ID { return entity.ID{byte(min(app, 17))} }
+	})
+	defer q.close()
+	enqueue := func(app entity.AppID, source uint32, size int) error {
+		op := command.CreateEntities{Items: []command.NewEntity{{JSON: make([]byte, size)}}}
+		_, err := q.enqueue(command.AppendCommand(nil, &command.Command{App: app, Protocol: 12, Budget: command.DefaultBudget, Source: source, Op: op}), false, nil)
+		return err
+	}
+	for enqueue(17, 1, 10<<10) == nil {
+	}
+	if err := enqueue(18, 1, 100<<10); !fault.Is(err, fault.Overloaded) {
+		t.Errorf("another application of the organization got %v", err)
+	}
+	if err := errors.Join(enqueue(17, 2, 10<<10), enqueue(16, 1, 400<<10)); err != nil {
+		t.Errorf("another source or organization got %v", err)
+	}
+	close(r.gate)
+	if err := q.drain(t.Context()); err != nil || q.bytes.total.Load() != 0 || len(q.bytes.orgs)+len(q.bytes.sources) != 0 {
+		t.Errorf("the drained queue still holds %d bytes (error: %v)", q.bytes.total.Load(), err)
+	}
 }

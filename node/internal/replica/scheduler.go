@@ -189,10 +189,18 @@ func (s *scheduler) wake() {
 	}
 }
 
+// ownerOf returns the organization of an application, or the zero ID if it is unknown.
+func (s *scheduler) ownerOf(app entity.AppID) entity.ID {
+	if s.organization == nil || app < entity.FirstApp {
+		return entity.ID{}
+	}
+	return s.organization(app)
+}
+
 // add appends p to the pending proposals.
 func (s *scheduler) add(p *Proposal) {
-	if s.organization != nil && p.origin.App >= entity.FirstApp {
-		p.org = s.organization(p.origin.App)
+	if p.org.IsZero() { // The application may have been too new for the local registry.
+		p.org = s.ownerOf(p.origin.App)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
