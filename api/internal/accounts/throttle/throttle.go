@@ -168,7 +168,9 @@ func (t *Throttle) countFirstAttempt(at *attempt, n int, now time.Time) {
 func (t *Throttle) admit(at *attempt, now time.Time) error {
 	for i, key := range at.keys {
 		f, after := t.mu.failures[key], at.after[i]
-		if now.Before(f.until) || (f.count >= after && f.pending > 0) || f.pending >= burstFactor*after {
+		// Expired failures must not count, or attempts that are never decided could prolong the limit.
+		oneAtATime := f.count >= after && now.Sub(f.last) <= resetAfter
+		if now.Before(f.until) || oneAtATime && f.pending > 0 || f.pending >= burstFactor*after {
 			return fault.New(fault.TooManyRequests, "too many failed sign-in attempts; try again later")
 		}
 	}

@@ -246,3 +246,16 @@ func TestTrustedAddressesOfASiteShareTheirGuesses(t *testing.T) {
 		t.Errorf("%d guesses were compared, want 10", guesses)
 	}
 }
+
+func TestPendingAttemptDoesNotProlongExpiredFailures(t *testing.T) {
+	th, who, now := New(2, 100, time.Minute, 100), accountOf(16, "alice"), time.Now()
+	for range 2 {
+		at, _ := th.start(who, netip.Addr{}, now)
+		th.finish(&at, failed, now)
+	}
+	for i := range 2 {
+		if _, err := th.start(who, netip.Addr{}, now.Add(resetAfter+time.Second)); err != nil {
+			t.Errorf("attempt %d: %v", i+1, err)
+		}
+	}
+}
