@@ -256,6 +256,9 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 	roundRobin := waiting.overdue && !s.roundRobin[s.class]
 	s.roundRobin[s.class] = roundRobin
 	s.sort(roundRobin)
+	if permit == permitAwaited && !roundRobin { // The organization that has won the permit uses it.
+		moveToEnd(s.pending, func(p *Proposal) bool { return !p.needsPermit || p.org != waiting.leastOrg })
+	}
 	entry = s.take(expensive)
 	if roundRobin {
 		if entry[0].hadTurn {
@@ -266,16 +269,21 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 	// Move commands whose cost cannot be estimated to the end of the entry. If such a command turns
 	// out to be expensive, the state machine defers all commands after it, so it should precede as
 	// few as possible.
-	slices.SortStableFunc(entry, func(a, b *Proposal) int {
+	moveToEnd(entry, func(p *Proposal) bool { return p.unknown })
+	return entry, dropped, 0
+}
+
+// moveToEnd moves the matching proposals to the end of list, and otherwise keeps the order.
+func moveToEnd(list []*Proposal, matches func(*Proposal) bool) {
+	slices.SortStableFunc(list, func(a, b *Proposal) int {
 		switch {
-		case a.unknown == b.unknown:
+		case matches(a) == matches(b):
 			return 0
-		case a.unknown:
+		case matches(a):
 			return 1
 		}
 		return -1
 	})
-	return entry, dropped, 0
 }
 
 // sort orders the pending proposals by organization, application, source and user. At each level,
@@ -301,8 +309,11 @@ func (s *scheduler) sort(roundRobin bool) {
 // permit.
 type pendingClasses struct {
 	cheap, expensive, large bool
-	overdue                 bool       // whether a command has waited for longer than overdueTime
-	leastWork               work.Units // least use of permits by a tenant that has a large command
+	overdue                 bool // whether a command has waited for longer than overdueTime
+	// leastOrg is the organization with a large command that has used permits least, and leastWork
+	// is its use.
+	leastOrg  entity.ID
+	leastWork work.Units
 }
 
 // classify estimates the work of the pending proposals. It removes and returns a proposal
@@ -329,7 +340,7 @@ func (s *scheduler) classify(now time.Time) (waiting pendingClasses, dropped []*
 			return true
 		case p.needsPermit:
 			if used := nodeWide[p.org].total; !waiting.large || used < waiting.leastWork {
-				waiting.large, waiting.leastWork = true, used
+				waiting.large, waiting.leastOrg, waiting.leastWork = true, p.org, used
 			}
 		case p.estimate >= expensiveWork:
 			waiting.expensive = true

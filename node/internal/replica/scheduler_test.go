@@ -527,3 +527,19 @@ func TestAwaitedPermitIsUsedDespiteACooldown(t *testing.T) {
 		t.Error("the permit was used for a cheap command")
 	}
 }
+
+func TestPermitIsUsedByTheOrganizationThatWonIt(t *testing.T) {
+	list, now := partitions(2), time.Unix(1e9, 0)
+	list[0].add(largeProposal(18))
+	held, _, _ := list[0].next(now)
+	s, heavy, light := list[1], largeProposal(19), largeProposal(16)
+	for _, p := range []*Proposal{heavy, light} {
+		p.enqueuedAt = now
+		s.add(p)
+	}
+	s.next(now)
+	list[0].finish(held, []command.Outcome{{Work: command.DefaultBudget}}, now, now)
+	if entry, _, _ := s.next(now); len(entry) == 0 || entry[0] != light {
+		t.Error("the organization that had just held a permit went first")
+	}
+}
