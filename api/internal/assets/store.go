@@ -56,7 +56,10 @@ const (
 	maxInFlightChunks = 10
 	// storing limits the number of files that a Store writes concurrently. Further files wait in
 	// the spool.
-	storing = 4
+	storing = 16
+	// storingPerSite is the part of storing that one client network may use. It is small because a
+	// client can keep its own files waiting behind its other writes.
+	storingPerSite = 4
 	// maxQueuedUploads is the maximum number of files waiting to be stored. Each waiting file also
 	// holds a client connection.
 	maxQueuedUploads = 8192
@@ -93,10 +96,12 @@ type Store struct {
 func New(cluster Cluster, spool *Spool, reg prometheus.Registerer) *Store {
 	metrics.GaugeFunc(reg, "trellis_uploads_spooled_bytes", "Bytes of uploads that are being received or waiting to be stored. Near the --uploads-mb limit, further uploads are rejected with status 503.", spool.Used)
 	spool.capacity.Export(reg, "upload_spool_bytes")
+	slots := fairshare.NewQueue(storing, maxQueuedUploads)
+	slots.SetClientLimit(storingPerSite)
 	return &Store{
-		cluster: cluster, spool: spool, slots: fairshare.NewQueue(storing, maxQueuedUploads),
+		cluster: cluster, spool: spool, slots: slots,
 
-		storing:         metrics.Gauge(reg, "trellis_uploads_storing", "Number of uploads being stored. A sustained value of 4 means that other uploads are queued."),
+		storing:         metrics.Gauge(reg, "trellis_uploads_storing", "Number of uploads being stored. The limit is 16, and 4 for one client network; further uploads are queued."),
 		stored:          metrics.Counter(reg, "trellis_uploads_stored_total", "Total number of uploads stored."),
 		uploadedBytes:   metrics.Counter(reg, "trellis_uploads_bytes_total", "Total size of stored uploads, in bytes."),
 		served:          metrics.Counter(reg, "trellis_downloads_total", "Total number of downloads started."),
@@ -157,9 +162,9 @@ func (s *Store) Put(ctx context.Context, app entity.AppID, object string, f *Fil
 }
 
 // acquireSlot blocks until a slot for storing a file is free. Slots are shared fairly among client
-// addresses.
+// networks.
 func (s *Store) acquireSlot(ctx context.Context) (release func(), err error) {
-	client := fairshare.Address(auth.AddressOf(ctx))
+	client := fairshare.Site(auth.AddressOf(ctx))
 	switch {
 	case s.slots.Enter(ctx, client, 1):
 		s.storing.Inc()

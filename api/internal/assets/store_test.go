@@ -2,11 +2,16 @@ package assets
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -62,4 +67,22 @@ func TestRepeatedImportKeepsTheSizeOfAnObject(t *testing.T) {
 	if len(bucket.sizes) != 1 || bucket.sizes["first"] != 1 {
 		t.Errorf("stored objects: %v", bucket.sizes)
 	}
+}
+
+func TestOneNetworkCannotHoldAllSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(nil, &Spool{capacity: fairshare.NewPool(1)}, nil)
+		acquire := func(address string) error {
+			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), auth.AddressKey{}, netip.MustParseAddr(address)), time.Minute)
+			defer cancel()
+			_, err := s.acquireSlot(ctx)
+			return err
+		}
+		for i := range storing { // The errors only mean that the client has used its share.
+			_, _ = acquire("192.0.2.1"), acquire(fmt.Sprintf("2001:db8:1:%x::1", i))
+		}
+		if err := acquire("192.0.2.2"); err != nil {
+			t.Errorf("another client got no slot: %v", err)
+		}
+	})
 }
