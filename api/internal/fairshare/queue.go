@@ -16,10 +16,9 @@ import (
 // order, so a client's delay does not depend on how much work other clients have queued. A large
 // job can occupy several slots.
 //
-// Clients created with [Client.In] share their throughput with other clients that have the same
-// address or application. The queue counts the waiting clients with the same address and,
-// separately, those with the same application. If the larger count is n, the client is served once
-// every n rounds.
+// Clients share their throughput with other clients that have the same [Site] or application. The
+// queue counts the waiting clients with the same site and, separately, those with the same
+// application. If the larger count is n, the client is served once every n rounds.
 //
 // A Queue is safe for concurrent use.
 type Queue struct {
@@ -37,8 +36,11 @@ type Queue struct {
 	queues      map[Client]*clientQueue
 	round       int64 // round-robin round in which a slot was last granted
 
-	addressLimit int              // maximum number of slots per address, set by SetStrictLimits; 0 if limits are not strict
-	addressInUse map[Client]int64 // slots in use by each address; tracked only with strict limits
+	siteLimit int              // maximum number of slots per site, set by SetStrictLimits; 0 if limits are not strict
+	siteInUse map[Client]int64 // slots in use by each site; tracked only with strict limits
+
+	orgLimit int                 // maximum number of slots per organization; 0 if there is no limit
+	orgInUse map[entity.ID]int64 // slots in use by each organization; tracked only with a limit
 
 	// These fields are set by AddShortSlots.
 	shortSlots, longSlots int
@@ -46,10 +48,9 @@ type Queue struct {
 
 	overruns overruns // see AddSpareSlots
 
-	// byAddress and byApp hold the number of waiting clients per address and per application. They
-	// count only clients created with Client.In.
-	byAddress map[Client]int64
-	byApp     map[entity.AppID]int64
+	// bySite and byApp hold the number of waiting clients per site and per application.
+	bySite map[Client]int64
+	byApp  map[entity.AppID]int64
 }
 
 // clientQueue is the FIFO queue of one client's waiters.
@@ -70,7 +71,7 @@ type waiter struct {
 func NewQueue(size, waiting int) *Queue {
 	return &Queue{
 		waiting: NewPool(int64(waiting)), size: size, clientLimit: size, free: size, inUse: map[Client]int{}, queues: map[Client]*clientQueue{},
-		paused: map[Client]int64{}, byAddress: map[Client]int64{}, byApp: map[entity.AppID]int64{},
+		paused: map[Client]int64{}, bySite: map[Client]int64{}, byApp: map[entity.AppID]int64{},
 	}
 }
 
@@ -83,13 +84,18 @@ func (q *Queue) SetClientLimit(most int) {
 	q.grant()
 }
 
-// SetStrictLimits limits the number of slots per client and per address. Unlike with
+// SetStrictLimits limits the number of slots per client and per [Site]. Unlike with
 // [Queue.SetClientLimit], a job waits if it would exceed a limit. A single oversized job is still
-// admitted if its client or address holds no slots. SetStrictLimits must be called before the queue
+// admitted if its client or site holds no slots. SetStrictLimits must be called before the queue
 // is used.
-func (q *Queue) SetStrictLimits(client, address int) {
-	q.clientLimit, q.addressLimit, q.addressInUse = client, address, map[Client]int64{}
+func (q *Queue) SetStrictLimits(client, site int) {
+	q.clientLimit, q.siteLimit, q.siteInUse = client, site, map[Client]int64{}
 }
+
+// SetOrganizationLimit adds a strict limit for all clients of one organization; see [Client.For].
+// Use it if an organization can prolong the jobs of its clients, for example with a slow server. It
+// must be called after [Queue.SetStrictLimits] and before the queue is used.
+func (q *Queue) SetOrganizationLimit(most int) { q.orgLimit, q.orgInUse = most, map[entity.ID]int64{} }
 
 // AddShortSlots adds slots that only clients without long jobs can use. A job is long once it has
 // yielded. On overloaded CPUs, its time slices last so long that short jobs would fall behind. Call
@@ -133,11 +139,12 @@ func (q *Queue) allows(h Client, slots int) bool {
 	if q.paused[h] >= maxInterleaved || !q.hasSlotFor(h) {
 		return false
 	}
-	if q.addressLimit == 0 {
+	if q.siteLimit == 0 {
 		return q.inUse[h] < q.clientLimit
 	}
 	within := func(held, limit int) bool { return held == 0 || held+slots <= limit }
-	return within(q.inUse[h], q.clientLimit) && within(int(q.addressInUse[h.address()]), q.addressLimit)
+	return within(q.inUse[h], q.clientLimit) && within(int(q.siteInUse[h.address().site()]), q.siteLimit) &&
+		within(int(q.orgInUse[h.org]), q.orgLimit)
 }
 
 // Enter blocks until client h is granted the given number of slots. It returns false if ctx is
@@ -197,8 +204,11 @@ func (q *Queue) take(h Client, slots int) {
 	} else if slots > 0 && q.hasLongJobs(h) {
 		q.long[h] = true
 	}
-	if q.addressLimit > 0 {
-		addTo(q.addressInUse, h.address(), int64(slots))
+	if q.siteLimit > 0 {
+		addTo(q.siteInUse, h.address().site(), int64(slots))
+	}
+	if q.orgLimit > 0 && !h.org.IsZero() {
+		addTo(q.orgInUse, h.org, int64(slots))
 	}
 }
 
@@ -226,15 +236,15 @@ func (q *Queue) schedule(l *clientQueue) {
 	q.scheduled = slices.Insert(q.scheduled, i, l)
 }
 
-// count adds delta to the number of waiting clients that share h's address, and to the number that
-// share h's application. It returns the larger of the two numbers, or 1 if h has no application.
+// count adds delta to the number of waiting clients that share h's site, and to the number that
+// share h's application. It returns the larger of the two numbers, and at least 1.
 func (q *Queue) count(h Client, delta int64) int64 {
-	if h.app == entity.NoApp {
-		return 1
+	n := int64(1)
+	if h.app != entity.NoApp {
+		n = max(n, addTo(q.byApp, h.app, delta))
 	}
-	n := addTo(q.byApp, h.app, delta)
 	if h.kind != 0 {
-		n = max(n, addTo(q.byAddress, h.address(), delta))
+		n = max(n, addTo(q.bySite, h.address().site(), delta))
 	}
 	return n
 }

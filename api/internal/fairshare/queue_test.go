@@ -2,6 +2,7 @@ package fairshare_test
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -63,5 +64,34 @@ func TestLongJobsLeaveShortSlotsFree(t *testing.T) {
 		}
 		q.Enter(t.Context(), fairshare.Client{}, 1)
 		jobs.Wait() // Short jobs that hold most slots must not starve the long ones.
+	})
+}
+
+func TestNetworksOfOneSiteShareTheirTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := fairshare.NewQueue(1, 1000)
+		q.Enter(t.Context(), fairshare.Client{}, 1)
+		var served atomic.Int32
+		var jobs sync.WaitGroup
+		for i := range 100 {
+			jobs.Go(func() {
+				client := address(fmt.Sprintf("2001:db8:0:%x::1", i))
+				q.Enter(t.Context(), client, 1)
+				served.Add(1)
+				q.Leave(client, 1)
+			})
+		}
+		synctest.Wait()
+		jobs.Go(func() {
+			client := address("192.0.2.1")
+			q.Enter(t.Context(), client, 1)
+			defer q.Leave(client, 1)
+			if n := served.Load(); n > 1 {
+				t.Errorf("waited for %d jobs of one site, want at most 1", n)
+			}
+		})
+		synctest.Wait()
+		q.Leave(fairshare.Client{}, 1)
+		jobs.Wait()
 	})
 }

@@ -36,6 +36,7 @@ var NumCPU = runtime.GOMAXPROCS(0)
 type Client struct {
 	app     entity.AppID // application that the client is using; see Client.In
 	account entity.ID    // account that the client is acting as; see Client.As
+	org     entity.ID    // organization that the client is using; see Client.For
 	id      [16]byte
 	kind    byte
 }
@@ -52,6 +53,13 @@ func (h Client) In(app entity.AppID) Client {
 // of [Client.In]. The zero ID represents guests.
 func (h Client) As(account entity.ID) Client {
 	h.account = account
+	return h
+}
+
+// For returns a client that represents h working for the given organization, which may be zero. It
+// is intended for queues with [Queue.SetOrganizationLimit].
+func (h Client) For(organization entity.ID) Client {
+	h.org = organization
 	return h
 }
 
