@@ -2,12 +2,15 @@ package anonymous
 
 import (
 	"cmp"
+	"context"
+	"math"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/accounts/throttle"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/account"
@@ -42,8 +45,26 @@ type anonymousMarker struct {
 
 // creator limits and serializes the creation of anonymous users.
 type creator struct {
-	limit *throttle.Window  // counts the users created per IP address
-	locks [16]chan struct{} // indexed by application number
+	limit *throttle.Window // counts the users created per IP address
+	locks *fairshare.Queue // has one slot for each application
+}
+
+func newCreator(maxTracked int) *creator {
+	cr := &creator{limit: throttle.NewWindow(anonymousPerHour, time.Hour, maxTracked), locks: fairshare.NewQueue(math.MaxInt32, math.MaxInt32)}
+	cr.locks.SetClientLimit(1)
+	return cr
+}
+
+// serialize calls f while no other creation of the application runs on this node, because they all
+// update the same counter. Applications must not share a lock, because f waits for a write, which
+// its application can delay.
+func (cr *creator) serialize(ctx context.Context, app entity.AppID, f func() error) error {
+	client := fairshare.Client{}.In(app)
+	if !cr.locks.Enter(ctx, client, 1) {
+		return fault.Wrap(ctx.Err(), fault.Overloaded, "too many concurrent anonymous sign-ins; retry later")
+	}
+	defer cr.locks.Leave(client, 1)
+	return f()
 }
 
 // anonymousGrant creates an anonymous user and signs it in.
@@ -60,15 +81,7 @@ func (cr *creator) anonymousGrant(c *accounts.Call, to accounts.Destination) (*w
 		return nil, accounts.OAuthError(fault.New(fault.UnauthorizedClient, "a limited API key cannot create anonymous users"))
 	}
 	var a *directory.Account
-	// Serialize the creations on this node, because they all update the same counter.
-	lock := cr.locks[int(c.AppNumber())%len(cr.locks)]
-	select {
-	case lock <- struct{}{}:
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	err = func() error {
-		defer func() { <-lock }()
+	err = cr.serialize(ctx, c.AppNumber(), func() error {
 		if err := cr.limit.Check(ctx); err != nil {
 			return fault.Wrap(err, fault.TooManyRequests, "too many anonymous users were created from this address; retry later")
 		}
@@ -77,7 +90,7 @@ func (cr *creator) anonymousGrant(c *accounts.Call, to accounts.Destination) (*w
 			a, err = cr.createAnonymous(c, int64(cmp.Or(settings.MaxAnonymousUsers, defaultMaxAnonymousUsers)))
 			return err
 		})
-	}()
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -244,10 +257,7 @@ func upgrade(c *accounts.Call, a *directory.Account, e account.Event, properties
 
 // GrantTypes returns the grant type that creates anonymous users. Each call has its own rate limit.
 func GrantTypes(cfg *accounts.Config) []accounts.GrantType {
-	cr := &creator{limit: throttle.NewWindow(anonymousPerHour, time.Hour, cfg.MaxTracked)}
-	for i := range cr.locks {
-		cr.locks[i] = make(chan struct{}, 1)
-	}
+	cr := newCreator(cfg.MaxTracked)
 	return []accounts.GrantType{{Name: "anonymous", UsersOnly: true, SignIn: cr.anonymousGrant}}
 }
 
