@@ -161,14 +161,13 @@ func New(cfg Config, parts Parts) *Handlers {
 		messages:     fairshare.NewPoolWithMinShare(cfg.MessageBytes, MinMessageShare),
 		conditions:   fairshare.NewPoolWithMinShare(cfg.ConditionBytes, MinConditionShare),
 		catchUpQueue: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32).AddSpareSlots(parts.Metrics, "catch_up"),
-		authorizing:  fairshare.NewQueue(2*fairshare.NumCPU, math.MaxInt32),
+		authorizing:  newAuthorizationQueue(),
 		counts:       newCounts(parts.Metrics),
 	}
 	metrics.GaugeFunc(parts.Metrics, "trellis_changes_message_bytes", "Memory reserved for messages of live queries and webhooks that are being built or sent.", h.messages.Used)
 	metrics.GaugeFunc(parts.Metrics, "trellis_changes_condition_bytes", "Memory reserved for large conditions of live queries and webhooks.", h.conditions.Used)
 	h.messages.Export(parts.Metrics, "change_message_bytes")
 	h.conditions.Export(parts.Metrics, "change_condition_bytes")
-	h.authorizing.SetClientLimit(fairshare.NumCPU)
 	h.Log = h.Log.With("part", "changes")
 	h.ctx, h.stop = context.WithCancel(entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}))
 	h.mu.tails, h.mu.results = map[entity.AppID]*tailer{}, map[fingerprint]*sharedResults{}
@@ -176,6 +175,16 @@ func New(cfg Config, parts Parts) *Handlers {
 	h.running.Go(h.watchMemory)
 	h.Cluster.Listen(h.onChange)
 	return h
+}
+
+// newAuthorizationQueue returns the queue for [feed.reauthorize]. A subscriber with a password keeps
+// its slot while it waits behind its site's other password checks, so one site gets only a quarter
+// of the slots.
+func newAuthorizationQueue() *fairshare.Queue {
+	perSite := max(1, fairshare.NumCPU/2)
+	q := fairshare.NewQueue(max(4, 2*fairshare.NumCPU), math.MaxInt32)
+	q.SetStrictLimits(perSite, perSite)
+	return q
 }
 
 // Close stops all streams and long-poll requests, and waits for them to exit.
