@@ -138,10 +138,10 @@ type Session struct {
 	stopped  error // error that stopped work on the current entity or schema
 }
 
-// Start returns a session for the client address in ctx. All work without an address, such as
+// Start returns a session for the [fairshare.Site] in ctx. All work without an address, such as
 // background imports, counts as a single client. The session stops when ctx is canceled.
 func (v *Validator) Start(ctx context.Context) *Session {
-	return &Session{validator: v, ctx: ctx, client: fairshare.Address(auth.AddressOf(ctx)), sliceEnd: freeSteps}
+	return &Session{validator: v, ctx: ctx, client: fairshare.Site(auth.AddressOf(ctx)), sliceEnd: freeSteps}
 }
 
 // Close releases the session's memory and CPU slot.
