@@ -9,9 +9,11 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -136,5 +138,41 @@ func TestForwardedResponseIsBudgeted(t *testing.T) {
 			}
 		}
 		waittest.Until(t, "the memory is returned", func() bool { return here.limits.Responses.Used() == 0 })
+	}
+}
+
+func TestFormBodyCountsForItsOrganization(t *testing.T) {
+	organization := entity.NewID()
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	var ts *testServer
+	var limited atomic.Bool
+	ts = start(t, func(cfg *Config, p *Parts) {
+		cfg.WorkingBytes = 1 << 20
+		app, _ := p.ResolveID(t.Context(), shopID)
+		app.Organization = organization
+		p.Authenticate = func(*wire.Request, directory.Credentials) error {
+			limited.Store(!ts.limits.Oversized.Enter(canceled, fairshare.ID(entity.NewID()).For(organization), 1))
+			return fault.New(fault.BadAccessToken, "invalid token")
+		}
+	})
+	ts.send(t, "POST", "/acme/shop/things", "Content-Type: application/x-www-form-urlencoded\r\n", "a="+strings.Repeat("x", 300<<10))
+	if !limited.Load() {
+		t.Error("the organization got both slots for oversized bodies")
+	}
+}
+
+func TestDescriptionWaitsForCPUWithoutItsSlot(t *testing.T) {
+	var ts *testServer
+	var held atomic.Bool
+	ts = start(t, func(cfg *Config, _ *Parts) {
+		cfg.Urgent = func() bool { // A request calls it before it waits for a CPU slot.
+			held.CompareAndSwap(false, len(ts.parts.Load().describing) > 0)
+			return false
+		}
+	})
+	ts.send(t, "GET", "/acme/shop/openapi.json", "", "").want(t, "description", 200, "")
+	if held.Load() {
+		t.Error("the request held a slot for descriptions before it had a CPU slot")
 	}
 }

@@ -25,6 +25,11 @@ func (p *Parts) identify(req *wire.Request) error {
 	}
 	management, kind := segments[0] == "management", wire.NoBody
 	if req.Method() != "GET" && !req.Function && (management || mayBeForm(req)) && !routeHas(route.OpaqueBody|route.Upload) {
+		if isApplicationPath(segments) { // The organization pays for the body's working memory.
+			if app, _, err := p.resolve(req.Context(), segments); err == nil {
+				req.Organization = app.Organization
+			}
+		}
 		// Treat an unreadable body as containing no credentials. The handler reports the error when
 		// it parses the body.
 		kind, _ = req.Kind()

@@ -26,16 +26,18 @@ func (p *Parts) describeApplication(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	name := c.Req.App.OrganizationName + "/" + c.Req.App.Name
-	select {
-	case p.describing <- struct{}{}:
-		defer func() { <-p.describing }()
-	case <-c.Req.Context().Done():
-		return nil, fault.New(fault.Overloaded, "too many OpenAPI documents are being built; retry later")
-	}
 	var document []byte
 	// Compute treats work as CPU-intensive if its first argument, a size in bytes, is large.
 	// Building the document is always CPU-intensive, so pass the maximum response size.
 	err = c.Req.Compute(wire.MaxResponseBytes, func() error {
+		// Take the CPU slot first, because a client can prolong its own wait for one. The wait here
+		// is short, because every holder of the semaphore is running.
+		select {
+		case p.describing <- struct{}{}:
+			defer func() { <-p.describing }()
+		case <-c.Req.Context().Done():
+			return fault.New(fault.Overloaded, "too many OpenAPI documents are being built; retry later")
+		}
 		document = p.apiDoc.Application(name, c.Req.BaseURL()+"/"+name, collections)
 		return nil
 	})

@@ -102,6 +102,7 @@ func (c *IdentityConfig) tenantProviders(log *slog.Logger) (accounts.IdentityPro
 func NewIdentityProviders(all *idp.Tenants, log *slog.Logger) accounts.IdentityProviders {
 	calls := fairshare.NewQueue(maxProviderCalls, maxProviderWaiters)
 	calls.SetStrictLimits(maxProviderCalls/4, maxProviderCalls/4)
+	calls.SetOrganizationLimit(maxProviderCalls / 2) // An organization chooses its providers, which can be slow.
 	return &tenants{all, log, calls}
 }
 

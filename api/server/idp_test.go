@@ -3,10 +3,13 @@ package server
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -26,5 +29,18 @@ func TestProviderCallsNeedSlot(t *testing.T) {
 		if !fault.Is(err, fault.Overloaded) {
 			t.Errorf("call %d: got %v, want an Overloaded error", i, err)
 		}
+	}
+}
+
+func TestSlowProviderLeavesSlotsForOthers(t *testing.T) {
+	calls, organization := NewIdentityProviders(nil, nil).(*tenants).calls, entity.NewID()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // Fail instead of waiting.
+	for i := range byte(maxProviderCalls) {
+		calls.Enter(ctx, fairshare.Address(netip.AddrFrom4([4]byte{192, 0, 2, i})).For(organization), 1)
+		calls.Enter(ctx, fairshare.Address(netip.AddrFrom16([16]byte{0: 0x20, 7: i})).For(entity.NewID()), 1)
+	}
+	if !calls.Enter(ctx, fairshare.Address(netip.MustParseAddr("198.51.100.1")).For(entity.NewID()), 1) {
+		t.Error("one organization and one site took all slots")
 	}
 }

@@ -51,6 +51,7 @@ type budget struct {
 	body       int64            // bytes taken from Limits.Bodies
 	processing int              // number of slots held in Limits.Processing or Limits.Oversized
 	queue      *fairshare.Queue // queue that granted the processing slots
+	queuedAs   fairshare.Client // client that holds the processing slots
 	response   int64            // bytes taken from Limits.Responses
 	computed   int              // bytes processed since the request last held a CPU slot
 	computing  bool             // whether the request holds a CPU slot
@@ -132,13 +133,26 @@ func (r *Request) admit(content []byte) error {
 	case cost > r.limits.OversizedFrom:
 		queue, slots = r.limits.Oversized, 1
 	}
-	if !queue.Enter(r.ctx, r.client(), slots) {
+	client := r.client().For(r.organization())
+	if !queue.Enter(r.ctx, client, slots) {
 		r.limits.Stats.Denied.Add(1)
 		return overloaded("large request bodies")
 	}
-	r.budget.queue, r.budget.processing = queue, slots
+	r.budget.queue, r.budget.queuedAs, r.budget.processing = queue, client, slots
 	r.ctx.reads.Slots.Add(1)
 	return nil
+}
+
+// organization returns the organization that the request works for: that of its application, or
+// otherwise the caller's first one. It returns zero if there is none.
+func (r *Request) organization() entity.ID {
+	switch {
+	case r.App != nil:
+		return r.App.Organization
+	case r.Principal != nil && len(r.Principal.Organizations) > 0:
+		return r.Principal.Organizations[0]
+	}
+	return r.Organization
 }
 
 // ReserveMembers reserves the memory for parsing the members of a JSON document that is not the
@@ -176,15 +190,18 @@ func countMembers(content []byte) (n int) {
 }
 
 // SetWorkingMemory creates the queues in which requests with large bodies wait for working memory.
-// The total working memory is size bytes. One client may use at most half of it, and one IP address
-// at most three quarters.
+// The total working memory is size bytes. A request keeps its part while it waits for its writes,
+// which its tenant can delay. One [fairshare.Site] may therefore use just under half, so that a
+// client with both IPv4 and IPv6 cannot close the queue, and one organization three quarters.
 //
 // A request that needs more than a quarter of the total would block others, so it uses one of two
-// dedicated slots instead. Each address may hold only one of those slots.
+// dedicated slots instead. Each site and each organization may hold only one of those slots.
 func (l *Limits) SetWorkingMemory(size, waiting int) {
 	l.Processing, l.Oversized, l.OversizedFrom = fairshare.NewQueue(size, waiting), fairshare.NewQueue(2, waiting), size/4
-	l.Processing.SetStrictLimits(size/2, size/4*3)
+	l.Processing.SetStrictLimits((size-1)/2, (size-1)/2)
+	l.Processing.SetOrganizationLimit(size / 4 * 3)
 	l.Oversized.SetStrictLimits(1, 1)
+	l.Oversized.SetOrganizationLimit(1)
 }
 
 // releaseBody releases the memory reserved for the request body and for processing it. It does not
@@ -192,7 +209,7 @@ func (l *Limits) SetWorkingMemory(size, waiting int) {
 func (r *Request) releaseBody() {
 	r.unreserve(r.budget.body)
 	if r.budget.processing > 0 {
-		r.budget.queue.Leave(r.client(), r.budget.processing)
+		r.budget.queue.Leave(r.budget.queuedAs, r.budget.processing)
 		r.budget.processing = 0
 		r.ctx.reads.Slots.Add(-1)
 	}
@@ -334,10 +351,11 @@ func PagesIn(ctx context.Context) query.PageBudget {
 }
 
 // ClientIn returns the client that pays for the request associated with ctx, or the zero client if
-// there is no request. It must be called from the handler's goroutine.
+// there is no request. The client includes the request's organization. ClientIn must be called from
+// the handler's goroutine.
 func ClientIn(ctx context.Context) fairshare.Client {
 	if r, _ := ctx.Value(requestKey{}).(*Request); r != nil {
-		return r.client()
+		return r.client().For(r.organization())
 	}
 	return fairshare.Client{}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
@@ -59,6 +60,44 @@ func TestOneBodyDoesNotBlockOthers(t *testing.T) {
 	}{{1, dense, true}, {1, dense, false}, {2, dense, true}, {3, dense, false}, {3, large, true}, {1, large, true}} {
 		if _, err := admitNow(t, l, step.host, step.body); (err == nil) != step.admitted {
 			t.Errorf("step %d: %v", i, err)
+		}
+	}
+}
+
+func TestOneTenantCannotTakeAllWorkingMemory(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	admit := func(l *Limits, from string, organization entity.ID, body []byte) (*Request, error) {
+		r := &Request{limits: l, budget: new(budget), App: &Application{Number: 5}}
+		r.App.Organization = organization
+		r.ctx = newDeadlineContext(ctx, time.Now(), time.Now().Add(time.Hour))
+		r.ctx.address = netip.MustParseAddr(from)
+		return r, r.admit(body)
+	}
+	own, network := entity.NewID(), func(i int) string { return fmt.Sprintf("2001:db8:0:%x::1", i) }
+	large, oversized := make([]byte, 512<<10), make([]byte, 2<<20)
+	for _, test := range []struct {
+		name   string
+		body   []byte
+		sender func(i int) (string, entity.ID)
+	}{
+		{"oversized, one site", oversized, func(i int) (string, entity.ID) { return network(i), entity.NewID() }},
+		{"oversized, one organization", oversized, func(i int) (string, entity.ID) { return fmt.Sprint("192.0.2.", i), own }},
+		{"large, one organization", large, func(i int) (string, entity.ID) { return fmt.Sprint("192.0.2.", i), own }},
+		{"large, two sites", large, func(i int) (string, entity.ID) { return []string{"192.0.2.1", network(i)}[i%2], entity.NewID() }},
+	} {
+		l := testLimits()
+		for i := range 20 {
+			from, organization := test.sender(i)
+			_, _ = admit(l, from, organization, test.body) // Most of these bodies are rejected.
+		}
+		other := entity.NewID()
+		for range 2 { // The second body needs the share that the first one has released.
+			r, err := admit(l, "198.51.100.1", other, test.body)
+			if err != nil {
+				t.Errorf("%s: %v", test.name, err)
+			}
+			r.releaseBody()
 		}
 	}
 }
