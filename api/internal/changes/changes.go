@@ -177,9 +177,9 @@ func New(cfg Config, parts Parts) *Handlers {
 	return h
 }
 
-// newAuthorizationQueue returns the queue for [feed.reauthorize]. A subscriber with a password keeps
-// its slot while it waits behind its site's other password checks, so one site gets only a quarter
-// of the slots.
+// newAuthorizationQueue returns the queue for [feed.reauthorize]. A subscriber with a password
+// keeps its slot while it waits behind its site's other password checks, so one site gets only a
+// quarter of the slots.
 func newAuthorizationQueue() *fairshare.Queue {
 	perSite := max(1, fairshare.NumCPU/2)
 	q := fairshare.NewQueue(max(4, 2*fairshare.NumCPU), math.MaxInt32)

@@ -92,9 +92,11 @@ func (q *Queue) SetStrictLimits(client, site int) {
 	q.clientLimit, q.siteLimit, q.siteInUse = client, site, map[Client]int64{}
 }
 
-// SetOrganizationLimit adds a strict limit for all clients of one organization; see [Client.For].
-// Use it if an organization can prolong the jobs of its clients, for example with a slow server. It
-// must be called after [Queue.SetStrictLimits] and before the queue is used.
+// SetOrganizationLimit adds a limit for all clients of one organization; see [Client.For]. Use it
+// if an organization can prolong the jobs of its clients, for example with a slow server. The last
+// job may exceed the limit, because a strict limit would let the small jobs of one client starve
+// the large job of another. The method must be called after [Queue.SetStrictLimits] and before the
+// queue is used.
 func (q *Queue) SetOrganizationLimit(most int) { q.orgLimit, q.orgInUse = most, map[entity.ID]int64{} }
 
 // AddShortSlots adds slots that only clients without long jobs can use. A job is long once it has
@@ -144,7 +146,7 @@ func (q *Queue) allows(h Client, slots int) bool {
 	}
 	within := func(held, limit int) bool { return held == 0 || held+slots <= limit }
 	return within(q.inUse[h], q.clientLimit) && within(int(q.siteInUse[h.address().site()]), q.siteLimit) &&
-		within(int(q.orgInUse[h.org]), q.orgLimit)
+		(q.orgLimit == 0 || int(q.orgInUse[h.org]) < q.orgLimit)
 }
 
 // Enter blocks until client h is granted the given number of slots. It returns false if ctx is

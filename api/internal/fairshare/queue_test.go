@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -92,6 +93,32 @@ func TestNetworksOfOneSiteShareTheirTurns(t *testing.T) {
 		})
 		synctest.Wait()
 		q.Leave(fairshare.Client{}, 1)
+		jobs.Wait()
+	})
+}
+
+// TestLargeJobIsNotOvertaken keeps an organization at its limit with the small jobs of two sites.
+func TestLargeJobIsNotOvertaken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, org := fairshare.NewQueue(48, 1000), entity.ID{1}
+		q.SetStrictLimits(23, 23)
+		q.SetOrganizationLimit(24)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		var jobs sync.WaitGroup
+		for i := range 60 {
+			client := fairshare.Address(netip.AddrFrom4([4]byte{192, 0, 2, byte(i % 2)})).For(org)
+			jobs.Go(func() {
+				for ctx.Err() == nil && q.Enter(ctx, client, 2) {
+					<-time.After(time.Second + time.Duration(i)*time.Millisecond)
+					q.Leave(client, 2)
+				}
+			})
+		}
+		synctest.Wait()
+		if !q.Enter(ctx, fairshare.Address(netip.MustParseAddr("192.0.2.9")).For(org), 12) {
+			t.Error("the large job got no slots")
+		}
+		cancel()
 		jobs.Wait()
 	})
 }

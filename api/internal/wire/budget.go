@@ -133,7 +133,10 @@ func (r *Request) admit(content []byte) error {
 	case cost > r.limits.OversizedFrom:
 		queue, slots = r.limits.Oversized, 1
 	}
-	client := r.client().For(r.organization())
+	client := fairshare.Site(r.ctx.address).For(r.organization()) // A site gets one turn per round.
+	if r.App != nil {
+		client = client.In(r.App.Number)
+	}
 	if !queue.Enter(r.ctx, client, slots) {
 		r.limits.Stats.Denied.Add(1)
 		return overloaded("large request bodies")
@@ -199,7 +202,7 @@ func countMembers(content []byte) (n int) {
 func (l *Limits) SetWorkingMemory(size, waiting int) {
 	l.Processing, l.Oversized, l.OversizedFrom = fairshare.NewQueue(size, waiting), fairshare.NewQueue(2, waiting), size/4
 	l.Processing.SetStrictLimits((size-1)/2, (size-1)/2)
-	l.Processing.SetOrganizationLimit(size / 4 * 3)
+	l.Processing.SetOrganizationLimit(size / 2) // Its last request can add a quarter.
 	l.Oversized.SetStrictLimits(1, 1)
 	l.Oversized.SetOrganizationLimit(1)
 }

@@ -45,8 +45,9 @@ func testLimits() *Limits {
 func admitNow(t *testing.T, l *Limits, host byte, body string) (*Request, error) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	r := &Request{limits: l, budget: &budget{client: fairshare.Address(netip.AddrFrom4([4]byte{192, 0, 2, host})).In(5), identified: true}}
+	r := &Request{limits: l, budget: new(budget), App: &Application{Number: 5}}
 	r.ctx = newDeadlineContext(ctx, time.Now(), time.Now().Add(time.Hour))
+	r.ctx.address = netip.AddrFrom4([4]byte{192, 0, 2, host})
 	return r, r.admit([]byte(body))
 }
 
