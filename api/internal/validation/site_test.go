@@ -4,8 +4,11 @@ import (
 	"context"
 	"net/netip"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 )
 
 func TestOneSiteCannotTakeAllMemory(t *testing.T) {
@@ -21,5 +24,26 @@ func TestOneSiteCannotTakeAllMemory(t *testing.T) {
 	}
 	if !enter(netip.MustParseAddr("198.51.100.1")) {
 		t.Error("another client has to wait")
+	}
+}
+
+func TestTwoSitesCannotCloseAQueue(t *testing.T) {
+	for _, size := range []int{shortMemory, 200 << 20} {
+		synctest.Test(t, func(t *testing.T) {
+			v := NewValidator(Config{WorkingBytes: 64 << 20, CacheBytes: 1}, nil)
+			v.cpu = fairshare.NewQueue(100, 100)
+			reserve := func(host byte, n int) error {
+				from := netip.AddrFrom4([4]byte{192, 0, 2, host})
+				ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), auth.AddressKey{}, from), time.Minute)
+				defer cancel()
+				return v.Start(ctx).reserve(n)
+			}
+			for _, n := range []int{size / 2, size, size} { // An error means that the site has its share.
+				_, _ = reserve(1, n), reserve(2, n)
+			}
+			if err := reserve(3, size); err != nil {
+				t.Errorf("sessions of %d bytes: %v", size, err)
+			}
+		})
 	}
 }

@@ -50,7 +50,7 @@ const (
 // Config holds the memory limits of a [Validator], in bytes. All fields are required.
 type Config struct {
 	// WorkingBytes is the total memory for sessions, a quarter of which is for short-running ones.
-	// It is a soft limit: the last session to be admitted may push memory use above it.
+	// It is a soft limit: up to three very large sessions may push memory use above it.
 	WorkingBytes int
 	CacheBytes   int // size of the cache of compiled schemas
 
@@ -83,6 +83,10 @@ type Validator struct {
 	cpu         *fairshare.Queue // CPU slots, each held for one time slice
 	compiling   *fairshare.Queue // allows only one long compilation at a time
 
+	// shortShare and longShare are the units that one site may hold in each queue. A larger session
+	// is charged only that much and runs as the site's only one, so two sites cannot close a queue.
+	shortShare, longShare int
+
 	entitySteps int // step limit per entity
 
 	steps, tooCostly, conflicts prometheus.Counter
@@ -113,8 +117,9 @@ func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
 		tooCostly: metrics.Counter(reg, "trellis_schema_too_costly_total", "Entities rejected because validating them would exceed a limit."),
 		conflicts: metrics.Counter(reg, "trellis_schema_conflicts_total", "Writes retried because a concurrent write changed an entity during its validation."),
 	}
-	v.short.SetClientLimit(shortTotal / memoryUnit / 4)
-	v.long.SetClientLimit(longTotal / memoryUnit / 4)
+	v.shortShare, v.longShare = max(1, shortTotal/memoryUnit*3/8), max(1, longTotal/memoryUnit*3/8)
+	v.short.SetStrictLimits(v.shortShare, v.shortShare)
+	v.long.SetStrictLimits(v.longShare, v.longShare)
 	metrics.GaugeFunc(reg, "trellis_schema_cache_bytes", "Estimated memory used by compiled JSON Schemas.", v.schemas.Bytes)
 	return v
 }
@@ -173,10 +178,11 @@ func (s *Session) enter(q *fairshare.Queue, slots int) error {
 // for each other's memory.
 func (s *Session) reserve(n int) error {
 	s.release()
-	units := 1 + n/memoryUnit
+	share := s.validator.shortShare
 	if s.memory = s.validator.short; n > shortMemory || s.spent > shortSteps {
-		s.memory = s.validator.long
+		s.memory, share = s.validator.long, s.validator.longShare
 	}
+	units := min(1+n/memoryUnit, share)
 	if err := s.enter(s.memory, units); err != nil {
 		return err
 	}
