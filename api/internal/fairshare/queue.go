@@ -186,6 +186,17 @@ func (q *Queue) Enter(ctx context.Context, h Client, slots int) bool {
 	return false
 }
 
+// Delays reports whether releasing the slots of h could admit a waiter whose site holds none. It
+// requires [Queue.SetStrictLimits].
+func (q *Queue) Delays(h Client) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return slices.ContainsFunc(q.scheduled, func(l *clientQueue) bool {
+		blockedByOrg := q.orgLimit > 0 && int(q.orgInUse[l.client.org]) >= q.orgLimit
+		return len(l.waiters) > 0 && q.siteInUse[l.client.address().site()] == 0 && (!blockedByOrg || l.client.org == h.org)
+	})
+}
+
 // cancel removes a waiter from the queue. It returns false if the waiter has already been granted
 // its slots.
 func (l *clientQueue) cancel(ready chan struct{}) bool {
@@ -352,9 +363,9 @@ func (q *Queue) next() bool {
 	}
 	l := q.scheduled[i]
 	q.scheduled = slices.Delete(q.scheduled, i, i+1)
-	q.round = max(q.round, l.round)
 	q.count(l.client, -1)
 	if len(l.waiters) > 0 { // The list is empty if all of the client's waiters were canceled.
+		q.round = max(q.round, l.round)
 		q.take(l.client, l.waiters[0].slots)
 		close(l.waiters[0].ready)
 		l.waiters = l.waiters[1:]

@@ -3,8 +3,11 @@ package wire
 import (
 	"bytes"
 	"context"
+	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/query"
@@ -52,6 +55,7 @@ type budget struct {
 	processing int              // number of slots held in Limits.Processing or Limits.Oversized
 	queue      *fairshare.Queue // queue that granted the processing slots
 	queuedAs   fairshare.Client // client that holds the processing slots
+	stopLimit  func()           // see limitHolding; may be nil
 	response   int64            // bytes taken from Limits.Responses
 	computed   int              // bytes processed since the request last held a CPU slot
 	computing  bool             // whether the request holds a CPU slot
@@ -143,7 +147,45 @@ func (r *Request) admit(content []byte) error {
 	}
 	r.budget.queue, r.budget.queuedAs, r.budget.processing = queue, client, slots
 	r.ctx.reads.Slots.Add(1)
+	if !r.administers() {
+		r.budget.stopLimit = limitHolding(r.ctx, queue, client)
+	}
 	return nil
+}
+
+// administers reports whether the caller has full access to the organization that the request works
+// for.
+func (r *Request) administers() bool {
+	if r.App != nil {
+		return r.Access.Everything()
+	}
+	return r.Principal != nil && r.Principal.Kind != auth.Anonymous && r.Principal.Kind != auth.AppUser
+}
+
+// maxHolding is the time after which a guest or user must give up its working memory if another
+// site waits for it. A client can prolong its request in many ways, such as by queuing other work
+// ahead of it, so only a time limit keeps it from blocking the organization's other clients.
+const maxHolding = 5 * time.Second
+
+// limitHolding expires ctx once it has held slots for maxHolding and delays another site. The
+// caller must call stop when it releases the slots.
+func limitHolding(ctx *deadlineContext, queue *fairshare.Queue, client fairshare.Client) (stop func()) {
+	released := make(chan struct{})
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for wait := maxHolding; ; wait = maxHolding / 10 {
+			select {
+			case <-released:
+				return
+			case <-time.After(wait):
+				if queue.Delays(client) {
+					ctx.Expire()
+					return
+				}
+			}
+		}
+	})
+	return func() { close(released); watcher.Wait() }
 }
 
 // organization returns the organization that the request works for: that of its application, or
@@ -211,6 +253,10 @@ func (l *Limits) SetWorkingMemory(size, waiting int) {
 // discard the body itself, which may still be used briefly afterward.
 func (r *Request) releaseBody() {
 	r.unreserve(r.budget.body)
+	if r.budget.stopLimit != nil {
+		r.budget.stopLimit()
+		r.budget.stopLimit = nil
+	}
 	if r.budget.processing > 0 {
 		r.budget.queue.Leave(r.budget.queuedAs, r.budget.processing)
 		r.budget.processing = 0

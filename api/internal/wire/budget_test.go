@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -48,6 +51,7 @@ func admitNow(t *testing.T, l *Limits, host byte, body string) (*Request, error)
 	r := &Request{limits: l, budget: new(budget), App: &Application{Number: 5}}
 	r.ctx = newDeadlineContext(ctx, time.Now(), time.Now().Add(time.Hour))
 	r.ctx.address = netip.AddrFrom4([4]byte{192, 0, 2, host})
+	t.Cleanup(r.releaseBody)
 	return r, r.admit([]byte(body))
 }
 
@@ -154,4 +158,41 @@ func TestDecompressionStopsAtTheDeadline(t *testing.T) {
 	if _, err := r.gunzip(compressed.Bytes()); !fault.Is(err, fault.Overloaded) {
 		t.Errorf("got %v, want an Overloaded error", err)
 	}
+}
+
+func TestGuestCannotKeepWorkingMemoryFromOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, oversized := testLimits(), []byte(strings.Repeat(":", 100_000))
+		request := func(host byte, kind auth.Kind) *Request {
+			r := &Request{limits: l, budget: new(budget), App: &Application{Number: 5}, Principal: &auth.Principal{Kind: kind}}
+			r.ctx = newDeadlineContext(t.Context(), time.Now(), time.Now().Add(time.Minute))
+			r.App.Organization, r.ctx.address = entity.ID{1}, netip.AddrFrom4([4]byte{192, 0, 2, host})
+			if kind == auth.Admin {
+				r.App, r.Principal.Organizations = nil, []entity.ID{{1}}
+			}
+			return r
+		}
+		// hold returns how long r can keep its slot while the other request waits.
+		hold := func(r, other *Request) time.Duration {
+			start := time.Now()
+			if err := r.admit(oversized); err != nil {
+				t.Fatal(err)
+			}
+			var waiting sync.WaitGroup
+			waiting.Go(func() { _ = other.admit(oversized); other.releaseBody() })
+			<-r.ctx.Done()
+			r.releaseBody()
+			waiting.Wait()
+			return time.Since(start)
+		}
+		if held := hold(request(1, auth.AppUser), request(2, auth.Admin)); held != maxHolding {
+			t.Errorf("a user delayed another site for %v", held)
+		}
+		if held := hold(request(1, auth.AppUser), request(1, auth.AppUser)); held != time.Minute {
+			t.Errorf("a user's own request displaced it after %v", held)
+		}
+		if held := hold(request(1, auth.Admin), request(2, auth.AppUser)); held != time.Minute {
+			t.Errorf("a user displaced an administrator after %v", held)
+		}
+	})
 }
