@@ -3,6 +3,7 @@ package validation
 import (
 	"context"
 	"net/netip"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,5 +46,16 @@ func TestTwoSitesCannotCloseAQueue(t *testing.T) {
 				t.Errorf("sessions of %d bytes: %v", size, err)
 			}
 		})
+	}
+}
+
+func TestEntityLargerThanTheShareIsValidated(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	s := NewValidator(Config{WorkingBytes: 1 << 20, CacheBytes: 1 << 20}, nil).Start(ctx)
+	defer s.Close()
+	entity := `{"s":"` + strings.Repeat("x", 1<<20) + `"}`
+	if reason, err := s.Validate(`{"properties":{"e":{"format":"email"}}}`, []byte(entity)); reason != "" || err != nil {
+		t.Errorf("got %q, %v", reason, err)
 	}
 }

@@ -133,9 +133,10 @@ type Session struct {
 	ctx       context.Context
 	client    fairshare.Client
 
-	memory *fairshare.Queue // queue from which the session's memory is reserved
-	units  int
-	hasCPU bool
+	memory   *fairshare.Queue // queue from which the session's memory is reserved
+	units    int              // slots held in memory
+	reserved int              // bytes that the session may use, which can exceed its units
+	hasCPU   bool
 
 	spent    int   // number of steps used so far
 	sliceEnd int   // step count at which the current time slice ends and the session must wait for a CPU slot
@@ -162,7 +163,7 @@ func (s *Session) release() {
 	if s.units > 0 {
 		s.memory.Leave(s.client, s.units)
 	}
-	s.hasCPU, s.units = false, 0
+	s.hasCPU, s.units, s.reserved = false, 0, 0
 }
 
 // enter waits for slots in a queue.
@@ -186,7 +187,7 @@ func (s *Session) reserve(n int) error {
 	if err := s.enter(s.memory, units); err != nil {
 		return err
 	}
-	s.units = units
+	s.units, s.reserved = units, (1+n/memoryUnit)*memoryUnit
 	return s.nextSlice()
 }
 
@@ -257,7 +258,7 @@ func (s *Session) validate(settings *entity.Settings, properties, patch []byte) 
 		need := c.memoryFor(x) + copies
 		// The reservation includes the compiled schema, because the session keeps the schema in
 		// memory even if the cache evicts it.
-		if s.units == 0 && need <= freeMemory || need+c.memory <= s.units*memoryUnit {
+		if s.units == 0 && need <= freeMemory || need+c.memory <= s.reserved {
 			input, err := schemaInput(settings, properties, patch)
 			if err != nil {
 				return nil, "", err
@@ -341,7 +342,7 @@ func (s *Session) load(text string) (*compiled, error) {
 		return c, nil
 	}
 	// Reserve enough memory to decode the schema and to compile it if the compilation is short.
-	if need := 1<<20 + 64*len(text); s.units*memoryUnit < need {
+	if need := 1<<20 + 64*len(text); s.reserved < need {
 		if err := s.reserve(need); err != nil {
 			return nil, err
 		}
