@@ -267,5 +267,5 @@ func (h *Handlers) validateImport(ctx context.Context, app entity.AppID, host ba
 	if err != nil {
 		return nil, err
 	}
-	return h.schemas.Import(ctx, &settings, op)
+	return h.schemas.Import(ctx, host.Organization(), &settings, op)
 }

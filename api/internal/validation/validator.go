@@ -144,8 +144,8 @@ type Session struct {
 	stopped  error // error that stopped work on the current entity or schema
 }
 
-// Start returns a session for the [fairshare.Site] in ctx. All work without an address, such as
-// background imports, counts as a single client. The session stops when ctx is canceled.
+// Start returns a session for the [fairshare.Site] in ctx. All work without an address counts as a
+// single client. The session stops when ctx is canceled.
 func (v *Validator) Start(ctx context.Context) *Session {
 	return &Session{validator: v, ctx: ctx, client: fairshare.Site(auth.AddressOf(ctx)), sliceEnd: freeSteps}
 }
@@ -465,12 +465,14 @@ func (s *Session) verdict(settings *entity.Settings, properties, patch []byte) (
 
 // Import validates the entities of an import against their collection's schema and returns the
 // results, or nil if there is no schema or the entities are restored.
-// Background tasks must call Import because their commands bypass [Proposer].
-func (v *Validator) Import(ctx context.Context, settings *entity.Settings, op *command.ImportEntities) (*command.Validated, error) {
+// Background tasks must call Import because their commands bypass [Proposer]. The work is charged
+// to the organization org.
+func (v *Validator) Import(ctx context.Context, org entity.ID, settings *entity.Settings, op *command.ImportEntities) (*command.Validated, error) {
 	if settings.Schema == "" || op.Restore {
 		return nil, nil
 	}
 	s := v.Start(ctx)
+	s.client = fairshare.ID(org)
 	defer s.Close()
 	verdicts := make([]command.ValidationResult, len(op.Items))
 	for i := range op.Items {
