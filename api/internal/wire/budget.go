@@ -137,10 +137,7 @@ func (r *Request) admit(content []byte) error {
 	case cost > r.limits.OversizedFrom:
 		queue, slots = r.limits.Oversized, 1
 	}
-	client := fairshare.Site(r.ctx.address).For(r.organization()) // A site gets one turn per round.
-	if r.App != nil {
-		client = client.In(r.App.Number)
-	}
+	client := fairshare.Site(r.ctx.address).For(r.organization()) // One turn per site and organization.
 	if !queue.Enter(r.ctx, client, slots) {
 		r.limits.Stats.Denied.Add(1)
 		return overloaded("large request bodies")
