@@ -199,9 +199,6 @@ func (s *scheduler) ownerOf(app entity.AppID) entity.ID {
 
 // add appends p to the pending proposals.
 func (s *scheduler) add(p *Proposal) {
-	if p.org.IsZero() { // The application may have been too new for the local registry.
-		p.org = s.ownerOf(p.origin.App)
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending = append(s.pending, p)

@@ -25,10 +25,16 @@ func newSimulation() *simulation {
 	return &simulation{scheduler: newScheduler(256, 1<<20, nil, NewPermits(1)), now: time.Unix(1e9, 0), work: map[*Proposal]work.Units{}, done: map[*Proposal]time.Time{}}
 }
 
+// submit adds a proposal as the queue does.
+func (s *scheduler) submit(p *Proposal) {
+	p.org = s.ownerOf(p.origin.App)
+	s.add(p)
+}
+
 func (s *simulation) propose(origin command.Origin, cost work.Units) *Proposal {
 	p := &Proposal{origin: origin, enqueuedAt: s.now}
 	s.work[p] = cost
-	s.add(p)
+	s.submit(p)
 	return p
 }
 
@@ -246,7 +252,7 @@ func largeProposal(app entity.AppID) *Proposal {
 func TestLargeCommandsWaitBeforeTheyAreProposed(t *testing.T) {
 	list, now := partitions(2), time.Unix(1e9, 0)
 	holder, other := list[0], list[1]
-	holder.add(largeProposal(18))
+	holder.submit(largeProposal(18))
 	held, _, _ := holder.next(now)
 	if len(held) != 1 || held[0].tentative {
 		t.Fatal("the first large command did not get the permit")
@@ -254,7 +260,7 @@ func TestLargeCommandsWaitBeforeTheyAreProposed(t *testing.T) {
 
 	// The cost of the first command of a client is unknown, so it is tried with a low limit.
 	surprise := &Proposal{origin: command.Origin{App: 19}}
-	other.add(surprise)
+	other.submit(surprise)
 	entry, _, _ := other.next(now)
 	outcomes := []command.Outcome{{Throttled: true}}
 	if other.finish(entry, outcomes, now, now); !surprise.tentative || !outcomes[0].Deferred {
@@ -265,7 +271,7 @@ func TestLargeCommandsWaitBeforeTheyAreProposed(t *testing.T) {
 	}
 
 	cheap := &Proposal{origin: command.Origin{App: 16}}
-	other.add(cheap)
+	other.submit(cheap)
 	if entry, _, _ = other.next(now); !slices.Equal(entry, []*Proposal{cheap}) {
 		t.Fatal("the waiting command blocks a cheap one")
 	}
@@ -284,7 +290,7 @@ func TestPermitGoesToTheLightestOrganization(t *testing.T) {
 	list, now := partitions(9), time.Unix(1e9, 0)
 	var held []*Proposal
 	for i, s := range list[:8] {
-		s.add(largeProposal(entity.AppID(18 + i)))
+		s.submit(largeProposal(entity.AppID(18 + i)))
 		if entry, _, _ := s.next(now); i == 0 {
 			held = entry
 		}
@@ -295,7 +301,7 @@ func TestPermitGoesToTheLightestOrganization(t *testing.T) {
 			list[0], held = s, entry
 		}
 	}
-	list[8].add(largeProposal(16))
+	list[8].submit(largeProposal(16))
 	list[8].next(now)
 	list[0].finish(held, []command.Outcome{{Work: command.DefaultBudget}}, now, now)
 	if entry, _, _ := list[8].next(now); len(entry) != 1 {
@@ -306,7 +312,7 @@ func TestPermitGoesToTheLightestOrganization(t *testing.T) {
 func TestPermitOfAStalledPartitionExpires(t *testing.T) {
 	list, now := partitions(2), time.Unix(1e9, 0)
 	for i, s := range list {
-		s.add(largeProposal(entity.AppID(16 + i)))
+		s.submit(largeProposal(entity.AppID(16 + i)))
 	}
 	list[0].next(now)
 	early, _, delay := list[1].next(now.Add(permitLease - time.Millisecond))
@@ -324,10 +330,10 @@ func TestHoldingAPermitIsCharged(t *testing.T) {
 	victim.permits.record(entity.ID{16}, 100*work.Millisecond)
 	for i, s := range list[:3] {
 		for range 20 {
-			s.add(largeProposal(entity.AppID(18 + i)))
+			s.submit(largeProposal(entity.AppID(18 + i)))
 		}
 	}
-	victim.add(largeProposal(16))
+	victim.submit(largeProposal(16))
 	for ; victim.len() > 0; turns++ {
 		var holder *scheduler
 		var held []*Proposal
@@ -348,12 +354,12 @@ func TestHoldingAPermitIsCharged(t *testing.T) {
 func TestSmallCommandAfterALargeOneDoesNotDependOnAPermit(t *testing.T) {
 	list, now := partitions(2), time.Unix(1e9, 0)
 	s, origin := list[1], command.Origin{App: 16}
-	s.add(largeProposal(origin.App))
+	s.submit(largeProposal(origin.App))
 	entry, _, _ := s.next(now)
 	s.finish(entry, []command.Outcome{{Work: command.DefaultBudget}}, now, now)
-	list[0].add(largeProposal(18))
+	list[0].submit(largeProposal(18))
 	list[0].next(now)
-	s.add(&Proposal{origin: origin, enqueuedAt: now})
+	s.submit(&Proposal{origin: origin, enqueuedAt: now})
 	if entry, _, _ := s.next(now.Add(maxPresumedWait)); len(entry) != 1 || !entry[0].tentative {
 		t.Error("the command was not tried without a permit")
 	}
@@ -472,7 +478,7 @@ func (a adversary) attack(t *testing.T, victim command.Origin) {
 		}
 		if a.hogsPermit && held == nil {
 			if other.len() == 0 {
-				other.add(largeProposal(18))
+				other.submit(largeProposal(18))
 			}
 			held, _, _ = other.next(s.now)
 			heldSince = s.now
@@ -516,13 +522,13 @@ func TestAllWorkOfAnOrganizationIsCharged(t *testing.T) {
 func TestAwaitedPermitIsUsedDespiteACooldown(t *testing.T) {
 	list, now := partitions(2), time.Unix(1e9, 0)
 	s, large := list[1], largeProposal(16)
-	list[0].add(largeProposal(18))
+	list[0].submit(largeProposal(18))
 	held, _, _ := list[0].next(now)
 	s.expensive.at = now.Add(maxCooldown)
-	s.add(large)
+	s.submit(large)
 	s.next(now)
 	list[0].finish(held, nil, now, now)
-	s.add(&Proposal{origin: command.Origin{App: 18}})
+	s.submit(&Proposal{origin: command.Origin{App: 18}})
 	if entry, _, _ := s.next(now); !slices.Equal(entry, []*Proposal{large}) {
 		t.Error("the permit was used for a cheap command")
 	}
@@ -530,12 +536,12 @@ func TestAwaitedPermitIsUsedDespiteACooldown(t *testing.T) {
 
 func TestPermitIsUsedByTheOrganizationThatWonIt(t *testing.T) {
 	list, now := partitions(2), time.Unix(1e9, 0)
-	list[0].add(largeProposal(18))
+	list[0].submit(largeProposal(18))
 	held, _, _ := list[0].next(now)
 	s, heavy, light := list[1], largeProposal(19), largeProposal(16)
 	for _, p := range []*Proposal{heavy, light} {
 		p.enqueuedAt = now
-		s.add(p)
+		s.submit(p)
 	}
 	s.next(now)
 	list[0].finish(held, []command.Outcome{{Work: command.DefaultBudget}}, now, now)
