@@ -23,6 +23,7 @@ type Config struct {
 	Zone         string        `key:"zone" help:"availability zone of this node; the replicas of a partition are spread across zones"`
 	Partitions   int           `key:"partitions" default:"8" range:"1,1024" help:"number of application partitions; for an existing cluster, it must match the number that the cluster was created with"`
 	ReplaceAfter time.Duration `key:"replace-after" default:"5m" range:"10s," help:"time for which a node may be down before its replicas are rebuilt on other nodes"`
+	RemoveAfter  time.Duration `key:"remove-after" default:"72h" range:"0s," help:"time for which a node may be down before it is removed permanently, provided that other nodes have taken over its replicas and its vote; 0 disables the removal"`
 	// MinFreeBytes is the reserve; see command.Tier. Its default is roughly the space needed to flush
 	// and compact the log and state databases.
 	MinFreeBytes uint64 `key:"min-free-mb" unit:"MiB" default:"512" range:"64,1073741824" help:"disk space to keep in reserve, in MiB; with less free space, the node rejects writes other than sign-ins, revocations and deletes"`

@@ -41,7 +41,7 @@ func (n *Node) manageLoop(ctx context.Context) {
 	for {
 		delay := n.cfg.interval(manageInterval)
 		if system := n.hosted(entity.System); !system.IsLeader() {
-			clear(n.lastSeen)
+			clear(n.seenDown)
 			clear(n.converged)
 			delay = manageFastInterval
 		} else if placed, err := n.manageOnce(ctx); err != nil && ctx.Err() == nil {
@@ -88,7 +88,10 @@ func (n *Node) manageOnce(ctx context.Context) (placed bool, err error) {
 	if formed := n.newlyFormed(table, reports); len(formed) > 0 {
 		return true, n.setPlacements(ctx, formed)
 	}
-	return true, n.replan(ctx, members, table, reports)
+	if err := errors.Join(n.recordOutages(ctx, members, reports), n.replan(ctx, members, table, reports)); err != nil {
+		return true, err
+	}
+	return true, n.removeExpired(ctx, members, table, reports)
 }
 
 // ensureCluster returns the cluster record, creating it if necessary.
@@ -241,13 +244,11 @@ func (n *Node) replan(ctx context.Context, members []entity.Member, table []enti
 	}
 	now := time.Now()
 	in := placement.Cluster{Placements: table, Unsettled: map[entity.Partition]bool{}, Replication: replication, SystemVoters: systemVoters}
+	receiving := countIncoming(table, reports)
 	for _, m := range members {
-		down := !n.alive(m.ID)
-		if _, known := n.lastSeen[m.ID]; !down || !known {
-			n.lastSeen[m.ID] = now
-		}
+		_, down := n.seenDown[m.ID]
 		in.Nodes = append(in.Nodes, placement.Node{
-			Member: m, Down: down, Dead: down && now.Sub(n.lastSeen[m.ID]) > n.cfg.ReplaceAfter,
+			Member: m, Down: down, Dead: n.downtime(&m) > n.cfg.ReplaceAfter, Receiving: receiving[m.ID],
 			Departing: m.State == entity.Removed && !down,
 		})
 	}
@@ -270,25 +271,50 @@ func (n *Node) replan(ctx context.Context, members []entity.Member, table []enti
 	return n.setPlacements(ctx, list)
 }
 
+// reportedLeaders returns the status of the leader with the highest term in each partition.
+func reportedLeaders(reports []Report) map[entity.Partition]*replica.Status {
+	leaders := map[entity.Partition]*replica.Status{}
+	for i := range reports {
+		for j := range reports[i].Partitions {
+			r := &reports[i].Partitions[j]
+			if other := leaders[r.Partition]; r.Role == replica.RoleLeader && (other == nil || r.Term > other.Term) {
+				leaders[r.Partition] = r
+			}
+		}
+	}
+	return leaders
+}
+
+// countIncoming returns each node's number of planned application replicas that are not voters yet.
+// It omits partitions without a leader, which transfer nothing and must not block other repairs.
+func countIncoming(table []entity.Placement, reports []Report) map[entity.NodeID]int {
+	counts, leaders := map[entity.NodeID]int{}, reportedLeaders(reports)
+	for _, pl := range table {
+		leader := leaders[pl.Partition]
+		if pl.Partition == entity.System || leader == nil || placement.Settled(pl, leader.Servers) {
+			continue
+		}
+		for _, r := range pl.Replicas {
+			if !slices.Contains(leader.Servers, placement.Server{ID: r.ServerID(), Voter: true}) {
+				counts[r.Node]++
+			}
+		}
+	}
+	return counts
+}
+
 // recordConverged records the partitions whose Raft configuration, as reported by their leader,
 // matches their placement. It stores the version of each such placement in n.converged. The entry
 // of a partition that has no leader is left unchanged.
 func (n *Node) recordConverged(table []entity.Placement, reports []Report) {
-	for i := range reports {
-		for _, p := range reports[i].Partitions {
-			if p.Role != replica.RoleLeader {
-				continue
-			}
-			for _, pl := range table {
-				if pl.Partition != p.Partition {
-					continue
-				}
-				if placement.Settled(pl, p.Servers) {
-					n.converged[p.Partition] = pl.Version
-				} else {
-					delete(n.converged, p.Partition)
-				}
-			}
+	leaders := reportedLeaders(reports)
+	for _, pl := range table {
+		switch leader := leaders[pl.Partition]; {
+		case leader == nil:
+		case placement.Settled(pl, leader.Servers):
+			n.converged[pl.Partition] = pl.Version
+		default:
+			delete(n.converged, pl.Partition)
 		}
 	}
 }

@@ -345,13 +345,13 @@ func (n *Node) register(ctx context.Context, m entity.Member, replaces bool) err
 	return err
 }
 
-// sameMember reports whether the stored member record a equals b, ignoring the State and Joined
-// fields, which the cluster assigns. It returns false if the stored member has been removed.
+// sameMember reports whether the stored member record a equals b, ignoring the fields that the
+// cluster assigns. It returns false if the stored member has been removed.
 func sameMember(a, b entity.Member) bool {
 	if a.State == entity.Removed {
 		return false
 	}
-	b.State, b.Joined = a.State, a.Joined
+	b.State, b.Joined, b.DownSince = a.State, a.Joined, a.DownSince
 	return a == b
 }
 

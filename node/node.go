@@ -88,7 +88,9 @@ type Node struct {
 	listener     atomic.Pointer[func(entity.AppID, entity.CollectionID)] // change listener registered by Listen
 	callListener atomic.Pointer[func(entity.AppID)]                      // see ListenForCalls
 
-	lastSeen map[entity.NodeID]time.Time // time at which each member was last seen alive; used only by manageLoop
+	// seenDown holds the time since which this node, as the leader of the system partition, has
+	// observed each member to be down. It is used only by manageLoop.
+	seenDown map[entity.NodeID]time.Time
 	// converged holds, for each partition, the latest placement version that the partition's Raft
 	// configuration is known to have matched. It is used only by manageLoop.
 	converged map[entity.Partition]uint64
@@ -119,7 +121,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), lastSeen: map[entity.NodeID]time.Time{}, converged: map[entity.Partition]uint64{}}
+	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), seenDown: map[entity.NodeID]time.Time{}, converged: map[entity.Partition]uint64{}}
 	n.counters = newCounters(cfg.Metrics)
 	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, cfg.LargeSlots)
 	n.permits = replica.NewPermits(cfg.LargeSlots)

@@ -2,14 +2,77 @@ package node
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // outageInterval is the interval at which a node checks for outages in order to log them.
 const outageInterval = 5 * time.Second
+
+// startupGrace is the time after its start for which a node ignores recorded outages. If the whole
+// cluster was stopped, they include that time, and the other members are probably starting as well.
+const startupGrace = 30 * time.Second
+
+// recordOutages updates n.seenDown, and stores the start and the end of each outage in the member
+// table. A member is down if gossip reports it as down or if its report is missing.
+func (n *Node) recordOutages(ctx context.Context, members []entity.Member, reports []Report) (err error) {
+	for _, m := range members {
+		reported := slices.ContainsFunc(reports, func(r Report) bool { return r.Node == m.ID })
+		op := command.SetMemberDown{ID: m.ID}
+		if reported || m.State == entity.Removed && n.alive(m.ID) { // Removed members are not polled.
+			delete(n.seenDown, m.ID)
+		} else {
+			if _, known := n.seenDown[m.ID]; !known {
+				n.seenDown[m.ID] = time.Now()
+			}
+			op.Since = n.seenDown[m.ID].UnixMilli()
+		}
+		if (op.Since == 0) != (m.DownSince == 0) && n.Protocol() >= 12 {
+			err = errors.Join(err, n.proposeSystem(ctx, op))
+		}
+	}
+	return err
+}
+
+// downtime returns the duration of a member's current outage, or 0 if the member is up.
+func (n *Node) downtime(m *entity.Member) time.Duration {
+	seen, down := n.seenDown[m.ID]
+	switch {
+	case !down:
+		return 0
+	case m.DownSince == 0 || time.Since(n.started) < startupGrace:
+		return time.Since(seen)
+	}
+	// The recorded time is in the future if the clock of an earlier leader was ahead.
+	return max(time.Since(seen), time.Since(time.UnixMilli(m.DownSince)))
+}
+
+// removeExpired removes one member that has been down for [Config.RemoveAfter] and has no vote in
+// any partition. It does nothing unless every partition has a leader and matches its placement.
+func (n *Node) removeExpired(ctx context.Context, members []entity.Member, table []entity.Placement, reports []Report) error {
+	for _, m := range members {
+		// A removal is permanent, so this leader must also have observed the outage itself for a while.
+		// Otherwise, a jump of the clock could remove a node that is only restarting.
+		if n.cfg.RemoveAfter <= 0 || m.State == entity.Removed || n.downtime(&m) <= n.cfg.RemoveAfter ||
+			time.Since(n.seenDown[m.ID]) <= min(n.cfg.ReplaceAfter, n.cfg.RemoveAfter) {
+			continue
+		}
+		leaders := reportedLeaders(reports)
+		if slices.ContainsFunc(table, func(pl entity.Placement) bool {
+			r, _ := pl.Replica(m.ID)
+			return r.Voter || leaders[pl.Partition] == nil || n.converged[pl.Partition] != pl.Version
+		}) {
+			continue
+		}
+		n.log.Warn("removing node that has been down for longer than remove-after", "node", m.ID, "down", n.downtime(&m))
+		return n.removeMember(ctx, m.ID, false)
+	}
+	return nil
+}
 
 // logOutages logs the loss and the return of members and of partition leaders until ctx is
 // canceled. The Raft and gossip libraries' own messages are too frequent for the default log level.

@@ -112,6 +112,7 @@ var handlers = handlerTable(
 	handle(members.SetProtocol),
 	handle(members.SetReplication),
 	handle(members.SetState),
+	handle(members.SetDown),
 
 	handle(quotas.CountUsage),
 	handle(quotas.Set),

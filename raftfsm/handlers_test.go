@@ -143,6 +143,7 @@ func registryExamples(r *rejectionTest) {
 		command.InitCluster{Cluster: entity.Cluster{ID: idOf(9), Partitions: 8}},
 		command.PutMember{Member: entity.Member{ID: node, State: entity.Active}},
 		command.SetMemberState{ID: node, State: entity.Draining},
+		command.SetMemberDown{ID: node, Since: 7},
 		command.SetPlacements{Placements: []entity.Placement{{Partition: 3, Version: 1, Next: 2, Replicas: []entity.Replica{{Node: node, Number: 1, Voter: true}}}}},
 		command.SetProtocol{Version: entity.Protocol},
 		command.SetReplication{Replicas: 5},

@@ -20,7 +20,7 @@ import (
 // unsearchedKinds lists the kinds of commands that have no workload, by reason.
 var unsearchedKinds = map[string][]command.Kind{
 	"only the cluster or its operator proposes it": {
-		command.KindTermStart, command.KindInitCluster, command.KindPutMember, command.KindSetMemberState, command.KindSetPlacements,
+		command.KindTermStart, command.KindInitCluster, command.KindPutMember, command.KindSetMemberState, command.KindSetMemberDown, command.KindSetPlacements,
 		command.KindSetProtocol, command.KindSetReplication, command.KindResumeCluster, command.KindSetQuota, command.KindChangeSiteHost,
 	},
 	"it applies only to the registry, whose entities are small and have no client-defined settings": {

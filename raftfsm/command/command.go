@@ -447,6 +447,20 @@ func (o SetMemberState) fields(c *codec) Op {
 	return o
 }
 
+// SetMemberDown sets [entity.Member.DownSince]. It does nothing if the member does not exist.
+type SetMemberDown struct {
+	ID    entity.NodeID
+	Since int64
+}
+
+func (SetMemberDown) kind() Kind { return KindSetMemberDown }
+
+func (o SetMemberDown) fields(c *codec) Op {
+	c.Text((*string)(&o.ID))
+	c.Varint(&o.Since)
+	return o
+}
+
 // SetPlacements replaces partition placements atomically. Each placement's version must be exactly
 // one greater than the stored version, which proves that the proposer saw the latest placement;
 // otherwise the command is rejected with Conflict. It is rejected with IllegalArgument if a

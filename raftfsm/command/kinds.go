@@ -139,6 +139,7 @@ const (
 	KindReturningBatch  Kind = 143
 	KindChangeAccount   Kind = 144
 	KindUnlinkDevices   Kind = 145
+	KindSetMemberDown   Kind = 148
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -238,6 +239,7 @@ var specs = [...]spec{
 	KindInitCluster:    {op: InitCluster{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
 	KindPutMember:      {op: PutMember{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
 	KindSetMemberState: {op: SetMemberState{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
+	KindSetMemberDown:  {op: SetMemberDown{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
 	KindSetPlacements:  {op: SetPlacements{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
 	KindSetProtocol:    {op: SetProtocol{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
 	KindSetReplication: {op: SetReplication{}, scope: ScopeRegistry, tier: TierRecovery},

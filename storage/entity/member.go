@@ -100,6 +100,9 @@ type Member struct {
 	Version     string      `json:"Version"`     // version of the node's binary; informational only
 	Protocol    uint32      `json:"Protocol"`    // newest protocol version that the node supports
 	Joined      int64       `json:"Joined"`      // time when the node joined, in Unix milliseconds
+	// DownSince is the start of the member's current outage, in Unix milliseconds. It is 0 if the
+	// member is up, and before protocol 12.
+	DownSince int64 `json:"-"`
 }
 
 // Placement lists the desired replicas of a partition.
@@ -125,13 +128,22 @@ func (p *Placement) Replica(id NodeID) (Replica, bool) {
 
 // Fields encodes or decodes the member: a version byte; State (1 byte); the length-prefixed strings
 // ID, ClusterAddr, GossipAddr, HTTPAddr, Zone and Version; Protocol (uvarint); and Joined (varint).
+// Version 2 appends DownSince (varint), and is used only if that field is not 0.
 func (m *Member) Fields(c *record.Codec) {
-	c.Version(1)
+	version := byte(1)
+	if m.DownSince != 0 {
+		version = 2
+	}
+	c.Byte(&version)
 	c.Byte((*byte)(&m.State))
 	c.Check(m.State >= Active && m.State <= Removed)
 	c.Text((*string)(&m.ID), &m.ClusterAddr, &m.GossipAddr, &m.HTTPAddr, &m.Zone, &m.Version)
 	c.Uvarint32(&m.Protocol)
 	c.Varint(&m.Joined)
+	if version != 1 {
+		c.Varint(&m.DownSince)
+		c.Check(version == 2 && m.DownSince != 0)
+	}
 }
 
 // Fields encodes or decodes the placement: a version byte; Formed (1 byte); and Partition, Version,

@@ -29,7 +29,7 @@
 // zone diversity first, then by [Weight], then by replica count.
 //
 //   - A change adds at most one replica to a partition, with the highest replica number. The next
-//     change waits until that replica is a voter.
+//     change waits until that replica is a voter. A node receives at most two replicas at a time.
 //   - A live replica is removed in a separate change, after its replacement has become a voter.
 //     This applies to draining nodes, removed nodes and rebalancing, so no copy is lost if the
 //     replacement fails first.

@@ -13,6 +13,9 @@ import (
 // changes that only rebalance leadership. Further changes are left to a later call.
 const maxChangesPerPlan = 4
 
+// maxReceiving is the maximum number of application replicas that a node receives at a time.
+const maxReceiving = 2
+
 // Node is a cluster member together with its health.
 type Node struct {
 	entity.Member
@@ -21,6 +24,8 @@ type Node struct {
 	// Departing is set for a removed member that is still running. Such a member keeps its replica
 	// of the system partition, which it needs to serve requests until it exits.
 	Departing bool
+	// Receiving is the number of application replicas that are being copied to the node.
+	Receiving int
 	// SpareBytes is the node's free disk space above its reserve. If it is nil, the space is unknown
 	// and does not restrict placement.
 	SpareBytes *uint64
@@ -80,7 +85,7 @@ func Plan(c Cluster) []Change {
 		if len(changes) == maxChangesPerPlan {
 			return changes
 		}
-		if change, ok := pl.repair(&pl.table[i]); ok {
+		if change, ok := pl.repair(&pl.table[i]); ok && pl.admitTransfer(&pl.table[i], &change.Placement) {
 			changes = append(changes, change)
 			if change.Placement.Next > pl.table[i].Next {
 				pl.reserveSpace(&change.Placement)
@@ -172,6 +177,21 @@ func newPlanner(c Cluster) *planner {
 	}
 	pl.meanWeight /= Weight(max(1, pl.usable))
 	return pl
+}
+
+// admitTransfer counts the replica, if any, that a change adds. It returns false if the replica's
+// node is at its limit. The change then waits, because a replica on the next best node might have
+// to move again.
+func (pl *planner) admitTransfer(old, now *entity.Placement) bool {
+	for _, r := range now.Replicas {
+		if n := pl.node(r); r.Number >= old.Next {
+			if n.Receiving >= maxReceiving {
+				return false
+			}
+			n.Receiving++
+		}
+	}
+	return true
 }
 
 // reserveSpace records that the newest replica of p may not have received its data yet, so that

@@ -35,7 +35,7 @@ func Put(tx *txn.Tx, op *command.PutMember) (txn.Result, error) {
 		if old.State == entity.Removed {
 			return txn.Result{}, command.Reject(fault.Conflict, "node %s was removed from the cluster; it must rejoin with an empty data directory", next.ID)
 		}
-		next.State, next.Joined = old.State, old.Joined
+		next.State, next.Joined, next.DownSince = old.State, old.Joined, old.DownSince
 	}
 	if err := claimNodeName(tx, next.ID, op.Replaces); err != nil {
 		return txn.Result{}, err
@@ -97,6 +97,16 @@ func SetState(tx *txn.Tx, op *command.SetMemberState) (txn.Result, error) {
 	writeMember(tx, &member)
 	tx.TouchPrincipals()
 	return txn.Result{}, nil
+}
+
+// SetDown applies a [command.SetMemberDown].
+func SetDown(tx *txn.Tx, op *command.SetMemberDown) (txn.Result, error) {
+	member, ok, err := readMember(tx, op.ID)
+	if err == nil && ok {
+		member.DownSince = op.Since
+		writeMember(tx, &member)
+	}
+	return txn.Result{}, err
 }
 
 // SetPlacements applies a [command.SetPlacements].
