@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/gossip"
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/tasks"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/seal"
@@ -87,6 +88,9 @@ type Config struct {
 	// MaxProtocol, if not zero, is the highest protocol version to which this node upgrades the
 	// cluster. Tests use it to simulate a rolling upgrade.
 	MaxProtocol uint32
+	// BeforeCommand, if not nil, is called before a replica applies a command. Tests use it to inject
+	// a panic.
+	BeforeCommand func(*command.Command)
 
 	Tasks tasks.Config // background task runner configuration; Tasks.Log is overwritten with Log
 	// Archive configures the archiving of the Raft logs, which starts with [Node.RunTasks]. If it is

@@ -25,8 +25,16 @@ const (
 	hostResyncInterval = time.Second
 )
 
-// hosted returns this node's replica of partition p, or nil if there is none.
+// hosted returns this node's replica of partition p, or nil if there is none or it has failed.
 func (n *Node) hosted(p entity.Partition) *replica.Replica {
+	if r := n.local(p); r != nil && r.Failure() == nil {
+		return r
+	}
+	return nil
+}
+
+// local is like hosted, but also returns a failed replica.
+func (n *Node) local(p entity.Partition) *replica.Replica {
 	list := *n.replicas.Load()
 	if int(p) >= len(list) {
 		return nil
@@ -36,6 +44,11 @@ func (n *Node) hosted(p entity.Partition) *replica.Replica {
 
 // running returns the replicas running on this node, ordered by partition.
 func (n *Node) running() []*replica.Replica {
+	return slices.DeleteFunc(n.localReplicas(), func(r *replica.Replica) bool { return r.Failure() != nil })
+}
+
+// localReplicas is like running, but includes failed replicas.
+func (n *Node) localReplicas() []*replica.Replica {
 	return slices.DeleteFunc(slices.Clone(*n.replicas.Load()), func(r *replica.Replica) bool { return r == nil })
 }
 
@@ -59,6 +72,7 @@ func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []
 		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
 		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
 		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener, Organization: n.Organization, Permits: n.permits,
+		BeforeCommand: n.cfg.BeforeCommand,
 	}, bootstrap)
 }
 
@@ -139,7 +153,7 @@ func (n *Node) syncReplicas(ctx context.Context) error {
 		switch {
 		case has != 0 && (!wanted || want.Number != has):
 			errs = append(errs, n.removeReplica(ctx, &pl, has))
-		case wanted && n.hosted(pl.Partition) == nil:
+		case wanted && n.local(pl.Partition) == nil:
 			opening.Go(func() {
 				r, err := n.openReplica(pl.Partition, want, initialServers(&pl))
 				mu.Lock()
@@ -184,7 +198,7 @@ func initialServers(pl *entity.Placement) []raft.Server {
 func (n *Node) removeReplica(ctx context.Context, pl *entity.Placement, number uint32) error {
 	p := pl.Partition
 	old := entity.Replica{Node: n.ID(), Number: number}
-	r := n.hosted(p)
+	r := n.local(p)
 	// If the replica is not running, the node must have restarted after the replica was removed
 	// from the placement table. Open the replica, because its Raft group may still need its vote.
 	if r == nil && !n.removalFailed(p) {

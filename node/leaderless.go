@@ -33,8 +33,10 @@ func (n *Node) leaderlessTimes() leaderlessTimes {
 		return leaderlessTimes{entity.System: 0}
 	}
 	times := leaderlessTimes{}
-	for _, r := range n.running() {
-		if d, ok := r.Leaderless(); ok {
+	for _, r := range n.localReplicas() {
+		if d, ok := r.Leaderless(); r.Failure() != nil {
+			times[r.Partition()] = max(d, leaderlessTimeout)
+		} else if ok {
 			times[r.Partition()] = d
 		}
 	}

@@ -259,11 +259,15 @@ func (n *Node) replan(ctx context.Context, members []entity.Member, table []enti
 		}
 	}
 	n.addLoads(&in, reports)
+	n.addFailures(&in, reports)
 	changes := placement.Plan(in)
 	list := make([]entity.Placement, len(changes))
 	for i, c := range changes {
 		n.log.Info("changing partition placement", "partition", c.Placement.Partition, "why", c.Why)
 		list[i] = c.Placement
+		if c.ForFailure {
+			n.replacedFailed[c.Placement.Partition] = now
+		}
 		if c.ForWeight {
 			n.movedForWeight[c.Placement.Partition] = now
 		}

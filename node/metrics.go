@@ -47,6 +47,7 @@ func (n *Node) collectPartitions(out metrics.Scrape) {
 	for _, p := range n.Partitions() {
 		label := fmt.Sprint(p.Partition)
 		out.Gauge("trellis_partition_ready", "1 if the replica has a leader and is up to date, otherwise 0. Requests for a replica that is not ready are forwarded, or fail with status 503 if the partition has no leader.", toFloat(p.Ready), "partition", label)
+		out.Gauge("trellis_partition_failed", "1 if the replica has stopped because of a failed command, bad data or a repair, otherwise 0.", toFloat(p.Failure != nil), "partition", label)
 		out.Gauge("trellis_partition_leader", "1 if this node is the leader of the partition, otherwise 0.", toFloat(p.Role == "leader"), "partition", label)
 		out.Gauge("trellis_partition_term", "Current Raft term of the replica. A steady increase indicates unstable leadership.", float64(p.Term), "partition", label)
 		out.Gauge("trellis_partition_commit_index", "Index of the last log entry known to be committed.", float64(p.Commit), "partition", label)

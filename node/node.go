@@ -97,6 +97,9 @@ type Node struct {
 	// movedForWeight holds the time at which each partition was last moved for its weight. It is
 	// used only by manageLoop.
 	movedForWeight map[entity.Partition]time.Time
+	// replacedFailed holds the time at which each partition last had a failed replica replaced. It is
+	// used only by manageLoop.
+	replacedFailed map[entity.Partition]time.Time
 	dropping       []entity.Partition // partitions whose local replica could not be deleted; used only by hostLoop
 
 	workCtx  context.Context // context for background goroutines
@@ -130,6 +133,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.loads.Store(&Loads{})
 	n.weights.Store(&weights{})
 	n.movedForWeight = map[entity.Partition]time.Time{}
+	n.replacedFailed = map[entity.Partition]time.Time{}
 	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
 	n.cfg.Storage.NodeName = cfg.Name
 	n.cfg.Storage.Log = cfg.Log.With("part", "storage")
@@ -283,7 +287,7 @@ func (n *Node) startReplicas(ctx context.Context) error {
 		if !r.IsSoleVoter() {
 			continue
 		}
-		if err := n.waitUntil(ctx, fmt.Sprintf("partition %d has a leader", r.Partition()), r.IsLeader); err != nil {
+		if err := n.waitUntil(ctx, fmt.Sprintf("partition %d has a leader", r.Partition()), func() bool { return r.IsLeader() || r.Failure() != nil }); err != nil {
 			return err
 		}
 	}
@@ -632,7 +636,7 @@ func (n *Node) Close(ctx context.Context) error {
 		}
 		errs = append(errs, n.disconnect(ctx))
 		n.marking.Wait()
-		errs = append(errs, markAll(list), n.closeReplicas(), n.store.Close())
+		errs = append(errs, markAll(n.running()), n.closeReplicas(), n.store.Close())
 		n.closeErr = errors.Join(errs...)
 		if n.closeErr == nil {
 			n.log.Info("node stopped")
@@ -667,4 +671,6 @@ func (n *Node) disconnect(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-func (n *Node) closeReplicas() error { return forEachReplica(n.running(), (*replica.Replica).Close) }
+func (n *Node) closeReplicas() error {
+	return forEachReplica(n.localReplicas(), (*replica.Replica).Close)
+}

@@ -34,7 +34,7 @@ type Report struct {
 // Partitions returns the status of each local replica, starting with the system partition.
 func (n *Node) Partitions() []replica.Status {
 	var out []replica.Status
-	for _, r := range n.running() {
+	for _, r := range n.localReplicas() {
 		out = append(out, r.Status())
 	}
 	return out
@@ -268,7 +268,7 @@ func (n *Node) Healthy(ctx context.Context) error {
 	}
 	for _, pl := range table {
 		if _, wanted := pl.Replica(n.ID()); wanted && n.hosted(pl.Partition) == nil {
-			return fault.New(fault.NoQuorum, "partition %d is not open yet", pl.Partition)
+			return fault.New(fault.NoQuorum, "local replica of partition %d has failed or is not open yet", pl.Partition)
 		}
 	}
 	return nil

@@ -28,10 +28,12 @@ const DefaultDedupEntries = 1 << 16
 type Config struct {
 	Partition entity.Partition
 	State     *storage.State
-	// Halt terminates the process after an error that would otherwise make replicas diverge. In
-	// production it does not return. If it does return, the machine applies no further entries.
+	// Halt reports an error that would otherwise make replicas diverge. The machine applies no further
+	// entries. Unless the error wraps an [ApplyError], the store may be unusable.
 	Halt func(error)
 	Log  *slog.Logger
+	// BeforeCommand, if non-nil, is called before each command. Tests use it to inject a panic.
+	BeforeCommand func(*command.Command)
 	// OnConfiguration, if non-nil, is called with every committed configuration of the Raft group,
 	// in log order. It must return quickly.
 	OnConfiguration func(raft.Configuration)
@@ -84,6 +86,7 @@ type Machine struct {
 	// Scratch space that is reused across commands.
 	decoder command.Decoder
 	cmds    []command.Command
+	current *command.Command // command that is being applied, or nil
 
 	applied  progress
 	usage    struct{ work, rejected, deferred, throttled, overQuota, overAllowance atomic.Uint64 }
@@ -205,9 +208,9 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 		if entry.Type != raft.LogCommand {
 			continue
 		}
-		outcomes, err := m.run(entry)
-		if err != nil {
-			return m.halt(len(entries), fmt.Errorf("partition %d: apply log entry %d: %w", m.cfg.Partition, entry.Index, err))
+		var outcomes []command.Outcome
+		if err := m.contain(func() (err error) { outcomes, err = m.run(entry); return err }); err != nil {
+			return m.halt(len(entries), err)
 		}
 		if m.cfg.OnOutcomes == nil || m.cfg.OnOutcomes(entry, outcomes) {
 			responses[i] = outcomes
@@ -270,7 +273,8 @@ func (m *Machine) publish() {
 	*c = txn.Changes{Principals: c.Principals[:0], Grants: c.Grants[:0], Scopes: c.Scopes[:0]}
 }
 
-func (m *Machine) commit() error {
+// flush adds the changes that are cached in memory to the batch.
+func (m *Machine) flush() error {
 	if err := m.tx.Counters.Flush(); err != nil {
 		return err
 	}
@@ -278,6 +282,13 @@ func (m *Machine) commit() error {
 		return err
 	}
 	m.window.Flush(m.tx.Unmetered)
+	return nil
+}
+
+func (m *Machine) commit() error {
+	if err := m.contain(m.flush); err != nil {
+		return err
+	}
 	m.tx.Batch.SetApplied(m.tx.Index)
 	if err := m.tx.Batch.Commit(); err != nil {
 		return err
@@ -286,15 +297,14 @@ func (m *Machine) commit() error {
 	return nil
 }
 
-// halt stops the node. If Config.Halt returns, as it does in tests, the machine stays halted and
-// the batch yields no outcomes.
+// halt stops the machine permanently. The batch yields no outcomes.
 func (m *Machine) halt(entries int, err error) []any {
 	m.halted = true
 	m.cfg.Halt(err)
 	return make([]any, entries)
 }
 
-// run applies the commands of one log entry. If it returns an error, the node must halt.
+// run applies the commands of one log entry. If it returns an error, the machine must halt.
 func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 	m.window.Advance(entry.Index)
 	cmds, err := m.decoder.Decode(m.cmds[:0], entry.Data)
@@ -311,9 +321,13 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 			m.usage.deferred.Add(1)
 			continue
 		}
-		if outcomes[i], err = m.applyOnce(&cmds[i]); err != nil {
-			return nil, fmt.Errorf("apply command %d of kind %d: %w", i, cmds[i].Kind(), err)
+		if m.current = &cmds[i]; m.cfg.BeforeCommand != nil {
+			m.cfg.BeforeCommand(m.current)
 		}
+		if outcomes[i], err = m.applyOnce(m.current); err != nil {
+			return nil, err
+		}
+		m.current = nil
 		if m.isFull() {
 			m.admitLarge()
 		}

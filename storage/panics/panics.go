@@ -10,8 +10,8 @@ import (
 // Catch calls f and returns its error. If f panics, Catch logs the stack and returns an error.
 //
 // f must release its locks and reservations in deferred calls, and after an error the caller must
-// discard any state that f may have left incomplete. Do not use Catch while applying the log, where
-// continuing could make replicas diverge.
+// discard any state that f may have left incomplete. A state machine must halt, because continuing
+// could make replicas diverge.
 func Catch(log *slog.Logger, work string, f func() error) (err error) {
 	defer func() {
 		if v := recover(); v != nil {

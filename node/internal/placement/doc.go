@@ -33,7 +33,8 @@
 //   - A live replica is removed in a separate change, after its replacement has become a voter.
 //     This applies to draining nodes, removed nodes and rebalancing, so no copy is lost if the
 //     replacement fails first.
-//   - A dead replica is removed in the same change that adds its replacement.
+//   - A dead replica is removed in the same change that adds its replacement. The same applies to a
+//     failed replica, even if the partition is unsettled. Its own node can host the replacement.
 //   - If no node can host a replacement, a replica on a dead node is kept because the node may
 //     recover, and it still counts toward the quorum size. A replica on a draining node is also
 //     kept, because draining must not reduce the number of copies. A replica on a removed node is

@@ -57,6 +57,8 @@ type Cluster struct {
 	// RecentlyMoved marks the partitions that were moved for weight within [MoveInterval]. They are
 	// not moved for balance.
 	RecentlyMoved map[entity.Partition]bool
+	// Failed lists the server IDs of the replicas that have stopped and must be replaced.
+	Failed map[entity.Partition][]string
 
 	Replication  int // number of voters per application partition
 	SystemVoters int // maximum number of voters in the system partition
@@ -64,9 +66,10 @@ type Cluster struct {
 
 // Change is a new version of a partition's placement.
 type Change struct {
-	Placement entity.Placement
-	Why       string // human-readable explanation for the log
-	ForWeight bool   // whether the change starts a move that balances weights
+	Placement  entity.Placement
+	Why        string // human-readable explanation for the log
+	ForWeight  bool   // whether the change starts a move that balances weights
+	ForFailure bool   // whether the change replaces a failed replica
 }
 
 // Plan returns new placements for the partitions that need a change. It returns nil if no change is
@@ -130,6 +133,7 @@ type planner struct {
 	bytes       map[entity.Partition]uint64
 	incomplete  bool
 	moved       map[entity.Partition]bool
+	failed      map[entity.Partition][]string
 	replication int
 	voters      int
 	usable      int // number of usable nodes
@@ -143,6 +147,7 @@ func newPlanner(c Cluster) *planner {
 		bytes:       c.Bytes,
 		incomplete:  c.Incomplete,
 		moved:       c.RecentlyMoved,
+		failed:      c.Failed,
 		replication: max(1, c.Replication),
 		voters:      max(1, c.SystemVoters),
 	}

@@ -11,6 +11,9 @@ import (
 // repair returns the next change, if any, for an application partition. The goal is to have the
 // right number of replicas, including the preferred leader, on active, live nodes.
 func (pl *planner) repair(p *entity.Placement) (Change, bool) {
+	if change, ok := pl.replaceFailed(p); ok {
+		return change, true
+	}
 	live, dead := pl.countVoters(p.Replicas)
 	var replicas []entity.Replica
 	switch {

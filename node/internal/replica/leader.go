@@ -30,6 +30,9 @@ func (r *Replica) Leader() *Leader { return r.leader.Load() }
 
 // Leaderless reports whether the replica knows no leader, and if so, for how long.
 func (r *Replica) Leaderless() (time.Duration, bool) {
+	if r.Failure() != nil {
+		return time.Since(r.failedSince), true
+	}
 	if l := r.Leader(); l.server == "" {
 		return time.Since(l.since), true
 	}

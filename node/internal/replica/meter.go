@@ -17,13 +17,20 @@ type Metrics struct {
 	ReadIndexRequests prometheus.Counter // number of read index requests sent to a remote leader
 	QuorumChecks      prometheus.Counter // number of rounds in which the leader confirmed its term with a quorum
 
+	failures *prometheus.CounterVec
+
 	logSync, apply, queueWait, proposal, readIndex metrics.Timer
 }
 
 // NewMetrics creates the metrics and registers them with reg, which may be nil.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	timer := func(name, help string) metrics.Timer { return metrics.NewTimer(metrics.Durations(reg, name, help)) }
+	failures := metrics.CounterVec(reg, "trellis_replica_failures_total", "Number of replicas that this node has stopped, by cause.", "cause")
+	for _, cause := range []string{CauseApply, CauseMismatch, CauseCorrupt, CauseRepair} {
+		failures.WithLabelValues(cause) // An alert can detect the first increase only if the series exists.
+	}
 	return &Metrics{
+		failures:          failures,
 		ReadIndexRequests: metrics.Counter(reg, "trellis_read_index_requests_total", "Number of read index requests sent to a leader on another node. Concurrent reads share one request."),
 		QuorumChecks:      metrics.Counter(reg, "trellis_read_index_confirmations_total", "Number of rounds in which the leader confirmed its term with a quorum. Concurrent reads share one round."),
 		logSync:           timer("trellis_log_sync_duration_seconds", "Time until appended log entries are known to be durable on this node. On a leader, this includes the time until they are committed. An increase on all nodes indicates slow disks, which delay every write."),

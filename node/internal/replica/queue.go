@@ -25,6 +25,10 @@ const enqueueTimeout = 5 * time.Second
 // overlap, so fewer and larger entries give higher throughput.
 const maxEntriesInFlight = 1
 
+// errHalted is the result of an entry that the local state machine failed to apply. The proposer
+// retries, because the next leader may have applied it.
+var errHalted = wrapRaftError(raft.ErrRaftShutdown)
+
 // Proposal is a command that is waiting for its outcome. The queue owns the proposal until it has
 // delivered the result.
 type Proposal struct {
@@ -286,7 +290,9 @@ func (q *queue) send(batch []*Proposal) {
 		err := future.Error()
 		var outcomes []command.Outcome
 		if err == nil {
-			outcomes, _ = future.Response().([]command.Outcome)
+			if outcomes, _ = future.Response().([]command.Outcome); outcomes == nil {
+				err = errHalted
+			}
 		} else {
 			err = wrapRaftError(err)
 		}

@@ -96,6 +96,11 @@ func (r *Replica) isQuiescent(want *entity.Placement, have []placement.Server) b
 	for _, s := range have {
 		healthy[s.ID] = placement.ServerHealth{Alive: true, CaughtUp: true}
 	}
+	for _, planned := range want.Replicas {
+		if _, joined := healthy[planned.ServerID()]; !joined {
+			return false // The voter that substitutes for the planned replica may have failed.
+		}
+	}
 	return placement.Reconcile(*want, have, healthy, string(r.id)).Kind == placement.None
 }
 

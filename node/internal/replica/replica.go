@@ -9,8 +9,8 @@
 // A replica calls other nodes through the [Peers] interface. Package node discovers those nodes and
 // decides which replicas run locally.
 //
-// No lock is held during Raft, disk or network calls. Only a scheduler acquires another lock, that
-// of [Permits], while it holds its own.
+// No lock is held during Raft or network calls, and only [Replica.Fail] holds one while it writes
+// to disk. Only a scheduler acquires another lock, that of [Permits], while it holds its own.
 package replica
 
 import (
@@ -30,6 +30,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/internal/transport"
 	"github.com/trellisdb/trellis/raftfsm"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -94,6 +95,8 @@ type Config struct {
 
 	Log  *slog.Logger
 	Halt func(error) // exits the process if it is unsafe to continue; see raftfsm.Config
+	// BeforeCommand is [raftfsm.Config.BeforeCommand].
+	BeforeCommand func(*command.Command)
 	// Wake notifies the task runner that it should check the partition for work. It is called when
 	// the partition's tasks change and when this replica gains or loses leadership. It must return
 	// quickly.
@@ -160,16 +163,28 @@ type Replica struct {
 	// discardedBefore is the last protocol version for which DiscardOldEntries has succeeded.
 	discardedBefore atomic.Uint32
 
-	closed  atomic.Bool // set by Close; prevents new views
-	ctx     context.Context
-	stop    context.CancelFunc
-	running sync.WaitGroup
+	failure     atomic.Pointer[Failure]
+	failedSince time.Time // time since which a failed replica has had no leader; set before failure
+	// failing is held while a failure is stored, so that the write cannot follow the replica's deletion.
+	failing struct {
+		sync.Mutex
+		closed   bool // set by Close
+		shutdown sync.WaitGroup
+	}
+
+	opened   chan struct{} // closed when Open returns
+	stopped  chan struct{} // closed by shutDown
+	shutDown func() error  // calls stopRaft once
+	closed   atomic.Bool   // set by Close and Fail; prevents new views
+	ctx      context.Context
+	stop     context.CancelFunc
+	running  sync.WaitGroup
 }
 
 // Open starts a replica. If the replica has no stored state and bootstrap is not nil, Open
 // bootstraps the Raft group with that configuration; the other servers in the configuration do the
-// same. Otherwise, a new replica waits until the leader contacts it. The caller must stop the
-// replica with [Replica.Close].
+// same. Otherwise, a new replica waits until the leader contacts it. A replica with a stored
+// failure does not start; see [Replica.Failure]. The caller must call [Replica.Close].
 func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 	p := cfg.Partition
 	r := &Replica{
@@ -184,10 +199,21 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 	if err := cfg.Store.Adopt(p, cfg.Replica.Number); err != nil {
 		return nil, fmt.Errorf("partition %d: register replica %d: %w", p, cfg.Replica.Number, err)
 	}
-	var err error
+	r.opened, r.stopped, r.shutDown = make(chan struct{}), make(chan struct{}), sync.OnceValue(r.stopRaft)
+	defer close(r.opened)
+	failure, err := LoadFailure(cfg.Store, p, cfg.Replica.Number)
+	if err != nil {
+		return nil, err
+	}
+	if failure != nil {
+		r.failedSince = time.Now()
+		r.failure.Store(failure)
+		r.logFailure()
+		return r, r.shutDown()
+	}
 	r.queue = newQueue(&r.cfg, r.mayRespondEarly, r.batchDelayLimit)
 	r.machine, err = raftfsm.Open(raftfsm.Config{
-		Partition: p, State: cfg.Store.State(), Halt: cfg.Halt, Log: r.log, AdmitLarge: r.admitLarge,
+		Partition: p, State: cfg.Store.State(), Halt: r.onHalt, BeforeCommand: cfg.BeforeCommand, Log: r.log, AdmitLarge: r.admitLarge,
 		OnConfiguration: r.onConfiguration, OnOutcomes: r.queue.onDecided, OnTasksChanged: cfg.Wake, OnChange: cfg.Changed,
 	})
 	if err != nil {
@@ -316,6 +342,9 @@ func (r *Replica) startRaft(bootstrap []raft.Server, logger hclog.Logger) error 
 // Partition returns the replica's partition.
 func (r *Replica) Partition() entity.Partition { return r.cfg.Partition }
 
+// Number returns the replica's number.
+func (r *Replica) Number() uint32 { return r.cfg.Replica.Number }
+
 // Machine returns the replica's state machine.
 func (r *Replica) Machine() *raftfsm.Machine { return r.machine }
 
@@ -402,10 +431,22 @@ func (r *Replica) Drain(ctx context.Context) error {
 }
 
 // Close stops the replica and waits for its goroutines to exit. It is safe to call Close after
-// [Replica.Drain] has timed out.
+// [Replica.Drain] has timed out, and more than once.
 func (r *Replica) Close() error {
+	r.failing.Lock()
+	r.failing.closed = true
+	r.failing.Unlock()
+	r.failing.shutdown.Wait()
+	return r.shutDown()
+}
+
+func (r *Replica) stopRaft() error {
+	defer close(r.stopped)
 	r.closed.Store(true)
 	r.stop()
+	if r.raft == nil {
+		return nil
+	}
 	down := r.raft.Shutdown()
 	r.snaps.StopSpooling()
 	// Close the transport first to abort any snapshot transfer, because Raft would otherwise wait

@@ -12,13 +12,15 @@ const (
 	RoleLeader   = "leader"
 	RoleFollower = "follower"
 	RoleNonvoter = "nonvoter"
+	RoleFailed   = "failed"
 )
 
 // Status holds the state and statistics of a replica. Nodes exchange it as JSON.
 type Status struct {
 	Partition entity.Partition `json:"partition"`
 	Server    string           `json:"server"` // Raft server ID of the replica
-	Role      string           `json:"role"`   // "leader", "follower" or "nonvoter"
+	Role      string           `json:"role"`   // "leader", "follower", "nonvoter" or "failed"
+	Failure   *Failure         `json:"failure,omitempty"`
 	Leader    string           `json:"leader"` // Raft server ID of the leader; empty if unknown
 	Term      uint64           `json:"term"`
 	// Ready reports whether the replica believes that it can serve writes and linearizable reads.
@@ -56,6 +58,9 @@ type Status struct {
 
 // Status returns the replica's current state and statistics.
 func (r *Replica) Status() Status {
+	if f := r.Failure(); f != nil {
+		return Status{Partition: r.cfg.Partition, Server: string(r.id), Role: RoleFailed, Failure: f, Fresh: -1}
+	}
 	s := Status{
 		Partition: r.cfg.Partition,
 		Server:    string(r.id),

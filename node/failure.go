@@ -1,0 +1,56 @@
+package node
+
+import (
+	"time"
+
+	"github.com/trellisdb/trellis/node/internal/placement"
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// Failure describes why a replica has stopped.
+type Failure = replica.Failure
+
+// replaceFailedInterval is the minimum time between two replacements of a partition's failed
+// replicas, because a replacement can fail for the same reason.
+const replaceFailedInterval = time.Minute
+
+// failReplica calls [replica.Replica.Fail] for the local replica of an application partition. It
+// returns a NotHere error if there is none.
+func (n *Node) failReplica(p entity.Partition, f Failure) error {
+	if r := n.local(p); r != nil {
+		return r.Fail(f)
+	}
+	return replica.NotHere(p)
+}
+
+// failure returns the failure of the local replica of partition p, or nil.
+func (n *Node) failure(p entity.Partition) *Failure {
+	if r := n.local(p); r != nil {
+		return r.Failure()
+	}
+	return nil
+}
+
+// addFailures adds the failed replicas that can be replaced to the planner's input. A replacement
+// needs a leader that has applied the entry at which the replica failed.
+func (n *Node) addFailures(in *placement.Cluster, reports []Report) {
+	applied := map[entity.Partition]uint64{}
+	var failed []replica.Status
+	for i := range reports {
+		for _, s := range reports[i].Partitions {
+			if s.Failure != nil {
+				failed = append(failed, s)
+			} else if s.Role == replica.RoleLeader && s.Ready {
+				applied[s.Partition] = s.Applied
+			}
+		}
+	}
+	in.Failed = map[entity.Partition][]string{}
+	for _, s := range failed {
+		index, hasLeader := applied[s.Partition]
+		if hasLeader && index >= s.Failure.Index && time.Since(n.replacedFailed[s.Partition]) >= replaceFailedInterval {
+			in.Failed[s.Partition] = append(in.Failed[s.Partition], s.Server)
+		}
+	}
+}
