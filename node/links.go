@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/peer"
@@ -36,12 +37,15 @@ type link struct {
 	heartbeats heartbeats
 	health     linkHealth
 	probes     sync.WaitGroup
+
+	otherCluster atomic.Bool // whether the last dial reached a node of another cluster
 }
 
 func newLink(dial func(context.Context) (net.Conn, error)) *link {
 	l := &link{}
 	l.client = rpc.NewClient(func(ctx context.Context) (net.Conn, error) {
 		conn, err := dial(ctx)
+		l.otherCluster.Store(peer.IsOtherCluster(err))
 		if peer.IsBusy(err) { // The node is overloaded, but reachable.
 			l.health.recordResponse()
 		}

@@ -86,7 +86,13 @@ func (n *Node) openSystem(number uint32, bootstrap []raft.Server) (*replica.Repl
 // bootstrapStandalone bootstraps a single-node cluster.
 func (n *Node) bootstrapStandalone() (*replica.Replica, error) {
 	if n.store.Identity().Cluster.IsZero() {
-		if err := n.setClusterID(entity.NewID()); err != nil {
+		cluster := entity.NewID()
+		if n.network != nil {
+			if err := n.store.Generations().SetBootstrapped(cluster); err != nil {
+				return nil, err
+			}
+		}
+		if err := n.setClusterID(cluster); err != nil {
 			return nil, err
 		}
 	}
@@ -296,6 +302,9 @@ func (n *Node) serveJoin(ctx context.Context, j rpc.Join) (rpc.JoinResponse, err
 	cluster := n.store.Identity().Cluster
 	if cluster.IsZero() || !n.formed.Load() {
 		return rpc.JoinResponse{}, fault.New(fault.NoQuorum, "node %s does not belong to a cluster yet", n.ID())
+	}
+	if err := n.checkUnclaimed(); err != nil {
+		return rpc.JoinResponse{}, err
 	}
 	if !j.Cluster.IsZero() && j.Cluster != cluster {
 		return rpc.JoinResponse{}, fault.New(fault.Conflict, "node %s belongs to cluster %s, not to cluster %s", j.Member.ID, j.Cluster, cluster)

@@ -103,10 +103,16 @@ func (n *Node) collectStorage(out metrics.Scrape) {
 }
 
 func (n *Node) collectCluster(out metrics.Scrape) {
+	out.Gauge("trellis_cluster_zone_at_risk", "1 if zones are set and the loss of one zone would leave a partition without a majority, otherwise 0.", toFloat(n.zoneAtRisk.Load()))
+	out.Gauge("trellis_cluster_claimed", "1 while this single-node cluster rejects writes because another cluster dials it as a member, otherwise 0.", toFloat(n.checkUnclaimed() != nil))
+	faults := n.diskFaults()
 	if members, err := n.Members(); err == nil {
 		for _, m := range members {
 			out.Gauge("trellis_cluster_member_up", "1 if gossip reports the member as alive, otherwise 0.", toFloat(m.Alive), "node", string(m.ID))
 			out.Gauge("trellis_cluster_link_up", "0 if the member's cluster port has not responded to this node for 3 seconds, otherwise 1. At 0, this node rejects the member's Raft messages.", toFloat(!n.links.hasFailed(m.ID)), "node", string(m.ID))
+			for _, kind := range []DiskFault{RolledBack, OtherCluster} {
+				out.Gauge("trellis_cluster_member_disk_fault", "1 if the member started from an old copy of its disk (rolled_back), or if a node of another cluster has its address (other_cluster), otherwise 0.", toFloat(faults[m.ID] == kind), "fault", string(kind), "node", string(m.ID))
+			}
 		}
 	}
 	alive, ignored := 0, uint64(0)

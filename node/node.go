@@ -79,6 +79,10 @@ type Node struct {
 	traffic traffic
 	ranking applicationRanking
 
+	rollback   rollbackGuard
+	lastClaim  atomic.Pointer[time.Time] // see recordClaim
+	zoneAtRisk atomic.Bool               // whether the loss of a zone would stop a partition; set by measureLoop
+
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
 
@@ -135,6 +139,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.movedForWeight = map[entity.Partition]time.Time{}
 	n.replacedFailed = map[entity.Partition]time.Time{}
 	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
+	n.rollback.newRun = make(chan struct{}, 1)
 	n.cfg.Storage.NodeName = cfg.Name
 	n.cfg.Storage.Log = cfg.Log.With("part", "storage")
 	n.cfg.Storage.SpoolFloor = cfg.MinFreeBytes / 2
@@ -161,6 +166,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		err = n.connect(ctx)
 	}
 	if err == nil {
+		err = n.checkRollback(ctx)
+	}
+	if err == nil {
 		err = n.startReplicas(ctx)
 	}
 	if err != nil {
@@ -168,6 +176,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		n.work.Wait()
 		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), store.Close())
 	}
+	n.awaitClaims(ctx)
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
 	for _, job := range []func(context.Context){n.watchPeerSpace, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic, n.logOutages} {
@@ -184,9 +193,11 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 // connect opens the cluster port and starts gossip if a cluster secret is configured.
 func (n *Node) connect(ctx context.Context) error {
 	if len(n.cfg.Secret) > 0 {
+		_ = n.store.Generations().Advance() // advanceGenerations retries, and logs a failure.
 		var err error
 		n.network, err = peer.Listen(ctx, n.cfg.ClusterAddr, peer.Config{
 			ID: n.ID(), Cluster: func() entity.ID { return n.store.Identity().Cluster },
+			Verify: n.compareGenerations, OnOtherCluster: n.recordClaim,
 			Secret: n.cfg.Secret, TLS: n.cfg.tlsFiles(), Sockets: n.cfg.Sockets, Log: n.cfg.Log.With("part", "peer"),
 		})
 		if err != nil {
@@ -364,6 +375,9 @@ func (n *Node) Cluster() entity.Cluster { return n.cluster }
 func (n *Node) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	if n.stopping.Load() {
 		return command.Outcome{}, replica.Stopping()
+	}
+	if err := n.checkUnclaimed(); err != nil {
+		return command.Outcome{}, err
 	}
 	p, err := n.partitionOf(ctx, app)
 	if err != nil {

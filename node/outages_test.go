@@ -107,3 +107,25 @@ func TestNodeReceivesTwoReplicasAtATime(t *testing.T) {
 		})
 	})
 }
+
+func TestCriticalZones(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		zones := []string{"a", "b", "a"}
+		c, _ := startWithApp(t, 3, func(i int, cfg *node.Config) { cfg.Zone = zones[i] })
+		expect := func(want ...string) {
+			t.Helper()
+			waittest.Until(t, "the critical zones match", func() bool {
+				s, _ := c.nodes[0].ClusterStatus(t.Context())
+				got, zoned := s.CriticalZones()
+				return zoned && slices.Equal(got, want)
+			})
+		}
+		expect("a")
+		c.stop(2)
+		expect("a", "b")
+		zones[2] = "c"
+		c.start(3, 2)
+		expect()
+	})
+}

@@ -232,8 +232,10 @@ func (n *Node) services() rpc.Services {
 		API:          n.serveAPICall,
 		Report:       func() any { return n.Report() },
 		Applications: func(_ context.Context, q rpc.Applications) (any, error) { return n.reportApplications(q) },
-		Space:        func() any { return spaceResponse{n.DiskSpace(), n.leaderlessTimes()} },
-		Tasks:        func() (any, error) { return n.localTasks() },
+		Space: func() any {
+			return spaceResponse{n.DiskSpace(), n.leaderlessTimes(), n.ID(), n.store.Generations().Current()}
+		},
+		Tasks: func() (any, error) { return n.localTasks() },
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -199,6 +200,10 @@ func (n *Node) watchPeerSpace(ctx context.Context) {
 type spaceResponse struct {
 	DiskSpace
 	Leaderless leaderlessTimes `json:"leaderless,omitempty"` // omitted by release 0.2.0
+	// Generation belongs to Node, which is not the polled node if the address has been reassigned.
+	// Release 0.2 omits both fields.
+	Node       entity.NodeID      `json:"node"`
+	Generation storage.Generation `json:"generation"`
 }
 
 // pollPeerSpace updates n.fullPeers, n.peerSpace and n.peerLeaderless. A live node that does not
@@ -225,6 +230,7 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 				tiers[i] = s.minTier()
 				n.peerSpace.Store(m.ID, s.DiskSpace)
 				n.peerLeaderless.Store(m.ID, s.Leaderless)
+				n.store.Generations().Observe(s.Node, s.Generation)
 			} else {
 				n.peerLeaderless.Delete(m.ID)
 			}

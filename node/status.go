@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/placement"
@@ -29,6 +30,10 @@ type Report struct {
 	// Unreachable lists the nodes that are alive according to gossip, but whose cluster ports do not
 	// respond to this node. Releases before 0.2.1 omit it.
 	Unreachable []entity.NodeID `json:"unreachable,omitempty"`
+	// DiskFaults holds the faults that this node has detected in other members.
+	DiskFaults map[entity.NodeID]DiskFault `json:"diskFaults,omitempty"`
+	// Claimed reports that another cluster dials this single-node cluster as its member.
+	Claimed bool `json:"claimed,omitempty"`
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -48,6 +53,8 @@ func (n *Node) Report() Report {
 		Archive:     n.archiveStatus(),
 		Loads:       *n.loads.Load(),
 		Unreachable: n.unreachablePeers(),
+		DiskFaults:  n.diskFaults(),
+		Claimed:     n.checkUnclaimed() != nil,
 	}
 }
 
@@ -106,6 +113,37 @@ func (s *ClusterStatus) hasSpace(r *Report, p entity.Partition) bool {
 // without losing its quorum. This is the number of ready, caught-up voters minus the quorum size.
 // It is 0 if the partition has no leader or a configuration change is in progress.
 func (s *ClusterStatus) FailureTolerance(p entity.Partition) int {
+	spare, changing := s.spareVoters(p, nil)
+	if changing {
+		return 0
+	}
+	return max(0, spare)
+}
+
+// CriticalZones returns the sorted zones without which some partition has no majority of ready
+// voters. It also reports whether any member has a zone. The members without one form the zone "".
+func (s *ClusterStatus) CriticalZones() (zones []string, zoned bool) {
+	for _, m := range s.Members {
+		if m.State != entity.Removed {
+			zones, zoned = append(zones, m.Zone), zoned || m.Zone != ""
+		}
+	}
+	if !zoned {
+		return nil, false
+	}
+	slices.Sort(zones)
+	return slices.DeleteFunc(slices.Compact(zones), func(zone string) bool {
+		return !slices.ContainsFunc(s.Placements, func(pl entity.Placement) bool {
+			spare, _ := s.spareVoters(pl.Partition, &zone)
+			return spare < 0
+		})
+	}), true
+}
+
+// spareVoters returns the number of ready, caught-up voters of p outside lostZone, which may be
+// nil, minus the quorum size. It is negative without a leader. spareVoters also reports whether a
+// configuration change is in progress.
+func (s *ClusterStatus) spareVoters(p entity.Partition, lostZone *string) (spare int, changing bool) {
 	var leader *replica.Status
 	replicas := map[string]*replica.Status{} // replicas that can accept log entries, by server ID
 	for _, m := range s.Members {
@@ -117,7 +155,7 @@ func (s *ClusterStatus) FailureTolerance(p entity.Partition) int {
 			if r.Partition != p {
 				continue
 			}
-			if !m.Report.DiskFull {
+			if !m.Report.DiskFull && (lostZone == nil || m.Zone != *lostZone) {
 				replicas[r.Server] = r
 			}
 			if r.Role == replica.RoleLeader && (leader == nil || r.Term > leader.Term) {
@@ -125,8 +163,8 @@ func (s *ClusterStatus) FailureTolerance(p entity.Partition) int {
 			}
 		}
 	}
-	if leader == nil || leader.Changing {
-		return 0
+	if leader == nil {
+		return -1, false
 	}
 	voters, healthy := 0, 0
 	for _, server := range leader.Servers {
@@ -138,7 +176,7 @@ func (s *ClusterStatus) FailureTolerance(p entity.Partition) int {
 			healthy++
 		}
 	}
-	return max(0, healthy-(voters/2+1))
+	return healthy - (voters/2 + 1), leader.Changing
 }
 
 // ClusterStatus collects the status reports of all members. It does not require a quorum, so the
@@ -240,6 +278,9 @@ func (n *Node) Serving(context.Context) error {
 	}
 	if !n.formed.Load() {
 		return fault.New(fault.NoQuorum, "this node does not belong to a cluster yet")
+	}
+	if err := n.checkUnclaimed(); err != nil {
+		return err
 	}
 	if err := n.checkStalls(); err != nil {
 		return err

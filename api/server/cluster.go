@@ -188,6 +188,9 @@ type ClusterView struct {
 	Partitions []PartitionView `json:"partitions"`
 	// Unreachable lists the broken links that the responding nodes report.
 	Unreachable []BrokenLink `json:"unreachable"`
+
+	SurvivesZoneLoss *bool    `json:"survivesZoneLoss,omitempty" doc:"whether every partition keeps a majority without any one zone; omitted if no node has a zone"`
+	CriticalZones    []string `json:"criticalZones,omitempty" doc:"zones without which some partition has no majority"`
 }
 
 // BrokenLink reports that the node From gets no response from the cluster port of the live node To.
@@ -220,6 +223,9 @@ type NodeView struct {
 	Weight         float64 `json:"weight" doc:"sum of the weights of the node's replicas"`
 	// FreeBytes is the node's free disk space, including its reserve. It is nil if unknown.
 	FreeBytes *uint64 `json:"freeBytes,omitempty"`
+
+	DownSince int64          `json:"downSince,omitempty" doc:"start of the node's current outage, in milliseconds since the Unix epoch"`
+	DiskFault node.DiskFault `json:"diskFault,omitempty" enum:"rolled_back,other_cluster" doc:"set if the node started from an old copy of its disk, or if two clusters have a member at its address"`
 }
 
 // PartitionView describes a partition in a [ClusterView].
@@ -264,10 +270,16 @@ func (s *Server) resume(c *route.Call) (*wire.Response, error) {
 
 func viewOf(s *node.ClusterStatus) ClusterView {
 	v := ClusterView{Cluster: s.Cluster.String(), Protocol: s.Protocol, Replicas: s.Replication, Missing: []string{}, Unreachable: []BrokenLink{}, Nodes: []NodeView{}, Partitions: []PartitionView{}}
+	if zones, zoned := s.CriticalZones(); zoned {
+		v.SurvivesZoneLoss, v.CriticalZones = new(len(zones) == 0), zones
+	}
 	for _, m := range s.Members {
 		nv := NodeView{
 			ID: string(m.ID), Name: m.ID.Name(), State: m.State.String(), Alive: m.Alive, Zone: m.Zone, Version: m.Version,
 			ClusterAddr: m.ClusterAddr, GossipAddr: m.GossipAddr, HTTPAddr: m.HTTPAddr, Protocol: m.Protocol, Joined: m.Joined,
+		}
+		if m.State != entity.Removed {
+			nv.DownSince, nv.DiskFault = m.DownSince, diskFaultOf(s, &m)
 		}
 		if m.Report == nil && m.State != entity.Removed {
 			v.Missing = append(v.Missing, nv.ID)
@@ -300,6 +312,20 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 		v.Partitions = append(v.Partitions, partitionOf(s, &s.Placements[i]))
 	}
 	return v
+}
+
+// diskFaultOf returns the fault of a member according to its own report or, if that is missing,
+// according to the other members.
+func diskFaultOf(s *node.ClusterStatus, m *node.MemberStatus) (found node.DiskFault) {
+	if m.Report != nil && m.Report.Claimed {
+		return node.OtherCluster
+	}
+	for _, other := range s.Members {
+		if m.Report == nil && other.Report != nil {
+			found = cmp.Or(found, other.Report.DiskFaults[m.ID])
+		}
+	}
+	return found
 }
 
 // placedOn returns the number and the estimated size of the replicas that the placement table

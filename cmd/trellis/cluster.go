@@ -206,6 +206,7 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
 	}
+	printMembership(w, v)
 	for _, link := range v.Unreachable {
 		fmt.Fprintf(w, "broken link: %s cannot reach %s\n", link.From, link.To)
 	}
@@ -213,6 +214,26 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 		fmt.Fprintln(w, "no quorum: the system partition has no leader, so the following tables may be out of date")
 	}
 	fmt.Fprintln(w)
+}
+
+// printMembership prints the outages and disk faults of nodes, and whether a zone may fail.
+func printMembership(w io.Writer, v *server.ClusterView) {
+	for _, n := range v.Nodes {
+		if n.DownSince != 0 {
+			fmt.Fprintf(w, "outage: %s has been down for %v\n", n.ID, since(n.DownSince))
+		}
+		switch n.DiskFault {
+		case node.RolledBack:
+			fmt.Fprintf(w, "rolled-back disk: %s started from an old copy of its data and was stopped; see docs/operations/runbooks/disk-was-rolled-back.md\n", n.ID)
+		case node.OtherCluster:
+			fmt.Fprintf(w, "lost disk: two clusters have a member at the address of %s; see docs/operations/runbooks/node-lost-its-disk.md\n", n.ID)
+		}
+	}
+	if len(v.CriticalZones) > 0 {
+		fmt.Fprintf(w, "no zone redundancy: a partition has no majority without any one of the zones %q; see docs/operations/runbooks/zone-loss-would-stop-a-partition.md\n", v.CriticalZones)
+	} else if v.SurvivesZoneLoss != nil {
+		fmt.Fprintln(w, "zone fault tolerance: every partition can survive the loss of any one zone")
+	}
 }
 
 // redundancy returns a sentence that describes how many node failures the cluster can currently

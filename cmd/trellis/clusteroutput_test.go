@@ -36,3 +36,15 @@ func TestStatusListsBrokenLinks(t *testing.T) {
 		t.Errorf("got %q, want %q", out.String(), want)
 	}
 }
+
+func TestStatusReportsOutagesDiskFaultsAndZones(t *testing.T) {
+	var out strings.Builder
+	printSummary(&out, &server.ClusterView{CriticalZones: []string{"east"}, Nodes: []server.NodeView{
+		{ID: "a", DownSince: 1, DiskFault: node.RolledBack}, {ID: "b", DiskFault: node.OtherCluster},
+	}})
+	for _, want := range []string{"outage: a ", "rolled-back disk: a ", "at the address of b;", `zones ["east"]`} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("got %q, want %q", out.String(), want)
+		}
+	}
+}

@@ -65,6 +65,11 @@ tests:
       - {series: 'trellis_cluster_member_up{job="trellis",instance="a",node="b"}', values: 0x60}
       - {series: 'trellis_cluster_link_up{job="trellis",instance="a",node="c"}', values: 0x60}
       - {series: 'trellis_cluster_member_up{job="trellis",instance="a",node="c"}', values: 1x60}
+      - {series: 'trellis_cluster_member_disk_fault{job="trellis",instance="a",node="b",fault="rolled_back"}', values: 1x60}
+      - {series: 'trellis_cluster_member_disk_fault{job="trellis",instance="a",node="c",fault="rolled_back"}', values: 0x60}
+      - {series: 'trellis_cluster_member_disk_fault{job="trellis",instance="a",node="c",fault="other_cluster"}', values: 1x60}
+      - {series: 'trellis_cluster_claimed{job="trellis",instance="c"}', values: 1x60}
+      - {series: 'trellis_cluster_zone_at_risk{job="trellis",instance="a"}', values: 1x60}
       - {series: 'trellis_partition_leader{job="trellis",instance="a",partition="1"}', values: 0x60}
       - {series: 'trellis_partition_ready{job="trellis",instance="a",partition="1"}', values: 0x60}
       - {series: 'trellis_partition_ready{job="trellis",instance="a",partition="2"}', values: 1x60}
@@ -106,6 +111,9 @@ tests:
         exp_samples:
           - {labels: '{alertname="TrellisNodeDown"}', value: 1}
           - {labels: '{alertname="TrellisLinkDown"}', value: 1}
+          - {labels: '{alertname="TrellisNodeRolledBack"}', value: 1}
+          - {labels: '{alertname="TrellisNodeLostDisk"}', value: 2}
+          - {labels: '{alertname="TrellisZoneAtRisk"}', value: 1}
           - {labels: '{alertname="TrellisPartitionWithoutLeader"}', value: 1}
           - {labels: '{alertname="TrellisReplicaNotReady"}', value: 1}
           - {labels: '{alertname="TrellisLeadersChange"}', value: 1}

@@ -22,6 +22,32 @@ groups:
           meaning: Both nodes are running, but they cannot replicate to each other. The cluster may not tolerate another failure.
           action: Run `trellis cluster status`, and check the firewalls and routes between the listed nodes; see docs/operations/troubleshooting.md#broken-links-between-nodes.
 
+      - alert: TrellisNodeRolledBack
+        expr: max by (job, node) (trellis_cluster_member_disk_fault{fault="rolled_back"}) == 1
+        labels: {severity: page}
+        annotations:
+          summary: Node {{ $labels.node }} was started from an old copy of its disk.
+          meaning: The node has forgotten votes and writes that it acknowledged. It has stopped, and does not start again with this data.
+          action: Let the node rejoin with an empty data directory; see docs/operations/runbooks/disk-was-rolled-back.md.
+
+      - alert: TrellisNodeLostDisk
+        expr: max by (job, node) (trellis_cluster_member_disk_fault{fault="other_cluster"}) == 1 or trellis_cluster_claimed == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: Two clusters have a member at the address of node {{ or $labels.node $labels.instance }}.
+          meaning: The node has probably lost its disk and created an empty cluster, because it has no --join.
+          action: Confirm which cluster has the data, and let the node rejoin; see docs/operations/runbooks/node-lost-its-disk.md.
+
+      - alert: TrellisZoneAtRisk
+        expr: min by (job) (trellis_cluster_zone_at_risk) == 1
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: The cluster would not survive the loss of a zone.
+          meaning: Without one of the zones, some partition has no majority of ready voters.
+          action: Run `trellis cluster status`, which names the zones; see docs/operations/runbooks/zone-loss-would-stop-a-partition.md.
+
       - alert: TrellisPartitionWithoutLeader
         expr: max by (job, partition) (trellis_partition_leader) == 0
         for: 1m

@@ -114,9 +114,14 @@ func (n *Network) serverHandshake(raw net.Conn) (*streamListener, *conn, error) 
 	verdict := statusWrongCluster
 	if !differentClusters(h.cluster, response.cluster) {
 		verdict = l.reserve()
+	} else if n.cfg.OnOtherCluster != nil {
+		n.cfg.OnOtherCluster(h.id, h.cluster)
 	}
 	response.subject = uint64(verdict)
 	_, err = tlsConn.Write(appendGreeting(nil, &response))
+	if err == nil && verdict == statusOK {
+		err = n.verify(tlsConn, h.id)
+	}
 	switch {
 	case verdict != statusOK:
 		return nil, nil, &rejectionError{status: verdict, dialer: h}

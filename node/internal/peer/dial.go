@@ -28,6 +28,9 @@ func (n *Network) Dial(ctx context.Context, addr string, l StreamID) (net.Conn, 
 // IsBusy reports whether Dial failed only because the stream's accept queue was full.
 func IsBusy(err error) bool { return errors.Is(err, errBusy) }
 
+// IsOtherCluster reports whether Dial failed because the peer belongs to another cluster.
+func IsOtherCluster(err error) bool { return errors.Is(err, errOtherCluster) }
+
 func (n *Network) dial(ctx context.Context, addr string, l StreamID) (net.Conn, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -95,7 +98,7 @@ func (n *Network) exchangeGreetings(raw net.Conn, l StreamID) (*conn, error) {
 	case differentClusters(h.cluster, a.cluster):
 		return nil, errOtherCluster
 	}
-	return &conn{Conn: tlsConn, remote: a.id}, nil
+	return &conn{Conn: tlsConn, remote: a.id}, n.verify(tlsConn, a.id)
 }
 
 // classifyTLSError maps a TLS handshake error to a more specific error if the cause is recognized.

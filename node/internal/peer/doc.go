@@ -14,8 +14,8 @@
 // After the TLS handshake, the dialer sends the requested stream, its cluster ID and its node ID.
 // The acceptor responds with a status and its own IDs (see frames.go). If the acceptor rejects the
 // connection, the status gives the reason: the dialer belongs to another cluster with the same
-// secret, the stream is not registered, or the stream's queue is full. Payload data may follow the
-// response immediately.
+// secret, the stream is not registered, or the stream's queue is full. Otherwise, both ends run
+// [Config.Verify], and payload data follows.
 //
 // Operators may supply their own certificates ([TLSFiles]). The derived authority then signs the
 // key of the operator's certificate, which is appended to the chain and also verified. A single

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"strconv"
@@ -69,6 +70,12 @@ type Config struct {
 	// Two nodes reject each other if their cluster IDs are nonzero and differ. Cluster is called
 	// during every handshake and must be safe for concurrent use. A nil function means no cluster.
 	Cluster func() entity.ID
+	// OnOtherCluster, if not nil, is called when an authenticated node of another cluster dials.
+	OnOtherCluster func(from entity.NodeID, cluster entity.ID)
+	// Verify, if not nil, runs at both ends as the last step of a handshake, and may exchange data
+	// with the other end. An error closes the connection. The step is skipped unless both ends have
+	// it, because release 0.2 does not.
+	Verify func(conn io.ReadWriter, remote entity.NodeID) error
 
 	Secret []byte    // cluster secret; must not be empty, and should be 32 random bytes
 	TLS    *TLSFiles // optional certificates; if set, both sides must present one in addition to having the secret
@@ -143,7 +150,13 @@ func newNetwork(cfg Config) (*Network, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	tlsConn, err := reload.Read(cfg.Log, func() (*tls.Config, error) { return newTLS(cfg.Secret, cfg.TLS) }, cfg.TLS.paths()...)
+	tlsConn, err := reload.Read(cfg.Log, func() (*tls.Config, error) {
+		c, err := newTLS(cfg.Secret, cfg.TLS)
+		if err == nil && cfg.Verify != nil {
+			c.NextProtos = []string{verifyingProtocol, protocol}
+		}
+		return c, err
+	}, cfg.TLS.paths()...)
 	if err != nil {
 		return nil, err
 	}
@@ -160,6 +173,14 @@ func newNetwork(cfg Config) (*Network, error) {
 
 // greeting returns a greeting with the local node's current IDs.
 func (n *Network) greeting() greeting { return greeting{cluster: n.cfg.Cluster(), id: n.cfg.ID} }
+
+// verify calls [Config.Verify] if both ends of c support it.
+func (n *Network) verify(c *tls.Conn, remote entity.NodeID) error {
+	if c.ConnectionState().NegotiatedProtocol != verifyingProtocol {
+		return nil
+	}
+	return n.cfg.Verify(c, remote)
+}
 
 // serve starts accepting connections from l in the background.
 func (n *Network) serve(l net.Listener) {

@@ -26,6 +26,7 @@ export function Cluster() {
     <${Loaded} of=${loaded}>${({ data }) => html`
       <${Paused} ...${data} />
       <${Health} ...${data} nodes=${data.nodes.filter((n) => n.state !== 'removed')} />
+      <${Membership} ...${data} />
       <${Summary} ...${data} status=${status.data?.status.node} />
       <${Nodes} ...${data} reload=${loaded.reload} />
       <${Partitions} ...${data} />`}
@@ -65,6 +66,19 @@ function Paused({ paused }) {
   return paused
     ? html`<div class="problem" role="alert">This cluster was restored and is paused. It sends no webhooks, emails or notifications until you run <code>trellis cluster resume</code>.</div>`
     : null
+}
+
+const diskFaults = {
+  rolled_back: 'was started from an old copy of its disk, and has been stopped',
+  other_cluster: 'has probably lost its disk, because two clusters have a member at its address',
+}
+
+/** Reports the outages and disk faults of nodes, and the zones that must not fail. */
+function Membership({ nodes, criticalZones }) {
+  return html`
+    ${nodes.map((n) => n.diskFault && html`<div class="problem" role="alert">${n.name} ${diskFaults[n.diskFault]}. Run <code>trellis cluster status</code> to find the runbook.</div>`)}
+    ${criticalZones && html`<div class="problem" role="alert">Some data will be unavailable if any of these zones fails: ${criticalZones.map((z) => z || '(no zone)').join(', ')}.</div>`}
+    ${nodes.map((n) => n.downSince && html`<p class="quiet">${n.name} has been down since ${new Date(n.downSince).toLocaleString()}.</p>`)}`
 }
 
 /** Displays how many node failures the cluster can currently tolerate. */

@@ -1,0 +1,211 @@
+package node_test
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/node/recovery"
+	"github.com/trellisdb/trellis/node/simtest"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+// rollbackCluster is a cluster of three nodes, in which node 1 is rolled back and node 2 lags.
+type rollbackCluster struct {
+	*cluster
+	app    entity.AppID
+	halted atomic.Bool // whether node 1 has halted because of the rollback
+}
+
+func isRollback(err error) bool { return strings.Contains(fmt.Sprint(err), "old copy") }
+
+func startRollbackCluster(t *testing.T) *rollbackCluster {
+	c := &rollbackCluster{}
+	c.cluster, c.app = startWithApp(t, 3, func(i int, cfg *node.Config) {
+		if i == 1 {
+			cfg.Halt = func(err error) { c.halted.Store(isRollback(err)) }
+		}
+	})
+	return c
+}
+
+func (c *rollbackCluster) copyDisk() *storagetest.Disk {
+	return storagetest.CutPower(c.machines[1].disk, 0, rand.New(rand.NewPCG(1, 1)))
+}
+
+// rollBack makes 20 writes without node 2, stops all nodes, and gives node 1 its old disk.
+func (c *rollbackCluster) rollBack(old *storagetest.Disk) {
+	c.stop(2)
+	for i := range 20 {
+		c.write(0, c.app, fmt.Sprint("late", i))
+	}
+	c.stop(0)
+	c.stop(1)
+	c.machines[1].disk = old
+}
+
+func (c *cluster) mustLaunch(i int) {
+	c.t.Helper()
+	if err := c.launch(i, c.config(i, 1)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func TestRolledBackNodeDoesNotStart(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := startRollbackCluster(t)
+		id := c.nodes[1].ID()
+		c.stop(1)
+		old := c.copyDisk()
+		c.start(3, 1)
+		c.rollBack(old)
+		c.mustLaunch(2)
+		if err := c.launch(1, c.config(1, 1)); !isRollback(err) {
+			t.Fatalf("the node started with error %v, and %d of 23 writes remain", err, count(t, c.nodes[2], c.app))
+		}
+		c.waitForDiskFault(2, id, node.RolledBack)
+		c.stop(2)
+		if err := c.launch(1, c.config(1, 1)); !isRollback(err) {
+			t.Fatalf("without peers, the node started with error %v", err)
+		}
+		c.start(3, 0, 2)
+		c.machines[1].disk = storagetest.NewDisk()
+		c.start(1, 1)
+		if got := count(t, c.nodes[2], c.app); got != 23 {
+			t.Errorf("%d entities, want 23", got)
+		}
+	})
+}
+
+func TestSnapshotOfRunningNodeHaltsBeforeItVotes(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := startRollbackCluster(t)
+		if err := c.nodes[1].FlushRegistry(); err != nil {
+			t.Fatal(err)
+		}
+		old := c.copyDisk()
+		c.write(0, c.app, "after the snapshot")
+		time.Sleep(3 * time.Second)
+		c.rollBack(old)
+		for range 5 { // Restarts advance the generation beyond the one that the peers remember.
+			c.stop(1)
+			c.mustLaunch(1)
+		}
+		c.mustLaunch(2)
+		time.Sleep(5 * time.Second) // Unlike a process, the halted node still runs its replicas.
+		if !c.halted.Load() || c.nodes[2].Serving(t.Context()) == nil {
+			t.Fatalf("the nodes formed a majority, and %d of 24 writes remain", count(t, c.nodes[2], c.app))
+		}
+		c.start(3, 0)
+		if got := count(t, c.nodes[0], c.app); got != 24 {
+			t.Errorf("%d entities, want 24", got)
+		}
+	})
+}
+
+// TestRollbackWithoutWitnessIsDetectedLate pins a documented limit: a node that stopped before the
+// copy was taken has no evidence.
+func TestRollbackWithoutWitnessIsDetectedLate(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := startRollbackCluster(t)
+		c.stop(2)
+		c.stop(1)
+		old := c.copyDisk()
+		c.start(3, 1)
+		c.rollBack(old)
+		c.start(3, 1, 2)
+		if got := count(t, c.nodes[2], c.app); got != 3 {
+			t.Errorf("%d entities, want 3", got)
+		}
+		c.stop(2)
+		c.mustLaunch(0)
+		waittest.Until(t, "the node halts", c.halted.Load)
+	})
+}
+
+func (c *cluster) waitForDiskFault(i int, id entity.NodeID, want node.DiskFault) {
+	c.t.Helper()
+	waittest.Until(c.t, fmt.Sprintf("node %d reports fault %q", i+1, want), func() bool { return c.nodes[i].Report().DiskFaults[id] == want })
+}
+
+// growFromFirst starts node 0 without join addresses, and adds two nodes.
+func growFromFirst(t *testing.T) (*cluster, entity.AppID) {
+	c := newCluster(t, 3, func(_ int, cfg *node.Config) { cfg.Partitions = 1 })
+	c.startFirst()
+	app := c.app(0, "acme")
+	c.start(1, 1, 2)
+	waittest.Until(t, "all nodes vote", func() bool {
+		s, _ := c.nodes[0].ClusterStatus(t.Context())
+		return s.FailureTolerance(0) == 1 && s.FailureTolerance(1) == 1
+	})
+	return c, app
+}
+
+func TestFirstNodeWithLostDiskIsNotReady(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, app := growFromFirst(t)
+		id := c.nodes[0].ID()
+		c.stop(0)
+		time.Sleep(20 * time.Second) // Let the peers back off.
+		c.machines[0].disk = storagetest.NewDisk()
+		c.startFirst()
+		for range 35 {
+			if _, err := c.nodes[0].Propose(t.Context(), entity.Management, create("lost")); !fault.Is(err, fault.NoQuorum) || c.nodes[0].Serving(t.Context()) == nil {
+				t.Fatalf("the empty cluster is ready, or a write returned %v instead of NoQuorum", err)
+			}
+			time.Sleep(time.Second)
+		}
+		c.waitForLog(0, "lost its disk")
+		leader := 1
+		if c.nodes[leader].Partitions()[0].Role != "leader" {
+			leader++
+		}
+		c.waitForDiskFault(leader, id, node.OtherCluster)
+		c.stop(0)
+		c.machines[0].disk = storagetest.NewDisk()
+		c.start(1, 0)
+		c.write(0, app, "rejoined")
+		c.waitForDiskFault(leader, id, "")
+	})
+}
+
+// TestRecoveredCopyIsReady recovers a first node that was stopped for a rollback, while its former
+// cluster keeps dialing it.
+func TestRecoveredCopyIsReady(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, app := growFromFirst(t)
+		c.stop(0)
+		old := storagetest.CutPower(c.machines[0].disk, 0, nil)
+		c.start(1, 0)
+		c.stop(0)
+		c.machines[0].disk = old
+		cfg := c.config(0, 1)
+		if err := c.launch(0, cfg); !isRollback(err) {
+			t.Fatalf("the node started with error %v", err)
+		}
+		cfg.Storage.Log = cfg.Log
+		plan, err := recovery.PlanRecovery(t.Context(), recovery.Config{Storage: cfg.Storage})
+		if err == nil {
+			err = errors.Join(plan.Run(t.Context(), false), plan.Close())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.startFirst()
+		c.waitForLog(0, "other_cluster")
+		c.write(0, app, "recovered")
+	})
+}
