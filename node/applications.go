@@ -95,9 +95,9 @@ func (n *Node) eachApplication(visit func(a ApplicationLoad, sandbox bool)) (err
 	return nil
 }
 
-// ChoosePartition returns the partition for a new application. It considers only the partitions
-// whose weight is not above the mean. Among those, it prefers the fewest applications other than
-// sandboxes, and then the fewest applications in total. For a sandbox, only the total matters,
+// ChoosePartition returns the partition for a new application. It prefers the partitions that have
+// a leader, then those whose weight is not above the mean, then the fewest applications other than
+// sandboxes, and then the fewest applications in total. A sandbox skips the third criterion,
 // because all sandboxes would otherwise be assigned to the same partition.
 func (n *Node) ChoosePartition(sandbox bool) (entity.Partition, error) {
 	view := n.store.State().View(entity.System)
@@ -118,16 +118,26 @@ func (n *Node) ChoosePartition(sandbox bool) (entity.Partition, error) {
 	for _, weight := range known {
 		sum += weight
 	}
-	var candidates []entity.Partition // never empty, because not all weights can be above the mean
-	for p := entity.Partition(1); uint32(p) <= n.cluster.Partitions; p++ {
-		if known[p]*placement.Weight(n.cluster.Partitions) <= sum {
-			candidates = append(candidates, p)
-		}
+	isLight := func(p entity.Partition) bool { return known[p]*placement.Weight(n.cluster.Partitions) <= sum }
+	table, err := n.placements()
+	if err != nil {
+		return 0, err
+	}
+	led := map[entity.Partition]bool{}
+	for i := range table {
+		led[table[i].Partition] = n.mayHaveLeader(&table[i])
+	}
+	var candidates []entity.Partition
+	for p := range entity.Partition(n.cluster.Partitions) {
+		candidates = append(candidates, p+1)
 	}
 	return slices.MinFunc(candidates, func(a, b entity.Partition) int {
-		return cmp.Or(cmp.Compare(regular[a], regular[b]), cmp.Compare(total[a], total[b]))
+		return cmp.Or(trueFirst(led[a], led[b]), trueFirst(isLight(a), isLight(b)), cmp.Compare(regular[a], regular[b]), cmp.Compare(total[a], total[b]))
 	}), nil
 }
+
+// trueFirst is a comparison function that orders true before false.
+func trueFirst(a, b bool) int { return cmp.Compare(toFloat(b), toFloat(a)) }
 
 // listApplications returns the applications in partition p, or all applications if p is 0.
 func (n *Node) listApplications(p entity.Partition) (list []ApplicationLoad, err error) {

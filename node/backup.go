@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/storage/archive"
+	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -49,7 +51,7 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 	defer cancel()
 	// Check for a quorum now, so that the caller can report a lost quorum before it starts
 	// streaming the archive.
-	if err := n.hosted(entity.System).Await(wait, startTime); err != nil {
+	if err := n.awaitLeaders(wait); err != nil {
 		n.backups.creating.Store(false)
 		return nil, err
 	}
@@ -59,6 +61,38 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 	}, b.section)
 	n.log.Info("backup started", "partitions", n.cluster.Partitions+1)
 	return b, nil
+}
+
+// awaitLeaders waits until every partition has a leader. If ctx expires first, it returns a NoQuorum
+// error that names the partitions without one.
+func (n *Node) awaitLeaders(ctx context.Context) error {
+	if err := n.hosted(entity.System).Await(ctx, time.Now()); err != nil {
+		return err
+	}
+	members, _, err := n.readMembers()
+	if err != nil {
+		return err
+	}
+	led := map[entity.Partition]bool{}
+	for {
+		for _, report := range n.fetchReports(ctx, members) {
+			for _, s := range report.Partitions {
+				led[s.Partition] = led[s.Partition] || s.Ready && s.Leader != ""
+			}
+		}
+		var missing []string
+		for p := range entity.Partition(n.cluster.Partitions) {
+			if !led[p+1] {
+				missing = append(missing, fmt.Sprint("partition ", p+1))
+			}
+		}
+		if len(missing) == 0 {
+			return nil
+		}
+		if !backoff.Sleep(ctx, reconcileInterval) {
+			return fault.New(fault.NoQuorum, `cannot start a backup without a leader for %s; see "trellis cluster status"`, strings.Join(missing, ", "))
+		}
+	}
 }
 
 // backupReader is a backup in progress. It stores a context because Read does not take one.

@@ -58,3 +58,6 @@ func (n *Node) ProposeIn(ctx context.Context, p entity.Partition, app entity.App
 func (n *Node) ServePropose(ctx context.Context, list []rpc.Proposal) []rpc.ProposalResult {
 	return n.servePropose(ctx, list)
 }
+
+// Hosts reports whether the node runs a replica of partition p.
+func (n *Node) Hosts(p entity.Partition) bool { return n.hosted(p) != nil }

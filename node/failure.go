@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/placement"
@@ -30,6 +31,20 @@ func (n *Node) failure(p entity.Partition) *Failure {
 		return r.Failure()
 	}
 	return nil
+}
+
+// applicationName returns the name of an application, or its number if the name is unavailable.
+func (n *Node) applicationName(app entity.AppID) string {
+	if app == entity.NoApp {
+		return ""
+	}
+	name := fmt.Sprint(app)
+	_ = n.eachApplication(func(a ApplicationLoad, _ bool) {
+		if a.Number == app {
+			name = a.Name
+		}
+	})
+	return name
 }
 
 // addFailures adds the failed replicas that can be replaced to the planner's input. A replacement

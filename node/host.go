@@ -72,7 +72,7 @@ func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []
 		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
 		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
 		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener, Organization: n.Organization, Permits: n.permits,
-		BeforeCommand: n.cfg.BeforeCommand,
+		BeforeCommand: n.cfg.BeforeCommand, ApplicationName: n.applicationName,
 	}, bootstrap)
 }
 
@@ -150,7 +150,15 @@ func (n *Node) syncReplicas(ctx context.Context) error {
 			errs = append(errs, err)
 			continue
 		}
+		// A removed node that runs again could still accept writes for a group that a repair replaced.
+		if hint, ok := n.leaderHints.Load(pl.Partition); ok {
+			if _, placed := pl.Replica(hint.(entity.NodeID)); !placed && pl.Repair.Number != 0 {
+				n.leaderHints.Delete(pl.Partition)
+			}
+		}
 		switch {
+		case wanted && pl.IsRepairing() && has < want.Number:
+			errs = append(errs, n.rebuildReplica(ctx, &pl, has))
 		case has != 0 && (!wanted || want.Number != has):
 			errs = append(errs, n.removeReplica(ctx, &pl, has))
 		case wanted && n.local(pl.Partition) == nil:
@@ -198,20 +206,32 @@ func initialServers(pl *entity.Placement) []raft.Server {
 func (n *Node) removeReplica(ctx context.Context, pl *entity.Placement, number uint32) error {
 	p := pl.Partition
 	old := entity.Replica{Node: n.ID(), Number: number}
-	r := n.local(p)
 	// If the replica is not running, the node must have restarted after the replica was removed
 	// from the placement table. Open the replica, because its Raft group may still need its vote.
-	if r == nil && !n.removalFailed(p) {
-		var err error
-		if r, err = n.openReplica(p, old, nil); err != nil {
+	if !n.removalFailed(p) {
+		if _, err := n.ensureOpen(p, number); err != nil {
 			return err
 		}
-		n.setHosted(p, r)
 	}
 	if released, err := n.released(ctx, pl, old); err != nil || !released {
 		return err
 	}
-	if r != nil {
+	return n.dropReplica(ctx, p, number)
+}
+
+// ensureOpen returns the local replica of partition p, and opens it first if necessary.
+func (n *Node) ensureOpen(p entity.Partition, number uint32) (r *replica.Replica, err error) {
+	if r = n.local(p); r == nil {
+		if r, err = n.openReplica(p, entity.Replica{Node: n.ID(), Number: number}, nil); err == nil {
+			n.setHosted(p, r)
+		}
+	}
+	return r, err
+}
+
+// dropReplica closes and deletes the local replica of partition p.
+func (n *Node) dropReplica(ctx context.Context, p entity.Partition, number uint32) error {
+	if r := n.local(p); r != nil {
 		n.setHosted(p, nil)
 		// Notify clients that subscribe to changes, so that they reconnect to another node.
 		n.notifyListener(raftfsm.ChangeScope{})
@@ -232,7 +252,8 @@ func (n *Node) removeReplica(ctx context.Context, pl *entity.Placement, number u
 func (n *Node) removalFailed(p entity.Partition) bool { return slices.Contains(n.dropping, p) }
 
 // released queries the partition's leader and reports whether the given replica has been removed
-// from the Raft group.
+// from the Raft group. After a repair, the leader of the new group responds, so the other survivors
+// are kept until the repair has succeeded.
 func (n *Node) released(ctx context.Context, pl *entity.Placement, old entity.Replica) (bool, error) {
 	callCtx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()

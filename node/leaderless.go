@@ -69,6 +69,16 @@ func (n *Node) mayServe(id entity.NodeID, p entity.Partition) bool {
 	return d < leaderlessTimeout && n.alive(id) && !n.links.hasFailed(id)
 }
 
+// mayHaveLeader reports whether any replica of a partition is believed to know a leader.
+func (n *Node) mayHaveLeader(pl *entity.Placement) bool {
+	if r := n.hosted(pl.Partition); r != nil {
+		if d, _ := r.Leaderless(); d < leaderlessTimeout {
+			return true
+		}
+	}
+	return slices.ContainsFunc(pl.Replicas, func(r entity.Replica) bool { return r.Node != n.ID() && n.mayServe(r.Node, pl.Partition) })
+}
+
 // CheckForwarded returns a NotHere error if this node should decline forwarded requests because it
 // cannot reach the leader of the system partition.
 func (n *Node) CheckForwarded() error {

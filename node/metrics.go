@@ -115,6 +115,12 @@ func (n *Node) collectCluster(out metrics.Scrape) {
 			}
 		}
 	}
+	if table, err := n.placements(); err == nil {
+		for i := range table {
+			label := fmt.Sprint(table[i].Partition)
+			out.Gauge("trellis_partition_repairing", "1 while a repair of the partition is in progress, otherwise 0. Every node reports every partition.", toFloat(table[i].IsRepairing()), "partition", label)
+		}
+	}
 	alive, ignored := 0, uint64(0)
 	if n.gossip != nil {
 		alive, ignored = len(n.gossip.Peers()), n.gossip.Ignored()

@@ -235,7 +235,8 @@ func (n *Node) services() rpc.Services {
 		Space: func() any {
 			return spaceResponse{n.DiskSpace(), n.leaderlessTimes(), n.ID(), n.store.Generations().Current()}
 		},
-		Tasks: func() (any, error) { return n.localTasks() },
+		Tasks:  func() (any, error) { return n.localTasks() },
+		Survey: func(ctx context.Context, q rpc.Survey) (any, error) { return n.serveSurvey(ctx, q) },
 	}
 }
 

@@ -3,7 +3,6 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -11,17 +10,20 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // replayEntries is the number of log entries that Replay applies per batch.
 const replayEntries = 64
 
-// Replay applies the log of partition p to the given state DB, up to and including the entry at
+// Replay applies the log of cfg.Partition to cfg.State, up to and including the entry at
 // index last. Raft must be stopped. The state DB must belong to the store that holds the log, or be
 // a copy of that store's state DB. The caller must ensure that the entries were committed or may be
-// treated as committed.
-func Replay(from *storage.Store, p entity.Partition, to *storage.State, last uint64) error {
-	r, err := OpenReplayer(to, p)
+// treated as committed. If an entry fails, the error wraps an [ApplyError]. cfg.Halt is ignored.
+func Replay(from *storage.Store, cfg Config, last uint64) error {
+	p := cfg.Partition
+	r, err := openReplayer(cfg)
 	if err != nil {
 		return err
 	}
@@ -46,6 +48,25 @@ func Replay(from *storage.Store, p entity.Partition, to *storage.State, last uin
 	return nil
 }
 
+// SkipTo raises the applied index of partition p and empties its change journals, so that readers
+// of a journal start again from the current state. Like [ReplaceTopology], it bypasses the Raft log.
+func SkipTo(state *storage.State, p entity.Partition, index uint64) error {
+	view := state.View(p)
+	journals, err := storage.Journals(view)
+	if err = errors.Join(err, view.Close()); err != nil {
+		return fmt.Errorf("list journals of partition %d: %w", p, err)
+	}
+	b := state.NewBatch(p)
+	for _, j := range journals {
+		b.DeleteRange(keys.ChangeRange(p, j.App, j.Collection))
+		tables.JournalSizes.In(j.App).Delete(b, j.Collection)
+		j.Floor = index
+		tables.Journals.Of(j.App).Put(b, j.Collection, j.Journal)
+	}
+	b.SetApplied(index)
+	return errors.Join(b.Commit(), b.Close())
+}
+
 // Replayer applies log entries to the state of a partition while Raft is stopped.
 type Replayer struct {
 	m      *Machine
@@ -53,10 +74,14 @@ type Replayer struct {
 }
 
 // OpenReplayer returns a Replayer for partition p. The caller must close it.
-func OpenReplayer(state *storage.State, p entity.Partition) (r *Replayer, err error) {
+func OpenReplayer(state *storage.State, p entity.Partition) (*Replayer, error) {
+	return openReplayer(Config{Partition: p, State: state})
+}
+
+func openReplayer(cfg Config) (r *Replayer, err error) {
 	r = new(Replayer)
-	r.m, err = Open(Config{Partition: p, State: state, Log: slog.New(slog.DiscardHandler), Halt: func(err error) { r.halted = err }})
-	if err != nil {
+	cfg.Halt = func(err error) { r.halted = err }
+	if r.m, err = Open(cfg); err != nil {
 		return nil, err
 	}
 	return r, nil

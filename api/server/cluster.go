@@ -33,6 +33,11 @@ func (s *Server) clusterRoutes() []route.Route {
 		Doc: "Compares the data of all replicas of a partition.", Placeholders: placeholders,
 		Response: route.Result[Verification]{},
 	}, {
+		Pattern: "POST /system/cluster/repair/{partition}", Handle: s.repair, Allow: route.Superuser, Audit: "cluster.repair",
+		Doc: "Describes how an application partition without a leader can be rebuilt from its most complete replica. With " +
+			"`acceptDataLoss`, carries out the repair and waits for it, or returns 409 if there are `obstacles`.",
+		Placeholders: placeholders, Params: repairParams{}, Response: route.Result[node.RepairPlan]{},
+	}, {
 		Pattern: "PUT /system/cluster/resume", Handle: s.resume, Allow: route.Superuser, Audit: "cluster.resume",
 		Doc:      "Resumes a restored cluster, which then sends webhooks, emails and notifications, runs queued function calls and deletes objects.",
 		Response: route.Envelope{},
@@ -109,9 +114,9 @@ func (s *Server) verify(c *route.Call) (*wire.Response, error) {
 // setState returns a handler that sets a node's membership state.
 func (s *Server) setState(state entity.MemberState) route.Handler {
 	return func(c *route.Call) (*wire.Response, error) {
-		force, err := strconv.ParseBool(c.Req.Query("force"))
-		if err != nil && c.Req.HasQuery("force") {
-			return nil, fault.New(fault.IllegalArgument, "force must be true or false (got %.100q)", c.Req.Query("force"))
+		force, err := boolParam(c, "force")
+		if err != nil {
+			return nil, err
 		}
 		if force {
 			c.Req.Audit.Detail = "forced"
@@ -237,6 +242,7 @@ type PartitionView struct {
 	Apply     float64       `json:"apply" doc:"fraction of the last hour that was spent applying writes"`
 	Weight    float64       `json:"weight" doc:"share of all bytes plus share of all apply time"`
 	Replicas  []ReplicaView `json:"replicas"`
+	Repairing bool          `json:"repairing,omitempty" doc:"whether a repair is in progress"`
 	// Archive is the state of the partition's log archive. It is nil unless the leader archives logs.
 	Archive *node.ArchiveStatus `json:"archive,omitempty"`
 }
@@ -244,10 +250,12 @@ type PartitionView struct {
 // ReplicaView describes a replica in a [PartitionView].
 type ReplicaView struct {
 	Node    string `json:"node"`
-	Role    string `json:"role" doc:"leader, follower or nonvoter; missing if the node did not report the replica"`
+	Role    string `json:"role" doc:"leader, follower, nonvoter or failed; missing if the node did not report the replica"`
 	Wanted  bool   `json:"wanted" doc:"whether the placement table includes the replica; if false, it is being removed"`
 	Applied uint64 `json:"applied" doc:"index of the last applied log entry"`
 	Lag     uint64 `json:"lag" doc:"number of log entries by which the replica is behind the leader's commit index"`
+
+	Failure *node.Failure `json:"failure,omitempty" doc:"reason why a failed replica has stopped"`
 }
 
 func (s *Server) showCluster(c *route.Call) (*wire.Response, error) {
@@ -342,6 +350,7 @@ func placedOn(s *node.ClusterStatus, id entity.NodeID) (replicas int, bytes uint
 
 func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionView {
 	v := PartitionView{Partition: uint32(placement.Partition), Survives: s.FailureTolerance(placement.Partition), Replicas: []ReplicaView{}}
+	v.Repairing = placement.IsRepairing()
 	load := s.Loads[placement.Partition]
 	v.Bytes, v.Apply, v.Weight = load.Bytes, rounded(load.Apply), s.Weights[placement.Partition].Float()
 	var commit uint64
@@ -365,7 +374,7 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 				v.Leader, commit = string(m.ID), p.Commit
 			}
 			_, wanted := placement.Replica(m.ID)
-			v.Replicas = append(v.Replicas, ReplicaView{Node: string(m.ID), Role: p.Role, Wanted: wanted, Applied: p.Applied})
+			v.Replicas = append(v.Replicas, ReplicaView{Node: string(m.ID), Role: p.Role, Wanted: wanted, Applied: p.Applied, Failure: p.Failure})
 			held = append(held, p.Held)
 		}
 	}
@@ -375,7 +384,7 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 		}
 	}
 	for i, through := range held {
-		if through < commit {
+		if through < commit && v.Replicas[i].Failure == nil {
 			v.Replicas[i].Lag = commit - through
 		}
 	}
@@ -394,7 +403,7 @@ type statusView struct {
 
 type partitionStatusView struct {
 	Partition uint32 `json:"partition"`
-	Role      string `json:"role"`   // leader, follower or nonvoter
+	Role      string `json:"role"`   // leader, follower, nonvoter or failed
 	Leader    string `json:"leader"` // ID of the leader's node; empty if no leader is known
 	Term      uint64 `json:"term"`
 	Applied   uint64 `json:"applied"` // index of the last applied log entry

@@ -40,6 +40,7 @@ func newCluster() *cobra.Command {
 		o.newSetCommand(),
 		o.verify(),
 		o.purge(),
+		o.repair(),
 		o.resume(),
 		o.moveFiles(),
 		o.newStateCommand("drain", "Move a node's replicas to other nodes", `Move a node's replicas to other nodes. The node keeps serving requests while it
@@ -203,6 +204,7 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	}
 	printArchive(w, v.Partitions)
 	printFullDisks(w, v.Nodes)
+	printFailures(w, v.Partitions)
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +21,9 @@ the cluster has permanently lost its quorum. Run this command on the most
 up-to-date node, and only if the other nodes will never return. Acknowledged
 writes that are stored only on the other nodes are lost.
 
+If the system partition still has a leader, use "trellis cluster repair" instead,
+which keeps the other partitions running.
+
 Without --accept-data-loss, the command prints its plan and changes nothing.
 
 Recovery treats every entry in the node's log as committed. The recovered cluster
@@ -30,6 +34,7 @@ start new nodes with --join. If recovery is interrupted, run the command again.`
 	dir := cmd.Flags().String("data-dir", "", "data directory of the surviving node (env: TRELLIS_DATA_DIR)")
 	accept := cmd.Flags().String("accept-data-loss", "", "confirm the recovery by passing the node's full ID, which the command prints when run without this flag")
 	recreate := cmd.Flags().Bool("recreate-missing", false, "recreate partitions that have no replica on this node as empty partitions")
+	discard := cmd.Flags().Bool("discard-failed", false, "move a log entry that cannot be applied, and all later entries of its partition, to a file")
 	_ = cmd.MarkFlagRequired("data-dir") // cannot fail, because the flag is defined above
 	cmd.PreRunE = defaultToNodeSettings("data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
@@ -38,14 +43,14 @@ start new nodes with --join. If recovery is interrupted, run the command again.`
 				err = fmt.Errorf("recover node: %w", err)
 			}
 		}()
-		return recoverNode(cmd.Context(), *dir, *accept, *recreate, cmd.OutOrStdout())
+		return recoverNode(cmd.Context(), *dir, *accept, *recreate, *discard, cmd.OutOrStdout())
 	}
 	return cmd
 }
 
 // recoverNode prints the recovery plan for a data directory. It executes the plan only if the
 // operator has confirmed it by passing the node's full ID as --accept-data-loss.
-func recoverNode(ctx context.Context, dir, accept string, recreate bool, out io.Writer) (err error) {
+func recoverNode(ctx context.Context, dir, accept string, recreate, discard bool, out io.Writer) (err error) {
 	r, err := recovery.PlanRecovery(ctx, recoveryConfig(dir, "recover"))
 	if err != nil {
 		return err
@@ -61,7 +66,12 @@ func recoverNode(ctx context.Context, dir, accept string, recreate bool, out io.
 	case len(r.Missing) > 0 && !recreate:
 		return fmt.Errorf("this node has no replica of partitions %v; recover from another node, or use --recreate-missing to discard their data", r.Missing)
 	}
-	if err := r.Run(ctx, recreate); err != nil {
+	r.DiscardFailed = discard
+	err = r.Run(ctx, recreate)
+	for _, file := range r.Discarded {
+		fmt.Fprintf(out, "moved failing log entries to %s\n", filepath.Join(dir, file))
+	}
+	if err != nil {
 		return err
 	}
 	printOrphans(out, r.Orphans)
@@ -79,6 +89,9 @@ func printRecovery(out io.Writer, r *recovery.Recovery) {
 	}
 	for _, p := range r.Missing {
 		fmt.Fprintf(out, "partition %d: no replica on this node; its data will be LOST\n", p)
+	}
+	if len(r.Missing) > 0 {
+		fmt.Fprintln(out, `if the system partition still has a leader, "trellis cluster repair" keeps these partitions`)
 	}
 	for _, m := range r.Others {
 		fmt.Fprintf(out, "node %s: will be permanently removed\n", m.ID)

@@ -37,6 +37,23 @@ tests:
       - {expr: 'ALERTS', eval_time: 100m, exp_samples: []}
       - {expr: 'ALERTS', eval_time: 3h, exp_samples: []}
 
+  - name: failed replicas, lost partitions and unfinished repairs fire
+    interval: 1m
+    input_series:
+      - {series: 'trellis_partition_failed{job="trellis",instance="a",partition="1"}', values: 0x5 1x20 0x90}
+      - {series: 'trellis_replica_failures_total{job="trellis",instance="a",cause="apply"}', values: 0x5 1x110}
+      - {series: 'trellis_partition_repairing{job="trellis",instance="a",partition="2"}', values: 0x5 1x20 0x90}
+      - {series: 'trellis_partition_leader{job="trellis",instance="b",partition="2"}', values: _x27 1x90}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="TrellisPartitionFailed"}', value: 1}
+          - {labels: '{alertname="TrellisReplicaStopped"}', value: 1}
+          - {labels: '{alertname="TrellisRepairStuck"}', value: 1}
+          - {labels: '{alertname="TrellisPartitionWithoutLeader"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 100m, exp_samples: []}
+
   - name: a late archive fires unless its interval explains the lag
     interval: 1m
     input_series:

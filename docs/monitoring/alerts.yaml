@@ -49,13 +49,40 @@ groups:
           action: Run `trellis cluster status`, which names the zones; see docs/operations/runbooks/zone-loss-would-stop-a-partition.md.
 
       - alert: TrellisPartitionWithoutLeader
-        expr: max by (job, partition) (trellis_partition_leader) == 0
+        # The second operand covers a partition whose nodes are all down.
+        expr: (max by (job, partition) (trellis_partition_leader) or 0 * max by (job, partition) (trellis_partition_repairing)) == 0
         for: 1m
         labels: {severity: page}
         annotations:
           summary: Partition {{ $labels.partition }} has no leader.
-          meaning: Requests for the partition's applications get 503, because a majority of its replicas is down or cannot communicate. No acknowledged write is lost.
-          action: Restart the missing nodes, which `trellis cluster status` lists; see docs/operations/troubleshooting.md#loss-of-quorum. Only if a majority is permanently lost, follow docs/operations/disaster-recovery.md.
+          meaning: Requests for the partition's applications get 503, because a majority of its replicas is down, has failed or cannot communicate. No acknowledged write is lost.
+          action: Restart the missing nodes, which `trellis cluster status` lists; see docs/operations/troubleshooting.md#loss-of-quorum. If they are permanently lost, or none is missing, follow docs/operations/runbooks/repair-a-partition.md.
+
+      - alert: TrellisPartitionFailed
+        expr: trellis_partition_failed == 1
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          summary: The replica of partition {{ $labels.partition }} on {{ $labels.instance }} has failed.
+          meaning: The replica has stopped because of a failed command, bad data or a repair, and has not been replaced. If a majority has stopped, the partition's applications get 503.
+          action: Run `trellis cluster status`, which shows the cause, and follow docs/operations/runbooks/partition-failed.md.
+
+      - alert: TrellisReplicaStopped
+        expr: increase(trellis_replica_failures_total{cause="apply"}[1h]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: A replica on {{ $labels.instance }} failed to apply a command in the last hour.
+          meaning: The replica may already have been replaced or repaired, but the bug or the hardware fault remains.
+          action: Search the node's log for "replica stopped"; see docs/operations/runbooks/partition-failed.md.
+
+      - alert: TrellisRepairStuck
+        expr: max by (job, partition) (trellis_partition_repairing) == 1
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: The repair of partition {{ $labels.partition }} has not finished.
+          meaning: The node that rebuilds the partition is down or cannot replay its log. The partition's applications get 503.
+          action: See docs/operations/runbooks/repair-a-partition.md#if-the-repair-is-interrupted.
 
       - alert: TrellisReplicaNotReady
         expr: min by (job, instance) (trellis_partition_ready) == 0

@@ -39,11 +39,7 @@ func ListOperations(ctx context.Context, a *backup.Archive, app command.Applicat
 			if cmds[i].App != app.Number {
 				continue
 			}
-			var s summary
-			for op := range command.All(cmds[i].Op) {
-				s.addOp(op)
-			}
-			for _, o := range s {
+			for _, o := range summarize(&cmds[i]) {
 				o.Index, o.Time = e.Index, e.AppendedAt
 				if err := visit(o); err != nil {
 					return err
@@ -65,6 +61,13 @@ func HasCommand(e *raft.Log, app entity.AppID) bool {
 
 // summary lists the operations of one command.
 type summary []Operation
+
+func summarize(cmd *command.Command) (s summary) {
+	for op := range command.All(cmd.Op) {
+		s.addOp(op)
+	}
+	return s
+}
 
 func (s *summary) add(kind, collection string, entities int) {
 	if i := slices.IndexFunc(*s, func(o Operation) bool { return o.Kind == kind && o.Collection == collection }); i >= 0 {

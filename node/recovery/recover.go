@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 
+	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/storage"
@@ -25,6 +27,8 @@ type LocalReplica struct {
 	// Leaving reports that the placement table no longer assigns the replica to this node, so its
 	// data may be stale.
 	Leaving bool
+	// Failure is the stored reason why the replica was stopped, or nil. A recovery starts it again.
+	Failure *replica.Failure
 }
 
 // Recovery is a plan for turning a node's data directory into a single-node cluster. [Recovery.Run]
@@ -38,6 +42,10 @@ type Recovery struct {
 	Others   []entity.Member    // members that the recovery removes from the cluster
 	// Orphans is set by Run. It lists the applications that were deleted because they had no route.
 	Orphans []raftfsm.Orphan
+	// DiscardFailed lets Run discard an entry that cannot be applied, and all later entries of its
+	// partition. Run lists the files to which it has moved them in Discarded.
+	DiscardFailed bool
+	Discarded     []string
 
 	cfg        Config
 	store      *storage.Store
@@ -99,10 +107,14 @@ func (r *Recovery) findReplicas() error {
 		if h.Applied, err = r.store.State().Applied(p); err != nil {
 			return err
 		}
-		if h.Last, h.Servers, err = raftlog.End(r.store, p); err != nil {
+		if h.Failure, err = replica.LoadFailure(r.store, p, h.Replica); err != nil {
 			return err
 		}
-		if h.Last = max(h.Last, h.Applied); h.Last > 0 {
+		end, err := raftlog.End(r.store, p)
+		if err != nil {
+			return err
+		}
+		if h.Last, h.Servers = max(end.Index, h.Applied), end.Servers; h.Last > 0 {
 			r.Replicas = append(r.Replicas, h)
 		}
 	}
@@ -132,7 +144,7 @@ func (r *Recovery) readTables(ctx context.Context) (err error) {
 	if err := copyPartition(ctx, r.store, preview, entity.System); err != nil {
 		return err
 	}
-	if err := raftfsm.Replay(r.store, entity.System, preview.State(), r.Replicas[0].Last); err != nil {
+	if err := raftfsm.Replay(r.store, raftfsm.Config{Partition: entity.System, State: preview.State()}, r.Replicas[0].Last); err != nil {
 		return err
 	}
 	view := preview.State().View(entity.System)
@@ -242,8 +254,17 @@ func (r *Recovery) Run(ctx context.Context, recreate bool) error {
 // recoverReplica replays the log of a replica and makes the replica the only member of its Raft
 // group.
 func (r *Recovery) recoverReplica(h *LocalReplica, home *raftfsm.Topology) error {
-	if err := raftfsm.Replay(r.store, h.Partition, r.store.State(), h.Last); err != nil {
+	s := Survivor{Store: r.store, Partition: h.Partition, Log: slog.New(slog.DiscardHandler), MayDiscard: r.mayDiscard}
+	file := fmt.Sprintf("discarded-%d-%s.jsonl", h.Partition, home.Cluster)
+	if discarded, err := s.replay(file); err != nil {
 		return err
+	} else if discarded {
+		r.Discarded = append(r.Discarded, file)
+	}
+	if h.Failure != nil {
+		if err := replica.StoreFailure(r.store, h.Partition, h.Replica, nil); err != nil {
+			return err
+		}
 	}
 	if h.Partition == entity.System {
 		if err := raftfsm.ReplaceTopology(r.store.State(), home); err != nil {
@@ -256,6 +277,13 @@ func (r *Recovery) recoverReplica(h *LocalReplica, home *raftfsm.Topology) error
 		return fmt.Errorf("flush state of partition %d: %w", h.Partition, err)
 	}
 	return raftlog.MakeStandalone(r.store, h.Partition, r.replica(h.Replica).ServerID())
+}
+
+func (r *Recovery) mayDiscard(failed *raftfsm.ApplyError, last uint64) error {
+	if r.DiscardFailed {
+		return nil
+	}
+	return fmt.Errorf("%w; run the command again with a fixed binary, or with --discard-failed to lose entries %d to %d", failed, failed.Index, last)
 }
 
 // newTopology returns the cluster ID, members and placements of the recovered cluster.
@@ -305,6 +333,9 @@ func (h LocalReplica) String() string {
 	text := fmt.Sprintf("partition %d: replica %d, applied index %d, last log index %d", h.Partition, h.Replica, h.Applied, h.Last)
 	if h.Leaving {
 		text += " (no longer assigned to this node; may be stale)"
+	}
+	if h.Failure.HasBadData() {
+		text += fmt.Sprintf(" (stopped with cause %q; its data may be WRONG)", h.Failure.Cause)
 	}
 	return text
 }

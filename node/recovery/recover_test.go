@@ -7,8 +7,12 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/recovery"
+	"github.com/trellisdb/trellis/raftfsm"
+	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -119,5 +123,39 @@ func TestInterruptedRecoveryMustBeResumed(t *testing.T) {
 	n := start(t, dir)
 	if err := n.Close(ctx); err != nil || n.Cluster().ID != wanted {
 		t.Errorf("cluster %s, wanted %s: %v", n.Cluster().ID, wanted, err)
+	}
+}
+
+func TestFailingEntryIsDiscardedOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	ctx, dir := t.Context(), t.TempDir()
+	if err := start(t, dir).Close(ctx); err != nil {
+		t.Fatal(err)
+	}
+	store, err := storage.Open(config(dir).Storage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	log, err := raftlog.Open(store, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	bad := &raft.Log{Index: store.Log().Last(1) + 1, Term: 9, Data: []byte("malformed")}
+	if err := errors.Join(log.StoreLog(bad), store.Drop(ctx, 2), store.Close()); err != nil {
+		t.Fatal(err)
+	}
+	r := plan(t, dir)
+	var failed *raftfsm.ApplyError
+	if err := errors.Join(r.Run(ctx, true), r.Close()); !errors.As(err, &failed) || failed.Index != bad.Index {
+		t.Fatalf("got %v, want the failure of entry %d", err, bad.Index)
+	}
+	r = plan(t, dir)
+	r.DiscardFailed = true
+	if err := errors.Join(r.Run(ctx, true), r.Close()); err != nil || len(r.Discarded) != 1 {
+		t.Fatalf("got files %v and error %v, want one file", r.Discarded, err)
+	}
+	n := start(t, dir)
+	if err := errors.Join(n.Healthy(ctx), n.Close(ctx)); err != nil {
+		t.Error(err)
 	}
 }

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -10,19 +11,24 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// End returns the index of the last entry in a partition's log that may have been committed, or the
-// snapshot marker's index if the log has no later entries. It ignores trailing entries that
-// conflict with a received snapshot; such entries stay in the log until the next append. End also
-// returns the server IDs in the latest configuration up to that index, or nil if there is no
-// configuration.
-func End(s *storage.Store, p entity.Partition) (last uint64, servers []string, err error) {
+// Tail describes the end of a log.
+type Tail struct {
+	Index, Term uint64
+	Time        time.Time // time at which the last entry was appended; zero if it is unknown
+	Servers     []string  // server IDs in the latest configuration; nil if there is none
+}
+
+// End describes the last entry in a partition's log that may have been committed, or the snapshot
+// marker if the log has no later entries. It ignores trailing entries that conflict with a received
+// snapshot; such entries stay in the log until the next append.
+func End(s *storage.Store, p entity.Partition) (Tail, error) {
 	marker, found, err := s.Log().Marker(p)
 	if err != nil {
-		return 0, nil, err
+		return Tail{}, err
 	}
-	last = marker.Index
+	end := Tail{Index: marker.Index, Term: marker.Term}
 	if found {
-		servers = names(raft.DecodeConfiguration(marker.Configuration))
+		end.Servers = names(raft.DecodeConfiguration(marker.Configuration))
 	}
 	tail := errors.New("remaining log entries were never committed")
 	err = s.Log().Scan(p, marker.Index+1, ^uint64(0), func(index uint64, data []byte) error {
@@ -34,15 +40,15 @@ func End(s *storage.Store, p entity.Partition) (last uint64, servers []string, e
 			return tail
 		}
 		if e.Type == raft.LogConfiguration {
-			servers = names(raft.DecodeConfiguration(e.Data))
+			end.Servers = names(raft.DecodeConfiguration(e.Data))
 		}
-		last = index
+		end.Index, end.Term, end.Time = index, e.Term, e.AppendedAt
 		return nil
 	})
 	if errors.Is(err, tail) {
 		err = nil
 	}
-	return last, servers, err
+	return end, err
 }
 
 func names(c raft.Configuration) []string {
@@ -71,12 +77,12 @@ func MakeStandalone(s *storage.Store, p entity.Partition, server string) error {
 	if err != nil {
 		return err
 	}
-	last, _, err := End(s, p)
+	end, err := End(s, p)
 	if err != nil {
 		return err
 	}
-	if applied < last || applied == 0 {
-		return fmt.Errorf("partition %d: state is not up to date: applied index is %d, but the log ends at %d", p, applied, last)
+	if applied < end.Index {
+		return fmt.Errorf("partition %d: state is not up to date: applied index is %d, but the log ends at %d", p, applied, end.Index)
 	}
 	term = max(term, 1)
 	if err := s.Log().SetStable(p, kvUint64(keyCurrentTerm, term)); err != nil {

@@ -21,9 +21,9 @@ func TestEndExcludesConflictingTail(t *testing.T) {
 		}
 		snaps := log.Snapshots()
 		restore(t, store, snaps, receive(t, snaps, stream, 90, 7).ID())
-		last, servers, err := raftlog.End(store, partition)
-		if err != nil || last != tc.want || !slices.Equal(servers, []string{"a"}) {
-			t.Errorf("tail of term %d after a snapshot of term 7: End = %d, %v, %v", tc.term, last, servers, err)
+		end, err := raftlog.End(store, partition)
+		if err != nil || end.Index != tc.want || end.Term != 7 || !slices.Equal(end.Servers, []string{"a"}) {
+			t.Errorf("tail of term %d after a snapshot of term 7: End = %+v, %v", tc.term, end, err)
 		}
 	}
 }

@@ -114,7 +114,18 @@ type Placement struct {
 	Formed   bool
 	Next     uint32    // number to assign to the next replica
 	Replicas []Replica // desired replicas; the first is the preferred leader
+	Repair   Repair    // latest repair; zero if there was none
 }
+
+// Repair requests a new Raft group whose only replica has the data of a surviving one.
+type Repair struct {
+	From   uint32 // number of the surviving replica; an unused number creates an empty partition
+	Number uint32 // number of the new replica; all lower numbers belong to the old group
+	Index  uint64 // log index after which the new group continues
+}
+
+// IsRepairing reports whether the group that a repair requested has not had a leader yet.
+func (p *Placement) IsRepairing() bool { return p.Repair.Number != 0 && !p.Formed }
 
 // Replica returns the replica assigned to the given node, if any.
 func (p *Placement) Replica(id NodeID) (Replica, bool) {
@@ -148,9 +159,18 @@ func (m *Member) Fields(c *record.Codec) {
 
 // Fields encodes or decodes the placement: a version byte; Formed (1 byte); and Partition, Version,
 // Next and the number of replicas as uvarints. Each replica follows as Number (uvarint), Voter (1
-// byte) and the length-prefixed Node.
+// byte) and the length-prefixed Node. The placement of a repaired partition needs protocol 12. It
+// has version 2, and the fields of Repair follow the version as uvarints.
 func (p *Placement) Fields(c *record.Codec) {
-	c.Version(1)
+	version := byte(1)
+	if p.Repair.Number != 0 {
+		version = 2
+	}
+	if c.Byte(&version); version == 2 {
+		c.Uvarint32(&p.Repair.From, &p.Repair.Number)
+		c.Uvarint(&p.Repair.Index)
+	}
+	c.Check(version == 1 || version == 2 && p.Repair.Number != 0)
 	c.Bool(&p.Formed)
 	c.Uvarint32((*uint32)(&p.Partition))
 	c.Uvarint(&p.Version)

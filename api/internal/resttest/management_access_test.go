@@ -293,6 +293,7 @@ func matrix(w *world) []accessRow {
 		{"PUT", "/system/cluster/settings", map[string]any{"replicas": 3}, super(yes)},
 		{"GET", "/system/cluster/verify/1", nil, super(yes)},
 		{"PUT", "/system/cluster/resume", nil, super(yes)},
+		{"POST", "/system/cluster/repair/1", nil, super(yes)},
 		{"POST", "/system/files/move", nil, super(arg)},
 		{"PUT", "/system/cluster/nodes/nope/drain", nil, super(notFound)},
 		{"PUT", "/system/cluster/nodes/nope/activate", nil, super(notFound)},

@@ -264,7 +264,7 @@ func (pl *planner) countVoters(replicas []entity.Replica) (live, dead int) {
 
 // successor returns the next version of p with the given replicas.
 func successor(p *entity.Placement, replicas []entity.Replica, next uint32) entity.Placement {
-	return entity.Placement{Partition: p.Partition, Version: p.Version + 1, Formed: p.Formed, Next: next, Replicas: replicas}
+	return entity.Placement{Partition: p.Partition, Version: p.Version + 1, Formed: p.Formed, Next: next, Replicas: replicas, Repair: p.Repair}
 }
 
 // moveToFront returns a copy of replicas with element i moved to the front, which makes that

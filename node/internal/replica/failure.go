@@ -33,12 +33,12 @@ const (
 
 // Failure describes why a replica has stopped. Its JSON encoding is stored and sent to other nodes.
 type Failure struct {
-	Cause   string       `json:"cause" enum:"apply,mismatch,corrupt,repair"`
-	Time    int64        `json:"time" doc:"milliseconds since the Unix epoch"`
-	Index   uint64       `json:"index,omitempty" doc:"index of the log entry that failed or was verified"`
-	App     entity.AppID `json:"app,omitempty" doc:"number of the failed command's application"`
-	Command string       `json:"command,omitempty" doc:"kind of the failed command"`
-	Error   string       `json:"error,omitempty"`
+	Cause       string `json:"cause" enum:"apply,mismatch,corrupt,repair"`
+	Time        int64  `json:"time" doc:"milliseconds since the Unix epoch"`
+	Index       uint64 `json:"index,omitempty" doc:"index of the log entry that failed or was verified"`
+	Application string `json:"application,omitempty" doc:"name of the failed command's application"`
+	Command     string `json:"command,omitempty" doc:"kind of the failed command"`
+	Error       string `json:"error,omitempty"`
 }
 
 // HasBadData reports whether the replica's data must not be used. f may be nil.
@@ -117,7 +117,7 @@ func (r *Replica) Fail(f Failure) error {
 
 func (r *Replica) logFailure() {
 	f := r.Failure()
-	r.log.Error("replica stopped", "cause", f.Cause, "index", f.Index, "app", f.App, "command", f.Command, "error", f.Error)
+	r.log.Error("replica stopped", "cause", f.Cause, "index", f.Index, "app", f.Application, "command", f.Command, "error", f.Error)
 }
 
 // onHalt implements [raftfsm.Config.Halt]. Every request needs the system partition, so its failure
@@ -129,7 +129,7 @@ func (r *Replica) onHalt(err error) {
 		return
 	}
 	// An error only means that the replica is closing.
-	_ = r.Fail(Failure{Cause: CauseApply, Index: e.Index, App: e.App, Command: e.Command, Error: e.Err.Error()})
+	_ = r.Fail(Failure{Cause: CauseApply, Index: e.Index, Application: r.cfg.ApplicationName(e.App), Command: e.Command, Error: e.Err.Error()})
 }
 
 func (r *Replica) shutDownFailed() {

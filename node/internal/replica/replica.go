@@ -89,6 +89,9 @@ type Config struct {
 	// zero ID. It is called concurrently, and must return quickly.
 	Organization func(entity.AppID) entity.ID
 
+	// ApplicationName returns the name of an application for a [Failure].
+	ApplicationName func(entity.AppID) string
+
 	// KeepLogFrom, if not nil, returns the index of the first entry that truncation must keep for
 	// the log archive. It is called concurrently.
 	KeepLogFrom func() uint64

@@ -54,6 +54,14 @@ type Digest struct {
 	MinIndex  uint64           `json:"Least"`
 }
 
+// Survey requests a description of a replica for the repair of its partition.
+type Survey struct {
+	Partition entity.Partition `json:"partition"`
+	// If the replica's number is lower than StopBelow, the replica first stops durably. A delayed
+	// request therefore cannot stop a later replica.
+	StopBelow uint32 `json:"stopBelow"`
+}
+
 // Applications requests a node's statistics about applications.
 type Applications struct {
 	Partition entity.Partition `json:"partition"` // 0 means all partitions
@@ -78,6 +86,7 @@ type Services struct {
 	HasReplica   func(ctx context.Context, r Replica) (bool, error)
 	SyncRegistry func(ctx context.Context) error // brings the local replica of the system partition up to date
 	Digest       func(ctx context.Context, q Digest) (any, error)
+	Survey       func(ctx context.Context, q Survey) (any, error)
 	Applications func(ctx context.Context, q Applications) (any, error)
 	Report       func() any // returns the node's status report, which is encoded as JSON
 	Space        func() any // returns the node's free disk space, which is encoded as JSON
@@ -108,6 +117,7 @@ const (
 	pathSyncRegistry  = "/freshen"
 	pathDigest        = "/digest"
 	pathApplications  = "/applications"
+	pathSurvey        = "/survey"
 	pathSpace         = "/space"
 	pathReport        = "/report"
 	pathTasks         = "/tasks"
@@ -149,6 +159,7 @@ func NewServer(services Services, log *slog.Logger) *Server {
 	r.POST(pathSpool, s.spool)
 	r.POST(pathLogEntries, jsonHandler(s, services.LogEntries))
 	r.POST(pathApplications, jsonHandler(s, services.Applications))
+	r.POST(pathSurvey, jsonHandler(s, services.Survey))
 	r.POST(pathReport, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Report(), nil }))
 	r.POST(pathSpace, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Space(), nil }))
 	r.POST(pathTasks, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Tasks() }))
@@ -434,6 +445,12 @@ func (c *Client) Tasks(ctx context.Context, result any) error {
 // response into result, which must be a pointer.
 func (c *Client) Applications(ctx context.Context, q Applications, result any) error {
 	return c.callJSON(ctx, pathApplications, q, result)
+}
+
+// Survey requests a description of a replica and decodes the JSON response into result, which must
+// be a pointer.
+func (c *Client) Survey(ctx context.Context, q Survey, result any) error {
+	return c.callJSON(ctx, pathSurvey, q, result)
 }
 
 // Report requests the remote node's status report and decodes the JSON response into result, which

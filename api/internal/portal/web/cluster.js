@@ -27,6 +27,7 @@ export function Cluster() {
       <${Paused} ...${data} />
       <${Health} ...${data} nodes=${data.nodes.filter((n) => n.state !== 'removed')} />
       <${Membership} ...${data} />
+      <${Failures} ...${data} />
       <${Summary} ...${data} status=${status.data?.status.node} />
       <${Nodes} ...${data} reload=${loaded.reload} />
       <${Partitions} ...${data} />`}
@@ -79,6 +80,34 @@ function Membership({ nodes, criticalZones }) {
     ${nodes.map((n) => n.diskFault && html`<div class="problem" role="alert">${n.name} ${diskFaults[n.diskFault]}. Run <code>trellis cluster status</code> to find the runbook.</div>`)}
     ${criticalZones && html`<div class="problem" role="alert">Some data will be unavailable if any of these zones fails: ${criticalZones.map((z) => z || '(no zone)').join(', ')}.</div>`}
     ${nodes.map((n) => n.downSince && html`<p class="quiet">${n.name} has been down since ${new Date(n.downSince).toLocaleString()}.</p>`)}`
+}
+
+const failureCauses = {
+  apply: 'it could not apply a command',
+  mismatch: 'its data differs from that of the other replicas',
+  corrupt: 'its data has a bad checksum',
+  repair: 'a repair was requested',
+}
+
+/** Lists the failed replicas and the running repairs. */
+function Failures({ nodes, partitions }) {
+  const describe = ({ node, failure: f }) => {
+    const details = [f.index && `log index ${f.index}`, f.command, f.application, f.error]
+    const name = nodes.find((n) => n.id === node)?.name ?? node
+    const suffix = details.some(Boolean) ? ` (${details.filter(Boolean).join(', ')})` : ''
+    return `The replica on ${name} has stopped because ${failureCauses[f.cause]}${suffix}. `
+  }
+  const outlook = (p) => {
+    if (p.repairing) return 'A repair is in progress.'
+    if (p.leader) return 'The cluster replaces failed replicas automatically.'
+    return html`To see what a repair would lose, run <code>trellis cluster repair ${p.partition}</code>.`
+  }
+  return partitions
+    .filter((p) => p.repairing || p.replicas.some((r) => r.failure))
+    .map(
+      (p) =>
+        html`<div class="problem" role="alert">Partition ${p.partition}: ${p.replicas.filter((r) => r.failure).map(describe)}${outlook(p)}</div>`,
+    )
 }
 
 /** Displays how many node failures the cluster can currently tolerate. */

@@ -1,0 +1,131 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/node"
+)
+
+func (o *clusterCommand) repair() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "repair PARTITION", Short: "Rebuild an application partition that cannot elect a leader",
+		Long: `Rebuild an application partition from its most complete replica, while the other
+partitions keep running. Use this command if a majority of the replicas is
+permanently lost, or fails to apply a log entry. Each node with a replica must
+respond, or must have been stopped and removed.
+
+Without --accept-data-loss, the command prints the surviving replicas, the
+affected applications and the data that can be lost, and changes nothing.`,
+		Args: cobra.ExactArgs(1),
+	}
+	accept := cmd.Flags().Bool("accept-data-loss", false, "carry out the repair")
+	empty := cmd.Flags().Bool("empty", false, "recreate the partition without its data, if no usable replica exists")
+	cmd.RunE = func(c *cobra.Command, args []string) error {
+		request := func(accept bool) (plan node.RepairPlan, err error) {
+			path := fmt.Sprintf("/system/cluster/repair/%s?empty=%t&acceptDataLoss=%t", url.PathEscape(args[0]), *empty, accept)
+			err = o.doWithTimeout(c.Context(), node.RepairTimeout+time.Minute, http.MethodPost, path, nil, &plan)
+			return plan, err
+		}
+		w := c.OutOrStdout()
+		plan, err := request(o.json && *accept)
+		if err != nil {
+			return err
+		}
+		if o.json {
+			return printJSON(w, plan)
+		}
+		if printRepairPlan(w, &plan); !*accept {
+			printList(w, "The repair cannot start yet:", plan.Obstacles)
+			fmt.Fprintln(w, "Nothing was changed. The repair requires --accept-data-loss.")
+			return nil
+		}
+		if plan, err = request(true); err != nil {
+			return err
+		}
+		fmt.Fprintf(w, "Repaired partition %d on node %s. Further replicas are added in the background.\n", plan.Partition, plan.Node)
+		if plan.Discarded != "" {
+			fmt.Fprintf(w, "The failing log entry and all later ones were moved to %s on that node.\n", plan.Discarded)
+		}
+		return nil
+	}
+	return cmd
+}
+
+func printRepairPlan(w io.Writer, plan *node.RepairPlan) {
+	fmt.Fprintf(w, "applications of partition %d: %s\n\n", plan.Partition, cmp.Or(strings.Join(plan.Applications, ", "), "none"))
+	printTable(w, func(add func(...any)) {
+		add("NODE", "LAST TERM", "LAST INDEX", "LAST ENTRY", "APPLIED", "ACTION", "STATE")
+		for _, r := range plan.Replicas {
+			action, state, last := "delete", "running", "unknown"
+			if r.Node == plan.Node && r.IsUsable() {
+				action = "keep"
+			}
+			if r.Failure != nil {
+				state = describeFailure(r.Failure)
+			} else if r.LastIndex == 0 {
+				state = "empty"
+			}
+			if r.LastTime != 0 {
+				last = time.UnixMilli(r.LastTime).UTC().Format(time.RFC3339)
+			}
+			add(r.Node, r.LastTerm, r.LastIndex, last, r.Applied, action, state)
+		}
+	})
+	printList(w, "The repair loses:", plan.Losses)
+}
+
+func printList(w io.Writer, title string, items []string) {
+	if len(items) > 0 {
+		fmt.Fprintf(w, "%s\n- %s\n\n", title, strings.Join(items, "\n- "))
+	}
+}
+
+func describeFailure(f *node.Failure) string {
+	text := "cause " + f.Cause
+	if f.Index != 0 {
+		text += fmt.Sprint(", log index ", f.Index)
+	}
+	if f.Command != "" {
+		text += ", command " + f.Command
+	}
+	if f.Application != "" {
+		text += ", application " + f.Application
+	}
+	if f.Error != "" {
+		text += fmt.Sprintf(": %q", f.Error) // The error can contain a tenant's control characters.
+	}
+	return text
+}
+
+// printFailures prints the failed replicas and the unavailable application partitions.
+func printFailures(w io.Writer, partitions []server.PartitionView) {
+	for _, p := range partitions {
+		runbook := ""
+		for _, r := range p.Replicas {
+			if r.Failure != nil {
+				runbook = "partition-failed"
+				fmt.Fprintf(w, "failed replica: partition %d on %s, %v ago: %s\n", p.Partition, r.Node, since(r.Failure.Time), describeFailure(r.Failure))
+			}
+		}
+		state := "is available, and its failed replicas will be replaced"
+		if p.Repairing {
+			state, runbook = "is being repaired", "repair-a-partition"
+		} else if p.Leader == "" {
+			if state = "has no leader"; partitions[0].Leader != "" {
+				runbook = cmp.Or(runbook, "repair-a-partition")
+			}
+		}
+		if runbook != "" {
+			fmt.Fprintf(w, "partition %d %s; see docs/operations/runbooks/%s.md\n", p.Partition, state, runbook)
+		}
+	}
+}

@@ -1,0 +1,143 @@
+package recovery
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/trellisdb/trellis/raftfsm"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/raftlog"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/panics"
+)
+
+// Survivor is a stopped replica that becomes the only member of its Raft group.
+type Survivor struct {
+	Store         *storage.Store
+	Partition     entity.Partition
+	Log           *slog.Logger
+	BeforeCommand func(*command.Command) // see [raftfsm.Config.BeforeCommand]
+	// MayDiscard returns an error if a failing entry, and the entries up to last, must be kept.
+	MayDiscard func(failed *raftfsm.ApplyError, last uint64) error
+}
+
+// DiscardedFile returns the name of the file in the data directory with the log entries that were
+// discarded in order to start the replica with the given number.
+func DiscardedFile(p entity.Partition, number uint32) string {
+	return fmt.Sprintf("discarded-%d-%d.jsonl", p, number)
+}
+
+// Rebuild replays the survivor's log, continues it at repair.Index, and renumbers the replica. If
+// the store has no replica of the partition, Rebuild creates an empty one. After a crash, the
+// caller must call Rebuild again unless the store has the replica repair.Number.
+func (s *Survivor) Rebuild(repair entity.Repair) error {
+	state, p := s.Store.State(), s.Partition
+	server := entity.Replica{Node: s.Store.Identity().NodeID, Number: repair.Number}.ServerID()
+	if err := s.Store.Adopt(p, repair.From); err != nil {
+		return err
+	}
+	if _, err := s.replay(DiscardedFile(p, repair.Number)); err != nil {
+		return err
+	}
+	// A store whose state is ahead of its log opens only if it has a marker.
+	if err := raftlog.MakeStandalone(s.Store, p, server); err != nil {
+		return err
+	}
+	if err := raftfsm.SkipTo(state, p, repair.Index); err != nil {
+		return err
+	}
+	if err := raftlog.MakeStandalone(s.Store, p, server); err != nil {
+		return err
+	}
+	return s.Store.Renumber(p, repair.Number)
+}
+
+// replay applies the whole log. If an entry fails twice, replay moves that entry and all later ones
+// to the named file, and reports that it did so.
+func (s *Survivor) replay(file string) (discarded bool, err error) {
+	end, err := raftlog.End(s.Store, s.Partition)
+	if err != nil {
+		return false, err
+	}
+	cfg := raftfsm.Config{Partition: s.Partition, State: s.Store.State(), Log: s.Log, BeforeCommand: s.BeforeCommand}
+	keep := end.Index
+	failures := map[uint64]int{}
+	for {
+		var failed *raftfsm.ApplyError
+		if err = raftfsm.Replay(s.Store, cfg, keep); !errors.As(err, &failed) {
+			break
+		}
+		if failures[failed.Index]++; failures[failed.Index] < 2 {
+			continue
+		}
+		if err := s.MayDiscard(failed, end.Index); err != nil {
+			return false, err
+		}
+		keep = failed.Index - 1
+	}
+	if err != nil || keep == end.Index {
+		return false, err
+	}
+	if err := s.Store.WriteFile(file, func(w io.Writer) error { return s.writeEntries(w, keep+1, end.Index) }); err != nil {
+		return false, fmt.Errorf("save discarded log entries: %w", err)
+	}
+	s.Log.Error("discarding log entries", "partition", s.Partition, "first", keep+1, "last", end.Index, "file", file)
+	return true, s.Store.Log().DeleteSuffix(s.Partition, keep+1)
+}
+
+// discardedEntry is a line of a [DiscardedFile].
+type discardedEntry struct {
+	Index      uint64               `json:"index"`
+	Time       time.Time            `json:"time"`
+	Operations []discardedOperation `json:"operations,omitempty"`
+	Data       []byte               `json:"data"`
+}
+
+type discardedOperation struct {
+	App        entity.AppID `json:"app"`
+	Kind       string       `json:"kind"`
+	Collection string       `json:"collection,omitempty"`
+}
+
+func (s *Survivor) writeEntries(w io.Writer, first, last uint64) error {
+	log, err := raftlog.Open(s.Store, s.Partition)
+	if err != nil {
+		return err
+	}
+	for index := first; index <= last; index++ {
+		var e raft.Log
+		if err := log.GetLog(index, &e); err != nil {
+			return err
+		}
+		line := discardedEntry{Index: index, Time: e.AppendedAt.UTC(), Data: e.Data}
+		if e.Type == raft.LogCommand {
+			// Decoding may be the step that failed. The line then has only the data.
+			panics.Run(s.Log, "decode", func() { line.Operations = operationsOf(e.Data) })
+		}
+		if err := json.NewEncoder(w).Encode(line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// operationsOf summarizes the commands of an entry. It returns nil if the entry is malformed.
+func operationsOf(entry []byte) (list []discardedOperation) {
+	cmds, err := command.DecodeEntry(entry)
+	if err != nil {
+		return nil
+	}
+	for i := range cmds {
+		for _, o := range summarize(&cmds[i]) {
+			list = append(list, discardedOperation{cmds[i].App, o.Kind, o.Collection})
+		}
+	}
+	return list
+}

@@ -1,0 +1,335 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/storage/backoff"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+const (
+	// RepairTimeout is a timeout for [Node.Repair] that allows for the replay of a long log.
+	RepairTimeout = 10 * time.Minute
+	// repairIndexGap is the number of log indexes that a repair skips, so that it reuses no index
+	// that only the lost replicas had.
+	repairIndexGap = 1 << 32
+	// surveyTimeout is the time that a node has to stop its replica and to read its log.
+	surveyTimeout = 10 * time.Second
+)
+
+// RepairOptions are the parameters of [Node.Repair].
+type RepairOptions struct {
+	AcceptDataLoss bool // if false, Repair only returns its plan
+	Empty          bool // whether to recreate a partition that has no usable replica
+}
+
+// RepairPlan describes the repair of a partition.
+type RepairPlan struct {
+	Partition    entity.Partition `json:"partition"`
+	Applications []string         `json:"applications" doc:"names of the partition's applications"`
+	Replicas     []Survivor       `json:"replicas" doc:"replicas on the responding nodes, best first"`
+	Node         entity.NodeID    `json:"node" doc:"node that rebuilds the partition; empty if there is none"`
+	Losses       []string         `json:"losses" doc:"descriptions of the data that the repair can lose"`
+	Obstacles    []string         `json:"obstacles" doc:"reasons why the repair cannot start yet"`
+	Repaired     bool             `json:"repaired" doc:"false for a dry run"`
+	Discarded    string           `json:"discarded,omitempty" doc:"file on the node to which the repair has moved log entries"`
+}
+
+// Repair rebuilds an application partition that cannot elect a leader from its most complete
+// replica, and waits until the partition has a leader. See docs/decisions/0134.
+//
+// It returns a Conflict error if the plan has obstacles, an EntityNotFound error if the partition
+// does not exist, and a Timeout error if ctx expires while the repair continues. After any other
+// error, replicas may remain stopped until Repair is called again.
+func (n *Node) Repair(ctx context.Context, p entity.Partition, opts RepairOptions) (RepairPlan, error) {
+	if p == entity.System {
+		return RepairPlan{}, fault.New(fault.IllegalArgument, `the system partition cannot be repaired; use "trellis recover" or restore a backup`)
+	}
+	if n.Protocol() < 12 {
+		return RepairPlan{}, fault.New(fault.NotImplemented, "repair is not supported until all nodes are upgraded or removed")
+	}
+	pl, err := n.currentPlacement(ctx, p)
+	if err != nil {
+		return RepairPlan{}, err
+	}
+	if len(pl.Replicas) == 0 {
+		return RepairPlan{}, fault.New(fault.EntityNotFound, "partition %d does not exist", p)
+	}
+	plan, err := n.planRepair(ctx, &pl, opts.Empty, false)
+	if err != nil || !opts.AcceptDataLoss {
+		return plan, err
+	}
+	// Plan again with stopped replicas, because their logs can grow until then.
+	if len(plan.Obstacles) == 0 {
+		if plan, err = n.planRepair(ctx, &pl, opts.Empty, true); err != nil {
+			return plan, err
+		}
+	}
+	if len(plan.Obstacles) > 0 {
+		return plan, fault.New(fault.Conflict, "cannot repair partition %d: %s", p, strings.Join(plan.Obstacles, "; "))
+	}
+	next := repairedPlacement(&pl, &plan, opts.Empty)
+	n.log.Warn("repairing partition", "partition", p, "node", plan.Node, "empty", opts.Empty, "index", next.Repair.Index)
+	if err := n.setPlacements(ctx, []entity.Placement{next}); err != nil {
+		return plan, err
+	}
+	plan.Discarded, err = n.awaitRepair(ctx, &next)
+	plan.Repaired = err == nil
+	return plan, err
+}
+
+// currentPlacement performs a linearizable read of a partition's placement.
+func (n *Node) currentPlacement(ctx context.Context, p entity.Partition) (entity.Placement, error) {
+	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
+		return entity.Placement{}, err
+	}
+	return n.placement(p)
+}
+
+// repairedPlacement returns the placement that requests the repair.
+func repairedPlacement(old *entity.Placement, plan *RepairPlan, empty bool) entity.Placement {
+	// An empty replica is created under an unused number, and is then rebuilt like a survivor.
+	repair := entity.Repair{From: old.Next, Number: old.Next + 1, Index: old.Repair.Index}
+	if !empty {
+		repair.From = plan.Replicas[0].Number
+	}
+	for _, s := range plan.Replicas {
+		repair.Index = max(repair.Index, s.LastIndex)
+	}
+	repair.Index += repairIndexGap
+	return entity.Placement{
+		Partition: old.Partition, Version: old.Version + 1, Next: repair.Number + 1, Repair: repair,
+		Replicas: []entity.Replica{{Node: plan.Node, Number: repair.Number, Voter: true}},
+	}
+}
+
+// awaitRepair waits until the repair that pl requests is complete, and returns the path of the file
+// with the discarded entries, if any.
+func (n *Node) awaitRepair(ctx context.Context, pl *entity.Placement) (string, error) {
+	p, target := pl.Partition, pl.Replicas[0].Node
+	for backoff.Sleep(ctx, n.cfg.interval(reconcileInterval)) && !n.stopping.Load() {
+		s, err := n.surveyNode(ctx, target, rpc.Survey{Partition: p})
+		if err != nil {
+			continue
+		}
+		if s.Number >= pl.Repair.From && s.Failure.HasBadData() || s.Number == pl.Repair.Number && s.Failure != nil {
+			return "", fault.New(fault.Conflict, "the replica of partition %d on node %s has failed again: %s", p, target, s.Failure.Error)
+		}
+		if now, err := n.placement(p); err == nil && now.Version > pl.Version && s.Number >= pl.Repair.Number {
+			return s.Discarded, nil
+		}
+	}
+	return "", fault.New(fault.Timeout, "node %s is still repairing partition %d; see its log", target, p)
+}
+
+// survey holds the responses of all members about one partition.
+type survey struct {
+	placement *entity.Placement
+	members   []entity.Member
+	responses map[entity.NodeID]Survivor // includes the nodes without a replica
+}
+
+// planRepair queries all members, because the placement may have changed since the group lost its
+// leader. If stop is set, each replica first stops durably.
+func (n *Node) planRepair(ctx context.Context, pl *entity.Placement, empty, stop bool) (RepairPlan, error) {
+	members, _, err := n.readMembers()
+	apps, appsErr := n.listApplications(pl.Partition)
+	if err = errors.Join(err, appsErr); err != nil {
+		return RepairPlan{}, err
+	}
+	q := rpc.Survey{Partition: pl.Partition}
+	if stop {
+		q.StopBelow = pl.Next
+	}
+	s := survey{pl, members, map[entity.NodeID]Survivor{}}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, m := range members {
+		if m.State == entity.Removed && !n.alive(m.ID) {
+			continue
+		}
+		wg.Go(func() {
+			response, err := n.surveyNode(ctx, m.ID, q)
+			if err != nil {
+				n.log.Warn("failed to query replica for a repair", "partition", pl.Partition, "node", m.ID, "error", err)
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			s.responses[m.ID] = response
+		})
+	}
+	wg.Wait()
+	plan := s.plan(empty, n.cfg.ProposeTimeout)
+	for _, a := range apps {
+		plan.Applications = append(plan.Applications, a.Name)
+	}
+	return plan, nil
+}
+
+func (n *Node) surveyNode(ctx context.Context, id entity.NodeID, q rpc.Survey) (s Survivor, err error) {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	if id == n.ID() {
+		return n.serveSurvey(ctx, q)
+	}
+	k, err := n.links.to(id)
+	if err == nil {
+		err = k.client.Survey(ctx, q, &s)
+	}
+	if err == nil && s.Node != id {
+		err = fmt.Errorf("node %s has responded at the address of node %s", s.Node, id)
+	}
+	return s, err
+}
+
+// plan chooses the replica to keep. The partition must have had no leader for minLeaderless, so
+// that no proposer still retries a command that is in its log.
+func (s *survey) plan(empty bool, minLeaderless time.Duration) RepairPlan {
+	plan := RepairPlan{Partition: s.placement.Partition, Applications: []string{}, Replicas: s.rank(), Losses: []string{}, Obstacles: []string{}}
+	obstacle := func(format string, args ...any) {
+		plan.Obstacles = append(plan.Obstacles, fmt.Sprintf(format, args...))
+	}
+	var source *Survivor
+	if len(plan.Replicas) > 0 && plan.Replicas[0].IsUsable() {
+		source = &plan.Replicas[0]
+	}
+	leaderless := minLeaderless
+	for _, r := range plan.Replicas {
+		if r.LastIndex > 0 {
+			leaderless = min(leaderless, time.Duration(r.LeaderlessMs)*time.Millisecond)
+		}
+		if isRemoved(s.members, r.Node) {
+			obstacle("removed node %s is still running; stop it", r.Node)
+		}
+	}
+	if leaderless == 0 {
+		obstacle("the partition has a leader, so it needs no repair")
+	} else if leaderless < minLeaderless {
+		obstacle("the partition must be without a leader for %v; try again in %v", minLeaderless, (minLeaderless - leaderless + time.Second).Truncate(time.Second))
+	}
+	if r, ok := s.responses[s.placement.Replicas[0].Node]; ok && s.placement.IsRepairing() && r.Number == s.placement.Repair.From && !r.Failure.HasBadData() {
+		obstacle("node %s is already repairing the partition; see its log", r.Node)
+	}
+	group := s.group(source)
+	for _, id := range group {
+		if _, responded := s.responses[id]; !responded && !isRemoved(s.members, id) {
+			obstacle(`node %s does not respond; start it, or stop it permanently and run "trellis cluster remove --force %[1]s"`, id)
+		}
+	}
+	switch {
+	case source != nil:
+		if plan.Node, plan.Losses = source.Node, s.losses(source, group); empty {
+			obstacle("node %s has a usable replica, so the partition must be repaired without --empty", source.Node)
+		}
+	case !empty:
+		obstacle("no usable replica was found; --empty recreates the partition without its data")
+	default:
+		plan.Losses = []string{"All data of the partition's applications."}
+		if plan.Node = s.emptyTarget(); plan.Node == "" {
+			obstacle("no active node responds")
+		}
+	}
+	return plan
+}
+
+// rank returns the replicas, best first.
+func (s *survey) rank() []Survivor {
+	list := []Survivor{}
+	for _, r := range s.responses {
+		if r.Number != 0 {
+			list = append(list, r)
+		}
+	}
+	// The terms of the groups before and after an earlier repair are not comparable.
+	isCurrent := func(r Survivor) bool { return r.Number >= s.placement.Repair.Number }
+	// A replica that alone fails to apply an entry would discard acknowledged writes.
+	failsAlone := func(r Survivor) bool {
+		for _, other := range s.responses {
+			if r.failedIndex() != 0 && other.IsUsable() && other.Applied >= r.failedIndex() {
+				return true
+			}
+		}
+		return false
+	}
+	slices.SortFunc(list, func(a, b Survivor) int {
+		return cmp.Or(
+			trueFirst(a.IsUsable(), b.IsUsable()), trueFirst(isCurrent(a), isCurrent(b)), trueFirst(!failsAlone(a), !failsAlone(b)),
+			cmp.Compare(b.LastTerm, a.LastTerm), cmp.Compare(b.LastIndex, a.LastIndex),
+			trueFirst(a.failedIndex() == 0, b.failedIndex() == 0), cmp.Compare(a.Node, b.Node))
+	})
+	return list
+}
+
+// group returns the nodes in the placement and in the configuration of source. If source is nil, it
+// returns all members, because any of them could have the last replica.
+func (s *survey) group(source *Survivor) (nodes []entity.NodeID) {
+	for _, r := range s.placement.Replicas {
+		nodes = append(nodes, r.Node)
+	}
+	if source != nil {
+		nodes = append(nodes, source.Group...)
+	} else {
+		for _, m := range s.members {
+			nodes = append(nodes, m.ID)
+		}
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
+// losses describes the data that a repair from source can lose.
+func (s *survey) losses(source *Survivor, group []entity.NodeID) []string {
+	list := []string{}
+	var lost []string
+	var failed uint64
+	for _, id := range group {
+		r := s.responses[id]
+		if r.LastIndex > source.LastIndex && r.LastTerm >= source.LastTerm || r.LastIndex == 0 && slices.Contains(source.Group, id) {
+			lost = append(lost, string(id))
+		}
+		if at := r.failedIndex(); at > source.Applied && at <= source.LastIndex && (failed == 0 || at < failed) {
+			failed = at
+		}
+	}
+	if len(lost) > 0 {
+		list = append(list, fmt.Sprintf("Acknowledged writes after log index %d, if any, that were stored only on %s.", source.LastIndex, strings.Join(lost, ", ")))
+	}
+	if failed != 0 {
+		verdict := "Every replica failed at that entry, so their clients got errors, unless the entry succeeded before a restart."
+		if slices.ContainsFunc(source.Group, func(id entity.NodeID) bool { return s.responses[id].failedIndex() != failed }) {
+			verdict = "Not every replica reports that failure, so they may have been acknowledged."
+		}
+		list = append(list, fmt.Sprintf("Log entries %d to %d, if entry %[1]d fails again. %[3]s", failed, source.LastIndex, verdict))
+	}
+	return list
+}
+
+// emptyTarget returns a node for an empty replica. It avoids nodes that would first have to delete
+// a replica.
+func (s *survey) emptyTarget() (id entity.NodeID) {
+	for _, m := range s.members {
+		if r, responded := s.responses[m.ID]; responded && m.State == entity.Active && (id == "" || r.Number == 0) {
+			id = m.ID
+		}
+	}
+	return id
+}
+
+// failedIndex returns the index of the entry that the replica failed to apply, or 0.
+func (s Survivor) failedIndex() uint64 {
+	if s.Failure == nil || s.Failure.Cause != replica.CauseApply {
+		return 0
+	}
+	return s.Failure.Index
+}

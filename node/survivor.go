@@ -1,0 +1,131 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/recovery"
+	"github.com/trellisdb/trellis/raftfsm"
+	"github.com/trellisdb/trellis/raftfsm/raftlog"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// Survivor describes a node's replica of a partition that may need a repair. Nodes exchange it as
+// JSON.
+type Survivor struct {
+	Node         entity.NodeID   `json:"node"`
+	Number       uint32          `json:"number" doc:"replica number"`
+	LastTerm     uint64          `json:"lastTerm" doc:"term of the last log entry"`
+	LastIndex    uint64          `json:"lastIndex" doc:"index of the last log entry; 0 if the replica is empty"`
+	LastTime     int64           `json:"lastTime,omitempty" doc:"time of the last log entry, in milliseconds since the Unix epoch"`
+	Applied      uint64          `json:"applied" doc:"index of the last applied log entry"`
+	Group        []entity.NodeID `json:"group,omitempty" doc:"nodes in the replica's latest Raft configuration"`
+	LeaderlessMs int64           `json:"leaderlessMs" doc:"time for which the replica has known no leader; 0 if it knows one"`
+	Failure      *Failure        `json:"failure,omitempty"`
+	Discarded    string          `json:"discarded,omitempty" doc:"file with the log entries that the repair which created this replica discarded"`
+}
+
+// IsUsable reports whether a partition can be rebuilt from the replica.
+func (s Survivor) IsUsable() bool { return s.LastIndex > 0 && !s.Failure.HasBadData() }
+
+// serveSurvey describes the local replica of a partition, after stopping it if q requests that.
+func (n *Node) serveSurvey(ctx context.Context, q rpc.Survey) (s Survivor, err error) {
+	p := q.Partition
+	s.Node = n.ID()
+	if s.Number, err = n.store.Replica(p); err != nil || s.Number == 0 {
+		return s, err
+	}
+	r := n.local(p)
+	if r == nil || r.Number() != s.Number {
+		return s, fault.New(fault.NoQuorum, "the replica of partition %d is being opened or deleted", p)
+	}
+	if s.Number < q.StopBelow {
+		if err := stopForRepair(ctx, r); err != nil {
+			return s, err
+		}
+	}
+	if d, leaderless := r.Leaderless(); leaderless {
+		s.LeaderlessMs = max(1, d.Milliseconds())
+	}
+	end, err := raftlog.End(n.store, p)
+	if err != nil {
+		return s, err
+	}
+	if s.Failure = r.Failure(); !s.Failure.HasBadData() {
+		s.Applied, err = n.store.State().Applied(p)
+	}
+	s.LastTerm, s.LastIndex, s.LastTime = end.Term, max(end.Index, s.Applied), max(0, end.Time.UnixMilli())
+	for _, id := range end.Servers {
+		member, _ := entity.ParseServerID(id)
+		s.Group = append(s.Group, member.Node)
+	}
+	file := n.store.FS().PathJoin(n.cfg.Storage.Dir, recovery.DiscardedFile(p, s.Number))
+	if _, err := n.store.FS().Stat(file); err == nil {
+		s.Discarded = file
+	}
+	return s, err
+}
+
+// stopForRepair returns when r can no longer vote or append entries, even after a restart.
+func stopForRepair(ctx context.Context, r *replica.Replica) error {
+	if err := r.Fail(Failure{Cause: replica.CauseRepair}); err != nil {
+		return err
+	}
+	select {
+	case <-r.Stopped():
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// rebuildReplica carries out the repair that pl assigns to this node. The store's replica of the
+// partition has the number has, which is 0 if there is none.
+func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uint32) error {
+	p := pl.Partition
+	if !n.opened.Load() {
+		return nil // A slow or failing repair must not keep the other partitions from starting.
+	}
+	// After a crash, the local table can show a repair that was completed long ago.
+	if now, err := n.currentPlacement(ctx, p); err != nil || now.Version != pl.Version {
+		return err
+	}
+	if has != 0 && has != pl.Repair.From {
+		if err := n.dropReplica(ctx, p, has); err != nil {
+			return err
+		}
+	}
+	old, err := n.ensureOpen(p, pl.Repair.From)
+	if err != nil {
+		return err
+	}
+	if err := stopForRepair(ctx, old); err != nil {
+		return err
+	}
+	checkData := func() error {
+		if f := old.Failure(); f.HasBadData() {
+			return fault.New(fault.Corrupt, "the replica has bad data: %s", f.Error)
+		}
+		return nil
+	}
+	s := recovery.Survivor{
+		Store: n.store, Partition: p, Log: n.log, BeforeCommand: n.cfg.BeforeCommand,
+		MayDiscard: func(*raftfsm.ApplyError, uint64) error { return checkData() },
+	}
+	if err = checkData(); err == nil {
+		err = s.Rebuild(pl.Repair)
+	}
+	if err != nil {
+		return fmt.Errorf("repair partition %d: %w", p, err)
+	}
+	n.log.Info("partition repaired", "partition", p, "replica", pl.Repair.Number, "index", pl.Repair.Index)
+	n.setHosted(p, nil)
+	if err := old.Close(); err != nil {
+		return err
+	}
+	_, err = n.ensureOpen(p, pl.Repair.Number)
+	return err
+}
