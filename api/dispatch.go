@@ -72,6 +72,8 @@ type Parts struct {
 	// EnvelopeKey authenticates forwarded requests. All nodes must use the same key, and it must not
 	// be derivable from a backup.
 	EnvelopeKey auth.Key
+	// SecondaryEnvelopeKey, if not nil, is also accepted, so that the key can be rotated.
+	SecondaryEnvelopeKey *auth.Key
 	// Protocol returns the cluster's protocol version. If the field is nil, the newest is assumed.
 	Protocol func() uint32
 	// ActionKey authenticates the forwarded requests of actions before protocol 12.

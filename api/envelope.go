@@ -92,6 +92,9 @@ func parseEnvelope(key auth.Key, h *fasthttp.RequestHeader) (e envelope, ok bool
 // if there is no authentic envelope, and a NoReplica error if this node declines the request.
 func (p *Parts) admitForwarded(h *fasthttp.RequestHeader) (envelope, error) {
 	e, ok := parseEnvelope(p.EnvelopeKey, h)
+	if !ok && p.SecondaryEnvelopeKey != nil {
+		e, ok = parseEnvelope(*p.SecondaryEnvelopeKey, h)
+	}
 	if !ok && p.mayHaveOldPeers() {
 		e, ok = parseOldHeaders(p.ActionKey, h)
 	}

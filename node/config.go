@@ -32,6 +32,7 @@ type Config struct {
 	// If Secret is empty, the node runs standalone and does not listen for other nodes. The listen
 	// addresses have no requires tag, because the container image always sets them.
 	Secret           []byte `key:"cluster-secret,noflag" help:"the shared secret that authenticates nodes, at least 32 characters long"`
+	SecondarySecret  []byte `key:"cluster-secret-secondary,noflag" help:"a second cluster secret that the node accepts but does not use to sign or encrypt; set it only while you rotate cluster-secret"`
 	ClusterAddr      string `key:"cluster-addr" default:"127.0.0.1:8081" help:"listen address for connections from other nodes"`
 	ClusterAdvertise string `key:"cluster-advertise" requires:"cluster-secret" help:"address at which other nodes reach --cluster-addr (default: --cluster-addr, with the advertised gossip host in place of a wildcard host)"`
 	GossipAddr       string `key:"gossip-addr" default:"127.0.0.1:8082" help:"listen address of the gossip protocol, which nodes use to discover each other"`
@@ -181,6 +182,8 @@ func (c *Config) validate() error {
 		return fmt.Errorf("node: a cluster secret is required to join other nodes")
 	case len(c.Secret) > 0 && len(c.Secret) < seal.MinKey:
 		return fmt.Errorf("node: cluster secret must be at least %d bytes long (got %d)", seal.MinKey, len(c.Secret))
+	case len(c.SecondarySecret) > 0 && len(c.SecondarySecret) < seal.MinKey:
+		return fmt.Errorf("node: secondary cluster secret must be at least %d bytes long (got %d)", seal.MinKey, len(c.SecondarySecret))
 	case c.Replication < 1 || c.Replication > systemVoters:
 		return fmt.Errorf("node: replication factor must be between 1 and %d (got %d)", systemVoters, c.Replication)
 	case c.ProposeTimeout <= 0:

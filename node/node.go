@@ -198,7 +198,7 @@ func (n *Node) connect(ctx context.Context) error {
 		n.network, err = peer.Listen(ctx, n.cfg.ClusterAddr, peer.Config{
 			ID: n.ID(), Cluster: func() entity.ID { return n.store.Identity().Cluster },
 			Verify: n.compareGenerations, OnOtherCluster: n.recordClaim,
-			Secret: n.cfg.Secret, TLS: n.cfg.tlsFiles(), Sockets: n.cfg.Sockets, Log: n.cfg.Log.With("part", "peer"),
+			Secret: n.cfg.Secret, SecondarySecret: n.cfg.SecondarySecret, TLS: n.cfg.tlsFiles(), Sockets: n.cfg.Sockets, Log: n.cfg.Log.With("part", "peer"),
 		})
 		if err != nil {
 			return fmt.Errorf("listen on cluster port: %w", err)
@@ -231,7 +231,7 @@ func (n *Node) connect(ctx context.Context) error {
 		self.Expect = uint32(n.cfg.Expect)
 	}
 	n.gossip, err = gossip.Start(gossip.Config{
-		Bind: n.cfg.GossipAddr, Advertise: n.cfg.GossipAdvertise, Self: self, Secret: n.cfg.Secret,
+		Bind: n.cfg.GossipAddr, Advertise: n.cfg.GossipAdvertise, Self: self, Secret: n.cfg.Secret, SecondarySecret: n.cfg.SecondarySecret,
 		Seeds: n.cfg.Join, Known: n.gossipAddresses, Speedup: n.cfg.Speedup, Sockets: n.cfg.Sockets, Log: n.cfg.Log,
 	})
 	if err != nil {

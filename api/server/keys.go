@@ -2,6 +2,7 @@ package server
 
 import (
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -29,10 +30,20 @@ func (c *Config) configuredSecrets() [][]byte {
 	// A key file may list short keys to decrypt old values. They have never signed anything, and an
 	// attacker with a backup could guess them.
 	secrets := slices.DeleteFunc(slices.Clone(c.Directory.Keys), func(key []byte) bool { return len(key) < seal.MinKey })
-	if len(secrets) == 0 && len(c.Node.Secret) > 0 {
-		return [][]byte{c.Node.Secret}
+	if len(secrets) == 0 {
+		return c.clusterSecrets()
 	}
 	return secrets
+}
+
+// clusterSecrets returns the cluster secret and then the secondary secret, if they are set.
+func (c *Config) clusterSecrets() [][]byte {
+	return slices.DeleteFunc([][]byte{c.Node.Secret, c.Node.SecondarySecret}, func(secret []byte) bool { return len(secret) == 0 })
+}
+
+// envelopeKey derives the key that authenticates forwarded requests from a cluster secret.
+func envelopeKey(secret []byte) auth.Key {
+	return auth.DeriveKey(sha256.Sum256(secret), "forwarded request")
 }
 
 // signingKeys returns the keys for values that grant access without a stored record. A node without

@@ -13,7 +13,6 @@ package server
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -451,7 +450,10 @@ func (s *Server) installAPI(features []feature) error {
 	if peers != nil {
 		parts.ForwardTargets, parts.CheckLocal, parts.Dial, parts.Peers = s.Node.ForwardTargets, s.Node.CheckLocal, s.Node.DialAPI, s.Node.LivePeers
 		parts.CheckForwarded, parts.Call, parts.Protocol = s.Node.CheckForwarded, s.Node.CallAPI, s.Node.Protocol
-		parts.EnvelopeKey = auth.DeriveKey(sha256.Sum256(s.cfg.Node.Secret), "forwarded request")
+		parts.EnvelopeKey = envelopeKey(s.cfg.Node.Secret)
+		if secondary := s.cfg.Node.SecondarySecret; len(secondary) > 0 {
+			parts.SecondaryEnvelopeKey = new(envelopeKey(secondary))
+		}
 		parts.PreferLeader, parts.PeerCalls = s.functions.PreferLeader, s.functions.PeerCalls()
 		maps.Copy(parts.PeerCalls, s.diagnostics.peerCalls())
 	}

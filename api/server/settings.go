@@ -73,6 +73,10 @@ func (c *Config) checkNode() error {
 		return errors.New("TRELLIS_CLUSTER_SECRET must be set for a multi-node cluster; use the same value on all nodes")
 	case len(n.Secret) > 0 && len(n.Secret) < seal.MinKey:
 		return fmt.Errorf("TRELLIS_CLUSTER_SECRET must have at least %d characters (got %d); generate one with: openssl rand -base64 32", seal.MinKey, len(n.Secret))
+	case len(n.SecondarySecret) > 0 && len(n.Secret) == 0:
+		return errors.New("TRELLIS_CLUSTER_SECRET_SECONDARY requires TRELLIS_CLUSTER_SECRET")
+	case len(n.SecondarySecret) > 0 && len(n.SecondarySecret) < seal.MinKey:
+		return fmt.Errorf("TRELLIS_CLUSTER_SECRET_SECONDARY must have at least %d characters (got %d)", seal.MinKey, len(n.SecondarySecret))
 	case n.Name != "" && !entity.ValidNodeName(n.Name):
 		return fmt.Errorf("--node-id must be 1 to %d letters, digits, dots, dashes or underscores (got %q)", entity.MaxNodeName, n.Name)
 	case (n.CertFile == "") != (n.KeyFile == "") || (n.CertFile == "") != (n.CAFile == ""):
@@ -192,9 +196,8 @@ func (c *Config) Resolve(log *slog.Logger) (Config, error) {
 	return r, nil
 }
 
-// readKeys loads the keys that encrypt stored secrets. The cluster secret is always included as a
-// key, so that data encrypted with it remains readable if the operator later adds
-// --secret-key-file.
+// readKeys loads the keys that encrypt stored secrets. The cluster secrets are always included, so
+// that data encrypted with them remains readable if the operator later adds --secret-key-file.
 func (c *Config) readKeys() error {
 	c.Directory.Keys = nil
 	if c.SecretKeyFile != "" {
@@ -206,9 +209,7 @@ func (c *Config) readKeys() error {
 			return fmt.Errorf("parse --secret-key-file %s: %w", c.SecretKeyFile, err)
 		}
 	}
-	if len(c.Node.Secret) > 0 {
-		c.Directory.Keys = append(c.Directory.Keys, c.Node.Secret)
-	}
+	c.Directory.Keys = append(c.Directory.Keys, c.clusterSecrets()...)
 	return nil
 }
 

@@ -101,7 +101,7 @@ func (s *archiveSource) settings() (*server.Config, error) {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.String("config", s.config, "")
 	cfg, err := loadSelectedConfig(flags, func(key string) bool {
-		return strings.HasPrefix(key, "backup-s3-") || strings.HasPrefix(key, "asset-s3-") || key == "secret-key-file" || key == "cluster-secret"
+		return strings.HasPrefix(key, "backup-s3-") || strings.HasPrefix(key, "asset-s3-") || key == "secret-key-file" || strings.HasPrefix(key, "cluster-secret")
 	})
 	return cfg.Config, err
 }

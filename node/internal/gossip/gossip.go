@@ -28,6 +28,8 @@ type Config struct {
 	Self      Peer     // initial metadata of this node; Start sets its GossipAddr
 	Secret    []byte   // cluster secret, from which the gossip key is derived
 	Seeds     []string // HOST:PORT addresses of nodes to contact for discovery
+	// SecondarySecret, if not empty, provides a second key that only decrypts.
+	SecondarySecret []byte
 	// Known, if not nil, returns the gossip addresses of nodes to contact in addition to Seeds. It
 	// is called every few seconds.
 	Known   func() []string
@@ -116,7 +118,7 @@ func Start(cfg Config) (*Gossip, error) {
 			return nil, err
 		}
 	}
-	key, err := deriveKey(cfg.Secret)
+	keyring, err := newKeyring(cfg.Secret, cfg.SecondarySecret)
 	if err != nil {
 		return nil, err
 	}
@@ -135,12 +137,28 @@ func Start(cfg Config) (*Gossip, error) {
 	if err != nil {
 		return nil, err
 	}
-	g, err := start(cfg, t, key, logger, stdLogger)
+	g, err := start(cfg, t, keyring, logger, stdLogger)
 	if err != nil {
 		return nil, errors.Join(err, t.Shutdown())
 	}
 	g.logWriter = worries
 	return g, nil
+}
+
+// newKeyring returns a keyring that encrypts with secret, and decrypts with either secret.
+func newKeyring(secret, secondary []byte) (*memberlist.Keyring, error) {
+	primary, err := deriveKey(secret)
+	if err != nil {
+		return nil, err
+	}
+	if len(secondary) == 0 {
+		return memberlist.NewKeyring(nil, primary)
+	}
+	other, err := deriveKey(secondary)
+	if err != nil {
+		return nil, err
+	}
+	return memberlist.NewKeyring([][]byte{other}, primary)
 }
 
 // deriveKey derives the gossip encryption key from the cluster secret.
@@ -156,7 +174,7 @@ func deriveKey(secret []byte) ([]byte, error) {
 }
 
 // start performs the rest of the work of [Start] after the gossip port has been bound.
-func start(cfg Config, t *transport, key []byte, logger *slog.Logger, stdLogger *log.Logger) (*Gossip, error) {
+func start(cfg Config, t *transport, keyring *memberlist.Keyring, logger *slog.Logger, stdLogger *log.Logger) (*Gossip, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	g := &Gossip{transport: t, stop: stop}
 	started := false
@@ -188,7 +206,7 @@ func start(cfg Config, t *transport, key []byte, logger *slog.Logger, stdLogger 
 	ml.Label = label
 	ml.BindPort = int(listenAddr.Port())
 	ml.AdvertiseAddr, ml.AdvertisePort = at.Addr().String(), int(at.Port())
-	ml.SecretKey = key
+	ml.Keyring = keyring
 	ml.GossipVerifyIncoming, ml.GossipVerifyOutgoing = true, true
 	ml.EnableCompression = false // Messages are small and rarely repetitive.
 	ml.ProbeInterval, ml.ProbeTimeout = probeInterval, probeTimeout

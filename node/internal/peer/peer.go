@@ -79,6 +79,8 @@ type Config struct {
 
 	Secret []byte    // cluster secret; must not be empty, and should be 32 random bytes
 	TLS    *TLSFiles // optional certificates; if set, both sides must present one in addition to having the secret
+	// SecondarySecret, if not empty, is also accepted from peers. This node presents only Secret.
+	SecondarySecret []byte
 
 	// HandshakeTimeout is the timeout for inbound and outbound handshakes, including TLS. Zero
 	// means two seconds.
@@ -151,7 +153,7 @@ func newNetwork(cfg Config) (*Network, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	tlsConn, err := reload.Read(cfg.Log, func() (*tls.Config, error) {
-		c, err := newTLS(cfg.Secret, cfg.TLS)
+		c, err := newTLS(cfg.Secret, cfg.SecondarySecret, cfg.TLS)
 		if err == nil && cfg.Verify != nil {
 			c.NextProtos = []string{verifyingProtocol, protocol}
 		}

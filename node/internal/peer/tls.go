@@ -63,8 +63,9 @@ func expiryOf(cfg *tls.Config) time.Time {
 // newTLS builds the TLS configuration for both dialing and accepting. It derives a certificate
 // authority from the cluster secret, and uses it to sign a certificate for the node's key. If files
 // is nil, a new key is generated. Otherwise the key is loaded from the files, and the
-// operator-supplied certificate is appended to the certificate chain.
-func newTLS(secret []byte, files *TLSFiles) (*tls.Config, error) {
+// operator-supplied certificate is appended to the certificate chain. The authority of the
+// secondary secret, if there is one, is also trusted.
+func newTLS(secret, secondary []byte, files *TLSFiles) (*tls.Config, error) {
 	authority, sign, err := newAuthority(secret)
 	if err != nil {
 		return nil, fmt.Errorf("derive cluster certificate authority: %w", err)
@@ -83,6 +84,13 @@ func newTLS(secret []byte, files *TLSFiles) (*tls.Config, error) {
 		DynamicRecordSizingDisabled: true,
 	}
 	cfg.RootCAs.AddCert(authority)
+	if len(secondary) > 0 {
+		other, _, err := newAuthority(secondary)
+		if err != nil {
+			return nil, fmt.Errorf("derive secondary certificate authority: %w", err)
+		}
+		cfg.RootCAs.AddCert(other)
+	}
 	cfg.ClientCAs = cfg.RootCAs
 
 	var own tls.Certificate
