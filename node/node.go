@@ -76,6 +76,7 @@ type Node struct {
 
 	loads   atomic.Pointer[Loads]   // latest measurements of the local replicas
 	weights atomic.Pointer[weights] // latest weights of all application partitions
+	keys    keyState
 	traffic traffic
 	ranking applicationRanking
 

@@ -24,6 +24,8 @@ type Report struct {
 	Partitions []replica.Status `json:"partitions"`
 	// Archive describes the log archives of the partitions that the node leads, if it archives logs.
 	Archive []ArchiveStatus `json:"archive,omitempty"`
+	// Keys is nil while the node is starting, and in releases before 0.3.
+	Keys *KeyReport `json:"keys,omitempty"`
 	// Space is nil if the node cannot measure its free disk space.
 	Space *DiskSpace `json:"space,omitempty"`
 	Loads Loads      `json:"loads,omitempty"` // measurements of the local replicas
@@ -51,6 +53,7 @@ func (n *Node) Report() Report {
 		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.DiskFull(), Space: n.space.Load(),
 		Ready: n.Healthy(context.Background()) == nil, Serving: n.Serving(context.Background()) == nil, Partitions: n.Partitions(),
 		Archive:     n.archiveStatus(),
+		Keys:        n.keys.report.Load(),
 		Loads:       *n.loads.Load(),
 		Unreachable: n.unreachablePeers(),
 		DiskFaults:  n.diskFaults(),
@@ -71,6 +74,7 @@ type ClusterStatus struct {
 	Protocol    uint32
 	Replication int // number of replicas per application partition, if the cluster has enough nodes
 	Members     []MemberStatus
+	Reseal      ResealStatus
 	Placements  []entity.Placement
 	Loads       Loads                                 // measurements of the partitions, according to the reports
 	Weights     map[entity.Partition]placement.Weight // weights of the application partitions
@@ -196,6 +200,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	}
 	fetched := n.fetchReports(ctx, members)
 	s.Loads = mergeLoads(fetched)
+	s.Reseal = n.resealStatus(members, fetched)
 	s.Weights = placement.Weights(s.Loads, n.cfg.MinWeightBytes)
 	reports := map[entity.NodeID]*Report{}
 	for _, r := range fetched {

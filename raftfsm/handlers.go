@@ -149,6 +149,7 @@ var handlers = handlerTable(
 	handle(tasks.Put),
 	handle(tasks.Retry),
 	handle(tasks.Schedule),
+	handle(tasks.ReplaceBody),
 	handle(tasks.Step),
 )
 

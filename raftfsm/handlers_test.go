@@ -308,6 +308,7 @@ func backgroundExamples(r *rejectionTest) {
 		command.PutTask{Task: command.NewTask{ID: task, Kind: entity.TaskEmail}},
 		command.StepTask{ID: task, Effect: newItem(1, `{}`)},
 		command.FailTask{ID: task, Revision: 1},
+		command.ReplaceTaskBody{ID: task, Revision: 2, Body: []byte("body")},
 		command.RetryTask{ID: task},
 		command.ScheduleTask{ID: task, NotBefore: 5000},
 		command.CancelTask{ID: task},

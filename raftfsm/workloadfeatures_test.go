@@ -30,7 +30,7 @@ var unsearchedKinds = map[string][]command.Kind{
 	},
 	"it changes a few records or key ranges, and indexes no entity": {
 		command.KindRecordNoOp, command.KindPutToken, command.KindTouchToken, command.KindTakeCode, command.KindRevokeToken, command.KindSetCredential,
-		command.KindPutTask, command.KindFailTask, command.KindCancelTask, command.KindRetryTask, command.KindScheduleTask, command.KindNoteJob,
+		command.KindPutTask, command.KindFailTask, command.KindCancelTask, command.KindRetryTask, command.KindScheduleTask, command.KindReplaceTaskBody, command.KindNoteJob,
 		command.KindBeginBlob, command.KindPutChunk, command.KindAppendBlob, command.KindMoveBlob, command.KindMarkBlobForDeletion, command.KindDropBlob,
 		command.KindKeepChanges, command.KindFinishDrop, command.KindPurgeApplication, command.KindClearDeliveries,
 	},

@@ -194,6 +194,10 @@ type ClusterView struct {
 	// Unreachable lists the broken links that the responding nodes report.
 	Unreachable []BrokenLink `json:"unreachable"`
 
+	Resealed      bool   `json:"resealed" doc:"whether all nodes encrypt with the same key, and no stored value needs another key"`
+	ResealPending string `json:"resealPending,omitempty" doc:"reason why resealed is false"`
+	ResealError   string `json:"resealError,omitempty" doc:"describes a stored value that cannot be re-encrypted"`
+
 	SurvivesZoneLoss *bool    `json:"survivesZoneLoss,omitempty" doc:"whether every partition keeps a majority without any one zone; omitted if no node has a zone"`
 	CriticalZones    []string `json:"criticalZones,omitempty" doc:"zones without which some partition has no majority"`
 }
@@ -219,6 +223,7 @@ type NodeView struct {
 	GossipAddr     string  `json:"gossipAddr"`
 	HTTPAddr       string  `json:"httpAddr"`
 	Zone           string  `json:"zone,omitempty"`
+	KeyID          string  `json:"keyId,omitempty" doc:"ID of the key with which the node encrypts stored secrets"`
 	Version        string  `json:"version"`
 	Protocol       uint32  `json:"protocol"`
 	Joined         int64   `json:"joined" doc:"milliseconds since the Unix epoch"`
@@ -278,6 +283,8 @@ func (s *Server) resume(c *route.Call) (*wire.Response, error) {
 
 func viewOf(s *node.ClusterStatus) ClusterView {
 	v := ClusterView{Cluster: s.Cluster.String(), Protocol: s.Protocol, Replicas: s.Replication, Missing: []string{}, Unreachable: []BrokenLink{}, Nodes: []NodeView{}, Partitions: []PartitionView{}}
+	v.Resealed, v.ResealPending, v.ResealError = s.Reseal.Resealed, s.Reseal.Pending, s.Reseal.Error
+
 	if zones, zoned := s.CriticalZones(); zoned {
 		v.SurvivesZoneLoss, v.CriticalZones = new(len(zones) == 0), zones
 	}
@@ -298,6 +305,9 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 			nv.DiskFull, nv.Replicas = m.Report.DiskFull, len(m.Report.Partitions)
 			for _, to := range m.Report.Unreachable {
 				v.Unreachable = append(v.Unreachable, BrokenLink{From: nv.ID, To: string(to)})
+			}
+			if m.Report.Keys != nil {
+				nv.KeyID = m.Report.Keys.KeyID
 			}
 			if m.Report.Space != nil {
 				nv.FreeBytes = &m.Report.Space.Free

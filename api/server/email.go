@@ -34,6 +34,11 @@ func (m mailer) Task(sent accounts.Mail) (commands.NewTask, error) {
 	return commands.NewTask{ID: msg.ID, Kind: entity.TaskEmail, Priority: entity.Urgent, Body: body}, err
 }
 
+// reseal re-encrypts the body of an email task; see [tasks.Resealer].
+func (m mailer) reseal(t *entity.Task) ([]byte, bool, error) {
+	return m.dir.Reseal(t.ID, sealedEmailKind, t.Body)
+}
+
 // emailDeliverer sends the emails stored in tasks.
 type emailDeliverer struct {
 	sender email.Sender

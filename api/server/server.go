@@ -247,7 +247,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	})
 	s.sender = webhooks.NewSender(cfg.Webhooks)
 	s.webhooks = webhooks.New(webhooks.Parts{
-		Cluster: s.Node, Directory: s.Directory, Feeds: s.changes, Sender: s.sender,
+		Cluster: s.Node, Directory: s.Directory, Feeds: s.changes, Sender: s.sender, Protocol: s.Node.Protocol,
 		Key: s.Node.Cluster().Key, Keep: cfg.Changes.Retention, LowMemory: cfg.API.LowMemory,
 		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff, Metrics: reg,
 	})

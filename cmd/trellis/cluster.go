@@ -202,6 +202,7 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	if v.Paused {
 		fmt.Fprint(w, pausedNotice)
 	}
+	printResealed(w, v)
 	printArchive(w, v.Partitions)
 	printFullDisks(w, v.Nodes)
 	printFailures(w, v.Partitions)

@@ -192,6 +192,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="TrellisClusterPaused"}', value: 1}
 
+  - name: an incomplete key rotation fires after two hours, unless a node is down
+    interval: 1m
+    input_series:
+      - {series: 'trellis_cluster_resealed{job="trellis",instance="a"}', values: 0x150}
+      - {series: 'trellis_cluster_member_up{job="trellis",instance="a",node="b"}', values: 1x130 0x19}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 119m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 121m
+        exp_samples:
+          - {labels: '{alertname="TrellisKeyRotationIncomplete"}', value: 1}
+      - {expr: 'ALERTS{alertname="TrellisKeyRotationIncomplete"}', eval_time: 140m, exp_samples: []}
+
   - name: load shedding fires immediately
     interval: 1m
     input_series:

@@ -200,6 +200,15 @@ groups:
           meaning: The cluster was restored from a backup. It sends no webhooks, emails or notifications, runs no queued function calls, and deletes no objects.
           action: If this cluster replaces the original, run `trellis cluster resume`. If it is a temporary copy, do not resume it. See docs/operations/backup.md#a-restored-cluster-is-paused.
 
+      - alert: TrellisKeyRotationIncomplete
+        expr: max by (job) (trellis_cluster_resealed) == 0 unless min by (job) (trellis_cluster_member_up) == 0
+        for: 2h
+        labels: {severity: ticket}
+        annotations:
+          summary: Stored secrets may have needed an older key for more than two hours.
+          meaning: The nodes encrypt with different keys, or a stored secret cannot be re-encrypted, for example because its key was removed too early.
+          action: Do not remove any key. `trellis cluster status` shows the cause after "resealed". See docs/operations/runbooks/key-rotation-is-incomplete.md.
+
       - alert: TrellisArchiveLate
         expr: >-
           max by (job) (trellis_archive_lag_seconds) > 300

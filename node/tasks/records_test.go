@@ -30,9 +30,9 @@ func TestRecordsAreSweptAndResealed(t *testing.T) {
 				w.do(appPartition, app, command.ChangeRecords{Changes: []command.RecordChange{{Name: fmt.Sprint(i), Record: &r}}})
 			}
 		}
-		_, stop := w.run(pollRarely, ExpireTokens(), Reseal(func(_ entity.ID, kind byte, sealed []byte) ([]byte, bool, error) {
+		_, stop := w.run(pollRarely, ExpireTokens(), Reseal(Resealer{Value: func(_ entity.ID, kind byte, sealed []byte) ([]byte, bool, error) {
 			return []byte("new"), kind == entity.RecordSealKind && bytes.Equal(sealed, []byte("old")), nil
-		}))
+		}}, constantEpoch))
 		waittest.Pass(3 * time.Hour)
 		stop()
 		v := w.Machines.View(appPartition)

@@ -3,6 +3,8 @@ package tasks
 import (
 	"bytes"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -13,133 +15,233 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// Parameters of the scan for credentials that are encrypted with an old key.
 const (
-	resealInterval  = time.Hour
-	resealScanLimit = 20_000 // maximum number of keys scanned per step
-	resealBatchSize = 64     // maximum number of credentials resealed per step
+	resealPollInterval = 10 * time.Second // interval between checks for a new key epoch
+	// resealStartDelay is the delay before the first pass of a key epoch. It exceeds the timeout of
+	// proposals, because a process that has exited may have left commands with an old key in flight.
+	resealStartDelay = 20 * time.Second
+	resealRetryDelay = time.Minute // delay after a pass that could not re-encrypt a value
+	resealScanLimit  = 20_000      // maximum number of credentials and records scanned per step
+	resealTaskLimit  = 1000        // maximum number of tasks scanned per step
+	resealBatchSize  = 64          // maximum number of values re-encrypted per step
 )
 
-// Reseal returns the task kind that re-encrypts credentials that are sealed with an old key. The
-// task runs hourly, so old keys are no longer needed an hour after a new key is added. The reseal
-// function must return the credential sealed with the newest key, or false if the credential
-// already uses that key.
-func Reseal(reseal func(owner entity.ID, kind byte, sealed []byte) ([]byte, bool, error)) Kind {
-	r := resealer{reseal}
-	return Kind{Name: entity.TaskReseal, Run: r.run, EveryPartition: true, Delay: time.Minute}
+// Resealer holds the functions that re-encrypt stored secrets. Each returns its input encrypted
+// with the first key, or false if the input needs no other key.
+type Resealer struct {
+	Value  func(owner entity.ID, kind byte, sealed []byte) ([]byte, bool, error)
+	Bodies map[string]func(*entity.Task) ([]byte, bool, error) // by task kind
 }
 
-type resealer struct {
-	reseal func(owner entity.ID, kind byte, sealed []byte) ([]byte, bool, error)
+// ResealResult is the result of the last pass of the reseal task over a partition.
+type ResealResult struct {
+	Epoch    string `json:"epoch"`              // key epoch in which the pass started
+	Complete bool   `json:"complete,omitempty"` // whether every value already used the first key
+	Error    string `json:"error,omitempty"`    // describes a value that could not be re-encrypted
 }
 
-// resealedCredential holds the old and new ciphertexts of a credential.
-type resealedCredential struct {
-	app           entity.AppID
-	owner         entity.ID
-	collection    string
-	kind          byte
-	before, after []byte
-	secret        string                // name of a function secret; empty for the credential of an entity
-	record        *command.RecordChange // change of a named record; nil for other secrets
+// resealState is the body of the reseal task.
+type resealState struct {
+	ResealResult
+	Pass resealPass `json:"pass,omitzero"`
 }
 
-// op returns the operation that stores the new ciphertext, unless the old one has changed.
-func (c *resealedCredential) op() command.Op {
-	if c.record != nil {
-		return command.ChangeRecords{Changes: []command.RecordChange{*c.record}}
+// resealPass is the progress of a pass, which scans the applications' keys and then the tasks.
+type resealPass struct {
+	NextKey  []byte `json:"nextKey,omitempty"`
+	InTasks  bool   `json:"inTasks,omitempty"` // whether NextKey is the ID of a task
+	FoundOld bool   `json:"foundOld,omitempty"`
+	Error    string `json:"error,omitempty"`
+}
+
+func decodeResealState(body []byte) (s resealState) {
+	if json.Unmarshal(body, &s) != nil {
+		return resealState{} // Before protocol 12, the body was only the position of the scan.
 	}
-	if c.secret != "" {
-		return command.SetSecret{Name: c.secret, Sealed: c.after, Expect: c.before}
-	}
-	return command.SetCredential{Collection: c.collection, Owner: c.owner, Expect: c.before, Credential: command.Credential{Kind: c.kind, Value: c.after}}
+	return s
 }
 
-func (r resealer) run(ctx context.Context, job *Job) (Step, error) {
-	var found []resealedCredential
-	step, err := job.sweepStep(resealInterval, func(v *storage.View, from []byte) (next []byte, err error) {
-		found, next, err = r.scan(ctx, v, from)
-		return next, err
-	})
+// ReadResealResult returns the result of the last reseal pass over the partition of v.
+func ReadResealResult(v *storage.View) (ResealResult, error) {
+	t, _, err := tables.Tasks.Get(v, PeriodicTaskID(entity.TaskReseal))
+	return decodeResealState(t.Body).ResealResult, err
+}
+
+// Reseal returns the task kind that re-encrypts the values that are sealed with an old key.
+//
+// The epoch function returns the key epoch, which identifies a period in which all nodes encrypt
+// with the same key, or "" if they may not. In each epoch, the task repeats its pass until a pass
+// finds nothing to change, because a concurrent update can prevent a value from being replaced.
+func Reseal(r Resealer, epoch func() string) Kind {
+	return Kind{Name: entity.TaskReseal, EveryPartition: true, Delay: time.Minute, Run: func(ctx context.Context, job *Job) (step Step, err error) {
+		state := decodeResealState(job.Task.Body)
+		switch current := epoch(); {
+		case current == "", current == state.Epoch && state.Complete:
+			return Step{Idle: true, NotBefore: job.Now.Add(resealPollInterval)}, nil
+		case current != state.Epoch:
+			state = resealState{ResealResult: ResealResult{Epoch: current}}
+			step.NotBefore = job.Now.Add(resealStartDelay)
+		default:
+			if step, err = r.advance(ctx, job, &state); err != nil {
+				return Step{}, err
+			}
+		}
+		step.Body, err = json.Marshal(state)
+		return step, err
+	}}
+}
+
+// advance re-encrypts the next batch of values, and updates state.
+func (r Resealer) advance(ctx context.Context, job *Job, state *resealState) (Step, error) {
+	view, err := job.View()
 	if err != nil {
 		return Step{}, err
 	}
-	for i := range found {
-		c := &found[i]
-		err := job.Propose(ctx, c.app, c.op())
-		switch fault.CodeOf(err) {
-		// Ignore credentials that were changed or deleted concurrently.
-		case "", fault.Conflict, fault.ServiceResourceNotFound, fault.NotFound:
-		default:
+	pass := &state.Pass
+	b := resealBatch{Resealer: r, view: view, now: job.Now.UnixMilli(), pass: pass}
+	if pass.InTasks {
+		pass.NextKey, err = b.scanTasks(pass.NextKey)
+	} else {
+		pass.NextKey, err = visitKeys(ctx, view, pass.NextKey, resealScanLimit, tables.Credentials.Schema, b.visit, tables.Records.Schema)
+	}
+	if err = errors.Join(err, view.Close()); err != nil {
+		return Step{}, err
+	}
+	step := job.Keep()
+	for _, cmd := range b.commands {
+		out, err := job.host.ProposeIn(ctx, job.Partition, cmd)
+		if err != nil {
 			return Step{}, err
 		}
+		if out.Fault == nil {
+			step.Done++
+			continue
+		}
+		switch out.Fault.Code {
+		case fault.Conflict, fault.ServiceResourceNotFound, fault.NotFound, fault.EntityNotFound:
+			// The value was changed or deleted concurrently, so the next pass checks it again.
+		default:
+			b.recordError(cmd.App, "secret", out.Fault)
+		}
 	}
-	step.Done += uint64(len(found))
+	switch {
+	case pass.NextKey != nil:
+	case !pass.InTasks:
+		pass.InTasks = true
+	default:
+		state.Complete, state.Error = !pass.FoundOld, pass.Error
+		state.Pass = resealPass{}
+		if step.NotBefore = job.Now.Add(resealPollInterval); state.Error != "" {
+			step.NotBefore = job.Now.Add(resealRetryDelay)
+		}
+	}
 	return step, nil
 }
 
-// scan returns the next batch of credentials that are sealed with an old key, together with their
-// new ciphertexts.
-func (r resealer) scan(ctx context.Context, v *storage.View, from []byte) (found []resealedCredential, next []byte, err error) {
-	next, err = visitKeys(ctx, v, from, resealScanLimit, tables.Credentials.Schema, func(app entity.AppID, k, value []byte) (bool, error) {
-		switch tables.Find(k) {
-		case tables.Records.Schema:
-			change, err := r.resealRecord(app, k, value)
-			if change != nil {
-				found = append(found, resealedCredential{app: app, record: change})
-			}
-			return len(found) < resealBatchSize, err
-		case tables.Secrets.Schema:
-			name, _, err := tables.Decode(tables.Secrets.In(app), k, value)
-			if err != nil {
-				return false, err
-			}
-			owner, kind := entity.SecretIdentity(app, name)
-			after, changed, err := r.reseal(owner, kind, value)
-			if err != nil {
-				return false, fmt.Errorf("re-encrypt secret %s of application %d: %w", name, app, err)
-			}
-			if changed {
-				found = append(found, resealedCredential{app: app, before: bytes.Clone(value), after: after, secret: name})
-			}
-			return len(found) < resealBatchSize, nil
-		}
-		owner, kind, c, err := tables.DecodeGrouped(tables.Credentials.In(app), k, value)
-		if err != nil {
-			return false, err
-		}
-		if !entity.SealedCredential(kind) {
-			return true, nil // This kind of credential is hashed, not encrypted, so it does not depend on a key.
-		}
-		after, changed, err := r.reseal(owner, kind, c.Value)
-		if err != nil {
-			return false, fmt.Errorf("re-encrypt credential of %s: %w", owner, err)
-		}
-		if !changed {
-			return true, nil
-		}
-		collection, _, ok, err := storage.Locate(v, app, owner)
-		if err != nil || !ok {
-			return true, err
-		}
-		found = append(found, resealedCredential{app, owner, collection, kind, bytes.Clone(c.Value), after, "", nil})
-		return len(found) < resealBatchSize, nil
-	}, tables.Records.Schema)
-	return found, next, err
+// resealBatch collects the commands of one step. Each replaces a value only if it is unchanged.
+type resealBatch struct {
+	Resealer
+	view     *storage.View
+	now      int64 // Unix milliseconds
+	pass     *resealPass
+	commands []command.Command
 }
 
-// resealRecord returns the change that re-encrypts the secret of an encoded named record, or nil
-// if the record has no secret that is sealed with an old key.
-func (r resealer) resealRecord(app entity.AppID, k, value []byte) (*command.RecordChange, error) {
-	name, record, err := tables.Decode(tables.Records.In(app), k, bytes.Clone(value))
-	if err != nil || len(record.Sealed) == 0 {
-		return nil, err
+func (b *resealBatch) add(app entity.AppID, op command.Op) {
+	b.pass.FoundOld = true
+	b.commands = append(b.commands, command.Command{App: app, Op: op})
+}
+
+// recordError records a value that cannot be re-encrypted. The pass continues with the others.
+func (b *resealBatch) recordError(app entity.AppID, value string, err error) {
+	b.pass.FoundOld = true
+	b.pass.Error = fault.Truncate(fmt.Sprintf("cannot re-encrypt %s in application %d: %v", value, app, err), entity.MaxTaskError)
+}
+
+func (b *resealBatch) visit(app entity.AppID, k, value []byte) (more bool, err error) {
+	switch value = bytes.Clone(value); tables.Find(k) {
+	case tables.Records.Schema:
+		err = b.visitRecord(app, k, value)
+	case tables.Secrets.Schema:
+		err = b.visitFunctionSecret(app, k, value)
+	default:
+		err = b.visitCredential(app, k, value)
 	}
-	after, changed, err := r.reseal(record.Owner, entity.RecordSealKind, record.Sealed)
-	if err != nil || !changed {
-		return nil, err
+	return len(b.commands) < resealBatchSize, err
+}
+
+func (b *resealBatch) visitRecord(app entity.AppID, k, value []byte) error {
+	name, record, err := tables.Decode(tables.Records.In(app), k, value)
+	if err != nil || len(record.Sealed) == 0 || record.Expired(b.now) {
+		return err
 	}
-	change := &command.RecordChange{Name: name, Expect: record.Revision, Record: &record}
-	record.Revision, record.Sealed = entity.NewID(), after
-	return change, nil
+	if after, changed, err := b.Value(record.Owner, entity.RecordSealKind, record.Sealed); err != nil {
+		b.recordError(app, fmt.Sprintf("record %q", name), err)
+	} else if changed {
+		change := command.RecordChange{Name: name, Expect: record.Revision, Record: &record}
+		record.Revision, record.Sealed = entity.NewID(), after
+		b.add(app, command.ChangeRecords{Changes: []command.RecordChange{change}})
+	}
+	return nil
+}
+
+func (b *resealBatch) visitFunctionSecret(app entity.AppID, k, value []byte) error {
+	name, _, err := tables.Decode(tables.Secrets.In(app), k, value)
+	if err != nil {
+		return err
+	}
+	owner, kind := entity.SecretIdentity(app, name)
+	if after, changed, err := b.Value(owner, kind, value); err != nil {
+		b.recordError(app, "function secret "+name, err)
+	} else if changed {
+		b.add(app, command.SetSecret{Name: name, Sealed: after, Expect: value})
+	}
+	return nil
+}
+
+func (b *resealBatch) visitCredential(app entity.AppID, k, value []byte) error {
+	owner, kind, c, err := tables.DecodeGrouped(tables.Credentials.In(app), k, value)
+	if err != nil || !entity.SealedCredential(kind) {
+		return err
+	}
+	after, changed, resealErr := b.Value(owner, kind, c.Value)
+	if resealErr == nil && !changed {
+		return nil
+	}
+	collection, _, exists, err := storage.Locate(b.view, app, owner)
+	if err != nil || !exists {
+		return err
+	}
+	if resealErr != nil {
+		b.recordError(app, fmt.Sprintf("credential of %s/%s", collection, owner), resealErr)
+	} else {
+		b.add(app, command.SetCredential{Collection: collection, Owner: owner, Expect: c.Value, Credential: command.Credential{Kind: kind, Value: after}})
+	}
+	return nil
+}
+
+// scanTasks visits the tasks in all states, starting at the given ID. It returns the ID at which to
+// resume, or nil if no tasks remain.
+func (b *resealBatch) scanTasks(from []byte) (next []byte, err error) {
+	var first entity.ID
+	copy(first[:], from)
+	scanned := 0
+	err = tables.Scan(b.view, tables.Tasks, first, func(id entity.ID, t entity.Task) (bool, error) {
+		if scanned++; scanned > resealTaskLimit || len(b.commands) == resealBatchSize {
+			next = id[:]
+			return false, nil
+		}
+		reseal := b.Bodies[t.Kind]
+		if reseal == nil {
+			return true, nil
+		}
+		if body, changed, err := reseal(&t); err != nil {
+			b.recordError(t.App, fmt.Sprintf("%s task %d-%s", t.Kind, b.view.Partition(), id), err)
+		} else if changed {
+			// The command names no application, because the task's application may have been purged.
+			b.add(entity.NoApp, command.ReplaceTaskBody{ID: id, Revision: t.Revision, Body: body})
+		}
+		return true, nil
+	})
+	return next, err
 }

@@ -2,7 +2,9 @@ package tasks
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,7 +55,7 @@ func TestCredentialsAreResealed(t *testing.T) {
 			}
 			return newer.Seal(plain, [seal.NonceSize]byte(bytes.Repeat(owner[15:], seal.NonceSize)), string(owner[:])), true, nil
 		}
-		_, stop := w.run(nil, Reseal(reseal))
+		_, stop := w.run(nil, Reseal(Resealer{Value: reseal}, constantEpoch))
 		waittest.Pass(30 * time.Minute)
 		stop()
 		v := w.Machines.View(appPartition)
@@ -84,5 +86,63 @@ func TestCredentialsAreResealed(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.Close()
+	})
+}
+
+func constantEpoch() string { return "epoch" }
+
+func TestResealIsCompleteOnlyWhenNoTaskNeedsAnOldKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		defer w.Close()
+		const count = 2*resealBatchSize + 1
+		unreadable, contended, dead := entity.ID{1, 0}, entity.ID{1, 1}, entity.ID{1, 2}
+		for i := range byte(count) {
+			w.do(appPartition, someApp, command.PutTask{Task: command.NewTask{ID: entity.ID{1, i}, Kind: "sealed", Body: []byte("old")}})
+		}
+		w.do(appPartition, someApp, command.FailTask{ID: dead, Dead: true, Error: "failed"})
+		run := func(epoch string, conflict bool) (result ResealResult, old int) {
+			_, stop := w.run(nil, Reseal(Resealer{Bodies: map[string]func(*entity.Task) ([]byte, bool, error){
+				"sealed": func(task *entity.Task) ([]byte, bool, error) {
+					if task.ID == unreadable {
+						return nil, false, errors.New("missing key")
+					}
+					if task.ID == contended && conflict {
+						task.Revision++
+					}
+					return []byte("new"), string(task.Body) == "old", nil
+				},
+			}}, func() string { return epoch }))
+			waittest.Pass(3 * time.Minute)
+			stop()
+			v := w.Machines.View(appPartition)
+			defer v.Close()
+			result, err := ReadResealResult(v)
+			err = errors.Join(err, tables.Each(v, tables.Tasks, func(id entity.ID, task entity.Task) {
+				if string(task.Body) == "old" {
+					old++
+				}
+				if id == dead && (task.State != entity.TaskDead || task.LastError != "failed") {
+					t.Errorf("the failed task became %+v", task)
+				}
+			}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return result, old
+		}
+		if r, old := run("", false); r.Complete || old != count {
+			t.Errorf("without an epoch: %+v, %d old bodies", r, old)
+		}
+		if r, old := run("a", true); r.Complete || !strings.Contains(r.Error, unreadable.String()) || old != 2 {
+			t.Errorf("with an unreadable body: %+v, %d old bodies", r, old)
+		}
+		w.do(appPartition, someApp, command.CancelTask{ID: unreadable})
+		if r, old := run("a", true); r != (ResealResult{Epoch: "a"}) || old != 1 {
+			t.Errorf("with conflicts: %+v, %d old bodies", r, old)
+		}
+		if r, old := run("a", false); !r.Complete || old != 0 {
+			t.Errorf("finally: %+v, %d old bodies", r, old)
+		}
 	})
 }

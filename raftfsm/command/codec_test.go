@@ -257,6 +257,7 @@ func samples() []Command {
 			Emails: []account.Effect{{Revoke: account.PIN, Send: account.SecurityNotice, To: "a@b"}}, Ops: []Op{RevokeToken{Hash: [32]byte{3}}},
 		}},
 		Command{App: entity.Management, Op: SetMemberDown{ID: "n1~0a1b2c3d", Since: 7}},
+		Command{Protocol: 12, Budget: DefaultBudget, Op: ReplaceTaskBody{ID: idOf(5), Revision: 3, Body: []byte("body")}},
 	)
 }
 

@@ -140,6 +140,8 @@ const (
 	KindChangeAccount   Kind = 144
 	KindUnlinkDevices   Kind = 145
 	KindSetMemberDown   Kind = 148
+
+	KindReplaceTaskBody Kind = 152
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -250,7 +252,9 @@ var specs = [...]spec{
 	KindCancelTask:   {op: CancelTask{}, scope: ScopeOwnTasks, tier: TierRecovery, role: effect | followUp | byUsers},
 	KindRetryTask:    {op: RetryTask{}, scope: ScopeOwnTasks, tier: TierRecovery},
 	KindScheduleTask: {op: ScheduleTask{}, scope: ScopeOwnTasks, tier: TierRecovery, role: followUp | byUsers},
-	KindChangeCall:   {op: ChangeCall{}, scope: ScopeConnections, tier: TierRecovery},
+
+	KindReplaceTaskBody: {op: ReplaceTaskBody{}, since: 12, scope: ScopeOwnTasks, tier: TierRecovery},
+	KindChangeCall:      {op: ChangeCall{}, scope: ScopeConnections, tier: TierRecovery},
 
 	// Small records of existing accounts.
 	KindPutToken:   {op: PutToken{}, scope: ScopeApplications, tier: TierSignIn, role: effect | followUp | byUsers},

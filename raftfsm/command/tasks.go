@@ -119,6 +119,24 @@ func (o RetryTask) fields(c *codec) Op {
 	return o
 }
 
+// ReplaceTaskBody replaces the body of a task in any state, and keeps its schedule and failures. It
+// is rejected with EntityNotFound if the task does not exist, with Conflict if the task's revision
+// differs, and with IllegalArgument if the body is too large.
+type ReplaceTaskBody struct {
+	ID       entity.ID
+	Revision uint64
+	Body     []byte
+}
+
+func (ReplaceTaskBody) kind() Kind { return KindReplaceTaskBody }
+
+func (o ReplaceTaskBody) fields(c *codec) Op {
+	c.Fixed(o.ID[:])
+	c.Uvarint(&o.Revision)
+	c.Bytes(&o.Body)
+	return o
+}
+
 // PurgeApplication removes all data of the command's application from the partition, in time that
 // does not depend on the amount of data. Later commands for the application are rejected with
 // NotFound.

@@ -72,6 +72,9 @@ func NewRing(secrets ...[]byte) (*Ring, error) {
 	return &r, nil
 }
 
+// KeyID returns the ID of the key that encrypts new values, in hexadecimal.
+func (r *Ring) KeyID() string { return fmt.Sprintf("%x", r.keys[0].id) }
+
 func (r *Ring) find(id [idSize]byte) *key {
 	for i := range r.keys {
 		if r.keys[i].id == id {

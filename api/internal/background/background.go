@@ -18,6 +18,9 @@ type Kind struct {
 	Run         func(context.Context, *entity.Task, Host) (Step, error)
 	Timeout     time.Duration // timeout for one step; zero selects the default
 	MaxAttempts int           // failures after which the task is dead; zero selects the default
+	// Reseal returns the task's body encrypted with the first key, or false if the body needs no
+	// other key. It is required if the body contains sealed values.
+	Reseal func(*entity.Task) ([]byte, bool, error)
 }
 
 // Host provides the services that a task step needs from the task runner.

@@ -42,6 +42,9 @@ func (d *Directory) Reseal(owner entity.ID, kind byte, sealed []byte) ([]byte, b
 	return resealed, err == nil, err
 }
 
+// KeyID returns the ID of the key that [Directory.Seal] uses.
+func (d *Directory) KeyID() string { return d.ring.KeyID() }
+
 // sealContext returns the associated data that binds a sealed credential to its owner and kind.
 func sealContext(owner entity.ID, kind byte) string {
 	return "credential\x00" + string(owner[:]) + string(kind)

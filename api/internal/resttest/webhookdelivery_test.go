@@ -176,8 +176,8 @@ func TestCustomHeadersAreSentOnlyToTheirReceiver(t *testing.T) {
 	}
 }
 
-// TestCustomHeadersSurviveKeyRotation verifies that the headers of a paused webhook are encrypted
-// with a new key, so that the old key can be removed.
+// TestCustomHeadersSurviveKeyRotation verifies that the headers and the secret of a paused webhook
+// are encrypted with a new key, so that the old key can be removed.
 func TestCustomHeadersSurviveKeyRotation(t *testing.T) {
 	t.Parallel()
 	to := newFilteredReceiver(t, func(_ http.ResponseWriter, req *http.Request) bool {
@@ -187,8 +187,8 @@ func TestCustomHeadersSurviveKeyRotation(t *testing.T) {
 		return true
 	})
 	dir, path := t.TempDir(), ""
-	withKeys := func(use func(r *apitest.Rest), keys ...[]byte) {
-		s, err := apitest.OpenWith(dir, apitest.Options{Direct: true, Config: func(cfg *server.Config) {
+	withKeys := func(t *testing.T, simulated bool, use func(r *apitest.Rest), keys ...[]byte) {
+		s, err := apitest.OpenWith(dir, apitest.Options{Direct: true, Simulated: simulated, Config: func(cfg *server.Config) {
 			to.configure(cfg)
 			cfg.Directory.Keys = keys
 		}})
@@ -203,14 +203,15 @@ func TestCustomHeadersSurviveKeyRotation(t *testing.T) {
 		use(&apitest.Rest{T: t, Server: s})
 	}
 	oldKey, newKey := bytes.Repeat([]byte("o"), 32), bytes.Repeat([]byte("n"), 32)
-	withKeys(func(r *apitest.Rest) {
-		path = to.create(r, `"collection":"orders","paused":true,"headers":{"X-Key":"s3cret"}`).path
-	}, oldKey)
-	withKeys(func(r *apitest.Rest) {
-		task := strings.Replace(path, "/webhooks/", "/tasks/", 1)
-		waittest.Until(t, "the task has taken a step", func() bool { return fmt.Sprint(adminRequest(r, "GET", task, "")["steps"]) == "1" })
-	}, newKey, oldKey)
-	withKeys(func(r *apitest.Rest) {
+	apitest.Simulate(t, func(t *testing.T) {
+		withKeys(t, true, func(r *apitest.Rest) {
+			path = to.create(r, `"collection":"orders","paused":true,"headers":{"X-Key":"s3cret"}`).path
+		}, oldKey)
+		withKeys(t, true, func(r *apitest.Rest) {
+			waittest.Until(t, "the secrets are resealed", func() bool { return r.Node.LastResealStatus().Resealed })
+		}, newKey, oldKey)
+	})
+	withKeys(t, false, func(r *apitest.Rest) {
 		r.OK("POST", "/orders", `{"name":"a"}`)
 		adminRequest(r, "PUT", path, `{"paused":false}`)
 		to.waitForNames("a")

@@ -33,8 +33,9 @@ type Cluster interface {
 type Directory interface {
 	// SeedRoles creates the default roles of an application. Later calls have no effect.
 	SeedRoles(ctx context.Context, app auth.Application, number entity.AppID) error
-	// Seal encrypts a secret for storage, and Open decrypts it.
+	// Seal encrypts a secret for storage, Reseal replaces its key, and Open decrypts it.
 	Seal(owner entity.ID, kind byte, secret []byte) ([]byte, error)
+	Reseal(owner entity.ID, kind byte, sealed []byte) ([]byte, bool, error)
 	Open(owner entity.ID, kind byte, sealed []byte) ([]byte, error)
 
 	// CheckGroupRules and CheckRole ensure that users cannot bypass a row-level rule by adding

@@ -22,10 +22,10 @@ const jobTimeout = 2 * time.Minute
 // Tasks returns the kinds of tasks that run imports and exports.
 func (h *Handlers) Tasks() []background.Kind {
 	return []background.Kind{
-		{Name: entity.TaskImport, Run: h.ImportStep, Timeout: jobTimeout},
-		{Name: entity.TaskExport, Run: h.ExportStep, Timeout: jobTimeout},
-		{Name: entity.TaskImportFile, Run: h.FileImportStep, Timeout: jobTimeout},
-		{Name: entity.TaskExportFile, Run: h.FileExportStep, Timeout: jobTimeout},
+		{Name: entity.TaskImport, Run: h.ImportStep, Timeout: jobTimeout, Reseal: h.resealBody},
+		{Name: entity.TaskExport, Run: h.ExportStep, Timeout: jobTimeout, Reseal: h.resealBody},
+		{Name: entity.TaskImportFile, Run: h.FileImportStep, Timeout: jobTimeout, Reseal: h.resealBody},
+		{Name: entity.TaskExportFile, Run: h.FileExportStep, Timeout: jobTimeout, Reseal: h.resealBody},
 	}
 }
 
@@ -80,6 +80,10 @@ func (h *Handlers) sealBody(task entity.ID, body any) ([]byte, error) {
 		return nil, fault.New(fault.IllegalArgument, "job parameters exceed %d bytes; use a streamed export instead", entity.MaxTaskBody)
 	}
 	return sealed, err
+}
+
+func (h *Handlers) resealBody(task *entity.Task) ([]byte, bool, error) {
+	return h.dir.Reseal(task.ID, sealedJob, task.Body)
 }
 
 func (h *Handlers) openBody(task *entity.Task, body any) error {

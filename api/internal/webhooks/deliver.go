@@ -22,9 +22,6 @@ const (
 	// restorePollInterval is the interval at which a webhook of a deleted application checks
 	// whether the application has been restored.
 	restorePollInterval = time.Minute
-	// resealInterval is the interval at which a stopped webhook checks whether its headers are
-	// encrypted with the newest key.
-	resealInterval = time.Hour
 	// maxConcurrentDeliveries is the maximum number of webhooks that can wait for their receivers
 	// concurrently. Each of them holds a message in memory.
 	maxConcurrentDeliveries = 256
@@ -40,7 +37,7 @@ const (
 // problems in the cluster can make it fail. An error from the receiver is not a failure of the
 // task.
 func (s *Service) Tasks() []background.Kind {
-	return []background.Kind{{Name: entity.TaskWebhook, Run: s.deliver, MaxAttempts: math.MaxInt}}
+	return []background.Kind{{Name: entity.TaskWebhook, Run: s.deliver, MaxAttempts: math.MaxInt, Reseal: s.reseal}}
 }
 
 // idleWaiter represents an idle webhook that is waiting to be woken by the next data change.
@@ -62,11 +59,8 @@ func (s *Service) deliver(ctx context.Context, t *entity.Task, host background.H
 		return background.Step{}, err
 	}
 	now := time.Now()
-	if s.resealHeaders(t.ID, &h) {
-		return h.step(t, time.Time{})
-	}
 	if h.stopped() {
-		return background.Step{Idle: true, NotBefore: now.Add(resealInterval)}, nil
+		return h.step(t, time.UnixMilli(never)) // Release 0.2 leaves a stopped webhook due if it has headers.
 	}
 	app, err := s.Directory.ApplicationByID(ctx, h.Application)
 	if fault.Is(err, fault.OrganizationApplicationNotFound) {
@@ -125,7 +119,11 @@ func (s *Service) send(ctx context.Context, id entity.ID, h *hook, m *changes.Up
 	if err != nil {
 		return err
 	}
-	return s.Sender.Send(ctx, Message{URL: h.URL, ID: messageID(id, h, m.Content), Body: m.Body, Secrets: s.secrets(id, h, time.Now()), Headers: headers})
+	secrets, err := s.secrets(id, h)
+	if err != nil {
+		return err
+	}
+	return s.Sender.Send(ctx, Message{URL: h.URL, ID: messageID(id, h, m.Content), Body: m.Body, Secrets: secrets, Headers: headers})
 }
 
 // recordFailure records a failed delivery and returns the time of the next attempt. A failed

@@ -11,7 +11,8 @@
 // just as it wakes live query streams.
 //
 // The package is organized as follows:
-//   - hook.go defines the stored and public forms of a webhook, and derives its secrets.
+//   - hook.go defines the stored and public forms of a webhook.
+//   - secrets.go generates signing secrets, and re-encrypts them after a key rotation.
 //   - settings.go creates, updates and deletes webhooks.
 //   - deliver.go implements the task step.
 //   - size.go adapts the size of messages to the receiver.

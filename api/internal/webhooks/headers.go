@@ -89,20 +89,6 @@ func (s *Service) openHeaders(id entity.ID, h *hook) (headers Headers, err error
 	return headers, nil
 }
 
-// resealHeaders encrypts the custom headers with the newest key, and reports whether h changed.
-// Headers that cannot be decrypted are left unchanged, and the next delivery reports them.
-func (s *Service) resealHeaders(id entity.ID, h *hook) bool {
-	if h.Headers == nil {
-		return false
-	}
-	sealed, changed, err := s.Directory.Reseal(id, sealedHeaders, h.Headers)
-	if err != nil || !changed {
-		return false
-	}
-	h.Headers = sealed
-	return true
-}
-
 // checkSameURL returns an error unless to is exactly the URL for which the custom headers were set.
 // Otherwise an administrator could read the headers by changing the URL. Even another path or query
 // can belong to another receiver on a shared host.

@@ -1,12 +1,7 @@
 package webhooks
 
 import (
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/binary"
 	"encoding/json"
-	"time"
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -39,6 +34,10 @@ type hook struct {
 
 	Secret          uint64 `json:"secret"`                // version number of the current secret, starting at 1
 	OldSecretExpiry int64  `json:"formerUntil,omitempty"` // time until which messages are also signed with the previous secret
+	// SealedSecret and SealedOldSecret are nil for a secret from before protocol 12, which is derived
+	// from the master key and its version number.
+	SealedSecret    []byte `json:"sealedSecret,omitempty"`
+	SealedOldSecret []byte `json:"sealedOldSecret,omitempty"`
 
 	Delivered    int64  `json:"delivered,omitempty"` // time of the last successful delivery
 	Failures     int    `json:"failures,omitempty"`  // number of failures since the last successful delivery
@@ -58,9 +57,9 @@ func decodeHook(t *entity.Task) (h hook, err error) {
 func (h *hook) stopped() bool { return h.Paused || h.Abandoned }
 
 // dueTime returns the time of the next step, given the time at which a running webhook would take
-// it. A stopped webhook takes steps only if it has headers to re-encrypt after a key rotation.
+// it.
 func (h *hook) dueTime(running int64) int64 {
-	if h.stopped() && h.Headers == nil {
+	if h.stopped() {
 		return never
 	}
 	return running
@@ -110,21 +109,4 @@ func newWebhook(t *entity.Task, h *hook) *Webhook {
 		s.State, s.NextAttempt = stateRetrying, t.NotBefore
 	}
 	return s
-}
-
-// secret returns the given version of a webhook's signing secret. The secret is derived from the
-// cluster key, so it is never stored.
-func (s *Service) secret(id entity.ID, number uint64) string {
-	mac := hmac.New(sha256.New, s.key[:])
-	_, _ = mac.Write(binary.BigEndian.AppendUint64(id[:], number)) // hash.Write never returns an error.
-	return secretPrefix + base64.StdEncoding.EncodeToString(mac.Sum(nil))
-}
-
-// secrets returns the secrets with which a message must be signed, newest first.
-func (s *Service) secrets(id entity.ID, h *hook, now time.Time) []string {
-	list := []string{s.secret(id, h.Secret)}
-	if now.UnixMilli() < h.OldSecretExpiry {
-		list = append(list, s.secret(id, h.Secret-1))
-	}
-	return list
 }

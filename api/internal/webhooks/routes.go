@@ -2,7 +2,6 @@ package webhooks
 
 import (
 	"strconv"
-	"time"
 
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -97,13 +96,18 @@ func (s *Service) createWebhook(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	id := entity.NewID()
-	if once, named, err := c.Req.IdempotencyKey(0); err != nil {
+	once, named, err := c.Req.IdempotencyKey(0)
+	if err != nil {
 		return nil, err
-	} else if named {
+	}
+	if named {
 		// Derive the ID from the idempotency key, so that a retry returns the same webhook.
 		id = entity.HashID(once.Command[:])
 	}
 	status, err := s.Create(c.Req.Context(), &c.App.Application, id, change, c.Apply)
+	if err == nil && named { // If this request is a retry, the first attempt's secret is in effect.
+		status.Secret, err = s.initialSecret(c.Req.Context(), &c.App.Application, id)
+	}
 	return webhookResponse(c, status, err)
 }
 
@@ -141,11 +145,7 @@ func (s *Service) showWebhook(c *route.Call) (*wire.Response, error) {
 // messages are also signed with the previous secret.
 func (s *Service) rotateWebhook(c *route.Call) (*wire.Response, error) {
 	ctx, app, id := c.Req.Context(), &c.App.Application, c.Segment("webhook")
-	_, err := s.edit(ctx, app, id, c.Apply, func(_ entity.ID, h *hook) error {
-		h.Secret++
-		h.OldSecretExpiry = time.Now().Add(oldSecretGracePeriod).UnixMilli()
-		return nil
-	})
+	_, err := s.edit(ctx, app, id, c.Apply, s.rotateSecret)
 	if err != nil {
 		return nil, err
 	}
@@ -156,6 +156,6 @@ func (s *Service) rotateWebhook(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	webhook := newWebhook(&t, &h)
-	webhook.Secret = s.secret(t.ID, h.Secret)
-	return webhookResponse(c, webhook, nil)
+	webhook.Secret, err = s.secret(t.ID, h.Secret, h.SealedSecret)
+	return webhookResponse(c, webhook, err)
 }

@@ -54,6 +54,7 @@ type Parts struct {
 	Feeds      *changes.Handlers
 	Sender     *Sender
 	Key        [32]byte      // cluster master key
+	Protocol   func() uint32 // returns the cluster's protocol version
 	Keep       time.Duration // retention period of the change feed
 	Backoff    time.Duration // initial retry delay, which doubles after each failure
 	MaxBackoff time.Duration
@@ -144,7 +145,10 @@ func (s *Service) Create(ctx context.Context, app *wire.Application, id entity.I
 	if len(all) >= MaxHooks {
 		return nil, fault.New(fault.TooManyRequests, "too many webhooks in this application (maximum %d)", MaxHooks)
 	}
-	h := hook{Application: app.ID, Secret: 1}
+	h := hook{Application: app.ID}
+	if err := s.rotateSecret(id, &h); err != nil {
+		return nil, err
+	}
 	if err := s.apply(ctx, app, id, &h, c); err != nil {
 		return nil, err
 	}
@@ -157,8 +161,8 @@ func (s *Service) Create(ctx context.Context, app *wire.Application, id entity.I
 		return nil, err
 	}
 	webhook := newWebhook(&t, &h)
-	webhook.Secret = s.secret(id, h.Secret)
-	return webhook, nil
+	webhook.Secret, err = s.secret(id, h.Secret, h.SealedSecret)
+	return webhook, err
 }
 
 // apply updates h with the settings in c and determines the feed position from which delivery

@@ -172,3 +172,17 @@ func Schedule(tx *txn.Tx, op *command.ScheduleTask) (txn.Result, error) {
 	next.NotBefore = max(op.NotBefore, 0)
 	return txn.Result{}, tx.PutTask(&next)
 }
+
+// ReplaceBody applies a [command.ReplaceTaskBody].
+func ReplaceBody(tx *txn.Tx, op *command.ReplaceTaskBody) (txn.Result, error) {
+	t, err := taskAt(tx, op.ID, op.Revision)
+	if err != nil {
+		return txn.Result{}, err
+	}
+	t.Revision++ // A step that is in progress must not restore the previous body.
+	t.Body = op.Body
+	if err := txn.CheckTask(&t); err != nil {
+		return txn.Result{}, err
+	}
+	return txn.Result{}, tx.PutTask(&t)
+}

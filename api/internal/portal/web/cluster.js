@@ -30,6 +30,7 @@ export function Cluster() {
       <${Failures} ...${data} />
       <${Summary} ...${data} status=${status.data?.status.node} />
       <${Nodes} ...${data} reload=${loaded.reload} />
+      <${Resealed} ...${data} />
       <${Partitions} ...${data} />`}
     <//>`
 }
@@ -60,6 +61,14 @@ function NodeState({ alive, state, caughtUp }) {
 function FreeSpace({ diskFull, freeBytes }) {
   if (diskFull) return html`<${Badge} tone="bad">disk full<//>`
   return freeBytes === undefined ? '–' : size(freeBytes)
+}
+
+/** Displays whether an old encryption key can be removed. */
+function Resealed({ resealed, resealPending, resealError }) {
+  if (resealError) return html`<div class="problem" role="alert">Key rotation is incomplete: ${resealError}</div>`
+  return resealed
+    ? html`<p>Stored secrets are resealed: they need only the current key.</p>`
+    : html`<p>Stored secrets may need an older key: ${resealPending}.</p>`
 }
 
 /** Warns that a restored cluster has not been resumed. */

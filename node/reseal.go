@@ -1,0 +1,126 @@
+package node
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/trellisdb/trellis/node/tasks"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// KeyReport is the part of a [Report] that describes the encryption of stored secrets.
+type KeyReport struct {
+	KeyID   string                                  `json:"keyId"`   // ID of the key that encrypts new values
+	Process string                                  `json:"process"` // random ID that changes at every start
+	Results map[entity.Partition]tasks.ResealResult `json:"results"` // results stored in the local replicas
+}
+
+// ResealStatus reports whether stored values may still need a key other than the first.
+type ResealStatus struct {
+	Resealed bool
+	Pending  string // explains why Resealed is false
+	Error    string // describes a value that cannot be re-encrypted, if there is one
+	epoch    string // see [keyEpoch]
+}
+
+// keyState holds a node's latest observations. Each field is nil until the first observation.
+type keyState struct {
+	report atomic.Pointer[KeyReport]
+	status atomic.Pointer[ResealStatus]
+}
+
+// ResealTask returns the task kind that re-encrypts stored secrets, and starts to report keyID as
+// this node's first key. It must be called at most once.
+func (n *Node) ResealTask(keyID string, r tasks.Resealer) tasks.Kind {
+	n.keys.report.Store(&KeyReport{KeyID: keyID, Process: rand.Text()})
+	return tasks.Reseal(r, func() string { return n.LastResealStatus().epoch })
+}
+
+// LastResealStatus returns the status at the last periodic collection of the members' reports.
+func (n *Node) LastResealStatus() ResealStatus {
+	if s := n.keys.status.Load(); s != nil {
+		return *s
+	}
+	return ResealStatus{}
+}
+
+// refreshKeyReport reads the results of the local replicas. It omits a replica that it cannot read.
+func (n *Node) refreshKeyReport() {
+	previous := n.keys.report.Load()
+	if previous == nil {
+		return
+	}
+	report := *previous
+	report.Results = map[entity.Partition]tasks.ResealResult{}
+	for _, r := range n.running() {
+		view, err := n.LocalView(r.Partition())
+		if err != nil {
+			continue
+		}
+		if result, err := tasks.ReadResealResult(view); errors.Join(err, view.Close()) == nil {
+			report.Results[r.Partition()] = result
+		}
+	}
+	n.keys.report.Store(&report)
+}
+
+// keyEpoch returns a hash that stays the same only while every member encrypts with the same key.
+// If the members may use different keys, it returns the reason instead.
+//
+// The hash covers the members' processes instead of the key, because a node can use another key
+// between two observations. It covers removed members for the same reason.
+func keyEpoch(members []entity.Member, reports []Report) (epoch, reason string) {
+	hash, keyID := sha256.New(), ""
+	for _, m := range members {
+		fmt.Fprintln(hash, m.ID)
+		if m.State == entity.Removed {
+			continue
+		}
+		i := slices.IndexFunc(reports, func(r Report) bool { return r.Node == m.ID })
+		if i < 0 || reports[i].Keys == nil {
+			return "", fmt.Sprintf("node %s has not reported its key", m.ID)
+		}
+		if keyID != "" && keyID != reports[i].Keys.KeyID {
+			return "", "the nodes encrypt with different keys"
+		}
+		keyID = reports[i].Keys.KeyID
+		fmt.Fprintln(hash, reports[i].Keys.Process)
+	}
+	if keyID == "" {
+		return "", "the cluster has no members yet"
+	}
+	return fmt.Sprintf("%x", hash.Sum(nil)[:12]), ""
+}
+
+// resealStatus reports whether every partition has completed a pass in the current key epoch.
+func (n *Node) resealStatus(members []entity.Member, reports []Report) (s ResealStatus) {
+	if n.Protocol() < 12 {
+		return ResealStatus{Pending: "the cluster has not been upgraded to protocol 12"}
+	}
+	if s.epoch, s.Pending = keyEpoch(members, reports); s.epoch == "" {
+		return s
+	}
+	complete := map[entity.Partition]bool{}
+	for i := range reports {
+		if reports[i].Keys == nil {
+			continue
+		}
+		for p, result := range reports[i].Keys.Results {
+			if result.Epoch != s.epoch {
+				continue
+			}
+			if s.Error = max(s.Error, result.Error); result.Complete {
+				complete[p] = true
+			}
+		}
+	}
+	if total := int(n.Cluster().Partitions) + 1; len(complete) < total {
+		s.Pending = fmt.Sprintf("%d of %d partitions have completed their check since a node last started", len(complete), total)
+		return s
+	}
+	return ResealStatus{Resealed: true, epoch: s.epoch}
+}
