@@ -139,10 +139,25 @@ type TaskList struct {
 // maxListedTasks is the maximum number of tasks listed per partition and task state.
 const maxListedTasks = 200
 
-// localTasks lists the tasks in the partitions led by this node. It omits task bodies, which only
-// the task handlers can interpret.
-func (n *Node) localTasks() (list TaskList, err error) {
-	for _, p := range (taskHost{n}).LedPartitions() {
+// localTasks lists the tasks in the partitions led by this node.
+func (n *Node) localTasks() (TaskList, error) { return n.readTasks(n.LedPartitions()) }
+
+// LeaderlessTasks lists the possibly stale tasks of the local replicas that are not in sync with a
+// leader. [Node.Tasks] omits a partition without a leader.
+func (n *Node) LeaderlessTasks() (TaskList, error) {
+	var partitions []entity.Partition
+	for _, r := range n.running() {
+		if !r.Ready() {
+			partitions = append(partitions, r.Partition())
+		}
+	}
+	return n.readTasks(partitions)
+}
+
+// readTasks lists the tasks in local replicas. It omits task bodies, which only the task handlers
+// can interpret.
+func (n *Node) readTasks(partitions []entity.Partition) (list TaskList, err error) {
+	for _, p := range partitions {
 		view, err := (taskHost{n}).View(p)
 		if err != nil {
 			continue // The replica was removed concurrently.

@@ -264,13 +264,21 @@ type ReplicaView struct {
 }
 
 func (s *Server) showCluster(c *route.Call) (*wire.Response, error) {
-	status, err := s.Node.ClusterStatus(c.Req.Context())
+	v, err := s.clusterView(c.Req.Context())
 	if err != nil {
 		return nil, err
 	}
+	return wire.Management("get cluster").Field("data", v), nil
+}
+
+func (s *Server) clusterView(ctx context.Context) (ClusterView, error) {
+	status, err := s.Node.ClusterStatus(ctx)
+	if err != nil {
+		return ClusterView{}, err
+	}
 	v := viewOf(&status)
 	v.Paused = s.Node.Paused()
-	return wire.Management("get cluster").Field("data", v), nil
+	return v, nil
 }
 
 // resume handles PUT /system/cluster/resume.

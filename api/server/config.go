@@ -179,9 +179,6 @@ func (c *Config) sitesConfig() sites.Config {
 
 // setDefaults fills in the dependencies that the caller has left nil.
 func (c *Config) setDefaults() (err error) {
-	if c.Log == nil {
-		c.Log = slog.Default()
-	}
 	if log := c.Log; c.Node.Halt == nil {
 		c.Node.Halt = func(err error) {
 			log.Error("fatal error; stopping the node (acknowledged writes are safe on disk)", "error", err)

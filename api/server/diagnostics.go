@@ -22,6 +22,7 @@ const (
 	// These are the paths of the calls between nodes.
 	peerRequestsPath    = "/status/peer/requests"
 	peerSlowQueriesPath = "/status/peer/slow-queries"
+	peerDebugPath       = "/status/peer/debug"
 
 	gatherTimeout        = 3 * time.Second // time that other nodes have to respond
 	defaultRequestsLimit = 100
@@ -59,6 +60,11 @@ func (d diagnostics) routes() []route.Route {
 		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
 		Doc:    "Lists recent slow queries, newest first, with literal values removed.",
 		Params: slowQueriesParams{}, Response: gathered[slowQuery]{},
+	}, {
+		Pattern: "GET /system/cluster/debug", Handle: d.server.sendDebugBundle,
+		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
+		Doc:      "Downloads a support bundle with the status, tasks, metrics, profiles, logs and settings of all reachable nodes. Used by `trellis cluster debug`.",
+		Response: route.Media(debugBundleType),
 	}}
 }
 
@@ -67,6 +73,7 @@ func (d diagnostics) peerCalls() map[string]func([]byte) ([]byte, error) {
 	return map[string]func([]byte) ([]byte, error){
 		peerRequestsPath:    peerHandler(d.localRequests),
 		peerSlowQueriesPath: peerHandler(d.localSlowQueries),
+		peerDebugPath:       peerHandler(d.server.localDebugFiles),
 	}
 }
 

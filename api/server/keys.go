@@ -20,7 +20,7 @@ import (
 // configured key derives its signing keys. Backups omit it. No stored data depends on it.
 const signingKeyFile = "signing-key"
 
-// WarningHeader is the response header of GET /system/backup that reports a risk to the operator.
+// WarningHeader is the response header that reports a problem with a backup or a support bundle.
 const WarningHeader = "X-Trellis-Warning"
 
 const unprotectedBackupWarning = "no encryption key is configured, so backups reveal client secrets and second-factor keys; set --secret-key-file"

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -35,6 +36,10 @@ func (s *Server) showTasks(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	return wire.Management("get tasks").Field("data", tasksOf(list)), nil
+}
+
+func tasksOf(list node.TaskList) clusterTasks {
 	views := make([]taskView, 0, len(list.Tasks))
 	for i := range list.Tasks {
 		p, t := list.Tasks[i].Partition, &list.Tasks[i].Task
@@ -49,9 +54,7 @@ func (s *Server) showTasks(c *route.Call) (*wire.Response, error) {
 		return cmp.Or(cmp.Compare(a.State, b.State), cmp.Compare(a.Partition, b.Partition))
 	})
 	slices.Sort(list.Partitions)
-	return wire.Management("get tasks").Field("data", clusterTasks{
-		Tasks: views, More: list.More, Partitions: list.Partitions,
-	}), nil
+	return clusterTasks{Tasks: views, More: list.More, Partitions: list.Partitions}
 }
 
 // changeTask returns a handler that retries or cancels a task.

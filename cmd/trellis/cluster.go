@@ -43,6 +43,7 @@ func newCluster() *cobra.Command {
 		o.repair(),
 		o.resume(),
 		o.moveFiles(),
+		o.newDebugCommand(),
 		o.newStateCommand("drain", "Move a node's replicas to other nodes", `Move a node's replicas to other nodes. The node keeps serving requests while it
 is drained. You can remove or stop it once "trellis cluster nodes" shows that it
 has only a replica of the system partition.`,

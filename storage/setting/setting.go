@@ -60,6 +60,14 @@ func (s *Setting) String() string {
 // Effective reports whether the setting that s requires, if any, is neither empty nor false.
 func (s *Setting) Effective() bool { return s.Requires == nil || !s.Requires.field.IsZero() }
 
+// Text formats the current value for display. It separates the entries of a list with spaces.
+func (s *Setting) Text() string {
+	if _, isList := s.Default.([]string); isList {
+		return strings.TrimSuffix(strings.TrimPrefix(fmt.Sprint(s.field), "["), "]")
+	}
+	return fmt.Sprint(s.get())
+}
+
 // parse converts an operator's value to the type of s.Default.
 func (s *Setting) parse(value any) (any, error) {
 	if text, ok := value.(string); ok {

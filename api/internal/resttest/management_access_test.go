@@ -299,6 +299,7 @@ func matrix(w *world) []accessRow {
 		{"PUT", "/system/cluster/nodes/nope/activate", nil, super(notFound)},
 		{"DELETE", "/system/cluster/nodes/nope", nil, super(notFound)},
 		{"GET", "/system/backup", nil, super(yes)},
+		{"GET", "/system/cluster/debug", nil, super(yes)},
 		{"GET", "/system/backups", nil, super(yes)},
 		{"GET", "/system/requests", nil, super(yes)},
 		{"GET", "/system/queries/slow", nil, super(yes)},
