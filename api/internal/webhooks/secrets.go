@@ -19,8 +19,8 @@ import (
 // sealedSecret is the credential kind under which signing secrets are encrypted.
 const sealedSecret byte = 's'
 
-// rotateSecret gives h a new signing secret. It keeps the previous secret for a grace period, unless
-// that secret cannot be decrypted.
+// rotateSecret gives h a new signing secret. It keeps the previous secret for a grace period,
+// unless that secret cannot be decrypted.
 func (s *Service) rotateSecret(id entity.ID, h *hook) (err error) {
 	h.SealedOldSecret, h.OldSecretExpiry = nil, 0
 	if _, err := s.secret(id, h.Secret, h.SealedSecret); err == nil && h.Secret > 0 {
