@@ -8,7 +8,7 @@
 // signal handler, and does not read TRELLIS_ environment variables. One process can run several
 // servers, each with its own data directory.
 //
-// A server that detects data corruption or a failed disk write logs the error and exits the process
+// A server that detects a corrupt log or a failed disk write logs the error and exits the process
 // with status 1, because it could otherwise serve or replicate bad data.
 //
 // This is the only package of the module with a stable Go API.

@@ -46,6 +46,8 @@ func TestAlerts(t *testing.T) {
 	// These alerts need an outage of the store that lasts for minutes, because their thresholds are
 	// not scaled. alerts.test.yaml tests their rules.
 	covered = append(covered, "ArchiveLate", "ArchiveGap")
+	// These alerts need changed files. alerts.test.yaml tests their rules.
+	covered = append(covered, "ReplicasDiffer", "NoMajority", "SavedState", "CorruptFile")
 	// These alerts need a replaced data directory or zones. alerts.test.yaml tests their rules.
 	covered = append(covered, "NodeRolledBack", "NodeLostDisk", "ZoneAtRisk")
 	// These alerts need a failing command. alerts.test.yaml tests their rules.

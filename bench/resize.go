@@ -17,8 +17,9 @@ import (
 type clusterView struct {
 	Protocol   uint32
 	Partitions []struct {
-		Partition int
-		Replicas  []struct{ Node, Role string }
+		Partition    int
+		Replicas     []struct{ Node, Role string }
+		Verification struct{ Mismatches int }
 	}
 }
 

@@ -62,6 +62,7 @@ func (s *soaker) flags(f *pflag.FlagSet) {
 	f.BoolVar(&s.single, "single", false, "run only single-entity operations, without row-level rules, batches, change feeds or functions")
 	f.IntVar(&s.restores, "restores", 20, fmt.Sprintf("number of random times to restore from the log archive, after every %d schedules and after the last; 0, --single and --clock disable archiving", schedulesPerRound))
 	f.BoolVar(&s.strict, "strict", false, "fail if a period without acknowledged writes exceeds its goal")
+	f.DurationVar(&s.verifyEvery, "verify-every", 10*time.Second, "interval at which the cluster compares its replicas; any mismatch fails the run")
 }
 
 func (s *soaker) prepare(context.Context) (err error) {

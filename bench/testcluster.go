@@ -49,6 +49,8 @@ type testCluster struct {
 	tls      bool  // whether args enable TLS
 	memoryMB int64 // memory limit of each node's cgroup, in MiB; 0 for none
 
+	verifyEvery time.Duration // verify-every of the nodes; 0 keeps their default
+
 	out       io.Writer
 	scratch   string
 	clusters  int // number of clusters created so far
@@ -191,6 +193,9 @@ func (b *testCluster) config() cluster.Config {
 	if server.HasFlag(b.binary, "--shutdown-delay") {
 		env = append([]string{"TRELLIS_SHUTDOWN_DELAY=0s"}, env...)
 	}
+	if b.verifyEvery > 0 && server.HasFlag(b.binary, "--verify-every") {
+		env = append([]string{"TRELLIS_VERIFY_EVERY=" + b.verifyEvery.String()}, env...)
+	}
 	return cluster.Config{Nodes: b.nodes, Growing: b.growing, Binary: b.binary, Dir: b.dir(), Superuser: b.superuser, Password: b.password,
 		Secret: b.secret(), Args: b.args, TLS: b.tls, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, MemoryBytes: b.memoryMB << 20, Seed: b.seed}
 }
@@ -305,7 +310,7 @@ func (b *testCluster) checkStopped(ctx context.Context) (pairs int, err error) {
 	if err := client.Retry(ctx, time.Minute, func() (err error) { pairs, err = b.compareReplicas(); return err }); err != nil {
 		return pairs, err
 	}
-	if err := b.cluster.StopAll(); err != nil {
+	if err := errors.Join(b.checkNoMismatch(), b.cluster.StopAll()); err != nil {
 		return pairs, err
 	}
 	digests := make([][]server.Digest, b.nodes)

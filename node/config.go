@@ -24,6 +24,7 @@ type Config struct {
 	Zone         string        `key:"zone" help:"availability zone of this node; the replicas of a partition are spread across zones"`
 	Partitions   int           `key:"partitions" default:"8" range:"1,1024" help:"number of application partitions; for an existing cluster, it must match the number that the cluster was created with"`
 	ReplaceAfter time.Duration `key:"replace-after" default:"5m" range:"10s," help:"time for which a node may be down before its replicas are rebuilt on other nodes"`
+	VerifyEvery  time.Duration `key:"verify-every" default:"24h" range:"0s," help:"interval at which the replicas of each partition are compared and their files are checked; 0 disables it"`
 	RemoveAfter  time.Duration `key:"remove-after" default:"72h" range:"0s," help:"time for which a node may be down before it is removed permanently, provided that other nodes have taken over its replicas and its vote; 0 disables the removal"`
 	// MinFreeBytes is the reserve; see command.Tier. Its default is roughly the space needed to flush
 	// and compact the log and state databases.

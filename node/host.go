@@ -216,6 +216,9 @@ func (n *Node) removeReplica(ctx context.Context, pl *entity.Placement, number u
 	if released, err := n.released(ctx, pl, old); err != nil || !released {
 		return err
 	}
+	if saved, err := n.ensureSaved(p, number); !saved {
+		return err
+	}
 	return n.dropReplica(ctx, p, number)
 }
 

@@ -36,6 +36,7 @@ func (n *Node) collect(out metrics.Scrape) {
 	n.collectLoads(out)
 	n.collectApplications(out)
 	n.collectStorage(out)
+	n.collectIntegrity(out)
 	n.collectCluster(out)
 	n.collectTasks(out)
 	if n.archiver != nil {

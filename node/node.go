@@ -67,6 +67,7 @@ type Node struct {
 	withdrawn   atomic.Bool // whether Withdraw has marked the node as not ready
 	diskHung    atomic.Bool // whether watchDisk has detected a hung disk
 	backups     backups
+	saver       saver
 
 	space     atomic.Pointer[DiskSpace] // latest measurement; nil until one has succeeded
 	fullPeers atomic.Pointer[fullPeers] // never nil
@@ -145,9 +146,13 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.cfg.Storage.Log = cfg.Log.With("part", "storage")
 	n.cfg.Storage.SpoolFloor = cfg.MinFreeBytes / 2
 	n.cfg.Storage.Halt = cfg.Halt
+	n.cfg.Storage.ContainCorruption = true
 	store, err := storage.Open(n.cfg.Storage)
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
+	}
+	if err := store.CheckQuarantine(); err != nil {
+		return nil, errors.Join(err, store.Close())
 	}
 	n.store = store
 	if cfg.Archive != nil {
@@ -180,7 +185,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.awaitClaims(ctx)
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
-	for _, job := range []func(context.Context){n.watchPeerSpace, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic, n.logOutages} {
+	for _, job := range []func(context.Context){n.watchPeerSpace, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic, n.logOutages, n.verifyLoop, n.watchIntegrity} {
 		n.work.Go(func() { job(n.workCtx) })
 	}
 	if n.archiver != nil {

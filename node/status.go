@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -36,6 +37,9 @@ type Report struct {
 	DiskFaults map[entity.NodeID]DiskFault `json:"diskFaults,omitempty"`
 	// Claimed reports that another cluster dials this single-node cluster as its member.
 	Claimed bool `json:"claimed,omitempty"`
+	// Corrupt holds the error of each local replica that has a corrupt file.
+	Corrupt     map[entity.Partition]string `json:"corrupt,omitempty"`
+	SavedStates []storage.SavedState        `json:"savedStates,omitempty"`
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -58,6 +62,8 @@ func (n *Node) Report() Report {
 		Unreachable: n.unreachablePeers(),
 		DiskFaults:  n.diskFaults(),
 		Claimed:     n.checkUnclaimed() != nil,
+		Corrupt:     n.store.Corrupt(),
+		SavedStates: n.savedStates(),
 	}
 }
 
@@ -78,6 +84,8 @@ type ClusterStatus struct {
 	Placements  []entity.Placement
 	Loads       Loads                                 // measurements of the partitions, according to the reports
 	Weights     map[entity.Partition]placement.Weight // weights of the application partitions
+
+	Verifications map[entity.Partition]entity.Verification
 }
 
 // StuckPartitions returns the application partitions whose replicas cannot be moved off the given
@@ -196,6 +204,9 @@ func (n *Node) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	}
 	s := ClusterStatus{Cluster: n.store.Identity().Cluster, Protocol: protocol, Placements: table}
 	if s.Replication, err = n.replication(); err != nil {
+		return ClusterStatus{}, err
+	}
+	if s.Verifications, err = n.verifications(); err != nil {
 		return ClusterStatus{}, err
 	}
 	fetched := n.fetchReports(ctx, members)

@@ -94,6 +94,9 @@ func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uin
 		return err
 	}
 	if has != 0 && has != pl.Repair.From {
+		if saved, err := n.ensureSaved(p, has); !saved {
+			return err
+		}
 		if err := n.dropReplica(ctx, p, has); err != nil {
 			return err
 		}

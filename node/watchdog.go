@@ -107,7 +107,7 @@ const (
 // to it.
 func (n *Node) LongApplyRunning() bool {
 	return slices.ContainsFunc(*n.replicas.Load(), func(r *replica.Replica) bool {
-		if r == nil {
+		if r == nil || r.Failure() != nil {
 			return false
 		}
 		elapsed := r.ApplyElapsed()

@@ -105,8 +105,10 @@ var handlers = handlerTable(
 	handle(jobs.Note),
 	handle(jobs.Put),
 
+	handle(members.Checksum),
 	handle(members.InitCluster),
 	handle(members.Put),
+	handle(members.PutVerification),
 	handle(members.ResumeCluster),
 	handle(members.SetPlacements),
 	handle(members.SetProtocol),

@@ -148,6 +148,8 @@ func registryExamples(r *rejectionTest) {
 		command.SetProtocol{Version: entity.Protocol},
 		command.SetReplication{Replicas: 5},
 		command.ResumeCluster{},
+		command.Checksum{ID: idOf(1)},
+		command.PutVerification{Record: entity.Verification{Partition: 3, Version: 1}},
 		command.RecordAuditEvents{Events: []entity.AuditEvent{{Organization: org, Pool: entity.AuditDenied, Time: 6, Last: 6, Count: 1}}},
 		command.CreateOrganization{Organization: exampleEntity(1, `{"name":"acme"}`), Name: "acme", Owner: new(exampleEntity(2, `{"username":"ana"}`))},
 		command.CreateApplication{Organization: org, Application: command.NewApplication{ID: app, Name: "shop", Partition: 3}},

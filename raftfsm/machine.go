@@ -48,6 +48,9 @@ type Config struct {
 	// OnChange, if non-nil, is called after each commit, once for every [ChangeScope] that the
 	// commit affected. It is also called after [Machine.Restore]. It must return quickly.
 	OnChange func(ChangeScope)
+	// OnChecksum, if non-nil, is called for each [command.Checksum], while the state DB holds exactly
+	// the state at the end of the command's log entry. It must return quickly.
+	OnChecksum func(id entity.ID)
 	// AdmitLarge, if non-nil, blocks until the current log entry may use much memory. It is called
 	// when a command exceeds [work.Large], or fills the storage batch or the catalog. The machine
 	// calls release after that entry, and waits only for storage until then.
@@ -216,9 +219,14 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 			responses[i] = outcomes
 		}
 		// A large entry can leave a large buffer in the batch even if it was rolled back.
-		if m.release != nil || m.isFull() || m.tx.Batch.Rescanned() > maxRescanned {
+		if m.release != nil || m.isFull() || m.tx.Batch.Rescanned() > maxRescanned || len(m.tx.Checksums) > 0 {
 			if err := m.commit(); err != nil {
 				return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.tx.Index, err))
+			}
+		}
+		if m.cfg.OnChecksum != nil {
+			for _, id := range m.tx.Checksums {
+				m.cfg.OnChecksum(id)
 			}
 		}
 		m.releaseMemory()

@@ -39,6 +39,7 @@ func ReplaceTopology(state *storage.State, h *Topology) error {
 	b.DeleteRange(tables.Members.Range(entity.System))
 	b.DeleteRange(tables.NodeNames.Range(entity.System))
 	b.DeleteRange(tables.Placements.Range(entity.System))
+	b.DeleteRange(tables.Verifications.Range(entity.System))
 	tables.Cluster.Put(b, cluster)
 	if h.Protocol != 0 {
 		tables.Protocol.Put(b, h.Protocol)

@@ -137,7 +137,7 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 			return dst, false, nil
 		}
 		if err != nil {
-			return dst, false, v.state.store.valueError(readError(key, err))
+			return dst, false, v.state.store.stateError(v.p, readError(key, err))
 		}
 		size := len(value)
 		free := size <= FreeValueBytes || v.budget == nil
@@ -149,7 +149,7 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 		}
 		// Close before waiting, because the closer pins the value's block in memory.
 		if err := closer.Close(); err != nil {
-			return dst, false, v.state.store.valueError(err)
+			return dst, false, v.state.store.stateError(v.p, err)
 		}
 		if granted {
 			return dst, true, nil
@@ -165,8 +165,11 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 // the scan.
 func (i *Iterator) collect(moved bool) bool {
 	i.releaseValue()
+	if !moved && i.valueErr == nil {
+		i.valueErr = i.it.Error()
+	}
 	if i.budget == nil {
-		return moved
+		return moved && i.valueErr == nil
 	}
 	if i.moves++; i.moves%movesPerCheck == 0 && i.valueErr == nil {
 		i.valueErr = i.budget.Err()

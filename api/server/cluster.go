@@ -5,11 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"strconv"
+	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -28,10 +29,6 @@ func (s *Server) clusterRoutes() []route.Route {
 		Pattern: "PUT /system/cluster/settings", Handle: s.setClusterSettings, Allow: route.Superuser, Audit: "cluster.settings",
 		Doc:     "Sets the number of replicas of each application partition to 3 or 5. The replicas are added or removed in the background.",
 		Request: clusterSettingsRequest{}, Response: route.Result[ClusterSettings]{}, Example: `{"replicas": 5}`,
-	}, {
-		Pattern: "GET /system/cluster/verify/{partition}", Handle: s.verify, Allow: route.Superuser, Audit: "cluster.verify",
-		Doc: "Compares the data of all replicas of a partition.", Placeholders: placeholders,
-		Response: route.Result[Verification]{},
 	}, {
 		Pattern: "POST /system/cluster/repair/{partition}", Handle: s.repair, Allow: route.Superuser, Audit: "cluster.repair",
 		Doc: "Describes how an application partition without a leader can be rebuilt from its most complete replica. With " +
@@ -86,29 +83,6 @@ func (s *Server) clusterRoutes() []route.Route {
 		Pattern: "DELETE /system/tasks/{task}", Handle: s.changeTask("cancel task"), Allow: route.Superuser, Audit: "task.cancel",
 		Doc: "Cancels a task in any state.", Response: route.Result[taskReference]{},
 	}}
-}
-
-// Verification is the response of GET /system/cluster/verify.
-type Verification struct {
-	Partition uint32               `json:"partition"`
-	Agree     bool                 `json:"agree"`
-	Replicas  []node.ReplicaDigest `json:"replicas"`
-}
-
-func (s *Server) verify(c *route.Call) (*wire.Response, error) {
-	p, err := strconv.ParseUint(c.Segment("partition"), 10, 32)
-	if err != nil {
-		return nil, fault.New(fault.IllegalArgument, "partition must be a number (got %.100q)", c.Segment("partition"))
-	}
-	// Use a separate timeout, because verifying the replicas can take longer than the request
-	// timeout.
-	ctx, cancel := context.WithTimeout(c.Req.StreamContext(), node.VerifyTimeout)
-	defer cancel()
-	v := Verification{Partition: uint32(p)}
-	if v.Replicas, v.Agree, err = s.Node.Verify(ctx, entity.Partition(p)); err != nil {
-		return nil, err
-	}
-	return wire.Management("verify replicas").Field("data", v), nil
 }
 
 // setState returns a handler that sets a node's membership state.
@@ -234,8 +208,9 @@ type NodeView struct {
 	// FreeBytes is the node's free disk space, including its reserve. It is nil if unknown.
 	FreeBytes *uint64 `json:"freeBytes,omitempty"`
 
-	DownSince int64          `json:"downSince,omitempty" doc:"start of the node's current outage, in milliseconds since the Unix epoch"`
-	DiskFault node.DiskFault `json:"diskFault,omitempty" enum:"rolled_back,other_cluster" doc:"set if the node started from an old copy of its disk, or if two clusters have a member at its address"`
+	DownSince   int64                `json:"downSince,omitempty" doc:"start of the node's current outage, in milliseconds since the Unix epoch"`
+	DiskFault   node.DiskFault       `json:"diskFault,omitempty" enum:"rolled_back,other_cluster" doc:"set if the node started from an old copy of its disk, or if two clusters have a member at its address"`
+	SavedStates []storage.SavedState `json:"savedStates,omitempty" doc:"states of deleted replicas that differed from others"`
 }
 
 // PartitionView describes a partition in a [ClusterView].
@@ -250,6 +225,8 @@ type PartitionView struct {
 	Repairing bool          `json:"repairing,omitempty" doc:"whether a repair is in progress"`
 	// Archive is the state of the partition's log archive. It is nil unless the leader archives logs.
 	Archive *node.ArchiveStatus `json:"archive,omitempty"`
+
+	Verification *entity.Verification `json:"verification,omitempty" doc:"absent until the replicas have been compared"`
 }
 
 // ReplicaView describes a replica in a [PartitionView].
@@ -260,7 +237,9 @@ type ReplicaView struct {
 	Applied uint64 `json:"applied" doc:"index of the last applied log entry"`
 	Lag     uint64 `json:"lag" doc:"number of log entries by which the replica is behind the leader's commit index"`
 
-	Failure *node.Failure `json:"failure,omitempty" doc:"reason why a failed replica has stopped"`
+	Failure  *node.Failure `json:"failure,omitempty" doc:"reason why a failed replica has stopped"`
+	Corrupt  string        `json:"corrupt,omitempty" doc:"error from reading a corrupt file of the replica"`
+	Rejected bool          `json:"rejected,omitempty" doc:"whether verification has rejected the state of the replica"`
 }
 
 func (s *Server) showCluster(c *route.Call) (*wire.Response, error) {
@@ -311,6 +290,7 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 		if m.Report != nil {
 			nv.Ready, nv.CaughtUp = m.Report.Serving || m.Report.Ready, m.Report.Ready
 			nv.DiskFull, nv.Replicas = m.Report.DiskFull, len(m.Report.Partitions)
+			nv.SavedStates = m.Report.SavedStates
 			for _, to := range m.Report.Unreachable {
 				v.Unreachable = append(v.Unreachable, BrokenLink{From: nv.ID, To: string(to)})
 			}
@@ -371,6 +351,10 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 	v.Repairing = placement.IsRepairing()
 	load := s.Loads[placement.Partition]
 	v.Bytes, v.Apply, v.Weight = load.Bytes, rounded(load.Apply), s.Weights[placement.Partition].Float()
+	verification, verified := s.Verifications[placement.Partition]
+	if verified {
+		v.Verification = &verification
+	}
 	var commit uint64
 	var held []uint64 // last log index of each replica that reported its status
 	reported := map[entity.NodeID]bool{}
@@ -393,12 +377,14 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 			}
 			_, wanted := placement.Replica(m.ID)
 			v.Replicas = append(v.Replicas, ReplicaView{Node: string(m.ID), Role: p.Role, Wanted: wanted, Applied: p.Applied, Failure: p.Failure})
+			added := &v.Replicas[len(v.Replicas)-1]
+			added.Corrupt, added.Rejected = m.Report.Corrupt[p.Partition], slices.Contains(verification.Rejected, p.Server)
 			held = append(held, p.Held)
 		}
 	}
 	for _, r := range placement.Replicas {
 		if !reported[r.Node] {
-			v.Replicas = append(v.Replicas, ReplicaView{Node: string(r.Node), Role: "missing", Wanted: true})
+			v.Replicas = append(v.Replicas, ReplicaView{Node: string(r.Node), Role: "missing", Wanted: true, Rejected: slices.Contains(verification.Rejected, r.ServerID())})
 		}
 	}
 	for i, through := range held {

@@ -64,6 +64,7 @@ func (s *Server) features() []feature {
 		{routes: certificates.Routes(s.certificateManager())},
 		{routes: s.changes.Routes()},
 		{routes: s.clusterRoutes()},
+		{routes: s.verifyRoutes()},
 		{routes: collections.Routes()},
 		{routes: connections.Routes(s.Data.Kinds())},
 		{routes: counters.Routes()},

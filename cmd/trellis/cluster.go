@@ -39,6 +39,8 @@ func newCluster() *cobra.Command {
 		o.newApplicationsCommand(),
 		o.newSetCommand(),
 		o.verify(),
+		o.resolve(),
+		o.saved(),
 		o.purge(),
 		o.repair(),
 		o.resume(),
@@ -109,8 +111,9 @@ func (o *clusterCommand) verify() *cobra.Command {
 	return &cobra.Command{
 		Use: "verify", Short: "Compare the state hashes of all replicas",
 		Long: `Compare the state hashes of all replicas, one partition at a time. Each replica
-reads its entire state to compute the hash. Replicas can be compared only at the
-same log index, which is unlikely while clients are writing.`,
+reads its entire state to compute the hash. A replica that differs from a
+majority is stopped, saved and replaced. Until all nodes support protocol 12, the
+command only reports differences, and requires that no client is writing.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var all server.ClusterView
@@ -120,8 +123,12 @@ same log index, which is unlikely while clients are writing.`,
 			results, mismatches := []server.Verification{}, 0
 			for _, p := range all.Partitions {
 				var v server.Verification
-				if err := o.doWithTimeout(c.Context(), node.VerifyTimeout, http.MethodGet, fmt.Sprintf("/system/cluster/verify/%d", p.Partition), nil, &v); err != nil {
-					return err
+				if err := o.doWithTimeout(c.Context(), node.VerifyTimeout, http.MethodGet, fmt.Sprintf("/system/cluster/verify/%d", p.Partition), nil, &v); c.Context().Err() != nil {
+					return c.Context().Err()
+				} else if err != nil { // An unavailable partition must not hide the results of the others.
+					fmt.Fprintf(c.ErrOrStderr(), "partition %d: replicas could not be compared: %v\n", p.Partition, err)
+					mismatches++
+					continue
 				}
 				if !v.Agree {
 					mismatches++
@@ -149,13 +156,7 @@ func printVerification(w io.Writer, v *server.Verification) {
 		return
 	}
 	fmt.Fprintf(w, "partition %d: %s\n", v.Partition, describeMismatch(v.Replicas))
-	for _, r := range v.Replicas {
-		if r.Error != "" {
-			fmt.Fprintf(w, "  %s: %s\n", r.Node, r.Error)
-			continue
-		}
-		fmt.Fprintf(w, "  %s: log index %d, %d keys, %s\n", r.Node, r.Applied, r.Keys, r.Sum)
-	}
+	printDigests(w, v.Replicas)
 }
 
 // describeMismatch explains a failed verification. Only different hashes at the same log index show
@@ -207,6 +208,7 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	printArchive(w, v.Partitions)
 	printFullDisks(w, v.Nodes)
 	printFailures(w, v.Partitions)
+	printIntegrity(w, v)
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
 	}

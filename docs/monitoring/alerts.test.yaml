@@ -180,6 +180,25 @@ tests:
           - {labels: '{alertname="TrellisAllowanceAlmostFull",allowance="names"}', value: 1}
           - {labels: '{alertname="TrellisAllowanceAlmostFull",allowance="calls"}', value: 1}
 
+  - name: mismatches and corruption fire immediately, and outlast an automatic repair
+    interval: 1m
+    input_series:
+      - {series: 'trellis_verify_mismatches_total{job="trellis",instance="a",partition="1"}', values: 0x5 1x90}
+      - {series: 'trellis_verify_no_majority{job="trellis",instance="a",partition="1"}', values: 0x5 1x20 0x70}
+      - {series: 'trellis_saved_states{job="trellis",instance="a"}', values: 0x5 1x20 0x70}
+      - {series: 'trellis_corrupt_replicas{job="trellis",instance="a"}', values: 0x5 1x20 0x70}
+      - {series: 'trellis_corruptions_total{job="trellis",instance="b"}', values: 0x5 1x90}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="TrellisReplicasDiffer"}', value: 1}
+          - {labels: '{alertname="TrellisNoMajority"}', value: 1}
+          - {labels: '{alertname="TrellisSavedState"}', value: 1}
+          - {labels: '{alertname="TrellisCorruptFile"}', value: 2}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 70m, exp_samples: []}
+
   - name: a paused cluster fires after an hour
     interval: 1m
     input_series:

@@ -93,6 +93,38 @@ groups:
           meaning: The node is up, but one of its replicas has no leader or is not catching up. The node forwards requests for a lagging replica, so GET /status can still return 200, but another node failure can stop the partition.
           action: If trellis_partition_sending is above 0 on another node, wait, because the replica is receiving a snapshot. Otherwise check the node's disk, network and log. See docs/operations/monitoring.md#cluster-status.
 
+      - alert: TrellisReplicasDiffer
+        expr: max by (job, partition) (increase(trellis_verify_mismatches_total[1h])) > 0
+        labels: {severity: page}
+        annotations:
+          summary: Replicas of partition {{ $labels.partition }} had different data.
+          meaning: Clients may have read wrong data. If a majority agrees, the differing replica is saved and replaced automatically.
+          action: Run `trellis cluster status`, and follow docs/operations/runbooks/replicas-differ.md.
+
+      - alert: TrellisNoMajority
+        expr: max by (job, partition) (trellis_verify_no_majority) == 1
+        labels: {severity: page}
+        annotations:
+          summary: No majority of the replicas of partition {{ $labels.partition }} agrees.
+          meaning: Responses can depend on the node that serves them. Trellis cannot tell which state is correct, and has deleted nothing.
+          action: Do not remove nodes. Follow docs/operations/runbooks/replicas-differ.md#choose-the-correct-state.
+
+      - alert: TrellisSavedState
+        expr: trellis_saved_states > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: Node {{ $labels.instance }} has saved the state of a differing replica.
+          meaning: The file uses disk space until you delete it. If the majority was wrong, it has the only correct copy.
+          action: Follow docs/operations/runbooks/replicas-differ.md#review-a-saved-state.
+
+      - alert: TrellisCorruptFile
+        expr: trellis_corrupt_replicas > 0 or increase(trellis_corruptions_total[1h]) > 0
+        labels: {severity: page}
+        annotations:
+          summary: Node {{ $labels.instance }} has found a corrupt file.
+          meaning: A block has a bad checksum. The replica is rebuilt automatically if a majority is healthy without it. Otherwise, requests that need the block fail.
+          action: Run `trellis cluster status`, check the disk, and follow docs/operations/runbooks/corrupt-file.md.
+
       - alert: TrellisLeadersChange
         expr: max by (job, partition) (changes(trellis_partition_term[15m])) > 5
         for: 5m

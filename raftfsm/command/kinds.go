@@ -142,6 +142,8 @@ const (
 	KindSetMemberDown   Kind = 148
 
 	KindReplaceTaskBody Kind = 152
+	KindChecksum        Kind = 156
+	KindPutVerification Kind = 157
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -188,6 +190,9 @@ type spec struct {
 // specs has one row for each kind.
 var specs = [...]spec{
 	KindTermStart: {op: TermStart{}, scope: ScopeAnyPartition, tier: TierAlways},
+
+	KindChecksum:        {op: Checksum{}, since: 12, scope: ScopeAnyPartition, tier: TierRecovery},
+	KindPutVerification: {op: PutVerification{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
 
 	// Deletes, and the task steps that complete them.
 	KindDeleteEntity:        {op: DeleteEntity{}, scope: ScopeApplications, tier: TierRecovery, role: effect | byUsers | batched},

@@ -34,6 +34,8 @@ var (
 	NodeNames = system(table[string, entity.NodeID]("k", "node name"))
 	// Placements holds the replica placement of each partition.
 	Placements = system(keyedTable("p", "placement", func(p *entity.Placement) entity.Partition { return p.Partition }))
+	// Verifications holds the result of the last comparison of each partition's replicas.
+	Verifications = system(keyedTable("V", "verification", func(v *entity.Verification) entity.Partition { return v.Partition }))
 )
 
 // Partition metadata.

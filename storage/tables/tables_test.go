@@ -31,6 +31,7 @@ func sampleKeys() map[string][]byte {
 		"Members":             Members.Key(p, "n1"),
 		"NodeNames":           NodeNames.Key(p, "n1"),
 		"Placements":          Placements.Key(p, 300),
+		"Verifications":       Verifications.Key(p, 300),
 		"Tasks":               Tasks.Key(p, a),
 		"Purged":              Purged.Key(p, app),
 		"Journals":            Journals.Of(app).Key(p, 300),

@@ -21,6 +21,7 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/nodetest"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/objects"
 	"github.com/trellisdb/trellis/storage/objects/objectstest"
@@ -112,6 +113,19 @@ func adjustSystemExamples() {
 
 	ownServer := func(*testing.T, *server.Config) {}
 	adjust("PUT /system/cluster/settings", routeExample{config: ownServer, repeatable: true})
+	adjust("POST /system/cluster/resolve/{partition}", routeExample{path: "/system/cluster/resolve/1", query: "keep=kept", repeatable: true,
+		config: func(_ *testing.T, c *server.Config) { c.Node.Name = "kept" }})
+	adjust("GET,DELETE /system/cluster/saved/{name}", routeExample{path: "/system/cluster/saved/a.tar", changesServer: true, config: func(t *testing.T, c *server.Config) {
+		cfg := c.Node.Storage
+		cfg.NodeName, cfg.Log = c.Node.Name, c.Log
+		store, err := storage.Open(cfg)
+		if err == nil {
+			err = cmp.Or(store.Save("a.tar", strings.NewReader("state")), store.Close())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}})
 	absentNode := routeExample{config: ownServer, before: func(f *fixture) {
 		name := f.value("unique")
 		f.app["node"] = name

@@ -110,6 +110,7 @@ func (l *meteredLog) recordSync(start time.Time) {
 type meteredMachine struct {
 	*raftfsm.Machine
 	waitDurable func(index uint64) error
+	onRestore   func() error // called after a snapshot has been installed
 	applies     metrics.Timer
 	opened      time.Time
 	busy        atomic.Bool  // whether ApplyBatch is running or waiting

@@ -150,6 +150,8 @@ type Replica struct {
 	// early, before the entry's effects were visible to readers.
 	respondedIndex atomic.Uint64
 	spoolers       spoolers
+	checksums      checksums
+	copied         atomic.Uint64 // see [Status.Copied]
 	// readableTerm is the term in which this replica may serve reads as the leader. It is 0 unless
 	// the replica is the leader and has applied the first command of its term.
 	readableTerm       atomic.Uint64
@@ -217,8 +219,18 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 	r.queue = newQueue(&r.cfg, r.mayRespondEarly, r.batchDelayLimit)
 	r.machine, err = raftfsm.Open(raftfsm.Config{
 		Partition: p, State: cfg.Store.State(), Halt: r.onHalt, BeforeCommand: cfg.BeforeCommand, Log: r.log, AdmitLarge: r.admitLarge,
-		OnConfiguration: r.onConfiguration, OnOutcomes: r.queue.onDecided, OnTasksChanged: cfg.Wake, OnChange: cfg.Changed,
+		OnConfiguration: r.onConfiguration, OnOutcomes: r.queue.onDecided, OnTasksChanged: cfg.Wake, OnChange: cfg.Changed, OnChecksum: r.onChecksum,
 	})
+	if cause := cfg.Store.Corrupt()[p]; err != nil && cause != "" && p != entity.System {
+		// The failure is not stored, because the next start may be able to read the state.
+		r.failedSince = time.Now()
+		r.failure.Store(&Failure{Cause: CauseCorrupt, Time: time.Now().UnixMilli(), Error: cause})
+		r.logFailure()
+		return r, r.shutDown()
+	}
+	if err == nil {
+		err = r.loadCopied()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("partition %d: open state machine: %w", p, err)
 	}
@@ -235,7 +247,7 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 		}
 	}
 	r.entries = &meteredLog{Store: r.store, large: cfg.LargeAppends, syncs: cfg.Metrics.logSync, onAppend: r.commitPoller.wake}
-	r.fsm = &meteredMachine{Machine: r.machine, waitDurable: r.entries.waitDurable, applies: cfg.Metrics.apply, opened: time.Now()}
+	r.fsm = &meteredMachine{Machine: r.machine, waitDurable: r.entries.waitDurable, onRestore: r.recordCopy, applies: cfg.Metrics.apply, opened: time.Now()}
 	r.snaps = r.store.Snapshots()
 
 	logger := newRaftLogger(r.log)

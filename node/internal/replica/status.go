@@ -38,6 +38,8 @@ type Status struct {
 	// SlowApply is the time, in milliseconds, that the state machine has spent on its current apply
 	// call. It is 0 unless that time exceeds [Config.SlowApply].
 	SlowApply int64 `json:"slowApplyMs,omitempty"`
+	// Copied is the applied index of the last snapshot that the replica installed, or 0.
+	Copied uint64 `json:"copied,omitempty"`
 
 	Marker   uint64 `json:"marker"`   // log index up to which the state is known to be durable
 	Queued   int64  `json:"queued"`   // number of queued and in-flight commands
@@ -74,6 +76,7 @@ func (r *Replica) Status() Status {
 		Fresh:     -1,
 		SlowApply: r.SlowApply().Milliseconds(),
 		Marker:    r.markedIndex.Load(),
+		Copied:    r.copied.Load(),
 		Queued:    r.queue.outstanding.Load(),
 		Accepted:  r.queue.accepted.Load(),
 		Rejected:  r.queue.rejected.Load(),

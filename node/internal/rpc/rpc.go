@@ -52,6 +52,10 @@ type Bootstrap struct {
 type Digest struct {
 	Partition entity.Partition `json:"Partition"`
 	MinIndex  uint64           `json:"Least"`
+	// Checksum, from protocol 12, replaces MinIndex with the ID of a committed Checksum command. The
+	// response is empty while the replica is still hashing.
+	Checksum entity.ID `json:"Checksum,omitzero"`
+	Replica  uint32    `json:"Replica,omitzero"` // expected replica number; 0 accepts any
 }
 
 // Survey requests a description of a replica for the repair of its partition.

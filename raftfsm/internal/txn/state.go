@@ -35,6 +35,7 @@ type State struct {
 	Idempotency *dedup.IdempotencyStore
 	TaskCounts  map[entity.AppID]TaskCount // cached number of tasks per application; see [Tx.PutTask]
 	Changed     Changes
+	Checksums   []entity.ID // IDs of the Checksum commands in the current log entry
 
 	Key, Value []byte // scratch buffers, which any function that receives the Tx may overwrite
 
@@ -96,7 +97,7 @@ func (tx *Tx) ForgetApplication() {
 }
 
 // StartEntry starts the log entry with the given index.
-func (s *State) StartEntry(index uint64) { s.Index, s.journaled = index, 0 }
+func (s *State) StartEntry(index uint64) { s.Index, s.journaled, s.Checksums = index, 0, nil }
 
 // NextChange allocates the position of a new entry in a change journal.
 func (s *State) NextChange() keys.Change {

@@ -25,6 +25,7 @@ export function Cluster() {
   return html`<${PageHeader} title="Cluster" description="The nodes, and the partitions of data that they replicate." />
     <${Loaded} of=${loaded}>${({ data }) => html`
       <${Paused} ...${data} />
+      <${Integrity} ...${data} />
       <${Health} ...${data} nodes=${data.nodes.filter((n) => n.state !== 'removed')} />
       <${Membership} ...${data} />
       <${Failures} ...${data} />
@@ -69,6 +70,32 @@ function Resealed({ resealed, resealPending, resealError }) {
   return resealed
     ? html`<p>Stored secrets are resealed: they need only the current key.</p>`
     : html`<p>Stored secrets may need an older key: ${resealPending}.</p>`
+}
+
+/** Warns about replicas that differ or have corrupt files, and about saved states. */
+function Integrity({ nodes, partitions }) {
+  const name = (id) => nodes.find((n) => n.id === id)?.name ?? id
+  const problems = []
+  for (const { partition, replicas, verification } of partitions) {
+    if (verification?.noMajority)
+      problems.push(`The replicas of partition ${partition} differ, and no majority agrees.`)
+    for (const r of replicas) {
+      if (r.corrupt) problems.push(`Partition ${partition} has a corrupt file on ${name(r.node)}.`)
+      if (r.rejected && partition === 0)
+        problems.push(`${name(r.node)} is quarantined because its system partition differs.`)
+    }
+  }
+  for (const n of nodes)
+    for (const s of n.savedStates ?? [])
+      problems.push(`${n.name} has saved a differing replica as ${s.name} (${size(s.bytes)}).`)
+  return problems.map(
+    (text) =>
+      html`<div class="problem" role="alert">${text} Run <code>trellis cluster status</code> to find the runbook.</div>`,
+  )
+}
+
+function lastVerified({ verification: v }) {
+  return v ? new Date(v.time).toLocaleString() + (v.complete ? '' : ' (incomplete)') : '–'
 }
 
 /** Warns that a restored cluster has not been resumed. */
@@ -216,6 +243,7 @@ function Partitions({ nodes, partitions }) {
     ['Leader', (p) => names[p.leader] ?? html`<${Badge} tone="bad">none<//>`],
     ['Size', (p) => estimate(p.bytes), 'end'],
     ['Failure tolerance', (p) => ['none', '1 node'][p.survives] ?? `${p.survives} nodes`],
+    ['Last verified', lastVerified],
     [
       'Replicas',
       (p) =>

@@ -1,0 +1,92 @@
+package node
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// comparison holds the state hashes of a partition's replicas.
+type comparison struct {
+	before   entity.Verification // the partition's record when the comparison started
+	replicas []entity.Replica
+	digests  []ReplicaDigest // in the order of replicas
+	exact    bool            // whether a Checksum command chose the log index
+}
+
+// sumOf returns the hash that a node has returned, or "".
+func (c *comparison) sumOf(id entity.NodeID) string {
+	if i := slices.IndexFunc(c.digests, func(d ReplicaDigest) bool { return d.Node == id }); i >= 0 {
+		return c.digests[i].Sum
+	}
+	return ""
+}
+
+// judge returns the record that follows previous, and sets [ReplicaDigest.Rejected]. The correct
+// state is the one on the node keep, or that of the majority if keep is empty.
+func (c *comparison) judge(previous entity.Verification, keep entity.NodeID) entity.Verification {
+	v := previous
+	v.Version, v.Complete, v.Rejected = previous.Version+1, true, nil
+	sums := map[string]bool{}
+	for i, r := range c.replicas {
+		// An earlier verdict stands until the replica is replaced, because its node may be down.
+		d := &c.digests[i]
+		if d.Rejected = slices.Contains(previous.Rejected, r.ServerID()); d.Sum != "" && !d.Rejected {
+			sums[d.Sum], v.Index = true, d.Applied
+		} else {
+			v.Complete = false
+		}
+	}
+	correct, allVoted := cmp.Or(c.sumOf(keep), c.majority(previous.Agreed)), true
+	for i, r := range c.replicas {
+		d := &c.digests[i]
+		differs := correct != "" && d.Sum != "" && d.Sum != correct
+		if d.Rejected = d.Rejected || differs || keep != "" && d.Corrupt; d.Rejected {
+			v.Rejected = append(v.Rejected, r.ServerID())
+		} else if r.Voter && d.Sum == "" {
+			allVoted = false
+		}
+	}
+	if len(sums) > 1 {
+		v.Mismatches++
+		v.NoMajority = correct == ""
+	} else if allVoted {
+		v.NoMajority = false
+	}
+	if allVoted && !v.NoMajority {
+		v.Agreed = v.Index
+	}
+	return v
+}
+
+// majority returns the hash that most of the voters share, or "" if there is none.
+//
+// A replica that has copied a leader's state after the last agreement repeats any error of that
+// leader, so it is not an independent witness. The majority must also have more witnesses than any
+// other hash. Every hash has at least one, because the source of a copy may have been removed.
+func (c *comparison) majority(agreed uint64) string {
+	voters, votes, witnesses := 0, map[string]int{}, map[string]int{}
+	for i, d := range c.digests {
+		if !c.replicas[i].Voter {
+			continue
+		}
+		if voters++; d.Sum != "" && !d.Rejected {
+			if votes[d.Sum]++; d.Copied <= agreed {
+				witnesses[d.Sum]++
+			}
+		}
+	}
+	winner := ""
+	for sum, count := range votes {
+		if 2*count > voters {
+			winner = sum
+		}
+	}
+	for _, d := range c.digests {
+		if d.Sum != "" && d.Sum != winner && !d.Rejected && max(1, witnesses[d.Sum]) >= witnesses[winner] {
+			return ""
+		}
+	}
+	return winner
+}

@@ -1,0 +1,53 @@
+package node
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// Store returns the node's store, so that tests can change it without a command.
+func (n *Node) Store() *storage.Store { return n.store }
+
+func TestVerdicts(t *testing.T) {
+	// Each letter is a voter's hash. Uppercase marks an unverified copy, and "-" a missing hash.
+	for _, test := range []struct {
+		sums, keep, rejected          string
+		disputed, noMajority, advance bool
+	}{
+		{sums: "a", advance: true},
+		{sums: "aAA", advance: true},
+		{sums: "aA-"},
+		{sums: "aab", rejected: "2", advance: true},
+		{sums: "aaB", rejected: "2", advance: true},
+		{sums: "aAb", noMajority: true},
+		{sums: "AAb", noMajority: true},
+		{sums: "ab-", noMajority: true},
+		{sums: "abc", noMajority: true},
+		{sums: "aaAbb", noMajority: true},
+		{sums: "aab--", noMajority: true},
+		{sums: "aaab-", rejected: "3"},
+		{sums: "aA-", disputed: true, noMajority: true},
+		{sums: "aaa", disputed: true, advance: true},
+		{sums: "aAb", disputed: true, keep: "2", rejected: "01", advance: true},
+	} {
+		var c comparison
+		for i, sum := range strings.Split(test.sums, "") {
+			d := ReplicaDigest{Node: entity.NodeID(fmt.Sprint(i)), Applied: 30, Copied: 10, Sum: strings.Trim(strings.ToLower(sum), "-")}
+			if d.Sum != sum {
+				d.Copied = 20
+			}
+			c.digests, c.replicas = append(c.digests, d), append(c.replicas, entity.Replica{Node: d.Node, Number: 1, Voter: true})
+		}
+		v, rejected := c.judge(entity.Verification{Agreed: 10, NoMajority: test.disputed}, entity.NodeID(test.keep)), ""
+		for _, server := range v.Rejected {
+			rejected += server[:1]
+		}
+		if rejected != test.rejected || v.NoMajority != test.noMajority || (v.Agreed == 30) != test.advance || v.Complete == strings.Contains(test.sums, "-") {
+			t.Errorf("%+v: got %+v", test, v)
+		}
+	}
+}

@@ -1,0 +1,302 @@
+package node_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/node/simtest"
+	"github.com/trellisdb/trellis/storage/archive"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+func (c *cluster) mustSucceed(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func plantedKey(p entity.Partition) []byte { return keys.AppendChunk(nil, p, 999, entity.ID{1}, 0) }
+
+// plantValue durably writes a value of the given size to one replica, bypassing the log.
+func (c *cluster) plantValue(i int, p entity.Partition, size int) {
+	state, value := c.nodes[i].Store().State(), make([]byte, size)
+	rand.NewChaCha8([32]byte{}).Read(value)
+	b := state.NewBatch(p)
+	b.Set(plantedKey(p), value)
+	c.mustSucceed(errors.Join(b.Commit(), state.Flush()))
+}
+
+// plantFile gives all replicas a large value in a file with the given suffix, and returns node i's.
+func (c *cluster) plantFile(i int, p entity.Partition, suffix string) storagetest.File {
+	for j := range c.nodes {
+		c.plantValue(j, p, map[string]int{".sst": 30 << 10, ".blob": 60 << 10}[suffix])
+	}
+	waittest.Pass(time.Second)
+	return c.largestStateFile(i, suffix)
+}
+
+func (c *cluster) largestStateFile(i int, suffix string) (largest storagetest.File) {
+	for _, f := range storagetest.Files(c.t, c.machines[i].disk) {
+		if strings.Contains(f.Path, "state") && strings.HasSuffix(f.Path, suffix) && f.Size > largest.Size {
+			largest = f
+		}
+	}
+	return largest
+}
+
+func (c *cluster) verification(through int, p entity.Partition) entity.Verification {
+	s, err := c.nodes[through].ClusterStatus(c.t.Context())
+	c.mustSucceed(err)
+	return s.Verifications[p]
+}
+
+// writeSteadily writes through node i until the returned function is called, which returns the
+// number of writes.
+func (c *cluster) writeSteadily(i int, app entity.AppID, delay time.Duration) func() uint64 {
+	var stop atomic.Bool
+	var written atomic.Uint64
+	var writers sync.WaitGroup
+	for range 3 {
+		writers.Go(func() {
+			for ; !stop.Load(); time.Sleep(rand.N(delay)) {
+				if _, err := c.nodes[i].Propose(context.Background(), app, create(fmt.Sprint("steady", written.Add(1)))); err != nil {
+					c.t.Errorf("write: %v", err)
+				}
+			}
+		})
+	}
+	finish := func() uint64 { stop.Store(true); writers.Wait(); return written.Load() }
+	c.t.Cleanup(func() { finish() })
+	return finish
+}
+
+// awaitRebuilt waits until node i has a healthy replacement of its first replica of partition 1.
+func (c *cluster) awaitRebuilt(i int) {
+	c.t.Helper()
+	waittest.Until(c.t, "the replica is replaced", func() bool { number, _ := c.nodes[i].Store().Replica(1); return number > 3 })
+	c.healthy(i)
+}
+
+func verifyOften(_ int, cfg *node.Config) { cfg.VerifyEvery = 4 * time.Second }
+
+func TestVerifyAgreesDuringWrites(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, app := startWithApp(t, 3, nil)
+		c.writeSteadily(0, app, time.Millisecond)
+		var verifying sync.WaitGroup
+		for _, n := range c.nodes {
+			verifying.Go(func() {
+				for range 5 {
+					if digests, agree, err := n.Verify(t.Context(), 1); !agree {
+						t.Errorf("got %+v and error %v, want agreement", digests, err)
+					}
+				}
+			})
+		}
+		verifying.Wait()
+	})
+}
+
+func TestVerifyOnlyReportsInProtocol11(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, _ := startWithApp(t, 3, func(_ int, cfg *node.Config) { cfg.MaxProtocol, cfg.VerifyEvery = 11, time.Second })
+		c.verifyReplicas(0, 0, 1)
+		c.plantValue(1, 1, 1)
+		waittest.Pass(2 * time.Second)
+		if _, agree, err := c.nodes[0].Verify(t.Context(), 1); agree || err != nil || c.verification(0, 1).Version != 0 {
+			t.Errorf("got agreement %v, error %v and record %+v", agree, err, c.verification(0, 1))
+		}
+	})
+}
+
+func TestVerificationScheduleSurvivesRestarts(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, _ := startWithApp(t, 3, func(_ int, cfg *node.Config) { cfg.VerifyEvery = 20 * time.Second })
+		for start := time.Now(); time.Since(start) < 30*time.Second; waittest.Pass(6 * time.Second) {
+			for i := range 3 {
+				c.stop(i)
+			}
+			c.start(3, 0, 1, 2)
+		}
+		if v := c.verification(0, 1); v.Version != 1 {
+			t.Errorf("got %+v, want exactly one verification", v)
+		}
+	})
+}
+
+func TestChangedLeaderIsSavedAndReplaced(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, app := startWithApp(t, 3, verifyOften)
+		bad := c.leaderOf(1)
+		n, stop, start := c.nodes[bad], c.writeSteadily((bad+1)%3, app, 300*time.Millisecond), time.Now()
+		c.plantValue(bad, 1, 1)
+		c.awaitRebuilt(bad)
+		if took := time.Since(start); took > 15*time.Second {
+			t.Errorf("the replacement took %v", took)
+		}
+		if want, got := stop()+3, count(t, n, app); got != want {
+			t.Errorf("got %d entities, want %d", got, want)
+		}
+		c.verifyReplicas(bad, 1)
+		saved := n.Report().SavedStates
+		if v := c.verification(bad, 1); len(saved) != 1 || v.Mismatches != 1 {
+			t.Fatalf("got saved states %v and record %+v, want one state and one mismatch", saved, v)
+		}
+		file, err := n.OpenSavedState(saved[0].Name)
+		c.mustSucceed(err)
+		in, err := archive.NewReader(file)
+		c.mustSucceed(err)
+		p, err := in.Next()
+		state := storagetest.Open(t, storagetest.NewDisk()).State()
+		c.mustSucceed(errors.Join(err, state.Restore(t.Context(), p, in), file.Close()))
+		view := state.View(1)
+		defer view.Close()
+		if _, found, err := view.Get(nil, plantedKey(1)); !found {
+			t.Errorf("the saved state lacks the changed value: %v", err)
+		}
+		if err := n.DeleteSavedState("../identity"); !fault.Is(err, fault.EntityNotFound) {
+			t.Errorf("deleting another file returned %v", err)
+		}
+		if c.mustSucceed(n.DeleteSavedState(saved[0].Name)); len(n.Report().SavedStates) != 0 {
+			t.Error("the deleted state is still listed")
+		}
+	})
+}
+
+func TestCopyOfChangedLeaderDoesNotOutvoteCorrectReplica(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, app := startWithApp(t, 3, func(_ int, cfg *node.Config) {
+			cfg.MarkerInterval, cfg.MarkerMaxAge, cfg.TrailingEntries = time.Second, time.Second, 2
+		})
+		bad := c.leaderOf(1)
+		good, copied := (bad+1)%3, (bad+2)%3
+		c.plantValue(bad, 1, 1)
+		c.stop(copied)
+		for i := range 10 {
+			c.write(bad, app, fmt.Sprint("missed", i))
+		}
+		waittest.Pass(3 * time.Second)
+		c.start(3, copied)
+		waittest.Until(t, "the snapshot causes a verification", func() bool { return c.verification(good, 1).Mismatches > 0 })
+		c.stop(copied)
+		c.start(3, copied)
+		_, _, err := c.nodes[good].Verify(t.Context(), 1)
+		c.mustSucceed(err)
+		for _, confirmed := range []bool{false, true} {
+			waittest.Pass(time.Second)
+			if v := c.verification(good, 1); !v.NoMajority || len(v.Rejected) > 0 {
+				t.Fatalf("got %+v, want no majority", v)
+			}
+			_, err = c.nodes[good].Resolve(t.Context(), 1, c.nodes[good].ID(), confirmed)
+			c.mustSucceed(err)
+		}
+		waittest.Pass(2 * time.Second)
+		for i, n := range c.nodes {
+			if f := n.Partitions()[1].Failure; (f == nil) != (i == good) {
+				t.Errorf("node %d has failure %+v after node %d was kept", i+1, f, good+1)
+			}
+		}
+		c.stop(bad)
+		if c.mustSucceed(c.launch(bad, c.config(bad, 3))); c.nodes[bad].LongApplyRunning() {
+			t.Error("a replica that has not started is applying an entry")
+		}
+		waittest.Pass(17 * time.Second)
+		_, err = c.nodes[good].Repair(t.Context(), 1, node.RepairOptions{AcceptDataLoss: true})
+		c.mustSucceed(err)
+		for _, i := range []int{bad, copied} {
+			c.awaitRebuilt(i)
+			waittest.Until(t, "the rejected state is listed", func() bool { return len(c.nodes[i].Report().SavedStates) == 1 })
+		}
+		c.verifyReplicas(good, 1)
+	})
+}
+
+func TestCorruptReplicaIsRebuilt(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		suffix  string
+		restart bool // corrupt the first block, which the replica needs to start
+	}{{".sst", false}, {".blob", false}, {".sst", true}} {
+		t.Run(fmt.Sprint(test), func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
+				c, app := startWithApp(t, 3, verifyOften)
+				bad := c.leaderOf(1)
+				file, disk := c.plantFile(bad, 1, test.suffix), c.machines[bad].disk
+				if test.restart {
+					c.stop(bad)
+					file = c.largestStateFile(bad, test.suffix)
+					storagetest.Flip(t, disk, file.Path, 0, 0)
+					c.start(3, bad)
+				} else {
+					storagetest.Flip(t, disk, file.Path, 100, 0)
+				}
+				c.awaitRebuilt(bad)
+				waittest.Until(t, "the file is deleted", func() bool { return !slices.Contains(storagetest.Files(t, disk), file) })
+				if got, corrupt := count(t, c.nodes[bad], app), c.nodes[bad].Report().Corrupt; got != 3 || len(corrupt) > 0 {
+					t.Errorf("got %d entities and corruption %v, want 3 and none", got, corrupt)
+				}
+			})
+		})
+	}
+}
+
+func TestCorruptReplicaWaitsForHealthyMajority(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, app := startWithApp(t, 3, verifyOften)
+		file := c.plantFile(0, 1, ".blob")
+		c.stop(2)
+		storagetest.Flip(t, c.machines[0].disk, file.Path, 100, 0)
+		waittest.Until(t, "the corruption is found", func() bool { return c.nodes[0].Report().Corrupt[1] != "" })
+		waittest.Pass(3 * time.Second)
+		c.write(0, app, "still available")
+		c.start(3, 2)
+		c.awaitRebuilt(0)
+	})
+}
+
+func TestBadSystemReplicaQuarantinesNode(t *testing.T) {
+	t.Parallel()
+	for _, cause := range []string{"differs", "checksum"} {
+		t.Run(cause, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
+				var halted [3]atomic.Bool
+				c, app := startWithApp(t, 3, func(i int, cfg *node.Config) {
+					verifyOften(i, cfg)
+					cfg.Halt = func(error) { halted[i].Store(true) }
+				})
+				bad := c.leaderOf(entity.System)
+				if cause == "differs" {
+					c.plantValue(bad, entity.System, 1)
+				} else {
+					storagetest.Flip(t, c.machines[bad].disk, c.plantFile(bad, entity.System, ".blob").Path, 100, 0)
+				}
+				waittest.Until(t, "the node halts", halted[bad].Load)
+				c.stop(bad)
+				if err := c.launch(bad, c.config(bad, 3)); !fault.Is(err, fault.Corrupt) || !strings.Contains(err.Error(), cause) {
+					t.Errorf("a restart returned %v, want the reason for the quarantine", err)
+				}
+				c.write((bad+1)%3, app, "after")
+			})
+		})
+	}
+}
