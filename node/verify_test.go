@@ -230,6 +230,21 @@ func TestCopyOfChangedLeaderDoesNotOutvoteCorrectReplica(t *testing.T) {
 	})
 }
 
+func TestDisputedReplicaIsSavedWhenItMoves(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 4, func(_ int, cfg *node.Config) { cfg.Partitions = 1 })
+		c.start(3, 0, 1, 2)
+		c.plantValue(1, 1, 1)
+		c.plantValue(2, 1, 2)
+		n := c.nodes[0]
+		_, _, err := n.Verify(t.Context(), 1)
+		c.mustSucceed(errors.Join(err, n.SetMemberState(t.Context(), n.ID(), entity.Draining, false)))
+		c.start(1, 3)
+		waittest.Until(t, "the replica is saved and deleted", func() bool { return len(n.Partitions()) == 1 && len(n.Report().SavedStates) == 1 })
+	})
+}
+
 func TestCorruptReplicaIsRebuilt(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {

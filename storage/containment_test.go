@@ -162,3 +162,19 @@ func TestVerificationClearsTransientCorruption(t *testing.T) {
 		}
 	}
 }
+
+func TestViewOfReplacedPartitionHasNoDigest(t *testing.T) {
+	c := newContainmentTest(t, ".sst")
+	spool, err := c.State().Spool(t.Context(), 1, c.SpoolDir()+"/test")
+	c.must(err)
+	snapshot, err := spool.Open()
+	b := c.State().NewBatch(1)
+	b.Set(c.key(1, 99), nil) // Make the view depend on the memtable.
+	c.must(errors.Join(err, b.Commit()))
+	view := c.State().LongView(1)
+	defer view.Close()
+	c.must(errors.Join(c.State().Restore(t.Context(), 1, snapshot), snapshot.Close()))
+	if _, err := view.Verify(t.Context()); !fault.Is(err, fault.NoQuorum) {
+		t.Errorf("got %v, want a NoQuorum error", err)
+	}
+}
