@@ -30,12 +30,12 @@ func TestRepairAfterAPanic(t *testing.T) {
 		w.Rejected("404 entity_not_found", repair("2"))
 		w.Rejected("409 conflict", repair("1?acceptDataLoss=true"))
 
-		create := call{Method: "POST", Path: "/acme/sandbox/items", Body: object{}, Header: map[string]string{"Idempotency-Key": "first-item"}}
+		create := call{Method: "POST", Path: "/acme/sandbox/items", Body: object{"n": 1}, Header: map[string]string{"Idempotency-Key": "first-item"}}
 		w.OK(create)
 		changes := call{Path: "/acme/sandbox/items/_changes"}
 		changes.Path += "?since=" + w.OK(changes).Str("position")
-		w.OK(call{Method: "POST", Path: create.Path, Body: object{}})
-		for _, c := range []call{{Method: "POST", Path: "/acme/sandbox/poisons", Body: object{}}, {Path: create.Path}} {
+		w.OK(call{Method: "POST", Path: create.Path, Body: object{"n": 1}})
+		for _, c := range []call{{Method: "POST", Path: "/acme/sandbox/poisons", Body: object{"n": 1}}, {Path: create.Path}} {
 			if a := w.Request(c); a.Status != 503 {
 				t.Fatalf("%s: got %d %s, want 503", c.Path, a.Status, a.Text)
 			}
