@@ -16,7 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
-var faultSeed = flag.Uint64("seed", 0, "seed of the schedule of TestRandomFaults; 0 chooses a random one")
+var faultSeed = flag.Uint64("seed", 0, "seed of the schedule of faults; 0 chooses a random one")
 
 // The limits of the failover time follow from Raft's timers, which fire after a random time between
 // one and two election timeouts.
@@ -59,7 +59,7 @@ var faultKinds = []faultKind{
 		r.network.Cut(simtest.Isolation(r.machines[victim].ip)...)
 		r.crash(50*r.rng.IntN(2), victim)
 	}, electionLimit},
-	{"power loss of all nodes", func(r *faultRun, _, _ int) { r.crash(0, 0, 1, 2) }, 0},
+	{"power loss of all nodes", func(r *faultRun, _, _ int) { r.crash(0, r.rng.Perm(len(r.nodes))...) }, 0},
 	{"isolation", func(r *faultRun, victim, _ int) {
 		r.network.Cut(simtest.Isolation(r.machines[victim].ip)...)
 	}, electionLimit},
@@ -149,6 +149,7 @@ func (r *faultRun) upTo(limit time.Duration) time.Duration {
 // crash stops nodes at the same instant. Each unsynced disk block survives with the given
 // probability, in percent.
 func (r *faultRun) crash(percent int, which ...int) {
+	which = slices.DeleteFunc(which, func(i int) bool { return r.nodes[i] == nil })
 	for _, i := range which {
 		r.processes[i].Load().kill()
 		r.machines[i].host.Kill()

@@ -19,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -39,6 +40,7 @@ type workload struct {
 	stopClients atomic.Bool
 	running     sync.WaitGroup
 	lastStep    atomic.Uint64 // step at which the task finishes; 0 until it is chosen
+	repairs     atomic.Int64  // incremented before a repair, which ends the retries of earlier writes
 
 	// clock orders calls and returns. The simulated clock cannot, because computation takes no
 	// time.
@@ -169,6 +171,33 @@ func (w *workload) startClient(operation func(entity.Partition)) {
 	})
 }
 
+func (c *cluster) reaches(from, to int) bool {
+	return !c.network.Drops(c.machines[from].ip, c.machines[to].ip, clusterPort)
+}
+
+// route returns the process that serves a request to node i. It forwards as the API server does.
+func (w *workload) route(i int, p entity.Partition) *process {
+	var targets []string
+	w.processes[i].Load().call(func(n *process) error {
+		targets = n.ForwardTargets(n.CheckLocal(w.apps[p]))
+		return nil
+	})
+	for _, id := range targets {
+		for j := range w.processes {
+			other := w.processes[j].Load()
+			if string(other.ID()) != id {
+				continue
+			}
+			if !w.reaches(i, j) {
+				time.Sleep(time.Second) // The connection attempt times out.
+			} else if other.call(func(n *process) error { return errors.Join(n.CheckForwarded(), n.CheckLocal(w.apps[p])) }) {
+				return other
+			}
+		}
+	}
+	return w.processes[i].Load()
+}
+
 // write sends one request to the nodes that pick returns, until it succeeds or ctx is canceled. It
 // sometimes ignores a success, as if the response had been lost.
 func (w *workload) write(ctx context.Context, pick func() int, p entity.Partition) {
@@ -181,9 +210,10 @@ func (w *workload) write(ctx context.Context, pick func() int, p entity.Partitio
 	at := len(w.history[p])
 	w.history[p] = append(w.history[p], porcupine.Operation{Input: value, Call: call, Return: math.MaxInt64})
 	w.mu.Unlock()
-	for repeat := rand.N(4) == 0; ctx.Err() == nil; {
+	repairs := w.repairs.Load()
+	for repeat := rand.N(4) == 0; ctx.Err() == nil && repairs == w.repairs.Load(); {
 		var out command.Outcome
-		ok := w.processes[pick()].Load().call(func(n *process) (err error) {
+		ok := w.route(pick(), p).call(func(n *process) (err error) {
 			out, err = n.ProposeIn(n.ctx, p, w.apps[p], cmd)
 			return err
 		})
@@ -209,7 +239,7 @@ func (w *workload) write(ctx context.Context, pick func() int, p entity.Partitio
 func (w *workload) read(i int, p entity.Partition) bool {
 	call := w.clock.Add(1)
 	var e entity.Entity
-	ok := w.processes[i].Load().call(func(n *process) error {
+	ok := w.route(i, p).call(func(n *process) error {
 		view, err := n.View(n.ctx, w.apps[p])
 		if err != nil {
 			return err
@@ -233,6 +263,23 @@ func (w *workload) probe(ctx context.Context, i int, p entity.Partition) {
 	w.write(ctx, func() int { return i }, p)
 	for ctx.Err() == nil && !w.read(i, p) {
 		time.Sleep(retryDelay)
+	}
+}
+
+// probeBriefly is like probe, but starts another probe every second, so that one request that waits
+// for its timeout does not hide the recovery. Unfinished probes continue in the background.
+func (w *workload) probeBriefly(ctx context.Context, i int, p entity.Partition) {
+	ctx, succeeded := context.WithCancel(ctx)
+	defer succeeded()
+	for ctx.Err() == nil {
+		w.running.Go(func() {
+			// Read first, because each unfinished write multiplies the cost of checking the history.
+			if w.read(i, p) {
+				w.write(w.t.Context(), func() int { return i }, p)
+				succeeded()
+			}
+		})
+		backoff.Sleep(ctx, time.Second)
 	}
 }
 

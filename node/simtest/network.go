@@ -68,6 +68,13 @@ func (n *Network) setCuts(cuts []Cut) {
 	}
 }
 
+// Drops reports whether a firewall rule prevents connections from one host to a port of another.
+func (n *Network) Drops(from, to string, port uint16) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.drops(netip.MustParseAddr(from), netip.AddrPortFrom(netip.MustParseAddr(to), port))
+}
+
 func (n *Network) drops(from netip.Addr, to netip.AddrPort) bool {
 	return from != to.Addr() && slices.ContainsFunc(n.cuts, func(c Cut) bool {
 		return (c.From == "" || c.From == from.String()) && (c.To == "" || c.To == to.Addr().String()) && (c.Port == 0 || c.Port == to.Port())
