@@ -122,8 +122,8 @@ func (n *Node) awaitRepair(ctx context.Context, pl *entity.Placement) (string, e
 		if err != nil {
 			continue
 		}
-		if s.Number >= pl.Repair.From && s.Failure.HasBadData() || s.Number == pl.Repair.Number && s.Failure != nil {
-			return "", fault.New(fault.Conflict, "the replica of partition %d on node %s has failed again: %s", p, target, s.Failure.Error)
+		if s.Number == pl.Repair.From && s.hasBadData() || s.Number == pl.Repair.Number && s.Failure != nil {
+			return "", fault.New(fault.Conflict, `the replica of partition %d on node %s has failed again; see "trellis cluster status"`, p, target)
 		}
 		if now, err := n.placement(p); err == nil && now.Version > pl.Version && s.Number >= pl.Repair.Number {
 			return s.Discarded, nil
@@ -144,7 +144,8 @@ type survey struct {
 func (n *Node) planRepair(ctx context.Context, pl *entity.Placement, empty, stop bool) (RepairPlan, error) {
 	members, _, err := n.readMembers()
 	apps, appsErr := n.listApplications(pl.Partition)
-	if err = errors.Join(err, appsErr); err != nil {
+	verified, verifiedErr := n.verifications()
+	if err = errors.Join(err, appsErr, verifiedErr); err != nil {
 		return RepairPlan{}, err
 	}
 	q := rpc.Survey{Partition: pl.Partition}
@@ -171,6 +172,9 @@ func (n *Node) planRepair(ctx context.Context, pl *entity.Placement, empty, stop
 	}
 	wg.Wait()
 	plan := s.plan(empty, n.cfg.ProposeTimeout)
+	if verified[pl.Partition].NoMajority {
+		plan.Losses = append(plan.Losses, "Possibly the correct state, because the replicas differ. The other states are saved.")
+	}
 	for _, a := range apps {
 		plan.Applications = append(plan.Applications, a.Name)
 	}
@@ -218,7 +222,7 @@ func (s *survey) plan(empty bool, minLeaderless time.Duration) RepairPlan {
 	} else if leaderless < minLeaderless {
 		obstacle("the partition must be without a leader for %v; try again in %v", minLeaderless, (minLeaderless - leaderless + time.Second).Truncate(time.Second))
 	}
-	if r, ok := s.responses[s.placement.Replicas[0].Node]; ok && s.placement.IsRepairing() && r.Number == s.placement.Repair.From && !r.Failure.HasBadData() {
+	if r, ok := s.responses[s.placement.Replicas[0].Node]; ok && s.placement.IsRepairing() && r.Number == s.placement.Repair.From && !r.hasBadData() {
 		obstacle("node %s is already repairing the partition; see its log", r.Node)
 	}
 	group := s.group(source)
@@ -236,6 +240,9 @@ func (s *survey) plan(empty bool, minLeaderless time.Duration) RepairPlan {
 		obstacle("no usable replica was found; --empty recreates the partition without its data")
 	default:
 		plan.Losses = []string{"All data of the partition's applications."}
+		if slices.ContainsFunc(plan.Replicas, func(r Survivor) bool { return r.Corrupt }) {
+			plan.Losses = append(plan.Losses, "The readable parts of the corrupt replicas. To keep them, first stop their nodes and copy the data directories.")
+		}
 		if plan.Node = s.emptyTarget(); plan.Node == "" {
 			obstacle("no active node responds")
 		}

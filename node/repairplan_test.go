@@ -20,6 +20,7 @@ func TestRepairChoosesTheBestSurvivor(t *testing.T) {
 		"earlier group": {Survivor{Number: 1, LastTerm: 7, LastIndex: 5}, ""},
 		"empty":         {Survivor{Number: 6}, "stored only on a"},
 		"mismatch":      {Survivor{Number: 6, LastTerm: 3, LastIndex: 20, Failure: &Failure{Cause: replica.CauseMismatch}}, "stored only on a"},
+		"corrupt file":  {Survivor{Number: 6, LastTerm: 3, LastIndex: 20, Corrupt: true}, "stored only on a"},
 		"local failure": {Survivor{Number: 6, LastTerm: 3, LastIndex: 20, Failure: failed}, "stored only on a"},
 		"later failure": {Survivor{Number: 6, LastTerm: 3, LastIndex: 9, Failure: &Failure{Cause: replica.CauseApply, Index: 9}}, "may have been acknowledged"},
 	} {

@@ -25,11 +25,14 @@ type Survivor struct {
 	Group        []entity.NodeID `json:"group,omitempty" doc:"nodes in the replica's latest Raft configuration"`
 	LeaderlessMs int64           `json:"leaderlessMs" doc:"time for which the replica has known no leader; 0 if it knows one"`
 	Failure      *Failure        `json:"failure,omitempty"`
+	Corrupt      bool            `json:"corrupt,omitempty" doc:"whether a file of the replica has a bad checksum"`
 	Discarded    string          `json:"discarded,omitempty" doc:"file with the log entries that the repair which created this replica discarded"`
 }
 
 // IsUsable reports whether a partition can be rebuilt from the replica.
-func (s Survivor) IsUsable() bool { return s.LastIndex > 0 && !s.Failure.HasBadData() }
+func (s Survivor) IsUsable() bool { return s.LastIndex > 0 && !s.hasBadData() }
+
+func (s Survivor) hasBadData() bool { return s.Corrupt || s.Failure.HasBadData() }
 
 // serveSurvey describes the local replica of a partition, after stopping it if q requests that.
 func (n *Node) serveSurvey(ctx context.Context, q rpc.Survey) (s Survivor, err error) {
@@ -41,6 +44,13 @@ func (n *Node) serveSurvey(ctx context.Context, q rpc.Survey) (s Survivor, err e
 	r := n.local(p)
 	if r == nil || r.Number() != s.Number {
 		return s, fault.New(fault.NoQuorum, "the replica of partition %d is being opened or deleted", p)
+	}
+	// Apply the latest verdicts first, so that a replica that failed verification is never chosen.
+	if _, err := n.currentVerification(ctx, p); err != nil {
+		return s, err
+	}
+	if err := n.stopRejected(); err != nil {
+		return s, err
 	}
 	if s.Number < q.StopBelow {
 		if err := stopForRepair(ctx, r); err != nil {
@@ -54,7 +64,7 @@ func (n *Node) serveSurvey(ctx context.Context, q rpc.Survey) (s Survivor, err e
 	if err != nil {
 		return s, err
 	}
-	if s.Failure = r.Failure(); !s.Failure.HasBadData() {
+	if s.Failure, s.Corrupt = r.Failure(), n.store.Corrupt()[p] != ""; !s.Corrupt {
 		s.Applied, err = n.store.State().Applied(p)
 	}
 	s.LastTerm, s.LastIndex, s.LastTime = end.Term, max(end.Index, s.Applied), max(0, end.Time.UnixMilli())
@@ -109,8 +119,8 @@ func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uin
 		return err
 	}
 	checkData := func() error {
-		if f := old.Failure(); f.HasBadData() {
-			return fault.New(fault.Corrupt, "the replica has bad data: %s", f.Error)
+		if old.Failure().HasBadData() || n.store.Corrupt()[p] != "" {
+			return fault.New(fault.Corrupt, "the replica has bad data; run the repair again to choose another one")
 		}
 		return nil
 	}

@@ -69,7 +69,9 @@ func printRepairPlan(w io.Writer, plan *node.RepairPlan) {
 			if r.Node == plan.Node && r.IsUsable() {
 				action = "keep"
 			}
-			if r.Failure != nil {
+			if r.Corrupt {
+				state = "corrupt file"
+			} else if r.Failure != nil {
 				state = describeFailure(r.Failure)
 			} else if r.LastIndex == 0 {
 				state = "empty"
