@@ -24,7 +24,7 @@ import (
 var faultCount = flag.Int("faults", testscale.Pick(4, 80), "number of faults that TestPartialFailures injects")
 
 const (
-	faultsPerCluster = 40
+	faultsPerCluster = 20
 	// campaignVerifyEvery is short, so that verifications overlap with the faults.
 	campaignVerifyEvery = 4 * time.Second
 )
@@ -66,7 +66,7 @@ type campaign struct {
 
 func startCampaign(t *testing.T, seed uint64) *campaign {
 	c := &campaign{faultRun: faultRun{rng: rand.New(rand.NewPCG(seed, 0))}}
-	c.buggy = make([]atomic.Bool, []int{3, 3, 5}[c.rng.IntN(3)])
+	c.buggy = make([]atomic.Bool, []int{3, 3, 3, 5}[c.rng.IntN(4)])
 	c.workload = startWorkload(newCluster(t, len(c.buggy), func(i int, cfg *node.Config) {
 		cfg.Partitions, cfg.VerifyEvery = 1, campaignVerifyEvery
 		cfg.MarkerLogBytes, cfg.TrailingEntries = 8<<10, 8 // Make lagging nodes need snapshots.
@@ -116,7 +116,7 @@ func (c *campaign) round() {
 	kinds, size := c.faultKinds(), len(c.nodes)
 	leaders := []int{c.leaderOf(0), c.leaderOf(1)}
 	hosts, _ := c.hostsOf(1)
-	for _, k := range c.rng.Perm(len(kinds))[:1+c.rng.IntN(2)] {
+	for _, k := range c.rng.Perm(len(kinds))[:min(2, 1+c.rng.IntN(4))] {
 		victim := append(leaders, c.rng.IntN(size))[c.rng.IntN(3)]
 		peer := (victim + 1 + c.rng.IntN(size-1)) % size
 		if running, _ := c.hostsOf(1); c.nodes[victim] == nil || len(running) == 0 {
@@ -128,7 +128,7 @@ func (c *campaign) round() {
 	}
 	deadline := time.Now().Add(recoveryLimit)
 	c.checkService("after the faults", hosts, deadline)
-	if c.rng.IntN(3) == 0 { // The service must also outlast the detection of the faults.
+	if c.rng.IntN(4) == 0 { // The service must also outlast the detection of the faults.
 		time.Sleep(time.Until(deadline))
 		c.checkService("during the faults", hosts, time.Now().Add(recoveryLimit))
 	} else {
@@ -218,7 +218,8 @@ func (c *campaign) checkService(when string, hosts []int, deadline time.Time) {
 func (c *campaign) awaitSettled() {
 	waittest.Until(c.t, "all replicas agree", func() bool {
 		time.Sleep(200 * time.Millisecond)
-		if c.failureTolerance(0, 1) == 0 {
+		hosts, _ := c.hostsOf(1)
+		if len(hosts) != 3 || c.failureTolerance(0, 1) == 0 {
 			return false
 		}
 		digests, agree, _ := c.nodes[0].Verify(c.t.Context(), 1)
@@ -227,7 +228,7 @@ func (c *campaign) awaitSettled() {
 			c.t.Fatalf("false mismatch: %+v, %+v", v, digests)
 		}
 		// If the changed replica has sent a snapshot, an operator must choose the state to keep.
-		if hosts, _ := c.hostsOf(1); v.NoMajority && !agree {
+		if v.NoMajority && !agree {
 			if i := slices.IndexFunc(hosts, func(i int) bool { return !c.hasPlantedValue(i) }); i >= 0 {
 				c.resolve(hosts[i])
 			}

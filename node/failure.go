@@ -14,7 +14,7 @@ type Failure = replica.Failure
 
 // replaceFailedInterval is the minimum time between two replacements of a partition's failed
 // replicas, because a replacement can fail for the same reason.
-const replaceFailedInterval = time.Minute
+const replaceFailedInterval = 15 * time.Second
 
 // failReplica calls [replica.Replica.Fail] for the local replica of an application partition. It
 // returns a NotHere error if there is none.
