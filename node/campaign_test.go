@@ -216,8 +216,10 @@ func (c *campaign) checkService(when string, hosts []int, deadline time.Time) {
 
 // awaitSettled waits until the cluster has replaced all bad replicas and has verified the result.
 func (c *campaign) awaitSettled() {
+	attempts := 0
 	waittest.Until(c.t, "all replicas agree", func() bool {
-		time.Sleep(200 * time.Millisecond)
+		attempts++
+		time.Sleep(time.Duration(attempts) * 100 * time.Millisecond)
 		hosts, _ := c.hostsOf(1)
 		if len(hosts) != 3 || c.failureTolerance(0, 1) == 0 {
 			return false

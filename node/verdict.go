@@ -29,9 +29,14 @@ func (c *comparison) judge(previous entity.Verification, keep entity.NodeID) ent
 	v := previous
 	v.Version, v.Complete, v.Rejected = previous.Version+1, true, nil
 	sums := map[string]bool{}
-	for i, r := range c.replicas {
+	for i := range c.replicas {
 		// An earlier verdict stands until the replica is replaced, because its node may be down.
-		d := &c.digests[i]
+		r, d := &c.replicas[i], &c.digests[i]
+		for _, id := range previous.Rejected {
+			if old, _ := entity.ParseServerID(id); old.Node == r.Node && d.Sum == "" {
+				r.Number = old.Number // It may still substitute for the planned replica.
+			}
+		}
 		if d.Rejected = slices.Contains(previous.Rejected, r.ServerID()); d.Sum != "" && !d.Rejected {
 			sums[d.Sum], v.Index = true, d.Applied
 		} else {

@@ -42,6 +42,7 @@ type ReplicaDigest struct {
 	Copied   uint64 `json:"copied,omitempty" doc:"log index at which the replica last copied the state of a leader"`
 	Corrupt  bool   `json:"corrupt,omitempty" doc:"whether the replica has a corrupt file"`
 	Rejected bool   `json:"rejected,omitempty" doc:"whether the replica is stopped and replaced because its state differs"`
+	Number   uint32 `json:"number,omitempty" doc:"replica number"`
 }
 
 // Verify compares the state hashes of all replicas of partition p at one log index, and reports
@@ -112,7 +113,8 @@ func (n *Node) compare(ctx context.Context, p entity.Partition) (*comparison, er
 			if d.Node = r.Node; err != nil {
 				d.Error, d.Corrupt = err.Error(), fault.Is(err, fault.Corrupt)
 			}
-			c.digests[i] = d
+			// An older voter on the same node can substitute for the planned replica.
+			c.digests[i], c.replicas[i].Number = d, cmp.Or(d.Number, r.Number)
 		})
 	}
 	wg.Wait()
@@ -124,7 +126,6 @@ func (n *Node) awaitDigest(ctx context.Context, r entity.Replica, q rpc.Digest) 
 	if q.Checksum.IsZero() {
 		return n.fetchDigest(ctx, rpc.DigestTimeout, r.Node, q)
 	}
-	q.Replica = r.Number
 	for failures := 0; ctx.Err() == nil; {
 		d, err := n.fetchDigest(ctx, rpcTimeout, r.Node, q)
 		transient := fault.Is(err, fault.NoQuorum) || fault.Is(err, fault.Uncaught)
@@ -153,7 +154,7 @@ func (n *Node) fetchDigest(ctx context.Context, timeout time.Duration, from enti
 // serveDigest returns the state hash of a local replica, or a zero value if it is not ready yet.
 func (n *Node) serveDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDigest, err error) {
 	r := n.hosted(q.Partition)
-	if r == nil || q.Replica != 0 && q.Replica != r.Number() {
+	if r == nil {
 		return ReplicaDigest{}, fault.New(fault.NoReplica, "replica of partition %d has stopped or is not open yet", q.Partition)
 	}
 	d, done := storage.Digest{}, true
@@ -165,7 +166,7 @@ func (n *Node) serveDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDigest, 
 	if err != nil || !done {
 		return ReplicaDigest{}, err
 	}
-	return ReplicaDigest{Node: n.ID(), Applied: d.Applied, Keys: d.Keys, Sum: hex.EncodeToString(d.Sum[:]), Copied: r.Status().Copied}, nil
+	return ReplicaDigest{Node: n.ID(), Applied: d.Applied, Keys: d.Keys, Sum: hex.EncodeToString(d.Sum[:]), Copied: r.Status().Copied, Number: r.Number()}, nil
 }
 
 // recordVerification stores the result of [comparison.judge], unless a later comparison has
@@ -252,10 +253,9 @@ func (n *Node) isVerificationDue(s *ClusterStatus, pl *entity.Placement) bool {
 	age := time.Since(time.UnixMilli(cmp.Or(v.Time, n.cluster.Created))).Abs()
 	leader, healthy := s.healthyReplicas(pl.Partition)
 	early := verified && !v.Complete && age >= verifyRetryDelay
-	all := true
-	for _, r := range pl.Replicas {
-		status, ok := healthy[r.ServerID()]
-		all, early = all && ok, early || status.Copied > v.Index
+	all := len(healthy) == len(pl.Replicas)
+	for _, status := range healthy {
+		early = early || status.Copied > v.Index
 	}
 	return leader != nil && (age >= n.cfg.VerifyEvery || all && early)
 }

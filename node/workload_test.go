@@ -312,18 +312,19 @@ func (w *workload) checkHistory() {
 
 // finish stops the clients and the task, and checks their results and the replicas.
 func (w *workload) finish() {
+	host := w.nodes[w.leaderOf(1)]
 	w.stopClients.Store(true)
-	w.lastStep.Store(count(w.t, w.nodes[0], w.apps[1]) + 3)
+	w.lastStep.Store(count(w.t, host, w.apps[1]) + 3)
 	w.running.Wait()
 	waittest.Until(w.t, "the task has finished", func() bool {
-		view, err := w.nodes[0].View(w.t.Context(), w.apps[1])
+		view, err := host.View(w.t.Context(), w.apps[1])
 		if err != nil {
 			return false
 		}
 		_, found, err := tables.Tasks.Get(view, taskID)
 		return errors.Join(err, view.Close()) == nil && !found
 	})
-	if got := count(w.t, w.nodes[0], w.apps[1]); got != w.lastStep.Load() {
+	if got := count(w.t, host, w.apps[1]); got != w.lastStep.Load() {
 		w.t.Errorf("the task created %d entities in %d steps", got, w.lastStep.Load())
 	}
 	for p := range entity.Partition(len(w.apps)) {

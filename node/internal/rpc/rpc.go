@@ -55,7 +55,6 @@ type Digest struct {
 	// Checksum, from protocol 12, replaces MinIndex with the ID of a committed Checksum command. The
 	// response is empty while the replica is still hashing.
 	Checksum entity.ID `json:"Checksum,omitzero"`
-	Replica  uint32    `json:"Replica,omitzero"` // expected replica number; 0 accepts any
 }
 
 // Survey requests a description of a replica for the repair of its partition.
