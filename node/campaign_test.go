@@ -260,8 +260,6 @@ func (c *campaign) resolve(i int) {
 	if rejected := slices.DeleteFunc(digests, func(d node.ReplicaDigest) bool { return !d.Rejected }); err != nil || len(rejected) < 2 {
 		return
 	}
-	// A repair forgets request IDs, which the clients of this test retry indefinitely.
-	c.repairs.Add(1)
 	waittest.Until(c.t, "the partition is repaired", func() bool {
 		time.Sleep(time.Second)
 		_, err := n.Repair(c.t.Context(), 1, accept)

@@ -198,7 +198,7 @@ func (n *Node) surveyNode(ctx context.Context, id entity.NodeID, q rpc.Survey) (
 }
 
 // plan chooses the replica to keep. The partition must have had no leader for minLeaderless, so
-// that no proposer still retries a command that is in its log.
+// that no proposer still retries the command that failed.
 func (s *survey) plan(empty bool, minLeaderless time.Duration) RepairPlan {
 	plan := RepairPlan{Partition: s.placement.Partition, Applications: []string{}, Replicas: s.rank(), Losses: []string{}, Obstacles: []string{}}
 	obstacle := func(format string, args ...any) {

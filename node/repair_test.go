@@ -257,9 +257,10 @@ func TestRepairSurvivesPowerLoss(t *testing.T) {
 		})
 		n := startWith(t, cfg)
 		app := newApp(t, n, "acme")
-		for _, name := range []string{"kept", "poison"} {
-			n.Propose(t.Context(), app, create(name))
-		}
+		kept := create("kept")
+		kept.Request = command.RequestID(entity.NewID())
+		n.Propose(t.Context(), app, kept)
+		n.Propose(t.Context(), app, create("poison"))
 		repairing.Store(true)
 		mustRepair(t, n, accept)
 		repairing.Store(false)
@@ -273,6 +274,9 @@ func TestRepairSurvivesPowerLoss(t *testing.T) {
 			}
 			if got, applied := count(t, n, app), n.Partitions()[1].Applied; got != 1 || applied>>32 != 1 {
 				t.Errorf("got %d entities at index %d, want 1 after one repair", got, applied)
+			}
+			if out, err := n.Propose(t.Context(), app, kept); err != nil || out.Fault != nil {
+				t.Errorf("a retry was not deduplicated: %v %v", err, out.Fault)
 			}
 			stop(t, n)
 		}

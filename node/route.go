@@ -187,7 +187,8 @@ func (n *Node) leaderOf(p entity.Partition, r *replica.Replica, attempt int) (en
 		}
 		return "", known.Changed(), fault.New(fault.NoQuorum, "partition %d has no leader; try again", p)
 	}
-	if at, ok := n.leaderHints.Load(p); ok && at != entity.NodeID("") {
+	// Other nodes can still name this node as the leader after its replica has failed.
+	if at, ok := n.leaderHints.Load(p); ok && at != entity.NodeID("") && at != n.ID() {
 		return at.(entity.NodeID), nil, nil
 	}
 	pl, err := n.placement(p)

@@ -40,7 +40,6 @@ type workload struct {
 	stopClients atomic.Bool
 	running     sync.WaitGroup
 	lastStep    atomic.Uint64 // step at which the task finishes; 0 until it is chosen
-	repairs     atomic.Int64  // incremented before a repair, which ends the retries of earlier writes
 
 	// clock orders calls and returns. The simulated clock cannot, because computation takes no
 	// time.
@@ -210,8 +209,7 @@ func (w *workload) write(ctx context.Context, pick func() int, p entity.Partitio
 	at := len(w.history[p])
 	w.history[p] = append(w.history[p], porcupine.Operation{Input: value, Call: call, Return: math.MaxInt64})
 	w.mu.Unlock()
-	repairs := w.repairs.Load()
-	for repeat := rand.N(4) == 0; ctx.Err() == nil && repairs == w.repairs.Load(); {
+	for repeat := rand.N(4) == 0; ctx.Err() == nil; {
 		var out command.Outcome
 		ok := w.route(pick(), p).call(func(n *process) (err error) {
 			out, err = n.ProposeIn(n.ctx, p, w.apps[p], cmd)

@@ -51,12 +51,22 @@ func Replay(from *storage.Store, cfg Config, last uint64) error {
 // SkipTo raises the applied index of partition p and empties its change journals, so that readers
 // of a journal start again from the current state. Like [ReplaceTopology], it bypasses the Raft log.
 func SkipTo(state *storage.State, p entity.Partition, index uint64) error {
-	view := state.View(p)
-	journals, err := storage.Journals(view)
-	if err = errors.Join(err, view.Close()); err != nil {
-		return fmt.Errorf("list journals of partition %d: %w", p, err)
+	r, err := OpenReplayer(state, p)
+	if err != nil {
+		return err
 	}
-	b := state.NewBatch(p)
+	defer r.Close()
+	if r.Applied() >= index {
+		return nil
+	}
+	view, b := state.View(p), r.m.tx.Unmetered
+	journals, err := storage.Journals(view)
+	if err == nil {
+		err = r.m.window.Shift(view, b, r.Applied(), index)
+	}
+	if err = errors.Join(err, view.Close()); err != nil {
+		return fmt.Errorf("partition %d: skip to log index %d: %w", p, index, err)
+	}
 	for _, j := range journals {
 		b.DeleteRange(keys.ChangeRange(p, j.App, j.Collection))
 		tables.JournalSizes.In(j.App).Delete(b, j.Collection)
@@ -64,7 +74,7 @@ func SkipTo(state *storage.State, p entity.Partition, index uint64) error {
 		tables.Journals.Of(j.App).Put(b, j.Collection, j.Journal)
 	}
 	b.SetApplied(index)
-	return errors.Join(b.Commit(), b.Close())
+	return b.Commit()
 }
 
 // Replayer applies log entries to the state of a partition while Raft is stopped.

@@ -257,6 +257,8 @@ func samples() []Command {
 			Emails: []account.Effect{{Revoke: account.PIN, Send: account.SecurityNotice, To: "a@b"}}, Ops: []Op{RevokeToken{Hash: [32]byte{3}}},
 		}},
 		Command{App: entity.Management, Op: SetMemberDown{ID: "n1~0a1b2c3d", Since: 7}},
+		Command{App: entity.Management, Op: PutMember{Member: entity.Member{State: entity.Active, DownSince: 7}}},
+		Command{App: entity.Management, Op: SetPlacements{Placements: []entity.Placement{{Repair: entity.Repair{From: 1, Number: 5, Index: 1 << 32}}}}},
 		Command{Protocol: 12, Budget: DefaultBudget, Op: ReplaceTaskBody{ID: idOf(5), Revision: 3, Body: []byte("body")}},
 		Command{Protocol: 12, Budget: DefaultBudget, Op: Checksum{ID: idOf(1)}},
 		Command{App: entity.Management, Protocol: 12, Budget: DefaultBudget, Op: PutVerification{

@@ -424,7 +424,7 @@ func (a NotHereError) Unwrap() error { return a.error }
 
 // NotHere returns an error reporting that this node has no replica of partition p.
 func NotHere(p entity.Partition) error {
-	return NotHereError{fault.New(fault.NoReplica, "partition %d has no replica on this node", p), p}
+	return NotHereError{fault.New(fault.NoReplica, "partition %d has no working replica on this node", p), p}
 }
 
 // LeaderUnreachable returns a NotHere error for a replica of partition p that cannot reach a

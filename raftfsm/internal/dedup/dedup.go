@@ -86,6 +86,25 @@ func (w *Window) Load(view *storage.View, entries uint64) error {
 	return it.Close()
 }
 
+// Shift moves the stored requests as if the log index from had been the much higher index to, so
+// that skipping the indexes in between does not evict them. It commits b whenever b is large, and
+// can be repeated after a crash. The window must be loaded again afterward.
+func (w *Window) Shift(view *storage.View, b *storage.Batch, from, to uint64) error {
+	lower, upper := keys.DedupRange(w.partition, 0, from/w.epochLen+1)
+	return view.Each(lower, upper, func(key, value []byte) error {
+		if epoch, request, ok := keys.DecodeDedup(key); ok {
+			w.key = keys.AppendDedup(w.key[:0], w.partition, epoch+to/w.epochLen-from/w.epochLen, request)
+			b.Set(w.key, value)
+			b.Delete(key)
+		}
+		if b.Size() < maxArena {
+			return nil
+		}
+		defer b.Reset()
+		return b.Commit()
+	})
+}
+
 // Len returns the number of requests in the window.
 func (w *Window) Len() int { return w.count }
 
