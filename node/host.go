@@ -144,6 +144,10 @@ func (n *Node) syncReplicas(ctx context.Context) error {
 		if pl.Partition == entity.System {
 			continue // The system replica is opened at startup and kept until the node is removed.
 		}
+		if idle, err := n.finishRebuild(pl.Partition); !idle || err != nil {
+			errs = append(errs, err)
+			continue
+		}
 		want, wanted := pl.Replica(n.ID())
 		has, err := n.store.Replica(pl.Partition)
 		if err != nil {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -61,9 +63,29 @@ func (n *Node) stopCorrupt(ctx context.Context) error {
 	for _, r := range affected {
 		if p := r.Partition(); !isNeeded(r) && (p != entity.System || !slices.ContainsFunc(n.running(), isNeeded)) {
 			err = errors.Join(err, n.stopBadReplica(r, Failure{Cause: replica.CauseCorrupt, Error: corrupt[p]}))
+		} else if r.IsLeader() {
+			n.handOverCorrupt(ctx, &s, r)
 		}
 	}
 	return err
+}
+
+// handOverCorrupt transfers leadership to an intact voter if a live replica lags, because a corrupt
+// leader cannot send a snapshot.
+func (n *Node) handOverCorrupt(ctx context.Context, s *ClusterStatus, leader *replica.Replica) {
+	_, healthy := s.healthyReplicas(leader.Partition())
+	var intact raft.ServerID
+	lagging := false
+	for _, server := range leader.Servers() {
+		if other, _ := entity.ParseServerID(string(server.ID)); !healthy[string(server.ID)].Ready {
+			lagging = lagging || other.Node != n.ID() && n.alive(other.Node)
+		} else if server.Suffrage == raft.Voter {
+			intact = server.ID
+		}
+	}
+	if lagging && intact != "" {
+		leader.TransferLeadershipTo(ctx, intact)
+	}
 }
 
 // hasMajorityWithout reports whether a majority of the voters of partition p are healthy and not

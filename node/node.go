@@ -55,6 +55,7 @@ type Node struct {
 	// leaderHints stores the last known leader of each partition that has no local replica. It maps
 	// an entity.Partition to an entity.NodeID.
 	leaderHints sync.Map
+	rebuilds    sync.Map // maps an entity.Partition to its running or failed *rebuild
 
 	protocol atomic.Uint32 // last known protocol version of the cluster; 0 if not yet known
 	counters counters

@@ -49,7 +49,7 @@ type RepairPlan struct {
 // replica, and waits until the partition has a leader. See docs/decisions/0134.
 //
 // It returns a Conflict error if the plan has obstacles, an EntityNotFound error if the partition
-// does not exist, and a Timeout error if ctx expires while the repair continues. After any other
+// does not exist, and a Timeout error if ctx expires while the repair continues. After an
 // error, replicas may remain stopped until Repair is called again.
 func (n *Node) Repair(ctx context.Context, p entity.Partition, opts RepairOptions) (RepairPlan, error) {
 	if p == entity.System {
@@ -73,6 +73,9 @@ func (n *Node) Repair(ctx context.Context, p entity.Partition, opts RepairOption
 	if len(plan.Obstacles) == 0 {
 		if plan, err = n.planRepair(ctx, &pl, opts.Empty, true); err != nil {
 			return plan, err
+		}
+		if len(plan.Obstacles) > 0 {
+			plan.Obstacles = append(plan.Obstacles, "the replicas without a leader stay stopped until they are repaired or replaced")
 		}
 	}
 	if len(plan.Obstacles) > 0 {
@@ -105,6 +108,9 @@ func repairedPlacement(old *entity.Placement, plan *RepairPlan, empty bool) enti
 	}
 	for _, s := range plan.Replicas {
 		repair.Index = max(repair.Index, s.LastIndex)
+		if s.IsUsable() {
+			repair.Keep = max(repair.Keep, s.Applied)
+		}
 	}
 	repair.Index += repairIndexGap
 	return entity.Placement{
@@ -122,7 +128,10 @@ func (n *Node) awaitRepair(ctx context.Context, pl *entity.Placement) (string, e
 		if err != nil {
 			continue
 		}
-		if s.Number == pl.Repair.From && s.hasBadData() || s.Number == pl.Repair.Number && s.Failure != nil {
+		if s.FailedRepair == pl.Repair.Number {
+			return "", fault.New(fault.Conflict, "node %s failed to repair partition %d: %s", target, p, s.RepairError)
+		}
+		if s.Number == pl.Repair.Number && s.Failure != nil {
 			return "", fault.New(fault.Conflict, `the replica of partition %d on node %s has failed again; see "trellis cluster status"`, p, target)
 		}
 		if now, err := n.placement(p); err == nil && now.Version > pl.Version && s.Number >= pl.Repair.Number {
@@ -222,7 +231,7 @@ func (s *survey) plan(empty bool, minLeaderless time.Duration) RepairPlan {
 	} else if leaderless < minLeaderless {
 		obstacle("the partition must be without a leader for %v; try again in %v", minLeaderless, (minLeaderless - leaderless + time.Second).Truncate(time.Second))
 	}
-	if r, ok := s.responses[s.placement.Replicas[0].Node]; ok && s.placement.IsRepairing() && r.Number == s.placement.Repair.From && !r.hasBadData() {
+	if r, ok := s.responses[s.placement.Replicas[0].Node]; ok && s.placement.IsRepairing() && r.Number < s.placement.Repair.Number && r.FailedRepair != s.placement.Repair.Number {
 		obstacle("node %s is already repairing the partition; see its log", r.Node)
 	}
 	group := s.group(source)
@@ -267,7 +276,7 @@ func (s *survey) rank() []Survivor {
 				return true
 			}
 		}
-		return false
+		return r.FailedRepair != 0
 	}
 	slices.SortFunc(list, func(a, b Survivor) int {
 		return cmp.Or(
@@ -302,7 +311,8 @@ func (s *survey) losses(source *Survivor, group []entity.NodeID) []string {
 	var failed uint64
 	for _, id := range group {
 		r := s.responses[id]
-		if r.LastIndex > source.LastIndex && r.LastTerm >= source.LastTerm || r.LastIndex == 0 && slices.Contains(source.Group, id) {
+		isAhead := cmp.Or(cmp.Compare(r.LastTerm, source.LastTerm), cmp.Compare(r.LastIndex, source.LastIndex)) > 0
+		if isAhead && r.Number >= s.placement.Repair.Number || r.LastIndex == 0 && slices.Contains(source.Group, id) {
 			lost = append(lost, string(id))
 		}
 		if at := r.failedIndex(); at > source.Applied && at <= source.LastIndex && (failed == 0 || at < failed) {
@@ -310,7 +320,7 @@ func (s *survey) losses(source *Survivor, group []entity.NodeID) []string {
 		}
 	}
 	if len(lost) > 0 {
-		list = append(list, fmt.Sprintf("Acknowledged writes after log index %d, if any, that were stored only on %s.", source.LastIndex, strings.Join(lost, ", ")))
+		list = append(list, fmt.Sprintf("Acknowledged writes after log index %d, if any, that were stored only on %s.", source.Applied, strings.Join(lost, ", ")))
 	}
 	if failed != 0 {
 		verdict := "Every replica failed at that entry, so their clients got errors, unless the entry succeeded before a restart."
@@ -318,6 +328,8 @@ func (s *survey) losses(source *Survivor, group []entity.NodeID) []string {
 			verdict = "Not every replica reports that failure, so they may have been acknowledged."
 		}
 		list = append(list, fmt.Sprintf("Log entries %d to %d, if entry %[1]d fails again. %[3]s", failed, source.LastIndex, verdict))
+	} else if source.Applied < source.LastIndex {
+		list = append(list, fmt.Sprintf("If a log entry from %d to %d cannot be applied, that entry and all later ones. No replica reports such a failure.", source.Applied+1, source.LastIndex))
 	}
 	return list
 }

@@ -21,6 +21,7 @@ func TestRepairChoosesTheBestSurvivor(t *testing.T) {
 		"empty":         {Survivor{Number: 6}, "stored only on a"},
 		"mismatch":      {Survivor{Number: 6, LastTerm: 3, LastIndex: 20, Failure: &Failure{Cause: replica.CauseMismatch}}, "stored only on a"},
 		"corrupt file":  {Survivor{Number: 6, LastTerm: 3, LastIndex: 20, Corrupt: true}, "stored only on a"},
+		"failed repair": {Survivor{Number: 6, LastTerm: 4, LastIndex: 8, FailedRepair: 7}, "stored only on a"},
 		"local failure": {Survivor{Number: 6, LastTerm: 3, LastIndex: 20, Failure: failed}, "stored only on a"},
 		"later failure": {Survivor{Number: 6, LastTerm: 3, LastIndex: 9, Failure: &Failure{Cause: replica.CauseApply, Index: 9}}, "may have been acknowledged"},
 	} {
@@ -30,7 +31,7 @@ func TestRepairChoosesTheBestSurvivor(t *testing.T) {
 			responses: map[entity.NodeID]Survivor{"a": tc.other, "b": best},
 		}
 		plan := s.plan(false, 0)
-		if losses := strings.Join(plan.Losses, " "); plan.Node != "b" || !strings.Contains(losses, tc.loss) || tc.loss == "" && losses != "" {
+		if losses := strings.Join(plan.Losses, " "); plan.Node != "b" || !strings.Contains(losses, tc.loss) || tc.loss == "" && !strings.HasPrefix(losses, "If a log entry from 9 to 9") {
 			t.Errorf("%s: chose node %s with losses %q, want b with %q", name, plan.Node, losses, tc.loss)
 		}
 	}

@@ -62,7 +62,7 @@ func (n *Node) ensureSaved(p entity.Partition, number uint32) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	differs := f != nil && f.Cause == replica.CauseMismatch || all[p].NoMajority || slices.Contains(all[p].Rejected, n.serverID(number))
+	differs := f != nil && f.Cause == replica.CauseMismatch || all[p].NoMajority || slices.Contains(all[p].Disputed, n.serverID(number))
 	// A recovered cluster has a new ID, and can reuse replica numbers.
 	name := fmt.Sprintf("partition-%d-replica-%d-%x.tar", p, number, n.cluster.ID[12:])
 	if !differs || n.store.Corrupt()[p] != "" || n.store.CheckSaved(name) == nil {

@@ -2,7 +2,7 @@ package node
 
 import (
 	"context"
-	"fmt"
+	"sync/atomic"
 
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
@@ -26,6 +26,8 @@ type Survivor struct {
 	LeaderlessMs int64           `json:"leaderlessMs" doc:"time for which the replica has known no leader; 0 if it knows one"`
 	Failure      *Failure        `json:"failure,omitempty"`
 	Corrupt      bool            `json:"corrupt,omitempty" doc:"whether a file of the replica has a bad checksum"`
+	FailedRepair uint32          `json:"failedRepair,omitempty" doc:"number of the replica that could not be rebuilt from this one"`
+	RepairError  string          `json:"repairError,omitempty" doc:"reason why that repair failed"`
 	Discarded    string          `json:"discarded,omitempty" doc:"file with the log entries that the repair which created this replica discarded"`
 }
 
@@ -34,7 +36,8 @@ func (s Survivor) IsUsable() bool { return s.LastIndex > 0 && !s.hasBadData() }
 
 func (s Survivor) hasBadData() bool { return s.Corrupt || s.Failure.HasBadData() }
 
-// serveSurvey describes the local replica of a partition, after stopping it if q requests that.
+// serveSurvey describes the local replica of a partition, after stopping it if q requests that and
+// it knows no leader.
 func (n *Node) serveSurvey(ctx context.Context, q rpc.Survey) (s Survivor, err error) {
 	p := q.Partition
 	s.Node = n.ID()
@@ -52,13 +55,17 @@ func (n *Node) serveSurvey(ctx context.Context, q rpc.Survey) (s Survivor, err e
 	if err := n.stopRejected(); err != nil {
 		return s, err
 	}
-	if s.Number < q.StopBelow {
+	d, leaderless := r.Leaderless()
+	if leaderless {
+		s.LeaderlessMs = max(1, d.Milliseconds())
+	}
+	if leaderless && s.Number < q.StopBelow {
 		if err := stopForRepair(ctx, r); err != nil {
 			return s, err
 		}
 	}
-	if d, leaderless := r.Leaderless(); leaderless {
-		s.LeaderlessMs = max(1, d.Milliseconds())
+	if last := n.lastRebuild(p); last != nil && last.done.Load() && last.err != nil && last.repair.From == s.Number {
+		s.FailedRepair, s.RepairError = last.repair.Number, last.err.Error()
 	}
 	end, err := raftlog.End(n.store, p)
 	if err != nil {
@@ -92,12 +99,15 @@ func stopForRepair(ctx context.Context, r *replica.Replica) error {
 	}
 }
 
-// rebuildReplica carries out the repair that pl assigns to this node. The store's replica of the
+// rebuildReplica starts the repair that pl assigns to this node. The store's replica of the
 // partition has the number has, which is 0 if there is none.
 func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uint32) error {
 	p := pl.Partition
 	if !n.opened.Load() {
 		return nil // A slow or failing repair must not keep the other partitions from starting.
+	}
+	if last := n.lastRebuild(p); last != nil && last.repair == pl.Repair {
+		return nil
 	}
 	// After a crash, the local table can show a repair that was completed long ago.
 	if now, err := n.currentPlacement(ctx, p); err != nil || now.Version != pl.Version {
@@ -118,27 +128,64 @@ func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uin
 	if err := stopForRepair(ctx, old); err != nil {
 		return err
 	}
-	checkData := func() error {
-		if old.Failure().HasBadData() || n.store.Corrupt()[p] != "" {
-			return fault.New(fault.Corrupt, "the replica has bad data; run the repair again to choose another one")
+	attempt := &rebuild{repair: pl.Repair}
+	n.rebuilds.Store(p, attempt)
+	n.work.Go(func() {
+		defer attempt.done.Store(true)
+		if attempt.err = n.runRebuild(ctx, old, attempt.repair); attempt.err != nil {
+			n.log.Error("failed to repair partition", "partition", p, "error", attempt.err)
+			return
 		}
-		return nil
+		n.log.Info("partition repaired", "partition", p, "replica", attempt.repair.Number, "index", attempt.repair.Index)
+	})
+	return nil
+}
+
+// rebuild is this process's attempt to carry out a repair. A failed attempt is not repeated, so
+// that another repair can safely choose another node.
+type rebuild struct {
+	repair entity.Repair
+	err    error // set before done
+	done   atomic.Bool
+}
+
+// lastRebuild returns the latest attempt to repair partition p, or nil.
+func (n *Node) lastRebuild(p entity.Partition) *rebuild {
+	stored, _ := n.rebuilds.Load(p)
+	attempt, _ := stored.(*rebuild)
+	return attempt
+}
+
+// finishRebuild reports whether no rebuild of partition p is running. After a successful one, it
+// closes the old replica, so that the new one can be opened.
+func (n *Node) finishRebuild(p entity.Partition) (bool, error) {
+	switch attempt := n.lastRebuild(p); {
+	case attempt == nil:
+		return true, nil
+	case !attempt.done.Load():
+		return false, nil
+	case attempt.err != nil:
+		return true, nil
+	}
+	n.rebuilds.Delete(p)
+	old := n.local(p)
+	n.setHosted(p, nil)
+	return true, old.Close()
+}
+
+func (n *Node) runRebuild(ctx context.Context, old *replica.Replica, repair entity.Repair) error {
+	hasBadData := func() bool { return old.Failure().HasBadData() || n.store.Corrupt()[old.Partition()] != "" }
+	if hasBadData() {
+		return fault.New(fault.Corrupt, "the replica has bad data")
 	}
 	s := recovery.Survivor{
-		Store: n.store, Partition: p, Log: n.log, BeforeCommand: n.cfg.BeforeCommand,
-		MayDiscard: func(*raftfsm.ApplyError, uint64) error { return checkData() },
+		Store: n.store, Partition: old.Partition(), Log: n.log, BeforeCommand: n.cfg.BeforeCommand,
+		MayDiscard: func(failed *raftfsm.ApplyError, _ uint64) error {
+			if failed.Index <= repair.Keep || hasBadData() {
+				return failed // The cause is local.
+			}
+			return nil
+		},
 	}
-	if err = checkData(); err == nil {
-		err = s.Rebuild(pl.Repair)
-	}
-	if err != nil {
-		return fmt.Errorf("repair partition %d: %w", p, err)
-	}
-	n.log.Info("partition repaired", "partition", p, "replica", pl.Repair.Number, "index", pl.Repair.Index)
-	n.setHosted(p, nil)
-	if err := old.Close(); err != nil {
-		return err
-	}
-	_, err = n.ensureOpen(p, pl.Repair.Number)
-	return err
+	return s.Rebuild(ctx, repair)
 }

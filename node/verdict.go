@@ -62,8 +62,21 @@ func (c *comparison) judge(previous entity.Verification, keep entity.NodeID) ent
 	if allVoted && !v.NoMajority {
 		v.Agreed = v.Index
 	}
+	v.Disputed = slices.Clone(previous.Disputed)
+	for i, r := range c.replicas {
+		if d := &c.digests[i]; d.Sum != "" {
+			v.Disputed = slices.DeleteFunc(v.Disputed, func(id string) bool { return id == r.ServerID() })
+			if v.NoMajority || d.Rejected {
+				v.Disputed = append(v.Disputed, r.ServerID())
+			}
+		}
+	}
+	v.Disputed = v.Disputed[max(0, len(v.Disputed)-maxDisputed):]
 	return v
 }
+
+// maxDisputed is the maximum length of [entity.Verification.Disputed]. The oldest IDs are dropped.
+const maxDisputed = 64
 
 // majority returns the hash that most of the voters share, or "" if there is none.
 //

@@ -178,6 +178,9 @@ func (n *Node) recordVerification(ctx context.Context, c *comparison, keep entit
 			return err
 		}
 		v := c.judge(previous, keep)
+		if slices.ContainsFunc(c.digests, func(d ReplicaDigest) bool { return d.Node == keep && d.Rejected }) {
+			return fault.New(fault.Conflict, "the replica on node %s has already been rejected", keep)
+		}
 		if keep == "" && previous.Version != c.before.Version && previous.Index >= v.Index {
 			return nil
 		}

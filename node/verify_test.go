@@ -315,3 +315,44 @@ func TestBadSystemReplicaQuarantinesNode(t *testing.T) {
 		})
 	}
 }
+
+func TestDisputedReplicaIsSavedIfReplacedWhileDown(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 4, func(_ int, cfg *node.Config) { cfg.Partitions, cfg.ReplaceAfter = 1, time.Second })
+		c.start(3, 0, 1, 2)
+		c.plantValue(1, 1, 1)
+		c.plantValue(2, 1, 2)
+		_, _, err := c.nodes[0].Verify(t.Context(), 1)
+		c.mustSucceed(err)
+		c.stop(0)
+		c.start(1, 3)
+		waittest.Until(t, "the replica is replaced", func() bool { return c.failureTolerance(1, 1) > 0 })
+		for i := 1; i < 4; i++ {
+			c.plantValue(i, 1, 1)
+		}
+		c.verifyReplicas(1, 1)
+		c.start(3, 0)
+		waittest.Until(t, "the replica is saved", func() bool { return len(c.nodes[0].Report().SavedStates) == 1 })
+	})
+}
+
+func TestCorruptLeaderLetsAnotherReplicaSendASnapshot(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, app := startWithApp(t, 3, func(_ int, cfg *node.Config) {
+			cfg.MarkerInterval, cfg.MarkerMaxAge, cfg.TrailingEntries = time.Second, time.Second, 2
+		})
+		waittest.Pass(11 * time.Second) // Let the preferred leader take over.
+		bad := c.leaderOf(1)
+		file, lagging := c.plantFile(bad, 1, ".blob"), (bad+1)%3
+		c.stop(lagging)
+		for i := range 10 {
+			c.write(bad, app, fmt.Sprint("missed", i))
+		}
+		waittest.Pass(3 * time.Second)
+		storagetest.Flip(t, c.machines[bad].disk, file.Path, 100, 0)
+		c.start(3, lagging)
+		c.awaitRebuilt(bad)
+	})
+}

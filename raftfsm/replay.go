@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -21,7 +22,7 @@ const replayEntries = 64
 // index last. Raft must be stopped. The state DB must belong to the store that holds the log, or be
 // a copy of that store's state DB. The caller must ensure that the entries were committed or may be
 // treated as committed. If an entry fails, the error wraps an [ApplyError]. cfg.Halt is ignored.
-func Replay(from *storage.Store, cfg Config, last uint64) error {
+func Replay(ctx context.Context, from *storage.Store, cfg Config, last uint64) error {
 	p := cfg.Partition
 	r, err := openReplayer(cfg)
 	if err != nil {
@@ -33,6 +34,9 @@ func Replay(from *storage.Store, cfg Config, last uint64) error {
 		return err
 	}
 	for r.Applied() < last {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		var entries []*raft.Log
 		for index := r.Applied() + 1; index <= last && len(entries) < replayEntries; index++ {
 			e := new(raft.Log)

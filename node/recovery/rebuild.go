@@ -1,11 +1,13 @@
 package recovery
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -37,13 +39,13 @@ func DiscardedFile(p entity.Partition, number uint32) string {
 // Rebuild replays the survivor's log, continues it at repair.Index, and renumbers the replica. If
 // the store has no replica of the partition, Rebuild creates an empty one. After a crash, the
 // caller must call Rebuild again unless the store has the replica repair.Number.
-func (s *Survivor) Rebuild(repair entity.Repair) error {
+func (s *Survivor) Rebuild(ctx context.Context, repair entity.Repair) error {
 	state, p := s.Store.State(), s.Partition
 	server := entity.Replica{Node: s.Store.Identity().NodeID, Number: repair.Number}.ServerID()
 	if err := s.Store.Adopt(p, repair.From); err != nil {
 		return err
 	}
-	if _, err := s.replay(DiscardedFile(p, repair.Number)); err != nil {
+	if _, err := s.replay(ctx, DiscardedFile(p, repair.Number)); err != nil {
 		return err
 	}
 	// A store whose state is ahead of its log opens only if it has a marker.
@@ -61,7 +63,7 @@ func (s *Survivor) Rebuild(repair entity.Repair) error {
 
 // replay applies the whole log. If an entry fails twice, replay moves that entry and all later ones
 // to the named file, and reports that it did so.
-func (s *Survivor) replay(file string) (discarded bool, err error) {
+func (s *Survivor) replay(ctx context.Context, file string) (discarded bool, err error) {
 	end, err := raftlog.End(s.Store, s.Partition)
 	if err != nil {
 		return false, err
@@ -71,8 +73,8 @@ func (s *Survivor) replay(file string) (discarded bool, err error) {
 	failures := map[uint64]int{}
 	for {
 		var failed *raftfsm.ApplyError
-		if err = raftfsm.Replay(s.Store, cfg, keep); !errors.As(err, &failed) {
-			break
+		if err = raftfsm.Replay(ctx, s.Store, cfg, keep); !errors.As(err, &failed) || errors.As(err, new(syscall.Errno)) {
+			break // An I/O error is not caused by the entry.
 		}
 		if failures[failed.Index]++; failures[failed.Index] < 2 {
 			continue

@@ -144,7 +144,7 @@ func (r *Recovery) readTables(ctx context.Context) (err error) {
 	if err := copyPartition(ctx, r.store, preview, entity.System); err != nil {
 		return err
 	}
-	if err := raftfsm.Replay(r.store, raftfsm.Config{Partition: entity.System, State: preview.State()}, r.Replicas[0].Last); err != nil {
+	if err := raftfsm.Replay(ctx, r.store, raftfsm.Config{Partition: entity.System, State: preview.State()}, r.Replicas[0].Last); err != nil {
 		return err
 	}
 	view := preview.State().View(entity.System)
@@ -238,7 +238,7 @@ func (r *Recovery) Run(ctx context.Context, recreate bool) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := r.recoverReplica(&r.Replicas[i], home); err != nil {
+		if err := r.recoverReplica(ctx, &r.Replicas[i], home); err != nil {
 			return err
 		}
 	}
@@ -253,10 +253,10 @@ func (r *Recovery) Run(ctx context.Context, recreate bool) error {
 
 // recoverReplica replays the log of a replica and makes the replica the only member of its Raft
 // group.
-func (r *Recovery) recoverReplica(h *LocalReplica, home *raftfsm.Topology) error {
+func (r *Recovery) recoverReplica(ctx context.Context, h *LocalReplica, home *raftfsm.Topology) error {
 	s := Survivor{Store: r.store, Partition: h.Partition, Log: slog.New(slog.DiscardHandler), MayDiscard: r.mayDiscard}
 	file := fmt.Sprintf("discarded-%d-%s.jsonl", h.Partition, home.Cluster)
-	if discarded, err := s.replay(file); err != nil {
+	if discarded, err := s.replay(ctx, file); err != nil {
 		return err
 	} else if discarded {
 		r.Discarded = append(r.Discarded, file)

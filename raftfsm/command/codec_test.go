@@ -258,11 +258,11 @@ func samples() []Command {
 		}},
 		Command{App: entity.Management, Op: SetMemberDown{ID: "n1~0a1b2c3d", Since: 7}},
 		Command{App: entity.Management, Op: PutMember{Member: entity.Member{State: entity.Active, DownSince: 7}}},
-		Command{App: entity.Management, Op: SetPlacements{Placements: []entity.Placement{{Repair: entity.Repair{From: 1, Number: 5, Index: 1 << 32}}}}},
+		Command{App: entity.Management, Op: SetPlacements{Placements: []entity.Placement{{Repair: entity.Repair{From: 1, Number: 5, Keep: 9, Index: 1 << 32}}}}},
 		Command{Protocol: 12, Budget: DefaultBudget, Op: ReplaceTaskBody{ID: idOf(5), Revision: 3, Body: []byte("body")}},
 		Command{Protocol: 12, Budget: DefaultBudget, Op: Checksum{ID: idOf(1)}},
 		Command{App: entity.Management, Protocol: 12, Budget: DefaultBudget, Op: PutVerification{
-			Record: entity.Verification{Partition: 300, Version: 1, Agreed: 2, Time: 3, Index: 4, Complete: true, NoMajority: true, Rejected: []string{"a"}, Mismatches: 5},
+			Record: entity.Verification{Partition: 300, Version: 1, Agreed: 2, Time: 3, Index: 4, Complete: true, NoMajority: true, Rejected: []string{"a"}, Disputed: []string{"b"}, Mismatches: 5},
 		}},
 	)
 }

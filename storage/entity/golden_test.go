@@ -39,7 +39,7 @@ func goldenRecords() map[string][]byte {
 		"cluster 1":    record.Append(nil, &entity.Cluster{ID: id(1), Key: [32]byte{1, 31: 2}, Partitions: 300, Created: 1700000000000}),
 		"cluster 0":    record.Append(nil, &entity.Cluster{}),
 
-		"verification 1": record.Append(nil, &entity.Verification{Partition: 300, Version: 1, Agreed: 2, Time: 3, Index: 4, Complete: true, NoMajority: true, Rejected: []string{"a"}, Mismatches: 5}),
+		"verification 1": record.Append(nil, &entity.Verification{Partition: 300, Version: 1, Agreed: 2, Time: 3, Index: 4, Complete: true, NoMajority: true, Rejected: []string{"a"}, Disputed: []string{"b"}, Mismatches: 5}),
 
 		"member 1": record.Append(nil, &entity.Member{ID: "n1~0a1b2c3d", State: entity.Draining, ClusterAddr: "h:1", GossipAddr: "h:2", HTTPAddr: "h:3", Zone: "z", Version: "v", Protocol: 300, Joined: 1700000000000}),
 		"member 0": record.Append(nil, &entity.Member{State: entity.Active}),

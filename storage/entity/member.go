@@ -121,6 +121,7 @@ type Placement struct {
 type Repair struct {
 	From   uint32 // number of the surviving replica; an unused number creates an empty partition
 	Number uint32 // number of the new replica; all lower numbers belong to the old group
+	Keep   uint64 // highest log index that any survivor has applied; no entry up to it is discarded
 	Index  uint64 // log index after which the new group continues
 }
 
@@ -168,7 +169,7 @@ func (p *Placement) Fields(c *record.Codec) {
 	}
 	if c.Byte(&version); version == 2 {
 		c.Uvarint32(&p.Repair.From, &p.Repair.Number)
-		c.Uvarint(&p.Repair.Index)
+		c.Uvarint(&p.Repair.Keep, &p.Repair.Index)
 	}
 	c.Check(version == 1 || version == 2 && p.Repair.Number != 0)
 	c.Bool(&p.Formed)

@@ -8,6 +8,9 @@ type Verification struct {
 	Version   uint64    `json:"-"` // incremented on every change
 	// Agreed is the latest log index at which all remaining voters had the same state.
 	Agreed uint64 `json:"-"`
+	// Disputed lists the replicas that have differed from another one and have not been confirmed
+	// since. It includes replicas that were replaced while down, which must still save their state.
+	Disputed []string `json:"-"`
 
 	Time       int64    `json:"time" doc:"end of the last comparison, in milliseconds since the Unix epoch"`
 	Index      uint64   `json:"index" doc:"log index of the last comparison"`
@@ -24,5 +27,5 @@ func (v *Verification) Fields(c *record.Codec) {
 	c.Uvarint(&v.Version, &v.Agreed, &v.Index, &v.Mismatches)
 	c.Varint(&v.Time)
 	c.Flags(&v.Complete, &v.NoMajority)
-	c.TextList(&v.Rejected)
+	c.TextList(&v.Rejected, &v.Disputed)
 }
