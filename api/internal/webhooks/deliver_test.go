@@ -1,11 +1,13 @@
 package webhooks
 
 import (
+	"encoding/json"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -23,4 +25,35 @@ func TestWaitersOfDeletedWebhooksAreBounded(t *testing.T) {
 			t.Errorf("canceled %d waiters and woke %d, want %d", canceled, woken.Load(), MaxHooks)
 		}
 	})
+}
+
+func taskOf(h *hook) *entity.Task {
+	body, _ := json.Marshal(h)
+	return &entity.Task{Body: body}
+}
+
+func TestStoppedWebhookWithHeadersStaysDueBeforeProtocol12(t *testing.T) {
+	for protocol, due := range map[uint32]bool{11: true, 12: false} {
+		s := New(Parts{Protocol: func() uint32 { return protocol }})
+		step, err := s.deliver(t.Context(), taskOf(&hook{Paused: true, Headers: []byte("sealed")}), nil)
+		if err != nil || step.Idle != due || (step.NotBefore.UnixMilli() != never) != due {
+			t.Errorf("protocol %d: got step %+v and error %v", protocol, step, err)
+		}
+	}
+}
+
+func TestUnreadableOldSecretIsSkippedAndDropped(t *testing.T) {
+	dir, err := directory.New(directory.Config{CacheEntries: 1}, [32]byte{}, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, h := New(Parts{Directory: dir}), hook{Secret: 2, SealedOldSecret: []byte("unreadable"), OldSecretExpiry: never}
+	if secrets, err := s.secrets(entity.ID{}, &h); err != nil || len(secrets) != 1 {
+		t.Errorf("got %d secrets and error %v, want one secret", len(secrets), err)
+	}
+	h.OldSecretExpiry = 1
+	body, changed, err := s.reseal(taskOf(&h))
+	if h, _ = decodeHook(&entity.Task{Body: body}); err != nil || !changed || h.SealedOldSecret != nil {
+		t.Errorf("reseal returned %s, %v, %v", body, changed, err)
+	}
 }

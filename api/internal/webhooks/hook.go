@@ -57,9 +57,10 @@ func decodeHook(t *entity.Task) (h hook, err error) {
 func (h *hook) stopped() bool { return h.Paused || h.Abandoned }
 
 // dueTime returns the time of the next step, given the time at which a running webhook would take
-// it.
-func (h *hook) dueTime(running int64) int64 {
-	if h.stopped() {
+// it. Before protocol 12, a stopped webhook with headers stays due, because release 0.2 re-encrypts
+// them only in a step.
+func (s *Service) dueTime(h *hook, running int64) int64 {
+	if h.stopped() && (h.Headers == nil || s.Protocol() >= 12) {
 		return never
 	}
 	return running

@@ -51,14 +51,17 @@ func (s *Service) secret(id entity.ID, version uint64, sealed []byte) (string, e
 	return secretPrefix + base64.StdEncoding.EncodeToString(key), nil
 }
 
-// secrets returns the secrets with which a message must be signed, newest first.
+// secrets returns the secrets with which a message must be signed, newest first. It omits an old
+// secret that cannot be decrypted.
 func (s *Service) secrets(id entity.ID, h *hook) ([]string, error) {
 	current, err := s.secret(id, h.Secret, h.SealedSecret)
 	if err != nil || time.Now().UnixMilli() >= h.OldSecretExpiry {
 		return []string{current}, err
 	}
-	old, err := s.secret(id, h.Secret-1, h.SealedOldSecret)
-	return []string{current, old}, err
+	if old, err := s.secret(id, h.Secret-1, h.SealedOldSecret); err == nil {
+		return []string{current, old}, nil
+	}
+	return []string{current}, nil
 }
 
 // initialSecret returns the secret with which a webhook was created, or "" if the secret has been
@@ -79,6 +82,9 @@ func (s *Service) reseal(t *entity.Task) (body []byte, changed bool, err error) 
 	h, err := decodeHook(t)
 	if err != nil {
 		return nil, false, err
+	}
+	if h.SealedOldSecret != nil && time.Now().UnixMilli() >= h.OldSecretExpiry {
+		h.SealedOldSecret, h.OldSecretExpiry, changed = nil, 0, true
 	}
 	for field, kind := range map[*[]byte]byte{&h.Headers: sealedHeaders, &h.SealedSecret: sealedSecret, &h.SealedOldSecret: sealedSecret} {
 		sealed, stale, err := s.Directory.Reseal(t.ID, kind, *field)
