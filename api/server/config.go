@@ -23,6 +23,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/functions"
 	"github.com/trellisdb/trellis/api/internal/management"
 	"github.com/trellisdb/trellis/api/internal/notifications"
+	"github.com/trellisdb/trellis/api/internal/redact"
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/tracing"
 	"github.com/trellisdb/trellis/api/internal/transfer"
@@ -126,6 +127,8 @@ type Config struct {
 	// ParseSettings sets these fields.
 	memory   MemoryBudget
 	explicit map[string]bool // setting keys for which the operator supplied a non-empty value
+
+	recentLog *redact.Log // set by teeLog
 }
 
 // Objects is a bucket in an object store.
@@ -175,6 +178,12 @@ func (c *Config) sitesConfig() sites.Config {
 	}
 	sc.APINames = slices.Concat(sc.APINames, c.HTTPS.Domains)
 	return sc
+}
+
+// teeLog sets c.Log to a logger that writes to log and to the log of the support bundle.
+func (c *Config) teeLog(log *slog.Logger) {
+	c.recentLog = new(redact.Log)
+	c.Log = c.recentLog.Tee(log)
 }
 
 // setDefaults fills in the dependencies that the caller has left nil.

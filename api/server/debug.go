@@ -72,7 +72,7 @@ func (s *Server) localDebugFiles(requestlog.Filter) []nodeDebugFiles {
 		"metrics.txt":    redact.Emails(metrics),
 		"goroutines.txt": profile("goroutine", 1), // Unlike format 2, this omits the values of arguments.
 		"heap.pprof":     profile("heap", 0),
-		"log.txt":        s.recentLog.Bytes(),
+		"log.txt":        s.cfg.recentLog.Bytes(),
 		"settings.txt":   redact.Settings(setting.Of(&s.cfg)),
 	}
 	if tasks, err := s.Node.LeaderlessTasks(); err != nil || len(tasks.Partitions) > 0 {

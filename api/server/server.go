@@ -52,7 +52,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/password"
 	"github.com/trellisdb/trellis/api/internal/portal"
 	"github.com/trellisdb/trellis/api/internal/readbudget"
-	"github.com/trellisdb/trellis/api/internal/redact"
 	"github.com/trellisdb/trellis/api/internal/requestlog"
 	"github.com/trellisdb/trellis/api/internal/roles"
 	"github.com/trellisdb/trellis/api/internal/sites"
@@ -92,7 +91,6 @@ type Server struct {
 	stopUses        func() // stops the writer of last-use times
 	stopExpiry      func() // stops the deletion of unused anonymous users
 	log             *slog.Logger
-	recentLog       *redact.Log
 	registry        *prometheus.Registry
 	front           *api.Server
 	listener        net.Listener
@@ -134,12 +132,13 @@ const failedStartCloseTimeout = 15 * time.Second
 // until ctx is canceled. The caller must stop the server with [Server.Close]. Start returns
 // [node.ErrRemoved] if the node was removed from its cluster.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
-	recentLog := new(redact.Log)
-	cfg.Log = recentLog.Tee(cmp.Or(cfg.Log, slog.Default()))
+	if cfg.recentLog == nil { // The configuration is not from Resolve.
+		cfg.teeLog(cmp.Or(cfg.Log, slog.Default()))
+	}
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, recentLog: recentLog, log: cfg.Log.With("part", "serve"), registry: newRegistry(), failed: make(chan error, maxListeners)}
+	s := &Server{cfg: cfg, log: cfg.Log.With("part", "serve"), registry: newRegistry(), failed: make(chan error, maxListeners)}
 	if err := s.start(ctx); err != nil {
 		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), failedStartCloseTimeout)
 		defer cancel()

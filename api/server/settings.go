@@ -173,14 +173,16 @@ func (c *Config) checkStores() error {
 // reads the files that the settings name and creates the clients of external services. It logs the
 // derived defaults, and warns about settings that have no effect.
 func (c *Config) Resolve(log *slog.Logger) (Config, error) {
+	r := *c
+	r.teeLog(log)
+	log = r.Log
 	c.logExposure(log)
 	c.logIneffectiveSettings(log)
 	c.logMemory(log)
 	if c.Webhooks.AllowLocalhost {
 		log.Warn("webhooks of every organization can reach services on this machine; use --webhooks-allow-localhost only for development")
 	}
-	r := *c
-	r.Log, r.Traces.Log = log, log
+	r.Traces.Log = log
 	r.Node.Version, r.API.Version, r.Traces.Version = Version, Version, Version
 	r.Traces.Node = cmp.Or(c.Node.Name, c.Addr)
 	r.Node.ClusterAdvertise = c.clusterAdvertise()

@@ -17,7 +17,7 @@ const placeholder = "[redacted]"
 
 var (
 	emailAddress = regexp.MustCompile(`[\pL\pN._%+-]+@[\pL\pN.-]+\.\pL{2,}`)
-	messageField = regexp.MustCompile(`(?i)error|panic|reason|message`)
+	messageField = regexp.MustCompile(`(?i)error|panic|reason|message|corrupt`)
 )
 
 // Emails removes email addresses, which can be part of the names that operators and tenants choose.
