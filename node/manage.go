@@ -290,7 +290,8 @@ func reportedLeaders(reports []Report) map[entity.Partition]*replica.Status {
 }
 
 // countIncoming returns each node's number of planned application replicas that are not voters yet.
-// It omits partitions without a leader, which transfer nothing and must not block other repairs.
+// It omits failed replicas and partitions without a leader, which transfer nothing and must not
+// block repairs.
 func countIncoming(table []entity.Placement, reports []Report) map[entity.NodeID]int {
 	counts, leaders := map[entity.NodeID]int{}, reportedLeaders(reports)
 	for _, pl := range table {
@@ -299,12 +300,21 @@ func countIncoming(table []entity.Placement, reports []Report) map[entity.NodeID
 			continue
 		}
 		for _, r := range pl.Replicas {
-			if !slices.Contains(leader.Servers, placement.Server{ID: r.ServerID(), Voter: true}) {
+			if !slices.Contains(leader.Servers, placement.Server{ID: r.ServerID(), Voter: true}) && !reportedFailed(reports, pl.Partition, r) {
 				counts[r.Node]++
 			}
 		}
 	}
 	return counts
+}
+
+// reportedFailed reports whether any report lists replica r of partition p as failed.
+func reportedFailed(reports []Report, p entity.Partition, r entity.Replica) bool {
+	return slices.ContainsFunc(reports, func(report Report) bool {
+		return slices.ContainsFunc(report.Partitions, func(s replica.Status) bool {
+			return s.Failure != nil && s.Partition == p && s.Server == r.ServerID()
+		})
+	})
 }
 
 // recordConverged records the partitions whose Raft configuration, as reported by their leader,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/seal"
 )
 
 // KeyReport is the part of a [Report] that describes the encryption of stored secrets.
@@ -17,6 +18,8 @@ type KeyReport struct {
 	KeyID   string                                  `json:"keyId"`   // ID of the key that encrypts new values
 	Process string                                  `json:"process"` // random ID that changes at every start
 	Results map[entity.Partition]tasks.ResealResult `json:"results"` // results stored in the local replicas
+	// SecretID is the key ID of the cluster secret. It differs from KeyID if the node has a key file.
+	SecretID string `json:"secretId,omitempty"`
 }
 
 // ResealStatus reports whether stored values may still need a key other than the first.
@@ -36,7 +39,11 @@ type keyState struct {
 // ResealTask returns the task kind that re-encrypts stored secrets, and starts to report keyID as
 // this node's first key. It must be called at most once.
 func (n *Node) ResealTask(keyID string, r tasks.Resealer) tasks.Kind {
-	n.keys.report.Store(&KeyReport{KeyID: keyID, Process: rand.Text()})
+	report := KeyReport{KeyID: keyID, Process: rand.Text()}
+	if ring, err := seal.NewRing(n.cfg.Secret); err == nil {
+		report.SecretID = ring.KeyID()
+	}
+	n.keys.report.Store(&report)
 	return tasks.Reseal(r, func() string { return n.LastResealStatus().epoch })
 }
 
@@ -69,12 +76,13 @@ func (n *Node) refreshKeyReport() {
 }
 
 // keyEpoch returns a hash that stays the same only while every member encrypts with the same key.
-// If the members may use different keys, it returns the reason instead.
+// If the members may use different keys or cluster secrets, it returns the reason instead.
 //
 // The hash covers the members' processes instead of the key, because a node can use another key
 // between two observations. It covers removed members for the same reason.
 func keyEpoch(members []entity.Member, reports []Report) (epoch, reason string) {
-	hash, keyID := sha256.New(), ""
+	hash := sha256.New()
+	var previous *Report
 	for _, m := range members {
 		fmt.Fprintln(hash, m.ID)
 		if m.State == entity.Removed {
@@ -84,13 +92,16 @@ func keyEpoch(members []entity.Member, reports []Report) (epoch, reason string) 
 		if i < 0 || reports[i].Keys == nil {
 			return "", fmt.Sprintf("node %s has not reported its key", m.ID)
 		}
-		if keyID != "" && keyID != reports[i].Keys.KeyID {
+		if previous != nil && previous.Keys.KeyID != reports[i].Keys.KeyID {
 			return "", "the nodes encrypt with different keys"
 		}
-		keyID = reports[i].Keys.KeyID
+		if previous != nil && previous.Keys.SecretID != reports[i].Keys.SecretID {
+			return "", fmt.Sprintf("nodes %s and %s use different cluster secrets", previous.Node, m.ID)
+		}
+		previous = &reports[i]
 		fmt.Fprintln(hash, reports[i].Keys.Process)
 	}
-	if keyID == "" {
+	if previous == nil {
 		return "", "the cluster has no members yet"
 	}
 	return fmt.Sprintf("%x", hash.Sum(nil)[:12]), ""
