@@ -75,6 +75,7 @@ type Node struct {
 	peerSpace sync.Map                  // maps the ID of each live peer to its latest DiskSpace
 	// peerLeaderless maps the ID of each peer that responded to the last poll to its leaderlessTimes.
 	peerLeaderless sync.Map
+	peerResponded  sync.Map // maps the ID of each peer to the time of its last response to a poll
 
 	loads   atomic.Pointer[Loads]   // latest measurements of the local replicas
 	weights atomic.Pointer[weights] // latest weights of all application partitions
@@ -95,9 +96,9 @@ type Node struct {
 	listener     atomic.Pointer[func(entity.AppID, entity.CollectionID)] // change listener registered by Listen
 	callListener atomic.Pointer[func(entity.AppID)]                      // see ListenForCalls
 
-	// seenDown holds the time since which this node, as the leader of the system partition, has
-	// observed each member to be down. It is used only by manageLoop.
-	seenDown map[entity.NodeID]time.Time
+	// seenDown holds the outages that this node observes as the leader of the system partition. It is
+	// used only by manageLoop.
+	seenDown map[entity.NodeID]outage
 	// converged holds, for each partition, the latest placement version that the partition's Raft
 	// configuration is known to have matched. It is used only by manageLoop.
 	converged map[entity.Partition]uint64
@@ -131,7 +132,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), seenDown: map[entity.NodeID]time.Time{}, converged: map[entity.Partition]uint64{}}
+	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), seenDown: map[entity.NodeID]outage{}, converged: map[entity.Partition]uint64{}}
 	n.counters = newCounters(cfg.Metrics)
 	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, cfg.LargeSlots)
 	n.permits = replica.NewPermits(cfg.LargeSlots)
@@ -181,7 +182,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err != nil {
 		n.stopWork()
 		n.work.Wait()
-		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), store.Close())
+		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), n.closeStore())
 	}
 	n.awaitClaims(ctx)
 	n.opened.Store(true)
@@ -200,7 +201,6 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 // connect opens the cluster port and starts gossip if a cluster secret is configured.
 func (n *Node) connect(ctx context.Context) error {
 	if len(n.cfg.Secret) > 0 {
-		_ = n.store.Generations().Advance() // advanceGenerations retries, and logs a failure.
 		var err error
 		n.network, err = peer.Listen(ctx, n.cfg.ClusterAddr, peer.Config{
 			ID: n.ID(), Cluster: func() entity.ID { return n.store.Identity().Cluster },
@@ -657,7 +657,7 @@ func (n *Node) Close(ctx context.Context) error {
 		}
 		errs = append(errs, n.disconnect(ctx))
 		n.marking.Wait()
-		errs = append(errs, markAll(n.running()), n.closeReplicas(), n.store.Close())
+		errs = append(errs, markAll(n.running()), n.closeReplicas(), n.closeStore())
 		n.closeErr = errors.Join(errs...)
 		if n.closeErr == nil {
 			n.log.Info("node stopped")
@@ -690,6 +690,11 @@ func (n *Node) disconnect(ctx context.Context) error {
 	}
 	n.serving.Wait()
 	return errors.Join(errs...)
+}
+
+func (n *Node) closeStore() error {
+	n.rollback.advancing.Wait()
+	return n.store.Close()
 }
 
 func (n *Node) closeReplicas() error {

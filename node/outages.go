@@ -17,6 +17,26 @@ const outageInterval = 5 * time.Second
 // cluster was stopped, they include that time, and the other members are probably starting as well.
 const startupGrace = 30 * time.Second
 
+// outage holds monotonic times, so that a jump of the clock does not change its duration.
+type outage struct {
+	seen  time.Time // when this node, as the leader, first found the member down
+	start time.Time // earlier than seen if a previous leader recorded the outage
+}
+
+// newOutage returns the outage of a member that this leader has just found to be down.
+func (n *Node) newOutage(m *entity.Member) outage {
+	now := time.Now()
+	if m.DownSince == 0 {
+		return outage{now, now}
+	}
+	// The clock of the previous leader may differ from the local one in either direction.
+	elapsed := now.Sub(time.UnixMilli(m.DownSince))
+	if responded, ok := n.peerResponded.Load(m.ID); ok {
+		elapsed = min(elapsed, now.Sub(responded.(time.Time)))
+	}
+	return outage{now, now.Add(-max(0, elapsed))}
+}
+
 // recordOutages updates n.seenDown, and stores the start and the end of each outage in the member
 // table. A member is down if gossip reports it as down or if its report is missing.
 func (n *Node) recordOutages(ctx context.Context, members []entity.Member, reports []Report) (err error) {
@@ -27,9 +47,9 @@ func (n *Node) recordOutages(ctx context.Context, members []entity.Member, repor
 			delete(n.seenDown, m.ID)
 		} else {
 			if _, known := n.seenDown[m.ID]; !known {
-				n.seenDown[m.ID] = time.Now()
+				n.seenDown[m.ID] = n.newOutage(&m)
 			}
-			op.Since = n.seenDown[m.ID].UnixMilli()
+			op.Since = n.seenDown[m.ID].start.UnixMilli()
 		}
 		if (op.Since == 0) != (m.DownSince == 0) && n.Protocol() >= 12 {
 			err = errors.Join(err, n.proposeSystem(ctx, op))
@@ -40,15 +60,14 @@ func (n *Node) recordOutages(ctx context.Context, members []entity.Member, repor
 
 // downtime returns the duration of a member's current outage, or 0 if the member is up.
 func (n *Node) downtime(m *entity.Member) time.Duration {
-	seen, down := n.seenDown[m.ID]
+	o, down := n.seenDown[m.ID]
 	switch {
 	case !down:
 		return 0
-	case m.DownSince == 0 || time.Since(n.started) < startupGrace:
-		return time.Since(seen)
+	case time.Since(n.started) < startupGrace:
+		return time.Since(o.seen)
 	}
-	// The recorded time is in the future if the clock of an earlier leader was ahead.
-	return max(time.Since(seen), time.Since(time.UnixMilli(m.DownSince)))
+	return time.Since(o.start)
 }
 
 // removeExpired removes one member that has been down for [Config.RemoveAfter] and has no vote in
@@ -56,9 +75,10 @@ func (n *Node) downtime(m *entity.Member) time.Duration {
 func (n *Node) removeExpired(ctx context.Context, members []entity.Member, table []entity.Placement, reports []Report) error {
 	for _, m := range members {
 		// A removal is permanent, so this leader must also have observed the outage itself for a while.
-		// Otherwise, a jump of the clock could remove a node that is only restarting.
-		if n.cfg.RemoveAfter <= 0 || m.State == entity.Removed || n.downtime(&m) <= n.cfg.RemoveAfter ||
-			time.Since(n.seenDown[m.ID]) <= min(n.cfg.ReplaceAfter, n.cfg.RemoveAfter) {
+		// Otherwise, a jump of the clock could remove a node that is only restarting. The time before
+		// this process started does not count, because the whole cluster may have been stopped.
+		if n.cfg.RemoveAfter <= 0 || m.State == entity.Removed || min(n.downtime(&m), time.Since(n.started)) <= n.cfg.RemoveAfter ||
+			time.Since(n.seenDown[m.ID].seen) <= min(n.cfg.ReplaceAfter, n.cfg.RemoveAfter) {
 			continue
 		}
 		leaders := reportedLeaders(reports)

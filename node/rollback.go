@@ -31,6 +31,8 @@ type rollbackGuard struct {
 	peers  sync.Map      // its keys are the IDs of the nodes whose last handshake reported a rollback
 	newRun chan struct{} // signals that a peer has restarted; has a capacity of one
 	armed  atomic.Bool   // whether a rollback must halt the node, because Start no longer checks for it
+	// advancing tracks advanceGenerations separately from Node.work, because a hung disk blocks it.
+	advancing sync.WaitGroup
 }
 
 // exchange sends a value of fixed size, and returns the value that the other end has sent.
@@ -55,7 +57,7 @@ func (n *Node) compareGenerations(conn io.ReadWriter, id entity.NodeID) error {
 	switch {
 	case rolledBack:
 		if n.rollback.armed.Swap(false) {
-			n.halt(errors.Join(errRolledBack, g.Advance()))
+			n.haltRolledBack()
 		}
 		return errRolledBack
 	case err != nil:
@@ -76,6 +78,56 @@ func (n *Node) compareGenerations(conn io.ReadWriter, id entity.NodeID) error {
 	return nil
 }
 
+// haltRolledBack rejects further writes, saves the evidence of the rollback, and halts the node. It
+// does not wait for a hung disk, because the replicas still use their open connections.
+func (n *Node) haltRolledBack() {
+	n.stopping.Store(true)
+	timeout := time.AfterFunc(time.Second, func() { n.halt(errRolledBack) })
+	if err := n.store.Generations().Advance(); timeout.Stop() {
+		n.halt(errors.Join(errRolledBack, err))
+	}
+}
+
+// dialMembers attempts a handshake at the addresses in the member table and at those that gossip
+// discovers, because an old copy of the table lacks later members and address changes.
+func (n *Node) dialMembers(ctx context.Context, members []entity.Member) {
+	cluster := n.store.Identity().Cluster
+	if cluster.IsZero() {
+		return
+	}
+	var dials sync.WaitGroup
+	defer dials.Wait()
+	dialed := map[string]bool{}
+	dial := func(id entity.NodeID, addr string) {
+		if id == n.ID() || dialed[addr] {
+			return
+		}
+		dialed[addr] = true
+		dials.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+			defer cancel()
+			if conn, err := n.network.Dial(ctx, addr, peer.StreamRPC); err == nil {
+				conn.Close()
+			}
+		})
+	}
+	for _, m := range members {
+		if m.State != entity.Removed {
+			dial(m.ID, m.ClusterAddr)
+		}
+	}
+	select {
+	case <-n.gossip.Seeded():
+	case <-time.After(dialTimeout):
+	case <-ctx.Done():
+	}
+	for _, p := range n.gossip.Peers() {
+		if p.Cluster == cluster {
+			dial(p.ID, p.ClusterAddr)
+		}
+	}
+}
+
 // checkRollback connects to all reachable members, and returns an error if this node was rolled
 // back. It must run before the replicas open. Otherwise, the node could form a majority with peers
 // that have no evidence before it contacts one that has.
@@ -87,19 +139,7 @@ func (n *Node) checkRollback(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	var dials sync.WaitGroup
-	for _, m := range members {
-		if m.ID != n.ID() && m.State != entity.Removed {
-			dials.Go(func() {
-				if conn, err := n.network.Dial(ctx, m.ClusterAddr, peer.StreamRPC); err == nil {
-					conn.Close()
-				}
-			})
-		}
-	}
-	dials.Wait()
+	n.dialMembers(ctx, members)
 	g := n.store.Generations()
 	if !g.IsRolledBack() {
 		n.rollback.armed.Store(true)
@@ -107,7 +147,11 @@ func (n *Node) checkRollback(ctx context.Context) error {
 	if g.IsRolledBack() { // Check again, because a concurrent handshake may not have been armed.
 		return errors.Join(errRolledBack, g.Advance())
 	}
-	n.work.Go(func() { n.advanceGenerations(n.workCtx) })
+	// The node has announced the zero generation until now, because a peer that recorded the run of
+	// a copy would reject the original directory.
+	_ = g.Advance() // advanceGenerations retries, and logs a failure.
+	n.rollback.advancing.Go(func() { n.advanceGenerations(n.workCtx) })
+	n.work.Go(func() { n.dialMembers(n.workCtx, members) }) // Announce the new run.
 	return nil
 }
 

@@ -86,6 +86,47 @@ func TestRolledBackNodeDoesNotStart(t *testing.T) {
 	})
 }
 
+func TestOriginalDiskStartsAfterItsCopyWasRejected(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := startRollbackCluster(t)
+		c.stop(2)
+		c.stop(1)
+		original, old := c.machines[1].disk, c.copyDisk()
+		c.start(3, 1)
+		c.rollBack(old)
+		c.start(3, 0, 2)
+		// The copy first reaches node 2, which has no evidence.
+		c.network.Cut(simtest.Link(c.machines[0].ip, c.machines[1].ip)...)
+		time.AfterFunc(100*time.Millisecond, func() { c.network.Heal() })
+		if err := c.launch(1, c.config(1, 1)); !isRollback(err) {
+			t.Fatalf("the copy started with error %v", err)
+		}
+		c.machines[1].disk = original
+		c.start(3, 1)
+	})
+}
+
+func TestRollbackCheckFindsPeerAtNewAddress(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := startRollbackCluster(t)
+		c.stop(1)
+		old := c.copyDisk()
+		c.start(3, 1)
+		c.rollBack(old)
+		moved := c.config(0, 1)
+		moved.ClusterAddr = c.machines[0].ip + ":9081"
+		if err := c.launch(0, moved); err != nil {
+			t.Fatal(err)
+		}
+		c.network.Cut(simtest.Cut{To: c.machines[1].ip, Port: clusterPort}) // Only the copy can dial.
+		if err := c.launch(1, c.config(1, 1)); !isRollback(err) {
+			t.Fatalf("the copy started with error %v", err)
+		}
+	})
+}
+
 func TestSnapshotOfRunningNodeHaltsBeforeItVotes(t *testing.T) {
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {

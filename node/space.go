@@ -228,6 +228,7 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 			var s spaceResponse
 			if k, err := n.links.to(m.ID); err == nil && k.client.Space(ctx, &s) == nil {
 				tiers[i] = s.minTier()
+				n.peerResponded.Store(m.ID, time.Now())
 				n.peerSpace.Store(m.ID, s.DiskSpace)
 				n.peerLeaderless.Store(m.ID, s.Leaderless)
 				n.store.Generations().Observe(s.Node, s.Generation)

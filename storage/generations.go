@@ -70,7 +70,8 @@ func (g *Generations) load(s *Store) error {
 	}
 	line, _, _ := bytes.Cut(b, []byte("\n"))
 	if !bytes.Equal(appendChecksumLine(line), b) || json.Unmarshal(line, &g.mu.generationsFile) != nil {
-		return fault.New(fault.Corrupt, "generations file: malformed contents or checksum mismatch")
+		return fault.New(fault.Corrupt, "generations file: malformed contents or checksum mismatch; "+
+			"rejoin with an empty data directory or, if this is the only node or you are recovering from it, delete %s", s.path(generationsName))
 	}
 	return nil
 }
@@ -106,7 +107,11 @@ func (g *Generations) Advance() error {
 
 // Current returns the generation to announce to other nodes. No crash can lose it, because it is
 // the result of the last successful call of [Generations.Advance], or zero before the first one.
+// It is also zero if the directory was rolled back.
 func (g *Generations) Current() Generation {
+	if g.IsRolledBack() {
+		return Generation{}
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.mu.durable

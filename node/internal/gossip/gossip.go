@@ -105,6 +105,7 @@ type Gossip struct {
 	logWriter *logWriter
 	updating  sync.Mutex // serializes updates of the local node's metadata
 	stop      context.CancelFunc
+	seeded    chan struct{}
 	seeking   sync.WaitGroup
 	closing   sync.Once
 	closeErr  error
@@ -176,7 +177,7 @@ func deriveKey(secret []byte) ([]byte, error) {
 // start performs the rest of the work of [Start] after the gossip port has been bound.
 func start(cfg Config, t *transport, keyring *memberlist.Keyring, logger *slog.Logger, stdLogger *log.Logger) (*Gossip, error) {
 	ctx, stop := context.WithCancel(context.Background())
-	g := &Gossip{transport: t, stop: stop}
+	g := &Gossip{transport: t, stop: stop, seeded: make(chan struct{})}
 	started := false
 	defer func() {
 		if !started {
@@ -229,10 +230,14 @@ func start(cfg Config, t *transport, keyring *memberlist.Keyring, logger *slog.L
 			return err
 		},
 	}
-	g.seeking.Go(func() { seeker.run(ctx) })
+	g.seeking.Go(func() { seeker.run(ctx, sync.OnceFunc(func() { close(g.seeded) })) })
 	started = true
 	return g, nil
 }
+
+// Seeded returns a channel that is closed after the first attempt to contact all seeds and known
+// addresses.
+func (g *Gossip) Seeded() <-chan struct{} { return g.seeded }
 
 // Addr returns the HOST:PORT at which other nodes reach this node.
 func (g *Gossip) Addr() string { return g.self().GossipAddr }

@@ -45,7 +45,7 @@ type seeker struct {
 }
 
 // run contacts addresses that have no live peer until ctx is canceled.
-func (s *seeker) run(ctx context.Context) {
+func (s *seeker) run(ctx context.Context, afterRound func()) {
 	retries := 0
 	for {
 		// Keep polling even if a live peer is known at every address, because s.known can return
@@ -58,6 +58,7 @@ func (s *seeker) run(ctx context.Context) {
 		} else {
 			retries = 0
 		}
+		afterRound()
 		select {
 		case <-ctx.Done():
 			return
