@@ -49,7 +49,7 @@ JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{
 
 .PHONY: portal build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
-	cost upgrade proxies test-example race-build test-server
+	campaign cost upgrade proxies test-example race-build test-server
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
@@ -187,6 +187,11 @@ bench:
 # faults, which requires root.
 soak:
 	$(GO) run ./bench soak --schedules 100 $(SOAK)
+
+# Injects partial failures into simulated clusters. The default takes about an hour of CPU time.
+FAULTS ?= 10000
+campaign:
+	$(GO) test -vet=off -count 1 -timeout 0 -run TestPartialFailures ./node -faults $(FAULTS)
 
 # The timeouts of the following targets are generous because CI machines may be busy.
 soak-ci: test-server

@@ -63,8 +63,8 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 	return b, nil
 }
 
-// awaitLeaders waits until every partition has a leader. If ctx expires first, it returns a NoQuorum
-// error that names the partitions without one.
+// awaitLeaders waits until every partition has a leader. If ctx expires first, it returns a
+// NoQuorum error that names the partitions without one.
 func (n *Node) awaitLeaders(ctx context.Context) error {
 	if err := n.hosted(entity.System).Await(ctx, time.Now()); err != nil {
 		return err

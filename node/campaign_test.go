@@ -47,6 +47,7 @@ func TestPartialFailures(t *testing.T) {
 				for c.injected < min(left, faultsPerCluster) && !t.Failed() {
 					c.round()
 				}
+				// Check the history only at the end, because unfinished writes make the check exponential.
 				if !t.Failed() {
 					c.finish()
 				}
@@ -151,7 +152,6 @@ func (c *campaign) round() {
 	c.checkService("after the repair", hosts, deadline)
 	if !c.t.Failed() {
 		c.awaitSettled()
-		c.checkHistory()
 	}
 }
 

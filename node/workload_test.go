@@ -271,7 +271,6 @@ func (w *workload) probeBriefly(ctx context.Context, i int, p entity.Partition) 
 	defer succeeded()
 	for ctx.Err() == nil {
 		w.running.Go(func() {
-			// Read first, because each unfinished write multiplies the cost of checking the history.
 			if w.read(i, p) {
 				w.write(w.t.Context(), func() int { return i }, p)
 				succeeded()

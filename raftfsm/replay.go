@@ -53,7 +53,7 @@ func Replay(ctx context.Context, from *storage.Store, cfg Config, last uint64) e
 }
 
 // SkipTo raises the applied index of partition p and empties its change journals, so that readers
-// of a journal start again from the current state. Like [ReplaceTopology], it bypasses the Raft log.
+// of a journal start again from the current state. Like [ReplaceTopology], it bypasses the log.
 func SkipTo(state *storage.State, p entity.Partition, index uint64) error {
 	r, err := OpenReplayer(state, p)
 	if err != nil {

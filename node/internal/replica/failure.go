@@ -86,8 +86,9 @@ func (r *Replica) Failure() *Failure { return r.failure.Load() }
 func (r *Replica) Stopped() <-chan struct{} { return r.stopped }
 
 // Fail makes the replica stop serving immediately, and shuts it down in the background. Unless the
-// cause is [CauseApply], the replica also stays stopped after a restart. The replica keeps its first
-// failure, unless a later one shows that its data is bad. After Close, Fail returns a NotHere error.
+// cause is [CauseApply], the replica also stays stopped after a restart. The replica keeps its
+// first failure, unless a later one shows that its data is bad. After Close, Fail returns a NotHere
+// error.
 func (r *Replica) Fail(f Failure) error {
 	r.failing.Lock()
 	defer r.failing.Unlock()

@@ -170,7 +170,7 @@ type Replica struct {
 
 	failure     atomic.Pointer[Failure]
 	failedSince time.Time // time since which a failed replica has had no leader; set before failure
-	// failing is held while a failure is stored, so that the write cannot follow the replica's deletion.
+	// failing is held while a failure is stored, so that the write precedes the replica's deletion.
 	failing struct {
 		sync.Mutex
 		closed   bool // set by Close
