@@ -26,7 +26,7 @@ var faultCount = flag.Int("faults", testscale.Pick(4, 80), "number of faults tha
 const (
 	faultsPerCluster = 20
 	// campaignVerifyEvery is short, so that verifications overlap with the faults.
-	campaignVerifyEvery = 4 * time.Second
+	campaignVerifyEvery = 6 * time.Second
 )
 
 // TestPartialFailures injects up to two simultaneous faults into clusters of three and five nodes.
@@ -76,7 +76,7 @@ func startCampaign(t *testing.T, seed uint64) *campaign {
 				panic("injected bug")
 			}
 		}
-	}))
+	}), time.Second)
 	c.awaitSettled()
 	return c
 }

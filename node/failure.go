@@ -16,23 +16,6 @@ type Failure = replica.Failure
 // replicas, because a replacement can fail for the same reason.
 const replaceFailedInterval = 15 * time.Second
 
-// failReplica calls [replica.Replica.Fail] for the local replica of an application partition. It
-// returns a NotHere error if there is none.
-func (n *Node) failReplica(p entity.Partition, f Failure) error {
-	if r := n.local(p); r != nil {
-		return r.Fail(f)
-	}
-	return replica.NotHere(p)
-}
-
-// failure returns the failure of the local replica of partition p, or nil.
-func (n *Node) failure(p entity.Partition) *Failure {
-	if r := n.local(p); r != nil {
-		return r.Failure()
-	}
-	return nil
-}
-
 // applicationName returns the name of an application, or its number if the name is unavailable.
 func (n *Node) applicationName(app entity.AppID) string {
 	if app == entity.NoApp {

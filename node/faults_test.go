@@ -92,7 +92,7 @@ func TestRandomFaults(t *testing.T) {
 		r.workload = startWorkload(newCluster(t, 3, func(_ int, cfg *node.Config) {
 			cfg.Partitions = testscale.Pick(1, node.DefaultConfig("").Partitions)
 			cfg.MarkerLogBytes, cfg.TrailingEntries = 8<<10, 8 // Make lagging nodes need snapshots.
-		}))
+		}), 400*time.Millisecond)
 		for range testscale.Pick(1, 8) {
 			for _, i := range r.rng.Perm(len(faultKinds)) {
 				if r.run(faultKinds[i]); t.Failed() {

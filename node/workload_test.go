@@ -26,7 +26,6 @@ import (
 )
 
 const (
-	thinkTime  = 400 * time.Millisecond // maximum time between two operations of a client
 	retryDelay = 50 * time.Millisecond
 	stepDelay  = 500 * time.Millisecond // time between two steps of the background task
 )
@@ -37,6 +36,7 @@ type workload struct {
 	*cluster
 	apps        []entity.AppID // indexed by partition
 	processes   []atomic.Pointer[process]
+	thinkTime   time.Duration // maximum time between two operations of a client
 	stopClients atomic.Bool
 	running     sync.WaitGroup
 	lastStep    atomic.Uint64 // step at which the task finishes; 0 until it is chosen
@@ -102,8 +102,8 @@ var registerModel = porcupine.Model{
 }
 
 // startWorkload starts the nodes of c, the task and the clients.
-func startWorkload(c *cluster) *workload {
-	w := &workload{cluster: c, apps: []entity.AppID{entity.Management}, processes: make([]atomic.Pointer[process], len(c.nodes))}
+func startWorkload(c *cluster, thinkTime time.Duration) *workload {
+	w := &workload{cluster: c, thinkTime: thinkTime, apps: []entity.AppID{entity.Management}, processes: make([]atomic.Pointer[process], len(c.nodes))}
 	c.t.Cleanup(w.running.Wait)
 	c.kinds = append(c.kinds, tasks.Kind{Name: "count", Run: w.step})
 	w.startStopped()
@@ -165,7 +165,7 @@ func (w *workload) startClient(operation func(entity.Partition)) {
 	w.running.Go(func() {
 		for !w.stopClients.Load() && w.t.Context().Err() == nil {
 			operation(entity.Partition(rand.N(len(w.apps))))
-			time.Sleep(rand.N(thinkTime))
+			time.Sleep(rand.N(w.thinkTime))
 		}
 	})
 }

@@ -129,3 +129,12 @@ func restore(t *testing.T, file string) *apitest.Server {
 	})
 	return s
 }
+
+func TestBrowserPortalClusterShowsFailedReplica(t *testing.T) {
+	w := apitest.NewWorldWith(t, apitest.Options{Config: panicOnPoisons})
+	w.Request(call{Method: "POST", Path: "/acme/sandbox/poisons", Body: object{"n": 1}})
+	v := visit(t, w.URL)
+	v.signIn(apitest.SuperuserName, apitest.SuperuserPassword)
+	v.open("#cluster")
+	v.see(`//div[@role="alert"][contains(., "CreateEntities, acme/sandbox")]/code[.="trellis cluster repair 1"]`)
+}

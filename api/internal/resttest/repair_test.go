@@ -10,17 +10,20 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
+// panicOnPoisons configures one application partition, which panics at a create in "poisons".
+func panicOnPoisons(c *server.Config) {
+	c.Node.Partitions = 1
+	c.Node.BeforeCommand = func(cmd *command.Command) {
+		if op, ok := cmd.Op.(command.CreateEntities); ok && op.Rules.Collection == "poisons" {
+			panic("injected bug")
+		}
+	}
+}
+
 func TestRepairAfterAPanic(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
-		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(c *server.Config) {
-			c.Node.Partitions = 1
-			c.Node.BeforeCommand = func(cmd *command.Command) {
-				if op, ok := cmd.Op.(command.CreateEntities); ok && op.Rules.Collection == "poisons" {
-					panic("injected bug")
-				}
-			}
-		}})
+		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: panicOnPoisons})
 		repair := func(suffix string) call {
 			return call{Method: "POST", Path: "/system/cluster/repair/" + suffix, Token: w.Super}
 		}
