@@ -208,6 +208,9 @@ func TestFirstNodeWithLostDiskIsNotReady(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
+		if _, err := c.nodes[0].Backup(t.Context()); !fault.Is(err, fault.NoQuorum) {
+			t.Errorf("a backup of the empty cluster returned %v, want NoQuorum", err)
+		}
 		c.waitForLog(0, "lost its disk")
 		leader := 1
 		if c.nodes[leader].Partitions()[0].Role != "leader" {
