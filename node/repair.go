@@ -327,7 +327,7 @@ func (s *survey) losses(source *Survivor, group []entity.NodeID) []string {
 		if slices.ContainsFunc(source.Group, func(id entity.NodeID) bool { return s.responses[id].failedIndex() != failed }) {
 			verdict = "Not every replica reports that failure, so they may have been acknowledged."
 		}
-		list = append(list, fmt.Sprintf("Log entries %d to %d, if entry %[1]d fails again. %[3]s", failed, source.LastIndex, verdict))
+		list = append(list, fmt.Sprintf("Log entry %d and any later ones (the log ends at %d), if it fails again. %s", failed, source.LastIndex, verdict))
 	} else if source.Applied < source.LastIndex {
 		list = append(list, fmt.Sprintf("If a log entry from %d to %d cannot be applied, that entry and all later ones. No replica reports such a failure.", source.Applied+1, source.LastIndex))
 	}

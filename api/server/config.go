@@ -190,7 +190,7 @@ func (c *Config) teeLog(log *slog.Logger) {
 func (c *Config) setDefaults() (err error) {
 	if log := c.Log; c.Node.Halt == nil {
 		c.Node.Halt = func(err error) {
-			log.Error("fatal error; stopping the node (acknowledged writes are safe on disk)", "error", err)
+			log.Error("fatal error; stopping the node", "error", err)
 			os.Exit(1)
 		}
 	}

@@ -226,7 +226,7 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 func printMembership(w io.Writer, v *server.ClusterView) {
 	for _, n := range v.Nodes {
 		if n.DownSince != 0 {
-			fmt.Fprintf(w, "outage: %s has been down for %v\n", n.ID, since(n.DownSince))
+			fmt.Fprintf(w, "outage: %s has been down for %v; after replace-after, its replicas are rebuilt on other nodes if possible\n", n.ID, since(n.DownSince))
 		}
 		switch n.DiskFault {
 		case node.RolledBack:

@@ -15,7 +15,7 @@ func printResealed(w io.Writer, v *server.ClusterView) {
 	if v.Resealed {
 		fmt.Fprintln(w, "resealed: true (no stored secret needs another key)")
 	} else if v.ResealPending != "" { // Releases before 0.3 do not report the state.
-		fmt.Fprintf(w, "resealed: false (%s); keep all configured keys\n", v.ResealPending)
+		fmt.Fprintf(w, "resealed: false (%s); during a key rotation, keep the old key\n", v.ResealPending)
 	}
 	nodes := map[string][]string{}
 	for _, n := range v.Nodes {

@@ -54,6 +54,7 @@ affected applications and the data that can be lost, and changes nothing.`,
 		fmt.Fprintf(w, "Repaired partition %d on node %s. Further replicas are added in the background.\n", plan.Partition, plan.Node)
 		if plan.Discarded != "" {
 			fmt.Fprintf(w, "The failing log entry and all later ones were moved to %s on that node.\n", plan.Discarded)
+			fmt.Fprintln(w, "Until the bug is fixed, the same request stops the partition again.")
 		}
 		return nil
 	}
@@ -68,6 +69,8 @@ func printRepairPlan(w io.Writer, plan *node.RepairPlan) {
 			action, state, last := "delete", "running", "unknown"
 			if r.Node == plan.Node && r.IsUsable() {
 				action = "keep"
+			} else if r.Failure != nil && r.Failure.Cause == "mismatch" && !r.Corrupt {
+				action = "save, then delete"
 			}
 			if r.Corrupt {
 				state = "corrupt file"
@@ -82,7 +85,9 @@ func printRepairPlan(w io.Writer, plan *node.RepairPlan) {
 			add(r.Node, r.LastTerm, r.LastIndex, last, r.Applied, action, state)
 		}
 	})
-	printList(w, "The repair loses:", plan.Losses)
+	if printList(w, "The repair loses:", plan.Losses); len(plan.Losses) == 0 && plan.Node != "" {
+		fmt.Fprintln(w, "The repair loses no acknowledged write.")
+	}
 }
 
 func printList(w io.Writer, title string, items []string) {

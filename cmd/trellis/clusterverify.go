@@ -62,6 +62,8 @@ func printResolution(w io.Writer, partition string, replicas []node.ReplicaDiges
 	}
 	if !confirmed {
 		fmt.Fprintln(w, "Nothing was changed. To continue, repeat the command with --yes.")
+	} else {
+		fmt.Fprintln(w, "The choice was recorded, and the rejected replicas are stopping.")
 	}
 }
 
@@ -136,13 +138,13 @@ func printIntegrity(w io.Writer, v *server.ClusterView) {
 			continue
 		}
 		if mismatches += p.Verification.Mismatches; p.Verification.NoMajority {
-			fmt.Fprintf(w, "no majority: the replicas of partition %d differ; see %s\n", p.Partition, mismatchRunbook)
+			fmt.Fprintf(w, "no majority: the replicas of partition %d differ (a recent copy of another replica does not count); see %s\n", p.Partition, mismatchRunbook)
 		} else if p.Verification.Complete {
 			times = append(times, p.Verification.Time)
 		}
 	}
 	if len(times) > 0 {
-		fmt.Fprintf(w, "verified: %d of %d partitions in the last %s; mismatches so far: %d\n", len(times), len(v.Partitions), since(slices.Min(times)), mismatches)
+		fmt.Fprintf(w, "verified: %d of %d partitions in the last %s; comparisons with a mismatch so far: %d\n", len(times), len(v.Partitions), since(slices.Min(times)), mismatches)
 	}
 	for _, n := range v.Nodes {
 		for _, s := range n.SavedStates {

@@ -10,7 +10,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Node {{ $labels.instance }} is down.
-          meaning: The process has exited, or Prometheus cannot reach --metrics-addr. A three-node cluster remains available, but cannot tolerate another node failure.
+          meaning: The process has exited, or Prometheus cannot reach --metrics-addr. A three-node cluster tolerates one such failure. A larger cluster rebuilds the replicas after --replace-after.
           action: Check the end of the node's log. If the node exited on its own, the log contains the cause; see docs/operations/troubleshooting.md#a-node-exits-or-does-not-start. If the machine is permanently lost, start a new node with --join, then remove the old one with `trellis cluster remove --force`; see docs/operations/nodes.md#replace-a-failed-node.
 
       - alert: TrellisLinkDown
@@ -28,7 +28,7 @@ groups:
         annotations:
           summary: Node {{ $labels.node }} was started from an old copy of its disk.
           meaning: The node has forgotten votes and writes that it acknowledged. It has stopped, and does not start again with this data.
-          action: Let the node rejoin with an empty data directory; see docs/operations/runbooks/disk-was-rolled-back.md.
+          action: First start all other nodes, and then let this one rejoin with an empty data directory; see docs/operations/runbooks/disk-was-rolled-back.md.
 
       - alert: TrellisNodeLostDisk
         expr: max by (job, node) (trellis_cluster_member_disk_fault{fault="other_cluster"}) == 1 or trellis_cluster_claimed == 1
@@ -55,7 +55,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Partition {{ $labels.partition }} has no leader.
-          meaning: Requests for the partition's applications get 503, because a majority of its replicas is down, has failed or cannot communicate. No acknowledged write is lost.
+          meaning: Requests for the partition's applications get 503, because a majority of its replicas is down, has failed or cannot communicate. No acknowledged write is lost if those replicas return.
           action: Restart the missing nodes, which `trellis cluster status` lists; see docs/operations/troubleshooting.md#loss-of-quorum. If they are permanently lost, or none is missing, follow docs/operations/runbooks/repair-a-partition.md.
 
       - alert: TrellisPartitionFailed
@@ -193,7 +193,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value | humanize }} requests per second are failing with a 5xx status."
+          summary: '{{ $value | printf "%.2f" }} requests per second are failing with a 5xx status.'
           meaning: More than 1% of requests fail. Status 503 indicates a missing leader or exhausted capacity, and status 500 indicates a bug.
           action: Check for other alerts first. Group trellis_http_request_duration_seconds_count by route and class to find the failing requests. The log contains an error for each 500; see docs/operations/monitoring.md#request-ids-and-logs.
 

@@ -61,7 +61,11 @@ type Status struct {
 // Status returns the replica's current state and statistics.
 func (r *Replica) Status() Status {
 	if f := r.Failure(); f != nil {
-		return Status{Partition: r.cfg.Partition, Server: string(r.id), Role: RoleFailed, Failure: f, Fresh: -1}
+		s := Status{Partition: r.cfg.Partition, Server: string(r.id), Role: RoleFailed, Failure: f, Fresh: -1}
+		if r.machine != nil {
+			s.Applied = r.machine.Applied()
+		}
+		return s
 	}
 	s := Status{
 		Partition: r.cfg.Partition,
