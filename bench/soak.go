@@ -261,6 +261,9 @@ func (s *soaker) runSchedule(ctx context.Context, number int) error {
 	}); err != nil {
 		return err
 	}
+	if err := recorder.AwaitAbandoned(ctx); err != nil {
+		return err
+	}
 	if err := s.settle(ctx, others); err != nil {
 		return err
 	}

@@ -100,6 +100,22 @@ func (s *session) walk(ctx context.Context, app int) {
 	}
 }
 
+// serverTimeout is the time after which the server stops working on a request.
+const serverTimeout = 15 * time.Second
+
+// AwaitAbandoned waits until the server no longer works on any write whose client has stopped
+// waiting. Such a write could otherwise change the data between two requests of [Recorder.Verify].
+func (r *Recorder) AwaitAbandoned(ctx context.Context) error {
+	now := r.Now()
+	until := now
+	for _, op := range r.history.Ops {
+		if op.Outcome == Unknown {
+			until = max(until, min(now, op.Call+r.cfg.OperationTimeout)+serverTimeout)
+		}
+	}
+	return client.Sleep(ctx, until-now)
+}
+
 // Verify reads an application's collection through the given node and records the final value of
 // every key, so that a lost write makes the history non-linearizable. It must be called after all
 // clients have stopped. Verify returns an error only if a request fails; violations are added to
