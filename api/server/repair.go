@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"strconv"
@@ -25,7 +26,7 @@ func (s *Server) repair(c *route.Call) (*wire.Response, error) {
 	}
 	if body, err := c.Req.Body(); err != nil {
 		return nil, err
-	} else if len(body) > 0 && string(body) != "{}" {
+	} else if len(bytes.Trim(body, "{} \t\r\n")) > 0 {
 		return nil, fault.New(fault.IllegalArgument, "body must be empty; acceptDataLoss and empty are query parameters")
 	}
 	var opts node.RepairOptions

@@ -304,6 +304,10 @@ func (w *victim) limit(r exampleRequest, size, response, work int) usage {
 		limit.allocated += allocPerByte * response
 		limit.work += workPerByte * response
 	}
+	// The profiles in a support bundle grow with the tests that this process has run.
+	if routeName(w.entry) == "GET /system/cluster/debug" {
+		limit.allocated += allocPerByte * response
+	}
 	byQuery := strings.Contains(r.query, "ql=")
 	if r.method == "PUT" && byQuery {
 		limit.work += workPerByte * w.budget
