@@ -66,7 +66,8 @@ function FreeSpace({ diskFull, freeBytes }) {
 
 /** Displays whether an old encryption key can be removed. */
 function Resealed({ resealed, resealPending, resealError }) {
-  if (resealError) return html`<div class="problem" role="alert">Key rotation is incomplete: ${resealError}</div>`
+  if (resealError)
+    return html`<div class="problem" role="alert">Key rotation is incomplete: ${resealError}</div>`
   return resealed
     ? html`<p>Stored secrets are resealed: they need only the current key.</p>`
     : html`<p>Stored secrets may need an older key: ${resealPending}.</p>`
