@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/anishathalye/porcupine"
+
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -265,4 +267,17 @@ func (c *campaign) resolve(i int) {
 		_, err := n.Repair(c.t.Context(), 1, accept)
 		return err == nil
 	})
+}
+
+func TestHistoryCheckDetectsViolations(t *testing.T) {
+	first := porcupine.Operation{Input: "a", Call: 1, Return: 2, Output: register{"a", 1}}
+	for name, second := range map[string]porcupine.Operation{
+		"stale read":     {Output: register{}},
+		"lost write":     {Input: "b", Output: register{"b", 1}},
+		"repeated write": {Input: "b", Output: register{"b", 3}},
+	} {
+		if second.Call, second.Return = 3, 4; checkByRevision([]porcupine.Operation{first, second}) == nil {
+			t.Errorf("a %s was accepted", name)
+		}
+	}
 }

@@ -290,6 +290,12 @@ func (w *workload) checkHistory() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for p, history := range w.history {
+		if !slices.ContainsFunc(history, func(op porcupine.Operation) bool { return op.Output == nil }) {
+			if err := checkByRevision(history); err != nil {
+				w.t.Errorf("the history of partition %d is not linearizable: %v", p, err)
+			}
+			continue
+		}
 		if porcupine.CheckOperations(registerModel, history) {
 			continue
 		}
@@ -305,6 +311,28 @@ func (w *workload) checkHistory() {
 		}
 		w.t.Errorf("the history of partition %d is not linearizable near these operations:\n%s", p, &excerpt)
 	}
+}
+
+// checkByRevision checks a history without unfinished writes. The revisions determine its order, so
+// it needs no search, which takes exponential time if an outage has delayed many operations.
+func checkByRevision(history []porcupine.Operation) error {
+	position := func(op porcupine.Operation) entity.Seq {
+		if op.Input != nil {
+			return 2 * op.Output.(register).revision
+		}
+		return 2*op.Output.(register).revision + 1
+	}
+	state, lastCall := registerModel.Init(), int64(0)
+	for _, op := range slices.SortedFunc(slices.Values(history), func(a, b porcupine.Operation) int {
+		return cmp.Or(cmp.Compare(position(a), position(b)), cmp.Compare(a.Call, b.Call))
+	}) {
+		ok, next := registerModel.Step(state, op.Input, op.Output)
+		if !ok || op.Return < lastCall {
+			return fmt.Errorf("operation %+v cannot follow state %+v and call %d", op, state, lastCall)
+		}
+		state, lastCall = next, max(lastCall, op.Call)
+	}
+	return nil
 }
 
 // finish stops the clients and the task, and checks their results and the replicas.
