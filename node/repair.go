@@ -104,12 +104,13 @@ func repairedPlacement(old *entity.Placement, plan *RepairPlan, empty bool) enti
 	// An empty replica is created under an unused number, and is then rebuilt like a survivor.
 	repair := entity.Repair{From: old.Next, Number: old.Next + 1, Index: old.Repair.Index}
 	if !empty {
-		repair.From = plan.Replicas[0].Number
+		// A survivor that has crashed since an earlier attempt reports a lower applied index.
+		repair.From, repair.Keep = plan.Replicas[0].Number, old.Repair.Keep
 	}
 	for _, s := range plan.Replicas {
 		repair.Index = max(repair.Index, s.LastIndex)
 		if s.IsUsable() {
-			repair.Keep = max(repair.Keep, s.Applied)
+			repair.Keep = max(repair.Keep, s.lastSuccess())
 		}
 	}
 	repair.Index += repairIndexGap
@@ -272,15 +273,25 @@ func (s *survey) rank() []Survivor {
 	// A replica that alone fails to apply an entry would discard acknowledged writes.
 	failsAlone := func(r Survivor) bool {
 		for _, other := range s.responses {
-			if r.failedIndex() != 0 && other.IsUsable() && other.Applied >= r.failedIndex() {
+			if r.failedIndex() != 0 && other.IsUsable() && other.lastSuccess() >= r.failedIndex() {
 				return true
 			}
 		}
 		return r.FailedRepair != 0
 	}
+	// A failed attempt is no reason to choose a log that may lack applied entries.
+	isComplete := func(r Survivor) bool {
+		for _, other := range s.responses {
+			if at := other.lastSuccess(); other.IsUsable() && at > r.lastSuccess() && (at > r.LastIndex || other.LastTerm > r.LastTerm) {
+				return false
+			}
+		}
+		return r.LastIndex >= s.placement.Repair.Keep
+	}
 	slices.SortFunc(list, func(a, b Survivor) int {
 		return cmp.Or(
-			trueFirst(a.IsUsable(), b.IsUsable()), trueFirst(isCurrent(a), isCurrent(b)), trueFirst(!failsAlone(a), !failsAlone(b)),
+			trueFirst(a.IsUsable(), b.IsUsable()), trueFirst(isCurrent(a), isCurrent(b)),
+			trueFirst(isComplete(a), isComplete(b)), trueFirst(!failsAlone(a), !failsAlone(b)),
 			cmp.Compare(b.LastTerm, a.LastTerm), cmp.Compare(b.LastIndex, a.LastIndex),
 			trueFirst(a.failedIndex() == 0, b.failedIndex() == 0), cmp.Compare(a.Node, b.Node))
 	})
@@ -312,7 +323,8 @@ func (s *survey) losses(source *Survivor, group []entity.NodeID) []string {
 	for _, id := range group {
 		r := s.responses[id]
 		isAhead := cmp.Or(cmp.Compare(r.LastTerm, source.LastTerm), cmp.Compare(r.LastIndex, source.LastIndex)) > 0
-		if isAhead && r.Number >= s.placement.Repair.Number || r.LastIndex == 0 && slices.Contains(source.Group, id) {
+		isObsolete := r.Number < s.placement.Repair.Number && source.Number >= s.placement.Repair.Number
+		if isAhead && !isObsolete || r.LastIndex == 0 && slices.Contains(source.Group, id) {
 			lost = append(lost, string(id))
 		}
 		if at := r.failedIndex(); at > source.Applied && at <= source.LastIndex && (failed == 0 || at < failed) {
@@ -344,6 +356,10 @@ func (s *survey) emptyTarget() (id entity.NodeID) {
 	}
 	return id
 }
+
+// lastSuccess returns the index of the last entry that the replica ran successfully. It can exceed
+// the applied index, because a failure discards the whole storage batch.
+func (s Survivor) lastSuccess() uint64 { return max(s.Applied+1, s.failedIndex()) - 1 }
 
 // failedIndex returns the index of the entry that the replica failed to apply, or 0.
 func (s Survivor) failedIndex() uint64 {

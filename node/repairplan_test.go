@@ -36,3 +36,29 @@ func TestRepairChoosesTheBestSurvivor(t *testing.T) {
 		}
 	}
 }
+
+func TestRepeatedRepairKeepsAppliedEntries(t *testing.T) {
+	for name, tc := range map[string]struct {
+		a, b Survivor
+		want entity.NodeID
+		loss string
+	}{
+		"short alternative":    {Survivor{LastIndex: 50, Applied: 50}, Survivor{LastIndex: 100, Applied: 100, FailedRepair: 5}, "b", ""},
+		"complete alternative": {Survivor{LastIndex: 100, Applied: 50}, Survivor{LastIndex: 110, Applied: 100, FailedRepair: 5}, "a", "stored only on b"},
+		"failures in one batch": {
+			Survivor{LastIndex: 120, Applied: 90, Failure: &Failure{Cause: replica.CauseApply, Index: 91}},
+			Survivor{LastIndex: 120, Applied: 90, Failure: &Failure{Cause: replica.CauseApply, Index: 101}}, "b", "",
+		},
+	} {
+		tc.a.Node, tc.a.Number, tc.b.Node, tc.b.Number = "a", 1, "b", 2
+		s := survey{
+			placement: &entity.Placement{Repair: entity.Repair{From: 2, Number: 5}, Replicas: []entity.Replica{{Node: "b", Number: 5}}},
+			responses: map[entity.NodeID]Survivor{"a": tc.a, "b": tc.b},
+		}
+		plan := s.plan(false, 0)
+		keep, losses := repairedPlacement(s.placement, &plan, false).Repair.Keep, strings.Join(plan.Losses, " ")
+		if plan.Node != tc.want || keep != 100 || !strings.Contains(losses, tc.loss) {
+			t.Errorf("%s: node %s keeps index %d with losses %q, want %s, 100 and %q", name, plan.Node, keep, losses, tc.want, tc.loss)
+		}
+	}
+}
