@@ -45,7 +45,8 @@ func TestPartialFailures(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			simtest.Run(t, func(t *testing.T) {
-				c := startCampaign(t, seed)
+				rng := rand.New(rand.NewPCG(seed, 0))
+				c := startCampaign(t, rng, []int{3, 3, 3, 5}[rng.IntN(4)])
 				for c.injected < min(left, faultsPerCluster) && !t.Failed() {
 					c.round()
 				}
@@ -58,6 +59,41 @@ func TestPartialFailures(t *testing.T) {
 	}
 }
 
+// TestTwoBrokenLinks breaks pairs of links among five nodes, which TestPartialFailures rarely does.
+// Each pair separates a replica of the application partition from a leader that it needs.
+func TestTwoBrokenLinks(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := startCampaign(t, rand.New(rand.NewPCG(rand.Uint64(), 0)), 5)
+		for round := 0; round < max(3, *faultCount/2) && !t.Failed(); round++ {
+			system, leader := c.leaderOf(0), c.leaderOf(1)
+			hosts, _ := c.hostsOf(1)
+			followers := slices.DeleteFunc(slices.Clone(hosts), func(i int) bool { return i == leader })
+			a, b := followers[0], followers[1]
+			if b == system {
+				a, b = b, a
+			}
+			for _, link := range [][][2]int{{{a, leader}, {b, system}}, {{a, leader}, {a, b}}, {{system, leader}, {system, b}}}[round%3] {
+				cuts := simtest.Link(c.machines[link[0]].ip, c.machines[link[1]].ip)
+				if round >= 3 && c.rng.IntN(2) == 0 {
+					cuts = []simtest.Cut{cuts[c.rng.IntN(2)]}
+					cuts[0].Port = clusterPort
+				}
+				t.Logf("%s: cuts %v; leaders %d and %d, hosts %v", time.Now().Format("15:04:05.000"), cuts, system, leader, hosts)
+				c.network.Cut(cuts...)
+			}
+			c.checkService("after the faults", hosts, time.Now().Add(recoveryLimit))
+			time.Sleep(15 * time.Second) // Leadership must not return to the preferred node.
+			c.checkService("during the faults", hosts, time.Now().Add(recoveryLimit))
+			c.network.Heal()
+			c.awaitSettled()
+		}
+		if !t.Failed() {
+			c.finish()
+		}
+	})
+}
+
 // campaign is the state of one cluster of TestPartialFailures. It has one application partition.
 type campaign struct {
 	faultRun
@@ -67,9 +103,8 @@ type campaign struct {
 	mismatches uint64        // number of expected mismatches so far
 }
 
-func startCampaign(t *testing.T, seed uint64) *campaign {
-	c := &campaign{faultRun: faultRun{rng: rand.New(rand.NewPCG(seed, 0))}}
-	c.buggy = make([]atomic.Bool, []int{3, 3, 3, 5}[c.rng.IntN(4)])
+func startCampaign(t *testing.T, rng *rand.Rand, size int) *campaign {
+	c := &campaign{faultRun: faultRun{rng: rng}, buggy: make([]atomic.Bool, size)}
 	c.workload = startWorkload(newCluster(t, len(c.buggy), func(i int, cfg *node.Config) {
 		cfg.Partitions, cfg.VerifyEvery = 1, campaignVerifyEvery
 		cfg.MarkerLogBytes, cfg.TrailingEntries = 8<<10, 8 // Make lagging nodes need snapshots.

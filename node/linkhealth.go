@@ -41,6 +41,11 @@ func (h *linkHealth) recordCall()     { h.age.CompareAndSwap(0, 1) }
 func (h *linkHealth) recordResponse() { h.age.Store(0) }
 func (h *linkHealth) hasFailed() bool { return h.age.Load() >= failedAge }
 
+// delay returns a lower bound of the time for which calls have had no response.
+func (h *linkHealth) delay() time.Duration {
+	return time.Duration(max(0, h.age.Load()-2)) * linkCheckInterval
+}
+
 // check records that linkCheckInterval has elapsed, and reports whether to send a probe. alive
 // specifies whether gossip reports the peer as alive.
 func (h *linkHealth) check(alive bool) bool {

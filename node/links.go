@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -156,6 +157,13 @@ func (o peers) Address(id entity.NodeID) (string, error) { return o.n.addressOf(
 
 // Alive implements [replica.Peers].
 func (o peers) Alive(id entity.NodeID) bool { return o.n.alive(id) }
+
+// IsWorseLeader implements [replica.Peers].
+func (o peers) IsWorseLeader(p entity.Partition, id entity.NodeID) bool {
+	stored, _ := o.n.peerCorrupt.Load(id)
+	corrupt, _ := stored.([]entity.Partition)
+	return slices.Contains(corrupt, p) || o.n.hasWorseLinks(id)
+}
 
 // ReadIndex implements [replica.Peers].
 func (o peers) ReadIndex(ctx context.Context, leaderChanged <-chan struct{}, at entity.NodeID, q rpc.ReadIndexRequest) (rpc.Index, error) {

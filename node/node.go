@@ -75,7 +75,10 @@ type Node struct {
 	peerSpace sync.Map                  // maps the ID of each live peer to its latest DiskSpace
 	// peerLeaderless maps the ID of each peer that responded to the last poll to its leaderlessTimes.
 	peerLeaderless sync.Map
+	peerCorrupt    sync.Map // maps the ID of each peer to the partitions of its corrupt replicas
 	peerResponded  sync.Map // maps the ID of each peer to the time of its last response to a poll
+
+	connectivity atomic.Pointer[connectivity] // never nil
 
 	loads   atomic.Pointer[Loads]   // latest measurements of the local replicas
 	weights atomic.Pointer[weights] // latest weights of all application partitions
@@ -138,6 +141,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.permits = replica.NewPermits(cfg.LargeSlots)
 	n.replicas.Store(&[]*replica.Replica{})
 	n.leaving.Store(&[]entity.Partition{})
+	n.connectivity.Store(&connectivity{})
 	n.loads.Store(&Loads{})
 	n.weights.Store(&weights{})
 	n.movedForWeight = map[entity.Partition]time.Time{}

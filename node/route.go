@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -234,7 +236,8 @@ func (n *Node) services() rpc.Services {
 		Report:       func() any { return n.Report() },
 		Applications: func(_ context.Context, q rpc.Applications) (any, error) { return n.reportApplications(q) },
 		Space: func() any {
-			return spaceResponse{n.DiskSpace(), n.leaderlessTimes(), n.ID(), n.store.Generations().Current()}
+			corrupt := slices.Collect(maps.Keys(n.store.Corrupt()))
+			return spaceResponse{n.DiskSpace(), n.leaderlessTimes(), n.ID(), n.store.Generations().Current(), n.responseDelays(), corrupt}
 		},
 		Tasks:  func() (any, error) { return n.localTasks() },
 		Survey: func(ctx context.Context, q rpc.Survey) (any, error) { return n.serveSurvey(ctx, q) },

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -181,6 +182,7 @@ func (n *Node) watchPeerSpace(ctx context.Context) {
 	}
 	n.everySpaceInterval(ctx, func() {
 		n.pollPeerSpace(ctx)
+		n.avoidBrokenLinks(ctx)
 		own := n.DiskSpace().minTier()
 		if own == command.TierOrdinary {
 			return
@@ -204,10 +206,13 @@ type spaceResponse struct {
 	// Release 0.2 omits both fields.
 	Node       entity.NodeID      `json:"node"`
 	Generation storage.Generation `json:"generation"`
+
+	Delays  responseDelays     `json:"delays"` // nil in release 0.2
+	Corrupt []entity.Partition `json:"corrupt,omitempty"`
 }
 
-// pollPeerSpace updates n.fullPeers, n.peerSpace and n.peerLeaderless. A live node that does not
-// respond keeps its previous disk space.
+// pollPeerSpace updates n.fullPeers, n.peerSpace, n.peerLeaderless and n.connectivity. A live node
+// that does not respond keeps its previous disk space.
 func (n *Node) pollPeerSpace(ctx context.Context) {
 	members, _, err := n.readMembers()
 	if err != nil {
@@ -216,6 +221,7 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	tiers := make([]command.Tier, len(members))
+	delays := make([]responseDelays, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		if m.State == entity.Removed || m.ID == n.ID() || !n.alive(m.ID) {
@@ -227,8 +233,9 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 		wg.Go(func() {
 			var s spaceResponse
 			if k, err := n.links.to(m.ID); err == nil && k.client.Space(ctx, &s) == nil {
-				tiers[i] = s.minTier()
+				tiers[i], delays[i] = s.minTier(), s.Delays
 				n.peerResponded.Store(m.ID, time.Now())
+				n.peerCorrupt.Store(m.ID, s.Corrupt)
 				n.peerSpace.Store(m.ID, s.DiskSpace)
 				n.peerLeaderless.Store(m.ID, s.Leaderless)
 				n.store.Generations().Observe(s.Node, s.Generation)
@@ -245,6 +252,18 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 		}
 	}
 	n.fullPeers.Store(&full)
+
+	links := connectivity{}
+	for i, d := range delays {
+		if members[i].ID == n.ID() {
+			d = n.responseDelays()
+		}
+		if d != nil {
+			maps.DeleteFunc(d, func(id entity.NodeID, _ time.Duration) bool { return !n.alive(id) })
+			links[members[i].ID] = d
+		}
+	}
+	n.connectivity.Store(&links)
 }
 
 // replicaSpace implements [replica.Space].

@@ -304,6 +304,9 @@ func (n *Node) Serving(context.Context) error {
 	if !n.hosted(entity.System).Current() {
 		return fault.New(fault.NoQuorum, "local replica of the system partition is not in sync with a leader")
 	}
+	if err := n.checkReachable(); err != nil {
+		return err
+	}
 	_, err := n.store.State().Applied(entity.System)
 	return err
 }

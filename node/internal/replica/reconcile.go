@@ -73,7 +73,9 @@ func (r *Replica) Reconcile(ctx context.Context, want *entity.Placement) error {
 	case placement.Remove:
 		change = r.raft.RemoveServer(id, future.Index(), ChangeTimeout)
 	case placement.Transfer:
-		if _, wanted := want.Replica(r.cfg.Replica.Node); wanted && (r.isFuller(id) || time.Since(time.Unix(0, r.leaderSince.Load())) < minLeaderTenure) {
+		target, _ := entity.ParseServerID(step.Server)
+		worse := r.isFuller(id) || r.cfg.Peers.IsWorseLeader(r.cfg.Partition, target.Node)
+		if _, wanted := want.Replica(r.cfg.Replica.Node); wanted && (worse || time.Since(time.Unix(0, r.leaderSince.Load())) < minLeaderTenure) {
 			return nil
 		}
 		change = r.raft.LeadershipTransferToServer(id, at)

@@ -115,6 +115,9 @@ type Peers interface {
 	Address(entity.NodeID) (string, error)
 	// Alive reports whether a node is believed to be alive.
 	Alive(entity.NodeID) bool
+	// IsWorseLeader reports whether a node has more broken links than this node, or a corrupt
+	// replica of the partition.
+	IsWorseLeader(entity.Partition, entity.NodeID) bool
 	// ReadIndex requests a read index from the leader of a partition. It returns early if ctx is
 	// canceled or leaderChanged is closed.
 	ReadIndex(ctx context.Context, leaderChanged <-chan struct{}, at entity.NodeID, q rpc.ReadIndexRequest) (rpc.Index, error)
