@@ -93,6 +93,8 @@ type Config struct {
 	// BeforeCommand, if not nil, is called before a replica applies a command. Tests use it to inject
 	// a panic.
 	BeforeCommand func(*command.Command)
+	// BeforeMoveStep, if not nil, is called before each step of a move. Tests use it to inject faults.
+	BeforeMoveStep func(context.Context, entity.Move, MoveStep)
 
 	Tasks tasks.Config // background task runner configuration; Tasks.Log is overwritten with Log
 	// Archive configures the archiving of the Raft logs, which starts with [Node.RunTasks]. If it is

@@ -48,10 +48,18 @@ func (n *Node) ReadIndexRounds() uint64 {
 // FirstLogIndex returns the index of the first entry in the local log of partition p.
 func (n *Node) FirstLogIndex(p entity.Partition) uint64 { return n.store.Log().First(p) }
 
-// ProposeIn is like Propose, but does not wait for other nodes to observe a change of the registry.
-func (n *Node) ProposeIn(ctx context.Context, p entity.Partition, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+// ProposeUnpublished is like Propose, but does not wait for other nodes to observe the registry.
+func (n *Node) ProposeUnpublished(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	cmd.App = app
-	return n.proposeIn(ctx, p, cmd)
+	return n.proposeToResidence(ctx, cmd)
+}
+
+// PartitionOf returns the partition of an application after bringing the routes up to date.
+func (n *Node) PartitionOf(ctx context.Context, app entity.AppID) (entity.Partition, error) {
+	if _, err := n.Version(ctx, entity.Management); err != nil {
+		return 0, err
+	}
+	return n.partitionOf(ctx, app)
 }
 
 // ServePropose handles proposals as if another node had forwarded them.

@@ -27,9 +27,9 @@ func (n *Node) CheckLocal(app entity.AppID) error {
 	}
 	switch r := n.hosted(p); {
 	case r == nil || p != entity.System && n.unavailable(r):
-		return replica.NotHere(p)
+		return forApplication(replica.NotHere(p), app)
 	case n.isCutOff(r):
-		return replica.LeaderUnreachable(p)
+		return forApplication(replica.LeaderUnreachable(p), app)
 	}
 	return nil
 }
@@ -39,7 +39,7 @@ func (n *Node) CheckLocal(app entity.AppID) error {
 func (n *Node) CheckLeader(ctx context.Context, app entity.AppID) error {
 	if p, err := n.partitionOf(ctx, app); err == nil {
 		if leader := n.remoteLeader(n.hosted(p)); leader != "" && n.mayServe(leader, p) {
-			return replica.NotHere(p)
+			return forApplication(replica.NotHere(p), app)
 		}
 	}
 	return nil
@@ -59,6 +59,9 @@ func (n *Node) ForwardTargets(err error) []string {
 	var a replica.NotHereError
 	if !errors.As(err, &a) {
 		return nil
+	}
+	if p, err := n.partitionOf(context.Background(), a.App); err == nil && a.App != entity.NoApp {
+		a.Partition = p // The application may have moved since the error.
 	}
 	pl, err := n.placement(a.Partition)
 	if err != nil {

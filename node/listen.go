@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Listen registers a function that is called after this node's replicas apply changes. The
@@ -46,7 +47,7 @@ func (n *Node) PollCommitIndex(ctx context.Context, app entity.AppID) (stop func
 	}
 	r := n.hosted(p)
 	if r == nil {
-		return nil, replica.NotHere(p)
+		return nil, forApplication(replica.NotHere(p), app)
 	}
 	return r.PollCommitIndex(), nil
 }
@@ -65,17 +66,16 @@ func (n *Node) journalBytes() (sum uint64, err error) {
 	return sum, nil
 }
 
-// WaitApplied blocks until the local replica of the application's partition has applied the log
-// entry at index and [Node.Version] reflects the entry's changes. It returns a NotFound error if
-// the application does not exist, and a NotHere error if the node has no replica of the partition.
+// WaitApplied blocks until the local replica of the application's partition has reached an
+// application index (see [storage.AppIndex]) and [Node.Version] reflects the changes up to it. It
+// returns the same errors as [Node.StaleView].
 func (n *Node) WaitApplied(ctx context.Context, app entity.AppID, index uint64) error {
-	p, err := n.partitionOf(ctx, app)
-	if err != nil {
-		return err
-	}
-	r := n.hosted(p)
-	if r == nil {
-		return replica.NotHere(p)
-	}
-	return r.Machine().WaitApplied(ctx, index)
+	return n.withResidence(ctx, app, true, func(r *replica.Replica, route tables.Route) (bool, error) {
+		residence := r.Machine().Residences()[app]
+		if !route.IsServedBy(residence) {
+			return false, nil
+		}
+		// An index from before the activation has no counterpart in this partition's log.
+		return true, r.Machine().WaitApplied(ctx, max(index, residence.Index+residence.Offset)-residence.Offset)
+	})
 }

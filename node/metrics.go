@@ -17,6 +17,7 @@ type counters struct {
 	forwarded, retried prometheus.Counter
 	diskFull           prometheus.Counter
 	linkFailures       prometheus.Counter
+	fences             metrics.Timer
 }
 
 func newCounters(reg prometheus.Registerer) counters {
@@ -26,6 +27,7 @@ func newCounters(reg prometheus.Registerer) counters {
 		diskFull:  metrics.Counter(reg, "trellis_disk_full_rejected_total", "Number of commands that this node rejected as a leader because its disk, or the disks of a majority of the voters, were nearly full."),
 		retried:   metrics.Counter(reg, "trellis_retried_writes_total", "Number of write retries. An increase indicates leader changes or unresponsive leaders."),
 
+		fences:       metrics.NewTimer(metrics.Durations(reg, "trellis_move_fence_duration_seconds", "Time for which the requests of an application waited while it was moved to another partition.")),
 		linkFailures: metrics.Counter(reg, "trellis_cluster_link_failures_total", "Number of times that the cluster port of another node stopped responding for 3 seconds."),
 	}
 }

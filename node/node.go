@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/archiver"
 	"github.com/trellisdb/trellis/node/internal/gossip"
+	"github.com/trellisdb/trellis/node/internal/mover"
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
@@ -48,8 +49,7 @@ type Node struct {
 	// owners caches the organization that owns each application, for the task runner. It maps an
 	// entity.AppID to an entity.ID.
 	owners sync.Map
-	// routes caches the partition of each application, mapping an entity.AppID to an
-	// entity.Partition. It is never invalidated, because applications do not change partitions.
+	// routes maps an entity.AppID to its cachedRoute.
 	routes  sync.Map
 	leaving atomic.Pointer[[]entity.Partition] // partitions that the placement table no longer assigns to this node
 	// leaderHints stores the last known leader of each partition that has no local replica. It maps
@@ -94,6 +94,7 @@ type Node struct {
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
 
 	tasks    *tasks.Runner
+	mover    *mover.Mover
 	archiver *archiver.Archiver // nil if Config.Archive is nil
 
 	listener     atomic.Pointer[func(entity.AppID, entity.CollectionID)] // change listener registered by Listen
@@ -138,6 +139,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), seenDown: map[entity.NodeID]outage{}, converged: map[entity.Partition]uint64{}}
 	n.counters = newCounters(cfg.Metrics)
 	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, cfg.LargeSlots)
+	n.mover = n.newMover()
 	n.permits = replica.NewPermits(cfg.LargeSlots)
 	n.replicas.Store(&[]*replica.Replica{})
 	n.leaving.Store(&[]entity.Partition{})
@@ -191,7 +193,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.awaitClaims(ctx)
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
-	for _, job := range []func(context.Context){n.watchPeerSpace, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic, n.logOutages, n.verifyLoop, n.watchIntegrity} {
+	for _, job := range []func(context.Context){n.watchPeerSpace, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic, n.logOutages, n.verifyLoop, n.watchIntegrity, n.mover.Run} {
 		n.work.Go(func() { job(n.workCtx) })
 	}
 	if n.archiver != nil {
@@ -390,12 +392,8 @@ func (n *Node) Propose(ctx context.Context, app entity.AppID, cmd command.Comman
 	if err := n.checkUnclaimed(); err != nil {
 		return command.Outcome{}, err
 	}
-	p, err := n.partitionOf(ctx, app)
-	if err != nil {
-		return command.Outcome{}, err
-	}
 	cmd.App = app
-	out, err := n.proposeIn(ctx, p, cmd)
+	out, err := n.proposeToResidence(ctx, cmd)
 	if err == nil && changesRegistry(app, &cmd) {
 		n.publish(ctx)
 	}
@@ -409,21 +407,6 @@ func withMaxTimeout(ctx context.Context, timeout time.Duration) (context.Context
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, timeout)
-}
-
-// replicaOf returns the local replica of the application's partition once the replica meets the
-// freshness requirement in ctx (see [entity.FreshnessOf]). Possible error codes are NotFound,
-// NotHere, NoQuorum and Stopping.
-func (n *Node) replicaOf(ctx context.Context, app entity.AppID) (*replica.Replica, error) {
-	p, err := n.partitionOf(ctx, app)
-	if err != nil {
-		return nil, err
-	}
-	r := n.hosted(p)
-	if r == nil {
-		return nil, replica.NotHere(p)
-	}
-	return r, n.awaitFresh(ctx, r)
 }
 
 // awaitFresh waits until r meets the freshness requirement in ctx. It returns a NotHere error if
@@ -452,16 +435,12 @@ func (n *Node) awaitFresh(ctx context.Context, r *replica.Replica) error {
 // close the view promptly, because an open view delays compaction. Possible error codes are
 // NotFound, NotHere, NoQuorum and Stopping.
 func (n *Node) View(ctx context.Context, app entity.AppID) (*storage.View, error) {
-	r, err := n.replicaOf(ctx, app)
-	if err != nil {
-		return nil, err
-	}
-	return n.readerView(ctx, r, app)
+	return n.readerView(ctx, app, false, (*replica.Replica).View)
 }
 
-// readerView opens a view that charges the reader to which ctx belongs.
-func (n *Node) readerView(ctx context.Context, r *replica.Replica, app entity.AppID) (*storage.View, error) {
-	view, err := r.View()
+// readerView is like [Node.openView], but the view charges the reader to which ctx belongs.
+func (n *Node) readerView(ctx context.Context, app entity.AppID, stale bool, open func(*replica.Replica) (*storage.View, error)) (*storage.View, error) {
+	view, err := n.openView(ctx, app, stale, open)
 	if err == nil && n.cfg.ReadBudgets != nil {
 		view.SetBudget(n.cfg.ReadBudgets.ForContext(ctx, app))
 	}
@@ -480,27 +459,19 @@ func (n *Node) taskView(view *storage.View, err error) (*storage.View, error) {
 // can stay open for a long time without delaying compaction, but it is slower at looking up
 // individual keys.
 func (n *Node) LongView(ctx context.Context, app entity.AppID) (*storage.View, error) {
-	r, err := n.replicaOf(ctx, app)
-	if err != nil {
-		return nil, err
-	}
-	return n.taskView(r.LongView())
+	return n.taskView(n.openView(ctx, app, false, (*replica.Replica).LongView))
 }
 
 // StaleView returns a view of the local replica without contacting other nodes, together with an
 // upper bound on the age of the data. The age is 0 if the partition has no other replica, and
-// negative if it is unknown. Possible error codes are NotFound and NotHere.
+// negative if it is unknown. It waits while a move has fenced the application. Possible error codes
+// are NotFound, NotHere and NoQuorum.
 func (n *Node) StaleView(ctx context.Context, app entity.AppID) (*storage.View, time.Duration, error) {
-	p, err := n.partitionOf(ctx, app)
-	if err != nil {
-		return nil, 0, err
-	}
-	r := n.hosted(p)
-	if r == nil {
-		return nil, 0, replica.NotHere(p)
-	}
-	age := r.Age() // Read the age before opening the view, so that the view's data is never older than reported.
-	view, err := n.readerView(ctx, r, app)
+	var age time.Duration
+	view, err := n.readerView(ctx, app, true, func(r *replica.Replica) (*storage.View, error) {
+		age = r.Age() // Read the age before opening the view, so that the view's data is never older than reported.
+		return r.View()
+	})
 	return view, age, err
 }
 
@@ -518,46 +489,12 @@ func (n *Node) Version(ctx context.Context, app entity.AppID) (entity.Version, e
 			return r.Machine().Version(app), nil
 		}
 	}
-	r, err := n.replicaOf(ctx, app)
-	if err != nil {
-		return entity.Version{}, err
-	}
-	return r.Machine().Version(app), nil
-}
-
-// partitionOf returns the partition that stores app. It returns a NotFound error if the application
-// does not exist, and a NoQuorum error if the system partition is unavailable.
-func (n *Node) partitionOf(ctx context.Context, app entity.AppID) (entity.Partition, error) {
-	if app <= entity.Management {
-		return entity.System, nil
-	}
-	if p, ok := n.routes.Load(app); ok {
-		return p.(entity.Partition), nil
-	}
-	p, found, err := n.readRoute(app)
-	// The application may have been created recently, so wait for the local replica of the system
-	// partition to catch up, and check again.
-	if err == nil && !found {
-		system := n.hosted(entity.System)
-		if err := system.AwaitWithin(ctx, n.cfg.ReadTimeout, entity.FreshnessOf(ctx).Since); err != nil {
-			return 0, err
-		}
-		p, found, err = n.readRoute(app)
-	}
-	if err != nil {
-		return 0, fmt.Errorf("find partition of application %d: %w", app, err)
-	}
-	if !found || uint32(p) > n.cluster.Partitions {
-		return 0, fault.New(fault.NotFound, "application %d does not exist", app)
-	}
-	n.routes.Store(app, p)
-	return p, nil
-}
-
-func (n *Node) readRoute(app entity.AppID) (entity.Partition, bool, error) {
-	view := n.store.State().View(entity.System)
-	route, found, err := tables.Routes.Get(view, app)
-	return route.Partition, found, errors.Join(err, view.Close())
+	var version entity.Version
+	err := n.withResidence(ctx, app, false, func(r *replica.Replica, route tables.Route) (bool, error) {
+		version = r.Machine().Version(app)
+		return route.IsServedBy(r.Machine().Residences()[app]), nil
+	})
+	return version, err
 }
 
 // scheduleMarkers periodically creates a marker (a checkpoint that allows log truncation) for each

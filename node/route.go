@@ -61,7 +61,8 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	}
 	ctx, cancel := withMaxTimeout(ctx, n.cfg.ProposeTimeout)
 	defer cancel()
-	if n.cfg.WriteScheduler != nil {
+	// A move must not wait behind the writes that it delays. It sends only one chunk at a time.
+	if n.cfg.WriteScheduler != nil && cmd.Kind() != command.KindLoadKeys {
 		leave, err := n.cfg.WriteScheduler.Enter(ctx, cmd.App, cmd.Writes(), len(data))
 		if err != nil {
 			return command.Outcome{}, err
@@ -138,6 +139,9 @@ func (n *Node) proposeOnce(ctx context.Context, proposal rpc.Proposal, attempt i
 	if r != nil && r.IsLeader() {
 		if full := n.checkSpace(r, data); full != nil {
 			return command.Outcome{}, nil, full
+		}
+		if n.mover.Delays(p, data) {
+			return command.Outcome{}, nil, retryableError{errCatchingUp}
 		}
 		out, err := r.Propose(ctx, data)
 		if fault.Is(err, fault.Stopping) && !n.stopping.Load() { // The replica is being removed from this node.
@@ -263,6 +267,10 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 			continue
 		}
 		if results[i].Fault = n.checkSpace(r, list[i].Data); results[i].Fault != nil {
+			continue
+		}
+		if n.mover.Delays(list[i].Partition, list[i].Data) {
+			results[i].Fault = errCatchingUp
 			continue
 		}
 		var err error

@@ -40,6 +40,7 @@ type Report struct {
 	// Corrupt holds the error of each local replica that has a corrupt file.
 	Corrupt     map[entity.Partition]string `json:"corrupt,omitempty"`
 	SavedStates []storage.SavedState        `json:"savedStates,omitempty"`
+	BackingUp   bool                        `json:"backingUp,omitempty"` // whether the node is creating a backup
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -64,6 +65,7 @@ func (n *Node) Report() Report {
 		Claimed:     n.checkUnclaimed() != nil,
 		Corrupt:     n.store.Corrupt(),
 		SavedStates: n.savedStates(),
+		BackingUp:   n.backups.creating.Load(),
 	}
 }
 

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -178,8 +179,13 @@ func (n *Node) runRebuild(ctx context.Context, old *replica.Replica, repair enti
 	if hasBadData() {
 		return fault.New(fault.Corrupt, "the replica has bad data")
 	}
+	system := n.store.State().View(entity.System) // rebuildReplica has brought it up to date.
+	locations, err := raftfsm.ReadLocations(system)
+	if err = errors.Join(err, system.Close()); err != nil {
+		return err
+	}
 	s := recovery.Survivor{
-		Store: n.store, Partition: old.Partition(), Log: n.log, BeforeCommand: n.cfg.BeforeCommand,
+		Store: n.store, Partition: old.Partition(), Log: n.log, BeforeCommand: n.cfg.BeforeCommand, Locations: locations,
 		MayDiscard: func(failed *raftfsm.ApplyError, _ uint64) error {
 			if failed.Index <= repair.Keep || hasBadData() {
 				return failed // The cause is local.

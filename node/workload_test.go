@@ -212,7 +212,12 @@ func (w *workload) write(ctx context.Context, pick func() int, p entity.Partitio
 	for repeat := rand.N(4) == 0; ctx.Err() == nil; {
 		var out command.Outcome
 		ok := w.route(pick(), p).call(func(n *process) (err error) {
-			out, err = n.ProposeIn(n.ctx, p, w.apps[p], cmd)
+			if cmd.FirstPartition == 0 && p != entity.System {
+				if cmd.FirstPartition, err = n.PartitionOf(n.ctx, w.apps[p]); err != nil {
+					return err
+				}
+			}
+			out, err = n.ProposeUnpublished(n.ctx, w.apps[p], cmd)
 			return err
 		})
 		switch {
@@ -337,7 +342,11 @@ func checkByRevision(history []porcupine.Operation) error {
 
 // finish stops the clients and the task, and checks their results and the replicas.
 func (w *workload) finish() {
-	host := w.nodes[w.leaderOf(1)]
+	home, err := w.nodes[0].PartitionOf(w.t.Context(), w.apps[1])
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	host := w.nodes[w.leaderOf(home)]
 	w.stopClients.Store(true)
 	w.lastStep.Store(count(w.t, host, w.apps[1]) + 3)
 	w.running.Wait()

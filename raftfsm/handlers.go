@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/functions"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/members"
+	"github.com/trellisdb/trellis/raftfsm/internal/moves"
 	"github.com/trellisdb/trellis/raftfsm/internal/quotas"
 	"github.com/trellisdb/trellis/raftfsm/internal/registry"
 	"github.com/trellisdb/trellis/raftfsm/internal/sessions"
@@ -115,6 +116,10 @@ var handlers = handlerTable(
 	handle(members.SetReplication),
 	handle(members.SetState),
 	handle(members.SetDown),
+
+	handle(moves.LoadKeys),
+	handle(moves.Set),
+	handle(moves.SetResidence),
 
 	handle(quotas.CountUsage),
 	handle(quotas.Set),
@@ -255,6 +260,9 @@ func recordNoOp(_ *txn.Tx, op *command.RecordNoOp) (txn.Result, error) {
 }
 
 func forgetAnswers(tx *txn.Tx, op *command.ForgetAnswers) (txn.Result, error) {
+	if !tx.IsActive(op.App) {
+		return txn.Result{}, nil
+	}
 	// Only protocol 12 creates details, so this changes nothing in a state of an earlier release.
 	if err := dedup.ExpireDetails(tx.Unmetered, op.App, op.Before, tx.Time); err != nil {
 		return txn.Result{}, err

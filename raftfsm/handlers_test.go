@@ -153,12 +153,16 @@ func registryExamples(r *rejectionTest) {
 		command.RecordAuditEvents{Events: []entity.AuditEvent{{Organization: org, Pool: entity.AuditDenied, Time: 6, Last: 6, Count: 1}}},
 		command.CreateOrganization{Organization: exampleEntity(1, `{"name":"acme"}`), Name: "acme", Owner: new(exampleEntity(2, `{"username":"ana"}`))},
 		command.CreateApplication{Organization: org, Application: command.NewApplication{ID: app, Name: "shop", Partition: 3}},
+		command.SetMove{Action: command.MoveRequest, Move: entity.Move{App: entity.FirstApp, To: 4}},
+		command.SetMove{Action: command.MoveAttempt, Move: entity.Move{ID: 1}},
+		command.SetMove{Action: command.MoveSwitch, Move: entity.Move{ID: 1, Attempt: 1, Sequence: 1}},
 		command.SetInvitation{Organization: org, Invitee: admin, Open: true},
 		command.SetMembership{Organization: org, Admin: admin, Member: true, Invitations: []entity.ID{admin}},
 		command.CreateAPIKey{Owner: org, Key: key},
 		command.RevokeAPIKey{Owner: org, ID: key.ID()},
 		command.ChangeSiteHost{Change: command.ApproveHost, Name: "a.example", Application: app},
 		deleteApp,
+		command.SetMove{Action: command.MoveRevert, Move: entity.Move{ID: 1, Attempt: 1}},
 		command.RestoreApplication{Organization: org, Application: app, Secret: command.Credential{Kind: entity.CredentialSecret}},
 		deleteApp,
 		command.ForgetApplication{Application: app},
@@ -212,6 +216,8 @@ func entityExamples(r *rejectionTest) {
 		command.SetQuota{Bytes: new(int64(1 << 20))},
 		command.PurgeApplication{},
 	)
+	r.app = entity.FirstApp + 2
+	r.check(command.SetResidence{App: r.app, State: entity.ResidenceIncoming, Attempt: 1}, loadOp(1))
 	r.app = entity.NoApp
 	r.check(command.CountUsage{App: entity.FirstApp + 1}, command.ForgetAnswers{App: entity.FirstApp})
 }

@@ -91,6 +91,10 @@ type Machine struct {
 	cmds    []command.Command
 	current *command.Command // command that is being applied, or nil
 
+	residences *txn.Residences // those of tx, which other goroutines must not access
+	restoring  atomic.Bool     // whether residences may be older than the state DB
+	observer   atomic.Pointer[func(*storage.Batch)]
+
 	applied  progress
 	usage    struct{ work, rejected, deferred, throttled, overQuota, overAllowance atomic.Uint64 }
 	versions [versionSlots]struct{ principals, grants atomic.Uint64 }
@@ -127,7 +131,7 @@ func Open(cfg Config) (*Machine, error) {
 		m.log = slog.New(slog.DiscardHandler)
 	}
 	m.tx = data.NewTx(txn.New(cfg.State, cfg.Partition, m.dispatch))
-	m.onLarge = m.admitLarge
+	m.onLarge, m.residences = m.admitLarge, &m.tx.Residences
 	if err := m.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("partition %d: open state machine: %w", cfg.Partition, err), m.tx.Batch.Close())
 	}
@@ -139,7 +143,7 @@ func (m *Machine) load() error {
 	view := m.cfg.State.View(m.cfg.Partition)
 	applied, err := view.Applied()
 	if err == nil {
-		err = m.window.Load(view, m.cfg.DedupEntries)
+		err = errors.Join(m.window.Load(view, m.cfg.DedupEntries), m.residences.Load(view))
 	}
 	if closed := view.Close(); err == nil {
 		err = closed
@@ -148,6 +152,7 @@ func (m *Machine) load() error {
 		return err
 	}
 	m.tx.Reset(applied)
+	m.restoring.Store(false)
 	// Invalidate all caches before waking the goroutines that are blocked in WaitApplied.
 	version := lastVersion.Add(1)
 	for i := range m.versions {
@@ -219,7 +224,7 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 			responses[i] = outcomes
 		}
 		// A large entry can leave a large buffer in the batch even if it was rolled back.
-		if m.release != nil || m.isFull() || m.tx.Batch.Rescanned() > maxRescanned || len(m.tx.Checksums) > 0 {
+		if m.release != nil || m.isFull() || m.tx.Batch.Rescanned() > maxRescanned || len(m.tx.Checksums) > 0 || m.tx.EndsEntry {
 			if err := m.commit(); err != nil {
 				return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.tx.Index, err))
 			}
@@ -301,6 +306,9 @@ func (m *Machine) commit() error {
 	if err := m.tx.Batch.Commit(); err != nil {
 		return err
 	}
+	if observe := m.observer.Load(); observe != nil {
+		(*observe)(m.tx.Unmetered)
+	}
 	m.tx.Batch.Reset()
 	return nil
 }
@@ -324,7 +332,7 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 	for i := range cmds {
 		// Defer the remaining commands once this log entry has done enough work. An entry can
 		// contain hundreds of commands, so per-command budgets alone do not bound its cost.
-		if cmds[i].Budget != 0 && used >= sliceOf(&cmds[i]) {
+		if m.tx.EndsEntry || cmds[i].Budget != 0 && used >= sliceOf(&cmds[i]) {
 			outcomes[i].Deferred = true
 			m.usage.deferred.Add(1)
 			continue
@@ -367,6 +375,13 @@ func sliceOf(cmd *command.Command) work.Units {
 func (m *Machine) applyOnce(cmd *command.Command) (command.Outcome, error) {
 	m.tx.Begin(cmd)
 	m.tx.Meter.OnLarge = m.onLarge
+	if kind := cmd.Kind(); kind == command.KindSetResidence || kind == command.KindLoadKeys {
+		return m.applyToCopy(cmd)
+	}
+	// Idempotency records move with their application, but the deduplication window does not.
+	if !m.tx.IsActive(cmd.App) && (cmd.Idempotent != nil || !m.window.Contains(cmd.Request)) {
+		return command.Outcome{Fault: command.ErrMoved}, nil
+	}
 	if cmd.Idempotent != nil {
 		return m.applyIdempotent(cmd, cmd.Idempotent)
 	}

@@ -8,11 +8,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/moves"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // replayEntries is the number of log entries that Replay applies per batch.
@@ -71,11 +71,15 @@ func SkipTo(state *storage.State, p entity.Partition, index uint64) error {
 	if err = errors.Join(err, view.Close()); err != nil {
 		return fmt.Errorf("partition %d: skip to log index %d: %w", p, index, err)
 	}
-	for _, j := range journals {
-		b.DeleteRange(keys.ChangeRange(p, j.App, j.Collection))
-		tables.JournalSizes.In(j.App).Delete(b, j.Collection)
-		j.Floor = index
-		tables.Journals.Of(j.App).Put(b, j.Collection, j.Journal)
+	r.m.tx.StartEntry(index)
+	for _, j := range slices.CompactFunc(journals, func(a, b storage.CollectionJournal) bool { return a.App == b.App }) {
+		if r.m.Residences()[j.App].State == entity.ResidenceIncoming {
+			continue // Its journals have the indexes of the source.
+		}
+		r.m.tx.Begin(&command.Command{App: j.App, Op: command.CutChanges{}})
+		if err := moves.ResetJournals(r.m.tx.Tx); err != nil {
+			return err
+		}
 	}
 	b.SetApplied(index)
 	return b.Commit()

@@ -58,6 +58,7 @@ func (m *Machine) Restore(stream io.ReadCloser) (err error) {
 		return errors.New("state machine is halted")
 	}
 	start := time.Now()
+	m.restoring.Store(true)
 	if err := m.cfg.State.Restore(context.Background(), m.cfg.Partition, stream); err != nil {
 		return fmt.Errorf("partition %d: restore snapshot: %w", m.cfg.Partition, err)
 	}

@@ -26,6 +26,7 @@ type Survivor struct {
 	Partition     entity.Partition
 	Log           *slog.Logger
 	BeforeCommand func(*command.Command) // see [raftfsm.Config.BeforeCommand]
+	Locations     raftfsm.Locations      // current routes and moves; used only by Rebuild
 	// MayDiscard returns an error if a failing entry, and the entries up to last, must be kept.
 	MayDiscard func(failed *raftfsm.ApplyError, last uint64) error
 }
@@ -50,6 +51,9 @@ func (s *Survivor) Rebuild(ctx context.Context, repair entity.Repair) error {
 	}
 	// A store whose state is ahead of its log opens only if it has a marker.
 	if err := raftlog.MakeStandalone(s.Store, p, server); err != nil {
+		return err
+	}
+	if err := raftfsm.ReconcileResidences(state, p, s.Locations); err != nil {
 		return err
 	}
 	if err := raftfsm.SkipTo(state, p, repair.Index); err != nil {

@@ -121,11 +121,11 @@ type journalTrim struct {
 
 // planTrims returns the ranges to delete from a page of journals.
 func planTrims(v *storage.View, groups []journalGroup, now time.Time, retention time.Duration, maxBytes uint64) (trims []journalTrim, err error) {
-	applied, err := v.Applied()
-	if err != nil {
-		return nil, err
-	}
 	for _, g := range groups {
+		applied, err := storage.AppIndex(v, g.list[0].App)
+		if err != nil {
+			return nil, err
+		}
 		limit, err := g.sizeLimit(v, maxBytes)
 		if err != nil {
 			return nil, err

@@ -388,7 +388,8 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 		overShare := false // whether an organization was skipped because it has reached its worker limit
 		list, next, err := l.picker.pick(view, now.UnixMilli(), r.usableWorkers(),
 			func(app entity.AppID) int {
-				if l.isPostponed(app, now) {
+				// A change of residence wakes the runner. A step reports a failed read.
+				if residence, _, _ := tables.Residences.Get(view, app); !residence.IsActive() || l.isPostponed(app, now) {
 					return 0
 				}
 				if !r.withinFairShare(r.host.Organization(app)) {

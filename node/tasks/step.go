@@ -101,6 +101,8 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 		return true
 	case err != nil:
 		return r.postpone(ctx, p, "propose step", err)
+	case out.IsMoved():
+		return true // The partition that serves the application next repeats the step.
 	case out.Fault != nil && out.Fault.Code == fault.RequestTooLarge && halvings < maxHalvings:
 		l.halvings.Store(t.ID, halvings+1)
 		return true

@@ -260,6 +260,11 @@ func samples() []Command {
 		Command{App: entity.Management, Op: PutMember{Member: entity.Member{State: entity.Active, DownSince: 7}}},
 		Command{App: entity.Management, Op: SetPlacements{Placements: []entity.Placement{{Repair: entity.Repair{From: 1, Number: 5, Keep: 9, Index: 1 << 32}}}}},
 		Command{Protocol: 12, Budget: DefaultBudget, Op: ReplaceTaskBody{ID: idOf(5), Revision: 3, Body: []byte("body")}},
+		Command{App: entity.Management, Protocol: 12, Budget: DefaultBudget, Op: SetMove{Action: MoveSwitch, Move: entity.Move{
+			ID: 1, App: 300, From: 2, To: 3, State: entity.MoveMoved, Attempt: 4, Attempts: 2, Previous: 1, Sequence: 5, Index: 6, Bytes: 7, Percent: 8, Started: 9, Changed: 10, Error: "e",
+		}}},
+		Command{Protocol: 12, Budget: DefaultBudget, Op: SetResidence{App: 300, State: entity.ResidenceFenced, Attempt: 4, Sequence: 5, Index: 6, Reset: true}},
+		Command{App: 300, Protocol: 12, Budget: DefaultBudget, Op: LoadKeys{Attempt: 4, Sequence: 5, Data: []byte{0}}},
 		Command{Protocol: 12, Budget: DefaultBudget, Op: Checksum{ID: idOf(1)}},
 		Command{App: entity.Management, Protocol: 12, Budget: DefaultBudget, Op: PutVerification{
 			Record: entity.Verification{Partition: 300, Version: 1, Agreed: 2, Time: 3, Index: 4, Complete: true, NoMajority: true, Rejected: []string{"a"}, Disputed: []string{"b"}, Mismatches: 5},
@@ -421,6 +426,7 @@ func TestSamplesSetEveryField(t *testing.T) {
 	visit(reflect.ValueOf(sampleRecords()))
 	delete(set, "fault.Error.Cause") // The cause is local to a node and is never encoded.
 	delete(set, "fault.Error.OldMessage")
+	delete(set, "command.Command.FirstPartition")
 	delete(set, "command.Outcome.Work")
 	delete(set, "command.Outcome.Deferred")
 	for _, path := range slices.Sorted(maps.Keys(set)) {

@@ -49,7 +49,11 @@ type Command struct {
 	// Source, if not zero, identifies the network from which the client sent the request. Leaders use
 	// it to schedule commands fairly; it does not affect the outcome. It is not encoded before
 	// protocol 12.
-	Source     uint32
+	Source uint32
+	// FirstPartition, if not zero, is the partition in which an earlier try with the same request ID
+	// may have been applied. The proposer starts there, even after a move. It is never encoded.
+	FirstPartition entity.Partition
+
 	Idempotent *Idempotent // nil unless the request has an idempotency key
 	Validated  *Validated  // nil unless the proposer has run schemas or hooks for Op
 	Op         Op

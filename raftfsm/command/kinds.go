@@ -144,6 +144,10 @@ const (
 	KindReplaceTaskBody Kind = 152
 	KindChecksum        Kind = 156
 	KindPutVerification Kind = 157
+
+	KindSetMove      Kind = 160
+	KindSetResidence Kind = 161
+	KindLoadKeys     Kind = 162
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -193,6 +197,10 @@ var specs = [...]spec{
 
 	KindChecksum:        {op: Checksum{}, since: 12, scope: ScopeAnyPartition, tier: TierRecovery},
 	KindPutVerification: {op: PutVerification{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
+
+	KindSetMove:      {op: SetMove{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
+	KindSetResidence: {op: SetResidence{}, since: 12, scope: ScopeAnyPartition, tier: TierRecovery},
+	KindLoadKeys:     {op: LoadKeys{}, since: 12, scope: ScopeConnections, tier: TierOrdinary},
 
 	// Deletes, and the task steps that complete them.
 	KindDeleteEntity:        {op: DeleteEntity{}, scope: ScopeApplications, tier: TierRecovery, role: effect | byUsers | batched},

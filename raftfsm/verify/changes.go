@@ -10,7 +10,7 @@ import (
 // journal checks the header of a change journal.
 func (c *checker) journal(k []byte, app entity.AppID, id entity.CollectionID, _ *entity.Journal) error {
 	_, ok, err := storage.ReadCounters(c.view, app, id)
-	if err == nil && !ok {
+	if err == nil && !ok && !c.isIncoming(app) {
 		c.problem(k, "journal belongs to collection %d of application %d, which does not exist", id, app)
 	}
 	return err
@@ -32,8 +32,8 @@ func (c *checker) change(k, v []byte) error {
 		return nil
 	case at.Index < head.Floor:
 		c.problem(k, "journal entry at index %d precedes the journal's floor %d", at.Index, head.Floor)
-	case at.Index > c.report.Applied:
-		c.problem(k, "journal entry at index %d is beyond the applied index %d", at.Index, c.report.Applied)
+	case at.Index > c.report.Applied+c.residences[c.app].Offset:
+		c.problem(k, "journal entry at index %d is beyond the applied index %d", at.Index, c.report.Applied+c.residences[c.app].Offset)
 	}
 	r, err := entity.DecodeJournalEntry(v)
 	if err == nil && len(r.Former) > 0 {

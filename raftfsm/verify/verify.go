@@ -71,6 +71,7 @@ type checker struct {
 	view           *storage.View
 	report         Report
 	checks         tableChecks
+	residences     map[entity.AppID]entity.Residence
 	collections    map[collectionKey]*collectionStats
 	order          []collectionKey
 	app            entity.AppID // application of the most recently visited key
@@ -105,7 +106,15 @@ func (c *checker) require(ok bool, err error, key []byte, format string, args ..
 	return err
 }
 
+// isIncoming reports whether an application is being copied, so that its keys may be inconsistent.
+func (c *checker) isIncoming(app entity.AppID) bool {
+	return c.residences[app].State == entity.ResidenceIncoming
+}
+
 func (c *checker) walk(ctx context.Context) error {
+	c.residences = map[entity.AppID]entity.Residence{}
+	// The scan below reports any error again.
+	_ = tables.Each(c.view, tables.Residences, func(app entity.AppID, r entity.Residence) { c.residences[app] = r })
 	it, err := c.view.Scan(keys.PartitionRange(c.view.Partition()))
 	if err != nil {
 		return err
@@ -150,6 +159,12 @@ func (c *checker) visit(k, v []byte) error {
 		return nil
 	}
 	if app != c.app {
+		if c.isIncoming(app) {
+			return nil
+		}
+		if c.residences[app].State == entity.ResidenceGone {
+			c.problem(k, "application %d has left the partition but still has keys", app)
+		}
 		c.endSeries()
 		c.finishIdempotencyShards()
 		c.endUsage()

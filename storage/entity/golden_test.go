@@ -59,9 +59,10 @@ func goldenRecords() map[string][]byte {
 
 		"task 1": record.Append(nil, &entity.Task{ID: id(1), Kind: "mail", App: 300, Priority: entity.Idle, State: entity.TaskDead, Created: 1700000000000, NotBefore: 1700000000300,
 			Step: 301, Revision: 302, Attempts: 303, Done: 304, Total: 305, Body: []byte("body"), LastError: "rain"}),
-		"task 0": record.Append(nil, &entity.Task{Kind: "k", State: entity.TaskReady}),
-		"walk 1": entity.AppendWalk(nil, &entity.Walk{Collection: "items", Next: 300, Until: 301, Time: 1700000000000, Generation: 302}),
-		"walk 0": entity.AppendWalk(nil, &entity.Walk{}),
+		"residence": record.Append(nil, &entity.Residence{State: entity.ResidenceFenced, Attempt: 4, Activated: 3, Offset: 1<<64 - 5, Index: 300, Sequence: 6}),
+		"task 0":    record.Append(nil, &entity.Task{Kind: "k", State: entity.TaskReady}),
+		"walk 1":    entity.AppendWalk(nil, &entity.Walk{Collection: "items", Next: 300, Until: 301, Time: 1700000000000, Generation: 302}),
+		"walk 0":    entity.AppendWalk(nil, &entity.Walk{}),
 		"fan-out 1": entity.AppendFanOut(nil, &entity.FanOut{Audience: entity.Friends, ByMembers: true, User: end, Group: entity.End{Collection: 300, Seq: 1}, Next: 300, Until: 301,
 			Activities: []entity.ActivityRef{{Seq: 300, Published: 1700000000000}, {Seq: 1, Published: -1}}}),
 		"fan-out 0": entity.AppendFanOut(nil, &entity.FanOut{}),

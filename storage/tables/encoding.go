@@ -33,12 +33,23 @@ type JobFile struct {
 type Route struct {
 	Partition entity.Partition
 	ID        entity.ID
+	Attempt   uint32 // attempt that has moved the application to Partition, or 0
+}
+
+// IsServedBy reports whether a replica of the route's partition with the given residence serves the
+// application. A lagging replica of a move's target may not have a record yet.
+func (r *Route) IsServedBy(residence entity.Residence) bool {
+	return residence.IsActive() && residence.Activated >= r.Attempt
 }
 
 // Fields implements [record.Record].
 func (r *Route) Fields(c *record.Codec) {
 	c.Uint32((*uint32)(&r.Partition))
 	c.Fixed(r.ID[:])
+	if r.Attempt != 0 || c.Reading() && !c.Done() {
+		c.Uvarint32(&r.Attempt)
+		c.Check(r.Attempt != 0)
+	}
 }
 
 // keyFields encodes or decodes the group or key that p points to, so that the encodings sort like

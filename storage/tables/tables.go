@@ -36,10 +36,16 @@ var (
 	Placements = system(keyedTable("p", "placement", func(p *entity.Placement) entity.Partition { return p.Partition }))
 	// Verifications holds the result of the last comparison of each partition's replicas.
 	Verifications = system(keyedTable("V", "verification", func(v *entity.Verification) entity.Partition { return v.Partition }))
+	// Moves holds the running and the most recent moves of applications.
+	Moves = system(keyedTable("M", "move", func(m *entity.Move) uint32 { return m.ID }))
+	// LastAttempt holds the highest [entity.Move.Attempt] so far.
+	LastAttempt = system(row[uint32]("N", "attempt counter"))
 )
 
-// Partition metadata.
+// Partition metadata. A table with the data of applications must be part of storage.MovingSpans.
 var (
+	// Residences describes the partition's copies of the applications that have been part of a move.
+	Residences = perPartition(table[entity.AppID, entity.Residence]("z", "residence"))
 	// Tasks holds the background tasks. Completed tasks are deleted.
 	Tasks = perPartition(keyedTable("t", "task", func(t *entity.Task) entity.ID { return t.ID }))
 	// Purged lists the purged applications, for which no more data may be written.

@@ -31,6 +31,9 @@ func sampleKeys() map[string][]byte {
 		"Members":             Members.Key(p, "n1"),
 		"NodeNames":           NodeNames.Key(p, "n1"),
 		"Placements":          Placements.Key(p, 300),
+		"Moves":               Moves.Key(p, 300),
+		"LastAttempt":         LastAttempt.Key(p),
+		"Residences":          Residences.Key(p, app),
 		"Verifications":       Verifications.Key(p, 300),
 		"Tasks":               Tasks.Key(p, a),
 		"Purged":              Purged.Key(p, app),
@@ -143,6 +146,15 @@ func TestTablesDoNotCollide(t *testing.T) {
 	}
 }
 
+func TestPartitionTablesMoveOrStay(t *testing.T) {
+	moving, staying := []*Schema{Tasks.Schema, Journals.Schema}, []*Schema{Purged.Schema, Residences.Schema}
+	for _, s := range slices.Concat(declared[:]...) {
+		if s.scope == partitionScope && !slices.Contains(moving, s) && !slices.Contains(staying, s) {
+			t.Errorf("add the table %q to storage.MovingSpans if it has data of applications, and then to this test", s.name)
+		}
+	}
+}
+
 // FuzzDecode verifies that encoding a decoded key reproduces the input.
 func FuzzDecode(f *testing.F) {
 	for _, key := range sampleKeys() {
@@ -201,7 +213,9 @@ func TestPlainValuesAreStable(t *testing.T) {
 		"78":   func(w Writer) { Code.In(app).Put(w, []byte("x")) },
 
 		"000000000000012c":                         func(w Writer) { AuditLatest.Of(AuditPool{}).Put(w, id, 300) },
-		"0000012c01000000000000000000000000000002": func(w Writer) { Routes.Put(w, app, Route{300, id}) },
+		"0000012c01000000000000000000000000000002": func(w Writer) { Routes.Put(w, app, Route{300, id, 0}) },
+
+		"0000012c0100000000000000000000000000000207": func(w Writer) { Routes.Put(w, app, Route{300, id, 7}) },
 	} {
 		m := memory{}
 		put(m)

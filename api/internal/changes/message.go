@@ -174,7 +174,7 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
 		v = v.Prepaid() // The worker reserves memory, and must not wait for it in a CPU slot.
-		applied, err := v.Applied()
+		applied, err := storage.AppIndex(v, f.app.Number)
 		if err != nil {
 			return err
 		}

@@ -572,7 +572,7 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
 		v = v.Prepaid() // The worker reserves memory, and must not wait for it in a CPU slot.
-		applied, err := v.Applied()
+		applied, err := storage.AppIndex(v, t.app)
 		if err != nil {
 			return err
 		}

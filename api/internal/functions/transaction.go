@@ -103,7 +103,7 @@ func (in *request) parsingCost() int64 {
 }
 
 func newTransaction(r *run, v *storage.View, data entities.Direct) (*transaction, error) {
-	index, err := v.Applied()
+	index, err := storage.AppIndex(v, r.app.Number)
 	return &transaction{
 		run: r, app: r.app.Number, view: v, data: data, size: 1024,
 		commit:   command.Commit{Deployment: r.deployment.number, Index: index, Cause: r.caller.Cause},

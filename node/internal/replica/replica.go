@@ -420,6 +420,7 @@ func (r *Replica) checkOpen(view *storage.View) (*storage.View, error) {
 type NotHereError struct {
 	error
 	Partition entity.Partition
+	App       entity.AppID // application that the request needs, if it is known
 }
 
 // Unwrap returns the underlying error.
@@ -427,13 +428,13 @@ func (a NotHereError) Unwrap() error { return a.error }
 
 // NotHere returns an error reporting that this node has no replica of partition p.
 func NotHere(p entity.Partition) error {
-	return NotHereError{fault.New(fault.NoReplica, "partition %d has no working replica on this node", p), p}
+	return NotHereError{fault.New(fault.NoReplica, "partition %d has no working replica on this node", p), p, entity.NoApp}
 }
 
 // LeaderUnreachable returns a NotHere error for a replica of partition p that cannot reach a
 // leader. The error wraps [entity.ErrLeaderUnreachable].
 func LeaderUnreachable(p entity.Partition) error {
-	return NotHereError{fault.Wrap(entity.ErrLeaderUnreachable, fault.NoReplica, "this node cannot reach the leader of partition %d; try again", p), p}
+	return NotHereError{fault.Wrap(entity.ErrLeaderUnreachable, fault.NoReplica, "this node cannot reach the leader of partition %d; try again", p), p, entity.NoApp}
 }
 
 // Stopping returns an error reporting that the node is shutting down.

@@ -87,8 +87,8 @@ func checkCommit(tx *Tx, op *command.Commit) error {
 	}
 	size, writes := len(op.Result.JSON)+len(op.Result.Reason)+len(op.Result.Message), len(op.Ops)+len(op.Calls)
 	switch {
-	case op.Index >= tx.Index:
-		return command.Reject(fault.IllegalArgument, "log index of the reads must be below %d (got %d)", tx.Index, op.Index)
+	case op.Index >= tx.AppIndex():
+		return command.Reject(fault.IllegalArgument, "log index of the reads must be below %d (got %d)", tx.AppIndex(), op.Index)
 	case len(op.Reads) > command.MaxReads || queries > command.MaxQueries:
 		return command.Reject(fault.RequestTooLarge, "mutation must make at most %d reads and %d queries", command.MaxReads, command.MaxQueries)
 	case writes > command.MaxBatch:

@@ -47,7 +47,7 @@ func KeepChanges(tx *Tx, op *command.KeepChanges) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	if !known {
-		head.Floor = tx.Index
+		head.Floor = tx.AppIndex()
 		c.SetJournaled(true)
 	}
 	if !known || op.Until > head.Until {
@@ -83,8 +83,8 @@ func CutChanges(tx *Tx, op *command.CutChanges) (txn.Result, error) {
 		}
 	case op.Until == 0 && op.Before > head.Floor+1:
 		// Never delete the journal records that the current log entry has written.
-		cutJournal(tx, c.ID, head, min(op.Before, tx.Index))
-		if measured && min(op.Before, tx.Index) >= size.Start {
+		cutJournal(tx, c.ID, head, min(op.Before, tx.AppIndex()))
+		if measured && min(op.Before, tx.AppIndex()) >= size.Start {
 			startGeneration(tx, c.ID, size)
 		}
 	}
@@ -105,7 +105,7 @@ func cutJournal(tx *Tx, c entity.CollectionID, head entity.Journal, before uint6
 
 // startGeneration records that the older generation of a journal has been deleted.
 func startGeneration(tx *Tx, c entity.CollectionID, size tables.JournalSize) {
-	tables.JournalSizes.In(tx.App).Put(tx.Batch, c, tables.JournalSize{Start: tx.Index + 1, Older: size.Newer})
+	tables.JournalSizes.In(tx.App).Put(tx.Batch, c, tables.JournalSize{Start: tx.AppIndex() + 1, Older: size.Newer})
 }
 
 // LimitJournals keeps the journals of an application with a quota near their allowance. It must
@@ -131,7 +131,7 @@ func LimitJournals(tx *Tx) error {
 		journals = append(journals, sized{size, c})
 	})
 	// Never delete the journal records that the current log entry has written.
-	if err != nil || slices.ContainsFunc(journals, func(j sized) bool { return j.Start > tx.Index }) {
+	if err != nil || slices.ContainsFunc(journals, func(j sized) bool { return j.Start > tx.AppIndex() }) {
 		return err
 	}
 	slices.SortStableFunc(journals, func(x, y sized) int { return cmp.Compare(x.Older+x.Newer, y.Older+y.Newer) })

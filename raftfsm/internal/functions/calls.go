@@ -202,7 +202,7 @@ func queueCron(tx *txn.Tx, function, cron string, previous, due int64) error {
 	// The log index distinguishes the call from earlier calls of a schedule that was removed and
 	// added again.
 	unique := binary.BigEndian.AppendUint32(nil, uint32(tx.App))
-	unique = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(unique, tx.Index), uint64(due))
+	unique = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(unique, tx.AppIndex()), uint64(due))
 	call := entity.Call{
 		ID: entity.HashID([]byte("cron"), unique, []byte(function)), Kind: entity.CallFunction, State: entity.CallWaiting,
 		Function: function, Cron: cron, Created: tx.Time, Due: due,

@@ -51,7 +51,7 @@ func CountUsage(tx *txn.Tx, op *command.CountUsage) (txn.Result, error) {
 	if tx.App != entity.NoApp || op.App < entity.FirstApp || tx.Partition == entity.System {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "cannot count the usage of application %d in partition %d", op.App, tx.Partition)
 	}
-	if purged, err := tables.Purged.Has(tx.Batch, op.App); err != nil || purged {
+	if purged, err := tables.Purged.Has(tx.Batch, op.App); err != nil || purged || !tx.IsActive(op.App) {
 		return txn.Result{}, err
 	}
 	u, enabled := tx.Ledger.Get(op.App)

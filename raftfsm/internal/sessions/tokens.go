@@ -187,7 +187,7 @@ func ExpireTokens(tx *txn.Tx, op *command.ExpireTokens) (txn.Result, error) {
 	}
 	for i := range op.Tokens {
 		ref := &op.Tokens[i]
-		if ref.App == entity.NoApp {
+		if ref.App == entity.NoApp || !tx.IsActive(ref.App) {
 			continue
 		}
 		t, ok, err := tables.Tokens.In(ref.App).Get(tx.Batch, ref.Hash)

@@ -15,6 +15,8 @@ func readTask(tx *txn.Tx, id entity.ID) (entity.Task, error) {
 	t, ok, err := tables.Tasks.Get(tx.Batch, id)
 	if err == nil && !ok {
 		err = command.Reject(fault.EntityNotFound, "task %s not found", id)
+	} else if err == nil && !tx.IsActive(t.App) {
+		err = command.Reject(fault.Conflict, "task %s belongs to an application that is being moved", id)
 	}
 	return t, err
 }

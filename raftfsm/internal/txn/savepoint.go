@@ -51,12 +51,11 @@ func (tx *Tx) Atomically(run func() (Result, error)) (Result, error) {
 	return Result{}, err
 }
 
-// IsIrreversible reports whether op purges an application or removes idempotency records, which a
-// savepoint cannot revert. These operations only delete data, and are never rejected after their
-// first write.
+// IsIrreversible reports whether op purges or moves an application or removes idempotency records,
+// which a savepoint cannot revert. These operations are never rejected after their first write.
 func IsIrreversible(op command.Op) bool {
 	switch command.Main(op).(type) {
-	case command.PurgeApplication, command.ForgetAnswers:
+	case command.PurgeApplication, command.ForgetAnswers, command.SetResidence, command.LoadKeys:
 		return true
 	}
 	return false

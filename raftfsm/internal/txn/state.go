@@ -36,6 +36,10 @@ type State struct {
 	TaskCounts  map[entity.AppID]TaskCount // cached number of tasks per application; see [Tx.PutTask]
 	Changed     Changes
 	Checksums   []entity.ID // IDs of the Checksum commands in the current log entry
+	Residences  Residences
+	// EndsEntry defers the remaining commands of the current log entry and commits the batch after
+	// it. A change of residence needs this, because the catalog reads only committed data.
+	EndsEntry bool
 
 	Key, Value []byte // scratch buffers, which any function that receives the Tx may overwrite
 
@@ -97,12 +101,14 @@ func (tx *Tx) ForgetApplication() {
 }
 
 // StartEntry starts the log entry with the given index.
-func (s *State) StartEntry(index uint64) { s.Index, s.journaled, s.Checksums = index, 0, nil }
+func (s *State) StartEntry(index uint64) {
+	s.Index, s.journaled, s.Checksums, s.EndsEntry = index, 0, nil, false
+}
 
 // NextChange allocates the position of a new entry in a change journal.
-func (s *State) NextChange() keys.Change {
-	s.journaled++
-	return keys.Change{Index: s.Index, Number: s.journaled - 1}
+func (tx *Tx) NextChange() keys.Change {
+	tx.journaled++
+	return keys.Change{Index: tx.AppIndex(), Number: tx.journaled - 1}
 }
 
 // PricePeek is the cost of [Tx.Peek], excluding [catalog.Collection.ChargeLoad].

@@ -1,0 +1,175 @@
+package mover
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+const (
+	// chunkBytes is the uncompressed size at which a chunk is sent. The target's other applications
+	// wait while a chunk is being applied.
+	chunkBytes = 128 << 10
+	// maxRounds limits the rounds between the scan and the fence. The tracker limits their size.
+	maxRounds        = 10
+	progressInterval = 2 * time.Second
+)
+
+// copier sends an application's keys to the target. It reads each chunk from a new view, and sends
+// a key again whenever the tracker reports a change.
+type copier struct {
+	*attempt
+	tracker  *tracker
+	chunk    command.KeyChunk
+	reported time.Time // time of the last progress report
+}
+
+// copyAll scans all keys, and then sends rounds of changes until few are left.
+//
+// It also sends changes during the scan, so that the tracker's memory does not depend on the
+// application's size. The scan gets at least half of the chunks.
+func (c *copier) copyAll(ctx context.Context) error {
+	var nextRound uint64
+	for _, span := range c.tracker.spans {
+		for cursor := span.Lower; cursor != nil; {
+			if c.move.Bytes >= nextRound && c.tracker.backlog() >= chunkBytes {
+				sent, err := c.sendChanges(ctx, cursor)
+				if err != nil {
+					return err
+				}
+				nextRound = c.move.Bytes + sent
+			}
+			err := c.reportProgress(ctx, cursor)
+			if err == nil {
+				cursor, err = c.sendRange(ctx, cursor, span.Upper)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	for round := 1; ; round++ {
+		if err := c.flush(ctx); err != nil || round > maxRounds || c.tracker.backlog() < chunkBytes {
+			return err
+		}
+		if _, err := c.sendChanges(ctx, nil); err != nil {
+			return err
+		}
+	}
+}
+
+// sendChanges sends the current contents of the changed keys, and returns the size of the chunks
+// that it has completed. If cursor is not nil, it omits the keys that the scan has yet to read.
+func (c *copier) sendChanges(ctx context.Context, cursor []byte) (uint64, error) {
+	if cursor == nil {
+		_, cursor = keys.PartitionRange(c.move.From)
+	}
+	before, limit := c.move.Bytes, string(cursor)
+	changes, err := c.tracker.take()
+	for err == nil && len(changes) > 0 && changes[0].lower < limit {
+		if r := changes[0]; r.upper != "" {
+			changes = changes[1:]
+			err = c.replaceRange(ctx, []byte(r.lower), []byte(min(r.upper, limit)))
+			continue
+		}
+		err = c.fill(ctx, func(v *storage.View) (err error) {
+			for ; err == nil && len(changes) > 0 && changes[0].upper == "" && changes[0].lower < limit && !c.isFull(); changes = changes[1:] {
+				err = c.addKey(v, []byte(changes[0].lower))
+			}
+			return err
+		})
+	}
+	return c.move.Bytes - before, err
+}
+
+func (c *copier) replaceRange(ctx context.Context, lower, upper []byte) (err error) {
+	c.chunk.Add(command.KeyChange{Op: command.KeyDeleteRange, Key: lower, Value: upper})
+	for lower != nil && err == nil {
+		lower, err = c.sendRange(ctx, lower, upper)
+	}
+	return err
+}
+
+// sendRange adds the keys of a range until the chunk is full. It returns the lower bound of the
+// remaining keys, or nil at the end of the range.
+func (c *copier) sendRange(ctx context.Context, lower, upper []byte) (rest []byte, err error) {
+	err = c.fill(ctx, func(v *storage.View) error {
+		return v.While(lower, upper, func(key, value []byte) (bool, error) {
+			err := c.addValue(v, key, value)
+			if c.isFull() {
+				rest = append(bytes.Clone(key), 0)
+			}
+			return rest == nil, err
+		})
+	})
+	return rest, err
+}
+
+func (c *copier) addKey(v *storage.View, key []byte) error {
+	value, found, err := v.Get(nil, key)
+	if found {
+		return c.addValue(v, key, value)
+	}
+	c.chunk.Add(command.KeyChange{Op: command.KeyDelete, Key: key})
+	return err
+}
+
+func (c *copier) addValue(v *storage.View, key, value []byte) (err error) {
+	if q, isTask := keys.DecodeQueued(key); isTask { // Every change of a task also writes its queue entry.
+		value, _, err = v.Get(nil, tables.Tasks.Key(v.Partition(), q.ID))
+	}
+	c.chunk.Add(command.KeyChange{Op: command.KeySet, Key: key, Value: value})
+	return err
+}
+
+func (c *copier) isFull() bool { return len(c.chunk) >= chunkBytes }
+
+// fill calls add with a new view. It closes the view, and then sends the chunk if it is full.
+func (c *copier) fill(ctx context.Context, add func(*storage.View) error) error {
+	if err := read(c.source, add); err != nil || !c.isFull() {
+		return err
+	}
+	return c.flush(ctx)
+}
+
+// flush sends the chunk, even if it is empty, and waits until the target has applied it.
+func (c *copier) flush(ctx context.Context) error {
+	c.before(ctx, StepCopy)
+	m := &c.move
+	m.Sequence++
+	if _, err := c.propose(ctx, m.To, m.App, command.LoadKeys{Attempt: m.Attempt, Sequence: m.Sequence, Data: c.chunk.Compress()}); err != nil {
+		return fmt.Errorf("copy to partition %d: %w", m.To, err)
+	}
+	m.Bytes += uint64(len(c.chunk))
+	c.tracker.recordSent(len(c.chunk))
+	c.chunk = c.chunk[:0]
+	return nil
+}
+
+// reportProgress records the position of the scan, at most once per progressInterval.
+func (c *copier) reportProgress(ctx context.Context, cursor []byte) error {
+	lower, upper := keys.AppRange(c.move.From, c.move.App)
+	if time.Since(c.reported) < progressInterval || bytes.Compare(cursor, lower) <= 0 {
+		return nil
+	}
+	c.reported = time.Now()
+	err := read(c.source, func(v *storage.View) error {
+		scanned, err := v.Estimate(lower, cursor)
+		if err != nil {
+			return err
+		}
+		total, err := v.Estimate(lower, upper)
+		c.move.Percent = max(c.move.Percent, uint32(min(99, 100*scanned/max(total, 1))))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return c.record(ctx, command.MoveProgress, nil)
+}

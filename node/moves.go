@@ -1,0 +1,131 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/trellisdb/trellis/node/internal/mover"
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+const (
+	movePollInterval = 200 * time.Millisecond
+	// moveCleanupDelay exceeds the time for which a write is retried, because the source needs its
+	// copy of the application to respond to the retry of a write that it has applied.
+	moveCleanupDelay = 30 * time.Second
+)
+
+// MoveStep is "start", "copy", "fence", "switch", "activate" or "clean up".
+type MoveStep = mover.Step
+
+func (n *Node) newMover() *mover.Mover {
+	return mover.New(mover.Config{
+		Log: n.log, Poll: n.cfg.interval(movePollInterval), CleanupDelay: n.cfg.interval(moveCleanupDelay),
+		BeforeStep: n.cfg.BeforeMoveStep, OnFence: n.counters.fences.Observe,
+	}, moveHost{taskHost{n}})
+}
+
+// StartMove requests that app be moved to another partition, and returns the ID of the move. It
+// returns a Conflict error if the application is deleted or has an unfinished move, or if either
+// partition is copying another application.
+func (n *Node) StartMove(ctx context.Context, app entity.AppID, to entity.Partition) (uint32, error) {
+	op := command.SetMove{Action: command.MoveRequest, Move: entity.Move{App: app, To: to}}
+	out, err := n.proposeIn(ctx, entity.System, command.Command{App: entity.Management, Op: op})
+	if err == nil && out.Fault != nil {
+		err = out.Fault
+	}
+	return uint32(out.Handled), err
+}
+
+// CancelMove aborts a move. It returns a Conflict error unless the move is copying, and an
+// EntityNotFound error if it does not exist.
+func (n *Node) CancelMove(ctx context.Context, id uint32) error {
+	return n.proposeSystem(ctx, command.SetMove{Action: command.MoveCancel, Move: entity.Move{ID: id, Error: "canceled by an operator"}})
+}
+
+// Moves returns the running and the most recent moves, oldest first. It meets the freshness
+// requirement in ctx.
+func (n *Node) Moves(ctx context.Context) ([]entity.Move, error) {
+	view, err := n.View(ctx, entity.Management)
+	if err != nil {
+		return nil, err
+	}
+	list, err := tables.Values(view, tables.Moves)
+	return list, errors.Join(err, view.Close())
+}
+
+// errCatchingUp makes a proposer retry with backoff; see [mover.Mover.Delays].
+var errCatchingUp = fault.New(fault.NoQuorum, "the application changes faster than it can be moved; try again")
+
+// moveHost adapts a Node to the [mover.Host] interface.
+type moveHost struct{ taskHost }
+
+// Replicas implements [mover.Host].
+func (h moveHost) Replicas() []*replica.Replica { return h.n.running() }
+
+// Publish implements [mover.Host].
+func (h moveHost) Publish(ctx context.Context) { h.n.publish(ctx) }
+
+// CheckTarget implements [mover.Host].
+func (h moveHost) CheckTarget(ctx context.Context, p entity.Partition) error {
+	s, err := h.n.ClusterStatus(ctx)
+	if err != nil {
+		return err
+	}
+	formed := slices.ContainsFunc(s.Placements, func(pl entity.Placement) bool { return pl.Partition == p && pl.Formed })
+	if leader, _ := s.healthyReplicas(p); leader == nil || !formed {
+		return fmt.Errorf("partition %d has no leader", p)
+	}
+	if h.archives() && s.archiveOf(p).Timeline == "" {
+		return fmt.Errorf("the log of partition %d is not archived yet", p)
+	}
+	return nil
+}
+
+// CheckCleanup implements [mover.Host].
+func (h moveHost) CheckCleanup(ctx context.Context, p entity.Partition, committed time.Time) error {
+	age := time.Since(committed).Milliseconds()
+	s, err := h.n.ClusterStatus(ctx)
+	if err != nil {
+		return err
+	}
+	leader, healthy := s.healthyReplicas(p)
+	if leader == nil {
+		return fmt.Errorf("waiting for a leader of partition %d", p)
+	}
+	for _, server := range leader.Servers {
+		if r := healthy[server.ID]; !r.Ready || r.Fresh > age {
+			return fmt.Errorf("waiting for replica %s of partition %d", server.ID, p)
+		}
+	}
+	if a := s.archiveOf(p); h.archives() && (a.Timeline == "" || a.Lag > age) {
+		return fmt.Errorf("waiting for the log of partition %d to be archived", p)
+	}
+	for _, m := range s.Members {
+		if m.Report != nil && m.Report.BackingUp {
+			return fmt.Errorf("waiting for a backup on node %s", m.ID)
+		}
+	}
+	return nil
+}
+
+func (h moveHost) archives() bool { return h.n.archiver != nil && !h.n.Paused() }
+
+// archiveOf returns the status of a partition's archive, or the zero value if no leader reports it.
+func (s *ClusterStatus) archiveOf(p entity.Partition) (status ArchiveStatus) {
+	for _, m := range s.Members {
+		for i := 0; m.Report != nil && i < len(m.Report.Archive); i++ {
+			if a := m.Report.Archive[i]; a.Partition == p {
+				status = a
+			}
+		}
+	}
+	return status
+}

@@ -1,0 +1,183 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/backoff"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// This file finds the partition that serves an application. A route is only a hint: the partition's
+// own residence record decides, so a stale route costs a retry.
+
+// maxMoveDelay is the maximum interval at which a request checks whether a fence has ended.
+const maxMoveDelay = 40 * time.Millisecond
+
+// cachedRoute is a route and the version of the registry at which it was read.
+type cachedRoute struct {
+	tables.Route
+	version uint64
+}
+
+// partitionOf returns the partition that stores app. It returns a NotFound error if the application
+// does not exist, and a NoQuorum error if the system partition is unavailable.
+func (n *Node) partitionOf(ctx context.Context, app entity.AppID) (entity.Partition, error) {
+	route, err := n.routeOf(ctx, app)
+	return route.Partition, err
+}
+
+func (n *Node) routeOf(ctx context.Context, app entity.AppID) (tables.Route, error) {
+	if app <= entity.Management {
+		return tables.Route{Partition: entity.System}, nil
+	}
+	system := n.hosted(entity.System)
+	version := system.Machine().Version(entity.Management).Principals
+	stored, _ := n.routes.Load(app)
+	cached, known := stored.(cachedRoute)
+	if known && cached.version == version {
+		return cached.Route, nil
+	}
+	route, found, err := n.readRoute(app)
+	if known && !found { // The replica is installing a snapshot, or the application has been purged.
+		return cached.Route, nil
+	}
+	// The application may have been created recently, so wait for the local replica of the system
+	// partition to catch up, and check again.
+	if err == nil && !found {
+		if err := system.AwaitWithin(ctx, n.cfg.ReadTimeout, entity.FreshnessOf(ctx).Since); err != nil {
+			return route, err
+		}
+		route, found, err = n.readRoute(app)
+	}
+	if err != nil {
+		return route, fmt.Errorf("find partition of application %d: %w", app, err)
+	}
+	if !found {
+		return route, fault.New(fault.NotFound, "application %d does not exist", app)
+	}
+	n.routes.Store(app, cachedRoute{route, version})
+	return route, nil
+}
+
+func (n *Node) readRoute(app entity.AppID) (tables.Route, bool, error) {
+	view := n.store.State().View(entity.System)
+	route, found, err := tables.Routes.Get(view, app)
+	return route, found, errors.Join(err, view.Close())
+}
+
+// awaitMove waits before a retry, and brings the routes up to date. It reports whether ctx allows
+// the retry.
+func (n *Node) awaitMove(ctx context.Context, retries int) bool {
+	return backoff.Sleep(ctx, backoff.Delay(minRetryDelay, maxMoveDelay, retries)) && n.hosted(entity.System).Await(ctx, time.Now()) == nil
+}
+
+func errMoving() error {
+	return fault.New(fault.NoQuorum, "the application is being moved to another partition; try again")
+}
+
+// proposeToResidence proposes cmd in the partition that serves its application.
+//
+// The deduplication window does not move. A command therefore changes partitions only if its
+// partition reports [command.ErrMoved] after the route has changed. The fence is permanent by then,
+// so no earlier try of the same request has been or will be applied there.
+func (n *Node) proposeToResidence(ctx context.Context, cmd command.Command) (command.Outcome, error) {
+	routed, err := n.partitionOf(ctx, cmd.App)
+	if err != nil {
+		return command.Outcome{}, err
+	}
+	if cmd.Request == (command.RequestID{}) {
+		cmd.Request = command.RequestID(entity.NewID())
+	}
+	ctx, cancel := withMaxTimeout(ctx, n.cfg.ProposeTimeout)
+	defer cancel()
+	p := cmp.Or(cmd.FirstPartition, routed)
+	routed = p // The local route may be older than FirstPartition.
+	for retries := 0; ; retries++ {
+		out, err := n.proposeIn(ctx, p, cmd)
+		if err != nil || !out.IsMoved() {
+			return out, err
+		}
+		if routed != p {
+			p, retries = routed, -1
+			continue
+		}
+		if !n.awaitMove(ctx, retries) {
+			return command.Outcome{}, errMoving()
+		}
+		if routed, err = n.partitionOf(ctx, cmd.App); err != nil {
+			return command.Outcome{}, err
+		}
+	}
+}
+
+// withResidence calls read with the local replica of an application's partition, once the replica
+// meets the freshness requirement in ctx. While read reports that the replica does not serve the
+// route, withResidence waits and repeats the call. Possible error codes are NotFound, NotHere,
+// NoQuorum and Stopping.
+func (n *Node) withResidence(ctx context.Context, app entity.AppID, stale bool, read func(*replica.Replica, tables.Route) (bool, error)) error {
+	for retries := 0; ; retries++ {
+		route, err := n.routeOf(ctx, app)
+		if err != nil {
+			return err
+		}
+		r := n.hosted(route.Partition)
+		switch {
+		case r == nil:
+			err = replica.NotHere(route.Partition)
+		case retries > 0: // The fence or the activation can be more recent than the request.
+			err = r.Await(ctx, time.Now())
+		case !stale:
+			err = n.awaitFresh(ctx, r)
+		}
+		served := false
+		if err == nil {
+			served, err = read(r, route)
+		}
+		if served || err != nil {
+			return forApplication(err, app)
+		}
+		if retries == 0 {
+			var cancel context.CancelFunc
+			ctx, cancel = withMaxTimeout(ctx, n.cfg.ProposeTimeout)
+			defer cancel()
+		}
+		if !n.awaitMove(ctx, retries) {
+			return errMoving()
+		}
+	}
+}
+
+// openView opens a view in which app is active.
+func (n *Node) openView(ctx context.Context, app entity.AppID, stale bool, open func(*replica.Replica) (*storage.View, error)) (view *storage.View, err error) {
+	err = n.withResidence(ctx, app, stale, func(r *replica.Replica, route tables.Route) (bool, error) {
+		v, err := open(r)
+		if err != nil {
+			return false, err
+		}
+		if residence, err := r.Machine().ResidenceIn(v, app); err != nil || !route.IsServedBy(residence) {
+			return false, errors.Join(err, v.Close())
+		}
+		view = v
+		return true, nil
+	})
+	return view, err
+}
+
+// forApplication adds an application to a NotHere error, so that [Node.ForwardTargets] follows its
+// moves. It returns other errors unchanged.
+func forApplication(err error, app entity.AppID) error {
+	if notHere, ok := errors.AsType[replica.NotHereError](err); ok {
+		notHere.App = app
+		return notHere
+	}
+	return err
+}

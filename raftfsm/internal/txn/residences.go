@@ -1,0 +1,49 @@
+package txn
+
+import (
+	"maps"
+	"sync/atomic"
+
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// Residences holds all residence records of a partition, including uncommitted ones, but not the
+// progress of [entity.Residence.Sequence]. Any goroutine may read it.
+type Residences struct {
+	records atomic.Pointer[map[entity.AppID]entity.Residence]
+}
+
+// Load replaces the records with the stored ones.
+func (r *Residences) Load(view tables.Scanner) error {
+	records := map[entity.AppID]entity.Residence{}
+	err := tables.Each(view, tables.Residences, func(app entity.AppID, stored entity.Residence) { records[app] = stored })
+	if err == nil {
+		r.records.Store(&records)
+	}
+	return err
+}
+
+// All returns the records. The result is immutable.
+func (r *Residences) All() map[entity.AppID]entity.Residence {
+	if records := r.records.Load(); records != nil {
+		return *records
+	}
+	return nil
+}
+
+// PutResidence stores the residence of the command's application, and ends the log entry. A
+// savepoint cannot revert this.
+func (tx *Tx) PutResidence(r entity.Residence) {
+	tables.Residences.Put(tx.Unmetered, tx.App, r)
+	records := maps.Clone(tx.Residences.All())
+	records[tx.App] = r
+	tx.Residences.records.Store(&records)
+	tx.EndsEntry = true
+}
+
+// IsActive reports whether the partition may change an application's data.
+func (s *State) IsActive(app entity.AppID) bool { return s.Residences.All()[app].IsActive() }
+
+// AppIndex returns the application index of the current log entry; see [entity.Residence.Offset].
+func (tx *Tx) AppIndex() uint64 { return tx.Index + tx.Residences.All()[tx.App].Offset }

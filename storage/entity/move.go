@@ -1,0 +1,88 @@
+package entity
+
+import "github.com/trellisdb/trellis/storage/record"
+
+// ResidenceState is the state of a partition's copy of an application.
+type ResidenceState byte
+
+// Residence states. The values are stored.
+const (
+	ResidenceActive   ResidenceState = iota // The partition serves the application.
+	ResidenceIncoming                       // The partition is receiving a copy, which may be incomplete.
+	ResidenceFenced                         // The copy is complete, but is neither read nor changed.
+	ResidenceGone                           // The copy has been deleted.
+)
+
+// Residence describes a partition's copy of an application that has been part of a move. The zero
+// value describes an application that has never moved. See docs/decisions/0135.
+type Residence struct {
+	State     ResidenceState
+	Attempt   uint32 // latest attempt that has changed the record
+	Activated uint32 // attempt that has brought the copy to this partition, or 0
+	// Offset converts the partition's log indexes to application indexes, which identify positions in
+	// change journals and keep increasing across moves. The addition wraps around.
+	Offset   uint64
+	Index    uint64 // log index of the last change of State
+	Sequence uint64 // number of chunks that an incoming copy has received
+}
+
+// Fields implements [record.Record].
+func (r *Residence) Fields(c *record.Codec) {
+	c.Version(1)
+	c.Byte((*byte)(&r.State))
+	c.Check(r.State <= ResidenceGone)
+	c.Uvarint32(&r.Attempt, &r.Activated)
+	c.Uvarint(&r.Offset, &r.Index, &r.Sequence)
+}
+
+// IsActive reports whether the partition accepts the application's commands.
+func (r Residence) IsActive() bool { return r.State == ResidenceActive }
+
+// MoveState is the state of a [Move].
+type MoveState byte
+
+// Move states. The values are stored.
+const (
+	MoveCopying MoveState = iota // The source serves the application.
+	MoveMoved                    // The route names the target, and the source keeps a fenced copy.
+	MoveDone                     // The source may delete its copy.
+	MoveAborted                  // The application stays in the source.
+)
+
+// String returns the name of the state in the REST API.
+func (s MoveState) String() string { return [...]string{"copying", "moved", "done", "aborted"}[s] }
+
+// Move is the system partition's record of a request to move an application.
+type Move struct {
+	ID       uint32
+	App      AppID
+	From, To Partition
+	State    MoveState
+	// Attempt is the number of the latest attempt, or 0 before the first. The numbers increase across
+	// all moves of a cluster.
+	Attempt  uint32
+	Attempts uint32 // number of attempts so far
+	Previous uint32 // [Residence.Activated] of the source's copy
+	Sequence uint64 // number of chunks in the complete copy; 0 until the switch
+	Index    uint64 // application index of the fence; 0 until the switch
+	Bytes    uint64 // uncompressed size of the keys and values that the latest attempt has sent
+	Percent  uint32 // estimated share of the data that the latest attempt has sent
+	Started  int64  // time of the request, in milliseconds since the Unix epoch
+	Changed  int64  // time of the last change of State, in the same unit
+	Error    string // reason why the move was aborted or is waiting
+}
+
+// Fields implements [record.Record].
+func (m *Move) Fields(c *record.Codec) {
+	c.Version(1)
+	c.Uvarint32(&m.ID, (*uint32)(&m.App), (*uint32)(&m.From), (*uint32)(&m.To))
+	c.Byte((*byte)(&m.State))
+	c.Check(m.State <= MoveAborted)
+	c.Uvarint32(&m.Attempt, &m.Attempts, &m.Previous, &m.Percent)
+	c.Uvarint(&m.Sequence, &m.Index, &m.Bytes)
+	c.Varint(&m.Started, &m.Changed)
+	c.Text(&m.Error)
+}
+
+// IsFinished reports whether the move is done or aborted.
+func (m *Move) IsFinished() bool { return m.State >= MoveDone }
