@@ -157,8 +157,8 @@ var bounds = []Bound{
 	{scope: partitionScope, Prefixes: "D", Class: Capped},
 	// Journal headers, per collection.
 	{scope: partitionScope, Prefixes: "j", Class: Proportional},
-	{scope: partitionScope, Prefixes: "a g", Class: Operational},
-	{scope: systemScope, Prefixes: "c n v r y m k p V", Class: Operational},
+	{scope: partitionScope, Prefixes: "a g z", Class: Operational},
+	{scope: systemScope, Prefixes: "c n v r y m k p V M N", Class: Operational},
 	// The audit log and API keys.
 	{scope: registryScope, Prefixes: "H o t k", Class: Capped},
 	{scope: registryScope, Prefixes: "L R x", Class: Operational},
