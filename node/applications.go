@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -60,13 +59,14 @@ type Requests struct {
 type applicationReport struct {
 	Usage    map[entity.AppID]ApplicationUsage `json:"usage"`
 	Requests map[entity.AppID]requestCounts    `json:"requests"`
-	Period   time.Duration                     `json:"period"` // period that Requests covers
+	Period   time.Duration                     `json:"period"`         // period that Requests covers
+	Size     uint64                            `json:"size,omitempty"` // see [rpc.Applications.SizeOf]
 }
 
-// eachApplication calls visit for each application in the local replica of the registry, including
-// deleted applications. It passes only the fields that are stored in the application's record, and
-// whether the application is a sandbox.
-func (n *Node) eachApplication(visit func(a ApplicationLoad, sandbox bool)) (err error) {
+// listApplications returns the applications in partition p, or all applications if p is 0, from the
+// local replica of the registry. It includes deleted applications, and sets only the fields that are
+// stored in an application's record.
+func (n *Node) listApplications(p entity.Partition) (list []ApplicationLoad, err error) {
 	view := n.store.State().View(entity.System)
 	defer func() { err = errors.Join(err, view.Close()) }()
 	for i, rules := range []command.Rules{command.Applications(), command.DeletedApplications()} {
@@ -79,75 +79,43 @@ func (n *Node) eachApplication(visit func(a ApplicationLoad, sandbox bool)) (err
 					return err
 				}
 				a, err := command.ApplicationOf(&record)
-				if err != nil {
+				if err != nil || p != entity.System && a.Partition != p {
 					return err
 				}
 				name, _ := jsontext.FindText(record.JSON, "name")
-				open, _ := jsontext.Find(record.JSON, "open")
-				visit(ApplicationLoad{Application: a, ID: record.ID, Name: strings.Clone(name), Deleted: i > 0}, string(open.Value) == "true")
+				list = append(list, ApplicationLoad{Application: a, ID: record.ID, Name: strings.Clone(name), Deleted: i > 0})
 				return nil
 			})
 		}
 		if err != nil {
-			return fmt.Errorf("list applications: %w", err)
+			return nil, fmt.Errorf("list applications: %w", err)
 		}
 	}
-	return nil
+	return list, nil
 }
 
-// ChoosePartition returns the partition for a new application. It prefers the partitions that have
-// a leader, then those whose weight is not above the mean, then the fewest applications other than
-// sandboxes, and then the fewest applications in total. A sandbox skips the third criterion,
-// because all sandboxes would otherwise be assigned to the same partition.
-func (n *Node) ChoosePartition(sandbox bool) (entity.Partition, error) {
+// ApplicationName returns the name of an application, which may be deleted, or its number if the
+// name is unavailable. It returns "" for [entity.NoApp].
+func (n *Node) ApplicationName(app entity.AppID) string {
+	if app == entity.NoApp {
+		return ""
+	}
 	view := n.store.State().View(entity.System)
-	total, err := storage.ApplicationCounts(view)
-	regular := map[entity.Partition]int{}
-	if err = errors.Join(err, view.Close()); err == nil && !sandbox {
-		err = n.eachApplication(func(a ApplicationLoad, isSandbox bool) {
-			if !isSandbox && !a.Deleted {
-				regular[a.Partition]++
+	defer func() { _ = view.Close() }()
+	route, routed, _ := tables.Routes.Get(view, app)
+	for _, rules := range []command.Rules{command.Applications(), command.DeletedApplications()} {
+		if records, found, _ := storage.ReadCollectionID(view, entity.Management, rules.Collection); found && routed {
+			if record, found, _ := storage.ReadEntityByID(view, entity.Management, records, route.ID); found {
+				name, _ := jsontext.FindText(record.JSON, "name")
+				return strings.Clone(name)
 			}
-		})
+		}
 	}
-	if err != nil {
-		return 0, fmt.Errorf("count applications: %w", err)
-	}
-	known := *n.weights.Load()
-	var sum placement.Weight
-	for _, weight := range known {
-		sum += weight
-	}
-	isLight := func(p entity.Partition) bool { return known[p]*placement.Weight(n.cluster.Partitions) <= sum }
-	table, err := n.placements()
-	if err != nil {
-		return 0, err
-	}
-	led := map[entity.Partition]bool{}
-	for i := range table {
-		led[table[i].Partition] = n.mayHaveLeader(&table[i])
-	}
-	var candidates []entity.Partition
-	for p := range entity.Partition(n.cluster.Partitions) {
-		candidates = append(candidates, p+1)
-	}
-	return slices.MinFunc(candidates, func(a, b entity.Partition) int {
-		return cmp.Or(trueFirst(led[a], led[b]), trueFirst(isLight(a), isLight(b)), cmp.Compare(regular[a], regular[b]), cmp.Compare(total[a], total[b]))
-	}), nil
+	return fmt.Sprint(app)
 }
 
 // trueFirst is a comparison function that orders true before false.
 func trueFirst(a, b bool) int { return cmp.Compare(toFloat(b), toFloat(a)) }
-
-// listApplications returns the applications in partition p, or all applications if p is 0.
-func (n *Node) listApplications(p entity.Partition) (list []ApplicationLoad, err error) {
-	err = n.eachApplication(func(a ApplicationLoad, _ bool) {
-		if p == entity.System || a.Partition == p {
-			list = append(list, a)
-		}
-	})
-	return list, err
-}
 
 // readUsage sets the Usage of each application that has a local replica for which use returns true.
 // It skips a replica that is being replaced or removed.
@@ -188,6 +156,10 @@ func readApplicationUsage(view *storage.View, app entity.AppID) (ApplicationUsag
 // reportApplications returns the requests that this node has served, and the usage of the
 // applications for which it has an up-to-date replica.
 func (n *Node) reportApplications(q rpc.Applications) (applicationReport, error) {
+	if q.SizeOf != entity.NoApp {
+		size, err := n.applicationSize(q.Partition, q.SizeOf)
+		return applicationReport{Size: size}, err
+	}
 	report := applicationReport{Usage: map[entity.AppID]ApplicationUsage{}}
 	if q.Minutes < 1 || q.Minutes > MaxTrafficMinutes {
 		return report, fault.New(fault.IllegalArgument, "minutes must be between 1 and %d (got %d)", MaxTrafficMinutes, q.Minutes)
@@ -211,8 +183,8 @@ func (n *Node) reportApplications(q rpc.Applications) (applicationReport, error)
 //
 // It returns an IllegalArgument error if p does not exist.
 func (n *Node) Applications(ctx context.Context, p entity.Partition, minutes int) (list []ApplicationLoad, missing []entity.NodeID, err error) {
-	if uint32(p) > n.cluster.Partitions {
-		return nil, nil, fault.New(fault.IllegalArgument, "partition must be between 1 and %d (got %d)", n.cluster.Partitions, p)
+	if total := n.Cluster().Partitions; uint32(p) > total {
+		return nil, nil, fault.New(fault.IllegalArgument, "partition must be between 1 and %d (got %d)", total, p)
 	}
 	if list, err = n.listApplications(p); err != nil {
 		return nil, nil, err

@@ -57,9 +57,9 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 	}
 	b := &backupReader{node: n, ctx: ctx, startTime: startTime}
 	b.archive = archive.NewWriter(archive.Manifest{
-		Cluster: n.cluster.ID.String(), Created: startTime.UTC(), Partitions: n.cluster.Partitions, Version: n.cfg.Version,
+		Cluster: n.cluster.ID.String(), Created: startTime.UTC(), Partitions: n.Cluster().Partitions, Version: n.cfg.Version,
 	}, b.section)
-	n.log.Info("backup started", "partitions", n.cluster.Partitions+1)
+	n.log.Info("backup started", "partitions", n.Cluster().Partitions+1)
 	return b, nil
 }
 
@@ -81,7 +81,7 @@ func (n *Node) awaitLeaders(ctx context.Context) error {
 			}
 		}
 		var missing []string
-		for p := range entity.Partition(n.cluster.Partitions) {
+		for p := range entity.Partition(n.Cluster().Partitions) {
 			if !led[p+1] {
 				missing = append(missing, fmt.Sprint("partition ", p+1))
 			}

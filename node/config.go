@@ -22,7 +22,7 @@ import (
 type Config struct {
 	Name         string        `key:"node-id" help:"name of this node, which is saved in the data directory (default: random)"`
 	Zone         string        `key:"zone" help:"availability zone of this node; the replicas of a partition are spread across zones"`
-	Partitions   int           `key:"partitions" default:"8" range:"1,1024" help:"number of application partitions; for an existing cluster, it must match the number that the cluster was created with"`
+	Partitions   int           `key:"partitions" default:"8" range:"1,1024" help:"initial number of application partitions; to raise it in an existing cluster, use trellis cluster set partitions"`
 	ReplaceAfter time.Duration `key:"replace-after" default:"5m" range:"10s," help:"time for which a node may be down before its replicas are rebuilt on other nodes"`
 	VerifyEvery  time.Duration `key:"verify-every" default:"24h" range:"0s," help:"interval at which the replicas of each partition are compared and their files are checked; 0 disables it"`
 	RemoveAfter  time.Duration `key:"remove-after" default:"72h" range:"0s," help:"time for which a node may be down before it is removed permanently, provided that other nodes have taken over its replicas and its vote; 0 disables the removal"`

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/placement"
@@ -15,20 +14,6 @@ type Failure = replica.Failure
 // replaceFailedInterval is the minimum time between two replacements of a partition's failed
 // replicas, because a replacement can fail for the same reason.
 const replaceFailedInterval = 15 * time.Second
-
-// applicationName returns the name of an application, or its number if the name is unavailable.
-func (n *Node) applicationName(app entity.AppID) string {
-	if app == entity.NoApp {
-		return ""
-	}
-	name := fmt.Sprint(app)
-	_ = n.eachApplication(func(a ApplicationLoad, _ bool) {
-		if a.Number == app {
-			name = a.Name
-		}
-	})
-	return name
-}
 
 // addFailures adds the failed replicas that can be replaced to the planner's input. A replacement
 // needs a leader that has applied the entry at which the replica failed.

@@ -72,7 +72,7 @@ func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []
 		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
 		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
 		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener, Organization: n.Organization, Permits: n.permits,
-		BeforeCommand: n.cfg.BeforeCommand, ApplicationName: n.applicationName,
+		BeforeCommand: n.cfg.BeforeCommand, ApplicationName: n.ApplicationName,
 	}, bootstrap)
 }
 

@@ -127,7 +127,7 @@ func (n *Node) collectIntegrity(out metrics.Scrape) {
 	if err != nil {
 		return
 	}
-	for p := range entity.Partition(n.cluster.Partitions + 1) {
+	for p := range entity.Partition(n.Cluster().Partitions + 1) {
 		v, label := all[p], fmt.Sprint(p)
 		out.Counter("trellis_verify_mismatches_total", "Number of verifications that found different states. The count is replicated, so every node reports it.", float64(v.Mismatches), "partition", label)
 		out.Gauge("trellis_verify_no_majority", "1 if the replicas differ and an operator must choose the state to keep, otherwise 0.", toFloat(v.NoMajority), "partition", label)

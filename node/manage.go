@@ -88,7 +88,7 @@ func (n *Node) manageOnce(ctx context.Context) (placed bool, err error) {
 	if formed := n.newlyFormed(table, reports); len(formed) > 0 {
 		return true, n.setPlacements(ctx, formed)
 	}
-	if err := errors.Join(n.recordOutages(ctx, members, reports), n.replan(ctx, members, table, reports)); err != nil {
+	if err := errors.Join(n.openPartitions(ctx, table, reports), n.recordOutages(ctx, members, reports), n.replan(ctx, members, table, reports)); err != nil {
 		return true, err
 	}
 	return true, n.removeExpired(ctx, members, table, reports)

@@ -32,18 +32,6 @@ func (n *Node) newMover() *mover.Mover {
 	}, moveHost{taskHost{n}})
 }
 
-// StartMove requests that app be moved to another partition, and returns the ID of the move. It
-// returns a Conflict error if the application is deleted or has an unfinished move, or if either
-// partition is copying another application.
-func (n *Node) StartMove(ctx context.Context, app entity.AppID, to entity.Partition) (uint32, error) {
-	op := command.SetMove{Action: command.MoveRequest, Move: entity.Move{App: app, To: to}}
-	out, err := n.proposeIn(ctx, entity.System, command.Command{App: entity.Management, Op: op})
-	if err == nil && out.Fault != nil {
-		err = out.Fault
-	}
-	return uint32(out.Handled), err
-}
-
 // CancelMove aborts a move. It returns a Conflict error unless the move is copying, and an
 // EntityNotFound error if it does not exist.
 func (n *Node) CancelMove(ctx context.Context, id uint32) error {

@@ -30,7 +30,7 @@ type Node struct {
 	cfg     Config
 	log     *slog.Logger
 	store   *storage.Store
-	cluster entity.Cluster
+	cluster entity.Cluster // as read at startup; [Node.Cluster] has the current number of partitions
 	started time.Time
 
 	network    *peer.Network              // nil on a standalone node, which has no cluster secret
@@ -85,6 +85,9 @@ type Node struct {
 	keys    keyState
 	traffic traffic
 	ranking applicationRanking
+
+	appCounter     appCounter
+	partitionCount atomic.Uint32 // number of application partitions that Cluster has last read
 
 	rollback   rollbackGuard
 	lastClaim  atomic.Pointer[time.Time] // see recordClaim
@@ -374,9 +377,6 @@ func ignoreNoQuorum(err error) error {
 
 // ID returns the node's ID, which is stored in its data directory.
 func (n *Node) ID() entity.NodeID { return n.store.Identity().NodeID }
-
-// Cluster returns the cluster's identity and master key.
-func (n *Node) Cluster() entity.Cluster { return n.cluster }
 
 // Propose replicates cmd in the partition of app and returns the outcome, forwarding the command to
 // the leader if necessary. It sets cmd.Request and cmd.Time if they are zero. A change to the

@@ -218,6 +218,9 @@ func (s *survey) plan(empty bool, minLeaderless time.Duration) RepairPlan {
 	if len(plan.Replicas) > 0 && plan.Replicas[0].IsUsable() {
 		source = &plan.Replicas[0]
 	}
+	if empty && source != nil && !s.placement.Formed && source.LastIndex == 1 {
+		source = nil // The replica has only the configuration with which it was bootstrapped.
+	}
 	leaderless := minLeaderless
 	for _, r := range plan.Replicas {
 		if r.LastIndex > 0 {

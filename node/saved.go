@@ -95,6 +95,7 @@ func (n *Node) ensureSaved(p entity.Partition, number uint32) (bool, error) {
 // saveState writes a backup file that contains only the local states of partition p and the system
 // partition. That is enough to export the partition's applications.
 func (n *Node) saveState(ctx context.Context, p entity.Partition, name string) (err error) {
+	partitions := n.Cluster().Partitions
 	spools := map[entity.Partition]*storage.Spool{}
 	for _, q := range []entity.Partition{p, entity.System} {
 		if spools[q], err = n.store.State().Spool(ctx, q, n.store.FS().PathJoin(n.store.SpoolDir(), fmt.Sprint("save-", q))); err != nil {
@@ -102,11 +103,14 @@ func (n *Node) saveState(ctx context.Context, p entity.Partition, name string) (
 		}
 		defer func() { err = errors.Join(err, spools[q].Remove()) }()
 	}
+	if n.Cluster().Partitions != partitions {
+		return errors.New("partitions were added concurrently")
+	}
 	needed := uint64(spools[p].Size()+spools[entity.System].Size()) + n.cfg.MinFreeBytes
 	if free, err := n.store.FreeBytes(); err == nil && free < needed {
 		return fmt.Errorf("%d more bytes of free disk space are required", needed-free)
 	}
-	manifest := archive.Manifest{Cluster: n.cluster.ID.String(), Created: time.Now().UTC(), Partitions: n.cluster.Partitions, Version: n.cfg.Version}
+	manifest := archive.Manifest{Cluster: n.cluster.ID.String(), Created: time.Now().UTC(), Partitions: partitions, Version: n.cfg.Version}
 	file := archive.NewWriter(manifest, func(q entity.Partition) (archive.Section, error) {
 		if spools[q] == nil {
 			return archive.Section{ReadCloser: io.NopCloser(strings.NewReader(""))}, nil

@@ -117,7 +117,9 @@ var handlers = handlerTable(
 	handle(members.SetState),
 	handle(members.SetDown),
 
+	handle(moves.AddPartitions),
 	handle(moves.LoadKeys),
+	handle(moves.OpenPartitions),
 	handle(moves.Set),
 	handle(moves.SetResidence),
 

@@ -147,6 +147,8 @@ func registryExamples(r *rejectionTest) {
 		command.SetPlacements{Placements: []entity.Placement{{Partition: 3, Version: 1, Next: 2, Replicas: []entity.Replica{{Node: node, Number: 1, Voter: true}}}}},
 		command.SetProtocol{Version: entity.Protocol},
 		command.SetReplication{Replicas: 5},
+		command.AddPartitions{Placements: []entity.Placement{{Partition: 9, Version: 1, Next: 2, Replicas: []entity.Replica{{Node: node, Number: 1, Voter: true}}}}},
+		command.OpenPartitions{Partitions: []entity.Partition{9}},
 		command.ResumeCluster{},
 		command.Checksum{ID: idOf(1)},
 		command.PutVerification{Record: entity.Verification{Partition: 3, Version: 1}},

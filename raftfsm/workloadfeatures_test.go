@@ -21,7 +21,7 @@ import (
 var unsearchedKinds = map[string][]command.Kind{
 	"only the cluster or its operator proposes it": {
 		command.KindTermStart, command.KindInitCluster, command.KindPutMember, command.KindSetMemberState, command.KindSetMemberDown, command.KindSetPlacements,
-		command.KindChecksum, command.KindPutVerification, command.KindSetMove, command.KindSetResidence, command.KindLoadKeys,
+		command.KindChecksum, command.KindPutVerification, command.KindAddPartitions, command.KindOpenPartitions, command.KindSetMove, command.KindSetResidence, command.KindLoadKeys,
 		command.KindSetProtocol, command.KindSetReplication, command.KindResumeCluster, command.KindSetQuota, command.KindChangeSiteHost,
 	},
 	"it applies only to the registry, whose entities are small and have no client-defined settings": {

@@ -275,13 +275,6 @@ func ReadSessionToken(r Reader, app entity.AppID, hash [32]byte) (entity.Token, 
 	return t, ok, err
 }
 
-// ApplicationCounts returns the number of applications in each partition, omitting partitions that
-// have none. v must be a view of the system partition.
-func ApplicationCounts(v *View) (map[entity.Partition]int, error) {
-	counts := make(map[entity.Partition]int)
-	return counts, tables.Each(v, tables.Routes, func(_ entity.AppID, r tables.Route) { counts[r.Partition]++ })
-}
-
 // inCurrentEpoch reports whether a session is valid in the account's [entity.SessionEpoch].
 func inCurrentEpoch(r Reader, app entity.AppID, account entity.ID, first [32]byte) (bool, error) {
 	epoch, _, err := tables.SessionEpochs.In(app).Get(r, account)

@@ -193,8 +193,11 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if s.Node.Paused() {
 		s.log.Warn(`cluster is paused because it was restored; run "trellis cluster resume" if it replaces the original`)
 	}
-	if actual := int(s.Node.Cluster().Partitions); cfg.explicit["partitions"] && actual != cfg.Node.Partitions {
-		return fmt.Errorf("--partitions must be %d to match the existing cluster (got %d)", actual, cfg.Node.Partitions)
+	if wanted := uint32(cfg.Node.Partitions); cfg.explicit["partitions"] && wanted > s.Node.Cluster().Partitions {
+		// The local replica may be behind. Without a quorum, the node must start so that it can vote.
+		if actual, err := s.Node.CountPartitions(ctx); err == nil && wanted > actual {
+			return fmt.Errorf(`--partitions must be at most %d for the existing cluster (got %d); to add partitions, run "trellis cluster set partitions"`, actual, wanted)
+		}
 	}
 	if s.requests, err = requests.Start(cfg.RequestCounter, s.Node, cfg.Log); err != nil {
 		return err

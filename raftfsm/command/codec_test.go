@@ -265,6 +265,8 @@ func samples() []Command {
 		}}},
 		Command{Protocol: 12, Budget: DefaultBudget, Op: SetResidence{App: 300, State: entity.ResidenceFenced, Attempt: 4, Sequence: 5, Index: 6, Reset: true}},
 		Command{App: 300, Protocol: 12, Budget: DefaultBudget, Op: LoadKeys{Attempt: 4, Sequence: 5, Data: []byte{0}}},
+		Command{App: entity.Management, Protocol: 12, Budget: DefaultBudget, Op: AddPartitions{Placements: []entity.Placement{{Partition: 9, Version: 1}}, For: 300}},
+		Command{App: entity.Management, Protocol: 12, Budget: DefaultBudget, Op: OpenPartitions{Partitions: []entity.Partition{9, 300}}},
 		Command{Protocol: 12, Budget: DefaultBudget, Op: Checksum{ID: idOf(1)}},
 		Command{App: entity.Management, Protocol: 12, Budget: DefaultBudget, Op: PutVerification{
 			Record: entity.Verification{Partition: 300, Version: 1, Agreed: 2, Time: 3, Index: 4, Complete: true, NoMajority: true, Rejected: []string{"a"}, Disputed: []string{"b"}, Mismatches: 5},

@@ -148,6 +148,9 @@ const (
 	KindSetMove      Kind = 160
 	KindSetResidence Kind = 161
 	KindLoadKeys     Kind = 162
+
+	KindAddPartitions  Kind = 163
+	KindOpenPartitions Kind = 164
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -201,6 +204,9 @@ var specs = [...]spec{
 	KindSetMove:      {op: SetMove{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
 	KindSetResidence: {op: SetResidence{}, since: 12, scope: ScopeAnyPartition, tier: TierRecovery},
 	KindLoadKeys:     {op: LoadKeys{}, since: 12, scope: ScopeConnections, tier: TierOrdinary},
+
+	KindAddPartitions:  {op: AddPartitions{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
+	KindOpenPartitions: {op: OpenPartitions{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
 
 	// Deletes, and the task steps that complete them.
 	KindDeleteEntity:        {op: DeleteEntity{}, scope: ScopeApplications, tier: TierRecovery, role: effect | byUsers | batched},

@@ -96,7 +96,7 @@ type Credential struct {
 	Value         []byte
 }
 
-// Cluster holds the identity of a cluster. It is written once, when the cluster is bootstrapped.
+// Cluster holds the identity of a cluster. While the cluster runs, only Partitions can change.
 type Cluster struct {
 	ID         ID
 	Key        [32]byte // master key from which token and cursor keys are derived

@@ -158,7 +158,7 @@ var bounds = []Bound{
 	// Journal headers, per collection.
 	{scope: partitionScope, Prefixes: "j", Class: Proportional},
 	{scope: partitionScope, Prefixes: "a g z", Class: Operational},
-	{scope: systemScope, Prefixes: "c n v r y m k p V M N", Class: Operational},
+	{scope: systemScope, Prefixes: "c n v r y m k p V M N O P", Class: Operational},
 	// The audit log and API keys.
 	{scope: registryScope, Prefixes: "H o t k", Class: Capped},
 	{scope: registryScope, Prefixes: "L R x", Class: Operational},

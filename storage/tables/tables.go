@@ -34,6 +34,10 @@ var (
 	NodeNames = system(table[string, entity.NodeID]("k", "node name"))
 	// Placements holds the replica placement of each partition.
 	Placements = system(keyedTable("p", "placement", func(p *entity.Placement) entity.Partition { return p.Partition }))
+	// PendingPartitions lists the added partitions that are not ready for new applications yet.
+	PendingPartitions = system(table[entity.Partition, struct{}]("P", "pending partition"))
+	// DedicatedPartitions maps a partition to the ID of the application for which it was added.
+	DedicatedPartitions = system(table[entity.Partition, uint32]("O", "dedicated partition"))
 	// Verifications holds the result of the last comparison of each partition's replicas.
 	Verifications = system(keyedTable("V", "verification", func(v *entity.Verification) entity.Partition { return v.Partition }))
 	// Moves holds the running and the most recent moves of applications.

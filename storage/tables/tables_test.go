@@ -31,6 +31,8 @@ func sampleKeys() map[string][]byte {
 		"Members":             Members.Key(p, "n1"),
 		"NodeNames":           NodeNames.Key(p, "n1"),
 		"Placements":          Placements.Key(p, 300),
+		"PendingPartitions":   PendingPartitions.Key(p, 300),
+		"DedicatedPartitions": DedicatedPartitions.Key(p, 300),
 		"Moves":               Moves.Key(p, 300),
 		"LastAttempt":         LastAttempt.Key(p),
 		"Residences":          Residences.Key(p, app),

@@ -48,6 +48,22 @@ func Initial(nodes []entity.Member, partitions uint32, replication int, system [
 	return all
 }
 
+// Extend returns the unformed placements that raise the number of application partitions in table to
+// total. They use the given nodes, which must be active, and balance their numbers of replicas.
+func Extend(nodes []entity.Member, table []entity.Placement, total uint32, replication int) (added []entity.Placement) {
+	c := Cluster{Placements: table[1:], Replication: replication}
+	for _, m := range nodes {
+		c.Nodes = append(c.Nodes, Node{Member: m})
+	}
+	pl := newPlanner(c)
+	for number := uint32(len(table)); number <= total; number++ {
+		p := pl.fill(entity.Placement{Partition: entity.Partition(number), Version: 1, Next: 1})
+		pl.count(&p, 1)
+		added = append(added, p)
+	}
+	return added
+}
+
 // fill returns p with replicas added up to the replication factor. For the preferred leader, it
 // chooses the replica on the node that leads the fewest partitions.
 func (pl *planner) fill(p entity.Placement) entity.Placement {

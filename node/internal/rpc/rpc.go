@@ -69,6 +69,8 @@ type Survey struct {
 type Applications struct {
 	Partition entity.Partition `json:"partition"` // 0 means all partitions
 	Minutes   int              `json:"minutes"`   // period for which requests are counted
+	// SizeOf, if not zero, requests only the size of that application. It requires protocol 12.
+	SizeOf entity.AppID `json:"sizeOf,omitempty"`
 }
 
 // APICall is a call between the API servers of two nodes. Its contents are opaque to this package.

@@ -1,5 +1,5 @@
-// Package moves applies the commands that move an application to another partition. The protocol is
-// described in docs/decisions/0135.
+// Package moves applies the commands that add partitions and move applications between them. The
+// protocol of a move is described in docs/decisions/0135.
 package moves
 
 import (

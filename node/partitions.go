@@ -1,0 +1,145 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/trellisdb/trellis/node/internal/placement"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// Cluster returns the cluster record from the local replica of the system partition. While that
+// replica cannot be read, the number of partitions is the last known one.
+func (n *Node) Cluster() entity.Cluster {
+	if !n.stopping.Load() {
+		if current, found, err := n.readCluster(); err == nil && found {
+			n.partitionCount.Store(current.Partitions)
+			return current
+		}
+	}
+	known := n.cluster
+	known.Partitions = max(known.Partitions, n.partitionCount.Load())
+	return known
+}
+
+// CountPartitions performs a linearizable read of the number of application partitions.
+func (n *Node) CountPartitions(ctx context.Context) (uint32, error) {
+	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
+		return 0, err
+	}
+	cluster, _, err := n.readCluster()
+	return cluster.Partitions, err
+}
+
+// SetPartitions raises the number of application partitions. Their Raft groups are formed in the
+// background. It returns an IllegalArgument error if total is below the current number or above the
+// limit, and a Conflict error while a member is down.
+func (n *Node) SetPartitions(ctx context.Context, total uint32) error {
+	s, err := n.statusForScaling(ctx)
+	if err != nil {
+		return err
+	}
+	switch current := uint32(len(s.Placements) - 1); {
+	case total == current:
+		return nil
+	case total < current || total > command.MaxPartitions:
+		return fault.New(fault.IllegalArgument, "partitions must be between the current number, %d, and %d (got %d)", current, command.MaxPartitions, total)
+	}
+	members, err := s.membersForNewPartitions()
+	if err != nil {
+		return err
+	}
+	if err := n.proposeSystem(ctx, command.AddPartitions{Placements: placement.Extend(members, s.Placements, total, s.Replication)}); err != nil {
+		return err
+	}
+	n.log.Info("partitions added", "partitions", total)
+	n.publish(ctx)
+	return nil
+}
+
+// statusForScaling returns an up-to-date status, if the cluster can add partitions and move
+// applications.
+func (n *Node) statusForScaling(ctx context.Context) (ClusterStatus, error) {
+	if n.Protocol() < 12 {
+		return ClusterStatus{}, fault.New(fault.NotImplemented, "new partitions and moves are not supported until all nodes are upgraded")
+	}
+	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
+		return ClusterStatus{}, err
+	}
+	return n.ClusterStatus(ctx)
+}
+
+// membersForNewPartitions returns the active members. It returns a Conflict error if any member is
+// down, because the replicas of a partition cannot be replaced until it has had a leader.
+func (s *ClusterStatus) membersForNewPartitions() (active []entity.Member, err error) {
+	for _, m := range s.Members {
+		if m.State != entity.Removed && m.Report == nil {
+			return nil, fault.New(fault.Conflict, "cannot add a partition while node %s is down; start or remove it", m.ID)
+		}
+		if m.State == entity.Active {
+			active = append(active, m.Member)
+		}
+	}
+	if len(active) == 0 {
+		return nil, fault.New(fault.Conflict, "cannot add a partition while all nodes are draining")
+	}
+	return active, nil
+}
+
+// openPartitions opens the pending partitions that are formed and, if logs are archived, have a
+// timeline. A point-in-time restore could not recover an application that was created earlier.
+func (n *Node) openPartitions(ctx context.Context, table []entity.Placement, reports []Report) error {
+	view := n.store.State().View(entity.System)
+	list, err := tables.Keys(view, tables.PendingPartitions)
+	if err = errors.Join(err, view.Close()); err != nil || len(list) == 0 {
+		return err
+	}
+	archived := map[entity.Partition]bool{}
+	for i := range reports {
+		for _, a := range reports[i].Archive {
+			archived[a.Partition] = a.Timeline != ""
+		}
+	}
+	list = slices.DeleteFunc(list, func(p entity.Partition) bool {
+		return int(p) >= len(table) || !table[p].Formed || n.archiver != nil && !n.Paused() && !archived[p]
+	})
+	if len(list) == 0 {
+		return nil
+	}
+	return n.proposeSystem(ctx, command.OpenPartitions{Partitions: list})
+}
+
+// Restriction specifies why a partition receives no new applications. The zero value means that it
+// receives them.
+type Restriction struct {
+	Pending     bool         // whether the partition still lacks its first leader or timeline
+	DedicatedTo entity.AppID // application for which the partition was added, or 0
+}
+
+// restrictions reads the restrictions of all partitions. A partition is dedicated only while its
+// application is in it or is being copied to it, because partitions cannot be removed.
+func (n *Node) restrictions() (_ map[entity.Partition]Restriction, err error) {
+	view := n.store.State().View(entity.System)
+	defer func() { err = errors.Join(err, view.Close()) }()
+	all := map[entity.Partition]Restriction{}
+	moves, err := tables.Values(view, tables.Moves)
+	if err == nil {
+		err = tables.Each(view, tables.PendingPartitions, func(p entity.Partition, _ struct{}) { all[p] = Restriction{Pending: true} })
+	}
+	if err != nil {
+		return nil, err
+	}
+	return all, tables.Scan(view, tables.DedicatedPartitions, 0, func(p entity.Partition, number uint32) (bool, error) {
+		app := entity.AppID(number)
+		route, _, err := tables.Routes.Get(view, app)
+		if route.Partition == p || slices.ContainsFunc(moves, func(m entity.Move) bool { return m.App == app && m.To == p && !m.IsFinished() }) {
+			all[p] = Restriction{Pending: all[p].Pending, DedicatedTo: app}
+		}
+		return true, err
+	})
+}

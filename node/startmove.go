@@ -1,0 +1,124 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/trellisdb/trellis/node/internal/placement"
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// NewPartition, as the target of a move, adds a partition that is dedicated to the application.
+const NewPartition entity.Partition = math.MaxUint32
+
+// StartMove requests that app be moved to another partition, and returns the ID of the move. It
+// returns a Conflict error if the application is deleted or has an unfinished move, if either
+// partition is copying another application, or if a node of the target lacks disk space.
+func (n *Node) StartMove(ctx context.Context, app entity.AppID, to entity.Partition) (uint32, error) {
+	s, err := n.statusForScaling(ctx)
+	if err != nil {
+		return 0, err
+	}
+	view := n.store.State().View(entity.System)
+	route, found, err := tables.Routes.Get(view, app)
+	if err = errors.Join(err, view.Close()); err != nil {
+		return 0, err
+	}
+	if !found || int(route.Partition) >= len(s.Placements) {
+		return 0, fault.New(fault.Conflict, "the application has been deleted or moved")
+	}
+	source := &s.Placements[route.Partition]
+	var op command.Op = command.SetMove{Action: command.MoveRequest, Move: entity.Move{App: app, To: to}}
+	var target entity.Placement // stays empty if the state machine will reject the target
+	if to == NewPartition {
+		if target, err = s.dedicatedPlacement(source); err != nil {
+			return 0, err
+		}
+		op = command.AddPartitions{Placements: []entity.Placement{target}, For: app}
+	} else if to != entity.System && to != source.Partition && to < entity.Partition(len(s.Placements)) {
+		target = s.Placements[to]
+	}
+	if err := n.checkMoveSpace(ctx, &s, app, source, &target); err != nil {
+		return 0, err
+	}
+	out, err := n.Propose(ctx, entity.Management, command.Command{Op: op})
+	if err == nil && out.Fault != nil {
+		err = out.Fault
+	}
+	return uint32(out.Handled), err
+}
+
+// dedicatedPlacement returns the placement of a new partition on the nodes of source, or on any
+// nodes if too few of those are active.
+func (s *ClusterStatus) dedicatedPlacement(source *entity.Placement) (entity.Placement, error) {
+	active, err := s.membersForNewPartitions()
+	if err != nil {
+		return entity.Placement{}, err
+	}
+	hosts := slices.DeleteFunc(slices.Clone(active), func(m entity.Member) bool {
+		_, isHost := source.Replica(m.ID)
+		return !isHost
+	})
+	if len(hosts) < s.Replication {
+		hosts = active
+	}
+	return placement.Extend(hosts, s.Placements, uint32(len(s.Placements)), s.Replication)[0], nil
+}
+
+// checkMoveSpace returns a Conflict error if a responding node of the target lacks twice the size of
+// the application, whose copy is written to both the log and the state.
+func (n *Node) checkMoveSpace(ctx context.Context, s *ClusterStatus, app entity.AppID, source, target *entity.Placement) error {
+	size, err := n.fetchApplicationSize(ctx, s, source, app)
+	if err != nil {
+		return err
+	}
+	for _, m := range s.Members {
+		if _, isHost := target.Replica(m.ID); !isHost || m.Report == nil {
+			continue
+		}
+		if spare := m.Report.spareBytes(); spare != nil && !placement.Fits(size, *spare) {
+			return fault.New(fault.Conflict, "node %s has %d MiB of disk space above its reserve, but needs twice the application's size of %d MiB", m.ID, *spare>>20, size>>20+1)
+		}
+	}
+	return nil
+}
+
+// fetchApplicationSize returns the largest size that a replica of source reports for app. A single
+// replica is not enough, because it may not have received its data yet.
+func (n *Node) fetchApplicationSize(ctx context.Context, s *ClusterStatus, source *entity.Placement, app entity.AppID) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	defer cancel()
+	size, err := n.applicationSize(source.Partition, app)
+	known := err == nil
+	for _, m := range s.Members {
+		if _, isHost := source.Replica(m.ID); !isHost || m.Report == nil || m.ID == n.ID() {
+			continue
+		}
+		var report applicationReport
+		if k, err := n.links.to(m.ID); err == nil && k.client.Applications(ctx, rpc.Applications{Partition: source.Partition, SizeOf: app}, &report) == nil {
+			size, known = max(size, report.Size), true
+		}
+	}
+	if !known {
+		return 0, fault.New(fault.NoQuorum, "no replica of partition %d has reported the application's size", source.Partition)
+	}
+	return size, nil
+}
+
+// applicationSize estimates the disk usage of app in the local replica of partition p.
+func (n *Node) applicationSize(p entity.Partition, app entity.AppID) (uint64, error) {
+	if n.hosted(p) == nil {
+		return 0, replica.NotHere(p)
+	}
+	view := n.store.State().View(p)
+	size, err := view.Estimate(keys.AppRange(p, app))
+	return size, errors.Join(err, view.Close())
+}
