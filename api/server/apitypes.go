@@ -8,7 +8,8 @@ import (
 // This file declares the parameters, requests and responses of the package's routes.
 
 type clusterSettingsRequest struct {
-	Replicas int `json:"replicas" doc:"number of replicas of each application partition: 3 or 5"`
+	Replicas   int `json:"replicas,omitempty" doc:"number of replicas of each application partition: 3 or 5"`
+	Partitions int `json:"partitions,omitempty" doc:"number of application partitions, from the current number to 1024"`
 }
 
 type removeNodeParams struct {

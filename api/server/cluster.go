@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/route"
@@ -27,8 +28,21 @@ func (s *Server) clusterRoutes() []route.Route {
 		Response: route.Result[ClusterView]{},
 	}, {
 		Pattern: "PUT /system/cluster/settings", Handle: s.setClusterSettings, Allow: route.Superuser, Audit: "cluster.settings",
-		Doc:     "Sets the number of replicas of each application partition to 3 or 5. The replicas are added or removed in the background.",
+		Doc: "Changes one setting of the cluster. Replicas and partitions are added in the background. Adding partitions returns 409 " +
+			"while a member is down.",
 		Request: clusterSettingsRequest{}, Response: route.Result[ClusterSettings]{}, Example: `{"replicas": 5}`,
+	}, {
+		Pattern: "POST /system/cluster/moves", Handle: s.startMove, Allow: route.Superuser, Audit: "cluster.move",
+		Doc: "Starts moving an application to another partition. Returns 409 if the application is deleted or has an unfinished move, " +
+			"if either partition is copying another application, or if a node of the target lacks twice the application's size.",
+		Request: MoveRequest{}, Response: route.Result[MoveView]{}, Status: http.StatusAccepted, Example: `{"application": "acme/shop", "to": 7}`,
+	}, {
+		Pattern: "GET /system/cluster/moves", Handle: s.listMoves, Allow: route.Superuser, Audit: route.NotAudited,
+		Doc: "Lists the running moves and the last 100 finished ones, oldest first.", Response: route.Result[[]MoveView]{},
+	}, {
+		Pattern: "DELETE /system/cluster/moves/{id}", Handle: s.cancelMove, Allow: route.Superuser, Audit: "cluster.move.cancel",
+		Doc:          "Cancels a move. Returns 409 unless its state is `copying`.",
+		Placeholders: map[string]string{"id": "ID of the move"}, Response: route.Result[MoveView]{},
 	}, {
 		Pattern: "POST /system/cluster/repair/{partition}", Handle: s.repair, Allow: route.Superuser, Audit: "cluster.repair",
 		Doc: "Describes how an application partition without a leader can be rebuilt from its most complete replica. With " +
@@ -116,7 +130,8 @@ func (s *Server) setState(state entity.MemberState) route.Handler {
 
 // ClusterSettings is the response of PUT /system/cluster/settings.
 type ClusterSettings struct {
-	Replicas    uint32 `json:"replicas"`
+	Replicas    uint32 `json:"replicas,omitempty" doc:"present if the request has set it"`
+	Partitions  uint32 `json:"partitions,omitempty" doc:"present if the request has set it"`
 	ActiveNodes int    `json:"activeNodes" doc:"upper bound of the number of replicas that a partition gets"`
 }
 
@@ -126,11 +141,10 @@ func (s *Server) setClusterSettings(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	var settings map[string]uint32
-	if json.Unmarshal(body, &settings) != nil || len(settings) != 1 || settings["replicas"] == 0 {
-		return nil, fault.New(fault.IllegalArgument, `body must be {"replicas": 3} or {"replicas": 5}`)
+	if json.Unmarshal(body, &settings) != nil || len(settings) != 1 || settings["replicas"]+settings["partitions"] == 0 {
+		return nil, fault.New(fault.IllegalArgument, `body must be {"replicas": 3}, {"replicas": 5} or {"partitions": N} with a positive N`)
 	}
-	result := ClusterSettings{Replicas: settings["replicas"]}
-	c.Req.Audit.Detail = fmt.Sprint("replicas=", result.Replicas)
+	result := ClusterSettings{Replicas: settings["replicas"], Partitions: settings["partitions"]}
 	members, err := s.Node.Members()
 	if err != nil {
 		return nil, err
@@ -140,7 +154,14 @@ func (s *Server) setClusterSettings(c *route.Call) (*wire.Response, error) {
 			result.ActiveNodes++
 		}
 	}
-	if err := s.Node.SetReplication(c.Req.Context(), result.Replicas); err != nil {
+	if result.Partitions != 0 {
+		c.Req.Audit.Detail = fmt.Sprint("partitions=", result.Partitions)
+		err = s.Node.SetPartitions(c.Req.Context(), result.Partitions)
+	} else {
+		c.Req.Audit.Detail = fmt.Sprint("replicas=", result.Replicas)
+		err = s.Node.SetReplication(c.Req.Context(), result.Replicas)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return wire.Management("set cluster settings").Field("status", "ok").Field("data", result), nil

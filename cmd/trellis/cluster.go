@@ -38,6 +38,8 @@ func newCluster() *cobra.Command {
 		o.newViewCommand("partitions", "List the partitions with their size, weight, leaders and replication progress", printPartitions, func(v *server.ClusterView) any { return v.Partitions }),
 		o.newApplicationsCommand(),
 		o.newSetCommand(),
+		o.newMoveCommand(),
+		o.newMovesCommand(),
 		o.verify(),
 		o.resolve(),
 		o.saved(),

@@ -2,12 +2,12 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -107,7 +107,7 @@ func printApplications(w io.Writer, page *server.ApplicationPage) {
 
 func (o *clusterCommand) newSetCommand() *cobra.Command {
 	set := &cobra.Command{Use: "set", Short: "Change a setting of the whole cluster", Args: cobra.ArbitraryArgs, RunE: requireSubcommand}
-	set.AddCommand(&cobra.Command{
+	set.AddCommand(o.newSetPartitionsCommand(), &cobra.Command{
 		Use: "replicas 3|5", Short: "Set the number of replicas of each application partition",
 		Long: `Set the number of replicas of each application partition. Three replicas
 tolerate one node failure, and five replicas on at least five nodes tolerate two.
@@ -119,9 +119,7 @@ shows how many failures the cluster currently tolerates.`,
 				return fmt.Errorf("replicas must be 3 or 5 (got %q)", args[0])
 			}
 			var result server.ClusterSettings
-			o.contentType = "application/json"
-			body := strings.NewReader(`{"replicas":` + args[0] + `}`)
-			if err := o.doWithTimeout(c.Context(), requestTimeout, http.MethodPut, "/system/cluster/settings", body, &result); err != nil {
+			if err := o.sendJSON(c.Context(), http.MethodPut, "/system/cluster/settings", map[string]json.Number{"replicas": json.Number(args[0])}, &result); err != nil {
 				return err
 			}
 			if result.ActiveNodes < int(result.Replicas) {

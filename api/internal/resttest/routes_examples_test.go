@@ -113,6 +113,9 @@ func adjustSystemExamples() {
 
 	ownServer := func(*testing.T, *server.Config) {}
 	adjust("PUT /system/cluster/settings", routeExample{config: ownServer, repeatable: true})
+	adjust("POST /system/cluster/moves", routeExample{config: ownServer, changesServer: true, set: `"application": "{org}/{app}", "to": "new"`})
+	adjust("DELETE /system/cluster/moves/{id}", routeExample{path: "/system/cluster/moves/1", changesServer: true, before: running("POST /system/cluster/moves"),
+		config: func(_ *testing.T, c *server.Config) { suspendFirstMove(c) }})
 	adjust("POST /system/cluster/resolve/{partition}", routeExample{path: "/system/cluster/resolve/1", query: "keep=kept", repeatable: true,
 		config: func(_ *testing.T, c *server.Config) { c.Node.Name = "kept" }})
 	adjust("GET,DELETE /system/cluster/saved/{name}", routeExample{path: "/system/cluster/saved/a.tar", changesServer: true, config: func(t *testing.T, c *server.Config) {
