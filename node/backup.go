@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -51,16 +52,28 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 	defer cancel()
 	// Check for a quorum now, so that the caller can report a lost quorum before it starts
 	// streaming the archive.
-	if err := n.awaitLeaders(wait); err != nil {
+	b := &backupReader{node: n, ctx: ctx, startTime: startTime}
+	err := n.awaitLeaders(wait)
+	if err == nil {
+		b.cluster, b.moves, err = n.readLayout(ctx)
+	}
+	if err != nil {
 		n.backups.creating.Store(false)
 		return nil, err
 	}
-	b := &backupReader{node: n, ctx: ctx, startTime: startTime}
 	b.archive = archive.NewWriter(archive.Manifest{
-		Cluster: n.cluster.ID.String(), Created: startTime.UTC(), Partitions: n.Cluster().Partitions, Version: n.cfg.Version,
-	}, b.section)
-	n.log.Info("backup started", "partitions", n.Cluster().Partitions+1)
+		Cluster: b.cluster.ID.String(), Created: startTime.UTC(), Partitions: b.cluster.Partitions, Version: n.cfg.Version,
+	}, b.checkedSection)
+	n.log.Info("backup started", "partitions", b.cluster.Partitions+1)
 	return b, nil
+}
+
+// readLayout performs a linearizable read of the cluster record and the moves.
+func (n *Node) readLayout(ctx context.Context) (cluster entity.Cluster, moves []entity.Move, err error) {
+	if moves, err = n.Moves(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})); err == nil {
+		cluster, _, err = n.readCluster()
+	}
+	return cluster, moves, err
 }
 
 // awaitLeaders waits until every partition has a leader. If ctx expires first, it returns a
@@ -100,6 +113,8 @@ type backupReader struct {
 	node      *Node
 	ctx       context.Context
 	startTime time.Time
+	cluster   entity.Cluster // as of the start
+	moves     []entity.Move  // as of the start
 	archive   *archive.Writer
 	bytes     int64
 	err       error // sticky read error; io.EOF means the archive is complete
@@ -141,6 +156,29 @@ func (b *backupReader) Close() error {
 		log.Warn("backup failed", "error", b.err)
 	}
 	return err
+}
+
+// checkedSection is like section, but fails at the last partition if the backup may be incomplete.
+func (b *backupReader) checkedSection(p entity.Partition) (archive.Section, error) {
+	s, err := b.section(p)
+	if err != nil || p != entity.System {
+		return s, err
+	}
+	cluster, moves, err := b.node.readLayout(b.ctx)
+	if err == nil && cluster.Partitions != b.cluster.Partitions {
+		err = fault.New(fault.Conflict, "partitions were added during the backup; try again")
+	}
+	for _, m := range moves {
+		// The target may have been captured before the activation, and the source after the cleanup.
+		// The cleanup waits for backups, but not for those of nodes that it cannot reach.
+		if m.State == entity.MoveDone && m.To < m.From && !slices.Contains(b.moves, m) {
+			err = fault.New(fault.Conflict, "move %d finished during the backup; try again", m.ID)
+		}
+	}
+	if err != nil {
+		return archive.Section{}, errors.Join(err, s.Close())
+	}
+	return s, nil
 }
 
 // section opens the data of partition p for inclusion in the backup archive. It uses the local

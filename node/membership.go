@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,9 @@ func (n *Node) openOrJoin(ctx context.Context) (*replica.Replica, error) {
 		if n.cfg.Expect > 1 {
 			n.log.Info("bootstrap-expect has no effect because the node already belongs to a cluster", "cluster", n.store.Identity().Cluster.String())
 		}
+		if err := n.assembleShares(ctx); err != nil {
+			return nil, err
+		}
 		return n.openSystem(number, nil)
 	}
 	if n.cfg.Expect == 1 && len(n.cfg.Join) == 0 {
@@ -68,7 +72,9 @@ func (n *Node) openOrJoin(ctx context.Context) (*replica.Replica, error) {
 			waitingFor = err.Error()
 		}
 		if time.Since(lastLogged) > 10*time.Second {
-			lastLogged = time.Now()
+			if lastLogged = time.Now(); n.shares.local != nil && err == nil {
+				waitingFor = "the other shares of the restore; the node with share 1 logs the missing ones"
+			}
 			n.log.Info("waiting to join a cluster", "for", waitingFor)
 		}
 		select {
@@ -268,13 +274,17 @@ func (n *Node) localMember() entity.Member {
 // join sends a join request to each of the given members until one accepts it, and then opens the
 // system partition replica assigned to this node.
 func (n *Node) join(ctx context.Context, members []gossip.Peer) (*replica.Replica, error) {
+	share, err := n.shares.offer(members)
+	if err != nil {
+		return nil, err
+	}
 	for _, m := range members {
 		client, err := n.links.at(m.ClusterAddr)
 		if err != nil {
 			return nil, err
 		}
 		callCtx, cancel := context.WithTimeout(ctx, rpcTimeout)
-		a, err := client.Join(callCtx, rpc.Join{Member: n.localMember(), Cluster: n.store.Identity().Cluster, Replaces: true})
+		a, err := client.Join(callCtx, rpc.Join{Member: n.localMember(), Cluster: n.store.Identity().Cluster, Replaces: true, Share: share})
 		cancel()
 		client.Close()
 		if fault.Is(err, fault.Conflict) || fault.Is(err, fault.IllegalArgument) {
@@ -300,10 +310,13 @@ func (n *Node) join(ctx context.Context, members []gossip.Peer) (*replica.Replic
 // can serve the request, because the replicated member table is authoritative.
 func (n *Node) serveJoin(ctx context.Context, j rpc.Join) (rpc.JoinResponse, error) {
 	cluster := n.store.Identity().Cluster
+	if collecting, err := n.collectShare(j); collecting {
+		return rpc.JoinResponse{Cluster: cluster}, err
+	}
 	if cluster.IsZero() || !n.formed.Load() {
 		return rpc.JoinResponse{}, fault.New(fault.NoQuorum, "node %s does not belong to a cluster yet", n.ID())
 	}
-	if err := n.checkUnclaimed(); err != nil {
+	if err := cmp.Or(n.checkUnclaimed(), n.checkLateShare(j)); err != nil {
 		return rpc.JoinResponse{}, err
 	}
 	if !j.Cluster.IsZero() && j.Cluster != cluster {

@@ -69,6 +69,7 @@ type Node struct {
 	diskHung    atomic.Bool // whether watchDisk has detected a hung disk
 	backups     backups
 	saver       saver
+	shares      shareAssembly
 
 	space     atomic.Pointer[DiskSpace] // latest measurement; nil until one has succeeded
 	fullPeers atomic.Pointer[fullPeers] // never nil
@@ -180,6 +181,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	tc := cfg.Tasks
 	tc.Log, tc.Paused, tc.Protocol = cfg.Log, n.Paused, n.Protocol
 	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
+		err = n.loadShare()
+	}
+	if err == nil {
 		err = n.connect(ctx)
 	}
 	if err == nil {

@@ -20,6 +20,8 @@ type Topology struct {
 	Paused bool
 	// Protocol, if not zero, replaces the cluster's protocol version.
 	Protocol uint32
+	// Partitions raises the number of application partitions if it is higher.
+	Partitions uint32
 }
 
 // ReplaceTopology replaces the cluster ID, members and placements in the system partition. It
@@ -34,7 +36,7 @@ func ReplaceTopology(state *storage.State, h *Topology) error {
 	if !found {
 		return fault.New(fault.Corrupt, "system partition has no cluster record")
 	}
-	cluster.ID = h.Cluster
+	cluster.ID, cluster.Partitions = h.Cluster, max(cluster.Partitions, h.Partitions)
 	b := state.NewBatch(entity.System)
 	b.DeleteRange(tables.Members.Range(entity.System))
 	b.DeleteRange(tables.NodeNames.Range(entity.System))

@@ -71,7 +71,7 @@ func (s *Server) readBackupStore(ctx context.Context, list *backupList) (err err
 		}
 		list.Backups = append(list.Backups, stored)
 	}
-	if uint32(archive.Partitions) < s.Node.Cluster().Partitions {
+	if len(archive.Backups) == 0 && uint32(archive.Partitions) < s.Node.Cluster().Partitions {
 		return nil // Some partitions have not been stored yet.
 	}
 	ranges, err := archive.Ranges(ctx)

@@ -230,11 +230,14 @@ func findApplications(ctx context.Context, archive *backup.Archive, scratchDir, 
 	for _, plan := range plans {
 		err = errors.Join(err, withScratch(scratchDir, func(scratch *recovery.Scratch) error {
 			return scratch.TrackApplication(ctx, plan, org, name, func(app recovery.Application) {
-				if i := slices.IndexFunc(apps, func(a recovery.Application) bool { return a.ID == app.ID }); i >= 0 {
-					apps[i] = app
-				} else {
-					apps = append(apps, app)
+				i := slices.IndexFunc(apps, func(a recovery.Application) bool { return a.ID == app.ID })
+				if i < 0 {
+					i, apps = len(apps), append(apps, app)
 				}
+				if app.Partitions = apps[i].Partitions; !slices.Contains(app.Partitions, app.Partition) {
+					app.Partitions = append(app.Partitions, app.Partition)
+				}
+				apps[i] = app
 			})
 		}))
 		if ctx.Err() != nil {

@@ -4,6 +4,7 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -116,4 +117,51 @@ func TestExportFromThePast(t *testing.T) {
 			ls -lR --full-time copy | diff before.txt -`,
 			want: "trellis: --cluster must be one of the clusters in copy:\n4"},
 	}, url, dir, "PATH="+binDir+":"+os.Getenv("PATH"), "TRELLIS_URL="+url, password, secret)
+}
+
+func TestMovedApplicationIsExportedAndRestoredInShares(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	const password, secret = "TRELLIS_SUPERUSER_PASSWORD=correct-horse", "TRELLIS_CLUSTER_SECRET=0123456789abcdef0123456789abcdef"
+	const await = `await() { for i in $(seq 120); do eval "$1" && return; sleep 0.5; done; echo "timed out: $1"; }`
+	path := "PATH=" + binDir + ":" + os.Getenv("PATH")
+	url := startServer(t, t.TempDir(), password, "TRELLIS_PARTITIONS=1", "TRELLIS_BACKUP_TO="+filepath.Join(dir, "store"), "TRELLIS_BACKUP_LOG_EVERY=1s")
+	runSteps(t, []step{
+		{command: guideSetup},
+		{command: await + `
+			api() { curl -sSf -o /dev/null -H "Authorization: Bearer $TOKEN" "$TRELLIS_URL$1" -d "$2" || echo "failed: $1"; }
+			log() { trellis backup log --from store --org acme --app shop --since 1h; }
+			index() { log | awk -v c=$1 '$4 == c { print $1; exit }'; }
+			past() { trellis export --from store --org acme --app shop -o - "$@" 2>&1 | grep -o -e 'kept-[a-z]*' -e '^trellis:.*' | sort; }
+			await 'trellis backup list --from store 2>&1 | grep -q ^restorable'
+			api /management/orgs/acme/apps '{"name":"shop"}'
+			api /acme/shop/apples '{"v":"kept-a"}'; api /acme/shop/beans '{"v":"kept-b"}'
+			trellis cluster move acme/shop --to new > /dev/null
+			api /acme/shop/carrots '{"v":"kept-c"}'
+			trellis backup --out file.tar
+			await 'log | grep -q carrots'; await 'log | grep -q beans'
+			log | grep -o -e '^#.*' -e beans -e carrots -e LoadKeys`, want: "# partition 1\nbeans\n# partition 2\ncarrots"},
+		{command: `past`, want: "kept-a\nkept-b\nkept-c"},
+		{command: `past --before $(index beans) --partition 1`, want: "kept-a"},
+		{command: `past --before $(index carrots) --partition 2`, want: "kept-a\nkept-b"},
+		{command: `past --before 9 --partition 3`, want: "trellis: …partition 3 has not stored the application…"},
+		{command: `trellis restore --from store --data-dir bad --share 3/2 2>&1 | head -n 1`, want: "trellis: …must be K/N…"},
+		{command: `trellis restore --from store --data-dir bad --share 1/3 2>&1 | tail -n 1`, want: "trellis: …must be at most…"},
+		{command: `for k in 1 2; do trellis restore --from file.tar --data-dir $k --share $k/2 | grep ^Kept; trellis check --data-dir $k | tail -n 1; done`,
+			want: "Kept share 1/2 …\nclean\nKept share 2/2 …\nclean"},
+	}, url, dir, path, "TRELLIS_URL="+url, password)
+
+	first := nodetest.FreeAddr(t)
+	for share, gossip := range map[string]string{"1": first, "2": nodetest.FreeAddr(t)} {
+		addr := nodetest.FreeAddr(t)
+		cmd := exec.Command(filepath.Join(binDir, "trellis"), "serve", "--data-dir", filepath.Join(dir, share),
+			"--http-addr", addr, "--cluster-addr", nodetest.FreeAddr(t), "--gossip-addr", gossip, "--join", first)
+		cmd.Env = append(os.Environ(), password, secret)
+		url = spawn(t, addr, cmd).url
+	}
+	cmd := exec.Command("bash", "-c", await+`; await 'trellis export --org acme --app shop -o - 2> /dev/null | grep -o kept-c'`)
+	cmd.Env = append(os.Environ(), path, "TRELLIS_URL="+url, password)
+	if out, err := cmd.CombinedOutput(); string(out) != "kept-c\n" {
+		t.Errorf("export from the restored shares printed %q; error %v", out, err)
+	}
 }

@@ -122,6 +122,8 @@ number of entities that the command names. Pass an index to "trellis export --be
 
 Deleted and purged applications are included. If several applications had the name,
 each list starts with a line that has the application's UUID, which --app also accepts.
+If the application was moved, a line such as "# partition 3" precedes the indexes of
+each partition.
 
 The list contains no contents and no callers. It includes commands that were
 rejected, so it is not an audit log. The command needs no running node.
@@ -153,9 +155,14 @@ rejected, so it is not an audit log. The command needs no running node.
 			if len(apps) > 1 || !app.Deleted.IsZero() {
 				fmt.Fprintf(w, "# application %s\n", describeApplication(app))
 			}
-			err = errors.Join(err, recovery.ListOperations(cmd.Context(), archive, app.Application, since.Time, func(from, to time.Time) {
+			var partition entity.Partition
+			err = errors.Join(err, recovery.ListOperations(cmd.Context(), archive, app, since.Time, func(from, to time.Time) {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the archive has a gap after %s and before %s\n", backup.FormatTime(from), backup.FormatTime(to))
 			}, func(o recovery.Operation) error {
+				if len(app.Partitions) > 1 && o.Partition != partition {
+					partition = o.Partition
+					fmt.Fprintf(w, "# partition %d\n", partition)
+				}
 				_, err := fmt.Fprintf(w, row, o.Index, backup.FormatTime(o.Time), o.Kind, cmp.Or(printableName(o.Collection), "-"), o.Entities)
 				return err
 			}))

@@ -249,7 +249,7 @@ func testCorruptBackups(t *testing.T, raw []byte) {
 				continue
 			}
 			dir := filepath.Join(t.TempDir(), "d")
-			if err := restore(context.Background(), "-", dir, "", bytes.NewReader(b), io.Discard); err == nil {
+			if err := restore(context.Background(), "-", recoveryConfig(dir, "restore"), bytes.NewReader(b), io.Discard); err == nil {
 				t.Errorf("%s at %d: corrupt backup was restored", what, at)
 			}
 			if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {

@@ -24,9 +24,10 @@ import (
 // application's partition temporarily, and exports the application from them.
 type pastExport struct {
 	archiveSource
-	client  *transferClient
-	before  indexFlag
-	scratch string
+	client    *transferClient
+	before    indexFlag
+	partition uint32
+	scratch   string
 }
 
 // indexFlag is a flag whose value is a log index.
@@ -56,6 +57,7 @@ func (e *pastExport) addFlags(cmd *cobra.Command) {
 	e.archiveSource.addFlags(cmd, "store or backup file to export from, instead of a running node")
 	e.addTimeFlag(cmd)
 	cmd.Flags().Var(&e.before, "before", "export the state just before the log entry with this index, instead of using --at")
+	cmd.Flags().Uint32Var(&e.partition, "partition", 0, "partition to which the index of --before belongs, if the application was moved")
 	cmd.Flags().StringVar(&e.scratch, "scratch", "", scratchUsage)
 	configureClient := cmd.PersistentPreRunE
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
@@ -63,6 +65,8 @@ func (e *pastExport) addFlags(cmd *cobra.Command) {
 		switch {
 		case flags.Changed("before") && flags.Changed("at"):
 			return errors.New("--at and --before cannot be used together")
+		case flags.Changed("partition") && (e.before == 0 || e.partition == 0):
+			return errors.New("--partition must be at least 1, and requires --before")
 		case flags.Changed("from") && (e.from == "" || e.from == "-"):
 			return errors.New("--from must be a store or the path of a backup file")
 		case e.from != "":
@@ -148,31 +152,38 @@ func (e *pastExport) explainMissing(ctx context.Context, archive *backup.Archive
 }
 
 // planBefore returns the plan for --before and the time of that entry. An index belongs to a
-// partition, so planBefore tries each application that has had the name, and prefers the one that
-// has a command in the entry.
-func (e *pastExport) planBefore(ctx context.Context, archive *backup.Archive, stderr io.Writer) (plan *backup.Plan, at time.Time, err error) {
+// partition, so planBefore tries each partition of each application that has had the name, and
+// prefers the one whose entry has a command of the application.
+// It also returns the applications that the plan's partition has stored.
+func (e *pastExport) planBefore(ctx context.Context, archive *backup.Archive, stderr io.Writer) (plan *backup.Plan, at time.Time, owners []entity.ID, err error) {
 	apps, err := findApplications(ctx, archive, e.scratch, e.client.org, e.client.app, time.Time{}, stderr)
 	if err != nil {
-		return nil, at, err
+		return nil, at, nil, err
 	}
 	var matches []string
+	stored := map[entity.Partition][]entity.ID{}
+	err = fmt.Errorf("partition %d has not stored the application", e.partition)
 	for _, app := range apps {
-		candidate, appended, failure := archive.PlanBefore(ctx, app.Partition, uint64(e.before))
-		match := failure == nil && recovery.HasCommand(candidate.Before, app.Number)
-		if len(matches) == 0 {
-			plan, at, err = candidate, appended, failure
-		}
-		if match {
-			matches = append(matches, describeApplication(app))
+		for _, p := range app.Partitions {
+			if stored[p] = append(stored[p], app.ID); e.partition != 0 && uint32(p) != e.partition {
+				continue
+			}
+			candidate, appended, failure := archive.PlanBefore(ctx, p, uint64(e.before))
+			if len(matches) == 0 {
+				plan, at, err = candidate, appended, failure
+			}
+			if failure == nil && recovery.HasCommand(candidate.Before, app.Number) {
+				matches = append(matches, fmt.Sprintf("%s in partition %d", describeApplication(app), p))
+			}
 		}
 	}
 	switch {
 	case len(matches) > 1:
-		return nil, at, fmt.Errorf("several applications with this name have a command at index %d; pass one of these UUIDs to --app: %s", e.before, strings.Join(matches, ", "))
+		return nil, at, nil, fmt.Errorf("index %d is ambiguous; pass a UUID to --app, or use --partition, to select one of: %s", e.before, strings.Join(matches, ", "))
 	case err != nil:
-		return nil, at, fmt.Errorf(`%w; take the index from "trellis backup log" for %s/%s`, err, e.client.org, e.client.app)
+		return nil, at, nil, fmt.Errorf(`%w; take the index from "trellis backup log" for %s/%s`, err, e.client.org, e.client.app)
 	}
-	return plan, at, nil
+	return plan, at, stored[plan.Partition()], nil
 }
 
 // loadFile restores the two partitions from a backup file and returns the time of the backup. It
@@ -199,7 +210,7 @@ func (e *pastExport) loadFile(ctx context.Context, scratch *recovery.Scratch, st
 		return at, err
 	}
 	fmt.Fprintf(stderr, "reading the backup of %s\n", backup.FormatTime(at))
-	err = load(app.Partition)
+	_, err = scratch.LoadApplication(ctx, app, 0, load)
 	return at, err
 }
 
@@ -210,10 +221,13 @@ func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 		return at, err
 	}
 	var plan *backup.Plan
+	var owners []entity.ID
+	var only entity.Partition
 	if at = e.at.Time; e.before != 0 {
-		if plan, at, err = e.planBefore(ctx, archive, stderr); err != nil {
+		if plan, at, owners, err = e.planBefore(ctx, archive, stderr); err != nil {
 			return at, err
 		}
+		only = plan.Partition()
 	}
 	system, err := loadAt(ctx, scratch, archive, entity.System, at)
 	if err != nil {
@@ -229,8 +243,7 @@ func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 		err = e.explainMissing(ctx, archive, at, err)
 	case err != nil:
 	case plan == nil:
-		plan, err = archive.Plan(ctx, app.Partition, e.at.Time)
-	case plan.Partition() != app.Partition:
+	case !slices.Contains(owners, app.ID):
 		err = errors.New("the application's name has been reused, so the index is ambiguous; use --at instead")
 	case !recovery.HasCommand(plan.Before, app.Number):
 		fmt.Fprintf(stderr, "warning: entry %d has no command of application %s; check that the index is from this application's list in \"trellis backup log\"\n", e.before, app.ID)
@@ -238,10 +251,19 @@ func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 	if err != nil {
 		return at, err
 	}
-	loaded, err := scratch.Load(ctx, plan)
+	all := map[entity.Partition]recovery.Loaded{}
+	chosen, err := scratch.LoadApplication(ctx, app, only, func(p entity.Partition) (err error) {
+		if plan != nil {
+			all[p], err = scratch.Load(ctx, plan)
+		} else {
+			all[p], err = loadAt(ctx, scratch, archive, p, e.at.Time)
+		}
+		return err
+	})
 	if err != nil {
 		return at, err
 	}
+	loaded := all[chosen]
 	printLoaded(stderr, &loaded)
 	both := []recovery.Loaded{system, loaded}
 	warnIfAfterEnd(stderr, e.at.Time, both[1:]) // The system partition is usually idle.

@@ -44,7 +44,7 @@ func TestScheduledBackup(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Size() != last.Bytes || modeOf(t, path) != 0o600 {
 		t.Errorf("%+v: %v", last, err)
 	}
-	if err := restore(t.Context(), path, filepath.Join(t.TempDir(), "restored"), "", nil, io.Discard); err != nil {
+	if err := restore(t.Context(), path, recoveryConfig(filepath.Join(t.TempDir(), "restored"), "restore"), nil, io.Discard); err != nil {
 		t.Error(err)
 	}
 	checkBackupRetention(t, path)

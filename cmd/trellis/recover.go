@@ -33,7 +33,7 @@ start new nodes with --join. If recovery is interrupted, run the command again.`
 	}
 	dir := cmd.Flags().String("data-dir", "", "data directory of the surviving node (env: TRELLIS_DATA_DIR)")
 	accept := cmd.Flags().String("accept-data-loss", "", "confirm the recovery by passing the node's full ID, which the command prints when run without this flag")
-	recreate := cmd.Flags().Bool("recreate-missing", false, "recreate partitions that have no replica on this node as empty partitions")
+	recreate := cmd.Flags().Bool("recreate-missing", false, "recreate partitions and moved applications whose data is not on this node as empty ones")
 	discard := cmd.Flags().Bool("discard-failed", false, "move a log entry that cannot be applied, and all later entries of its partition, to a file")
 	_ = cmd.MarkFlagRequired("data-dir") // cannot fail, because the flag is defined above
 	cmd.PreRunE = defaultToNodeSettings("data-dir")

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -18,6 +19,28 @@ import (
 	"github.com/trellisdb/trellis/storage"
 )
 
+// shareFlag is a flag whose value has the form K/N.
+type shareFlag struct{ recovery.Share }
+
+// Set implements [pflag.Value].
+func (f *shareFlag) Set(text string) error {
+	if _, err := fmt.Sscanf(text, "%d/%d", &f.Number, &f.Count); err != nil || !f.IsValid() || f.String() != text {
+		return errors.New("must be K/N, such as 2/5, where N is at least 2 and K is between 1 and N")
+	}
+	return nil
+}
+
+// String implements [pflag.Value].
+func (f *shareFlag) String() string {
+	if !f.IsValid() {
+		return ""
+	}
+	return f.Share.String()
+}
+
+// Type implements [pflag.Value].
+func (*shareFlag) Type() string { return "K/N" }
+
 func newRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore",
@@ -25,6 +48,10 @@ func newRestore() *cobra.Command {
 		Long: `Create a data directory from a backup. The result is a single-node cluster that
 stores all partitions, regardless of the size of the original cluster. To grow
 the cluster, start more nodes with --join.
+
+To restore onto N machines, run the command on each with --share 1/N, --share 2/N and
+so on. Then start all nodes, and let them join the first. They serve no requests until
+all shares are present and have the same restore point.
 
 If --from is a store, the command replays the archived log on top of a backup, up
 to the time --at or, by default, to the end of the archive.
@@ -44,6 +71,8 @@ original. See "trellis cluster resume".
 	source.addTimeFlag(cmd)
 	dir := cmd.Flags().String("data-dir", "", "data directory to create, which must be missing or empty (env: TRELLIS_DATA_DIR)")
 	name := cmd.Flags().String("node-id", "", "name of the restored node (env: TRELLIS_NODE_ID; default: random)")
+	var share shareFlag
+	cmd.Flags().Var(&share, "share", "keep only share K of N of the partitions, to restore onto N machines")
 	_ = cmd.MarkFlagRequired("from") // cannot fail, because both flags are defined above
 	_ = cmd.MarkFlagRequired("data-dir")
 	cmd.PreRunE = defaultToNodeSettings("data-dir", "node-id")
@@ -52,17 +81,19 @@ original. See "trellis cluster resume".
 		if err != nil {
 			return err
 		}
+		cfg := recoveryConfig(*dir, "restore")
+		cfg.Storage.NodeName, cfg.Share = *name, share.Share
 		if !isFile {
-			return restoreArchive(cmd.Context(), source, *dir, *name, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return restoreArchive(cmd.Context(), source, cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
-		return restore(cmd.Context(), source.from, *dir, *name, cmd.InOrStdin(), cmd.OutOrStdout())
+		return restore(cmd.Context(), source.from, cfg, cmd.InOrStdin(), cmd.OutOrStdout())
 	}
 	return cmd
 }
 
 // restore creates a data directory from a backup. The from argument is the path of the backup file,
 // or "-" for stdin.
-func restore(ctx context.Context, from, dir, name string, stdin io.Reader, out io.Writer) error {
+func restore(ctx context.Context, from string, cfg recovery.Config, stdin io.Reader, out io.Writer) error {
 	startTime := time.Now()
 	in := &countingReader{r: stdin}
 	if from != "-" {
@@ -73,27 +104,23 @@ func restore(ctx context.Context, from, dir, name string, stdin io.Reader, out i
 		defer f.Close()
 		in.r = f
 	}
-	cfg := recoveryConfig(dir, "restore")
-	cfg.Storage.NodeName = name
 	result, err := recovery.Restore(ctx, cfg, bufio.NewReaderSize(in, 1<<20))
 	if err != nil {
 		return fmt.Errorf("restore backup: %w", err)
 	}
 	fmt.Fprintf(out, "Restored %d partitions of cluster %s as of %s: %s\n",
 		result.Manifest.Partitions+1, result.Manifest.Cluster, result.Manifest.Created.Format(time.RFC3339), in.throughput(startTime))
-	printRestored(out, &result, dir)
+	printRestored(out, &result, cfg.Storage.Dir)
 	return nil
 }
 
 // restoreArchive creates a data directory from the backups and the archived log in a store.
-func restoreArchive(ctx context.Context, source *archiveSource, dir, name string, out, stderr io.Writer) error {
+func restoreArchive(ctx context.Context, source *archiveSource, cfg recovery.Config, out, stderr io.Writer) error {
 	startTime := time.Now()
 	archive, err := source.open(ctx)
 	if err != nil {
 		return err
 	}
-	cfg := recoveryConfig(dir, "restore")
-	cfg.Storage.NodeName = name
 	var all []recovery.Loaded
 	result, err := recovery.RestoreArchive(ctx, cfg, archive, source.at.Time, func(l recovery.Loaded) {
 		all = append(all, l)
@@ -111,18 +138,22 @@ func restoreArchive(ctx context.Context, source *archiveSource, dir, name string
 	warnIfAfterEnd(stderr, source.at.Time, all)
 	warnIfOverlapping(stderr, all)
 	fmt.Fprintf(stderr, "warning: revocations and password changes after %s are undone; repeat them before clients use this cluster\n", backup.FormatTime(asOf))
-	printRestored(out, &result, dir)
+	printRestored(out, &result, cfg.Storage.Dir)
 	return nil
 }
 
 // printRestored prints the next steps after a restore.
 func printRestored(out io.Writer, result *recovery.Restored, dir string) {
 	printOrphans(out, result.Orphans)
-	fmt.Fprintf(out, `The new cluster ID is %s, and the node ID is %s.
-To start the node, run: trellis serve --data-dir %s
-The node needs the original cluster's secret-key-file, or its cluster-secret if it had no key file, to decrypt stored secrets, such as second factors and the secrets of functions.
-`, result.Cluster, result.Node, dir)
-	fmt.Fprint(out, pausedNotice)
+	if s := result.Share; s.IsValid() {
+		fmt.Fprintf(out, `Kept share %s for node %s. All shares must have the restore point %s.
+To start the node, set cluster-secret and run: trellis serve --data-dir %s --join ADDRESS_OF_SHARE_1
+`, s.Share, result.Node, s.Point, dir)
+	} else {
+		fmt.Fprintf(out, "The new cluster ID is %s, and the node ID is %s.\nTo start the node, run: trellis serve --data-dir %s\n", result.Cluster, result.Node, dir)
+	}
+	fmt.Fprint(out, `The node needs the original cluster's secret-key-file, or its cluster-secret if it had no key file, to decrypt stored secrets, such as second factors and the secrets of functions.
+`, pausedNotice)
 }
 
 func printOrphans(out io.Writer, orphans []raftfsm.Orphan) {

@@ -104,6 +104,9 @@ type contents struct {
 	log       Log
 	histories []history
 	spans     []span // ordered by the time of their bases
+	// added reports that the partition is newer than a backup. It had no applications before its
+	// first base, or those times are restored from backups that do not list the applications either.
+	added bool
 }
 
 // contents lists the files of a partition when it is first called for that partition.
@@ -132,6 +135,8 @@ func (a *Archive) contents(ctx context.Context, p entity.Partition) (_ *contents
 				}
 			}
 			c.spans = append(c.spans, one)
+		} else if b.Index != nil {
+			c.added = true
 		}
 	}
 	slices.SortStableFunc(c.spans, func(a, b span) int { return a.base.Time.Compare(b.base.Time) })
@@ -255,6 +260,11 @@ func (a *Archive) Lacking(ctx context.Context, r Range) (list []entity.Partition
 // ranges merges the partition's spans.
 func (c *contents) ranges() []Range {
 	var merged []Range
+	if c.added && len(c.histories)+len(c.spans) == 0 {
+		return []Range{{Open: true}}
+	} else if c.added {
+		merged = []Range{{To: c.started()}}
+	}
 	for _, s := range c.spans {
 		if n := len(merged); n > 0 && !s.base.Time.After(merged[n-1].limit()) {
 			merged[n-1].To, merged[n-1].Open = later(merged[n-1].To, s.until), merged[n-1].Open || s.open
@@ -263,6 +273,17 @@ func (c *contents) ranges() []Range {
 		}
 	}
 	return merged
+}
+
+// started returns the time of the first base or timeline, or the zero time if there is neither.
+func (c *contents) started() (first time.Time) {
+	if len(c.spans) > 0 {
+		first = c.spans[0].base.Time
+	}
+	if len(c.histories) > 0 && (first.IsZero() || c.histories[0].Started.Before(first)) {
+		first = c.histories[0].Started
+	}
+	return first
 }
 
 func intersect(a, b []Range) []Range {
@@ -286,7 +307,7 @@ func FormatTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
 // Plan returns the plan for restoring a partition to the given time, or to the end of the archive
 // if the time is zero. If that is impossible, the error names the nearest valid times.
-func (a *Archive) Plan(ctx context.Context, p entity.Partition, at time.Time) (*Plan, error) {
+func (a *Archive) Plan(ctx context.Context, p entity.Partition, at time.Time) (_ *Plan, err error) {
 	c, err := a.contents(ctx, p)
 	if err != nil {
 		return nil, err
@@ -307,6 +328,9 @@ func (a *Archive) Plan(ctx context.Context, p entity.Partition, at time.Time) (*
 			preceding = s
 		}
 	}
+	if started := c.started(); started.IsZero() || !at.IsZero() && at.Before(started) {
+		defer func() { err = beforeFirstBase{err} }()
+	}
 	switch {
 	case covering != nil:
 		return c.plan(covering, at), nil
@@ -323,6 +347,12 @@ func (a *Archive) Plan(ctx context.Context, p entity.Partition, at time.Time) (*
 	}
 	return nil, a.invalidTime(ctx, at, fmt.Sprintf("is in a gap in the archive of partition %d", p))
 }
+
+type beforeFirstBase struct{ error }
+
+// IsBeforeFirstBase reports whether [Archive.Plan] failed because the store has no trace of the
+// partition up to the requested time, which is normal for a partition that was added later.
+func IsBeforeFirstBase(err error) bool { return errors.As(err, new(beforeFirstBase)) }
 
 // PlansSince returns one plan for each of a partition's timelines that reach the given time, oldest
 // first. Together, they pass through all archived states from that time onward.

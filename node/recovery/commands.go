@@ -2,7 +2,9 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"iter"
 	"reflect"
 	"slices"
 	"time"
@@ -17,6 +19,7 @@ import (
 // Operation summarizes the operations of one kind and collection in a command, without their
 // contents.
 type Operation struct {
+	Partition  entity.Partition
 	Index      uint64    // index of the log entry
 	Time       time.Time // time at which the leader appended the entry
 	Kind       string
@@ -26,23 +29,52 @@ type Operation struct {
 
 // ListOperations passes an application's archived operations from the given time onward to visit,
 // including those that were rejected. It calls gap for each gap in the archive.
-func ListOperations(ctx context.Context, a *backup.Archive, app command.Application, since time.Time, gap func(from, to time.Time), visit func(Operation) error) error {
-	return a.EntriesSince(ctx, app.Partition, since, gap, func(e *raft.Log) error {
+// It merges the logs of app.Partitions by time.
+func ListOperations(ctx context.Context, a *backup.Archive, app Application, since time.Time, gap func(from, to time.Time), visit func(Operation) error) error {
+	type cursor struct {
+		head Operation
+		next func() (Operation, bool)
+	}
+	var cursors []*cursor
+	errs := make([]error, len(app.Partitions))
+	for i, p := range app.Partitions {
+		next, stop := iter.Pull(func(yield func(Operation) bool) {
+			errs[i] = listPartition(ctx, a, p, app.Number, since, gap, yield)
+		})
+		defer stop()
+		if head, ok := next(); ok {
+			cursors = append(cursors, &cursor{head, next})
+		}
+	}
+	for len(cursors) > 0 {
+		slices.SortStableFunc(cursors, func(a, b *cursor) int { return a.head.Time.Compare(b.head.Time) })
+		if err := visit(cursors[0].head); err != nil {
+			return err
+		}
+		var ok bool
+		if cursors[0].head, ok = cursors[0].next(); !ok {
+			cursors = cursors[1:]
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func listPartition(ctx context.Context, a *backup.Archive, p entity.Partition, app entity.AppID, since time.Time, gap func(from, to time.Time), yield func(Operation) bool) error {
+	return a.EntriesSince(ctx, p, since, gap, func(e *raft.Log) error {
 		if e.Type != raft.LogCommand {
 			return nil
 		}
 		cmds, err := command.DecodeEntry(e.Data)
 		if err != nil {
-			return fmt.Errorf("decode log entry %d of partition %d: %w", e.Index, app.Partition, err)
+			return fmt.Errorf("decode log entry %d of partition %d: %w", e.Index, p, err)
 		}
 		for i := range cmds {
-			if cmds[i].App != app.Number {
+			if !belongsTo(&cmds[i], app) {
 				continue
 			}
 			for _, o := range summarize(&cmds[i]) {
-				o.Index, o.Time = e.Index, e.AppendedAt
-				if err := visit(o); err != nil {
-					return err
+				if o.Partition, o.Index, o.Time = p, e.Index, e.AppendedAt; !yield(o) {
+					return context.Canceled
 				}
 			}
 		}
@@ -56,7 +88,12 @@ func HasCommand(e *raft.Log, app entity.AppID) bool {
 		return false
 	}
 	cmds, err := command.DecodeEntry(e.Data)
-	return err == nil && slices.ContainsFunc(cmds, func(c command.Command) bool { return c.App == app })
+	return err == nil && slices.ContainsFunc(cmds, func(c command.Command) bool { return belongsTo(&c, app) })
+}
+
+// belongsTo reports whether cmd is a command of app, other than a chunk of a move.
+func belongsTo(cmd *command.Command, app entity.AppID) bool {
+	return cmd.App == app && cmd.Kind() != command.KindLoadKeys
 }
 
 // summary lists the operations of one command.

@@ -1,6 +1,8 @@
 package recovery
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Loaded describes a partition that was restored from an archive.
@@ -34,32 +37,50 @@ type Loaded struct {
 // its archive if the time is zero. It calls report after each partition.
 func RestoreArchive(ctx context.Context, cfg Config, a *backup.Archive, at time.Time, report func(Loaded)) (Restored, error) {
 	// Plan all partitions first, so that an invalid time is rejected before any long replay.
-	var plans []*backup.Plan
+	plans := map[entity.Partition]*backup.Plan{}
+	var last entity.Partition
 	for p := range a.Partitions + 1 {
-		plan, err := a.Plan(ctx, p, at)
-		if err != nil {
+		if plan, err := a.Plan(ctx, p, at); err == nil {
+			plans[p], last = plan, p
+		} else if p == entity.System || !backup.IsBeforeFirstBase(err) {
 			return Restored{}, err
 		}
-		plans = append(plans, plan)
 	}
-	manifest := archive.Manifest{Cluster: a.Cluster.String(), Partitions: uint32(a.Partitions)}
-	return create(&cfg, manifest, func(store *storage.Store) error {
-		for _, plan := range plans {
-			if err := store.Adopt(plan.Partition(), 1); err != nil {
+	return create(ctx, &cfg, archive.Manifest{Cluster: a.Cluster.String()}, func(r *restorer) error {
+		add := func(p entity.Partition) error {
+			return r.add(ctx, p, func(state *storage.State) error {
+				loaded, err := load(ctx, state, plans[p], nil)
+				if err == nil {
+					report(loaded)
+				}
 				return err
-			}
-			loaded, err := load(ctx, store.State(), plan, nil)
-			if err != nil {
-				return err
-			}
-			report(loaded)
+			})
 		}
-		return nil
+		if err := add(entity.System); err != nil {
+			return err
+		}
+		count, err := validateSystem(r.store, r.Manifest.Cluster)
+		// A partition without a base is created empty, unless it has applications.
+		view := r.store.State().View(entity.System)
+		readErr := tables.Each(view, tables.Routes, func(_ entity.AppID, route tables.Route) {
+			if err == nil && plans[route.Partition] == nil {
+				_, err = a.Plan(ctx, route.Partition, at)
+			}
+		})
+		err = cmp.Or(err, readErr, view.Close(), r.setPartitions(max(count, last)))
+		for _, kept := range []bool{false, true} { // Read other shares while the disk is still empty.
+			for p := entity.Partition(1); p <= last && err == nil; p++ {
+				if plans[p] != nil && r.Share.has(p) == kept {
+					err = add(p)
+				}
+			}
+		}
+		return err
 	})
 }
 
 // load restores a partition into a state that does not contain it yet. If observe is not nil,
-// load calls it before and after each entry that may create or delete an application.
+// load calls it before and after each entry that may create, move or delete an application.
 func load(ctx context.Context, state *storage.State, plan *backup.Plan, observe func() error) (done Loaded, err error) {
 	done = Loaded{Partition: plan.Partition(), Base: plan.Base}
 	base, err := plan.OpenBase(ctx)
@@ -138,6 +159,9 @@ func (s *Scratch) Load(ctx context.Context, plan *backup.Plan) (Loaded, error) {
 	return load(ctx, s.State(), plan, nil)
 }
 
+// errOmitted reports an empty section, which is normal in the saved state of another partition.
+var errOmitted = errors.New("backup does not contain the partition")
+
 // LoadBackup restores a partition from a backup file. The system partition is stored last, so
 // loading it also verifies the checksum of the whole file.
 func (s *Scratch) LoadBackup(ctx context.Context, file io.Reader, p entity.Partition) (archive.Manifest, error) {
@@ -148,15 +172,78 @@ func (s *Scratch) LoadBackup(ctx context.Context, file io.Reader, p entity.Parti
 			err = ctx.Err()
 		}
 		if err == nil && next == p {
-			if err = s.State().Restore(ctx, p, in); err != nil || p != entity.System {
+			section := bufio.NewReader(in)
+			if _, err := section.Peek(1); errors.Is(err, io.EOF) {
+				return in.Manifest, errOmitted
+			}
+			if err = s.State().Restore(ctx, p, section); err != nil || p != entity.System {
 				return in.Manifest, err
 			}
 		}
 	}
 	if errors.Is(err, io.EOF) && p == entity.System {
-		err = validateManifest(s.store, in.Manifest)
+		err = validateBackup(s.store, in.Manifest)
 	}
 	return in.Manifest, err
+}
+
+// LoadApplication routes an application to the copy that a restore would choose, and returns its
+// partition. The system partition must have been loaded. It calls load for the routed partition, and
+// for others only if a move may have replaced that copy. If only is not zero, it loads just that one.
+func (s *Scratch) LoadApplication(ctx context.Context, app Application, only entity.Partition, load func(entity.Partition) error) (entity.Partition, error) {
+	view := s.State().View(entity.System)
+	l, err := raftfsm.ReadLocations(view)
+	cluster, _, readErr := tables.Cluster.Get(view)
+	if err = errors.Join(err, readErr, view.Close()); err != nil {
+		return 0, err
+	}
+	route, move := cmp.Or(l.Routes[app.Number], tables.Route{Partition: app.Partition}), l.Moves[app.Number]
+	order := []entity.Partition{route.Partition, move.To, move.From}
+	for p := range entity.Partition(cluster.Partitions) {
+		order = append(order, p+1)
+	}
+	if only != 0 {
+		order = []entity.Partition{only}
+	}
+	var inventory raftfsm.Inventory
+	var best raftfsm.Copy
+	var found bool
+	for i, p := range order {
+		if p == entity.System || inventory.Has(p) {
+			continue
+		}
+		if err := load(p); errors.Is(err, errOmitted) || i > 0 && backup.IsBeforeFirstBase(err) {
+			continue
+		} else if err != nil {
+			return 0, err
+		}
+		if err := inventory.Add(s.State(), p); err != nil {
+			return 0, err
+		}
+		if best, found = inventory.Choose(app.Number, route, move); !found || best.Partition != p {
+			if err := s.store.Drop(ctx, p); err != nil {
+				return 0, err
+			}
+		}
+		moving := move.Attempt != 0 && !move.IsFinished()
+		if found && (!moving && route.IsServedBy(best.Residence) || moving && inventory.Has(move.To) && best.Attempt <= move.Attempt) {
+			break
+		}
+	}
+	switch {
+	case !found && only != 0:
+		return 0, fmt.Errorf("partition %d had no complete copy of application %s at that point; use --at instead", only, app.ID)
+	case !found:
+		return 0, fmt.Errorf("%w of application %s", raftfsm.ErrNoCopy, app.ID)
+	case best.Partition == route.Partition:
+		return best.Partition, nil
+	}
+	system, err := raftfsm.OpenReplayer(s.State(), entity.System)
+	if err != nil {
+		return 0, err
+	}
+	defer system.Close()
+	return best.Partition, system.SetRoute(app.Number, best)
 }
 
 // Application describes an application in the system partition.
@@ -164,6 +251,8 @@ type Application struct {
 	command.Application
 	ID      entity.ID
 	Deleted time.Time // time of the deletion; zero unless the application is waiting to be purged
+	// Partitions lists the partitions that have stored the application, if the caller has tracked it.
+	Partitions []entity.Partition
 }
 
 // FindApplication looks up an application by its name or UUID in the system partition, which must
@@ -208,7 +297,7 @@ func (s *Scratch) TrackApplication(ctx context.Context, plan *backup.Plan, org, 
 	return errors.Join(err, observe()) // The state before a corrupt segment is still valid.
 }
 
-// changesApplications reports whether a log entry may create, delete, restore or forget an
+// changesApplications reports whether a log entry may create, move, delete, restore or forget an
 // application.
 func changesApplications(e *raft.Log) bool {
 	if e.Type != raft.LogCommand {
@@ -218,7 +307,7 @@ func changesApplications(e *raft.Log) bool {
 	return err == nil && slices.ContainsFunc(cmds, func(c command.Command) bool {
 		for op := range command.All(c.Op) {
 			switch op.(type) {
-			case command.CreateApplication, command.DeleteApplication, command.RestoreApplication, command.ForgetApplication,
+			case command.SetMove, command.CreateApplication, command.DeleteApplication, command.RestoreApplication, command.ForgetApplication,
 				command.CreateOrganization, command.DeleteOrganization, command.RestoreOrganization, command.ForgetOrganization:
 				return true
 			}

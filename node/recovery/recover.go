@@ -234,6 +234,7 @@ func (r *Recovery) Run(ctx context.Context, recreate bool) error {
 	// Recover the system partition last, because its updated member and placement tables are taken
 	// as evidence that all other partitions have been recovered.
 	slices.Reverse(r.Replicas)
+	var inventory raftfsm.Inventory
 	for i := range r.Replicas {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -241,8 +242,15 @@ func (r *Recovery) Run(ctx context.Context, recreate bool) error {
 		if err := r.recoverReplica(ctx, &r.Replicas[i], home); err != nil {
 			return err
 		}
+		if p := r.Replicas[i].Partition; p != entity.System {
+			if err := inventory.Add(r.store.State(), p); err != nil {
+				return err
+			}
+		}
 	}
-	if r.Orphans, err = raftfsm.DeleteOrphans(r.store.State()); err != nil {
+	if r.Orphans, err = inventory.Reconcile(r.store.State(), recreate); errors.Is(err, raftfsm.ErrNoCopy) {
+		return fmt.Errorf("%w; recover from another node, or use --recreate-missing to continue without that data", err)
+	} else if err != nil {
 		return err
 	}
 	if err := r.store.State().Flush(); err != nil {

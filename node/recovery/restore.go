@@ -1,6 +1,7 @@
 // Package recovery creates a single-node cluster, either from a backup and the archived log or
 // from the data directory of a node whose cluster has lost its quorum. It also restores single
-// partitions temporarily, so that an application can be exported as it was in the past.
+// partitions temporarily, so that an application can be exported as it was in the past. A restore
+// can be divided among several machines; see [Share].
 //
 // Both operations run offline on a data directory and assign a new cluster ID. If nodes of the old
 // cluster come back, their gossip messages and connections are rejected.
@@ -11,8 +12,12 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"time"
@@ -41,13 +46,15 @@ const oldestBackupProtocol = 9
 type Config struct {
 	Storage storage.Config
 	Version string // program version, for display only
+	Share   Share  // part of the cluster to restore; the zero value selects all partitions
 }
 
 // Restored is the result of [Restore].
 type Restored struct {
 	Manifest archive.Manifest // manifest of the restored backup
 	Node     entity.NodeID
-	Cluster  entity.ID
+	Cluster  entity.ID // zero for shares other than the first, which receive the ID when they join
+	Share    ShareRecord
 	Orphans  []raftfsm.Orphan // applications that were deleted because they had no route
 }
 
@@ -59,17 +66,17 @@ func Restore(ctx context.Context, cfg Config, backup io.Reader) (Restored, error
 	if err != nil {
 		return Restored{}, err
 	}
-	return create(&cfg, in.Manifest, func(store *storage.Store) error {
+	return create(ctx, &cfg, in.Manifest, func(r *restorer) error {
+		if err := r.setPartitions(entity.Partition(in.Manifest.Partitions)); err != nil {
+			return err
+		}
 		for {
 			p, err := in.Next()
 			if errors.Is(err, io.EOF) {
-				return nil
+				return validateBackup(r.store, in.Manifest)
 			}
 			if err == nil {
-				err = store.Adopt(p, 1)
-			}
-			if err == nil {
-				err = store.State().Restore(ctx, p, in)
+				err = r.add(ctx, p, func(state *storage.State) error { return state.Restore(ctx, p, in) })
 			}
 			if err != nil {
 				return err
@@ -78,85 +85,122 @@ func Restore(ctx context.Context, cfg Config, backup io.Reader) (Restored, error
 	})
 }
 
-// create creates a data directory, calls fill to load all partitions into it, and turns the result
-// into a single-node cluster. On failure, it deletes the directory, or empties it if it existed.
-func create(cfg *Config, manifest archive.Manifest, fill func(*storage.Store) error) (Restored, error) {
-	done := Restored{Manifest: manifest, Cluster: entity.NewID()}
-	sc := cfg.Storage
-	sc.New = &storage.Work{Name: workRestore, Cluster: done.Cluster}
-	_, missing := os.Stat(sc.Dir)
-	store, err := storage.Open(sc)
-	if err != nil {
-		return done, err
-	}
-	done.Node = store.Identity().NodeID
-	if err = fill(store); err == nil {
-		err = makeCluster(cfg, store, &done)
-	}
-	if err == nil {
-		err = store.FinishWork()
-	}
-	if err = errors.Join(err, store.Close()); err != nil {
-		if err = errors.Join(err, storage.Erase(store.FS(), sc.Dir)); errors.Is(missing, os.ErrNotExist) {
-			err = errors.Join(err, store.FS().Remove(sc.Dir))
-		}
-		return done, err
-	}
-	return done, nil
+// restorer is a restore in progress.
+type restorer struct {
+	Restored
+	store     *storage.Store
+	inventory raftfsm.Inventory
+	applied   map[entity.Partition]uint64 // includes the partitions of other shares
 }
 
-// makeCluster makes the local node the only member of a new, paused cluster that consists of the
-// partitions in the store. It sets done.Orphans.
-func makeCluster(cfg *Config, store *storage.Store, done *Restored) (err error) {
-	self := localMember(cfg, store)
-	home := raftfsm.Topology{Cluster: done.Cluster, Members: []entity.Member{self}, Paused: true, Protocol: entity.Protocol}
-	only := entity.Replica{Node: self.ID, Number: 1, Voter: true}
-	for p := range entity.Partition(done.Manifest.Partitions + 1) {
-		home.Placements = append(home.Placements, entity.Placement{
-			Partition: p, Version: 1, Formed: true, Next: 2, Replicas: []entity.Replica{only},
-		})
+// create creates a data directory, calls fill to add all partitions, and turns the result into a
+// cluster or a share. On failure, it deletes the directory, or empties it if it existed.
+func create(ctx context.Context, cfg *Config, manifest archive.Manifest, fill func(*restorer) error) (_ Restored, err error) {
+	r := restorer{Restored: Restored{Manifest: manifest}, applied: map[entity.Partition]uint64{}}
+	if r.Share.Share = cmp.Or(cfg.Share, Share{1, 1}); r.Share.has(entity.System) {
+		r.Cluster = entity.NewID()
 	}
-	if err := validateManifest(store, done.Manifest); err != nil {
-		return err
+	sc := cfg.Storage
+	sc.New = &storage.Work{Name: workRestore, Cluster: r.Cluster}
+	_, missing := os.Stat(sc.Dir)
+	if r.store, err = storage.Open(sc); err != nil {
+		return Restored{}, err
 	}
-	if done.Orphans, err = raftfsm.DeleteOrphans(store.State()); err != nil {
-		return err
+	r.Node = r.store.Identity().NodeID
+	if err = fill(&r); err == nil {
+		err = r.finish(ctx, localMember(cfg, r.store))
 	}
-	if err := raftfsm.ReplaceTopology(store.State(), &home); err != nil {
-		return err
-	}
-	if err := store.State().Flush(); err != nil {
-		return err
-	}
-	for p := range entity.Partition(done.Manifest.Partitions + 1) {
-		if err := raftlog.MakeStandalone(store, p, only.ServerID()); err != nil {
-			return err
+	if err = errors.Join(err, r.store.Close()); err != nil {
+		if err = errors.Join(err, storage.Erase(r.store.FS(), sc.Dir)); errors.Is(missing, os.ErrNotExist) {
+			err = errors.Join(err, r.store.FS().Remove(sc.Dir))
 		}
+	}
+	return r.Restored, err
+}
+
+func (r *restorer) setPartitions(count entity.Partition) error {
+	if r.Share.Partitions = count; r.Share.Count > uint32(count) {
+		return fmt.Errorf("number of shares must be at most the number of application partitions, %d (got %d)", count, r.Share.Count)
 	}
 	return nil
 }
 
-// validateManifest checks that the restored system partition belongs to the cluster named in the
-// manifest, and that this release can read the data of the cluster's protocol version.
-func validateManifest(store *storage.Store, m archive.Manifest) error {
+// add calls load to restore partition p. It drops an application partition of another share as soon
+// as it has listed the partition's applications.
+func (r *restorer) add(ctx context.Context, p entity.Partition, load func(*storage.State) error) (err error) {
+	state := r.store.State()
+	if err := r.store.Adopt(p, 1); err != nil {
+		return err
+	}
+	if err := load(state); err != nil {
+		return err
+	}
+	if r.applied[p], err = state.Applied(p); err != nil || p == entity.System {
+		return err
+	}
+	if err := r.inventory.Add(state, p); err != nil || r.Share.has(p) {
+		return err
+	}
+	return r.store.Drop(ctx, p)
+}
+
+// finish makes self the only replica of the partitions in its share.
+func (r *restorer) finish(ctx context.Context, self entity.Member) (err error) {
+	state := r.store.State()
+	if r.Orphans, err = r.inventory.Reconcile(state, false); err != nil {
+		return err
+	}
+	for p := range r.Share.Partitions + 1 {
+		if r.applied[p] == 0 {
+			r.Share.Empty = append(r.Share.Empty, p)
+		}
+	}
+	if r.Share.has(entity.System) {
+		err = r.Share.WriteTopology(state, r.Cluster, []entity.Member{self})
+	} else {
+		err = errors.Join(r.store.Drop(ctx, entity.System), state.Flush())
+	}
+	point := []byte(r.Manifest.Cluster)
+	for p := entity.System; p <= r.Share.Partitions && err == nil; p++ {
+		if point = fmt.Appendf(point, " %d", r.applied[p]); r.applied[p] != 0 && r.Share.has(p) {
+			err = raftlog.MakeStandalone(r.store, p, entity.Replica{Node: self.ID, Number: 1}.ServerID())
+		}
+	}
+	if r.Share.Point = fmt.Sprintf("%.8x", sha256.Sum256(point)); err == nil && r.Share.Count > 1 {
+		err = r.store.WriteFile(shareFile, func(w io.Writer) error { return json.NewEncoder(w).Encode(r.Share) })
+	}
+	if err != nil {
+		return err
+	}
+	return r.store.FinishWork()
+}
+
+// validateBackup checks that the restored system partition matches the manifest of a backup file.
+func validateBackup(store *storage.Store, m archive.Manifest) error {
+	count, err := validateSystem(store, m.Cluster)
+	if err == nil && uint32(count) != m.Partitions {
+		return fault.New(fault.Corrupt, "cluster has %d application partitions, but the backup has %d", count, m.Partitions)
+	}
+	return err
+}
+
+// validateSystem checks that the restored system partition belongs to the given cluster, and that
+// this release can read its data. It returns the number of application partitions.
+func validateSystem(store *storage.Store, id string) (entity.Partition, error) {
 	view := store.State().View(entity.System)
 	cluster, found, err := tables.Cluster.Get(view)
 	var protocol uint32
 	if err == nil {
 		protocol, _, err = tables.Protocol.Get(view)
 	}
-	if err = errors.Join(err, view.Close()); err != nil {
-		return err
+	switch err = errors.Join(err, view.Close()); {
+	case err != nil:
+	case !found || cluster.ID.String() != id:
+		err = fault.New(fault.Corrupt, "backup manifest and system partition belong to different clusters")
+	case protocol < oldestBackupProtocol || protocol > entity.Protocol:
+		err = entity.CheckProtocol(protocol)
 	}
-	switch {
-	case !found || cluster.ID.String() != m.Cluster:
-		return fault.New(fault.Corrupt, "backup manifest and system partition belong to different clusters")
-	case cluster.Partitions != m.Partitions:
-		return fault.New(fault.Corrupt, "cluster has %d application partitions, but the backup or archive has %d", cluster.Partitions, m.Partitions)
-	case protocol >= oldestBackupProtocol && protocol <= entity.Protocol:
-		return nil
-	}
-	return entity.CheckProtocol(protocol)
+	return entity.Partition(cluster.Partitions), err
 }
 
 // localMember returns this node's record for the member table. The node adds its addresses when it

@@ -28,6 +28,15 @@ type Join struct {
 	// true, the call succeeds and sets JoinResponse.Removed. Otherwise, the call fails with a
 	// Conflict error.
 	ReportRemoval bool `json:"ReportRemoval"`
+	// Share is set if the node's data directory contains a share of a restore.
+	Share *Share `json:"Share,omitempty"`
+}
+
+// Share identifies one of Count parts of the restore point Point.
+type Share struct {
+	Number uint32 `json:"Number"`
+	Count  uint32 `json:"Count"`
+	Point  string `json:"Point"`
 }
 
 // JoinResponse is the response to a [Join] request.
