@@ -178,7 +178,7 @@ func (o *apiClient) send(ctx context.Context, method, path string, body io.Reade
 	if errors.Is(err, io.EOF) && req.URL.Scheme == "http" {
 		return nil, fmt.Errorf("%w; if the node uses TLS, the URL must start with https://", err)
 	}
-	if err != nil || resp.StatusCode == http.StatusOK {
+	if err != nil || resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusAccepted {
 		return resp, err
 	}
 	defer resp.Body.Close()
