@@ -87,7 +87,7 @@ func (n *Node) offeredShares() (committed []entity.Member, missing []uint32) {
 	return committed, missing
 }
 
-// collectShare records a join request, and reports whether the node is collecting shares. It returns
+// collectShare records a join request, and reports whether the node collects shares. It returns
 // an error until all are present, so that a wrong share can be replaced without the others.
 func (n *Node) collectShare(j rpc.Join) (collecting bool, err error) {
 	a := &n.shares

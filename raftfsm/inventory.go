@@ -35,7 +35,7 @@ type Copy struct {
 	hasData   bool
 }
 
-// recency orders complete copies by the time at which they last served their application. An attempt
+// recency orders complete copies by when they last served their application. An attempt
 // first fences the source, then activates the target, and lifts the fence if it is reverted.
 func (c Copy) recency() uint64 {
 	switch start := 3 * uint64(c.Attempt); {

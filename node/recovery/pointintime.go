@@ -188,8 +188,8 @@ func (s *Scratch) LoadBackup(ctx context.Context, file io.Reader, p entity.Parti
 }
 
 // LoadApplication routes an application to the copy that a restore would choose, and returns its
-// partition. The system partition must have been loaded. It calls load for the routed partition, and
-// for others only if a move may have replaced that copy. If only is not zero, it loads just that one.
+// partition. The system partition must be loaded. It calls load for the routed partition, and
+// for others only if a move may have replaced that copy. If only is not 0, no other is loaded.
 func (s *Scratch) LoadApplication(ctx context.Context, app Application, only entity.Partition, load func(entity.Partition) error) (entity.Partition, error) {
 	view := s.State().View(entity.System)
 	l, err := raftfsm.ReadLocations(view)

@@ -44,7 +44,7 @@ type ShareRecord struct {
 	Empty      []entity.Partition `json:"empty,omitempty"` // partitions that were too new to have a snapshot
 }
 
-// ReadShare returns the record of the share that was restored into a store, or nil if there is none.
+// ReadShare returns the share that was restored into a store, or nil if there is none.
 // dir is the store's directory.
 func ReadShare(store *storage.Store, dir string) (*ShareRecord, error) {
 	f, err := store.FS().Open(store.FS().PathJoin(dir, shareFile))
