@@ -64,8 +64,8 @@ type applicationReport struct {
 }
 
 // listApplications returns the applications in partition p, or all applications if p is 0, from the
-// local replica of the registry. It includes deleted applications, and sets only the fields that are
-// stored in an application's record.
+// local replica of the registry. It includes deleted applications, and sets only the fields that
+// are stored in an application's record.
 func (n *Node) listApplications(p entity.Partition) (list []ApplicationLoad, err error) {
 	view := n.store.State().View(entity.System)
 	defer func() { err = errors.Join(err, view.Close()) }()

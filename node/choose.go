@@ -24,7 +24,7 @@ import (
 func (n *Node) ChoosePartition(sandbox bool) (entity.Partition, error) {
 	counts, countErr := n.appCounter.count(n.store.State())
 	table, tableErr := n.placements() // Read it first, so that the restrictions cover all of its partitions.
-	restricted, err := n.restrictions()
+	restricted, err := n.Restrictions()
 	if err = cmp.Or(countErr, tableErr, err); err != nil {
 		return 0, fmt.Errorf("choose a partition: %w", err)
 	}

@@ -32,8 +32,9 @@ type weights = map[entity.Partition]placement.Weight
 
 // applySample is a replica's cumulative apply time at one moment.
 type applySample struct {
-	at    time.Time
-	total time.Duration
+	at        time.Time
+	total     time.Duration
+	expensive time.Duration // see [replica.Replica.ExpensiveTime]
 }
 
 // applyHistory holds a replica's samples of the last applyWindow, oldest first.
@@ -74,6 +75,7 @@ func (n *Node) measureLoop(ctx context.Context) {
 // measureReplicas measures the running replicas and returns their updated histories.
 func (n *Node) measureReplicas(previous map[*replica.Replica]*applyHistory) map[*replica.Replica]*applyHistory {
 	histories, loads := map[*replica.Replica]*applyHistory{}, Loads{}
+	writeLoads := map[entity.Partition]WriteLoad{}
 	for _, r := range n.running() {
 		if histories[r] = previous[r]; histories[r] == nil {
 			histories[r] = new(applyHistory)
@@ -83,9 +85,13 @@ func (n *Node) measureReplicas(previous map[*replica.Replica]*applyHistory) map[
 			n.log.Debug("failed to measure replica", "partition", r.Partition(), "error", err)
 			continue
 		}
-		loads[r.Partition()] = placement.Load{Bytes: size, Apply: histories[r].add(applySample{time.Now(), r.ApplyTime()})}
+		loads[r.Partition()] = placement.Load{Bytes: size, Apply: histories[r].add(applySample{time.Now(), r.ApplyTime(), r.ExpensiveTime()})}
+		if r.IsLeader() && r.Partition() != entity.System {
+			writeLoads[r.Partition()] = measureWriteLoad(r, histories[r])
+		}
 	}
 	n.loads.Store(&loads)
+	n.writeLoads.Store(&writeLoads)
 	return histories
 }
 

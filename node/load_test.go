@@ -19,7 +19,7 @@ func TestApplyTimeIsAveragedOverAnHour(t *testing.T) {
 	}{{1, 1, 0.1}, {19, 1, 1}, {20, 0, 0.5}, {30, 0, 1.0 / 6}, {10, 0, 0}} {
 		var got float64
 		for range step.minutes {
-			s = applySample{s.at.Add(time.Minute), s.total + time.Duration(step.busy*float64(time.Minute))}
+			s = applySample{at: s.at.Add(time.Minute), total: s.total + time.Duration(step.busy*float64(time.Minute))}
 			got = h.add(s)
 		}
 		if math.Abs(got-step.want) > 1e-9 || len(h) > 61 {

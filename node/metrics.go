@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/metrics"
 )
 
@@ -36,6 +38,7 @@ func newCounters(reg prometheus.Registerer) counters {
 func (n *Node) collect(out metrics.Scrape) {
 	n.collectPartitions(out)
 	n.collectLoads(out)
+	n.collectMoves(out)
 	n.collectApplications(out)
 	n.collectStorage(out)
 	n.collectIntegrity(out)
@@ -80,8 +83,32 @@ func (n *Node) collectLoads(out metrics.Scrape) {
 		label := fmt.Sprint(p)
 		out.Gauge("trellis_partition_bytes", "Estimated disk space used by the replica's state, in bytes. Recent writes are included after a delay.", float64(loads[p].Bytes), "partition", label)
 		out.Counter("trellis_partition_apply_seconds_total", "Time that the replica's state machine has spent applying entries. A rate near 1 means that the partition cannot accept more writes.", r.ApplyTime().Seconds(), "partition", label)
+		out.Gauge("trellis_partition_utilization", "Fraction of the last 30 seconds for which writes occupied an application partition, or 0 on a follower. From 0.5, the partition is saturated.", (*n.writeLoads.Load())[p].Utilization, "partition", label)
 		out.Gauge("trellis_partition_weight", "The partition's share of all data plus its share of all apply time in the last hour. Replicas are moved to balance the sums of the nodes' weights.", weights[p].Float(), "partition", label)
 	}
+}
+
+func (n *Node) collectMoves(out metrics.Scrape) {
+	list, err := n.Moves(entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}))
+	if err != nil {
+		return
+	}
+	var copied uint64
+	var aborted int64
+	ages := map[entity.MoveState]time.Duration{}
+	for _, m := range list {
+		ages[m.State] = max(ages[m.State], time.Since(time.UnixMilli(m.Changed)))
+		if m.State == entity.MoveCopying {
+			copied += m.Bytes
+		} else if m.State == entity.MoveAborted && m.Error != moveCanceled {
+			aborted = max(aborted, m.Changed)
+		}
+	}
+	for _, state := range []entity.MoveState{entity.MoveCopying, entity.MoveMoved} {
+		out.Gauge("trellis_move_age_seconds", "Longest time for which a running move has been in the state, or 0 if there is none. Every node reports all moves.", ages[state].Seconds(), "state", state.String())
+	}
+	out.Gauge("trellis_move_copied_bytes", "Uncompressed size of the data that the moves in the state copying have sent, in bytes.", float64(copied))
+	out.Gauge("trellis_move_last_abort_timestamp_seconds", "Time at which a move was last aborted without an operator's request, in seconds since the Unix epoch, or 0.", float64(aborted/1000))
 }
 
 func (n *Node) collectStorage(out metrics.Scrape) {

@@ -20,6 +20,8 @@ const (
 	// moveCleanupDelay exceeds the time for which a write is retried, because the source needs its
 	// copy of the application to respond to the retry of a write that it has applied.
 	moveCleanupDelay = 30 * time.Second
+	// moveCanceled is the [entity.Move.Error] of a canceled move.
+	moveCanceled = "canceled by an operator"
 )
 
 // MoveStep is "start", "copy", "fence", "switch", "activate" or "clean up".
@@ -35,7 +37,7 @@ func (n *Node) newMover() *mover.Mover {
 // CancelMove aborts a move. It returns a Conflict error unless the move is copying, and an
 // EntityNotFound error if it does not exist.
 func (n *Node) CancelMove(ctx context.Context, id uint32) error {
-	return n.proposeSystem(ctx, command.SetMove{Action: command.MoveCancel, Move: entity.Move{ID: id, Error: "canceled by an operator"}})
+	return n.proposeSystem(ctx, command.SetMove{Action: command.MoveCancel, Move: entity.Move{ID: id, Error: moveCanceled}})
 }
 
 // Moves returns the running and the most recent moves, oldest first. It meets the freshness

@@ -88,7 +88,8 @@ type Node struct {
 	ranking applicationRanking
 
 	appCounter     appCounter
-	partitionCount atomic.Uint32 // number of application partitions that Cluster has last read
+	partitionCount atomic.Uint32                                  // number of application partitions that Cluster has last read
+	writeLoads     atomic.Pointer[map[entity.Partition]WriteLoad] // see [Report.WriteLoads]
 
 	rollback   rollbackGuard
 	lastClaim  atomic.Pointer[time.Time] // see recordClaim
@@ -149,6 +150,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.leaving.Store(&[]entity.Partition{})
 	n.connectivity.Store(&connectivity{})
 	n.loads.Store(&Loads{})
+	n.writeLoads.Store(&map[entity.Partition]WriteLoad{})
 	n.weights.Store(&weights{})
 	n.movedForWeight = map[entity.Partition]time.Time{}
 	n.replacedFailed = map[entity.Partition]time.Time{}

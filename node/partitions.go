@@ -121,9 +121,9 @@ type Restriction struct {
 	DedicatedTo entity.AppID // application for which the partition was added, or 0
 }
 
-// restrictions reads the restrictions of all partitions. A partition is dedicated only while its
+// Restrictions reads the restrictions of all partitions. A partition is dedicated only while its
 // application is in it or is being copied to it, because partitions cannot be removed.
-func (n *Node) restrictions() (_ map[entity.Partition]Restriction, err error) {
+func (n *Node) Restrictions() (_ map[entity.Partition]Restriction, err error) {
 	view := n.store.State().View(entity.System)
 	defer func() { err = errors.Join(err, view.Close()) }()
 	all := map[entity.Partition]Restriction{}

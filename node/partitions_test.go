@@ -3,6 +3,7 @@ package node_test
 import (
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/storagetest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -118,5 +120,30 @@ func TestApplicationsAreCountedIncrementally(t *testing.T) {
 			t.Fatal(err)
 		}
 		waittest.Until(t, "the move is counted", func() bool { return choosePartition(t, n) == 2 })
+	})
+}
+
+func TestMoveNeedsDiskSpace(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var free atomic.Uint64
+		cfg := testConfig(t, storagetest.Dir)
+		cfg.Storage.FS = storagetest.WithFreeSpace(storagetest.NewDisk(), &free)
+		free.Store(cfg.MinFreeBytes + 100)
+		n := startWith(t, cfg)
+		app := newApp(t, n, "acme")
+		if out, err := n.Propose(t.Context(), app, create("milk")); err != nil || out.Fault != nil {
+			t.Fatal(err, out.Fault)
+		}
+		if err := n.Store().State().Flush(); err != nil {
+			t.Fatal(err)
+		}
+		for _, to := range []entity.Partition{2, node.NewPartition} {
+			if _, err := n.StartMove(t.Context(), app, to); !fault.Is(err, fault.Conflict) || n.Cluster().Partitions != 2 {
+				t.Errorf("the move returned %v, and left %d partitions", err, n.Cluster().Partitions)
+			}
+		}
+		free.Add(1 << 20)
+		waittest.Until(t, "the move is accepted", func() bool { _, err := n.StartMove(t.Context(), app, 2); return err == nil })
 	})
 }

@@ -73,8 +73,8 @@ func (s *ClusterStatus) dedicatedPlacement(source *entity.Placement) (entity.Pla
 	return placement.Extend(hosts, s.Placements, uint32(len(s.Placements)), s.Replication)[0], nil
 }
 
-// checkMoveSpace returns a Conflict error if a responding node of the target lacks twice the size of
-// the application, whose copy is written to both the log and the state.
+// checkMoveSpace returns a Conflict error if a responding node of the target lacks twice the size
+// of the application, whose copy is written to both the log and the state.
 func (n *Node) checkMoveSpace(ctx context.Context, s *ClusterStatus, app entity.AppID, source, target *entity.Placement) error {
 	size, err := n.fetchApplicationSize(ctx, s, source, app)
 	if err != nil {

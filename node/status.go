@@ -41,6 +41,8 @@ type Report struct {
 	Corrupt     map[entity.Partition]string `json:"corrupt,omitempty"`
 	SavedStates []storage.SavedState        `json:"savedStates,omitempty"`
 	BackingUp   bool                        `json:"backingUp,omitempty"` // whether the node is creating a backup
+	// WriteLoads describes the application partitions that the node led at its last measurement.
+	WriteLoads map[entity.Partition]WriteLoad `json:"writeLoads,omitempty"`
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -60,6 +62,7 @@ func (n *Node) Report() Report {
 		Archive:     n.archiveStatus(),
 		Keys:        n.keys.report.Load(),
 		Loads:       *n.loads.Load(),
+		WriteLoads:  *n.writeLoads.Load(),
 		Unreachable: n.unreachablePeers(),
 		DiskFaults:  n.diskFaults(),
 		Claimed:     n.checkUnclaimed() != nil,

@@ -248,6 +248,12 @@ type PartitionView struct {
 	Archive *node.ArchiveStatus `json:"archive,omitempty"`
 
 	Verification *entity.Verification `json:"verification,omitempty" doc:"absent until the replicas have been compared"`
+
+	Utilization float64            `json:"utilization" doc:"fraction of the last 30 seconds for which writes occupied an application partition"`
+	Saturated   bool               `json:"saturated" doc:"whether the utilization is at least 0.5"`
+	Heaviest    []ApplicationShare `json:"heaviest,omitempty" doc:"applications that cause the most work in a saturated partition"`
+	Pending     bool               `json:"pending,omitempty" doc:"whether an added partition still waits for its first leader or timeline"`
+	DedicatedTo string             `json:"dedicatedTo,omitempty" doc:"application for which the partition is reserved"`
 }
 
 // ReplicaView describes a replica in a [PartitionView].
@@ -278,7 +284,8 @@ func (s *Server) clusterView(ctx context.Context) (ClusterView, error) {
 	}
 	v := viewOf(&status)
 	v.Paused = s.Node.Paused()
-	return v, nil
+	err = s.addWriteLoads(&v, &status)
+	return v, err
 }
 
 // resume handles PUT /system/cluster/resume.

@@ -87,8 +87,8 @@ func (s *Server) startMove(c *route.Call) (*wire.Response, error) {
 	return s.respondWithMove(c, wire.Management("move application").Status(http.StatusAccepted), id)
 }
 
-// unresolvedApplicationError distinguishes an unknown name from that of an application that has been
-// deleted, by itself or with its organization.
+// unresolvedApplicationError distinguishes an unknown name from that of an application that has
+// been deleted, by itself or with its organization.
 func unresolvedApplicationError(v *storage.View, name string) error {
 	for _, rules := range []command.Rules{command.DeletedApplications(), command.Applications()} {
 		records, found, err := storage.ReadCollectionID(v, entity.Management, rules.Collection)

@@ -211,6 +211,7 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	printFullDisks(w, v.Nodes)
 	printFailures(w, v.Partitions)
 	printIntegrity(w, v)
+	printScaling(w, v.Partitions)
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
 	}

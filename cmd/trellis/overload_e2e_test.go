@@ -90,6 +90,7 @@ func TestOverloadRunbook(t *testing.T) {
 		t.Errorf("without limits: %+v", a)
 	}
 	run("Other causes")
+	run("Move it to its own partition")
 	if all := len(parseSteps(t, overloadRunbook, "")); ran != all {
 		t.Errorf("ran %d of %d commands", ran, all)
 	}

@@ -234,3 +234,25 @@ tests:
         eval_time: 7m
         exp_samples:
           - {labels: '{alertname="TrellisLowMemory"}', value: 1}
+
+  - name: lasting saturation, stuck moves and aborts fire, but a long copy does not
+    interval: 1m
+    input_series:
+      - {series: 'trellis_partition_utilization{job="trellis",instance="a",partition="1"}', values: 1x5 0x20 0.8x30 0x60}
+      - {series: 'trellis_move_age_seconds{job="trellis",instance="a",state="copying"}', values: 0+60x50 0x70}
+      - {series: 'trellis_move_age_seconds{job="trellis",instance="a",state="moved"}', values: 0x50 0+60x70}
+      - {series: 'trellis_move_copied_bytes{job="trellis",instance="a"}', values: 0+1x30 30x20 0x70}
+      - {series: 'trellis_move_last_abort_timestamp_seconds{job="trellis",instance="a"}', values: 0x40 2400x80}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 35m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 49m
+        exp_samples:
+          - {labels: '{alertname="TrellisPartitionSaturated"}', value: 1}
+          - {labels: '{alertname="TrellisMoveStuck"}', value: 1}
+          - {labels: '{alertname="TrellisMoveAborted"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 105m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 115m
+        exp_samples:
+          - {labels: '{alertname="TrellisMoveStuck"}', value: 1}

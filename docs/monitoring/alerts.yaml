@@ -232,6 +232,33 @@ groups:
           meaning: The cluster was restored from a backup. It sends no webhooks, emails or notifications, runs no queued function calls, and deletes no objects.
           action: If this cluster replaces the original, run `trellis cluster resume`. If it is a temporary copy, do not resume it. See docs/operations/backup.md#a-restored-cluster-is-paused.
 
+      - alert: TrellisPartitionSaturated
+        expr: max by (job, partition) (avg_over_time(trellis_partition_utilization[5m])) >= 0.5
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: Partition {{ $labels.partition }} is saturated.
+          meaning: The writes of its applications wait for each other.
+          action: Run `trellis cluster status`, which names the heaviest applications, and move or limit one of them. See docs/operations/scale-out.md.
+
+      - alert: TrellisMoveStuck
+        expr: >-
+          (min by (job) (trellis_move_age_seconds{state="copying"}) > 900 and max by (job) (changes(trellis_move_copied_bytes[15m])) == 0)
+          or min by (job) (trellis_move_age_seconds{state="moved"}) > 3600
+        labels: {severity: ticket}
+        annotations:
+          summary: The move of an application makes no progress.
+          meaning: Nothing has been copied for 15 minutes, or the source has had to keep its copy for an hour after the switch.
+          action: Run `trellis cluster moves` and `trellis cluster status`. See docs/operations/scale-out.md.
+
+      - alert: TrellisMoveAborted
+        expr: time() - max by (job) (trellis_move_last_abort_timestamp_seconds > 0) < 3600
+        labels: {severity: ticket}
+        annotations:
+          summary: The move of an application was aborted in the last hour.
+          meaning: The application stays in its old partition, and the move is not retried.
+          action: Run `trellis cluster moves`, which shows the reason. See docs/operations/scale-out.md.
+
       - alert: TrellisKeyRotationIncomplete
         expr: max by (job) (trellis_cluster_resealed) == 0 unless min by (job) (trellis_cluster_member_up) == 0
         for: 2h

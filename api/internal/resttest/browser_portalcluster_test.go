@@ -105,6 +105,37 @@ func TestBrowserPortalCluster(t *testing.T) {
 	}
 }
 
+func TestBrowserPortalMoves(t *testing.T) {
+	w := apitest.NewWorldWith(t, apitest.Options{Config: suspendFirstMove})
+	v := visit(t, w.URL)
+	v.signIn(apitest.SuperuserName, apitest.SuperuserPassword)
+	v.open("#cluster")
+	v.click("Move an application")
+	v.fill(`[name="application"]`, "acme/sandbox")
+	v.run(`void (document.querySelector('[name="to"]').value = '2')`)
+	v.click("Start move")
+	v.see(`//tr[td[2]="acme/sandbox"][td[3]="1 to 2"]//span[.="copying"]`)
+	v.click("Cancel move")
+	v.see(`//td[span="aborted"][contains(., "canceled by an operator")]`)
+
+	// Real saturation would take 15 seconds of load. TestSaturatedPartitionIsReported covers it.
+	v.run(`void (window.fetch = ((original) => async (...args) => {
+		const response = await original(...args)
+		if (!response.url.endsWith('/system/cluster')) return response
+		const body = await response.json()
+		Object.assign(body.data.partitions[1], { saturated: true, heaviest: [{ application: 'acme/sandbox', share: 0.9 }] })
+		return Response.json(body)
+	})(fetch))`)
+	v.see(`//div[starts-with(span, "Partition 1 is saturated")]//li[contains(., "90%")]`)
+	v.click("Move acme/sandbox")
+	v.click("Start move")
+	v.see(`//tr[td[3]="1 to 3"]//span[.="moved" or .="done"]`)
+	v.see(`//td[.="3 (dedicated to acme/sandbox)"]`)
+	for _, complaint := range v.takeComplaints() {
+		t.Errorf("browser console error: %s", complaint)
+	}
+}
+
 // restore starts a server from a backup file.
 func restore(t *testing.T, file string) *apitest.Server {
 	t.Helper()

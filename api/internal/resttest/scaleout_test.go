@@ -2,12 +2,18 @@ package resttest_test
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -49,10 +55,16 @@ func TestScaleOutRoutes(t *testing.T) {
 		if a := w.Request(move("acme/sandbox", 3)); a.Status != 202 || a.Str("data", "state") != "copying" {
 			t.Fatalf("got %d %s", a.Status, a.Text)
 		}
+		if waittest.Pass(time.Second); w.Metric(t, "trellis_move_age_seconds") < 1 {
+			t.Error("the metrics omit the move")
+		}
 		w.Rejected("409 conflict", move("acme/sandbox", "new"))
 		w.Rejected("400 illegal_argument", request("DELETE", "moves/one", nil))
 		if a := w.OK(request("DELETE", "moves/1", nil)); a.Str("data", "state") != "aborted" {
 			t.Errorf("got %s", a.Text)
+		}
+		if w.Metric(t, "trellis_move_last_abort_timestamp_seconds") != 0 {
+			t.Error("a cancellation counts as an abort")
 		}
 		w.Request(move("acme/sandbox", "new"))
 		waittest.Until(t, "the move is done", func() bool { return w.OK(request("GET", "moves", nil)).Str("data", 1, "state") == "done" })
@@ -76,4 +88,81 @@ func TestScaleOutNeedsProtocol12(t *testing.T) {
 			t.Errorf("%s: got %d %s, want 501", c.Path, a.Status, a.Text)
 		}
 	}
+}
+
+// TestSaturatedPartitionIsReported sends bulk writes whose apply time alone is below the threshold.
+// The neighbor sends more requests, but causes less work.
+func TestSaturatedPartitionIsReported(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(c *server.Config) {
+			c.Node.Partitions = 1
+			c.Node.BeforeCommand = func(cmd *command.Command) {
+				if op, ok := cmd.Op.(command.CreateEntities); ok && op.Rules.Collection == "loads" {
+					time.Sleep(time.Second)
+				}
+			}
+		}})
+		for range 11 {
+			w.OK(call{Method: "POST", Path: "/other/sandbox/loads", Body: slices.Repeat([]object{{"a": 1, "b": "two"}}, 300)})
+			for range 2 {
+				w.OK(call{Method: "POST", Path: "/acme/sandbox/items", Body: object{"n": 1}})
+				waittest.Pass(time.Second)
+			}
+		}
+		status := call{Path: "/system/cluster", Token: w.Super}
+		if a := w.OK(status); a.Get("data", "partitions", 1, "saturated") != true || w.Metric(t, "trellis_partition_utilization") < 0.5 ||
+			a.Str("data", "partitions", 1, "heaviest", 0, "application") != "other/sandbox" {
+			t.Errorf("the status or the metrics omit the load: %s", a.Text)
+		}
+		waittest.Pass(30 * time.Second)
+		if a := w.OK(status); a.Get("data", "partitions", 1, "saturated") != false {
+			t.Errorf("the idle partition is saturated: %s", a.Text)
+		}
+	})
+}
+
+// BenchmarkCreateApplication reports the CPU time of the whole process, by the number of existing
+// applications. Run it with a small count, such as -benchtime 200x.
+func BenchmarkCreateApplication(b *testing.B) {
+	for _, existing := range []int{100, 100_000} {
+		b.Run(fmt.Sprint(existing), func(b *testing.B) {
+			s := apitest.StartWith(b, apitest.Options{Config: func(c *server.Config) { c.Node.Speedup, c.Management.MaxApplications = 1, 10_000 }})
+			addApplications(b, s.Node, existing)
+			create := func() {
+				if a, err := s.Do("POST", "/management/orgs/acme/apps", s.Admin, fmt.Sprintf(`{"name":"a%s"}`, entity.NewID())); err != nil || a.Status != 200 {
+					b.Fatal(err, a.Body)
+				}
+			}
+			create()                     // The first request counts all applications.
+			time.Sleep(10 * time.Second) // Let the compactions finish.
+			var before, after syscall.Rusage
+			syscall.Getrusage(syscall.RUSAGE_SELF, &before)
+			for b.Loop() {
+				create()
+			}
+			syscall.Getrusage(syscall.RUSAGE_SELF, &after)
+			b.ReportMetric(float64(after.Utime.Nano()+after.Stime.Nano()-before.Utime.Nano()-before.Stime.Nano())/float64(b.N), "cpu-ns/op")
+		})
+	}
+}
+
+// addApplications creates applications in 100 new organizations.
+func addApplications(b *testing.B, n *node.Node, count int) {
+	propose := func(op command.Op) {
+		if out, err := n.Propose(b.Context(), entity.Management, command.Command{Op: op}); err != nil || out.Fault != nil {
+			b.Error(err, out.Fault)
+		}
+	}
+	var wg sync.WaitGroup
+	for i := range 100 {
+		wg.Go(func() {
+			org := command.NewEntity{ID: entity.NewID(), JSON: fmt.Appendf(nil, `{"name":"org%d","username":"admin%[1]d"}`, i)}
+			propose(command.CreateOrganization{Organization: org, Owner: &command.NewEntity{ID: entity.NewID(), JSON: org.JSON}})
+			for j := 0; j < count/100 && !b.Failed(); j++ {
+				propose(command.CreateApplication{Organization: org.ID, Application: command.NewApplication{ID: entity.NewID(), Name: fmt.Sprint("app", j), Partition: 1}})
+			}
+		})
+	}
+	wg.Wait()
 }

@@ -38,6 +38,7 @@ var conditionalMetrics = []string{
 	"trellis_certificate_renewal_timestamp_seconds",
 	"trellis_files_moved_bytes_total",
 	"trellis_files_moved_total",
+	"trellis_move_fence_duration_seconds",
 	"trellis_peer_connections_rejected_total",
 	"trellis_push_failed_total",
 	"trellis_push_retries_total",

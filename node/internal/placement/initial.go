@@ -48,8 +48,8 @@ func Initial(nodes []entity.Member, partitions uint32, replication int, system [
 	return all
 }
 
-// Extend returns the unformed placements that raise the number of application partitions in table to
-// total. They use the given nodes, which must be active, and balance their numbers of replicas.
+// Extend returns the unformed placements that raise the number of application partitions in table
+// to total. They use the given nodes, which must be active, and balance their numbers of replicas.
 func Extend(nodes []entity.Member, table []entity.Placement, total uint32, replication int) (added []entity.Placement) {
 	c := Cluster{Placements: table[1:], Replication: replication}
 	for _, m := range nodes {

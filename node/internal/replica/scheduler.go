@@ -116,7 +116,8 @@ type scheduler struct {
 	expensive activity
 	// expensiveDue is the end of the cooldown for which the pending expensive commands wait. It is
 	// zero if none is waiting.
-	expensiveDue time.Time
+	expensiveDue  time.Time
+	expensiveTime time.Duration // see [Replica.ExpensiveTime]
 }
 
 // usage records the work that recent commands from one client or one application have performed.
@@ -430,7 +431,9 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 			// Delay the next expensive command. Scale the delay with the work that this command
 			// used, because a longer command holds up other commands more.
 			factor := max(1, out.Work/command.Slice(command.DefaultBudget))
-			s.expensive = activity{p.origin, now.Add(min(now.Sub(sent)*time.Duration(factor), maxCooldown))}
+			end := now.Add(min(now.Sub(sent)*time.Duration(factor), maxCooldown))
+			s.expensiveTime += min(end.Sub(sent), end.Sub(s.expensive.at)) // Overlapping periods count once.
+			s.expensive = activity{p.origin, end}
 		}
 		if p.needsPermit || s.permitted && out.Work > work.Large {
 			large = append(large, p)

@@ -1,6 +1,7 @@
 // The cluster page (superuser only): health, nodes and partitions.
 
 import { request, segment } from './api.js'
+import { Moves, Saturation, percent } from './moves.js'
 import {
   html,
   usePolling,
@@ -20,6 +21,7 @@ import {
 export function Cluster() {
   const loaded = useRequest('/system/cluster'),
     status = useRequest('/status')
+  const [draft, setDraft] = useState()
   usePolling(3000, loaded.reload)
   usePolling(30_000, status.reload)
   return html`<${PageHeader} title="Cluster" description="The nodes, and the partitions of data that they replicate." />
@@ -29,9 +31,11 @@ export function Cluster() {
       <${Health} ...${data} nodes=${data.nodes.filter((n) => n.state !== 'removed')} />
       <${Membership} ...${data} />
       <${Failures} ...${data} />
+      <${Saturation} ...${data} move=${setDraft} />
       <${Summary} ...${data} status=${status.data?.status.node} />
       <${Nodes} ...${data} reload=${loaded.reload} />
       <${Resealed} ...${data} />
+      <${Moves} ...${data} draft=${draft} setDraft=${setDraft} />
       <${Partitions} ...${data} />`}
     <//>`
 }
@@ -237,12 +241,19 @@ const estimate = (bytes) => (bytes ? size(bytes) : '–')
 
 const formatPartitions = (n) => (n === 1 ? '1 partition' : `${count(n)} partitions`)
 
+function partitionLabel({ partition, pending, dedicatedTo }) {
+  if (partition === 0) return '0 (accounts, applications)'
+  if (pending) return `${partition} (pending)`
+  return dedicatedTo ? `${partition} (dedicated to ${dedicatedTo})` : partition
+}
+
 function Partitions({ nodes, partitions }) {
   const names = Object.fromEntries(nodes.map((n) => [n.id, n.name]))
   return html`<${Card} title="Partitions"><${Table} rows=${partitions} columns=${[
-    ['Partition', (p) => (p.partition === 0 ? '0 (accounts, applications)' : p.partition)],
+    ['Partition', partitionLabel],
     ['Leader', (p) => names[p.leader] ?? html`<${Badge} tone="bad">none<//>`],
     ['Size', (p) => estimate(p.bytes), 'end'],
+    ['Utilization', (p) => (p.partition === 0 ? '–' : percent(p.utilization)), 'end'],
     ['Failure tolerance', (p) => ['none', '1 node'][p.survives] ?? `${p.survives} nodes`],
     ['Last verified', lastVerified],
     [
