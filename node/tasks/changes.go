@@ -121,7 +121,14 @@ type journalTrim struct {
 
 // planTrims returns the ranges to delete from a page of journals.
 func planTrims(v *storage.View, groups []journalGroup, now time.Time, retention time.Duration, maxBytes uint64) (trims []journalTrim, err error) {
+	resident, err := readResidences(v)
+	if err != nil {
+		return nil, err
+	}
 	for _, g := range groups {
+		if !resident[g.list[0].App].IsActive() {
+			continue
+		}
 		applied, err := storage.AppIndex(v, g.list[0].App)
 		if err != nil {
 			return nil, err

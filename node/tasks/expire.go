@@ -126,7 +126,7 @@ func (s *tokenSweep) run(ctx context.Context, v *storage.View, from []byte) (err
 	return err
 }
 
-// visitKeys scans the range of a table in each application and calls visit for each key. The scan
+// visitKeys scans a table in each active application and calls visit for each key. The scan
 // starts at the given key, and stops when visit returns false or limit keys have been scanned.
 // visitKeys returns the key at which to resume, without the partition prefix, or nil if no keys
 // remain. The optional last arguments are further tables to scan, in ascending order.
@@ -134,6 +134,10 @@ func visitKeys(
 	ctx context.Context, v *storage.View, from []byte, limit int,
 	table *tables.Schema, visit func(app entity.AppID, key, value []byte) (bool, error), more ...*tables.Schema,
 ) (next []byte, err error) {
+	resident, err := readResidences(v)
+	if err != nil {
+		return nil, err
+	}
 	p := v.Partition()
 	first, _ := keys.AppRange(p, entity.NoApp+1)
 	if len(from) > 0 {
@@ -157,12 +161,12 @@ func visitKeys(
 			lower, upper = more[i].In(app).Range(p)
 		}
 		switch {
-		case bytes.Compare(k, lower) < 0:
-			ok = it.SeekGE(lower)
-			continue
-		case bytes.Compare(k, upper) >= 0:
+		case bytes.Compare(k, upper) >= 0 || !resident[app].IsActive():
 			_, next := keys.AppRange(p, app)
 			ok = it.SeekGE(next)
+			continue
+		case bytes.Compare(k, lower) < 0:
+			ok = it.SeekGE(lower)
 			continue
 		}
 		if proceed, err = visit(app, k, it.Value()); err != nil {

@@ -1,6 +1,7 @@
 package tasks
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -49,8 +50,9 @@ func MoveFiles(f *Files) Kind {
 // moveBody is the body of a MoveFiles task.
 type moveBody struct {
 	Pending []pendingMove `json:"pending"`
-	Next    []byte        `json:"next"`    // key at which the scan resumes
-	Scanned bool          `json:"scanned"` // whether the scan is complete
+	Next    []byte        `json:"next"`            // key at which the scan resumes
+	Scanned bool          `json:"scanned"`         // whether the scan is complete
+	Moved   uint64        `json:"moved,omitempty"` // [residences.lastChange] at the start of the scan
 }
 
 type pendingMove struct {
@@ -75,14 +77,51 @@ func (f *Files) moveStep(ctx context.Context, job *Job) (step Step, err error) {
 		}
 		step.Done++
 	}
-	if body.Scanned {
+	resident, err := job.residences()
+	if err != nil {
+		return Step{}, err
+	}
+	if len(job.Task.Body) > 0 && body.Moved != resident.lastChange() {
+		if err := f.followApplications(ctx, job, resident, body.Moved); err != nil {
+			return Step{}, fmt.Errorf("move the files of a moved application: %w", err)
+		}
+		body = moveBody{}
+	}
+	switch {
+	case !body.Scanned:
+		if body, err = f.findMoves(ctx, job, body.Next); err != nil {
+			return Step{}, fmt.Errorf("find files to move: %w", err)
+		}
+	case resident.hasInactiveCopy():
+		body.Pending, step.NotBefore = nil, job.Now.Add(movePollInterval)
+	default:
 		return Step{Finish: true, Done: step.Done}, nil
 	}
-	if body, err = f.findMoves(ctx, job, body.Next); err != nil {
-		return Step{}, fmt.Errorf("find files to move: %w", err)
-	}
+	body.Moved = resident.lastChange()
 	step.Body, err = json.Marshal(body)
 	return step, err
+}
+
+// followApplications starts the task again in the partitions of the applications that have left
+// after the given log index, because it may have finished there before they arrived.
+func (f *Files) followApplications(ctx context.Context, job *Job, resident residences, after uint64) error {
+	for app, r := range resident {
+		if r.State != entity.ResidenceGone || r.Index <= after {
+			continue
+		}
+		system, err := f.cfg.View(ctx, entity.Management)
+		if err != nil {
+			return err
+		}
+		route, routed, err := tables.Routes.Get(system, app)
+		if err = errors.Join(err, system.Close()); err == nil && routed {
+			err = job.proposeIn(ctx, route.Partition, entity.NoApp, command.PutTask{Task: MoveFilesTask()})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // findMoves chooses the object names for the next attached blobs that have chunks.
@@ -134,6 +173,12 @@ func (f *Files) move(ctx context.Context, job *Job, m *pendingMove) error {
 		b, movable, err = m.read(job) // The file may have been deleted during the upload.
 	}
 	switch {
+	case errors.Is(err, command.ErrMoved):
+		if resident, readErr := job.residences(); readErr != nil || resident[m.App].State != entity.ResidenceGone {
+			return cmp.Or(readErr, err)
+		}
+		// Only the application's new partition can check whether an earlier attempt succeeded.
+		return f.writeTombstone(ctx, job, m.Object)
 	case err != nil || movable:
 		return errors.Join(failure, err)
 	case b.Object == m.Object:
@@ -147,7 +192,8 @@ func (f *Files) upload(ctx context.Context, job *Job, m *pendingMove, chunkSize 
 	if err := f.cfg.Objects.Put(ctx, m.Object, &chunkReader{job: job, file: m, chunkSize: chunkSize}, int64(m.Size)); err != nil {
 		return err
 	}
-	if err := job.Propose(ctx, m.App, command.MoveBlob{Blob: m.Blob, Size: m.Size, Object: m.Object}); err != nil {
+	// The command must not follow a move, because it could race with the object's tombstone.
+	if err := job.proposeIn(ctx, job.Partition, m.App, command.MoveBlob{Blob: m.Blob, Size: m.Size, Object: m.Object}); err != nil {
 		return err
 	}
 	f.moved.Inc()
@@ -158,7 +204,7 @@ func (f *Files) upload(ctx context.Context, job *Job, m *pendingMove, chunkSize 
 // read returns the current record of the file, and reports whether the file is still stored in
 // chunks. The record is zero if the file has been deleted.
 func (m *pendingMove) read(job *Job) (b entity.Blob, movable bool, err error) {
-	view, err := job.View()
+	view, err := activeView(job.host, job.Partition, m.App)
 	if err != nil {
 		return b, false, err
 	}

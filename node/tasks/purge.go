@@ -3,12 +3,15 @@ package tasks
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // PurgeApplication returns the task kind that deletes the data of a deleted application after its
@@ -65,7 +68,19 @@ func purge(ctx context.Context, job *Job) (Step, error) {
 	if job.Task.Step == 0 {
 		return job.Keep(), nil
 	}
-	err := job.Propose(ctx, entity.AppID(number), command.PurgeApplication{})
+	// Until a move has finished, the application has a second copy, which could become active.
+	view, err := job.View()
+	if err != nil {
+		return Step{}, err
+	}
+	moves, err := tables.Values(view, tables.Moves)
+	if err = errors.Join(err, view.Close()); err != nil {
+		return Step{}, err
+	}
+	if slices.ContainsFunc(moves, func(m entity.Move) bool { return uint64(m.App) == number && !m.IsFinished() }) {
+		return Step{}, command.ErrMoved
+	}
+	err = job.Propose(ctx, entity.AppID(number), command.PurgeApplication{})
 	// Ignore a NotFound error, which means that the application's entry in the routing table has
 	// already been deleted.
 	if err != nil && !fault.Is(err, fault.NotFound) {

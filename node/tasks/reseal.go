@@ -44,6 +44,8 @@ type ResealResult struct {
 type resealState struct {
 	ResealResult
 	Pass resealPass `json:"pass,omitzero"`
+	// Moved is [residences.lastChange] at the start of the pass. A later move invalidates the result.
+	Moved uint64 `json:"moved,omitempty"`
 }
 
 // resealPass is the progress of a pass, which scans the applications' keys and then the tasks.
@@ -64,22 +66,30 @@ func decodeResealState(body []byte) (s resealState) {
 // ReadResealResult returns the result of the last reseal pass over the partition of v.
 func ReadResealResult(v *storage.View) (ResealResult, error) {
 	t, _, err := tables.Tasks.Get(v, PeriodicTaskID(entity.TaskReseal))
-	return decodeResealState(t.Body).ResealResult, err
+	resident, readErr := readResidences(v)
+	state := decodeResealState(t.Body)
+	state.Complete = state.Complete && state.Moved == resident.lastChange()
+	return state.ResealResult, errors.Join(err, readErr)
 }
 
 // Reseal returns the task kind that re-encrypts the values that are sealed with an old key.
 //
 // The epoch function returns the key epoch, which identifies a period in which all nodes encrypt
 // with the same key, or "" if they may not. In each epoch, the task repeats its pass until a pass
-// finds nothing to change, because a concurrent update can prevent a value from being replaced.
+// finds nothing to change, because a concurrent update can prevent a value from being replaced. The
+// source and the target of a move wait for its end, and then start again.
 func Reseal(r Resealer, epoch func() string) Kind {
 	return Kind{Name: entity.TaskReseal, EveryPartition: true, Delay: time.Minute, Run: func(ctx context.Context, job *Job) (step Step, err error) {
 		state := decodeResealState(job.Task.Body)
-		switch current := epoch(); {
-		case current == "", current == state.Epoch && state.Complete:
+		resident, err := job.residences()
+		if err != nil {
+			return Step{}, err
+		}
+		switch current, moved := epoch(), resident.lastChange(); {
+		case current == "", resident.hasInactiveCopy(), current == state.Epoch && moved == state.Moved && state.Complete:
 			return Step{Idle: true, NotBefore: job.Now.Add(resealPollInterval)}, nil
-		case current != state.Epoch:
-			state = resealState{ResealResult: ResealResult{Epoch: current}}
+		case current != state.Epoch || moved != state.Moved:
+			state = resealState{ResealResult: ResealResult{Epoch: current}, Moved: moved}
 			step.NotBefore = job.Now.Add(resealStartDelay)
 		default:
 			if step, err = r.advance(ctx, job, &state); err != nil {
@@ -118,8 +128,8 @@ func (r Resealer) advance(ctx context.Context, job *Job, state *resealState) (St
 			continue
 		}
 		switch out.Fault.Code {
-		case fault.Conflict, fault.ServiceResourceNotFound, fault.NotFound, fault.EntityNotFound:
-			// The value was changed or deleted concurrently, so the next pass checks it again.
+		case fault.Conflict, fault.ServiceResourceNotFound, fault.NotFound, fault.EntityNotFound, fault.NoReplica:
+			// The value was changed, moved or deleted concurrently, so the next pass checks it again.
 		default:
 			b.recordError(cmd.App, "secret", out.Fault)
 		}

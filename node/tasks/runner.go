@@ -95,6 +95,7 @@ type running struct {
 // idle describes a task that reported having no work. The task is skipped until the recorded time,
 // unless it is woken or modified first.
 type idle struct {
+	app       entity.AppID
 	notBefore int64 // the task's due time when it became idle; a different due time means that the task has been modified
 	until     time.Time
 }
@@ -280,7 +281,7 @@ func (r *Runner) handleResult(e stepResult) {
 	if s != nil {
 		s.stop()
 		if !s.idle.IsZero() && !s.woken {
-			l.idle[e.id] = idle{s.NotBefore, s.idle}
+			l.idle[e.id] = idle{s.App, s.NotBefore, s.idle}
 		}
 		delete(l.steps, e.id)
 	}
@@ -360,16 +361,21 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 		return err
 	}
 	defer func() { _ = view.Close() }() // A failure to close the view does not invalidate the data already read.
+	// A change of residence wakes the runner.
+	resident, err := readResidences(view)
+	if err != nil {
+		return err
+	}
 	for id, s := range l.steps {
 		if _, ok, err := tables.Tasks.Get(view, id); err != nil {
 			return err
-		} else if !ok {
-			s.stop() // Stop the running step, because its task was canceled or has just finished.
+		} else if !ok || !resident[s.App].IsActive() {
+			s.stop() // The task was canceled, has just finished or is moving to another partition.
 		}
 	}
 	idleUntil := time.Time{} // earliest time at which an idle or postponed task becomes due again
 	for id, i := range l.idle {
-		if now.Before(i.until) {
+		if now.Before(i.until) && resident[i.app].IsActive() {
 			idleUntil = earlier(i.until, idleUntil)
 		} else {
 			delete(l.idle, id)
@@ -388,8 +394,7 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 		overShare := false // whether an organization was skipped because it has reached its worker limit
 		list, next, err := l.picker.pick(view, now.UnixMilli(), r.usableWorkers(),
 			func(app entity.AppID) int {
-				// A change of residence wakes the runner. A step reports a failed read.
-				if residence, _, _ := tables.Residences.Get(view, app); !residence.IsActive() || l.isPostponed(app, now) {
+				if !resident[app].IsActive() || l.isPostponed(app, now) {
 					return 0
 				}
 				if !r.withinFairShare(r.host.Organization(app)) {

@@ -72,6 +72,10 @@ func (r *Runner) countTasks(p entity.Partition, byKind map[string]*KindStats) (e
 }
 
 func countQueue(view *storage.View, state entity.TaskState, byKind map[string]*KindStats) (err error) {
+	resident, err := readResidences(view)
+	if err != nil {
+		return err
+	}
 	it, err := view.Streaming().Scan(keys.QueueRange(view.Partition(), state))
 	if err != nil {
 		return err
@@ -80,6 +84,9 @@ func countQueue(view *storage.View, state entity.TaskState, byKind map[string]*K
 	n := 0
 	for ok := it.First(); ok && n < maxCounted; ok = it.Next() {
 		n++
+		if q, _ := keys.DecodeQueued(it.Key()); !resident[q.App].IsActive() {
+			continue
+		}
 		c := byKind[string(it.Value())]
 		if c == nil {
 			c = &KindStats{Kind: string(it.Value())}

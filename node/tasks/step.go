@@ -61,6 +61,9 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	if ctx.Err() != nil {
 		return true // Leadership loss, cancellation and shutdown do not count as task failures.
 	}
+	if errors.Is(err, command.ErrMoved) {
+		s, err = Step{Idle: true, NotBefore: time.Now().Add(movePollInterval)}, nil
+	}
 	if err == nil && s.Idle {
 		*idle = s.NotBefore
 		return true
@@ -145,11 +148,13 @@ func validateStep(s *Step) error {
 	return nil
 }
 
-// read returns a task, or nil if the task no longer exists. It also reports whether the task's
-// application has been purged.
+// read returns a task, or nil if the task no longer exists or its application is not active. It
+// also reports whether the application has been purged.
 func (r *Runner) read(p entity.Partition, id entity.ID, app entity.AppID) (t *entity.Task, purged bool, err error) {
-	view, err := r.host.View(p)
-	if err != nil {
+	view, err := activeView(r.host, p, app)
+	if errors.Is(err, command.ErrMoved) {
+		return nil, false, nil
+	} else if err != nil {
 		return nil, false, err
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()

@@ -83,8 +83,10 @@ func (j *Job) Release() { j.release() }
 func (j *Job) Organization() entity.ID { return j.host.Organization(j.Task.App) }
 
 // View returns a view of the task's partition that includes the effect of the task's previous step.
-// The caller must close the view promptly, because an open view delays compaction.
-func (j *Job) View() (*storage.View, error) { return j.host.View(j.Partition) }
+// The caller must close the view promptly, because an open view delays compaction. View returns
+// [command.ErrMoved] if the task's application is no longer active in the partition. A step that
+// returns this error is repeated later, and does not count as a failure.
+func (j *Job) View() (*storage.View, error) { return activeView(j.host, j.Partition, j.Task.App) }
 
 // Propose applies op to an application in any partition. If the state machine rejects op, Propose
 // returns the rejection as an error. The change is not atomic with the step and may be repeated
@@ -93,6 +95,15 @@ func (j *Job) Propose(ctx context.Context, app entity.AppID, op command.Op) erro
 	out, err := command.Complete(command.Command{Op: op}, func(part command.Command) (command.Outcome, error) {
 		return j.host.Propose(ctx, app, part)
 	})
+	if err == nil && out.Fault != nil {
+		err = out.Fault
+	}
+	return err
+}
+
+// proposeIn is like [Job.Propose] for an indivisible operation in partition p.
+func (j *Job) proposeIn(ctx context.Context, p entity.Partition, app entity.AppID, op command.Op) error {
+	out, err := j.host.ProposeIn(ctx, p, command.Command{App: app, Op: op})
 	if err == nil && out.Fault != nil {
 		err = out.Fault
 	}

@@ -133,7 +133,7 @@ func (f *Files) expire(ctx context.Context, job *Job) (Step, error) {
 		// The tombstones of applications belong to the system partition, and those of files do not.
 		if t, ok := parseTombstone(object.Key, prefix); ok && t.blob.IsZero() == (job.Partition == entity.System) {
 			expired := !object.Modified.IsZero() && object.Modified.Before(cutoff)
-			if more, err := f.examine(ctx, &t, expired, &step); err != nil || more {
+			if more, err := f.examine(ctx, job.Partition, &t, expired, &step); err != nil || more {
 				return step, err
 			}
 		}
@@ -196,8 +196,14 @@ func parseTombstone(key, prefix string) (t tombstone, ok bool) {
 
 // examine deletes a tombstone that is obsolete or expired, and the objects of an expired one, which
 // it counts in step. It reports whether objects remain for another step.
-func (f *Files) examine(ctx context.Context, t *tombstone, expired bool, step *Step) (more bool, err error) {
-	use, err := f.usage(ctx, t)
+func (f *Files) examine(ctx context.Context, p entity.Partition, t *tombstone, expired bool, step *Step) (more bool, err error) {
+	app, use, err := f.findApplication(ctx, t.app)
+	if err == nil && use != unused && !t.blob.IsZero() {
+		if app.Partition != p {
+			return false, f.handOver(ctx, t, p, app.Partition)
+		}
+		use, err = f.usage(ctx, app.Number, t)
+	}
 	switch {
 	case err != nil:
 		return false, fmt.Errorf("check tombstone %s: %w", t.key, err)
@@ -225,6 +231,16 @@ func (f *Files) examine(ctx context.Context, t *tombstone, expired bool, step *S
 	return !done, nil
 }
 
+// handOver renames a tombstone of a moved application, because only the nodes of its new partition
+// can check whether the object is in use. This restarts the tombstone's retention.
+func (f *Files) handOver(ctx context.Context, t *tombstone, from, to entity.Partition) error {
+	key := f.tombstonePrefix(to) + strings.TrimPrefix(t.key, f.tombstonePrefix(from))
+	if err := f.cfg.Objects.Put(ctx, key, strings.NewReader(""), 0); err != nil {
+		return fmt.Errorf("write tombstone %s: %w", key, err)
+	}
+	return f.cfg.Objects.Delete(ctx, t.key)
+}
+
 // objectUsage describes whether the cluster's records refer to the objects of a tombstone.
 type objectUsage int
 
@@ -235,11 +251,7 @@ const (
 )
 
 // usage reads linearizably, because a lagging replica could miss a record or show a deleted one.
-func (f *Files) usage(ctx context.Context, t *tombstone) (_ objectUsage, err error) {
-	app, use, err := f.findApplication(ctx, t.app)
-	if err != nil || use == unused || t.blob.IsZero() {
-		return use, err
-	}
+func (f *Files) usage(ctx context.Context, app entity.AppID, t *tombstone) (_ objectUsage, err error) {
 	view, err := f.cfg.View(ctx, app)
 	if err != nil {
 		return inUse, err
@@ -257,11 +269,11 @@ func (f *Files) usage(ctx context.Context, t *tombstone) (_ objectUsage, err err
 	return inUse, nil
 }
 
-// findApplication returns the number of an application, and whether it is live, deleted or purged.
-func (f *Files) findApplication(ctx context.Context, id entity.ID) (_ entity.AppID, _ objectUsage, err error) {
+// findApplication returns the record of an application, and whether it is live, deleted or purged.
+func (f *Files) findApplication(ctx context.Context, id entity.ID) (a command.Application, _ objectUsage, err error) {
 	view, err := f.cfg.View(ctx, entity.Management)
 	if err != nil {
-		return 0, inUse, err
+		return a, inUse, err
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
 	for use, rules := range [...]command.Rules{inUse: command.Applications(), beingDeleted: command.DeletedApplications()} {
@@ -271,12 +283,12 @@ func (f *Files) findApplication(ctx context.Context, id entity.ID) (_ entity.App
 			record, found, err = storage.ReadEntityByID(view, entity.Management, collection, id)
 		}
 		if err != nil {
-			return 0, inUse, err
+			return a, inUse, err
 		}
 		if found {
-			a, err := command.ApplicationOf(&record)
-			return a.Number, objectUsage(use), err
+			a, err = command.ApplicationOf(&record)
+			return a, objectUsage(use), err
 		}
 	}
-	return 0, unused, nil
+	return a, unused, nil
 }

@@ -29,10 +29,14 @@ func countUsage(ctx context.Context, job *Job) (Step, error) {
 	if err != nil {
 		return Step{}, err
 	}
+	resident, err := readResidences(view)
+	if err != nil {
+		return Step{}, errors.Join(err, view.Close())
+	}
 	from, _ := binary.Uvarint(job.Task.Body)
 	next := entity.NoApp
 	err = storage.EachUsage(view, entity.AppID(min(from, math.MaxUint32)), func(app entity.AppID, u entity.Usage, enabled bool) bool { // #nosec G115 -- bounded
-		if !enabled || u.Counting() {
+		if (!enabled || u.Counting()) && resident[app].IsActive() {
 			next = app
 		}
 		return next == entity.NoApp && ctx.Err() == nil
