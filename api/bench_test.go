@@ -82,6 +82,8 @@ func BenchmarkGetCounted(b *testing.B) {
 // discardCluster is a fake cluster that accepts and discards every command.
 type discardCluster struct{}
 
+func (discardCluster) FirstPartition(context.Context, entity.AppID) entity.Partition { return 1 }
+
 func (discardCluster) Propose(context.Context, entity.AppID, command.Command) (command.Outcome, error) {
 	return command.Outcome{}, nil
 }

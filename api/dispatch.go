@@ -110,6 +110,11 @@ type Parts struct {
 	CheckLocal     func(entity.AppID) error
 	Dial           func(ctx context.Context, node string) (net.Conn, error)
 
+	// PartitionOf returns an application's partition, or 0 if it is unknown. SyncRoutes waits briefly
+	// for this node to learn of recent moves. Both may be nil.
+	PartitionOf func(context.Context, entity.AppID) entity.Partition
+	SyncRoutes  func(context.Context)
+
 	// CheckForwarded, which may be nil, returns an error if this node should decline the forwarded
 	// requests that need a quorum.
 	CheckForwarded func() error
@@ -352,7 +357,15 @@ func checkLocal(req *wire.Request, parts *Parts, segments []string) error {
 	if err != nil {
 		return nil
 	}
+	req.SetLocalApplication(app.Number)
+	if m := &req.Mutation; m.IsCall && m.Partition == 0 && parts.PartitionOf != nil {
+		m.Partition = parts.PartitionOf(req.Context(), app.Number)
+	}
 	err = parts.CheckLocal(app.Number)
+	if err != nil && req.Forwarded && parts.SyncRoutes != nil && !errors.Is(err, entity.ErrLeaderUnreachable) {
+		parts.SyncRoutes(req.Context()) // The sender may already know of a move to this node.
+		err = parts.CheckLocal(app.Number)
+	}
 	if req.Stale() && errors.Is(err, entity.ErrLeaderUnreachable) {
 		return nil
 	}

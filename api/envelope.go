@@ -23,16 +23,18 @@ const envelopeHeader = "X-Trellis-Envelope"
 // envelope holds the properties of a request that the server determines and that a client must not
 // choose. It is the only metadata that a node trusts in a forwarded request.
 type envelope struct {
-	address  netip.Addr // IP address of the client; zero for a background task
-	secure   bool       // whether the client uses TLS
-	site     bool       // whether the request is for a site, and must never be served by the API
-	actionOf entity.ID  // application whose action made the request, or zero
+	address    netip.Addr // IP address of the client; zero for a background task
+	secure     bool       // whether the client uses TLS
+	site       bool       // whether the request is for a site, and must never be served by the API
+	actionOf   entity.ID  // application whose action made the request, or zero
+	mayForward bool       // see [wire.Request.MayForwardAgain]
 
 	// The remaining fields are set only for a call of a mutation that the sender can retry. The
 	// receiver never hands back any other request after it has started to run it.
-	mutation entity.ID // see [wire.Mutation.ID]
-	repeated bool      // see [wire.Mutation.Repeated]
-	sent     int64     // time of sending, in Unix milliseconds
+	mutation  entity.ID        // see [wire.Mutation.ID]
+	partition entity.Partition // see [wire.Mutation.Partition]
+	repeated  bool             // see [wire.Mutation.Repeated]
+	sent      int64            // time of sending, in Unix milliseconds
 }
 
 // newEnvelope returns the envelope for one attempt to forward req. If req may call a mutation and
@@ -43,7 +45,7 @@ func newEnvelope(req *wire.Request, repeatable bool) envelope {
 		if m.ID.IsZero() {
 			m.ID = entity.NewID()
 		}
-		e.mutation, e.repeated, e.sent = m.ID, m.Repeated, time.Now().UnixMilli()
+		e.mutation, e.partition, e.repeated, e.sent = m.ID, m.Partition, m.Repeated, time.Now().UnixMilli()
 	}
 	return e
 }
@@ -52,10 +54,11 @@ func newEnvelope(req *wire.Request, repeatable bool) envelope {
 func (e *envelope) Fields(c *record.Codec) {
 	address := e.address.AsSlice()
 	c.Version(1)
-	c.Flags(&e.secure, &e.site, &e.repeated)
+	c.Flags(&e.secure, &e.site, &e.repeated, &e.mayForward)
 	c.Bytes(&address)
 	c.Fixed(e.actionOf[:], e.mutation[:])
 	c.Varint(&e.sent)
+	c.Uvarint32((*uint32)(&e.partition))
 	e.address, _ = netip.AddrFromSlice(address) // An empty slice yields the zero address.
 }
 

@@ -176,6 +176,7 @@ func (a *forwardAttempt) check(t *testing.T, s *Server) {
 		arrived++
 		h := &fh.Request.Header
 		got, ok := parseEnvelope(parts.EnvelopeKey, h)
+		got.mayForward = false // It depends on the request's size and route.
 		if want := (envelope{address: scriptedAddr.Addr(), mutation: a.mutation, sent: got.sent}); !ok || got != want {
 			t.Errorf("got the envelope %+v, want %+v, in %q", got, want, sent)
 		}

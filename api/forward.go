@@ -196,8 +196,8 @@ type traceHeader struct{ *fasthttp.RequestHeader }
 // Get returns the value of the named header.
 func (t traceHeader) Get(name string) string { return string(t.Peek(name)) }
 
-// peerConn is a connection on which another node forwards requests. Such requests are never
-// forwarded a second time.
+// peerConn is a connection on which another node forwards requests. Such a request is forwarded
+// once more only if its sender cannot repeat it.
 type peerConn struct{ net.Conn }
 
 // NetConn returns the wrapped connection.
@@ -245,7 +245,7 @@ func (s *Server) declines(req *wire.Request, err error) bool {
 // forwarded if it has already proposed a write or if its body cannot be restored.
 func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Span, err error) error {
 	parts := s.parts.Load()
-	if parts == nil || parts.ForwardTargets == nil || !fault.Is(err, fault.NoReplica) || req.Wrote() || req.Forwarded {
+	if parts == nil || parts.ForwardTargets == nil || !fault.Is(err, fault.NoReplica) || req.Wrote() || req.Forwarded && !req.MayForwardAgain {
 		return err
 	}
 	repeatable, bodyErr := req.Rewind(bulkBytes)
@@ -286,6 +286,7 @@ func (p *Parts) outgoingRequest(fh *fasthttp.RequestCtx, req *wire.Request, span
 	span.Inject(traceHeader{h})
 
 	e := newEnvelope(req, repeatable)
+	e.mayForward = !req.Forwarded && (!repeatable || p.tables.isStream(fh, req))
 	h.Set(envelopeHeader, e.sign(p.EnvelopeKey, h.Method(), uri.RequestURI()))
 	if p.mayHaveOldPeers() {
 		setOldHeaders(p.ActionKey, h, &e)
@@ -364,6 +365,9 @@ func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts 
 		case <-req.Context().Done():
 			return notHereErr
 		}
+		if parts.SyncRoutes != nil {
+			parts.SyncRoutes(req.Context())
+		}
 	}
 }
 
@@ -376,6 +380,11 @@ func clientErrorOr(err, fallback error) error {
 	return fallback
 }
 
+// isStream reports whether the response to a request is relayed without being inspected.
+func (t *tables) isStream(fh *fasthttp.RequestCtx, req *wire.Request) bool {
+	return fh.IsGet() && !req.Function && !req.IsSite() && t.mayTransfer(route.Stream, req.Segments())
+}
+
 // forwardTo sends out, the outgoing copy of req, to one node and relays the response.
 func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, out *fasthttp.Request, parts *Parts, node string) error {
 	from := fairshare.Address(req.Address())
@@ -384,7 +393,7 @@ func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, out *fast
 	}
 	release := func() { s.forwarding.Release(from, 1) }
 	switch {
-	case fh.IsGet() && !req.Function && !req.IsSite() && parts.tables.mayTransfer(route.Stream, req.Segments()):
+	case parts.tables.isStream(fh, req):
 		release()
 		return s.forwardStream(fh, req, out, node, parts.Dial)
 	case req.Long() || parts.tables.isBulk(fh, req):

@@ -30,8 +30,8 @@ type target struct {
 // identify stores the request's origin in req.
 func (t *target) identify(req *wire.Request) {
 	req.SetClient(t.address, t.secure)
-	req.Forwarded, req.ActionOf = t.forwarded, t.actionOf
-	req.Mutation.ID, req.Mutation.Repeated = t.mutation, t.repeated
+	req.Forwarded, req.MayForwardAgain, req.ActionOf = t.forwarded, t.mayForward && t.err == nil, t.actionOf
+	req.Mutation.ID, req.Mutation.Partition, req.Mutation.Repeated = t.mutation, t.partition, t.repeated
 }
 
 // findTarget identifies the client of a request and classifies the host name. For a request to the

@@ -122,7 +122,7 @@ func trueFirst(a, b bool) int { return cmp.Compare(toFloat(b), toFloat(a)) }
 func (n *Node) readUsage(list []ApplicationLoad, use func(*replica.Replica) bool) error {
 	for i := range list {
 		r := n.hosted(list[i].Partition)
-		if r == nil || !use(r) {
+		if r == nil || !use(r) || !r.Machine().Residences()[list[i].Number].IsActive() {
 			continue
 		}
 		view, err := r.View()

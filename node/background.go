@@ -167,6 +167,9 @@ func (n *Node) readTasks(partitions []entity.Partition) (list TaskList, err erro
 			err = errors.Join(err, readErr)
 			list.More = list.More || more
 			for _, t := range found {
+				if !n.Residences(p)[t.App].IsActive() {
+					continue
+				}
 				t.Body = nil
 				list.Tasks = append(list.Tasks, PartitionTask{Partition: p, Task: t})
 			}

@@ -60,7 +60,9 @@ type Config struct {
 	// failure yet.
 	NameWait time.Duration
 
-	ReadBudgets    ReadBudgets    // accounts for large values that views read; if nil, reads are free
+	ReadBudgets ReadBudgets // accounts for large values that views read; if nil, reads are free
+	// RequestOf returns the request to which a context belongs. It may be nil, and may return nil.
+	RequestOf      func(context.Context) Request
 	WriteScheduler WriteScheduler // admission control for writes; if nil, all writes are admitted immediately
 	QueueCommands  int            // maximum number of queued commands per partition; Propose rejects further commands
 	QueueBytes     int            // maximum total size of a partition's queued and in-flight commands, in bytes

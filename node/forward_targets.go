@@ -54,14 +54,16 @@ func (n *Node) unavailable(r *replica.Replica) bool {
 // ForwardTargets returns the nodes to which a request that failed with a NotHere error can be
 // forwarded, in order of preference. These are the other nodes that have a replica of the
 // partition. The probable leader comes first. Nodes that lack a leader, are unreachable or are down
-// come last instead of being omitted, because that information may be out of date.
+// come last instead of being omitted, because that information may be out of date. If the
+// application has moved since the error, the result can include this node.
 func (n *Node) ForwardTargets(err error) []string {
 	var a replica.NotHereError
 	if !errors.As(err, &a) {
 		return nil
 	}
+	moved := false
 	if p, err := n.partitionOf(context.Background(), a.App); err == nil && a.App != entity.NoApp {
-		a.Partition = p // The application may have moved since the error.
+		a.Partition, moved = p, p != a.Partition
 	}
 	pl, err := n.placement(a.Partition)
 	if err != nil {
@@ -74,6 +76,8 @@ func (n *Node) ForwardTargets(err error) []string {
 	var up, leaderless, down []string
 	for _, r := range pl.Replicas {
 		switch {
+		case r.Node == n.ID() && moved:
+			up = append(up, string(r.Node))
 		case r.Node == n.ID():
 		case !n.alive(r.Node) || n.links.hasFailed(r.Node):
 			down = append(down, string(r.Node))

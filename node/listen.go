@@ -8,7 +8,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Listen registers a function that is called after this node's replicas apply changes. The
@@ -70,9 +69,9 @@ func (n *Node) journalBytes() (sum uint64, err error) {
 // application index (see [storage.AppIndex]) and [Node.Version] reflects the changes up to it. It
 // returns the same errors as [Node.StaleView].
 func (n *Node) WaitApplied(ctx context.Context, app entity.AppID, index uint64) error {
-	return n.withResidence(ctx, app, true, func(r *replica.Replica, route tables.Route) (bool, error) {
+	return n.withResidence(ctx, app, true, func(r *replica.Replica, wanted wantedCopy) (bool, error) {
 		residence := r.Machine().Residences()[app]
-		if !route.IsServedBy(residence) {
+		if !wanted.matches(residence) {
 			return false, nil
 		}
 		// An index from before the activation has no counterpart in this partition's log.

@@ -22,7 +22,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Node hosts partition replicas. Its methods are safe for concurrent use.
@@ -496,9 +495,9 @@ func (n *Node) Version(ctx context.Context, app entity.AppID) (entity.Version, e
 		}
 	}
 	var version entity.Version
-	err := n.withResidence(ctx, app, false, func(r *replica.Replica, route tables.Route) (bool, error) {
+	err := n.withResidence(ctx, app, false, func(r *replica.Replica, wanted wantedCopy) (bool, error) {
 		version = r.Machine().Version(app)
-		return route.IsServedBy(r.Machine().Residences()[app]), nil
+		return wanted.matches(r.Machine().Residences()[app]), nil
 	})
 	return version, err
 }

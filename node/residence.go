@@ -90,7 +90,7 @@ func errMoving() error {
 // partition reports [command.ErrMoved] after the route has changed. The fence is permanent by then,
 // so no earlier try of the same request has been or will be applied there.
 func (n *Node) proposeToResidence(ctx context.Context, cmd command.Command) (command.Outcome, error) {
-	routed, err := n.partitionOf(ctx, cmd.App)
+	route, err := n.routeOf(ctx, cmd.App)
 	if err != nil {
 		return command.Outcome{}, err
 	}
@@ -99,10 +99,10 @@ func (n *Node) proposeToResidence(ctx context.Context, cmd command.Command) (com
 	}
 	ctx, cancel := withMaxTimeout(ctx, n.cfg.ProposeTimeout)
 	defer cancel()
-	p := cmp.Or(cmd.FirstPartition, routed)
-	routed = p // The local route may be older than FirstPartition.
+	p := cmp.Or(cmd.FirstPartition, route.Partition)
+	routed := p // The local route may be older than FirstPartition.
 	for retries := 0; ; retries++ {
-		out, err := n.proposeIn(ctx, p, cmd)
+		out, err := n.proposeForRequest(ctx, p, route, cmd)
 		if err != nil || !out.IsMoved() {
 			return out, err
 		}
@@ -113,9 +113,10 @@ func (n *Node) proposeToResidence(ctx context.Context, cmd command.Command) (com
 		if !n.awaitMove(ctx, retries) {
 			return command.Outcome{}, errMoving()
 		}
-		if routed, err = n.partitionOf(ctx, cmd.App); err != nil {
+		if route, err = n.routeOf(ctx, cmd.App); err != nil {
 			return command.Outcome{}, err
 		}
+		routed = route.Partition
 	}
 }
 
@@ -123,7 +124,7 @@ func (n *Node) proposeToResidence(ctx context.Context, cmd command.Command) (com
 // meets the freshness requirement in ctx. While read reports that the replica does not serve the
 // route, withResidence waits and repeats the call. Possible error codes are NotFound, NotHere,
 // NoQuorum and Stopping.
-func (n *Node) withResidence(ctx context.Context, app entity.AppID, stale bool, read func(*replica.Replica, tables.Route) (bool, error)) error {
+func (n *Node) withResidence(ctx context.Context, app entity.AppID, stale bool, read readFunc) error {
 	for retries := 0; ; retries++ {
 		route, err := n.routeOf(ctx, app)
 		if err != nil {
@@ -132,7 +133,7 @@ func (n *Node) withResidence(ctx context.Context, app entity.AppID, stale bool, 
 		r := n.hosted(route.Partition)
 		switch {
 		case r == nil:
-			err = replica.NotHere(route.Partition)
+			return forApplication(n.readLeftBehind(ctx, app, route, stale, read), app)
 		case retries > 0: // The fence or the activation can be more recent than the request.
 			err = r.Await(ctx, time.Now())
 		case !stale:
@@ -140,7 +141,10 @@ func (n *Node) withResidence(ctx context.Context, app entity.AppID, stale bool, 
 		}
 		served := false
 		if err == nil {
-			served, err = read(r, route)
+			served, err = read(r, wantedCopy{route: route})
+		}
+		if served && !stale && app > entity.Management && !entity.FreshnessOf(ctx).Stale {
+			n.requestOf(ctx).Served(app, route.Partition)
 		}
 		if served || err != nil {
 			return forApplication(err, app)
@@ -156,14 +160,14 @@ func (n *Node) withResidence(ctx context.Context, app entity.AppID, stale bool, 
 	}
 }
 
-// openView opens a view in which app is active.
+// openView opens a view in which app is active; see also [Node.readLeftBehind].
 func (n *Node) openView(ctx context.Context, app entity.AppID, stale bool, open func(*replica.Replica) (*storage.View, error)) (view *storage.View, err error) {
-	err = n.withResidence(ctx, app, stale, func(r *replica.Replica, route tables.Route) (bool, error) {
+	err = n.withResidence(ctx, app, stale, func(r *replica.Replica, wanted wantedCopy) (bool, error) {
 		v, err := open(r)
 		if err != nil {
 			return false, err
 		}
-		if residence, err := r.Machine().ResidenceIn(v, app); err != nil || !route.IsServedBy(residence) {
+		if residence, err := r.Machine().ResidenceIn(v, app); err != nil || !wanted.matches(residence) {
 			return false, errors.Join(err, v.Close())
 		}
 		view = v

@@ -40,7 +40,7 @@ func (p *pool) claimDue(now time.Time) (err error) {
 	// Collect the pending scan requests before opening the view, so that the view is guaranteed to
 	// contain the new deliveries that the requests refer to.
 	p.wakeRequests.drainTo(&p.scans)
-	v, err := p.e.host.View(p.queue.partition)
+	v, err := p.queue.view()
 	if err != nil {
 		return err
 	}

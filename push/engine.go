@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -84,26 +85,31 @@ func (e *Engine) Close() {
 	e.abandon()
 }
 
+// ledPartitions holds the residence records of each partition that the node leads.
+type ledPartitions map[entity.Partition]map[entity.AppID]entity.Residence
+
 // watchLeadership starts and stops application queues as the node gains and loses leadership of
-// partitions.
+// partitions, and as applications move.
 func (e *Engine) watchLeadership() {
 	tick := time.NewTicker(e.cfg.LeadershipPollInterval)
 	defer tick.Stop()
-	led := map[entity.Partition]bool{}
+	resumed := ledPartitions{}
 	for {
-		now := map[entity.Partition]bool{}
+		led := ledPartitions{}
 		for _, p := range e.host.LedPartitions() {
-			now[p] = true
-			if led[p] {
+			led[p] = e.host.Residences(p)
+		}
+		e.stopQueuesExcept(led)
+		for p, residences := range led {
+			if before, ok := resumed[p]; ok && maps.Equal(before, residences) {
 				continue
 			}
-			if err := e.resumePartition(p); err != nil {
-				now[p] = false // Treat the partition as not yet resumed, so that the next leadership check retries it.
+			if err := e.resumePartition(p, residences); err != nil {
+				delete(led, p) // Treat the partition as not yet resumed, so that the next leadership check retries it.
 				e.log.Warn("failed to load pending notifications; retrying", "partition", p, "error", err)
 			}
 		}
-		e.stopQueuesExcept(now)
-		led = now
+		resumed = led
 		select {
 		case <-e.running.Done():
 			e.stopQueuesExcept(nil)
@@ -113,12 +119,12 @@ func (e *Engine) watchLeadership() {
 	}
 }
 
-// stopQueuesExcept stops the queues of all partitions other than the given ones.
-func (e *Engine) stopQueuesExcept(led map[entity.Partition]bool) {
+// stopQueuesExcept stops all queues except those of the active applications in led.
+func (e *Engine) stopQueuesExcept(led ledPartitions) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for key, l := range e.mu.queues {
-		if !led[key.partition] {
+		if residences, ok := led[key.partition]; !ok || !residences[key.app].IsActive() {
 			l.stop()
 			if l.claims.count() == 0 {
 				delete(e.mu.queues, key)
@@ -127,9 +133,9 @@ func (e *Engine) stopQueuesExcept(led map[entity.Partition]bool) {
 	}
 }
 
-// resumePartition resumes delivery for every application in the partition that has notifications in
-// progress.
-func (e *Engine) resumePartition(p entity.Partition) error {
+// resumePartition resumes delivery for every active application in the partition that has
+// notifications in progress.
+func (e *Engine) resumePartition(p entity.Partition, residences map[entity.AppID]entity.Residence) error {
 	v, err := e.host.View(p)
 	if err != nil {
 		return err
@@ -139,6 +145,9 @@ func (e *Engine) resumePartition(p entity.Partition) error {
 		return err
 	}
 	for _, app := range apps {
+		if !residences[app].IsActive() {
+			continue
+		}
 		if err := e.wake(p, app); err != nil {
 			return err
 		}
@@ -193,7 +202,7 @@ func (e *Engine) wake(p entity.Partition, app entity.AppID) error {
 	if l == nil {
 		return fault.New(fault.Stopping, "node is shutting down")
 	}
-	v, err := e.host.View(p)
+	v, err := l.view()
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,8 @@ type Host interface {
 	// whether p is one of those partitions.
 	LedPartitions() []entity.Partition
 	Leads(p entity.Partition) bool
+	// Residences returns the immutable residence records of a partition. It does not block.
+	Residences(p entity.Partition) map[entity.AppID]entity.Residence
 	// View returns a read-only view of the partition's locally applied state. The caller must close
 	// the view.
 	View(p entity.Partition) (*storage.View, error)

@@ -107,7 +107,7 @@ func (e *Engine) collect(out metrics.Scrape) {
 }
 
 func (e *Engine) addBacklog(l *appQueue, s *backlog) (err error) {
-	v, err := e.host.View(l.partition)
+	v, err := l.view()
 	if err != nil {
 		return err
 	}

@@ -223,7 +223,7 @@ func (p *pool) refreshNotifier(now time.Time) error {
 		return nil
 	}
 	return p.queue.limitRead(p.queue.ctx, func() (err error) {
-		v, err := p.e.host.View(p.queue.partition)
+		v, err := p.queue.view()
 		if err != nil {
 			return err
 		}

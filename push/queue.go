@@ -2,11 +2,15 @@ package push
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // appQueue holds the in-memory delivery state of one application on the leader of its partition.
@@ -14,7 +18,7 @@ type appQueue struct {
 	e         *Engine
 	app       entity.AppID
 	partition entity.Partition
-	ctx       context.Context // canceled when leadership is lost; no new work starts afterward
+	ctx       context.Context // canceled by a fence or the loss of leadership; no new work starts afterward
 	stop      context.CancelFunc
 	claims    *claimSet
 
@@ -88,9 +92,28 @@ func newAppQueue(e *Engine, p entity.Partition, app entity.AppID, b *claimSet) *
 // the refund, because the organization may become known in the meantime.
 func (l *appQueue) tenant() tenant { return tenant{l.e.host.Organization(l.app), l.app} }
 
-// isLeader reports whether the queue is running and the node leads its partition, so that new work
-// may start.
-func (l *appQueue) isLeader() bool { return l.ctx.Err() == nil && l.e.host.Leads(l.partition) }
+// isLeader reports whether the queue is running and the node leads the partition in which the
+// application is active, so that new work may start.
+func (l *appQueue) isLeader() bool {
+	return l.ctx.Err() == nil && l.e.host.Leads(l.partition) && l.e.host.Residences(l.partition)[l.app].IsActive()
+}
+
+// view returns a view of the queue's partition, or [command.ErrMoved] if the application is not
+// active in it.
+func (l *appQueue) view() (*storage.View, error) {
+	v, err := l.e.host.View(l.partition)
+	if err != nil {
+		return nil, err
+	}
+	r, _, err := tables.Residences.Get(v, l.app)
+	if err == nil && !r.IsActive() {
+		err = command.ErrMoved
+	}
+	if err != nil {
+		return nil, errors.Join(err, v.Close())
+	}
+	return v, nil
+}
 
 // wake signals a notifier's worker pool to look for pending deliveries of the given notification. A
 // notification of 0 selects all notifications. The pool is started if necessary. If no pool is

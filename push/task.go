@@ -64,7 +64,7 @@ func (e *Engine) Step(ctx context.Context, t Task) (Step, error) {
 }
 
 func (s *stepper) view(f func(v *storage.View) error) error {
-	v, err := s.host.View(s.task.Partition)
+	v, err := s.queue.view()
 	if err != nil {
 		return err
 	}

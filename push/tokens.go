@@ -66,7 +66,7 @@ func (e *Engine) clearTokenInProperty(l *appQueue, property, token string, drop 
 
 func (e *Engine) devicesWithToken(l *appQueue, property, token string) (list []entity.ID, err error) {
 	err = l.limitRead(e.sending, func() error {
-		v, err := e.host.View(l.partition)
+		v, err := l.view()
 		if err != nil {
 			return err
 		}
@@ -156,7 +156,7 @@ func (e *Engine) revise(l *appQueue, rules command.Rules, id entity.ID, change f
 		var patch []byte
 		var rev entity.Seq
 		err := l.limitRead(e.sending, func() error {
-			stored, ok, err := e.readEntity(l.partition, l.app, rules.Collection, id)
+			stored, ok, err := l.readEntity(rules.Collection, id)
 			if err != nil || !ok {
 				return err
 			}
@@ -170,7 +170,7 @@ func (e *Engine) revise(l *appQueue, rules command.Rules, id entity.ID, change f
 		if !json.Valid(patch) {
 			return false, fault.New(fault.Uncaught, "patch for entity %s is not valid JSON", id)
 		}
-		err = e.proposeWithRetry(l.app, command.Command{
+		err = e.proposeWithRetry(l, command.Command{
 			Request: command.RequestID(entity.NewID()), Op: command.ReviseEntity{Rules: rules, ID: id, Rev: rev, Patch: patch},
 		})
 		switch {
@@ -185,15 +185,15 @@ func (e *Engine) revise(l *appQueue, rules command.Rules, id entity.ID, change f
 	return false, fault.New(fault.Conflict, "cannot update %s %s: too many concurrent modifications", rules.Type, id)
 }
 
-func (e *Engine) readEntity(p entity.Partition, app entity.AppID, collection string, id entity.ID) (found entity.Entity, ok bool, err error) {
-	v, err := e.host.View(p)
+func (l *appQueue) readEntity(collection string, id entity.ID) (found entity.Entity, ok bool, err error) {
+	v, err := l.view()
 	if err != nil {
 		return found, false, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	c, ok, err := storage.ReadCollectionID(v, app, collection)
+	c, ok, err := storage.ReadCollectionID(v, l.app, collection)
 	if err != nil || !ok {
 		return found, false, err
 	}
-	return storage.ReadEntityByID(v, app, c, id)
+	return storage.ReadEntityByID(v, l.app, c, id)
 }

@@ -267,7 +267,8 @@ func (n *fakeNode) LedPartitions() []entity.Partition {
 	}
 	return nil
 }
-func (n *fakeNode) Leads(p entity.Partition) bool { return p == partition && n.leads.Load() }
+func (n *fakeNode) Leads(p entity.Partition) bool                               { return p == partition && n.leads.Load() }
+func (*fakeNode) Residences(entity.Partition) map[entity.AppID]entity.Residence { return nil }
 func (n *fakeNode) View(p entity.Partition) (*storage.View, error) {
 	return n.w.View(p), nil
 }

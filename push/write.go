@@ -126,14 +126,16 @@ func (e *Engine) writeBatch(l *appQueue, g *verdictBatch) error {
 			Rules: notifications, Notification: g.notif.id, Number: g.notif.number, Results: g.verdicts, Receipts: receipts,
 		},
 	}
-	if err := e.proposeWithRetry(l.app, cmd); err != nil {
+	if err := e.proposeWithRetry(l, cmd); err != nil {
 		return err
 	}
 	if !l.isAwaited(g.notif.number) {
 		return nil
 	}
 	stats, err := e.deliveryStats(l, g.notif.number)
-	if err != nil || stats.Open > 0 {
+	if errors.Is(err, command.ErrMoved) {
+		return nil // The task notices the completion when it next polls.
+	} else if err != nil || stats.Open > 0 {
 		return err
 	}
 	// The last delivery has finished, so wake the notification's background task. If the wakeup is
@@ -145,10 +147,11 @@ func (e *Engine) writeBatch(l *appQueue, g *verdictBatch) error {
 // proposeWithRetry proposes a command, and retries with exponential backoff while its outcome is
 // unknown. It waits indefinitely for disk space, because the messages whose results are not
 // recorded would otherwise be sent again after every failed write.
-func (e *Engine) proposeWithRetry(app entity.AppID, cmd command.Command) error {
+func (e *Engine) proposeWithRetry(l *appQueue, cmd command.Command) error {
+	cmd.FirstPartition = l.partition
 	for attempt := 1; ; attempt++ {
 		out, err := command.Complete(cmd, func(part command.Command) (command.Outcome, error) {
-			return e.host.Propose(e.sending, app, part)
+			return e.host.Propose(e.sending, l.app, part)
 		})
 		switch {
 		case err == nil && out.Fault != nil:
@@ -165,7 +168,7 @@ func (e *Engine) proposeWithRetry(app entity.AppID, cmd command.Command) error {
 }
 
 func (e *Engine) deliveryStats(l *appQueue, notification entity.Seq) (stats entity.Deliveries, err error) {
-	v, err := e.host.View(l.partition)
+	v, err := l.view()
 	if err != nil {
 		return stats, err
 	}

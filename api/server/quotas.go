@@ -39,6 +39,9 @@ func (s *Server) collectQuotas(out metrics.Scrape) {
 		err = cluster.WithView(view, func(v *storage.View) error {
 			var readErr error
 			err := storage.EachUsage(v, entity.FirstApp, func(app entity.AppID, u entity.Usage, _ bool) bool {
+				if !s.Node.Residences(p)[app].IsActive() {
+					return true
+				}
 				if u.Counting() {
 					counting++
 				} else if u.Quota != 0 {

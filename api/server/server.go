@@ -184,7 +184,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.ReadMemory = readbudget.NewPool(cfg.ReadBytes)
 	s.ReadMemory.SuspendWhile(cfg.API.LowMemory)
 	s.ReadMemory.Export(reg)
-	cfg.Node.ReadBudgets = s.ReadMemory
+	cfg.Node.ReadBudgets, cfg.Node.RequestOf = s.ReadMemory, requestOf
 	cfg.Node.WriteScheduler = newWriteScheduler(&cfg.Node, cfg.API.Connections)
 	if s.Node, err = node.Start(ctx, cfg.Node); err != nil {
 		return err
@@ -342,6 +342,14 @@ func (s *Server) start(ctx context.Context) (err error) {
 	return nil
 }
 
+// requestOf implements [node.Config.RequestOf].
+func requestOf(ctx context.Context) node.Request {
+	if l := wire.LocalityOf(ctx); l != nil {
+		return l
+	}
+	return nil
+}
+
 // dataNode wraps the node for components that write application data, which must be validated
 // against the collections' schemas.
 type dataNode struct {
@@ -457,6 +465,7 @@ func (s *Server) installAPI(features []feature) error {
 	if peers != nil {
 		parts.ForwardTargets, parts.CheckLocal, parts.Dial, parts.Peers = s.Node.ForwardTargets, s.Node.CheckLocal, s.Node.DialAPI, s.Node.LivePeers
 		parts.CheckForwarded, parts.Call, parts.Protocol = s.Node.CheckForwarded, s.Node.CallAPI, s.Node.Protocol
+		parts.PartitionOf, parts.SyncRoutes = s.Node.FirstPartition, s.Node.SyncRoutes
 		parts.EnvelopeKey = envelopeKey(s.cfg.Node.Secret)
 		if secondary := s.cfg.Node.SecondarySecret; len(secondary) > 0 {
 			parts.SecondaryEnvelopeKey = new(envelopeKey(secondary))

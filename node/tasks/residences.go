@@ -40,7 +40,7 @@ func (all residences) lastChange() (index uint64) {
 	return index
 }
 
-// hasInactiveCopy reports whether the partition has data that scans skip but that may become active.
+// hasInactiveCopy reports whether the partition has skipped data that may become active.
 func (all residences) hasInactiveCopy() bool {
 	for _, r := range all {
 		if r.State == entity.ResidenceIncoming || r.State == entity.ResidenceFenced {

@@ -150,7 +150,7 @@ func (s *Store) send(req *wire.Request, app entity.AppID, h *storedFile) (*wire.
 	}
 	size := int64(h.blob.Size) // #nosec G115 -- at most entity.MaxBlobChunk × entity.MaxBlobChunks
 	return h.respond(req, size, func(status int, part Range) (*wire.Response, error) {
-		body, err := s.Open(req.StreamContext(), app, h.id, &h.blob, part.Offset, part.Size)
+		body, err := s.Open(req.DownloadContext(), app, h.id, &h.blob, part.Offset, part.Size)
 		if err != nil {
 			return nil, err
 		}

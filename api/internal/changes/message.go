@@ -163,7 +163,10 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 		if err := w.enter(); err != nil {
 			return nil, err
 		}
-		v, _, err = f.h.Cluster.StaleView(ctx, f.app.Number)
+		if v, _, err = f.h.Cluster.StaleView(withoutWaiting(ctx), f.app.Number); err != nil {
+			w.leave() // Do not hold the slot while a move has fenced the application.
+			v, _, err = f.h.Cluster.StaleView(ctx, f.app.Number)
+		}
 	} else {
 		// Open this view without holding a CPU slot, because opening it may block while waiting for
 		// a quorum.
@@ -202,11 +205,17 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 	return m, err
 }
 
+// withoutWaiting returns a canceled context, with which a local read fails only if it would block.
+func withoutWaiting(ctx context.Context) context.Context {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	return ctx
+}
+
 // isCurrent reports whether the given log index has been applied and the caller's authorization is
 // still valid. It never blocks, and returns false if the check would have to wait.
 func (f *feed) isCurrent(ctx context.Context, applied uint64) bool {
-	ctx, cancel := context.WithCancel(ctx)
-	cancel()
+	ctx = withoutWaiting(ctx)
 	if f.h.Cluster.WaitApplied(ctx, f.app.Number, applied) != nil {
 		return false
 	}

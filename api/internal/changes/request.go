@@ -151,9 +151,13 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 				return m, nil
 			}
 		}
-		if m, err = f.next(ctx, false); err != nil {
+		next, err := f.next(ctx, false)
+		if fault.Is(err, fault.NoReplica) { // Forwarding would lose the position of a poll since "now".
+			return m, nil
+		} else if err != nil {
 			return nil, err
 		}
+		m = next
 	}
 	return m, nil
 }

@@ -66,9 +66,11 @@ type tailer struct {
 	rechecks      atomic.Uint64 // starts at 1, and increases whenever all streams must recheck their callers' access
 
 	// The following fields are accessed only by the tailer's goroutine.
-	sources []*source
-	owners  []scopeOwner // for each compiled query in sources, the subscriber group and query that it was compiled from
-	indexed struct {
+	polled      entity.Partition // partition whose commit index is being polled; 0 before the first round
+	stopPolling func()
+	sources     []*source
+	owners      []scopeOwner // for each compiled query in sources, the subscriber group and query that it was compiled from
+	indexed     struct {
 		groups []*subscriberGroup
 		at     time.Time
 		took   time.Duration
@@ -364,12 +366,12 @@ func (t *tailer) unsubscribeLocked(w *waiter) {
 // run processes changes as they arrive, until ctx is canceled or the node can no longer serve the
 // application.
 func (t *tailer) run(ctx context.Context) {
-	release, err := t.h.Cluster.PollCommitIndex(ctx, t.app)
-	if err != nil {
+	var err error
+	if t.stopPolling, err = t.h.Cluster.PollCommitIndex(ctx, t.app); err != nil {
 		t.shutdown()
 		return
 	}
-	defer release()
+	defer func() { t.stopPolling() }()
 	defer t.cache.Release()
 	defer t.memory.Release()
 	confirm := time.NewTicker(t.h.cfg.KeepAliveInterval)
@@ -571,7 +573,15 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		return nil, err
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
-		v = v.Prepaid() // The worker reserves memory, and must not wait for it in a CPU slot.
+		v = v.Prepaid()                // The worker reserves memory, and must not wait for it in a CPU slot.
+		if v.Partition() != t.polled { // The application may have moved.
+			stop, err := t.h.Cluster.PollCommitIndex(ctx, t.app)
+			if err != nil {
+				return err
+			}
+			t.stopPolling()
+			t.polled, t.stopPolling = v.Partition(), stop
+		}
 		applied, err := storage.AppIndex(v, t.app)
 		if err != nil {
 			return err

@@ -105,6 +105,9 @@ func (c *Call) AfterSuccess(limit int, step func(i int) error) {
 	}
 }
 
+// Protocol returns the cluster's protocol version.
+func (c *Call) Protocol() uint32 { return c.h.parts.Protocol() }
+
 // NotImplemented returns the error for an unsupported operation on the named resource.
 func NotImplemented(resourceName string) error {
 	return fault.New(fault.NotImplemented, "this operation on %s is not implemented", resourceName)

@@ -44,8 +44,9 @@ type commitOptions struct {
 	completes *command.CallRef // queued call that the mutation completes
 	prepare   func() error     // called before each proposal; may be nil
 
-	id       entity.ID // request ID that all nodes use for this call; ignored if key is set
-	repeated bool      // whether another node may have committed the call
+	id        entity.ID        // request ID that all nodes use for this call; ignored if key is set
+	partition entity.Partition // see [command.Command.FirstPartition]; by default, that of the first view
+	repeated  bool             // whether another node may have committed the call
 	// handOver, if not nil, is called after a conflict. It returns an error to move the call to the
 	// leader, because a call on a follower loses every race against the leader's contention queue.
 	handOver func() error
@@ -137,6 +138,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		if err != nil {
 			return nil, err
 		}
+		o.partition = cmp.Or(o.partition, tx.view.Partition())
 		commit := tx.commit
 		commit.Result, commit.Completes = *r.result, o.completes
 		if r.result.Rejected {
@@ -228,7 +230,7 @@ func (r *run) propose(ctx context.Context, request command.RequestID, commit *co
 			return out, err
 		}
 	}
-	cmd := command.Command{App: r.app.Number, Request: request, Op: *commit}
+	cmd := command.Command{App: r.app.Number, Request: request, FirstPartition: o.partition, Op: *commit}
 	if o.key != nil {
 		cmd.Idempotent = &command.Idempotent{Key: o.key.Key, Fingerprint: o.key.Fingerprint}
 	}

@@ -28,7 +28,7 @@ func (s *Service) shareCall(req *wire.Request, o *commitOptions) {
 	if m.ID.IsZero() {
 		m.ID = entity.NewID()
 	}
-	o.id, o.repeated = m.ID, m.Repeated
+	o.id, o.partition, o.repeated = m.ID, m.Partition, m.Repeated
 	if !canMove {
 		return
 	}

@@ -138,7 +138,7 @@ func (q *callQueue) signal() {
 // queue is paused or has long been idle. It returns the time at which to call it again, or the zero
 // time if there are neither calls nor a deployment. No call is still running when it returns.
 //
-// The partition's leader must call it, and not concurrently for the same application. view returns
+// The partition's leader must call it, and cancel ctx when the application is fenced. view returns
 // a view of the local replica.
 func (s *Service) RunQueue(ctx context.Context, app entity.AppID, view func() (*storage.View, error)) time.Time {
 	q := &callQueue{s: s, app: app, view: view, wake: make(chan struct{}, 1), done: make(chan entity.ID, maxAppCalls), running: map[entity.ID]bool{}}
@@ -149,7 +149,9 @@ func (s *Service) RunQueue(ctx context.Context, app entity.AppID, view func() (*
 		q.workers.Wait()
 		s.runner.mu.Lock()
 		defer s.runner.mu.Unlock()
-		delete(s.runner.queues, app)
+		if s.runner.queues[app] == q { // After a move, the target may have started its queue already.
+			delete(s.runner.queues, app)
+		}
 		delete(s.runner.starved, q)
 	}()
 	for ctx.Err() == nil {

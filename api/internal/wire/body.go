@@ -111,8 +111,16 @@ func (r *Request) bodyStream() *stream {
 }
 
 // Wrote reports whether the request may have modified data, meaning that it is not a GET and has
-// proposed a Raft command. Such a request must not be retried on another node.
-func (r *Request) Wrote() bool { return r.method != "GET" && (r.budget.wrote || r.ctx.fresh.Wrote) }
+// proposed a Raft command. Such a request must not be retried on another node. The exception is a
+// request for which [Locality.Retract] has established that its commands had no effect.
+func (r *Request) Wrote() bool {
+	return r.method != "GET" && (r.budget.wrote || r.ctx.fresh.Wrote) && !r.ctx.locality.isRetracted()
+}
+
+// isStreamed reports whether a handler has read part of the body without keeping it.
+func (r *Request) isStreamed() bool {
+	return r.body.digest != nil || !r.body.read && r.body.stream.src != nil
+}
 
 // Rewind prepares the underlying request to be forwarded to another node. If a handler has already
 // read the body into memory, Rewind restores it. Otherwise, Rewind buffers the body if it is at
@@ -126,7 +134,7 @@ func (r *Request) Rewind(limit int) (repeatable bool, err error) {
 	switch {
 	case b.err != nil:
 		return false, b.err
-	case b.digest != nil, !b.read && b.stream.src != nil:
+	case r.isStreamed():
 		return false, errors.New("request body has already been read as a stream")
 	case length == 0, !b.read && r.fh.RequestBodyStream() == nil:
 		return true, nil

@@ -21,6 +21,7 @@ type deadlineContext struct {
 	slot            atomic.Value       // see [SlotOf]
 	address         netip.Addr         // IP address of the client
 	reads           readbudget.Account // large stored values that the request has read
+	locality        Locality
 
 	mu struct {
 		sync.Mutex
@@ -51,6 +52,10 @@ func (c *deadlineContext) Value(key any) any {
 		return c.address
 	case readbudget.AccountKey{}:
 		return &c.reads
+	case localityKey{}:
+		if c.locality.ctx != nil {
+			return &c.locality
+		}
 	case requestKey{}:
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -9,6 +9,8 @@ type Mutation struct {
 	// ID is the request ID of the commit on every node, so that at most one commit is applied. It is
 	// zero until the call is first run or forwarded.
 	ID entity.ID
+	// Partition is the partition in which every attempt first proposes the commit, or 0 if unknown.
+	Partition entity.Partition
 	// Repeated reports whether an earlier attempt may have committed, or may still commit.
 	Repeated bool
 	// Restarts is the number of calls of [Request.Restart].

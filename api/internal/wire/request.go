@@ -96,6 +96,8 @@ type Request struct {
 	Monitoring bool
 	// Forwarded reports whether another node forwarded the request.
 	Forwarded bool
+	// MayForwardAgain reports whether the node that forwarded the request cannot try another node.
+	MayForwardAgain bool
 	// Mutation is used only if the request calls a mutation.
 	Mutation Mutation
 	// Function reports whether the request calls a function.

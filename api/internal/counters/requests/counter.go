@@ -17,6 +17,13 @@ import (
 	"github.com/trellisdb/trellis/storage/metrics"
 )
 
+// Cluster is the subset of a node's methods that a [Counter] uses.
+type Cluster interface {
+	cluster.Proposer
+	// FirstPartition returns an application's partition, or 0 if it is unknown.
+	FirstPartition(ctx context.Context, app entity.AppID) entity.Partition
+}
+
 // Config configures a [Counter].
 type Config struct {
 	Interval time.Duration // interval between flushes of each application's counts
@@ -62,7 +69,7 @@ func methodIndex(name string) int {
 // use.
 type Counter struct {
 	cfg       Config
-	cluster   cluster.Proposer
+	cluster   Cluster
 	log       *slog.Logger
 	shards    [shards]shard
 	stop      context.CancelFunc
@@ -95,7 +102,7 @@ type minute struct {
 
 // Start validates cfg and returns a Counter that flushes periodically in the background. The caller
 // must call [Counter.Close] after the last request.
-func Start(cfg Config, node cluster.Proposer, log *slog.Logger) (*Counter, error) {
+func Start(cfg Config, node Cluster, log *slog.Logger) (*Counter, error) {
 	switch {
 	case cfg.Interval <= 0:
 		return nil, fmt.Errorf("request counter interval must be positive (got %s)", cfg.Interval)
@@ -329,6 +336,9 @@ func (t *Counter) write(ctx context.Context, cmd *command.Command) error {
 	defer cancel()
 	if op, ok := cmd.Op.(command.Count); ok && len(op.Deltas) == 0 {
 		return nil // There are no counts to write, because all requests were forwarded to other nodes.
+	}
+	if cmd.FirstPartition == 0 { // A later flush repeats a command whose outcome is unknown.
+		cmd.FirstPartition = t.cluster.FirstPartition(ctx, cmd.App)
 	}
 	_, err := cluster.Run(ctx, t.cluster, command.Unrestricted(), *cmd)
 	switch {

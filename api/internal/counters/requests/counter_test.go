@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -37,6 +36,8 @@ type fakeCluster struct {
 func newFakeCluster() *fakeCluster {
 	return &fakeCluster{seen: map[command.RequestID]bool{}, sums: map[entity.AppID]map[string]int64{}, minutes: map[int64]int64{}}
 }
+
+func (*fakeCluster) FirstPartition(context.Context, entity.AppID) entity.Partition { return 1 }
 
 func (c *fakeCluster) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	c.mu.Lock()
@@ -73,7 +74,7 @@ func (c *fakeCluster) sum(app entity.AppID, method string) int64 {
 	return c.sums[app][method]
 }
 
-func start(t testing.TB, cfg Config, c cluster.Proposer) *Counter {
+func start(t testing.TB, cfg Config, c Cluster) *Counter {
 	t.Helper()
 	counter, err := Start(cfg, c, slog.New(slog.DiscardHandler))
 	if err != nil {

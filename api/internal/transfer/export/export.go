@@ -253,7 +253,9 @@ func (e *exporter) resumeKey(lower []byte) []byte {
 	if len(e.at.Key) == 0 {
 		return lower
 	}
-	return append(bytes.Clone(e.at.Key), 0)
+	key := append(bytes.Clone(e.at.Key), 0)
+	copy(key, lower[:4]) // The application may have moved to another partition since the checkpoint.
+	return key
 }
 
 // corrupt returns a Corrupt error for a malformed key or value.

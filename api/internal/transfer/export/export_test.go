@@ -176,6 +176,7 @@ func TestFiles(t *testing.T) {
 			if err := json.Unmarshal(kept, &at); err != nil {
 				t.Fatal(err)
 			}
+			copy(at.Key, []byte{0, 0, 0, 9}) // The checkpoint may have been written before a move.
 			var b bytes.Buffer
 			if at, done, err = export.WriteNext(t.Context(), view, options(), at, transfer.NewWriter(&b), most); err != nil {
 				t.Fatal(err)

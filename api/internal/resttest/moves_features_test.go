@@ -1,0 +1,410 @@
+package resttest_test
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+// movingShop is a simulated cluster of three nodes in which acme/shop moves between two partitions.
+type movingShop struct {
+	*shop
+	nodes  []*apitest.World
+	number entity.AppID
+	gates  sync.Map // maps a step of a move, "propose" or "respond" to the channel that releases it
+	step   atomic.Value
+}
+
+// withMovingShop runs test with the two partitions on different nodes, and on the same nodes.
+func withMovingShop(t *testing.T, test func(*testing.T, *movingShop)) {
+	t.Parallel()
+	if err := compileEngine(); err != nil {
+		t.Fatal(err)
+	}
+	for _, replicas := range []int{1, 3} {
+		t.Run(fmt.Sprint("replicas=", replicas), func(t *testing.T) {
+			apitest.Simulate(t, func(t *testing.T) {
+				m := new(movingShop)
+				m.nodes = apitest.StartSimulatedCluster(t, 3, func(c *server.Config) {
+					c.Node.Secret, c.Node.Replication = []byte("a secret that only the tests know"), replicas
+					c.Functions.Organizations, c.CheckPush, c.Management.NewApplications = []string{"*"}, nil, "owner"
+					c.Node.BeforeMoveStep = func(ctx context.Context, _ entity.Move, step node.MoveStep) {
+						m.step.Store(string(step))
+						m.pass(ctx, string(step))
+					}
+					c.Proposer = func(p cluster.Proposer) cluster.Proposer { return gatedProposer{p, m} }
+					c.AccountProposer = c.Proposer
+				}).Nodes
+				w := m.nodes[0]
+				w.Acme = w.NewOrg("acme")
+				m.shop = shopIn(w)
+				m.number = m.application().Number
+				m.until("the partitions have different leaders", func() bool { return min(m.leader(1), m.leader(2)) >= 0 && m.leader(1) != m.leader(2) })
+				test(t, m)
+			})
+		})
+	}
+}
+
+func (m *movingShop) leader(p entity.Partition) int {
+	return slices.IndexFunc(m.nodes, func(w *apitest.World) bool { return w.Node.Leads(p) })
+}
+
+func (m *movingShop) until(what string, done func() bool) {
+	m.T.Helper()
+	for deadline := time.Now().Add(3 * time.Minute); !done(); time.Sleep(200 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			m.T.Fatal("timed out waiting until ", what)
+		}
+	}
+}
+
+// hold closes a gate until release is called.
+func (m *movingShop) hold(gate string) (release func()) {
+	open := make(chan struct{})
+	m.gates.Store(gate, open)
+	return func() { m.gates.Delete(gate); close(open) }
+}
+
+// pass waits at a gate, and reports whether it was closed.
+func (m *movingShop) pass(ctx context.Context, gate string) bool {
+	open, held := m.gates.Load(gate)
+	if held {
+		select {
+		case <-open.(chan struct{}):
+		case <-ctx.Done():
+		}
+	}
+	return held
+}
+
+// moveTo starts a move to the other partition, and returns when it has reached a step.
+func (m *movingShop) moveTo(step string) {
+	m.T.Helper()
+	m.step.Store("")
+	if _, err := m.Node.StartMove(m.T.Context(), m.number, 3-m.application().Partition); err != nil {
+		m.T.Fatal(err)
+	}
+	m.until("the step "+step, func() bool { return m.step.Load() == step })
+}
+
+func (m *movingShop) awaitState(want entity.MoveState) {
+	m.T.Helper()
+	m.until("the move is "+want.String(), func() bool {
+		list, err := m.Node.Moves(m.T.Context())
+		return err == nil && list[len(list)-1].State == want
+	})
+	time.Sleep(time.Second) // The obsolete copy is deleted.
+}
+
+// gatedProposer can suspend requests before and after their commands. It loses the outcome of a
+// suspended mutation.
+type gatedProposer struct {
+	cluster.Proposer
+	m *movingShop
+}
+
+func (p gatedProposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	p.m.pass(ctx, "propose")
+	out, err := p.Proposer.Propose(ctx, app, cmd)
+	if p.m.pass(ctx, "respond") && cmd.Kind() == command.KindCommit {
+		return command.Outcome{}, fault.New(fault.Timeout, "the outcome was lost")
+	}
+	return out, err
+}
+
+func TestRequestsSucceedDuringAMove(t *testing.T) {
+	withMovingShop(t, func(t *testing.T, m *movingShop) {
+		m.OK(call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: m.admin, Body: `{"version":1,"access":"owner","teams":{}}`})
+		m.deploy(evaluators + `export const check = before('reviews', () => {})`)
+		m.rest("POST", "/sums", `{"name":"total"}`)
+		rounds := 0
+		for _, gate := range []string{"propose", "respond", "switch", "activate"} {
+			var calls [][]call
+			for range m.nodes {
+				rounds++
+				name := fmt.Sprint("n", rounds)
+				m.OK(call{Method: "POST", Path: shopPath + "/docs", Token: m.user, Body: []object{{"name": name}, {"name": name + "x"}, {"name": name + "f"}}})
+				user := func(method, path string, body any) call {
+					return call{Method: method, Path: shopPath + path, Token: m.user, Body: body}
+				}
+				keyed, upload := user("POST", "/items", `{"a":1}`), user("PUT", "/docs/"+name+"f", strings.Repeat("x", 100<<10))
+				keyed.Header, upload.Type = map[string]string{"Idempotency-Key": name}, "application/octet-stream"
+				calls = append(calls, []call{
+					keyed, upload, user("POST", "/items", `{"a":1}`), user("POST", "/items", object{"large": strings.Repeat("x", 100<<10)}),
+					user("POST", "/reviews", `{"a":1}`), user("PUT", "/docs/"+name, `{"a":1}`), user("DELETE", "/docs/"+name+"x", nil),
+					user("POST", "/users/me/likes/docs/"+name, nil), user("POST", "/_teams", object{"name": name}), user("PUT", "/users/me", object{name: 1}),
+					user("GET", "/docs?ql=a=1", nil), user("GET", "/docs/_changes", nil),
+					{Method: "POST", Path: shopPath + "/users", Body: object{"username": name, "password": "pw4" + name}},
+					{Method: "POST", Path: shopPath + "/token", Body: `{"grant_type":"password","username":"lee","password":"pw4lee"}`},
+					{Method: "POST", Path: shopPath + "/roles", Token: m.admin, Body: object{"name": name}},
+					{Method: "POST", Path: shopPath + "/roles/guest/permissions", Token: m.admin, Body: object{"permission": "get:/" + name}},
+					{Method: "PUT", Path: shopPath + "/" + name + "s/_settings", Token: m.admin, Body: `{"fields":"all"}`},
+					m.eval("write", `await c('sums').add('total', {n: 1})`),
+				})
+			}
+			release, early := m.hold(gate), gate == "propose" || gate == "respond"
+			if !early {
+				m.moveTo(gate)
+			}
+			var clients sync.WaitGroup
+			for i, w := range m.nodes {
+				for _, c := range calls[i] {
+					clients.Go(func() {
+						if a, err := w.Try(c); err != nil || a.Status != 200 {
+							t.Errorf("held at %q, node %d: %s %s: %v %s", gate, i, c.Method, c.Path, err, a.Text)
+						}
+					})
+				}
+			}
+			if time.Sleep(time.Second); early {
+				m.moveTo("clean up")
+				time.Sleep(time.Second) // Forwarded mutations notice the new leader, and are repeated.
+			}
+			release()
+			clients.Wait()
+			m.awaitState(entity.MoveDone)
+			m.OK(calls[1][0]) // The idempotency key is still known.
+			m.returns(fmt.Sprint(rounds), m.eval("read", `return (await c('sums').get('total')).n`))
+			for collection, want := range map[string]int{"/items": 3 * rounds, "/reviews": rounds} {
+				if got := len(m.rest("GET", collection+"?limit=100", nil).Each("entities", "uuid")); got != want {
+					t.Errorf("held at %q: %s has %d entities, want %d", gate, collection, got, want)
+				}
+			}
+		}
+	})
+}
+
+// open starts a GET request of an administrator.
+func (m *movingShop) open(ctx context.Context, w *apitest.World, path string, header http.Header) (*http.Response, error) {
+	req, _ := http.NewRequestWithContext(ctx, "GET", w.URL+shopPath+path, nil)
+	req.Header = header
+	req.Header.Set("Authorization", "Bearer "+m.admin)
+	return w.RoundTrip(req)
+}
+
+// follow reads a live query like an EventSource. stop returns all lines received.
+func (m *movingShop) follow(w *apitest.World, path string) (stop func() string) {
+	ctx, cancel := context.WithCancel(m.T.Context())
+	result := make(chan string, 1)
+	go func() {
+		header, data := http.Header{"Accept": {"text/event-stream"}}, ""
+		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			resp, err := m.open(ctx, w, path, header.Clone())
+			if err != nil {
+				continue
+			}
+			for lines := bufio.NewScanner(resp.Body); lines.Scan(); data += lines.Text() + "\n" {
+				if id, ok := strings.CutPrefix(lines.Text(), "id: "); ok {
+					header.Set("Last-Event-ID", id)
+				}
+			}
+			resp.Body.Close()
+		}
+		result <- data
+	}()
+	return func() string { cancel(); return <-result }
+}
+
+func TestClientStateSurvivesMoves(t *testing.T) {
+	withMovingShop(t, func(t *testing.T, m *movingShop) {
+		m.OK(call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: m.admin, Body: `{"version":1,"access":"owner","teams":{}}`})
+		for _, name := range []string{"a", "b", "c"} {
+			m.rest("POST", "/items", object{"name": name, "text": "word", "location": object{"latitude": 1, "longitude": 1}})
+			m.rest("POST", "/_teams", object{"name": name})
+			m.rest("POST", "/users/lee/likes/items/"+name, nil)
+		}
+		pages := map[string]string{}
+		for _, path := range []string{
+			"/items?", "/_teams?", "/users/lee/likes?", "/items?ql=order+by+name+desc&", "/items?ql=text+contains+'word'&", "/items?ql=location+within+9+of+1,1&",
+		} {
+			next := path + "limit=1&cursor=" + url.QueryEscape(m.rest("GET", path+"limit=1", nil).Str("cursor"))
+			pages[next] = m.rest("GET", next, nil).Str("entities", 0, "uuid")
+		}
+		const fileBytes = 4 << 20
+		m.OK(call{Method: "PUT", Path: shopPath + "/items/a", Token: m.admin, Type: "application/octet-stream", Body: strings.Repeat("x", fileBytes)})
+		m.rest("POST", "/notes", `{"a":1}`)
+		var streams []func() string
+		for _, w := range m.nodes {
+			streams = append(streams, m.follow(w, "/notes/_changes"), m.follow(w, "/notes/_changes?limit=2&ql=order+by+created+desc"))
+		}
+		notes := 0
+		note := func() {
+			notes++
+			m.rest("POST", "/notes", object{"text": fmt.Sprint("note", notes)})
+			time.Sleep(time.Second)
+		}
+		for _, end := range []entity.MoveState{entity.MoveAborted, entity.MoveDone, entity.MoveDone} {
+			token := m.UserToken("acme/shop", "lee", "pw4lee")
+			everywhere := func(want string) {
+				for _, w := range m.nodes {
+					if a := w.Request(call{Path: shopPath + "/users/me", Token: token}); !strings.HasPrefix(a.Error(), want) {
+						t.Errorf("request with the token: got %s, want %s", a.Error(), want)
+					}
+				}
+			}
+			everywhere("200")
+			note()
+			download, err := m.open(t.Context(), m.nodes[m.leader(m.application().Partition)], "/items/a", http.Header{"Accept": {"application/octet-stream"}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.AfterFunc(map[entity.MoveState]time.Duration{entity.MoveAborted: 7, entity.MoveDone: 4}[end]*time.Second, m.hold("switch"))
+			m.moveTo("switch")
+			note()
+			if n, err := io.Copy(io.Discard, download.Body); err != nil || n != fileBytes {
+				t.Errorf("the download ended after %d bytes: %v", n, err)
+			}
+			download.Body.Close()
+			everywhere("200")
+			m.rest("PUT", "/users/lee/revoketokens", nil)
+			everywhere("401")
+			m.awaitState(end)
+			note()
+			for path, want := range pages {
+				if got := m.rest("GET", path, nil).Str("entities", 0, "uuid"); got != want {
+					t.Errorf("%s: got %q, want %q", path, got, want)
+				}
+			}
+		}
+		for i, stop := range streams {
+			data := stop()
+			isWindow := i%2 == 1 // Every reconnect can send a window again.
+			ok := (isWindow || strings.Count(data, `"reset":true`) == 1) && !strings.Contains(data, `"error"`)
+			for n := range notes {
+				count := strings.Count(data, fmt.Sprintf(`"note%d"`, n+1))
+				ok = ok && (count == 1 || isWindow && count > 1)
+			}
+			if !ok {
+				t.Errorf("stream %d has lost or repeated changes:\n%s", i, data)
+			}
+		}
+		time.Sleep(time.Second)
+	})
+}
+
+func TestBackgroundWorkFollowsMoves(t *testing.T) {
+	withMovingShop(t, func(t *testing.T, m *movingShop) {
+		m.deploy(`
+export const count = mutation(ctx => ctx.collection('sums').add('total', {calls: 1}))
+export const tick = mutation({cron: '* * * * *'}, ctx => ctx.collection('ticks').create({minute: Math.floor(Date.now() / 60000)}))
+export const plan = mutation(async ctx => { for (let i = 0; i < 10; i++) await ctx.schedule(count, {}, {at: Date.now() + 700 * i}) })`)
+		deployed := time.Now()
+		m.rest("POST", "/sums", `{"name":"total"}`)
+		m.rest("POST", "/notifiers", `{"name":"bell","provider":"noop"}`)
+		m.rest("POST", "/devices", `{"bell.notifier.id":"retry:2"}`)
+		for i, end := range []entity.MoveState{entity.MoveAborted, entity.MoveDone, entity.MoveDone} {
+			notification := "/notifications/" + m.rest("POST", "/devices/*/notifications", `{"payloads":{"bell":"x"}}`).Str("entities", 0, "uuid")
+			m.OK(functionCall(m.admin, "plan", "{}"))
+			release := m.hold("switch")
+			m.moveTo("switch")
+			if time.Sleep(4 * time.Second); end == entity.MoveAborted {
+				time.Sleep(2 * time.Second)
+			}
+			release()
+			time.Sleep(4 * time.Second)
+			if got := m.rest("GET", "/sums/total", nil).Get("entities", 0, "calls"); got != float64(10*(i+1)) {
+				t.Errorf("after move %d, %v calls have run", i, got)
+			}
+			m.awaitState(end)
+			m.until("the notification is sent", func() bool { return m.rest("GET", notification, nil).Str("entities", 0, "state") == "FINISHED" })
+			var sent, retried float64
+			for _, w := range m.nodes {
+				sent, retried = sent+w.Metric(t, "trellis_push_sent_total"), retried+w.Metric(t, "trellis_push_retries_total")
+			}
+			if int(sent) != i+1 || retried != 2*sent {
+				t.Errorf("after move %d, %v messages have been sent with %v retries", i, sent, retried)
+			}
+		}
+		m.until("no cron call is running", func() bool { return time.Now().Second() > 1 && time.Now().Second() < 59 })
+		if got, want := len(m.rest("GET", "/ticks", nil).Each("entities", "uuid")), time.Now().Unix()/60-deployed.Unix()/60; int64(got) != want {
+			t.Errorf("the cron function has run %d times, want %d", got, want)
+		}
+	})
+}
+
+func TestApplicationIsDeletedDuringAMove(t *testing.T) {
+	withMovingShop(t, func(t *testing.T, m *movingShop) {
+		const apps = "/management/orgs/acme/apps/"
+		for step, end := range map[string]entity.MoveState{"switch": entity.MoveAborted, "activate": entity.MoveDone} {
+			release := m.hold(step)
+			m.moveTo(step)
+			m.OK(call{Method: "DELETE", Path: apps + "shop?confirm_application_identifier=shop", Token: m.admin})
+			release()
+			m.awaitState(end)
+			m.OK(call{Method: "PUT", Path: apps + m.Acme.AppID, Token: m.admin})
+			for _, w := range m.nodes {
+				w.OK(call{Method: "PUT", Path: shopPath + "/users/me", Token: m.user, Body: `{"a":1}`})
+			}
+			if got, want := m.application().Partition, m.Node.FirstPartition(t.Context(), m.number); got != want {
+				t.Errorf("the restored record names partition %d, want %d", got, want)
+			}
+		}
+		release := m.hold("clean up")
+		m.moveTo("clean up")
+		m.OK(call{Method: "DELETE", Path: apps + "shop?confirm_application_identifier=shop&purge=true", Token: m.Login(apitest.SuperuserName, apitest.SuperuserPassword)})
+		isPurged := func() bool {
+			list, _, err := m.Node.Applications(t.Context(), 0, 1)
+			return err == nil && !slices.ContainsFunc(list, func(a node.ApplicationLoad) bool { return a.Number == m.number })
+		}
+		if time.Sleep(10 * time.Second); isPurged() {
+			t.Error("the purge has not waited for the move")
+		}
+		release()
+		m.until("the application is purged", isPurged)
+	})
+}
+
+// TestWebhookFollowsMoves is not simulated, because the receiver needs a real socket.
+func TestWebhookFollowsMoves(t *testing.T) {
+	receiver := newReceiver(t)
+	t.Parallel()
+	r := &apitest.Rest{T: t, Server: apitest.StartWith(t, apitest.Options{Direct: true, Config: receiver.configure})}
+	r.OK("POST", "/items", `{"name":"old"}`)
+	receiver.create(r, `"collection":"items"`)
+	var before int
+	for i, name := range []string{"a", "b"} {
+		r.OK("POST", "/items", `{"name":"deleted"}`)
+		receiver.waitForNames([]string{"deleted", "a"}[:i+1]...)
+		if i == 0 {
+			receiver.withLock(func() { before = receiver.resets })
+		}
+		app, err := r.Directory.Application(t.Context(), "acme", "sandbox")
+		if err == nil {
+			_, err = r.Node.StartMove(t.Context(), app.Number, 3-app.Partition)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		waittest.Until(t, "the move has finished", func() bool {
+			list, err := r.Node.Moves(t.Context())
+			return err == nil && list[i].IsFinished()
+		})
+		r.OK("DELETE", "/items/deleted", "")
+		r.OK("POST", "/items", `{"name":"`+name+`"}`)
+		receiver.waitForNames([]string{"a", "b"}[:i+1]...)
+	}
+	receiver.withLock(func() {
+		if receiver.resets != before {
+			t.Error("the webhook was reset")
+		}
+	})
+}

@@ -1,0 +1,70 @@
+package wire
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// Locality records what a request has done in its application, so that the request can continue if
+// the application moves to other nodes. It implements node.Request, which documents the methods.
+type Locality struct {
+	ctx       *deadlineContext
+	app       entity.AppID
+	effects   atomic.Int32
+	first     atomic.Uint32 // first partition that has served the request, or 0
+	followed  atomic.Bool   // whether another partition has served the request since
+	retracted atomic.Bool   // whether Retract has succeeded since the last call of PrepareCommand
+}
+
+type localityKey struct{}
+
+// SetLocalApplication records that the request needs this node's replica of an application.
+func (r *Request) SetLocalApplication(app entity.AppID) {
+	r.ctx.locality.ctx, r.ctx.locality.app = r.ctx, app
+}
+
+// LocalityOf returns the Locality of the request to which ctx belongs. It returns nil unless
+// [Request.SetLocalApplication] has been called.
+func LocalityOf(ctx context.Context) *Locality {
+	l, _ := ctx.Value(localityKey{}).(*Locality)
+	return l
+}
+
+// DownloadContext is like [Request.StreamContext], but its stale reads continue in the copy that a
+// move leaves behind. It must be used only for immutable data.
+func (r *Request) DownloadContext() context.Context {
+	return context.WithValue(r.StreamContext(), localityKey{}, LocalityOf(r.ctx))
+}
+
+// AddEffects implements node.Request.
+func (l *Locality) AddEffects(n int32) { l.effects.Add(n) }
+
+// Served implements node.Request.
+func (l *Locality) Served(app entity.AppID, p entity.Partition) {
+	if app == l.app && !l.first.CompareAndSwap(0, uint32(p)) && l.first.Load() != uint32(p) {
+		l.followed.Store(true)
+	}
+}
+
+// Origin implements node.Request.
+func (l *Locality) Origin(app entity.AppID) (p entity.Partition, only bool) {
+	if app != l.app {
+		return entity.System, false
+	}
+	return entity.Partition(l.first.Load()), !l.followed.Load()
+}
+
+// Retract implements node.Request.
+func (l *Locality) Retract(app entity.AppID) bool {
+	l.ctx.mu.Lock()
+	defer l.ctx.mu.Unlock()
+	if req := l.ctx.mu.req; req == nil || app != l.app || l.effects.Load() > 0 || req.isStreamed() {
+		return false
+	}
+	l.retracted.Store(true)
+	return true
+}
+
+func (l *Locality) isRetracted() bool { return l.retracted.Load() && l.effects.Load() == 0 }

@@ -1,0 +1,123 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// This file handles a request whose application moves to other nodes while the request runs. If the
+// request has had no effect, it fails with a NotHere error and is forwarded. Otherwise, it finishes
+// on this node: its commands follow the application, and its reads use the source's fenced copy.
+
+// Request is the state of a client's request. Implementations must be safe for concurrent use.
+type Request interface {
+	// AddEffects changes the number of the request's commands that may have had an effect.
+	AddEffects(n int32)
+	// Served records that partition p has served a linearizable read or may have applied a command.
+	Served(app entity.AppID, p entity.Partition)
+	// Origin returns the first partition that has served the request, or [entity.System] if there is
+	// none, and reports whether it is the only one.
+	Origin(app entity.AppID) (p entity.Partition, only bool)
+	// Retract reports whether the request can start again on a node that stores app. If so, the
+	// caller must return a NotHere error.
+	Retract(app entity.AppID) bool
+}
+
+// noRequest implements [Request] for background work.
+type noRequest struct{}
+
+func (noRequest) AddEffects(int32)                             {}
+func (noRequest) Served(entity.AppID, entity.Partition)        {}
+func (noRequest) Origin(entity.AppID) (entity.Partition, bool) { return entity.System, false }
+func (noRequest) Retract(entity.AppID) bool                    { return false }
+
+func (n *Node) requestOf(ctx context.Context) Request {
+	if n.cfg.RequestOf != nil {
+		if req := n.cfg.RequestOf(ctx); req != nil {
+			return req
+		}
+	}
+	return noRequest{}
+}
+
+// proposeForRequest proposes cmd in partition p, unless the request should be forwarded instead.
+func (n *Node) proposeForRequest(ctx context.Context, p entity.Partition, route tables.Route, cmd command.Command) (command.Outcome, error) {
+	req := n.requestOf(ctx)
+	if route.Attempt != 0 && p == route.Partition && n.hosted(p) == nil && req.Retract(cmd.App) {
+		return command.Outcome{}, forApplication(replica.NotHere(p), cmd.App)
+	}
+	req.AddEffects(1)
+	out, err := n.proposeIn(ctx, p, cmd)
+	unapplied := out.IsMoved() || len(out.Unvalidated)+len(out.Unhooked) > 0
+	// Extending the lifetime of a journal is harmless to repeat.
+	if unapplied || out.Conflict != nil || cmd.Kind() == command.KindKeepChanges {
+		req.AddEffects(-1)
+	}
+	if !unapplied { // After a conflict, the request must read what it conflicted with.
+		req.Served(cmd.App, p)
+	}
+	return out, err
+}
+
+// wantedCopy identifies the copy of an application that a read needs.
+type wantedCopy struct {
+	route  tables.Route
+	fenced bool // whether it is the source of the route's move instead of the target
+}
+
+func (w wantedCopy) matches(r entity.Residence) bool {
+	if w.fenced {
+		return r.State == entity.ResidenceFenced && r.Attempt == w.route.Attempt
+	}
+	return w.route.IsServedBy(r)
+}
+
+// readFunc reads from a replica, and reports whether the replica has the wanted copy.
+type readFunc func(*replica.Replica, wantedCopy) (bool, error)
+
+// readLeftBehind handles a read of an application that has no local replica. It returns a NotHere
+// error unless the request must finish on this node and can use the fenced copy.
+//
+// That copy was current at the fence. A request that only the source has served was running at that
+// time, and all of its writes are in the copy, so its read is linearizable.
+func (n *Node) readLeftBehind(ctx context.Context, app entity.AppID, route tables.Route, stale bool, read readFunc) error {
+	if req := n.requestOf(ctx); route.Attempt != 0 && !req.Retract(app) {
+		p, only := req.Origin(app)
+		if r := n.hosted(p); r != nil && p != entity.System && (only || stale) {
+			wanted := wantedCopy{route, true}
+			served, err := read(r, wanted)
+			if !served && err == nil && r.AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()) == nil {
+				served, err = read(r, wanted) // The replica may not have applied the fence before.
+			}
+			if served || err != nil {
+				return err
+			}
+		}
+	}
+	return replica.NotHere(route.Partition)
+}
+
+// FirstPartition returns the partition to which this node routes an application, or 0 if it is
+// unknown. It is meant for [command.Command.FirstPartition].
+func (n *Node) FirstPartition(ctx context.Context, app entity.AppID) entity.Partition {
+	p, _ := n.partitionOf(ctx, app) // The proposal reports the error.
+	return p
+}
+
+// SyncRoutes waits briefly for this node to learn of all moves that have switched.
+func (n *Node) SyncRoutes(ctx context.Context) {
+	_ = n.serveSyncRegistry(ctx) // Without a quorum, the known routes are the best guess.
+}
+
+// Residences returns the immutable residence records of the local replica of p, if there is one.
+func (n *Node) Residences(p entity.Partition) map[entity.AppID]entity.Residence {
+	if r := n.hosted(p); r != nil {
+		return r.Machine().Residences()
+	}
+	return nil
+}
