@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -69,3 +70,8 @@ func (n *Node) ServePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 
 // Hosts reports whether the node runs a replica of partition p.
 func (n *Node) Hosts(p entity.Partition) bool { return n.hosted(p) != nil }
+
+// RejectReplica stops the local replica of partition p as if it had a corrupt file.
+func (n *Node) RejectReplica(p entity.Partition) error {
+	return n.hosted(p).Fail(Failure{Cause: replica.CauseCorrupt})
+}

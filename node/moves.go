@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/mover"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -49,6 +50,27 @@ func (n *Node) Moves(ctx context.Context) ([]entity.Move, error) {
 	}
 	list, err := tables.Values(view, tables.Moves)
 	return list, errors.Join(err, view.Close())
+}
+
+// stopMoves aborts the move that is copying from or to partition p, and then returns the current
+// locations. Otherwise, a delayed switch could rely on log entries that a repair of p has lost.
+func (n *Node) stopMoves(ctx context.Context, p entity.Partition) (l raftfsm.Locations, err error) {
+	list, err := n.Moves(ctx)
+	for _, m := range list {
+		if m.State == entity.MoveCopying && (m.From == p || m.To == p) {
+			m.Error = fmt.Sprintf("partition %d was repaired", p)
+			err = n.proposeSystem(ctx, command.SetMove{Action: command.MoveCancel, Move: m})
+		}
+	}
+	if err != nil && !fault.Is(err, fault.Conflict) {
+		return l, err
+	}
+	view, err := n.LongView(ctx, entity.Management)
+	if err != nil {
+		return l, err
+	}
+	l, err = raftfsm.ReadLocations(view.Streaming())
+	return l, errors.Join(err, view.Close())
 }
 
 // errCatchingUp makes a proposer retry with backoff; see [mover.Mover.Delays].

@@ -278,8 +278,8 @@ func TestRepairDuringAMove(t *testing.T) {
 		fails  entity.ResidenceState // the command that the repair discards
 		want   entity.MoveState
 	}{
-		{"activate", 2, entity.ResidenceActive, entity.MoveAborted},
-		{"fence", 1, entity.ResidenceFenced, entity.MoveDone},
+		{"activate", 2, entity.ResidenceActive, entity.MoveDone},
+		{"fence", 1, entity.ResidenceFenced, entity.MoveAborted},
 	} {
 		simtest.Run(t, func(t *testing.T) {
 			var gate moveGate
@@ -306,4 +306,39 @@ func TestRepairDuringAMove(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTargetActivatesWithoutTheSource(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var gate moveGate
+		c, app := startWithApp(t, 1, gate.install)
+		c.moveUntil(&gate, app, 2, "activate")
+		c.write(0, app, "after")
+	})
+}
+
+func TestMoveIsRevertedIfTheTargetIsLost(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var gate moveGate
+		c, app := startWithApp(t, 1, gate.install)
+		c.mustApply(app, command.KeepChanges{Collection: items.Collection, Until: 1 << 60})
+		c.moveUntil(&gate, app, 2, "clean up")()
+		if err := c.nodes[0].RejectReplica(2); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if _, err := c.nodes[0].Repair(t.Context(), 2, node.RepairOptions{AcceptDataLoss: true, Empty: true}); err != nil {
+			t.Fatal(err)
+		}
+		if m := c.awaitMove(); m.State != entity.MoveAborted || count(t, c.nodes[0], app) != 1 {
+			t.Errorf("got %+v, want an aborted move and the source's data", m)
+		}
+		view := c.nodes[0].Store().State().View(1)
+		defer view.Close()
+		if journals, _ := storage.Journals(view); len(journals) != 1 || journals[0].Floor < 1<<32 {
+			t.Errorf("the journals were not reset: %+v", journals)
+		}
+	})
 }

@@ -101,23 +101,33 @@ func (n *Node) proposeToResidence(ctx context.Context, cmd command.Command) (com
 	defer cancel()
 	p := cmp.Or(cmd.FirstPartition, route.Partition)
 	routed := p // The local route may be older than FirstPartition.
-	for retries := 0; ; retries++ {
+	for {
 		out, err := n.proposeForRequest(ctx, p, route, cmd)
 		if err != nil || !out.IsMoved() {
 			return out, err
 		}
 		if routed != p {
-			p, retries = routed, -1
-			continue
-		}
-		if !n.awaitMove(ctx, retries) {
-			return command.Outcome{}, errMoving()
-		}
-		if route, err = n.routeOf(ctx, cmd.App); err != nil {
+			p = routed
+		} else if route, err = n.awaitResidence(ctx, cmd.App, p); err != nil {
 			return command.Outcome{}, err
 		}
 		routed = route.Partition
 	}
+}
+
+// awaitResidence waits until an application is active in partition p or is routed elsewhere, and
+// returns its route. It polls with an empty command, because a rejected command is also replicated.
+func (n *Node) awaitResidence(ctx context.Context, app entity.AppID, p entity.Partition) (tables.Route, error) {
+	for retries := 0; n.awaitMove(ctx, retries); retries++ {
+		route, err := n.routeOf(ctx, app)
+		if err != nil || route.Partition != p {
+			return route, err
+		}
+		if out, err := n.proposeIn(ctx, p, command.Command{App: app, Op: command.TermStart{}}); err != nil || !out.IsMoved() {
+			return route, err
+		}
+	}
+	return tables.Route{}, errMoving()
 }
 
 // withResidence calls read with the local replica of an application's partition, once the replica

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -179,9 +178,8 @@ func (n *Node) runRebuild(ctx context.Context, old *replica.Replica, repair enti
 	if hasBadData() {
 		return fault.New(fault.Corrupt, "the replica has bad data")
 	}
-	system := n.store.State().View(entity.System) // rebuildReplica has brought it up to date.
-	locations, err := raftfsm.ReadLocations(system)
-	if err = errors.Join(err, system.Close()); err != nil {
+	locations, err := n.stopMoves(ctx, old.Partition())
+	if err != nil {
 		return err
 	}
 	s := recovery.Survivor{

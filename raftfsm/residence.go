@@ -76,7 +76,7 @@ func ReconcileResidences(state *storage.State, p entity.Partition, l Locations) 
 	}
 	defer r.Close()
 	for app := range l.Routes {
-		for _, step := range l.corrections(p, app, r.m.Residences()[app]) {
+		for _, step := range l.corrections(p, app, r.m.Residences()[app], r.Applied()) {
 			if err := r.PutResidence(app, step); err != nil {
 				return err
 			}
@@ -86,16 +86,18 @@ func ReconcileResidences(state *storage.State, p entity.Partition, l Locations) 
 }
 
 // corrections returns the records that must replace an application's residence in p, in order.
-func (l Locations) corrections(p entity.Partition, app entity.AppID, r entity.Residence) []entity.Residence {
+func (l Locations) corrections(p entity.Partition, app entity.AppID, r entity.Residence, applied uint64) []entity.Residence {
 	route, m := l.Routes[app], l.Moves[app]
 	gone := entity.Residence{State: entity.ResidenceGone, Attempt: max(r.Attempt, route.Attempt)}
 	switch routed, moved := route.Partition == p, m.State == entity.MoveMoved; {
+	case moved && m.From == p:
+		r.State, r.Attempt, r.Activated = entity.ResidenceFenced, m.Attempt, m.Previous
+		return []entity.Residence{r}
 	case routed && r.Activated >= route.Attempt, !routed && !r.IsActive():
 		return nil // The leader lifts obsolete fences and deletes obsolete copies.
-	case !routed && moved && m.From == p:
-		r.State, r.Attempt = entity.ResidenceFenced, m.Attempt
-		return []entity.Residence{r}
-	case !routed, moved: // If the target has lost its activation, the source takes over again.
+	case routed && r.State == entity.ResidenceIncoming && r.Attempt == m.Attempt && r.Sequence == m.Sequence:
+		return []entity.Residence{{Attempt: m.Attempt, Activated: m.Attempt, Offset: m.Index - applied}}
+	case !routed, moved: // If the target has lost part of its copy, the source takes over again.
 		return []entity.Residence{gone}
 	}
 	// A move is done only when all replicas have the activation, so no replica has survived.

@@ -201,8 +201,8 @@ var specs = [...]spec{
 	KindChecksum:        {op: Checksum{}, since: 12, scope: ScopeAnyPartition, tier: TierRecovery},
 	KindPutVerification: {op: PutVerification{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
 
-	KindSetMove:      {op: SetMove{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
-	KindSetResidence: {op: SetResidence{}, since: 12, scope: ScopeAnyPartition, tier: TierRecovery},
+	KindSetMove:      {op: SetMove{}, since: 12, scope: ScopeRegistry, tier: tierByContent},
+	KindSetResidence: {op: SetResidence{}, since: 12, scope: ScopeAnyPartition, tier: tierByContent},
 	KindLoadKeys:     {op: LoadKeys{}, since: 12, scope: ScopeConnections, tier: TierOrdinary},
 
 	KindAddPartitions:  {op: AddPartitions{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},

@@ -59,6 +59,16 @@ func contentTier(app entity.AppID, op Op) Tier {
 	switch op := op.(type) {
 	case Batch, Configure, StepTask:
 		return nestedTier(app, op)
+	case SetMove: // A fence stops reads, so every command that can end it must be accepted.
+		if op.Action == MoveRequest || op.Action == MoveProgress {
+			return TierRecovery
+		}
+		return TierAlways
+	case SetResidence:
+		if op.State == entity.ResidenceIncoming || op.State == entity.ResidenceFenced {
+			return TierRecovery
+		}
+		return TierAlways
 	case When:
 		if op.IsCheckOnly() {
 			return TierRecovery

@@ -72,7 +72,7 @@ type Mover struct {
 	applied uint64 // log index of the system partition at which moves was read
 }
 
-// jobKey identifies the work on one move or, if move is 0, on a partition's obsolete records.
+// jobKey identifies the work on one move or, if move is 0, on a partition's residences.
 type jobKey struct {
 	replica *replica.Replica
 	term    uint64
@@ -142,7 +142,7 @@ func (m *Mover) plan(replicas []*replica.Replica) (wanted []jobKey) {
 			}
 		}
 		for _, residence := range r.Machine().Residences() {
-			if isObsolete(residence, m.moves) {
+			if isObsolete(residence, m.moves) || awaitedActivation(residence, m.moves) != nil {
 				wanted = append(wanted, jobKey{r, term, 0})
 			}
 		}
@@ -159,7 +159,7 @@ func (m *Mover) start(ctx context.Context, key jobKey) {
 		defer cancel()
 		var err error
 		if key.move == 0 {
-			err = m.removeObsolete(ctx, key.replica)
+			err = m.reconcile(ctx, key.replica)
 		} else {
 			err = (&attempt{Mover: m, source: key.replica, term: key.term}).run(ctx, key.move)
 		}
@@ -175,15 +175,28 @@ func isObsolete(r entity.Residence, moves []entity.Move) bool {
 		!slices.ContainsFunc(moves, func(m entity.Move) bool { return m.Attempt == r.Attempt && !m.IsFinished() })
 }
 
-// removeObsolete lifts the obsolete fences of the applications that are routed to a partition, and
-// deletes its other obsolete copies.
-func (m *Mover) removeObsolete(ctx context.Context, r *replica.Replica) error {
+// awaitedActivation returns the activation of an incoming copy whose move has switched, or nil.
+func awaitedActivation(r entity.Residence, moves []entity.Move) *command.SetResidence {
+	for _, m := range moves {
+		if r.State == entity.ResidenceIncoming && m.Attempt == r.Attempt && m.State == entity.MoveMoved {
+			return &command.SetResidence{App: m.App, Attempt: m.Attempt, Sequence: m.Sequence, Index: m.Index}
+		}
+	}
+	return nil
+}
+
+// reconcile lifts the obsolete fences of the applications that are routed to a partition, and
+// deletes its other obsolete copies. It also activates copies, in case their source is unavailable.
+func (m *Mover) reconcile(ctx context.Context, r *replica.Replica) error {
 	// Read the records first, so that the view of the system partition includes their attempts.
 	residences := r.Machine().Residences()
 	var ops []command.SetResidence
 	err := m.readSystem(ctx, func(v *storage.View) error {
 		moves, err := tables.Values(v, tables.Moves)
 		for app, residence := range residences {
+			if op := awaitedActivation(residence, moves); op != nil {
+				ops = append(ops, *op)
+			}
 			if err != nil || !isObsolete(residence, moves) {
 				continue
 			}
