@@ -193,6 +193,7 @@ FAULTS ?= 10000
 campaign:
 	$(GO) test -vet=off -count 1 -timeout 0 -run TestPartialFailures ./node -faults $(FAULTS)
 	$(GO) test -vet=off -count 1 -timeout 0 -run TestTwoBrokenLinks ./node -faults 120
+	$(GO) test -vet=off -count 1 -timeout 0 -run TestMoveSurvivesFaults ./node -move-clusters 30
 
 # The timeouts of the following targets are generous because CI machines may be busy.
 soak-ci: test-server

@@ -26,7 +26,7 @@ import (
 )
 
 var (
-	moveClusters = flag.Int("move-clusters", testscale.Pick(1, 6), "number of clusters in which TestMoveSurvivesFaults interrupts every step")
+	moveClusters = flag.Int("move-clusters", testscale.Pick(0, 6), "number of clusters in which TestMoveSurvivesFaults interrupts every step; 0 means two steps in one cluster")
 	moveSteps    = []node.MoveStep{"start", "copy", "fence", "switch", "activate", "clean up"}
 	fillers      = command.Rules{Collection: "fillers", Type: "filler"}
 )
@@ -138,7 +138,7 @@ func (c *cluster) addFillers(app entity.AppID, n int) (ids []entity.ID) {
 // a fault into the leader of a random partition at each step.
 func TestMoveSurvivesFaults(t *testing.T) {
 	t.Parallel()
-	for i := range *moveClusters {
+	for i := range max(1, *moveClusters) {
 		seed := *faultSeed
 		if seed == 0 {
 			seed = rand.Uint64()
@@ -160,7 +160,12 @@ func interruptMoves(t *testing.T, rng *rand.Rand) {
 	app, home := r.apps[1], entity.Partition(1)
 	r.addFillers(app, 80)
 	r.mustApply(app, command.KeepChanges{Collection: items.Collection, Until: 1 << 60})
-	for _, step := range moveSteps {
+	order := rng.Perm(len(moveSteps))
+	if *moveClusters == 0 {
+		order = order[:2]
+	}
+	for _, i := range order {
+		step := moveSteps[i]
 		resume := r.moveUntil(&gate, app, 3-home, step)
 		kind, victim := faultKinds[rng.IntN(len(faultKinds)-1)], r.leaderOf([]entity.Partition{home, home, 3 - home, entity.System}[rng.IntN(4)])
 		if resume(); rng.IntN(2) == 0 {
