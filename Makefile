@@ -197,7 +197,7 @@ campaign:
 
 # The timeouts of the following targets are generous because CI machines may be busy.
 soak-ci: test-server
-	$(GO) run ./bench soak --server $(TEST_SERVER) $(if $(SHORT),--schedules 1 --restores 1,--schedules 6 --restores 5) --duration 10s --ready 2m --agree 2m $(SOAK)
+	$(GO) run ./bench soak --server $(TEST_SERVER) $(if $(SHORT),--schedules 1 --restores 1,--schedules 6 --restores 5 --move-every 3) --duration 10s --ready 2m --agree 2m $(SOAK)
 
 # Kills the leader during background tasks and verifies their results.
 survive: test-server

@@ -17,6 +17,12 @@ func noFault() plan.Fault {
 	return plan.Fault{Name: "no fault", Victim: plan.All, Goal: 500 * time.Millisecond}
 }
 
+// faultDuringMove returns the label for faults that interrupt a move. They have no goal, because
+// a fenced application depends on three partitions.
+func faultDuringMove() plan.Fault {
+	return plan.Fault{Name: "any fault during a move", Victim: plan.All}
+}
+
 // faultWindow is the period from one fault to the next. Write gaps (periods without an acknowledged
 // write) in the window are attributed to the fault that starts it.
 type faultWindow struct {
@@ -102,7 +108,7 @@ func formatGaps(all []time.Duration) string {
 // writeMarkdown writes the gap table to out as Markdown.
 func (g gapTable) writeMarkdown(out io.Writer, nodes int) {
 	fmt.Fprint(out, "\n| fault | count | median gap | longest gap | goal | over goal | median gap (other leader) | longest gap (other leader) |\n|---|---|---|---|---|---|---|---|\n")
-	for _, f := range append([]plan.Fault{noFault()}, plan.Faults()...) {
+	for _, f := range append([]plan.Fault{noFault(), faultDuringMove()}, plan.Faults()...) {
 		samples := g[f.Name]
 		if samples == nil || len(samples.all) == 0 {
 			continue

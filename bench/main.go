@@ -7,6 +7,8 @@
 //	go run ./bench scale    measure one application at each power of ten of its size
 //	go run ./bench archive  measure the cost of log archiving and the speed of a restore
 //	go run ./bench verify   measure request latency during verification
+//	go run ./bench move     measure requests while an application moves to another partition
+//	go run ./bench capacity compare the write capacity of six nodes with that of three
 //	go run ./bench query    benchmark queries by collection size, and the cost of indexes
 //	go run ./bench app      benchmark activities, feeds, counters and file transfers
 //	go run ./bench live     measure the write cost and delivery latency of live queries
@@ -75,6 +77,10 @@ func commands() []command {
 			testCluster{nodes: 1, seed: 1}, func(b *testCluster) job { return &archiveBench{driver: driver{testCluster: b}} }},
 		{"verify", "Measure the latency of requests while the replicas are being verified",
 			testCluster{nodes: 3, seed: 1}, func(b *testCluster) job { return &verifyBench{driver: driver{testCluster: b}} }},
+		{"move", "Measure requests while an application moves to another partition",
+			testCluster{nodes: 5, seed: 1, numApps: 4}, func(b *testCluster) job { return &moveBench{driver: driver{testCluster: b}} }},
+		{"capacity", "Compare the write capacity of six nodes with that of three",
+			testCluster{nodes: 3, seed: 1, skipsMetrics: true}, func(b *testCluster) job { return &capacityBench{driver: driver{testCluster: b}} }},
 		{"query", "Measure query performance by collection size, and the write cost of indexes",
 			testCluster{nodes: 1, seed: 1, allowExternal: true}, func(b *testCluster) job { return &queryBench{driver: driver{testCluster: b}} }},
 		{"app", "Measure activities, feeds, counters and file transfers",

@@ -57,7 +57,7 @@ func runAgainstFake(t *testing.T, fault fake.Fault, args ...string) (string, err
 }
 
 func TestRunRejectsInvalidNodeCount(t *testing.T) {
-	for _, args := range [][]string{{"--nodes", "0"}, {"--nodes", "6"}, {"--nodes", "3", "--url", "http://127.0.0.1:1"}} {
+	for _, args := range [][]string{{"--nodes", "0"}, {"--nodes", "7"}, {"--nodes", "3", "--url", "http://127.0.0.1:1"}} {
 		if _, err := execute(t, append([]string{"run", "--data-dir", t.TempDir()}, args...)...); err == nil || !strings.Contains(err.Error(), "--nodes must be") {
 			t.Errorf("%v: error %v", args, err)
 		}

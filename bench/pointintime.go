@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,6 +35,7 @@ type restoreCheck struct {
 	ledgers     []*ledger.Ledger
 	digests     liveDigests
 	checkpoints []time.Time // times at which digests were recorded
+	moveTimes   []time.Time // times at which moves were requested
 	compared    int         // number of restored partitions that had a live digest
 }
 
@@ -100,7 +102,7 @@ func (r *restoreCheck) runWhile(ctx context.Context, do func() error) error {
 
 // checkpoint records the digests of the application partitions. No writes should be in progress,
 // because a digest is useful only if its partition is still at the same index afterward.
-func (r *restoreCheck) checkpoint(ctx context.Context) error {
+func (r *restoreCheck) checkpoint(ctx context.Context, omitted ...int) error {
 	if r == nil {
 		return nil
 	}
@@ -113,7 +115,7 @@ func (r *restoreCheck) checkpoint(ctx context.Context) error {
 			}
 			err := r.clusterRequest(http.MethodGet, fmt.Sprintf("/verify/%d", p), &v)
 			for _, d := range v.Data.Replicas {
-				if d.Sum != "" {
+				if d.Sum != "" && !slices.Contains(omitted, p) {
 					r.digests[logPosition{p, d.Applied}] = d.Sum
 				}
 			}
@@ -148,9 +150,9 @@ func (live liveDigests) compare(restored []server.Digest) (compared int, err err
 	return compared, err
 }
 
-// verify restores the archive to a random checkpoint, and to n times at which a batch was in
-// flight. The cluster must be running, and there must be a checkpoint after the last batch. If
-// inspect is not nil, verify also calls it with the address of each restored node.
+// verify restores the archive to a random checkpoint, and to n times at which a batch or a move
+// was in flight. The cluster must be running, and there must be a checkpoint after the last batch.
+// If inspect is not nil, verify also calls it with the address of each restored node.
 func (r *restoreCheck) verify(ctx context.Context, rng *rand.Rand, n int, inspect func(addr string) error) error {
 	start, batches := time.Now(), 0
 	for _, l := range r.ledgers {
@@ -170,6 +172,9 @@ func (r *restoreCheck) verify(ctx context.Context, rng *rand.Rand, n int, inspec
 	times := []time.Time{r.checkpoints[rng.IntN(len(r.checkpoints))]}
 	for range n {
 		times = append(times, r.ledgers[rng.IntN(len(r.ledgers))].RandomTime(rng))
+	}
+	for i := 1; i < len(times) && len(r.moveTimes) > 0; i += 2 {
+		times[i] = r.moveTimes[rng.IntN(len(r.moveTimes))].Add(time.Duration(rng.Int64N(int64(moveWindow))))
 	}
 	for _, at := range times {
 		if err := r.verifyRestore(ctx, at, inspect); err != nil {

@@ -13,6 +13,9 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/cluster"
 )
 
+// grownNodes is the size to which the soak test grows a cluster.
+const grownNodes = 5
+
 // clusterView holds the fields of GET /system/cluster that the harness uses.
 type clusterView struct {
 	Protocol   uint32
@@ -67,17 +70,20 @@ func (s *soaker) waitForRoles(ctx context.Context, description string, condition
 	})
 }
 
-// growAndShrink grows the cluster to five nodes, kills the leader of the first application, and
-// removes the added nodes again. New replicas start from a snapshot, so a leader among them lacks
-// the older log entries.
+// growAndShrink grows the cluster to five nodes, starts moves, kills the leader of the first
+// application, and removes the added nodes again. New replicas start from a snapshot, so a leader
+// among them lacks the older log entries.
 func (s *soaker) growAndShrink(ctx context.Context) error {
 	start := time.Now()
-	if err := errors.Join(s.cluster.Resize(cluster.MaxNodes), s.start(ctx)); err != nil {
+	if err := errors.Join(s.cluster.Resize(grownNodes), s.start(ctx)); err != nil {
 		return err
 	}
 	if err := s.waitForRoles(ctx, "a voting replica", func(roles []string) bool {
 		return slices.Contains(roles, "leader") || slices.Contains(roles, "follower")
 	}); err != nil {
+		return err
+	}
+	if _, err := s.startMoves(ctx, s.seed+uint64(s.requestedMoves), 1); err != nil {
 		return err
 	}
 	leader, _ := cluster.FindLeader(s.cluster.Replicas(), s.partitions[0]) // During an election, node 0 is killed instead.
@@ -93,12 +99,12 @@ func (s *soaker) growAndShrink(ctx context.Context) error {
 	if err := s.requestForAddedNodes(ctx, http.MethodDelete, ""); err != nil {
 		return err
 	}
-	for node := s.nodes; node < cluster.MaxNodes; node++ {
+	for node := s.nodes; node < grownNodes; node++ {
 		if err := errors.Join(s.waitForExit(ctx, node), s.cluster.Wipe(node)); err != nil {
 			return err
 		}
 	}
-	fmt.Fprintf(s.out, "grew to %d nodes, killed node %d and shrank to %d nodes in %s\n", cluster.MaxNodes, leader, s.nodes, time.Since(start).Round(time.Second))
+	fmt.Fprintf(s.out, "grew to %d nodes, killed node %d and shrank to %d nodes in %s\n", grownNodes, leader, s.nodes, time.Since(start).Round(time.Second))
 	return errors.Join(s.cluster.Resize(s.nodes), s.exitError())
 }
 

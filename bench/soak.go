@@ -36,6 +36,10 @@ type soaker struct {
 	strict          bool
 	single          bool
 	restores        int // number of random times to restore in each round; 0 disables archiving
+	moveEvery       int // number of schedules after which the moves must finish; 0 disables moves
+
+	requestedMoves, doneMoves int
+	cleanedMoves              int // ID up to which the current cluster's moves are known to have left no copy
 
 	archive       *restoreCheck // nil unless a round is in progress
 	deployed      bool          // whether history.FunctionsModule is deployed to the applications
@@ -61,6 +65,7 @@ func (s *soaker) flags(f *pflag.FlagSet) {
 	f.BoolVar(&s.keepGoing, "keep-going", false, "continue after a schedule fails")
 	f.BoolVar(&s.single, "single", false, "run only single-entity operations, without row-level rules, batches, change feeds or functions")
 	f.IntVar(&s.restores, "restores", 20, fmt.Sprintf("number of random times to restore from the log archive, after every %d schedules and after the last; 0, --single and --clock disable archiving", schedulesPerRound))
+	f.IntVar(&s.moveEvery, "move-every", 2, "move each application about once in this many schedules, and then wait for the cleanup; 0 and --single disable moves and new partitions")
 	f.BoolVar(&s.strict, "strict", false, "fail if a period without acknowledged writes exceeds its goal")
 	f.DurationVar(&s.verifyEvery, "verify-every", 10*time.Second, "interval at which the cluster compares its replicas; any mismatch fails the run")
 }
@@ -79,6 +84,11 @@ func (s *soaker) prepare(context.Context) (err error) {
 		return fmt.Errorf("--clients must be at least 1 (got %d)", s.clients)
 	case s.restores < 0:
 		return fmt.Errorf("--restores must not be negative (got %d)", s.restores)
+	case s.moveEvery < 0:
+		return fmt.Errorf("--move-every must not be negative (got %d)", s.moveEvery)
+	}
+	if s.single {
+		s.moveEvery = 0
 	}
 	// With --clock, the clients cannot tell which writes precede a time in the leader's log.
 	if s.single || s.clock {
@@ -115,7 +125,7 @@ func (s *soaker) run(ctx context.Context) error {
 			break
 		}
 		fmt.Fprintf(s.out, "schedule %d FAILED: %v\n", i, err)
-		s.archive = nil
+		s.archive, s.cleanedMoves = nil, 0
 		if err := errors.Join(s.retireStore(), s.recreateCluster(ctx), s.findPartitions(), s.deployFunctions(ctx)); err != nil {
 			failures = errors.Join(failures, err)
 			break
@@ -147,12 +157,12 @@ func (s *soaker) finishRound(ctx context.Context, schedule int) error {
 		return nil
 	}
 	defer func() { s.archive = nil }()
-	if s.nodes >= 3 && s.nodes < cluster.MaxNodes && !s.netns {
+	if s.nodes >= 3 && s.nodes < grownNodes && !s.netns {
 		if err := s.archive.runWhile(ctx, func() error { return s.growAndShrink(ctx) }); err != nil {
 			return fmt.Errorf("grow and shrink the cluster: %w", err)
 		}
 	}
-	if err := s.archive.checkpoint(ctx); err != nil {
+	if err := s.checkpoint(ctx); err != nil {
 		return err
 	}
 	return s.archive.verify(ctx, rand.New(rand.NewPCG(uint64(schedule), s.seed)), s.restores, nil)
@@ -278,10 +288,14 @@ func (s *soaker) runSchedule(ctx context.Context, number int) error {
 	if err := s.checkHistories(h, others, number); err != nil {
 		return err
 	}
-	if err := s.archive.checkpoint(ctx); err != nil {
+	if err := s.checkpoint(ctx); err != nil {
 		return err
 	}
-	pairs, err := s.checkStopped(ctx)
+	check := s.checkStopped
+	if s.moveEvery > 0 && ((number+1)%s.moveEvery == 0 || number+1 == s.first+s.schedules) {
+		check = s.finishMoves
+	}
+	pairs, err := check(ctx)
 	if s.pairs += pairs; err != nil {
 		return err
 	}
@@ -343,16 +357,24 @@ func (s *soaker) injectFaults(ctx context.Context, recorder *history.Recorder, i
 		} else {
 			windows[len(windows)-1].to = recorder.Now()
 		}
+		replicas := s.cluster.Replicas() // This can take longer than a move.
+		partition, err := s.startMoves(ctx, injection.Seed, len(injections)-i)
+		if err != nil {
+			return windows, fmt.Errorf("start moves: %w", err)
+		}
 		w := faultWindow{Fault: injection.Fault, injected: recorder.Now(), to: 1<<63 - 1}
-		v := injection.ChooseTargets(s.cluster.Replicas(), cluster.AnyPartition)
+		v := injection.ChooseTargets(replicas, partition)
 		switch injection.Victim {
 		case plan.Leader:
-			w.led = s.ledBy(v.Leader)
+			w.led = s.ledBy(replicas, v.Leader)
 		case plan.Follower:
-			w.led = s.ledBy(v.Follower)
+			w.led = s.ledBy(replicas, v.Follower)
 		}
-		err := injection.Run(ctx, s.cluster, v)
+		err = injection.Run(ctx, s.cluster, v)
 		w.description, w.healed, w.from = injection.Describe(v), recorder.Now(), w.injected
+		if partition != cluster.AnyPartition {
+			w.Fault, w.description = faultDuringMove(), w.description+" during a move"
+		}
 		if injection.FromEnd {
 			w.from = w.healed
 		}
@@ -369,8 +391,7 @@ func (s *soaker) injectFaults(ctx context.Context, recorder *history.Recorder, i
 
 // ledBy reports, for each application, whether the node is currently the leader of the
 // application's partition.
-func (s *soaker) ledBy(node int) []bool {
-	replicas := s.cluster.Replicas()
+func (s *soaker) ledBy(replicas [][]cluster.Replica, node int) []bool {
 	led := make([]bool, len(s.partitions))
 	for app, partition := range s.partitions {
 		leader, known := cluster.FindLeader(replicas, partition)
@@ -551,5 +572,6 @@ func (s *soaker) verifyAfterRestart(recorder *history.Recorder, before []history
 func (s *soaker) printTotals() {
 	fmt.Fprintf(s.out, "\n%d operations on %d keys (checker timed out on %d), %d unknown, %d retried, %d stale reads, %d other 5xx; %d replica pairs had matching digests\n",
 		s.total.Operations, s.keys, s.undecidedKeys, s.total.Unknown, s.total.Retried, s.total.Stale, s.total.ServerErrors, s.pairs)
+	fmt.Fprintf(s.out, "%d moves finished and left no copy\n", s.doneMoves)
 	s.gaps.writeMarkdown(s.out, s.nodes)
 }

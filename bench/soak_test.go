@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/history"
 	"github.com/trellisdb/trellis/bench/internal/plan"
+	"github.com/trellisdb/trellis/bench/internal/server"
 )
 
 // TestHelpDoesNotRevealEnvironment verifies that no flag's default value is taken from the
@@ -49,5 +50,16 @@ func TestGapsAreCheckedAgainstGoals(t *testing.T) {
 	g.writeMarkdown(&out, 3)
 	if !strings.Contains(out.String(), "| kill leader | 1 | 4s | 4s | 2.5s | 1 | 4s | 4s |") {
 		t.Errorf("printed:\n%s", out.String())
+	}
+}
+
+func TestRemainingCopyIsDetected(t *testing.T) {
+	routes := map[string]int{"acme/shop": 2, "acme/blog": 2}
+	replicas := []server.Digest{{Partition: 0, Applications: 1}, {Partition: 1}, {Partition: 2, Applications: 2}}
+	if err := checkCopies(routes, replicas); err != nil {
+		t.Error(err)
+	}
+	if checkCopies(routes, append(replicas, server.Digest{Partition: 1, Applications: 1})) == nil {
+		t.Error("a copy in the source partition was accepted")
 	}
 }

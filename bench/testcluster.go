@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -32,6 +33,7 @@ type testCluster struct {
 	seed          uint64 // seed for all random choices
 	allowExternal bool   // whether the command can use a server that is already running
 	injectsFaults bool   // whether the command accepts the fault injection flags
+	skipsMetrics  bool   // whether usage omits the allocations, which a throttled node takes seconds to report
 	growing       bool   // whether only the first node is started initially; see cluster.Config.Growing
 
 	binary   string
@@ -49,6 +51,7 @@ type testCluster struct {
 	tls      bool  // whether args enable TLS
 	memoryMB int64 // memory limit of each node's cgroup, in MiB; 0 for none
 
+	profiling   bool          // whether the nodes serve CPU profiles
 	verifyEvery time.Duration // verify-every of the nodes; 0 keeps their default
 
 	out       io.Writer
@@ -58,8 +61,10 @@ type testCluster struct {
 	password  string
 	cluster   *cluster.Cluster // nil when using a server that is already running
 	apps      []client.Target
-	cleanups  []func()       // additional cleanup functions that close runs
-	siblings  []*testCluster // further clusters that close stops
+	operator  client.Target   // see operatorCall
+	checked   []server.Digest // replicas of all nodes, as of the last call of checkStopped
+	cleanups  []func()        // additional cleanup functions that close runs
+	siblings  []*testCluster  // further clusters that close stops
 }
 
 // flags registers the flags that configure the servers under test.
@@ -164,6 +169,7 @@ func (b *testCluster) recreateCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	b.operator = client.Target{Addr: b.cluster.Addr(0)}
 	return b.createApps(ctx, b.cluster.Addr(0))
 }
 
@@ -197,7 +203,7 @@ func (b *testCluster) config() cluster.Config {
 		env = append([]string{"TRELLIS_VERIFY_EVERY=" + b.verifyEvery.String()}, env...)
 	}
 	return cluster.Config{Nodes: b.nodes, Growing: b.growing, Binary: b.binary, Dir: b.dir(), Superuser: b.superuser, Password: b.password,
-		Secret: b.secret(), Args: b.args, TLS: b.tls, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, MemoryBytes: b.memoryMB << 20, Seed: b.seed}
+		Secret: b.secret(), Args: b.args, TLS: b.tls, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, MemoryBytes: b.memoryMB << 20, Profiling: b.profiling, Seed: b.seed}
 }
 
 // secret returns the cluster secret. It is derived from the password, so that a later run can reuse
@@ -253,7 +259,9 @@ func (b *testCluster) usage(nodes ...int) []server.Usage {
 	for _, i := range nodes {
 		var u server.Usage
 		err := errors.New("server process ID is unknown")
-		if b.cluster != nil {
+		if b.skipsMetrics {
+			u, err = b.cluster.Usage(i, "")
+		} else if b.cluster != nil {
 			u, err = b.cluster.Usage(i, metricsPath)
 		} else if b.pid != 0 {
 			u, err = server.Read(b.pid, b.apps[0].Addr, metricsPath, client.Basic(b.superuser, b.password))
@@ -322,6 +330,7 @@ func (b *testCluster) checkStopped(ctx context.Context) (pairs int, err error) {
 		err = errors.Join(err, checkErr)
 		digests[i] = r.Digests
 	}
+	b.checked = slices.Concat(digests...)
 	differences, compared := server.CompareDigests(digests)
 	if len(differences) > 0 {
 		err = errors.Join(err, errors.New("replicas differ: "+strings.Join(differences, "; ")))

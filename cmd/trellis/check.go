@@ -124,8 +124,8 @@ func checkPartition(ctx context.Context, store *storage.Store, p entity.Partitio
 	if err != nil {
 		return 0, err
 	}
-	report("partition %d: replica %d, applied %d, log %d to %d, %d keys, digest %x",
-		p, replica, applied, log.First, log.Last, digest.Keys, digest.Sum[:8])
+	report("partition %d: replica %d, applied %d, log %d to %d, %d keys, %d applications, digest %x",
+		p, replica, applied, log.First, log.Last, digest.Keys, rep.Applications, digest.Sum[:8])
 	for _, problem := range rep.Problems {
 		report("partition %d: %s", p, problem)
 	}

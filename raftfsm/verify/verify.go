@@ -114,7 +114,11 @@ func (c *checker) isIncoming(app entity.AppID) bool {
 func (c *checker) walk(ctx context.Context) error {
 	c.residences = map[entity.AppID]entity.Residence{}
 	// The scan below reports any error again.
-	_ = tables.Each(c.view, tables.Residences, func(app entity.AppID, r entity.Residence) { c.residences[app] = r })
+	_ = tables.Each(c.view, tables.Residences, func(app entity.AppID, r entity.Residence) {
+		if c.residences[app] = r; c.isIncoming(app) {
+			c.report.Applications++ // The scan skips its keys.
+		}
+	})
 	it, err := c.view.Scan(keys.PartitionRange(c.view.Partition()))
 	if err != nil {
 		return err

@@ -189,6 +189,21 @@ func (t Target) Counts(c *Conn) (map[string]int, error) {
 	return counts, nil
 }
 
+type tokenResponse struct {
+	Token string `json:"access_token"`
+}
+
+// SignIn replaces the target's token with one for the superuser.
+func (t *Target) SignIn(c *Conn, name, password string) error {
+	var grant tokenResponse
+	in := map[string]string{"grant_type": "password", "username": name, "password": password}
+	if err := t.Call(c, http.MethodPost, "/management/token", in, &grant); err != nil {
+		return fmt.Errorf("sign in as superuser: %w", err)
+	}
+	t.Token = grant.Token
+	return nil
+}
+
 // Setup holds the parameters for [Prepare].
 type Setup struct {
 	Addr      string
@@ -204,14 +219,9 @@ func Prepare(s Setup) (Target, error) {
 	defer c.Close() //nolint:errcheck // there are no pending writes
 	t := Target{Addr: s.Addr, Org: s.Org, App: s.App}
 
-	var grant struct {
-		Token string `json:"access_token"`
+	if err := t.SignIn(c, s.Superuser, s.Password); err != nil {
+		return t, err
 	}
-	in := map[string]string{"grant_type": "password", "username": s.Superuser, "password": s.Password}
-	if err := t.Call(c, http.MethodPost, "/management/token", in, &grant); err != nil {
-		return t, fmt.Errorf("sign in as superuser: %w", err)
-	}
-	t.Token = grant.Token
 
 	owner := s.Org + "-owner"
 	org := map[string]string{"organization": s.Org, "username": owner, "name": owner,
@@ -232,8 +242,8 @@ func Prepare(s Setup) (Target, error) {
 	if err := t.Call(c, http.MethodGet, t.Path("credentials"), nil, &keys); err != nil {
 		return t, fmt.Errorf("read application credentials: %w", err)
 	}
-	in = map[string]string{"grant_type": "client_credentials", "client_id": keys.Credentials.ID, "client_secret": keys.Credentials.Secret}
-	grant.Token = ""
+	in := map[string]string{"grant_type": "client_credentials", "client_id": keys.Credentials.ID, "client_secret": keys.Credentials.Secret}
+	var grant tokenResponse
 	if err := t.Call(c, http.MethodPost, t.Path("token"), in, &grant); err != nil {
 		return t, fmt.Errorf("sign in with client credentials: %w", err)
 	}

@@ -5,52 +5,66 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 )
 
 const cgroupRoot = "/sys/fs/cgroup"
 
-// cgroupLayout describes where and how the harness creates memory cgroups.
-type cgroupLayout struct {
-	parent    string // directory in which cgroups are created
-	limitFile string
-	swapFile  string // file in which 0 disables swapping
-}
-
-// cgroupLayoutOf returns the layout for a process, given the contents of its /proc/PID/cgroup.
-func cgroupLayoutOf(membership string) (layout cgroupLayout, err error) {
-	err = errors.New("process has no memory cgroup")
+// cgroupParent returns the directory in which a process creates cgroups for a controller, given the
+// contents of its /proc/PID/cgroup. The version is 0 if the controller is unavailable.
+func cgroupParent(membership, controller string) (dir string, version int) {
 	for line := range strings.Lines(membership) {
-		line = strings.TrimSpace(line)
-		if _, own, ok := strings.Cut(line, ":memory:"); ok {
-			return cgroupLayout{filepath.Join(cgroupRoot, "memory", own), "memory.limit_in_bytes", "memory.swappiness"}, nil
+		_, line, _ = strings.Cut(strings.TrimSpace(line), ":")
+		controllers, own, _ := strings.Cut(line, ":")
+		if slices.Contains(strings.Split(controllers, ","), controller) {
+			return filepath.Join(cgroupRoot, controller, own), 1
 		}
 		// In version 2, a cgroup with processes cannot limit its children, so use siblings.
-		if own, ok := strings.CutPrefix(line, "0::"); ok {
-			layout, err = cgroupLayout{filepath.Join(cgroupRoot, filepath.Dir(own)), "memory.max", "memory.swap.max"}, nil
+		if controllers == "" {
+			dir, version = filepath.Join(cgroupRoot, filepath.Dir(own)), 2
 		}
 	}
-	return layout, err
+	return dir, version
 }
 
-// createCgroup creates the node's cgroup with a memory limit in bytes and without swap. The caller
-// must call removeCgroup even after an error.
-func (n *node) createCgroup(limit int64) error {
+// cgroupFiles maps the files of a cgroup to their values.
+type cgroupFiles map[string]any
+
+// createCgroup creates the node's cgroup, and writes the files for the system's cgroup version. The
+// caller must call removeCgroup even after an error.
+func (n *node) createCgroup(controller string, v1, v2 cgroupFiles) error {
 	membership, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return err
 	}
-	layout, err := cgroupLayoutOf(string(membership))
-	if err != nil {
+	parent, version := cgroupParent(string(membership), controller)
+	if version == 0 {
+		return fmt.Errorf("process has no %s cgroup", controller)
+	}
+	if n.cgroup, err = os.MkdirTemp(parent, "trellis-bench-"); err != nil {
 		return err
 	}
-	if n.cgroup, err = os.MkdirTemp(layout.parent, "trellis-bench-"); err != nil {
-		return err
+	for name, value := range []cgroupFiles{v1, v2}[version-1] {
+		err = errors.Join(err, os.WriteFile(filepath.Join(n.cgroup, name), fmt.Append(nil, value), 0o600))
 	}
-	return errors.Join(
-		os.WriteFile(filepath.Join(n.cgroup, layout.limitFile), strconv.AppendInt(nil, limit, 10), 0o600),
-		os.WriteFile(filepath.Join(n.cgroup, layout.swapFile), []byte("0"), 0o600))
+	return err
+}
+
+// limitMemory creates the node's cgroup with a memory limit in bytes and without swap.
+func (n *node) limitMemory(limit int64) error {
+	return n.createCgroup("memory", cgroupFiles{"memory.limit_in_bytes": limit, "memory.swappiness": 0}, cgroupFiles{"memory.max": limit, "memory.swap.max": 0})
+}
+
+// LimitCPU limits each node to a number of cores. All nodes must be running without any limit.
+func (c *Cluster) LimitCPU(cores float64) error {
+	// The period, in microseconds, is short because a throttled node stops until the next one.
+	const period = 20_000
+	return c.forEachNode(func(i int) error {
+		quota, pid := int(cores*period), c.nodes[i].process.PID()
+		return c.nodes[i].createCgroup("cpu", cgroupFiles{"cpu.cfs_period_us": period, "cpu.cfs_quota_us": quota, "cgroup.procs": pid},
+			cgroupFiles{"cpu.max": fmt.Sprint(quota, period), "cgroup.procs": pid})
+	})
 }
 
 // cgroupWrapper returns a command-line prefix that enters the node's cgroup, if it has one. The

@@ -2,15 +2,19 @@ package cluster
 
 import "testing"
 
-func TestCgroupLayout(t *testing.T) {
-	for membership, want := range map[string]cgroupLayout{
-		"0::/\n4:memory:/a/b\n": {"/sys/fs/cgroup/memory/a/b", "memory.limit_in_bytes", "memory.swappiness"},
-		"0::/a/b\n":             {"/sys/fs/cgroup/a", "memory.max", "memory.swap.max"},
-		"0::/\n":                {"/sys/fs/cgroup", "memory.max", "memory.swap.max"},
-		"1:cpu:/\n":             {},
+func TestCgroupParent(t *testing.T) {
+	for _, tc := range []struct {
+		membership, controller, dir string
+		version                     int
+	}{
+		{"0::/\n4:memory:/a/b\n", "memory", "/sys/fs/cgroup/memory/a/b", 1},
+		{"3:cpuset:/b\n2:cpu,cpuacct:/a\n", "cpu", "/sys/fs/cgroup/cpu/a", 1},
+		{"0::/a/b\n", "memory", "/sys/fs/cgroup/a", 2},
+		{"0::/\n", "cpu", "/sys/fs/cgroup", 2},
+		{"1:cpu:/\n", "memory", "", 0},
 	} {
-		if got, err := cgroupLayoutOf(membership); got != want || (err != nil) != (want.parent == "") {
-			t.Errorf("%q: got %v and error %v, want %v", membership, got, err, want)
+		if dir, version := cgroupParent(tc.membership, tc.controller); dir != tc.dir || version != tc.version {
+			t.Errorf("%+v: got %q and version %d", tc, dir, version)
 		}
 	}
 }

@@ -23,6 +23,8 @@ type Digest struct {
 	Partition int
 	Applied   uint64 // index of the last applied log entry
 	Sum       string
+
+	Applications int // number of stored applications, including the copies of moves
 }
 
 // Check runs "check --data-dir" on the data directory of a stopped server.
@@ -41,13 +43,14 @@ func Check(ctx context.Context, binary, dataDir string) (CheckReport, error) {
 // parseDigests parses lines of the form "partition 3: replica 1, applied 17, …, digest 5e1f", in
 // which the replica is optional, and ignores all other lines.
 func parseDigests(out []byte) []Digest {
-	line := regexp.MustCompile(`(?m)^partition (\d+): (?:replica \d+, )?applied (\d+),.* digest ([0-9a-f]+)\b`)
+	line := regexp.MustCompile(`(?m)^partition (\d+): (?:replica \d+, )?applied (\d+),.*?(?: (\d+) applications,)? digest ([0-9a-f]+)\b`)
 	var all []Digest
 	for _, m := range line.FindAllSubmatch(out, -1) {
 		p, errP := strconv.Atoi(string(m[1]))
 		applied, errA := strconv.ParseUint(string(m[2]), 10, 64)
 		if errP == nil && errA == nil {
-			all = append(all, Digest{Partition: p, Applied: applied, Sum: string(m[3])})
+			apps, _ := strconv.Atoi(string(m[3])) // Release 0.2 does not print the number.
+			all = append(all, Digest{Partition: p, Applied: applied, Sum: string(m[4]), Applications: apps})
 		}
 	}
 	return all

@@ -64,11 +64,11 @@ func TestDiskBytesIncludesSubdirectories(t *testing.T) {
 }
 
 func TestDigestsAreComparedAtTheSameIndex(t *testing.T) {
-	const a = "node a, cluster x, 2 application partitions\npartition 0: replica 1, applied 7, log 1 to 9, 3 keys, digest aa01\npartition 1: replica 1, applied 4, log 1 to 4, 0 keys, digest bb\nclean\n"
+	const a = "node a, cluster x, 2 application partitions\npartition 0: replica 1, applied 7, log 1 to 9, 3 keys, 12 applications, digest aa01\npartition 1: replica 1, applied 4, log 1 to 4, 0 keys, digest bb\nclean\n"
 	const b = "partition 0: replica 1, applied 7, log 2 to 7, 3 keys, digest aa01\npartition 1: replica 1, applied 5, log 1 to 5, 1 keys, digest cc\nclean"
 	const c = "partition 0: applied 8, log 2 to 8, 4 keys, digest dd\npartition 1: applied 5, log 1 to 5, 1 keys, digest ce\npartition 1: key lost\n1 problems"
 	nodes := [][]Digest{parseDigests([]byte(a)), parseDigests([]byte(b)), parseDigests([]byte(c))}
-	if want := (Digest{Partition: 0, Applied: 7, Sum: "aa01"}); len(nodes[0]) != 2 || nodes[0][0] != want {
+	if want := (Digest{Partition: 0, Applied: 7, Sum: "aa01", Applications: 12}); len(nodes[0]) != 2 || nodes[0][0] != want {
 		t.Fatalf("got digests %+v, want two, starting with %+v", nodes[0], want)
 	}
 	differences, compared := CompareDigests(nodes)

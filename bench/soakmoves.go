@@ -1,0 +1,205 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/cluster"
+	"github.com/trellisdb/trellis/bench/internal/server"
+)
+
+const (
+	// moveWindow is the approximate time from the request for a small move until its activation.
+	moveWindow = 400 * time.Millisecond
+	// maxSoakPartitions is the number of partitions at which the soak test stops adding more.
+	maxSoakPartitions = 32
+)
+
+// move is an element of GET /system/cluster/moves.
+type move struct {
+	ID, From, To, Bytes       int
+	Application, State, Error string
+}
+
+func (m move) hasSwitched() bool { return m.State == "moved" || m.State == "done" }
+func (m move) isRunning() bool   { return m.State == "copying" || m.State == "moved" }
+
+func qualifiedName(app client.Target) string { return app.Org + "/" + app.App }
+
+// operatorCall sends a request to the first node with a token of the superuser. A password would be
+// hashed again after each change of the registry, which takes longer than a small move.
+func (b *testCluster) operatorCall(method, path string, in, out any) error {
+	conn := client.NewConn(b.cluster.Addr(0), client.Timeout)
+	defer conn.Close() //nolint:errcheck // no request is in flight
+	if b.operator.Token == "" {
+		if err := b.operator.SignIn(conn, b.superuser, b.password); err != nil {
+			return err
+		}
+	}
+	err := b.operator.Call(conn, method, path, in, out)
+	if client.StatusOf(err) == http.StatusUnauthorized {
+		b.operator.Token = "" // It has expired.
+	}
+	return err
+}
+
+// startMove requests a move to a partition number or to "new", and returns its ID.
+func (b *testCluster) startMove(app client.Target, to any) (int, error) {
+	var v struct{ Data move }
+	err := b.operatorCall(http.MethodPost, "/system/cluster/moves", map[string]any{"application": qualifiedName(app), "to": to}, &v)
+	return v.Data.ID, err
+}
+
+// listMoves returns the moves with an ID greater than after, oldest first.
+func (b *testCluster) listMoves(ctx context.Context, after int) ([]move, error) {
+	var v struct{ Data []move }
+	err := client.Retry(ctx, b.ready, func() error { return b.operatorCall(http.MethodGet, "/system/cluster/moves", nil, &v) })
+	slices.SortFunc(v.Data, func(a, b move) int { return a.ID - b.ID })
+	return slices.DeleteFunc(v.Data, func(m move) bool { return m.ID <= after }), err
+}
+
+// routes returns the partition of every application, by its qualified name.
+func (b *testCluster) routes(ctx context.Context) (map[string]int, error) {
+	var v struct {
+		Data struct {
+			Applications []struct {
+				Name      string
+				Partition int
+			}
+		}
+	}
+	err := client.Retry(ctx, b.ready, func() error {
+		return b.operatorCall(http.MethodGet, "/system/applications?limit=1000", nil, &v)
+	})
+	routes := map[string]int{}
+	for _, a := range v.Data.Applications {
+		routes[a.Name] = a.Partition
+	}
+	return routes, err
+}
+
+// startMoves moves each application that has no running move with a probability of one in odds,
+// and sometimes adds partitions. It returns at a random time during the moves, with a partition
+// that one of them depends on, or with [cluster.AnyPartition] if it has started none.
+func (s *soaker) startMoves(ctx context.Context, seed uint64, odds int) (int, error) {
+	if s.moveEvery == 0 {
+		return cluster.AnyPartition, nil
+	}
+	var view clusterView
+	viewErr := client.Retry(ctx, s.ready, func() (err error) { view, err = s.clusterView(); return err })
+	moves, listErr := s.listMoves(ctx, s.cleanedMoves)
+	routes, err := s.routes(ctx)
+	if err := errors.Join(viewErr, listErr, err); err != nil {
+		return 0, err
+	}
+	rng, count := rand.New(rand.NewPCG(seed, 1)), len(view.Partitions)-1
+	var involved []int
+	for i, app := range slices.Backward(s.apps) { // The first has the most workloads, so it is closest to the fault.
+		from := routes[qualifiedName(app)]
+		s.partitions[i] = from
+		if rng.IntN(odds) > 0 || slices.ContainsFunc(moves, func(m move) bool { return m.Application == qualifiedName(app) && m.isRunning() }) {
+			continue
+		}
+		to := (from+rng.IntN(max(1, count-1)))%count + 1
+		var target any = to
+		var err error
+		switch {
+		case count >= maxSoakPartitions:
+		case s.requestedMoves%8 == 1:
+			if err = s.operatorCall(http.MethodPut, "/system/cluster/settings", map[string]int{"partitions": count + 1}, nil); err == nil {
+				count++
+			}
+		case s.requestedMoves%8 == 0:
+			target, to = "new", count+1
+		}
+		if s.requestedMoves++; err == nil {
+			_, err = s.startMove(app, target)
+		}
+		// A partition may be copying another application, or recovering from the previous fault.
+		if status := client.StatusOf(err); status == http.StatusConflict || status == http.StatusServiceUnavailable {
+			fmt.Fprintf(s.out, "  skipped a move of %s: %v\n", app.App, err)
+			continue
+		} else if err != nil {
+			return 0, err
+		}
+		involved, count = append(involved, from, from, to, 0), max(count, to)
+	}
+	if len(involved) == 0 {
+		return cluster.AnyPartition, nil
+	}
+	if s.archive != nil {
+		s.archive.moveTimes = append(s.archive.moveTimes, time.Now().Round(0))
+	}
+	return involved[rng.IntN(len(involved))], client.Sleep(ctx, time.Duration(rng.Int64N(int64(moveWindow))))
+}
+
+// finishMoves waits until all moves have ended. It then calls [testCluster.checkStopped], and
+// checks that each application has only one copy.
+func (s *soaker) finishMoves(ctx context.Context) (pairs int, err error) {
+	var moves []move
+	if err := client.Retry(ctx, archiveTimeout, func() (err error) {
+		if moves, err = s.listMoves(ctx, s.cleanedMoves); slices.ContainsFunc(moves, move.isRunning) {
+			err = fmt.Errorf("moves have not finished: %+v", moves)
+		}
+		return errors.Join(err, client.Sleep(ctx, time.Second))
+	}); err != nil {
+		return 0, err
+	}
+	for _, m := range moves {
+		fmt.Fprintf(s.out, "  move of %s from partition %d to %d: %s %s\n", m.Application, m.From, m.To, m.State, m.Error)
+		if s.cleanedMoves = m.ID; m.hasSwitched() {
+			s.doneMoves++
+		}
+	}
+	routes, err := s.routes(ctx)
+	// The copies are deleted after a move has ended, so the nodes may have been stopped too early.
+	for end := time.Now().Add(s.convergeTimeout); err == nil; {
+		if pairs, err = s.checkStopped(ctx); err != nil {
+			break
+		}
+		if err = checkCopies(routes, s.checked); err == nil || time.Now().After(end) {
+			break
+		}
+		err = errors.Join(s.start(ctx), client.Sleep(ctx, 2*time.Second))
+	}
+	return pairs, err
+}
+
+// checkCopies returns an error if a replica of an application partition stores more applications
+// than are routed to it. It may store fewer, because an unused application has no keys.
+func checkCopies(routes map[string]int, replicas []server.Digest) error {
+	routed := map[int]int{}
+	for _, p := range routes {
+		routed[p]++
+	}
+	for _, r := range replicas {
+		if r.Partition > 0 && r.Applications > routed[r.Partition] {
+			return fmt.Errorf("partition %d stores %d applications after all moves, want at most %d", r.Partition, r.Applications, routed[r.Partition])
+		}
+	}
+	return nil
+}
+
+// checkpoint calls [restoreCheck.checkpoint]. It omits the partitions that may have a fenced or
+// incomplete copy of an application, because a restore changes them.
+func (s *soaker) checkpoint(ctx context.Context) error {
+	var omitted []int
+	if s.moveEvery > 0 {
+		moves, err := s.listMoves(ctx, s.cleanedMoves)
+		if err != nil {
+			return err
+		}
+		for _, m := range moves {
+			if omitted = append(omitted, m.From); !m.hasSwitched() {
+				omitted = append(omitted, m.To)
+			}
+		}
+	}
+	return s.archive.checkpoint(ctx, omitted...)
+}
