@@ -75,3 +75,18 @@ func (n *Node) Hosts(p entity.Partition) bool { return n.hosted(p) != nil }
 func (n *Node) RejectReplica(p entity.Partition) error {
 	return n.hosted(p).Fail(Failure{Cause: replica.CauseCorrupt})
 }
+
+// CancelMove proposes a [MoveCancellation].
+func (n *Node) CancelMove(ctx context.Context, id uint32) error {
+	return n.proposeSystem(ctx, MoveCancellation(id))
+}
+
+// SetPartitions proposes the result of [Node.PlanPartitions].
+func (n *Node) SetPartitions(ctx context.Context, total uint32) error {
+	op, err := n.PlanPartitions(ctx, total)
+	if op == nil {
+		return err
+	}
+	defer n.publish(ctx)
+	return n.proposeSystem(ctx, op)
+}

@@ -35,10 +35,10 @@ func (n *Node) newMover() *mover.Mover {
 	}, moveHost{taskHost{n}})
 }
 
-// CancelMove aborts a move. It returns a Conflict error unless the move is copying, and an
-// EntityNotFound error if it does not exist.
-func (n *Node) CancelMove(ctx context.Context, id uint32) error {
-	return n.proposeSystem(ctx, command.SetMove{Action: command.MoveCancel, Move: entity.Move{ID: id, Error: moveCanceled}})
+// MoveCancellation returns the operation with which an operator aborts a move. It is rejected with
+// Conflict unless the move is copying, and with EntityNotFound if the move does not exist.
+func MoveCancellation(id uint32) command.Op {
+	return command.SetMove{Action: command.MoveCancel, Move: entity.Move{ID: id, Error: moveCanceled}}
 }
 
 // Moves returns the running and the most recent moves, oldest first. It meets the freshness

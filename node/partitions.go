@@ -36,30 +36,25 @@ func (n *Node) CountPartitions(ctx context.Context) (uint32, error) {
 	return cluster.Partitions, err
 }
 
-// SetPartitions raises the number of application partitions. Their Raft groups are formed in the
-// background. It returns an IllegalArgument error if total is below the current number or above the
-// limit, and a Conflict error while a member is down.
-func (n *Node) SetPartitions(ctx context.Context, total uint32) error {
+// PlanPartitions returns the operation that raises the number of application partitions to total,
+// or nil if that is the current number. It returns an IllegalArgument error if total is lower or
+// exceeds the limit, and a Conflict error while a member is down or too many disks are full.
+func (n *Node) PlanPartitions(ctx context.Context, total uint32) (command.Op, error) {
 	s, err := n.statusForScaling(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	switch current := uint32(len(s.Placements) - 1); {
 	case total == current:
-		return nil
+		return nil, nil
 	case total < current || total > command.MaxPartitions:
-		return fault.New(fault.IllegalArgument, "partitions must be between the current number, %d, and %d (got %d)", current, command.MaxPartitions, total)
+		return nil, fault.New(fault.IllegalArgument, "partitions must be between the current number, %d, and %d (got %d)", current, command.MaxPartitions, total)
 	}
 	members, err := s.membersForNewPartitions()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := n.proposeSystem(ctx, command.AddPartitions{Placements: placement.Extend(members, s.Placements, total, s.Replication)}); err != nil {
-		return err
-	}
-	n.log.Info("partitions added", "partitions", total)
-	n.publish(ctx)
-	return nil
+	return command.AddPartitions{Placements: placement.Extend(members, s.Placements, total, s.Replication)}, nil
 }
 
 // statusForScaling returns an up-to-date status, if the cluster can add partitions and move
@@ -74,16 +69,23 @@ func (n *Node) statusForScaling(ctx context.Context) (ClusterStatus, error) {
 	return n.ClusterStatus(ctx)
 }
 
-// membersForNewPartitions returns the active members. It returns a Conflict error if any member is
-// down, because the replicas of a partition cannot be replaced until it has had a leader.
+// membersForNewPartitions returns the active members whose disks are not full. It returns a
+// Conflict error if too few remain or any member is down, because the replicas of a partition
+// cannot be replaced until it has had a leader.
 func (s *ClusterStatus) membersForNewPartitions() (active []entity.Member, err error) {
+	var full []entity.NodeID
 	for _, m := range s.Members {
 		if m.State != entity.Removed && m.Report == nil {
 			return nil, fault.New(fault.Conflict, "cannot add a partition while node %s is down; start or remove it", m.ID)
 		}
-		if m.State == entity.Active {
+		if m.State == entity.Active && m.Report.DiskFull {
+			full = append(full, m.ID)
+		} else if m.State == entity.Active {
 			active = append(active, m.Member)
 		}
+	}
+	if len(full) > 0 && len(active) < s.Replication {
+		return nil, fault.New(fault.Conflict, "cannot add a partition while the disks of nodes %v are nearly full; free space or add nodes", full)
 	}
 	if len(active) == 0 {
 		return nil, fault.New(fault.Conflict, "cannot add a partition while all nodes are draining")

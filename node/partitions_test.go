@@ -147,3 +147,33 @@ func TestMoveNeedsDiskSpace(t *testing.T) {
 		waittest.Until(t, "the move is accepted", func() bool { _, err := n.StartMove(t.Context(), app, 2); return err == nil })
 	})
 }
+
+func TestNewPartitionsAvoidFullDisks(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var free [4]atomic.Uint64
+		var reserve atomic.Uint64
+		c := newCluster(t, 4, func(i int, cfg *node.Config) {
+			free[i].Store(1 << 40)
+			reserve.Store(cfg.MinFreeBytes)
+			cfg.Partitions, cfg.Storage.FS = 1, storagetest.WithFreeSpace(cfg.Storage.FS, &free[i])
+		})
+		c.start(4, 0, 1, 2, 3)
+		fill := func(i int) {
+			free[i].Store(reserve.Load() - 1)
+			waittest.Until(t, "the disk is full", c.nodes[i].DiskFull)
+		}
+		fill(3)
+		op, err := c.nodes[0].PlanPartitions(t.Context(), 5)
+		c.must(err)
+		for _, pl := range op.(command.AddPartitions).Placements {
+			if _, isHost := pl.Replica(c.nodes[3].ID()); isHost || len(pl.Replicas) != 3 {
+				t.Errorf("got replicas %v, want three without node 4", pl.Replicas)
+			}
+		}
+		fill(2)
+		if _, err := c.nodes[0].PlanPartitions(t.Context(), 5); !fault.Is(err, fault.Conflict) {
+			t.Errorf("got error %v, want a conflict", err)
+		}
+	})
+}

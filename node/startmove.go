@@ -19,34 +19,10 @@ import (
 // NewPartition, as the target of a move, adds a partition that is dedicated to the application.
 const NewPartition entity.Partition = math.MaxUint32
 
-// StartMove requests that app be moved to another partition, and returns the ID of the move. It
-// returns a Conflict error if the application is deleted or has an unfinished move, if either
-// partition is copying another application, or if a node of the target lacks disk space.
+// StartMove proposes the result of [Node.PlanMove], and returns the ID of the move.
 func (n *Node) StartMove(ctx context.Context, app entity.AppID, to entity.Partition) (uint32, error) {
-	s, err := n.statusForScaling(ctx)
+	op, err := n.PlanMove(ctx, app, to)
 	if err != nil {
-		return 0, err
-	}
-	view := n.store.State().View(entity.System)
-	route, found, err := tables.Routes.Get(view, app)
-	if err = errors.Join(err, view.Close()); err != nil {
-		return 0, err
-	}
-	if !found || int(route.Partition) >= len(s.Placements) {
-		return 0, fault.New(fault.Conflict, "the application has been deleted or moved")
-	}
-	source := &s.Placements[route.Partition]
-	var op command.Op = command.SetMove{Action: command.MoveRequest, Move: entity.Move{App: app, To: to}}
-	var target entity.Placement // stays empty if the state machine will reject the target
-	if to == NewPartition {
-		if target, err = s.dedicatedPlacement(source); err != nil {
-			return 0, err
-		}
-		op = command.AddPartitions{Placements: []entity.Placement{target}, For: app}
-	} else if to != entity.System && to != source.Partition && to < entity.Partition(len(s.Placements)) {
-		target = s.Placements[to]
-	}
-	if err := n.checkMoveSpace(ctx, &s, app, source, &target); err != nil {
 		return 0, err
 	}
 	out, err := n.Propose(ctx, entity.Management, command.Command{Op: op})
@@ -54,6 +30,38 @@ func (n *Node) StartMove(ctx context.Context, app entity.AppID, to entity.Partit
 		err = out.Fault
 	}
 	return uint32(out.Handled), err
+}
+
+// PlanMove returns the operation that starts moving app to another partition. Its outcome is that
+// of a [command.MoveRequest]. It returns a Conflict error if a node of the target lacks disk space.
+func (n *Node) PlanMove(ctx context.Context, app entity.AppID, to entity.Partition) (command.Op, error) {
+	s, err := n.statusForScaling(ctx)
+	if err != nil {
+		return nil, err
+	}
+	view := n.store.State().View(entity.System)
+	route, found, err := tables.Routes.Get(view, app)
+	if err = errors.Join(err, view.Close()); err != nil {
+		return nil, err
+	}
+	if !found || int(route.Partition) >= len(s.Placements) {
+		return nil, fault.New(fault.Conflict, "the application has been deleted or moved")
+	}
+	source := &s.Placements[route.Partition]
+	var op command.Op = command.SetMove{Action: command.MoveRequest, Move: entity.Move{App: app, To: to}}
+	var target entity.Placement // stays empty if the state machine will reject the target
+	if to == NewPartition {
+		if target, err = s.dedicatedPlacement(source); err != nil {
+			return nil, err
+		}
+		op = command.AddPartitions{Placements: []entity.Placement{target}, For: app}
+	} else if to != entity.System && to != source.Partition && to < entity.Partition(len(s.Placements)) {
+		target = s.Placements[to]
+	}
+	if err := n.checkMoveSpace(ctx, &s, app, source, &target); err != nil {
+		return nil, err
+	}
+	return op, nil
 }
 
 // dedicatedPlacement returns the placement of a new partition on the nodes of source, or on any

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -156,7 +157,7 @@ func (s *Server) setClusterSettings(c *route.Call) (*wire.Response, error) {
 	}
 	if result.Partitions != 0 {
 		c.Req.Audit.Detail = fmt.Sprint("partitions=", result.Partitions)
-		err = s.Node.SetPartitions(c.Req.Context(), result.Partitions)
+		_, err = proposePlanned(c, func() (command.Op, error) { return s.Node.PlanPartitions(c.Req.Context(), result.Partitions) })
 	} else {
 		c.Req.Audit.Detail = fmt.Sprint("replicas=", result.Replicas)
 		err = s.Node.SetReplication(c.Req.Context(), result.Replicas)

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node"
@@ -63,6 +65,35 @@ func parseMoveRequest(body []byte) (name string, to entity.Partition, err error)
 
 // startMove handles POST /system/cluster/moves.
 func (s *Server) startMove(c *route.Call) (*wire.Response, error) {
+	out, err := proposePlanned(c, func() (command.Op, error) { return s.planMove(c) })
+	if err != nil {
+		return nil, err
+	}
+	return s.respondWithMove(c, wire.Management("move application").Status(http.StatusAccepted), uint32(out.Handled))
+}
+
+// proposePlanned proposes the operation that plan returns, if any. Otherwise, it prefers the
+// outcome of an earlier attempt of the request, because a retry may fail checks that it has passed.
+func proposePlanned(c *route.Call, plan func() (command.Op, error)) (command.Outcome, error) {
+	op, failure := plan()
+	if op != nil {
+		return c.Propose(op)
+	}
+	key, hasKey, err := c.Req.IdempotencyKey(0)
+	if err != nil || !hasKey {
+		return command.Outcome{}, cmp.Or(err, failure)
+	}
+	rec, found, err := cluster.Recorded(c.Req.Context(), c.Cluster, entity.Management, key.Key, key.Fingerprint, command.RequestID{})
+	switch {
+	case !found:
+		return command.Outcome{}, cmp.Or(err, failure)
+	case rec.Outcome.Fault != nil:
+		return rec.Outcome, rec.Outcome.Fault
+	}
+	return rec.Outcome, nil
+}
+
+func (s *Server) planMove(c *route.Call) (command.Op, error) {
 	body, err := c.Req.JSON()
 	if err != nil {
 		return nil, err
@@ -80,11 +111,7 @@ func (s *Server) startMove(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	c.Req.Audit.Detail = "application=" + app.FullName()
-	id, err := s.Node.StartMove(c.Req.Context(), app.Number, to)
-	if err != nil {
-		return nil, err
-	}
-	return s.respondWithMove(c, wire.Management("move application").Status(http.StatusAccepted), id)
+	return s.Node.PlanMove(c.Req.Context(), app.Number, to)
 }
 
 // unresolvedApplicationError distinguishes an unknown name from that of an application that has
@@ -110,7 +137,7 @@ func (s *Server) cancelMove(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, fault.New(fault.IllegalArgument, "move ID must be a number (got %.100q)", c.Segment("id"))
 	}
-	if err := s.Node.CancelMove(c.Req.Context(), uint32(id)); err != nil {
+	if _, err := c.Propose(node.MoveCancellation(uint32(id))); err != nil {
 		return nil, err
 	}
 	return s.respondWithMove(c, wire.Management("cancel move"), uint32(id))

@@ -76,6 +76,35 @@ func TestScaleOutRoutes(t *testing.T) {
 	})
 }
 
+func TestScaleOutRequestsAreIdempotent(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: suspendFirstMove})
+		keyed := func(key, method, path string, body any) call {
+			return call{Method: method, Path: "/system/cluster/" + path, Token: w.Super, Body: body, Header: map[string]string{"Idempotency-Key": "0123456789abcdef" + key}}
+		}
+		move := func(state string) {
+			t.Helper()
+			a := w.Request(keyed("move", "POST", "moves", object{"application": "other/shop", "to": "new"}))
+			if got := fmt.Sprint(a.Status, a.Get("data", "id"), w.Node.Cluster().Partitions); got != "202 1 4" || a.Str("data", "state") != state {
+				t.Fatalf("got status, move and partitions %s, want 202 1 4 in state %s: %s", got, state, a.Text)
+			}
+		}
+		for range 2 {
+			if a := w.OK(keyed("add", "PUT", "settings", object{"partitions": 3})); a.Get("data", "partitions") == nil {
+				t.Errorf("got %s", a.Text)
+			}
+			move("copying")
+		}
+		for range 2 {
+			w.OK(keyed("cancel", "DELETE", "moves/1", nil))
+		}
+		move("aborted")
+		w.OK(call{Method: "DELETE", Path: "/management/orgs/other/apps/shop?confirm_application_identifier=shop", Token: w.Super})
+		move("aborted")
+	})
+}
+
 func TestScaleOutNeedsProtocol12(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 11 }})
