@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // backupListTimeout replaces the request timeout, which is too short to list a large archive.
@@ -71,9 +72,15 @@ func (s *Server) readBackupStore(ctx context.Context, list *backupList) (err err
 		}
 		list.Backups = append(list.Backups, stored)
 	}
-	if len(archive.Backups) == 0 && uint32(archive.Partitions) < s.Node.Cluster().Partitions {
-		return nil // Some partitions have not been stored yet.
+	last := entity.Partition(s.Node.Cluster().Partitions)
+	restrictions, err := s.Node.Restrictions()
+	if err != nil {
+		return err
 	}
+	for restrictions[last].Pending {
+		last-- // A restore does not need the partition, because it has no applications.
+	}
+	archive.Partitions = max(archive.Partitions, last)
 	ranges, err := archive.Ranges(ctx)
 	for _, r := range ranges {
 		// Round so that both ends can be restored. An open range also accepts later times, so its end

@@ -90,9 +90,10 @@ type Base struct {
 
 // span is the range of times to which a partition can be restored from one base.
 type span struct {
-	base    Base
-	history *history // timeline that continues the base; nil if there is none
-	until   time.Time
+	base     Base
+	history  *history // timeline that continues the base; nil if there is none
+	until    time.Time
+	captured time.Time // if the base is a backup, the time by which all its partitions were captured
 	// open reports that the span extends to the end of the archive. It is then also used for later
 	// times, because an idle partition writes no segments.
 	open    bool
@@ -104,9 +105,11 @@ type contents struct {
 	log       Log
 	histories []history
 	spans     []span // ordered by the time of their bases
-	// added reports that the partition is newer than a backup. It had no applications before its
-	// first base, or those times are restored from backups that do not list the applications either.
-	added bool
+	// absent is the time of the last backup that lacks the partition, if any. The partition had no
+	// applications before its first base, or those times are restored from backups without them.
+	absent time.Time
+	// backupsOnly reports that no log continues the newest backup of the system partition.
+	backupsOnly bool
 }
 
 // contents lists the files of a partition when it is first called for that partition.
@@ -126,7 +129,7 @@ func (a *Archive) contents(ctx context.Context, p entity.Partition) (_ *contents
 	}
 	for _, b := range a.Backups {
 		if s, ok := b.Index.section(p); ok {
-			one := span{base: Base{Name: b.Name, Time: s.Read, Applied: s.Applied, offset: s.Offset, size: s.Size}}
+			one := span{base: Base{Name: b.Name, Time: s.Read, Applied: s.Applied, offset: s.Offset, size: s.Size}, captured: b.Index.captured()}
 			for i := range c.histories {
 				if ok, err := c.log.continues(ctx, &c.histories[i], s); err != nil {
 					return nil, err
@@ -136,14 +139,28 @@ func (a *Archive) contents(ctx context.Context, p entity.Partition) (_ *contents
 			}
 			c.spans = append(c.spans, one)
 		} else if b.Index != nil {
-			c.added = true
+			c.absent = b.Index.captured()
+		}
+	}
+	for i := range c.spans {
+		s := &c.spans[i]
+		if err := c.measure(ctx, s); err != nil {
+			return nil, err
+		}
+		// Without logs, all partitions must come from the same backup. A mix of two backups can lack
+		// an application that was moved between them.
+		if s.history == nil {
+			s.base.Time, s.until = s.captured, s.captured
 		}
 	}
 	slices.SortStableFunc(c.spans, func(a, b span) int { return a.base.Time.Compare(b.base.Time) })
-	for i := range c.spans {
-		if err := c.measure(ctx, &c.spans[i]); err != nil {
+	if p != entity.System && !c.absent.IsZero() {
+		system, err := a.contents(ctx, entity.System)
+		if err != nil {
 			return nil, err
 		}
+		n := len(system.spans)
+		c.backupsOnly = n > 0 && system.spans[n-1].history == nil
 	}
 	// A backup that no timeline continues is valid for a single instant, which differs between
 	// partitions. Unless it is newer than the log, it is useful only as a file.
@@ -260,9 +277,9 @@ func (a *Archive) Lacking(ctx context.Context, r Range) (list []entity.Partition
 // ranges merges the partition's spans.
 func (c *contents) ranges() []Range {
 	var merged []Range
-	if c.added && len(c.histories)+len(c.spans) == 0 {
-		return []Range{{Open: true}}
-	} else if c.added {
+	if added := !c.absent.IsZero(); added && len(c.histories)+len(c.spans) == 0 {
+		return []Range{{To: c.absent, Open: c.backupsOnly}} // The partition may have applications by now.
+	} else if added {
 		merged = []Range{{To: c.started()}}
 	}
 	for _, s := range c.spans {

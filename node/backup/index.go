@@ -51,6 +51,14 @@ func (x *Index) section(p entity.Partition) (Section, bool) {
 	return Section{}, false
 }
 
+// captured returns the time by which all partitions had been captured.
+func (x *Index) captured() (last time.Time) {
+	for _, s := range x.Partitions {
+		last = later(last, s.Read)
+	}
+	return last
+}
+
 func indexName(backup string) string { return strings.TrimSuffix(backup, backupSuffix) + ".json" }
 
 // readIndex returns the index of a backup. It returns nil if the backup has none, because release

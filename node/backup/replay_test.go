@@ -283,3 +283,32 @@ func TestUnrelatedDirectoryIsNotAPartition(t *testing.T) {
 		t.Errorf("archive has %d application partitions, want 0", got)
 	}
 }
+
+func TestBackupsWithoutLogAreNotMixed(t *testing.T) {
+	a := newFakeArchive(t).open()
+	for _, at := range []int{10, 20} {
+		sections := []Section{{Partition: 1, Read: second(at)}, {Read: second(at + 2)}}
+		a.Backups = append(a.Backups, Indexed{Stored{Name: fmt.Sprint(at)}, &Index{Partitions: sections}})
+	}
+	for at, want := range map[int]string{21: "10", 22: "20"} {
+		if plan, err := a.Plan(t.Context(), 1, second(at)); err != nil || plan.Base.Name != want {
+			t.Errorf("second %d: got plan %+v and error %v, want backup %s", at, plan, err, want)
+		}
+	}
+}
+
+func TestPartitionWithoutFilesLimitsTheRanges(t *testing.T) {
+	for _, archived := range []bool{false, true} {
+		f, timeline := newFakeArchive(t), ""
+		if archived {
+			timeline = f.start(10, 1, 0)
+			f.segment(timeline, 2, 11, 30)
+		}
+		f.backup(20, 21, timeline, 2)
+		a := f.open()
+		a.Partitions = 1
+		if r, err := a.Ranges(t.Context()); err != nil || len(r) != 1 || r[0].Open == archived || !r[0].To.Equal(second(21)) {
+			t.Errorf("archived=%v: got ranges %v and error %v", archived, r, err)
+		}
+	}
+}
