@@ -6,11 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/backup"
@@ -18,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/archive"
@@ -188,6 +193,9 @@ func TestRestoreAtEachStepOfScalingOut(t *testing.T) {
 		c.change = nil
 		for step, p := range points {
 			t.Log("restoring step", step)
+			if got, warnings := c.exportArchive(a, p.at); got != p.home || warnings != nil {
+				t.Errorf("an export reads partition %d, want %d; warnings: %v", got, p.home, warnings)
+			}
 			for _, from := range []restoreSource{fromFile(p.file), fromArchive(a, p.at)} {
 				c.restoreOnto(0, recovery.Share{}, from)
 				c.wantOnlyCopy(app, p.home, p.entities)
@@ -336,7 +344,7 @@ func TestRestoreOntoSeveralMachines(t *testing.T) {
 			}
 			return voters >= 3*shares
 		})
-		wantRejected(2, 5, file, "formed without it")
+		wantRejected(2, 5, file, c.nodes[0].Cluster().ID.String()+" was formed without it; check that join")
 		c.stop(0)
 		c.start(1, 0)
 		for i, app := range apps {
@@ -345,5 +353,148 @@ func TestRestoreOntoSeveralMachines(t *testing.T) {
 				t.Errorf("application %d has %d entities, want 2 in a paused cluster", app, got)
 			}
 		}
+	})
+}
+
+// exportArchive is like exportedPartition, but reads an archive.
+func (c *cluster) exportArchive(a *backup.Archive, at time.Time) (_ entity.Partition, warnings []error) {
+	c.t.Helper()
+	ctx, cfg := c.t.Context(), c.recoveryConfig(0, recovery.Share{})
+	cfg.Storage.Dir = c.t.TempDir()
+	s, err := recovery.OpenScratch(cfg)
+	c.must(err)
+	defer s.Close()
+	plan, err := a.Plan(ctx, entity.System, at)
+	c.must(err)
+	system, err := s.Load(ctx, plan)
+	c.must(err)
+	app := recovery.Application{Application: command.Application{Number: entity.FirstApp, Partition: 1}}
+	loaded, err := s.LoadArchivedApplication(ctx, app, a, at, &system, func(err error) { warnings = append(warnings, err) })
+	c.must(err)
+	return loaded.Partition, warnings
+}
+
+func TestExportFromIncompleteArchives(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var gate moveGate
+		dir := t.TempDir()
+		c, app := startWithApp(t, 1, func(i int, cfg *node.Config) {
+			gate.install(i, cfg)
+			cfg.Archive = &node.ArchiveConfig{Store: backup.Dir(dir), Interval: time.Second, HoldBytes: 1 << 30}
+		})
+		id := c.nodes[0].Cluster().ID
+		open := func() *backup.Archive {
+			a, err := backup.OpenArchive(t.Context(), backup.Dir(dir), id)
+			c.must(err)
+			return a
+		}
+		// An Archive caches its listings, so the logs of the system partition and the source end here.
+		truncated := func() *backup.Archive {
+			time.Sleep(3 * time.Second)
+			a := open()
+			for p := range entity.Partition(2) {
+				_, err := a.Plan(t.Context(), p, time.Time{})
+				c.must(err)
+			}
+			a.Partitions = 3
+			return a
+		}
+		before := truncated()
+		resume := c.moveUntil(&gate, app, node.NewPartition, "fence")
+		during, unreadable, copying := truncated(), truncated(), time.Now()
+		time.Sleep(time.Millisecond)
+		resume()
+		time.Sleep(5 * time.Second)
+		c.stop(0)
+		for i, a := range []*backup.Archive{before, during} {
+			if got, warnings := c.exportArchive(a, time.Time{}); got != 3 || warnings != nil {
+				t.Errorf("archive %d: the export reads partition %d, want 3; warnings: %v", i, got, warnings)
+			}
+		}
+
+		c.change = nil
+		c.restoreOnto(0, recovery.Share{}, fromArchive(open(), time.Time{}))
+		c.startFirst()
+		if all, err := c.nodes[0].Restrictions(); err != nil || all[3] != (node.Restriction{DedicatedTo: app}) {
+			t.Errorf("got restrictions %v and error %v after a restore, want a dedicated partition 3", all, err)
+		}
+		c.stop(0)
+
+		var base string
+		for _, p := range []entity.Partition{2, 3} {
+			plan, err := open().Plan(t.Context(), p, copying)
+			c.must(err)
+			base = filepath.Join(dir, plan.Base.Name)
+			c.must(os.Remove(base))
+		}
+		if got, warnings := c.exportArchive(unreadable, copying); got != 1 || len(warnings) != 2 {
+			t.Errorf("got partition %d and warnings %v, want the source and two warnings", got, warnings)
+		}
+		for _, target := range []string{"a gap", "no files"} {
+			if got, warnings := c.exportArchive(open(), copying); got != 1 || warnings != nil {
+				t.Errorf("target with %s: got partition %d and warnings %v, want the source", target, got, warnings)
+			}
+			c.must(os.RemoveAll(filepath.Dir(base)))
+		}
+	})
+}
+
+func TestRecoverReportsLostApplications(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, app := startWithApp(t, 2, new(moveGate).install)
+		c.stop(1)
+		c.stop(0)
+		// The unapplied log of the source deletes its copy, and the target has received nothing.
+		cfg := c.recoveryConfig(0, recovery.Share{})
+		store, err := storage.Open(cfg.Storage)
+		c.must(err)
+		log, err := raftlog.Open(store, 1)
+		c.must(err)
+		end, err := raftlog.End(store, 1)
+		c.must(err)
+		for i, state := range []entity.ResidenceState{entity.ResidenceFenced, entity.ResidenceGone} {
+			cmd := command.Command{App: entity.NoApp, Request: command.RequestID(entity.NewID()), Op: command.SetResidence{App: app, State: state, Attempt: 1}}
+			c.must(log.StoreLog(&raft.Log{Index: end.Index + uint64(i+1), Term: end.Term, Data: command.AppendEntry(nil, []command.Command{cmd})}))
+		}
+		c.must(store.Close())
+		for _, want := range []error{raftfsm.ErrNoCopy, nil} {
+			r, err := recovery.PlanRecovery(t.Context(), cfg)
+			c.must(err)
+			planned := r.Lost
+			if err := r.Run(t.Context(), want == nil); !errors.Is(err, want) || r.Resumes {
+				t.Errorf("got error %v, want %v; the directory had been changed: %v", err, want, r.Resumes)
+			}
+			if c.must(r.Close()); len(planned) != 1 || !strings.HasPrefix(planned[0], "acme/") || !slices.Equal(planned, r.Lost) {
+				t.Fatalf("the plan loses %v and the recovery %v, want the application in both", planned, r.Lost)
+			}
+		}
+		c.wantOnlyCopy(app, 1, 0)
+	})
+}
+
+func TestTwoNodesWithTheFirstShare(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startFirst()
+		file := c.takeBackup()
+		c.stop(0)
+		for i, number := range []uint32{1, 1, 2} {
+			c.restoreOnto(i, recovery.Share{Number: number, Count: 2}, fromFile(file))
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		var waiting sync.WaitGroup
+		for i := range 2 {
+			waiting.Go(func() { c.nodes[i], _ = node.Start(ctx, c.config(i, 1)) })
+			c.waitForLog(i, "shares [2] of 2")
+		}
+		err := c.launch(2, c.config(2, 1))
+		cancel()
+		if waiting.Wait(); err == nil || !strings.Contains(err.Error(), "only one node may have share 1/2") || c.nodes[0] != nil || c.nodes[1] != nil {
+			t.Fatalf("got error %v, want a rejection and no running node", err)
+		}
+		c.start(1, 0, 2)
 	})
 }

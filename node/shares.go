@@ -128,8 +128,9 @@ func (n *Node) checkLateShare(j rpc.Join) error {
 	if err != nil || slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID == j.Member.ID }) {
 		return err
 	}
-	return fault.New(fault.IllegalArgument, "node %s has share %d/%d of a restore, but the cluster was formed without it; join with an empty data directory",
-		j.Member.ID, j.Share.Number, j.Share.Count)
+	return fault.New(fault.IllegalArgument, "node %s has share %d/%d of a restore, but cluster %s was formed without it; "+
+		"check that join names the restored nodes, and not the original cluster; only if this is the restored cluster, join it with an empty data directory",
+		j.Member.ID, j.Share.Number, j.Share.Count, n.store.Identity().Cluster)
 }
 
 // offer returns the description of the local share for a join request to the given nodes, or nil if
@@ -143,7 +144,7 @@ func (a *shareAssembly) offer(peers []gossip.Peer) (*rpc.Share, error) {
 		case p.Protocol < 12: // The node would ignore the share.
 			return nil, fmt.Errorf("share %s of a restore cannot join node %s, which runs an older release", a.local.Share, p.ID)
 		case p.Cluster != peers[0].Cluster:
-			return nil, fmt.Errorf("nodes %s and %s belong to different clusters; only one node may have share 1/%d", peers[0].ID, p.ID, a.local.Count)
+			return nil, fmt.Errorf("nodes %s and %s belong to different clusters; join must name only restored nodes, and only one node may have share 1/%d", peers[0].ID, p.ID, a.local.Count)
 		}
 	}
 	return &rpc.Share{Number: a.local.Number, Count: a.local.Count, Point: a.local.Point}, nil

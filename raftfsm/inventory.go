@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -94,9 +93,6 @@ func eachApplication(view *storage.View, p entity.Partition, visit func(entity.A
 	return errors.Join(it.Err(), it.Close())
 }
 
-// Has reports whether partition p has been added.
-func (inv *Inventory) Has(p entity.Partition) bool { return slices.Contains(inv.partitions, p) }
-
 // Choose returns the complete copy that served an application last. latest is the application's
 // latest move, or the zero value.
 func (inv *Inventory) Choose(app entity.AppID, route tables.Route, latest entity.Move) (best Copy, found bool) {
@@ -107,7 +103,7 @@ func (inv *Inventory) Choose(app entity.AppID, route tables.Route, latest entity
 		}
 	}
 	// An application has neither keys nor a record until its first write or its first fence.
-	best, found = Copy{Partition: origin}, inv.Has(origin)
+	best, found = Copy{Partition: origin}, slices.Contains(inv.partitions, origin)
 	if slices.ContainsFunc(inv.copies[app], func(c Copy) bool { return c.Partition == origin }) {
 		found = false
 	}
@@ -120,13 +116,47 @@ func (inv *Inventory) Choose(app entity.AppID, route tables.Route, latest entity
 	return best, found
 }
 
+// Predict updates the inventory with an unapplied operation from the log of partition p. It assumes
+// that a copy has all its chunks when it is activated. The inventory must not be reconciled later.
+func (inv *Inventory) Predict(p entity.Partition, op *command.SetResidence) {
+	i := slices.IndexFunc(inv.copies[op.App], func(c Copy) bool { return c.Partition == p })
+	c := Copy{Partition: p}
+	if i >= 0 {
+		c = inv.copies[op.App][i]
+	} else if op.State == entity.ResidenceIncoming {
+		c.State = entity.ResidenceGone
+	}
+	if c.Sequence = op.Sequence; !moves.Allows(c.Residence, op) {
+		return
+	}
+	if c.State, c.Attempt = op.State, op.Attempt; i >= 0 {
+		inv.copies[op.App][i] = c
+	} else {
+		inv.copies[op.App] = append(inv.copies[op.App], c)
+	}
+}
+
+// Lost returns the sorted names of the applications that have a route in state, but no complete
+// copy in the inventory.
+func (inv *Inventory) Lost(state *storage.State) (names []string, err error) {
+	view := state.View(entity.System)
+	l, err := ReadLocations(view)
+	err = errors.Join(err, tables.Each(view, tables.Routes, func(app entity.AppID, route tables.Route) {
+		if _, found := inv.Choose(app, route, l.Moves[app]); !found {
+			names = append(names, describeRoute(view, route))
+		}
+	}), view.Close())
+	slices.Sort(names)
+	return names, err
+}
+
 // Reconcile routes each application to the copy that [Inventory.Choose] returns, lifts its fence,
 // deletes all other data and ends all moves. It also prevents the reuse of application and attempt
-// numbers. An application without a complete copy causes [ErrNoCopy], or becomes empty if recreate
-// is set. The state must contain the system partition; partitions that it lacks are skipped.
+// numbers. The applications that [Inventory.Lost] returns become empty. The state must contain the
+// system partition; partitions that it lacks are skipped.
 //
 // Like [ReplaceTopology], Reconcile bypasses the Raft log, and the caller must flush the state.
-func (inv *Inventory) Reconcile(state *storage.State, recreate bool) (orphans []Orphan, err error) {
+func (inv *Inventory) Reconcile(state *storage.State) (orphans []Orphan, err error) {
 	view, routes := state.View(entity.System), map[entity.AppID]tables.Route{}
 	defer func() { err = errors.Join(err, view.Close()) }()
 	l, err := ReadLocations(view)
@@ -134,16 +164,12 @@ func (inv *Inventory) Reconcile(state *storage.State, recreate bool) (orphans []
 		return nil, err
 	}
 	chosen := map[entity.AppID]Copy{}
-	var lost []string
 	for app, route := range routes {
 		c, found := inv.Choose(app, route, l.Moves[app])
 		if !found {
-			c, lost = Copy{Partition: route.Partition}, append(lost, describeRoute(view, route))
+			c = Copy{Partition: route.Partition}
 		}
 		chosen[app] = c
-	}
-	if slices.Sort(lost); len(lost) > 0 && !recreate {
-		return nil, fmt.Errorf("%w of application %s", ErrNoCopy, strings.Join(lost, ", "))
 	}
 	for _, app := range slices.Sorted(maps.Keys(inv.copies)) {
 		kept, routed := chosen[app]

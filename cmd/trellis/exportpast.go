@@ -222,12 +222,10 @@ func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 	}
 	var plan *backup.Plan
 	var owners []entity.ID
-	var only entity.Partition
 	if at = e.at.Time; e.before != 0 {
 		if plan, at, owners, err = e.planBefore(ctx, archive, stderr); err != nil {
 			return at, err
 		}
-		only = plan.Partition()
 	}
 	system, err := loadAt(ctx, scratch, archive, entity.System, at)
 	if err != nil {
@@ -251,19 +249,18 @@ func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 	if err != nil {
 		return at, err
 	}
-	all := map[entity.Partition]recovery.Loaded{}
-	chosen, err := scratch.LoadApplication(ctx, app, only, func(p entity.Partition) (err error) {
-		if plan != nil {
-			all[p], err = scratch.Load(ctx, plan)
-		} else {
-			all[p], err = loadAt(ctx, scratch, archive, p, e.at.Time)
-		}
-		return err
-	})
+	var loaded recovery.Loaded
+	if plan == nil {
+		loaded, err = scratch.LoadArchivedApplication(ctx, app, archive, e.at.Time, &system, func(err error) { fmt.Fprintln(stderr, "warning:", err) })
+	} else {
+		_, err = scratch.LoadApplication(ctx, app, plan.Partition(), func(entity.Partition) (err error) {
+			loaded, err = scratch.Load(ctx, plan)
+			return err
+		})
+	}
 	if err != nil {
 		return at, err
 	}
-	loaded := all[chosen]
 	printLoaded(stderr, &loaded)
 	both := []recovery.Loaded{system, loaded}
 	warnIfAfterEnd(stderr, e.at.Time, both[1:]) // The system partition is usually idle.

@@ -74,6 +74,9 @@ func recoverNode(ctx context.Context, dir, accept string, recreate, discard bool
 	if err != nil {
 		return err
 	}
+	for _, name := range r.Lost {
+		fmt.Fprintf(out, "application %s: its data was LOST; it is now empty\n", name)
+	}
 	printOrphans(out, r.Orphans)
 	fmt.Fprintf(out, "\nRecovery complete: node %s is now a single-node cluster. Start it with its previous settings, including cluster-secret and secret-key-file: trellis serve --data-dir %s\n", r.Node, dir)
 	return nil
@@ -92,6 +95,9 @@ func printRecovery(out io.Writer, r *recovery.Recovery) {
 	}
 	if len(r.Missing) > 0 {
 		fmt.Fprintln(out, `if the system partition still has a leader, "trellis cluster repair" keeps these partitions`)
+	}
+	for _, name := range r.Lost {
+		fmt.Fprintf(out, "application %s: no complete copy on this node; its data will be LOST\n", name)
 	}
 	for _, m := range r.Others {
 		fmt.Fprintf(out, "node %s: will be permanently removed\n", m.ID)

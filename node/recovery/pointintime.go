@@ -187,10 +187,95 @@ func (s *Scratch) LoadBackup(ctx context.Context, file io.Reader, p entity.Parti
 	return in.Manifest, err
 }
 
-// LoadApplication routes an application to the copy that a restore would choose, and returns its
-// partition. The system partition must be loaded. It calls load for the routed partition, and
-// for others only if a move may have replaced that copy. If only is not 0, no other is loaded.
+// LoadApplication routes an application to the copy that a restore of a backup would choose, and
+// returns its partition. The system partition must be loaded. It calls load for the routed
+// partition, and for others only if a move may have replaced that copy. If only is not 0, no other
+// partition is loaded.
 func (s *Scratch) LoadApplication(ctx context.Context, app Application, only entity.Partition, load func(entity.Partition) error) (entity.Partition, error) {
+	// A backup captures the system partition last, so it records every move.
+	mayReplace := func(_ raftfsm.Copy, _ entity.Partition, isTarget bool) bool { return isTarget }
+	return s.search(ctx, app, copySearch{only: only, load: load, mayReplace: mayReplace})
+}
+
+// LoadArchivedApplication is like [Scratch.LoadApplication], but reads an archive, from which the
+// system partition has been loaded with the same time. If it has found the copy that the system
+// partition names, but cannot check another partition for a newer one, it calls warn and continues.
+func (s *Scratch) LoadArchivedApplication(ctx context.Context, app Application, a *backup.Archive, at time.Time, system *Loaded, warn func(error)) (Loaded, error) {
+	all := map[entity.Partition]Loaded{}
+	load := func(p entity.Partition) error {
+		plan, err := a.Plan(ctx, p, at)
+		if err == nil {
+			all[p], err = s.Load(ctx, plan)
+		}
+		return err
+	}
+	mayReplace := func(best raftfsm.Copy, p entity.Partition, isTarget bool) bool {
+		// A move first changes the source and the system partition, so either can rule it out.
+		isCurrent := !system.Exhausted || best.IsActive() && !all[best.Partition].Exhausted
+		if isCurrent && !isTarget {
+			return false
+		}
+		plan, err := a.Plan(ctx, p, at)
+		if err == nil {
+			if plan.Base.Time.After(system.Last) && plan.Base.Time.After(system.Base.Time) && !isCurrent {
+				return true
+			}
+			if err = findActivation(ctx, plan, app.Number); errors.Is(err, errActivated) {
+				return true
+			}
+		}
+		if err != nil && !isCurrent && !backup.IsBeforeFirstBase(err) {
+			warn(fmt.Errorf("cannot check whether the application was moved to partition %d: %w", p, err))
+		}
+		return false
+	}
+	chosen, err := s.search(ctx, app, copySearch{partitions: a.Partitions, load: load, mayReplace: mayReplace})
+	return all[chosen], cmp.Or(err, ctx.Err())
+}
+
+var errActivated = errors.New("log activates a copy of the application")
+
+// findActivation reads the log of a plan without applying it, and returns errActivated if an entry
+// activates a copy of app.
+func findActivation(ctx context.Context, plan *backup.Plan, app entity.AppID) error {
+	_, err := plan.Replay(ctx, func(entries []*raft.Log) error {
+		for _, e := range entries {
+			for _, op := range residenceChanges(e) {
+				if op.App == app && op.State == entity.ResidenceActive {
+					return errActivated
+				}
+			}
+		}
+		return nil
+	})
+	return err
+}
+
+// residenceChanges returns the [command.SetResidence] operations in a log entry.
+func residenceChanges(e *raft.Log) (list []command.SetResidence) {
+	if e.Type != raft.LogCommand {
+		return nil
+	}
+	cmds, _ := command.DecodeEntry(e.Data) // A malformed entry changes no residence.
+	for i := range cmds {
+		if op, ok := cmds[i].Op.(command.SetResidence); ok {
+			list = append(list, op)
+		}
+	}
+	return list
+}
+
+// copySearch specifies where to search for the copies of an application.
+type copySearch struct {
+	only       entity.Partition // if not 0, the only partition to load
+	partitions entity.Partition // highest number, if it may exceed that in the cluster record
+	load       func(entity.Partition) error
+	// mayReplace reports whether p must be loaded although best agrees with the system partition.
+	// isTarget specifies whether p is the target of an unfinished move.
+	mayReplace func(best raftfsm.Copy, p entity.Partition, isTarget bool) bool
+}
+
+func (s *Scratch) search(ctx context.Context, app Application, in copySearch) (entity.Partition, error) {
 	view := s.State().View(entity.System)
 	l, err := raftfsm.ReadLocations(view)
 	cluster, _, readErr := tables.Cluster.Get(view)
@@ -199,20 +284,21 @@ func (s *Scratch) LoadApplication(ctx context.Context, app Application, only ent
 	}
 	route, move := cmp.Or(l.Routes[app.Number], tables.Route{Partition: app.Partition}), l.Moves[app.Number]
 	order := []entity.Partition{route.Partition, move.To, move.From}
-	for p := range entity.Partition(cluster.Partitions) {
+	for p := range max(in.partitions, entity.Partition(cluster.Partitions)) {
 		order = append(order, p+1)
 	}
-	if only != 0 {
-		order = []entity.Partition{only}
+	if in.only != 0 {
+		order = []entity.Partition{in.only}
 	}
 	var inventory raftfsm.Inventory
 	var best raftfsm.Copy
-	var found bool
+	var found, agrees bool
+	moving := move.Attempt != 0 && !move.IsFinished()
 	for i, p := range order {
-		if p == entity.System || inventory.Has(p) {
+		if p == entity.System || slices.Contains(order[:i], p) || agrees && !in.mayReplace(best, p, moving && p == move.To) {
 			continue
 		}
-		if err := load(p); errors.Is(err, errOmitted) || i > 0 && backup.IsBeforeFirstBase(err) {
+		if err := in.load(p); errors.Is(err, errOmitted) || i > 0 && backup.IsBeforeFirstBase(err) {
 			continue
 		} else if err != nil {
 			return 0, err
@@ -225,14 +311,13 @@ func (s *Scratch) LoadApplication(ctx context.Context, app Application, only ent
 				return 0, err
 			}
 		}
-		moving := move.Attempt != 0 && !move.IsFinished()
-		if found && (!moving && route.IsServedBy(best.Residence) || moving && inventory.Has(move.To) && best.Attempt <= move.Attempt) {
-			break
+		if agrees = found && route.IsServedBy(best.Residence); moving {
+			agrees = found && best.Activated >= move.Previous && best.Attempt <= move.Attempt
 		}
 	}
 	switch {
-	case !found && only != 0:
-		return 0, fmt.Errorf("partition %d had no complete copy of application %s at that point; use --at instead", only, app.ID)
+	case !found && in.only != 0:
+		return 0, fmt.Errorf("partition %d had no complete copy of application %s at that point; use --at instead", in.only, app.ID)
 	case !found:
 		return 0, fmt.Errorf("%w of application %s", raftfsm.ErrNoCopy, app.ID)
 	case best.Partition == route.Partition:

@@ -7,6 +7,9 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm"
@@ -40,6 +43,8 @@ type Recovery struct {
 	Replicas []LocalReplica     // local replicas, ordered by partition
 	Missing  []entity.Partition // partitions for which this node has no data
 	Others   []entity.Member    // members that the recovery removes from the cluster
+	// Lost names the applications of which the node has no complete copy. Run updates it.
+	Lost []string
 	// Orphans is set by Run. It lists the applications that were deleted because they had no route.
 	Orphans []raftfsm.Orphan
 	// DiscardFailed lets Run discard an entry that cannot be applied, and all later entries of its
@@ -147,9 +152,38 @@ func (r *Recovery) readTables(ctx context.Context) (err error) {
 	if err := raftfsm.Replay(ctx, r.store, raftfsm.Config{Partition: entity.System, State: preview.State()}, r.Replicas[0].Last); err != nil {
 		return err
 	}
+	if err := r.predictLost(ctx, preview.State()); err != nil {
+		return err
+	}
 	view := preview.State().View(entity.System)
 	defer func() { err = errors.Join(err, view.Close()) }()
 	return r.readView(view)
+}
+
+// predictLost sets r.Lost without applying the logs of the application partitions.
+func (r *Recovery) predictLost(ctx context.Context, system *storage.State) (err error) {
+	var inventory raftfsm.Inventory
+	for _, h := range r.Replicas[1:] {
+		log, err := raftlog.Open(r.store, h.Partition)
+		if err = errors.Join(err, ctx.Err(), inventory.Add(r.store.State(), h.Partition)); err != nil {
+			return err
+		}
+		for index := h.Applied + 1; index <= h.Last; index++ {
+			var e raft.Log
+			if err := log.GetLog(index, &e); err != nil {
+				return fmt.Errorf("partition %d: read log entry %d: %w", h.Partition, index, err)
+			}
+			for _, op := range residenceChanges(&e) {
+				inventory.Predict(h.Partition, &op)
+			}
+		}
+	}
+	r.Lost, err = inventory.Lost(system)
+	return err
+}
+
+func noCopyError(names []string) error {
+	return fmt.Errorf("%w of application %s", raftfsm.ErrNoCopy, strings.Join(names, ", "))
 }
 
 func (r *Recovery) readView(view *storage.View) error {
@@ -207,7 +241,7 @@ func copyPartition(ctx context.Context, from, to *storage.Store, p entity.Partit
 }
 
 // Run turns the node into a single-node cluster with the data that it has. If the node has no
-// replica of some partition, Run fails unless recreate is set, in which case the partition is
+// copy of some partition or application, Run fails unless recreate is set, in which case it is
 // recreated empty. After a crash, the recovery must be planned and run again.
 //
 // Run treats all log entries as committed, because it cannot determine whether the last entries
@@ -216,6 +250,9 @@ func copyPartition(ctx context.Context, from, to *storage.Store, p entity.Partit
 func (r *Recovery) Run(ctx context.Context, recreate bool) error {
 	if len(r.Missing) > 0 && !recreate {
 		return fault.New(fault.Conflict, "node %s has no replica of partitions %v", r.Node, r.Missing)
+	}
+	if len(r.Lost) > 0 && !recreate {
+		return fmt.Errorf("%w; nothing was changed; recover from another node, or use --recreate-missing to continue without that data", noCopyError(r.Lost))
 	}
 	work, found, err := r.store.Unfinished()
 	if err != nil {
@@ -248,9 +285,13 @@ func (r *Recovery) Run(ctx context.Context, recreate bool) error {
 			}
 		}
 	}
-	if r.Orphans, err = inventory.Reconcile(r.store.State(), recreate); errors.Is(err, raftfsm.ErrNoCopy) {
-		return fmt.Errorf("%w; recover from another node, or use --recreate-missing to continue without that data", err)
-	} else if err != nil {
+	if r.Lost, err = inventory.Lost(r.store.State()); err != nil {
+		return err
+	}
+	if len(r.Lost) > 0 && !recreate { // Discarded or rejected entries have invalidated the prediction.
+		return fmt.Errorf("%w; recover from another node, or finish this recovery with --recreate-missing", noCopyError(r.Lost))
+	}
+	if r.Orphans, err = inventory.Reconcile(r.store.State()); err != nil {
 		return err
 	}
 	if err := r.store.State().Flush(); err != nil {

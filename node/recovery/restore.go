@@ -147,7 +147,12 @@ func (r *restorer) add(ctx context.Context, p entity.Partition, load func(*stora
 // finish makes self the only replica of the partitions in its share.
 func (r *restorer) finish(ctx context.Context, self entity.Member) (err error) {
 	state := r.store.State()
-	if r.Orphans, err = r.inventory.Reconcile(state, false); err != nil {
+	if lost, err := r.inventory.Lost(state); err != nil {
+		return err
+	} else if len(lost) > 0 {
+		return noCopyError(lost)
+	}
+	if r.Orphans, err = r.inventory.Reconcile(state); err != nil {
 		return err
 	}
 	for p := range r.Share.Partitions + 1 {
