@@ -9,6 +9,7 @@
 //	go run ./bench verify   measure request latency during verification
 //	go run ./bench move     measure requests while an application moves to another partition
 //	go run ./bench capacity compare the write capacity of six nodes with that of three
+//	go run ./bench idle     measure the startup time and the cost of idle partitions
 //	go run ./bench query    benchmark queries by collection size, and the cost of indexes
 //	go run ./bench app      benchmark activities, feeds, counters and file transfers
 //	go run ./bench live     measure the write cost and delivery latency of live queries
@@ -81,6 +82,8 @@ func commands() []command {
 			testCluster{nodes: 5, seed: 1, numApps: 4}, func(b *testCluster) job { return &moveBench{driver: driver{testCluster: b}} }},
 		{"capacity", "Compare the write capacity of six nodes with that of three",
 			testCluster{nodes: 3, seed: 1, skipsMetrics: true}, func(b *testCluster) job { return &capacityBench{driver: driver{testCluster: b}} }},
+		{"idle", "Measure the startup time, CPU time, packets and memory of idle partitions",
+			testCluster{nodes: 3, seed: 1}, func(b *testCluster) job { return &idleBench{testCluster: b} }},
 		{"query", "Measure query performance by collection size, and the write cost of indexes",
 			testCluster{nodes: 1, seed: 1, allowExternal: true}, func(b *testCluster) job { return &queryBench{driver: driver{testCluster: b}} }},
 		{"app", "Measure activities, feeds, counters and file transfers",

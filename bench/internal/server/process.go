@@ -107,9 +107,7 @@ func (p *Process) WaitReady(ctx context.Context, limit time.Duration) error {
 	c := client.NewConn(p.addr, time.Second)
 	defer c.Close() //nolint:errcheck // there are no pending writes
 	request := client.AppendRequest(nil, "GET", "/status?caught_up=true", p.addr, "", nil)
-	poll := time.NewTicker(5 * time.Millisecond)
-	defer poll.Stop()
-	for {
+	for start := time.Now(); ; {
 		if status, _, err := c.Do(request); err == nil && status == 200 {
 			return nil
 		}
@@ -118,7 +116,7 @@ func (p *Process) WaitReady(ctx context.Context, limit time.Duration) error {
 			return fmt.Errorf("%w: %w", ErrExited, p.exitError())
 		case <-ctx.Done():
 			return fmt.Errorf("server not ready after %s: %w", limit, ctx.Err())
-		case <-poll.C:
+		case <-time.After(max(5*time.Millisecond, time.Since(start)/50)): // Polls slow down the start.
 		}
 	}
 }
