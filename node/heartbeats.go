@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -26,6 +27,8 @@ const (
 // concurrent use.
 type heartbeats struct {
 	call func(context.Context, []rpc.Heartbeat) ([]rpc.HeartbeatResponse, error)
+
+	connected atomic.Bool // whether the last call succeeded
 
 	running sync.WaitGroup
 	mu      struct {
@@ -76,9 +79,14 @@ func (b *heartbeats) flush() {
 	for i := range batch {
 		list[i] = batch[i].q
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), replica.HeartbeatTimeout)
+	timeout := replica.HeartbeatTimeout
+	if !b.connected.Load() {
+		timeout += dialTimeout // On a slow network, the handshake would use up the timeout.
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	responses, err := b.call(ctx, list)
+	b.connected.Store(err == nil)
 	for i := range batch {
 		var p rpc.HeartbeatResponse
 		if err == nil {

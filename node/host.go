@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -72,15 +73,15 @@ func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []
 		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
 		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
 		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener, Organization: n.Organization, Permits: n.permits,
-		BeforeCommand: n.cfg.BeforeCommand, ApplicationName: n.ApplicationName,
+		BeforeCommand: n.cfg.BeforeCommand, Transfers: n.transfers, ApplicationName: n.ApplicationName,
 	}, bootstrap)
 }
 
-// placements returns the local copy of the placement table.
+// placements returns the local copy of the placement table. The caller must not modify it.
 func (n *Node) placements() ([]entity.Placement, error) {
-	view := n.store.State().View(entity.System)
-	list, err := tables.Values(view, tables.Placements)
-	return list, errors.Join(err, view.Close())
+	return n.placementCache.get(n.store.State(), func(v *storage.View) ([]entity.Placement, error) {
+		return tables.Values(v, tables.Placements)
+	})
 }
 
 // hostLoop opens and removes replicas to match the placement table until ctx is canceled.
@@ -286,11 +287,16 @@ func (n *Node) released(ctx context.Context, pl *entity.Placement, old entity.Re
 func (n *Node) refreshLoop(ctx context.Context) {
 	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()
+	var idleDue time.Time // Idle replicas share a round, so that their requests share RPCs.
 	for {
+		includeIdle := time.Until(idleDue) < refreshInterval/2
+		if includeIdle {
+			idleDue = time.Now().Add(idleRefreshInterval)
+		}
 		round, cancel := context.WithTimeout(ctx, replica.IndexTimeout)
 		var all sync.WaitGroup
 		for _, r := range n.running() {
-			if !r.Standalone() {
+			if !r.Standalone() && (includeIdle || r.Partition() == entity.System || !r.IsIdle()) {
 				// Ignore the error. If the check fails, the replica's reported staleness keeps
 				// growing, which reveals the failure.
 				all.Go(func() { _ = r.Await(round, time.Now()) })
@@ -307,4 +313,8 @@ func (n *Node) refreshLoop(ctx context.Context) {
 }
 
 // refreshInterval is the interval at which replicas confirm that they are up to date.
-const refreshInterval = 500 * time.Millisecond
+// idleRefreshInterval replaces it for the idle replicas of application partitions.
+const (
+	refreshInterval     = 500 * time.Millisecond
+	idleRefreshInterval = 2 * time.Second
+)

@@ -121,7 +121,7 @@ func (n *Node) watchLinks(ctx context.Context) {
 			probe, failed := k.health.check(n.alive(id)), k.health.hasFailed()
 			switch {
 			case failed && !hadFailed[id] && !n.wasRemoved(id):
-				k.client.Close() // Otherwise, a probe would have to time out on each idle connection.
+				k.closeIdle() // Otherwise, a probe would have to time out on each idle connection.
 				n.counters.linkFailures.Inc()
 				address, _ := n.addressOf(id) // An unknown address is logged as empty.
 				n.log.Warn("cluster port of node is not responding; rejecting its Raft messages", "node", id, "address", address)

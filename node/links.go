@@ -35,6 +35,10 @@ type link struct {
 	index    coalescer[rpc.ReadIndexRequest, rpc.Index]
 	progress coalescer[rpc.Replica, rpc.ReplicaProgress]
 
+	// heartbeatClient has its own connections. If other calls could occupy them, a heartbeat would
+	// wait for a handshake, which can take longer than the election timeout.
+	heartbeatClient *rpc.Client
+
 	heartbeats heartbeats
 	health     linkHealth
 	probes     sync.WaitGroup
@@ -42,9 +46,9 @@ type link struct {
 	otherCluster atomic.Bool // whether the last dial reached a node of another cluster
 }
 
-func newLink(dial func(context.Context) (net.Conn, error)) *link {
-	l := &link{}
-	l.client = rpc.NewClient(func(ctx context.Context) (net.Conn, error) {
+// newClient returns a client that reports its calls and responses to l.health.
+func (l *link) newClient(dial func(context.Context) (net.Conn, error)) *rpc.Client {
+	c := rpc.NewClient(func(ctx context.Context) (net.Conn, error) {
 		conn, err := dial(ctx)
 		l.otherCluster.Store(peer.IsOtherCluster(err))
 		if peer.IsBusy(err) { // The node is overloaded, but reachable.
@@ -52,11 +56,17 @@ func newLink(dial func(context.Context) (net.Conn, error)) *link {
 		}
 		return conn, err
 	}, dialTimeout)
-	l.client.OnCall, l.client.OnResponse = l.health.recordCall, l.health.recordResponse
+	c.OnCall, c.OnResponse = l.health.recordCall, l.health.recordResponse
+	return c
+}
+
+func newLink(dial func(context.Context) (net.Conn, error)) *link {
+	l := &link{}
+	l.client, l.heartbeatClient = l.newClient(dial), l.newClient(dial)
 	l.propose.call = l.client.Propose
 	l.index = coalescer[rpc.ReadIndexRequest, rpc.Index]{call: l.client.ReadIndex, maxCalls: indexCalls, maxBatch: 1024, timeout: replica.IndexTimeout}
 	l.progress = coalescer[rpc.Replica, rpc.ReplicaProgress]{call: l.client.Progress, maxCalls: progressCalls, maxBatch: 1024, timeout: replica.ProgressTimeout}
-	l.heartbeats.call = l.client.Heartbeat
+	l.heartbeats.call = l.heartbeatClient.Heartbeat
 	return l
 }
 
@@ -66,7 +76,13 @@ func (l *link) close() {
 	l.index.close()
 	l.progress.close()
 	l.probes.Wait()
+	l.closeIdle()
+}
+
+// closeIdle closes the connections that no call is using.
+func (l *link) closeIdle() {
 	l.client.Close()
+	l.heartbeatClient.Close()
 }
 
 // links holds one link per remote node. Links are created on first use.

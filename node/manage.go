@@ -29,6 +29,10 @@ const (
 	systemVoters       = 5
 )
 
+// maxTransfers limits a node's concurrent leadership transfers to preferred replicas. Each one
+// needs several new connections, and causes an election if they are not ready in time.
+const maxTransfers = 2
+
 // removalGrace is how long a running replica stays in its Raft group after it is removed from the
 // placement table. During that time, its node forwards new requests to other nodes and completes
 // in-flight requests. In-flight requests must complete locally, because a request that has already
@@ -40,10 +44,14 @@ const removalGrace = 500 * time.Millisecond
 func (n *Node) manageLoop(ctx context.Context) {
 	for {
 		delay := n.cfg.interval(manageInterval)
-		if system := n.hosted(entity.System); !system.IsLeader() {
+		system := n.hosted(entity.System)
+		known := system.Leader()
+		if !system.IsLeader() {
 			clear(n.seenDown)
 			clear(n.converged)
-			delay = manageFastInterval
+			if leader, _ := known.Replica(); leader.Node == n.ID() { // The term is about to start.
+				delay = manageFastInterval
+			}
 		} else if placed, err := n.manageOnce(ctx); err != nil && ctx.Err() == nil {
 			n.log.Debug("failed to update cluster state; retrying", "error", err)
 		} else if !placed {
@@ -51,6 +59,7 @@ func (n *Node) manageLoop(ctx context.Context) {
 		}
 		select {
 		case <-time.After(delay):
+		case <-known.Changed():
 		case <-ctx.Done():
 			return
 		}

@@ -42,6 +42,7 @@ type Node struct {
 
 	largeApplies chan struct{} // see [replica.Config.LargeApplies]
 	permits      *replica.Permits
+	transfers    chan struct{} // see [replica.Config.Transfers]
 	largeAppends chan struct{} // see [replica.Config.LargeAppends]
 
 	replicas atomic.Pointer[[]*replica.Replica] // indexed by partition; nil for partitions without a local replica
@@ -55,6 +56,9 @@ type Node struct {
 	// an entity.Partition to an entity.NodeID.
 	leaderHints sync.Map
 	rebuilds    sync.Map // maps an entity.Partition to its running or failed *rebuild
+
+	placementCache    tableCache[[]entity.Placement]
+	verificationCache tableCache[map[entity.Partition]entity.Verification]
 
 	protocol atomic.Uint32 // last known protocol version of the cluster; 0 if not yet known
 	counters counters
@@ -144,6 +148,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.counters = newCounters(cfg.Metrics)
 	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, cfg.LargeSlots)
 	n.mover = n.newMover()
+	n.transfers = make(chan struct{}, maxTransfers)
 	n.permits = replica.NewPermits(cfg.LargeSlots)
 	n.replicas.Store(&[]*replica.Replica{})
 	n.leaving.Store(&[]entity.Partition{})
@@ -474,6 +479,7 @@ func (n *Node) LongView(ctx context.Context, app entity.AppID) (*storage.View, e
 func (n *Node) StaleView(ctx context.Context, app entity.AppID) (*storage.View, time.Duration, error) {
 	var age time.Duration
 	view, err := n.readerView(ctx, app, true, func(r *replica.Replica) (*storage.View, error) {
+		r.RecordStaleRead()
 		age = r.Age() // Read the age before opening the view, so that the view's data is never older than reported.
 		return r.View()
 	})

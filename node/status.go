@@ -207,7 +207,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	if err != nil {
 		return ClusterStatus{}, err
 	}
-	s := ClusterStatus{Cluster: n.store.Identity().Cluster, Protocol: protocol, Placements: table}
+	s := ClusterStatus{Cluster: n.store.Identity().Cluster, Protocol: protocol, Placements: slices.Clone(table)}
 	if s.Replication, err = n.replication(); err != nil {
 		return ClusterStatus{}, err
 	}

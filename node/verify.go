@@ -194,12 +194,13 @@ func (n *Node) recordVerification(ctx context.Context, c *comparison, keep entit
 	}
 }
 
-// verifications returns the local copies of the verification records.
+// verifications returns the local copies of the verification records. The caller must not modify
+// the result.
 func (n *Node) verifications() (map[entity.Partition]entity.Verification, error) {
-	all := map[entity.Partition]entity.Verification{}
-	view := n.store.State().View(entity.System)
-	err := tables.Each(view, tables.Verifications, func(p entity.Partition, v entity.Verification) { all[p] = v })
-	return all, errors.Join(err, view.Close())
+	return n.verificationCache.get(n.store.State(), func(view *storage.View) (map[entity.Partition]entity.Verification, error) {
+		all := map[entity.Partition]entity.Verification{}
+		return all, tables.Each(view, tables.Verifications, func(p entity.Partition, v entity.Verification) { all[p] = v })
+	})
 }
 
 // currentVerification performs a linearizable read of a record. A missing record has version 0.

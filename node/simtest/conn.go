@@ -21,7 +21,7 @@ const (
 
 	// A connection that is cut fails after the timeouts that package peer sets on its sockets.
 	unacknowledgedTimeout = 2 * time.Second // from the first write
-	keepAliveTimeout      = 8 * time.Second // from the cut
+	keepAliveTimeout      = 8 * time.Second // from the cut; a real Raft connection takes 18 s
 )
 
 // segment is the unread data of one write.
@@ -144,6 +144,7 @@ func (c *conn) Read(b []byte) (int, error) {
 func (c *conn) Write(b []byte) (written int, _ error) {
 	c.network.mu.Lock()
 	defer c.network.mu.Unlock()
+	c.host.sent++
 	limit := bufferSize
 	if len(b) <= alertSize {
 		limit += alertSize

@@ -49,6 +49,7 @@ func (t *gossipTransport) WriteTo(b []byte, address string) (time.Time, error) {
 	n := t.host.network
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	t.host.sent++
 	if l := n.listeners[to]; l != nil && l.receive != nil && t.isOpen() && !n.drops(t.host.ip, to) {
 		l.receive(t.addr, b)
 	}

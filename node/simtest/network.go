@@ -86,6 +86,15 @@ type Host struct {
 	network *Network
 	ip      netip.Addr
 	killed  bool
+	sent    int
+}
+
+// Sent returns the number of messages that the process has sent. Each datagram and each write to a
+// connection is one message.
+func (h *Host) Sent() int {
+	h.network.mu.Lock()
+	defer h.network.mu.Unlock()
+	return h.sent
 }
 
 // Host returns the sockets of a new process on the machine with the given IP address.

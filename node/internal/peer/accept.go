@@ -84,6 +84,7 @@ func (n *Network) handleConn(raw net.Conn) {
 		n.recordRejection(raw, reasonOf(err), err)
 		return
 	}
+	relaxKeepAlive(raw, l.name)
 	n.counts.accept()
 	l.put(c)
 }

@@ -25,6 +25,25 @@ func (n *Network) Dial(ctx context.Context, addr string, l StreamID) (net.Conn, 
 	return c, nil
 }
 
+// DialQueued is like [Network.Dial], but limits the number of concurrent handshakes with addr.
+// Hundreds of handshakes would otherwise share the CPU until all of them time out. The timeout
+// applies to the wait for a slot, and again to the dial, so that a long wait wastes no handshake.
+func (n *Network) DialQueued(ctx context.Context, addr string, l StreamID, timeout time.Duration) (net.Conn, error) {
+	stored, _ := n.dialSlots.LoadOrStore(addr, make(chan struct{}, maxQueuedDials))
+	slots := stored.(chan struct{})
+	wait, stop := context.WithTimeout(ctx, timeout)
+	defer stop()
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	case <-wait.Done():
+		return nil, fmt.Errorf("dial stream %s on peer %s: wait for other handshakes: %w", l, addr, context.Cause(wait))
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return n.Dial(ctx, addr, l)
+}
+
 // IsBusy reports whether Dial failed only because the stream's accept queue was full.
 func IsBusy(err error) bool { return errors.Is(err, errBusy) }
 
@@ -44,6 +63,7 @@ func (n *Network) dial(ctx context.Context, addr string, l StreamID) (net.Conn, 
 	if err != nil {
 		return nil, contextCauseOr(ctx, err)
 	}
+	relaxKeepAlive(raw, l)
 	c, err := n.clientHandshake(ctx, raw, l)
 	if err != nil {
 		_ = raw.Close()

@@ -58,6 +58,8 @@ const (
 	defaultHandshakeTimeout = 2 * time.Second
 	// maxHandshakes is the maximum number of concurrent inbound handshakes.
 	maxHandshakes = 256
+	// maxQueuedDials is the number of handshakes that DialQueued runs concurrently for one address.
+	maxQueuedDials = 4
 	// streamQueueSize is the maximum number of connections waiting to be accepted on one stream.
 	streamQueueSize = 64
 )
@@ -96,11 +98,12 @@ type Network struct {
 	tls      *reload.Files[tls.Config] // TLS configuration for both dialing and accepting
 	listener net.Listener
 
-	slots   chan struct{} // semaphore that limits inbound handshakes
-	counts  counts
-	running sync.WaitGroup // tracks the accept loop and inbound handshakes
-	closing sync.Once
-	closed  chan struct{}
+	slots     chan struct{} // semaphore that limits inbound handshakes
+	dialSlots sync.Map      // maps an address to the semaphore of DialQueued, a chan struct{}
+	counts    counts
+	running   sync.WaitGroup // tracks the accept loop and inbound handshakes
+	closing   sync.Once
+	closed    chan struct{}
 
 	mu struct {
 		sync.Mutex

@@ -569,3 +569,30 @@ func TestVerifyRunsOnlyIfBothEndsSupportIt(t *testing.T) {
 	expectDialError(t, current, current.Addr().String(), StreamRPC, rejected)
 	awaitRejected(t, current, Broken, 1)
 }
+
+func TestQueuedDialsAreLimitedPerAddress(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		sim := simtest.NewNetwork(0)
+		sim.Cut(simtest.Cut{})
+		cfg := config("a")
+		cfg.Sockets = sim.Host("127.0.0.1")
+		n := network(t, cfg)
+		var dials sync.WaitGroup
+		defer dials.Wait()
+		dial := func(addr string) { dials.Go(func() { n.DialQueued(t.Context(), addr, StreamRPC, time.Second) }) }
+		expect := func(after time.Duration, want int) {
+			t.Helper()
+			if waittest.Pass(after); n.pendingDials() != want {
+				t.Errorf("got %d handshakes, want %d", n.pendingDials(), want)
+			}
+		}
+		for range maxQueuedDials {
+			dial("10.0.0.2:1")
+		}
+		expect(100*time.Millisecond, maxQueuedDials)
+		dial("10.0.0.2:1")
+		dial("10.0.0.3:1")
+		expect(100*time.Millisecond, maxQueuedDials+1)
+		expect(1500*time.Millisecond, 1) // The dial that waited has its full timeout.
+	})
+}

@@ -29,6 +29,16 @@ func keepAlive() net.KeepAliveConfig {
 	return net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: time.Second, Count: 3}
 }
 
+// relaxKeepAlive reduces the keep-alive probes of a Raft connection. Each partition has several
+// unused connections, whose probes would otherwise be most of an idle cluster's packets.
+func relaxKeepAlive(raw net.Conn, l StreamID) {
+	if tcp, ok := raw.(*net.TCPConn); ok && l != StreamRPC && l != StreamAPI {
+		cfg := keepAlive()
+		cfg.Idle = 15 * time.Second
+		_ = tcp.SetKeepAliveConfig(cfg) // After a failure, the previous settings still apply.
+	}
+}
+
 // listenConfig returns the socket options for the listener. The net package enables TCP_NODELAY by
 // default on both accepted and dialed sockets.
 

@@ -14,6 +14,10 @@ import (
 // HeartbeatTimeout is the timeout for a heartbeat RPC to another node.
 const HeartbeatTimeout = time.Second
 
+// minPaceInterval is the minimum interval between signals to [Replica.paceHeartbeats]. The
+// followers respond at about the same time, and one signal triggers the heartbeats to all of them.
+const minPaceInterval = 20 * time.Millisecond
+
 // sendHeartbeat sends a heartbeat from this leader to a follower. It returns the follower's term
 // and whether the follower accepted the heartbeat.
 func (r *Replica) sendHeartbeat(to raft.ServerID, term uint64) (uint64, bool, error) {
@@ -21,10 +25,10 @@ func (r *Replica) sendHeartbeat(to raft.ServerID, term uint64) (uint64, bool, er
 	if !ok {
 		return 0, false, fmt.Errorf("send heartbeat: invalid server ID %q", to)
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, HeartbeatTimeout)
-	defer cancel()
-	p, err := r.cfg.Peers.Heartbeat(ctx, other.Node, rpc.Heartbeat{Partition: r.cfg.Partition, To: string(to), From: string(r.id), Term: term})
-	if err == nil && p.Success && r.queue.outstanding.Load() == 0 && !r.entries.storing.Load() {
+	p, err := r.cfg.Peers.Heartbeat(r.ctx, other.Node, rpc.Heartbeat{Partition: r.cfg.Partition, To: string(to), From: string(r.id), Term: term})
+	now := r.reads.now()
+	if err == nil && p.Success && r.queue.outstanding.Load() == 0 && !r.entries.storing.Load() && now-r.pacedAt.Load() >= int64(minPaceInterval) {
+		r.pacedAt.Store(now)
 		select {
 		case r.heartbeatAcked <- struct{}{}:
 		default:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/internal/transport"
+	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -28,7 +29,8 @@ type reads struct {
 	// configured is the timestamp of the last committed configuration change, or 0 if there has
 	// been none since the replica was opened.
 	configured atomic.Int64
-	renewing   atomic.Bool // whether Replica.Recent has started a background check that the replica is up to date
+	staleRead  atomic.Int64 // timestamp of the last stale read, or 0 if there has been none
+	renewing   atomic.Bool  // whether Replica.Recent has started a background check that the replica is up to date
 
 	first atomic.Uint32 // index of the voter that confirmTerm queries first
 
@@ -101,8 +103,9 @@ const (
 	// renewAge is the staleness at which [Replica.Recent] starts a background check that the
 	// replica is up to date.
 	renewAge = 100 * time.Millisecond
-	// readRetryDelay is the delay before a failed read index request is retried.
-	readRetryDelay = 15 * time.Millisecond
+	// readRetryDelay and maxReadRetryDelay bound the backoff after a failed read index request.
+	readRetryDelay    = 15 * time.Millisecond
+	maxReadRetryDelay = 120 * time.Millisecond
 	// hedgeDelay is how long a leader that is confirming its term waits for a minimal quorum of
 	// voters to respond before it also queries the remaining voters.
 	hedgeDelay = 3 * time.Millisecond
@@ -194,6 +197,19 @@ func (r *Replica) Age() time.Duration {
 	return time.Duration(r.reads.now() - fresh)
 }
 
+// RecordStaleRead records that the replica has served a read without confirming its freshness.
+func (r *Replica) RecordStaleRead() { r.reads.staleRead.Store(r.reads.now()) }
+
+// IsIdle reports whether the replica is ready, knows a leader, has received no entry since it was
+// last confirmed to be up to date, and has served no stale read recently.
+func (r *Replica) IsIdle() bool {
+	const recently = 10 * time.Second
+	if at := r.reads.staleRead.Load(); at != 0 && time.Duration(r.reads.now()-at) < recently {
+		return false
+	}
+	return r.Ready() && r.Leader().server != "" && r.reads.index.Load() == r.raft.LastIndex()
+}
+
 // Ready reports whether the replica can serve reads and writes and could take over as leader. This
 // requires that the group has a leader and that both the replica's log and its state were recently
 // confirmed to be up to date.
@@ -281,7 +297,7 @@ func (r *Replica) complete(c *Confirmation) {
 // await implements Await for a group with multiple replicas. If c is not nil, await uses that
 // pending request for the first attempt.
 func (r *Replica) await(ctx context.Context, since time.Time, c *Confirmation) error {
-	for ; !r.IsFreshAsOf(since); c = nil {
+	for retries := 0; !r.IsFreshAsOf(since); c = nil {
 		if c == nil {
 			c = r.Confirm()
 		}
@@ -301,9 +317,19 @@ func (r *Replica) await(ctx context.Context, since time.Time, c *Confirmation) e
 			return c.err
 		}
 		known := r.Leader()
+		// Do not poll without a leader, because hundreds of replicas would take the CPU time that
+		// their elections need.
+		var retry <-chan time.Time
+		if known.server != "" {
+			retry = time.After(backoff.Delay(readRetryDelay, maxReadRetryDelay, retries))
+		}
 		select {
-		case <-time.After(readRetryDelay):
+		case <-retry:
+			retries++
 		case <-known.changed:
+			retries = 0
+		case <-r.ctx.Done():
+			return Stopping()
 		case <-ctx.Done():
 			return fault.Wrap(c.err, fault.NoQuorum, "partition %d has no leader with a quorum; try again", r.cfg.Partition)
 		}

@@ -75,8 +75,17 @@ func (r *Replica) Reconcile(ctx context.Context, want *entity.Placement) error {
 	case placement.Transfer:
 		target, _ := entity.ParseServerID(step.Server)
 		worse := r.isFuller(id) || r.cfg.Peers.IsWorseLeader(r.cfg.Partition, target.Node)
-		if _, wanted := want.Replica(r.cfg.Replica.Node); wanted && (worse || time.Since(time.Unix(0, r.leaderSince.Load())) < minLeaderTenure) {
+		_, wanted := want.Replica(r.cfg.Replica.Node)
+		if wanted && (worse || time.Since(time.Unix(0, r.leaderSince.Load())) < minLeaderTenure) {
 			return nil
+		}
+		if wanted && r.cfg.Transfers != nil {
+			select {
+			case r.cfg.Transfers <- struct{}{}:
+				defer func() { <-r.cfg.Transfers }()
+			default:
+				return nil
+			}
 		}
 		change = r.raft.LeadershipTransferToServer(id, at)
 	}

@@ -68,6 +68,8 @@ type Config struct {
 	// LargeAppends is the node's semaphore for large writes to the log. It must not be nil. It is
 	// separate so that Raft's main loop never waits for another partition's state machine.
 	LargeAppends chan struct{}
+	// Transfers, if not nil, is the node's semaphore for leadership transfers that only balance load.
+	Transfers chan struct{}
 
 	QueueCommands   int           // maximum number of queued commands; Enqueue rejects further commands
 	QueueBytes      int           // maximum size of queued and in-flight commands, in bytes
@@ -126,7 +128,7 @@ type Peers interface {
 	Progress(p entity.Partition, of entity.Replica, callback func(rpc.ReplicaProgress, error))
 	// Heartbeat sends a heartbeat to a replica on another node and returns the response. The
 	// implementation must limit the rate of heartbeats, because the caller may send the next
-	// heartbeat as soon as this call returns.
+	// heartbeat as soon as this call returns. It must also enforce [HeartbeatTimeout].
 	Heartbeat(ctx context.Context, to entity.NodeID, h rpc.Heartbeat) (rpc.HeartbeatResponse, error)
 }
 
@@ -162,6 +164,7 @@ type Replica struct {
 	standalone         atomic.Bool            // whether this replica is the only server in the configuration
 	followerCatchingUp atomic.Bool            // on the leader, whether a live follower is lagging and still needs the log
 	heartbeatAcked     chan struct{}          // signaled when a follower acknowledges a heartbeat; has a capacity of one
+	pacedAt            atomic.Int64           // result of reads.now at the last signal on heartbeatAcked
 	caughtUpIndex      atomic.Uint64          // commit index at which all servers were last observed to be caught up
 	leader             atomic.Pointer[Leader] // never nil
 

@@ -80,7 +80,7 @@ func TestOnlyLeaderWithFollowersDefersLogSync(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			cfg.Stream = &streamLayer{Listener: listener, network: g.networks[1], partition: partition}
+			cfg.Stream = &streamLayer{ctx: t.Context(), Listener: listener, network: g.networks[1], partition: partition}
 			leader, err := transport.Start(cfg)
 			if err != nil {
 				t.Fatal(err)

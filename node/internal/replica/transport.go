@@ -29,7 +29,7 @@ func (r *Replica) startTransport() error {
 		if err != nil {
 			return err
 		}
-		tc.Stream = &streamLayer{Listener: listener, network: r.cfg.Network, partition: r.cfg.Partition}
+		tc.Stream = &streamLayer{Listener: listener, ctx: r.ctx, network: r.cfg.Network, partition: r.cfg.Partition}
 		tc.Resolve = r.resolve
 		tc.Heartbeat = r.sendHeartbeat
 		tc.AdmitSender = r.admitSender
@@ -53,6 +53,7 @@ func (r *Replica) admitSender(id raft.ServerID) error {
 // its node's cluster port.
 type streamLayer struct {
 	net.Listener
+	ctx       context.Context // canceled when the replica stops
 	network   *peer.Network
 	partition entity.Partition
 }
@@ -64,9 +65,13 @@ func (l *streamLayer) Dial(at raft.ServerAddress, timeout time.Duration) (net.Co
 	if !ok {
 		return nil, fmt.Errorf("dial: invalid replica address %q", at)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	stream := peer.RaftStream(l.partition, to.Number)
+	if l.partition != entity.System { // Every request needs the system partition, so it never waits.
+		return l.network.DialQueued(l.ctx, string(to.Node), stream, timeout)
+	}
+	ctx, cancel := context.WithTimeout(l.ctx, timeout)
 	defer cancel()
-	return l.network.Dial(ctx, string(to.Node), peer.RaftStream(l.partition, to.Number))
+	return l.network.Dial(ctx, string(to.Node), stream)
 }
 
 // resolve converts a Raft server ID into an address for streamLayer.Dial by replacing the node ID

@@ -22,14 +22,26 @@ const (
 // adds entries to a request until it reaches this size.
 const targetAppendSize = 4 << 20
 
-// readActivity records when a follower last requested a read index.
-type readActivity struct {
-	atomic.Int64 // time of the last request, in Unix nanoseconds
+// repeatInterval is the minimum interval between identical empty appends. It is shorter than the
+// idle time after which TCP would send keep-alive probes instead.
+const repeatInterval = 4 * time.Second
+
+// heartbeatOverdue is the time without a heartbeat response after which no append is dropped.
+// Appends use another connection, so they can prevent an election while heartbeats are delayed.
+const heartbeatOverdue = 120 * time.Millisecond
+
+// followerState holds the observations about a follower that affect its pipeline.
+type followerState struct {
+	lastRead      atomic.Int64 // time of the last read index request, in Unix nanoseconds
+	lastHeartbeat atomic.Int64 // time of the last heartbeat response, in Unix nanoseconds
+	// missedHeartbeat reports that a heartbeat has failed since the last empty append. The follower
+	// may have restarted, in which case it needs a new connection and the commit index.
+	missedHeartbeat atomic.Bool
 }
 
 // interval returns the maximum delay for commit index updates to the follower.
-func (a *readActivity) interval(now time.Time) time.Duration {
-	if now.UnixNano()-a.Load() < int64(recentReadWindow) {
+func (f *followerState) interval(now time.Time) time.Duration {
+	if now.UnixNano()-f.lastRead.Load() < int64(recentReadWindow) {
 		return commitIntervalReading
 	}
 	return commitIntervalIdle
@@ -58,6 +70,15 @@ func (n *commitThrottle) apply(req *raft.AppendEntriesRequest) {
 // errPipelineStopped is returned for an append to a pipeline that has stopped.
 var errPipelineStopped = errors.New("append pipeline has stopped")
 
+// errRepeated is the result of an append that was not sent; see [pipeline.isRepeated].
+var errRepeated = errors.New("repeated empty append was dropped")
+
+// emptyAppend is the content of an append without entries.
+type emptyAppend struct {
+	previous     position
+	term, commit uint64
+}
+
 // pipeline implements raft.AppendPipeline, with at most two appends in flight. It stops at the
 // first error, rejection or response with a higher term. hashicorp/raft stops reading responses at
 // that point, so its sending goroutine would otherwise block forever on the full pipeline.
@@ -67,7 +88,11 @@ type pipeline struct {
 	head           messageHeader
 	commitThrottle commitThrottle // used only by the hashicorp/raft goroutine that sends appends
 
-	leader *atomic.Pointer[RaftState]
+	lastEmpty   emptyAppend // used only by the same goroutine
+	lastEmptyAt time.Time
+
+	leader   *atomic.Pointer[RaftState]
+	follower *followerState
 
 	// sent carries the requests that are awaiting a response. It is unbuffered, so that sending on
 	// it blocks until the previous response has arrived.
@@ -100,9 +125,9 @@ func (e *exchange) Request() *raft.AppendEntriesRequest { return e.req }
 // Response implements raft.AppendFuture.
 func (e *exchange) Response() *raft.AppendEntriesResponse { return e.resp }
 
-func startPipeline(l *link, cfg *Config, leader *atomic.Pointer[RaftState], a *readActivity) *pipeline {
+func startPipeline(l *link, cfg *Config, leader *atomic.Pointer[RaftState], f *followerState) *pipeline {
 	p := &pipeline{
-		cfg: cfg, link: l, leader: leader, head: messageHeader{kindAppend, string(cfg.ID)}, commitThrottle: commitThrottle{interval: a.interval, onDisk: cfg.OnDisk},
+		cfg: cfg, link: l, leader: leader, follower: f, head: messageHeader{kindAppend, string(cfg.ID)}, commitThrottle: commitThrottle{interval: f.interval, onDisk: cfg.OnDisk},
 		sent: make(chan *exchange), responses: make(chan raft.AppendFuture), closed: make(chan struct{}), readerDone: make(chan struct{}),
 	}
 	go p.read()
@@ -114,6 +139,10 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 	p.extendBatch(req)
 	p.commitThrottle.apply(req)
 	e := &exchange{req: req, resp: resp, start: time.Now()}
+	if p.isRepeated(req, e.start) {
+		e.err = errRepeated
+		return e, nil
+	}
 	if err := p.link.SetWriteDeadline(e.start.Add(p.cfg.RPCTimeout)); err != nil {
 		return nil, err
 	}
@@ -126,6 +155,23 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 	case <-p.readerDone:
 		return nil, errPipelineStopped
 	}
+}
+
+// isRepeated reports whether req is an empty append that the pipeline has recently sent, and
+// otherwise records it. Such a request can be dropped, because the pipeline stops unless the
+// follower accepts the original. It gets no response, which would count as contact with the
+// follower.
+func (p *pipeline) isRepeated(req *raft.AppendEntriesRequest, now time.Time) bool {
+	if len(req.Entries) > 0 {
+		return false
+	}
+	content := emptyAppend{position{req.PrevLogEntry, req.PrevLogTerm}, req.Term, req.LeaderCommitIndex}
+	inContact := !p.follower.missedHeartbeat.Swap(false) && now.UnixNano()-p.follower.lastHeartbeat.Load() < int64(heartbeatOverdue)
+	if inContact && content == p.lastEmpty && now.Sub(p.lastEmptyAt) < repeatInterval {
+		return true
+	}
+	p.lastEmpty, p.lastEmptyAt = content, now
+	return false
 }
 
 // extendBatch appends further log entries to req, so that a lagging follower catches up quickly.

@@ -96,12 +96,12 @@ func TestCommitIndexIsThrottled(t *testing.T) {
 	if want := []uint64{5, 5, 5, 8, 8, 10, 10, 10, 12}; !slices.Equal(sent, want) {
 		t.Errorf("sent commit indexes %v, want %v", sent, want)
 	}
-	var a readActivity
+	var a followerState
 	now := time.Now()
 	if got := a.interval(now); got != commitIntervalIdle {
 		t.Errorf("interval for a follower without reads = %v", got)
 	}
-	a.Store(now.UnixNano())
+	a.lastRead.Store(now.UnixNano())
 	if got := a.interval(now); got != commitIntervalReading {
 		t.Errorf("interval for a follower with a recent read = %v", got)
 	}
@@ -127,5 +127,32 @@ func TestAppendsAreExtended(t *testing.T) {
 		if p.extendBatch(req); uint64(len(req.Entries)) != tc.want || req.Entries[tc.want-1].Index != tc.want {
 			t.Errorf("%+v: %d entries", tc, len(req.Entries))
 		}
+	}
+}
+
+func TestOnlyRepeatedEmptyAppendsAreDropped(t *testing.T) {
+	p, now := pipeline{follower: &followerState{}}, time.Now()
+	req := raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 5, PrevLogTerm: 1, LeaderCommitIndex: 4}
+	p.isRepeated(&req, now)
+	for name, change := range map[string]func(){
+		"a commit":           func() { req.LeaderCommitIndex++ },
+		"a new entry":        func() { req.PrevLogEntry++ },
+		"a failed heartbeat": func() { p.follower.missedHeartbeat.Store(true) },
+		"the interval":       func() { now = now.Add(repeatInterval) },
+	} {
+		change()
+		p.follower.lastHeartbeat.Store(now.UnixNano())
+		if p.isRepeated(&req, now) {
+			t.Errorf("first append after %s was dropped", name)
+		}
+		if !p.isRepeated(&req, now) {
+			t.Errorf("second append after %s was sent", name)
+		}
+	}
+	if p.isRepeated(&req, now.Add(heartbeatOverdue)) {
+		t.Error("append was dropped although a heartbeat is overdue")
+	}
+	if req.Entries = make([]*raft.Log, 1); p.isRepeated(&req, now) {
+		t.Error("append with an entry was dropped")
 	}
 }

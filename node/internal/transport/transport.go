@@ -99,7 +99,7 @@ type Transport struct {
 	}
 
 	heartbeatWaiters heartbeatWaiters
-	readActivities   sync.Map               // maps raft.ServerID to *readActivity
+	followers        sync.Map               // maps raft.ServerID to *followerState
 	learned          atomic.Pointer[Commit] // most recent argument to LearnCommit
 
 	installed atomic.Pointer[position] // last entry covered by the most recently installed snapshot
@@ -224,6 +224,9 @@ func (t *Transport) AppendEntries(
 	case isHeartbeat(req):
 		if err == nil {
 			t.heartbeatWaiters.notify(id)
+			t.follower(id).lastHeartbeat.Store(time.Now().UnixNano())
+		} else {
+			t.follower(id).missedHeartbeat.Store(true)
 		}
 	case err != nil:
 		t.hold(id, req.Term, 0)
@@ -238,21 +241,21 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
-	return startPipeline(l, &t.cfg, &t.raftState, t.readActivityOf(id)), nil
+	return startPipeline(l, &t.cfg, &t.raftState, t.follower(id)), nil
 }
 
-func (t *Transport) readActivityOf(id raft.ServerID) *readActivity {
-	a, ok := t.readActivities.Load(id)
+func (t *Transport) follower(id raft.ServerID) *followerState {
+	a, ok := t.followers.Load(id)
 	if !ok {
-		a, _ = t.readActivities.LoadOrStore(id, &readActivity{})
+		a, _ = t.followers.LoadOrStore(id, &followerState{})
 	}
-	return a.(*readActivity)
+	return a.(*followerState)
 }
 
 // RecordReadIndexRequest records that a follower has requested a read index. The follower then
 // receives the commit index more often, so that its next reads have fewer entries to wait for.
 func (t *Transport) RecordReadIndexRequest(id raft.ServerID) {
-	t.readActivityOf(id).Store(time.Now().UnixNano())
+	t.follower(id).lastRead.Store(time.Now().UnixNano())
 }
 
 // RequestVote implements raft.Transport.
