@@ -34,7 +34,7 @@ func TestFenceStopsStepsAndSweeps(t *testing.T) {
 		var started, denied atomic.Int32
 		f.addObject()
 		f.put(someApp, "long", entity.Normal)
-		_, f.stop = f.run(nil, Kind{Name: "long", Run: func(ctx context.Context, job *Job) (Step, error) {
+		_, f.stop = f.run(func(c *Config) { c.Workers, c.PerApp = 1, 1 }, Kind{Name: "long", Run: func(ctx context.Context, job *Job) (Step, error) {
 			if started.Add(1) == 1 {
 				<-ctx.Done()
 				if _, err := job.View(); errors.Is(err, command.ErrMoved) {

@@ -229,6 +229,7 @@ func (r *Runner) refreshPartitions(ctx context.Context, all bool) {
 		}
 		if woken[p] || all {
 			l.needsScan = true
+			_ = r.stopObsoleteSteps(l) // The scan reports an unreadable partition, and the next poll retries.
 		}
 	}
 	for p, l := range r.partitions {
@@ -248,6 +249,31 @@ func (r *Runner) refreshPartitions(ctx context.Context, all bool) {
 			l.needsScan = true
 		}
 	}
+}
+
+// stopObsoleteSteps cancels the steps whose tasks have been canceled, have just finished or are
+// moving to another partition. Unlike a scan, it does not wait for a free worker.
+func (r *Runner) stopObsoleteSteps(l *partitionState) error {
+	if len(l.steps) == 0 {
+		return nil
+	}
+	view, err := r.host.View(l.partition)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = view.Close() }() // The data already read remains valid.
+	resident, err := readResidences(view)
+	if err != nil {
+		return err
+	}
+	for id, s := range l.steps {
+		if _, ok, err := tables.Tasks.Get(view, id); err != nil {
+			return err
+		} else if !ok || !resident[s.App].IsActive() {
+			s.stop()
+		}
+	}
+	return nil
 }
 
 // handleResult updates the scheduling state after a step has finished or released its worker.
@@ -365,13 +391,6 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 	resident, err := readResidences(view)
 	if err != nil {
 		return err
-	}
-	for id, s := range l.steps {
-		if _, ok, err := tables.Tasks.Get(view, id); err != nil {
-			return err
-		} else if !ok || !resident[s.App].IsActive() {
-			s.stop() // The task was canceled, has just finished or is moving to another partition.
-		}
 	}
 	idleUntil := time.Time{} // earliest time at which an idle or postponed task becomes due again
 	for id, i := range l.idle {
