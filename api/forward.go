@@ -248,6 +248,9 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	if parts == nil || parts.ForwardTargets == nil || !fault.Is(err, fault.NoReplica) || req.Wrote() || req.Forwarded && !req.MayForwardAgain {
 		return err
 	}
+	if req.Function && !errors.As(err, new(wire.PreferLeaderError)) {
+		req.AllowLong() // A node without a replica cannot determine whether the function is an action.
+	}
 	repeatable, bodyErr := req.Rewind(bulkBytes)
 	if bodyErr != nil {
 		s.log.Debug("failed to forward request", "error", bodyErr)

@@ -97,15 +97,11 @@ func (p *Parts) classifyCall(req *wire.Request) error {
 		return nil
 	}
 	if isApplicationPath(segments) && p.tables.top.find(segments) == nil {
-		app, rest, err := p.resolve(req.Context(), segments)
+		_, rest, err := p.resolve(req.Context(), segments)
 		if err != nil && fault.ClientError(err) == nil {
 			return err
 		}
 		if req.Function = err == nil && p.tables.applications.find(rest).has(req.Method(), route.CallsFunction); req.Function {
-			// A node without a replica cannot determine whether the function is an action.
-			if p.CheckLocal != nil && p.CheckLocal(app.Number) != nil {
-				req.AllowLong()
-			}
 			return nil
 		}
 	}

@@ -153,6 +153,7 @@ func (p *Parts) admitSite(req *wire.Request, app *wire.Application) error {
 		return errStarting()
 	}
 	if p.CheckLocal != nil {
+		req.SetLocalApplication(app.Number)
 		if err := p.CheckLocal(app.Number); err != nil {
 			return err
 		}

@@ -7,22 +7,27 @@ import (
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // This file handles a request whose application moves to other nodes while the request runs. If the
 // request has had no effect, it fails with a NotHere error and is forwarded. Otherwise, it finishes
-// on this node: its commands follow the application, and its reads use the source's fenced copy.
+// on this node: its commands follow the application, and its reads use the source's fenced copy
+// if that is recent enough.
 
 // Request is the state of a client's request. Implementations must be safe for concurrent use.
 type Request interface {
 	// AddEffects changes the number of the request's commands that may have had an effect.
 	AddEffects(n int32)
-	// Served records that partition p has served a linearizable read or may have applied a command.
-	Served(app entity.AppID, p entity.Partition)
+	// Served records that partition p has served a read or may have applied a command. If current is
+	// true, the application was active in p at some time during the request.
+	Served(app entity.AppID, p entity.Partition, current bool)
 	// Origin returns the first partition that has served the request, or [entity.System] if there is
-	// none, and reports whether it is the only one.
-	Origin(app entity.AppID) (p entity.Partition, only bool)
+	// none. It reports whether the request is for app.
+	Origin(app entity.AppID) (p entity.Partition, ok bool)
+	// IsOriginFresh reports whether the origin's fenced copy meets the freshness requirement in ctx.
+	IsOriginFresh(ctx context.Context) bool
 	// Retract reports whether the request can start again on a node that stores app. If so, the
 	// caller must return a NotHere error.
 	Retract(app entity.AppID) bool
@@ -32,7 +37,8 @@ type Request interface {
 type noRequest struct{}
 
 func (noRequest) AddEffects(int32)                             {}
-func (noRequest) Served(entity.AppID, entity.Partition)        {}
+func (noRequest) Served(entity.AppID, entity.Partition, bool)  {}
+func (noRequest) IsOriginFresh(context.Context) bool           { return false }
 func (noRequest) Origin(entity.AppID) (entity.Partition, bool) { return entity.System, false }
 func (noRequest) Retract(entity.AppID) bool                    { return false }
 
@@ -59,7 +65,7 @@ func (n *Node) proposeForRequest(ctx context.Context, p entity.Partition, route 
 		req.AddEffects(-1)
 	}
 	if !unapplied { // After a conflict, the request must read what it conflicted with.
-		req.Served(cmd.App, p)
+		req.Served(cmd.App, p, err == nil)
 	}
 	return out, err
 }
@@ -81,25 +87,25 @@ func (w wantedCopy) matches(r entity.Residence) bool {
 type readFunc func(*replica.Replica, wantedCopy) (bool, error)
 
 // readLeftBehind handles a read of an application that has no local replica. It returns a NotHere
-// error unless the request must finish on this node and can use the fenced copy.
-//
-// That copy was current at the fence. A request that only the source has served was running at that
-// time, and all of its writes are in the copy, so its read is linearizable.
+// error unless the request must finish on this node. Such a request reads the fenced copy, or gets
+// a NoQuorum error, because NotHere would tell the client that the request has had no effect.
 func (n *Node) readLeftBehind(ctx context.Context, app entity.AppID, route tables.Route, stale bool, read readFunc) error {
-	if req := n.requestOf(ctx); route.Attempt != 0 && !req.Retract(app) {
-		p, only := req.Origin(app)
-		if r := n.hosted(p); r != nil && p != entity.System && (only || stale) {
-			wanted := wantedCopy{route, true}
-			served, err := read(r, wanted)
-			if !served && err == nil && r.AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()) == nil {
-				served, err = read(r, wanted) // The replica may not have applied the fence before.
-			}
-			if served || err != nil {
-				return err
-			}
+	req := n.requestOf(ctx)
+	p, ok := req.Origin(app)
+	if !ok || route.Attempt == 0 || req.Retract(app) {
+		return replica.NotHere(route.Partition)
+	}
+	if r := n.hosted(p); r != nil && p != entity.System && (stale || entity.FreshnessOf(ctx).Stale || req.IsOriginFresh(ctx)) {
+		wanted := wantedCopy{route, true}
+		served, err := read(r, wanted)
+		if !served && err == nil && r.AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()) == nil {
+			served, err = read(r, wanted) // The replica may not have applied the fence before.
+		}
+		if served || err != nil && !fault.Is(err, fault.NoReplica) {
+			return err
 		}
 	}
-	return replica.NotHere(route.Partition)
+	return errMoving()
 }
 
 // FirstPartition returns the partition to which this node routes an application, or 0 if it is

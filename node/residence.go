@@ -153,8 +153,8 @@ func (n *Node) withResidence(ctx context.Context, app entity.AppID, stale bool, 
 		if err == nil {
 			served, err = read(r, wantedCopy{route: route})
 		}
-		if served && !stale && app > entity.Management && !entity.FreshnessOf(ctx).Stale {
-			n.requestOf(ctx).Served(app, route.Partition)
+		if served && app > entity.Management {
+			n.requestOf(ctx).Served(app, route.Partition, !stale && !entity.FreshnessOf(ctx).Stale)
 		}
 		if served || err != nil {
 			return forApplication(err, app)

@@ -45,7 +45,13 @@ func (c *Call) Respond(entities []entity.Entity) (*wire.Response, error) {
 		return resp, nil
 	}
 	err = c.Read(func(v *storage.View) error { return appendWithConnections(c, v, resp, list...) })
-	return resp, err
+	if !c.isUnreadableAfterWrite(err) {
+		return resp, err
+	}
+	for i := range list {
+		resp.Append(&list[i], c.Shape(), nil)
+	}
+	return resp.Truncated(), nil
 }
 
 func isConnected(e visible.Entity) bool { return e.Content().HasOut || e.Content().HasIn }

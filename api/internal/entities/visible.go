@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Reader returns the caller as a recipient of entities.
@@ -57,13 +58,13 @@ func (c *Call) FilterAfterWrite(use func(*visible.Filter) error) error {
 }
 
 // Written applies [visible.Filter.Written] to entities of the call's collection. The result has
-// one element for each of them.
+// one element for each of them. They are truncated if the application has left this node.
 func (c *Call) Written(entities []entity.Entity) ([]visible.Entity, error) {
 	if len(entities) == 0 {
 		return nil, nil
 	}
 	list := make([]visible.Entity, len(entities))
-	return list, c.FilterAfterWrite(func(f *visible.Filter) error {
+	err := c.FilterAfterWrite(func(f *visible.Filter) error {
 		for i := range entities {
 			row, err := c.render(c.Kind, f.Row(&entities[i]))
 			if err == nil {
@@ -75,6 +76,19 @@ func (c *Call) Written(entities []entity.Entity) ([]visible.Entity, error) {
 		}
 		return nil
 	})
+	if !c.isUnreadableAfterWrite(err) {
+		return list, err
+	}
+	for i := range entities {
+		list[i] = c.writes.Truncated(entities[i])
+	}
+	return list, nil
+}
+
+// isUnreadableAfterWrite reports whether err means that no view is available for the response to a
+// write. Returning that error would hide the success of the write.
+func (c *Call) isUnreadableAfterWrite(err error) bool {
+	return fault.Is(err, fault.NoQuorum) && c.Req.Proposed()
 }
 
 // visibleRow returns the visible part of a row of the call's collection that the path selects.

@@ -230,6 +230,9 @@ func (s *Service) serveAction(req *wire.Request, r *run) (*command.FunctionResul
 	defer release()
 	// Other goroutines use the context, so it must not refer to the request.
 	result, err := r.act(req.StreamContext(), id.String())
+	if l := wire.LocalityOf(req.Context()); l != nil && r.loop == nil && fault.Is(err, fault.NoReplica) {
+		l.Retract(req.App.Number) // The function has not been called, so another node can run it.
+	}
 	if err == nil { // The run's memory has been released, but a slow client can keep the response in memory.
 		err = req.ReserveResponse(len(result.JSON) + r.loop.responseBytes)
 	}

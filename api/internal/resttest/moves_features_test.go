@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +32,7 @@ type movingShop struct {
 	number entity.AppID
 	gates  sync.Map // maps a step of a move, "propose" or "respond" to the channel that releases it
 	step   atomic.Value
+	slow   atomic.Bool // whether the task runners wait between steps
 }
 
 // withMovingShop runs test with the two partitions on different nodes, and on the same nodes.
@@ -51,7 +53,7 @@ func withMovingShop(t *testing.T, test func(*testing.T, *movingShop)) {
 						m.pass(ctx, string(step))
 					}
 					c.Proposer = func(p cluster.Proposer) cluster.Proposer { return gatedProposer{p, m} }
-					c.AccountProposer = c.Proposer
+					c.AccountProposer, c.API.LowMemory = c.Proposer, m.delayTasks
 				}).Nodes
 				w := m.nodes[0]
 				w.Acme = w.NewOrg("acme")
@@ -62,6 +64,16 @@ func withMovingShop(t *testing.T, test func(*testing.T, *movingShop)) {
 			})
 		})
 	}
+}
+
+// delayTasks replaces the check for low memory, which a task runner makes before it starts steps.
+func (m *movingShop) delayTasks() bool {
+	if m.slow.Load() {
+		if _, file, _, _ := runtime.Caller(1); strings.HasSuffix(file, "tasks/runner.go") {
+			time.Sleep(time.Second)
+		}
+	}
+	return false
 }
 
 func (m *movingShop) leader(p entity.Partition) int {
@@ -169,7 +181,11 @@ func TestRequestsSucceedDuringAMove(t *testing.T) {
 			for i, w := range m.nodes {
 				for _, c := range calls[i] {
 					clients.Go(func() {
-						if a, err := w.Try(c); err != nil || a.Status != 200 {
+						a, err := w.Try(c)
+						if gate == "respond" && c.Path == shopPath+"/token" && a.Str("error") == "no_quorum" {
+							a, err = w.Try(c) // A sign-in needs the latest account after its write.
+						}
+						if err != nil || a.Status != 200 {
 							t.Errorf("held at %q, node %d: %s %s: %v %s", gate, i, c.Method, c.Path, err, a.Text)
 						}
 					})

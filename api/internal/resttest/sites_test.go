@@ -78,17 +78,22 @@ func (c siteClient) sitePath() string {
 // deploy deploys pairs of file names and contents.
 func (c siteClient) deploy(status int, files ...string) {
 	c.Helper()
+	// This is the content type that curl --data-binary sends.
+	c.call("PUT", c.sitePath(), "application/x-www-form-urlencoded", siteArchive(c.T, files...), status)
+}
+
+func siteArchive(t *testing.T, files ...string) string {
+	t.Helper()
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	for f := range slices.Chunk(files, 2) {
 		if err := w.WriteHeader(&tar.Header{Name: f[0], Size: int64(len(f[1]))}); err != nil {
-			c.Fatal(err)
+			t.Fatal(err)
 		}
 		_, _ = io.WriteString(w, f[1])
 	}
 	_ = w.Close()
-	// This is the content type that curl --data-binary sends.
-	c.call("PUT", c.sitePath(), "application/x-www-form-urlencoded", archive.String(), status)
+	return archive.String()
 }
 
 // want sends a request line with headers, and checks the status and a prefix of the body. It sends

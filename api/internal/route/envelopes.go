@@ -4,7 +4,7 @@ package route
 type Envelope struct {
 	Action    string `json:"action,omitempty" doc:"name of the operation"`
 	Status    string `json:"status,omitempty" doc:"ok, if present"`
-	Truncated bool   `json:"truncated,omitempty" doc:"whether this is the retry of a successful write whose result is no longer completely available"`
+	Truncated bool   `json:"truncated,omitempty" doc:"whether the write or an earlier attempt succeeded, but its result is no longer completely available"`
 	Timestamp int64  `json:"timestamp" doc:"time of the request, in Unix milliseconds"`
 	Duration  int64  `json:"duration" doc:"processing time, in milliseconds"`
 }
@@ -36,7 +36,7 @@ type Entities struct {
 	Entities        []Entity            `json:"entities"`
 	Cursor          string              `json:"cursor,omitempty" doc:"cursor for the next page, if there is one"`
 	Count           int                 `json:"count,omitempty" doc:"number of entities"`
-	Truncated       bool                `json:"truncated,omitempty" doc:"whether this is the retry of a successful write whose result is no longer completely available"`
+	Truncated       bool                `json:"truncated,omitempty" doc:"whether the write or an earlier attempt succeeded, but its result is no longer completely available"`
 	Timestamp       int64               `json:"timestamp" doc:"time of the request, in Unix milliseconds"`
 	Duration        int64               `json:"duration" doc:"processing time, in milliseconds"`
 }
@@ -69,7 +69,7 @@ type Metadata struct {
 	Expand      Object            `json:"expand,omitempty" doc:"related entities that the parameter expand selects"`
 	Role        string            `json:"role,omitempty" doc:"role in the team"`
 	Cursor      string            `json:"cursor,omitempty" doc:"cursor for the entities after this one"`
-	Truncated   bool              `json:"truncated,omitempty" doc:"whether the properties of a written entity were omitted, for lack of memory or because a retry no longer has them"`
+	Truncated   bool              `json:"truncated,omitempty" doc:"whether the properties of a written entity were omitted, for lack of memory, because the application has moved or because a retry no longer has them"`
 }
 
 // Error describes the response to a request that failed.

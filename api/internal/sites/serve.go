@@ -218,7 +218,7 @@ func (s *Service) send(req *wire.Request, r *release, f *file, status int) (*wir
 	var body io.ReadCloser = http.NoBody
 	if !req.Head() && part.Size > 0 {
 		var err error
-		if body, err = s.parts.Assets.Open(req.StreamContext(), req.App.Number, r.Blob, &r.blob, part.Offset, part.Size); err != nil {
+		if body, err = s.parts.Assets.Open(req.DownloadContext(), req.App.Number, r.Blob, &r.blob, part.Offset, part.Size); err != nil {
 			return nil, err
 		}
 	}

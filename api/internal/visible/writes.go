@@ -117,6 +117,16 @@ func (w *Writes) Redacted(e entity.Entity) (Entity, error) {
 	return masked(&e, nil), nil
 }
 
+// Truncated returns a written entity without its properties and connections, for a response whose
+// read rules are unavailable. The result is zero unless a command of the caller has returned e.
+func (w *Writes) Truncated(e entity.Entity) Entity {
+	if !w.returned[e.ID] {
+		return Entity{}
+	}
+	e.JSON, e.Blob, e.HasOut, e.HasIn, e.Truncated = []byte("{}"), entity.ID{}, false, false, true
+	return masked(&e, nil)
+}
+
 func (w *Writes) redact(e *entity.Entity) (err error) {
 	e.JSON, e.Blob, e.HasOut, e.HasIn, e.Truncated = []byte("{}"), entity.ID{}, false, false, false
 	if w.Patch != nil {

@@ -110,11 +110,12 @@ func (r *Request) bodyStream() *stream {
 	return &r.body.stream
 }
 
-// Wrote reports whether the request may have modified data, meaning that it is not a GET and has
-// proposed a Raft command. Such a request must not be retried on another node. The exception is a
-// request for which [Locality.Retract] has established that its commands had no effect.
+// Wrote reports whether the request may have had an effect, and so must not be retried on another
+// node. That is the case if its [Locality] has counted one. A request other than a GET also counts
+// once it has prepared a command, unless [Locality.Retract] has succeeded since.
 func (r *Request) Wrote() bool {
-	return r.method != "GET" && (r.budget.wrote || r.ctx.fresh.Wrote) && !r.ctx.locality.isRetracted()
+	l := &r.ctx.locality
+	return l.effects.Load() > 0 || r.method != "GET" && r.MayHaveWritten() && !l.retracted.Load()
 }
 
 // isStreamed reports whether a handler has read part of the body without keeping it.

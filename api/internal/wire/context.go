@@ -131,6 +131,7 @@ func (c *deadlineContext) reset(now time.Time, timeout time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.deadline, c.fresh.Since = now.Add(timeout), now
+	c.locality.outdated.Store(true)
 	if c.mu.cancel != nil {
 		c.mu.cancel()
 		c.mu.timed, c.mu.cancel = nil, nil

@@ -14,7 +14,8 @@ type Locality struct {
 	app       entity.AppID
 	effects   atomic.Int32
 	first     atomic.Uint32 // first partition that has served the request, or 0
-	followed  atomic.Bool   // whether another partition has served the request since
+	current   atomic.Bool   // whether the application was active in that partition during the request
+	outdated  atomic.Bool   // whether the request has used another partition or reset its deadline
 	retracted atomic.Bool   // whether Retract has succeeded since the last call of PrepareCommand
 }
 
@@ -41,19 +42,31 @@ func (r *Request) DownloadContext() context.Context {
 // AddEffects implements node.Request.
 func (l *Locality) AddEffects(n int32) { l.effects.Add(n) }
 
+// AddExternalEffect records that the request is about to have an effect outside the cluster, so
+// that it is not started again on another node.
+func (r *Request) AddExternalEffect() { r.ctx.locality.AddEffects(1) }
+
 // Served implements node.Request.
-func (l *Locality) Served(app entity.AppID, p entity.Partition) {
-	if app == l.app && !l.first.CompareAndSwap(0, uint32(p)) && l.first.Load() != uint32(p) {
-		l.followed.Store(true)
+func (l *Locality) Served(app entity.AppID, p entity.Partition, current bool) {
+	switch {
+	case app != l.app:
+	case !l.first.CompareAndSwap(0, uint32(p)) && l.first.Load() != uint32(p):
+		l.outdated.Store(true)
+	case current:
+		l.current.Store(true)
 	}
 }
 
 // Origin implements node.Request.
-func (l *Locality) Origin(app entity.AppID) (p entity.Partition, only bool) {
-	if app != l.app {
-		return entity.System, false
-	}
-	return entity.Partition(l.first.Load()), !l.followed.Load()
+func (l *Locality) Origin(app entity.AppID) (p entity.Partition, ok bool) {
+	return entity.Partition(l.first.Load()), app == l.app
+}
+
+// IsOriginFresh implements node.Request. The fenced copy has all writes that preceded the request,
+// and the request's own unless another partition has served it. It cannot meet a requirement from
+// [Request.ResetDeadline] or [entity.WithFreshness], which may be later than a write to the target.
+func (l *Locality) IsOriginFresh(ctx context.Context) bool {
+	return l.current.Load() && !l.outdated.Load() && ctx.Value(entity.FreshnessKey{}) == &l.ctx.fresh
 }
 
 // Retract implements node.Request.
@@ -66,5 +79,3 @@ func (l *Locality) Retract(app entity.AppID) bool {
 	l.retracted.Store(true)
 	return true
 }
-
-func (l *Locality) isRetracted() bool { return l.retracted.Load() && l.effects.Load() == 0 }

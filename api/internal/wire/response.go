@@ -143,8 +143,8 @@ func (p *Response) Append(v *visible.Entity, s *Shape, d *Details) *Response {
 	return p
 }
 
-// Truncated adds the field "truncated", which tells the client that an earlier attempt of its
-// request succeeded, but that the response lacks all or part of that attempt's result.
+// Truncated adds the field "truncated", which tells the client that its request or an earlier
+// attempt succeeded, but that the response lacks all or part of the result.
 func (p *Response) Truncated() *Response { return p.Field("truncated", true) }
 
 // Versioned sets the ETag header to the version of e, which must be the entity that the response

@@ -146,6 +146,7 @@ func serveReturn(c *accounts.Call) (*wire.Response, error) {
 		c.Accounts.Log.Warn("identity provider rejected sign-in", "application", c.Req.App.ID, "provider", name, "error", fault.Ellipsize(providerError, 100))
 		return signInForm(c, &w, unavailableMessage(p))
 	}
+	c.Req.AddExternalEffect() // The provider accepts a code only once.
 	person, err := c.Accounts.Providers.Exchange(c.Req.Context(), p, callbackURL, &authRequest, code, iss)
 	if err == nil {
 		if p.Type == providers.ProviderApple && person.Name == "" {
