@@ -128,11 +128,15 @@ func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uin
 	if err := stopForRepair(ctx, old); err != nil {
 		return err
 	}
+	locations, err := n.stopMoves(ctx, p)
+	if err != nil {
+		return err
+	}
 	attempt := &rebuild{repair: pl.Repair}
 	n.rebuilds.Store(p, attempt)
 	n.work.Go(func() {
 		defer attempt.done.Store(true)
-		if attempt.err = n.runRebuild(ctx, old, attempt.repair); attempt.err != nil {
+		if attempt.err = n.runRebuild(ctx, old, attempt.repair, locations); attempt.err != nil {
 			n.log.Error("failed to repair partition", "partition", p, "error", attempt.err)
 			return
 		}
@@ -173,14 +177,10 @@ func (n *Node) finishRebuild(p entity.Partition) (bool, error) {
 	return true, old.Close()
 }
 
-func (n *Node) runRebuild(ctx context.Context, old *replica.Replica, repair entity.Repair) error {
+func (n *Node) runRebuild(ctx context.Context, old *replica.Replica, repair entity.Repair, locations raftfsm.Locations) error {
 	hasBadData := func() bool { return old.Failure().HasBadData() || n.store.Corrupt()[old.Partition()] != "" }
 	if hasBadData() {
 		return fault.New(fault.Corrupt, "the replica has bad data")
-	}
-	locations, err := n.stopMoves(ctx, old.Partition())
-	if err != nil {
-		return err
 	}
 	s := recovery.Survivor{
 		Store: n.store, Partition: old.Partition(), Log: n.log, BeforeCommand: n.cfg.BeforeCommand, Locations: locations,

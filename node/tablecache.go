@@ -15,7 +15,7 @@ type tableCache[T any] struct {
 }
 
 type cachedTable[T any] struct {
-	applied uint64 // read before the table, which can therefore be newer but never older
+	applied uint64 // applied index of the view from which the table was read
 	table   T
 }
 
@@ -27,6 +27,7 @@ func (c *tableCache[T]) get(state *storage.State, read func(*storage.View) (T, e
 		return cached.table, nil
 	}
 	view := state.View(entity.System)
+	applied, indexErr = view.Applied() // A shared snapshot can be older than the index above.
 	table, err := read(view)
 	if err = errors.Join(err, view.Close()); err == nil && indexErr == nil {
 		c.latest.Store(&cachedTable[T]{applied, table})
