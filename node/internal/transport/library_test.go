@@ -28,6 +28,7 @@ review these records in docs/decisions before you update this test:
   0065  the transport adds entries to a pipelined append
   0068  VerifyLeader triggers heartbeats
   0073  which log entries are kept, compared and sent after a snapshot
+  0138  the library does not wait for the response to a pipelined empty append
 
 Also review the package comments of node/internal/transport and raftfsm/raftlog, and the functions
 failWhenClosed and markNow in node/internal/replica.`
