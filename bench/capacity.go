@@ -28,7 +28,7 @@ type capacityBench struct {
 }
 
 func (c *capacityBench) flags(f *pflag.FlagSet) {
-	c.measureFlags(f, 20*time.Second, 15*time.Second, 192)
+	c.measureFlags(f, 20*time.Second, 15*time.Second, 768)
 	f.IntVar(&c.numApps, "apps", 24, "number of applications")
 	f.IntVar(&c.partitions, "partitions", 12, "number of application partitions")
 	f.Float64Var(&c.cores, "cpu", 0.25, "CPU limit of each node, in cores (requires root and cgroups); 0 for none")
