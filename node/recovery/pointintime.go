@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/node/internal/archiver"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -31,6 +32,9 @@ type Loaded struct {
 	Partition entity.Partition
 	Base      backup.Base
 	Applied   uint64 // applied index of the restored state
+	// lastChange is like Applied, but ignores trailing bookkeeping entries. They are archived only with
+	// the next write, so two restores of the same time can differ in them.
+	lastChange uint64
 }
 
 // RestoreArchive is like [Restore], but restores the cluster to the given time, or to the end of
@@ -48,13 +52,15 @@ func RestoreArchive(ctx context.Context, cfg Config, a *backup.Archive, at time.
 	}
 	return create(ctx, &cfg, archive.Manifest{Cluster: a.Cluster.String()}, func(r *restorer) error {
 		add := func(p entity.Partition) error {
-			return r.add(ctx, p, func(state *storage.State) error {
-				loaded, err := load(ctx, state, plans[p], nil)
-				if err == nil {
+			var loaded Loaded
+			err := r.add(ctx, p, func(state *storage.State) (err error) {
+				if loaded, err = load(ctx, state, plans[p], nil); err == nil {
 					report(loaded)
 				}
 				return err
 			})
+			r.applied[p] = loaded.lastChange
+			return err
 		}
 		if err := add(entity.System); err != nil {
 			return err
@@ -82,7 +88,7 @@ func RestoreArchive(ctx context.Context, cfg Config, a *backup.Archive, at time.
 // load restores a partition into a state that does not contain it yet. If observe is not nil,
 // load calls it before and after each entry that may create, move or delete an application.
 func load(ctx context.Context, state *storage.State, plan *backup.Plan, observe func() error) (done Loaded, err error) {
-	done = Loaded{Partition: plan.Partition(), Base: plan.Base}
+	done = Loaded{Partition: plan.Partition(), Base: plan.Base, lastChange: plan.Base.Applied}
 	base, err := plan.OpenBase(ctx)
 	if err == nil {
 		err = errors.Join(state.Restore(ctx, done.Partition, base), base.Close())
@@ -99,6 +105,12 @@ func load(ctx context.Context, state *storage.State, plan *backup.Plan, observe 
 		return done, fault.New(fault.Corrupt, "%s contains partition %d at index %d, want index %d", plan.Base.Name, done.Partition, r.Applied(), plan.Base.Applied)
 	}
 	done.Replayed, err = plan.Replay(ctx, func(entries []*raft.Log) error {
+		for _, e := range slices.Backward(entries) {
+			if e.Type == raft.LogCommand && !archiver.IsBookkeeping(e) {
+				done.lastChange = max(done.lastChange, e.Index)
+				break
+			}
+		}
 		for observe != nil {
 			i := slices.IndexFunc(entries, changesApplications)
 			if i < 0 {

@@ -171,3 +171,25 @@ func TestRestoreIntoMountedVolume(t *testing.T) {
 	}
 	wantState(t, dir, [2]uint64{2, 0}, entity.FirstApp+1)
 }
+
+func TestRestorePointIgnoresEntriesThatAreArchivedLate(t *testing.T) {
+	t.Parallel()
+	start, cluster := time.Now(), entity.NewID()
+	point := func(later ...command.Command) string {
+		store := backup.Dir(t.TempDir())
+		archiveCommands(t, backup.Log{Store: store, Cluster: cluster}, start, append([]command.Command{
+			{App: entity.Management, Op: command.InitCluster{Cluster: entity.Cluster{ID: cluster, Partitions: 2}}},
+		}, later...)...)
+		archiveCommands(t, backup.Log{Store: store, Cluster: cluster, Partition: 1}, start, command.Command{Op: command.TermStart{}})
+		a, err := backup.OpenArchive(t.Context(), store, cluster)
+		must(t, err)
+		cfg := config(filepath.Join(t.TempDir(), "restored"))
+		cfg.Share = recovery.Share{Number: 1, Count: 2}
+		done, err := recovery.RestoreArchive(t.Context(), cfg, a, time.Time{}, func(recovery.Loaded) {})
+		must(t, err)
+		return done.Share.Point
+	}
+	if base, step, write := point(), point(command.Command{Op: command.StepTask{}}), point(createItem(entity.Management)); step != base || write == base {
+		t.Errorf("restore point %s became %s after a task step and %s after a write; only the write must change it", base, step, write)
+	}
+}

@@ -90,7 +90,7 @@ type restorer struct {
 	Restored
 	store     *storage.Store
 	inventory raftfsm.Inventory
-	applied   map[entity.Partition]uint64 // includes the partitions of other shares
+	applied   map[entity.Partition]uint64 // index of each partition's last change, also in other shares
 }
 
 // create creates a data directory, calls fill to add all partitions, and turns the result into a

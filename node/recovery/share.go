@@ -37,8 +37,8 @@ func (s Share) has(p entity.Partition) bool { return s.owner(p) == s.Number }
 // ShareRecord describes a restored share.
 type ShareRecord struct {
 	Share
-	// Point identifies the restore point. It is a hash of the original cluster's ID and of the applied
-	// indexes of all partitions.
+	// Point identifies the restore point. It is a hash of the original cluster's ID and of the log
+	// index of each partition's last change.
 	Point      string             `json:"point"`
 	Partitions entity.Partition   `json:"partitions"`      // number of application partitions in all shares
 	Empty      []entity.Partition `json:"empty,omitempty"` // partitions that were too new to have a snapshot

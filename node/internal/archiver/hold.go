@@ -173,7 +173,7 @@ func (p *partition) backlog(r *replica.Replica, after uint64) (backlog, error) {
 		}
 	}
 	b = backlog{after: after, applied: applied}
-	if i := slices.IndexFunc(entries, func(e *raft.Log) bool { return !isBookkeeping(e) }); i >= 0 && !entries[i].AppendedAt.IsZero() {
+	if i := slices.IndexFunc(entries, func(e *raft.Log) bool { return !IsBookkeeping(e) }); i >= 0 && !entries[i].AppendedAt.IsZero() {
 		b.since, b.exact = entries[i].AppendedAt, true
 	} else if i >= 0 || after+uint64(len(entries)) < applied {
 		b.since = time.Now()
@@ -184,10 +184,10 @@ func (p *partition) backlog(r *replica.Replica, after uint64) (backlog, error) {
 	return b, nil
 }
 
-// isBookkeeping reports whether an entry only advances the partition's own periodic tasks, without
+// IsBookkeeping reports whether an entry only advances the partition's own periodic tasks, without
 // changing other data. Such entries are archived with the next write. Otherwise, recording one
 // upload would cause the next, and the archive of an idle cluster would grow constantly.
-func isBookkeeping(e *raft.Log) bool {
+func IsBookkeeping(e *raft.Log) bool {
 	if e.Type != raft.LogCommand || len(e.Data) > maxBookkeepingBytes {
 		return false
 	}
