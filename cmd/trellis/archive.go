@@ -29,12 +29,15 @@ environment or from --config. A time is an RFC 3339 time, such as
 const maxClockSkew = time.Minute
 
 // timeFlag is a flag whose value is a past RFC 3339 time or a duration before now.
-type timeFlag struct{ time.Time }
+type timeFlag struct {
+	time.Time
+	relative bool // whether the time was given as a duration
+}
 
 // Set implements [pflag.Value].
 func (f *timeFlag) Set(text string) error {
 	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
-		f.Time = time.Now().Add(-d)
+		f.Time, f.relative = time.Now().Add(-d), true
 		return nil
 	}
 	t, err := time.Parse(time.RFC3339Nano, text)
@@ -44,7 +47,7 @@ func (f *timeFlag) Set(text string) error {
 	if now := time.Now(); t.After(now.Add(maxClockSkew)) {
 		return fmt.Errorf("must not be in the future; the time is now %s, so check the time zone", now.UTC().Format(time.RFC3339))
 	}
-	f.Time = t
+	f.Time, f.relative = t, false
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
@@ -74,7 +75,11 @@ func check(ctx context.Context, dir string, out io.Writer) (err error) {
 		err = errors.Join(err, werr)
 	}
 	report("node %s, cluster %s, %d application partitions", store.Identity().NodeID, store.Identity().Cluster, cluster.Partitions)
-	if !found {
+	if share, shareErr := recovery.ReadShare(store, cfg.Dir); shareErr != nil {
+		return fmt.Errorf("check: %w", shareErr)
+	} else if share != nil {
+		report("restored as share %s with the restore point %s", share.Share, share.Point)
+	} else if !found {
 		report("the cluster record has not been applied yet; it may still be in the log of partition 0")
 	}
 	problems := 0

@@ -250,6 +250,9 @@ func printMembership(w io.Writer, v *server.ClusterView) {
 func redundancy(list []server.PartitionView) string {
 	minTolerance, atRisk, leaderless := 0, 0, 0
 	for i, p := range list {
+		if p.Pending {
+			continue // It has no applications yet.
+		}
 		if i == 0 || p.Survives < minTolerance {
 			minTolerance = p.Survives
 		}

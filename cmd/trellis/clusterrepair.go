@@ -126,7 +126,7 @@ func printFailures(w io.Writer, partitions []server.PartitionView) {
 		state := "is available, and its failed replicas will be replaced"
 		if p.Repairing {
 			state, runbook = "is being repaired", "repair-a-partition"
-		} else if p.Leader == "" {
+		} else if p.Leader == "" && (!p.Pending || runbook != "") {
 			if state = "has no leader"; partitions[0].Leader != "" {
 				runbook = cmp.Or(runbook, "repair-a-partition")
 			}

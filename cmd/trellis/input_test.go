@@ -110,9 +110,9 @@ func TestWildcardClusterAddressIsNotAdvertised(t *testing.T) {
 	}
 }
 
-func TestPartitionsMustMatchExistingCluster(t *testing.T) {
+func TestPartitionsMustNotExceedExistingCluster(t *testing.T) {
 	dir := t.TempDir()
-	for _, tc := range []struct{ file, want string }{{"partitions: 1", ""}, {"partitions: 2", "partitions must be 1"}, {"", ""}} {
+	for _, tc := range []struct{ file, want string }{{"partitions: 1", ""}, {"partitions: 2", "partitions must be at most 1"}, {"", ""}} {
 		s, err := startConfigured(t, dir, tc.file)
 		if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%q: got %v, want %q", tc.file, err, tc.want)

@@ -77,6 +77,9 @@ original. See "trellis cluster resume".
 	_ = cmd.MarkFlagRequired("data-dir")
 	cmd.PreRunE = defaultToNodeSettings("data-dir", "node-id")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if share.IsValid() && source.at.relative {
+			return errors.New("--at must be an absolute time with --share, so that all shares have the same restore point")
+		}
 		isFile, err := source.isFile()
 		if err != nil {
 			return err
@@ -147,7 +150,7 @@ func printRestored(out io.Writer, result *recovery.Restored, dir string) {
 	printOrphans(out, result.Orphans)
 	if s := result.Share; s.IsValid() {
 		fmt.Fprintf(out, `Kept share %s for node %s. All shares must have the restore point %s.
-To start the node, set cluster-secret and run: trellis serve --data-dir %s --join ADDRESS_OF_SHARE_1
+To start the node, set cluster-secret and run: trellis serve --data-dir %s --join GOSSIP_ADDRESS_OF_SHARE_1
 `, s.Share, result.Node, s.Point, dir)
 	} else {
 		fmt.Fprintf(out, "The new cluster ID is %s, and the node ID is %s.\nTo start the node, run: trellis serve --data-dir %s\n", result.Cluster, result.Node, dir)

@@ -64,6 +64,8 @@ func advance(tx *data.Tx, m *entity.Move, op *command.SetMove) error {
 		return SetRoute(tx, m.App, m.From, m.Previous)
 	case action == command.MoveFinish && moved:
 		m.State = entity.MoveDone
+	case action == command.MoveCancel:
+		return command.Reject(fault.Conflict, "move %d is already in state %q; only a move that is copying can be canceled", m.ID, m.State.String())
 	default:
 		return command.Reject(fault.Conflict, "move %d is already in state %q", m.ID, m.State.String())
 	}
@@ -96,7 +98,7 @@ func request(tx *data.Tx, app entity.AppID, to entity.Partition) (txn.Result, er
 	m := entity.Move{ID: 1, App: app, From: route.Partition, To: to, Previous: route.Attempt, Started: tx.Time, Changed: tx.Time}
 	for _, other := range others {
 		if other.App == app && !other.IsFinished() {
-			return txn.Result{}, command.Reject(fault.Conflict, "move %d of the application has not finished", other.ID)
+			return txn.Result{}, command.Reject(fault.Conflict, "move %d of the application has not finished; its cleanup starts 30 seconds or more after its switch", other.ID)
 		}
 		for _, p := range []entity.Partition{m.From, m.To} {
 			if other.State == entity.MoveCopying && (other.From == p || other.To == p) {
