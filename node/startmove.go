@@ -16,7 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// NewPartition, as the target of a move, adds a partition that is dedicated to the application.
+// NewPartition is the target of a move that adds a dedicated partition for its application.
 const NewPartition entity.Partition = math.MaxUint32
 
 // StartMove proposes the result of [Node.PlanMove], and returns the ID of the move.

@@ -32,8 +32,8 @@ type Loaded struct {
 	Partition entity.Partition
 	Base      backup.Base
 	Applied   uint64 // applied index of the restored state
-	// lastChange is like Applied, but ignores trailing bookkeeping entries. They are archived only with
-	// the next write, so two restores of the same time can differ in them.
+	// lastChange is like Applied, but ignores trailing bookkeeping entries. They are archived only
+	// with the next write, so two restores of the same time can differ in them.
 	lastChange uint64
 }
 

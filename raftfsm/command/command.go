@@ -70,7 +70,8 @@ type Op interface {
 // TermStart is a no-op that a node proposes when it becomes the leader of a partition. Once it has
 // been applied, the leader can safely use its commit index to serve linearizable reads.
 //
-// With empty fields, it pads the log after a large entry, or tests whether an application is active.
+// With empty fields, it pads the log after a large entry, or tests whether an application is
+// active.
 type TermStart struct {
 	Term uint64
 	Node string

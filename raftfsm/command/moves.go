@@ -58,14 +58,15 @@ func (o SetMove) fields(c *codec) Op {
 // rejected with Conflict if the record has a later attempt or does not allow the change. It ends
 // its log entry: any later commands are deferred.
 //
-// The operation names the application, so that it is not scheduled behind that application's writes.
+// The operation names the application, so that it does not wait behind that application's writes.
 type SetResidence struct {
 	App     entity.AppID
 	State   entity.ResidenceState
 	Attempt uint32
 	// Sequence and Index, which activate an incoming copy, are those of the [entity.Move].
 	Sequence, Index uint64
-	// Reset, for lifting a fence, restarts the change journals because a lost copy has issued positions.
+	// Reset, for lifting a fence, restarts the change journals because a lost copy has issued
+	// positions.
 	Reset bool
 }
 

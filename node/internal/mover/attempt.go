@@ -133,7 +133,7 @@ func (a *attempt) abort(ctx context.Context, action command.MoveAction, cause er
 	return err
 }
 
-// complete activates the target's copy, and finishes the move when the source's is no longer needed.
+// complete activates the target's copy, and finishes the move when the source's is obsolete.
 func (a *attempt) complete(ctx context.Context) error {
 	a.before(ctx, StepActivate)
 	if active, err := a.activate(ctx); !active {

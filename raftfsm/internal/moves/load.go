@@ -51,7 +51,7 @@ func LoadKeys(tx *txn.Tx, op *command.LoadKeys) (txn.Result, error) {
 	return txn.Result{}, nil
 }
 
-// relocate overwrites the partition number in the keys of c, and reports whether they are in a span.
+// relocate replaces the partition number in the keys of c, and reports whether they are in a span.
 func relocate(c command.KeyChange, p entity.Partition, spans []storage.KeySpan) bool {
 	isRange := c.Op == command.KeyDeleteRange
 	if len(c.Key) < 4 || isRange && len(c.Value) < 4 {

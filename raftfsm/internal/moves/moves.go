@@ -111,7 +111,7 @@ func request(tx *data.Tx, app entity.AppID, to entity.Partition) (txn.Result, er
 	return txn.Result{Outcome: command.Outcome{Handled: int(m.ID)}}, nil
 }
 
-// trim deletes the oldest finished move beyond the limit, other than the one that has just finished.
+// trim deletes the oldest finished move beyond the limit, but never the move keep.
 func trim(tx *data.Tx, keep uint32) error {
 	list, err := tables.Values(tx.Batch, tables.Moves)
 	list = slices.DeleteFunc(list, func(m entity.Move) bool { return !m.IsFinished() || m.ID == keep })
