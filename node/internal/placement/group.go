@@ -104,11 +104,12 @@ func (g *group) predecessor(of entity.Replica) (Server, bool) {
 
 // removeUnwanted returns a step that removes a server that is not in the plan and is safe to remove
 // immediately. A non-voter is always safe to remove. A voter is safe to remove if it is dead and
-// the plan assigns a new replica to its node.
+// the plan assigns a new replica to its node. An unreachable voter is kept, because its node cannot
+// receive the new replica either, and the other voters may still need its vote.
 func (g *group) removeUnwanted() Step {
 	for _, s := range g.servers {
 		r, wanted := g.wanted[s.ID]
-		if wanted && r.ServerID() != s.ID && !g.alive(s.ID) && g.hasQuorumWithout(s.ID) {
+		if wanted && r.ServerID() != s.ID && !g.alive(s.ID) && !g.health[s.ID].Unreachable && g.hasQuorumWithout(s.ID) {
 			return Step{Kind: Remove, Server: s.ID}
 		}
 	}

@@ -12,11 +12,13 @@ type Server struct {
 	Voter bool   `json:"voter"`
 }
 
-// ServerHealth is the current state of a server as observed by the leader's node. Both fields are
+// ServerHealth is the current state of a server as observed by the leader's node. All fields are
 // false for an unknown server.
 type ServerHealth struct {
 	Alive    bool // whether the node is reachable and is running this replica, rather than an older or newer one
 	CaughtUp bool // the server has replicated nearly all of the leader's log
+	// Unreachable reports that the node did not respond, so the server may still be running.
+	Unreachable bool
 }
 
 // StepKind is the type of a Step.

@@ -146,6 +146,7 @@ func (r *Replica) fetchHealth(ctx context.Context, have []placement.Server) map[
 			out[s.ID] = placement.ServerHealth{Alive: true, CaughtUp: true}
 			continue
 		}
+		out[s.ID] = placement.ServerHealth{Unreachable: true}
 		other, ok := entity.ParseServerID(s.ID)
 		if !ok || !r.cfg.Peers.Alive(other.Node) {
 			continue
@@ -160,6 +161,8 @@ func (r *Replica) fetchHealth(ctx context.Context, have []placement.Server) map[
 			if a.err == nil && a.s.Term != 0 {
 				out[a.server] = placement.ServerHealth{Alive: true, CaughtUp: a.s.Term == term && CaughtUp(a.s.Held, commit)}
 				catchingUp = catchingUp || a.s.Held != 0 && !CaughtUp(a.s.Held, commit)
+			} else if a.err == nil {
+				out[a.server] = placement.ServerHealth{}
 			}
 		case <-ctx.Done():
 			catchingUp = catchingUp || wasCatchingUp
