@@ -421,6 +421,11 @@ func (s *Server) forwardPooled(fh *fasthttp.RequestCtx, req *wire.Request, out *
 func (s *Server) relayPooled(fh *fasthttp.RequestCtx, req *wire.Request, node string, resp *peerResponse) error {
 	err := s.peers.inspect(node, &resp.Header)
 	if err != nil {
+		// An unread body would close the connection. A node that declines requests because it is
+		// overloaded would then also need a handshake for each of them.
+		if resp.IsBodyStream() {
+			_, _ = io.CopyN(io.Discard, resp, bulkBytes)
+		}
 		_ = resp.Close() // The earlier error takes precedence.
 		return err
 	}

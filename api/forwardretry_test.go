@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/valyala/fasthttp/fasthttputil"
 
@@ -106,6 +107,19 @@ func TestForwardingTriesEveryNode(t *testing.T) {
 				t.Errorf("status %d after %d calls: %.200s", a.status, calls.Load(), a.body)
 			}
 		})
+	}
+}
+
+func TestDeclinedRequestKeepsItsConnection(t *testing.T) {
+	t.Parallel()
+	peers := testPeers{}
+	peers.add(t, "lagging", func(p *Parts) { setData(p, alwaysNotHere) })
+	peers.add(t, "good", func(p *Parts) { setData(p, echoBody(new(atomic.Int32))) })
+	origin := peers.origin(t, alwaysNotHere, "lagging", "good")
+	pool := origin.peers.client("lagging", origin.parts.Load().Dial)
+	pool.MaxIdleConnDuration = time.Hour
+	if a := origin.send(t, "PUT", "/acme/shop/items/a", "Content-Type: application/json\r\n", "{}"); a.status != 200 || pool.ConnsCount() != 1 {
+		t.Errorf("got status %d and %d connections, want 200 and 1", a.status, pool.ConnsCount())
 	}
 }
 
