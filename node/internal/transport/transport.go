@@ -237,9 +237,14 @@ func (t *Transport) AppendEntries(
 // AppendEntriesPipeline implements raft.Transport. Unlike AppendEntries, it returns errors
 // immediately, because Raft then falls back to AppendEntries without backing off.
 func (t *Transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	l, err := t.conns.dial(target)
-	if err != nil {
-		return nil, err
+	// Raft has just used the idle connection for an append. A new leader replicates nothing more
+	// until this call returns, and a dial would also delay the votes of other partitions.
+	l := t.conns.takeIdle(target)
+	if l == nil {
+		var err error
+		if l, err = t.conns.dial(target); err != nil {
+			return nil, err
+		}
 	}
 	return startPipeline(l, &t.cfg, &t.raftState, t.follower(id)), nil
 }
