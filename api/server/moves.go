@@ -48,9 +48,11 @@ func parseMoveRequest(body []byte) (name string, to entity.Partition, err error)
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	d.UseNumber()
-	err = d.Decode(&req)
-	if org, app, _ := strings.Cut(req.Application, "/"); err != nil || org == "" || app == "" {
+	if d.Decode(&req) != nil {
 		return "", 0, fault.New(fault.IllegalArgument, `body must be {"application": "ORG/APP", "to": PARTITION}`)
+	}
+	if org, app, _ := strings.Cut(req.Application, "/"); org == "" || app == "" {
+		return "", 0, fault.New(fault.IllegalArgument, "application must have the form ORG/APP (got %.100q)", req.Application)
 	}
 	if req.To == "new" {
 		return req.Application, node.NewPartition, nil
@@ -58,7 +60,7 @@ func parseMoveRequest(body []byte) (name string, to entity.Partition, err error)
 	number, _ := req.To.(json.Number)
 	p, err := number.Int64()
 	if err != nil || p < 1 || p > command.MaxPartitions {
-		return "", 0, fault.New(fault.IllegalArgument, `to must be the number of an application partition, or "new"`)
+		return "", 0, fault.New(fault.IllegalArgument, `to must be the number of an application partition, or "new" (got %.100s)`, fmt.Sprint(req.To))
 	}
 	return req.Application, entity.Partition(p), nil
 }

@@ -45,7 +45,7 @@ until you run "trellis cluster move".`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			total, err := strconv.ParseUint(args[0], 10, 32)
-			if err != nil {
+			if err != nil || total == 0 {
 				return fmt.Errorf("partitions must be a positive number (got %q)", args[0])
 			}
 			var result server.ClusterSettings
