@@ -23,7 +23,7 @@ type idleBench struct {
 	*testCluster
 	partitions       []int
 	against          string
-	warmup, duration time.Duration
+	warmUp, duration time.Duration
 }
 
 // idleCost is the usage of all nodes per second.
@@ -32,7 +32,7 @@ type idleCost struct{ cpuMillis, packets float64 }
 func (b *idleBench) flags(f *pflag.FlagSet) {
 	f.IntSliceVar(&b.partitions, "partitions", []int{8, 64}, "numbers of application partitions, in ascending order")
 	f.StringVar(&b.against, "against", "", "another server binary to measure")
-	f.DurationVar(&b.warmup, "warmup", 15*time.Second, "time for leadership to reach the preferred nodes before each measurement")
+	f.DurationVar(&b.warmUp, "warm-up", 15*time.Second, "time for leadership to reach the preferred nodes before each measurement")
 	f.DurationVar(&b.duration, "duration", 30*time.Second, "duration of each measurement")
 }
 
@@ -77,7 +77,7 @@ func (b *idleBench) measure(ctx context.Context, partitions int) (idleCost, erro
 		return idleCost{}, err
 	}
 	ready := time.Since(start)
-	if err := client.Sleep(ctx, b.warmup); err != nil {
+	if err := client.Sleep(ctx, b.warmUp); err != nil {
 		return idleCost{}, err
 	}
 	termsBefore, err := b.awaitReplicas(ctx, partitions)
