@@ -90,3 +90,16 @@ func (n *Node) SetPartitions(ctx context.Context, total uint32) error {
 	defer n.publish(ctx)
 	return n.proposeSystem(ctx, op)
 }
+
+// StartMove proposes the result of [Node.PlanMove], and returns the ID of the move.
+func (n *Node) StartMove(ctx context.Context, app entity.AppID, to entity.Partition) (uint32, error) {
+	op, err := n.PlanMove(ctx, app, to)
+	if err != nil {
+		return 0, err
+	}
+	out, err := n.Propose(ctx, entity.Management, command.Command{Op: op})
+	if err == nil && out.Fault != nil {
+		err = out.Fault
+	}
+	return uint32(out.Handled), err
+}

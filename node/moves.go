@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/mover"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -99,6 +101,41 @@ func (h moveHost) CheckTarget(ctx context.Context, p entity.Partition) error {
 		return fmt.Errorf("the log of partition %d is not archived yet", p)
 	}
 	return nil
+}
+
+// Progress implements [mover.Host].
+func (h moveHost) Progress(ctx context.Context, p entity.Partition) (lowest, highest uint64, err error) {
+	pl, err := h.n.placement(p)
+	if err != nil {
+		return 0, 0, err
+	}
+	indexes := make(chan uint64, len(pl.Replicas)) // 0 if the replica does not respond
+	for _, r := range pl.Replicas {
+		switch local := h.n.hosted(p); {
+		case !h.n.alive(r.Node) || h.n.links.hasFailed(r.Node):
+			indexes <- 0
+		case h.n.tierOf(r.Node) > command.TierOrdinary:
+			// A majority could continue, but this node would soon reject even the deletion of the copy.
+			return 0, 0, fault.New(fault.DiskFull, "disk of node %s is nearly full", r.Node)
+		case r.Node != h.n.ID():
+			peers{h.n}.Progress(p, r, func(s rpc.ReplicaProgress, _ error) { indexes <- s.Held })
+		case local != nil:
+			indexes <- local.Progress(r.ServerID()).Held
+		default:
+			indexes <- 0
+		}
+	}
+	for range pl.Replicas {
+		select {
+		case index := <-indexes:
+			if index != 0 {
+				lowest, highest = min(cmp.Or(lowest, index), index), max(highest, index)
+			}
+		case <-ctx.Done():
+			return 0, 0, ctx.Err()
+		}
+	}
+	return lowest, highest, nil
 }
 
 // CheckCleanup implements [mover.Host].

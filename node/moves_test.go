@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/storagetest"
 	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -160,6 +161,8 @@ func interruptMoves(t *testing.T, rng *rand.Rand) {
 	app, home := r.apps[1], entity.Partition(1)
 	r.addFillers(app, 80)
 	r.mustApply(app, command.KeepChanges{Collection: items.Collection, Until: 1 << 60})
+	pause := faultKind{name: "pause", inject: func(r *faultRun, victim, _ int) { r.machines[victim].host.Pause(r.upTo(8 * time.Second)) }}
+	kinds := slices.Concat(faultKinds[:len(faultKinds)-1], []faultKind{pause, pause})
 	order := rng.Perm(len(moveSteps))
 	if *moveClusters == 0 {
 		order = order[:2]
@@ -167,7 +170,7 @@ func interruptMoves(t *testing.T, rng *rand.Rand) {
 	for _, i := range order {
 		step := moveSteps[i]
 		resume := r.moveUntil(&gate, app, 3-home, step)
-		kind, victim := faultKinds[rng.IntN(len(faultKinds)-1)], r.leaderOf([]entity.Partition{home, home, 3 - home, entity.System}[rng.IntN(4)])
+		kind, victim := kinds[rng.IntN(len(kinds))], r.leaderOf([]entity.Partition{home, home, 3 - home, entity.System}[rng.IntN(4)])
 		if resume(); rng.IntN(2) == 0 {
 			time.Sleep(r.upTo(5 * time.Millisecond)) // Interrupt the step itself.
 		}
@@ -228,6 +231,65 @@ func TestMoveCopiesConcurrentChanges(t *testing.T) {
 		}
 		c.startMove(app, 2)
 		if m := c.awaitMove(); m.State != entity.MoveDone || !compared || m.Sequence < 8 {
+			t.Errorf("got %+v, want a move of many chunks", m)
+		}
+	})
+}
+
+func TestMoveIsAbortedBeforeAFollowersDiskIsFull(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var gate moveGate
+		var free [3]atomic.Uint64
+		var reserve atomic.Uint64
+		c, app := startWithApp(t, 3, func(i int, cfg *node.Config) {
+			gate.install(i, cfg)
+			free[i].Store(1 << 40)
+			reserve.Store(cfg.MinFreeBytes)
+			cfg.Storage.FS = storagetest.WithFreeSpace(cfg.Storage.FS, &free[i])
+		})
+		time.Sleep(30 * time.Second) // Let leadership reach the preferred nodes.
+		resume := c.moveUntil(&gate, app, 2, "copy")
+		for i := range free {
+			if i != c.leaderOf(1) && i != c.leaderOf(2) {
+				free[i].Store(reserve.Load() - 1)
+				break
+			}
+		}
+		time.Sleep(10 * time.Second)
+		resume()
+		if m := c.awaitMove(); m.State != entity.MoveAborted || !strings.Contains(m.Error, "disk of node") {
+			t.Errorf("got %+v, want a move that is aborted because of a full disk", m)
+		}
+	})
+}
+
+func TestCopyWaitsForASlowFollower(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var slow, applied atomic.Int64
+		c, app := startWithApp(t, 3, func(i int, cfg *node.Config) {
+			cfg.Partitions = 2
+			cfg.BeforeCommand = func(cmd *command.Command) {
+				if cmd.Kind() == command.KindLoadKeys && int64(i) == slow.Load() {
+					time.Sleep(200 * time.Millisecond)
+					applied.Add(1)
+				}
+			}
+			cfg.BeforeMoveStep = func(_ context.Context, m entity.Move, _ node.MoveStep) {
+				if lag := int64(m.Sequence) - applied.Load(); lag > 6 {
+					t.Errorf("the follower lags by %d chunks", lag)
+				}
+				time.Sleep(50 * time.Millisecond)
+			}
+		})
+		for range 5 {
+			c.addFillers(app, 100)
+		}
+		time.Sleep(30 * time.Second) // Let leadership reach the preferred nodes.
+		slow.Store(int64(c.leaderOf(2)+1) % 3)
+		c.startMove(app, 2)
+		if m := c.awaitMove(); m.State != entity.MoveDone || m.Sequence < 15 {
 			t.Errorf("got %+v, want a move of many chunks", m)
 		}
 	})

@@ -19,19 +19,6 @@ import (
 // NewPartition is the target of a move that adds a dedicated partition for its application.
 const NewPartition entity.Partition = math.MaxUint32
 
-// StartMove proposes the result of [Node.PlanMove], and returns the ID of the move.
-func (n *Node) StartMove(ctx context.Context, app entity.AppID, to entity.Partition) (uint32, error) {
-	op, err := n.PlanMove(ctx, app, to)
-	if err != nil {
-		return 0, err
-	}
-	out, err := n.Propose(ctx, entity.Management, command.Command{Op: op})
-	if err == nil && out.Fault != nil {
-		err = out.Fault
-	}
-	return uint32(out.Handled), err
-}
-
 // PlanMove returns the operation that starts moving app to another partition. Its outcome is that
 // of a [command.MoveRequest]. It returns a Conflict error if a node of the target lacks disk space.
 func (n *Node) PlanMove(ctx context.Context, app entity.AppID, to entity.Partition) (command.Op, error) {

@@ -165,7 +165,8 @@ func (c *conn) Write(b []byte) (written int, _ error) {
 			c.wait(&c.writable, c.writeDeadline)
 			continue
 		}
-		c.peer.inbox = append(c.peer.inbox, segment{bytes.Clone(b[written : written+n]), time.Now().Add(c.network.latency)})
+		delay := max(c.network.latency, time.Until(c.host.resumes), time.Until(c.peer.host.resumes))
+		c.peer.inbox = append(c.peer.inbox, segment{bytes.Clone(b[written : written+n]), time.Now().Add(delay)})
 		c.peer.unread += n
 		c.peer.readable.Broadcast()
 		written += n

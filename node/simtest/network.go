@@ -87,6 +87,7 @@ type Host struct {
 	ip      netip.Addr
 	killed  bool
 	sent    int
+	resumes time.Time // end of the latest pause
 }
 
 // Sent returns the number of messages that the process has sent. Each datagram and each write to a
@@ -99,6 +100,15 @@ func (h *Host) Sent() int {
 
 // Host returns the sockets of a new process on the machine with the given IP address.
 func (n *Network) Host(ip string) *Host { return &Host{network: n, ip: netip.MustParseAddr(ip)} }
+
+// Pause delays the data that the process sends or receives on its connections until d has elapsed.
+// As with a suspended process, and unlike with a [Cut], the connections stay open and old messages
+// arrive afterward. The process's timers and datagrams are not affected.
+func (h *Host) Pause(d time.Duration) {
+	h.network.mu.Lock()
+	defer h.network.mu.Unlock()
+	h.resumes = time.Now().Add(d)
+}
 
 // Kill closes all sockets of the process and prevents it from opening new ones. Connections to its
 // ports are then refused. To simulate the loss of the machine, apply [Isolation] first.

@@ -148,6 +148,7 @@ func (o LoadKeys) Changes() (list []KeyChange, ok bool) {
 	if err != nil {
 		return nil, false
 	}
+	list = make([]KeyChange, 0, min(len(raw)/32, 4096)) // enough for a chunk of index entries
 	for c := record.Reader(raw); !c.Done(); {
 		var change KeyChange
 		if change.fields(&c); !c.Readable() {

@@ -108,11 +108,23 @@ func (m *movingShop) pass(ctx context.Context, gate string) bool {
 	return held
 }
 
+func proposeMove(ctx context.Context, n *node.Node, app entity.AppID, to entity.Partition) error {
+	op, err := n.PlanMove(ctx, app, to)
+	if err != nil {
+		return err
+	}
+	out, err := n.Propose(ctx, entity.Management, command.Command{Op: op})
+	if err == nil && out.Fault != nil {
+		return out.Fault
+	}
+	return err
+}
+
 // moveTo starts a move to the other partition, and returns when it has reached a step.
 func (m *movingShop) moveTo(step string) {
 	m.T.Helper()
 	m.step.Store("")
-	if _, err := m.Node.StartMove(m.T.Context(), m.number, 3-m.application().Partition); err != nil {
+	if err := proposeMove(m.T.Context(), m.Node, m.number, 3-m.application().Partition); err != nil {
 		m.T.Fatal(err)
 	}
 	m.until("the step "+step, func() bool { return m.step.Load() == step })
@@ -405,7 +417,7 @@ func TestWebhookFollowsMoves(t *testing.T) {
 		}
 		app, err := r.Directory.Application(t.Context(), "acme", "sandbox")
 		if err == nil {
-			_, err = r.Node.StartMove(t.Context(), app.Number, 3-app.Partition)
+			err = proposeMove(t.Context(), r.Node, app.Number, 3-app.Partition)
 		}
 		if err != nil {
 			t.Fatal(err)

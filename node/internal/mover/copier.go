@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -19,6 +20,10 @@ const (
 	// maxRounds limits the rounds between the scan and the fence. The tracker limits their size.
 	maxRounds        = 10
 	progressInterval = 2 * time.Second
+	// lagInterval is the time for which chunks are sent between two checks of the target's replicas.
+	lagInterval = 100 * time.Millisecond
+	// maxLagDelay limits the wait at each check, so that a stuck replica cannot stop a move.
+	maxLagDelay = stallTimeout / 2
 )
 
 // copier sends an application's keys to the target. It reads each chunk from a new view, and sends
@@ -28,6 +33,8 @@ type copier struct {
 	tracker  *tracker
 	chunk    command.KeyChunk
 	reported time.Time // time of the last progress report
+	checked  time.Time // time of the last check of the target's replicas
+	applied  uint64    // highest log index that one of them had applied at that check
 }
 
 // copyAll scans all keys, and then sends rounds of changes until few are left.
@@ -142,6 +149,9 @@ func (c *copier) fill(ctx context.Context, add func(*storage.View) error) error 
 func (c *copier) flush(ctx context.Context) error {
 	c.before(ctx, StepCopy)
 	m := &c.move
+	if err := c.awaitReplicas(ctx); err != nil {
+		return fmt.Errorf("copy to partition %d: %w", m.To, err)
+	}
 	m.Sequence++
 	if _, err := c.propose(ctx, m.To, m.App, command.LoadKeys{Attempt: m.Attempt, Sequence: m.Sequence, Data: c.chunk.Compress()}); err != nil {
 		return fmt.Errorf("copy to partition %d: %w", m.To, err)
@@ -150,6 +160,22 @@ func (c *copier) flush(ctx context.Context) error {
 	c.tracker.recordSent(len(c.chunk))
 	c.chunk = c.chunk[:0]
 	return nil
+}
+
+// awaitReplicas waits until the target's replicas have applied the chunks from before the previous
+// check. A proposal waits only for the leader, so a slower follower would fall ever further behind,
+// and delay the reads of all applications in its partition.
+func (c *copier) awaitReplicas(ctx context.Context) error {
+	if !c.fenced.IsZero() || time.Since(c.checked) < lagInterval {
+		return nil
+	}
+	for deadline := time.Now().Add(maxLagDelay); ; {
+		lowest, highest, err := c.host.Progress(ctx, c.move.To)
+		if err != nil || lowest >= c.applied || time.Now().After(deadline) || !backoff.Sleep(ctx, lagInterval/4) {
+			c.checked, c.applied = time.Now(), highest
+			return err
+		}
+	}
 }
 
 // reportProgress records the position of the scan, at most once per progressInterval.

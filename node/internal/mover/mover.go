@@ -30,6 +30,9 @@ type Host interface {
 	Publish(ctx context.Context)
 	// CheckTarget returns an error while partition p cannot receive an application.
 	CheckTarget(ctx context.Context, p entity.Partition) error
+	// Progress returns the lowest and the highest applied log index among the replicas of partition
+	// p that respond. It returns a DiskFull error if a replica's node is below its disk reserve.
+	Progress(ctx context.Context, p entity.Partition) (lowest, highest uint64, err error)
 	// CheckCleanup returns an error while a backup is running, or while the archive or a replica of
 	// partition p may lack an entry that was committed before the given time.
 	CheckCleanup(ctx context.Context, p entity.Partition, committed time.Time) error
