@@ -122,6 +122,13 @@ func TestCommitsContinueDuringOverlappingFlushes(t *testing.T) {
 			<-tick
 			commitSome(t, state, n, 1)
 		}
+		for n := range uint64(maxRangeDeletions + 1) { // The last deletion starts another flush.
+			b := state.NewBatch(1)
+			b.DeleteRange(keys.DedupRange(1, n, n+1))
+			if err := b.Commit(); err != nil {
+				t.Error(err)
+			}
+		}
 	})
 	select {
 	case <-done:

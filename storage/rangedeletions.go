@@ -30,13 +30,11 @@ func (s *State) commit(batch batchHandle, n int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.count > 0 && r.count+n > maxRangeDeletions {
-		// Wait for earlier flushes here, because Pebble would stall all writes while it waits.
-		done := s.pacer.expedite()
-		if r.flushed != nil {
+		if r.flushed != nil { // Wait here, because Pebble would stall all writes while it waits.
+			done := s.pacer.expedite()
 			<-r.flushed
+			done()
 		}
-		s.pacer.awaitFlush()
-		done()
 		flushed, err := pebbleDB(s.db).AsyncFlush()
 		if err != nil {
 			return err
