@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,23 +57,34 @@ func TestLongSearchesYield(t *testing.T) {
 // after each seek, and stops at the limit on examined keys.
 func TestSeeksOverDeletedKeysAreCharged(t *testing.T) {
 	const deleted, terms = 400, 20
-	k := collectionOf(t, `{"x":0}`)
-	k.w.commit(func(b *storage.Batch) {
-		for i := range deleted {
-			k.remove(b, k.add(b, entity.ID{byte(i), byte(i >> 8), 15: 2}, 1, 1, fmt.Sprintf(`{"x":%d}`, 1000+i)))
+	// Each term and each run needs its own deleted keys, because storage caches their ranges.
+	run := func(configure func(*Config)) error {
+		body := func(value int) string {
+			members := make([]string, terms)
+			for i := range members {
+				members[i] = fmt.Sprintf(`"x%d":%d`, i, value)
+			}
+			return "{" + strings.Join(members, ",") + "}"
 		}
-	})
-	req, err := k.request(anyOfN(terms, "x > 1%d"), 10)
-	if err != nil {
-		t.Fatal(err)
+		k := collectionOf(t, body(0))
+		k.w.commit(func(b *storage.Batch) {
+			for i := range deleted {
+				k.remove(b, k.add(b, entity.ID{byte(i), byte(i >> 8), 15: 2}, 1, 1, body(1000+i)))
+			}
+		})
+		req, err := k.request(anyOfN(terms, "x%d > 1"), 10)
+		if err != nil {
+			t.Fatal(err)
+		}
+		configure(&k.w.engine.cfg)
+		_, err = k.w.page(req)
+		return err
 	}
 	scheduler := &countingScheduler{}
-	k.w.engine.cfg.Scheduler = scheduler
-	if _, err := k.w.page(req); err != nil || scheduler.yielded < terms {
+	if err := run(func(cfg *Config) { cfg.Scheduler = scheduler }); err != nil || scheduler.yielded < terms {
 		t.Errorf("got %d yields and error %v, want at least %d yields", scheduler.yielded, err, terms)
 	}
-	k.w.engine.cfg.MaxKeys = deleted * terms / 2
-	if _, err := k.w.page(req); !fault.Is(err, fault.QueryTooCostly) {
+	if err := run(func(cfg *Config) { cfg.MaxKeys = deleted * terms / 2 }); !fault.Is(err, fault.QueryTooCostly) {
 		t.Errorf("above the limit: got error %v, want %s", err, fault.QueryTooCostly)
 	}
 }

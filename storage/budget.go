@@ -168,10 +168,10 @@ func (i *Iterator) collect(moved bool) bool {
 	if !moved && i.valueErr == nil {
 		i.valueErr = i.it.Error()
 	}
-	if i.budget == nil {
+	if i.moves++; i.budget == nil {
 		return moved && i.valueErr == nil
 	}
-	if i.moves++; i.moves%movesPerCheck == 0 && i.valueErr == nil {
+	if i.moves%movesPerCheck == 0 && i.valueErr == nil {
 		i.valueErr = i.budget.Err()
 	}
 	if moved && i.list.budget != nil && i.valueErr == nil {

@@ -44,12 +44,7 @@ func pebbleSnapshot(h snapshotHandle) pebble.Reader { return h.(pebble.Reader) }
 
 // iteratorHandle refers to a [pebble.Iterator].
 type iteratorHandle interface {
-	SeekGE(key []byte) bool
-	SeekLT(key []byte) bool
-	First() bool
-	Last() bool
-	Next() bool
-	Prev() bool
+	positioner
 	Key() []byte
 	ValueAndErr() ([]byte, error)
 	SetBounds(lower, upper []byte)
