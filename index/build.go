@@ -41,7 +41,7 @@ const dedupThreshold = 64
 // release drops the builder's references to the caller's data and frees unusually large buffers.
 func (b *builder) release() {
 	b.set, b.c, b.plan, b.e, b.numberErr = nil, nil, nil, nil, nil
-	b.flat.visitor, b.flat.skip, b.flat.meter = nil, nil, nil
+	b.flat.visitor, b.flat.skip, b.flat.intercept, b.flat.meter = nil, nil, nil, nil
 	if b.survey.plan = nil; cap(b.survey.paths) > maxKeptPaths {
 		b.survey = survey{}
 	}
@@ -93,7 +93,9 @@ func (b *builder) build() error {
 	if b.flat.stopped {
 		return work.ErrExceeded
 	}
-	b.flat.visitor = b
+	if b.flat.visitor = b; b.c.Changes != nil {
+		b.flat.intercept = b.skipUnchanged
+	}
 	parseErr := b.flat.run(b.e.JSON)
 	if b.flat.stopped {
 		return work.ErrExceeded

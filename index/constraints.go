@@ -118,7 +118,11 @@ func (s *Set) addConstraints(c *Collection, plan *entity.IndexPlan, e *entity.En
 				s.invalidKey = k
 			}
 		case entity.SearchConstraint:
-			if err := s.addSearch(c, k, e); err != nil {
+			add := s.addSearch
+			if c.Changes != nil && !c.Changes.affects([]byte(k.Properties[0])) {
+				add = s.skipSearch
+			}
+			if err := add(c, k, e); err != nil {
 				return err
 			}
 		case entity.ReferenceConstraint:

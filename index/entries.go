@@ -25,6 +25,10 @@ type Collection struct {
 	Limits     *Limits // indexing limits; nil selects the defaults
 	// Meter tracks the work that [Set.Build] performs. It may be nil.
 	Meter *work.Meter
+	// Changes, if it is not nil, makes [Set.Build] skip the ordered, word and search entries of
+	// unchanged properties, and their uses. Such a set is valid only for a comparison with the set of
+	// the other version under the same plan generation; see [Comparable].
+	Changes *Changes
 }
 
 // Properties maps the property paths of a collection to numeric IDs.
@@ -71,6 +75,7 @@ type Set struct {
 	hasOmissions   bool
 	compositeBytes int
 	builder        builder
+	skipped        skippedValues
 
 	omittedRequired string
 	invalidKey      *entity.Constraint
@@ -121,6 +126,7 @@ func (s *Set) Reset() {
 	clear(s.entries) // The old entries may reference larger buffers that should be garbage collected.
 	s.arena, s.entries, s.uses, s.hasOmissions = s.arena[:0], s.entries[:0], s.uses[:0], false
 	s.omittedRequired, s.invalidKey, s.compositeBytes = "", nil, 0
+	s.skipped = skippedValues{hashes: s.skipped.hashes[:0]} // The indexing limits bound the capacity.
 }
 
 // Build replaces the contents of s with the index entries of entity e in collection c under the
@@ -146,6 +152,7 @@ func (s *Set) Build(c *Collection, plan *entity.IndexPlan, e *entity.Entity) err
 	b.set, b.c, b.plan, b.e = s, c, plan, e
 	err = b.build()
 	b.release()
+	s.skipped.valid = err == nil
 	return err
 }
 

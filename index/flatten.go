@@ -87,6 +87,10 @@ type flattener struct {
 	value   entity.Value
 	json    []byte
 	at      int
+
+	// intercept, if it is not nil, receives each scalar as JSON. If it returns true, the scalar is
+	// neither decoded nor visited.
+	intercept func(path, value []byte) bool
 }
 
 func (f *flattener) run(json []byte) error {
@@ -253,7 +257,7 @@ func (f *flattener) shouldVisit() bool { return f.validPath() && (f.skip == nil 
 
 // string passes a JSON string to the visitor. The argument includes the quotes.
 func (f *flattener) string(quoted []byte) {
-	if len(quoted) == 2 || !f.shouldVisit() {
+	if len(quoted) == 2 || !f.shouldVisit() || f.intercept != nil && f.intercept(f.path, quoted) {
 		return
 	}
 	if f.raw || isFolded(quoted) {
@@ -271,14 +275,12 @@ func (f *flattener) string(quoted []byte) {
 
 // literal passes a number or a boolean to the visitor.
 func (f *flattener) literal(b []byte) {
-	if !f.shouldVisit() {
+	if !f.shouldVisit() || b[0] == 'n' || f.intercept != nil && f.intercept(f.path, b) {
 		return
 	}
 	switch b[0] {
 	case 't', 'f':
 		f.value = entity.Value{Class: entity.BoolClass, Bool: b[0] == 't'}
-	case 'n':
-		return
 	default:
 		// In raw mode the visitor ignores numeric values, so a number that is clearly valid need
 		// not be parsed.

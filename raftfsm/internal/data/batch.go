@@ -11,7 +11,7 @@ import (
 // counts must be the same on every replica. They therefore cannot be taken from the storage write
 // batch, whose contents depend on how each replica groups log entries.
 type batchUsage struct {
-	entries int // number of index entries in the old and new versions of the changed entities
+	entries int // number of index entries built for the old and new versions of the changed entities
 	bytes   int // size of the entity records written, in bytes
 	// size of the entities read, in bytes; an entity counts again each time a rule or condition is
 	// evaluated on it

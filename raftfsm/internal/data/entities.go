@@ -519,10 +519,7 @@ func rebuild(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error 
 		return err
 	}
 	d.built, d.entity.Generation = c.ID, c.Settings.Plan.Generation
-	if err := buildEntries(tx, d, c); err != nil {
-		return err
-	}
-	if err := buildStoredEntries(tx, c, old); err != nil {
+	if err := buildBothVersions(tx, d, c, old); err != nil {
 		return err
 	}
 	if err := planConstraints(tx, d, c, old); err != nil {
@@ -539,6 +536,40 @@ func rebuild(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error 
 	// journal only while live queries need one, and the cost of a write must not depend on whether
 	// such queries exist.
 	return tx.Charge(cost + recordCost(old))
+}
+
+// buildBothVersions builds the index entries of d, and those of old in tx.before. If possible, both
+// sets lack the entries of unchanged properties (decision 0140).
+func buildBothVersions(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error {
+	if tx.Protocol >= 12 && old.Generation == d.entity.Generation {
+		used := tx.Meter.Used
+		if done, err := buildChanges(tx, d, c, old); done || err != nil {
+			return err
+		}
+		// The attempt is free, because [buildVersion] reserves only the budget for two full builds.
+		tx.Meter.Used = used
+	}
+	if err := buildEntries(tx, d, c); err != nil {
+		return err
+	}
+	return buildStoredEntries(tx, c, old)
+}
+
+// buildChanges is like [buildBothVersions], but returns false if all entries must be built.
+func buildChanges(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) (bool, error) {
+	names := tx.Budget / 16 // allowance for looking up the names of skipped properties
+	limit, changes := tx.Meter.Used+versionBudget(tx, &d.entity)-names, new(index.Changes)
+	if ok, err := changes.Compare(c.Meter, old.JSON, d.entity.JSON); !ok {
+		return false, txn.OverBudget(err)
+	}
+	c.Changes = changes
+	defer func() { c.Changes = nil }()
+	// Without the limit, many small updates could create an entity that is too expensive to reindex.
+	if err := buildEntries(tx, d, c); err != nil || tx.Meter.Used+d.entries.SkippedCost() > limit {
+		return false, err
+	}
+	err := buildStoredEntries(tx, c, old)
+	return index.Comparable(&tx.before, &d.entries), err
 }
 
 // replace overwrites an entity with the draft d. tx.before must contain the entity's old index

@@ -194,10 +194,15 @@ func planRuleIndexes(tx *Tx, c *catalog.Collection, next *entity.Settings) error
 func buildVersion(tx *Tx, d *draft, c *catalog.Collection, plan *entity.IndexPlan) error {
 	limit := tx.Meter.Limit
 	if tx.caller.subjectToRules && limit != 0 {
-		update := tx.Budget/20 + work.Of(len(d.entity.JSON), txn.PriceUpdateByte)
-		tx.Meter.Limit = min(limit, tx.Meter.Used+max(0, tx.Budget-update)/2)
+		tx.Meter.Limit = min(limit, tx.Meter.Used+versionBudget(tx, &d.entity))
 	}
 	err := d.entries.Build(c.Layout(), plan, &d.entity)
 	tx.Meter.Limit = limit
 	return buildError(err)
+}
+
+// versionBudget returns the work that [buildVersion] allows a user for the index entries of e.
+func versionBudget(tx *Tx, e *entity.Entity) work.Units {
+	update := tx.Budget/20 + work.Of(len(e.JSON), txn.PriceUpdateByte)
+	return max(0, tx.Budget-update) / 2
 }

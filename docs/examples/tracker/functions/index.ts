@@ -37,10 +37,9 @@ export const flagOverdue: Definition<'mutation'> = mutation({ cron: '0 3 * * *' 
   const issues = ctx.collection('issues')
   const today = new Date().toISOString().slice(0, 10)
   const query = issues.find`due < ${today} and not status = 'closed' and not overdue = true`
-  // Indexing a long description can use much of a transaction's work limit, so flag one at a time.
-  const [issue, next] = await query.take(2)
-  if (issue) await issues.update(issue, { overdue: true })
-  if (next) await ctx.schedule(flagOverdue, {})
+  const page = await query.take(20)
+  for (const issue of page) await issues.update(issue, { overdue: true })
+  if (page.length === 20) await ctx.schedule(flagOverdue, {})
 })
 
 /** Clears the flag when an issue is closed or rescheduled. */

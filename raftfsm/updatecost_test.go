@@ -1,0 +1,118 @@
+package raftfsm
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// distinctWords returns a JSON string of n words that take 11 bytes each.
+func distinctWords(n int) string {
+	var b strings.Builder
+	for i := range n {
+		fmt.Fprintf(&b, "Word%06d ", i)
+	}
+	return `"` + b.String() + `"`
+}
+
+func (f *fixture) setSearch(properties ...string) {
+	f.do(command.Configure{Collections: []command.CollectionChange{{
+		Settings: command.PutSettings{Collection: "items", Task: idOf(1000 + int(f.index))}, Changed: command.AllModelFields, Model: entity.Model{Search: properties},
+	}}}, "")
+}
+
+func patchItem(id int, format string, args ...any) command.UpdateEntity {
+	return command.UpdateEntity{Rules: typeOf("items"), Target: command.Target{ID: idOf(id)}, Patch: fmt.Appendf(nil, format, args...)}
+}
+
+func TestUpdateDoesNotPayForUnchangedValues(t *testing.T) {
+	for _, layout := range []string{`{"n":%d,"a":%s}`, `{"n":%d,"a":["x",%s]}`, `{"a":{"n":%d,"b":%s}}`, `{"a":[{"n":%d,"b":%s}]}`} {
+		cost := func(protocol uint32) work.Units {
+			f := newFixtureAt(t, protocol, testPartition, 0)
+			f.setSearch("a", "a.b")
+			f.do(newItem(1, fmt.Sprintf(layout, 1, distinctWords(1800))), "")
+			defer f.mustVerify()
+			return f.do(patchItem(1, layout, 2, distinctWords(1800)), "").Work
+		}
+		if full, got := cost(11), cost(12); got > full/7 {
+			t.Errorf("%s: the update costs %d, and %d with a full rebuild", layout, got, full)
+		}
+	}
+}
+
+func TestBatchUpdatesSearchableDocuments(t *testing.T) {
+	// The second string is the longest encoding of 10,000 characters.
+	for _, text := range []string{distinctWords(1800), `"` + strings.Repeat(`\ud840\udc00`, 10_000) + `"`} {
+		f := newFixture(t, testPartition, 0)
+		f.setSearch("title", "text")
+		var batch command.Batch
+		for id := 1; id <= 20; id++ {
+			f.do(newItem(id, `{"text":`+text+`}`), "")
+			batch.Ops = append(batch.Ops, patchItem(id, `{"done":true}`))
+		}
+		f.protocol = 11
+		f.do(batch, fault.RequestTooLarge)
+		f.protocol = 12
+		f.do(batch, "")
+	}
+}
+
+// TestUpdatesKeepIndexesComplete relies on the verifier, which builds all entries of each entity.
+func TestUpdatesKeepIndexesComplete(t *testing.T) {
+	f, r := newFixture(t, testPartition, 0), rand.New(rand.NewPCG(1, 2))
+	// Two of the long arrays exceed the indexing limits.
+	values := []string{`null`, `1`, distinctWords(3), `{"b":"x y","n":1}`, `{"b":"x y","n":2}`,
+		"[" + strings.Repeat("1,", 4200) + "2]", "[" + strings.Repeat("3,", 4100) + "4]"}
+	f.do(newItem(1, `{}`), "")
+	for i := range 100 {
+		if i%25 == 10 {
+			f.setSearch([]string{"a", "b.b", "c", "b"}[i/25:]...)
+		}
+		f.do(patchItem(1, `{"%c":%s}`, 'a'+r.IntN(3), values[r.IntN(len(values))]), "")
+		f.mustVerify()
+	}
+}
+
+// TestSmallUpdatesCannotOutgrowTheBudget verifies that an entity remains cheap enough to reindex.
+func TestSmallUpdatesCannotOutgrowTheBudget(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	f.do(newItem(1, `{}`), "")
+	for i := range 100 {
+		op := patchItem(1, `{"p%d":%s}`, i, distinctWords(50))
+		if out := f.apply(command.Command{Request: requestOf(5000 + i), App: 16, Budget: 4 * work.Millisecond, Op: op})[0]; out.Fault != nil {
+			if i < 10 || out.Fault.Code != fault.RequestTooLarge {
+				t.Errorf("update %d failed: %v", i, out.Fault)
+			}
+			return
+		}
+	}
+	t.Error("all updates succeeded")
+}
+
+func BenchmarkUpdateOfLargeDocument(b *testing.B) {
+	for _, name := range []string{"protocol11", "searchable", "unindexed"} {
+		b.Run(name, func(b *testing.B) {
+			f := newFixture(b, testPartition, 0)
+			if name == "protocol11" {
+				f.protocol = 11
+			}
+			if name == "unindexed" {
+				f.do(command.PutSettings{Collection: "items", Task: idOf(99), Fields: &command.Fields{List: []string{"n", "title"}}}, "")
+			} else {
+				f.setSearch("title", "text")
+			}
+			f.do(newItem(1, `{"n":0,"title":"A title","text":`+distinctWords(1800)+`}`), "")
+			var cost work.Units
+			for i := 1; b.Loop(); i++ {
+				cost = f.do(patchItem(1, `{"n":%d}`, i), "").Work
+			}
+			b.ReportMetric(float64(cost), "units/op")
+		})
+	}
+}
