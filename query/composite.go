@@ -1,7 +1,6 @@
 package query
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/storage/entity"
@@ -20,17 +19,6 @@ func compositeName(x *entity.Composite) string {
 	return "[" + strings.Join(parts, ", ") + "]"
 }
 
-func (p *planner) compositePrefix(x *entity.Composite) []byte {
-	return keys.AppendComposite(nil, p.s.view.Partition(), p.s.req.App, p.c.c, x.Number)
-}
-
-func appendEncoded(dst []byte, v *entity.Value, descending bool) []byte {
-	if descending {
-		return keys.AppendDescending(dst, v)
-	}
-	return keys.AppendValue(dst, v)
-}
-
 // compositeWalk returns an iterator that reads the composite index x in the query's sort order, or
 // nil if the index cannot serve the query. To serve the query, the index must start with zero or
 // more properties that the condition constrains to a single value, followed by the query's sort
@@ -41,19 +29,13 @@ func appendEncoded(dst []byte, v *entity.Value, descending bool) []byte {
 // the iterator still visits each entity once, but ties are not in the correct order.
 func (p *planner) compositeWalk(x *entity.Composite) *orderedWalk {
 	s := p.s
-	w := &orderedWalk{index: compositeName(x), rest: slices.Clone(p.factors)}
-	prefix := p.compositePrefix(x)
-	at := 0
-	for ; at < len(x.Keys); at++ {
-		f := equalOn(w.rest, x.Keys[at].Property)
-		if f == nil {
-			break
-		}
-		prefix = appendEncoded(prefix, f.leaf.equal, x.Keys[at].Desc)
-		w.rest = slices.DeleteFunc(w.rest, func(o *term) bool { return o == f })
-		w.used++
+	r := p.compositeRange(x, len(x.Keys))
+	at := r.fixed
+	if at == len(x.Keys) || x.Keys[at].Property != s.order.keys[0].property {
+		return nil
 	}
-	v := &valueWalk{s: s, index: w.index, prefix: prefix}
+	w := &orderedWalk{indexRange: r, index: compositeName(x)}
+	v := &valueWalk{s: s, index: w.index, prefix: r.prefix, bounds: r.keyRange}
 	for _, key := range s.order.keys {
 		i := at + w.values
 		if i == len(x.Keys) || key.kind == byDistance || key.kind == byType || key.kind == byCollation || key.property != x.Keys[i].Property {
@@ -76,7 +58,6 @@ func (p *planner) compositeWalk(x *entity.Composite) *orderedWalk {
 		v.mask |= keys.FlagSmallest << (2 * i)
 	}
 	w.tieOrder = compositeGroups(s.order, w.values, trailing < len(x.Keys))
-	v.bounds = p.narrowRange(w, p.c.property(x.Keys[at].Property), prefix, v.desc[0])
 	w.walk = v
 	w.start = func() { v.start(p.resumeAt(w)) }
 	return w

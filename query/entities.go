@@ -34,6 +34,10 @@ func (s *search) scanInOrder(l *matcher, from uint64, a attempt) (next uint64, d
 		if a.exhausted(s.skipped + len(s.rows)) {
 			return s.order.rank(seq), false
 		}
+		if l == nil && s.skipped < s.offset {
+			s.skipped++
+			continue
+		}
 		e, ok := s.decode(all.value(), seq)
 		if !ok {
 			break

@@ -10,41 +10,59 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// This file computes counts and sums from indexes, without loading entities.
+// This file computes aggregates from index entries. It loads only the entities that spell a group
+// or have a minimum or maximum.
 
 // indexAggregator computes an aggregation from index entries. The aggregation groups by at most one
-// property, and sums at most one property.
+// property, and computes sums and extremes of at most one property.
 type indexAggregator struct {
-	p       *planner
-	a       *Aggregation
-	grouped *property // nil if there are no groups
-	summed  *property // nil if the aggregation only counts
+	p                    *planner
+	a                    *Aggregation
+	grouped              *property // nil if there are no groups
+	measured             *property // nil if the aggregation only counts
+	hasSums, hasExtremes bool
 
-	columns  []entity.CompositeKey // properties of the index
-	fixed    int                   // number of leading columns that are part of the scanned prefix
-	sumAt    int                   // position of summed in columns
-	among    *seqSet               // if not nil, only these entities are included
-	entities int64                 // number of distinct entities found
+	aggregateSource         // range that is being read
+	among           *seqSet // if not nil, only these entities are included
+	// If ranges can overlap, these sets hold the entities of earlier ranges and of the current one.
+	earlier, current *seqSet
+	entities         int64 // number of distinct entities found
+}
+
+// aggregateSource is an index range that provides the values of an aggregation.
+type aggregateSource struct {
+	indexRange
+	columns    []entity.CompositeKey // properties of the index
+	trailing   int                   // position of the first column that is neither fixed nor grouped
+	measuredAt int                   // position of the measured property in columns
+	inGroup    indexRange            // bounds of the part of a key that follows the grouped value
 }
 
 // newIndexAggregator returns nil if indexes cannot provide the values that a needs.
 func (p *planner) newIndexAggregator(a *Aggregation) *indexAggregator {
-	if len(a.grouping) > 1 || p.c.settings.HasPartialEntities || !a.countsOnly() && !p.c.marksRepeats() {
+	if len(a.grouping) > 1 {
 		return nil
 	}
 	g := &indexAggregator{p: p, a: a}
 	for _, i := range slices.Concat(a.grouping, a.computed) {
 		output := &a.spec.Outputs[i]
-		if _, system := systemNames[output.Property]; system {
+		prop := &property{name: output.Property} // Only a composite index provides a system property.
+		if _, system := systemNames[prop.name]; !system {
+			if prop = p.c.property(prop.name); !prop.covered || !prop.usable || !prop.hasID {
+				return nil
+			}
+		} else if output.Func.Groups() || prop.name == "type" {
 			return nil
 		}
-		switch prop := p.c.property(output.Property); {
-		case !prop.covered || !prop.usable || !prop.hasID:
-			return nil
+		switch {
 		case output.Func == ql.Value:
 			g.grouped = prop
-		case (output.Func == ql.Sum || output.Func == ql.Avg) && (g.summed == nil || g.summed == prop):
-			g.summed = prop
+		case output.Func.Groups(), g.measured != nil && g.measured.name != prop.name:
+			return nil
+		case output.Func == ql.Min || output.Func == ql.Max:
+			g.measured, g.hasExtremes = prop, true
+		case p.c.marksRepeats():
+			g.measured, g.hasSums = prop, true
 		default:
 			return nil
 		}
@@ -68,15 +86,15 @@ func (p *planner) aggregateSet(a *Aggregation, set *seqSet) bool {
 	if g == nil || stepsPerFetch*size < all {
 		return false
 	}
-	if g.summed != nil && (g.grouped != nil || !p.c.singleValued(g.summed)) {
+	if g.measured != nil && (g.grouped != nil || !g.measured.hasID || !p.c.singleValued(g.measured)) || !p.isFullyIndexed() {
 		return false
 	}
-	prop := cmp.Or(g.grouped, g.summed)
+	prop := cmp.Or(g.grouped, g.measured)
 	if p.c.loadStats(prop); int64(prop.present) > int64(p.s.meter.limit-p.s.meter.examined) {
 		return false // The scan would exceed the key limit, but loading the set might not.
 	}
-	g.columns, g.among = []entity.CompositeKey{{Property: prop.name}}, set
-	if !g.scanAll(keys.AppendOrdered(nil, p.s.view.Partition(), p.s.req.App, p.c.c, prop.id)) {
+	g.among = set
+	if !g.scanAll(aggregateSource{indexRange: p.propertyRange(prop.name, prop.id), columns: []entity.CompositeKey{{Property: prop.name}}, trailing: len(a.grouping)}) {
 		return false
 	}
 	if missing := size - g.entities; missing > 0 {
@@ -85,51 +103,67 @@ func (p *planner) aggregateSet(a *Aggregation, set *seqSet) bool {
 	return g.finish(prop.name, size)
 }
 
-// aggregateByComposite aggregates from a composite index whose leading properties the condition and
-// the read rule fix. The grouping property must follow them, and the summed property may be
-// anywhere after that. It returns false and leaves a unchanged if there is no such index.
+// aggregateByComposite aggregates from one range of a composite index for each branch of the read
+// rule. It returns false and leaves a unchanged if a branch has no suitable index.
 func (p *planner) aggregateByComposite(a *Aggregation, part *collectionState) bool {
-	composites := p.c.composites()
-	if len(composites) == 0 {
+	branches := p.branches(part.rule)
+	if len(branches) == 0 {
 		return false
 	}
 	g := p.newIndexAggregator(a)
 	if g == nil {
 		return false
 	}
+	composites := p.c.composites()
 	slices.SortStableFunc(composites, func(x, y *entity.Composite) int { return len(x.Keys) - len(y.Keys) })
+	sources, chosen := make([]aggregateSource, len(branches)), 0
+	for i := range branches {
+		one := p.forBranch(&branches[i])
+		chosen = slices.IndexFunc(composites, func(x *entity.Composite) (ok bool) {
+			sources[i], ok = g.sourceIn(one, x)
+			return ok && branches[i].isProvenBy(&sources[i].indexRange)
+		})
+		if chosen < 0 {
+			return false
+		}
+	}
+	if !p.areDisjoint(branches) {
+		g.earlier, g.current = p.s.newSeqSet(), p.s.newSeqSet()
+	}
+	return p.isFullyIndexed() && g.scanAll(sources...) && g.finish(compositeName(composites[chosen]), g.entities)
+}
+
+// sourceIn returns the range of x for the condition of p, and reports whether it proves that
+// condition and provides the values. The fixed properties must be followed by the grouped one and
+// then the compared one. The measured property may be anywhere after the grouped one.
+func (g *indexAggregator) sourceIn(p *planner, x *entity.Composite) (aggregateSource, bool) {
+	position := func(prop *property) int {
+		if prop == nil {
+			return len(x.Keys)
+		}
+		return slices.IndexFunc(x.Keys, func(k entity.CompositeKey) bool { return k.Property == prop.name })
+	}
+	groupedAt, src := position(g.grouped), aggregateSource{columns: x.Keys, measuredAt: position(g.measured)}
+	if groupedAt < 0 || src.measuredAt < 0 {
+		return src, false
+	}
+	src.indexRange = p.compositeRange(x, min(groupedAt, src.measuredAt))
+	src.trailing, src.inGroup.rest = src.fixed+bit(g.grouped != nil), src.rest
+	if g.grouped != nil && src.trailing < len(x.Keys) {
+		src.inGroup = p.narrow(src.inGroup, x.Keys[src.trailing])
+	}
+	if len(src.inGroup.rest) > 0 || g.grouped != nil && groupedAt != src.fixed || src.measuredAt < src.trailing {
+		return src, false
+	}
 	// Arrays multiply the entries, which could exceed the key limit. A restricted search has no key
 	// limit, and its plan must not depend on the arrays of hidden entities.
 	multiplies := func(k entity.CompositeKey) bool {
-		return part.rule == nil && !p.c.singleValued(p.c.property(k.Property))
+		return !p.s.meter.restricted && !p.c.singleValued(p.c.property(k.Property))
 	}
-	alternatives := p.disjointAlternatives(part.rule)
-	for _, x := range composites {
-		// A query that uses fewer than two properties is served better by an ordered index.
-		for n := 2 - bit(g.grouped != nil) - bit(g.summed != nil); n <= len(x.Keys); n++ {
-			if !g.useColumns(x.Keys, n) {
-				continue
-			}
-			if prefixes := p.fixedPrefixes(x, n, alternatives); prefixes != nil && !slices.ContainsFunc(x.Keys[g.trailing():], multiplies) {
-				return g.scanAll(prefixes...) && g.finish(compositeName(x), g.entities)
-			}
-		}
-	}
-	return false
+	// A query that uses an index for only one purpose is served better by an ordered index.
+	purposes := src.used + src.inGroup.used + bit(g.grouped != nil) + bit(g.measured != nil)
+	return src, purposes >= 2 && !slices.ContainsFunc(x.Keys[src.trailing:], multiplies)
 }
-
-// useColumns selects the columns of an index and the number of fixed ones. It reports whether the
-// other columns provide the values that the aggregation needs.
-func (g *indexAggregator) useColumns(columns []entity.CompositeKey, fixed int) bool {
-	position := func(p *property) int {
-		return slices.IndexFunc(columns, func(k entity.CompositeKey) bool { return p != nil && k.Property == p.name })
-	}
-	g.columns, g.fixed, g.sumAt = columns, fixed, position(g.summed)
-	return (g.grouped == nil || position(g.grouped) == fixed) && (g.summed == nil || g.sumAt >= g.trailing())
-}
-
-// trailing returns the position of the first column that is neither fixed nor grouped.
-func (g *indexAggregator) trailing() int { return g.fixed + bit(g.grouped != nil) }
 
 // smallestFlags returns the flags that select one entry for each entity, even if the entity has
 // several values for the columns after the first n.
@@ -140,66 +174,35 @@ func (g *indexAggregator) smallestFlags(n int) (flags byte) {
 	return flags
 }
 
-// fixedPrefixes returns the [planner.fixedPrefix] of the condition for each alternative of a read
-// rule, or nil if an alternative has none.
-func (p *planner) fixedPrefixes(x *entity.Composite, n int, alternatives [][]*term) (prefixes [][]byte) {
-	for _, terms := range alternatives {
-		prefix := p.fixedPrefix(x, n, slices.Concat(terms, p.factors))
-		if prefix == nil {
-			return nil
-		}
-		prefixes = append(prefixes, prefix)
+// areDisjoint reports whether no entity satisfies two of the branches, which must be sufficient.
+func (p *planner) areDisjoint(branches []branch) bool {
+	if len(branches) == 1 {
+		return true
 	}
-	return prefixes
+	seen := map[string]bool{}
+	for _, b := range branches {
+		l := b.terms[0].leaf
+		if l.property != branches[0].terms[0].leaf.property || !p.c.singleValued(l.property) || seen[string(l.run)] {
+			return false
+		}
+		seen[string(l.run)] = true
+	}
+	return true
 }
 
-// disjointAlternatives splits a read rule, which may be nil, into conjunctions of which each
-// readable entity satisfies exactly one. It returns nil if it cannot.
-func (p *planner) disjointAlternatives(rule ql.Node) (alternatives [][]*term) {
-	switch root := p.c.term(rule); root.kind {
-	case everything:
-		return [][]*term{nil}
-	case allOf:
-		return [][]*term{root.parts}
-	case anyOf:
-		seen := map[string]bool{}
-		for _, t := range root.parts {
-			if t.kind != atRun || t.leaf.property == nil || t.leaf.property != root.parts[0].leaf.property || !p.c.singleValued(t.leaf.property) || seen[string(t.leaf.run)] {
-				return nil
-			}
-			seen[string(t.leaf.run)], alternatives = true, append(alternatives, []*term{t})
-		}
-		return alternatives
-	default:
-		return [][]*term{{root}}
-	}
-}
-
-// fixedPrefix returns the key prefix of the entries in x that satisfy all factors. It returns nil
-// unless the factors are exactly one equality for each of the first n properties of x.
-func (p *planner) fixedPrefix(x *entity.Composite, n int, factors []*term) []byte {
-	prefix := p.compositePrefix(x)
-	for _, key := range x.Keys[:n] {
-		f := equalOn(factors, key.Property)
-		if f == nil {
-			return nil
-		}
-		prefix = appendEncoded(prefix, f.leaf.equal, key.Desc)
-		factors = slices.DeleteFunc(factors, func(o *term) bool { return o.kind == atRun && bytes.Equal(o.leaf.run, f.leaf.run) })
-	}
-	if len(factors) > 0 {
-		return nil
-	}
-	return prefix
-}
-
-// scanAll adds the entries under the prefixes. If they lack information, because a string is
+// scanAll adds the entries in the sources. If they lack information, because a string is
 // truncated or a number is repeated, it empties the aggregation and returns false.
-func (g *indexAggregator) scanAll(prefixes ...[]byte) bool {
+func (g *indexAggregator) scanAll(sources ...aggregateSource) bool {
 	m := &g.p.s.meter
 	before := m.examined
-	for _, prefix := range prefixes {
-		if g.scan(prefix) {
+	for i := range sources {
+		if g.current != nil {
+			for seq := range g.current.all {
+				g.earlier.add(seq)
+				g.current.remove(seq)
+			}
+		}
+		if g.aggregateSource = sources[i]; g.scan() {
 			continue
 		}
 		if g.a.reset(); !m.restricted {
@@ -210,61 +213,76 @@ func (g *indexAggregator) scanAll(prefixes ...[]byte) bool {
 	return true
 }
 
-func (g *indexAggregator) scan(prefix []byte) (complete bool) {
-	entries := (&collector{c: g.p.c}).scan(keyRange{prefix, keys.Successor(prefix)})
-	perEntity, perGroup := g.smallestFlags(g.fixed), g.smallestFlags(g.trailing())
-	perNumber := perGroup &^ (keys.FlagSmallest << (2 * max(g.sumAt, 0)))
+func (g *indexAggregator) scan() (complete bool) {
+	entries := (&collector{c: g.p.c}).scan(g.keyRange)
+	perEntity, perGroup := g.smallestFlags(g.fixed), g.smallestFlags(g.trailing)
+	perValue := perGroup &^ (keys.FlagSmallest << (2 * g.measuredAt))
+	bounded := g.inGroup.isNarrowed()
 	var encoded []byte // value of the current group
 	for ok := entries.first(); ok && g.p.s.err == nil; {
 		if g.grouped != nil {
-			rest := entries.key()[len(prefix):]
+			rest := entries.key()[len(g.prefix):]
 			encoded = append(encoded[:0], rest[:max(0, keys.ValueEnd(rest, g.columns[g.fixed].Desc))]...)
 		}
+		if bounded {
+			ok = entries.seek(slices.Concat(g.prefix, encoded, g.inGroup.lower))
+		}
 		var totals groupTotals
-		for ; ok && totals.count <= g.a.maxWork; ok = entries.next() {
+		var extremes [2]extremeEntry
+		for ; ok && (totals.count <= g.a.maxWork || !g.p.s.meter.restricted); ok = entries.next() {
 			key, flags := entries.key(), entries.value()
-			rest, sameGroup := bytes.CutPrefix(key[len(prefix):], encoded)
+			rest, sameGroup := bytes.CutPrefix(key[len(g.prefix):], encoded)
 			if !sameGroup {
 				break
 			}
+			if bounded && bytes.Compare(rest, g.inGroup.upper) >= 0 {
+				ok = entries.seek(keys.Successor(slices.Concat(g.prefix, encoded)))
+				break
+			}
 			seq := keys.Tail(key)
-			if len(flags) == 0 || g.among != nil && !g.among.has(seq) {
+			if len(flags) == 0 || g.among != nil && !g.among.has(seq) || g.earlier != nil && g.earlier.has(seq) {
 				continue
 			}
 			if flags[0]&perGroup == perGroup {
 				totals.count, totals.newest = totals.count+1, max(totals.newest, uint64(seq))
-				g.entities += int64(bit(flags[0]&perEntity == perEntity))
+				if g.entities += int64(bit(flags[0]&perEntity == perEntity)); g.current != nil {
+					g.current.add(seq)
+				}
 			}
-			if g.summed != nil && flags[0]&perNumber == perNumber && (len(flags) > 1 || !g.addNumber(&totals.sum, rest)) {
+			if g.measured != nil && flags[0]&perValue == perValue && (g.hasSums && len(flags) > 1 || !g.measure(&totals.sum, &extremes, rest, seq)) {
 				return false
 			}
 		}
-		if !g.addGroup(encoded, &totals) {
+		if !g.addGroup(encoded, &totals, &extremes) {
 			return false
 		}
 	}
 	return true
 }
 
-// addNumber adds the value of the summed column to sum if it is a number. rest is the part of a key
-// that starts with the trailing columns. addNumber returns false if rest is malformed.
-func (g *indexAggregator) addNumber(sum *exactSum, rest []byte) bool {
+// measure adds the value of the measured column to the sum and the extremes. rest is the part of a
+// key that starts with the trailing columns. measure returns false if rest is malformed.
+func (g *indexAggregator) measure(sum *exactSum, extremes *[2]extremeEntry, rest []byte, seq entity.Seq) bool {
 	end := 0
-	for i := g.trailing(); i <= g.sumAt; i++ {
+	for i := g.trailing; i <= g.measuredAt; i++ {
 		rest = rest[end:]
 		if end = keys.ValueEnd(rest, g.columns[i].Desc); end < 0 {
 			return false
 		}
 	}
-	if rest[0] == keys.ClassNumber {
-		sum.add(keys.DecodeNumber(rest[:end], g.columns[g.sumAt].Desc))
+	if g.hasSums && rest[0] == keys.ClassNumber {
+		sum.add(keys.DecodeNumber(rest[:end], g.columns[g.measuredAt].Desc))
+	}
+	if g.hasExtremes && rest[0] != keys.ClassMissing {
+		extremes[0].offer(rest[:end], seq, -1)
+		extremes[1].offer(rest[:end], seq, 1)
 	}
 	return true
 }
 
 // addGroup adds totals to the group with the encoded value, which it may overwrite. It returns
-// false if the value is truncated or malformed.
-func (g *indexAggregator) addGroup(encoded []byte, totals *groupTotals) bool {
+// false if a value is truncated or malformed.
+func (g *indexAggregator) addGroup(encoded []byte, totals *groupTotals, extremes *[2]extremeEntry) bool {
 	if totals.count == 0 && totals.sum.count == 0 {
 		return true
 	}
@@ -283,7 +301,7 @@ func (g *indexAggregator) addGroup(encoded []byte, totals *groupTotals) bool {
 		cells = []cell{{Value: value}}
 	}
 	g.p.s.fail(g.a.addTotals(cells, totals))
-	return true
+	return extremes[0].seq == 0 || g.addExtremes(cells, extremes)
 }
 
 // finish records the index's name and the number of matching entities, and gives each group the

@@ -108,11 +108,11 @@ func (p *planner) matchSet() matchSet {
 			return found != nil
 		})
 	}
-	if len(m.in) == 0 && len(m.out) > 0 {
+	if len(m.in) == 0 && (len(m.out) > 0 || len(m.deferred) == 0 && p.hasRareNulls()) {
 		m.in = append(m.in, s.all())
 	}
 	if len(m.in) > 0 {
-		result.members = s.newSeqSet().addAll(&intersection{in: m.in, out: m.out})
+		result.members = s.newSeqSet().addAll(within(&intersection{in: m.in, out: m.out}, p.nullCandidates()))
 	}
 	for _, f := range m.deferred {
 		k := &collector{c: p.c, maxKeys: keysPerScannedEntity * int(p.c.entityCount()), into: s.newSeqSet()}
@@ -184,7 +184,7 @@ func (s *search) aggregate() {
 
 func (s *search) aggregateCollection(a *Aggregation) {
 	part := s.collectionState(s.req.From.ID)
-	if part == nil || part.hidesAll() {
+	if part == nil || part.hidesAll() || s.aggregateBySorting(a, part) {
 		return
 	}
 	if part.rule == nil && part.condition != nil {
@@ -252,20 +252,36 @@ func (p *planner) addEach(a *Aggregation, seqs func(func(entity.Seq) bool), prov
 // visits the same candidates as the base plan in restricted.go.
 func (p *planner) aggregateReadable(a *Aggregation, part *collectionState) {
 	s := p.s
-	candidates := intersect(p.compositeRuns(p.branches(part.rule)), p.candidates())
-	proven := a.countsOnly() && len(a.grouping) == 0 && p.provenByRuns(part.rule) && p.provenByRuns(part.condition)
-	omitted := emptySet()
-	if proven {
-		b := filterBuilder{catalog: p.c}
-		omitted = unite(p.partiallyIndexed(), b.omitted(part.readRule.Properties(), false))
+	branches := p.branches(part.rule)
+	ranges, _ := p.rangeCandidates(branches)
+	candidates := intersect(p.compositeRuns(branches), p.candidates(), ranges)
+	var unproven superset
+	if a.countsOnly() && len(a.grouping) == 0 {
+		unproven = p.unprovenCandidates()
 	}
-	for at, ok := candidates.seek(0); ok && s.err == nil; at, ok = candidates.seek(at + 1) {
-		if proven && !omitted.contains(at) {
-			s.fail(a.addTotals(nil, &groupTotals{count: 1}))
+	var proven groupTotals
+	for at, ok := candidates.seek(0); ok && s.err == nil && proven.count <= a.maxWork; at, ok = candidates.seek(at + 1) {
+		if !unproven.contains(at) {
+			proven.count++
 		} else if e, readable := s.fetchReadable(p.item(at).end); readable {
 			p.addEntity(a, &e, false)
+			p.mismatches += bit(!p.l.tree.isTrue())
 		}
 	}
+	if proven.count > 0 {
+		s.fail(a.addTotals(nil, &proven))
+	}
+}
+
+// unprovenCandidates returns the entities that might be hidden, or might not match, even though
+// they are among [planner.candidates].
+func (p *planner) unprovenCandidates() superset {
+	part := p.s.collectionState(p.c.c)
+	if !p.provenByRuns(part.rule) || !p.provenByRuns(part.condition) {
+		return superset{}
+	}
+	b := filterBuilder{catalog: p.c}
+	return unite(p.partiallyIndexed(), b.omitted(part.readRule.Properties(), false))
 }
 
 // provenByRuns reports whether a [filterBuilder] finds exactly the fully indexed entities that

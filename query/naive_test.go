@@ -116,6 +116,8 @@ func naiveMatch(n ql.Node, list []atom) bool {
 		return !slices.ContainsFunc(n.List, func(n ql.Node) bool { return !naiveMatch(n, list) })
 	case *ql.Or:
 		return slices.ContainsFunc(n.List, func(n ql.Node) bool { return naiveMatch(n, list) })
+	case *ql.Exists:
+		return slices.ContainsFunc(list, func(a atom) bool { return strings.HasPrefix(a.path+".", n.Property+".") })
 	case *ql.Not:
 		return !naiveMatch(n.Of, list)
 	case *ql.Compare:

@@ -10,14 +10,13 @@ import (
 // orderedWalk is an index traversal that yields entities in the query's sort order. Entities with
 // equal index values may need further sorting.
 type orderedWalk struct {
+	indexRange
 	// underlying index iterator; nil if none of the entities still to be returned has a value for
 	// the sort property
 	walk     walk
 	tieOrder tieOrder
 	missing  *property // if not nil, entities that lack this property are returned after the walk ends
 	all      bool      // whether all entities lack the sort property
-	rest     []*term   // conjuncts of the condition that must still be checked for each entity
-	used     int       // number of conjuncts of the condition that are guaranteed by the index range being read
 	values   int       // number of sort keys that the index covers
 	start    func()    // seeks to the start of the page
 	index    string
@@ -181,14 +180,14 @@ func (w *orderedWalk) betterThan(o *orderedWalk) bool {
 	if o == nil || w.used != o.used {
 		return o == nil || w.used > o.used
 	}
-	return w.values > o.values
+	return w.values > o.values || w.values == o.values && w.tieOrder == alreadySorted && o.tieOrder != alreadySorted
 }
 
 // propertyWalk returns a walk over the index of the first sort key, or nil if there is no usable
 // index.
 func (p *planner) propertyWalk() *orderedWalk {
 	key := &p.s.order.keys[0]
-	w := &orderedWalk{rest: p.factors, values: 1, index: key.property}
+	w := &orderedWalk{indexRange: indexRange{rest: p.factors}, values: 1, index: key.property}
 	switch key.kind {
 	case byCreated, byModified:
 		return p.timeWalk(w, key)
@@ -213,9 +212,8 @@ func (p *planner) valueWalk(w *orderedWalk, key *sortKey) *orderedWalk {
 	if w.all || s.after != nil && s.after.encodedKeys[0][0] == keys.ClassMissing {
 		return w
 	}
-	prefix := keys.AppendOrdered(nil, s.view.Partition(), s.req.App, p.c.c, prop.id)
-	v := &valueWalk{s: s, index: key.property, prefix: prefix, desc: []bool{false}, back: key.desc, mask: flagOf(key)}
-	v.bounds = p.narrowRange(w, prop, prefix, false)
+	w.indexRange = p.propertyRange(prop.name, prop.id)
+	v := &valueWalk{s: s, index: key.property, prefix: w.prefix, bounds: w.keyRange, desc: []bool{false}, back: key.desc, mask: flagOf(key)}
 	if w.used == 0 {
 		p.c.loadStats(prop)
 	}
@@ -232,32 +230,6 @@ func flagOf(key *sortKey) byte {
 		return keys.FlagLargest
 	}
 	return keys.FlagSmallest
-}
-
-// narrowRange returns the range of keys under prefix that satisfy the conditions on a single-valued
-// property. It removes the conditions that the range guarantees from w.rest.
-func (p *planner) narrowRange(w *orderedWalk, prop *property, prefix []byte, descending bool) keyRange {
-	r := keyRange{lower: prefix, upper: keys.Successor(prefix)}
-	if !prop.usable || !prop.hasID || !p.c.singleValued(prop) {
-		return r
-	}
-	var rest []*term
-	for _, f := range w.rest {
-		if (f.kind != inRanges && f.kind != atRun) || f.leaf.bounds == nil || f.leaf.property != prop {
-			rest = append(rest, f)
-			continue
-		}
-		r = r.intersect(f.leaf.bounds(prefix, descending))
-		w.used++
-		if f.leaf.inexact {
-			rest = append(rest, f)
-		}
-	}
-	w.rest = rest
-	if r.empty() {
-		r.upper = r.lower
-	}
-	return r
 }
 
 // resumeAt returns the position at which a walk resumes after the cursor, or nil for the first
@@ -287,14 +259,11 @@ func (p *planner) timeWalk(w *orderedWalk, key *sortKey) *orderedWalk {
 	if key.kind == byModified {
 		id = keys.PropModified
 	}
-	prefix := keys.AppendOrdered(nil, s.view.Partition(), s.req.App, p.c.c, id)
-	v := &plainWalk{s: s, index: key.property, back: key.desc, bounds: keyRange{prefix, keys.Successor(prefix)}}
+	w.indexRange = p.propertyRange(key.property, id)
+	v := &plainWalk{s: s, index: key.property, back: key.desc, bounds: w.keyRange}
 	v.seq = func(k, _ []byte) (entity.Seq, bool) { return keys.TimeTail(k), true }
-	if prop := p.c.known[key.property]; prop != nil && prop.hasID {
-		v.bounds = p.narrowRange(w, prop, prefix, false)
-	}
 	if s.after != nil {
-		v.after = slices.Concat(prefix, s.after.encodedKeys[0])
+		v.after = slices.Concat(w.prefix, s.after.encodedKeys[0])
 	}
 	w.walk = v
 	return w

@@ -56,6 +56,7 @@ type planner struct {
 	// uuidsScattered is set if a walk of the UUID index was abandoned because it found too many
 	// entities of other collections.
 	uuidsScattered bool
+	mismatches     int // number of readable candidates that did not match; see [readableRanges]
 }
 
 // maxProbes is the maximum number of times per query that the planner tests whether a conjunct of
@@ -286,13 +287,16 @@ func (a *attempt) exhausted(matched int) bool {
 // before the page is complete, it returns the rank at which to resume.
 func (p *planner) runMerge(m *merge, from uint64, a attempt) (next uint64, done bool) {
 	s := p.s
-	if len(m.in) == 0 {
-		return s.scanInOrder(p.l, from, a)
-	}
 	var r rankIterator = &intersection{in: m.in, out: m.out}
-	if len(m.in) == 1 && len(m.out) == 0 {
+	switch {
+	case len(m.in) == 0 && !p.hasRareNulls():
+		return s.scanInOrder(p.l, from, a)
+	case len(m.in) == 0:
+		r = s.all()
+	case len(m.in) == 1 && len(m.out) == 0:
 		r = m.in[0]
 	}
+	r = within(r, p.nullCandidates())
 	defer s.explain(func() *Plan { return filtered(r.explain(), m.needsFilter()) })
 	if s.req.Limit == 0 {
 		return 0, true
@@ -368,39 +372,3 @@ func (p *planner) withGrowingLimits(try func(maxKeys int) bool) {
 
 // limitGrowth is the factor by which the key limit grows between attempts.
 const limitGrowth = 8
-
-// withComposites returns the conjuncts of the condition, rewritten to use composite indexes.
-// Equalities that together specify every key of a composite index are replaced by a single lookup
-// in that index.
-func (p *planner) withComposites() []*term {
-	factors := p.factors
-	for _, x := range p.c.composites() {
-		run := p.compositePrefix(x)
-		var used []*term
-		for _, key := range x.Keys {
-			f := equalOn(factors, key.Property)
-			if f == nil {
-				break
-			}
-			run = appendEncoded(run, f.leaf.equal, key.Desc)
-			used = append(used, f)
-		}
-		if len(used) < len(x.Keys) {
-			continue
-		}
-		factors = slices.DeleteFunc(slices.Clone(factors), func(f *term) bool { return slices.Contains(used, f) })
-		factors = append(factors, &term{kind: atRun, leaf: &leaf{index: compositeName(x), run: run}})
-	}
-	return factors
-}
-
-// equalOn returns the conjunct that requires a property to equal exactly one value, or nil if there
-// is none.
-func equalOn(factors []*term, property string) *term {
-	for _, f := range factors {
-		if f.kind == atRun && f.leaf.equal != nil && !f.leaf.inexact && f.leaf.property.name == property {
-			return f
-		}
-	}
-	return nil
-}

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"cmp"
 	"errors"
 	"iter"
 	"slices"
@@ -26,6 +27,8 @@ import (
 //     plan evaluates readable entities. This matters because an attacker can make readable entities
 //     arbitrarily expensive to evaluate.
 //   - No plan retains memory for hidden entities.
+//
+// Index ranges that contain only readable entities need no such care; see readablerange.go.
 
 // errPlanCanceled stops a plan because a competing plan has finished.
 var errPlanCanceled = errors.New("query plan canceled because another plan finished first")
@@ -57,8 +60,12 @@ func (s *search) runRestricted(part *collectionState) {
 		return
 	}
 	branches := p.branches(part.rule)
-	candidates := intersect(p.compositeRuns(branches), p.candidates())
-	rivals := p.rivals(branches, from)
+	if p.walkReadable(branches) {
+		return
+	}
+	ranges, rest := p.rangeCandidates(branches)
+	candidates := intersect(p.compositeRuns(branches), p.candidates(), ranges)
+	rivals := p.rivals(branches, rest, from)
 	if s.err != nil {
 		return
 	}
@@ -76,18 +83,46 @@ func (s *search) runRestricted(part *collectionState) {
 func (p *planner) candidates() superset {
 	s := p.s
 	part := s.collectionState(p.c.c)
-	readable := s.readable(part)
 	b := filterBuilder{catalog: p.c}
-	set := b.build(part.condition, false)
-	if set.runs > maxSharedRuns {
-		b = filterBuilder{catalog: p.c, among: readable.filter}
-		set = b.build(part.condition, false)
+	var readable superset
+	if n := p.selectedAlternative(part.rule); n != nil {
+		readable = b.build(n, false)
+	} else {
+		readable = *s.readable(part)
 	}
-	if set = intersect(*readable, set); !set.finite {
+	set, nulls := b.build(part.condition, false), p.nullCandidates()
+	if set.runs > maxSharedRuns {
+		// Ignore null tests, because a hidden entity's missing value would cost a seek in each run.
+		b = filterBuilder{catalog: p.c, among: readable.filter}
+		set, nulls = b.build(part.condition, false), superset{}
+	}
+	if set = intersect(readable, set, nulls); !set.finite {
 		all, _ := keys.EntityRange(s.view.Partition(), s.req.App, p.c.c)
 		set = intersect(set, b.run(all))
 	}
 	return set
+}
+
+// selectedAlternative returns an equality that satisfies the rule and that the query also requires,
+// such as one of the viewer's teams. It returns nil if there is none. The rest of the rule then has
+// no effect on the query.
+func (p *planner) selectedAlternative(rule ql.Node) ql.Node {
+	switch n := rule.(type) {
+	case *ql.Or:
+		for _, part := range n.List {
+			if selected := p.selectedAlternative(part); selected != nil {
+				return selected
+			}
+		}
+	case *ql.Compare:
+		requires := func(f *term) bool {
+			return f.isEquality() && f.leaf.property.name == n.Property && *f.leaf.equal == n.Value
+		}
+		if n.Op == ql.Equal && !n.IsPattern() && slices.ContainsFunc(p.factors, requires) {
+			return n
+		}
+	}
+	return nil
 }
 
 // scanCandidates implements the base plan, which evaluates every candidate entity, starting at the
@@ -95,7 +130,15 @@ func (p *planner) candidates() superset {
 // full. Otherwise it adds all matches to best, which keeps those that sort first.
 func (p *planner) scanCandidates(candidates *superset, from uint64, best *topK) {
 	s := p.s
+	var unproven superset
+	if s.offset > 0 && s.order.isDefault() {
+		unproven = p.unprovenCandidates()
+	}
 	for at, ok := candidates.seek(from); ok && s.err == nil; at, ok = candidates.seek(at + 1) {
+		if s.skipped < s.offset && !unproven.contains(at) {
+			s.skipped++
+			continue
+		}
 		end := p.item(at).end
 		e, readable := s.fetchReadable(end)
 		if !readable {
@@ -106,6 +149,7 @@ func (p *planner) scanCandidates(candidates *superset, from uint64, best *topK) 
 		} else if matches, _ := s.evaluate(p.l, &e); matches && !s.emit(end.Collection, &e, 0, p.l.distance) {
 			return
 		}
+		p.mismatches += bit(!p.l.tree.isTrue())
 	}
 }
 
@@ -114,9 +158,10 @@ func (p *planner) scanCandidates(candidates *superset, from uint64, best *topK) 
 type branch struct {
 	equalities []ql.Node
 	terms      []*term // index lookup for each equality comparison
+	sufficient bool    // whether every entity that the lookups find is readable
 }
 
-// branches splits a read rule into alternatives, such that every readable entity satisfies at least
+// branches splits a read rule into alternatives, such that every readable match satisfies at least
 // one of them. Branches are needed only for composite indexes, so the result is empty if the
 // collection has none.
 func (p *planner) branches(rule ql.Node) (list []branch) {
@@ -124,13 +169,16 @@ func (p *planner) branches(rule ql.Node) (list []branch) {
 		return nil
 	}
 	terms := map[ql.Node]*term{}
-	for _, equalities := range alternatives(rule) {
-		b := branch{equalities: equalities}
+	exact := true
+	all := alternatives(cmp.Or(p.selectedAlternative(rule), rule), &exact)
+	for _, equalities := range all {
+		b := branch{equalities: equalities, sufficient: exact}
 		for _, n := range equalities {
 			if terms[n] == nil {
 				terms[n] = p.c.term(n)
 			}
 			b.terms = append(b.terms, terms[n])
+			b.sufficient = b.sufficient && terms[n].isEquality()
 		}
 		list = append(list, b)
 	}
@@ -139,10 +187,12 @@ func (p *planner) branches(rule ql.Node) (list []branch) {
 
 // alternatives approximates n as an OR of ANDs of equality comparisons. The result is true whenever
 // n is true. Other comparisons are dropped, as are the parts of n that would make the result exceed
-// maxBranches.
-func alternatives(n ql.Node) [][]ql.Node {
+// maxBranches; *exact is then set to false.
+func alternatives(n ql.Node, exact *bool) [][]ql.Node {
 	always := [][]ql.Node{nil}
 	switch n := n.(type) {
+	case nil:
+		return always
 	case *ql.Compare:
 		if n.Op == ql.Equal {
 			return [][]ql.Node{{n}}
@@ -150,7 +200,7 @@ func alternatives(n ql.Node) [][]ql.Node {
 	case *ql.Or:
 		var all [][]ql.Node
 		for _, part := range n.List {
-			all = append(all, alternatives(part)...)
+			all = append(all, alternatives(part, exact)...)
 		}
 		if len(all) <= maxBranches {
 			return all
@@ -158,8 +208,9 @@ func alternatives(n ql.Node) [][]ql.Node {
 	case *ql.And:
 		all := always
 		for _, part := range n.List {
-			more := alternatives(part)
+			more := alternatives(part, exact)
 			if len(all)*len(more) > maxBranches {
+				*exact = false
 				continue
 			}
 			var product [][]ql.Node
@@ -172,6 +223,7 @@ func alternatives(n ql.Node) [][]ql.Node {
 		}
 		return all
 	}
+	*exact = false
 	return always
 }
 
@@ -216,8 +268,8 @@ func (p *planner) partiallyIndexed() superset {
 		return emptySet()
 	}
 	names, composite := p.s.queriedProperties(), len(p.c.composites()) > 0
-	if composite {
-		names = append(names, p.s.collectionState(p.c.c).readRule.Properties()...)
+	if readRule := p.s.collectionState(p.c.c).readRule; composite && readRule != nil {
+		names = append(names, readRule.Properties()...)
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "type" || !p.c.settings.Plan.Covers(name) })
 	b := filterBuilder{catalog: p.c}

@@ -27,8 +27,9 @@ const (
 
 // rivals returns the plans that could be faster than the base plan, the most promising first. The
 // choice depends only on the query, the read rule and the collection settings. For a query in the
-// default order, the last argument is the rank at which the page starts.
-func (p *planner) rivals(branches []branch, from uint64) (list []*rival) {
+// default order, the last argument is the rank at which the page starts. Only the given conjuncts
+// are considered for range plans.
+func (p *planner) rivals(branches []branch, factors []*term, from uint64) (list []*rival) {
 	var circle *ql.Within
 	if !p.s.order.isDefault() {
 		list = p.orderedRivals(branches)
@@ -39,7 +40,7 @@ func (p *planner) rivals(branches []branch, from uint64) (list []*rival) {
 		}
 	}
 	ranges := 0
-	for _, f := range p.factors {
+	for _, f := range factors {
 		source := rangeSource(f)
 		if source == nil || source.kind != nothing && !hasRange(source) || circle != nil && f.leaf != nil && f.leaf.near == circle {
 			continue
@@ -98,8 +99,8 @@ func (p *planner) orderedRivals(branches []branch) (list []*rival) {
 // branchWalk returns the best composite index traversal for one branch (alternative) of the read
 // rule. The index must have a leading key that the branch constrains to a single value. The result
 // is nil if there is no such index. The caller must start the traversal.
-func (r *rival) branchWalk(b *branch) (best *orderedWalk) {
-	p := r.forBranch(b)
+func (p *planner) branchWalk(b *branch) (best *orderedWalk) {
+	p = p.forBranch(b)
 	for _, x := range p.c.composites() {
 		w := p.compositeWalk(x)
 		if w != nil && w.betterThan(best) && slices.ContainsFunc(b.terms, func(t *term) bool { return !slices.Contains(w.rest, t) }) {

@@ -42,7 +42,7 @@ type leaf struct {
 	// bounds returns the range of index keys under prefix whose values satisfy the comparison. The
 	// descending argument specifies whether the index stores the values in descending order.
 	bounds func(prefix []byte, descending bool) keyRange
-	equal  *entity.Value // operand of an equality comparison; nil for other comparisons
+	equal  *entity.Value // operand of an equality, or the missing value for a null test; otherwise nil
 
 	run    []byte     // index key prefix, if the term's kind is atRun
 	ranges []keyRange // index key ranges, if the term's kind is inRanges
@@ -107,7 +107,10 @@ func (c *catalog) term(n ql.Node) *term {
 		case everything, nothing:
 			return constant(part.kind == nothing)
 		case opaque:
-			return part
+			if exists, ok := n.Of.(*ql.Exists); ok {
+				return c.nullTest(exists.Property)
+			}
+			return &term{kind: opaque}
 		}
 		return &term{kind: noneOf, parts: []*term{part}}
 	case *ql.Truth:
@@ -191,7 +194,7 @@ func (c *catalog) anyOf(list []ql.Node) *term {
 			return part
 		case nothing:
 		case opaque:
-			return part
+			return &term{kind: opaque}
 		default:
 			some.parts = append(some.parts, part)
 		}

@@ -114,14 +114,17 @@ func (s *search) findUnindexed(part *collectionState) {
 	s.unindexedSeqs = slices.Compact(s.unindexedSeqs)
 }
 
-// queriedProperties returns the properties used in the query's condition and sort keys, sorted and
-// without duplicates.
+// queriedProperties returns the properties used in the query's condition, sort keys and aggregates,
+// sorted and without duplicates.
 func (s *search) queriedProperties() []string {
 	names := propertiesOf(nil, conditionOf(s.req.Query))
 	for _, key := range s.order.keys {
 		if key.kind != byRelevance {
 			names = append(names, key.property)
 		}
+	}
+	if s.req.Query != nil && s.req.Query.Aggregate != nil {
+		names = testedProperties(s.req.Query)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
@@ -151,19 +154,19 @@ func (s *search) collectUnindexed(o omission, omitted *runFilter, limit int) {
 }
 
 // mayUseComposite reports whether the query could use a composite index that contains the given
-// property. Such an index is usable only if the query refers to all of its properties or if the
+// property. Such an index is usable only if the query refers to its first two properties or if the
 // index contains the query's first sort key. The names argument lists the properties that the query
 // refers to, in sorted order.
 func (s *search) mayUseComposite(settings *entity.Settings, property string, names []string) bool {
 	for _, x := range settings.Plan.Composites {
-		contains, sorts, allNamed := false, false, true
-		for _, key := range x.Keys {
+		contains, sorts, leadingNamed := false, false, true
+		for i, key := range x.Keys {
 			_, named := slices.BinarySearch(names, key.Property)
-			allNamed = allNamed && named
+			leadingNamed = leadingNamed && (named || i >= 2)
 			contains = contains || key.Property == property
 			sorts = sorts || !s.order.isDefault() && key.Property == s.order.keys[0].property
 		}
-		if contains && (sorts || allNamed) {
+		if contains && (sorts || leadingNamed) {
 			return true
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 )
@@ -18,6 +17,7 @@ type walkReader struct {
 	maxEvals int
 	misses   int // number of further entities outside the candidate set that the walk may skip before it is abandoned
 
+	skipped   int          // number of matches before items that were dropped because of the offset
 	items     []item       // matches found so far, in result order
 	pending   []entity.Seq // entities that are in result order but have not been evaluated yet
 	group     []entity.Seq // entities that tie in the index and have not been sorted yet
@@ -46,6 +46,7 @@ func (p *planner) readWalk(w *orderedWalk, in *rankSet, maxEvals int) bool {
 	}
 	s.explain(f.plan)
 	if s.err == nil && s.req.Limit > 0 {
+		s.skipped += f.skipped
 		s.emitItems(f.items)
 	}
 	return true
@@ -78,7 +79,19 @@ func (f *walkReader) run() {
 	}
 }
 
-func (f *walkReader) pageFull() bool { return len(f.items) >= f.p.s.req.Limit }
+// remaining returns the number of matches that the walk must still find.
+func (f *walkReader) remaining() int { return f.p.s.req.Limit - f.skipped - len(f.items) }
+
+func (f *walkReader) pageFull() bool { return f.remaining() <= 0 }
+
+// addMatch appends a match to the items, unless the offset skips it.
+func (f *walkReader) addMatch(it item) {
+	if f.skipped < f.p.s.offset {
+		f.skipped++
+	} else {
+		f.items = append(f.items, it)
+	}
+}
 
 // add processes the next entity of the walk. It returns false if the walk should stop.
 func (f *walkReader) add(seq entity.Seq) bool {
@@ -105,11 +118,11 @@ func (f *walkReader) add(seq entity.Seq) bool {
 
 // batchSize returns the number of entities to evaluate in one batch.
 func (f *walkReader) batchSize() int {
-	want := f.p.s.req.Limit - len(f.items)
-	if !f.filter {
-		return want
+	want := f.remaining()
+	if f.filter {
+		want = max(2*want, 16)
 	}
-	return min(max(2*want, 16), 512)
+	return min(want, 512)
 }
 
 // flush evaluates the pending entities. It returns false if the walk should stop.
@@ -122,7 +135,7 @@ func (f *walkReader) flush() bool {
 		}
 	}
 	for _, seq := range kept {
-		f.items = append(f.items, p.item(p.s.order.rank(seq)))
+		f.addMatch(p.item(p.s.order.rank(seq)))
 		if f.pageFull() {
 			return false
 		}
@@ -175,7 +188,7 @@ func (f *walkReader) finishGroup() bool {
 		}
 		slices.SortFunc(group, func(a, b entity.Seq) int { return sign * cmp.Compare(a, b) })
 	}
-	for _, seq := range group {
+	for _, seq := range slices.Compact(group) { // A [mergedWalk] can repeat an entity.
 		f.pending = append(f.pending, seq)
 		if len(f.pending) >= f.batchSize() && !f.flush() {
 			return false
@@ -188,9 +201,9 @@ func (f *walkReader) finishGroup() bool {
 func (f *walkReader) sortGroup(group []entity.Seq) bool {
 	p := f.p
 	best := p.s.newTopK()
-	best.limit -= len(f.items)
+	best.limit = f.remaining()
 	slices.SortFunc(group, func(a, b entity.Seq) int { return -cmp.Compare(a, b) })
-	for _, seq := range group {
+	for _, seq := range slices.Compact(group) {
 		end := entity.End{Collection: p.s.req.From.ID, Seq: seq}
 		if f.filter {
 			f.maxEvals--
@@ -200,7 +213,9 @@ func (f *walkReader) sortGroup(group []entity.Seq) bool {
 			return false
 		}
 	}
-	f.items = append(f.items, best.sorted()...)
+	for _, it := range best.sorted() {
+		f.addMatch(it)
+	}
 	if f.pageFull() {
 		return false
 	}
@@ -232,24 +247,11 @@ func (p *planner) eachMissing(w *orderedWalk, source rankIterator, visit func(en
 			return true
 		}
 	}
-	var present storage.Bitmap
-	block := ^entity.Seq(0)
+	if !w.all {
+		source = within(source, p.c.lacking(w.missing))
+	}
 	for at, ok := source.seek(start); ok; at, ok = source.seek(at + 1) {
-		seq := s.order.seq(at)
-		if !w.all {
-			if seq/keys.PresentBlock != block {
-				block = seq / keys.PresentBlock
-				var err error
-				present, err = storage.ReadPresent(s.view, s.req.App, p.c.c, w.missing.id, seq)
-				if s.fail(err) || s.fail(s.meter.add(1)) {
-					return false
-				}
-			}
-			if present.Has(seq) {
-				continue
-			}
-		}
-		if !visit(seq) {
+		if !visit(s.order.seq(at)) {
 			return false
 		}
 		if at == ^uint64(0) {

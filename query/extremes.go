@@ -1,0 +1,110 @@
+package query
+
+import (
+	"bytes"
+
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// maxSortedExtremes is the maximum number of outputs that [search.aggregateBySorting] computes,
+// because each can cost as much as reading all matches.
+const maxSortedExtremes = 4
+
+// aggregateBySorting computes an aggregation that has only minimums and maximums. It finds each of
+// them as the first entity of a sorted page. It returns false and leaves a unchanged if it cannot.
+//
+// The aggregation then counts only those entities. A live query that removes more entities than
+// that runs again; see [Aggregation.remove].
+func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool {
+	settings, err := s.settings(part)
+	if s.fail(err) || len(a.spec.Outputs) > maxSortedExtremes || s.order.near != nil {
+		return false
+	}
+	for _, o := range a.spec.Outputs {
+		if o.Func != ql.Min && o.Func != ql.Max || o.Property == "type" || !settings.Usable(o.Property) {
+			return false
+		}
+	}
+	for i, o := range a.spec.Outputs {
+		rows := s.firstBy(part, ql.SortKey{Property: o.Property, Desc: o.Func == ql.Max})
+		for plan := s.plan; plan != nil; plan = plan.Parts[0] {
+			if a.index = plan.Index; len(plan.Parts) == 0 {
+				break
+			}
+		}
+		if s.err != nil || len(rows) == 0 || s.fail(a.add(&rows[0].Entity, s.req.From.Type, uint64(rows[0].Entity.Seq))) {
+			break
+		}
+		// Sorting compares only a prefix of a long string, but an aggregate compares all of it.
+		if isTruncated(keys.AppendValue(nil, &a.groups[""].accumulators[i].best.Value)) {
+			a.reset()
+			a.index = ""
+			return false
+		}
+	}
+	return true
+}
+
+// firstBy returns a page with the match that sorts first by key. The search must not have a page.
+func (s *search) firstBy(part *collectionState, key ql.SortKey) []Row {
+	req, original := *s.req, s.order
+	defer func() {
+		*s.req, s.order, part.matcher = req, original, nil
+		s.rows, s.bytes, s.omissions = nil, 0, nil
+		part.readable, s.runs = nil, 0 // A canceled plan leaves its filters in an undefined state.
+	}()
+	s.order = &order{keys: []sortKey{newSortKey(key, nil)}, explicit: true, maxStringLen: keys.MaxValue, search: original.search}
+	s.req.Limit, s.req.HasCapacity, part.matcher = 1, nil, nil
+	s.collection()
+	return s.rows
+}
+
+// extremeEntry is the first or last value of one property among index entries.
+type extremeEntry struct {
+	encoded []byte
+	seq     entity.Seq // newest entity that has the value; 0 if there is no value
+}
+
+// offer keeps a value if its class sorts first, or if it is further in the given direction within
+// the same class. The direction is -1 for the first value and 1 for the last.
+func (e *extremeEntry) offer(encoded []byte, seq entity.Seq, direction int) {
+	if e.seq != 0 {
+		if encoded[0] != e.encoded[0] {
+			direction = -1
+		}
+		if order := direction * bytes.Compare(encoded, e.encoded); order < 0 || order == 0 && seq < e.seq {
+			return
+		}
+	}
+	e.encoded, e.seq = append(e.encoded[:0], encoded...), seq
+}
+
+// addExtremes updates the minimums and maximums of a group from the entities that have its first
+// and last value in the index. It returns false if such a value is truncated.
+func (g *indexAggregator) addExtremes(cells []cell, extremes *[2]extremeEntry) bool {
+	s, a, descending := g.p.s, g.a, g.columns[g.measuredAt].Desc
+	group, err := a.groupOf(cells)
+	for i, output := range a.computed {
+		f := a.spec.Outputs[output].Func
+		if s.fail(err) || f != ql.Min && f != ql.Max {
+			continue
+		}
+		holder := &extremes[bit((f == ql.Max) != descending)]
+		encoded := bytes.Clone(holder.encoded)
+		if descending {
+			invert(encoded[1:])
+		}
+		if isTruncated(encoded) {
+			return false
+		}
+		if e, found := s.getReadable(entity.End{Collection: g.p.c.c, Seq: holder.seq}); found {
+			if !s.fail(a.current.read(&e, s.req.From.Type)) && !s.fail(a.accumulate(&group.accumulators[i], output, uint64(e.Seq))) {
+				s.fail(a.current.err)
+			}
+			a.current.release()
+		}
+	}
+	return true
+}
