@@ -89,19 +89,16 @@ func Verbs(v *View, app entity.AppID, end entity.End, direction byte, limit int)
 // direction, newest first. It loads all of them, so it is intended for small sets such as
 // memberships.
 func Edges(v *View, app entity.AppID, end entity.End, direction byte, verb entity.VerbID) (list []entity.End, err error) {
-	it, err := v.Scan(keys.EdgeRange(v.Partition(), app, direction, end, verb))
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		_, _, _, _, far, ok := keys.DecodeEdge(it.Key())
+	lower, upper := keys.EdgeRange(v.Partition(), app, direction, end, verb)
+	err = cachingScanner{v}.While(lower, upper, func(key, _ []byte) (bool, error) {
+		_, _, _, _, far, ok := keys.DecodeEdge(key)
 		if !ok {
-			return nil, fault.New(fault.Corrupt, "partition %d: malformed edge key %x", v.Partition(), it.Key())
+			return false, fault.New(fault.Corrupt, "partition %d: malformed edge key %x", v.Partition(), key)
 		}
 		list = append(list, far)
-	}
-	return list, it.Err()
+		return true, nil
+	})
+	return list, err
 }
 
 // EdgeCount returns the number of edges that an entity has with the given verb and direction.

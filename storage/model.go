@@ -126,7 +126,7 @@ func RolesOf(v *View, app entity.AppID, user entity.ID) (map[entity.ID]string, e
 	if err != nil || !ok {
 		return roles, err
 	}
-	return roles, tables.Each(v, tables.TeamRoles.In(app).Of(end), func(_ entity.End, role entity.TeamRole) {
+	return roles, tables.Each(cachingScanner{v}, tables.TeamRoles.In(app).Of(end), func(_ entity.End, role entity.TeamRole) {
 		roles[role.Team] = role.Role
 	})
 }

@@ -67,7 +67,8 @@ func newRowCache(size int64) *rowCache {
 }
 
 // isCacheable reports whether key is eligible for the row cache. The cache holds entities, their
-// UUID and unique index entries, and the collection metadata that every query reads.
+// UUID and unique index entries, the collection metadata that every query reads, and the records
+// that mark users as anonymous. It also holds some ranges; see [cachedPrefix].
 func isCacheable(key []byte) bool {
 	if !isApplicationKey(key) {
 		return false
@@ -76,13 +77,13 @@ func isCacheable(key []byte) bool {
 	case keys.KindEntity, keys.KindUUID, keys.KindUnique, keys.KindCollection, keys.KindProperty, keys.KindSettings:
 		return true
 	}
-	return false
+	return hasPrefixInApp(key, allAnonymous)
 }
 
 // isAbsenceCacheable reports whether the row cache may also record that key does not exist. This is
-// true for the keys of collection settings, because most collections have no stored settings.
+// true for collection settings and the records of anonymous users, which are usually absent.
 func isAbsenceCacheable(key []byte) bool {
-	return isApplicationKey(key) && keys.KindOf(key) == keys.KindSettings
+	return isApplicationKey(key) && (keys.KindOf(key) == keys.KindSettings || hasPrefixInApp(key, allAnonymous))
 }
 
 // isApplicationKey reports whether key belongs to an application rather than to the partition's
@@ -146,9 +147,12 @@ func (c *rowCache) drop(key []byte) {
 	s.drop(hash)
 }
 
-// dropRange evicts all rows with keys in [lower, upper).
+// dropRange evicts all rows that hold keys in [lower, upper).
 func (c *rowCache) dropRange(lower, upper []byte) {
-	if keys.SameKind(lower, upper) && !isCacheable(lower) {
+	if prefix := cachedPrefix(lower); prefix != nil {
+		lower = prefix
+	}
+	if keys.SameKind(lower, upper) && !isCacheable(lower) && !overlapsMemberships(lower, upper) {
 		return // Most range deletions end here, and need not visit every row.
 	}
 	for i := range c.shards {
