@@ -80,8 +80,9 @@ func (b *streamBacklog) received(header *[frameHeaderBytes]byte) bool {
 	return isOpen
 }
 
-// sent records data that is sent to the client.
-func (b *streamBacklog) sent(data []byte) {
+// sent records data that is sent to the client. It reports whether the data is urgent, which means
+// that it contains a control frame or the end of a stream.
+func (b *streamBacklog) sent(data []byte) (urgent bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	defer b.signal()
@@ -90,10 +91,12 @@ func (b *streamBacklog) sent(data []byte) {
 		n := copy(b.header[b.filled:], data[skipped:])
 		b.skip, b.filled, data = b.skip-skipped, b.filled+n, data[skipped+n:]
 		if b.filled < frameHeaderBytes {
-			return
+			return urgent
 		}
 		b.filled, b.skip = 0, payloadBytes(&b.header)
-		switch kind, flags := b.header[3], b.header[4]; {
+		kind, flags := b.header[3], b.header[4]
+		urgent = urgent || kind != frameData && kind != frameHeaders || flags&flagEndStream != 0
+		switch {
 		case kind == frameReset, (kind == frameData || kind == frameHeaders) && flags&flagEndStream != 0:
 			delete(b.open, streamID(&b.header))
 		case kind == frameGoAway: // net/http ignores later streams without resetting them.

@@ -41,7 +41,7 @@ type http2State struct {
 	backlogs *fairshare.Pool // streams in a streamBacklog
 	rejected *fairshare.Pool // excess streams that are being sent an overload response
 
-	rejectTimeout time.Duration // a field so that tests can extend it
+	rejectTimeout, coalesceDelay time.Duration // fields so that tests can extend them
 
 	conns    atomic.Int64 // open connections
 	requests atomic.Int64 // admitted streams, excluding those that were taken over
@@ -55,7 +55,7 @@ func newHTTP2State(windowsBytes int64) *http2State {
 	h := &http2State{
 		windows: fairshare.NewPool(windowsBytes), rejected: fairshare.NewPool(maxRejectedStreams),
 		backlogs: fairshare.NewPool(maxTotalBacklog),
-		drained:  make(chan struct{}), stopping: make(chan struct{}), rejectTimeout: rejectTimeout,
+		drained:  make(chan struct{}), stopping: make(chan struct{}), rejectTimeout: rejectTimeout, coalesceDelay: coalesceDelay,
 	}
 	h.drain, h.stop = sync.OnceFunc(func() { close(h.drained) }), sync.OnceFunc(func() { close(h.stopping) })
 	return h
@@ -104,6 +104,8 @@ func (s *Server) serveHTTP2(conn *tlsConn, admitted bool) {
 	c := &http2Conn{server: s, tls: conn, client: s.clientOf(conn), admitted: admitted}
 	c.frames = newFrameGuard(conn, newStreamBacklog(c.reserve(s.http2.backlogs), c.reserve(s.heads)), s.cfg.HeadTimeout, s.metrics.floods.Inc)
 	c.frames.aborted = conn.socket.ctx.Done()
+	c.frames.writes = &coalescer{conn: conn, timeout: s.cfg.WriteTimeout, delay: s.http2.coalesceDelay, abort: c.abort}
+	defer c.frames.writes.flush() // The connection is closed by then, so this only stops the timer.
 	c.mu.slots, c.mu.window = c.reserve(s.open), c.reserve(s.http2.windows)
 	defer c.frames.backlog.close()
 	if admitted {
@@ -132,7 +134,6 @@ func (s *Server) serveHTTP2(conn *tlsConn, admitted bool) {
 			MaxReadFrameSize:              maxFrameBytes,
 			MaxReceiveBufferPerConnection: connWindow,
 			MaxReceiveBufferPerStream:     streamWindow,
-			WriteByteTimeout:              s.cfg.WriteTimeout,
 			CountError:                    func(string) { s.metrics.protocolErrors.Inc() },
 		},
 		ConnState: func(_ net.Conn, state http.ConnState) {

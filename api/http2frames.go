@@ -51,6 +51,7 @@ type frameGuard struct {
 	headTimeout time.Duration
 	onFlood     func()
 	backlog     *streamBacklog
+	writes      *coalescer
 	expectsData atomic.Bool     // whether a request with a body is in progress
 	closed      chan struct{}   // closed by Close
 	aborted     <-chan struct{} // closed with the socket, to interrupt a wait for the backlog
@@ -118,8 +119,10 @@ func (g *frameGuard) waitForBacklog() error {
 
 // Write implements io.Writer.
 func (g *frameGuard) Write(p []byte) (int, error) {
-	g.backlog.sent(p)
-	return g.Conn.Write(p)
+	if err := g.writes.write(p, g.backlog.sent(p)); err != nil {
+		return 0, err
+	}
+	return len(p), nil
 }
 
 // scan follows the frame boundaries in received data, and reports whether the credit suffices.

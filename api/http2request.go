@@ -24,8 +24,19 @@ import (
 
 var requestContexts = sync.Pool{New: func() any { return new(fasthttp.RequestCtx) }}
 
+// growStack grows a new goroutine's stack in one step, while it has few frames to copy. The
+// argument must be 0; it keeps the compiler from removing the array.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [10 << 10]byte
+	frame[i] = 1
+	return frame[i+1]
+}
+
 // ServeHTTP serves one stream. If the response is incomplete, it resets the stream.
 func (c *http2Conn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	growStack(0)
 	c.server.metrics.http2Requests.Inc()
 	c.tls.socket.requests.Add(1)
 	c.frames.backlog.addHandlers(1, 0)
@@ -294,6 +305,9 @@ func (st *http2Stream) writeResponse(resp *fasthttp.Response, isHead bool) error
 		if err := st.writeChunk(nil); err != nil {
 			return err
 		}
+	}
+	if size > 0 && size < maxCoalescedBytes {
+		st.conn.frames.writes.corked.Store(true)
 	}
 	if err := resp.BodyWriteTo(st); err != nil {
 		return err
