@@ -69,8 +69,14 @@ type PathFlattener struct{ f flattener }
 // Flatten is like [FlattenPaths] without a meter.
 func (p *PathFlattener) Flatten(json []byte, paths []string, v Visitor) error {
 	p.f.visitor, p.f.only = v, paths
-	return p.f.run(json)
+	if err := p.f.run(json); !p.f.stopped {
+		return err
+	}
+	return nil
 }
+
+// Stop lets the visitor end the current traversal early. The rest of the document is not validated.
+func (p *PathFlattener) Stop() { p.f.stopped = true }
 
 // flattener holds the state of a JSON traversal. It can be reused to avoid allocations.
 type flattener struct {
@@ -81,7 +87,7 @@ type flattener struct {
 	skip    func(path []byte) bool // reports whether to skip the value at a path; if nil, all values are visited
 	only    []string               // if not nil, members that cannot contain one of these paths are skipped
 	meter   *work.Meter            // tracks the work of the traversal; may be nil
-	stopped bool                   // whether the meter has reached its limit
+	stopped bool                   // whether the meter has reached its limit or the visitor has stopped
 	path    []byte
 	text    []byte // buffer for the current case-folded string
 	value   entity.Value

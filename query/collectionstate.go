@@ -99,19 +99,6 @@ func (s *search) cache(p *collectionState, bytes int) error {
 	return err
 }
 
-// countingReader counts the bytes of the values that it returns.
-type countingReader struct {
-	storage.Reader
-	bytes int
-}
-
-// Get implements [storage.Reader].
-func (r *countingReader) Get(dst, key []byte) ([]byte, bool, error) {
-	value, ok, err := r.Reader.Get(dst, key)
-	r.bytes += len(value)
-	return value, ok, err
-}
-
 // checkQuery calls [checkVisible], [checkIndexed] and [checkExact] for the query and the collection
 // p, whose read rule must have been loaded.
 func (s *search) checkQuery(p *collectionState) error {
@@ -190,12 +177,14 @@ func (s *search) admit(c entity.CollectionID, e *entity.Entity) bool {
 // settings returns the result of [settingsFor] for p's collection, reading it on first use.
 func (s *search) settings(p *collectionState) (*entity.Settings, error) {
 	if p.settings == nil {
-		r := &countingReader{Reader: s.view}
-		settings, err := storage.ReadSettings(r, s.req.App, p.from.ID)
-		if err = cmp.Or(err, s.cache(p, r.bytes+listOverhead(&settings))); err != nil {
+		settings, size, err := storage.SharedSettings(s.view, s.req.App, p.from.ID)
+		if err != nil {
 			return nil, err
 		}
-		p.settings = settingsFor(s.req.Query, &settings)
+		if err := s.cache(p, size+listOverhead(settings)); err != nil {
+			return nil, err
+		}
+		p.settings = settingsFor(s.req.Query, settings)
 	}
 	return p.settings, nil
 }

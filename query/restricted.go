@@ -131,7 +131,7 @@ func (p *planner) selectedAlternative(rule ql.Node) ql.Node {
 func (p *planner) scanCandidates(candidates *superset, from uint64, best *topK) {
 	s := p.s
 	var unproven superset
-	if s.offset > 0 && s.order.isDefault() {
+	if (s.offset > 0 || len(p.factors) > 0) && s.order.isDefault() {
 		unproven = p.unprovenCandidates()
 	}
 	for at, ok := candidates.seek(from); ok && s.err == nil; at, ok = candidates.seek(at + 1) {
@@ -142,6 +142,12 @@ func (p *planner) scanCandidates(candidates *superset, from uint64, best *topK) 
 		end := p.item(at).end
 		e, readable := s.fetchReadable(end)
 		if !readable {
+			continue
+		}
+		if !unproven.contains(at) { // The indexes prove the condition.
+			if !s.emit(end.Collection, &e, 0, NoDistance) {
+				return
+			}
 			continue
 		}
 		if !s.order.isDefault() {

@@ -36,8 +36,8 @@ func (w Viewer) RestrictedIn(v *storage.View, app entity.AppID, c entity.Collect
 	if w.unrestricted {
 		return false, nil
 	}
-	settings, err := storage.ReadSettings(v, app, c)
-	return w.RestrictedBy(&settings), err
+	settings, _, err := storage.SharedSettings(v, app, c)
+	return err == nil && w.RestrictedBy(settings), err
 }
 
 // Admit reports whether the read rule allows the viewer to read a row, and records the result in
@@ -54,12 +54,12 @@ func (w Viewer) Admit(v *storage.View, app entity.AppID, row *Row) (bool, error)
 
 // canRead evaluates the read rule of collection c for a stored entity.
 func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID, e *entity.Entity) (bool, error) {
-	settings, err := storage.ReadSettings(v, app, c)
-	if err != nil || !w.RestrictedBy(&settings) {
+	settings, _, err := storage.SharedSettings(v, app, c)
+	if err != nil || !w.RestrictedBy(settings) {
 		return err == nil, err
 	}
 	caller := caller{viewer: w}
-	r, err := caller.rule(v, app, &settings)
+	r, err := caller.rule(v, app, settings)
 	if err != nil {
 		return false, err
 	}
@@ -146,23 +146,26 @@ func (w Viewer) MaskIn(v *storage.View, app entity.AppID, c entity.CollectionID)
 	if w.unrestricted {
 		return nil, nil
 	}
-	settings, err := storage.ReadSettings(v, app, c)
-	return w.Mask(&settings), err
+	settings, _, err := storage.SharedSettings(v, app, c)
+	if err != nil {
+		return nil, err
+	}
+	return w.Mask(settings), nil
 }
 
 // FindByName returns the entity that a name in a path refers to, where property is the case-folded
 // name of the property that identifies entities in collection c. The name resolves only if the
 // viewer can read that property. FindByName does not apply the read rule.
 func (w Viewer) FindByName(v *storage.View, app entity.AppID, c entity.CollectionID, property, name string) (entity.Entity, bool, error) {
-	settings, err := storage.ReadSettings(v, app, c)
+	settings, _, err := storage.SharedSettings(v, app, c)
 	if err != nil {
 		return entity.Entity{}, false, err
 	}
 	if settings.Model.OrdinaryName {
-		return w.findByNameKey(v, app, c, &settings, name)
+		return w.findByNameKey(v, app, c, settings, name)
 	}
 	e, found, err := storage.ReadEntityByAlias(v, app, c, property, name)
-	if !found || w.Mask(&settings).For(e.ID).Hides(property) {
+	if !found || w.Mask(settings).For(e.ID).Hides(property) {
 		return entity.Entity{}, false, err
 	}
 	return e, true, nil

@@ -20,13 +20,17 @@ func ReadSettings(r Reader, app entity.AppID, c entity.CollectionID) (entity.Set
 		return entity.Settings{}, err
 	}
 	if ok {
-		s, err := entity.DecodeSettings(raw)
-		if err != nil {
-			err = fmt.Errorf("partition %d: decode settings of collection %d in application %d: %w", r.Partition(), c, app, err)
-		}
-		return s, err
+		return decodeSettings(raw, r.Partition(), app, c)
 	}
 	return entity.DefaultSettings(), nil
+}
+
+func decodeSettings(raw []byte, p entity.Partition, app entity.AppID, c entity.CollectionID) (entity.Settings, error) {
+	s, err := entity.DecodeSettings(raw)
+	if err != nil {
+		err = fmt.Errorf("partition %d: decode settings of collection %d in application %d: %w", p, c, app, err)
+	}
+	return s, err
 }
 
 // ReadCounters returns the stored entity counts and next sequence number of the collection with the

@@ -72,3 +72,21 @@ func TestCachedMembershipsMatchTheirView(t *testing.T) {
 		}
 	}
 }
+
+func TestSharedSettingsAreDecodedOncePerVersion(t *testing.T) {
+	const p, app, c = 2, 16, 1
+	state, want := storagetest.Open(t, storagetest.NewDisk()).State(), entity.DefaultSettings()
+	for want.Updated = range int64(300) { // There are more versions than cache slots.
+		b := state.NewBatch(p)
+		b.Set(keys.AppendSettings(nil, p, app, c), entity.AppendSettings(nil, &want))
+		if err := b.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		v := state.View(p)
+		first, _, firstErr := storage.SharedSettings(v, app, c)
+		second, _, err := storage.SharedSettings(v, app, c)
+		if err := errors.Join(firstErr, err, v.Close()); err != nil || first != second || first.Updated != want.Updated {
+			t.Fatalf("version %d: got %+v, shared %t, error %v", want.Updated, first, first == second, err)
+		}
+	}
+}

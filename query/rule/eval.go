@@ -3,6 +3,7 @@ package rule
 import (
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/ql"
@@ -62,7 +63,34 @@ func (r *Rule) add(n ql.Node) {
 // Matches reports whether an entity satisfies the rule for the given caller. It evaluates all
 // properties, whether or not they are indexed. It returns an error only if the entity is corrupt.
 func (r *Rule) Matches(c *Caller, e *entity.Entity, v Version) (bool, error) {
-	return r.MatchesMetered(nil, c, e, v)
+	if v == Written || len(r.paths) == 0 {
+		return r.MatchesMetered(nil, c, e, v)
+	}
+	l := readEvaluations.Get().(*readEvaluation)
+	defer readEvaluations.Put(l)
+	l.evaluation = evaluation{rule: r, caller: c}
+	defer func() { l.evaluation = evaluation{} }() // The pool must not keep the caller alive.
+	l.compareSystemValues(e)
+	if err := l.flattener.Flatten(e.JSON, r.paths, l); err != nil {
+		return false, fault.Wrap(err, fault.Corrupt, "entity %s", e.ID)
+	}
+	return l.eval(r.root), nil
+}
+
+// readEvaluation is a reusable, unmetered evaluation of a stored entity.
+type readEvaluation struct {
+	evaluation
+	flattener index.PathFlattener
+}
+
+var readEvaluations = sync.Pool{New: func() any { return new(readEvaluation) }}
+
+// Scalar implements [index.Visitor]. It stops the traversal once all comparisons are satisfied,
+// because further values cannot change the result.
+func (l *readEvaluation) Scalar(path []byte, v *entity.Value) {
+	if l.evaluation.Scalar(path, v); l.matched == 1<<len(l.rule.leaves)-1 {
+		l.flattener.Stop()
+	}
 }
 
 // MatchesMetered is like [Rule.Matches], but charges its work to meter. It returns
@@ -86,11 +114,7 @@ const (
 func (r *Rule) evaluate(meter *work.Meter, c *Caller, e *entity.Entity, v Version) (*evaluation, error) {
 	l := &evaluation{rule: r, caller: c, meter: meter}
 	meter.Add(priceRule)
-	for i := range r.leaves {
-		if value, ok := systemValue(e, r.leaves[i].property); ok {
-			l.compareValue(i, &value)
-		}
-	}
+	l.compareSystemValues(e)
 	if len(r.paths) > 0 {
 		if err := index.FlattenPaths(e.JSON, r.paths, l, meter); errors.Is(err, work.ErrExceeded) {
 			return nil, err
@@ -122,6 +146,15 @@ func (r *Rule) FailedPart(meter *work.Meter, c *Caller, e *entity.Entity, v Vers
 		}
 	}
 	return "", nil
+}
+
+// compareSystemValues evaluates the comparisons of properties outside the entity's JSON.
+func (l *evaluation) compareSystemValues(e *entity.Entity) {
+	for i := range l.rule.leaves {
+		if value, ok := systemValue(e, l.rule.leaves[i].property); ok {
+			l.compareValue(i, &value)
+		}
+	}
 }
 
 // systemValue returns the value of a property that is stored outside the entity's JSON. It returns

@@ -17,6 +17,9 @@ import "strings"
 // Collection returns the canonical name under which the collection for a path segment is stored.
 func Collection(segment string) string {
 	name := plural(Type(segment))
+	if name == segment {
+		return name
+	}
 	// Repeat the conversion until the name stops changing, so that a client that sends the returned
 	// name back reaches the same collection. English words need one iteration, but some arbitrary
 	// strings need two.
