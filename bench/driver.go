@@ -60,6 +60,15 @@ func (d *driver) measure(ctx context.Context, m measurement) (report.Row, usageS
 	return row, spent, err
 }
 
+// measureStrictly is like [driver.measure], but returns an error if any request fails.
+func (d *driver) measureStrictly(ctx context.Context, m measurement) (report.Row, error) {
+	row, _, err := d.measure(ctx, m)
+	if err == nil && len(row.Errors) > 0 {
+		err = fmt.Errorf("requests to %s failed: %v, for example: %s", m.label, row.Errors, row.FirstError)
+	}
+	return row, err
+}
+
 // measureNodes is like [driver.measure], but reports the resource usage of the given nodes of a
 // cluster, and their sum.
 func (d *driver) measureNodes(ctx context.Context, m measurement, c *testCluster, nodes []int) (report.ClusterRow, error) {
@@ -242,6 +251,24 @@ func startProcess(ctx context.Context, args ...string) (*exec.Cmd, io.ReadCloser
 	return cmd, out, nil
 }
 
+// startHandler starts a baseline that serves HTTP. The caller must call stop.
+func startHandler(ctx context.Context, args ...string) (addr string, pid int, stop func(), err error) {
+	cmd, out, err := startBaseline(ctx, args...)
+	if err != nil {
+		return "", 0, nil, err
+	}
+	stop = func() {
+		_ = cmd.Process.Kill() // The process may have exited already.
+		_ = cmd.Wait()
+	}
+	line, err := bufio.NewReader(out).ReadString('\n')
+	if err != nil {
+		stop()
+		return "", 0, nil, fmt.Errorf("read address of baseline HTTP server: %w", err)
+	}
+	return strings.TrimSpace(line), cmd.Process.Pid, stop, nil
+}
+
 // measureBareHandler measures a minimal HTTP handler in a separate process. The handler's responses
 // have the same size as the server's response for path.
 func (d *driver) measureBareHandler(ctx context.Context, connections int, name, path string) (report.Row, error) {
@@ -250,21 +277,11 @@ func (d *driver) measureBareHandler(ctx context.Context, connections int, name, 
 	if err != nil {
 		return report.Row{}, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	cmd, out, err := startBaseline(ctx, "http")
+	addr, pid, stop, err := startHandler(ctx, "http")
 	if err != nil {
-		cancel()
 		return report.Row{}, err
 	}
-	defer func() {
-		cancel()
-		_ = cmd.Wait() // The process was killed, so its exit status is meaningless.
-	}()
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		return report.Row{}, fmt.Errorf("read address of baseline HTTP server: %w", err)
-	}
-	addr := strings.TrimSpace(line)
+	defer stop()
 	request := client.AppendRequest(nil, "GET", limit.Path(bytes), addr, target.Token, nil)
 	worker := func(int) load.Worker {
 		return workload.NewWorker(addr, func() []byte { return request }, func(resp []byte) error {
@@ -275,7 +292,7 @@ func (d *driver) measureBareHandler(ctx context.Context, connections int, name, 
 		})
 	}
 	name = fmt.Sprintf("limit: %s, %d bytes", name, bytes)
-	row, _, err := d.measure(ctx, measurement{name: name, plan: d.plan(connections), worker: worker, usage: processUsage(cmd.Process.Pid)})
+	row, _, err := d.measure(ctx, measurement{name: name, plan: d.plan(connections), worker: worker, usage: processUsage(pid)})
 	return row, err
 }
 

@@ -78,7 +78,7 @@ func (b *featureBench) run(ctx context.Context) error {
 		}
 		backends = append(backends, pocketBase)
 	}
-	r := &report.Features{}
+	r := &report.Features{Title: "Application features", Peer: "PocketBase"}
 	r.Head = b.head("orders", b.entities, "products", len(b.shop.products), "users", shopUsers, "rounds", b.rounds, "subscribers", b.subscribers)
 	for _, name := range b.workloads {
 		for _, connections := range b.connections {
@@ -87,8 +87,7 @@ func (b *featureBench) run(ctx context.Context) error {
 				if err != nil {
 					return fmt.Errorf("measure %s: %w", name, err)
 				}
-				rows = append(rows, report.Row{}) // Without PocketBase, the second row is empty.
-				r.Add(rows[0], rows[1])
+				r.AddRound(rows)
 			}
 		}
 	}
@@ -122,11 +121,7 @@ func (b *featureBench) measureFeature(ctx context.Context, s *shopBackend, name 
 			}, func(resp []byte) error { return expected[i].check(resp) })
 		}
 	}
-	row, _, err := b.measure(ctx, measurement{name: name, label: s.name, plan: b.plan(connections), worker: worker, usage: s.usage})
-	if err == nil && len(row.Errors) > 0 {
-		err = fmt.Errorf("requests to %s failed: %v, for example: %s", s.name, row.Errors, row.FirstError)
-	}
-	return row, err
+	return b.measureStrictly(ctx, measurement{name: name, label: s.name, plan: b.plan(connections), worker: worker, usage: s.usage})
 }
 
 // createWorker returns a worker that creates entities as the given user. If f is not nil, an

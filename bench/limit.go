@@ -12,17 +12,25 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/data"
 	"github.com/trellisdb/trellis/bench/internal/limit"
 	"github.com/trellisdb/trellis/bench/internal/load"
+	"github.com/trellisdb/trellis/bench/internal/postgres"
 )
 
 // limitCommand returns the hidden command that runs the baseline benchmarks. The harness starts it
 // as a child process.
 func limitCommand() *cobra.Command {
-	c := &cobra.Command{Use: "limit", Short: "Run a baseline benchmark (used internally by run and query)", Hidden: true}
+	c := &cobra.Command{Use: "limit", Short: "Run a baseline benchmark (used internally by other commands)", Hidden: true}
 	c.AddCommand(&cobra.Command{
 		Use:   "http",
 		Short: "Start a bare fasthttp server that responds to GET /size/N with N bytes, and print its address",
 		Args:  cobra.NoArgs,
 		RunE:  func(c *cobra.Command, _ []string) error { return limit.ServeHTTP(c.Context(), c.OutOrStdout()) },
+	}, &cobra.Command{
+		Use:   "postgres FOLDER SQL",
+		Short: "Start an HTTP server that runs a statement on the PostgreSQL server in FOLDER, and print its address",
+		Args:  cobra.ExactArgs(2),
+		RunE: func(c *cobra.Command, args []string) error {
+			return postgres.Serve(c.Context(), args[0], args[1], c.OutOrStdout())
+		},
 	}, &cobra.Command{
 		Use:   "raft FOLDER NODES PLAN",
 		Short: "Commit entries to a hashicorp/raft group on Pebble according to a JSON load.Plan, and print the result as JSON",

@@ -14,6 +14,7 @@
 //	go run ./bench app      benchmark activities, feeds, counters and file transfers
 //	go run ./bench live     measure the write cost and delivery latency of live queries
 //	go run ./bench features compare application features with PocketBase
+//	go run ./bench peers    compare requests on large collections with PostgreSQL
 //	go run ./bench attack   measure the effect of worst-case requests on another tenant
 //	go run ./bench failover measure client downtime during scheduled faults
 //	go run ./bench soak     inject random faults under load and check all guarantees
@@ -92,6 +93,8 @@ func commands() []command {
 			testCluster{nodes: 1, seed: 1, allowExternal: true}, func(b *testCluster) job { return &liveBench{driver: driver{testCluster: b}} }},
 		{"features", "Measure rules, totals, expand, aggregates, search, live queries and functions against PocketBase",
 			testCluster{nodes: 1, seed: 1}, func(b *testCluster) job { return &featureBench{driver: driver{testCluster: b}} }},
+		{"peers", "Measure simple requests and a team member's queries on large collections against PostgreSQL",
+			testCluster{nodes: 1, seed: randomSeed, skipsMetrics: true}, func(b *testCluster) job { return &peerBench{driver: driver{testCluster: b}} }},
 		{"attack", "Send worst-case requests, and check that the nodes and another tenant are unaffected",
 			testCluster{nodes: 3, seed: 1}, func(b *testCluster) job { return &attack{testCluster: b} }},
 		{"failover", "Inject faults at fixed times and measure client downtime",

@@ -58,6 +58,12 @@ func signUp(ctx context.Context, app client.Application, name string) (user clie
 	if err := send(ctx, app, http.MethodPost, "users", fmt.Sprintf(`{"username":%q,"password":"secret-%s"}`, name, name), nil); err != nil {
 		return app, "", err
 	}
+	return signInAs(ctx, app, name)
+}
+
+// signInAs is like signUp, but for a user that signUp has already created.
+func signInAs(ctx context.Context, app client.Application, name string) (user client.Application, id string, err error) {
+	app.Token = ""
 	var grant struct {
 		Token string `json:"access_token"`
 		User  struct{ UUID string }

@@ -94,7 +94,7 @@ func (b *testCluster) flags(f *pflag.FlagSet) {
 // the applications.
 func (b *testCluster) open(ctx context.Context) error {
 	b.superuser = cmp.Or(os.Getenv("TRELLIS_SUPERUSER_NAME"), "superuser")
-	b.password = os.Getenv("TRELLIS_SUPERUSER_PASSWORD")
+	b.password = cmp.Or(b.password, os.Getenv("TRELLIS_SUPERUSER_PASSWORD"))
 	if b.url != "" {
 		return b.useExternalServer(ctx)
 	}

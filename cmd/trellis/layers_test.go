@@ -54,6 +54,7 @@ var libraryUsers = map[string][]string{
 	"github.com/fasthttp/router":      {"node/internal/rpc", "api"},
 	"github.com/hashicorp/memberlist": {"node/internal/gossip"},
 	"github.com/valyala/fasthttp":     {"api", "api/internal/wire", "node/internal/rpc", "bench/..."},
+	"github.com/jackc":                {"bench/internal/postgres"},
 	"github.com/wneessen/go-mail":     {"api/internal/email"},
 	"github.com/coreos/go-oidc":       {"api/internal/accounts/idp"},
 	"github.com/go-jose/go-jose":      {"push/provider", "api/internal/accounts/idp", "bench/internal/apns"},

@@ -7,15 +7,26 @@ import (
 	"strings"
 )
 
-// Features is the report of the features command. In each pair, This is the measurement of Trellis,
-// and Against is the measurement of PocketBase, or empty if there is none.
-type Features struct{ Comparison }
+// Features is the report of the features and peers commands. In each pair, This is the measurement
+// of Trellis, and Against is the measurement of the peer, or empty if there is none.
+type Features struct {
+	Comparison
+	Title string `json:"-"`
+	Peer  string `json:"-"` // heading of the peer's columns
+}
+
+// AddRound adds the row of Trellis and, if there is a second row, that of the peer.
+func (f *Features) AddRound(rows []Row) {
+	var pair [2]Row
+	copy(pair[:], rows)
+	f.Add(pair[0], pair[1])
+}
 
 // WriteMarkdown writes the medians of all rounds as a table.
 func (f *Features) WriteMarkdown(w io.Writer) error {
 	var b strings.Builder
-	f.markdown(&b, "Application features")
-	b.WriteString("\n| workload | connections | Trellis requests/s | p50 µs | CPU µs | PocketBase requests/s | p50 µs | CPU µs | throughput ratio | CPU ratio |\n")
+	f.markdown(&b, f.Title)
+	b.WriteString("\n| workload | connections | Trellis requests/s | p50 µs | CPU µs | " + f.Peer + " requests/s | p50 µs | CPU µs | throughput ratio | CPU ratio |\n")
 	b.WriteString("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n")
 	for i, p := range f.Pairs {
 		same := func(o Pair) bool {
@@ -40,7 +51,7 @@ func (f *Features) WriteMarkdown(w io.Writer) error {
 			case k < len(columns)-2:
 				fmt.Fprintf(&b, " %.0f |", median)
 			default:
-				fmt.Fprintf(&b, " %.2f× |", median)
+				fmt.Fprintf(&b, " %.3g× |", median)
 			}
 		}
 		b.WriteString("\n")

@@ -102,6 +102,31 @@ func findValue(text []byte, name string) float64 {
 	return -1
 }
 
+// TreeCPUTime returns the CPU time of a process and all of its descendants, including those that
+// have exited.
+func TreeCPUTime(pid int) time.Duration {
+	children, ticks := map[string][]string{}, map[string]int{}
+	files, _ := filepath.Glob("/proc/[0-9]*/stat") // The pattern is valid.
+	for _, file := range files {
+		stat, err := os.ReadFile(file)
+		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+		if err != nil || len(fields) < 15 {
+			continue // The process has exited.
+		}
+		id, parent := filepath.Base(filepath.Dir(file)), fields[1]
+		children[parent] = append(children[parent], id)
+		for _, f := range fields[11:15] { // utime, stime, cutime and cstime
+			n, _ := strconv.Atoi(f)
+			ticks[id] += n
+		}
+	}
+	total := 0
+	for queue := []string{strconv.Itoa(pid)}; len(queue) > 0; queue = append(queue[1:], children[queue[0]]...) {
+		total += ticks[queue[0]]
+	}
+	return time.Duration(total) * time.Second / ticksPerSecond
+}
+
 // SelfCPUTime returns the CPU time that the current process has used.
 func SelfCPUTime() time.Duration {
 	var r syscall.Rusage

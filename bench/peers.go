@@ -1,0 +1,307 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	cryptorand "crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/load"
+	"github.com/trellisdb/trellis/bench/internal/postgres"
+	"github.com/trellisdb/trellis/bench/internal/report"
+	"github.com/trellisdb/trellis/bench/internal/server"
+	"github.com/trellisdb/trellis/bench/internal/workload"
+)
+
+// peerSets lists the data sets with their workloads. The open function loads the data if necessary.
+var peerSets = []struct {
+	name      string
+	workloads []string
+	open      func(*peerBench, context.Context) (map[string]peerWorkload, error)
+}{
+	{"items", []string{"get", "query", "page", "update", "create"}, (*peerBench).openItems},
+	{"issues", []string{"null", "max", "week", "offset", "search-letter", "search-word", "order", "count", "team-list", "team-sorted"}, (*peerBench).openIssues},
+	{"documents", []string{"update-text"}, (*peerBench).openDocuments},
+}
+
+// peerBench implements the peers command, which measures large collections on Trellis and,
+// optionally, on PostgreSQL.
+type peerBench struct {
+	driver
+	postgresBin      string
+	entities, rounds int
+	workloads        []string
+	settle           time.Duration
+
+	postgres *postgres.Server // nil without --postgres
+}
+
+// peerWorkload is a workload of Trellis and its baseline. The baseline requests go to PostgreSQL if
+// sql is set, and otherwise to Trellis.
+type peerWorkload struct {
+	trellis, baseline peerRequests
+	sql               string
+	description       string // describes a baseline that is not PostgreSQL
+}
+
+// peerRequests returns a request and the expected response. Its argument previous is the last
+// response on the same connection, or nil.
+type peerRequests func(rng *rand.Rand, previous []byte) ([]byte, expectedValues)
+
+func (b *peerBench) flags(f *pflag.FlagSet) {
+	b.measureFlags(f, 3*time.Second, time.Second, 64)
+	f.StringVar(&b.postgresBin, "postgres", "", "directory that contains the programs initdb and postgres (default: measure only Trellis)")
+	f.IntVar(&b.entities, "entities", 100_000, "number of items, and of issues")
+	f.IntVar(&b.rounds, "rounds", 3, "number of measured rounds, which follow one round that warms the caches; 0 only loads the data")
+	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; the data sets items, issues and documents select all of their workloads")
+	f.DurationVar(&b.settle, "settle", 2*time.Minute, "maximum time to wait until the servers are idle, before each measurement")
+	f.Uint64Var(&b.operations, "operations", 0, "maximum number of requests in each measurement (default: no limit)")
+}
+
+func (b *peerBench) prepare(context.Context) error {
+	var names []string
+	for _, set := range peerSets {
+		names = append(append(names, set.name), set.workloads...)
+	}
+	err := b.validate(between("entities", b.entities, 1000, itemScores), atLeast("rounds", b.rounds, 0))
+	for _, name := range b.workloads {
+		err = errors.Join(err, checkFlag("workloads", name, slices.Contains(names, name), fmt.Sprint("one of ", names)))
+	}
+	if err != nil {
+		return err
+	}
+	b.password, err = loadOnce(b, "password", func() (string, error) { return cryptorand.Text(), nil })
+	return err
+}
+
+// loadOnce returns the result of a setup step. It saves the result in the data directory, so that
+// later runs skip the step.
+func loadOnce[T any](b *peerBench, name string, step func() (T, error)) (result T, err error) {
+	file := filepath.Join(b.scratch, name+".json")
+	saved, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(saved, &result)
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return result, err
+	}
+	if result, err = step(); err != nil {
+		return result, err
+	}
+	if saved, err = json.Marshal(result); err != nil {
+		return result, err
+	}
+	return result, os.WriteFile(file, saved, 0o600)
+}
+
+func (b *peerBench) run(ctx context.Context) (err error) {
+	b.table.Head = b.head("entities", b.entities, "rounds", b.rounds, "seed", b.seed)
+	if b.postgresBin != "" {
+		if b.postgres, err = postgres.Start(ctx, b.postgresBin, filepath.Join(b.scratch, "postgres"), b.ready); err != nil {
+			return fmt.Errorf("start PostgreSQL: %w", err)
+		}
+		defer b.postgres.Stop()
+		b.note("baseline", "PostgreSQL %s", b.postgres.Version)
+	}
+	r := &report.Features{Title: "Large collections", Peer: "baseline"}
+	r.Head = b.table.Head
+	var failures error
+	for _, set := range peerSets {
+		var workloads map[string]peerWorkload
+		for _, name := range set.workloads {
+			if ctx.Err() != nil || !slices.Contains(b.workloads, set.name) && !slices.Contains(b.workloads, name) {
+				continue
+			}
+			if workloads == nil {
+				if workloads, err = set.open(b, ctx); err != nil {
+					return fmt.Errorf("load %s: %w", set.name, err)
+				}
+			}
+			// Continue after a failure, because a query can exceed the limits of an older server.
+			if err := b.compare(ctx, r, name, workloads[name]); err != nil {
+				b.note(name+" failed", "%v", err)
+				failures = errors.Join(failures, fmt.Errorf("measure %s: %w", name, err))
+			}
+		}
+	}
+	return errors.Join(failures, ctx.Err(), b.writeReport(r))
+}
+
+// compare measures a workload and its baseline alternately, and adds the results to r.
+func (b *peerBench) compare(ctx context.Context, r *report.Features, name string, w peerWorkload) error {
+	if b.rounds == 0 {
+		return b.waitUntilIdle(ctx)
+	}
+	type side struct {
+		label, addr string
+		requests    peerRequests
+		usage       func() []server.Usage
+	}
+	sides := []side{{"Trellis", b.apps[0].Addr, w.trellis, nil}}
+	if w.sql == "" {
+		b.note("baseline of "+name, "Trellis, %s", w.description)
+		sides = append(sides, side{"baseline", b.apps[0].Addr, w.baseline, nil})
+	} else if b.postgres != nil {
+		addr, pid, stop, err := startHandler(ctx, "postgres", b.postgres.Dir, w.sql)
+		if err != nil {
+			return err
+		}
+		defer stop()
+		sides = append(sides, side{"PostgreSQL", addr, w.baseline, func() []server.Usage {
+			return []server.Usage{{CPU: server.TreeCPUTime(pid) + server.TreeCPUTime(b.postgres.PID()), ResidentBytes: -1, Mallocs: -1}}
+		}})
+	}
+	for _, connections := range b.connections {
+		for round := range b.rounds + 1 {
+			b.seed++ // Repeated keys would be cached, so each round has its own seed.
+			rows, err := rotate(round, sides, func(s side) (report.Row, error) {
+				if err := b.waitUntilIdle(ctx); err != nil {
+					return report.Row{}, err
+				}
+				return b.measureStrictly(ctx, measurement{name: name, label: s.label, plan: b.plan(connections), usage: s.usage, worker: s.requests.workers(s.addr, b.seed)})
+			})
+			if err != nil {
+				return err
+			}
+			if round > 0 {
+				r.AddRound(rows)
+			}
+		}
+	}
+	return nil
+}
+
+// workers returns a constructor for workers that send the requests and check every response.
+func (next peerRequests) workers(addr string, seed uint64) func(int) load.Worker {
+	return func(connection int) load.Worker {
+		rng := rand.New(rand.NewPCG(seed, uint64(connection)))
+		var request, previous []byte
+		var want expectedValues
+		return workload.NewWorker(addr, func() []byte {
+			request, want = next(rng, previous)
+			previous = nil
+			return request
+		}, func(resp []byte) error {
+			previous = resp
+			return want.check(resp)
+		})
+	}
+}
+
+// waitUntilIdle waits for at most --settle until the servers use less than a tenth of a core, so
+// that the compaction or vacuum of one does not slow down the other.
+func (b *peerBench) waitUntilIdle(ctx context.Context) error {
+	const interval = 400 * time.Millisecond
+	cpuTime := func() time.Duration { return server.TreeCPUTime(os.Getpid()) - server.SelfCPUTime() }
+	for end := time.Now().Add(b.settle); time.Now().Before(end); {
+		before := cpuTime()
+		if err := client.Sleep(ctx, interval); err != nil || cpuTime()-before < interval/10 {
+			return err
+		}
+	}
+	return nil
+}
+
+// storedEntity holds the properties that Trellis assigned to an entity. PostgreSQL gets the same.
+type storedEntity struct {
+	UUID    string
+	Created int64
+}
+
+// peerCollection describes the data of a collection and of the equivalent table.
+type peerCollection struct {
+	name, settings string
+	count          int
+	connections    int // number of concurrent loaders; 0 creates the entities in order
+	entity         func(dst []byte, n uint64) []byte
+	script         string                         // see [postgres.Server.Load]; empty if there is no table
+	row            func(dst []byte, n int) []byte // appends the CSV columns after uuid, created and modified
+}
+
+// load stores a collection in each system that does not have it from an earlier run.
+func (b *peerBench) load(ctx context.Context, app client.Application, c peerCollection) ([]storedEntity, error) {
+	stored, err := loadOnce(b, c.name, func() ([]storedEntity, error) {
+		defer b.noteLoad(c, "Trellis")()
+		return c.fill(ctx, app)
+	})
+	if err == nil && len(stored) != c.count {
+		err = fmt.Errorf("--entities must be %d, as in the run that loaded --data-dir (got %d)", len(stored), c.count)
+	}
+	if err != nil || b.postgres == nil || c.script == "" {
+		return stored, err
+	}
+	_, err = loadOnce(b, c.name+"-postgres", func() (bool, error) {
+		defer b.noteLoad(c, "PostgreSQL")()
+		var rows []byte
+		for n, e := range stored {
+			rows = append(c.row(fmt.Appendf(rows, "%s,%d,%[2]d,", e.UUID, e.Created), n), '\n')
+		}
+		return true, b.postgres.Load(ctx, c.script, bytes.NewReader(rows))
+	})
+	return stored, err
+}
+
+// noteLoad returns a function that adds the rate of a finished load to the report.
+func (b *peerBench) noteLoad(c peerCollection, system string) func() {
+	fmt.Fprintf(os.Stderr, "loading %d %s into %s\n", c.count, c.name, system)
+	start := time.Now()
+	return func() {
+		b.note("loading "+c.name+" into "+system, "%.0f per second", float64(c.count)/time.Since(start).Seconds())
+	}
+}
+
+// fill creates the collection and its entities in Trellis.
+func (c peerCollection) fill(ctx context.Context, app client.Application) ([]storedEntity, error) {
+	var existing client.Page
+	if err := errors.Join(send(ctx, app, http.MethodPut, c.name+"/_settings", c.settings, nil), send(ctx, app, http.MethodGet, c.name, "", &existing)); err != nil {
+		return nil, err
+	}
+	if len(existing.Entities) > 0 {
+		return nil, errors.New("an earlier load was interrupted; use an empty --data-dir")
+	}
+	batch := min(250, 100_000/len(c.entity(nil, 0)))
+	stored, loaders := make([]storedEntity, c.count), cmp.Or(c.connections, 1)
+	return stored, app.Each(ctx, loaders, func(ctx context.Context, caller *client.Caller, loader int) error {
+		for first := loader * batch; first < c.count && ctx.Err() == nil; first += loaders * batch {
+			last := min(first+batch, c.count)
+			var created struct {
+				Entities []storedEntity
+				Errors   json.RawMessage
+			}
+			body := workload.Entities{Append: c.entity}.AppendBatch(nil, uint64(first), uint64(last))
+			if err := caller.Call(ctx, http.MethodPost, app.Path(c.name), body, cryptorand.Text(), &created); err != nil {
+				return err
+			}
+			if copy(stored[first:last], created.Entities) != last-first {
+				return fmt.Errorf("created %d of %d entities: %.300s", len(created.Entities), last-first, created.Errors)
+			}
+		}
+		return nil
+	})
+}
+
+// sqlRequest returns a request for [postgres.Serve].
+func sqlRequest(body []byte, params ...string) []byte {
+	method := http.MethodGet
+	if body != nil {
+		method = http.MethodPost
+	}
+	return client.AppendRequest(nil, method, "/"+strings.Join(params, "/"), "localhost", "", body)
+}
+
+// sqlList returns a statement that encodes the rows of a query as a JSON array.
+func sqlList(query string) string { return "select coalesce(json_agg(t), '[]') from (" + query + ") t" }
