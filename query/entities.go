@@ -124,13 +124,16 @@ func (s *search) scanForTop(l *matcher) {
 // consider evaluates an entity against the query and, if it matches, offers it to the given topK,
 // which retains only the entities that sort first. It returns false if the search has failed.
 func (s *search) consider(found *topK, l *matcher, e *entity.Entity, end entity.End, eseq entity.Seq) bool {
-	matches, ok := s.evaluate(l, e)
-	if !ok || !matches {
-		return ok
-	}
 	seq := end.Seq
 	if eseq != 0 {
 		seq = eseq
+	}
+	if l.isOutranked(found, e, seq) {
+		return !s.fail(l.err) && !s.fail(s.meter.add(sizeKeys(len(e.JSON))+l.takeWork()))
+	}
+	matches, ok := s.evaluate(l, e)
+	if !ok || !matches {
+		return ok
 	}
 	if s.pos = l.appendPosition(s.pos[:0], e, seq); found.members[end.Seq] {
 		return true

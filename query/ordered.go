@@ -49,7 +49,7 @@ func (p *planner) inOrder() {
 			return
 		}
 	}
-	if s.err != nil || p.nearest() {
+	if s.err != nil || p.nearest() || p.rankByTiers() {
 		return
 	}
 	p.race(factors)

@@ -336,7 +336,8 @@ type rival struct {
 	run  func() bool
 	best *topK
 
-	omitted superset // entities that lack some index entries; caches the result of partiallyIndexed
+	omitted   superset // entities that lack some index entries; caches the result of partiallyIndexed
+	evaluated *seqSet  // readable entities that the plan has evaluated; nil if they are not tracked
 
 	resume   func() (struct{}, bool) // resumes the coroutine; nil until the first time slice
 	stop     func()

@@ -46,7 +46,7 @@ func (p *planner) rivals(branches []branch, factors []*term, from uint64) (list 
 			continue
 		}
 		r := p.newRival("range")
-		r.run = func() bool { r.readTerm(source, from); return true }
+		r.run = func() bool { r.readCandidates(source, from); return true }
 		list = append(list, r)
 		if ranges++; ranges == maxRangeRivals {
 			break
@@ -302,7 +302,7 @@ func (r *rival) offerAll(set superset) {
 
 // offerOnce is like offerIndexed, but skips an entity that has already been selected for the page.
 func (r *rival) offerOnce(seq entity.Seq) {
-	if !r.best.members[seq] {
+	if !r.best.members[seq] && (r.evaluated == nil || !r.evaluated.has(seq)) {
 		r.offerIndexed(seq)
 	}
 }
@@ -333,6 +333,9 @@ func (r *rival) offer(seq entity.Seq) []byte {
 	s.pos = s.pos[:0]
 	if e, ok := s.fetchReadable(end); ok {
 		s.consider(r.best, r.l, &e, end, 0)
+		if r.evaluated != nil {
+			r.evaluated.add(seq)
+		}
 	}
 	return s.pos
 }

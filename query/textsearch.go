@@ -44,6 +44,9 @@ type searchTest struct {
 	leaf  int32
 	found []foundWords // by position in the list of searched properties
 	rank  int64        // relevance of the most recent match; lower ranks come first
+
+	properties []string
+	flat       index.PathFlattener // see [matcher.isOutranked]
 }
 
 // foundWords describes the words of one property. Bit i of a mask stands for word i of the search.
@@ -59,7 +62,7 @@ type searchedProperty struct {
 }
 
 func (l *matcher) addSearch(n *ql.Search, leaf int32) {
-	t := &searchTest{words: searchWordsOf(n), leaf: leaf, found: make([]foundWords, len(n.Properties))}
+	t := &searchTest{words: searchWordsOf(n), leaf: leaf, properties: n.Properties, found: make([]foundWords, len(n.Properties))}
 	l.searches = append(l.searches, t)
 	for position, property := range n.Properties {
 		if w := l.testsFor(property); w != nil {
@@ -70,7 +73,12 @@ func (l *matcher) addSearch(n *ql.Search, leaf int32) {
 
 // searchText records which words of the given searches occur in a case-folded string.
 func (l *matcher) searchText(searches []searchedProperty, text string) {
+	if len(searches) == 1 && len(text) <= yieldBytes && isASCII(text) {
+		l.searchASCII(searches[0], text)
+		return
+	}
 	for word, isRun := range index.SearchWords(text) {
+		final := true // whether further words cannot change any rank
 		if !l.spend(len(searches) * (1 + len(word)/16)) {
 			return
 		}
@@ -86,8 +94,51 @@ func (l *matcher) searchText(searches []searchedProperty, text string) {
 					found.prefix |= 1 << i
 				}
 			}
+			final = final && found.count >= maxCountedWords && found.whole == 1<<len(s.test.words)-1
+		}
+		if final {
+			return
 		}
 	}
+}
+
+// searchASCII is a fast path of [matcher.searchText]. It looks for each wanted word instead of
+// splitting the whole text.
+func (l *matcher) searchASCII(s searchedProperty, text string) {
+	inWord := func(i int) bool { return i >= 0 && i < len(text) && (text[i]-'a' < 26 || text[i]-'0' < 10) }
+	found := &s.test.found[s.position]
+	for i := 0; i < len(text) && found.count < maxCountedWords; i++ {
+		found.count += bit(inWord(i) && !inWord(i-1))
+	}
+	for i, wanted := range s.test.words {
+		steps := 1 + len(text)/stepBytes
+		for end := 0; found.whole&(1<<i) == 0; steps++ {
+			at := strings.Index(text[end:], unsafeString(wanted.text))
+			if at < 0 {
+				break
+			}
+			at += end
+			switch end = at + len(wanted.text); {
+			case inWord(at - 1):
+			case !inWord(end) || len(wanted.text) == keys.MaxWord:
+				found.whole |= 1 << i
+			case i == len(s.test.words)-1:
+				found.prefix |= 1 << i
+			}
+		}
+		if !l.spend(steps) {
+			return
+		}
+	}
+}
+
+func isASCII(s string) bool {
+	for i := range len(s) {
+		if s[i] >= utf8.RuneSelf {
+			return false
+		}
+	}
+	return true
 }
 
 // evaluate reports whether the entity matches, and sets its rank. Entities are ranked by the number
@@ -99,7 +150,7 @@ func (t *searchTest) evaluate() bool {
 	var whole, prefix uint32
 	for k, found := range t.found {
 		if whole, prefix = whole|found.whole, prefix|found.prefix; all != 0 && whole|prefix == all {
-			t.rank = int64((2*k+bit(whole != all))*(maxCountedWords+1) + min(found.count, maxCountedWords))
+			t.rank = int64((2*k+bit(whole != all))*ranksPerTier + min(found.count, maxCountedWords))
 			return true
 		}
 	}
@@ -118,13 +169,10 @@ func (c *catalog) search(n *ql.Search) *term {
 		all.parts = append(all.parts, &term{kind: anyOf})
 	}
 	for _, property := range n.Properties {
-		at := slices.IndexFunc(c.settings.Plan.Constraints, func(k entity.Constraint) bool {
-			return k.Kind == entity.SearchConstraint && k.Properties[0] == property
-		})
-		if at < 0 || c.settings.Building(c.settings.Plan.Constraints[at].Number) {
+		x, ok := c.searchIndex(property)
+		if !ok {
 			return &term{kind: opaque}
 		}
-		x := searchIndex{property + " search", keys.AppendSearch(nil, c.s.view.Partition(), c.s.req.App, c.c, c.settings.Plan.Constraints[at].Number)}
 		// The plan of a restricted search must not depend on whether a hidden entity is too large.
 		tooLarge := x.lookup("", true)
 		hasTooLarge := c.s.meter.restricted || c.s.estimate(tooLarge.leaf.run) > 0
@@ -141,6 +189,17 @@ func (c *catalog) search(n *ql.Search) *term {
 type searchIndex struct {
 	name   string
 	prefix []byte
+}
+
+// searchIndex returns the search index of a property, or false if it has no complete one.
+func (c *catalog) searchIndex(property string) (searchIndex, bool) {
+	at := slices.IndexFunc(c.settings.Plan.Constraints, func(k entity.Constraint) bool {
+		return k.Kind == entity.SearchConstraint && k.Properties[0] == property
+	})
+	if at < 0 || c.settings.Building(c.settings.Plan.Constraints[at].Number) {
+		return searchIndex{}, false
+	}
+	return searchIndex{property + " search", keys.AppendSearch(nil, c.s.view.Partition(), c.s.req.App, c.c, c.settings.Plan.Constraints[at].Number)}, true
 }
 
 func (x *searchIndex) lookup(word string, inexact bool) *term {

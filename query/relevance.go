@@ -1,0 +1,135 @@
+package query
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// This file avoids evaluating the matches of a search that cannot be on the page (decision 0140).
+//
+// Relevance ranks form tiers: tier 2k holds the entities that have all words in properties 0 to k,
+// and tier 2k+1 holds those in which the last word is only a prefix. Every decision in this file
+// depends only on the page found so far, which contains no hidden entity.
+
+// ranksPerTier is the number of relevance ranks in a tier, one for each length of the text.
+const ranksPerTier = maxCountedWords + 1
+
+// isByRelevance reports whether the results are ranked by a search.
+func (o *order) isByRelevance() bool { return len(o.keys) == 1 && o.keys[0].kind == byRelevance }
+
+// excludesTier reports whether t is full of items from earlier tiers.
+func (t *topK) excludesTier(tier int) bool {
+	var pos [16]byte
+	return t.full() && len(t.items) > 0 && bytes.Compare(t.items[0].pos, keys.AppendNumber(pos[:0], entity.Int(int64(tier*ranksPerTier)))) < 0
+}
+
+// searchTiers returns one index lookup for each tier. Together, lookups 0 to i find all matches of
+// tiers 0 to i. The result is nil unless the query is ranked by an indexed search whose last word
+// can be a prefix.
+func (p *planner) searchTiers() (tiers []*term) {
+	if !p.s.order.isByRelevance() || len(p.l.searches) != 1 {
+		return nil
+	}
+	t := p.l.searches[0]
+	if len(t.words) == 0 || t.words[len(t.words)-1].isRun {
+		return nil
+	}
+	last := t.words[len(t.words)-1]
+	for _, property := range t.properties {
+		x, ok := p.c.searchIndex(property)
+		if !ok {
+			return nil
+		}
+		whole, longer := x.word(last, false), x.word(last, true)
+		longer.leaf.ranges[0].lower = keys.Successor(whole.leaf.run)
+		tiers = append(tiers, &term{kind: anyOf, parts: []*term{x.lookup("", true), whole}}, longer)
+	}
+	return tiers
+}
+
+// readsSearchRange reports whether t reads a range of a search index.
+func readsSearchRange(t *term) bool {
+	return t.kind == inRanges && len(t.leaf.ranges) > 0 && keys.KindOf(t.leaf.ranges[0].lower) == keys.KindSearch ||
+		slices.ContainsFunc(t.parts, readsSearchRange)
+}
+
+// readCandidates is like [rival.readTerm]. If t finds the last word of a ranked search, it stops
+// after the tier that completes the page.
+func (r *rival) readCandidates(t *term, from uint64) {
+	tiers := r.searchTiers()
+	if tiers == nil || !readsSearchRange(t) {
+		r.readTerm(t, from)
+		return
+	}
+	r.evaluated = r.s.newSeqSet() // A prefix can match many words of one entity.
+	for i := 0; i < len(tiers) && !r.best.excludesTier(i); i++ {
+		r.readTerm(tiers[i], from)
+	}
+}
+
+// rankByTiers executes an unrestricted query whose only condition is a search for one word. It
+// returns false for other queries, because another condition may be more selective.
+func (p *planner) rankByTiers() bool {
+	s, tiers := p.s, p.searchTiers()
+	if _, alone := conditionOf(s.req.Query).(*ql.Search); !alone || tiers == nil || len(p.factors) != 1 || s.req.Limit == 0 {
+		return false
+	}
+	best, seen, k := s.newTopK(), s.newSeqSet(), collector{c: p.c, maxKeys: s.cfg.MaxSet}
+	for i := 0; i < len(tiers) && !best.excludesTier(i); i++ {
+		found, ok := k.collect(tiers[i])
+		if !ok {
+			s.scanForTop(p.l)
+			return true
+		}
+		for _, rank := range found.ranks {
+			if end := p.item(rank).end; !seen.has(end.Seq) {
+				seen.add(end.Seq)
+				if e, ok := s.fetch(end); !ok || !s.consider(best, p.l, &e, end, 0) {
+					return true
+				}
+			}
+		}
+	}
+	s.explain(func() *Plan {
+		read := rankSet{index: tiers[1].leaf.index, examined: s.cfg.MaxSet - k.maxKeys}
+		return parentPlan("sort", filtered(read.rows().explain(), true))
+	})
+	s.emitItems(best.sorted())
+	return true
+}
+
+// isOutranked reports whether an entity cannot enter a full page of ranked results. It decodes only
+// the searched properties that could give the entity a sufficient rank. seq breaks ties.
+func (l *matcher) isOutranked(best *topK, e *entity.Entity, seq entity.Seq) bool {
+	// A large entity is left to the full evaluation, which can yield between any two values.
+	if len(l.searches) != 1 || !best.full() || !l.order.isByRelevance() || len(e.JSON) > yieldBytes {
+		return false
+	}
+	t, needed := l.searches[0], 1
+	for needed < len(t.properties) && !best.excludesTier(2*needed) {
+		needed++
+	}
+	l.tree.reset() // An outranked entity counts as a mismatch.
+	clear(t.found)
+	if l.err = nil; t.flat.Flatten(e.JSON, t.properties[:needed], searchVisitor{l}) != nil {
+		return false // The full evaluation reports the error.
+	}
+	var pos [24]byte
+	return l.err != nil || !t.evaluate() || !best.wants(binary.BigEndian.AppendUint64(keys.AppendNumber(pos[:0], entity.Int(t.rank)), l.order.rank(seq)))
+}
+
+// searchVisitor is an index.Visitor that evaluates only the search of a matcher.
+type searchVisitor struct{ l *matcher }
+
+func (searchVisitor) Point([]byte, float64, float64) {}
+
+func (v searchVisitor) Scalar(path []byte, value *entity.Value) {
+	if w := v.l.paths[string(path)]; w != nil && w.searches != nil && value.Class == entity.StringClass {
+		v.l.searchText(w.searches, value.String)
+	}
+}
