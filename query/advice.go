@@ -1,8 +1,10 @@
 package query
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/trellisdb/trellis/query/ql"
@@ -10,6 +12,41 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
+
+// Advice describes how to make a query cheaper. Its lists contain only elements that the
+// collection settings of the same names lack.
+type Advice struct {
+	Message  string     `json:"message"`
+	Indexes  [][]string `json:"indexes,omitempty" doc:"composite indexes to add to the setting indexes"`
+	Search   []string   `json:"search,omitempty" doc:"properties to add to the setting search"`
+	Fields   []string   `json:"fields,omitempty" doc:"properties to add to the setting fields"`
+	Building bool       `json:"building,omitempty" doc:"whether an index for the query is still being built"`
+
+	lacksIndex bool // whether an index is missing or incomplete
+}
+
+// indexNeeds describes the indexes that can serve a query. It contains no values and does not
+// depend on the collection settings. Nodes exchange it as JSON.
+type indexNeeds struct {
+	Properties  []string    `json:"properties,omitempty"` // all tested properties
+	Search      []string    `json:"search,omitempty"`
+	Fixed       []string    `json:"fixed,omitempty"`   // properties that have one value or are null
+	Scanned     []neededKey `json:"scanned,omitempty"` // keys that must follow Fixed in an index
+	Sorted      bool        `json:"sorted,omitempty"`  // whether the directions in Scanned matter
+	Aggregate   bool        `json:"aggregate,omitempty"`
+	IndexedOnly bool        `json:"indexedOnly,omitempty"`
+	Hint        string      `json:"hint,omitempty"` // message to use if no index is missing
+}
+
+type neededKey struct {
+	Property string `json:"property"`
+	Desc     bool   `json:"desc,omitempty"`
+}
+
+// maxAdvisedFields limits the length of a message about a query with many properties.
+const maxAdvisedFields = 16
+
+const defaultHint = "add a condition that an index can narrow down, such as an equality, a range, a word search or a location search"
 
 // tooCostly returns the error for a query that exceeds its limit on examined keys or memory. The
 // message suggests how to make the query cheaper. The message includes counts only if the viewer
@@ -19,25 +56,134 @@ func (s *search) tooCostly() error {
 		return fault.New(fault.QueryTooCostly, "query exceeds its memory limit; simplify the condition or specify an entity type")
 	}
 	if !s.req.For.unrestricted {
-		return fault.New(fault.QueryTooCostly, "query would examine too many keys: %s", s.advice())
+		return fault.New(fault.QueryTooCostly, "query would examine too many keys: %s", s.advice(false).Message)
 	}
-	return fault.New(fault.QueryTooCostly, "query would examine more than %d keys: %s", s.meter.limit+s.req.Spent, s.advice())
+	return fault.New(fault.QueryTooCostly, "query would examine more than %d keys: %s", s.meter.limit+s.req.Spent, s.advice(false).Message)
 }
 
-func (s *search) advice() string {
-	condition := conditionOf(s.req.Query)
-	if s.req.Edges != nil {
-		return "specify the verb and the type of the connections, or remove the condition and the sort order"
+// advice returns the advice for the search. If underRule is set, the advice is for callers who are
+// subject to the read rule. It then reveals parts of the rule, so only administrators may see it.
+func (s *search) advice(underRule bool) Advice {
+	settings, err := storage.ReadSettings(s.view, s.req.App, s.req.From.ID)
+	if err != nil {
+		return Advice{Message: defaultHint}
 	}
-	if s.req.List != nil {
-		return "query the list without another order, or query the activities collection, which is indexed"
+	return s.indexNeeds().advise(&settings, underRule)
+}
+
+// explainAdvice adds advice to the plan that an administrator has requested.
+func (s *search) explainAdvice(plan *Plan) error {
+	if plan == nil || !s.req.For.unrestricted {
+		return nil
 	}
-	if advice := s.missingIndex(condition); advice != "" {
-		return advice
+	settings, err := storage.ReadSettings(s.view, s.req.App, s.req.From.ID)
+	if err != nil {
+		return err
 	}
+	needs := s.indexNeeds()
+	if a := needs.advise(&settings, false); a.lacksIndex || s.examinedMany(s.matchCount()) {
+		plan.Advice = &a
+	}
+	if a := needs.advise(&settings, true); a.lacksIndex && (Viewer{}).RestrictedBy(&settings) {
+		plan.UserAdvice = &a
+	}
+	return nil
+}
+
+// indexNeeds analyzes the query. The search's order must be set.
+func (s *search) indexNeeds() *indexNeeds {
+	n, q := &indexNeeds{Hint: s.hint()}, s.req.Query
+	if q == nil || s.req.Edges != nil || s.req.List != nil {
+		return n
+	}
+	n.Properties = slices.Compact(slices.Sorted(slices.Values(testedProperties(q))))
+	n.IndexedOnly, n.Aggregate = q.IndexedOnly, q.Aggregate != nil
 	if s.order.search != nil {
-		return "list the searched properties in the collection setting search, or add a condition that an index can narrow down"
+		n.Search = s.order.search.Properties
+		return n
 	}
+	conjuncts, ranged := []ql.Node{q.Where}, ""
+	if and, ok := q.Where.(*ql.And); ok {
+		conjuncts = and.List
+	}
+	for _, c := range conjuncts {
+		if name := fixedProperty(c); name != "" && len(n.Fixed) < entity.MaxCompositeKeys {
+			n.Fixed = appendMissing(n.Fixed, name)
+		} else if c, ok := c.(*ql.Compare); ok && c.Op != ql.Equal {
+			ranged = cmp.Or(ranged, c.Property)
+		}
+	}
+	if slices.Contains(n.Fixed, "uuid") { // The query matches at most one entity.
+		n.Fixed = nil
+		return n
+	}
+	for _, key := range s.order.keys {
+		if key.kind == byDistance || key.kind == byCollation {
+			break
+		}
+		n.scan(key.property, key.desc)
+	}
+	if n.Sorted = len(n.Scanned) > 0; !n.Sorted {
+		grouped, computed := aggregatedColumns(q.Aggregate)
+		n.scan(grouped, false)
+		n.scan(ranged, false)
+		n.scan(computed.Property, computed.Desc)
+	}
+	return n
+}
+
+// scan appends a key to n.Scanned, unless the property is empty or would be redundant.
+func (n *indexNeeds) scan(property string, desc bool) {
+	repeated := slices.ContainsFunc(n.Scanned, func(k neededKey) bool { return k.Property == property })
+	if property != "" && property != "type" && !repeated && !slices.Contains(n.Fixed, property) {
+		n.Scanned = append(n.Scanned, neededKey{property, desc})
+	}
+}
+
+// aggregatedColumns returns the properties that an aggregate, which may be nil, groups by and
+// computes. Both are empty if one index cannot provide all of the aggregate's values.
+func aggregatedColumns(a *ql.Aggregate) (grouped string, computed neededKey) {
+	if a == nil {
+		return "", computed
+	}
+	for _, o := range a.Outputs {
+		switch {
+		case o.Func == ql.Count:
+		case o.Func == ql.Value && grouped == "":
+			grouped = o.Property
+		case !o.Func.Groups() && cmp.Or(computed.Property, o.Property) == o.Property:
+			computed = neededKey{o.Property, o.Func == ql.Max}
+		default:
+			return "", neededKey{}
+		}
+	}
+	return grouped, computed
+}
+
+// fixedProperty returns the property that a condition limits to one position in a composite index,
+// or "" if there is none.
+func fixedProperty(n ql.Node) string {
+	switch n := n.(type) {
+	case *ql.Caller:
+		return n.Property
+	case *ql.Compare:
+		if n.Op == ql.Equal && !n.IsPattern() && n.Property != "type" {
+			return n.Property
+		}
+	case *ql.Or:
+		if len(n.List) == 1 {
+			return fixedProperty(n.List[0])
+		}
+	case *ql.Not:
+		if exists, ok := n.Of.(*ql.Exists); ok && exists.Property != "type" {
+			return exists.Property
+		}
+	}
+	return ""
+}
+
+// hint returns advice that does not involve a new index, or "" for [defaultHint].
+func (s *search) hint() string {
 	for _, o := range s.omissions {
 		if o.overLimit && s.req.For.unrestricted {
 			return fmt.Sprintf("%s because their values are too large or too numerous; add a condition on another property", o)
@@ -45,64 +191,163 @@ func (s *search) advice() string {
 			return fmt.Sprintf("%q is not indexed in some entities because their values are too large or too numerous; add a condition on another property", o.property)
 		}
 	}
-	index := equalityProperties(condition)
-	for _, key := range s.order.keys {
-		if key.kind == byDistance {
-			return "use a smaller radius"
-		}
-		if slices.Contains(index, key.property) || key.kind == byRelevance || key.kind == byCollation {
-			continue
-		}
-		name := key.property
-		if key.desc {
-			name += " desc"
-		}
-		index = append(index, name)
-	}
-	if len(index) < 2 || len(index) > entity.MaxCompositeKeys {
-		return "add a condition that an index can narrow down, such as an equality, a range, a word search or a location search"
-	}
-	for i, name := range index {
-		index[i] = fmt.Sprintf("%q", name)
-	}
-	return fmt.Sprintf("declare a composite index [%s] in the collection settings", strings.Join(index, ", "))
-}
-
-// missingIndex returns advice about a property that the query filters or sorts by and that has no
-// usable index. It returns "" if there is no such property.
-func (s *search) missingIndex(condition ql.Node) string {
-	settings, err := storage.ReadSettings(s.view, s.req.App, s.req.From.ID)
-	if err != nil {
-		return ""
-	}
-	names := propertiesOf(nil, condition)
-	for _, key := range s.order.keys {
-		names = append(names, key.property)
-	}
-	for _, name := range names {
-		switch {
-		case name == "" || settings.Usable(name): // The sort key of a search has no property.
-		case settings.Plan.Covers(name):
-			return fmt.Sprintf("the index on %q is still being built; retry when it is ready", name)
-		case !s.req.Query.IndexedOnly:
-			return fmt.Sprintf("add %q to the collection setting fields", name)
-		}
+	switch {
+	case s.req.Edges != nil:
+		return "specify the verb and the type of the connections, or remove the condition and the sort order"
+	case s.req.List != nil:
+		return "query the list without another order, or query the activities collection, which is indexed"
+	case s.offset > 0 && !s.examinedMany(s.req.Limit):
+		return "use the cursor of the previous page instead of a large offset"
+	case s.order.search != nil:
+		return "search for longer or rarer words, or add a condition that an index can narrow down"
+	case s.order.near != nil:
+		return "use a smaller radius"
 	}
 	return ""
 }
 
-// equalityProperties returns the properties that a condition constrains to a single value.
-func equalityProperties(n ql.Node) (names []string) {
-	list := []ql.Node{n}
-	if and, ok := n.(*ql.And); ok {
-		list = and.List
-	}
-	for _, n := range list {
-		if c, ok := n.(*ql.Compare); ok && c.Op == ql.Equal && !c.IsPattern() && !slices.Contains(names, c.Property) {
-			names = append(names, c.Property)
+// advise compares the needs of a query with the settings of its collection. It is the only source
+// of advice. For underRule, see [search.advice].
+func (n *indexNeeds) advise(settings *entity.Settings, underRule bool) (a Advice) {
+	plan := &settings.Plan
+	for _, name := range n.Properties {
+		switch {
+		case plan.Covers(name):
+			a.Building = a.Building || !settings.Usable(name)
+		case n.IndexedOnly: // The property counts as missing, so an index would change the result.
+			return Advice{Message: cmp.Or(n.Hint, defaultHint)}
+		case len(a.Fields) < maxAdvisedFields:
+			a.Fields = append(a.Fields, name)
 		}
 	}
-	return names
+	for _, name := range n.Search {
+		at := slices.IndexFunc(plan.Constraints, func(k entity.Constraint) bool {
+			return k.Kind == entity.SearchConstraint && k.Properties[0] == name
+		})
+		if at < 0 {
+			a.Search = appendMissing(a.Search, name)
+		} else if settings.Building(plan.Constraints[at].Number) {
+			a.Building = true
+		}
+	}
+	for _, prefix := range rulePrefixes(settings, underRule) {
+		n.adviseComposite(&a, settings, prefix)
+	}
+
+	var steps []string
+	if a.Fields != nil {
+		steps = append(steps, fmt.Sprintf("add %s to the collection setting fields", quoteAll(a.Fields)))
+	}
+	if a.Search != nil {
+		steps = append(steps, fmt.Sprintf("add %s to the collection setting search", quoteAll(a.Search)))
+	}
+	for _, index := range a.Indexes {
+		steps = append(steps, fmt.Sprintf("add the composite index [%s] to the collection setting indexes", quoteAll(index)))
+	}
+	if len(plan.Composites)+len(a.Indexes) > entity.MaxComposites || len(settings.Model.Search)+len(a.Search) > ql.MaxSearchProperties {
+		steps = append(steps, "first remove an unused index, because the collection would have too many")
+	}
+	if a.Building {
+		steps = append(steps, "an index for this query is still being built")
+	}
+	a.Message, a.lacksIndex = cmp.Or(strings.Join(steps, "; "), n.Hint, defaultHint), steps != nil
+	return a
+}
+
+// rulePrefixes returns the properties that each alternative of the read rule compares for equality.
+// It returns one empty list if there are none, or if underRule is false.
+func rulePrefixes(settings *entity.Settings, underRule bool) (prefixes [][]string) {
+	if root, err := ql.ParseRule(settings.Rules[entity.RuleRead].Text); err == nil && underRule {
+		for _, equalities := range alternatives(root, new(bool)) {
+			var names []string
+			for _, n := range equalities {
+				if name := fixedProperty(n); name != "" {
+					names = appendMissing(names, name)
+				}
+			}
+			if names != nil && !slices.Contains(names, "uuid") && len(prefixes) < entity.MaxComposites {
+				prefixes = append(prefixes, names)
+			}
+		}
+	}
+	if prefixes == nil {
+		return [][]string{nil}
+	}
+	return prefixes
+}
+
+// adviseComposite adds to a the composite index that starts with the given properties of the read
+// rule and serves the query, unless the collection has an equivalent index.
+func (n *indexNeeds) adviseComposite(a *Advice, settings *entity.Settings, prefix []string) {
+	if len(n.Fixed)+len(n.Scanned) == 0 {
+		return
+	}
+	fixed := appendMissing(prefix, n.Fixed...)
+	scanned := slices.DeleteFunc(slices.Clone(n.Scanned), func(k neededKey) bool { return slices.Contains(fixed, k.Property) })
+	// If there are too many keys, keep the first scanned one, because it lets a page end early.
+	fixed = fixed[:min(len(fixed), entity.MaxCompositeKeys-bit(len(scanned) > 0))]
+	scanned = scanned[:min(len(scanned), entity.MaxCompositeKeys-len(fixed))]
+	if len(fixed)+len(scanned) < entity.MinCompositeKeys {
+		return
+	}
+	building := false
+	for i := range settings.Plan.Composites {
+		if x := &settings.Plan.Composites[i]; n.isServedBy(x.Keys, fixed, scanned) {
+			if settings.Ready(x) || settings.Plan.None {
+				return
+			}
+			building = true
+		}
+	}
+	index := fixed
+	for _, k := range scanned {
+		if k.Desc {
+			k.Property += " desc"
+		}
+		index = append(index, k.Property)
+	}
+	if building {
+		a.Building = true
+	} else if !slices.ContainsFunc(a.Indexes, func(other []string) bool { return slices.Equal(other, index) }) {
+		a.Indexes = append(a.Indexes, index)
+	}
+}
+
+// isServedBy reports whether an index starts with the fixed properties, in any order, and continues
+// with the scanned keys.
+func (n *indexNeeds) isServedBy(index []entity.CompositeKey, fixed []string, scanned []neededKey) bool {
+	// An index has the default order only if all of its properties are fixed.
+	if extra := len(index) - len(fixed) - len(scanned); extra < 0 || extra > 0 && len(scanned) == 0 && !n.Aggregate {
+		return false
+	}
+	if slices.ContainsFunc(index[:len(fixed)], func(k entity.CompositeKey) bool { return !slices.Contains(fixed, k.Property) }) {
+		return false
+	}
+	index = index[len(fixed):]
+	for i, k := range scanned {
+		if k.Property != index[i].Property || n.Sorted && (k.Desc == index[i].Desc) != (scanned[0].Desc == index[0].Desc) {
+			return false
+		}
+	}
+	return true
+}
+
+// appendMissing appends the names that list does not contain yet.
+func appendMissing(list []string, names ...string) []string {
+	for _, name := range names {
+		if !slices.Contains(list, name) {
+			list = append(list, name)
+		}
+	}
+	return list
+}
+
+func quoteAll(names []string) string {
+	quoted := make([]string, len(names))
+	for i, name := range names {
+		quoted[i] = strconv.Quote(name)
+	}
+	return strings.Join(quoted, ", ")
 }
 
 // propertiesOf appends to dst the properties that a condition references.

@@ -82,6 +82,7 @@ type Engine struct {
 	tune   tuning
 	counts counters
 	slow   slowLog
+	shapes shapeList
 }
 
 // New returns an engine with the given configuration.
@@ -187,6 +188,7 @@ func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, res
 		if !errors.Is(err, errNoMemory) {
 			e.counts.count(s, errors.Is(s.err, errTooCostly))
 			e.logSlow(s)
+			e.recordInefficient(s)
 		}
 		// The page refers to the search after its reservation ends, so keep only the fields that
 		// Page.Truncate needs.
@@ -456,7 +458,7 @@ func (s *search) page() (*Page, error) {
 	// tombstones that it skipped to that number.
 	err := s.close()
 	if p.Examined = s.meter.examined; s.req.Explain {
-		p.Plan = s.plan
+		p.Plan, err = s.plan, errors.Join(err, s.explainAdvice(s.plan))
 	}
 	return p, err
 }

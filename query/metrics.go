@@ -6,7 +6,7 @@ import (
 	"github.com/trellisdb/trellis/storage/metrics"
 )
 
-type counters struct{ queries, examined, rows, rejected, slow prometheus.Counter }
+type counters struct{ queries, examined, rows, rejected, slow, inefficient prometheus.Counter }
 
 func newCounters(reg prometheus.Registerer) counters {
 	return counters{
@@ -15,6 +15,8 @@ func newCounters(reg prometheus.Registerer) counters {
 		rows:     metrics.Counter(reg, "trellis_query_rows_total", "Total number of entities returned by queries."),
 		rejected: metrics.Counter(reg, "trellis_queries_rejected_total", "Total number of queries rejected because they would have examined too many keys."),
 		slow:     metrics.Counter(reg, "trellis_queries_slow_total", "Total number of queries that ran longer than --slow-query. A sample of them is logged."),
+
+		inefficient: metrics.Counter(reg, "trellis_queries_inefficient_total", "Total number of queries that examined many keys per result. trellis advice lists them."),
 	}
 }
 

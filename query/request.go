@@ -13,7 +13,7 @@ import (
 // of activities.
 type Request struct {
 	App   entity.AppID
-	Owner fmt.Stringer // application name for log messages; may be nil
+	Owner fmt.Stringer // name of the application, as "org/app"; may be nil
 	From  Collection   // collection to query; ignored if Edges is set
 	Edges *Edges
 	// List, if it is not nil, restricts the query to one list of activities. From must then be the
@@ -150,4 +150,8 @@ type Plan struct {
 	Estimated int     `json:"estimated"`
 	Examined  int     `json:"examined"`
 	Parts     []*Plan `json:"parts,omitempty"`
+
+	// The following fields are set only in the root, and only for administrators.
+	Advice     *Advice `json:"advice,omitempty" doc:"advice for the query as the administrator ran it"`
+	UserAdvice *Advice `json:"userAdvice,omitempty" doc:"advice for the same query under the read rule"`
 }

@@ -199,6 +199,8 @@ func alternatives(n ql.Node, exact *bool) [][]ql.Node {
 	switch n := n.(type) {
 	case nil:
 		return always
+	case *ql.Caller: // It becomes an equality when the rule is applied to a caller.
+		return [][]ql.Node{{n}}
 	case *ql.Compare:
 		if n.Op == ql.Equal {
 			return [][]ql.Node{{n}}

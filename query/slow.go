@@ -14,9 +14,6 @@ const (
 	maxLoggedQuery = 1000        // maximum length of the query and of the plan in a log message, in bytes
 	maxSlowQueries = 100         // number of recent slow queries that are retained
 	maxKeptPlan    = 16 << 10    // maximum size of a retained plan, in bytes; larger plans are dropped
-	// adviceKeyRatio is the number of examined keys per returned entity above which a slow query is
-	// reported with tuning advice.
-	adviceKeyRatio = 10
 )
 
 // SlowQuery describes a query that ran longer than [Config.SlowAfter]. The query's literal values
@@ -94,8 +91,8 @@ func (e *Engine) logSlow(s *search) {
 	if plan, err := json.Marshal(s.plan); s.plan != nil && err == nil && len(plan) <= maxKeptPlan {
 		q.Plan = plan
 	}
-	if s.meter.examined > adviceKeyRatio*(len(s.rows)+adviceKeyRatio) {
-		q.Advice = s.advice()
+	if s.examinedMany(len(s.rows)) {
+		q.Advice = truncateForLog(s.advice(s.meter.restricted).Message)
 	}
 	e.slow.add(&q)
 	skipped, ok := e.slow.allow(now)

@@ -1275,6 +1275,26 @@ declare interface ApplyResult {
     unmanaged: string[];
     warnings: string[];
 }
+/** Totals for the runs of a query that examined many keys per result. */
+declare interface InefficientQuery {
+    collection: string;
+    /** The query, with a question mark in place of each value. */
+    query: string;
+    /** Whether the callers were subject to the read rule. */
+    underRule: boolean;
+    runs: number;
+    examined: number;
+    returned: number;
+    lastRun: number;
+    /** The lists contain the elements to add to the collection settings of the same names. */
+    advice: {
+        message: string;
+        indexes?: string[][];
+        search?: string[];
+        fields?: string[];
+        building?: boolean;
+    };
+}
 /** The storage quotas and usage of an application, in bytes. A quota of 0 is unlimited. */
 declare interface Quota {
     /** The quota of the application. */
@@ -1348,6 +1368,11 @@ declare class Management extends Client<Admin> {
      * webhook or another collection's reference names the collection.
      */
     dropCollection(organization: string, application: string, name: string, options?: RequestOptions): Promise<void>;
+    /** Returns an application's inefficient queries, and the nodes whose queries are missing. */
+    getAdvice(organization: string, application: string, options?: RequestOptions): Promise<{
+        queries: InefficientQuery[];
+        unreachable: string[];
+    }>;
     /** Returns the storage quotas and usage of an application. */
     getQuota(organization: string, application: string, options?: RequestOptions): Promise<Quota>;
     /**
@@ -1374,7 +1399,7 @@ declare class Management extends Client<Admin> {
     configure(organization: string, application: string, collection: string, settings: CollectionSettings): Promise<CollectionSettings>;
 }
 export { App, type User, type UserProperties };
-export { Management, type Admin, type ApplyOptions, type ApplyResult, type CollectionSettings, type Config, type ConfigChange, type NewOrganization, type Quota, };
+export { Management, type Admin, type ApplyOptions, type ApplyResult, type CollectionSettings, type Config, type ConfigChange, type InefficientQuery, type NewOrganization, type Quota, };
 export { ql, pattern, property, type Ql, type Pattern, type Value };
 export type { Client, Options, Redirect };
 export type { ClientCredentials, Store, TokenSource };

@@ -3271,6 +3271,12 @@ var Management = class extends Client {
     const path = `${applicationPath(organization, application)}/collections/${encodeURIComponent(name)}`;
     await this.send("DELETE", path, { ...options, query: { confirm: name } });
   }
+  /** Returns an application's inefficient queries, and the nodes whose queries are missing. */
+  async getAdvice(organization, application, options) {
+    const path = applicationPath(organization, application) + "/advice";
+    const { data, missing } = await this.send("GET", path, options);
+    return { queries: data, unreachable: missing.map((m) => m.node) };
+  }
   /** Returns the storage quotas and usage of an application. */
   async getQuota(organization, application, options) {
     return (await this.send("GET", applicationPath(organization, application) + "/quota", options)).data;

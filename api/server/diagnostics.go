@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -22,14 +23,16 @@ const (
 	// These are the paths of the calls between nodes.
 	peerRequestsPath    = "/status/peer/requests"
 	peerSlowQueriesPath = "/status/peer/slow-queries"
+	peerShapesPath      = "/status/peer/query-shapes"
 	peerDebugPath       = "/status/peer/debug"
 
 	gatherTimeout        = 3 * time.Second // time that other nodes have to respond
 	defaultRequestsLimit = 100
 	maxFilterBytes       = 256
+	adviceBytes          = 8 << 10 // memory that is reserved for each record of an inefficient query
 )
 
-// diagnostics serves the recent requests and slow queries that each node keeps in memory.
+// diagnostics serves the recent requests and costly queries that each node keeps in memory.
 type diagnostics struct {
 	server   *Server
 	queries  *query.Engine
@@ -61,6 +64,11 @@ func (d diagnostics) routes() []route.Route {
 		Doc:    "Lists recent slow queries, newest first, with literal values removed.",
 		Params: slowQueriesParams{}, Response: gathered[slowQuery]{},
 	}, {
+		Pattern: "GET " + route.App + "/advice", Handle: d.listAdvice, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc:      "Lists the queries that examined many keys per result, with the indexes to add. The list covers all nodes, and contains no values.",
+		Response: gathered[query.InefficientQuery]{},
+	}, {
 		Pattern: "GET /system/cluster/debug", Handle: d.server.sendDebugBundle,
 		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
 		Doc:      "Downloads a support bundle with the status, tasks, metrics, profiles, logs and settings of all reachable nodes. Used by `trellis cluster debug`.",
@@ -73,13 +81,14 @@ func (d diagnostics) peerCalls() map[string]func([]byte) ([]byte, error) {
 	return map[string]func([]byte) ([]byte, error){
 		peerRequestsPath:    peerHandler(d.localRequests),
 		peerSlowQueriesPath: peerHandler(d.localSlowQueries),
+		peerShapesPath:      peerHandler(d.queries.ShapeRecords),
 		peerDebugPath:       peerHandler(d.server.localDebugFiles),
 	}
 }
 
-func peerHandler[T any](local func(requestlog.Filter) []T) func([]byte) ([]byte, error) {
+func peerHandler[F, T any](local func(F) []T) func([]byte) ([]byte, error) {
 	return func(body []byte) ([]byte, error) {
-		var q requestlog.Filter
+		var q F
 		if err := json.Unmarshal(body, &q); err != nil {
 			return nil, err
 		}
@@ -102,7 +111,7 @@ func (d diagnostics) localSlowQueries(requestlog.Filter) []slowQuery {
 
 // gather concatenates the results of local on this node and of the call to path on all other
 // members. It also returns the members that did not contribute. It does not require a quorum.
-func gather[T any](ctx context.Context, s *Server, path string, filter requestlog.Filter, local func(requestlog.Filter) []T) ([]T, []missingNode, error) {
+func gather[F, T any](ctx context.Context, s *Server, path string, filter F, local func(F) []T) ([]T, []missingNode, error) {
 	members, err := s.Node.Members()
 	if err != nil {
 		return nil, nil, err
@@ -134,7 +143,7 @@ func gather[T any](ctx context.Context, s *Server, path string, filter requestlo
 }
 
 // queryPeer sends q to another node and decodes the response into result.
-func (s *Server) queryPeer(ctx context.Context, id, path string, q requestlog.Filter, result any) error {
+func (s *Server) queryPeer(ctx context.Context, id, path string, q, result any) error {
 	body, err := json.Marshal(q)
 	if err != nil {
 		return err
@@ -203,4 +212,24 @@ func (d diagnostics) listSlowQueries(c *route.Call) (*wire.Response, error) {
 	default:
 		return nil, fault.New(fault.IllegalArgument, "scope must be node or cluster (got %.100q)", scope)
 	}
+}
+
+// listAdvice handles GET /management/orgs/{org}/apps/{app}/advice.
+func (d diagnostics) listAdvice(c *route.Call) (*wire.Response, error) {
+	records, missing, err := gather(c.Req.Context(), d.server, peerShapesPath, c.App.Number, d.queries.ShapeRecords)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.Req.ReserveResponse(len(records) * adviceBytes); err != nil {
+		return nil, err
+	}
+	var list []query.InefficientQuery
+	err = c.Read(c.App.Number, func(v *storage.View) (err error) {
+		list, err = query.Advise(v, c.App.Number, records)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return wire.Management("get advice").Field("data", list).Field("missing", missing), nil
 }

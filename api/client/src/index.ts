@@ -7,6 +7,7 @@ export {
   type CollectionSettings,
   type Config,
   type ConfigChange,
+  type InefficientQuery,
   type NewOrganization,
   type Quota,
 } from './management.js'

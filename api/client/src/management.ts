@@ -118,6 +118,27 @@ export interface ApplyResult {
   warnings: string[]
 }
 
+/** Totals for the runs of a query that examined many keys per result. */
+export interface InefficientQuery {
+  collection: string
+  /** The query, with a question mark in place of each value. */
+  query: string
+  /** Whether the callers were subject to the read rule. */
+  underRule: boolean
+  runs: number
+  examined: number
+  returned: number
+  lastRun: number
+  /** The lists contain the elements to add to the collection settings of the same names. */
+  advice: {
+    message: string
+    indexes?: string[][]
+    search?: string[]
+    fields?: string[]
+    building?: boolean
+  }
+}
+
 /** The storage quotas and usage of an application, in bytes. A quota of 0 is unlimited. */
 export interface Quota {
   /** The quota of the application. */
@@ -295,6 +316,17 @@ export class Management extends Client<Admin> {
   ): Promise<void> {
     const path = `${applicationPath(organization, application)}/collections/${encodeURIComponent(name)}`
     await this.send('DELETE', path, { ...options, query: { confirm: name } })
+  }
+
+  /** Returns an application's inefficient queries, and the nodes whose queries are missing. */
+  async getAdvice(
+    organization: string,
+    application: string,
+    options?: RequestOptions,
+  ): Promise<{ queries: InefficientQuery[]; unreachable: string[] }> {
+    const path = applicationPath(organization, application) + '/advice'
+    const { data, missing } = await this.send('GET', path, options)
+    return { queries: data, unreachable: missing.map((m: { node: string }) => m.node) }
   }
 
   /** Returns the storage quotas and usage of an application. */

@@ -19,3 +19,7 @@ test('the client sets quotas and reports when they are exceeded', async () => {
   assert.equal(await management.getUserUsage(org, 'sandbox', 'ann'), 263)
   assert.ok((await management.getQuota(org, 'sandbox')).used > before.used + 263)
 })
+
+test('the client lists index advice', async () => {
+  assert.deepEqual(await management.getAdvice(org, 'sandbox'), { queries: [], unreachable: [] })
+})

@@ -84,7 +84,7 @@ func TestBrowserPortalViews(t *testing.T) {
 		{app + "/data/items", "plain"}, {app + "/data/items", "plain", "JSON"}, {app + "/data/items", "plain", "Connections"}, {app + "/data/items", "plain", "File"},
 		{app + "/data/users", "lee", "Account"}, {app + "/data/groups/staff", "Members"},
 	}
-	for name := range strings.FieldsSeq("users users/lee teams sign-in email keys functions secrets site usage audit") {
+	for name := range strings.FieldsSeq("users users/lee teams sign-in email keys functions secrets site usage advice audit") {
 		views = append(views, app+"/"+name)
 	}
 	for _, view := range views {

@@ -222,6 +222,7 @@ func matrix(w *world) []accessRow {
 		{"PUT", "/management/orgs/acme/apps/shop/functions/secrets/missing", json, members(arg)},
 		{"DELETE", "/management/orgs/acme/apps/shop/functions/secrets/missing", nil, members(notFound)},
 		{"GET", "/management/orgs/acme/apps/shop/functions/logs", nil, members(yes)},
+		{"GET", "/management/orgs/acme/apps/shop/advice", nil, members(yes)},
 		{"GET", "/management/orgs/acme/apps/shop/site", nil, members(yes)},
 		{"PUT", "/management/orgs/acme/apps/shop/site", json, members(arg)},
 		{"DELETE", "/management/orgs/acme/apps/shop/site", nil, members(notFound)},

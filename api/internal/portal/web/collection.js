@@ -1,5 +1,6 @@
 // The collection page: a search box, a paginated table of entities, and bulk operations.
 
+import { Advice } from './advice.js'
 import { ApiError, parse, request, segment } from './api.js'
 import { dataLink, hasCredentials, isUUID, useModel } from './datamodel.js'
 import { firstPage, pageSize, sleep, useTotal, Pager } from './datapager.js'
@@ -115,7 +116,7 @@ export function Collection({ path, collection, entity, query: { search = '', ql:
       ${!isProjection && html`<${ColumnMenu} columns=${columns} />`}
     </div>
     <${ErrorMessage} error=${page.error ?? model.error} retry=${changed} />
-    ${explain && data?.plan && html`<${Plan} of=${data.plan} advice=${data.advice} />`}
+    ${explain && data?.plan && html`<${Plan} of=${data.plan} path=${path} collection=${collection} added=${reload} />`}
     ${
       rows.some(coordinatesOf) &&
       html`<details class="places"><summary>Map of this page</summary>
@@ -284,12 +285,15 @@ function useChanges(collectionPath, ql, f) {
 }
 
 /** Displays a query plan as a tree. */
-function Plan({ of: plan, advice }) {
+function Plan({ of: plan, ...target }) {
   const tree = (
     part,
   ) => html`<li><b>${part.kind}</b> ${part.index && html`<code>${part.index}</code>`} estimated ${count(part.estimated)}, examined ${count(part.examined)}
     ${part.parts && html`<ul>${part.parts.map(tree)}</ul>`}</li>`
-  return html`<div class="plan"><ul>${tree(plan)}</ul>${advice && html`<p>${advice}</p>`}</div>`
+  return html`<div class="plan"><ul>${tree(plan)}</ul>
+    ${plan.advice && html`<${Advice} of=${plan.advice} label="Advice: " ...${target} />`}
+    ${plan.userAdvice && html`<${Advice} of=${plan.userAdvice} label="Under the read rule: " ...${target} />`}
+  </div>`
 }
 
 /** Explains why a query with a limit clause cannot be edited in bulk. */

@@ -7,6 +7,7 @@ import { Design } from './design.js'
 
 // Application
 import { Access } from './access.js'
+import { IndexAdvice } from './advice.js'
 import { Audit } from './audit.js'
 import { Counters } from './counters.js'
 import { Email } from './email.js'
@@ -64,6 +65,7 @@ export const applicationPages = {
   push: { title: 'Push', icon: 'bell', group: 'Build', View: Push },
 
   usage: { title: 'Usage and quotas', icon: 'hard-drive', group: 'Operate', View: Usage },
+  advice: { title: 'Index advice', icon: 'gauge', group: 'Operate', View: IndexAdvice },
   audit: { title: 'Audit log', icon: 'scroll-text', group: 'Operate', View: Audit },
   counters: { title: 'Counters', icon: 'chart-column', group: 'Operate', View: Counters },
   tasks: { title: 'Tasks', icon: 'list-checks', group: 'Operate', View: Tasks },
