@@ -18,6 +18,8 @@ const (
 	minCachedGap = 128     // number of steps in one move from which a gap is cached
 	maxSpans     = 128     // maximum length of a spanList
 	maxSpanBytes = 2 << 10 // maximum total length of a span's bounds
+	maxSpanAge   = 1 << 16 // number of commits after which a span expires, because each commit checks it
+	maxNewSpans  = 16      // maximum number of spans that one iterator or one split adds
 	// maxSplits is the number of times that commits may split a span before it is dropped. Without
 	// it, appending to a queue would fill the cache with the ranges between consecutive keys.
 	maxSplits = 6
@@ -74,24 +76,22 @@ func evictSpans(l spanList) spanList {
 	return l
 }
 
-// without returns a list whose spans exclude the keys that a sorted batch sets.
-func (l spanList) without(b *Batch) spanList {
+// without returns a list whose spans exclude the keys that a sorted batch sets in the given commit.
+// It also drops expired spans.
+func (l spanList) without(b *Batch, commit uint64) spanList {
 	var result spanList // nil until a span changes
 	for i, s := range l {
-		first, last := b.setKeysIn(s)
-		if first == nil {
-			if result != nil {
-				result = append(result, s)
+		set, expired := b.setKeysIn(s), commit > s.since+maxSpanAge
+		switch {
+		case len(set) > 0 || expired:
+			if result == nil {
+				result = append(make(spanList, 0, len(l)+1), l[:i]...)
 			}
-			continue
-		}
-		if result == nil {
-			result = append(make(spanList, 0, len(l)+1), l[:i]...)
-		}
-		for _, part := range [][2]string{{s.lower, string(first)}, {string(last) + "\x00", s.upper}} {
-			if part[0] < part[1] && s.splits < maxSplits && len(part[0])+len(part[1]) <= maxSpanBytes {
-				result = append(result, span{part[0], part[1], s.since, s.splits + 1})
+			if !expired && s.splits < maxSplits {
+				result = s.appendParts(result, set)
 			}
+		case result != nil:
+			result = append(result, s)
 		}
 	}
 	if result == nil {
@@ -100,19 +100,34 @@ func (l spanList) without(b *Batch) spanList {
 	return evictSpans(result)
 }
 
-// setKeysIn returns the first and the last key that the sorted batch sets or merges in s, or nil.
-func (b *Batch) setKeysIn(s span) (first, last []byte) {
+// appendParts appends the parts of s that remain when the given sorted keys are removed. It omits
+// the parts between the keys if there would be many.
+func (s span) appendParts(dst spanList, set [][]byte) spanList {
+	add := func(lower, upper string) {
+		if lower < upper && len(lower)+len(upper) <= maxSpanBytes {
+			dst = append(dst, span{lower, upper, s.since, s.splits + 1})
+		}
+	}
+	add(s.lower, string(set[0]))
+	if len(set) <= maxNewSpans>>s.splits {
+		for i, key := range set[1:] {
+			add(string(set[i])+"\x00", string(key))
+		}
+	}
+	add(string(set[len(set)-1])+"\x00", s.upper)
+	return dst
+}
+
+// setKeysIn returns the keys that the sorted batch sets or merges in s.
+func (b *Batch) setKeysIn(s span) (set [][]byte) {
 	key := func(i int) []byte { return b.keyOf(&b.ops[b.order[i]]) }
 	i := sort.Search(len(b.order), func(i int) bool { return string(key(i)) >= s.lower })
 	for ; i < len(b.order) && string(key(i)) < s.upper; i++ {
-		if b.ops[b.order[i]].deleted {
-			continue
-		}
-		if last = key(i); first == nil {
-			first = last
+		if !b.ops[b.order[i]].deleted {
+			set = append(set, key(i))
 		}
 	}
-	return first, last
+	return set
 }
 
 // gapTable is one version of a [gapCache]. It is valid for a snapshot that was taken before the
@@ -181,7 +196,7 @@ func (i *Iterator) loadGaps(lower, upper []byte) {
 	if gaps.isNewerThan(i.snapshot.commits) {
 		gaps = i.snapshot.gaps.overlapping(from, to)
 	}
-	i.skipper = &gapSkipper{it: i.it, part: i.part, commits: i.snapshot.commits, gaps: gaps, lower: slices.Clone(lower), upper: slices.Clone(upper)}
+	i.skipper = &gapSkipper{it: i.it, part: i.part, recorded: &i.recorded, commits: i.snapshot.commits, gaps: gaps, lower: slices.Clone(lower), upper: slices.Clone(upper)}
 }
 
 // watchGaps makes later iterators search the current range for gaps if most of its keys were
@@ -190,7 +205,8 @@ func (i *Iterator) watchGaps() {
 	total := i.Skipped()
 	skipped, moves := total-i.earlierSkips, int(i.moves-i.earlierMoves) // #nosec G115 -- a number of steps cannot overflow
 	i.earlierSkips, i.earlierMoves = total, i.moves
-	if i.skipper == nil && skipped >= max(minCachedGap, 4*moves) {
+	if i.skipper == nil && skipped >= max(minCachedGap, 4*moves) && i.recorded < maxNewSpans {
+		i.recorded++
 		i.part.gaps.update(func(t gapTable) gapTable {
 			return gapTable{t.gaps, t.watched.with(span{lower: string(i.lower), upper: string(i.upper), since: i.part.started.Load()})}
 		})
@@ -218,6 +234,7 @@ func (i *Iterator) positioner() positioner {
 type gapSkipper struct {
 	it           iteratorHandle
 	part         *statePart
+	recorded     *int   // points to Iterator.recorded
 	commits      uint64 // commit count of the iterator's snapshot
 	gaps         spanList
 	lower, upper []byte // bounds of the iterator
@@ -330,10 +347,11 @@ func (g *gapSkipper) backward(isAdjacent bool) bool {
 
 // record caches the empty range that a move has crossed, if crossing it was expensive.
 func (g *gapSkipper) record(lower, upper []byte, skipped, jumps int) {
-	if skipped < minCachedGap && jumps < 2 || g.it.Error() != nil {
+	if skipped < minCachedGap && jumps < 2 || g.it.Error() != nil || *g.recorded >= maxNewSpans {
 		return
 	}
 	if from, to := max(string(lower), string(g.lower)), min(string(upper), string(g.upper)); from < to {
+		*g.recorded++
 		g.part.recordGap(from, to, g.commits)
 	}
 }

@@ -68,6 +68,16 @@ func TestPollingSkipsDeletedKeys(t *testing.T) {
 	}
 }
 
+func TestGapSurvivesWritesAtBothEnds(t *testing.T) {
+	t.Parallel()
+	s := openSmall(t, vfs.NewMem()).State()
+	s.part(1).recordGap(string(queueKey(0)), string(queueKey(9)), 0)
+	commitChange(t, s, func(b *Batch) { b.Set(queueKey(1), nil); b.Set(queueKey(8), nil) })
+	if gaps := s.part(1).gaps.load().gaps; len(gaps) != 3 {
+		t.Errorf("got gaps %v, want three", gaps)
+	}
+}
+
 // TestGapsDoNotChangeResults compares random moves in old and new views with a plain iterator,
 // while other readers record gaps and a writer fills them.
 func TestGapsDoNotChangeResults(t *testing.T) {
@@ -98,7 +108,7 @@ func TestGapsDoNotChangeResults(t *testing.T) {
 			case 2:
 				b.DeleteRange(queueKey(at), queueKey(at+200))
 			}
-			for range rng.IntN(3) {
+			for range rng.IntN(4) {
 				b.Set(queueKey(rng.IntN(size)), nil)
 			}
 		})
