@@ -14,6 +14,9 @@ import (
 const (
 	maxChangedPaths  = 32 // number of changed paths above which versions are not compared
 	maxComparedDepth = 6  // nesting depth at which an object or array is compared as a whole
+	// maxOverhead limits the work of finding and skipping unchanged values. For many small values, it
+	// would exceed the work of building their entries.
+	maxOverhead = 2 * work.Millisecond
 
 	// Upper bounds of the cost of building index entries, without decoding the value.
 	maxValueCost    work.Units = 700 // per value
@@ -27,6 +30,8 @@ type Changes struct {
 	path  []byte   // path of the values that are being compared
 	meter *work.Meter
 	err   error
+
+	overhead work.Units
 }
 
 // Compare finds the differences between two JSON objects. It returns false, and c must not be used,
@@ -42,8 +47,16 @@ func (c *Changes) charge(cost work.Units) bool {
 	if !c.meter.Charge(cost) {
 		c.err = work.ErrExceeded
 	}
-	return c.err == nil
+	c.overhead += cost
+	return c.err == nil && !c.IsTooCostly()
 }
+
+// Overhead returns the work that has been spent on finding and skipping unchanged values.
+func (c *Changes) Overhead() work.Units { return c.overhead }
+
+// IsTooCostly reports whether the overhead has exceeded its limit. The sets that were built with c
+// are then incomplete and must not be used.
+func (c *Changes) IsTooCostly() bool { return c.overhead > maxOverhead }
 
 // compareObjects pairs the members of two objects by key and compares their values.
 func (c *Changes) compareObjects(before, after []byte, depth int) bool {
@@ -196,7 +209,11 @@ func decodeCost(value []byte) work.Units {
 // skipUnchanged reports whether a JSON scalar needs no entries, and records it if so. Properties
 // of composite indexes always need entries, because they are combined with changed values.
 func (b *builder) skipUnchanged(path, value []byte) bool {
-	if !b.flat.charge(b.c.Changes.lookupCost(path) + work.Of(len(path), priceByte) + work.Of(len(b.plan.Composites), priceField)) {
+	if b.c.Changes.IsTooCostly() {
+		return true
+	}
+	cost := b.c.Changes.lookupCost(path) + work.Of(len(path), priceByte) + work.Of(len(b.plan.Composites), priceField)
+	if b.c.Changes.overhead += cost; !b.flat.charge(cost) {
 		return true
 	}
 	if b.c.Changes.affects(path) || slices.ContainsFunc(b.plan.Composites, func(c entity.Composite) bool {

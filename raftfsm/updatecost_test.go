@@ -46,6 +46,19 @@ func TestUpdateDoesNotPayForUnchangedValues(t *testing.T) {
 	}
 }
 
+func TestSkippingManySmallValuesIsNotExpensive(t *testing.T) {
+	cost := func(protocol uint32) work.Units {
+		f := newFixtureAt(t, protocol, testPartition, 0)
+		f.do(command.PutSettings{Collection: "items", Task: idOf(99), Fields: &command.Fields{List: []string{"n"}}}, "")
+		f.do(newItem(1, `{"`+strings.Repeat("k", 500)+`":[`+strings.Repeat("1,", 80_000)+`1],"n":0}`), "")
+		defer f.mustVerify()
+		return f.do(patchItem(1, `{"n":1}`), "").Work
+	}
+	if full, got := cost(11), cost(12); got > full+full/4 {
+		t.Errorf("the update costs %d, and %d with a full rebuild", got, full)
+	}
+}
+
 func TestBatchUpdatesSearchableDocuments(t *testing.T) {
 	// The second string is the longest encoding of 10,000 characters.
 	for _, text := range []string{distinctWords(1800), `"` + strings.Repeat(`\ud840\udc00`, 10_000) + `"`} {

@@ -542,12 +542,12 @@ func rebuild(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error 
 // sets lack the entries of unchanged properties (decision 0140).
 func buildBothVersions(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error {
 	if tx.Protocol >= 12 && old.Generation == d.entity.Generation {
-		used := tx.Meter.Used
-		if done, err := buildChanges(tx, d, c, old); done || err != nil {
+		used, changes := tx.Meter.Used, new(index.Changes)
+		if done, err := buildChanges(tx, d, c, old, changes); done || err != nil {
 			return err
 		}
-		// The attempt is free, because [buildVersion] reserves only the budget for two full builds.
-		tx.Meter.Used = used
+		// The discarded builds are free, because [buildVersion] reserves only the budget for two.
+		tx.Meter.Used = used + changes.Overhead()
 	}
 	if err := buildEntries(tx, d, c); err != nil {
 		return err
@@ -556,20 +556,20 @@ func buildBothVersions(tx *Tx, d *draft, c *catalog.Collection, old *entity.Enti
 }
 
 // buildChanges is like [buildBothVersions], but returns false if all entries must be built.
-func buildChanges(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) (bool, error) {
+func buildChanges(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity, changes *index.Changes) (bool, error) {
 	names := tx.Budget / 16 // allowance for looking up the names of skipped properties
-	limit, changes := tx.Meter.Used+versionBudget(tx, &d.entity)-names, new(index.Changes)
+	limit := tx.Meter.Used + versionBudget(tx, &d.entity) - names
 	if ok, err := changes.Compare(c.Meter, old.JSON, d.entity.JSON); !ok {
 		return false, txn.OverBudget(err)
 	}
 	c.Changes = changes
 	defer func() { c.Changes = nil }()
 	// Without the limit, many small updates could create an entity that is too expensive to reindex.
-	if err := buildEntries(tx, d, c); err != nil || tx.Meter.Used+d.entries.SkippedCost() > limit {
+	if err := buildEntries(tx, d, c); err != nil || changes.IsTooCostly() || tx.Meter.Used+d.entries.SkippedCost() > limit {
 		return false, err
 	}
 	err := buildStoredEntries(tx, c, old)
-	return index.Comparable(&tx.before, &d.entries), err
+	return !changes.IsTooCostly() && index.Comparable(&tx.before, &d.entries), err
 }
 
 // replace overwrites an entity with the draft d. tx.before must contain the entity's old index
