@@ -28,7 +28,12 @@ func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool 
 		}
 	}
 	for i, o := range a.spec.Outputs {
-		rows := s.firstBy(part, ql.SortKey{Property: o.Property, Desc: o.Func == ql.Max})
+		rows, ok := s.firstBy(part, ql.SortKey{Property: o.Property, Desc: o.Func == ql.Max})
+		if !ok {
+			a.reset()
+			a.index = ""
+			return false
+		}
 		for plan := s.plan; plan != nil; plan = plan.Parts[0] {
 			if a.index = plan.Index; len(plan.Parts) == 0 {
 				break
@@ -48,7 +53,8 @@ func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool 
 }
 
 // firstBy returns a page with the match that sorts first by key. The search must not have a page.
-func (s *search) firstBy(part *collectionState, key ql.SortKey) []Row {
+// It returns false if the sort could reach the key limit although the query has few matches.
+func (s *search) firstBy(part *collectionState, key ql.SortKey) ([]Row, bool) {
 	req, original := *s.req, s.order
 	defer func() {
 		*s.req, s.order, part.matcher = req, original, nil
@@ -57,8 +63,17 @@ func (s *search) firstBy(part *collectionState, key ql.SortKey) []Row {
 	}()
 	s.order = &order{keys: []sortKey{newSortKey(key, nil)}, explicit: true, maxStringLen: keys.MaxValue, search: original.search}
 	s.req.Limit, s.req.HasCapacity, part.matcher = 1, nil, nil
+	if part.rule == nil && part.condition != nil {
+		p := s.newPlanner(part)
+		if p == nil {
+			return nil, false
+		}
+		if w := p.bestWalk(); w == nil || len(w.rest) > 0 {
+			return nil, false
+		}
+	}
 	s.collection()
-	return s.rows
+	return s.rows, true
 }
 
 // extremeEntry is the first or last value of one property among index entries.

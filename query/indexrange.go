@@ -95,11 +95,11 @@ func (p *planner) withComposites() []*term {
 	for _, x := range composites {
 		if r := remaining.compositeRange(x, len(x.Keys)); r.fixed == len(x.Keys) {
 			remaining.factors = append(slices.Clip(r.rest), &term{kind: atRun, leaf: &leaf{index: compositeName(x), run: r.prefix}})
-		} else if r.isNarrowed() && r.fixed > narrowest.fixed {
+		} else if r.isNarrowed() && r.fixed > narrowest.fixed && !p.s.meter.restricted && !p.hasArrays(x.Keys[r.fixed+1:]) {
 			narrowest, narrowed = r, x
 		}
 	}
-	if narrowed == nil || p.s.meter.restricted { // A restricted search uses [readableRanges].
+	if narrowed == nil { // A restricted search uses [readableRanges] instead.
 		return remaining.factors
 	}
 	// A page keeps the equalities, because it can stream them if the range is large.
@@ -108,4 +108,12 @@ func (p *planner) withComposites() []*term {
 		return (f.kind == inRanges || readsAll && f.isEquality()) && !slices.Contains(narrowest.rest, f)
 	})
 	return append(factors, &term{kind: inRanges, leaf: &leaf{index: compositeName(narrowed), ranges: []keyRange{narrowest.keyRange}}})
+}
+
+// hasArrays reports whether an entity can have several index entries for the given properties.
+func (p *planner) hasArrays(columns []entity.CompositeKey) bool {
+	return slices.ContainsFunc(columns, func(k entity.CompositeKey) bool {
+		_, isSystem := systemNames[k.Property]
+		return !isSystem && !p.c.singleValued(p.c.property(k.Property))
+	})
 }

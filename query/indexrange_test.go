@@ -248,3 +248,18 @@ func BenchmarkIndexRanges(b *testing.B) {
 		})
 	}
 }
+
+func TestAggregatesAvoidExpensiveRanges(t *testing.T) {
+	k := rangeCollection(newFixture(t), "team = ${groups}", "a, b, tags")
+	k.w.engine.cfg.MaxSet = 20
+	k.w.commit(func(b *storage.Batch) {
+		for i := range 2000 {
+			k.add(b, entity.ID{9, byte(i >> 8), byte(i)}, int64(i), int64(i), fmt.Sprintf(`{"a":%d,"b":%d,"tags":[0,1,2,3,4,5,6,7,8,9]}`, i/1900, i))
+		}
+	})
+	for _, text := range []string{"select min(created) where a = 1", "select count(*) where a = 1 and b >= 1900"} {
+		if got := k.checkAgainstScan(Viewer{unrestricted: true}, text, 0); got > 500 {
+			t.Errorf("%s examined %d keys for 100 matches", text, got)
+		}
+	}
+}

@@ -44,10 +44,18 @@ func (p *planner) walkReadable(branches []branch) bool {
 	if len(branches) == 0 || len(branches) > s.tune.streams || s.order.isDefault() || s.order.maxStringLen < keys.MaxValue {
 		return false
 	}
+	// An array in a hidden entity keeps a comparison of the sort property from limiting the range. It
+	// must not also select a plan that needs more memory.
+	isUnserved := func(t *term) bool {
+		return t.leaf == nil || t.leaf.bounds == nil || t.leaf.property.name != s.order.keys[0].property
+	}
 	var walks []*orderedWalk
 	for i := range branches {
 		w := p.branchWalk(&branches[i])
-		if w == nil || !branches[i].isProvenBy(&w.indexRange) || len(w.rest) > 0 || w.values < len(s.order.keys) || i > 0 && w.tieOrder != walks[0].tieOrder {
+		if w == nil || !branches[i].isProvenBy(&w.indexRange) || slices.ContainsFunc(w.rest, isUnserved) || w.values < len(s.order.keys) {
+			return false
+		}
+		if i > 0 && (w.tieOrder != walks[0].tieOrder || !slices.Equal(w.rest, walks[0].rest)) {
 			return false
 		}
 		walks = append(walks, w)
