@@ -26,7 +26,7 @@ SHORT_RACE = Test.*(Concurrent|Contention|Contend|WinsRaces) TestRandomChanges T
 SHORT_BROWSER = TestBrowser$$ TestBrowserSignsIn TestBrowserFirstRun TestBrowserUploads \
 	TestBrowserPortal$$ TestBrowserPortalAccess TestBrowserPortalBrowse TestBrowserPortalByKeyboard \
 	TestBrowserPortalCluster TestBrowserPortalDesignTracker TestBrowserPortalHostileData \
-	TestBrowserPortalManages TestClientInBrowser TestTodoPageAsSiteInBrowser
+	TestBrowserPortalAddsAdvisedIndex TestBrowserPortalManages TestClientInBrowser TestTodoPageAsSiteInBrowser
 # Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
 HEAVY = TestAmplification$$ TestLargeStoredData$$
 
