@@ -101,9 +101,12 @@ func (s *search) stepRank(all *scan) bool {
 
 // scanForTop evaluates every entity in the collection and emits the first page of matches in sort
 // order.
-func (s *search) scanForTop(l *matcher) {
+func (s *search) scanForTop(l *matcher) { s.scanRemaining(l, s.newTopK(), nil) }
+
+// scanRemaining is like [search.scanForTop], but adds to found and skips the entities in seen,
+// which may be nil.
+func (s *search) scanRemaining(l *matcher, found *topK, seen *seqSet) {
 	c := s.req.From.ID
-	found := s.newTopK()
 	all := s.scan(keys.EntityRange(s.view.Partition(), s.req.App, c))
 	defer s.explain(func() *Plan { return parentPlan("sort", s.scanPlan(all, true)) })
 	if s.req.Limit == 0 {
@@ -111,6 +114,9 @@ func (s *search) scanForTop(l *matcher) {
 	}
 	for ok := s.seekRank(all, c, 0); ok; ok = s.stepRank(all) {
 		_, seq, _ := keys.DecodeEntity(all.key())
+		if seen != nil && seen.has(seq) {
+			continue
+		}
 		e, ok := s.decode(all.value(), seq)
 		if !ok || !s.consider(found, l, &e, entity.End{Collection: c, Seq: seq}, 0) {
 			return

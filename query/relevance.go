@@ -83,7 +83,7 @@ func (p *planner) rankByTiers() bool {
 	for i := 0; i < len(tiers) && !best.excludesTier(i); i++ {
 		found, ok := k.collect(tiers[i])
 		if !ok {
-			s.scanForTop(p.l)
+			s.scanRemaining(p.l, best, seen)
 			return true
 		}
 		for _, rank := range found.ranks {

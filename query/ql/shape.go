@@ -31,6 +31,9 @@ func shapeOf(n Node) Node {
 		}
 		return &Or{List: shapesOf(n.List)}
 	case *Not:
+		if exists, ok := n.Of.(*Exists); ok {
+			return redacted(append(appendName(nil, exists.Property), " is null"...))
+		}
 		return &Not{Of: shapeOf(n.Of)}
 	case *Compare:
 		return redacted(n.Property + " " + n.Op.String() + " ?")
