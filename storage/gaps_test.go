@@ -165,3 +165,21 @@ func TestReplacingAPartitionDropsItsGaps(t *testing.T) {
 		t.Errorf("found %d keys, want 1", found)
 	}
 }
+
+func TestSnapshotIgnoresNewerGaps(t *testing.T) {
+	t.Parallel()
+	s := openSmall(t, vfs.NewMem()).State()
+	commitChange(t, s, func(b *Batch) { b.Set(queueKey(5), nil) })
+	v := s.View(1)
+	defer v.Close()
+	commitChange(t, s, func(b *Batch) { b.Delete(queueKey(5)) })
+	part := s.part(1)
+	part.recordGap(string(queueKey(0)), string(queueKey(9)), part.commits.Load())
+	// A gap can be recorded between taking a snapshot and loading its gaps.
+	v.snapshot.gaps = part.gaps.load().gaps
+	it, _ := v.Scan(queueKey(0), queueKey(9))
+	defer it.Close()
+	if !it.First() || !it.Last() {
+		t.Error("the view skips a key that was deleted after it was opened")
+	}
+}
