@@ -43,6 +43,7 @@ type Catalog struct {
 	meter *work.Meter
 	// command is a serial number that identifies the command being applied. It is never zero.
 	command uint64
+	uses    []*uint64 // paid fields that the current command has set, in order
 	// extended is the serial number of the last command that created a collection that is not built
 	// in.
 	extended uint64

@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/work"
@@ -21,7 +23,10 @@ const (
 )
 
 // StartCommand marks the start of a new command for the purpose of work accounting.
-func (cat *Catalog) StartCommand() { cat.command++ }
+func (cat *Catalog) StartCommand() {
+	cat.command++
+	cat.uses = slices.Delete(cat.uses, 0, len(cat.uses))
+}
 
 // firstUse reports whether this is the current command's first use of a collection or property, and
 // records the use so that it is charged only once. The argument points to the paid field of that
@@ -29,7 +34,23 @@ func (cat *Catalog) StartCommand() { cat.command++ }
 func (cat *Catalog) firstUse(paid *uint64) bool {
 	first := *paid != cat.command
 	*paid = cat.command
+	if first {
+		cat.uses = append(cat.uses, paid)
+	}
 	return first
+}
+
+// Uses returns the number of collections and properties for which the current command has paid.
+func (c *Collection) Uses() int { return len(c.catalog.uses) }
+
+// ForgetUses makes the command pay again for all but the first n of its [Collection.Uses]. A caller
+// that refunds work must call it.
+func (c *Collection) ForgetUses(n int) {
+	cat := c.catalog
+	for _, paid := range cat.uses[n:] {
+		*paid = cat.command - 1
+	}
+	cat.uses = slices.Delete(cat.uses, n, len(cat.uses))
 }
 
 // cost returns the cost of reading the collection and its settings.

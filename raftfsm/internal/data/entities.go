@@ -542,12 +542,13 @@ func rebuild(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error 
 // sets lack the entries of unchanged properties (decision 0140).
 func buildBothVersions(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error {
 	if tx.Protocol >= 12 && old.Generation == d.entity.Generation {
-		used, changes := tx.Meter.Used, new(index.Changes)
+		used, uses, changes := tx.Meter.Used, c.Uses(), new(index.Changes)
 		if done, err := buildChanges(tx, d, c, old, changes); done || err != nil {
 			return err
 		}
 		// The discarded builds are free, because [buildVersion] reserves only the budget for two.
 		tx.Meter.Used = used + changes.Overhead()
+		c.ForgetUses(uses)
 	}
 	if err := buildEntries(tx, d, c); err != nil {
 		return err
