@@ -137,7 +137,7 @@ func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (*Page,
 	counting := *req
 	counting.Query = &ql.Query{
 		Where: conditionOf(req.Query), IndexedOnly: req.Query != nil && req.Query.IndexedOnly,
-		Aggregate: &ql.Aggregate{Outputs: []ql.Output{{Func: ql.Count}}},
+		Aggregate: &ql.Aggregate{Outputs: []ql.Output{{Func: ql.Count, Name: "count"}}},
 	}
 	counting.Cursor, counting.Explain, counting.MaxGroups = "", false, 1
 	counted, err := e.retry(ctx, v, &counting)

@@ -288,7 +288,9 @@ func (a *Aggregate) appendOutputs(dst []byte) []byte {
 			}
 			dst = append(dst, ')')
 		}
-		dst = appendName(append(dst, " as "...), o.Name)
+		if o.Func != Value || o.Name != o.Property {
+			dst = appendName(append(dst, " as "...), o.Name)
+		}
 	}
 	return dst
 }
