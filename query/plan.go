@@ -13,6 +13,7 @@ type tuning struct {
 	probe   int // maximum number of index keys read to test whether a conjunct has only a few matches
 	trial   int // initial number of entities to evaluate before the planner considers another plan
 	streams int // maximum number of index streams that one plan merges
+	ties    int // number of buffered ties above which an index walk evaluates them to save memory
 	// walkFactor scales the number of entities that an index walk may evaluate when there is no
 	// better plan. Zero makes the planner fall back to a full scan immediately.
 	walkFactor int
@@ -31,7 +32,7 @@ type tuning struct {
 
 func defaultTuning() tuning {
 	return tuning{
-		probe: 128, trial: 64, streams: 32, walkFactor: 1, maxUnindexed: 1000, minUUIDWalk: 10_000,
+		probe: 128, trial: 64, streams: 32, ties: 1 << 19, walkFactor: 1, maxUnindexed: 1000, minUUIDWalk: 10_000,
 		baseSlice: checkEvery, rivalSlice: checkEvery, yieldTime: 100 * time.Millisecond,
 	}
 }

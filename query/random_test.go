@@ -299,7 +299,7 @@ func (m generator) fill(k *testCollection, n int) {
 // tune randomizes the planner's thresholds so that different plans are exercised.
 func (m generator) tune(w *fixture) {
 	w.engine.tune = tuning{maxUnindexed: pick(m, 25, 1000), probe: pick(m, 0, 0, 4, 128), trial: pick(m, -1<<20, -1<<20, 4, 256),
-		streams: pick(m, 0, 2, 32), walkFactor: pick(m, 0, 1), minUUIDWalk: pick(m, uint64(0), 10_000)}
+		streams: pick(m, 0, 2, 32), ties: pick(m, 0, 3, 1000), walkFactor: pick(m, 0, 1), minUUIDWalk: pick(m, uint64(0), 10_000)}
 	w.engine.cfg.MaxSet = pick(m, 0, 30, 50_000)
 	slice := pick(m, [2]int{1, checkEvery}, [2]int{1, 4}, [2]int{checkEvery, checkEvery})
 	w.engine.tune.baseSlice, w.engine.tune.rivalSlice = slice[0], slice[1]

@@ -21,6 +21,7 @@ type walkReader struct {
 	items     []item       // matches found so far, in result order
 	pending   []entity.Seq // entities that are in result order but have not been evaluated yet
 	group     []entity.Seq // entities that tie in the index and have not been sorted yet
+	best      *topK        // first matches among the current ties that have left group; nil if none has
 	resumed   bool         // whether the current group of ties may include entities that were returned on earlier pages
 	abandoned bool
 }
@@ -106,6 +107,12 @@ func (f *walkReader) add(seq entity.Seq) bool {
 		}
 	}
 	if f.w.tieOrder != alreadySorted {
+		if s := f.p.s; len(f.group) > s.tune.ties && (s.meter.restricted || f.w.tieOrder == byPosition) {
+			if !f.flush() || !f.selectBest(f.group) {
+				return false
+			}
+			f.group = f.group[:0]
+		}
 		if len(f.group) == cap(f.group) && f.p.s.fail(f.p.s.meter.retain(rankSize*len(f.group)/4)) {
 			return false
 		}
@@ -175,7 +182,7 @@ func (f *walkReader) finishGroup() bool {
 	f.group, f.resumed = f.group[:0], false
 	o := f.p.s.order
 	switch {
-	case f.w.tieOrder == byPosition && (len(group) > 1 || resumed):
+	case f.best != nil, f.w.tieOrder == byPosition && (len(group) > 1 || resumed):
 		return f.flush() && f.sortGroup(group)
 	case f.w.tieOrder == newestFirst || f.w.tieOrder == oldestFirst:
 		sign := 1
@@ -197,11 +204,13 @@ func (f *walkReader) finishGroup() bool {
 	return true
 }
 
-// sortGroup evaluates every entity in a group of ties and adds the matches in sort order.
-func (f *walkReader) sortGroup(group []entity.Seq) bool {
+// selectBest evaluates tied entities, and keeps in f.best only those that can be on the page.
+func (f *walkReader) selectBest(group []entity.Seq) bool {
 	p := f.p
-	best := p.s.newTopK()
-	best.limit = f.remaining()
+	if f.best == nil {
+		f.best = p.s.newTopK()
+		f.best.limit, f.best.members = f.remaining(), map[entity.Seq]bool{}
+	}
 	slices.SortFunc(group, func(a, b entity.Seq) int { return -cmp.Compare(a, b) })
 	for _, seq := range slices.Compact(group) {
 		end := entity.End{Collection: p.s.req.From.ID, Seq: seq}
@@ -209,13 +218,22 @@ func (f *walkReader) sortGroup(group []entity.Seq) bool {
 			f.maxEvals--
 		}
 		e, ok := p.s.fetch(end)
-		if !ok || !p.s.consider(best, p.l, &e, end, 0) {
+		if !ok || !p.s.consider(f.best, p.l, &e, end, 0) {
 			return false
 		}
 	}
-	for _, it := range best.sorted() {
+	return true
+}
+
+// sortGroup evaluates every entity in a group of ties and adds the matches in sort order.
+func (f *walkReader) sortGroup(group []entity.Seq) bool {
+	if !f.selectBest(group) {
+		return false
+	}
+	for _, it := range f.best.sorted() {
 		f.addMatch(it)
 	}
+	f.best = nil
 	if f.pageFull() {
 		return false
 	}
