@@ -15,8 +15,8 @@ const (
 	// prefetchBytes limits the total size of the entities that are fetched speculatively, without
 	// knowing whether they fit in the page.
 	prefetchBytes = 512 << 10
-	// maxAdjacentGap is the largest average difference between sequence numbers at which a batch of
-	// entities is read with one iterator.
+	// maxAdjacentGap is the largest difference between the sequence numbers of two entities that
+	// count as stored close together.
 	maxAdjacentGap = 16
 )
 
@@ -97,7 +97,7 @@ func (s *search) emitBatch(items []item) bool {
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(items[b].end.Seq, items[a].end.Seq) })
 	clear(fetched)
-	adjacent := s.scanAdjacent(items[:n])
+	adjacent := s.scanAdjacent(items[:n], order)
 	if adjacent != nil {
 		defer func() { s.fail(adjacent.close()) }()
 	}
@@ -129,21 +129,26 @@ func (s *search) emitBatch(items []item) bool {
 	return !s.full() && s.err == nil
 }
 
-// scanAdjacent returns an iterator over the items' entities if they are stored close together, as
-// they are when the sort order follows the order of creation. Otherwise, it returns nil, because
-// individual lookups can use the row cache and the Bloom filters.
-func (s *search) scanAdjacent(items []item) *scan {
+// scanAdjacent returns an iterator over the items' entities if most are stored close to another
+// one, as they are when the sort order follows the order of creation. Otherwise, it returns nil,
+// because individual lookups can use the row cache and the Bloom filters. The argument order lists
+// the positions in items from the newest to the oldest entity.
+func (s *search) scanAdjacent(items []item, order []int) *scan {
 	if len(items) < initialFetchBatch {
 		return nil
 	}
-	c, oldest, newest := items[0].end.Collection, items[0].end.Seq, items[0].end.Seq
-	for i := range items {
+	c, oldest, newest := items[0].end.Collection, items[order[len(order)-1]].end.Seq, items[order[0]].end.Seq
+	jumps, previous := 0, newest
+	for _, i := range order {
 		if items[i].end.Collection != c {
 			return nil
 		}
-		oldest, newest = min(oldest, items[i].end.Seq), max(newest, items[i].end.Seq)
+		if previous-items[i].end.Seq > maxAdjacentGap {
+			jumps++
+		}
+		previous = items[i].end.Seq
 	}
-	if newest-oldest > maxAdjacentGap*entity.Seq(len(items)) {
+	if jumps > len(items)/2 {
 		return nil
 	}
 	p, app := s.view.Partition(), s.req.App
@@ -156,7 +161,13 @@ func (s *search) getFrom(entities *scan, end entity.End) (e entity.Entity, found
 		return s.get(end)
 	}
 	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, end.Collection, end.Seq)
-	if !entities.seek(s.key) || string(entities.key()) != string(s.key) {
+	// A step is cheaper than a seek, unless it passes many old versions of a frequently updated entity.
+	if entities.seq == end.Seq+1 && entities.skipped == 0 {
+		found = entities.next()
+	} else {
+		found = entities.seek(s.key)
+	}
+	if entities.seq = end.Seq; !found || string(entities.key()) != string(s.key) {
 		return e, false
 	}
 	if e, found = s.decode(entities.value(), end.Seq); found {

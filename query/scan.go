@@ -2,6 +2,7 @@ package query
 
 import (
 	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const (
@@ -19,8 +20,9 @@ type scan struct {
 	s       *search
 	lower   []byte
 	it      *storage.Iterator
-	keys    int // number of keys examined, including deleted keys
-	skipped int // value of [storage.Iterator.Skipped] at the last charge
+	keys    int        // number of keys examined, including deleted keys
+	skipped int        // value of [storage.Iterator.Skipped] at the last charge
+	seq     entity.Seq // entity that [search.getFrom] read last; 0 if none
 }
 
 // scan opens an iterator over [lower, upper). The iterator is closed when the search is closed.
