@@ -80,6 +80,11 @@ func KeyOf(meter *work.Meter, key *entity.Constraint, object []byte) (hash keys.
 	if err != nil {
 		return hash, KeyAbsent, err
 	}
+	return HashKey(meter, key, values)
+}
+
+// HashKey is like [KeyOf], but takes the JSON value of each property of the key.
+func HashKey(meter *work.Meter, key *entity.Constraint, values [][]byte) (hash keys.KeyHash, state KeyState, err error) {
 	var encoded []byte
 	for i, value := range values {
 		if !meter.Charge(priceToken + foldCost(value) + work.Of(len(value), priceEntryByte)) {

@@ -46,8 +46,8 @@ type SortKey struct {
 }
 
 // Node is a node in the syntax tree of a condition. The implementations are [And], [Or], [Not],
-// [Compare], [Contains], [Within], [Exists], [Search] and [Truth]. Rules can also contain [Caller]
-// and [Member], but not Contains or Within.
+// [Compare], [Contains], [Within], [Exists], [Search], [Subquery] and [Truth]. Rules can also
+// contain [Caller] and [Member], but not Contains or Within.
 type Node interface {
 	// Pos returns the position in the source text at which the condition starts, excluding any
 	// enclosing parentheses.
@@ -158,12 +158,14 @@ func (n *Compare) IsPattern() bool {
 type In struct {
 	Property string
 	Values   []entity.Value
+	Negative bool // see [HasNegativeOperator]
 	At       Position
 }
 
 // Exists is true if an entity has a value at or below the property. It represents "a is not null".
 type Exists struct {
 	Property string
+	Negative bool // see [HasNegativeOperator]
 	At       Position
 }
 

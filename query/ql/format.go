@@ -124,6 +124,12 @@ func (n *Not) appendTo(dst []byte, _ int) []byte {
 	if c, ok := of.(*Compare); ok && c.Unequal {
 		return appendValue(append(appendProperty(dst, c.Property), " != "...), c.Value)
 	}
+	if in, ok := of.(*In); ok && in.Negative {
+		return in.appendWith(dst, " not in (")
+	}
+	if exists, ok := of.(*Exists); ok && exists.Negative {
+		return append(appendName(dst, exists.Property), " is null"...)
+	}
 	return n.Of.appendTo(append(dst, "not "...), precNot)
 }
 
@@ -192,15 +198,15 @@ func (o Op) String() string {
 func appendValue(dst []byte, v entity.Value) []byte {
 	switch v.Class {
 	case entity.NumberClass:
-		return appendNumber(dst, v.Number)
+		return AppendNumber(dst, v.Number)
 	case entity.BoolClass:
 		return strconv.AppendBool(dst, v.Bool)
 	}
 	return appendString(dst, v.String)
 }
 
-// appendNumber appends an integer without loss of precision, and any other number as a float.
-func appendNumber(dst []byte, n entity.Number) []byte {
+// AppendNumber appends an integer without loss of precision, and any other number as a float.
+func AppendNumber(dst []byte, n entity.Number) []byte {
 	if n.Rest != 0 {
 		return strconv.AppendInt(dst, int64(n.Float)+int64(n.Rest), 10)
 	}
@@ -255,7 +261,14 @@ func appendName(dst []byte, name string) []byte {
 }
 
 func (n *In) appendTo(dst []byte, _ int) []byte {
-	dst = append(appendName(dst, n.Property), " in ("...)
+	if n.Negative {
+		return n.appendWith(append(dst, "not "...), " not in (")
+	}
+	return n.appendWith(dst, " in (")
+}
+
+func (n *In) appendWith(dst []byte, operator string) []byte {
+	dst = append(appendName(dst, n.Property), operator...)
 	for i, value := range n.Values {
 		dst = appendValue(appendSeparator(dst, i, ", "), value)
 	}
@@ -263,6 +276,9 @@ func (n *In) appendTo(dst []byte, _ int) []byte {
 }
 
 func (n *Exists) appendTo(dst []byte, _ int) []byte {
+	if n.Negative {
+		return (&Not{Of: n}).appendTo(append(dst, "not "...), precNot)
+	}
 	return append(appendName(dst, n.Property), " is not null"...)
 }
 

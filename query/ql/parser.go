@@ -66,6 +66,7 @@ type parser struct {
 	lex   lexer
 	tok   token
 	depth int // number of parentheses and "not" operators that enclose tok
+	level int // number of subqueries that enclose tok
 	rule  *ruleParser
 	// strict is true if tokens after a complete query are an error. Syntax that Usergrid does not have
 	// sets it, because no client can rely on those tokens being ignored.
@@ -337,8 +338,7 @@ func (p *parser) negation() (Node, error) {
 	n, err := p.primary()
 	p.depth = outerDepth
 	if _, isNot := n.(*Not); err == nil && p.exact && (negated || isNot) && p.position != position {
-		err = tokenError(p.position, fault.IllegalArgument, "cannot be negated, because a path cannot select an array element by position. "+
-			"Omit the number to test all elements, or put the path in double quotes if the number is a property name")
+		err = p.negatedPositionError()
 	}
 	if err != nil || !negated {
 		return n, err
@@ -349,6 +349,11 @@ func (p *parser) negation() (Node, error) {
 		}
 	}
 	return negate(n, at), nil
+}
+
+func (p *parser) negatedPositionError() error {
+	return tokenError(p.position, fault.IllegalArgument, "cannot be negated, because a path cannot select an array element by position. "+
+		"Omit the number to test all elements, or put the path in double quotes if the number is a property name")
 }
 
 // primary parses the following production. In a row-level rule, ruleTerm replaces every alternative
@@ -418,7 +423,8 @@ func (p *parser) operand(c Compare) (Node, error) {
 		n.Value = value
 		return &n
 	}
-	if c.Op != Equal || value.Class != entity.StringClass {
+	// In a subquery, an equality has no other spellings, so that it can fix a key.
+	if c.Op != Equal || value.Class != entity.StringClass || p.level > 0 {
 		return of(value), nil
 	}
 	return withSpellings(value.String, c.At, func(text string) Node { return of(entity.Value{Class: entity.StringClass, String: text}) }), nil

@@ -35,19 +35,22 @@ func (p *parser) atLimit() bool {
 // predicate parses the rest of the following production. The caller has already consumed the
 // property. If none of the operators follows, done is false and no token has been consumed.
 //
-//	predicate = property ( "!=" value | [ "not" ] "in" list | "is" [ "not" ] "null" ) .
+//	predicate = property ( "!=" value | [ "not" ] "in" list | "is" [ "not" ] "null" ) | subquery .
 func (p *parser) predicate(property string, at Position) (n Node, done bool, err error) {
 	ahead, negated := p.lex, false
 	switch {
+	case p.atSubquery():
+		n, err = p.subquery(property, at)
 	case p.accept(tokNotEqual):
 		negated = true
 		n, err = p.operand(Compare{Property: property, Op: Equal, Unequal: true, At: at})
 	case p.atWord("in"), p.tok.kind == tokNot && ahead.scan().is("in"):
 		negated = p.accept(tokNot)
 		p.take()
-		n, err = p.list(property, at)
+		n, err = p.list(property, negated, at)
 	case p.acceptWord("is"):
-		n, negated = &Exists{Property: property, At: at}, !p.accept(tokNot)
+		negated = !p.accept(tokNot)
+		n = &Exists{Property: property, Negative: negated && isDotted(property), At: at}
 		if !p.acceptWord("null") {
 			err = unexpected(p.tok)
 		}
@@ -63,11 +66,11 @@ func (p *parser) predicate(property string, at Position) (n Node, done bool, err
 // list parses the values of "in":
 //
 //	list = "(" [ value { "," value } ] ")" .
-func (p *parser) list(property string, at Position) (Node, error) {
+func (p *parser) list(property string, negated bool, at Position) (Node, error) {
 	if _, err := p.expect(tokOpen); err != nil {
 		return nil, err
 	}
-	in := &In{Property: property, At: at}
+	in := &In{Property: property, Negative: negated && isDotted(property), At: at}
 	or := &Or{Written: in, At: at}
 	for more := p.tok.kind != tokClose; more; more = p.accept(tokComma) {
 		if len(in.Values) == MaxValues {
@@ -130,7 +133,8 @@ func (p *parser) collation() (string, error) {
 	return "", tokenError(name, fault.IllegalArgument, "is not a known BCP 47 language tag, such as 'sv' or 'und'")
 }
 
-// Walk calls visit for n and for every node below it. n may be nil.
+// Walk calls visit for n and for every node below it. n may be nil. Walk does not enter the
+// condition of a [Subquery], which applies to another collection.
 func Walk(n Node, visit func(Node)) {
 	if n == nil {
 		return

@@ -75,8 +75,8 @@ type ruleParser struct {
 }
 
 // ParseRule parses a row-level rule. A rule is a single condition without wildcard patterns,
-// "contains" or "within". It may contain [Truth], [Caller] and [Member] nodes, but Caller and
-// Member must not be negated.
+// "contains" or "within". It may contain [Truth], [Caller] and [Member] nodes, but Caller,
+// Member and [Subquery] must not be under "not".
 func ParseRule(text string) (Node, error) { return new(ruleParser).parse(text) }
 
 // RulePaths returns the property paths of a rule as the text spells them, in order. For an invalid
@@ -107,11 +107,15 @@ func (r *ruleParser) parse(text string) (Node, error) {
 
 // ruleTerm parses a primary expression of a rule:
 //
-//	ruleTerm = "true" | "false" | "${groups}" "=" ( string | uuid ) | property operator ruleValue .
+//	ruleTerm = "true" | "false" | "${groups}" "=" ( string | uuid ) | property operator ruleValue | subquery .
 func (p *parser) ruleTerm() (Node, error) {
 	first := p.tok
 	if p.accept(tokTrue) || p.accept(tokFalse) {
 		return &Truth{Value: first.kind == tokTrue, At: first.at}, nil
+	}
+	if ahead := *p; isProperty(ahead.take().kind) && ahead.atSubquery() {
+		p.addPath(p.take())
+		return p.subquery(keys.Fold(first.text), first.at)
 	}
 	if p.rule.comparisons++; p.rule.comparisons > MaxComparisons {
 		return nil, tokenError(first, fault.IllegalArgument, "exceeds the limit of 16 comparisons per rule")
@@ -126,11 +130,18 @@ func (p *parser) ruleTerm() (Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.rule.paths = append(p.rule.paths, first.text)
+	p.addPath(first)
 	if word := p.tok; word.kind == tokContains || word.kind == tokWithin {
 		return nil, tokenError(word, fault.QueryParse, "cannot be used in a rule")
 	}
 	return p.ruleComparison(property, first.at)
+}
+
+// addPath records a path for [RulePaths], unless it belongs to an inner collection.
+func (p *parser) addPath(t token) {
+	if p.level == 0 {
+		p.rule.paths = append(p.rule.paths, t.text)
+	}
 }
 
 // ruleComparison parses the operator and the operand of a comparison in a rule. Variables can be
@@ -188,6 +199,8 @@ func checkNegatable(n Node) error {
 		list = n.List
 	case *Not:
 		list = []Node{n.Of}
+	case *Subquery:
+		return fault.New(fault.IllegalArgument, "subquery at %s must not be under not; write 'PROPERTY not in (select …)' instead", n.At)
 	case *Caller, *Member:
 		return fault.New(fault.QueryParse, "The query cannot be parsed. The comparison '%s' at %s is under a not operator, which is not allowed because the condition would be true for guests", shorten(Format(n)), n.Pos())
 	}

@@ -43,6 +43,10 @@ func shapeOf(n Node) Node {
 		return redacted(n.Property + " within ? of ?")
 	case *Search:
 		return &Search{Text: "?", Properties: n.Properties}
+	case *Subquery:
+		shape := *n
+		shape.Where = shapeOf(n.Where)
+		return &shape
 	case *Caller, *Truth, *Exists:
 		return n
 	}

@@ -54,6 +54,10 @@ func (r *Rule) add(n ql.Node) {
 		r.groups = r.groups || n.Variable == ql.Groups
 	case *ql.Member:
 		r.groups = true
+	case *ql.Subquery:
+		inner := compile(n.Where)
+		r.subqueries = append(append(r.subqueries, &Subquery{Subquery: n, Inner: inner}), inner.subqueries...)
+		r.groups = r.groups || inner.groups
 	}
 	for _, part := range operands(n) {
 		r.add(part)
@@ -61,20 +65,22 @@ func (r *Rule) add(n ql.Node) {
 }
 
 // Matches reports whether an entity satisfies the rule for the given caller. It evaluates all
-// properties, whether or not they are indexed. It returns an error only if the entity is corrupt.
+// properties, whether or not they are indexed. It fails if the entity is corrupt or a probe fails.
 func (r *Rule) Matches(c *Caller, e *entity.Entity, v Version) (bool, error) {
-	if v == Written || len(r.paths) == 0 {
+	if v == Written {
 		return r.MatchesMetered(nil, c, e, v)
 	}
 	l := readEvaluations.Get().(*readEvaluation)
 	defer readEvaluations.Put(l)
-	l.evaluation = evaluation{rule: r, caller: c}
+	l.evaluation = evaluation{rule: r, caller: c, id: e.ID, object: e.JSON}
 	defer func() { l.evaluation = evaluation{} }() // The pool must not keep the caller alive.
 	l.compareSystemValues(e)
-	if err := l.flattener.Flatten(e.JSON, r.paths, l); err != nil {
-		return false, fault.Wrap(err, fault.Corrupt, "entity %s", e.ID)
+	if len(r.paths) > 0 {
+		if err := l.flattener.Flatten(e.JSON, r.paths, l); err != nil {
+			return false, fault.Wrap(err, fault.Corrupt, "entity %s", e.ID)
+		}
 	}
-	return l.eval(r.root), nil
+	return l.result(r.root)
 }
 
 // readEvaluation is a reusable, unmetered evaluation of a stored entity.
@@ -97,7 +103,10 @@ func (l *readEvaluation) Scalar(path []byte, v *entity.Value) {
 // [work.ErrExceeded] if the meter reaches its limit.
 func (r *Rule) MatchesMetered(meter *work.Meter, c *Caller, e *entity.Entity, v Version) (bool, error) {
 	l, err := r.evaluate(meter, c, e, v)
-	return err == nil && l.eval(r.root), err
+	if err != nil {
+		return false, err
+	}
+	return l.result(r.root)
 }
 
 // These constants are the costs of rule evaluation, in work units. They are part of the replication
@@ -112,7 +121,7 @@ const (
 // evaluate computes all of the rule's comparisons in a single pass over the entity, because
 // entities can be large.
 func (r *Rule) evaluate(meter *work.Meter, c *Caller, e *entity.Entity, v Version) (*evaluation, error) {
-	l := &evaluation{rule: r, caller: c, meter: meter}
+	l := &evaluation{rule: r, caller: c, meter: meter, id: e.ID, object: e.JSON}
 	meter.Add(priceRule)
 	l.compareSystemValues(e)
 	if len(r.paths) > 0 {
@@ -141,7 +150,9 @@ func (r *Rule) FailedPart(meter *work.Meter, c *Caller, e *entity.Entity, v Vers
 		list = and.List
 	}
 	for _, part := range list {
-		if !l.eval(part) {
+		if ok, err := l.result(part); err != nil {
+			return "", err
+		} else if !ok {
 			return ql.Format(part), nil
 		}
 	}
@@ -183,6 +194,10 @@ type evaluation struct {
 	// contains a value that is not one of the caller's groups.
 	foreign  uint32
 	nextLeaf int // index of the next comparison that eval will visit
+
+	id     entity.ID // the entity's UUID
+	object []byte    // the entity's properties
+	err    error     // first error of a probe
 }
 
 // Scalar implements [index.Visitor].
@@ -228,24 +243,37 @@ func (l *evaluation) compareValue(i int, v *entity.Value) {
 	}
 }
 
+// result evaluates a subexpression of the rule. It returns false with any error.
+func (l *evaluation) result(n ql.Node) (bool, error) {
+	ok := l.eval(n, true)
+	return ok && l.err == nil, l.err
+}
+
 // eval reports whether a subexpression of the rule is true. It must not short-circuit, because it
-// finds each comparison's result bit by counting the comparisons in source order.
-func (l *evaluation) eval(n ql.Node) bool {
+// finds each comparison's result bit by counting the comparisons in source order. If the result is
+// not needed, it skips the probes.
+func (l *evaluation) eval(n ql.Node, needed bool) bool {
 	switch n := n.(type) {
 	case *ql.And:
 		all := true
 		for _, part := range n.List {
-			all = l.eval(part) && all
+			all = l.eval(part, needed && all) && all
 		}
 		return all
 	case *ql.Or:
 		some := false
 		for _, part := range n.List {
-			some = l.eval(part) || some
+			some = l.eval(part, needed && !some) || some
 		}
 		return some
 	case *ql.Not:
-		return !l.eval(n.Of)
+		return !l.eval(n.Of, needed)
+	case *ql.Subquery:
+		ok := false
+		if needed && l.err == nil {
+			ok, l.err = l.test(n)
+		}
+		return ok
 	case *ql.Truth:
 		return n.Value
 	case *ql.Member:

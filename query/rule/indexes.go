@@ -49,6 +49,10 @@ func unindexedBranch(n ql.Node, plan *entity.IndexPlan) (branch ql.Node, propert
 			}
 		}
 		return n, property
+	case *ql.Subquery:
+		if n.Negated {
+			return n, ""
+		}
 	case *ql.Compare:
 		if n.Op != ql.Equal {
 			return n, ""

@@ -23,6 +23,9 @@ type Caller struct {
 	// Roles holds the caller's team roles by group. A group without an entry counts as
 	// [entity.TeamMember]. It is needed only if [Rule.UsesRoles] returns true.
 	Roles map[entity.ID]string
+	// Probe reports whether a value is in the set of a subquery; see [Source.Probe]. If it is nil,
+	// evaluating a subquery fails.
+	Probe func(c *Caller, s *Subquery, value entity.ID) (bool, error)
 }
 
 // MaxGroups is the maximum number of group memberships for a caller who is subject to a rule that
@@ -48,7 +51,8 @@ type Rule struct {
 	leaves []leaf  // property comparisons, in source order
 	groups bool    // whether the rule depends on group memberships
 	// paths lists the distinct JSON properties that the rule compares.
-	paths []string
+	paths      []string
+	subqueries []*Subquery // including nested subqueries
 }
 
 // Parse parses and compiles a rule. It calls the given function to resolve each group path or UUID
@@ -72,14 +76,35 @@ func Parse(text string, group func(name string) (entity.ID, error)) (r *Rule, st
 		m.Group = id.String()
 		stored = stored[:m.From] + "'" + m.Group + "'" + stored[m.To:]
 	}
-	if at := findTypeComparison(root); at != nil {
-		return nil, "", fault.New(fault.IllegalArgument, "rule must not compare the property \"type\", because all entities in a collection have the same type (%s)", at.Pos())
+	if r, err = New(root); err != nil {
+		return nil, "", err
 	}
 	if len(stored) > ql.MaxRule {
 		return nil, "", fault.New(fault.IllegalArgument, "rule must be at most %d bytes long after group paths are replaced by UUIDs (got %d)", ql.MaxRule, len(stored))
 	}
-	return compile(mapComparisons(root, func(n ql.Node) ql.Node { return n })), stored, nil
+	return r, stored, nil
 }
+
+// New compiles the syntax tree of a rule that identifies groups by UUID.
+func New(root ql.Node) (*Rule, error) {
+	if at := findTypeComparison(root); at != nil {
+		return nil, fault.New(fault.IllegalArgument, "rule must not compare the property \"type\", because all entities in a collection have the same type (%s)", at.Pos())
+	}
+	return compile(mapComparisons(root, simplify)), nil
+}
+
+// simplify removes the constant subexpressions from the condition of a subquery.
+func simplify(n ql.Node) ql.Node {
+	if s, ok := n.(*ql.Subquery); ok {
+		simplified := *s
+		simplified.Where = mapComparisons(s.Where, simplify)
+		return &simplified
+	}
+	return n
+}
+
+// Root returns the rule's syntax tree, which the caller must not modify.
+func (r *Rule) Root() ql.Node { return r.root }
 
 // MaxDisplayedPath is the length of the longest group path that [Display] inserts, in bytes.
 const MaxDisplayedPath = 256
@@ -118,6 +143,9 @@ func membersOf(dst []*ql.Member, n ql.Node) []*ql.Member {
 	if m, ok := n.(*ql.Member); ok {
 		return append(dst, m)
 	}
+	if s, ok := n.(*ql.Subquery); ok {
+		return membersOf(dst, s.Where)
+	}
 	for _, part := range operands(n) {
 		dst = membersOf(dst, part)
 	}
@@ -128,6 +156,9 @@ func membersOf(dst []*ql.Member, n ql.Node) []*ql.Member {
 func findTypeComparison(n ql.Node) ql.Node {
 	if property, _ := propertyOf(n); property == "type" {
 		return n
+	}
+	if s, ok := n.(*ql.Subquery); ok {
+		return findTypeComparison(s.Where)
 	}
 	for _, part := range operands(n) {
 		if found := findTypeComparison(part); found != nil {
@@ -157,8 +188,16 @@ func propertyOf(n ql.Node) (string, bool) {
 		return n.Property, true
 	case *ql.Caller:
 		return n.Property, true
+	case *ql.Subquery:
+		return n.Property, true
 	}
 	return "", false
+}
+
+// hasLeaf reports whether match is true for a comparison of the rule or of its subqueries.
+func (r *Rule) hasLeaf(match func(leaf) bool) bool {
+	return slices.ContainsFunc(r.leaves, match) ||
+		slices.ContainsFunc(r.subqueries, func(s *Subquery) bool { return slices.ContainsFunc(s.Inner.leaves, match) })
 }
 
 // UsesGroups reports whether the rule depends on the caller's group memberships.
@@ -167,25 +206,28 @@ func (r *Rule) UsesGroups() bool { return r.groups }
 // UsesJoinableGroups is like [Rule.UsesGroups], but ignores [entity.RegisteredGroup], which no
 // permission lets a user join.
 func (r *Rule) UsesJoinableGroups() bool {
-	return slices.ContainsFunc(r.leaves, func(l leaf) bool { return l.variable == ql.Groups }) ||
+	return r.hasLeaf(func(l leaf) bool { return l.variable == ql.Groups }) ||
 		slices.ContainsFunc(membersOf(nil, r.root), func(m *ql.Member) bool { return m.Group != entity.RegisteredGroup.String() })
 }
 
 // UsesCaller reports whether the rule depends on the caller's identity or group memberships.
 func (r *Rule) UsesCaller() bool {
-	return r.groups || slices.ContainsFunc(r.leaves, func(l leaf) bool { return l.compare == nil })
+	return r.groups || r.hasLeaf(func(l leaf) bool { return l.compare == nil })
 }
 
 // Properties returns the sorted paths of the JSON properties that the rule compares. It omits
-// created, modified and uuid, which are stored outside an entity's JSON.
+// created, modified and uuid, which are stored outside an entity's JSON, and the properties of
+// inner collections.
 func (r *Rule) Properties() []string { return slices.DeleteFunc(r.AllProperties(), isSystemProperty) }
 
 // AllProperties is like [Rule.Properties], but includes created, modified and uuid.
 func (r *Rule) AllProperties() []string {
 	var paths []string
-	for _, l := range r.leaves {
-		paths = append(paths, l.property)
-	}
+	ql.Walk(r.root, func(n ql.Node) {
+		if path, ok := propertyOf(n); ok {
+			paths = append(paths, path)
+		}
+	})
 	slices.Sort(paths)
 	return slices.Compact(paths)
 }
@@ -244,6 +286,14 @@ func (c *Caller) substitute(n ql.Node) ql.Node {
 		stored := *n
 		stored.Stored = true
 		return &stored
+	case *ql.Subquery:
+		stored := *n
+		stored.Stored, stored.Where = true, mapComparisons(n.Where, c.substitute)
+		truth, constant := stored.Where.(*ql.Truth)
+		if constant && !truth.Value && !n.Negated || c.User.IsZero() && compile(n.Where).UsesCaller() {
+			return &ql.Truth{}
+		}
+		return &stored
 	case *ql.Member:
 		return &ql.Truth{Value: c.isMember(n.Group)}
 	case *ql.Caller:
@@ -285,7 +335,7 @@ func (c *Caller) hasRole(group entity.ID, roles []string) bool {
 
 // UsesRoles reports whether the rule depends on the caller's team roles.
 func (r *Rule) UsesRoles() bool {
-	return slices.ContainsFunc(r.leaves, func(l leaf) bool { return len(l.roles) > 0 })
+	return r.hasLeaf(func(l leaf) bool { return len(l.roles) > 0 })
 }
 
 // RoleComparisons returns an iterator over the properties that the rule compares with team roles,

@@ -17,6 +17,7 @@ const (
 	kindCaller
 	kindCompare
 	kindRoles
+	kindSubquery // requires protocol 12
 )
 
 // maxDepth is the maximum nesting depth of an encoded tree. A rule within the length limit cannot
@@ -33,6 +34,7 @@ const maxDepth = ql.MaxRule / 2
 //	caller:  variable (1 byte), property (string)
 //	roles:   property (string), list of team roles (strings)
 //	compare: operator (1 byte), property (string), class (1 byte), value
+//	subquery: flags (negated, resolved), property, column, collection, key (list of strings), node
 //
 // A value is a string, a boolean (1 byte), or a number, which is encoded as its float bits
 // (uvarint) and an integer remainder (varint).
@@ -53,8 +55,12 @@ func Decode(tree string) (*Rule, error) {
 		return nil, fault.New(fault.Corrupt, "malformed rule encoding")
 	}
 	r := compile(root)
-	if len(r.leaves) > ql.MaxComparisons {
-		return nil, fault.New(fault.Corrupt, "too many comparisons in encoded rule: %d", len(r.leaves))
+	comparisons := len(r.leaves)
+	for _, s := range r.subqueries {
+		comparisons += len(s.Inner.leaves)
+	}
+	if comparisons > ql.MaxComparisons {
+		return nil, fault.New(fault.Corrupt, "too many comparisons in encoded rule: %d", comparisons)
 	}
 	return r, nil
 }
@@ -86,6 +92,10 @@ func write(c *record.Codec, n ql.Node) {
 	case *ql.Compare:
 		writeKind(c, kindCompare)
 		compareFields(c, n)
+	case *ql.Subquery:
+		writeKind(c, kindSubquery)
+		subqueryFields(c, n)
+		write(c, n.Where)
 	}
 }
 
@@ -123,6 +133,11 @@ func read(c *record.Codec, depth int) ql.Node {
 	case kindCaller:
 		n := new(ql.Caller)
 		callerFields(c, n)
+		return n
+	case kindSubquery:
+		n := new(ql.Subquery)
+		subqueryFields(c, n)
+		n.Where = read(c, depth+1)
 		return n
 	case kindCompare:
 		n := new(ql.Compare)
@@ -172,4 +187,14 @@ func rolesFields(c *record.Codec, n *ql.Caller) {
 	c.Text(&n.Property)
 	c.TextList(&n.Roles)
 	c.Check(len(n.Roles) > 0 && len(n.Roles) <= entity.MaxTeamRoles)
+}
+
+func subqueryFields(c *record.Codec, n *ql.Subquery) {
+	c.Flags(&n.Negated, &n.Resolved)
+	c.Text(&n.Property, &n.Column, &n.Collection)
+	c.TextList(&n.Key)
+	c.Check(n.Property != "" && (len(n.Key) > 0) == (n.Resolved && n.Column != "uuid"))
+	if c.Reading() && len(n.Key) == 0 {
+		n.Key = nil
+	}
 }

@@ -9,7 +9,8 @@ import (
 
 // Widen returns a rule that matches every entity that a query condition can match. Each part that
 // a rule cannot evaluate exactly as the query engine does becomes true, as does every comparison
-// beyond the size limits of a rule. A nil condition matches every entity.
+// beyond the size limits of a rule. A nil condition matches every entity. The condition must be
+// resolved, so that a path through a reference is a subquery and becomes true.
 func Widen(condition ql.Node) *Rule {
 	w := widener{comparisons: ql.MaxComparisons, bytes: ql.MaxRule}
 	return compile(w.widen(condition))

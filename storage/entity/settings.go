@@ -40,6 +40,9 @@ type Settings struct {
 	Unvalidated []string
 	Referrers   []Referrer // references that target this collection
 	Dropping    bool       // whether a task is deleting the collection
+	// Dependents lists the collections whose rules have subqueries on this collection, sorted by
+	// name. It requires protocol 12.
+	Dependents []Dependent
 
 	// The remaining fields are only reported to clients and do not affect behavior.
 	Declared bool  // whether the settings were set by a client rather than being the defaults
@@ -53,6 +56,14 @@ type Settings struct {
 	IndexConsistency string
 	Region           string
 	Job              ID // ID of the most recently created reindex task
+}
+
+// Dependent is a collection whose rules have subqueries on the collection that lists it.
+type Dependent struct {
+	Collection string
+	// Required lists the sorted inner properties that queries under the dependent's read rule look
+	// up by index. They are treated like the properties of the inner collection's own read rule.
+	Required []string
 }
 
 // Unique is a property whose value must be unique within its collection.

@@ -6,20 +6,22 @@ import "github.com/trellisdb/trellis/storage/record"
 // uvarints unless noted. The layout is:
 //
 //   - a version byte;
-//   - a byte of five flags: Declared, whether Rules and Stamp are present, HasPartialEntities,
-//     whether Schema is present, and whether data modeling settings are present;
+//   - a byte of six flags: Declared, whether Rules and Stamp are present, HasPartialEntities,
+//     whether Schema is present, whether data modeling settings are present, and whether there are
+//     dependents;
 //   - Composites, Updated (varint), Reindexed (varint) and Job (16 bytes);
 //   - UpdatedBy, QueueIndex, IndexConsistency and Region;
 //   - the list of unique properties, each as an ID and a name;
 //   - the list of index plans, starting with the current plan;
 //   - Rules and Stamp, if present;
 //   - Schema, if present;
-//   - the data modeling settings, if present.
+//   - the data modeling settings, if present;
+//   - the list of dependents, if any, each as a name and a list of properties.
 func (s *Settings) Fields(c *record.Codec) {
 	c.Version(2)
 	hasRules, schema := s.HasRules(), s.Schema != ""
-	modeled := s.hasModelFields()
-	c.Flags(&s.Declared, &hasRules, &s.HasPartialEntities, &schema, &modeled)
+	modeled, hasDependents := s.hasModelFields(), len(s.Dependents) > 0
+	c.Flags(&s.Declared, &hasRules, &s.HasPartialEntities, &schema, &modeled, &hasDependents)
 	c.Uvarint32(&s.Composites)
 	c.Varint(&s.Updated, &s.Reindexed)
 	c.Fixed(s.Job[:])
@@ -44,6 +46,13 @@ func (s *Settings) Fields(c *record.Codec) {
 	}
 	if modeled {
 		s.modelFields(c)
+	}
+	if hasDependents {
+		for i := range record.List(c, &s.Dependents, 2) {
+			c.Text(&s.Dependents[i].Collection)
+			c.TextList(&s.Dependents[i].Required)
+		}
+		c.Check(len(s.Dependents) > 0)
 	}
 }
 

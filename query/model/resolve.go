@@ -1,0 +1,313 @@
+package model
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// SettingsLookup returns the settings of a collection, or nil if the collection does not exist.
+type SettingsLookup func(collection string) (*entity.Settings, error)
+
+// ResolveQuery returns a copy of q in which each path through a reference has become a subquery and
+// each subquery has a key. It returns q itself, which may be nil, if there is nothing to resolve.
+// It returns an IllegalArgument error for an invalid subquery, and a Conflict error for a key that
+// is being built. It checks neither permissions nor hidden properties.
+func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup) (*ql.Query, error) {
+	if q == nil {
+		return nil, nil
+	}
+	if err := checkClauses(q, outer); err != nil {
+		return nil, err
+	}
+	if findRelation(q.Where, outer) == "" {
+		return q, nil
+	}
+	where, err := (&resolver{lookup: lookup}).resolve(q.Where, outer)
+	if err != nil {
+		return nil, err
+	}
+	resolved := *q
+	resolved.Where = where
+	return &resolved, nil
+}
+
+// ResolveRule is like [ResolveQuery] for a rule, which may already be resolved. It accepts a key
+// that is being built.
+func ResolveRule(r *rule.Rule, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
+	if findRelation(r.Root(), outer) == "" {
+		return r, nil
+	}
+	root, err := (&resolver{lookup: lookup, isRule: true}).resolve(r.Root(), outer)
+	if err != nil {
+		return nil, err
+	}
+	return rule.New(root)
+}
+
+// RejectSubqueries returns an IllegalArgument error if a condition has a subquery or a path through
+// a reference. The condition and the settings may be nil. The message names the condition's use,
+// such as "a webhook".
+func RejectSubqueries(condition ql.Node, s *entity.Settings, use string) error {
+	if path := findRelation(condition, s); path != "" {
+		return illegal("condition of %s must not have a subquery or a path through a reference (got %.100q)", use, path)
+	}
+	return nil
+}
+
+func illegal(format string, args ...any) error {
+	return fault.New(fault.IllegalArgument, format, args...)
+}
+
+// findRelation returns the property of a subquery in a condition, or a path through a reference, or
+// "" if the condition has neither. The settings may be nil.
+func findRelation(condition ql.Node, s *entity.Settings) (found string) {
+	check := func(paths ...string) {
+		for _, path := range paths {
+			if found == "" && s != nil && FollowedReference(s, path) != "" {
+				found = path
+			}
+		}
+	}
+	ql.Walk(condition, func(n ql.Node) {
+		switch n := n.(type) {
+		case *ql.Subquery:
+			found = n.Property
+		case *ql.Search:
+			check(n.Properties...)
+		case *ql.Within:
+			check(n.Property)
+		default:
+			check(pathOf(n))
+		}
+	})
+	return found
+}
+
+// checkClauses rejects a path through a reference outside the condition of a query.
+func checkClauses(q *ql.Query, s *entity.Settings) error {
+	for _, column := range q.Columns {
+		if err := checkOwnPaths(s, "select", keys.Fold(column.Property)); err != nil {
+			return err
+		}
+	}
+	for _, key := range q.Order {
+		if err := checkOwnPaths(s, "order by", key.Property); err != nil {
+			return err
+		}
+	}
+	if q.Aggregate != nil {
+		for _, output := range q.Aggregate.Outputs {
+			if err := checkOwnPaths(s, "select or group by", output.Property); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func checkOwnPaths(s *entity.Settings, clause string, paths ...string) error {
+	for _, path := range paths {
+		if reference := FollowedReference(s, path); reference != "" {
+			return illegal("path %.100q in %s must not follow the reference %.100s; only comparisons and expand can", path, clause, reference)
+		}
+	}
+	return nil
+}
+
+// pathOf returns the path of a comparison that can move into a subquery, or "" for any other node.
+func pathOf(n ql.Node) string {
+	switch n := n.(type) {
+	case *ql.Or:
+		return pathOf(n.Written)
+	case *ql.Compare:
+		return n.Property
+	case *ql.Caller:
+		return n.Property
+	case *ql.Contains:
+		return n.Property
+	case *ql.In:
+		return n.Property
+	case *ql.Exists:
+		return n.Property
+	case *ql.Subquery:
+		return n.Property
+	}
+	return ""
+}
+
+// withPath returns a copy of a comparison that has a [pathOf], with another path.
+func withPath(n ql.Node, path string) ql.Node {
+	switch n := n.(type) {
+	case *ql.Or:
+		or := &ql.Or{Written: withPath(n.Written, path), At: n.At}
+		for _, part := range n.List {
+			or.List = append(or.List, withPath(part, path))
+		}
+		return or
+	case *ql.Compare:
+		c := *n
+		c.Property = path
+		return &c
+	case *ql.Caller:
+		return &ql.Caller{Property: path, Variable: n.Variable, Roles: n.Roles, At: n.At}
+	case *ql.Contains:
+		return &ql.Contains{Property: path, Text: n.Text, At: n.At}
+	case *ql.In:
+		return &ql.In{Property: path, Values: n.Values, Negative: n.Negative, At: n.At}
+	case *ql.Exists:
+		return &ql.Exists{Property: path, Negative: n.Negative, At: n.At}
+	}
+	s := *n.(*ql.Subquery)
+	s.Property = path
+	return &s
+}
+
+// resolver resolves the subqueries of one condition.
+type resolver struct {
+	lookup SettingsLookup
+	isRule bool
+	count  int // number of subqueries so far
+	level  int // number of subqueries that enclose the current node
+}
+
+// resolve returns the resolved form of a condition on a collection with the settings s.
+func (r *resolver) resolve(n ql.Node, s *entity.Settings) (ql.Node, error) {
+	if reference := FollowedReference(s, pathOf(n)); reference != "" {
+		return r.follow(n, reference, s)
+	}
+	switch n := n.(type) {
+	case *ql.And:
+		list, err := r.resolveAll(n.List, s)
+		return &ql.And{List: list, At: n.At}, err
+	case *ql.Or:
+		if n.Written == nil {
+			list, err := r.resolveAll(n.List, s)
+			return &ql.Or{List: list, At: n.At}, err
+		}
+	case *ql.Not:
+		before := r.count
+		of, err := r.resolve(n.Of, s)
+		if err == nil && r.isRule && r.count > before {
+			err = illegal("subquery or path through a reference must not be under not; write 'PROPERTY not in (select …)' instead")
+		}
+		if not, ok := of.(*ql.Not); ok {
+			return not.Of, err
+		}
+		return &ql.Not{Of: of, At: n.At}, err
+	case *ql.Search:
+		return n, r.checkOuterOnly(s, "search", n.Properties...)
+	case *ql.Within:
+		return n, r.checkOuterOnly(s, "within", n.Property)
+	case *ql.Subquery:
+		return r.subquery(*n, s)
+	}
+	return n, nil
+}
+
+func (r *resolver) resolveAll(list []ql.Node, s *entity.Settings) (resolved []ql.Node, err error) {
+	resolved = make([]ql.Node, len(list))
+	for i := 0; i < len(list) && err == nil; i++ {
+		resolved[i], err = r.resolve(list[i], s)
+	}
+	return resolved, err
+}
+
+func (r *resolver) checkOuterOnly(s *entity.Settings, operator string, paths ...string) error {
+	if r.level > 0 {
+		return illegal("subquery must not use %s", operator)
+	}
+	return checkOwnPaths(s, operator, paths...)
+}
+
+// follow converts a comparison of a path through a reference to a subquery.
+func (r *resolver) follow(n ql.Node, reference string, s *entity.Settings) (ql.Node, error) {
+	rest := pathOf(n)[len(reference)+1:]
+	if rest == "" {
+		return nil, illegal("path %.100q must end with a property", pathOf(n))
+	}
+	sub := ql.Subquery{Property: reference, Column: "uuid", Collection: TargetOf(s, reference), Where: withPath(n, rest), At: n.Pos()}
+	if !ql.HasNegativeOperator(n) {
+		return r.subquery(sub, s)
+	}
+	// n is the complement of the comparison as written, which moves inside as a whole.
+	sub.Where = &ql.Not{Of: sub.Where, At: sub.At}
+	resolved, err := r.subquery(sub, s)
+	return &ql.Not{Of: resolved, At: sub.At}, err
+}
+
+func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, error) {
+	builtIn := entity.IsBuiltIn(n.Collection)
+	switch r.count++; {
+	case r.count > ql.MaxSubqueries || r.level == ql.MaxSubqueryLevels:
+		return nil, illegal("condition must have at most %d subqueries in %d levels, including paths through references", ql.MaxSubqueries, ql.MaxSubqueryLevels)
+	case !canHoldID(n.Property) || !canHoldID(n.Column):
+		return nil, illegal("subquery must compare uuid or top-level properties that can hold a UUID (got %.100q and %.100q)", n.Property, n.Column)
+	case builtIn && n.Collection != users && n.Collection != groups:
+		return nil, illegal("subquery must select from a data collection, users or groups (got %s)", n.Collection)
+	case builtIn && n.Column != "uuid":
+		return nil, illegal("subquery on %s must select uuid", n.Collection)
+	}
+	inner, err := r.lookup(n.Collection)
+	if err != nil {
+		return nil, err
+	}
+	if inner == nil || inner.Dropping {
+		if r.isRule && !builtIn {
+			return nil, illegal("subquery needs collection %.100q, which does not exist or is being dropped", n.Collection)
+		}
+		inner = new(entity.DefaultSettings())
+	}
+	// Without a reference, a user could create a deleted target again under its UUID.
+	if r.isRule && n.Column == "uuid" && TargetOf(outer, n.Property) != n.Collection {
+		return nil, illegal("property %.100q must be a reference to %.100s, because a subquery or path follows it", n.Property, n.Collection)
+	}
+	r.level++
+	if n.Where, err = r.resolve(n.Where, inner); err != nil {
+		return nil, err
+	}
+	r.level--
+	if n.Resolved, n.Key = true, nil; n.Column == "uuid" {
+		return &n, nil
+	}
+	return &n, r.chooseKey(&n, inner)
+}
+
+func canHoldID(property string) bool {
+	return !strings.Contains(property, ".") && !slices.Contains([]string{"", "type", "created", "modified", "metadata"}, property)
+}
+
+// chooseKey sets n.Key to the first suitable key of the inner collection, and prefers keys that are
+// completely built.
+func (r *resolver) chooseKey(n *ql.Subquery, inner *entity.Settings) (err error) {
+	isFree := func(property string) bool { return property != n.Column && ql.Fixed(n.Where, property) == nil }
+	for _, k := range inner.Plan.Constraints {
+		if k.Kind == entity.KeyConstraint && slices.Contains(k.Properties, n.Column) && !slices.ContainsFunc(k.Properties, isFree) {
+			n.Key = k.Properties
+			if _, err = rule.ReadyKey(n, inner); err == nil {
+				return nil
+			}
+		}
+	}
+	if n.Key != nil && r.isRule {
+		return nil
+	} else if n.Key != nil {
+		return err
+	}
+	wanted, tested := []string{n.Column}, 0
+	ql.Walk(n.Where, func(part ql.Node) {
+		path := pathOf(part)
+		if len(wanted) < entity.MaxKeyProperties && tested < ql.MaxComparisons && canHoldID(path) && path != "uuid" && !slices.Contains(wanted, path) {
+			if tested++; !isFree(path) {
+				wanted = append(wanted, path)
+			}
+		}
+	})
+	return illegal("subquery needs a unique key on its column and on properties that its condition fixes with =; declare the unique key [%.200s] in collection %.100s",
+		strings.Join(wanted, ", "), n.Collection)
+}

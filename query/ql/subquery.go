@@ -1,0 +1,156 @@
+package ql
+
+import (
+	"strings"
+
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// Limits on the subqueries of one condition. They are part of the replication protocol.
+const (
+	MaxSubqueries     = 4
+	MaxSubqueryLevels = 2
+)
+
+// Subquery is true if Property holds a single UUID that is also the Column of an entity of
+// Collection that matches Where. All names are case-folded. Package query/model must resolve a
+// subquery before it can be evaluated.
+type Subquery struct {
+	Property   string
+	Negated    bool // whether the operator is "not in"
+	Column     string
+	Collection string
+	Where      Node // condition on the inner entity; never nil
+	At         Position
+
+	Resolved bool
+	// Key lists the properties of the unique key that finds the inner entity, in the order of its
+	// constraint. It is nil if Column is "uuid".
+	Key []string
+	// Stored is true if the subquery comes from a rule. It then ignores the inner collection's rules,
+	// and "not in" is also false unless Property holds a single UUID.
+	Stored bool
+}
+
+// Pos implements [Node].
+func (n *Subquery) Pos() Position { return n.At }
+
+func (n *Subquery) appendTo(dst []byte, _ int) []byte {
+	name := appendProperty
+	if n.Property == "direct" { // Without quotes, "direct in" starts a direct query.
+		name = appendName
+	}
+	if dst = name(dst, n.Property); n.Negated {
+		dst = append(dst, " not"...)
+	}
+	dst = appendProperty(append(dst, " in (select "...), n.Column)
+	dst = appendName(append(dst, " from "...), n.Collection)
+	if truth, ok := n.Where.(*Truth); !ok || !truth.Value {
+		dst = n.Where.appendTo(append(dst, " where "...), precLowest)
+	}
+	return append(dst, ')')
+}
+
+// Subqueries returns the subqueries of a condition, which may be nil. Each is followed by the
+// subqueries that it contains.
+func Subqueries(n Node) (list []*Subquery) {
+	Walk(n, func(n Node) {
+		if s, ok := n.(*Subquery); ok {
+			list = append(append(list, s), Subqueries(s.Where)...)
+		}
+	})
+	return list
+}
+
+// Fixed returns the first [Compare] or [Caller] in the top-level conjunction of n that requires a
+// property to equal one value, or nil if there is none.
+func Fixed(n Node, property string) Node {
+	switch n := n.(type) {
+	case *And:
+		for _, part := range n.List {
+			if found := Fixed(part, property); found != nil {
+				return found
+			}
+		}
+	case *Or:
+		if len(n.List) == 1 {
+			return Fixed(n.List[0], property)
+		}
+	case *Compare:
+		if n.Property == property && n.Op == Equal && !n.IsPattern() {
+			return n
+		}
+	case *Caller:
+		if n.Property == property && n.Variable == User {
+			return n
+		}
+	}
+	return nil
+}
+
+// HasNegativeOperator reports whether n was written with "!=", or for a dotted path, with "not in"
+// or "is null". The parser represents these operators as a [Not] of n. If n has no such parent, a
+// preceding "not" has canceled it. The difference matters for a path through a reference.
+func HasNegativeOperator(n Node) bool {
+	switch n := n.(type) {
+	case *Or:
+		return HasNegativeOperator(n.Written)
+	case *Compare:
+		return n.Unequal
+	case *In:
+		return n.Negative
+	case *Exists:
+		return n.Negative
+	}
+	return false
+}
+
+func isDotted(path string) bool { return strings.Contains(path, ".") }
+
+// atSubquery reports whether the input continues with `[ "not" ] "in" "(" "select"`.
+func (p *parser) atSubquery() bool {
+	ahead, t := p.lex, p.tok
+	if t.kind == tokNot {
+		t = ahead.scan()
+	}
+	return t.is("in") && ahead.scan().kind == tokOpen && ahead.scan().kind == tokSelect
+}
+
+// subquery parses the rest of the following production, after the first property:
+//
+//	subquery = property [ "not" ] "in" "(" "select" property "from" name [ "where" disjunction ] ")" .
+func (p *parser) subquery(property string, at Position) (_ Node, err error) {
+	n := &Subquery{Property: property, Negated: p.accept(tokNot), Where: &Truth{Value: true}, At: at}
+	p.take()
+	p.take()
+	if p.strict = true; p.level == MaxSubqueryLevels {
+		return nil, tokenError(p.tok, fault.IllegalArgument, "exceeds the limit of 2 levels of subqueries")
+	}
+	p.take()
+	if n.Column, err = p.property(); err != nil {
+		return nil, err
+	}
+	if !p.acceptWord("from") {
+		return nil, unexpected(p.tok)
+	}
+	collection, err := p.name()
+	if err != nil {
+		return nil, err
+	}
+	if n.Collection = keys.Fold(collection); p.accept(tokWhere) {
+		position := p.position
+		p.level++
+		if n.Where, err = p.disjunction(); err != nil {
+			return nil, err
+		}
+		if p.level--; n.Negated && p.exact && p.position != position {
+			return nil, p.negatedPositionError()
+		}
+	}
+	if p.tok.kind == tokOrderBy || p.atWord("limit") {
+		return nil, tokenError(p.tok, fault.IllegalArgument, "cannot be used in a subquery")
+	}
+	_, err = p.expect(tokClose)
+	return n, err
+}

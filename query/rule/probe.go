@@ -1,0 +1,261 @@
+package rule
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// Subquery is a compiled subquery of a rule.
+type Subquery struct {
+	*ql.Subquery
+	Inner *Rule // compiled form of Where
+}
+
+// Subqueries returns the rule's subqueries. Each is followed by the subqueries that it contains.
+// The caller must not modify the result.
+func (r *Rule) Subqueries() []*Subquery { return r.subqueries }
+
+// errNoProbe prevents a subquery that cannot be evaluated from granting or denying access.
+var errNoProbe = fault.New(fault.IllegalArgument, "subquery cannot be evaluated in this context")
+
+// test evaluates a subquery for the entity.
+func (l *evaluation) test(n *ql.Subquery) (bool, error) {
+	s := l.rule.subqueries[slices.IndexFunc(l.rule.subqueries, func(s *Subquery) bool { return s.Subquery == n })]
+	if l.caller.Probe == nil || !s.Resolved {
+		return false, errNoProbe
+	}
+	if l.caller.User.IsZero() && s.Inner.UsesCaller() {
+		return false, nil
+	}
+	value, ok, err := SingleID(l.meter, &entity.Entity{ID: l.id, JSON: l.object}, s.Property)
+	if !ok {
+		return false, err
+	}
+	found, err := l.caller.Probe(l.caller, s, value)
+	return err == nil && found != s.Negated, err
+}
+
+// SingleID returns the UUID in a case-folded top-level property, which may be "uuid". It returns
+// false unless the property holds exactly one UUID that is not in an array. It fails only if meter,
+// which may be nil, reaches its limit.
+func SingleID(meter *work.Meter, e *entity.Entity, property string) (id entity.ID, ok bool, err error) {
+	if property == "uuid" {
+		return e.ID, true, nil
+	}
+	count := 0
+	for m := range jsontext.Members(e.JSON) {
+		if meter != nil {
+			if cost := m.Cost(); !meter.Charge(cost.Scan + cost.Compare) {
+				return id, false, work.ErrExceeded
+			}
+		}
+		if m.Is(property) && !jsontext.IsEmpty(m.Value) {
+			if count++; count > 1 {
+				return id, false, nil
+			}
+			id, ok = index.Target(m.Value)
+		}
+	}
+	return id, ok, nil
+}
+
+// Contribution returns the value that an inner entity adds to the set of a resolved subquery,
+// provided that it matches the subquery's condition. It returns false if no probe finds the entity.
+func Contribution(s *ql.Subquery, e *entity.Entity) (entity.ID, bool) {
+	id, ok, _ := SingleID(nil, e, s.Column)
+	if !ok || s.Key == nil {
+		return id, ok
+	}
+	values, _ := index.Values(nil, e.JSON, s.Key...)
+	return id, !slices.ContainsFunc(values, func(v []byte) bool { return v == nil || v[0] == '[' || v[0] == '{' })
+}
+
+// Reader reads a view, or the batch of a command.
+type Reader interface {
+	tables.Reader
+	tables.Scanner
+}
+
+// Source looks up the inner entities of subqueries in one application. It is not safe for
+// concurrent use.
+type Source struct {
+	Reader Reader
+	App    entity.AppID
+	Meter  *work.Meter // may be nil
+	// Collection returns the ID and the settings of a collection. The settings are nil if the
+	// collection does not exist, and must not be modified.
+	Collection func(name string) (entity.CollectionID, *entity.Settings, error)
+}
+
+// ViewSource returns a source that reads a view.
+func ViewSource(v *storage.View, app entity.AppID) *Source {
+	type collection struct {
+		name     string
+		id       entity.CollectionID
+		settings *entity.Settings
+	}
+	var known []collection
+	return &Source{Reader: v, App: app, Collection: func(name string) (entity.CollectionID, *entity.Settings, error) {
+		for _, c := range known {
+			if c.name == name {
+				return c.id, c.settings, nil
+			}
+		}
+		// A dropped collection keeps its ID, but has neither entities nor keys.
+		id, exists, err := storage.ReadCollectionID(v, app, name)
+		c := collection{name: name, id: id}
+		if exists {
+			c.settings, _, err = storage.SharedSettings(v, app, id)
+		}
+		if err == nil {
+			known = append(known, c)
+		}
+		return c.id, c.settings, err
+	}}
+}
+
+// Settings returns the settings of a collection, or nil if the collection does not exist.
+func (src *Source) Settings(collection string) (*entity.Settings, error) {
+	_, settings, err := src.Collection(collection)
+	return settings, err
+}
+
+// Probe implements [Caller.Probe] without a cache.
+func (src *Source) Probe(c *Caller, s *Subquery, value entity.ID) (bool, error) {
+	return src.Find(s.Subquery, c.User, value, func(e *entity.Entity) (bool, error) {
+		if src.Meter == nil {
+			return s.Inner.Matches(c, e, Stored)
+		}
+		return s.Inner.MatchesMetered(src.Meter, c, e, Stored)
+	})
+}
+
+// Find reports whether accept, which must evaluate s.Where, returns true for an inner entity whose
+// column has the given value. It ignores s.Negated, and substitutes user for ${user} in the key. It
+// returns a Conflict error while the key is being built.
+func (src *Source) Find(s *ql.Subquery, user, value entity.ID, accept func(*entity.Entity) (bool, error)) (bool, error) {
+	if !s.Resolved {
+		return false, errNoProbe
+	}
+	if truth, ok := s.Where.(*ql.Truth); ok && !truth.Value {
+		return false, nil
+	}
+	c, settings, err := src.Collection(s.Collection)
+	if err != nil {
+		return false, err
+	}
+	if s.Key == nil {
+		if settings == nil {
+			return false, nil
+		}
+		e, found, err := storage.ReadEntityByID(src.Reader, src.App, c, value)
+		if !found {
+			return false, err
+		}
+		return accept(&e)
+	}
+	key, err := ReadyKey(s, settings)
+	if err != nil {
+		return false, err
+	}
+	values := make([][]byte, len(s.Key))
+	for i, property := range s.Key {
+		if values[i], err = keyValue(s, property, user, value); err != nil {
+			return false, err
+		}
+	}
+	hash, _, err := index.HashKey(src.Meter, key, values)
+	if err != nil {
+		return false, err
+	}
+	lower, upper := keys.ConstraintRange(src.Reader.Partition(), src.App, c, key.Number, hash[:])
+	return src.findInRange(c, lower, upper, func(e *entity.Entity) (bool, error) {
+		// A key ignores white space around a value, but a subquery does not.
+		if id, ok, err := SingleID(src.Meter, e, s.Column); !ok || id != value {
+			return false, err
+		}
+		return accept(e)
+	})
+}
+
+// findInRange reports whether accept returns true for an entity in a range of a key's index. The
+// range has several entries only if duplicates existed when the key was declared. Each scan ends
+// before accept runs, because a nested subquery starts another scan.
+func (src *Source) findInRange(c entity.CollectionID, lower, upper []byte, accept func(*entity.Entity) (bool, error)) (bool, error) {
+	const pageSize = 16
+	for from := lower; ; {
+		var seqs []entity.Seq
+		err := src.Reader.While(from, upper, func(key, _ []byte) (bool, error) {
+			seqs = append(seqs, keys.Tail(key))
+			return len(seqs) <= pageSize, nil
+		})
+		if err != nil {
+			return false, err
+		}
+		for _, seq := range seqs[:min(len(seqs), pageSize)] {
+			e, ok, err := storage.ReadEntity(src.Reader, src.App, c, seq)
+			if ok {
+				ok, err = accept(&e)
+			} else if err == nil {
+				err = fault.New(fault.Corrupt, "unique key of collection %d refers to missing entity %d", c, seq)
+			}
+			if ok || err != nil {
+				return err == nil, err
+			}
+		}
+		if len(seqs) <= pageSize {
+			return false, nil
+		}
+		from = keys.AppendTail(slices.Clip(lower), seqs[pageSize])
+	}
+}
+
+// ReadyKey returns the constraint for s.Key in the inner collection's settings, which may be nil.
+// It returns a Conflict error unless the key covers every entity, because a missed entity would
+// make "not in" true.
+func ReadyKey(s *ql.Subquery, settings *entity.Settings) (*entity.Constraint, error) {
+	state := "missing"
+	if settings != nil {
+		for i := range settings.Plan.Constraints {
+			if k := &settings.Plan.Constraints[i]; k.Kind == entity.KeyConstraint && slices.Equal(k.Properties, s.Key) {
+				if !settings.Building(k.Number) {
+					return k, nil
+				}
+				state = "still building; retry later"
+			}
+		}
+	}
+	return nil, fault.New(fault.Conflict, "subquery needs the unique key [%.200s] of collection %.100s, which is %s", strings.Join(s.Key, ", "), s.Collection, state)
+}
+
+// keyValue returns the JSON value that a probe looks up for one property of the key.
+func keyValue(s *ql.Subquery, property string, user, value entity.ID) ([]byte, error) {
+	if property == s.Column {
+		return []byte(`"` + value.String() + `"`), nil
+	}
+	switch n := ql.Fixed(s.Where, property).(type) {
+	case *ql.Caller:
+		return []byte(`"` + user.String() + `"`), nil
+	case *ql.Compare:
+		switch v := &n.Value; v.Class {
+		case entity.BoolClass:
+			return strconv.AppendBool(nil, v.Bool), nil
+		case entity.NumberClass:
+			return ql.AppendNumber(nil, v.Number), nil
+		}
+		return json.Marshal(n.Value.String)
+	}
+	return nil, errNoProbe
+}
