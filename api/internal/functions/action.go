@@ -2,16 +2,13 @@ package functions
 
 import (
 	"context"
-	"embed"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/trellisdb/trellis/api/client"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
@@ -80,7 +77,7 @@ func (r *run) act(parent context.Context, id string) (*command.FunctionResult, e
 		select {
 		case <-l.timer.C:
 			l.sleeping = false
-			err = r.guest.Call(ctx, "event", "{}")
+			err = r.guest.Call(ctx, "event", "")
 		case task := <-l.tasks:
 			err = task()
 		case <-ctx.Done():
@@ -178,27 +175,6 @@ func opWake(_ context.Context, r *run, payload string) (string, error) {
 	}
 	l.timer.Reset(time.Duration(ms) * time.Millisecond)
 	return "", nil
-}
-
-//go:embed js/lazy/*.js
-var lazyScripts embed.FS
-
-// loadLazyModules returns the modules that a run compiles on first use.
-func loadLazyModules() (map[string]string, error) {
-	source, err := client.Module()
-	body, _, ok := strings.Cut(string(source), "\nexport {")
-	if err != nil || !ok {
-		return nil, errors.Join(errors.New("failed to load the JavaScript client"), err)
-	}
-	modules := map[string]string{"client": body + "\nreturn { App, Query, RejectedError }"}
-	for _, name := range []string{"loop", "http"} {
-		text, err := lazyScripts.ReadFile("js/lazy/" + name + ".js")
-		if err != nil {
-			return nil, fmt.Errorf("read embedded module: %w", err)
-		}
-		modules[name] = string(text)
-	}
-	return modules, nil
 }
 
 // serveAction runs an action or an endpoint for a request whose caller has been authorized.

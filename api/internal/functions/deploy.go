@@ -151,7 +151,7 @@ func (s *Service) listExports(ctx context.Context, app *wire.Application, b sand
 			err = s.sandboxError(app, err)
 		}
 	}()
-	program, err := s.engine.Load(ctx, sandbox.Source{Org: app.Organization, Library: s.library, Bundle: func(context.Context) (sandbox.Bundle, error) { return b, nil }})
+	program, err := s.engine.Load(ctx, sandbox.Source{Org: app.Organization, Library: s.libraries[basicProgram], Bundle: func(context.Context) (sandbox.Bundle, error) { return b, nil }})
 	if err != nil {
 		return "", err
 	}

@@ -41,6 +41,7 @@ var connectionHeaders = []string{"connection", "expect", "host", "keep-alive", "
 // outgoing is a request from guest code. For ctx.app, its URL is relative to the application.
 type outgoing struct {
 	App                   bool
+	Text                  bool // whether to deliver the response body as text instead of base64
 	Method, URL, Redirect string
 	Headers               [][2]string
 	Body                  []byte
@@ -135,7 +136,7 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 			}
 			r.s.fetches.WithLabelValues(outcome).Inc()
 		}
-		l.post(func() error { in.ID = id; return t.deliver(&in, err) })
+		l.post(func() error { in.ID = id; return t.deliver(&in, out.Text, err) })
 	})
 	return strconv.Itoa(id), nil
 }
@@ -172,7 +173,7 @@ func (t *transfer) charge(n int) error {
 }
 
 // deliver passes the outcome of the request to the guest.
-func (t *transfer) deliver(in *incoming, err error) error {
+func (t *transfer) deliver(in *incoming, asText bool, err error) error {
 	r := t.r
 	defer r.guest.Release(t.charged)
 	delete(r.loop.pending, in.ID)
@@ -188,11 +189,15 @@ func (t *transfer) deliver(in *incoming, err error) error {
 	case err != nil:
 		in.Error = egress.Describe(err)
 	}
+	var text []byte
+	if asText {
+		text, in.Body = in.Body, nil
+	}
 	event, err := json.Marshal(in)
 	if err != nil {
 		return err
 	}
-	return r.guest.Call(r.loop.ctx, "event", string(event))
+	return r.guest.Call(r.loop.ctx, "event", string(event)+"\n"+string(text))
 }
 
 var errPaused = errors.New(`the cluster is paused because it was restored; its operator must run "trellis cluster resume"`)
@@ -235,7 +240,7 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 	_, in.StatusText, _ = strings.Cut(resp.Status, " ")
 	for name, values := range resp.Header {
 		for _, value := range values {
-			in.Headers = append(in.Headers, [2]string{name, value})
+			in.Headers = append(in.Headers, [2]string{strings.ToLower(name), value})
 		}
 	}
 	var body io.Reader = resp.Body

@@ -23,21 +23,29 @@ const maxPrograms = 4096
 // errReplaced means that a newer deployment exists. The caller must retry on a newer view.
 var errReplaced = errors.New("the deployment was replaced")
 
+// A deployment has two programs, because every run copies its program's snapshot, and only actions
+// and endpoints need the complete client library.
+const (
+	basicProgram = iota
+	actionProgram
+	programKinds
+)
+
 // deployed is a cached deployment.
 type deployed struct {
 	app      entity.AppID
 	org      entity.ID
 	number   uint64
 	manifest entity.Manifest
-	size     int64         // bytes reserved for the manifest
-	loading  chan struct{} // semaphore that admits one load at a time
+	size     int64                       // bytes reserved for the manifest
+	loading  [programKinds]chan struct{} // semaphores that admit one load at a time
 
 	hookTurnsOnce sync.Once
 	hookTurns     *fairshare.Queue // see [run.reserveHookTurn]
 
 	// The following fields are guarded by programs.mu.
-	program *sandbox.Program // nil until the first run
-	dropped bool
+	programs [programKinds]*sandbox.Program // each is nil until its first run
+	dropped  bool
 }
 
 // programs caches the newest deployment of each application.
@@ -66,7 +74,10 @@ func (p *programs) get(v *storage.View, app *wire.Application) (*deployed, error
 		return d, nil
 	}
 	// Until it is cached, the deployment counts as dropped, so that it cannot own a program.
-	d = &deployed{app: app.Number, org: app.Organization, number: header.Number, loading: make(chan struct{}, 1), dropped: true}
+	d = &deployed{app: app.Number, org: app.Organization, number: header.Number, dropped: true}
+	for kind := range d.loading {
+		d.loading[kind] = make(chan struct{}, 1)
+	}
 	if !header.Live {
 		return d, nil
 	}
@@ -116,21 +127,28 @@ func (p *programs) drop(d *deployed) {
 	delete(p.byApp, d.app)
 	p.size -= d.size
 	p.engine.Release(d.org, d.size)
-	if d.dropped = true; d.program != nil {
-		d.program.Close()
+	d.dropped = true
+	for _, program := range d.programs {
+		if program != nil {
+			program.Close()
+		}
 	}
 }
 
-// program returns the program of a deployment, and loads it on first use.
-func (s *Service) program(ctx context.Context, d *deployed) (*sandbox.Program, error) {
+// program returns a deployment's program for a runtime, and loads it on first use.
+func (s *Service) program(ctx context.Context, d *deployed, rt *runtime) (*sandbox.Program, error) {
+	kind := basicProgram
+	if rt.background {
+		kind = actionProgram
+	}
 	select {
-	case d.loading <- struct{}{}:
-		defer func() { <-d.loading }()
+	case d.loading[kind] <- struct{}{}:
+		defer func() { <-d.loading[kind] }()
 	case <-ctx.Done():
 		return nil, sandbox.ErrOverloaded
 	}
 	s.programs.mu.Lock()
-	program, dropped := d.program, d.dropped
+	program, dropped := d.programs[kind], d.dropped
 	s.programs.mu.Unlock()
 	if dropped {
 		return nil, errReplaced
@@ -138,7 +156,7 @@ func (s *Service) program(ctx context.Context, d *deployed) (*sandbox.Program, e
 	if program != nil {
 		return program, nil
 	}
-	program, err := s.engine.Load(ctx, sandbox.Source{Org: d.org, Library: s.library, Bundle: func(ctx context.Context) (b sandbox.Bundle, err error) {
+	program, err := s.engine.Load(ctx, sandbox.Source{Org: d.org, Library: s.libraries[kind], Bundle: func(ctx context.Context) (b sandbox.Bundle, err error) {
 		err = cluster.Read(readbudget.NoWait(ctx), s.parts.Cluster, d.app, func(v *storage.View) error {
 			header, _, err := tables.Deployment.In(d.app).Get(v)
 			if err != nil || header.Number != d.number {
@@ -158,7 +176,7 @@ func (s *Service) program(ctx context.Context, d *deployed) (*sandbox.Program, e
 		program.Close()
 		return nil, errReplaced
 	}
-	d.program = program
+	d.programs[kind] = program
 	return program, nil
 }
 

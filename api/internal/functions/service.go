@@ -5,6 +5,7 @@ import (
 	"embed"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math"
 	"net/http"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trellisdb/trellis/api/client"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/internal/entities"
@@ -78,15 +80,15 @@ type Parts struct {
 
 // Service runs the functions of all applications on one node. It is safe for concurrent use.
 type Service struct {
-	parts    Parts
-	config   Config
-	library  sandbox.Library
-	engine   *sandbox.Engine
-	programs programs
-	logs     logs
-	queues   queues
-	runner   *runner
-	firstOrg atomic.Pointer[entity.ID]
+	parts     Parts
+	config    Config
+	libraries [programKinds]sandbox.Library
+	engine    *sandbox.Engine
+	programs  programs
+	logs      logs
+	queues    queues
+	runner    *runner
+	firstOrg  atomic.Pointer[entity.ID]
 
 	actionArgs  *fairshare.Pool  // bytes of arguments of the actions that requests have called
 	masking     *fairshare.Queue // limits how many log records are masked at a time
@@ -105,34 +107,35 @@ type Service struct {
 //go:embed js/*.js
 var scripts embed.FS
 
-// loadLibrary returns the embedded modules. The file js/NAME.js is the module "trellis:NAME".
-func loadLibrary() (sandbox.Library, error) {
-	library := sandbox.Library{Modules: map[string]string{}}
+// loadLibraries returns the embedded modules for each kind of program. The file js/NAME.js is the
+// module "trellis:NAME".
+func loadLibraries() (libraries [programKinds]sandbox.Library, err error) {
+	modules := map[string]string{}
 	files, err := scripts.ReadDir("js")
 	if err != nil {
-		return library, fmt.Errorf("list embedded modules: %w", err)
+		return libraries, fmt.Errorf("list embedded modules: %w", err)
 	}
 	for _, file := range files {
-		if file.IsDir() {
-			continue
-		}
 		text, err := scripts.ReadFile("js/" + file.Name())
 		if err != nil {
-			return library, fmt.Errorf("read embedded module: %w", err)
+			return libraries, fmt.Errorf("read embedded module: %w", err)
 		}
 		name := strings.TrimSuffix(file.Name(), ".js")
 		if name != "trellis" {
 			name = "trellis:" + name
 		}
-		library.Modules[name] = string(text)
+		modules[name] = string(text)
 	}
-	library.Lazy, err = loadLazyModules()
-	return library, err
+	libraries[basicProgram].Modules = maps.Clone(modules)
+	sdk, err := client.Module()
+	modules["trellis:client"] = string(sdk)
+	libraries[actionProgram].Modules = modules
+	return libraries, err
 }
 
 // New returns a service, which the caller must close.
 func New(config Config, parts Parts) (*Service, error) {
-	library, err := loadLibrary()
+	libraries, err := loadLibraries()
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +151,7 @@ func New(config Config, parts Parts) (*Service, error) {
 		egress: egress.NewClient(outbound, egress.ClientOptions{Guarded: true, Connections: 256}), stopping: stopping, stopActions: stopActions,
 		fetches: metrics.CounterVec(parts.Metrics, "trellis_functions_fetches_total", "Outbound requests of functions by outcome: ok, failed or blocked.", "outcome"),
 
-		parts: parts, config: config, library: library, engine: engine,
+		parts: parts, config: config, libraries: libraries, engine: engine,
 		actionArgs: fairshare.NewPool(config.Memory/4).Export(parts.Metrics, "action_argument_bytes"),
 		programs:   programs{engine: engine, limit: config.Memory / 8, byApp: map[entity.AppID]*deployed{}},
 		logs:       logs{engine: engine, limit: config.Memory / 4, orgLimit: config.Memory / 16, orgs: map[entity.ID]*orgLog{}},

@@ -35,7 +35,7 @@ func TestCommonMistakesAreExplained(t *testing.T) {
 		{"write", `await c('orders').upsert('a', {}); return (await c('orders').get('a')).number`, "when the mutation commits"},
 		{"read", "return {list: await c('things').find`n > 0`}", "was not run"},
 		{"act", "return ctx.app.collection('things').find`n > 0`", "was not run"},
-		{"act", `c('things')`, "ctx.app.collection()"},
+		{"act", "return c('things').aggregate`select count(*)`", "was not run"},
 		{"read", `ctx.secrets.KEY`, "only in actions"},
 		{"write", `ctx.app.call('read')`, "only in actions"},
 		{"act", `await fetch('http://127.0.0.1:1')`, "--functions-allow-private"},

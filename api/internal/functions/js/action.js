@@ -1,39 +1,28 @@
-// Actions and endpoints. Their globals are compiled on first use.
-import { host, require } from 'trellis:host'
-import { Rejection, respond, send, unavailable } from 'trellis:core'
+// Actions and endpoints.
+import { host } from 'trellis:host'
+import { app } from 'trellis:app'
+import * as client from 'trellis:client'
+import { Rejection, respond, send } from 'trellis:core'
+import * as http from 'trellis:http'
+import * as loop from 'trellis:loop'
 import { scheduling } from 'trellis:schedule'
 
-const globals = {
-  loop: ['setTimeout', 'clearTimeout', 'AbortController', 'AbortSignal'],
-  http: ['fetch', 'Request', 'Response', 'Headers', 'Blob'],
-}
-for (const [module, names] of Object.entries(globals))
+for (const [module, names] of [
+  [loop, ['setTimeout', 'clearTimeout', 'AbortController', 'AbortSignal']],
+  [http, ['fetch', 'Request', 'Response', 'Headers', 'Blob']],
+])
   for (const name of names)
-    Object.defineProperty(globalThis, name, {
-      configurable: true,
-      get: () => require(module)[name],
-      set(value) {
-        Object.defineProperty(globalThis, name, { value, writable: true, configurable: true })
-      },
-    })
-
-const actionContext = unavailable({
-  collection:
-    'exists only in queries and mutations: use ctx.app.collection() in an action or endpoint',
-})
+    Object.defineProperty(globalThis, name, { value: module[name], writable: true, configurable: true })
 
 function context(caller) {
   const { id, secrets } = JSON.parse(host('context', ''))
-  let app
   return {
-    __proto__: actionContext,
     ...caller,
     ...scheduling(),
     id,
     secrets: Object.freeze(secrets),
-    get app() {
-      return (app ??= require('http').connect())
-    },
+    app,
+    collection: (name) => app.collection(name),
   }
 }
 
@@ -42,18 +31,17 @@ async function run(handler, caller, input) {
   try {
     return await handler(context(caller), input)
   } catch (error) {
-    if (error?.code === 'rejected' && error instanceof require('client').RejectedError)
+    if (error?.code === 'rejected' && error instanceof client.RejectedError)
       throw new Rejection(error.reason, error.message)
     throw error
   }
 }
 
-export const event = (payload) => require('loop').dispatch(JSON.parse(payload))
+export const event = loop.dispatch
 
 export const action = (handler) => respond((caller, args) => run(handler, caller, args))
 
 export const endpoint = (handler) =>
   respond(async (caller, request) => {
-    const { decodeRequest, encodeResponse } = require('http')
-    send('respond', encodeResponse(await run(handler, caller, decodeRequest(request))))
+    send('respond', http.encodeResponse(await run(handler, caller, http.decodeRequest(request))))
   })

@@ -39,11 +39,6 @@ func (r *Run) builtin(op, payload string) (string, error) {
 	case "$throw":
 		stack, message, _ := strings.Cut(payload, "\x00")
 		return "", &Exception{Message: truncate(message, maxMessageBytes), Stack: strings.TrimRight(r.MapStack(stack), "\n")}
-	case "$require":
-		if source, ok := r.program.source.Library.Lazy[payload]; ok {
-			return source, nil
-		}
-		return "", ThrowError(fmt.Sprintf("unknown module %.100q", payload))
 	case "$console":
 		return r.console(parameter, payload)
 	case "$random":

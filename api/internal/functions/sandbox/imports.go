@@ -180,7 +180,7 @@ func (r *Run) loadModule(args []uint64) uint64 {
 	case bundleName:
 		source = r.code
 	case hostModule:
-		source = "export const { host, require, inspect, describe } = globalThis.__host; delete globalThis.__host"
+		source = "export const { host, inspect, describe } = globalThis.__host; delete globalThis.__host"
 	default:
 		source = r.program.source.Library.Modules[name]
 	}

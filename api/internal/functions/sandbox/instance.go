@@ -139,6 +139,8 @@ type instance struct {
 	functions map[string]api.Function
 	handles   handles
 
+	stackIsZero bool // whether the stack of an idle instance needs no clearing
+
 	stackPointer, depth api.Global
 	depthLimit          api.MutableGlobal
 }

@@ -36,12 +36,9 @@ type Bundle struct {
 type Library struct {
 	// Modules maps names to ES modules. It must contain "trellis:main", whose default export is the
 	// function that [Run.Call] calls. Other names must be "trellis" or start with "trellis:". The
-	// modules can import each other, "trellis:bundle", and {host, require, inspect, describe} from
+	// modules can import each other, "trellis:bundle", and {host, inspect, describe} from
 	// "trellis:host".
 	Modules map[string]string
-	// Lazy maps names to function bodies, which require(name) compiles and runs synchronously, once
-	// per run. A body has the parameters host and require, and returns its exports.
-	Lazy map[string]string
 }
 
 // Source describes a program.
@@ -192,6 +189,12 @@ func (p *Program) load(ctx context.Context) (*image, error) {
 	return img, nil
 }
 
+func (p *Program) discardIdle(in *instance) {
+	size := in.footprint()
+	in.close()
+	p.engine.Release(p.source.Org, size)
+}
+
 // The following methods require engine.mu.
 
 func (p *Program) unref(img *image) {
@@ -208,12 +211,6 @@ func (p *Program) popIdle() *instance {
 	in := p.idle[last]
 	p.idle[last], p.idle = nil, p.idle[:last]
 	return in
-}
-
-func (p *Program) discardIdle(in *instance) {
-	size := in.footprint()
-	in.close()
-	p.engine.Release(p.source.Org, size)
 }
 
 func (p *Program) dropImage() {

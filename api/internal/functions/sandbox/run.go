@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"time"
 
@@ -94,14 +95,20 @@ func (p *Program) Start(ctx context.Context, options Options) (*Run, error) {
 func (r *Run) restore(ctx context.Context) error {
 	p, img := r.program, r.image
 	p.engine.mu.Lock()
-	if p.image == img && !r.options.Background {
+	if p.image == img {
 		r.in = p.popIdle()
 	}
 	p.engine.mu.Unlock()
+	if r.in != nil && !r.addBackground(r.in.footprint()) {
+		p.discardIdle(r.in)
+		r.in = nil
+	}
 	if r.in != nil {
 		r.in.run = r
 		r.charged += r.in.footprint()
-		clearSparse(r.in.memory.bytes()[:stackBytes])
+		if !r.in.stackIsZero {
+			clearSparse(r.in.memory.bytes()[:stackBytes])
+		}
 	} else if err := r.instantiate(ctx, stackBytes+len(img.memory)); err != nil {
 		return err
 	}
@@ -263,12 +270,19 @@ func (r *Run) Close() {
 	}
 	p, e := r.program, r.program.engine
 	// An instance that has not trapped has its initial stack pointer and call depth.
-	reusable := r.err == nil && r.in != nil && r.image != nil && !r.options.Background && r.in.memory.size == stackBytes+len(r.image.memory)
+	reusable := r.err == nil && r.in != nil && r.image != nil && r.in.memory.size == stackBytes+len(r.image.memory)
+	if reusable && r.parked { // An idle instance is charged for its stack.
+		reusable = r.Charge(stackBytes) == nil
+	}
 	r.closed, r.err = true, ErrClosed
 	e.mu.Lock()
 	if reusable && p.image == r.image && len(p.idle) < 4*e.config.Slots {
 		r.charged -= r.in.footprint()
-		r.in.run = nil
+		if r.options.Background {
+			r.org.background -= r.in.footprint()
+		}
+		// Only Linux guarantees that returned pages read as zero.
+		r.in.run, r.in.stackIsZero = nil, r.parked && runtime.GOOS == "linux"
 		p.idle, r.in = append(p.idle, r.in), nil
 	}
 	if r.image != nil {

@@ -20,13 +20,12 @@ func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }
 
 var testLibrary = Library{
 	Modules: map[string]string{
-		"trellis":      `export { host, require } from 'trellis:host'`,
+		"trellis":      `export { host } from 'trellis:host'`,
 		"trellis:main": `import { host } from 'trellis:host'; import run from 'trellis:bundle'; export default async (op, code) => host('result', String(await run(code)))`,
 	},
-	Lazy: map[string]string{"double": `return n => 2 * n`},
 }
 
-const evalBundle = `import { host, require } from 'trellis'; Math.random(); export default code => eval(code)`
+const evalBundle = `import { host } from 'trellis'; Math.random(); export default code => eval(code)`
 
 // newEngine returns an engine that must have released all memory at the end of the test.
 func newEngine(tb testing.TB, memory int64) *Engine {
@@ -105,7 +104,6 @@ func TestGlobals(t *testing.T) {
 		`host('echo', 'a\0é\ud800')`:                                                                                       "a\x00é\uFFFD",
 		`try { host('throw', 'no') } catch (e) { e.message }`:                                                              "no",
 		`var a = null; for (var i = 0; i < 1e5; i++) a = { a }; a = null; 1`:                                               "1",
-		`require('double')(21)`:                                                                                            "42",
 		`import('trellis:host').catch(e => e)`:                                                                             `cannot import "trellis:host": a bundle can import only "trellis"`,
 		`typeof __host + new Date().getTimezoneOffset() + (Date.now() > 1.7e12)`:                                           "undefined0true",
 		`(function f(n) { return n ? f(n - 1) + 1 : 0 })(900)`:                                                             "900",
@@ -224,6 +222,34 @@ func TestBackgroundRunsKeepStateAndLeaveMemory(t *testing.T) {
 	}
 	if err := r.Charge(8 << 20); !errors.Is(err, ErrOverloaded) {
 		t.Errorf("got %v; want %v", err, ErrOverloaded)
+	}
+}
+
+func TestBackgroundRunsReuseAFreshInstance(t *testing.T) {
+	p := evaluator(t, newEngine(t, 32<<20), 1)
+	instances := map[*instance]bool{}
+	for range 3 {
+		var result string
+		r, err := p.Start(t.Context(), Options{CPU: time.Minute, Background: true, Host: func(_ context.Context, _ *Run, _, payload string) (string, error) {
+			result = payload
+			return "", nil
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		instances[r.in] = true
+		if r.org.background != r.in.footprint() || strings.Trim(string(r.in.memory.bytes()[:stackBytes]), "\x00") != "" {
+			t.Errorf("the instance is charged %d of %d bytes, or its stack is not clear", r.org.background, r.in.footprint())
+		}
+		if err := r.Call(t.Context(), "", `globalThis.n = (globalThis.n ?? 0) + 1`); err != nil || result != "1" {
+			t.Errorf("got %q, %v; want 1", result, err)
+		}
+		if r.Close(); r.org.background != 0 {
+			t.Errorf("%d bytes of background memory are still charged", r.org.background)
+		}
+	}
+	if len(instances) != 1 {
+		t.Errorf("got %d instances, want 1", len(instances))
 	}
 }
 

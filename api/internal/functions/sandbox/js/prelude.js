@@ -12,16 +12,6 @@ function host(op, payload = '', ErrorType = Error) {
   }
 }
 
-const required = new Map()
-function require(name) {
-  if (!required.has(name))
-    required.set(
-      name,
-      new Function('host', 'require', `'use strict';${host('$require', name)}`)(host, require),
-    )
-  return required.get(name)
-}
-
 // describe returns the message and the unmapped stack of any thrown value.
 function describe(thrown) {
   try {
@@ -46,7 +36,7 @@ function install() {
     Object.defineProperty(globalThis, name, { value, writable: true, configurable: true })
   delete globalThis.performance // Its origin would be the time of the snapshot.
   Math.random = random
-  globalThis.__host = { host, require, inspect, describe }
+  globalThis.__host = { host, inspect, describe }
   let main
   async function load() {
     await import('trellis:host')

@@ -1,4 +1,5 @@
-// The guest's half of the event loop. This file is a function body; see sandbox.Library.
+// The guest's half of the event loop.
+import { host } from 'trellis:host'
 
 const timers = new Map()
 const requests = new Map() // maps the number of a request to the function that takes its event
@@ -28,9 +29,13 @@ function clearTimeout(id) {
   if (timers.delete(id)) arm()
 }
 
-// Handles a response, or runs one timer, so that promise jobs run between timers.
-function dispatch(event) {
-  if (event.id) {
+// Handles a response, or runs one timer, so that promise jobs run between timers. A response is
+// one line of JSON, followed by the body if it was requested as text.
+function dispatch(payload) {
+  if (payload) {
+    const end = payload.indexOf('\n')
+    const event = JSON.parse(payload.slice(0, end))
+    event.text = payload.slice(end + 1)
     requests.get(event.id)?.(event)
     requests.delete(event.id)
     return
@@ -113,4 +118,4 @@ function exchange(request, signal) {
   })
 }
 
-return { setTimeout, clearTimeout, AbortController, AbortSignal, dispatch, exchange }
+export { setTimeout, clearTimeout, AbortController, AbortSignal, dispatch, exchange }

@@ -1,6 +1,6 @@
-// The Fetch API without streams. This file is a function body; see sandbox.Library.
+// The Fetch API without streams.
+import { AbortSignal, exchange } from 'trellis:loop'
 
-const { AbortSignal, exchange } = require('loop')
 const contents = new WeakMap() // maps a Blob, a Request or a Response to its bytes
 const empty = new Uint8Array()
 const decode = (bytes) => new TextDecoder().decode(bytes)
@@ -202,7 +202,7 @@ class Response extends Body {
 }
 
 // Fills a Request or a Response with the fields that the host has sent.
-function fill(message, { headers, body, id, ...fields }) {
+function fill(message, { headers, body, id, text, ...fields }) {
   if (body) contents.set(message, Uint8Array.fromBase64(body))
   return Object.assign(message, fields, { headers: received(headers) })
 }
@@ -220,27 +220,6 @@ async function fetch(input, init) {
   return send(request, request.url, false)
 }
 
-// Returns the client for ctx.app. The host supplies the application and the credentials.
-function connect() {
-  const base = 'http://localhost/this/application'
-  const escape = (path) => path.replace(/[^!-~]+/g, encodeURIComponent)
-  const fetch = async (url, init) =>
-    send(new Request(base, init), escape(url.slice(base.length)), true)
-  const { App, Query } = require('client')
-  Query.prototype.toJSON = () => {
-    throw new TypeError('The query was not run: call all(), first() or take(), and await it')
-  }
-  const app = new App(base, { fetch })
-  const request = app.request.bind(app)
-  // The client would treat the host's error as a network failure, and retry.
-  app.request = async (method, path, ...rest) => {
-    if (!/^(\/[^#]*)?$/.test(path))
-      throw new TypeError('Invalid path: must start with a slash and have no fragment')
-    return request(method, path, ...rest)
-  }
-  return app
-}
-
 const decodeRequest = (fields) => fill(new Request('http://localhost'), fields)
 
 function encodeResponse(response) {
@@ -248,4 +227,4 @@ function encodeResponse(response) {
   return { status: response.status, ...encodeBody(response) }
 }
 
-return { fetch, Request, Response, Headers, Blob, connect, decodeRequest, encodeResponse }
+export { fetch, Request, Response, Headers, Blob, send, decodeRequest, encodeResponse }

@@ -1,0 +1,51 @@
+// The client for ctx.app. The host supplies the application and the credentials.
+import * as client from 'trellis:client'
+import { Request, send } from 'trellis:http'
+import { exchange } from 'trellis:loop'
+
+const base = 'http://localhost/this/application'
+
+// Only files use the Fetch API, whose conversions cost more than a typical request.
+async function fetch(target, init) {
+  const url = target.slice(base.length).replace(/[^!-~]+/g, encodeURIComponent)
+  const { method, headers, body, signal } = init
+  if (typeof body === 'object' || headers.Accept) return send(new Request(base, init), url, true)
+  const request = {
+    app: true,
+    text: true,
+    method: method.toUpperCase(),
+    url,
+    headers: Object.entries(headers),
+    body: body && new TextEncoder().encode(body).toBase64(),
+  }
+  const { status, statusText, headers: pairs, text } = await exchange(request, signal)
+  const values = new Map(pairs)
+  return {
+    ok: status < 300,
+    status,
+    statusText,
+    headers: { get: (name) => values.get(name.toLowerCase()) ?? null },
+    text: () => text,
+  }
+}
+
+function connect() {
+  const app = new client.App(base, { fetch })
+  Object.getPrototypeOf(app.users.find``).toJSON = () => {
+    throw new TypeError('The query was not run: call all(), first() or take(), and await it')
+  }
+  Object.getPrototypeOf(app.users.aggregate``).toJSON = () => {
+    throw new TypeError('The query was not run: call rows(), and await it')
+  }
+  const request = app.request.bind(app)
+  // The client would treat the host's error as a network failure, and retry.
+  app.request = async (method, path, ...rest) => {
+    if (!/^(\/[^#]*)?$/.test(path))
+      throw new TypeError('Invalid path: must start with a slash and have no fragment')
+    return request(method, path, ...rest)
+  }
+  return app
+}
+
+// The instance is part of the snapshot, so every run starts with an unused copy.
+export const app = client.App && connect()

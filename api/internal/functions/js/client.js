@@ -1,0 +1,2 @@
+// In the program for actions and endpoints, the complete client library replaces this module.
+export {}
