@@ -5,7 +5,8 @@ import { isText, isUUID, own, titleNames } from './datamodel.js'
 // The size of the largest collection that is searched without an index.
 const maxScanned = 20_000
 
-const quoteName = (name) => (/^[a-z_][\w.-]*$/i.test(name) ? name : JSON.stringify(name))
+/** Returns a property name as it must appear in a query or a rule. */
+export const quoteName = (name) => (/^[a-z_][\w.-]*$/i.test(name) ? name : JSON.stringify(name))
 const quote = (text) => `'${text.replace(/['\\]/g, '\\$&')}'`
 
 const querySyntax = [

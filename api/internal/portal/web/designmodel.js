@@ -175,9 +175,22 @@ export const onlyProtection = (setting) =>
 export const referencesTo = (settings, collection) =>
   keysOf(settings.references).filter((name) => settings.references[name].collection === collection)
 
+/** Returns the collection of the innermost subquery that is open at the end of a rule's text. */
+export function innerCollection(text) {
+  const open = []
+  const tokens = /'(?:\\.|[^'\\])*'|\((?:\s*select\s+\S+\s+from\s+"?([^\s")]+))?|\)/gi
+  for (const [token, collection] of text.matchAll(tokens))
+    if (token === ')') open.pop()
+    else if (token[0] === '(') open.push(collection?.toLowerCase() ?? open.at(-1))
+  return open.at(-1)
+}
+
 /** Describes the settings that depend on a property. */
 export function usesOf(settings, name) {
-  const words = (rule) => rule.replace(/'[^']*'|\$\{.*?\}/g, '').split(/[\s()=<>.",]+/)
+  const words = (rule) =>
+    [...rule.matchAll(/'[^']*'|\$\{.*?\}|\(\s*select\s+\S+\s+from\s+[^\s)]+|([^\s()=<>.",]+)/gi)]
+      .filter(({ 1: word, index }) => word && !innerCollection(rule.slice(0, index)))
+      .map(([word]) => word)
   const matching = (key, names) =>
     keysOf(settings[key]).filter((other) => hasName(names(settings[key][other]), name))
   const indexed = settings.indexes?.flat().map((key) => key.replace(/ (asc|desc)$/, ''))

@@ -13,6 +13,7 @@ import {
   referencesTo,
   ruleNames,
 } from './designmodel.js'
+import { relationCompletions, relationRules } from './designrelations.js'
 
 /** Returns the rule that applies to an operation, even if the settings omit it. */
 export function effectiveRule(config, collection, rules, name) {
@@ -60,6 +61,15 @@ export function Rules({
   const { settings, teams } = design
   const builtIn = isBuiltIn(collection)
   const ruleOf = (name) => effectiveRule(config, collection, settings.rules, name)
+  const collections = { ...config.collections, [collection]: settings }
+  const commonFor = (name) => ({
+    ...commonRules(design),
+    ...relationRules(collection, collections, name === 'create'),
+  })
+  const completions = (before) => [
+    ...relationCompletions(collection, collections, names, before),
+    ...completionsOf(teams),
+  ]
   const setRule = (name, rule) => {
     // An omitted create rule would otherwise follow the update rule.
     const pinned = name === 'update' &&
@@ -79,8 +89,8 @@ export function Rules({
     ${ruleNames.map(
       (
         name,
-      ) => html`<${Rule} name=${name} rule=${ruleOf(name)} common=${commonRules(design)} problem=${problem}
-      completions=${completionsOf(names, teams)} change=${(rule) => setRule(name, rule)} />`,
+      ) => html`<${Rule} name=${name} rule=${ruleOf(name)} common=${commonFor(name)} problem=${problem}
+      completions=${completions} change=${(rule) => setRule(name, rule)} />`,
     )}
     <p class="quiet">
       Combine conditions with <code>and</code> and <code>or</code>. Press Ctrl+Space for suggestions.
@@ -144,8 +154,7 @@ function commonRules({ settings, teams }) {
   return rules
 }
 
-const completionsOf = (names, teams) => [
-  ...[...names, 'uuid'].map((label) => ({ label, detail: 'property' })),
+const completionsOf = (teams) => [
   { label: currentUser, detail: 'the caller' },
   { label: '${groups}', detail: 'the caller’s teams and groups' },
   { label: "${groups} = '$registered'", detail: 'the caller is signed in and not anonymous' },
@@ -153,7 +162,9 @@ const completionsOf = (names, teams) => [
     label: `\${groups:${role}}`,
     detail: 'teams in which the caller has this role',
   })),
-  ...['and', 'or', 'not', 'true', 'false'].map((label) => ({ label })),
+  ...['and', 'or', 'not', 'in', 'select', 'from', 'where', 'true', 'false'].map((label) => ({
+    label,
+  })),
 ]
 
 const operations = { list: 'List', GET: 'Read', POST: 'Create', PUT: 'Update', DELETE: 'Delete' }

@@ -19,7 +19,7 @@ const languages = {
   rule: defineLanguage({
     string: /^'(\\.|[^'\\])*'?/,
     variableName: /^\$\{[^}]*\}?/,
-    keyword: /^(and|or|not|in|is|contains|within|of|eq|[lg]te?)(?![\w.-])/i,
+    keyword: /^(and|or|not|in|select|from|where|is|contains|within|of|eq|[lg]te?)(?![\w.-])/i,
     atom: /^(true|false|null)(?![\w.-])/i,
     number,
     propertyName: /^([\p{L}_][\p{L}\d_.-]*|"(\\.|[^"\\])*"?)/u,
@@ -37,7 +37,8 @@ const configuration = new cm.Compartment()
 
 /**
  * An editor for value, which calls onChange with the text after each edit. The language is 'rule',
- * 'json' or 'text', and completions is a list of {label, detail}. The Tab key moves the focus.
+ * 'json' or 'text', and completions is a list of {label, detail}, or a function that returns one for
+ * the text before the current word. The Tab key moves the focus.
  */
 export function CodeEditor({ value, onChange, label, language, completions, placeholder }) {
   const parent = useRef()
@@ -72,7 +73,11 @@ function createView(parent, latest) {
   const complete = (context) => {
     const word = context.matchBefore(/[\w.:${-]*/)
     if (!word.text && !context.explicit) return null
-    return { from: word.from, options: latest.current.completions ?? [] }
+    const { completions = [] } = latest.current
+    const options = Array.isArray(completions)
+      ? completions
+      : completions(context.state.sliceDoc(0, word.from))
+    return { from: word.from, options }
   }
   const isEdit = (change) => change.docChanged && !change.annotation(cm.Transaction.remote)
   return new cm.EditorView({

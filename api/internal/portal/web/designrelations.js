@@ -1,0 +1,73 @@
+// Rule presets and completions that follow from the references and unique keys of the collections.
+
+import { quoteName } from './dataquery.js'
+import { currentUser, innerCollection, keysOf, propertyNames, sameName } from './designmodel.js'
+
+/** Returns a pair [property, collection] for each property that refers to an entity. */
+function linksOf({ references, stamp } = /** @type {any} */ ({})) {
+  return keysOf(references, stamp)
+    .map((name) => [
+      name,
+      references?.[name]?.collection ?? (stamp?.[name] === currentUser && 'users'),
+    ])
+    .filter(([, target]) => target)
+}
+
+/** Returns the subqueries for the entities of target that a unique key relates to the caller. */
+function subqueriesFor(target, collections) {
+  return Object.entries(collections).flatMap(([inner, settings]) => {
+    const targetOf = (name) => linksOf(settings).find(([other]) => sameName(other, name))?.[1]
+    return (settings.unique ?? [])
+      .flatMap((key) => (key.length === 2 ? [key, [key[1], key[0]]] : []))
+      .filter(([column, user]) => targetOf(column) === target && targetOf(user) === 'users')
+      .map(([column, user]) => ({
+        text: `(select ${quoteName(column)} from ${quoteName(inner)} where ${quoteName(user)} = ${currentUser})`,
+        role: `${user} in ${inner}`,
+      }))
+  })
+}
+
+/**
+ * Returns typical conditions that use other collections, as a map from rule to description.
+ * Exclusions such as blocking are optional, because on their own they admit almost every user.
+ */
+export function relationRules(collection, collections, withExclusions) {
+  const rules = {}
+  for (const [name, target] of [...linksOf(collections[collection]), ['uuid', collection]]) {
+    const subject = name === 'uuid' ? 'the entity' : `the ${name}`
+    for (const { text, role } of subqueriesFor(target, collections)) {
+      rules[`${quoteName(name)} in ${text}`] = `Users listed for ${subject} as ${role}`
+      if (withExclusions && target === 'users')
+        rules[`${quoteName(name)} not in ${text}`] = `Users not listed for ${subject} as ${role}`
+    }
+    for (const [user, type] of name === 'uuid' ? [] : linksOf(collections[target]))
+      if (type === 'users')
+        rules[`${quoteName(`${name}.${user}`)} = ${currentUser}`] = `The ${user} of ${subject}`
+  }
+  return rules
+}
+
+/**
+ * Returns the properties, paths, collections and subqueries that can follow the text before the
+ * cursor. names lists the properties of the rule's own collection.
+ */
+export function relationCompletions(collection, collections, names, before) {
+  const options = (labels, detail) =>
+    [...new Set(labels)].map((label) => ({ label: quoteName(label), detail }))
+  const keyed = (name) => collections[name]?.unique?.flat() ?? []
+  const namesOf = (name) => [...propertyNames(collections[name]), ...keyed(name), 'name']
+  if (/\(\s*select\s+$/i.test(before))
+    return options(['uuid', ...keysOf(collections).flatMap(keyed)], 'key')
+  if (/\(\s*select\s+\S+\s+from\s+$/i.test(before))
+    return options([...keysOf(collections), 'users', 'groups'], 'collection')
+  const inner = innerCollection(before)
+  const scope = inner ?? collection
+  const paths = linksOf(collections[scope]).flatMap(([name, target]) =>
+    namesOf(target).map((other) => `${name}.${other}`),
+  )
+  return [
+    ...options([...(inner ? namesOf(inner) : names), 'uuid'], 'property'),
+    ...options(paths, 'through a reference'),
+    ...keysOf(relationRules(scope, collections, true)).map((label) => ({ label })),
+  ]
+}

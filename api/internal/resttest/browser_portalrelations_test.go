@@ -1,0 +1,61 @@
+//go:build browser
+
+package resttest_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/trellisdb/trellis/api/apitest"
+)
+
+func TestBrowserPortalSuggestsRelations(t *testing.T) {
+	s := apitest.Start(t)
+	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	const references = `"references":{"room":{"collection":"rooms"},"member":{"collection":"users"}}`
+	admin.OK("PUT", "/rooms/_settings", `{"stamp":{"host":"${user}"}}`)
+	admin.OK("PUT", "/memberships/_settings", `{`+references+`,"unique":[["room","member"]],"defaults":{"rank":1}}`)
+	admin.OK("PUT", "/blocks/_settings", `{"stamp":{"blocker":"${user}"},"references":{"blocked":{"collection":"users"}},"unique":[["blocker","blocked"]]}`)
+	admin.OK("PUT", "/posts/_settings", `{`+references+`,"defaults":{"blocked":false}}`)
+	d := designer{visit(t, s.URL), s}
+	d.signIn("dana", "dana-secret")
+	d.open("#" + s.App + "/design/posts?tab=rules")
+
+	for _, c := range [][2]string{
+		{" and room.h", "room.host"},
+		{"ost = 1 and room in (select room from mem", "memberships"},
+		{"berships where (ra", "rank"},
+	} {
+		const editor = `div[aria-label="read rule"]`
+		d.tap(editor)
+		d.run(fmt.Sprintf(`(e => (e.focus(), getSelection().selectAllChildren(e), getSelection().collapseToEnd()))(document.querySelector(%q))`, editor))
+		d.do(chromedp.KeyEvent(c[0]))
+		d.see(fmt.Sprintf(`//span[@class="cm-completionLabel"][.=%q]`, c[1]))
+	}
+
+	presets := map[string]string{
+		"read":   "room in (select room from memberships where member = ${user})",
+		"create": "member not in (select blocker from blocks where blocked = ${user})",
+		"delete": "room.host = ${user}",
+	}
+	for name, rule := range presets {
+		d.fill(`[aria-label="Who can `+name+`"]`, rule)
+		d.see(fmt.Sprintf(`//div[@aria-label="%s rule"][.=%q]`, name, rule))
+	}
+	// A subquery does not use the outer property of the same name.
+	d.click("Properties")
+	d.tap(`[title="Remove blocked"]`)
+	d.save()
+	got := admin.OK("GET", "/posts/_settings", "").Body
+	for _, rule := range presets {
+		if !strings.Contains(got, rule) || strings.Contains(got, `"blocked"`) {
+			t.Errorf("got settings %s, want the rule %q and no default", got, rule)
+		}
+	}
+	for _, complaint := range d.takeComplaints() {
+		t.Errorf("browser console error: %s", complaint)
+	}
+}
