@@ -119,10 +119,13 @@ declare interface RequestOptions {
 }
 /**
  * A value that can be interpolated into a query. A `Date` matches both stored forms of a time: an
- * ISO 8601 string and milliseconds since the Unix epoch. An array becomes the list of `in`.
+ * ISO 8601 string and milliseconds since the Unix epoch. An array becomes the list of `in`. An
+ * entity represents its UUID.
  */
 declare type Value = Scalar | readonly Scalar[] | Ql | Pattern;
-type Scalar = string | number | bigint | boolean | Date;
+type Scalar = string | number | bigint | boolean | Date | {
+    readonly uuid: string;
+};
 /** A query or query fragment whose values are escaped. Create one with `ql`. */
 declare class Ql {
     readonly text: string;
@@ -147,7 +150,7 @@ declare function property(name: string): Ql;
 /**
  * Builds a query or query fragment and escapes the interpolated values:
  * ``ql`price < ${5} and name = ${name}` ``. Fragments can be nested:
- * ``ql`${open} order by price` ``.
+ * ``ql`${open} order by price` ``. After `in`, a fragment that starts with `select` is a subquery.
  */
 declare function ql(strings: TemplateStringsArray, ...values: Value[]): Ql;
 /**
@@ -443,6 +446,8 @@ declare type Entity<T = Properties> = T & {
         readonly path: string;
         /** The related entities, by step. It is present only if the request used `expand`. */
         readonly expand: Properties;
+        /** The distance from the center of a `within` query, in meters. */
+        readonly distance?: number;
         /**
          * True if a write succeeded, but its response lacks the entity's properties and `path`, for
          * example because it is a late retry and the entity has changed since.
@@ -591,7 +596,7 @@ declare class Query<T extends object = Properties> implements AsyncIterable<Enti
      * and after every change by any client. The subscription resumes after a disconnect.
      *
      * With a limit, only the first results are loaded and kept up to date. A query that is sorted by
-     * relevance or with `collate` requires a limit. `expand` is not supported.
+     * relevance or with `collate` requires a limit, and so does `expand`.
      *
      * `onError` is called if the server rejects the query, which cancels the subscription, and if
      * `callback` throws. It receives an `UnavailableError` once if the client has been unable to
@@ -884,10 +889,10 @@ declare class Invitations {
     }, options?: RequestOptions): Promise<void>;
     private respond;
 }
-/** The names of the queries, mutations and actions that the module `F` exports. */
-declare type FunctionName<F> = 0 extends 1 & F ? string : {
+/** The names of the functions of the given kinds that the module `F` exports. */
+declare type FunctionName<F, Kind = 'query' | 'mutation' | 'action'> = 0 extends 1 & F ? string : {
     [N in keyof F]: F[N] extends {
-        readonly kind: 'query' | 'mutation' | 'action';
+        readonly kind: Kind;
     } ? N : never;
 }[keyof F] & string;
 /** The argument and result types of the function `N`, which are `any` if `F` is `any`. */
@@ -900,6 +905,8 @@ declare type FunctionSignature<F, N> = 0 extends 1 & F ? {
     args: A;
     result: R extends void ? null : R;
 } : never;
+/** The arguments of the function `N` of the module `F`. */
+declare type FunctionArgs<F, N> = FunctionSignature<F, N>['args'];
 /** The result of calling the function `N` of the module `F`. */
 declare type FunctionResult<F, N> = FunctionSignature<F, N>['result'];
 /** The parameters of `App.call` after the name. The arguments are optional if `{}` is valid. */
@@ -1136,6 +1143,14 @@ declare class App<C extends {
     call(name: 0 extends 1 & F ? string : never, args?: unknown, options?: RequestOptions): Promise<any>;
     /** Calls a function, with the argument and result types from the module `F`. */
     call<N extends FunctionName<F>>(name: N, ...rest: CallParameters<F, N>): Promise<FunctionResult<F, N>>;
+    /**
+     * Subscribes to a query function. Calls `callback` with its result initially and whenever the
+     * result changes. A `Rejection` or a failure of the function ends the subscription. See
+     * `Query.live` for `onError` and the returned function.
+     */
+    live(name: 0 extends 1 & F ? string : never, args: unknown, callback: (result: any) => void, onError?: (error: Error) => void): () => void;
+    /** Subscribes to a query function, with the argument and result types from the module `F`. */
+    live<N extends FunctionName<F, 'query'>>(name: N, args: FunctionArgs<F, N>, callback: (result: FunctionResult<F, N>) => void, onError?: (error: Error) => void): () => void;
     /** Starts a batch: a set of operations that are applied atomically. */
     batch(): Batch;
     /** Returns a new time-ordered UUID (version 7). Pass it to `upsert` to create an entity. */
@@ -1407,7 +1422,7 @@ export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, F
 export type { Batch, BatchCondition, Increments, Result };
 export type { Invitation, Invitations, Member, Team, TeamProperties, TeamQuery, Teams, };
 export type { Site, SiteStatus };
-export type { Deployment, FunctionName, FunctionResult, FunctionRun, Functions, QueuedCall, };
+export type { Deployment, FunctionArgs, FunctionName, FunctionResult, FunctionRun, Functions, QueuedCall, };
 export type { Mfa, MfaSetup, MfaStatus, Passkey, Passkeys, Reauthentication, SessionInfo, Sessions, };
 export type { LinkedProvider, Providers, ProviderToken };
 export type { Progress, RequestOptions };

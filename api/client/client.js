@@ -237,8 +237,11 @@ function ql(strings, ...values) {
   return new Ql(appendTo("").trim(), appendTo);
 }
 var comparison = /(?<![\p{L}\p{Nd}_.-])([\p{L}_][\p{L}\p{Nd}_.-]*)(?:\s*([<>!]?=|[<>])|\s+(eq|[lg]te?|(?:not\s+)?in))\s*$/iu;
+var uuidOrValue = (value) => typeof value?.uuid === "string" ? value.uuid : value;
 function appendValue(text, value) {
-  if (value instanceof Ql) return value.appendTo(text);
+  if (value instanceof Ql)
+    return /^select\s/i.test(value.text) && /\sin\s*$/i.test(text) ? value.appendTo(text + "(") + ")" : value.appendTo(text);
+  value = Array.isArray(value) ? value.map(uuidOrValue) : uuidOrValue(value);
   const hasStar = typeof value === "string" && value.includes("*");
   if (!hasStar && ![value].flat().some((v) => v instanceof Date)) return text + literal(value);
   const {
@@ -294,7 +297,7 @@ function literal(value) {
   if (typeof value === "boolean" || typeof value === "bigint" || Number.isFinite(value))
     return String(value);
   throw new TypeError(
-    `Invalid query value ${value}: must be a string, finite number, bigint, boolean, Date, array, ql fragment or pattern`
+    `Invalid query value ${value}: must be a string, finite number, bigint, boolean, Date, entity, array, ql fragment or pattern`
   );
 }
 
@@ -752,7 +755,7 @@ var Query = class _Query {
    * and after every change by any client. The subscription resumes after a disconnect.
    *
    * With a limit, only the first results are loaded and kept up to date. A query that is sorted by
-   * relevance or with `collate` requires a limit. `expand` is not supported.
+   * relevance or with `collate` requires a limit, and so does `expand`.
    *
    * `onError` is called if the server rejects the query, which cancels the subscription, and if
    * `callback` throws. It receives an `UnavailableError` once if the client has been unable to
@@ -760,8 +763,7 @@ var Query = class _Query {
    * default, errors are logged to the console. Returns a function that unsubscribes.
    */
   live(callback, onError) {
-    if (this.expansions) throw new TypeError("Live queries do not support expand");
-    return this.app.feed.add(this.path, this.text, false, callback, onError);
+    return this.app.feed.add(this.path, this.text, false, callback, onError, this.expansions);
   }
 };
 var Collection = class extends Query {
@@ -2141,7 +2143,7 @@ function isPotentialField(line, field) {
 }
 
 // src/tabs.ts
-var protocol = 1;
+var protocol = 2;
 var heartbeatInterval = 2e3;
 var maxMissedHeartbeats = 3;
 var linkTimeout = 15e4;
@@ -2224,7 +2226,9 @@ var Member = class {
     const [query, state] = [...this.queries].find(([, state2]) => state2.id === id) ?? [];
     if (!query || !state) return;
     if (error) return query.onError(decodeError(error), !!isRejected);
-    state.results = results.map((item) => typeof item === "number" ? state.results[item] : item);
+    state.results = results.map(
+      (item) => typeof item === "number" ? state.results[item] : item[0]
+    );
     query.onResults(state.results);
   }
   /** Waits for the lock, or takes it if `steal` is true, and acts as the owner while holding it. */
@@ -2269,7 +2273,7 @@ function serveGroup(name, source) {
           on,
           isList,
           onResults(results) {
-            send({ id, results: results.map((item) => sent.get(item) ?? item) });
+            send({ id, results: results.map((item) => sent.get(item) ?? [item]) });
             sent = new Map(results.map((item, index) => [item, index]));
           },
           onError: (error, isRejected) => send({ id, error: encodeError(error), isRejected })
@@ -2298,13 +2302,21 @@ function serveGroup(name, source) {
   };
 }
 function encodeError(error) {
-  const { name, message, code, status, operation, retryAfter } = error;
-  return { name, message, code, status, operation, retryAfter };
+  const { name, message, code, status, operation, retryAfter, reason, run } = error;
+  return {
+    name,
+    message,
+    code,
+    status,
+    operation,
+    retryAfter,
+    ...reason && { reason },
+    ...run && { run }
+  };
 }
-function decodeError(fields) {
-  const { name, message, code, status, operation, retryAfter } = fields;
+function decodeError({ name, message, ...fields }) {
   const errorClass = errorClasses[name];
-  return errorClass ? new errorClass(code, message, status, operation, retryAfter) : Object.assign(new Error(message), { name });
+  return errorClass ? Object.assign(new errorClass(fields.code, message), fields) : Object.assign(new Error(message), { name });
 }
 
 // src/live.ts
@@ -2344,7 +2356,7 @@ var Feed = class _Feed {
     this.isShared = !parent && !session.transport.customFetch && canShare();
     Object.seal(this);
   }
-  add(path, query, isAggregate, callback, onError = reportCallbackError) {
+  add(path, query, isAggregate, callback, onError = reportCallbackError, expand = "") {
     if (path.lastIndexOf("/") > 0) throw new TypeError("Live queries do not support connections");
     const { filter, limit, ...clauses } = clausesOf(query);
     if (isAggregate !== clauses.isAggregate)
@@ -2353,18 +2365,22 @@ var Feed = class _Feed {
       );
     const isList = isAggregate || limit !== void 0;
     const order = isList ? void 0 : comparator(query);
-    if (!isList && !order)
+    if (!isList && (!order || expand))
       throw new TypeError(
-        "A live query that is sorted by relevance or with collate requires a limit"
+        "A live query that has expand, or is sorted by relevance or with collate, requires a limit"
       );
     const text = isList ? query : filter;
     const on = decodeURIComponent(path.slice(1)) + (text && ":" + text);
-    encodeURIComponent(on);
-    return this.listen(on, isList, { order, callback, onError });
+    const key = encodeURIComponent(on) + (expand && "&" + encodeURIComponent(expand));
+    return this.listen(key, isList, { order, callback, onError });
   }
   /** Subscribes to a list that the server sends in full after every change. */
   addList(path, callback, onError = reportCallbackError) {
-    return this.listen(path.slice(1), true, { order: void 0, callback, onError });
+    return this.listen(encodeURIComponent(path.slice(1)), true, {
+      order: void 0,
+      callback,
+      onError
+    });
   }
   serve({ on, isList, onResults, onError }) {
     const existing = this.subscriptions.get(on);
@@ -2637,7 +2653,7 @@ var Feed = class _Feed {
     const named = subscriptions[subscriptions.length > 1 ? error.operation : 0];
     if (named) rejected.set(named, error);
     for (const sub of named ? [] : subscriptions.filter((sub2) => !sub2.list)) {
-      await this.session.send("GET", "/_changes", { query: { on: sub.on, since: "now" }, signal }).catch((cause) => {
+      await this.session.send("GET", `/_changes?on=${sub.on}&since=now`, { signal }).catch((cause) => {
         if (!(cause instanceof UnavailableError) && cause.status !== 429) rejected.set(sub, cause);
       });
     }
@@ -2659,7 +2675,7 @@ function isRejection(error) {
   return error instanceof TrellisError && !(error instanceof UnavailableError || [408, 429].includes(error.status));
 }
 function encodeQueries(subscriptions) {
-  return queryString(subscriptions.map((sub) => ["on", sub.on]));
+  return subscriptions.map(({ on }, i) => "on=" + on.replace("&", `&expand.${i}=`)).join("&");
 }
 function fitsInStream(subscriptions) {
   return subscriptions.length <= maxQueriesPerStream && encodeQueries(subscriptions).length <= maxQueryBytes;
@@ -3044,11 +3060,15 @@ var App = class extends Client {
     return this.signIn(username, password);
   }
   async call(name, args = {}, options) {
-    if (typeof name !== "string" || /^\.{0,2}$/.test(name))
-      throw new TypeError(`Invalid function name "${name}": must be the name of an export`);
+    checkFunctionName(name);
     if (args instanceof Blob) throw new TypeError("Invalid arguments: JSON cannot hold Blob");
     const message = { ...options, body: args, timeout: 33e4 };
     return (await this.send("POST", "/_functions/" + encodeURIComponent(name), message)).data;
+  }
+  live(name, args = {}, callback, onError) {
+    checkFunctionName(name);
+    const path = `/_functions/${name}:${encodeJson(args)}`;
+    return this.feed.addList(path, ([result]) => callback(result), onError);
   }
   /** Starts a batch: a set of operations that are applied atomically. */
   batch() {
@@ -3060,6 +3080,10 @@ var App = class extends Client {
     return hex.replace(/^(.{8})(.{4})(.{3})(.{3})(.{12}).*/, "$1-$2-7$3-8$4-$5");
   }
 };
+function checkFunctionName(name) {
+  if (typeof name !== "string" || /^\.{0,2}$|:/.test(name))
+    throw new TypeError(`Invalid function name "${name}": must be the name of an export`);
+}
 
 // src/functions.ts
 var Functions = class {

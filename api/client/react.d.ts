@@ -1,5 +1,5 @@
 // Generated from api/client/src by `make client`. Do not edit.
-import type { Aggregate, Changes, Client, Collection, Entity, FileMetadata, New, Query, SignOptions, TeamQuery } from './client.js';
+import type { Aggregate, App, Changes, Client, Collection, Entity, FileMetadata, FunctionArgs, FunctionName, FunctionResult, New, Query, SignOptions, TeamQuery } from './client.js';
 /** The result of `useUser`. */
 export interface UserState<U> {
     /** The signed-in user, or `undefined`. */
@@ -64,6 +64,16 @@ export declare function useUser<U extends {
  */
 export declare function useLiveQuery<T extends object>(query: Optional<Query<T>>): QueryState<Entity<T>> & Mutations<T>;
 export declare function useLiveQuery<Row extends object>(query: Optional<Aggregate<Row> | TeamQuery<Row>>): QueryState<Row>;
+/** The result of `useLiveFunction`. */
+export interface FunctionState<Result> extends Omit<QueryState<never>, 'data'> {
+    /** The function's result, or `undefined` until it first arrives. */
+    data: Result | undefined;
+}
+/**
+ * Subscribes to a query function, like `App.live`. It subscribes again when the name, the JSON text
+ * of the arguments or the signed-in user changes. A falsy name loads nothing.
+ */
+export declare function useLiveFunction<F, N extends FunctionName<F, 'query'>>(app: App<any, F>, name: Optional<N>, args: FunctionArgs<F, N>): FunctionState<FunctionResult<F, N>>;
 /**
  * Loads one numbered page of a query at a time. While another page loads, `data` keeps the previous
  * page. The page is loaded again after each write through the hook.

@@ -53,6 +53,12 @@ function useLiveQuery(input) {
   const { data, mutations } = useOptimistic(source, results);
   return { data, error, loading: !!input && !results && !error, ...mutations };
 }
+function useLiveFunction(app, name, args) {
+  const live = (callback, onError) => app.live(name, args, (result) => callback([result]), onError);
+  const query = { app, path: name, text: JSON.stringify(args), live };
+  const { data, error, loading } = useLiveQuery(!!name && query);
+  return { data: data?.[0], error, loading };
+}
 function isOutage(error) {
   return ["UnavailableError", "TooManyRequestsError"].includes(error.name);
 }
@@ -247,6 +253,7 @@ function withChanges(entity, changes) {
 }
 export {
   useFileUrl,
+  useLiveFunction,
   useLiveQuery,
   usePagedQuery,
   useUser

@@ -1,8 +1,8 @@
 import { Batch } from './batch.js'
 import { Client, type Options } from './client.js'
 import { Collection, encodeSegment, type Entity, type Properties } from './collection.js'
-import type { CallParameters, FunctionName, FunctionResult } from './functions.js'
-import { entityBody, strict } from './json.js'
+import type { CallParameters, FunctionArgs, FunctionName, FunctionResult } from './functions.js'
+import { encodeJson, entityBody, strict } from './json.js'
 import { Feed } from './live.js'
 import { Providers, type ProviderToken } from './providers.js'
 import { Sessions, sendToAccount } from './security.js'
@@ -181,11 +181,39 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
     ...rest: CallParameters<F, N>
   ): Promise<FunctionResult<F, N>>
   async call(name: string, args: unknown = {}, options?: RequestOptions): Promise<unknown> {
-    if (typeof name !== 'string' || /^\.{0,2}$/.test(name))
-      throw new TypeError(`Invalid function name "${name}": must be the name of an export`)
+    checkFunctionName(name)
     if (args instanceof Blob) throw new TypeError('Invalid arguments: JSON cannot hold Blob')
     const message = { ...options, body: args, timeout: 330_000 }
     return (await this.send('POST', '/_functions/' + encodeURIComponent(name), message)).data
+  }
+
+  /**
+   * Subscribes to a query function. Calls `callback` with its result initially and whenever the
+   * result changes. A `Rejection` or a failure of the function ends the subscription. See
+   * `Query.live` for `onError` and the returned function.
+   */
+  live(
+    name: 0 extends 1 & F ? string : never,
+    args: unknown,
+    callback: (result: any) => void,
+    onError?: (error: Error) => void,
+  ): () => void
+  /** Subscribes to a query function, with the argument and result types from the module `F`. */
+  live<N extends FunctionName<F, 'query'>>(
+    name: N,
+    args: FunctionArgs<F, N>,
+    callback: (result: FunctionResult<F, N>) => void,
+    onError?: (error: Error) => void,
+  ): () => void
+  live(
+    name: string,
+    args: unknown = {},
+    callback: (result: any) => void,
+    onError?: (error: Error) => void,
+  ): () => void {
+    checkFunctionName(name)
+    const path = `/_functions/${name}:${encodeJson(args)}`
+    return this.feed.addList(path, ([result]) => callback(result), onError)
   }
 
   /** Starts a batch: a set of operations that are applied atomically. */
@@ -198,4 +226,9 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
     const hex = Date.now().toString(16).padStart(12, '0') + randomHex()
     return hex.replace(/^(.{8})(.{4})(.{3})(.{3})(.{12}).*/, '$1-$2-7$3-8$4-$5')
   }
+}
+
+function checkFunctionName(name: string): void {
+  if (typeof name !== 'string' || /^\.{0,2}$|:/.test(name))
+    throw new TypeError(`Invalid function name "${name}": must be the name of an export`)
 }

@@ -23,6 +23,8 @@ export type Entity<T = Properties> = T & {
     readonly path: string
     /** The related entities, by step. It is present only if the request used `expand`. */
     readonly expand: Properties
+    /** The distance from the center of a `within` query, in meters. */
+    readonly distance?: number
     /**
      * True if a write succeeded, but its response lacks the entity's properties and `path`, for
      * example because it is a late retry and the entity has changed since.
@@ -301,7 +303,7 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
    * and after every change by any client. The subscription resumes after a disconnect.
    *
    * With a limit, only the first results are loaded and kept up to date. A query that is sorted by
-   * relevance or with `collate` requires a limit. `expand` is not supported.
+   * relevance or with `collate` requires a limit, and so does `expand`.
    *
    * `onError` is called if the server rejects the query, which cancels the subscription, and if
    * `callback` throws. It receives an `UnavailableError` once if the client has been unable to
@@ -309,8 +311,7 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
    * default, errors are logged to the console. Returns a function that unsubscribes.
    */
   live(callback: (entities: Entity<T>[]) => void, onError?: (error: Error) => void): () => void {
-    if (this.expansions) throw new TypeError('Live queries do not support expand')
-    return this.app.feed.add(this.path, this.text, false, callback, onError)
+    return this.app.feed.add(this.path, this.text, false, callback, onError, this.expansions)
   }
 }
 

@@ -2,11 +2,11 @@ import type { Management } from './management.js'
 import { encodeSegment } from './collection.js'
 import type { RequestOptions } from './transport.js'
 
-/** The names of the queries, mutations and actions that the module `F` exports. */
-export type FunctionName<F> = 0 extends 1 & F
+/** The names of the functions of the given kinds that the module `F` exports. */
+export type FunctionName<F, Kind = 'query' | 'mutation' | 'action'> = 0 extends 1 & F
   ? string
   : {
-      [N in keyof F]: F[N] extends { readonly kind: 'query' | 'mutation' | 'action' } ? N : never
+      [N in keyof F]: F[N] extends { readonly kind: Kind } ? N : never
     }[keyof F] &
       string
 
@@ -16,6 +16,9 @@ export type FunctionSignature<F, N> = 0 extends 1 & F
   : F[N & keyof F] extends { readonly signature?: (args: infer A) => infer R }
     ? { args: A; result: R extends void ? null : R }
     : never
+
+/** The arguments of the function `N` of the module `F`. */
+export type FunctionArgs<F, N> = FunctionSignature<F, N>['args']
 
 /** The result of calling the function `N` of the module `F`. */
 export type FunctionResult<F, N> = FunctionSignature<F, N>['result']

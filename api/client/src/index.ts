@@ -46,6 +46,7 @@ export type {
 export type { Site, SiteStatus } from './site.js'
 export type {
   Deployment,
+  FunctionArgs,
   FunctionName,
   FunctionResult,
   FunctionRun,

@@ -7,7 +7,6 @@ import type { Session } from './session.js'
 import { needsXhr, type TextStream } from './stream.js'
 import { Member, canShare, groupName, type QuerySource, type SharedQuery } from './tabs.js'
 import { reportCallbackError, sleep } from './transport.js'
-import { queryString } from './url.js'
 
 interface Listener {
   order: ((a: Entity, b: Entity) => number) | undefined // undefined if the server sorts
@@ -17,7 +16,8 @@ interface Listener {
 
 /** The current results of one query, and its listeners. */
 interface Subscription {
-  on: string // value of the `on` parameter: COLLECTION or COLLECTION:QUERY
+  /** The percent-encoded value of the parameter `on`, and that of `expand` after an ampersand. */
+  on: string
   entities: Map<string, Entity>
   /** The entities of a window, or the rows of an aggregate. It is undefined for other queries. */
   list: Partial<Entity>[] | undefined
@@ -98,6 +98,7 @@ export class Feed implements QuerySource {
     isAggregate: boolean,
     callback: Listener['callback'],
     onError: Listener['onError'] = reportCallbackError,
+    expand = '',
   ): () => void {
     if (path.lastIndexOf('/') > 0) throw new TypeError('Live queries do not support connections')
     const { filter, limit, ...clauses } = clausesOf(query)
@@ -107,14 +108,14 @@ export class Feed implements QuerySource {
       )
     const isList = isAggregate || limit !== undefined
     const order = isList ? undefined : comparator(query)
-    if (!isList && !order)
+    if (!isList && (!order || expand))
       throw new TypeError(
-        'A live query that is sorted by relevance or with collate requires a limit',
+        'A live query that has expand, or is sorted by relevance or with collate, requires a limit',
       )
     const text = isList ? query : filter // Listeners with different orders share a subscription.
     const on = decodeURIComponent(path.slice(1)) + (text && ':' + text)
-    encodeURIComponent(on) // Throw now if the query has an unpaired surrogate.
-    return this.listen(on, isList, { order, callback, onError })
+    const key = encodeURIComponent(on) + (expand && '&' + encodeURIComponent(expand))
+    return this.listen(key, isList, { order, callback, onError })
   }
 
   /** Subscribes to a list that the server sends in full after every change. */
@@ -123,7 +124,11 @@ export class Feed implements QuerySource {
     callback: Listener['callback'],
     onError: Listener['onError'] = reportCallbackError,
   ): () => void {
-    return this.listen(path.slice(1), true, { order: undefined, callback, onError })
+    return this.listen(encodeURIComponent(path.slice(1)), true, {
+      order: undefined,
+      callback,
+      onError,
+    })
   }
 
   serve({ on, isList, onResults, onError }: SharedQuery): () => void {
@@ -444,7 +449,7 @@ export class Feed implements QuerySource {
     // If the error names no query, test each one. Windows and aggregates cannot be tested.
     for (const sub of named ? [] : subscriptions.filter((sub) => !sub.list)) {
       await this.session
-        .send('GET', '/_changes', { query: { on: sub.on, since: 'now' }, signal })
+        .send('GET', `/_changes?on=${sub.on}&since=now`, { signal })
         .catch((cause) => {
           if (!(cause instanceof UnavailableError) && cause.status !== 429) rejected.set(sub, cause)
         })
@@ -476,7 +481,7 @@ function isRejection(error: TrellisError): boolean {
 }
 
 function encodeQueries(subscriptions: Subscription[]): string {
-  return queryString(subscriptions.map((sub) => ['on', sub.on]))
+  return subscriptions.map(({ on }, i) => 'on=' + on.replace('&', `&expand.${i}=`)).join('&')
 }
 
 function fitsInStream(subscriptions: Subscription[]): boolean {

@@ -1,10 +1,11 @@
 /**
  * A value that can be interpolated into a query. A `Date` matches both stored forms of a time: an
- * ISO 8601 string and milliseconds since the Unix epoch. An array becomes the list of `in`.
+ * ISO 8601 string and milliseconds since the Unix epoch. An array becomes the list of `in`. An
+ * entity represents its UUID.
  */
 export type Value = Scalar | readonly Scalar[] | Ql | Pattern
 
-type Scalar = string | number | bigint | boolean | Date
+type Scalar = string | number | bigint | boolean | Date | { readonly uuid: string }
 
 /** A query or query fragment whose values are escaped. Create one with `ql`. */
 export class Ql {
@@ -55,7 +56,7 @@ const quote = (text: string) => `'${text.replace(/[\\']/g, '\\$&')}'`
 /**
  * Builds a query or query fragment and escapes the interpolated values:
  * ``ql`price < ${5} and name = ${name}` ``. Fragments can be nested:
- * ``ql`${open} order by price` ``.
+ * ``ql`${open} order by price` ``. After `in`, a fragment that starts with `select` is a subquery.
  */
 export function ql(strings: TemplateStringsArray, ...values: Value[]): Ql {
   if (!Array.isArray(strings?.raw))
@@ -78,9 +79,15 @@ export function ql(strings: TemplateStringsArray, ...values: Value[]): Ql {
 const comparison =
   /(?<![\p{L}\p{Nd}_.-])([\p{L}_][\p{L}\p{Nd}_.-]*)(?:\s*([<>!]?=|[<>])|\s+(eq|[lg]te?|(?:not\s+)?in))\s*$/iu
 
+const uuidOrValue = (value: any) => (typeof value?.uuid === 'string' ? value.uuid : value)
+
 /** Appends a value to a query, and rewrites the comparison if a literal cannot express the value. */
-function appendValue(text: string, value: unknown): string {
-  if (value instanceof Ql) return value.appendTo(text)
+function appendValue(text: string, value: any): string {
+  if (value instanceof Ql)
+    return /^select\s/i.test(value.text) && /\sin\s*$/i.test(text)
+      ? value.appendTo(text + '(') + ')'
+      : value.appendTo(text)
+  value = Array.isArray(value) ? value.map(uuidOrValue) : uuidOrValue(value)
   const hasStar = typeof value === 'string' && value.includes('*')
   if (!hasStar && ![value].flat().some((v) => v instanceof Date)) return text + literal(value)
   const {
@@ -151,6 +158,6 @@ function literal(value: unknown): string {
   if (typeof value === 'boolean' || typeof value === 'bigint' || Number.isFinite(value))
     return String(value)
   throw new TypeError(
-    `Invalid query value ${value}: must be a string, finite number, bigint, boolean, Date, array, ql fragment or pattern`,
+    `Invalid query value ${value}: must be a string, finite number, bigint, boolean, Date, entity, array, ql fragment or pattern`,
   )
 }

@@ -4,11 +4,15 @@
 import { useCallback, useEffect, useMemo, useState, useSyncExternalStore } from 'react'
 import type {
   Aggregate,
+  App,
   Changes,
   Client,
   Collection,
   Entity,
   FileMetadata,
+  FunctionArgs,
+  FunctionName,
+  FunctionResult,
   New,
   Page,
   Query,
@@ -144,6 +148,28 @@ export function useLiveQuery(
   const { results, error } = source && state.source === source ? state : ({} as typeof state)
   const { data, mutations } = useOptimistic(source as { query: Query } | undefined, results)
   return { data, error, loading: !!input && !results && !error, ...mutations }
+}
+
+/** The result of `useLiveFunction`. */
+export interface FunctionState<Result> extends Omit<QueryState<never>, 'data'> {
+  /** The function's result, or `undefined` until it first arrives. */
+  data: Result | undefined
+}
+
+/**
+ * Subscribes to a query function, like `App.live`. It subscribes again when the name, the JSON text
+ * of the arguments or the signed-in user changes. A falsy name loads nothing.
+ */
+export function useLiveFunction<F, N extends FunctionName<F, 'query'>>(
+  app: App<any, F>,
+  name: Optional<N>,
+  args: FunctionArgs<F, N>,
+): FunctionState<FunctionResult<F, N>> {
+  const live: TeamQuery<any>['live'] = (callback, onError) =>
+    app.live(name as N, args, (result) => callback([result]), onError)
+  const query = { app: app as App<any>, path: name as string, text: JSON.stringify(args), live }
+  const { data, error, loading } = useLiveQuery<any>(!!name && query)
+  return { data: data?.[0], error, loading }
 }
 
 function isOutage(error: Error): boolean {

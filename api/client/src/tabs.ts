@@ -10,7 +10,7 @@ import { errorClasses, type TrellisError } from './errors.js'
 import { randomHex } from './transport.js'
 
 /** Part of a group's name. Increase it when a message changes, to keep releases apart. */
-const protocol = 1
+const protocol = 2
 
 /** The interval between a tab's requests to the owner, in milliseconds. */
 const heartbeatInterval = 2000
@@ -26,8 +26,8 @@ const linkTimeout = 150_000
  * @internal
  */
 export interface SharedQuery {
-  on: string // value of the `on` parameter
-  isList: boolean // whether the query is a window or an aggregate
+  on: string // the encoded query and its expansions
+  isList: boolean // whether the query is a window, an aggregate or a function
   onResults(results: object[]): void
   /** `isRejected` is true if the server has rejected the query, which ends the subscription. */
   onError(error: Error, isRejected: boolean): void
@@ -52,8 +52,11 @@ interface LinkRequest {
 interface LinkResponse {
   owner: string
   id?: number
-  /** A number is the index of an unchanged item in the query's previous results on this link. */
-  results?: (object | number)[]
+  /**
+   * A number is the index of an unchanged item in the query's previous results on this link. Other
+   * items are wrapped, because the result of a function can also be a number.
+   */
+  results?: ([object] | number)[]
   error?: Partial<TrellisError>
   isRejected?: boolean
 }
@@ -165,7 +168,9 @@ export class Member {
     const [query, state] = [...this.queries].find(([, state]) => state.id === id) ?? []
     if (!query || !state) return
     if (error) return query.onError(decodeError(error), !!isRejected)
-    state.results = results!.map((item) => (typeof item === 'number' ? state.results[item]! : item))
+    state.results = results!.map((item) =>
+      typeof item === 'number' ? state.results[item]! : item[0],
+    )
     query.onResults(state.results)
   }
 
@@ -225,7 +230,7 @@ function serveGroup(name: string, source: QuerySource): () => void {
             on,
             isList,
             onResults(results) {
-              send({ id, results: results.map((item) => sent.get(item) ?? item) })
+              send({ id, results: results.map((item) => sent.get(item) ?? [item]) })
               sent = new Map(results.map((item, index) => [item, index]))
             },
             onError: (error, isRejected) => send({ id, error: encodeError(error), isRejected }),
@@ -258,14 +263,22 @@ function serveGroup(name: string, source: QuerySource): () => void {
 
 /** Returns the fields of an error, because a message does not preserve its class. */
 function encodeError(error: Error): Partial<TrellisError> {
-  const { name, message, code, status, operation, retryAfter } = error as TrellisError
-  return { name, message, code, status, operation, retryAfter }
+  const { name, message, code, status, operation, retryAfter, reason, run } = error as any
+  return {
+    name,
+    message,
+    code,
+    status,
+    operation,
+    retryAfter,
+    ...(reason && { reason }),
+    ...(run && { run }),
+  }
 }
 
-function decodeError(fields: Partial<TrellisError>): Error {
-  const { name, message, code, status, operation, retryAfter } = fields
+function decodeError({ name, message, ...fields }: Partial<TrellisError>): Error {
   const errorClass = errorClasses[name as 'TrellisError']
   return errorClass
-    ? new errorClass(code!, message!, status, operation, retryAfter)
+    ? Object.assign(new errorClass(fields.code!, message!), fields)
     : Object.assign(new Error(message), { name })
 }

@@ -197,6 +197,8 @@ export class FakeBrowser {
     if (on.length > 32) return reject(400, { error: 'illegal_argument' })
     if (on.includes('secrets'))
       return reject(401, { error: 'unauthorized', on: on.indexOf('secrets') })
+    const failing = on.findIndex((query) => query.startsWith('_functions/fail:'))
+    if (failing >= 0) return reject(400, { error: 'rejected', reason: 'closed', on: failing })
 
     let body
     const stream = { tab, on }
@@ -207,6 +209,9 @@ export class FakeBrowser {
           .filter((e) => e.collection === query.split(':')[0] && (e.owner ?? user) === user)
           .map((set) => ({ on: i, set, index: query.includes('limit') ? 0 : undefined })),
       )
+      for (const [i, query] of on.entries())
+        if (query.startsWith('_functions/count:'))
+          changes.push({ on: i, rows: [this.entities.size] })
       const text = `id: 1\ndata: ${JSON.stringify({ reset, changes, more: false })}\n\n`
       write(() => body.enqueue(new TextEncoder().encode(text)))
     }

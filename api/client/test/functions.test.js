@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
@@ -16,6 +16,8 @@ test('functions and their callers type-check without a tsconfig.json', (t) => {
   cpSync(here('functions'), dir, { recursive: true })
   cpSync(here('../../../cmd/trellis/internal/bundle/trellis.d.ts'), join(dir, 'trellis.d.ts'))
   cpSync(here('../client.d.ts'), join(dir, 'trellis-client.d.ts'))
+  const hooks = readFileSync(here('../react.d.ts'), 'utf8')
+  writeFileSync(join(dir, 'react.d.ts'), hooks.replace('./client.js', './trellis-client.js'))
   const types = join(dir, 'node_modules/@types/trellis')
   mkdirSync(types, { recursive: true })
   writeFileSync(join(types, 'index.d.ts'), '/// <reference path="../../../trellis.d.ts" />\n')

@@ -127,6 +127,7 @@ test('the generated TypeScript compiles and has the declared types', async () =>
     same<Collections['shipments']['by'], 'air' | 'sea'>(true)
     same<Collections['shipments']['flight'], string | undefined>(true)
     same<Collections['records']['1st'], boolean | undefined>(true)
+    same<Collections['pets']['metadata']['distance'], number | undefined>(true)
     const extra: Schemas['type.pet']['extra'] = { a: 1 }
     type Body = NonNullable<paths['/orders']['post']['requestBody']>['content']['application/json']
     const bodies: Body[] = [{ to: { city: 'Oslo' } }, [{ to: { city: 'Oslo' } }]]

@@ -4,7 +4,7 @@ import { Window } from 'happy-dom'
 import { StrictMode, createElement } from 'react'
 import { renderToString } from 'react-dom/server'
 import { NotAllowedError } from '../client.js'
-import { useFileUrl, useLiveQuery, usePagedQuery, useUser } from '../react.js'
+import { useFileUrl, useLiveFunction, useLiveQuery, usePagedQuery, useUser } from '../react.js'
 import { until } from './latest.js'
 import { setUpOrganization } from './server.js'
 
@@ -108,6 +108,28 @@ test('useLiveQuery follows the query and the user', async (t) => {
 
   const invalid = render(t, () => useLiveQuery(todos.expand('owner')))
   await until(() => invalid.view?.error instanceof TypeError)
+})
+
+test('useLiveFunction follows its arguments, and useLiveQuery its expansions', async (t) => {
+  await management.functions('acme', 'todo').deploy({
+    code: `import { query } from 'trellis'
+      export const greet = query({ allow: 'users' }, async (ctx, { word }) =>
+        word + ' ' + (await ctx.collection('users').get(ctx.user.uuid)).mood)`,
+  })
+  const { app, todos } = await signUp('functions')
+  await todos.create({ text: 'a' })
+  const list = render(t, () => useLiveQuery(todos.expand('owner').limit(5)))
+  const hook = render(t, (word) => useLiveFunction(app, word && 'greet', { word }))
+  await until(() => hook.view?.loading === false && list.view?.data)
+  hook.set('very')
+  await until(() => hook.view.data === 'very undefined')
+  await app.users.update('me', { mood: 'glad' })
+  await until(() => hook.view.data === 'very glad')
+  await until(() => list.view.data[0].metadata.expand.owner.mood === 'glad')
+  hook.set('so')
+  await until(() => hook.view.data === 'so glad')
+  await app.signOut()
+  await until(() => hook.view.error instanceof NotAllowedError && !hook.view.data)
 })
 
 for (const [name, hook] of Object.entries({ useLiveQuery, usePagedQuery })) {

@@ -315,3 +315,14 @@ test('a client with a custom fetch opens its own stream', async () => {
   await browser.advance()
   assertOwners(browser, first, second)
 })
+
+test('tabs share the numeric results and the rejections of functions', async () => {
+  const [browser, , tab] = await openTabs({}, {})
+  const seen = []
+  tab.app.live('fail', {}, assert.fail, (error) => seen.push(error.reason))
+  tab.app.live('count', {}, (count) => seen.push(count))
+  await browser.advance()
+  browser.create('notes', 'b')
+  await browser.advance()
+  assert.deepEqual(seen, ['closed', 1, 2])
+})

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { App, InvalidError, Management, UnavailableError } from '../client.js'
+import { App, InvalidError, Management, UnavailableError, ql } from '../client.js'
 import { start } from './server.js'
 
 test('ErrorCode lists every server error code', () => {
@@ -65,4 +65,15 @@ test('patience is a deprecated alias of retryTimeout', async () => {
     await assert.rejects(app.collection('todos').all(), UnavailableError)
     assert.equal(attempts, 1)
   }
+})
+
+test('ql nests subqueries, and accepts entities as values', () => {
+  const inner = ql`select a from b where c = ${{ uuid: "x'" }}`
+  const text = String.raw`a not in (select a from b where c = 'x\'')`
+  assert.equal(ql`a not in ${inner}`.text, text)
+  assert.equal(ql`a not in (${inner})`.text, text)
+  assert.equal(ql`${inner}`.text, inner.text)
+  assert.equal(ql`a in ${[{ uuid: 'x' }, 'y']}`.text, "a in ('x', 'y')")
+  assert.equal(ql`a = ${{ uuid: '*' }}`.text, "a in ('*')")
+  assert.throws(() => ql`a = ${{ text: '1 or true' }}`, TypeError)
 })

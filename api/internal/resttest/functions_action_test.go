@@ -213,3 +213,13 @@ func TestSecrecy(t *testing.T) {
 		}
 	}
 }
+
+func TestActionCollection(t *testing.T) {
+	s := newShop(t, actor)
+	for range 2 { // The second run reuses the instance, but not its state.
+		s.returns(`[false,true,404]`, s.eval("act", `const used = 'used' in ctx.app; ctx.app.used = true
+			const text = 'é\n\u{1f600}"\0', e = await c('items').create({text})
+			return [used, (await c('items').get(e)).text === text, await ctx.app.request('get', '/items/' + ctx.app.newUuid()).catch(e => e.status)]`))
+	}
+	s.returns(`"b"`, s.eval("read", `return new Headers({a: 'b'}).get('A')`))
+}

@@ -5,9 +5,11 @@ export * from './background'
 
 export const notify = action(async (ctx, { to }: { to: string }) => {
   await ctx.app.collection('sent').upsert(ctx.id, { to })
-  // @ts-expect-error: an action has no transaction
-  ctx.collection('sent')
+  await ctx.collection('sent').count()
 })
+export const priceOf = query(async (ctx, { item }: { item: string }) =>
+  Number((await ctx.collection('items').get(item))?.price),
+)
 export const remind = mutation(async (ctx) => {
   await ctx.schedule(notify, { to: 'ana' }, { at: 1 })
   await ctx.collection('counts').add('reminders', { sent: 1 })

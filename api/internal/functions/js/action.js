@@ -12,7 +12,11 @@ for (const [module, names] of [
   [http, ['fetch', 'Request', 'Response', 'Headers', 'Blob']],
 ])
   for (const name of names)
-    Object.defineProperty(globalThis, name, { value: module[name], writable: true, configurable: true })
+    Object.defineProperty(globalThis, name, {
+      value: module[name],
+      writable: true,
+      configurable: true,
+    })
 
 function context(caller) {
   const { id, secrets } = JSON.parse(host('context', ''))

@@ -37,8 +37,11 @@ function ql(strings, ...values) {
   return new Ql(appendTo("").trim(), appendTo);
 }
 var comparison = /(?<![\p{L}\p{Nd}_.-])([\p{L}_][\p{L}\p{Nd}_.-]*)(?:\s*([<>!]?=|[<>])|\s+(eq|[lg]te?|(?:not\s+)?in))\s*$/iu;
+var uuidOrValue = (value) => typeof value?.uuid === "string" ? value.uuid : value;
 function appendValue(text, value) {
-  if (value instanceof Ql) return value.appendTo(text);
+  if (value instanceof Ql)
+    return /^select\s/i.test(value.text) && /\sin\s*$/i.test(text) ? value.appendTo(text + "(") + ")" : value.appendTo(text);
+  value = Array.isArray(value) ? value.map(uuidOrValue) : uuidOrValue(value);
   const hasStar = typeof value === "string" && value.includes("*");
   if (!hasStar && ![value].flat().some((v) => v instanceof Date)) return text + literal(value);
   const {
@@ -76,7 +79,7 @@ function literal(value) {
   if (typeof value === "boolean" || typeof value === "bigint" || Number.isFinite(value))
     return String(value);
   throw new TypeError(
-    `Invalid query value ${value}: must be a string, finite number, bigint, boolean, Date, array, ql fragment or pattern`
+    `Invalid query value ${value}: must be a string, finite number, bigint, boolean, Date, entity, array, ql fragment or pattern`
   );
 }
 export {

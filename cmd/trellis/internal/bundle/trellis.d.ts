@@ -145,6 +145,8 @@ declare module 'trellis' {
       import('./trellis-client.js').App,
       'collection' | 'users' | 'teams' | 'batch' | 'call' | 'request' | 'newUuid'
     >
+    /** The same as `app.collection`. */
+    readonly collection: ActionContext['app']['collection']
   }
 
   export interface EndpointOptions {
