@@ -101,18 +101,31 @@ func (f *functionsFixture) observe(engine *query.Engine, seed uint64) (seen stri
 	conditions := []string{"a = 1", "a > 2", "b <= 1", "a != 1", "b in (1, 'milk')", "a is null", "not b = 2", "a = 'mi*'", "b = 'MILK'", "b contains 'milk'"}
 	text := conditions[rng.IntN(10)] + []string{" and ", " or "}[rng.IntN(2)] + conditions[rng.IntN(10)] + []string{"", " order by a", " order by modified desc"}[rng.IntN(3)]
 	q := valueOrPanic(ql.Parse(text))
-	var returned []entity.Entity
+	kind := []command.ReadKind{command.ReadQuery, command.ReadMatches}[rng.IntN(2)]
 	if c.ID != 0 && !c.Dropped {
 		request := query.Request{App: 16, From: query.Collection{ID: c.ID, Name: "items", Type: "item"}, For: query.Unrestricted, Query: q, Limit: 1 + rng.IntN(4)}
+		if kind == command.ReadMatches {
+			request.Offset, request.Total = 1, true
+		}
 		page, err := engine.Run(context.Background(), v, &request)
 		if err != nil {
 			return err.Error(), nil
 		}
 		for _, row := range page.Rows {
-			seen, returned = seen+fmt.Sprint(row.Entity.ID, row.Entity.Rev), append(returned, row.Entity)
+			if seen += fmt.Sprint(row.Entity.ID, row.Entity.Rev); kind == command.ReadQuery {
+				reads = append(reads, readset.Listed("items", &row.Entity))
+			}
+		}
+		if request.Total && *page.Total > 0 {
+			seen += fmt.Sprint(" of ", *page.Total)
 		}
 	}
-	return seen, valueOrPanic(readset.Find(v, 16, "items", q, returned))
+	return seen, append(reads, valueOrPanic(readset.Query(v, 16, kind, "items", q.Where)))
+}
+
+// queryReads returns the reads of a query on items that has returned nothing.
+func queryReads(v *storage.View, text string) []command.Read {
+	return []command.Read{valueOrPanic(readset.Query(v, 16, command.ReadQuery, "items", valueOrPanic(ql.Parse(text)).Where))}
 }
 
 func (f *functionsFixture) randomWrite(rng *rand.Rand) command.Op {
@@ -188,7 +201,7 @@ func TestCommitValidation(t *testing.T) {
 						t.Fatalf("seed %d, index %d: stale reads passed: %+v", seed, index, reads[i])
 					}
 				case now != results[i]:
-					for kind := command.ReadEntity; kind <= command.ReadQuery; kind++ {
+					for kind := command.ReadEntity; kind <= command.ReadMatches; kind++ {
 						if valid(slices.DeleteFunc(slices.Clone(reads[i]), func(r command.Read) bool { return r.Kind == kind })) {
 							needed[kind]++
 						}
@@ -199,7 +212,7 @@ func TestCommitValidation(t *testing.T) {
 		f.mustVerify()
 		f.checkReplica()
 	}
-	if t.Logf("passed %d, needed %v", passed, needed); passed < 1000 || len(needed) != 3 {
+	if t.Logf("passed %d, needed %v", passed, needed); passed < 1000 || len(needed) != 4 {
 		t.Error("the test does not exercise every kind of read")
 	}
 }
@@ -233,7 +246,7 @@ func TestCommitValidationIsBounded(t *testing.T) {
 	f.do(newItem(1, `{"name":"n"}`))
 	f.do(command.KeepChanges{Collection: "items", Until: 1 << 50})
 	v, index := f.state.View(3), f.index
-	reads := valueOrPanic(readset.Find(v, 16, "items", valueOrPanic(ql.Parse("a = 1")), nil))
+	reads := queryReads(v, "a = 1")
 	v.Close()
 	f.do(changeItem("n", `{"a":[`+strings.Repeat("0,", 20_000)+`0]}`))
 	out := f.do(command.Commit{Deployment: 1, Index: index, Reads: slices.Repeat(reads, command.MaxQueries)})
@@ -390,7 +403,7 @@ func TestFunctionPricesArePinned(t *testing.T) {
 	pin(newItem(1, `{"name":"n"}`))
 	pin(command.KeepChanges{Collection: "items", Until: 1 << 50})
 	v, index := f.state.View(3), f.index
-	reads := append(valueOrPanic(readset.Find(v, 16, "items", valueOrPanic(ql.Parse("a = 1")), nil)), valueOrPanic(readset.Settings(v, 16, "items")))
+	reads := append(queryReads(v, "a = 1"), valueOrPanic(readset.Settings(v, 16, "items")))
 	v.Close()
 	pin(command.When{Exact: true, Add: []command.Addend{{Property: "a", Amount: "0.1"}}, Op: changeItem("n", `{}`)})
 	pin(command.QueueCalls{Calls: []command.NewCall{{ID: idOf(1), Function: "tick"}}})
@@ -413,7 +426,7 @@ func BenchmarkCommitAgainstBatch(b *testing.B) {
 				body := `"a":[` + strings.Repeat("0,", 10_000) + `0]}`
 				f.do(command.KeepChanges{Collection: "items", Until: 1 << 50})
 				v, index := f.state.View(3), f.index
-				reads := slices.Repeat(valueOrPanic(readset.Find(v, 16, "items", valueOrPanic(ql.Parse("a = 1")), nil)), command.MaxQueries)
+				reads := slices.Repeat(queryReads(v, "a = 1"), command.MaxQueries)
 				v.Close()
 				reads = append(reads, slices.Repeat([]command.Read{readset.Listed("items", &small)}, command.MaxReads-len(reads))...)
 				f.do(newItem(2, `{"name":"large",`+body))

@@ -32,15 +32,21 @@ for (const [entry, outfile, banner] of [
   for (const { path, text } of outputFiles) outputs[basename(path)] = text
 }
 
-// Server-side functions escape query values with the same code as the client.
+// Server-side functions build queries and check writes with the same code as the client.
 const { outputFiles: sandboxFiles } = await build({
-  stdin: { contents: "export { ql } from './src/ql.ts'", resolveDir: '.' },
+  stdin: {
+    contents: `
+      export { Ql, ql, pattern, property } from './src/ql.ts'
+      export { Aggregate, Query } from './src/collection.ts'
+      export { entityBody } from './src/json.ts'`,
+    resolveDir: '.',
+  },
   bundle: true,
   format: 'esm',
   write: false,
-  banner: { js: '// Generated from api/client/src/ql.ts by `make client`. Do not edit.' },
+  banner: { js: '// Generated from api/client/src by `make client`. Do not edit.' },
 })
-outputs['../internal/functions/js/ql.js'] = sandboxFiles[0].text
+outputs['../internal/functions/js/sdk.js'] = sandboxFiles[0].text
 
 // Concatenate the declarations of all modules. Names are unique across modules, so imports can be
 // dropped. Only the names that index.ts exports are exported.

@@ -2,6 +2,7 @@ package command
 
 import (
 	"crypto/sha256"
+	"slices"
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
@@ -11,7 +12,7 @@ import (
 const (
 	MaxResult    = 64 << 10 // maximum size of a result, or of a rejection's code and message, in bytes
 	MaxReads     = 4096     // maximum number of reads
-	MaxQueries   = 100      // maximum number of ReadQuery and ReadEdges reads
+	MaxQueries   = 100      // maximum number of ReadQuery, ReadMatches and ReadEdges reads
 	MaxCondition = 2048     // maximum size of Read.Condition, in bytes
 	// MaxValidatedChanges and MaxValidatedBytes limit the journal records and the bytes that are
 	// examined for all queries together. Exceeding either is a conflict.
@@ -83,6 +84,7 @@ const (
 	ReadEdges                        // The edges of Source with Verb and Direction have Count and Newest.
 	ReadQuery                        // No entity of the collection has started to match Condition.
 	ReadSettings                     // The collection's settings have the fingerprint State.
+	ReadMatches                      // No version of a changed entity matches Condition (protocol 12).
 )
 
 // Read is an observation that must still be true when a [Commit] is applied. Package readset
@@ -98,10 +100,10 @@ type Read struct {
 	Source    entity.End
 	Verb      string // case-folded
 	Direction byte   // keys.Outbound or keys.Inbound
-	Count     uint64
+	Count     uint64 // number of edges or, for ReadMatches, of the collection's entities
 	Newest    entity.Seq
 
-	State     [16]byte   // see [Fingerprint]; for ReadQuery, zero if the collection is absent
+	State     [16]byte   // see [Fingerprint]; for a query, zero if the collection is absent
 	Next      entity.Seq // next sequence number of the collection
 	Condition string     // widened condition, in the encoding of package rule
 }
@@ -119,15 +121,24 @@ func (r *Read) fields(c *codec) {
 		c.Text(&r.Verb)
 		c.Byte(&r.Direction)
 		c.Uvarint((*uint64)(&r.Source.Seq), &r.Count, (*uint64)(&r.Newest))
-	case ReadQuery:
+	case ReadQuery, ReadMatches:
 		c.Fixed(r.State[:])
 		c.Uvarint((*uint64)(&r.Next))
 		c.Text(&r.Condition)
+		if r.Kind == ReadMatches {
+			c.Uvarint(&r.Count)
+		}
 	case ReadSettings:
 		c.Fixed(r.State[:])
 	default:
 		c.Check(false)
 	}
+}
+
+// hasReadsOf12 reports whether op is a [Commit] with a read that protocol 11 cannot decode.
+func hasReadsOf12(op Op) bool {
+	commit, ok := op.(Commit)
+	return ok && slices.ContainsFunc(commit.Reads, func(r Read) bool { return r.Kind == ReadMatches })
 }
 
 // Fingerprint returns a hash of a collection's settings and of the given additional bytes, and the

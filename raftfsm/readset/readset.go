@@ -10,7 +10,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -55,31 +54,23 @@ func Connected(v *storage.View, app entity.AppID, collection string, source enti
 	return r, err
 }
 
-// Find returns the reads for a query and the entities that it returned. The entities must be the
-// first results, without a cursor or an offset. Any order and limit are then covered, because the
-// result changes only if a returned entity changes or another entity is written and matches.
-func Find(v *storage.View, app entity.AppID, collection string, q *ql.Query, returned []entity.Entity) ([]command.Read, error) {
-	if q.Aggregate != nil || len(q.Direct) > 0 {
-		return nil, fault.New(fault.IllegalArgument, "a query in a mutation must not use aggregates or direct")
-	}
-	r := command.Read{Kind: command.ReadQuery, Collection: collection, Condition: rule.Widen(q.Where).Tree()}
+// Query returns the ReadQuery or ReadMatches for a resolved condition, which may be nil.
+//
+// ReadQuery covers the first results in any order, if the caller also records each of them with
+// [Listed]: they change only if one of them changes, or another entity is written and matches.
+// ReadMatches covers everything that is computed from the matching entities.
+func Query(v *storage.View, app entity.AppID, kind command.ReadKind, collection string, where ql.Node) (command.Read, error) {
+	r := command.Read{Kind: kind, Collection: collection, Condition: rule.Widen(where).Tree()}
 	c, exists, err := storage.ReadCollection(v, app, collection)
-	if err != nil {
-		return nil, err
+	if err != nil || !exists || c.Dropped {
+		return r, err
 	}
-	if exists && !c.Dropped {
-		s, err := storage.ReadSettings(v, app, c.ID)
-		if err != nil {
-			return nil, err
-		}
-		r.Next = c.NextSeq
-		r.State, _ = QueryState(&s, c.Older)
+	if r.Next = c.NextSeq; kind == command.ReadMatches {
+		r.Count = c.Count
 	}
-	reads := append(make([]command.Read, 0, 1+len(returned)), r)
-	for i := range returned {
-		reads = append(reads, Listed(collection, &returned[i]))
-	}
-	return reads, nil
+	s, err := storage.ReadSettings(v, app, c.ID)
+	r.State, _ = QueryState(&s, c.Older)
+	return r, err
 }
 
 // QueryState returns the fingerprint of everything except entities that determines the results of

@@ -181,16 +181,12 @@ func writePage(c *entities.Call, v *storage.View, o *Owner, r *relation, queryRe
 			return err
 		}
 	}
-	writer := c.NewPageWriter(v, queryReq, resp, func(*schema.Type) string { return o.path + "/" + r.itemPath })
-	if err := writer.Expand(r.typ); err != nil {
-		return err
-	}
 	queryReq.HasCapacity = c.Req.TryReserve
-	page, err := runEdges(c, v, o, r, queryReq)
-	if err != nil {
-		return err
-	}
-	return writer.Page(page)
+	_, err := c.Fetch(v, &entities.Read{
+		Request: queryReq, Type: r.typ, Expand: c.Req.QueryAll("expand"), Response: resp, Path: o.path + "/" + r.itemPath,
+		Run: func() (*query.Page, error) { return runEdges(c, v, o, r, queryReq) },
+	})
+	return err
 }
 
 // edgeSeq returns the sequence number of the newest connection between o and the entity in row, or

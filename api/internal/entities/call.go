@@ -1,6 +1,8 @@
 package entities
 
 import (
+	"context"
+
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/visible"
@@ -94,6 +96,9 @@ type requestState struct {
 	ownerMode *bool // cached result of IsOwnerApplication
 
 	direct *storage.View // view of a [Direct]; if it is set, path segments are literal names
+	// directCtx is the context of the queries of a call without an HTTP request. Unlike the context
+	// of Req, it identifies the client to the query scheduler.
+	directCtx context.Context
 }
 
 // AfterSuccess schedules a function to run after the request succeeds. The function is passed its

@@ -29,10 +29,27 @@ func (h *Handlers) Direct(ctx context.Context, app *wire.Application, v *storage
 	if err != nil {
 		return d, nil, err
 	}
-	req, done := wire.Internal(ctx, app, client, access)
-	d.call = h.NewCall(req)
-	d.call.direct, d.call.strict = v, true
+	d.call, done = h.directCall(ctx, app, client, access, v)
 	return d, done, nil
+}
+
+func (h *Handlers) directCall(ctx context.Context, app *wire.Application, p *auth.Principal, access auth.Access, v *storage.View) (c *Call, done func()) {
+	req, done := wire.Internal(ctx, app, p, access)
+	c = h.NewCall(req)
+	c.direct, c.directCtx, c.strict = v, ctx, true
+	return c, done
+}
+
+// ListCall returns a call on which [Call.Fetch] reads a collection without an HTTP request. It
+// returns an error unless the principal may list the collection. The caller must call done before
+// it closes v.
+func (h *Handlers) ListCall(ctx context.Context, app *wire.Application, p *auth.Principal, access auth.Access, v *storage.View, typ *schema.Type) (c *Call, done func(), err error) {
+	if err := access.Check(auth.Get, []string{typ.Collection}); err != nil {
+		return nil, nil, err
+	}
+	c, done = h.directCall(ctx, app, p, access, v)
+	c.authorizedGet = true
+	return Direct{c}.Call(typ, "GET"), done, nil
 }
 
 // Type returns the type of the collection with the given singular or plural name.

@@ -43,7 +43,10 @@ func HasStoredForm(typ *schema.Type) bool {
 type expander struct {
 	c    *Call
 	v    *storage.View
-	resp *wire.Response
+	root *PageWriter // writer of the page itself
+
+	set      *ReadSet             // may be nil
+	recorded map[recordedKey]bool // collections and lookups in set
 
 	entities, bytes int  // totals for the page
 	rowBytes        int  // size of the expansions that are not yet part of the response
@@ -51,24 +54,28 @@ type expander struct {
 	full            bool // whether the page has reached a limit
 }
 
-// Expand makes the writer add the related entities that the parameter expand names, if the request
-// has it. typ is the type of the written entities, or nil if they can have several types.
-func (s *PageWriter) Expand(typ *schema.Type) (err error) {
-	values := s.c.Req.QueryAll("expand")
-	if len(values) == 0 {
-		return nil
+// prepareExpansions makes the writer add the related entities that a read names.
+func (s *PageWriter) prepareExpansions(r *Read) (err error) {
+	if r.Request.Query.Aggregate != nil {
+		return errExpand("must not be combined with an aggregate")
 	}
-	if s.steps, err = parseExpand(values); err != nil {
+	if s.steps, err = parseExpand(r.Expand); err != nil {
 		return err
 	}
-	s.expander = &expander{c: s.c, v: s.v, resp: s.resp}
-	return s.expander.check(s.steps, typ)
+	s.expander = &expander{c: s.c, v: s.v, root: s, set: r.Set, keys: r.Request.Spent}
+	if r.Set != nil {
+		s.expander.recorded = map[recordedKey]bool{}
+	}
+	return s.expander.check(s.steps, r.Type)
 }
 
 // check validates steps against the settings, so that an error does not depend on the data. The
 // type of the source entities is nil if it is unknown.
 func (x *expander) check(steps []*expandStep, source *schema.Type) error {
 	for _, step := range steps {
+		if step.kind == connectionStep && x.set != nil {
+			return errExpand("step %.100q must not follow connections in a live query or a mutation", step.name)
+		}
 		var target *schema.Type
 		if step.kind != connectionStep && (source != nil || step.kind != declaredStep) {
 			var err error
@@ -122,6 +129,9 @@ func (x *expander) targetOf(step *expandStep, source *schema.Type) (*schema.Type
 	if err == nil && !HasStoredForm(typ) {
 		err = errExpand("collection %s cannot be expanded", typ.Collection)
 	}
+	if err == nil {
+		err = x.recordCollection(typ)
+	}
 	return typ, err
 }
 
@@ -131,6 +141,9 @@ func (x *expander) readTarget(step *expandStep, source *schema.Type) error {
 	settings, _, err := storage.SettingsByName(x.v, x.c.Req.App.Number, source.Collection)
 	if err != nil {
 		return err
+	}
+	if x.set != nil {
+		x.set.Entries = append(x.set.Entries, Dependency{Kind: command.ReadSettings, Collection: source.Collection})
 	}
 	settings.Model.HasPublic = false // A step from a private property of a profile finds nothing.
 	if err := x.c.Viewer().Mask(&settings).Check(step.property); err != nil {
@@ -156,10 +169,14 @@ func (x *expander) startRow(size int) { x.bytes, x.rowBytes = x.bytes+size, 0 }
 // fits returns an error, and marks the page as full, unless the page has capacity for the given
 // number of additional entities and bytes.
 func (x *expander) fits(entities, bytes int) (err error) {
-	if x.entities+entities > maxExpandedEntities || x.bytes+bytes > maxExpandedBytes {
-		err = fault.New(fault.QueryTooCostly, "expansions of one entity must have at most %d entities and %d bytes", maxExpandedEntities, maxExpandedBytes)
+	if max(x.entities+entities, len(x.recorded)) > maxExpandedEntities || x.bytes+bytes > maxExpandedBytes {
+		unit := "entity"
+		if x.root.collected != nil { // The page cannot end early.
+			unit = "result"
+		}
+		err = fault.New(fault.QueryTooCostly, "expansions of one %s must have at most %d entities and %d bytes", unit, maxExpandedEntities, maxExpandedBytes)
 	} else {
-		err = x.resp.Reserve(expandedCopies * (x.rowBytes + bytes))
+		err = x.root.reserve(expandedCopies*(x.rowBytes+bytes) + dependencyBytes*len(x.recorded))
 	}
 	x.full = err != nil
 	return err
@@ -191,8 +208,8 @@ func (x *expander) expand(steps []*expandStep, typ *schema.Type, row *query.Row)
 			return nil, err
 		}
 		if step.writer == nil {
-			step.writer = x.c.NewPageWriter(x.v, &query.Request{Query: step.query}, nil, func(typ *schema.Type) string { return "/" + typ.Collection })
-			step.writer.expander, step.writer.steps = x, step.children
+			step.writer = x.c.NewPageWriter(x.v, &query.Request{Query: step.query}, nil, collectionPath)
+			step.writer.expander, step.writer.steps, step.writer.collected = x, step.children, x.root.collected
 		}
 		if text = append(jsontext.AppendString(append(text, "{,"[min(i, 1)]), step.name), ':'); step.kind <= explicitStep {
 			text, err = x.appendTargets(text, step, typ, &row.Entity)
@@ -254,11 +271,16 @@ func (x *expander) appendTarget(dst []byte, step *expandStep, typ *schema.Type, 
 	if err == nil && exists { // A hidden entity also takes time to load.
 		err = x.c.Req.Compute(len(e.JSON), func() error { return nil })
 	}
-	if err != nil || !exists {
-		return dst, false, err
+	if err == nil && x.isUnrecorded(typ, id) {
+		x.set.addLookup(typ.Collection, id, &e)
 	}
-	row := &query.Row{Collection: col, Entity: e, Distance: query.NoDistance}
-	text, err := x.appendRow(dst, step, row, (*visible.Filter).Referenced)
+	text := dst
+	if err == nil && exists {
+		text, err = x.appendRow(dst, step, &query.Row{Collection: col, Entity: e, Distance: query.NoDistance}, (*visible.Filter).Referenced)
+	}
+	if err == nil && len(text) == len(dst) {
+		err = x.root.collected.count(0)
+	}
 	if err != nil {
 		return dst, false, err
 	}
@@ -275,7 +297,7 @@ func (x *expander) appendRow(dst []byte, step *expandStep, row *query.Row, check
 	row.Entity.JSON = nil // Only the visible part is charged while the child steps run.
 
 	size := shape.Size(e.Content(), nil) // The limits must not depend on the size of hidden properties.
-	if err := x.take(1, size); err != nil {
+	if err := cmp.Or(w.collected.count(len(e.Content().JSON)), x.take(1, size)); err != nil {
 		return nil, err
 	}
 	var d wire.Details
@@ -305,7 +327,7 @@ func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type,
 		return nil, err
 	}
 	var tooLarge error
-	queryReq := &query.Request{App: x.c.Req.App.Number, Query: step.query, Limit: step.limit + 1, MaxGroups: maxGroups, Spent: x.keys}
+	queryReq := &query.Request{App: x.c.Req.App.Number, Query: step.query, Limit: step.limit + 1, MaxGroups: MaxGroups, Spent: x.keys}
 	queryReq.HasCapacity = func(entities, bytes int) bool {
 		if entities <= step.limit { // The last entity only shows that there are more.
 			tooLarge = x.fits(entities, bytes)
@@ -315,6 +337,11 @@ func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type,
 	page, err := x.runList(step, source, row, queryReq)
 	if err = cmp.Or(err, tooLarge); err != nil {
 		return nil, err
+	}
+	if len(page.Rows) == 0 {
+		if err := x.root.collected.count(0); err != nil {
+			return nil, err
+		}
 	}
 	if x.count(page); step.query.Aggregate != nil {
 		return x.appendAggregate(dst, page.Aggregation, step.limit)
@@ -357,7 +384,9 @@ func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row
 		return nil, err
 	}
 	if queryReq.Query = step.queryFor(row.Entity.ID); x.c.Req.Access.Everything() || x.c.Reader().MayList(typ) {
-		queryReq.From, err = x.c.Source(x.v, typ)
+		if queryReq.From, err = x.c.Source(x.v, typ); err == nil {
+			err = x.recordList(step, queryReq.From, row.Entity.ID)
+		}
 	}
 	if err = cmp.Or(err, x.c.Req.Access.Err(), x.c.ForType(typ).ApplyFilter(queryReq)); err != nil {
 		return nil, err
@@ -367,7 +396,7 @@ func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row
 
 func (x *expander) appendAggregate(dst []byte, a *query.Aggregation, limit int) ([]byte, error) {
 	rows, more, err := x.c.aggregateRows(a, limit, func(bytes int) error {
-		err := cmp.Or(x.fits(0, bytes), x.resp.Reserve(expandedCopies*(x.rowBytes+bytes)+a.Size()))
+		err := cmp.Or(x.fits(0, bytes), x.root.reserve(expandedCopies*(x.rowBytes+bytes)+a.Size()))
 		x.full = err != nil
 		return err
 	})

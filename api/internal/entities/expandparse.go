@@ -43,6 +43,8 @@ type expandStep struct {
 
 	writer  *PageWriter       // renders the step's entities; created on first use
 	targets map[string]string // target collection of a declaredStep, by source collection
+	// dependency is the index of a reverseStep's entry in the read set, or nil if it has none.
+	dependency *int
 }
 
 func errExpand(format string, args ...any) error {
@@ -160,10 +162,15 @@ func (s *expandStep) parseQuery() (err error) {
 // queryFor returns the query of a reverseStep for the entity with the given UUID.
 func (s *expandStep) queryFor(id entity.ID) *ql.Query {
 	q := *s.query
-	var refers ql.Node = &ql.Compare{Property: s.property, Op: ql.Equal, Value: entity.Value{Class: entity.StringClass, String: id.String()}}
+	refers := refersTo(s.property, id)
 	if q.Where != nil {
 		refers = ql.All(refers, q.Where)
 	}
 	q.Where = refers
 	return &q
+}
+
+// refersTo returns the condition that a property holds a UUID.
+func refersTo(property string, id entity.ID) ql.Node {
+	return &ql.Compare{Property: property, Op: ql.Equal, Value: entity.Value{Class: entity.StringClass, String: id.String()}}
 }

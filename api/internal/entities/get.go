@@ -2,7 +2,6 @@ package entities
 
 import (
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -80,9 +79,8 @@ func (c *Call) TypeMismatchOr(id entity.ID, missing error) error {
 // writeExpanded adds an entity and its related entities to a response. The response has no ETag,
 // because the related entities can change while the entity does not.
 func writeExpanded(c *Call, v *storage.View, resp *wire.Response, row *query.Row) error {
-	writer := c.NewPageWriter(v, &query.Request{Query: wholeEntities}, resp, func(*schema.Type) string { return c.Path })
-	if err := writer.Expand(c.Type); err != nil {
-		return err
-	}
-	return writer.Row(row)
+	read := ReadOf(c.Type, row)
+	read.Expand, read.Response, read.Path = c.Req.QueryAll("expand"), resp, c.Path
+	_, err := c.Fetch(v, &read)
+	return err
 }

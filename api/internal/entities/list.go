@@ -48,16 +48,9 @@ func ServeList(c *Call, p *Params) (*wire.Response, error) {
 				return err
 			}
 		}
-		writer := c.NewPageWriter(v, &queryReq, resp, func(*schema.Type) string { return c.Path })
-		if err := writer.Expand(c.Type); err != nil {
-			return err
-		}
 		queryReq.HasCapacity = c.Req.TryReserve
-		page, err := c.Run(v, &queryReq)
-		if err != nil {
-			return err
-		}
-		return writer.Page(page)
+		_, err := c.Fetch(v, &Read{Request: &queryReq, Type: c.Type, Expand: c.Req.QueryAll("expand"), Response: resp, Path: c.Path})
+		return err
 	})
 	return resp, err
 }
@@ -92,7 +85,8 @@ func (c *Call) TypeOf(v *storage.View, id entity.CollectionID) (*schema.Type, er
 // adds only some of the rows, along with a cursor for the rest. For that to work, page must be the
 // unmodified result of [Call.Run].
 func (c *Call) WritePage(v *storage.View, resp *wire.Response, queryReq *query.Request, page *query.Page) error {
-	return c.NewPageWriter(v, queryReq, resp, func(*schema.Type) string { return c.Path }).Page(page)
+	_, err := c.Fetch(v, &Read{Request: queryReq, Run: func() (*query.Page, error) { return page, nil }, Response: resp, Path: c.Path})
+	return err
 }
 
 // Run runs a query that returns only the entities that the client may read.
@@ -103,5 +97,9 @@ func (c *Call) WritePage(v *storage.View, resp *wire.Response, queryReq *query.R
 // otherwise silently miss entities. Such pages add up, unless [query.Request.Transient] is set.
 func (c *Call) Run(v *storage.View, queryReq *query.Request) (*query.Page, error) {
 	queryReq.For, queryReq.Owner = c.Viewer(), c.Req.App
-	return c.h.parts.Engine.Run(c.Req.Context(), v, queryReq)
+	ctx := c.directCtx
+	if ctx == nil {
+		ctx = c.Req.Context()
+	}
+	return c.h.parts.Engine.Run(ctx, v, queryReq)
 }

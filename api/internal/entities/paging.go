@@ -14,8 +14,8 @@ import (
 
 // Limits on a list request.
 const (
-	maxOffset = 100_000
-	maxGroups = 100_000
+	MaxOffset = 100_000
+	MaxGroups = 100_000
 )
 
 // The query parameters that strict requests accept.
@@ -47,23 +47,22 @@ func RejectExtended(p *Params, queryReq *query.Request) error {
 	return err
 }
 
-// BuildListQuery is like [Call.BuildQuery], but for a GET whose result is written by
-// [PageWriter.Page]. It supports aggregates and the parameters offset and total. The caller must
-// also call [PageWriter.Expand].
+// BuildListQuery is like [Call.BuildQuery], but for a GET that [Call.Fetch] serves. It supports
+// aggregates and the parameters offset and total. The caller must also set [Read.Expand].
 func (c *Call) BuildListQuery(p *Params, defaultLimit int) (query.Request, error) {
 	queryReq, err := c.buildQuery(p, defaultLimit)
 	if err != nil {
 		return queryReq, err
 	}
 	if queryReq.Query.Aggregate != nil {
-		if queryReq.MaxGroups = maxGroups; queryReq.Cursor != "" || p.Has(extendedParams...) {
+		if queryReq.MaxGroups = MaxGroups; queryReq.Cursor != "" || p.Has(extendedParams...) {
 			err = fault.New(fault.IllegalArgument, "aggregate must not be combined with cursor, offset, total or expand")
 		}
 		return queryReq, err
 	}
 	if text := p.First("offset"); p.Has("offset") {
-		if queryReq.Offset, err = strconv.Atoi(text); err != nil || queryReq.Offset < 0 || queryReq.Offset > maxOffset || len(slices.Compact(p.All("offset"))) > 1 {
-			return queryReq, fault.New(fault.IllegalArgument, "offset must be one integer from 0 to %d (got %.40q); use a cursor to read further", maxOffset, text)
+		if queryReq.Offset, err = strconv.Atoi(text); err != nil || queryReq.Offset < 0 || queryReq.Offset > MaxOffset || len(slices.Compact(p.All("offset"))) > 1 {
+			return queryReq, fault.New(fault.IllegalArgument, "offset must be one integer from 0 to %d (got %.40q); use a cursor to read further", MaxOffset, text)
 		}
 	}
 	queryReq.Total, err = c.Req.BoolQuery("total")
@@ -213,13 +212,22 @@ func (c *Call) aggregateRows(a *query.Aggregation, limit int, reserve func(bytes
 	return rows, more, err
 }
 
-// writeAggregate adds the result of an aggregate query to a response.
-func (c *Call) writeAggregate(resp *wire.Response, a *query.Aggregation, limit int) error {
-	rows, more, err := c.aggregateRows(a, limit, func(bytes int) error { return resp.Reserve(a.Size() + bytes) })
-	if err == nil {
-		if resp.RawField("rows", rows); more {
-			resp.Field("more", true)
-		}
+// aggregate writes the result of an aggregate query.
+func (s *PageWriter) aggregate(page *query.Page) error {
+	a := page.Aggregation
+	rows, more, err := s.c.aggregateRows(a, s.limit, func(bytes int) error { return s.reserve(a.Size() + bytes) })
+	if err != nil {
+		return err
 	}
-	return err
+	if s.collected != nil {
+		s.collected.Rows, s.collected.More = rows, more
+		return s.collected.count(len(rows))
+	}
+	if page.Plan != nil {
+		s.resp.Field("plan", page.Plan)
+	}
+	if s.resp.RawField("rows", rows); more {
+		s.resp.Field("more", true)
+	}
+	return nil
 }

@@ -105,6 +105,8 @@ type PageWriter struct {
 	limit    int                    // maximum number of rows of an aggregate
 	expander *expander              // nil if the request has no expand parameter
 	steps    []*expandStep          // steps to apply to each entity
+
+	collected *collector // replaces resp for a [Read] without a Response
 }
 
 // NewPageWriter returns a writer that adds the results of a query to resp. Given an entity type,
@@ -164,6 +166,9 @@ func (s *PageWriter) shape(id entity.CollectionID) (collectionFormat, error) {
 		return collectionFormat{}, err
 	}
 	shape := collectionFormat{s.c.h.shapeOf(typ, s.path(typ)), typ, s.c.h.kindOf(typ), filter}
+	if s.collected != nil {
+		shape.Sets, shape.Collections, shape.Bare = nil, nil, s.collected.bare
+	}
 	if s.cached > maxFilterBytes {
 		s.ResetPaths()
 	}
@@ -171,19 +176,17 @@ func (s *PageWriter) shape(id entity.CollectionID) (collectionFormat, error) {
 	return shape, nil
 }
 
-// Page adds a page of results to the response and then calls [PageWriter.Finish]. If memory is low,
-// the page ends early.
-func (s *PageWriter) Page(page *query.Page) error {
+// page writes a page of results. If memory is low, the page of a response ends early.
+func (s *PageWriter) page(page *query.Page) error {
 	if page.Aggregation != nil {
-		if page.Plan != nil {
-			s.resp.Field("plan", page.Plan)
-		}
-		return s.c.writeAggregate(s.resp, page.Aggregation, s.limit)
+		return s.aggregate(page)
 	}
 	if s.expander != nil {
 		s.expander.count(page)
 	}
-	if s.project == nil && len(page.Rows) > 0 {
+	if s.collected != nil {
+		s.collected.Entities = make([]Encoded, 0, len(page.Rows))
+	} else if s.project == nil && len(page.Rows) > 0 {
 		shape, err := s.shape(page.Rows[0].Collection)
 		if err != nil {
 			return err
@@ -196,19 +199,24 @@ func (s *PageWriter) Page(page *query.Page) error {
 	}
 	for i := 0; i < len(page.Rows); i++ {
 		err := s.Row(&page.Rows[i])
-		if s.denied {
+		if s.denied && s.collected == nil {
 			err = truncate(s.c, page, i, err)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	s.Finish(page)
+	if s.collected == nil {
+		s.Finish(page)
+	}
 	return nil
 }
 
 // reserve reserves memory for n more bytes in the response.
 func (s *PageWriter) reserve(n int) error {
+	if s.collected != nil {
+		return s.collected.reserve(s.collected.size + n)
+	}
 	err := s.resp.Reserve(n)
 	s.denied = err != nil
 	return err
@@ -226,7 +234,10 @@ func (s *PageWriter) filterRow(row *query.Row, check Check) (e visible.Entity, s
 	if shape, err = s.shape(row.Collection); err != nil {
 		return e, shape, err
 	}
-	if row, err = s.c.render(shape.kind, row); err == nil {
+	if s.collected == nil { // Rendering depends on the time, which a read set cannot cover.
+		row, err = s.c.render(shape.kind, row)
+	}
+	if err == nil {
 		e, err = check(shape.filter, row)
 	}
 	return e, shape, err
@@ -256,13 +267,17 @@ func (s *PageWriter) RowWith(row *query.Row, check Check) error {
 		err = s.reduce(&e, shape.Shape, details)
 	// Only a GET reserves memory here. A write request reserves it before modifying any data, so
 	// that it cannot run out of memory afterward.
-	case s.c.Req.Method() == "GET":
+	case s.collected == nil && s.c.Req.Method() == "GET":
 		err = s.reserve(shape.Size(e.Content(), details))
 	}
-	if err == nil {
-		s.resp.Append(&e, shape.Shape, details)
+	if err != nil {
+		return err
 	}
-	return err
+	if s.collected != nil {
+		return s.collected.add(&e, shape.Shape, details)
+	}
+	s.resp.Append(&e, shape.Shape, details)
+	return nil
 }
 
 // describe stores the metadata of a row, whose visible part is e, in d. It reports whether d is not
@@ -295,7 +310,7 @@ func (s *PageWriter) reduce(e *visible.Entity, shape *wire.Shape, d *wire.Detail
 	if err == nil {
 		err = s.reserve(shape.Size(e.Content(), d) + s.project.Size())
 	}
-	if err != nil {
+	if err != nil || s.collected != nil { // Only a response has the list of selected values.
 		s.project.Reset(mark)
 	}
 	return err
@@ -304,6 +319,9 @@ func (s *PageWriter) reduce(e *visible.Entity, shape *wire.Shape, d *wire.Detail
 // verbs adds the verbs of an entity's connections to its metadata, and reports
 // whether there are any.
 func (s *PageWriter) verbs(d *wire.Details, c entity.CollectionID, e *entity.Entity) (any bool, err error) {
+	if s.collected != nil {
+		return false, nil
+	}
 	end := entity.End{Collection: c, Seq: e.Seq}
 	if s.out && e.HasOut {
 		if d.Out, err = s.verbNames(end, keys.Outbound); err != nil {

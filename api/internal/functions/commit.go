@@ -69,32 +69,39 @@ func (r *run) attempt(ctx context.Context) (tx *transaction, err error) {
 			ctx = entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
 		}
 		err = cluster.Read(ctx, r.s.parts.Cluster, r.app.Number, func(v *storage.View) error {
-			v = v.Transient() // The run is charged for the entities that it keeps.
-			if err := r.refresh(ctx, v); err != nil {
-				return err
-			}
-			release, err := r.reserveHookTurn(ctx)
-			if err != nil {
-				return err
-			}
-			defer release()
-			data, done, err := r.s.parts.Data.Direct(ctx, r.app, v)
-			if err != nil {
-				return err
-			}
-			defer done()
-			if tx, err = newTransaction(r, v, data); err != nil {
-				return err
-			}
-			r.tx = tx
-			defer func() { r.tx, tx.collections, tx.recorded = nil, nil, nil }()
-			return r.execute(ctx)
+			tx, err = r.attemptOn(ctx, v)
+			return err
 		})
 		if !errors.Is(err, errReplaced) && !errors.Is(err, sandbox.ErrClosed) {
 			break
 		}
 	}
 	return tx, err
+}
+
+// attemptOn is like [run.attempt] for a given view.
+func (r *run) attemptOn(ctx context.Context, v *storage.View) (*transaction, error) {
+	v = v.Transient() // The run is charged for the entities that it keeps.
+	if err := r.refresh(ctx, v); err != nil {
+		return nil, err
+	}
+	release, err := r.reserveHookTurn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	data, done, err := r.s.parts.Data.Direct(ctx, r.app, v)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	tx, err := newTransaction(r, v, data)
+	if err != nil {
+		return nil, err
+	}
+	r.tx = tx
+	defer func() { r.tx, tx.collections, tx.recorded = nil, nil, nil }()
+	return tx, r.execute(ctx)
 }
 
 // query runs a query.

@@ -65,7 +65,7 @@ type ticket struct {
 // describeRead describes the entity, query, connections or settings that a read observed.
 func describeRead(r *command.Read) string {
 	switch {
-	case r.Kind == command.ReadQuery:
+	case r.Kind == command.ReadQuery || r.Kind == command.ReadMatches:
 		return "a query on collection " + r.Collection
 	case r.Kind == command.ReadSettings:
 		return "the settings of collection " + r.Collection

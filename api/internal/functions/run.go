@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -84,6 +85,8 @@ type run struct {
 	omitRecord func(*logRecord) bool
 	// discardsResult is set if no caller receives the result, which is then null.
 	discardsResult bool
+	// watched receives the reads of a live function. It is nil for other runs.
+	watched *entities.ReadSet
 
 	// The following fields are valid during an attempt.
 	guest     *sandbox.Run

@@ -40,13 +40,14 @@ type transaction struct {
 	commit      command.Commit
 	size        int             // upper bound on the encoded size of commit
 	decoded     int             // memory of commit's increments beyond their encoded size
-	recorded    map[string]bool // entity reads in commit
+	recorded    map[string]bool // lookups and settings in the read set
 	collections map[string]*collection
 	// written holds the names of the written collections, the descriptions of the written entities
 	// and the written verbs.
 	written map[writtenKey]bool
 
 	entitiesRead, bytesRead, queries, keysExamined int
+	conditions                                     int // number of recorded reads that count toward [command.MaxQueries]
 }
 
 type writtenKey struct {
@@ -86,7 +87,11 @@ func (r *rawJSON) UnmarshalJSON(text []byte) error {
 // request holds the arguments of the host operations on data.
 type request struct {
 	Collection, ID, QL     string
-	Limit                  int // 0 means all results
+	Source                 string // for a read: "entity", "connections", or empty for the collection
+	Limit                  int    // 0 means all results
+	Offset                 int
+	Cursor, Expand         string
+	Total                  bool `json:",string"`
 	Body                   rawJSON
 	Bodies                 []rawJSON
 	Verb, ToCollection, To string
@@ -171,15 +176,30 @@ func (tx *transaction) grow(n int) error {
 	return tx.run.guest.Charge(int64(n))
 }
 
-// record adds reads to the commit's read set.
+func (tx *transaction) isMutation() bool { return tx.run.function.Kind != entity.FunctionQuery }
+
+// countRecorded applies the limits to one more entry of a read set that has n entries.
+func (tx *transaction) countRecorded(kind command.ReadKind, n int) error {
+	if kind != command.ReadEntity && kind != command.ReadSettings {
+		if tx.conditions++; tx.conditions > command.MaxQueries {
+			return errQueryLimit()
+		}
+	}
+	if n == command.MaxReads {
+		return exceeded("a mutation can make at most %d reads", command.MaxReads)
+	}
+	return nil
+}
+
+// record adds reads to the read set of a mutation or of a live function.
 func (tx *transaction) record(reads ...command.Read) error {
-	if tx.run.function.Kind == entity.FunctionQuery {
+	if !tx.isMutation() && tx.run.watched == nil {
 		return nil
 	}
 	for i := range reads {
 		read := &reads[i]
 		size := 64 + len(read.Collection) + len(read.Verb) + len(read.Condition)
-		if read.Kind == command.ReadEntity {
+		if read.Kind == command.ReadEntity || read.Kind == command.ReadSettings { // The latter has no target.
 			key := read.Collection + "/" + read.Target.ID.String()
 			for _, a := range read.Target.Aliases {
 				key += "/" + a.Property + strconv.Quote(a.Value)
@@ -189,10 +209,13 @@ func (tx *transaction) record(reads ...command.Read) error {
 			}
 			tx.recorded[key], size = true, size+len(key)
 		}
-		if len(tx.commit.Reads) == command.MaxReads {
-			return exceeded("a mutation can make at most %d reads", command.MaxReads)
+		if !tx.isMutation() {
+			if err := tx.watch(entities.Dependency{Kind: read.Kind, Collection: read.Collection, Target: read.Target, ID: read.ID, Rev: read.Rev}); err != nil {
+				return err
+			}
+			continue
 		}
-		if err := tx.grow(size); err != nil {
+		if err := cmp.Or(tx.countRecorded(read.Kind, len(tx.commit.Reads)), tx.grow(size)); err != nil {
 			return err
 		}
 		tx.commit.Reads = append(tx.commit.Reads, *read)
@@ -309,22 +332,27 @@ func subjectOf(read *command.Read) writtenKey {
 		key.name = read.Verb
 	} else if read.Kind == command.ReadEntity && !read.ID.IsZero() {
 		key.name = read.ID.String()
-	} else if read.Kind == command.ReadEntity {
-		key.kind = command.ReadQuery // Any write to the collection may create the missing entity.
+	} else if read.Kind == command.ReadEntity || read.Kind == command.ReadMatches {
+		key.kind = command.ReadQuery // Any write to the collection may create a match.
 	}
 	return key
 }
 
-// render returns an entity for the guest. If it still lacks its sequence numbers, it names them for
-// "received" in js/collection.js.
+// render returns an entity for the guest.
 func (c *collection) render(v *version) []byte {
-	text := wire.AppendSystem(nil, &v.Entity, c.Name)
+	return c.markUnassigned(wire.AppendSystem(nil, &v.Entity, c.Name), v)
+}
+
+// markUnassigned returns the encoding of an entity unchanged, unless the entity still lacks its
+// sequence numbers. It then returns an array of the entity and their names, for "received" in
+// js/collection.js.
+func (c *collection) markUnassigned(text []byte, v *version) []byte {
 	if !c.unnumbered[v.ID] {
 		return text
 	}
-	text = append(text[:len(text)-1], `,"metadata":{"unassigned":[`...)
+	text = append([]byte{'['}, text...)
 	for _, q := range c.settings.Model.Sequences {
-		text = append(jsontext.AppendString(text, q.Property), ',')
+		text = jsontext.AppendString(append(text, ','), q.Property)
 	}
-	return append(text[:len(text)-1], "]}}"...)
+	return append(text, ']')
 }

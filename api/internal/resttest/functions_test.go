@@ -160,7 +160,7 @@ func TestTransactions(t *testing.T) {
 			{`await c('things').create({n: NaN})`, functionFailed, "NaN"},
 			{`await c('users').update('lee', {password: 'x'})`, functionFailed, "password"},
 			{`await c('groups').create({path: 'x'})`, functionFailed, "built-in"},
-			{js(`await c('notes').find~select count(*)~.all()`), functionFailed, "aggregates"},
+			{js(`await c('notes').find~select count(*)~.all()`), functionFailed, "Use aggregate"},
 			{`return 'x'.repeat(70000)`, functionFailed, "result"},
 			{`await new Promise(() => {})`, functionFailed, "never settles"},
 			{`JSON.stringify = () => '{"collection":"things","bodies":[7]}'; await c('things').delete('x')`, functionFailed, "not found"},

@@ -16,6 +16,7 @@ type Shape struct {
 	Path        string   // collection path, such as "/items"
 	Collections []string // names of each entity's subcollections, listed in metadata.collections
 	Sets        []Set    // named sets that each entity has, such as its permissions; listed in metadata.sets
+	Bare        bool     // whether to omit all metadata except the distance and the expansions
 
 	pathSize, fixedSize int // cached by the Size method, which makes a Shape unsafe for concurrent use
 }
@@ -96,6 +97,9 @@ func AppendEntity(dst []byte, v *visible.Entity, s *Shape, d *Details) []byte {
 		dst = AppendSystem(dst, e, s.Type)
 		dst = dst[:len(dst)-1]
 	}
+	if s.Bare {
+		return append(d.appendBare(dst), '}')
+	}
 	id := dst[from : from+idLength]
 	dst = append(dst, `,"metadata":{"path":`...)
 	dst = s.appendPath(dst, id, "")
@@ -125,12 +129,7 @@ func AppendEntity(dst []byte, v *visible.Entity, s *Shape, d *Details) []byte {
 	if d != nil {
 		dst = s.appendVerbs(dst, `,"connections":{`, "", id, d.Out)
 		dst = s.appendVerbs(dst, `,"connecting":{`, "connecting/", id, d.In)
-		if d.Distance != nil {
-			dst = strconv.AppendFloat(append(dst, `,"distance":`...), *d.Distance, 'f', -1, 64)
-		}
-		if len(d.Expand) > 0 {
-			dst = append(append(dst, `,"expand":`...), d.Expand...)
-		}
+		dst = d.appendComputed(dst)
 		if d.Role != "" {
 			dst = jsontext.AppendString(append(dst, `,"role":`...), d.Role)
 		}
@@ -139,6 +138,29 @@ func AppendEntity(dst []byte, v *visible.Entity, s *Shape, d *Details) []byte {
 		}
 	}
 	return append(dst, '}', '}')
+}
+
+// appendComputed appends the metadata members that the query has computed, each after a comma.
+func (d *Details) appendComputed(dst []byte) []byte {
+	if d.Distance != nil {
+		dst = strconv.AppendFloat(append(dst, `,"distance":`...), *d.Distance, 'f', -1, 64)
+	}
+	if len(d.Expand) > 0 {
+		dst = append(append(dst, `,"expand":`...), d.Expand...)
+	}
+	return dst
+}
+
+// appendBare appends the metadata of an entity with a bare [Shape], if it has any.
+func (d *Details) appendBare(dst []byte) []byte {
+	if d == nil || d.Distance == nil && len(d.Expand) == 0 {
+		return dst
+	}
+	dst = append(dst, `,"metadata":`...)
+	start := len(dst)
+	dst = d.appendComputed(dst)
+	dst[start] = '{'
+	return append(dst, '}')
 }
 
 // Size estimates the size of e in a response, in bytes. The estimate is normally too high. The

@@ -81,7 +81,7 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 func checkCommit(tx *Tx, op *command.Commit) error {
 	queries := 0
 	for i := range op.Reads {
-		if kind := op.Reads[i].Kind; kind == command.ReadQuery || kind == command.ReadEdges {
+		if kind := op.Reads[i].Kind; kind == command.ReadQuery || kind == command.ReadMatches || kind == command.ReadEdges {
 			queries++
 		}
 	}
@@ -181,14 +181,17 @@ func (v *readValidator) sameEdges(r *command.Read) (bool, error) {
 	return newest == r.Newest, err
 }
 
-// validateQuery checks that no entity has entered the result of a query. Entities that have left
-// the result are detected by their own reads.
+// validateQuery checks that no entity has entered the result of a query. For a ReadQuery, entities
+// that have left the result are detected by their own reads. For a ReadMatches, they are detected
+// by their replaced versions.
 func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (command.ConflictCause, error) {
 	if !c.Live() {
 		return conflictUnless(r.State == [16]byte{}, nil)
 	}
+	allVersions := r.Kind == command.ReadMatches
+	unchanged := c.Next == r.Next && (!allVersions || c.Count == r.Count) // A delete does not advance Next.
 	sum, size := readset.QueryState(&c.Settings, c.Older)
-	if err := v.tx.Charge(work.Of(size, txn.PriceHashByte+txn.PriceWriteByte)); err != nil || sum != r.State || c.Next == r.Next {
+	if err := v.tx.Charge(work.Of(size, txn.PriceHashByte+txn.PriceWriteByte)); err != nil || sum != r.State || unchanged {
 		return conflictUnless(sum == r.State, err)
 	}
 	if len(r.Condition) > command.MaxCondition {
@@ -201,7 +204,11 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 	if err != nil {
 		return 0, command.Reject(fault.IllegalArgument, "condition of a read is malformed")
 	}
-	seqs, cause, err := v.changed(c)
+	var replaced *rule.Rule
+	if allVersions {
+		replaced = condition
+	}
+	seqs, cause, err := v.changed(c, replaced)
 	if err != nil || cause != 0 {
 		return cause, err
 	}
@@ -216,23 +223,29 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 		if !found {
 			continue
 		}
-		matches, err := condition.MatchesMetered(&v.tx.Meter, &rule.Caller{}, &e, rule.Stored)
-		switch {
-		case err != nil && v.tx.Meter.Aborted:
-			return 0, txn.ErrOverBudget // The command is throttled and will be retried.
-		case txn.IsOverBudget(txn.OverBudget(err)):
-			return command.ConflictBudget, nil
-		case matches || fault.Is(err, fault.Corrupt): // An entity with malformed JSON might match.
-			return command.ConflictRead, nil
-		case err != nil:
-			return 0, err
+		if cause, err := v.conflictIfMatches(condition, &e); err != nil || cause != 0 {
+			return cause, err
 		}
 	}
 	return 0, nil
 }
 
+func (v *readValidator) conflictIfMatches(condition *rule.Rule, e *entity.Entity) (command.ConflictCause, error) {
+	matches, err := condition.MatchesMetered(&v.tx.Meter, &rule.Caller{}, e, rule.Stored)
+	switch {
+	case err != nil && v.tx.Meter.Aborted:
+		return 0, txn.ErrOverBudget // The command is throttled and will be retried.
+	case txn.IsOverBudget(txn.OverBudget(err)):
+		return command.ConflictBudget, nil
+	case matches || fault.Is(err, fault.Corrupt): // An entity with malformed JSON might match.
+		return command.ConflictRead, nil
+	}
+	return 0, err
+}
+
 // changed returns the entities that have changed since the run's view, according to the journal.
-func (v *readValidator) changed(c *catalog.Collection) (seqs []entity.Seq, cause command.ConflictCause, err error) {
+// If replaced is not nil, a replaced version that matches it is a conflict.
+func (v *readValidator) changed(c *catalog.Collection, replaced *rule.Rule) (seqs []entity.Seq, cause command.ConflictCause, err error) {
 	head, known, err := tables.Journals.Of(v.tx.App).Get(v.tx.Batch, c.ID)
 	if err != nil || !known || head.Floor > v.index {
 		return nil, command.ConflictJournal, err
@@ -247,7 +260,13 @@ func (v *readValidator) changed(c *catalog.Collection) (seqs []entity.Seq, cause
 		var change entity.JournalEntry
 		change, err = entity.DecodeJournalEntry(value)
 		seqs = append(seqs, change.Seq)
-		return err == nil
+		if err == nil && replaced != nil && len(change.Former) > 0 {
+			var former entity.Entity
+			if former, err = entity.DecodeRecord(change.Former); err == nil {
+				cause, err = v.conflictIfMatches(replaced, &former)
+			}
+		}
+		return err == nil && cause == 0
 	})
 	slices.Sort(seqs)
 	return slices.Compact(seqs), cause, cmp.Or(err, scanned)

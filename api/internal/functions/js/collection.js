@@ -1,15 +1,8 @@
 // The collections of queries and mutations. The host enforces which operations a kind may use.
 import { encode, send } from 'trellis:core'
 import { toEntity } from 'trellis:entity'
-import { ql } from 'trellis:ql'
+import { Aggregate, Ql, Query, entityBody as checkedBody, ql } from 'trellis:sdk'
 
-// In a query, an entity represents its UUID.
-function queryValue(value) {
-  if (Array.isArray(value)) return value.map(queryValue)
-  return typeof value?.uuid === 'string' ? value.uuid : value
-}
-
-const isUuid = (text) => /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text)
 const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata']
 
 export function idOf(id) {
@@ -19,23 +12,17 @@ export function idOf(id) {
   return text
 }
 
-// Returns the properties of a write as JSON values, and throws if the server would ignore one. The
-// system properties of a copied entity, as in { ...todo, done: true }, are removed.
+const isComputed = (name) => name === 'expand' || name === 'distance'
+
+// Like the SDK's entityBody, but removes the system properties of a copied entity, as in
+// { ...todo, done: true }.
 export function entityBody(input, target) {
-  const body = JSON.parse(encode(input) ?? 'null')
-  if (!body || typeof body !== 'object' || Array.isArray(body))
-    throw new TypeError('Invalid properties: must be an object')
-  const known = typeof target === 'string' ? { uuid: target } : (target ?? {})
-  const { uuid, created, modified } = body
-  const isCopy = typeof created === 'number' && typeof modified === 'number' && isUuid(uuid)
-  for (const [name, value] of Object.entries(body)) {
-    if (!systemProperties.includes(name)) continue // The host rejects other spellings.
-    delete body[name]
-    if (value === null || value === known[name]) continue
-    const changesType = name === 'type' && known.type && known.uuid === uuid
-    if (!isCopy || name === 'metadata' || changesType)
-      throw new TypeError(`Property "${name}" is set by the server and cannot be written`)
-  }
+  const computed = input?.metadata && input.uuid ? Object.keys(input.metadata) : []
+  if (computed.length && computed.every(isComputed)) input = { ...input, metadata: null }
+  const body = checkedBody(input, target)
+  if (body.metadata !== undefined && body.metadata !== null)
+    throw new TypeError('Property "metadata" is set by the server and cannot be written')
+  for (const name of systemProperties) delete body[name]
   return body
 }
 
@@ -44,11 +31,23 @@ function noOptions(options) {
   if (options !== undefined) throw new TypeError('Collections in functions do not take options')
 }
 
-// Returns an entity from the host. If the run created it, reading its sequence numbers throws.
-function received(entity) {
-  const names = entity?.metadata?.unassigned
-  if (!names) return toEntity(entity)
-  delete entity.metadata
+// Converts the result of one step of an expansion.
+function expanded(value) {
+  if (Array.isArray(value)) return value.map(received)
+  if (value?.uuid) return received(value)
+  return value?.entities ? { ...value, entities: value.entities.map(received) } : value
+}
+
+// Returns an entity from the host, which may be null.
+export function received(entity) {
+  if (Array.isArray(entity)) entity = unnumbered(...entity)
+  const steps = entity?.metadata?.expand
+  if (steps) for (const name of Object.keys(steps)) steps[name] = expanded(steps[name])
+  return toEntity(entity)
+}
+
+// Returns an entity that the run has created, on which reading a sequence number throws.
+function unnumbered(entity, ...names) {
   for (const name of names)
     Object.defineProperty(entity, name, {
       get() {
@@ -57,43 +56,48 @@ function received(entity) {
         )
       },
     })
-  return toEntity(entity)
+  return entity
 }
 
-class Query {
-  #op
-  #request
-
-  constructor(op, request) {
-    this.#op = op
-    this.#request = request
-  }
-
-  async first() {
-    return (await this.take(1))[0]
-  }
-
-  async take(count, options) {
-    noOptions(options)
-    if (count === Infinity) return this.all()
-    if (!Number.isSafeInteger(count) || count < 0)
-      throw new TypeError(`Invalid count ${count}: must be a non-negative integer`)
-    return count === 0 ? [] : send(this.#op, { ...this.#request, limit: count }).map(received)
-  }
-
-  async all() {
-    return send(this.#op, this.#request).map(received)
-  }
-
-  toJSON() {
-    throw new TypeError('The query was not run: call all(), first() or take(), and await it')
-  }
+// Replaces the SDK's HTTP client. The path of a query is an object that identifies its source.
+const transport = {
+  send(method, source, { query: { ql, expand, limit, cursor, offset, total } }) {
+    const response = send('read', { ...source, ql, expand, limit, cursor, offset, total })
+    response.entities = response.entities?.map(received)
+    return response
+  },
+  get feed() {
+    throw new TypeError('A function cannot subscribe: call app.live() in the client')
+  },
 }
+
+// The host has no page size, so one read suffices. Following cursors, as the SDK does, would make
+// mutations conflict more often.
+Query.prototype.take = async function (count, options) {
+  noOptions(options)
+  if (count !== Infinity && (!Number.isSafeInteger(count) || count < 0))
+    throw new TypeError(`Invalid count ${count}: must be a non-negative integer`)
+  if (count === 0) return []
+  const query = { ql: this.text, expand: this.expansions, limit: count === Infinity ? 0 : count }
+  const { entities } = transport.send('GET', this.path, { query })
+  if (!entities) throw new TypeError('Use aggregate instead of find for this query')
+  return entities
+}
+
+Query.prototype.toJSON = () => {
+  throw new TypeError('The query was not run: call all(), first() or take(), and await it')
+}
+
+Aggregate.prototype.toJSON = () => {
+  throw new TypeError('The query was not run: call rows(), and await it')
+}
+
+const textOf = (query, values) => (query instanceof Ql ? query : ql(query, ...values)).text
 
 export class Collection extends Query {
   constructor(name) {
     if (typeof name !== 'string') throw new TypeError('Invalid collection name: must be a string')
-    super('find', { collection: name })
+    super(transport, { collection: name })
     this.name = name
   }
 
@@ -107,13 +111,16 @@ export class Collection extends Query {
     this.#send(op, id, { verb, toCollection: to.type, to: idOf(to) })
   }
 
-  find(strings, ...values) {
-    const { text } = ql(strings, ...values.map(queryValue))
-    return new Query('find', { collection: this.name, ql: text })
+  find(query, ...values) {
+    return new Query(transport, this.path, textOf(query, values))
+  }
+
+  aggregate(query, ...values) {
+    return new Aggregate(transport, this.path, textOf(query, values))
   }
 
   connected(id, verb) {
-    return new Query('connected', { collection: this.name, id: idOf(id), verb })
+    return new Query(transport, { ...this.path, source: 'connections', id: idOf(id), verb })
   }
 
   ref(id) {
@@ -121,8 +128,11 @@ export class Collection extends Query {
   }
 
   async get(id, options) {
-    noOptions(options)
-    return this.#send('get', id) ?? undefined
+    for (const name in options)
+      if (name !== 'expand') throw new TypeError(`Unknown option "${name}": must be expand`)
+    return (
+      this.#send('read', id, { source: 'entity', expand: options?.expand?.toString() }) ?? undefined
+    )
   }
 
   async create(body, options) {
@@ -136,7 +146,7 @@ export class Collection extends Query {
   async update(id, changes, options) {
     noOptions(options)
     if (typeof changes === 'function') {
-      const entity = this.#send('get', id)
+      const entity = this.#send('read', id, { source: 'entity' })
       if (!entity) throw new Error(`Entity "${idOf(id)}" not found in collection ${this.name}`)
       id = { ...entity } // The function may modify its argument.
       changes = await changes(entity)

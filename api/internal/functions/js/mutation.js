@@ -1,11 +1,13 @@
-import { Collection, entityBody, idOf } from 'trellis:collection'
+import { Collection, entityBody, idOf, received } from 'trellis:collection'
 import { respond, send, transactionContext } from 'trellis:core'
 import { scheduling } from 'trellis:schedule'
 
 const teams = (user) => ({
   async create(properties, { admin = user, ...unknown } = {}) {
     for (const name in unknown) throw new TypeError(`Unknown option "${name}": must be admin`)
-    return send('createTeam', { body: entityBody(properties), user: admin ? idOf(admin) : '' })
+    return received(
+      send('createTeam', { body: entityBody(properties), user: admin ? idOf(admin) : '' }),
+    )
   },
   async setMember(team, member, role) {
     if (typeof role !== 'string' || !role)

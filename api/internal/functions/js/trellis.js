@@ -7,6 +7,7 @@ const callable = (kind) => (options, handler) =>
     : define(kind, options, handler)
 
 export { Rejection }
+export { pattern, property, ql } from 'trellis:sdk'
 export const query = callable('query')
 export const mutation = callable('mutation')
 export const action = callable('action')

@@ -1,0 +1,161 @@
+package entities
+
+import (
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// ReadSet lists the data on which the results of reads depend. Mutations validate it at commit, and
+// live queries watch it. The zero value is empty.
+type ReadSet struct {
+	Entries []Dependency
+	// Deployment is the number of the deployment whose function made the reads, or 0.
+	Deployment uint64
+}
+
+// Dependency is an entry of a [ReadSet].
+type Dependency struct {
+	// Kind is ReadEntity for a lookup, ReadSettings for the settings of a collection, and ReadMatches
+	// for all entities that match a condition. It is ReadQuery for the first results of a query, each
+	// of which also has a lookup in the set.
+	Kind       command.ReadKind
+	Collection string // canonical name; the collection need not exist
+
+	Target command.Target // UUID or names that were looked up
+	ID     entity.ID      // entity that the lookup found; zero for a miss
+	Rev    entity.Seq
+
+	// Where is a resolved condition without variables, or nil for all entities. Its subqueries have
+	// their own entries.
+	Where ql.Node
+	// Property is set for a list step of an expansion, which depends only on the entities in which
+	// the property equals one of Values.
+	Property string
+	Values   []entity.ID
+}
+
+// Condition returns Where combined with the restriction of Property to Values.
+func (d *Dependency) Condition() ql.Node {
+	if d.Property == "" {
+		return d.Where
+	}
+	terms := make([]ql.Node, len(d.Values))
+	for i, id := range d.Values {
+		terms[i] = refersTo(d.Property, id)
+	}
+	if d.Where == nil {
+		return ql.Any(terms...)
+	}
+	return ql.All(d.Where, ql.Any(terms...))
+}
+
+// dependencyBytes is the memory of a [Dependency] without its condition, names and values,
+// including spare capacity.
+const dependencyBytes = 256
+
+// Size estimates the memory of the set, in bytes.
+func (s *ReadSet) Size() (size int) {
+	for i := range s.Entries {
+		d := &s.Entries[i]
+		size += dependencyBytes + 2*len(d.ID)*len(d.Values)
+		for _, alias := range d.Target.Aliases {
+			size += len(alias.Value)
+		}
+		if d.Where != nil {
+			size += int(query.ParsedSize(&ql.Query{Where: d.Where}))
+		}
+	}
+	return size
+}
+
+// addLookup adds a lookup by UUID. e is the zero entity for a miss.
+func (s *ReadSet) addLookup(collection string, id entity.ID, e *entity.Entity) {
+	s.Entries = append(s.Entries, Dependency{Kind: command.ReadEntity, Collection: collection, Target: command.Target{ID: id}, ID: e.ID, Rev: e.Rev})
+}
+
+// IsFirstPage reports whether a request returns only the first entities that match its condition.
+// Its result can then change only if one of them changes or another entity starts to match.
+func IsFirstPage(req *query.Request) bool {
+	return req.Query.Aggregate == nil && req.Query.Direct == nil && !req.Total && req.Cursor == "" && req.Offset == 0
+}
+
+// runRecorded is like [Call.Run], but adds the dependencies of a query on a collection to set,
+// unless set is nil.
+func (c *Call) runRecorded(v *storage.View, req *query.Request, set *ReadSet) (*query.Page, error) {
+	if set == nil {
+		return c.Run(v, req)
+	}
+	d := Dependency{Kind: command.ReadMatches, Collection: req.From.Name}
+	if IsFirstPage(req) {
+		d.Kind = command.ReadQuery
+	}
+	// Record the query first, because an error is also an observation.
+	if err := c.addQuery(v, set, d, req.From, req.Query); err != nil {
+		return nil, err
+	}
+	page, err := c.Run(v, req)
+	if err == nil && d.Kind == command.ReadQuery {
+		for i := range page.Rows {
+			set.addLookup(d.Collection, page.Rows[i].Entity.ID, &page.Rows[i].Entity)
+		}
+	}
+	return page, err
+}
+
+// addQuery adds d to set with the condition of q.
+func (c *Call) addQuery(v *storage.View, set *ReadSet, d Dependency, from query.Collection, q *ql.Query) error {
+	d.Where = q.Where
+	set.Entries = append(set.Entries, d)
+	return nil
+}
+
+// recordCollection records that the expansions depend on the settings and the read rule of a
+// collection.
+func (x *expander) recordCollection(typ *schema.Type) error {
+	if !x.isUnrecorded(typ, entity.ID{}) {
+		return nil
+	}
+	from, err := x.c.Source(x.v, typ)
+	if err != nil {
+		return err
+	}
+	return x.c.addQuery(x.v, x.set, Dependency{Kind: command.ReadSettings, Collection: typ.Collection}, from, wholeEntities)
+}
+
+// recordList adds a source entity to the one dependency of a reverseStep.
+func (x *expander) recordList(step *expandStep, from query.Collection, source entity.ID) error {
+	if x.set == nil {
+		return nil
+	}
+	if step.dependency == nil {
+		step.dependency = new(len(x.set.Entries))
+		d := Dependency{Kind: command.ReadMatches, Collection: from.Name, Property: step.property}
+		if err := x.c.addQuery(x.v, x.set, d, from, step.query); err != nil {
+			return err
+		}
+	}
+	d := &x.set.Entries[*step.dependency]
+	d.Values = append(d.Values, source)
+	return nil
+}
+
+// recordedKey identifies an entity or, if id is zero, a collection.
+type recordedKey struct {
+	collection string
+	id         entity.ID
+}
+
+// isUnrecorded reports whether the read has a set that still lacks an entity or, if id is zero, a
+// collection. It returns true at most once for each.
+func (x *expander) isUnrecorded(typ *schema.Type, id entity.ID) bool {
+	key := recordedKey{typ.Collection, id}
+	if x.set == nil || x.recorded[key] {
+		return false
+	}
+	x.recorded[key] = true
+	return true
+}

@@ -1,0 +1,454 @@
+// Generated from api/client/src by `make client`. Do not edit.
+
+// src/ql.ts
+var Ql = class {
+  /** @internal */
+  constructor(text, appendTo = (query) => query + text) {
+    this.text = text;
+    this.appendTo = appendTo;
+  }
+  text;
+  appendTo;
+  toString() {
+    return this.text;
+  }
+};
+var Pattern = class {
+  /** @internal */
+  constructor(text) {
+    this.text = text;
+  }
+  text;
+};
+function pattern(text) {
+  return new Pattern(text);
+}
+function property(name) {
+  return new Ql(`"${name.replace(/[\\"]/g, "\\$&")}"`);
+}
+var quote = (text) => `'${text.replace(/[\\']/g, "\\$&")}'`;
+function ql(strings, ...values) {
+  if (!Array.isArray(strings?.raw))
+    throw new TypeError(
+      "The query must be a tagged template, without parentheses: find`price < ${5}`"
+    );
+  let template = "";
+  for (const part of strings.raw.slice(0, values.length))
+    if (/['"]/.test(withoutQuoted(template += part)))
+      throw new TypeError("Remove the quotes around ${\u2026}: values are quoted automatically");
+  const appendTo = (query) => strings.raw.reduce(
+    (text, part, i) => i < values.length ? appendValue(text + part, values[i]) : text + part,
+    query
+  );
+  return new Ql(appendTo("").trim(), appendTo);
+}
+var comparison = /(?<![\p{L}\p{Nd}_.-])([\p{L}_][\p{L}\p{Nd}_.-]*)(?:\s*([<>!]?=|[<>])|\s+(eq|[lg]te?|(?:not\s+)?in))\s*$/iu;
+var uuidOrValue = (value) => typeof value?.uuid === "string" ? value.uuid : value;
+function appendValue(text, value) {
+  if (value instanceof Ql)
+    return /^select\s/i.test(value.text) && /\sin\s*$/i.test(text) ? value.appendTo(text + "(") + ")" : value.appendTo(text);
+  value = Array.isArray(value) ? value.map(uuidOrValue) : uuidOrValue(value);
+  const hasStar = typeof value === "string" && value.includes("*");
+  if (!hasStar && ![value].flat().some((v) => v instanceof Date)) return text + literal(value);
+  const {
+    index,
+    1: blanked,
+    2: symbol,
+    3: word
+  } = comparison.exec(withoutQuoted(text)) ?? { index: 0 };
+  const before = text.slice(0, index);
+  const name = text.slice(index, index + (blanked?.length ?? 0));
+  const operator = symbol ?? word?.toLowerCase().replace("eq", "=");
+  const isEquality = operator === "=" || operator === "!=";
+  if (hasStar && isEquality)
+    return `${before}${name}${operator === "=" ? "" : " not"} in (${quote(value)})`;
+  if (hasStar || !operator || /^"?(created|modified)"?$/i.test(name)) return text + literal(value);
+  const forms = [value].flat().flatMap((v) => v instanceof Date ? [v, v.toJSON()] : [v]);
+  if (Array.isArray(value)) return text + literal(forms);
+  if (operator.endsWith("in")) throw new TypeError('The operator "in" requires an array');
+  const [number, string] = forms.map(literal);
+  if (isEquality) {
+    const either = `(${name} = ${number} or ${name} = ${string})`;
+    return before + (operator === "=" ? either : `(not ${either})`);
+  }
+  const bound = string.replace("'+", "':") + (/^[>g]/.test(operator) ? ` and ${name} < ':'` : "");
+  return `${before}(${name} ${operator} ${number} or ${name} ${operator} ${bound})`;
+}
+var withoutQuoted = (text) => text.replace(/'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"/gs, (quoted) => "_".repeat(quoted.length));
+function clausesOf(text) {
+  const [, before = text, limit] = /^(.*?)(?:^|\s)limit\s+(\d+)$/is.exec(text) ?? [];
+  const body = before.trim();
+  const syntax = withoutQuoted(body);
+  const orderBy = /(?<![\w.-])order\s+by\s/i.exec(syntax);
+  const filter = body.slice(0, orderBy?.index).trim();
+  const select = /^(select\s*(\*|\{.*?\}|[^\s,]+(\s*,\s*[^\s,]+)*)\s*)?(where\b)?/is.exec(syntax);
+  return {
+    body,
+    syntax,
+    isAggregate: /^select\s.*\b(count|sum|avg|min|max)\s*\(|\sgroup\s+by\s/is.test(syntax),
+    filter,
+    // the select list and the condition
+    condition: filter.slice(/^(select|where)\b(?![.-])/i.test(syntax) ? select[0].length : 0).trim(),
+    order: orderBy ? body.slice(orderBy.index + orderBy[0].length) : "",
+    limit: limit === void 0 ? void 0 : Number(limit)
+  };
+}
+function literal(value) {
+  if (Array.isArray(value) && !value.some((v) => v instanceof Pattern))
+    return `(${value.map(literal).join(", ")})`;
+  if (value instanceof Ql) return value.text;
+  if (value instanceof Pattern) return quote(value.text);
+  if (value instanceof Date) value = value.getTime();
+  if (typeof value === "string") return quote(value);
+  if (typeof value === "boolean" || typeof value === "bigint" || Number.isFinite(value))
+    return String(value);
+  throw new TypeError(
+    `Invalid query value ${value}: must be a string, finite number, bigint, boolean, Date, entity, array, ql fragment or pattern`
+  );
+}
+
+// src/errors.ts
+var TrellisError = class extends Error {
+  constructor(code, message, status = 0, operation, retryAfter = 0, options) {
+    super(message, options);
+    this.code = code;
+    this.status = status;
+    this.operation = operation;
+    this.retryAfter = retryAfter;
+  }
+  code;
+  status;
+  operation;
+  retryAfter;
+};
+var InvalidError = class extends TrellisError {
+};
+var NotFoundError = class extends TrellisError {
+};
+var DuplicateError = class extends TrellisError {
+};
+var ConflictError = class extends TrellisError {
+};
+var ChangedError = class extends TrellisError {
+};
+var SignInError = class extends TrellisError {
+};
+var NotActivatedError = class extends SignInError {
+};
+var MfaRequiredError = class extends SignInError {
+};
+var NotAllowedError = class extends TrellisError {
+};
+var SignedOutError = class extends NotAllowedError {
+};
+var QuotaExceededError = class extends TrellisError {
+};
+var TooManyRequestsError = class extends TrellisError {
+};
+var UnavailableError = class extends TrellisError {
+};
+var RejectedError = class extends InvalidError {
+};
+var FunctionFailedError = class extends TrellisError {
+};
+var PartialWriteError = class extends TrellisError {
+  constructor(created, errors) {
+    super(
+      "partial_write",
+      `${errors.length} of ${errors.length + created.length} entities were not created; element ${errors[0]?.operation}: ${errors[0]?.message}`,
+      200
+    );
+    this.created = created;
+    this.errors = errors;
+  }
+  created;
+  errors;
+};
+var errorClasses = {
+  TrellisError,
+  InvalidError,
+  NotFoundError,
+  DuplicateError,
+  ConflictError,
+  ChangedError,
+  SignInError,
+  NotActivatedError,
+  MfaRequiredError,
+  PartialWriteError,
+  NotAllowedError,
+  SignedOutError,
+  QuotaExceededError,
+  TooManyRequestsError,
+  UnavailableError,
+  RejectedError,
+  FunctionFailedError
+};
+for (const [name, errorClass] of Object.entries(errorClasses))
+  Object.defineProperty(errorClass.prototype, "name", { value: name });
+
+// src/json.ts
+function encodeJson(body) {
+  return JSON.stringify(body, function(key, value) {
+    if (typeof value === "string" || Number.isFinite(value)) return value;
+    const kind = Object.prototype.toString.call(value).slice(8, -1);
+    let problem;
+    if (value === null && this[key] instanceof Date) problem = "an invalid Date";
+    else if (typeof value === "number") problem = String(value);
+    else if (value === void 0) problem = Array.isArray(this) ? "undefined" : void 0;
+    else if (!/^(Object|Array|String|Number|Boolean|Null|Module)$/.test(kind)) problem = kind;
+    if (problem)
+      throw new TypeError(
+        `Invalid ${key ? `value of "${key}"` : "body"}: JSON cannot hold ${problem}`
+      );
+    return value;
+  });
+}
+function isUuid(text) {
+  return /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text);
+}
+var systemProperties = ["uuid", "type", "created", "modified", "metadata", "file-metadata"];
+function entityBody(input, target) {
+  const body = JSON.parse(encodeJson(input) ?? "null");
+  if (!body || typeof body !== "object" || Array.isArray(body))
+    throw new TypeError("Invalid properties: must be an object");
+  const known = typeof target === "string" ? { uuid: target } : target ?? {};
+  const isCopy = typeof body.metadata?.etag === "string" && typeof body.metadata.path === "string" || isUuid(body.uuid) && typeof body.created === "number" && typeof body.modified === "number";
+  for (const [name, value] of Object.entries(body)) {
+    if (!systemProperties.includes(name) || value === null || value === known[name]) continue;
+    const changesType = name === "type" && value && known.type && known.uuid === body.uuid;
+    if (!isCopy || changesType)
+      throw new TypeError(
+        `Property "${name}" is set by the server and cannot be written; ` + (name === "uuid" ? "use upsert(uuid, \u2026) to choose a UUID" : "use another name")
+      );
+  }
+  return body;
+}
+
+// src/order.ts
+var types = ["number", "string", "boolean", "undefined"];
+function compare(a, b, sign) {
+  return types.indexOf(typeof a) - types.indexOf(typeof b) || (a === b ? 0 : a < b ? -sign : sign);
+}
+function valuesAt(value, path) {
+  if (Array.isArray(value)) return value.flatMap((v) => Array.isArray(v) ? [] : valuesAt(v, path));
+  if (value === null || value === "") return [];
+  if (!path) return [typeof value === "string" ? value.toLowerCase() : value];
+  return Object.entries(typeof value === "object" ? value : {}).flatMap(
+    ([name, member]) => (path + ".").startsWith(name.toLowerCase() + ".") ? valuesAt(member, path.slice(name.length + 1)) : []
+  );
+}
+function distance(location, lat, lng) {
+  const [y, x] = [
+    ["latitude", "lat"],
+    ["longitude", "lon", "lng"]
+  ].map((names) => Number(names.flatMap((name) => valuesAt(location, name))[0]));
+  const radians = Math.PI / 180;
+  const haversine = (degrees) => Math.sin(degrees * radians / 2) ** 2;
+  const result = haversine(y - lat) + Math.cos(y * radians) * Math.cos(lat * radians) * haversine(x - lng);
+  return Number.isNaN(result) ? void 0 : result;
+}
+var property2 = String.raw`("(?:\\.|[^"\\])*"|[^\s,()]+)`;
+var pathOf = (name) => name.replace(/^"|"$|\\(.)/g, "$1").toLowerCase();
+function comparator(query) {
+  const { body, syntax, order } = clausesOf(query);
+  const within = new RegExp(
+    String.raw`(?<!\bnot[\s(]+|[^\s(])${property2}\s+within\s+\S+\s+of\s+([^\s,]+)\s*,\s*([^\s)]+)`,
+    "gi"
+  );
+  const circles = [...syntax.matchAll(within)].map(({ index, 1: name, 2: lat, 3: lng }) => ({
+    path: pathOf(body.slice(index, index + name.length)),
+    center: [Number(lat), Number(lng)],
+    sign: 1
+  }));
+  const byRelevance = !order && !circles.length && /(?<![\w.-])search\s*\(/i.test(syntax);
+  if (byRelevance || /\scollate\s*_/i.test(syntax)) return void 0;
+  const keys = order ? [...order.matchAll(new RegExp(property2 + String.raw`(?:\s+(asc|desc)\b)?`, "gi"))].map(
+    ([, name, direction]) => ({
+      path: pathOf(name),
+      center: circles.find(({ path }) => path === pathOf(name))?.center,
+      sign: /desc/i.test(direction) ? -1 : 1
+    })
+  ) : circles;
+  const cache = /* @__PURE__ */ new WeakMap();
+  const valuesOf = (entity) => {
+    const values = cache.get(entity) ?? keys.map(
+      ({ path, center, sign }) => valuesAt(entity, path).map((value) => center ? distance(value, ...center) : value).filter((value) => typeof value !== "object").reduce((best, value) => compare(value, best, sign) < 0 ? value : best, void 0)
+    );
+    cache.set(entity, values);
+    return values;
+  };
+  const oldestFirst = keys === circles ? keys.length > 0 : /^(created|modified)( asc)?$/i.test(order);
+  const ties = oldestFirst ? 1 : -1;
+  return (a, b) => {
+    const [x, y] = [valuesOf(a), valuesOf(b)];
+    return keys.reduce((result, { sign }, i) => result || compare(x[i], y[i], sign), 0) || compare(a.created, b.created, ties) || compare(a.uuid, b.uuid, ties);
+  };
+}
+
+// src/collection.ts
+var Aggregate = class {
+  /** @internal */
+  constructor(app, path, text) {
+    this.app = app;
+    this.path = path;
+    this.text = text;
+  }
+  app;
+  path;
+  text;
+  /**
+   * Returns the rows. Throws an `InvalidError` if there are more than 1,000, unless the query ends
+   * with a `limit`.
+   */
+  async rows({ signal } = {}) {
+    const query = { ql: this.text, strict: "true" };
+    const { rows, more } = await this.app.send("GET", this.path, { signal, query });
+    if (!rows) throw new TypeError("The query must select count(*), sum, avg, min or max");
+    if (more && !clausesOf(this.text).limit)
+      throw new InvalidError("query_too_costly", "More than 1,000 rows: add a limit", 400);
+    return rows;
+  }
+  /** Like `Query.live`, but calls `callback` with the rows initially and whenever they change. */
+  live(callback, onError) {
+    return this.app.feed.add(this.path, this.text, true, callback, onError);
+  }
+};
+var Query = class _Query {
+  /** @internal */
+  constructor(app, path, text = "", expansions = "") {
+    this.app = app;
+    this.path = path;
+    this.text = text;
+    this.expansions = expansions;
+  }
+  app;
+  path;
+  text;
+  expansions;
+  /**
+   * Sorts entities in the query's order, if the client can compute it, and applies the limit.
+   * @internal
+   */
+  arrange(entities) {
+    return entities.sort(comparator(this.text) ?? (() => 0)).slice(0, clausesOf(this.text).limit);
+  }
+  /**
+   * Reports whether an entity is among the results.
+   * @internal
+   */
+  async includes(uuid, signal) {
+    const { condition, limit } = clausesOf(this.text);
+    const text = limit ? this.text : `${condition && `(${condition}) and `}${ql`uuid = ${uuid}`}`;
+    const results = await new _Query(this.app, this.path, text).all({ signal });
+    return results.some((entity) => entity.uuid === uuid);
+  }
+  /**
+   * Returns a query for at most `count` results. For `page`, it only bounds the page's
+   * size. The limit makes `live` keep only the first `count` results, which must then be at most 256.
+   */
+  limit(count) {
+    if (!Number.isSafeInteger(count) || count < 1)
+      throw new TypeError(`Invalid limit ${count}: must be a positive integer`);
+    const text = `${clausesOf(this.text).body} limit ${count}`.trim();
+    return new _Query(this.app, this.path, text, this.expansions);
+  }
+  /**
+   * Returns a query whose results include related entities under `metadata.expand`:
+   * `expand('author', 'labels@tags', 'comments:issue(limit 5).author')`.
+   */
+  expand(...paths) {
+    const expansions = [this.expansions, ...paths].filter(String).join();
+    return new _Query(this.app, this.path, this.text, expansions);
+  }
+  /** Iterates over all results, fetching one page at a time. */
+  async *[Symbol.asyncIterator]() {
+    let left = clausesOf(this.text).limit ?? Infinity;
+    let cursor;
+    do {
+      const page = await this.page({ limit: Math.min(left, 100), cursor });
+      yield* page.entities;
+      left -= page.entities.length;
+      cursor = page.cursor;
+    } while (cursor && left > 0);
+  }
+  /** Returns the first result, or `undefined` if there are no results. */
+  async first(options) {
+    return (await this.take(1, options))[0];
+  }
+  /** Returns up to `count` results. */
+  async take(count, options) {
+    return count === 0 ? [] : (await this.page({ ...options, limit: count ?? NaN })).entities;
+  }
+  /** Fetches every page and returns all results. */
+  all(options) {
+    return this.take(Infinity, options);
+  }
+  async page({ signal, expand = [], ...options } = {}) {
+    const { expansions } = this.expand(...[expand].flat());
+    const { body, syntax, limit: most } = clausesOf(this.text);
+    const limit = Math.min(options.limit ?? most ?? 20, most ?? Infinity);
+    if (!(limit > 0)) throw new TypeError(`Invalid limit ${limit}: must be a positive number`);
+    const page = { entities: [], cursor: options.cursor, total: void 0 };
+    do {
+      const total = options.total && page.total === void 0 ? "true" : void 0;
+      const offset = page.cursor || options.offset === 0 ? void 0 : options.offset;
+      const query = { ql: body, strict: "true", expand: expansions, total, offset };
+      const response = await this.app.send("GET", this.path, {
+        signal,
+        query: {
+          ...query,
+          limit: Math.min(Math.ceil(limit) - page.entities.length, 1e3),
+          cursor: page.cursor
+        },
+        needsStrict: !!(total || offset || query.expand) || /\scollate\b/i.test(syntax)
+      });
+      if (response.rows) throw new TypeError("Use aggregate instead of find for this query");
+      page.entities.push(...response.entities);
+      page.cursor = response.cursor;
+      page.total ??= response.total;
+    } while (page.cursor && page.entities.length < limit);
+    return page;
+  }
+  /** Returns the number of matching entities that the caller can read, up to the query's limit. */
+  async count(options) {
+    const [row] = await this.counting().rows(options);
+    return Math.min(row.count, clausesOf(this.text).limit ?? Infinity);
+  }
+  /** Like `live`, but calls `callback` with the result of `count`. */
+  liveCount(callback, onError) {
+    const most = clausesOf(this.text).limit ?? Infinity;
+    return this.counting().live(([row]) => callback(Math.min(row.count, most)), onError);
+  }
+  counting() {
+    const { condition } = clausesOf(this.text);
+    return new Aggregate(
+      this.app,
+      this.path,
+      "select count(*)" + (condition && " where " + condition)
+    );
+  }
+  /**
+   * Subscribes to realtime updates. Calls `callback` with the complete, sorted results initially
+   * and after every change by any client. The subscription resumes after a disconnect.
+   *
+   * With a limit, only the first results are loaded and kept up to date. A query that is sorted by
+   * relevance or with `collate` requires a limit, and so does `expand`.
+   *
+   * `onError` is called if the server rejects the query, which cancels the subscription, and if
+   * `callback` throws. It receives an `UnavailableError` once if the client has been unable to
+   * connect for `retryTimeout`; the client keeps trying, and calls `callback` when it succeeds. By
+   * default, errors are logged to the console. Returns a function that unsubscribes.
+   */
+  live(callback, onError) {
+    return this.app.feed.add(this.path, this.text, false, callback, onError, this.expansions);
+  }
+};
+export {
+  Aggregate,
+  Ql,
+  Query,
+  entityBody,
+  pattern,
+  property,
+  ql
+};
