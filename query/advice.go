@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -92,7 +93,7 @@ func (s *search) explainAdvice(plan *Plan) error {
 
 // indexNeeds analyzes the query. The search's order must be set.
 func (s *search) indexNeeds() *indexNeeds {
-	n, q := &indexNeeds{Hint: s.hint()}, s.req.Query
+	n, q := &indexNeeds{Hint: s.hint()}, s.query()
 	if q == nil || s.req.Edges != nil || s.req.List != nil {
 		return n
 	}
@@ -102,11 +103,8 @@ func (s *search) indexNeeds() *indexNeeds {
 		n.Search = s.order.search.Properties
 		return n
 	}
-	conjuncts, ranged := []ql.Node{q.Where}, ""
-	if and, ok := q.Where.(*ql.And); ok {
-		conjuncts = and.List
-	}
-	for _, c := range conjuncts {
+	ranged := ""
+	for _, c := range conjunctsOf(q.Where) {
 		if name := fixedProperty(c); name != "" && len(n.Fixed) < entity.MaxCompositeKeys {
 			n.Fixed = appendMissing(n.Fixed, name)
 		} else if c, ok := c.(*ql.Compare); ok && c.Op != ql.Equal {
@@ -164,6 +162,10 @@ func aggregatedColumns(a *ql.Aggregate) (grouped string, computed neededKey) {
 // or "" if there is none.
 func fixedProperty(n ql.Node) string {
 	switch n := n.(type) {
+	case *ql.Subquery: // The plans read the entries of each value separately.
+		if !n.Negated {
+			return n.Property
+		}
 	case *ql.Caller:
 		return n.Property
 	case *ql.Compare:
@@ -257,7 +259,13 @@ func (n *indexNeeds) advise(settings *entity.Settings, underRule bool) (a Advice
 // rulePrefixes returns the properties that each alternative of the read rule compares for equality.
 // It returns one empty list if there are none, or if underRule is false.
 func rulePrefixes(settings *entity.Settings, underRule bool) (prefixes [][]string) {
-	if root, err := ql.ParseRule(settings.Rules[entity.RuleRead].Text); err == nil && underRule {
+	if r, err := rule.Decode(settings.Rules[entity.RuleRead].Tree); err == nil && underRule {
+		root := mapLeaves(r.Root(), true, func(n ql.Node, _ bool) ql.Node {
+			if n, ok := n.(*ql.Subquery); ok && !n.Negated {
+				return equalsID(n.Property, entity.ID{})
+			}
+			return n
+		})
 		for _, equalities := range alternatives(root, new(bool)) {
 			var names []string
 			for _, n := range equalities {
@@ -373,6 +381,8 @@ func propertiesOf(dst []string, n ql.Node) []string {
 	case *ql.Within:
 		dst = append(dst, n.Property)
 	case *ql.Exists:
+		dst = append(dst, n.Property)
+	case *ql.Subquery:
 		dst = append(dst, n.Property)
 	case *ql.Search:
 		dst = append(dst, n.Properties...)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -25,18 +26,22 @@ func TestAdviceNamesOnlyMissingIndexes(t *testing.T) {
 		{team, "team,a,n", "select count(*) where a = 1", "[]"},
 		{"owner = ${user} or shared = true or ${groups} = 'staff'", "", "order by n", "[[owner n] [shared n]]"},
 		{"owner = ${user} or shared = true", "owner,n", "order by n", "[[shared n]]"},
+		{"room in (select room from m where member = ${user})", "", "order by n", "[[room n]]"},
+		{"", "", "a in (select uuid from b) and c not in (select uuid from b) order by n", "[[a n]]"},
 		{"", "", "order by n", "[]"},
 		{"", "", "a = 1 order by n", "[[a n]]"},
 	} {
 		settings := entity.DefaultSettings()
-		settings.Rules[entity.RuleRead].Text = c.rule
+		if r, _, err := rule.Parse(c.rule, func(string) (entity.ID, error) { return entity.ID{1}, nil }); err == nil {
+			settings.Rules[entity.RuleRead].Tree = r.Tree()
+		}
 		x := entity.Composite{Number: 1}
 		for key := range strings.SplitSeq(c.existing, ",") {
 			name, desc := strings.CutSuffix(key, " desc")
 			x.Keys = append(x.Keys, entity.CompositeKey{Property: name, Desc: desc})
 		}
 		settings.Plan.Composites = []entity.Composite{x}
-		s := &search{req: &Request{Query: mustParse(t, c.query)}}
+		s := &search{execution: new(execution), req: &Request{Query: mustParse(t, c.query)}}
 		s.order, _ = newOrder(s.req.Query, false, true)
 		if got := s.indexNeeds().advise(&settings, true); fmt.Sprint(got.Indexes) != c.want || got.Building {
 			t.Errorf("%+v: got %+v", c, got)

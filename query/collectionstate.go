@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
@@ -33,7 +34,18 @@ type collectionState struct {
 	readRule *rule.Rule
 	rule     ql.Node   // readRule with the viewer's user ID and groups substituted
 	readable *superset // superset of the readable entities, computed from indexes; nil until first used
+
+	usesGroups    bool      // whether the read rule depends on the viewer's groups
+	hasSubqueries bool      // whether the condition or the read rule has subqueries
+	resolved      *ql.Query // the query after resolving its subqueries; nil if it has none
+	// The following fields are set by [search.substitute].
+	substituted bool
+	values      []ql.Node      // conjuncts that it has added to the condition, if a composite index could use them
+	large       []*ql.Subquery // subqueries that have too many values
 }
+
+// isRestricted reports whether the collection needs the plans in restricted.go.
+func (p *collectionState) isRestricted() bool { return p.rule != nil || p.hasSubqueries }
 
 // hidesAll reports whether the read rule hides every entity.
 func (p *collectionState) hidesAll() bool {
@@ -47,7 +59,7 @@ func (s *search) collectionState(c entity.CollectionID) *collectionState {
 	if p, ok := s.parts[c]; ok {
 		return p
 	}
-	if s.meter.cached > maxCachedBytes {
+	if s.meter.cached > maxCachedBytes && s.subquery == nil {
 		maps.DeleteFunc(s.parts, func(_ entity.CollectionID, p *collectionState) bool { return p != nil && p.matcher == nil })
 		if s.meter.cached = 0; s.fail(s.meter.yield()) {
 			return nil
@@ -59,7 +71,7 @@ func (s *search) collectionState(c entity.CollectionID) *collectionState {
 		if s.req.Edges != nil && s.cache(p, collectionStateSize) != nil || s.fail(s.loadReadRule(p)) {
 			return nil
 		}
-		if p.invalid = s.checkQuery(p); (s.req.Edges == nil || s.req.Edges.Only == c) && s.fail(p.invalid) {
+		if p.invalid = s.checkQuery(p); (s.req.Edges == nil || s.req.Edges.Only == c) && (s.fail(p.invalid) || s.fail(s.openSubqueries(p))) {
 			return nil
 		}
 	}
@@ -85,8 +97,17 @@ func (s *search) loadReadRule(p *collectionState) error {
 	if err != nil {
 		return err
 	}
-	if p.rule = r.Condition(&s.caller.Caller); p.rule != nil {
-		p.readRule = r
+	if p.rule, p.usesGroups = r.Condition(&s.caller.Caller), r.UsesGroups(); p.rule == nil {
+		return nil
+	}
+	if p.readRule = r; s.readsProfiles() && !s.req.For.User.IsZero() { // Users can always see themselves.
+		p.rule = ql.Any(p.rule, equalsID("uuid", s.req.For.User))
+	}
+	if len(r.Subqueries()) > 0 {
+		s.enableProbes(nil)
+		if p.hasSubqueries = true; s.fail(s.checkKeys(r)) {
+			return s.err
+		}
 	}
 	return s.cache(p, conditionSize(p.rule))
 }
@@ -99,45 +120,81 @@ func (s *search) cache(p *collectionState, bytes int) error {
 	return err
 }
 
-// checkQuery calls [checkVisible], [checkIndexed] and [checkExact] for the query and the collection
-// p, whose read rule must have been loaded.
-func (s *search) checkQuery(p *collectionState) error {
-	if !s.req.For.unrestricted {
-		if err := checkVisible(s.req.Query, s.req.For.Mask(p.settings)); err != nil {
+// checkKeys returns a Conflict error if a subquery of a rule needs a key that is being built. A
+// probe would return it only for some entities, which may be hidden.
+func (s *search) checkKeys(r *rule.Rule) error {
+	for _, n := range r.Subqueries() {
+		settings, err := s.prober.source.Settings(n.Collection)
+		if err == nil && n.Key != nil {
+			_, err = rule.ReadyKey(n.Subquery, settings)
+		}
+		if err != nil {
 			return err
 		}
 	}
-	if s.req.Query == nil {
-		return nil
-	}
-	names := s.req.Query.IndexedProperties()
-	if len(names) == 0 && !s.req.Query.Exact {
+	return nil
+}
+
+// checkQuery resolves the query for the collection p, and calls [checkVisible] and [checkResolved].
+func (s *search) checkQuery(p *collectionState) error {
+	q := s.req.Query
+	if q == nil || q.Where == nil && q.Order == nil && q.Columns == nil && q.Aggregate == nil {
 		return nil
 	}
 	settings, err := s.settings(p)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(checkIndexed(names, &settings.Plan), checkExact(s.req.Query, settings, p.from.Properties))
+	mask := s.req.For.Mask(settings)
+	if s.readsProfiles() && !s.req.For.unrestricted {
+		mask = model.ProfileMask(settings)
+	}
+	if err = checkVisible(q, mask); err == nil && s.subquery == nil {
+		q, err = s.req.resolve(s.view, settings)
+	}
+	if err != nil {
+		return err
+	}
+	if hasSubquery(q.Where) {
+		if s.req.Explain && !s.req.For.unrestricted {
+			return fault.New(fault.Unauthorized, "only administrators may explain queries that have subqueries")
+		}
+		s.enableProbes(nil)
+		p.resolved, p.condition, p.hasSubqueries = q, q.Where, true
+		err = s.cache(p, conditionSize(q.Where))
+	}
+	return cmp.Or(err, checkResolved(q, settings, p.from.Properties))
+}
+
+// query returns the request's query, resolved for the request's collection. It may be nil.
+func (s *search) query() *ql.Query {
+	if p := s.parts[s.req.From.ID]; p != nil && p.resolved != nil {
+		return p.resolved
+	}
+	return s.req.Query
+}
+
+// isUnderRule reports whether a read rule can apply to the search.
+func (s *search) isUnderRule() bool {
+	p := s.parts[s.req.From.ID]
+	return s.meter.restricted && (s.req.Edges != nil || p != nil && p.rule != nil)
 }
 
 // isRestricted reports whether the search can encounter entities that are hidden from the viewer. A
 // query over connections can reach any collection, including collections that the viewer has no
 // permission to read.
 func (s *search) isRestricted() bool {
-	switch {
-	case s.req.For.unrestricted:
-		return false
-	case s.req.Edges != nil:
+	if s.req.Edges != nil {
 		if only := s.req.Edges.Only; only != 0 {
 			s.collectionState(only) // Reject a query on a hidden property even if there are no connections.
 		}
-		return true
-	case s.req.From.ID == 0:
+		return !s.req.For.unrestricted
+	}
+	if s.req.From.ID == 0 && !hasSubquery(conditionOf(s.req.Query)) {
 		return false
 	}
 	p := s.collectionState(s.req.From.ID)
-	return p != nil && p.rule != nil
+	return p != nil && p.isRestricted()
 }
 
 // admit reports whether the viewer may read an entity that was just loaded, and records the cost of
@@ -153,7 +210,8 @@ func (s *search) admit(c entity.CollectionID, e *entity.Entity) bool {
 		return false
 	}
 	readable, size := true, len(e.JSON)
-	if p.readRule != nil {
+	isSelf := s.readsProfiles() && e.ID == s.req.For.User && !e.ID.IsZero()
+	if p.readRule != nil && !isSelf {
 		var err error
 		if readable, err = p.readRule.Matches(&s.caller.Caller, e, rule.Stored); s.fail(err) {
 			return false
@@ -209,10 +267,10 @@ func (s *search) matcher(c entity.CollectionID) *matcher {
 		settings, err := s.settings(p)
 		size := p.cached + conditionSize(p.condition) + s.order.matcherSize()
 		s.meter.cached, p.cached = s.meter.cached-p.cached, 0
-		if s.fail(err) || s.fail(s.meter.retain(size)) {
+		if s.fail(err) || s.fail(s.meter.retain(size)) || s.fail(s.openSubqueries(p)) {
 			return nil
 		}
-		p.matcher = &matcher{settings: settings, meter: &s.meter}
+		p.matcher = &matcher{settings: settings, meter: &s.meter, search: s}
 		p.matcher.init(p.condition, s.order, &settings.Plan, p.from.Type)
 	}
 	return p.matcher

@@ -149,19 +149,32 @@ func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (*Page,
 }
 
 // retry runs a search until it has enough memory to finish.
-func (e *Engine) retry(ctx context.Context, v *storage.View, req *Request) (*Page, error) {
+func (e *Engine) retry(ctx context.Context, v *storage.View, req *Request) (page *Page, err error) {
+	err = e.withMemory(ctx, req.App, func(reserved int) (needed int, err error) {
+		page, needed, err = e.attempt(ctx, v, req, reserved)
+		return needed, err
+	})
+	return page, err
+}
+
+// withMemory calls a function that behaves like [Engine.attempt] until it has enough memory.
+func (e *Engine) withMemory(ctx context.Context, app entity.AppID, attempt func(reserved int) (needed int, err error)) error {
 	for reserved := 0; ; {
-		page, needed, err := e.attempt(ctx, v, req, reserved)
+		needed, err := attempt(reserved)
 		if !errors.Is(err, errNoMemory) {
-			return page, err
+			return err
 		}
 		// Grow the memory reservation exponentially, to limit the number of times that the query
 		// restarts.
 		reserved = min(max(needed+needed/4, 2*reserved), MaxMemory)
-		if err := e.cfg.Memory.Wait(ctx, req.App, reserved); err != nil {
-			return nil, err
+		if err := e.cfg.Memory.Wait(ctx, app, reserved); err != nil {
+			return err
 		}
 	}
+}
+
+func (e *Engine) newMeter(ctx context.Context, req *Request, reserved int) meter {
+	return meter{ctx: ctx, app: req.App, scheduler: e.cfg.Scheduler, memory: e.cfg.Memory, limit: e.cfg.MaxKeys - req.Spent, reserved: reserved, yieldTime: e.tune.yieldTime}
 }
 
 // attempt runs the search once. It takes ownership of the caller's memory reservation and releases
@@ -171,8 +184,7 @@ func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, res
 	reqCopy := *req
 	// The meter charges the search's reads, because a search must not wait in its CPU slot.
 	s := &search{cfg: &e.cfg, tune: &e.tune, view: v.Prepaid(), req: &reqCopy}
-	s.meter = meter{ctx: ctx, app: req.App, scheduler: e.cfg.Scheduler, memory: e.cfg.Memory, limit: e.cfg.MaxKeys - req.Spent, reserved: reserved}
-	s.meter.yieldTime = e.tune.yieldTime
+	s.execution = &execution{meter: e.newMeter(ctx, req, reserved)}
 	defer s.meter.release()
 	if e.cfg.Scheduler != nil {
 		if err := e.cfg.Scheduler.Enter(ctx, req.App); err != nil {
@@ -192,7 +204,8 @@ func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, res
 		}
 		// The page refers to the search after its reservation ends, so keep only the fields that
 		// Page.Truncate needs.
-		*s = search{cfg: s.cfg, view: s.view, req: s.req, meter: s.meter, order: s.order, requestHash: s.requestHash}
+		s.caller, s.prober = caller{}, nil
+		*s = search{execution: s.execution, cfg: s.cfg, view: s.view, req: s.req, order: s.order, requestHash: s.requestHash}
 		if s.order != nil {
 			clear(s.order.collators)
 		}
@@ -207,7 +220,7 @@ func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, res
 func (s *search) execute() (page *Page, err error) {
 	req := s.req
 	if req.Query != nil && req.Query.Aggregate != nil {
-		req.OldestFirst, req.Offset, req.Total = false, 0, false
+		req.OldestFirst, req.Start, req.Offset, req.Total = false, 0, 0, false
 	}
 	if s.order, err = newOrder(req.Query, req.OldestFirst, req.Edges == nil); err != nil {
 		return nil, err
@@ -229,13 +242,18 @@ func (s *search) execute() (page *Page, err error) {
 	if s.run(); s.err == nil {
 		page, s.err = s.page()
 	}
-	if errors.Is(s.err, errTooCostly) {
-		return nil, s.tooCostly()
-	}
 	if s.err != nil {
-		return nil, s.err
+		return nil, s.clientError()
 	}
 	return page, nil
+}
+
+// clientError returns the search's error, with advice in place of errTooCostly.
+func (s *search) clientError() error {
+	if errors.Is(s.err, errTooCostly) {
+		return s.tooCostly()
+	}
+	return s.err
 }
 
 // prepareSkipping extends the request's limit by its offset, so that the plans find the skipped
@@ -293,14 +311,21 @@ func checkIndexed(names []string, plan *entity.IndexPlan) error {
 	return nil
 }
 
+// execution is the state that a search shares with the inner searches of its subqueries.
+type execution struct {
+	meter  meter
+	caller caller  // the viewer's identity and groups, for evaluating read rules
+	prober *prober // nil unless there are subqueries
+}
+
 // search holds the execution state of one request. The first error is stored in err and makes all
 // later steps return early, so it is sufficient to check err once at the end.
 type search struct {
+	*execution
 	cfg         *Config
 	tune        *tuning
 	view        *storage.View
 	req         *Request
-	meter       meter
 	started     time.Time
 	order       *order
 	requestHash cursor.Fingerprint
@@ -308,7 +333,7 @@ type search struct {
 	err         error
 	open        []*scan
 	parts       map[entity.CollectionID]*collectionState
-	caller      caller // the viewer's identity and groups, for evaluating read rules
+	subquery    *ql.Subquery // subquery that an inner search evaluates; nil for other searches
 
 	rows        []Row
 	bytes       int
@@ -345,7 +370,9 @@ func (s *search) close() (err error) {
 	for _, c := range s.open {
 		err = errors.Join(err, c.close())
 	}
-	s.open = nil
+	if s.open = nil; s.prober != nil && s.subquery == nil {
+		err = errors.Join(err, s.prober.close())
+	}
 	return err
 }
 
@@ -480,7 +507,7 @@ func (s *search) positionOf(row *Row) ([]byte, error) {
 		s.fail(fault.New(fault.Overloaded, "failed to create a cursor; retry later"))
 		return nil, s.err
 	}
-	_, err := l.match(&row.Entity)
+	err := l.read(&row.Entity)
 	return l.appendPosition(nil, &row.Entity, seq), err
 }
 

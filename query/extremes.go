@@ -63,7 +63,7 @@ func (s *search) firstBy(part *collectionState, key ql.SortKey) ([]Row, bool) {
 	}()
 	s.order = &order{keys: []sortKey{newSortKey(key, nil)}, explicit: true, maxStringLen: keys.MaxValue, search: original.search}
 	s.req.Limit, s.req.HasCapacity, part.matcher = 1, nil, nil
-	if part.rule == nil && part.condition != nil {
+	if !part.isRestricted() && part.condition != nil {
 		p := s.newPlanner(part)
 		if p == nil {
 			return nil, false

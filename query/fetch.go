@@ -190,7 +190,7 @@ func (s *search) row(it *item, entities *scan) (Row, bool) {
 		if l == nil {
 			return row, false
 		}
-		if _, err := l.match(&e); s.fail(err) {
+		if s.fail(l.read(&e)) {
 			return row, false
 		}
 		row.Distance = l.distance

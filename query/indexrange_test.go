@@ -84,7 +84,7 @@ func (k *testCollection) checkAgainstScan(viewer Viewer, text string, offset int
 		}
 		return page.Examined
 	}
-	a := (&search{cfg: &w.engine.cfg, req: &req, meter: meter{ctx: w.t.Context(), limit: math.MaxInt32}}).newAggregation()
+	a := (&search{cfg: &w.engine.cfg, req: &req, execution: &execution{meter: meter{ctx: w.t.Context(), limit: math.MaxInt32}}}).newAggregation()
 	for _, c := range matches {
 		if err := a.add(&c.doc.Entity, k.typ, uint64(c.doc.Seq)); err != nil {
 			w.t.Fatal(err)

@@ -156,7 +156,7 @@ func (e *Engine) recordInefficient(s *search) {
 		return
 	}
 	needs := s.indexNeeds()
-	advice := needs.advise(&settings, s.meter.restricted)
+	advice := needs.advise(&settings, s.isUnderRule())
 	// Even with the best index, an aggregate reads a key for each match.
 	if !advice.lacksIndex && !s.examinedMany(s.matchCount()) && !errors.Is(s.err, errTooCostly) {
 		return
@@ -167,7 +167,7 @@ func (e *Engine) recordInefficient(s *search) {
 	}
 	q := *cmp.Or(s.req.Query, &ql.Query{})
 	q.Columns, q.Labeled = nil, false
-	entry.Query, entry.UnderRule = truncateForLog(q.Shape()), s.meter.restricted
+	entry.Query, entry.UnderRule = truncateForLog(q.Shape()), s.isUnderRule()
 	entry.ShapeStats = ShapeStats{1, int64(s.meter.examined), int64(results), time.Now().UnixMilli()}
 	if s.req.Edges == nil {
 		entry.Collection, entry.CollectionID = strings.Clone(s.req.From.Name), s.req.From.ID

@@ -222,7 +222,7 @@ func TestPageDoesNotKeepMatchers(t *testing.T) {
 }
 
 func TestConnectedCollectionsWithoutSettingsAreCharged(t *testing.T) {
-	s := &search{req: &Request{For: Unrestricted, Edges: &Edges{Collection: func(c entity.CollectionID) (Collection, bool) {
+	s := &search{execution: new(execution), req: &Request{For: Unrestricted, Edges: &Edges{Collection: func(c entity.CollectionID) (Collection, bool) {
 		return Collection{ID: c}, true
 	}}}}
 	if s.collectionState(1) == nil || s.meter.cached < 1<<10 {

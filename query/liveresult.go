@@ -2,6 +2,7 @@ package query
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -26,6 +27,7 @@ type LiveResult struct {
 	engine  *Engine
 	req     Request
 	scope   *Scope
+	bound   *Scope // see [LiveResult.SetScope]; may be nil
 	matcher matcher
 	stale   bool   // whether the query must run again
 	changed bool   // whether the result may have changed since the last refresh
@@ -39,10 +41,16 @@ func (e *Engine) NewLiveResult(req *Request, scope *Scope) (*LiveResult, error) 
 	if err != nil {
 		return nil, err
 	}
-	r := &LiveResult{engine: e, req: *req, scope: scope, stale: true}
+	r := &LiveResult{engine: e, req: *req, stale: true}
 	r.matcher.init(scope.condition, order, &scope.plan, scope.From.Type)
+	r.scope = cmp.Or(scope.unbound, scope)
+	r.req.Inner = r.scope.innerSource
 	return r, nil
 }
+
+// SetScope provides a result of [Scope.On] that has the original fingerprint. [LiveResult.Apply]
+// needs it if there are subqueries. The next refresh releases it.
+func (r *LiveResult) SetScope(bound *Scope) { r.bound = bound }
 
 // Size estimates the memory, in bytes, that the result keeps between calls. It excludes the
 // entities of a window, and includes the query and the scope, which can outlive their subscriber.
@@ -102,11 +110,7 @@ func (r *LiveResult) Apply(former, current *entity.Entity, caller Meter) (err er
 		if e == nil || r.stale {
 			continue
 		}
-		hidden, err := r.scope.Hides(e)
-		matches := false
-		if err == nil && !hidden {
-			matches, err = r.matcher.match(e)
-		}
+		matches, err := r.match(e)
 		if err != nil {
 			r.stale = true
 			return err
@@ -116,6 +120,20 @@ func (r *LiveResult) Apply(former, current *entity.Entity, caller Meter) (err er
 		}
 	}
 	return m.callerErr
+}
+
+// match reports whether the scope contains an entity. If so, the matcher has its sort values.
+func (r *LiveResult) match(e *entity.Entity) (bool, error) {
+	if r.scope.dependencies != nil {
+		if ok, err := cmp.Or(r.bound, r.scope).Confirm(e); !ok {
+			return false, err
+		}
+		return true, r.matcher.read(e)
+	}
+	if hidden, err := r.scope.Hides(e); hidden || err != nil {
+		return false, err
+	}
+	return r.matcher.match(e)
 }
 
 // applyMatch adds or removes the version of an entity that the matcher has just matched.
@@ -138,7 +156,7 @@ func (r *LiveResult) applyMatch(e *entity.Entity, remove bool) {
 // reserve and [Engine.Run].
 func (r *LiveResult) Refresh(ctx context.Context, v *storage.View, viewer Viewer, reserve func(bytes int) error) (changed bool, err error) {
 	defer r.releaseScratch()
-	r.req.For = viewer
+	r.req.For, r.bound = viewer, nil
 	if !r.stale && r.changed {
 		if err := r.restoreSpellings(ctx, v); err != nil {
 			r.stale = true

@@ -42,6 +42,9 @@ type matcher struct {
 	searches      []*searchTest
 	alwaysTrue    []int32 // condition tree nodes that are true for every entity
 	testsPresence bool    // whether some property is tested with "is null"
+
+	subqueries []subqueryTest
+	search     *search // evaluates the subqueries; if it is nil, they cause an error
 }
 
 const (
@@ -126,6 +129,10 @@ func (l *matcher) testsForStored(property string) *propertyTests {
 
 // addLeaf adds a comparison to the tests for the property that it refers to.
 func (l *matcher) addLeaf(n ql.Node, leaf int32) {
+	if n, ok := n.(*ql.Subquery); ok {
+		l.subqueries = append(l.subqueries, subqueryTest{n, leaf})
+		return
+	}
 	if compare, ok := n.(*ql.Compare); ok && compare.Stored {
 		l.testsForStored(compare.Property).compare(compare, leaf)
 		return
@@ -161,6 +168,16 @@ func (l *matcher) match(e *entity.Entity) (bool, error) {
 	if l.neverMatches {
 		return false, nil
 	}
+	err := l.read(e)
+	if err == nil && l.subqueries != nil {
+		err = l.testSubqueries(e)
+	}
+	return err == nil && l.tree.isTrue(), err
+}
+
+// read stores the sort values and the distance of an entity, and evaluates everything except the
+// subqueries.
+func (l *matcher) read(e *entity.Entity) error {
 	l.tree.reset()
 	l.distance, l.err = NoDistance, nil
 	for i := range l.encodedKeys {
@@ -185,7 +202,7 @@ func (l *matcher) match(e *entity.Entity) (bool, error) {
 			l.words = nil
 		}
 		if err != nil {
-			return false, fault.Wrap(err, fault.Corrupt, "evaluate entity %s", e.ID)
+			return fault.Wrap(err, fault.Corrupt, "evaluate entity %s", e.ID)
 		}
 	}
 	for _, t := range l.searches {
@@ -193,7 +210,7 @@ func (l *matcher) match(e *entity.Entity) (bool, error) {
 			l.tree.set(t.leaf)
 		}
 	}
-	return l.err == nil && l.tree.isTrue(), l.err
+	return l.err
 }
 
 // takeWork returns the work done since the previous call, expressed as an equivalent number of

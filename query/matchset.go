@@ -184,17 +184,28 @@ func (s *search) aggregate() {
 
 func (s *search) aggregateCollection(a *Aggregation) {
 	part := s.collectionState(s.req.From.ID)
-	if part == nil || part.hidesAll() || s.aggregateBySorting(a, part) {
+	if part == nil {
 		return
 	}
-	if part.rule == nil && part.condition != nil {
+	if s.substitute(part); part.hidesAll() || s.aggregateBySorting(a, part) {
+		return
+	}
+	if !part.isRestricted() && part.condition != nil {
 		s.findUnindexed(part)
 	}
 	p := s.newPlanner(part)
 	switch {
 	case p == nil || p.aggregateByComposite(a, part):
-	case part.rule != nil:
-		p.aggregateReadable(a, part)
+	case part.isRestricted():
+		rivals := p.valueRivals(part)
+		for _, r := range rivals {
+			r.matches = r.s.newSeqSet()
+		}
+		if winner := s.race(rivals, func() { p.aggregateReadable(a, part) }); winner != nil {
+			a.reset()
+			s.fail(s.meter.retain(blockSize * len(winner.matches.blocks)))
+			p.addEach(a, winner.matches.all, true)
+		}
 	default:
 		p.aggregateAll(a)
 	}
@@ -279,6 +290,9 @@ func (p *planner) unprovenCandidates() superset {
 	part := p.s.collectionState(p.c.c)
 	if !p.provenByRuns(part.rule) || !p.provenByRuns(part.condition) {
 		return superset{}
+	}
+	if part.readRule == nil {
+		return p.partiallyIndexed()
 	}
 	b := filterBuilder{catalog: p.c}
 	return unite(p.partiallyIndexed(), b.omitted(part.readRule.Properties(), false))

@@ -340,6 +340,9 @@ func (e *sizeEstimate) add(n ql.Node) {
 		e.addLeaf(n.Property, textSize*len(n.Text))
 	case *ql.Within:
 		e.addLeaf(n.Property, nodeSize)
+	case *ql.Subquery:
+		e.addLeaf(n.Property, nodeSize+len(n.Column)+len(n.Collection))
+		e.add(n.Where)
 	case *ql.Exists:
 		e.addLeaf(n.Property, 0)
 	case *ql.Search:

@@ -28,12 +28,14 @@ type tuning struct {
 	// yieldTime is the time after which a search yields even if it has counted little work. It is
 	// long, so that short queries rarely reach it on overloaded CPUs. Zero disables the check.
 	yieldTime time.Duration
+	maxValues int // maximum number of values of a subquery that become equalities
+	headStart int // number of time slices that a plan skips if it cannot finish early
 }
 
 func defaultTuning() tuning {
 	return tuning{
 		probe: 128, trial: 64, streams: 32, ties: 1 << 19, walkFactor: 1, maxUnindexed: 1000, minUUIDWalk: 10_000,
-		baseSlice: checkEvery, rivalSlice: checkEvery, yieldTime: 100 * time.Millisecond,
+		baseSlice: checkEvery, rivalSlice: checkEvery, yieldTime: 100 * time.Millisecond, maxValues: ql.MaxValues, headStart: 6,
 	}
 }
 

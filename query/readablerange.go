@@ -63,14 +63,7 @@ func (p *planner) walkReadable(branches []branch) bool {
 	if !p.isFullyIndexed() {
 		return false
 	}
-	merged := &mergedWalk{}
-	for _, w := range walks {
-		w.start()
-		merged.heads = append(merged.heads, walkHead{source: w.walk.(*valueWalk), consumed: true})
-	}
-	if len(walks) > 1 {
-		walks[0].walk = merged
-	}
+	walks[0].walk = startMerged(walks)
 	p.readWalk(walks[0], nil, unlimited)
 	for i := range s.rows { // A corrupt index must not grant access to an entity.
 		if !s.admit(p.c.c, &s.rows[i].Entity) {
@@ -79,6 +72,19 @@ func (p *planner) walkReadable(branches []branch) bool {
 		}
 	}
 	return true
+}
+
+// startMerged starts walks over composite indexes, and returns a walk that merges them.
+func startMerged(walks []*orderedWalk) walk {
+	merged := &mergedWalk{}
+	for _, w := range walks {
+		w.start()
+		merged.heads = append(merged.heads, walkHead{source: w.walk.(*valueWalk), consumed: true})
+	}
+	if len(walks) == 1 {
+		return walks[0].walk
+	}
+	return merged
 }
 
 // mergedWalk merges walks that have the same sort order. If their ties are [alreadySorted], it

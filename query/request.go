@@ -20,6 +20,9 @@ type Request struct {
 	// activities collection. By default, the most recently published activities come first.
 	List *List
 	For  Viewer // viewer on whose behalf the query runs
+	// Inner provides the collections of the query's subqueries. If it is nil, a subquery or a path
+	// through a reference causes an IllegalArgument error. Read rules do not need it.
+	Inner InnerSource
 
 	Query       *ql.Query // parsed query; nil selects all entities
 	OldestFirst bool      // reverses the default order; ignored if the query specifies another order

@@ -43,9 +43,14 @@ const maxBranches = 256
 // has more ranges, each range is therefore intersected with the rule separately.
 const maxSharedRuns = 8
 
-// runRestricted executes a query on a collection whose read rule can hide entities from the viewer.
+// runRestricted executes a query on a collection whose read rule can hide entities from the viewer,
+// or a query with subqueries.
 func (s *search) runRestricted(part *collectionState) {
-	if s.req.Limit == 0 || part.hidesAll() {
+	if s.req.Limit == 0 {
+		s.explain(func() *Plan { return &Plan{Kind: "candidates"} })
+		return
+	}
+	if s.substitute(part); part.hidesAll() {
 		return
 	}
 	from := uint64(0)
@@ -63,15 +68,25 @@ func (s *search) runRestricted(part *collectionState) {
 	if p.walkReadable(branches) {
 		return
 	}
-	ranges, rest := p.rangeCandidates(branches)
-	candidates := intersect(p.compositeRuns(branches), p.candidates(), ranges)
-	rivals := p.rivals(branches, rest, from)
-	if s.err != nil {
+	var base func()
+	var rivals []*rival
+	best, plan := s.newTopK(), "rule"
+	if w := p.sortedWalk(part, branches); w != nil {
+		r := p.newRival("candidates")
+		r.run, r.delay = func() bool { r.offerAll(r.candidates()); return true }, s.tune.headStart
+		base, plan, rivals = func() { p.emitWalk(w) }, "walk", append(p.rivals(p.factors, from), r)
+	} else {
+		ranges, rest := p.rangeCandidates(branches)
+		candidates := intersect(p.compositeRuns(branches), p.candidates(), ranges)
+		base, rivals = func() { p.scanCandidates(&candidates, from, best) }, append(p.orderedRivals(branches), p.rivals(rest, from)...)
+		if part.rule == nil {
+			plan = "candidates"
+		}
+	}
+	if rivals = append(rivals, p.valueRivals(part)...); s.err != nil {
 		return
 	}
-	best := s.newTopK()
-	plan := "rule"
-	if winner := s.race(rivals, func() { p.scanCandidates(&candidates, from, best) }); winner != nil {
+	if winner := s.race(rivals, base); winner != nil {
 		s.rows, s.skipped, s.bytes, s.outOfMemory = nil, 0, 0, false
 		best, plan = winner.best, winner.name
 	}
@@ -169,14 +184,18 @@ type branch struct {
 
 // branches splits a read rule into alternatives, such that every readable match satisfies at least
 // one of them. Branches are needed only for composite indexes, so the result is empty if the
-// collection has none.
+// collection has none. Each value of a small subquery is also an alternative.
 func (p *planner) branches(rule ql.Node) (list []branch) {
 	if len(p.c.composites()) == 0 {
 		return nil
 	}
 	terms := map[ql.Node]*term{}
 	exact := true
-	all := alternatives(cmp.Or(p.selectedAlternative(rule), rule), &exact)
+	rule = cmp.Or(p.selectedAlternative(rule), rule)
+	if values := p.s.collectionState(p.c.c).values; values != nil {
+		rule = &ql.And{List: append([]ql.Node{rule}, values...)}
+	}
+	all := alternatives(rule, &exact)
 	for _, equalities := range all {
 		b := branch{equalities: equalities, sufficient: exact}
 		for _, n := range equalities {
@@ -276,8 +295,8 @@ func (p *planner) partiallyIndexed() superset {
 		return emptySet()
 	}
 	names, composite := p.s.queriedProperties(), len(p.c.composites()) > 0
-	if readRule := p.s.collectionState(p.c.c).readRule; composite && readRule != nil {
-		names = append(names, readRule.Properties()...)
+	if part := p.s.collectionState(p.c.c); (composite || part.hasSubqueries) && part.readRule != nil {
+		names = append(names, part.readRule.Properties()...)
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "type" || !p.c.settings.Plan.Covers(name) })
 	b := filterBuilder{catalog: p.c}
@@ -333,6 +352,7 @@ type rival struct {
 	planner
 	name  string
 	first bool // whether this plan gets a time slice before the base plan starts
+	delay int  // number of time slices that the plan still skips
 	// run executes the plan and stores the results in the best field. It returns false if the plan
 	// cannot execute the query.
 	run  func() bool
@@ -340,6 +360,7 @@ type rival struct {
 
 	omitted   superset // entities that lack some index entries; caches the result of partiallyIndexed
 	evaluated *seqSet  // readable entities that the plan has evaluated; nil if they are not tracked
+	matches   *seqSet  // if it is not nil, receives all matches instead of best
 
 	resume   func() (struct{}, bool) // resumes the coroutine; nil until the first time slice
 	stop     func()
@@ -353,7 +374,10 @@ func (p *planner) newRival(name string) *rival {
 	base := p.s
 	own := *base.collectionState(p.c.c)
 	own.matcher, own.readable, own.cached = nil, nil, 0
-	s := &search{cfg: base.cfg, tune: base.tune, view: base.view, req: base.req, order: base.order, after: base.after, caller: base.caller}
+	s := &search{cfg: base.cfg, tune: base.tune, view: base.view, req: base.req, order: base.order, after: base.after}
+	if s.execution = (&execution{caller: base.caller}); base.prober != nil {
+		s.enableProbes(base.prober.cache)
+	}
 	s.parts = map[entity.CollectionID]*collectionState{p.c.c: &own}
 	s.meter = meter{ctx: base.meter.ctx, app: base.meter.app, scheduler: base.meter.scheduler, memory: base.meter.memory, yieldTime: base.meter.yieldTime}
 	s.meter.restrict(base.meter.deadline)
@@ -367,7 +391,7 @@ func (p *planner) newRival(name string) *rival {
 // competing plan that runs out of memory is dropped without an error, because the base plan can
 // still finish.
 func (r *rival) step() (finished bool, err error) {
-	if r.done {
+	if r.delay--; r.done || r.delay >= 0 {
 		return false, nil
 	}
 	if r.resume == nil {

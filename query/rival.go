@@ -25,14 +25,13 @@ const (
 	maxCheckedRuns = 16
 )
 
-// rivals returns the plans that could be faster than the base plan, the most promising first. The
+// rivals returns the plans that read rings or ranges, the most promising first. The
 // choice depends only on the query, the read rule and the collection settings. For a query in the
 // default order, the last argument is the rank at which the page starts. Only the given conjuncts
 // are considered for range plans.
-func (p *planner) rivals(branches []branch, factors []*term, from uint64) (list []*rival) {
+func (p *planner) rivals(factors []*term, from uint64) (list []*rival) {
 	var circle *ql.Within
 	if !p.s.order.isDefault() {
-		list = p.orderedRivals(branches)
 		if circle = p.sortedCircle(); circle != nil {
 			r := p.newRival("rings")
 			r.run = func() bool { r.searchRings(circle); return true }
@@ -58,6 +57,9 @@ func (p *planner) rivals(branches []branch, factors []*term, from uint64) (list 
 // orderedRivals returns the candidate plans that read an index whose order matches the query's sort
 // order.
 func (p *planner) orderedRivals(branches []branch) (list []*rival) {
+	if p.s.order.isDefault() {
+		return nil
+	}
 	if p.s.order.maxStringLen < keys.MaxValue {
 		// The query compares fewer leading bytes of each string than the indexes store, so no index
 		// matches the query's sort order.
@@ -68,10 +70,10 @@ func (p *planner) orderedRivals(branches []branch) (list []*rival) {
 		var walks []*orderedWalk
 		var others []ql.Node // rule branches that have no suitable composite index
 		for i := range branches {
-			if w := r.branchWalk(&branches[i]); w != nil {
-				walks = append(walks, w)
-			} else {
+			if w := r.branchWalk(&branches[i]); w == nil {
 				others = append(others, ql.All(branches[i].equalities...))
+			} else if !p.s.collectionState(p.c.c).hasSubqueries || !hasWalk(walks, w) {
+				walks = append(walks, w)
 			}
 		}
 		p.s.fail(r.s.err)
@@ -332,7 +334,11 @@ func (r *rival) offer(seq entity.Seq) []byte {
 	s, end := r.s, entity.End{Collection: r.c.c, Seq: seq}
 	s.pos = s.pos[:0]
 	if e, ok := s.fetchReadable(end); ok {
-		s.consider(r.best, r.l, &e, end, 0)
+		if r.matches == nil {
+			s.consider(r.best, r.l, &e, end, 0)
+		} else if matches, _ := s.evaluate(r.l, &e); matches {
+			r.matches.add(seq)
+		}
 		if r.evaluated != nil {
 			r.evaluated.add(seq)
 		}

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"strings"
@@ -24,10 +25,18 @@ type Scope struct {
 	groups      bool
 	mask        *model.Mask // nil if the viewer can read all properties
 
+	app    entity.AppID
+	viewer Viewer
+	caller rule.Caller
+
+	// The following fields are set only if there are subqueries.
+	dependencies []Dependency
+	candidates   ql.Node // condition without subqueries that is true for all entities in the scope
+	search       *search // set only by [Scope.On]
+	unbound      *Scope  // scope from which [Scope.On] created this one
+
 	// The following fields are set only if the read rule can hide entities from the viewer.
 	readRule *rule.Rule
-	viewer   Viewer
-	caller   rule.Caller
 	rule     ql.Node // readRule with the caller's user ID and groups substituted
 }
 
@@ -53,16 +62,29 @@ func (b Basis) AppendKey(dst []byte) []byte {
 }
 
 // NewScope returns the scope of a query for a viewer, using the settings and group memberships in
-// v. The query may be nil.
+// v. The query may be nil, and must not have subqueries; see [Engine.NewScope].
 func NewScope(v *storage.View, app entity.AppID, from Collection, q *ql.Query, viewer Viewer) (*Scope, error) {
+	s, _, err := newScope(v, &Request{App: app, From: from, Query: q, For: viewer})
+	return s, err
+}
+
+// newScope returns the scope of a request, and its resolved query.
+func newScope(v *storage.View, req *Request) (*Scope, *ql.Query, error) {
+	app, from, q, viewer := req.App, req.From, req.Query, req.For
 	settings, err := storage.ReadSettings(v, app, from.ID)
 	if err == nil {
 		err = viewer.CheckQuery(q, &settings, from.Properties)
 	}
-	if err != nil {
-		return nil, err
+	if err == nil {
+		q, err = req.resolve(v, &settings)
 	}
-	s := &Scope{From: from, condition: conditionOf(q), basis: BasisOf(&settings)}
+	if err == nil && q != req.Query {
+		err = checkResolved(q, settingsFor(q, &settings), from.Properties)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	s := &Scope{From: from, app: app, viewer: viewer, condition: conditionOf(q), basis: BasisOf(&settings)}
 	plan := &settingsFor(q, &settings).Plan
 	s.plan = entity.IndexPlan{Generation: plan.Generation, None: plan.None, All: plan.All}
 	if q != nil {
@@ -83,21 +105,37 @@ func NewScope(v *storage.View, app entity.AppID, from Collection, q *ql.Query, v
 		s.fingerprint = append(append(s.fingerprint, 1), s.mask.Key()...)
 	}
 
-	if !viewer.RestrictedBy(&settings) {
-		return s, nil
+	if viewer.RestrictedBy(&settings) {
+		err = s.loadReadRule(v, &settings, plan)
 	}
-	caller := caller{viewer: viewer}
-	r, err := caller.rule(v, app, &settings)
+	if err == nil && (q != req.Query || hasSubquery(s.rule)) {
+		err = s.findDependencies(v, req)
+	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	s.groups = r.UsesGroups()
+	if s.rule == nil && s.dependencies == nil {
+		s.caller = rule.Caller{}
+	}
+	return s, q, nil
+}
+
+func (s *Scope) loadReadRule(v *storage.View, settings *entity.Settings, plan *entity.IndexPlan) error {
+	caller := caller{viewer: s.viewer}
+	r, err := caller.rule(v, s.app, settings)
+	if err != nil {
+		return err
+	}
+	s.groups, s.caller = r.UsesGroups(), caller.Caller
 	if s.rule = r.Condition(&caller.Caller); s.rule != nil {
-		s.readRule, s.viewer, s.caller = r, viewer, caller.Caller
+		if s.readRule = r; len(r.Subqueries()) > 0 && !hasSubquery(s.rule) {
+			// For this viewer, each subquery is empty or cannot affect the verdict.
+			s.caller.Probe = func(*rule.Caller, *rule.Subquery, entity.ID) (bool, error) { return false, nil }
+		}
 		s.keepFields(plan, propertiesOf(nil, s.rule))
 		s.fingerprint = append(append(s.fingerprint, 0), ql.Format(s.rule)...)
 	}
-	return s, nil
+	return nil
 }
 
 // keepFields makes the scope's plan agree with the collection's plan on the given properties.
@@ -118,13 +156,14 @@ func (s *Scope) keepFields(plan *entity.IndexPlan, names []string) {
 func (s *Scope) Restricted() bool { return s.rule != nil }
 
 // Hides reports whether the read rule hides a version of an entity from the scope's viewer. It does
-// not evaluate the query. It returns an error if the entity is corrupt.
+// not evaluate the query. It returns an error if the entity is corrupt, or if the rule needs a
+// probe and the scope is not a result of [Scope.On].
 func (s *Scope) Hides(e *entity.Entity) (bool, error) {
 	if s.rule == nil {
 		return false, nil
 	}
 	readable, err := s.readRule.Matches(&s.caller, e, rule.Stored)
-	return !readable, err
+	return !readable, cmp.Or(err, s.finishProbes())
 }
 
 // Admit is like [Viewer.Admit], for the scope's viewer and read rule. It rejects the rows of other
@@ -143,7 +182,8 @@ func (s *Scope) Admit(row *Row) (bool, error) {
 
 // Fingerprint returns a key that identifies the scope. Two scopes have the same fingerprint if and
 // only if they apply the same condition, in the same way, and the same effective read rule to the
-// same collection and index generation.
+// same collection and index generation. It includes the conditions and read rules of subqueries,
+// but not their values.
 func (s *Scope) Fingerprint() []byte { return s.fingerprint }
 
 // Size estimates the memory, in bytes, that the scope uses, including its entries in a
@@ -154,8 +194,12 @@ func (s *Scope) Size() int {
 	if s.mask != nil {
 		size += len(s.basis.mask) + nameSize*strings.Count(s.basis.mask, ".")
 	}
-	if s.rule != nil {
-		size += conditionSize(s.rule) + 2*len(s.basis.rule) + nodeSize + len(entity.ID{})*len(s.caller.Groups)
+	for i := range s.dependencies {
+		d := &s.dependencies[i]
+		size += scopeSize + conditionSize(d.subquery) + conditionSize(d.Rule) + len(d.Basis.rule) + len(d.Basis.mask)
+	}
+	if s.rule != nil || s.dependencies != nil {
+		size += conditionSize(s.candidates) + conditionSize(s.rule) + 2*len(s.basis.rule) + nodeSize + len(entity.ID{})*len(s.caller.Groups)
 		size += 80 * len(s.caller.Roles)
 	}
 	return size

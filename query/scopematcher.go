@@ -61,10 +61,12 @@ func NewScopeMatcher(scopes []*Scope, meter Meter) *ScopeMatcher {
 	l.initEmpty(nil, &scopes[0].plan, scopes[0].From.Type)
 	for i, s := range scopes {
 		n.exprs[i], l.plan = scopeExpr{kind: exprAnd}, &s.plan
-		if s.rule != nil { // Evaluate the read rule first, so that the condition is never evaluated for a hidden entity.
+		if s.rule != nil && s.candidates == nil { // Evaluate the read rule first, so that the condition is never evaluated for a hidden entity.
 			n.exprs[i].parts = append(n.exprs[i].parts, n.add(s.rule))
 		}
-		if s.rule != nil && hasPattern(s.condition) {
+		if s.candidates != nil {
+			n.exprs[i] = n.add(s.candidates)
+		} else if s.rule != nil && hasPattern(s.condition) {
 			l.Pace(conditionSize(s.condition) / 4)
 			own := &matcher{meter: meter}
 			own.init(s.condition, nil, &s.plan, s.From.Type)
@@ -202,7 +204,7 @@ func (n *ScopeMatcher) triggers(t *scopeExpr) (triggerNodes []int32, cost int64,
 
 // Match returns the sorted indexes of the scopes that contain an entity. The result is valid until
 // the next call. Match returns an error if the entity is corrupt or if the meter stops the
-// evaluation.
+// evaluation. A scope with subqueries can be a false positive; see [Scope.Confirm].
 func (n *ScopeMatcher) Match(e *entity.Entity) ([]int32, error) {
 	n.found = n.found[:0]
 	if _, err := n.matcher.match(e); err != nil {

@@ -92,7 +92,7 @@ func (e *Engine) logSlow(s *search) {
 		q.Plan = plan
 	}
 	if s.examinedMany(len(s.rows)) {
-		q.Advice = truncateForLog(s.advice(s.meter.restricted).Message)
+		q.Advice = truncateForLog(s.advice(s.isUnderRule()).Message)
 	}
 	e.slow.add(&q)
 	skipped, ok := e.slow.allow(now)

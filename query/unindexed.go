@@ -58,7 +58,7 @@ func (s *search) collection() {
 	if part == nil {
 		return
 	}
-	if part.rule != nil {
+	if part.isRestricted() {
 		s.runRestricted(part)
 		return
 	}
@@ -117,14 +117,14 @@ func (s *search) findUnindexed(part *collectionState) {
 // queriedProperties returns the properties used in the query's condition, sort keys and aggregates,
 // sorted and without duplicates.
 func (s *search) queriedProperties() []string {
-	names := propertiesOf(nil, conditionOf(s.req.Query))
+	names := propertiesOf(nil, conditionOf(s.query()))
 	for _, key := range s.order.keys {
 		if key.kind != byRelevance {
 			names = append(names, key.property)
 		}
 	}
 	if s.req.Query != nil && s.req.Query.Aggregate != nil {
-		names = testedProperties(s.req.Query)
+		names = testedProperties(s.query())
 	}
 	slices.Sort(names)
 	return slices.Compact(names)

@@ -63,18 +63,23 @@ func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID
 	if err != nil {
 		return false, err
 	}
+	caller.probeOn(v, app, r)
 	return r.Matches(&caller.Caller, e, rule.Stored)
 }
 
 // RuleMatcher returns a function that reports whether a stored entity satisfies a row-level rule
-// for the viewer. An absent rule matches every entity.
+// for the viewer. An absent rule matches every entity. The function is valid while v is open.
 func (w Viewer) RuleMatcher(v *storage.View, app entity.AppID, row entity.RowRule) (func(*entity.Entity) (bool, error), error) {
 	if w.unrestricted || row.Tree == "" {
 		return func(*entity.Entity) (bool, error) { return true, nil }, nil
 	}
 	caller := caller{viewer: w}
 	r, err := caller.decode(v, app, row.Tree)
-	return func(e *entity.Entity) (bool, error) { return r.Matches(&caller.Caller, e, rule.Stored) }, err
+	if err != nil {
+		return nil, err
+	}
+	caller.probeOn(v, app, r)
+	return func(e *entity.Entity) (bool, error) { return r.Matches(&caller.Caller, e, rule.Stored) }, nil
 }
 
 // caller holds the viewer's identity for rule evaluation. Group memberships are loaded only if a
@@ -83,6 +88,13 @@ type caller struct {
 	rule.Caller
 	viewer       Viewer
 	groupsLoaded bool // whether the group memberships have been loaded
+}
+
+// probeOn lets the caller evaluate the subqueries of a rule outside a search.
+func (c *caller) probeOn(v *storage.View, app entity.AppID, r *rule.Rule) {
+	if len(r.Subqueries()) > 0 {
+		c.Probe = probeCache{}.ruleProbe(rule.ViewSource(v.Transient().Streaming(), app))
+	}
 }
 
 // rule decodes a collection's read rule and loads the caller data that the rule needs. The rule
@@ -199,13 +211,24 @@ func (w Viewer) findByNameKey(v *storage.View, app entity.AppID, c entity.Collec
 
 // CheckQuery returns an Unauthorized error if a query names a property that the settings hide from
 // the viewer, and an IllegalArgument error if it uses an operator that they do not support or
-// violates [ql.Query.Exact]. The types argument may be nil.
+// violates [ql.Query.Exact]. The types argument may be nil. Inner collections are not checked.
 func (w Viewer) CheckQuery(q *ql.Query, settings *entity.Settings, types PropertyTypes) error {
 	if q == nil {
 		return nil
 	}
 	settings = settingsFor(q, settings)
-	return cmp.Or(validateProperties(q), checkVisible(q, w.Mask(settings)), checkIndexed(q.IndexedProperties(), &settings.Plan), checkExact(q, settings, types))
+	if err := cmp.Or(validateProperties(q), checkVisible(q, w.Mask(settings))); err != nil {
+		return err
+	}
+	if model.RejectSubqueries(q.Where, settings, "") != nil {
+		return nil // The other checks need the resolved query, so the search makes them.
+	}
+	return checkResolved(q, settings, types)
+}
+
+// checkResolved calls [checkIndexed] and [checkExact] for a resolved query.
+func checkResolved(q *ql.Query, settings *entity.Settings, types PropertyTypes) error {
+	return cmp.Or(checkIndexed(q.IndexedProperties(), &settings.Plan), checkExact(q, settings, types))
 }
 
 // checkVisible returns an Unauthorized error if a query names a property that the mask hides.

@@ -31,6 +31,7 @@ type Subquery struct {
 	// Stored is true if the subquery comes from a rule. It then ignores the inner collection's rules,
 	// and "not in" is also false unless Property holds a single UUID.
 	Stored bool
+	Origin *Subquery // the rule's subquery before its variables were substituted; nil unless Stored
 }
 
 // Pos implements [Node].

@@ -288,7 +288,7 @@ func (c *Caller) substitute(n ql.Node) ql.Node {
 		return &stored
 	case *ql.Subquery:
 		stored := *n
-		stored.Stored, stored.Where = true, mapComparisons(n.Where, c.substitute)
+		stored.Stored, stored.Origin, stored.Where = true, n, mapComparisons(n.Where, c.substitute)
 		truth, constant := stored.Where.(*ql.Truth)
 		if constant && !truth.Value && !n.Negated || c.User.IsZero() && compile(n.Where).UsesCaller() {
 			return &ql.Truth{}

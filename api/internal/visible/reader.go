@@ -54,6 +54,15 @@ func (r Reader) MayList(typ *schema.Type) bool {
 	return r.Access.May(auth.Get, []string{typ.Collection})
 }
 
+// InnerSource implements [query.InnerSource].
+func (r Reader) InnerSource(name string) (query.Collection, bool, error) {
+	typ, err := schema.Of(name)
+	if err != nil {
+		return query.Collection{}, false, err
+	}
+	return query.Collection{Name: typ.Collection, Type: typ.Name, Properties: typ}, r.MayList(typ), nil
+}
+
 // May reports whether the caller has the permission for an operation on an entity's own path.
 func (r Reader) May(op auth.Op, typ *schema.Type, e *entity.Entity) bool {
 	if r.Access.Everything() || op == auth.Get && r.IsCaller(typ, e.ID) {

@@ -1,0 +1,212 @@
+package query
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// A Dependency describes the inner entities that can affect a result through one subquery.
+type Dependency struct {
+	From Collection // has ID 0 if the collection does not exist, and no Type for a rule's subquery
+	// Where and Rule are true for each of these entities. They come from the inner condition and read
+	// rule, contain no subqueries or variables, and are nil if they exclude nothing.
+	Where, Rule ql.Node
+	Basis       Basis
+
+	subquery *ql.Subquery
+	fixed    *ql.Compare // equality with which the outer condition fixes the value; may be nil
+}
+
+// Dependencies returns the request's query with resolved subqueries, and the result of
+// [Scope.Dependencies] for its collection. It validates the query as [Engine.Run] does.
+func Dependencies(v *storage.View, req *Request) (*ql.Query, []Dependency, error) {
+	s, q, err := newScope(v, req)
+	if err != nil {
+		return nil, nil, err
+	}
+	return q, s.dependencies, nil
+}
+
+// Dependencies returns an element for each subquery of the query and of the read rule, including
+// nested subqueries and those of inner read rules. The caller must not modify the result.
+func (s *Scope) Dependencies() []Dependency { return s.dependencies }
+
+// withoutSubqueries returns a condition that is true whenever n, which may be nil, is true.
+func withoutSubqueries(n ql.Node) ql.Node {
+	return withoutTrue(mapLeaves(n, true, func(n ql.Node, positive bool) ql.Node {
+		if _, ok := n.(*ql.Subquery); ok {
+			return &ql.Truth{Value: positive}
+		}
+		return n
+	}))
+}
+
+// setCandidates sets s.candidates from a rule and a condition. It omits patterns, because they must
+// not be matched against an entity that a probe can still hide.
+func (s *Scope) setCandidates(readRule, condition ql.Node) {
+	s.candidates = mapLeaves(conjunction(readRule, condition), true, func(n ql.Node, positive bool) ql.Node {
+		if hasSubquery(n) || hasPattern(n) {
+			return &ql.Truth{Value: positive}
+		}
+		return n
+	})
+}
+
+// findDependencies completes a scope whose query or rule has subqueries.
+func (s *Scope) findDependencies(v *storage.View, req *Request) error {
+	outer := s.newSearch(v)
+	outer.req.Query, outer.req.Inner = req.Query, req.Inner
+	s.addDependencies(outer)
+	s.caller, s.caller.Probe = outer.caller.Caller, nil
+	s.setCandidates(s.rule, s.condition)
+	return outer.err
+}
+
+func (s *Scope) addDependencies(outer *search) {
+	p := outer.collectionState(outer.req.From.ID)
+	s.groups = s.groups || p.usesGroups
+	eachSubquery(&ql.And{List: []ql.Node{p.rule, p.condition}}, func(n *ql.Subquery) {
+		inner, err := outer.inner(n)
+		if outer.fail(err) {
+			return
+		}
+		part := inner.collectionState(inner.req.From.ID)
+		d := Dependency{From: part.from, Where: withoutSubqueries(n.Where), Rule: withoutSubqueries(part.rule), Basis: BasisOf(part.settings), subquery: n}
+		if d.fixed, _ = ql.Fixed(p.condition, n.Property).(*ql.Compare); d.fixed != nil {
+			value, _ := entity.ParseID(d.fixed.Value.String)
+			d.Where = conjunction(d.Where, equalsID(n.Column, value))
+		}
+		s.dependencies = append(s.dependencies, d)
+		s.fingerprint = binary.BigEndian.AppendUint32(append(s.fingerprint, 3), uint32(d.From.ID))
+		if part.rule != nil {
+			s.fingerprint = append(s.fingerprint, ql.Format(part.rule)...)
+		}
+		s.addDependencies(inner)
+		outer.fail(inner.takeError())
+	})
+}
+
+// innerSource implements [InnerSource] for the collections that were authorized when the scope was
+// created.
+func (s *Scope) innerSource(name string) (Collection, bool, error) {
+	if i := slices.IndexFunc(s.dependencies, func(d Dependency) bool { return d.From.Name == name && !d.subquery.Stored }); i >= 0 {
+		return s.dependencies[i].From, true, nil
+	}
+	return Collection{Name: name}, false, nil
+}
+
+// newSearch returns a search that can evaluate the scope for given entities. It uses the group
+// memberships with which the scope was created.
+func (s *Scope) newSearch(v *storage.View) *search {
+	x := &search{execution: new(execution), view: v.Prepaid(), order: &order{maxStringLen: keys.MaxValue}}
+	x.req = &Request{App: s.app, From: s.From, For: s.viewer, Inner: s.innerSource}
+	x.meter = meter{ctx: context.Background(), limit: math.MaxInt}
+	x.caller = caller{Caller: s.caller, viewer: s.viewer, groupsLoaded: s.groups}
+	x.parts = map[entity.CollectionID]*collectionState{s.From.ID: {
+		from: s.From, settings: &entity.Settings{Plan: s.plan}, condition: s.condition, readRule: s.readRule, rule: s.rule, hasSubqueries: true,
+	}}
+	x.enableProbes(nil)
+	return x
+}
+
+// NewScope is like the function [NewScope], but also accepts subqueries in the query, and reads
+// their values so that a [ScopeMatcher] can exclude more entities. The scope is valid until a
+// [Scope.Contribution] changes. If there are subqueries, NewScope waits for the scheduler.
+func (e *Engine) NewScope(ctx context.Context, v *storage.View, req *Request) (*Scope, error) {
+	s, _, err := newScope(v, req)
+	if err != nil || s.dependencies == nil {
+		return s, err
+	}
+	err = e.withMemory(ctx, req.App, func(reserved int) (int, error) {
+		x := s.newSearch(v)
+		x.cfg, x.tune, x.meter = &e.cfg, &e.tune, e.newMeter(ctx, req, reserved)
+		defer x.meter.release()
+		if e.cfg.Scheduler != nil {
+			if err := e.cfg.Scheduler.Enter(ctx, req.App); err != nil {
+				return 0, err
+			}
+			defer e.cfg.Scheduler.Leave(ctx, req.App)
+		}
+		x.meter.restrict(time.Now().Add(e.cfg.MaxTime))
+		p := x.parts[s.From.ID]
+		x.substitute(p)
+		s.setCandidates(p.rule, p.condition)
+		return x.meter.needed(), cmp.Or(x.clientError(), x.close())
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// On returns a copy of the scope that evaluates subqueries on a view, or s itself if it has no
+// subqueries. The copy is valid while the view is open, and is not safe for concurrent use. The
+// meter may be nil.
+func (s *Scope) On(v *storage.View, m Meter) *Scope {
+	if s.dependencies == nil {
+		return s
+	}
+	bound := *s
+	bound.unbound = cmp.Or(s.unbound, s)
+	bound.search = bound.unbound.newSearch(v)
+	bound.search.meter.caller, bound.caller.Probe = m, bound.search.caller.Probe
+	return &bound
+}
+
+// finishProbes closes the iterators of a result of [Scope.On], and yields if necessary.
+func (s *Scope) finishProbes() error {
+	if s.search == nil {
+		return nil
+	}
+	return cmp.Or(s.search.close(), s.search.meter.add(1))
+}
+
+// Confirm reports whether the scope contains an entity for which [ScopeMatcher.Match] has returned
+// it. The scope must be a result of [Scope.On].
+func (s *Scope) Confirm(e *entity.Entity) (bool, error) {
+	if s.dependencies == nil {
+		return true, nil
+	}
+	if s.search == nil {
+		return false, errCannotProbe
+	}
+	ok, err := s.search.accepts(e)
+	err = cmp.Or(err, s.finishProbes())
+	return ok && err == nil, err
+}
+
+// Contribution returns the value that a version of an inner entity adds to the set of dependency i.
+// It returns "" if e is nil, is hidden or does not match, or if the query fixes another value. A
+// change cannot affect the scope if all versions have the same contribution. The scope must be a
+// result of [Scope.On].
+func (s *Scope) Contribution(i int, e *entity.Entity) (string, error) {
+	if s.search == nil {
+		return "", errCannotProbe
+	}
+	if e == nil {
+		return "", nil
+	}
+	d := &s.dependencies[i]
+	value, ok := rule.Contribution(d.subquery, e)
+	if !ok || d.fixed != nil && d.fixed.Value.String != value.String() {
+		return "", nil
+	}
+	inner, err := s.search.inner(d.subquery)
+	if err == nil {
+		ok, err = inner.accepts(e)
+	}
+	if err = cmp.Or(err, s.finishProbes()); err != nil || !ok {
+		return "", err
+	}
+	return value.String(), nil
+}

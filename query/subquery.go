@@ -1,0 +1,300 @@
+package query
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// This file evaluates subqueries for one value at a time, which is called a probe. Each subquery has
+// an inner search, which applies the inner read rule and condition as any other search does.
+
+// An InnerSource describes the collection that a subquery names, and reports whether the caller has
+// the permission to list it. The ID of the result is ignored.
+type InnerSource func(name string) (c Collection, mayList bool, err error)
+
+// usersName is the collection whose public profiles a subquery can test without a permission.
+const usersName = "users"
+
+var errCannotProbe = fault.New(fault.IllegalArgument, "subquery cannot be evaluated in this context")
+
+// maxCachedProbes limits the size of a [probeCache]. The cache is not charged to the search, because
+// it also holds the values of hidden entities.
+const maxCachedProbes = 800
+
+// probeCache holds the results of probes for one view and one viewer.
+type probeCache map[probeKey]bool
+
+type probeKey struct {
+	subquery *ql.Subquery
+	value    entity.ID
+}
+
+// put stores a result. It evicts a single arbitrary entry, so that a hidden entity cannot cause many
+// probes to be repeated.
+func (c probeCache) put(n *ql.Subquery, value entity.ID, found bool) {
+	if len(c) >= maxCachedProbes {
+		for key := range c {
+			delete(c, key)
+			break
+		}
+	}
+	c[probeKey{n, value}] = found
+}
+
+// ruleProbe returns a cached implementation of [rule.Caller.Probe].
+func (c probeCache) ruleProbe(source *rule.Source) func(*rule.Caller, *rule.Subquery, entity.ID) (bool, error) {
+	return func(caller *rule.Caller, n *rule.Subquery, value entity.ID) (bool, error) {
+		if found, ok := c[probeKey{n.Subquery, value}]; ok {
+			return found, nil
+		}
+		found, err := source.Probe(caller, n, value)
+		if err == nil {
+			c.put(n.Subquery, value, found)
+		}
+		return found, err
+	}
+}
+
+// prober holds the state of the subqueries of one plan. It implements [rule.Reader].
+type prober struct {
+	*storage.View
+	meter    *meter
+	source   *rule.Source
+	cache    probeCache // shared with competing plans
+	searches map[*ql.Subquery]*search
+	it       *storage.Iterator // iterator over unique keys; nil until first used
+}
+
+// enableProbes prepares the search for subqueries. The cache may be nil.
+func (s *search) enableProbes(cache probeCache) {
+	if s.prober != nil {
+		return
+	}
+	if cache == nil {
+		cache = probeCache{}
+	}
+	p := &prober{View: s.view, meter: &s.meter, source: rule.ViewSource(s.view, s.req.App), cache: cache, searches: map[*ql.Subquery]*search{}}
+	s.prober, p.source.Reader, s.caller.Probe = p, p, cache.ruleProbe(p.source)
+}
+
+// charge counts examined keys. It yields only during an exceptionally long probe, because the search
+// may be holding a hidden entity, for which it has reserved no memory.
+func (p *prober) charge(n int) error {
+	if p.meter.examined += n; p.meter.examined < p.meter.check+16*checkEvery {
+		return nil
+	}
+	return p.meter.Pause(0)
+}
+
+// Get implements [rule.Reader]. If dst is nil, the caller must not modify the result.
+func (p *prober) Get(dst, key []byte) ([]byte, bool, error) {
+	if err := p.charge(1); err != nil {
+		return nil, false, err
+	}
+	value, found, err := p.Shared(key)
+	if p.meter.examined += sizeKeys(len(value)); dst != nil {
+		value = append(dst, value...)
+	}
+	return value, found, err
+}
+
+// While implements [rule.Reader]. All calls share one iterator, so visit must not call While.
+func (p *prober) While(lower, upper []byte, visit func(key, value []byte) (bool, error)) (err error) {
+	if p.it != nil {
+		p.it.SetBounds(lower, upper)
+	} else if p.it, err = p.Scan(lower, upper); err != nil {
+		return err
+	}
+	before := p.it.Skipped()
+	for more := p.it.First(); more; more = more && err == nil && p.it.Next() {
+		more, err = visit(p.it.Key(), p.it.Value())
+	}
+	skipped := min(p.it.Skipped()-before, maxSkipCharge)
+	return cmp.Or(err, p.it.Err(), p.charge(1+skipped*bit(skipped >= minSkipCharge)))
+}
+
+// close closes all iterators. Probes remain possible.
+func (p *prober) close() (err error) {
+	if p.it != nil {
+		err, p.it = p.it.Close(), nil
+	}
+	for _, inner := range p.searches {
+		err = cmp.Or(err, inner.close())
+	}
+	return err
+}
+
+// innerCollection returns the collection that a subquery of the query names, without its ID. It
+// returns an Unauthorized error if the caller lacks the permission.
+func (r *Request) innerCollection(name string) (Collection, error) {
+	if r.Inner == nil {
+		return Collection{}, fault.New(fault.IllegalArgument, "query of this request must not have a subquery or a path through a reference")
+	}
+	c, mayList, err := r.Inner(name)
+	switch {
+	case err != nil:
+	case c.Name != name:
+		err = fault.New(fault.IllegalArgument, "subquery must name the collection as %.100q (got %.100q)", c.Name, name)
+	case !mayList && name != usersName:
+		err = fault.New(fault.Unauthorized, "subquery requires the permission to list collection %.100q", name)
+	}
+	return c, err
+}
+
+// resolve returns the request's query with resolved subqueries. It checks the permission for an
+// inner collection first, because other errors describe that collection's settings.
+func (r *Request) resolve(v *storage.View, settings *entity.Settings) (*ql.Query, error) {
+	return model.ResolveQuery(r.Query, settings, func(name string) (*entity.Settings, error) {
+		if _, err := r.innerCollection(name); err != nil {
+			return nil, err
+		}
+		return rule.ViewSource(v, r.App).Settings(name)
+	})
+}
+
+// eachSubquery calls visit for the subqueries of a condition, but not for those nested in them.
+func eachSubquery(condition ql.Node, visit func(*ql.Subquery)) {
+	ql.Walk(condition, func(n ql.Node) {
+		if n, ok := n.(*ql.Subquery); ok {
+			visit(n)
+		}
+	})
+}
+
+func hasSubquery(condition ql.Node) (found bool) {
+	eachSubquery(condition, func(*ql.Subquery) { found = true })
+	return found
+}
+
+// openSubqueries creates the inner searches of a collection's condition, so that their errors do not
+// depend on the entities.
+func (s *search) openSubqueries(p *collectionState) (err error) {
+	if p.hasSubqueries {
+		eachSubquery(p.condition, func(n *ql.Subquery) {
+			if err == nil {
+				_, err = s.inner(n)
+			}
+		})
+	}
+	return err
+}
+
+// inner returns the search over the inner collection of a subquery, creating it on first use.
+func (s *search) inner(n *ql.Subquery) (_ *search, err error) {
+	if !n.Resolved || s.prober == nil {
+		return nil, errCannotProbe
+	}
+	if inner := s.prober.searches[n]; inner != nil {
+		return inner, nil
+	}
+	q := &ql.Query{Where: withoutTrue(n.Where), Columns: []ql.Column{{Property: n.Column}}}
+	req := &Request{App: s.req.App, From: Collection{Name: n.Collection}, For: Unrestricted, Query: q, Inner: s.req.Inner}
+	if !n.Stored {
+		req.For, q.Exact = s.req.For, s.req.Query != nil && s.req.Query.Exact
+		if req.From, err = s.req.innerCollection(n.Collection); err == nil {
+			err = validateProperties(q)
+		}
+	}
+	if err == nil {
+		req.From.ID, _, err = s.prober.source.Collection(n.Collection)
+	}
+	if err != nil {
+		return nil, err
+	}
+	inner := &search{execution: s.execution, cfg: s.cfg, tune: s.tune, view: s.view, req: req, order: &order{maxStringLen: keys.MaxValue}, subquery: n}
+	if inner.matcher(req.From.ID); inner.err != nil {
+		return nil, inner.err
+	}
+	s.prober.searches[n] = inner
+	return inner, nil
+}
+
+// withoutTrue returns nil for the constant true, and otherwise n.
+func withoutTrue(n ql.Node) ql.Node {
+	if truth, ok := n.(*ql.Truth); ok && truth.Value {
+		return nil
+	}
+	return n
+}
+
+// readsProfiles reports whether s is the inner search of a subquery on users.
+func (s *search) readsProfiles() bool { return s.subquery != nil && s.req.From.Name == usersName }
+
+// takeError returns and clears the search's error. An inner search passes its errors to the outer
+// search, and must remain usable after a plan has been canceled.
+func (s *search) takeError() (err error) {
+	err, s.err = s.err, nil
+	return err
+}
+
+// accepts reports whether an entity of the request's collection is readable and matches the query.
+func (s *search) accepts(e *entity.Entity) (bool, error) {
+	own := *e // admit zeroes a hidden entity.
+	ok := s.admit(s.req.From.ID, &own) && s.matches(s.req.From.ID, &own)
+	return ok && s.err == nil, s.takeError()
+}
+
+// probe reports whether a value is in the set of a subquery.
+func (s *search) probe(n *ql.Subquery, value entity.ID) (bool, error) {
+	inner, err := s.inner(n)
+	if err != nil {
+		return false, err
+	}
+	found, ok := s.prober.cache[probeKey{n, value}]
+	if !ok {
+		if found, err = s.prober.source.Find(n, entity.ID{}, value, inner.accepts); err == nil {
+			s.prober.cache.put(n, value, found)
+		}
+	}
+	return found, err
+}
+
+// probeIn is like [search.probe] for a subquery of a collection's condition or read rule. For the
+// rule, it shares its result with [search.admit].
+func (s *search) probeIn(p *collectionState, n *ql.Subquery, value entity.ID) (bool, error) {
+	if p.readRule != nil {
+		compiled := p.readRule.Subqueries()
+		if i := slices.IndexFunc(compiled, func(c *rule.Subquery) bool { return c.Subquery == n.Origin }); i >= 0 {
+			return s.caller.Probe(&s.caller.Caller, compiled[i], value)
+		}
+	}
+	return s.probe(n, value)
+}
+
+// subqueryTest is a subquery and its node in a matcher's condition tree.
+type subqueryTest struct {
+	*ql.Subquery
+	leaf int32
+}
+
+// testSubqueries evaluates the subqueries, after all other comparisons.
+func (l *matcher) testSubqueries(e *entity.Entity) (err error) {
+	if l.search == nil {
+		return errCannotProbe
+	}
+	for i, t := range l.subqueries {
+		// Each subquery changes at most one operand of the root.
+		if root := &l.tree.all[0]; !root.negate && int(root.need-root.count) > len(l.subqueries)-i {
+			break
+		}
+		value, single, _ := rule.SingleID(nil, e, t.Property)
+		found := false
+		if single {
+			if found, err = l.search.probe(t.Subquery, value); err != nil {
+				return err
+			}
+		}
+		if found != t.Negated && (single || !t.Stored) {
+			l.tree.set(t.leaf)
+		}
+	}
+	return nil
+}
