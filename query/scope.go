@@ -152,6 +152,23 @@ func (s *Scope) keepFields(plan *entity.IndexPlan, names []string) {
 	}
 }
 
+// Candidates returns a condition without subqueries that is true for every entity in the scope. A
+// nil condition is true for all entities.
+func (s *Scope) Candidates() ql.Node {
+	if s.candidates != nil {
+		return s.candidates
+	}
+	return conjunction(s.rule, s.condition)
+}
+
+// Near returns the condition from whose center [Row.Distance] is measured, or nil if there is none.
+func (s *Scope) Near() *ql.Within {
+	if list := (&ql.Query{Where: s.condition}).Near(); len(list) > 0 && s.plan.Covers(list[0].Property) {
+		return list[0]
+	}
+	return nil
+}
+
 // Restricted reports whether the read rule can hide entities from the scope's viewer.
 func (s *Scope) Restricted() bool { return s.rule != nil }
 

@@ -40,6 +40,7 @@ func Deploy(tx *txn.Tx, op *command.Deploy) (txn.Result, error) {
 	tables.Deployment.In(tx.App).Put(tx.Batch, d)
 	if !d.Live {
 		manifest = nil
+		tx.Notify(entity.CallsChanged) // Wake the subscribers of functions, as wakeCalls does.
 	} else if err := wakeCalls(tx); err != nil {
 		return txn.Result{}, err
 	}
