@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -225,13 +226,15 @@ func (r *resolver) checkOuterOnly(s *entity.Settings, operator string, paths ...
 	return checkOwnPaths(s, operator, paths...)
 }
 
-// follow converts a comparison of a path through a reference to a subquery.
+// longForm returns the unresolved subquery for a comparison whose path starts with a reference.
+func longForm(n ql.Node, reference string, s *entity.Settings) ql.Subquery {
+	rest := cmp.Or(pathOf(n)[len(reference)+1:], ".") // A path must not be empty.
+	return ql.Subquery{Property: reference, Column: "uuid", Collection: TargetOf(s, reference), Where: withPath(n, rest), At: n.Pos()}
+}
+
+// follow resolves a comparison of a path through a reference.
 func (r *resolver) follow(n ql.Node, reference string, s *entity.Settings) (ql.Node, error) {
-	rest := pathOf(n)[len(reference)+1:]
-	if rest == "" {
-		return nil, illegal("path %.100q must end with a property", pathOf(n))
-	}
-	sub := ql.Subquery{Property: reference, Column: "uuid", Collection: TargetOf(s, reference), Where: withPath(n, rest), At: n.Pos()}
+	sub := longForm(n, reference, s)
 	if !ql.HasNegativeOperator(n) {
 		return r.subquery(sub, s)
 	}

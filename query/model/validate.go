@@ -263,18 +263,25 @@ func (m *Model) validateRoles(collection string, rules *entity.RowRules, teamRol
 		if err != nil {
 			return invalid("malformed %s rule", entity.RuleNames[i])
 		}
-		for property, roles := range r.RoleComparisons() {
-			for _, role := range roles {
-				if !slices.Contains(teamRoles, role) {
-					return invalid("%s rule uses the unknown team role %q; list it in the application setting teams.roles", entity.RuleNames[i], role)
-				}
+		if err := m.validateRuleRoles(collection, i, r, teamRoles); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *Model) validateRuleRoles(collection string, which int, r *rule.Rule, teamRoles []string) error {
+	for property, roles := range r.RoleComparisons() {
+		for _, role := range roles {
+			if !slices.Contains(teamRoles, role) {
+				return invalid("%s rule uses the unknown team role %q; list it in the application setting teams.roles", entity.RuleNames[which], role)
 			}
-			if collection == groups && property == "uuid" {
-				continue
-			}
-			if team := m.referenceOn(property); team == nil || team.Collection != groups || m.protected[property] == unprotected {
-				return invalid("property %.100q is compared with team roles, so it must be an immutable or read-only reference to groups", property)
-			}
+		}
+		if collection == groups && property == "uuid" {
+			continue
+		}
+		if team := m.referenceOn(property); team == nil || team.Collection != groups || m.protected[property] == unprotected {
+			return invalid("property %.100q is compared with team roles, so it must be an immutable or read-only reference to groups", property)
 		}
 	}
 	return nil

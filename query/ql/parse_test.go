@@ -100,9 +100,13 @@ func appendOutline(dst []byte, n Node) []byte {
 	case *Within:
 		return fmt.Appendf(dst, "%q within %v of %v, %v", n.Property, n.Meters, n.Lat, n.Lng)
 	case *In:
-		return fmt.Appendf(dst, "%q in %#v", n.Property, n.Values)
+		return fmt.Appendf(dst, "%q in %v %#v", n.Property, n.Negative, n.Values)
+	case *Truth:
+		return fmt.Append(dst, n.Value)
+	case *Subquery:
+		return list(fmt.Sprintf("%q %v %q %q", n.Property, n.Negated, n.Column, n.Collection), n.Where)
 	case *Exists:
-		return fmt.Appendf(dst, "%q exists", n.Property)
+		return fmt.Appendf(dst, "%q exists %v", n.Property, n.Negative)
 	case *Search:
 		return fmt.Appendf(dst, "search %q in %q", n.Text, n.Properties)
 	}
@@ -603,6 +607,7 @@ func FuzzParse(f *testing.F) {
 		`a = '\u212a\ud83d*?' && İ gte 1e300 || wİthin within 1e3 of -90, 180.0`,
 		"a = 'x\ny' /* limit", "\xff", "'\\", "((((not not", "a = 1e999", "{:,*}", "order\fby",
 		`a != 'x*' and b not in (1, 'Y ', true) or "First Name" is not null and in in () limit 5`,
+		`"direct" in (select b from C where d != ' x' and e not in (select uuid from "1s")) or not f.g not in (1) or f.g is null`,
 		`search('Café bu', title, "a b") and c is null order by name collate 'sv' desc`,
 		`select a, week(b, 'Europe/Oslo') as "W k", count(*), sum(c) where d = 1 group by a, "w K" order by count desc limit 3`,
 		`not (o.0.a = 1 or "o.1" is null) and o.2 != 3`, terms(3), strings.Repeat("(", maxDepth+1), strings.Repeat("not ", maxDepth) + "a = 1",

@@ -27,13 +27,34 @@ type Subquery struct {
 // The caller must not modify the result.
 func (r *Rule) Subqueries() []*Subquery { return r.subqueries }
 
+// IsResolved reports whether all subqueries of the rule are resolved.
+func (r *Rule) IsResolved() bool {
+	return !slices.ContainsFunc(r.subqueries, func(s *Subquery) bool { return !s.Resolved })
+}
+
+// Unresolved returns a copy of the rule whose subqueries must be resolved again.
+func (r *Rule) Unresolved() *Rule {
+	copied := r.Map(simplify)
+	for _, s := range copied.subqueries {
+		s.Resolved, s.Key = false, nil
+	}
+	return copied
+}
+
+// ErrUnresolved is the error of a subquery that has not been resolved. Only an import can store a
+// rule that has one.
+var ErrUnresolved = fault.New(fault.Conflict, "rule has a subquery that cannot be evaluated; an administrator must save the collection's settings again")
+
 // errNoProbe prevents a subquery that cannot be evaluated from granting or denying access.
 var errNoProbe = fault.New(fault.IllegalArgument, "subquery cannot be evaluated in this context")
 
 // test evaluates a subquery for the entity.
 func (l *evaluation) test(n *ql.Subquery) (bool, error) {
 	s := l.rule.subqueries[slices.IndexFunc(l.rule.subqueries, func(s *Subquery) bool { return s.Subquery == n })]
-	if l.caller.Probe == nil || !s.Resolved {
+	if !s.Resolved {
+		return false, ErrUnresolved
+	}
+	if l.caller.Probe == nil {
 		return false, errNoProbe
 	}
 	if l.caller.User.IsZero() && s.Inner.UsesCaller() {
@@ -147,7 +168,7 @@ func (src *Source) Probe(c *Caller, s *Subquery, value entity.ID) (bool, error) 
 // returns a Conflict error while the key is being built.
 func (src *Source) Find(s *ql.Subquery, user, value entity.ID, accept func(*entity.Entity) (bool, error)) (bool, error) {
 	if !s.Resolved {
-		return false, errNoProbe
+		return false, ErrUnresolved
 	}
 	if truth, ok := s.Where.(*ql.Truth); ok && !truth.Value {
 		return false, nil
@@ -257,5 +278,5 @@ func keyValue(s *ql.Subquery, property string, user, value entity.ID) ([]byte, e
 		}
 		return json.Marshal(n.Value.String)
 	}
-	return nil, errNoProbe
+	return nil, ErrUnresolved
 }

@@ -103,6 +103,11 @@ func simplify(n ql.Node) ql.Node {
 	return n
 }
 
+// Map returns a copy of the rule in which replace has transformed each comparison and subquery.
+func (r *Rule) Map(replace func(ql.Node) ql.Node) *Rule {
+	return compile(mapComparisons(r.root, replace))
+}
+
 // Root returns the rule's syntax tree, which the caller must not modify.
 func (r *Rule) Root() ql.Node { return r.root }
 

@@ -232,6 +232,7 @@ func TestStamp(t *testing.T) {
 // the input.
 func FuzzDecode(f *testing.F) {
 	f.Add(parse(f, "owner = ${user} or team = ${groups} and not (a > 1.5 or b = 'x') or ${groups} = 'mods' or c = true").Tree(), []byte(`{"a":[1,"x"]}`))
+	f.Add(parse(f, "a not in (select b from cs where d = ${user})").Tree(), []byte(`{}`))
 	f.Add(parse(f, "false").Tree(), []byte(`{}`))
 	f.Fuzz(func(t *testing.T, tree string, text []byte) {
 		r, err := rule.Decode(tree)
@@ -254,6 +255,7 @@ func FuzzDecode(f *testing.F) {
 // without change.
 func FuzzParse(f *testing.F) {
 	f.Add("owner = ${user} or not (a > 1.5 and b = 'x') or ${groups} = 'mods'")
+	f.Add("a in (select b from cs where ${groups} = 'mods' and d not in (select uuid from es))")
 	f.Add("true and ${groups} = 'it\\u0027s'")
 	f.Fuzz(func(t *testing.T, text string) {
 		r, kept, err := rule.Parse(text, group)

@@ -65,6 +65,15 @@ func Decode(tree string) (*Rule, error) {
 	return r, nil
 }
 
+// DecodeCondition is like [Decode] for a condition in a command, which must not have subqueries.
+func DecodeCondition(tree string) (*Rule, error) {
+	r, err := Decode(tree)
+	if err == nil && len(r.subqueries) > 0 {
+		return nil, fault.New(fault.Corrupt, "unexpected subquery in encoded condition")
+	}
+	return r, err
+}
+
 func write(c *record.Codec, n ql.Node) {
 	switch n := n.(type) {
 	case *ql.And:

@@ -96,18 +96,20 @@ func (c *Call) CheckCreateRule(a *directory.Account, patch []byte) error {
 	if err != nil {
 		return err
 	}
-	check := func(_ *storage.View, user *entity.Entity) (err error) {
+	check := func(v *storage.View, user *entity.Entity) (err error) {
 		if user.JSON, err = new(jsontext.Merger).Merge(user.JSON, patch, nil); err != nil {
 			return err
 		}
-		allowed, err := r.Matches(&rule.Caller{}, user, rule.Written)
+		allowed, err := r.Matches(&rule.Caller{Probe: rule.ViewSource(v, a.App).Probe}, user, rule.Written)
 		if err == nil && !allowed {
 			err = fault.New(fault.ForbiddenOperation, "create rule of the users collection does not allow this sign-up")
 		}
 		return err
 	}
 	if a.Seq == 0 {
-		return check(nil, &entity.Entity{ID: a.ID, JSON: []byte("{}")})
+		return cluster.Read(c.Req.Context(), c.Cluster, a.App, func(v *storage.View) error {
+			return check(v, &entity.Entity{ID: a.ID, JSON: []byte("{}")})
+		})
 	}
 	return c.Directory.ReadProfile(c.Req.Context(), a, check)
 }

@@ -48,11 +48,19 @@ func (s *Service) Apply(req *wire.Request, app *directory.Application, text []by
 	if err != nil {
 		return nil, err
 	}
-	res := &Result{Unmanaged: t.keepUnmanaged(st, o.Prune), Warnings: t.warnings}
-	if err := req.Compute(memoryFactor*(st.bytes+len(text)), func() (err error) { res.Changes, err = t.diff(st); return err }); err != nil {
+	res, protocol := &Result{Unmanaged: t.keepUnmanaged(st, o.Prune)}, s.Protocol()
+	err = req.Compute(memoryFactor*(st.bytes+len(text)), func() error {
+		resolved, err := t.reviewRules(st, protocol)
+		if err == nil {
+			res.Changes, err = t.diff(st)
+		}
+		res.Changes, res.Warnings = append(res.Changes, resolved...), t.warnings
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
-	op, err := t.command(req, st, o.By)
+	op, err := t.command(req, st, protocol, o.By)
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +163,7 @@ func (t *target) enablesNameKeys(st *state) bool {
 
 // command returns the command that changes the application's partition, or nil if nothing changes
 // there.
-func (t *target) command(req *wire.Request, st *state, by string) (*command.Configure, error) {
+func (t *target) command(req *wire.Request, st *state, protocol uint32, by string) (*command.Configure, error) {
 	app := st.app.Application.Application
 	app.Owned = t.Access == accessOwner
 	if err := t.checkJoinable(st, app); err != nil {
@@ -169,8 +177,8 @@ func (t *target) command(req *wire.Request, st *state, by string) (*command.Conf
 		op.Before = append(op.Before, command.CreateEntities{Rules: schema.Group.Type().Rules(), Items: t.newGroups})
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.changes)) {
-		if change := t.changes[name]; !equal(t.Collections[name], st.Collections[name]) {
-			if err := compiled.CheckChange(req, name, st.settings[name], change); err != nil {
+		if change := t.changes[name]; !equal(t.Collections[name], st.Collections[name]) || slices.Contains(t.unresolved, name) {
+			if err := compiled.CheckChange(req, protocol, name, st.settings[name], change); err != nil {
 				return nil, at(err, "collections", name)
 			}
 			change.Settings.By = by

@@ -37,6 +37,8 @@ type target struct {
 	newGroups []command.NewEntity
 	groupIDs  map[string]entity.ID // groups that will be created, by case-folded path
 	warnings  []string
+	// unresolved lists the collections that must be saved in order to resolve their stored rules.
+	unresolved []string
 }
 
 // at adds the path of a setting to a client error. The CLI uses the path to find the line.

@@ -147,17 +147,44 @@ func (t *dryRun) loadSettings(c *entities.Call) (err error) {
 	if err != nil || t.draft == nil {
 		return err
 	}
-	if err := compiled.CheckChange(c.Req, c.Type.Collection, t.settings, t.draft); err != nil {
+	if err := compiled.CheckChange(c.Req, c.Protocol(), c.Type.Collection, t.settings, t.draft); err != nil {
 		return err
 	}
 	t.draft.ApplyTo(&t.settings.Model)
 	t.settings.Modeled = true
 	t.settings.Rules, t.settings.Stamp = *t.draft.Settings.Rules, *t.draft.Settings.Stamp
 	stamp, err := rule.ParseStamp(t.settings.Stamp)
-	if err == nil {
-		t.settings.Plan.Stamped = stamp.Folded()
+	if err != nil {
+		return err
 	}
-	return err
+	t.settings.Plan.Stamped = stamp.Folded()
+	return t.resolveDraft(c)
+}
+
+// resolveDraft resolves the draft's rules, as the state machine does when they are saved. A
+// subquery can use only stored keys, because it reads their indexes.
+func (t *dryRun) resolveDraft(c *entities.Call) error {
+	stored := rule.ViewSource(t.v, c.Req.App.Number)
+	lookup := func(name string) (*entity.Settings, error) {
+		if name == c.Type.Collection {
+			return &t.settings, nil
+		}
+		return stored.Settings(name)
+	}
+	for i, row := range t.settings.Rules {
+		if row.Tree == "" || c.Protocol() < 12 {
+			continue
+		}
+		r, err := rule.Decode(row.Tree)
+		if err == nil {
+			r, err = model.ResolveRule(r, &t.settings, lookup)
+		}
+		if err != nil {
+			return err
+		}
+		t.settings.Rules[i].Tree = r.Tree()
+	}
+	return nil
 }
 
 // lookupPrincipal returns the principal of the application user with the given username, email
@@ -207,7 +234,8 @@ func (t *dryRun) run(c *entities.Call, dir Directory, principal *auth.Principal,
 		}
 	}
 	err = c.ReadLatest(func(v *storage.View) error {
-		t.v = v
+		inner := rule.ViewSource(v, c.Req.App.Number)
+		t.v, inner.Meter, t.user.Probe = v, &t.meter, inner.Probe
 		return t.checkRules(c)
 	})
 	if errors.Is(err, work.ErrExceeded) {
@@ -393,7 +421,10 @@ func (t *dryRun) checkRule(which int, e *entity.Entity, version rule.Version) er
 		return err
 	}
 	t.Rule = &ruleFailure{Name: entity.RuleNames[which], On: []string{rule.Stored: "stored", rule.Written: "new"}[version]}
-	t.Rule.Part, err = rule.Display(part, groupPaths(t.c, t.v))
+	// The long form of a path through a reference can exceed the length that Display accepts.
+	if t.Rule.Part = part; len(part) <= ql.MaxRule {
+		t.Rule.Part, err = rule.Display(part, groupPaths(t.c, t.v))
+	}
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -75,8 +76,10 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 		if err == nil && result != nil {
 			resp.Field("data", result)
 		}
-		if warnings != nil {
-			resp.Field("warnings", warnings)
+		if err == nil && warnings != nil {
+			var more []string
+			more, err = subqueryWarnings(c, v)
+			resp.Field("warnings", append(warnings, more...))
 		}
 		if err == nil && validate {
 			err = h.addValidationReport(c, v, resp)
@@ -91,6 +94,16 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 		return err
 	})
 	return resp, err
+}
+
+// subqueryWarnings returns the [model.SubqueryWarnings] of the collection's stored settings.
+func subqueryWarnings(c *entities.Call, v *storage.View) ([]string, error) {
+	lookup := rule.ViewSource(v, c.Req.App.Number).Settings
+	s, err := lookup(c.Type.Collection)
+	if s == nil {
+		return nil, err
+	}
+	return model.SubqueryWarnings(c.Type.Collection, s, lookup)
 }
 
 // parseSettingsUpdate parses and validates the body of a settings update, and returns the command
@@ -320,7 +333,7 @@ func serveIndexes(c *entities.Call) (*wire.Response, error) {
 func proposeSettings(c *entities.Call, change *command.CollectionChange) error {
 	stored, err := c.CurrentSettings()
 	if err == nil {
-		err = compiled.CheckChange(c.Req, c.Type.Collection, stored, change)
+		err = compiled.CheckChange(c.Req, c.Protocol(), c.Type.Collection, stored, change)
 	}
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -137,6 +138,9 @@ func checkEvaluable(c *Call, tree string) error {
 		if settings, err = c.CurrentSettings(); err != nil {
 			return err
 		}
+	}
+	if err := model.RejectSubqueries(r.Root(), &settings, `an "if"`); err != nil {
+		return err
 	}
 	return query.CheckEvaluable(&ql.Query{Where: r.Condition(&rule.Caller{})}, &settings, c.Type)
 }

@@ -178,7 +178,7 @@ func authorizeBlindAdd(c *Call, add []command.Addend) error {
 	if err != nil {
 		return err
 	}
-	constrained := settings.Schema != ""
+	constrained := settings.Schema != "" || len(settings.Dependents) > 0
 	for i := range settings.Rules {
 		if settings.Rules[i].Tree == "" {
 			continue

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/inflect"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -111,6 +112,9 @@ func (c *call) validateQueries(target []pathToken) error {
 		of := c.forCollection(token.Collection)
 		settings, err := of.CurrentSettings()
 		if err != nil {
+			return err
+		}
+		if err := model.RejectSubqueries(q.Where, &settings, "a push target"); err != nil {
 			return err
 		}
 		q.Exact, q.IndexedOnly = true, !strict

@@ -352,6 +352,7 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 		if err != nil {
 			return err
 		}
+		p.lockIfUnsupported(b, typ, &put, s)
 		if done, err := p.addCollectionModel(b, line, typ, put); done || err != nil {
 			return err
 		}

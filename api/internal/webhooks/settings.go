@@ -13,8 +13,11 @@ import (
 	"github.com/trellisdb/trellis/api/internal/changes"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -210,7 +213,7 @@ func (s *Service) apply(ctx context.Context, app *wire.Application, id entity.ID
 	default:
 		return nil
 	}
-	listener, err := s.Feeds.Listen(app, h.Collection, h.Condition)
+	listener, err := s.listen(ctx, app, h.Collection, h.Condition)
 	if err != nil {
 		return err
 	}
@@ -326,9 +329,30 @@ func (s *Service) Validate(ctx context.Context, app *wire.Application, stored *W
 			return err
 		}
 	}
-	listener, err := s.Feeds.Listen(app, *c.Collection, *c.Condition)
+	listener, err := s.listen(ctx, app, *c.Collection, *c.Condition)
 	if err == nil {
 		listener.Close()
 	}
 	return err
+}
+
+// listen returns a listener for a webhook's new condition, which must not use other collections.
+func (s *Service) listen(ctx context.Context, app *wire.Application, collection, condition string) (*changes.Listener, error) {
+	q, err := entities.ParseQuery(condition)
+	if err != nil {
+		return nil, err
+	}
+	if typ, err := schema.Of(collection); err == nil && q.Where != nil { // Listen reports an invalid name.
+		err := cluster.Read(ctx, s.Cluster, app.Number, func(v *storage.View) error {
+			settings, _, err := storage.SettingsByName(v, app.Number, typ.Collection)
+			if err != nil {
+				return err
+			}
+			return model.RejectSubqueries(q.Where, &settings, "a webhook")
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return s.Feeds.Listen(app, collection, condition)
 }

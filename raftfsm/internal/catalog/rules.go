@@ -3,6 +3,7 @@ package catalog
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -21,7 +22,21 @@ type Rules struct {
 // Rules returns the compiled rules for the current settings, or nil if the collection has no rules.
 // It returns a Corrupt error if the stored rules cannot be decoded.
 func (c *Collection) Rules() (*Rules, error) {
-	if c.rules != nil || !c.Settings.HasRules() {
+	if !c.Settings.HasRules() {
+		return nil, nil
+	}
+	return c.compileRules()
+}
+
+// ReadHasSubqueries reports whether the result of the read rule depends on other entities.
+func (r *Rules) ReadHasSubqueries() bool {
+	read := r.Rows[entity.RuleRead]
+	return read != nil && len(read.Subqueries()) > 0
+}
+
+// compileRules returns nil if the collection has neither rules nor dependents.
+func (c *Collection) compileRules() (*Rules, error) {
+	if c.rules != nil || !c.Settings.HasRules() && len(c.Settings.Dependents) == 0 {
 		return c.rules, nil
 	}
 	compiled := new(Rules)
@@ -37,17 +52,15 @@ func (c *Collection) Rules() (*Rules, error) {
 	if compiled.Stamp, err = rule.ParseStamp(c.Settings.Stamp); err != nil {
 		return nil, fault.Wrap(err, fault.Corrupt, "parse stamp of collection %s", c.Name)
 	}
-	if read := compiled.Rows[entity.RuleRead]; read != nil {
-		compiled.readProperties = read.Properties()
-	}
+	compiled.readProperties = model.RequiredProperties(compiled.Rows[entity.RuleRead], c.Settings.Dependents)
 	c.rules = compiled
 	return compiled, nil
 }
 
-// ReadRuleProperties returns the result of [rule.Rule.Properties] for the collection's read rule,
-// or nil if there is no read rule. The caller must not modify the result.
+// ReadRuleProperties returns the properties that the read rules of the collection and of its
+// dependents require. The caller must not modify the result.
 func (c *Collection) ReadRuleProperties() ([]string, error) {
-	rules, err := c.Rules()
+	rules, err := c.compileRules()
 	if rules == nil {
 		return nil, err
 	}

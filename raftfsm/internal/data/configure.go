@@ -37,16 +37,20 @@ func Configure(tx *Tx, op *command.Configure) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	tx.restoring = op.Restore
+	var saved []savedRules
 	for i := range op.Collections {
-		if err := configureCollection(tx, &op.Collections[i]); err != nil {
+		if err := configureCollection(tx, &op.Collections[i], &saved); err != nil {
 			return txn.Result{}, err
 		}
 	}
 	// Check the references last, because they may involve several changed or dropped collections.
 	for _, name := range op.Drop {
-		if err := startDrop(tx, name); err != nil {
+		if err := startDrop(tx, name, &saved); err != nil {
 			return txn.Result{}, err
 		}
+	}
+	if err := resolveSaved(tx, saved...); err != nil {
+		return txn.Result{}, err
 	}
 	for _, name := range op.Drop {
 		if err := checkUnreferenced(tx, name); err != nil {
@@ -97,8 +101,8 @@ func configureApplication(tx *Tx, op *command.Configure) error {
 	return nil
 }
 
-// configureCollection changes the settings of one collection.
-func configureCollection(tx *Tx, change *command.CollectionChange) error {
+// configureCollection changes the settings of one collection, and adds it to saved.
+func configureCollection(tx *Tx, change *command.CollectionChange, saved *[]savedRules) error {
 	c, err := Open(tx, change.Settings.Collection, nil)
 	if err != nil {
 		return err
@@ -113,6 +117,10 @@ func configureCollection(tx *Tx, change *command.CollectionChange) error {
 	}
 	if change.ApplyTo(&next.Model); before.Model.OrdinaryName && !next.Model.OrdinaryName && c.Count > 0 && !tx.restoring {
 		return command.Reject(fault.IllegalArgument, "uniqueName can be enabled only while collection %s is empty", c.Name)
+	}
+	*saved = append(*saved, savedRules{c.Name, before.Rules, change.Settings.By == importAuthor})
+	if err := expandRules(tx, &next); err != nil {
+		return err
 	}
 	if err := completeModel(tx, c, &next); err != nil {
 		return err
@@ -245,8 +253,9 @@ func checkNotDropping(c *catalog.Collection) error {
 }
 
 // startDrop denies all access to a collection and records the task that deletes its entities. The
-// index plan is kept, because the entries of the entities must still be found.
-func startDrop(tx *Tx, name string) error {
+// index plan is kept, because the entries of the entities must still be found. It adds the
+// collection to saved.
+func startDrop(tx *Tx, name string, saved *[]savedRules) error {
 	if entity.IsBuiltIn(name) {
 		return command.Reject(fault.IllegalArgument, "built-in collection %s cannot be dropped", name)
 	}
@@ -259,6 +268,7 @@ func startDrop(tx *Tx, name string) error {
 			return err
 		}
 	}
+	*saved = append(*saved, savedRules{collection: name, before: c.Settings.Rules})
 	s, never := c.Settings, rule.Never()
 	s.Dropping, s.Rules = true, entity.RowRules{never, never, never, never}
 	// Keep the hidden properties, because responses to earlier writes may still be pending.

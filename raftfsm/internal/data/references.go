@@ -170,7 +170,12 @@ func readReferenced(tx *Tx, collection string, id entity.ID) (*referenced, error
 		return nil, err
 	}
 	if known := tx.referenced.targets[id]; known != nil && known.collection == c {
-		return known, nil
+		rules, err := c.Rules()
+		if rules != nil && rules.ReadHasSubqueries() && collection != groups {
+			// An earlier write of the command may have changed the result of a subquery.
+			known.readable, err = canRead(tx, &known.locatedEntity)
+		}
+		return known, err
 	}
 	end, found, err := locate(tx, id)
 	if err != nil || !found || end.Collection != c.ID {

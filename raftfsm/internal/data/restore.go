@@ -257,6 +257,11 @@ func comparedRoles(rules *entity.RowRules) (all []string) {
 			for _, roles := range r.RoleComparisons() {
 				all = append(all, roles...)
 			}
+			for _, s := range r.Subqueries() {
+				for _, roles := range s.Inner.RoleComparisons() {
+					all = append(all, roles...)
+				}
+			}
 		}
 	}
 	return all

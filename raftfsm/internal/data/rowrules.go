@@ -1,6 +1,7 @@
 package data
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/trellisdb/trellis/query/rule"
@@ -158,6 +159,9 @@ func matchesRule(tx *Tx, r *rule.Rule, e *entity.Entity, v rule.Version) (bool, 
 			return false, err
 		}
 	}
+	if len(r.Subqueries()) > 0 && tx.caller.identity.Probe == nil {
+		tx.caller.identity.Probe = tx.probe
+	}
 	tx.batchUsage.read += len(e.JSON)
 	ok, err := r.MatchesMetered(&tx.Meter, &tx.caller.identity, e, v)
 	return ok, evaluationError(err)
@@ -166,7 +170,16 @@ func matchesRule(tx *Tx, r *rule.Rule, e *entity.Entity, v rule.Version) (bool, 
 // evaluationError converts the error of a rule or condition to a rejection. The evaluation depends
 // only on the entity's JSON, so halting would stop every replica, and again after each restart.
 func evaluationError(err error) error {
-	if err != nil && fault.Is(err, fault.Corrupt) {
+	if err == nil {
+		return nil
+	}
+	if failed, ok := errors.AsType[probeError](err); ok {
+		return failed.error
+	}
+	if errors.Is(err, rule.ErrUnresolved) {
+		return command.RejectWith(err)
+	}
+	if fault.Is(err, fault.Corrupt) {
 		return command.Reject(fault.IllegalArgument, "cannot evaluate a rule or condition: entity is malformed or nested too deeply")
 	}
 	return txn.OverBudget(err)
@@ -279,10 +292,10 @@ func checkRule(tx *Tx, c *catalog.Collection, rules *catalog.Rules, which int, e
 }
 
 // canRead reports whether the caller may read an entity. A denial is reported as false rather than
-// as an error, but txn.ErrOverBudget is still returned.
+// as an error, but txn.ErrOverBudget and the conflict of a subquery are still returned.
 func canRead(tx *Tx, p *locatedEntity) (bool, error) {
 	err := checkRead(tx, p.collection, &p.Entity)
-	if command.RejectionCause(err) != nil && !txn.IsOverBudget(err) {
+	if f := command.RejectionCause(err); f != nil && f.Code != fault.Conflict && !txn.IsOverBudget(err) {
 		return false, nil
 	}
 	return err == nil, err

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -100,7 +101,12 @@ func trackRuleIndexes(tx *Tx, d *draft, c *catalog.Collection) {
 	if d.amendsPlan {
 		c.AmendPlans(d.required)
 	}
-	if planOutdated(c, d.required) && !slices.Contains(tx.indexing.outdated, c.Name) {
+	markIfOutdated(tx, c, d.required)
+}
+
+// markIfOutdated makes [ReplanOutdated] replace a collection's plan if that is necessary.
+func markIfOutdated(tx *Tx, c *catalog.Collection, required []string) {
+	if planOutdated(c, required) && !slices.Contains(tx.indexing.outdated, c.Name) {
 		tx.indexing.outdated = append(tx.indexing.outdated, c.Name)
 	}
 }
@@ -165,14 +171,14 @@ func planRuleIndexes(tx *Tx, c *catalog.Collection, next *entity.Settings) error
 	if tx.Protocol < 10 {
 		return nil
 	}
-	var properties []string
+	var read *rule.Rule
 	if tree := next.Rules[entity.RuleRead].Tree; tree != "" {
-		r, err := rule.Decode(tree)
-		if err != nil {
+		var err error
+		if read, err = rule.Decode(tree); err != nil {
 			return err
 		}
-		properties = r.Properties()
 	}
+	properties := model.RequiredProperties(read, next.Dependents)
 	if c.PartiallyIndexed > 0 {
 		plan.Required = properties
 	}

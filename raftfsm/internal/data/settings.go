@@ -24,13 +24,20 @@ func PutSettings(tx *Tx, op *command.PutSettings) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	next, err := nextSettings(tx, c, op, false)
+	if err == nil {
+		err = expandRules(tx, &next)
+	}
 	if err == nil && next.Modeled {
 		err = completeModel(tx, c, &next)
 	}
 	if err != nil {
 		return txn.Result{}, err
 	}
-	return txn.Result{}, applySettings(tx, c, next, op.Task)
+	saved := savedRules{c.Name, c.Settings.Rules, op.By == importAuthor}
+	if err := applySettings(tx, c, next, op.Task); err != nil {
+		return txn.Result{}, err
+	}
+	return txn.Result{}, resolveSaved(tx, saved)
 }
 
 // nextSettings validates op and returns the settings that result from applying it to a collection.
@@ -70,7 +77,7 @@ func nextSettings(tx *Tx, c *catalog.Collection, op *command.PutSettings, allowR
 		}
 		*text.to = *text.from
 	}
-	if err := setRules(&next, op.Rules, op.Stamp, allowRoles); err != nil {
+	if err := setRules(&next, op.Rules, op.Stamp, allowRoles, tx.Protocol >= 12); err != nil {
 		return next, err
 	}
 	if s := op.Schema; s != nil {
@@ -120,9 +127,9 @@ func ClearSettings(tx *Tx, op *command.ClearSettings) (txn.Result, error) {
 // setRules replaces the row-level rules and the server-assigned properties in next. A nil argument
 // keeps the current value. It always verifies that the indexes support the read rule, because the
 // index settings may have changed.
-// New rules may use team roles only if allowRoles is set, because replicas that run an earlier
-// protocol reject such rules.
-func setRules(next *entity.Settings, rules *entity.RowRules, stamp *string, allowRoles bool) error {
+// New rules may use team roles only if allowRoles is set, and subqueries only if allowSubqueries is
+// set, because replicas that run an earlier protocol reject such rules.
+func setRules(next *entity.Settings, rules *entity.RowRules, stamp *string, allowRoles, allowSubqueries bool) error {
 	if rules != nil {
 		next.Rules = *rules
 	}
@@ -139,7 +146,7 @@ func setRules(next *entity.Settings, rules *entity.RowRules, stamp *string, allo
 			continue
 		}
 		r, err := rule.Decode(next.Rules[i].Tree)
-		if err != nil || rules != nil && !allowRoles && r.UsesRoles() {
+		if err != nil || rules != nil && (!allowRoles && r.UsesRoles() || !allowSubqueries && len(r.Subqueries()) > 0) {
 			return command.Reject(fault.IllegalArgument, "malformed %s rule", entity.RuleNames[i])
 		}
 		if i != entity.RuleRead {

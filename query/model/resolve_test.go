@@ -1,0 +1,152 @@
+package model
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// findRooms implements [SettingsLookup] for an application with one collection.
+func findRooms(name string) (*entity.Settings, error) {
+	if name != "rooms" {
+		return nil, nil
+	}
+	s := entity.DefaultSettings()
+	s.Stamp = `{"owner":"${user}"}`
+	s.Model = entity.Model{Keys: [][]string{{"a", "b"}}, References: []entity.Reference{{Property: "Room", Collection: "rooms"}}}
+	s.Plan.Constraints = Constraints(&s.Model)
+	return &s, nil
+}
+
+func resolveText(text string) (*ql.Query, error) {
+	q, err := ql.ParseStrict(text)
+	if err != nil {
+		return nil, err
+	}
+	outer, _ := findRooms("rooms")
+	return ResolveQuery(q, outer, findRooms)
+}
+
+const inRooms = "room in (select uuid from rooms where "
+
+var longForms = map[string]string{
+	"other.x = 1":                     "other.x = 1",
+	"ROOM.x.y > 1":                    inRooms + "x.y > 1)",
+	"room.x != 1":                     inRooms + "x != 1)",
+	"not room.x = 1":                  "not " + inRooms + "x = 1)",
+	"not room.x != 1":                 "not " + inRooms + "x != 1)",
+	"room.x not in (1, 2)":            inRooms + "x not in (1, 2))",
+	"not room.x in (1, 2)":            "not " + inRooms + "x in (1, 2))",
+	"room.x is null":                  inRooms + "x is null)",
+	"not room.x is null":              "not " + inRooms + "x is null)",
+	"room.owner.name != 'a'":          inRooms + "owner in (select uuid from users where name != 'a'))",
+	"x in (select uuid from missing)": "x in (select uuid from missing)",
+	"room.x not in (select A from Rooms where b in (1))": inRooms + "x not in (select a from rooms where b in (1)))",
+}
+
+func TestPathsBecomeSubqueries(t *testing.T) {
+	for text, want := range longForms {
+		if q, err := resolveText(text); err != nil || ql.Format(q.Where) != want {
+			t.Errorf("%s: got %v and error %v, want %s", text, q, err, want)
+		}
+	}
+}
+
+func TestInvalidSubqueriesAreRejected(t *testing.T) {
+	for text, want := range map[string]string{
+		"x in (select a from rooms where c = 1 and d > 1)":   "unique key [a, c]",
+		"x in (select a from rooms where b = 1 or c = 1)":    "unique key [a]",
+		"x in (select a from rooms where b = 'x*')":          "unique key [a]",
+		"x in (select a from rooms where b != 1)":            "unique key [a]",
+		"x.y in (select uuid from rooms)":                    "top-level",
+		"x in (select uuid from roles)":                      "data collection",
+		"x in (select uuid from rooms limit 1)":              "in a subquery",
+		"x in (select uuid from rooms where search('a', b))": "must not use search",
+		"x not in (select uuid from rooms where a.0 = 1)":    "cannot be negated",
+		"room.room.room.x = 1":                               "2 levels",
+		strings.Repeat("room.x = 1 or ", 5) + "x = 1":        "4 subqueries",
+		"select Room.x":           "in select",
+		"order by room.x":         "in order by",
+		"select sum(room.x)":      "in select",
+		"search('a', room.x)":     "in search",
+		"room.x within 1 of 0, 0": "in within",
+	} {
+		if _, err := resolveText(text); !fault.Is(err, fault.IllegalArgument) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", text, err, want)
+		}
+	}
+}
+
+func TestInvalidRuleSubqueriesAreRejected(t *testing.T) {
+	outer, _ := findRooms("rooms")
+	for text, want := range map[string]string{
+		"not room.x = 1":                                     "under not",
+		"not (x = 1 or " + inRooms + "x = 1))":               "under not",
+		inRooms + "not owner.x = 1)":                         "under not",
+		"x in (select uuid from rooms)":                      "must be a reference",
+		"x in (select a from others)":                        "does not exist",
+		"x in (select a from rooms where b = ${groups})":     "unique key",
+		"room.type = 'room'":                                 `"type"`,
+		strings.Repeat("x = 1 or ", 16) + inRooms + "x = 1)": "16 comparisons",
+	} {
+		r, _, err := rule.Parse(text, nil)
+		if err == nil {
+			_, err = ResolveRule(r, outer, findRooms)
+		}
+		if !fault.Is(err, fault.IllegalArgument) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", text, err, want)
+		}
+	}
+}
+
+func TestSubqueryNeedsResolutionAndProbe(t *testing.T) {
+	outer, _ := findRooms("rooms")
+	parsed, _, _ := rule.Parse("room not in (select uuid from rooms where x = 1)", nil)
+	resolved, err := ResolveRule(parsed, outer, findRooms)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := &entity.Entity{JSON: []byte(`{"room":"` + entity.NewID().String() + `"}`)}
+	empty := &rule.Caller{Probe: func(*rule.Caller, *rule.Subquery, entity.ID) (bool, error) { return false, nil }}
+	for r, caller := range map[*rule.Rule]*rule.Caller{parsed: empty, resolved.Unresolved(): empty, resolved: {}} {
+		if ok, err := r.Matches(caller, e, rule.Stored); ok || err == nil {
+			t.Errorf("got %v and error %v, want an error", ok, err)
+		}
+	}
+	if ok, err := resolved.Matches(empty, e, rule.Stored); !ok {
+		t.Errorf("resolved rule does not match: %v", err)
+	}
+	if got := rule.Widen(resolved.Root()).String(); got != "true" {
+		t.Errorf("widened subquery is %s, want true", got)
+	}
+}
+
+// FuzzResolve checks that a query and its canonical form resolve identically.
+func FuzzResolve(f *testing.F) {
+	for short, long := range longForms {
+		f.Add(short)
+		f.Add(long)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		want, err := resolveText(text)
+		if err != nil {
+			if fault.ClientError(err) == nil {
+				t.Fatal(err)
+			}
+			return
+		}
+		parsed, _ := ql.ParseStrict(text)
+		got, err := ql.Parse(parsed.String())
+		outer, _ := findRooms("rooms")
+		for i := 0; i < 2 && err == nil; i++ { // Resolving again must change nothing.
+			got, err = ResolveQuery(got, outer, findRooms)
+		}
+		if err != nil || got.String() != want.String() {
+			t.Fatalf("%q: got %v and error %v, want %v", text, got, err, want)
+		}
+	})
+}

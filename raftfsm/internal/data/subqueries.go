@@ -1,0 +1,240 @@
+package data
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// This file resolves and evaluates the subqueries of rules (decision 0145).
+
+// These limits bound the work of a change to an inner collection. They are part of the replication
+// protocol.
+const (
+	maxDependents      = 64
+	maxInnerProperties = 32 // distinct properties that all dependents require
+)
+
+// importAuthor is the [command.PutSettings.By] of imported settings.
+const importAuthor = "import"
+
+// innerCollection implements [rule.Source.Collection].
+func (tx *Tx) innerCollection(name string) (entity.CollectionID, *entity.Settings, error) {
+	c, err := tx.Peek(name)
+	if err = cmp.Or(err, tx.Charge(0)); err != nil || !c.Live() {
+		return 0, nil, err
+	}
+	return c.ID, &c.Settings, nil
+}
+
+// probeError carries a rejection or a storage error through the evaluation of a rule, so that
+// [evaluationError] does not mistake corrupt storage for a malformed entity.
+type probeError struct{ error }
+
+// probe implements [rule.Caller.Probe] for the command's caller. It reads the metered batch and
+// caches nothing, so it sees the earlier writes of the command.
+func (tx *Tx) probe(c *rule.Caller, s *rule.Subquery, value entity.ID) (bool, error) {
+	src := rule.Source{Reader: tx.Batch, App: tx.App, Meter: &tx.Meter, Collection: tx.innerCollection}
+	found, err := src.Find(s.Subquery, c.User, value, func(e *entity.Entity) (bool, error) {
+		return matchesRule(tx, s.Inner, e, rule.Stored)
+	})
+	switch {
+	case err == nil:
+		return found, nil
+	case fault.Is(err, fault.Conflict):
+		err = command.RejectWith(err)
+	}
+	return false, probeError{txn.OverBudget(err)}
+}
+
+// savedRules identifies a collection whose settings the current operation has changed.
+type savedRules struct {
+	collection string
+	before     entity.RowRules
+	imported   bool
+}
+
+// expandRules converts the paths through references in new settings to unresolved subqueries, so
+// that the index plan covers the right properties. [resolveSaved] must follow.
+func expandRules(tx *Tx, next *entity.Settings) error {
+	if tx.Protocol < 12 {
+		return nil
+	}
+	return eachRule(&next.Rules, func(i int, r *rule.Rule) error {
+		if expanded := model.ExpandRule(r, next); expanded != r {
+			next.Rules[i].Tree = expanded.Tree()
+		}
+		return nil
+	})
+}
+
+// eachRule calls visit for each rule that is set. The rules must have been validated.
+func eachRule(rules *entity.RowRules, visit func(which int, r *rule.Rule) error) error {
+	for i := range rules {
+		if rules[i].Tree == "" {
+			continue
+		}
+		r, err := rule.Decode(rules[i].Tree)
+		if err != nil {
+			return command.Reject(fault.IllegalArgument, "malformed %s rule", entity.RuleNames[i])
+		}
+		if err := visit(i, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// resolveSaved resolves the rules of the changed collections, and then those of their dependents.
+// It must run after all settings of the operation have been stored.
+func resolveSaved(tx *Tx, list ...savedRules) error {
+	if tx.Protocol < 12 {
+		return nil
+	}
+	done := make(map[string]bool, len(list))
+	for _, saved := range list {
+		// An import stores its collections in several commands, so an inner collection may follow.
+		if err := resolveRules(tx, saved.collection, saved.before, func(*rule.Rule) bool { return saved.imported }); err != nil {
+			return err
+		}
+		done[saved.collection] = true
+	}
+	for _, saved := range list {
+		c, err := Open(tx, saved.collection, nil)
+		if err != nil {
+			return err
+		}
+		for _, d := range c.Settings.Dependents {
+			if done[d.Collection] {
+				continue
+			}
+			done[d.Collection] = true
+			dependent, err := tx.Peek(d.Collection)
+			if err == nil && dependent.Live() {
+				err = resolveRules(tx, d.Collection, dependent.Settings.Rules, func(r *rule.Rule) bool { return !r.IsResolved() })
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// resolveRules resolves the subqueries in a collection's rules, and updates the Dependents of their
+// former and current inner collections. An invalid rule rejects the command, unless the command is
+// a restore or mayDefer returns true. The rule is then stored unresolved, so its evaluation fails
+// until a later change resolves it.
+func resolveRules(tx *Tx, name string, before entity.RowRules, mayDefer func(*rule.Rule) bool) error {
+	c, err := Open(tx, name, nil)
+	if err != nil || !c.Live() {
+		return err
+	}
+	s, former, current := c.Settings, model.RuleUses{}, model.RuleUses{}
+	if err := eachRule(&before, func(i int, r *rule.Rule) error { former.Add(name, i, r); return nil }); err != nil {
+		return err
+	}
+	err = eachRule(&s.Rules, func(i int, r *rule.Rule) (err error) {
+		resolved := r
+		if len(r.Subqueries()) > 0 {
+			if err := tx.Charge(work.Of(len(s.Rules[i].Tree), txn.PriceRuleByte)); err != nil {
+				return err
+			}
+			resolved, err = resolveRule(tx, &s, i, r)
+		}
+		if err == nil && !tx.restoring {
+			err = former.CheckStillFollowed(name, resolved)
+		}
+		if fault.Is(err, fault.IllegalArgument) {
+			if len(r.Subqueries()) == 0 || !tx.restoring && !mayDefer(r) {
+				return command.Reject(fault.IllegalArgument, "collections.%s: invalid %s rule: %s", name, entity.RuleNames[i], fault.ClientError(err))
+			}
+			resolved, err = r.Unresolved(), nil
+		}
+		if err == nil && resolved != r {
+			s.Rules[i].Tree = resolved.Tree()
+			current.Add(name, i, resolved)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if s.Rules != c.Settings.Rules {
+		if c.SetSettings(s, c.Older); c.Journaled {
+			tx.Notify(c.ID)
+		}
+	}
+	inner := slices.AppendSeq(slices.Collect(maps.Keys(former.Required)), maps.Keys(current.Required))
+	slices.Sort(inner)
+	for _, collection := range slices.Compact(inner) {
+		required, used := current.Required[collection]
+		if err := linkDependent(tx, collection, entity.Dependent{Collection: name, Required: required}, used); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// resolveRule resolves one rule, and validates it against the settings of its inner collections.
+func resolveRule(tx *Tx, outer *entity.Settings, which int, r *rule.Rule) (*rule.Rule, error) {
+	lookup := (&rule.Source{Collection: tx.innerCollection}).Settings
+	resolved, err := model.ResolveRule(r, outer, lookup)
+	if err != nil {
+		return nil, err
+	}
+	// Team roles are checked only in new rules, so that removing a role blocks no other change.
+	roles := comparedRoles(&outer.Rules)
+	if !tx.restoring && !r.IsResolved() {
+		a, err := appModel(tx)
+		if err != nil {
+			return nil, err
+		}
+		roles = a.Teams.Roles
+	}
+	return resolved, model.ValidateInner(&tx.Meter, which, resolved, lookup, roles)
+}
+
+// linkDependent stores d in the settings of an inner collection, which it creates if necessary. If
+// used is false, it removes d instead.
+func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) error {
+	c, err := Open(tx, collection, nil)
+	if err = cmp.Or(err, tx.Charge(0)); err != nil {
+		return err
+	}
+	list := c.Settings.Dependents
+	at, listed := slices.BinarySearchFunc(list, d.Collection, func(o entity.Dependent, name string) int { return strings.Compare(o.Collection, name) })
+	if listed == used && (!used || slices.Equal(list[at].Required, d.Required)) {
+		return nil
+	}
+	if list = slices.Clone(list); listed {
+		list = slices.Delete(list, at, at+1)
+	}
+	if used {
+		list = slices.Insert(list, at, d)
+	}
+	if len(list) > maxDependents || len(model.RequiredProperties(nil, list)) > maxInnerProperties {
+		return command.Reject(fault.IllegalArgument, "subqueries on collection %s must be in the rules of at most %d collections, and those in read rules must use at most %d of its properties",
+			c.Name, maxDependents, maxInnerProperties)
+	}
+	if err := cmp.Or(tx.Charge(txn.PriceNewCollection), c.Register()); err != nil {
+		return err
+	}
+	s := c.Settings
+	s.Dependents = list
+	c.SetSettings(s, c.Older)
+	required, err := c.ReadRuleProperties()
+	if err == nil && !s.Dropping {
+		markIfOutdated(tx, c, required)
+	}
+	return err
+}

@@ -1,0 +1,186 @@
+package raftfsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+const (
+	isRoomMember = "room in (select room from seats where member = ${user})"
+	guestCaller  = 0
+	adminCaller  = -1
+	testRoom     = 0xab
+)
+
+var (
+	seatKey       = entity.Model{Keys: [][]string{{"room", "member"}}}
+	roomReference = entity.Model{References: []entity.Reference{{Property: "room", Collection: "rooms"}}}
+)
+
+// roomFixture has users 1 and 2 and a room. It also applies each command to a replica with empty
+// caches, and compares the results.
+type roomFixture struct {
+	*fixture
+	cold   *fixture
+	lastID int
+}
+
+func newRoomFixture(t *testing.T) *roomFixture {
+	f := &roomFixture{fixture: newFixture(t, testPartition, 0), cold: newFixture(t, testPartition, 0), lastID: 1000}
+	f.as(adminCaller, "", newOne("users", 1, `{}`), newOne("users", 2, `{}`), newOne("rooms", testRoom, fmt.Sprintf(`{"members":[%q]}`, idOf(1))))
+	t.Cleanup(func() {
+		if f.mustVerify(); f.digest() != f.cold.digest() {
+			t.Error("replicas differ")
+		}
+	})
+	return f
+}
+
+func (f *roomFixture) as(user int, want fault.Code, ops ...command.Op) {
+	f.t.Helper()
+	for _, op := range ops {
+		cmd := command.Command{Time: 1000, App: entity.FirstApp, Op: op}
+		if user != adminCaller {
+			cmd.By = command.Caller{SubjectToRules: true, User: idOf(user)}
+		}
+		f.cold.machine, f.cold.protocol = f.cold.open(testPartition, 0), f.protocol
+		out, other := f.apply(cmd)[0], f.cold.apply(cmd)[0]
+		if (out.Fault == nil) != (want == "") || out.Fault != nil && out.Fault.Code != want || out.Work != other.Work {
+			f.t.Fatalf("%T: got %v, want %q; costs are %d and %d", op, out.Fault, want, out.Work, other.Work)
+		}
+	}
+}
+
+func (f *roomFixture) configure(collection string, m entity.Model, read, create string) command.Configure {
+	put := settingsOf(f.t, collection, "", read, create, "", "").Op.(command.PutSettings)
+	return command.Configure{Collections: []command.CollectionChange{{Settings: put, Model: m, Changed: command.ModelKeys | command.ModelReferences}}}
+}
+
+// create returns the creation of an entity, in whose JSON $room, $1 and $2 represent UUIDs.
+func (f *roomFixture) create(collection, json string) command.Op {
+	f.lastID++
+	room := idOf(testRoom).String()
+	return newOne(collection, f.lastID, strings.NewReplacer("$room", room, "$ROOM", strings.ToUpper(room), "$1", idOf(1).String(), "$2", idOf(2).String()).Replace(json))
+}
+
+func (f *roomFixture) post() command.Op { return f.create("posts", `{"room":"$room"}`) }
+
+func TestRuleSubqueriesFailClosed(t *testing.T) {
+	for text, allowed := range map[string]int{isRoomMember: 1, strings.Replace(isRoomMember, " in", " not in", 1): 2} {
+		f := newRoomFixture(t)
+		f.as(adminCaller, "", f.configure("seats", seatKey, "false", "false"), f.configure("posts", entity.Model{}, "", text),
+			f.create("seats", `{"room":"$ROOM","member":"$1"}`), f.create("seats", `{"room":" $room","member":"$2"}`))
+		f.as(allowed, "", f.post(), f.create("posts", `{"room":"$ROOM"}`))
+		f.as(3-allowed, fault.Unauthorized, f.post())
+		f.as(guestCaller, fault.Unauthorized, f.post())
+		for _, json := range []string{`{}`, `{"room":["$room"]}`, `{"room":"$room "}`, `{"room":1}`, `{"room":"$1","room":"$room"}`} {
+			f.as(allowed, fault.Unauthorized, f.create("posts", json))
+		}
+	}
+}
+
+func TestProbeSeesEarlierOperationsButNotItsOwnWrite(t *testing.T) {
+	f := newRoomFixture(t)
+	f.as(adminCaller, "", f.configure("seats", seatKey, "", isRoomMember+" or invited = true"), f.configure("posts", entity.Model{}, "", isRoomMember),
+		f.configure("rooms", entity.Model{}, "uuid"+strings.TrimPrefix(isRoomMember, "room"), ""), f.configure("links", roomReference, "", ""))
+	f.as(1, fault.Unauthorized, f.create("seats", `{"room":"$room","member":"$1"}`))
+	join := f.create("seats", `{"room":"$room","member":"$1","invited":true}`)
+	leave := command.DeleteEntity{Collection: "seats", Target: command.Target{ID: idOf(f.lastID)}}
+	link := func() command.Op { return f.create("links", `{"room":"$room"}`) }
+	f.as(1, fault.Unauthorized, command.Batch{Ops: []command.Op{join, f.post(), leave, f.post()}})
+	f.as(1, fault.InvalidReference, command.Batch{Ops: []command.Op{join, link(), leave, link()}})
+	f.as(1, "", command.Batch{Ops: []command.Op{join, f.post(), link(), link()}})
+	f.as(adminCaller, "", command.ClearStep{Collection: "seats", Seqs: []entity.Seq{1}})
+	f.as(1, fault.Unauthorized, f.post())
+}
+
+func TestProbeWaitsForKeyAndTestsEveryDuplicate(t *testing.T) {
+	const duplicates = 20
+	f := newRoomFixture(t)
+	for i := range duplicates {
+		f.as(adminCaller, "", f.create("seats", fmt.Sprintf(`{"room":"$room","a":1.50,"b":true,"c":"<É>","n":%d}`, i)))
+	}
+	unless := func(n int) command.Op {
+		return f.configure("posts", entity.Model{}, "", fmt.Sprintf("room not in (select room from seats where a = 1.5 and b = true and c = '<é>' and n = %d)", n))
+	}
+	f.as(adminCaller, "", f.configure("seats", entity.Model{Keys: [][]string{{"room", "a", "b", "c"}}}, "", ""), unless(duplicates))
+	for seq := range entity.Seq(duplicates) {
+		f.as(1, fault.Conflict, f.post())
+		f.as(adminCaller, "", command.ReindexStep{Collection: "seats", Seqs: []entity.Seq{seq + 1}})
+	}
+	f.as(1, "", f.post())
+	for n := range duplicates {
+		f.as(adminCaller, "", unless(n))
+		f.as(1, fault.Unauthorized, f.post())
+	}
+}
+
+func TestSettingsKeepWhatRulesNeed(t *testing.T) {
+	f := newRoomFixture(t)
+	const read = isRoomMember + " or room.members = ${user}"
+	posts, seats := f.configure("posts", roomReference, read, ""), f.configure("seats", seatKey, "", "")
+	f.as(adminCaller, fault.IllegalArgument, posts)
+	f.as(adminCaller, "", command.Configure{Collections: slices.Concat(posts.Collections, seats.Collections)})
+	f.as(adminCaller, fault.IllegalArgument,
+		f.configure("seats", entity.Model{}, "", ""),
+		f.configure("posts", entity.Model{}, read, ""),
+		f.configure("posts", roomReference, "room not in (select uuid from rooms where a = 1)", ""),
+		f.configure("posts", roomReference, "room in (select uuid from rooms where a > 1)", ""),
+		f.configure("posts", roomReference, "room.team = ${groups:admin}", ""),
+		command.Configure{Drop: []string{"seats"}},
+		command.PutSettings{Collection: "seats", Task: entity.NewID(), Fields: &command.Fields{None: true}},
+	)
+	f.as(adminCaller, "", command.Configure{Drop: []string{"seats", "posts"}})
+	if got := f.peek("rooms").Settings.Dependents; len(got) > 0 {
+		t.Errorf("dropped collection is still a dependent: %v", got)
+	}
+}
+
+func TestInnerPropertiesOfReadRuleStayIndexed(t *testing.T) {
+	f := newRoomFixture(t)
+	f.as(adminCaller, "", f.create("rooms", wideNote()), f.configure("posts", roomReference, "room.shared = true", "room.other = 1"))
+	if got := f.peek("rooms").Settings.Plan.Required; !slices.Equal(got, []string{"shared"}) {
+		t.Errorf("required properties are %q, want shared", got)
+	}
+	f.as(1, fault.EntityTooLarge, f.create("rooms", oversizedNote()))
+	f.as(adminCaller, "", f.configure("posts", roomReference, "", ""))
+	f.as(1, "", f.create("rooms", oversizedNote()))
+}
+
+func TestRuleOfProtocol11KeepsItsMeaningUntilSaved(t *testing.T) {
+	f := newRoomFixture(t)
+	forged := func() command.Op { return f.create("posts", `{"room":{"members":"$2"}}`) }
+	f.protocol = 11
+	f.as(adminCaller, "", f.configure("seats", seatKey, "", ""), f.configure("posts", roomReference, "", "room.members = ${user}"))
+	f.as(adminCaller, fault.IllegalArgument, f.configure("notes", entity.Model{}, "", isRoomMember))
+	f.protocol = 12
+	f.as(adminCaller, "", f.configure("rooms", entity.Model{}, "", ""))
+	f.as(2, fault.InvalidReference, forged()) // The rule accepts the entity.
+	f.as(1, fault.Unauthorized, f.post())
+	f.as(adminCaller, "", command.PutSettings{Collection: "posts", Task: entity.NewID()})
+	for _, f.protocol = range []uint32{12, 11} { // A command of the old protocol can still follow.
+		f.as(2, fault.Unauthorized, forged(), f.post())
+		f.as(1, "", f.post())
+	}
+}
+
+func TestImportedRuleWaitsForItsInnerCollection(t *testing.T) {
+	f := newRoomFixture(t)
+	posts := f.configure("posts", entity.Model{}, "", strings.Replace(isRoomMember, " in", " not in", 1))
+	posts.Collections[0].Settings.By = "import"
+	f.as(adminCaller, "", posts, f.configure("seats", entity.Model{}, "", ""))
+	f.as(1, fault.Conflict, f.post())
+	f.as(adminCaller, "", f.configure("seats", seatKey, "", ""))
+	f.as(1, "", f.post())
+
+	withoutKey := f.configure("seats", entity.Model{}, "", "")
+	withoutKey.Restore = true
+	f.as(adminCaller, "", withoutKey)
+	f.as(1, fault.Conflict, f.post())
+}
