@@ -271,6 +271,7 @@ func samples() []Command {
 		Command{App: entity.Management, Protocol: 12, Budget: DefaultBudget, Op: PutVerification{
 			Record: entity.Verification{Partition: 300, Version: 1, Agreed: 2, Time: 3, Index: 4, Complete: true, NoMajority: true, Rejected: []string{"a"}, Disputed: []string{"b"}, Mismatches: 5},
 		}},
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Commit{Reads: []Read{{Kind: ReadMatches, State: [16]byte{1}, Next: 300, Condition: "tree", Count: 7}}}},
 	)
 }
 

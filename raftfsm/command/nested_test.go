@@ -57,3 +57,12 @@ func TestNestedKindRaisesMinProtocol(t *testing.T) {
 		t.Errorf("got protocol %d, want 99", got)
 	}
 }
+
+func TestReadMatchesRequiresProtocol12(t *testing.T) {
+	for kind, want := range map[ReadKind]uint32{ReadQuery: 11, ReadMatches: 12} {
+		cmd := Command{Op: Commit{Reads: []Read{{Kind: kind}}}}
+		if got := cmd.MinProtocol(); got != want {
+			t.Errorf("read kind %d: got protocol %d, want %d", kind, got, want)
+		}
+	}
+}

@@ -6,6 +6,8 @@
 // name of each entity in the path. This check comes first, so that an error response reveals
 // nothing to an unauthorized caller.
 //
+// [Call.Fetch] is the read function that REST requests, live queries and functions share.
+//
 // The rest of the data API is implemented by other packages, whose handlers are passed to [New]:
 //   - Package connections serves the part of a path that follows an entity.
 //   - Package collections serves settings and other subresources.

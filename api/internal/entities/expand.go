@@ -97,8 +97,18 @@ func (x *expander) check(steps []*expandStep, source *schema.Type) error {
 	return nil
 }
 
-// checkTarget rejects a step that names a hidden property of its target collection.
+// checkTarget rejects a step that names a hidden property of its target collection, or that has a
+// subquery or a path that the caller cannot use.
 func (x *expander) checkTarget(step *expandStep, target *schema.Type) error {
+	if step.kind == reverseStep && step.text != "" {
+		from, err := x.c.Source(x.v, target)
+		if err == nil {
+			_, _, err = x.c.dependencies(x.v, from, step.queryFor(entity.ID{}))
+		}
+		if err != nil {
+			return err
+		}
+	}
 	settings, _, err := storage.SettingsByName(x.v, x.c.Req.App.Number, target.Collection)
 	if err != nil {
 		return err
@@ -106,8 +116,9 @@ func (x *expander) checkTarget(step *expandStep, target *schema.Type) error {
 	if step.kind == reverseStep {
 		return x.c.Viewer().CheckQuery(step.queryFor(entity.ID{}), &settings, target)
 	}
-	settings.Model.HasPublic = false // Selecting a private property of a profile omits it.
-	return x.c.Viewer().CheckQuery(step.query, &settings, target)
+	settings.Model.HasPublic = false                        // Selecting a private property of a profile omits it.
+	_, err = model.ResolveQuery(step.query, &settings, nil) // A select list needs no other settings.
+	return cmp.Or(x.c.Viewer().CheckQuery(step.query, &settings, target), err)
 }
 
 // targetOf returns the type of the entities that a step reaches from entities of the source type.
@@ -143,7 +154,7 @@ func (x *expander) readTarget(step *expandStep, source *schema.Type) error {
 		return err
 	}
 	if x.set != nil {
-		x.set.Entries = append(x.set.Entries, Dependency{Kind: command.ReadSettings, Collection: source.Collection})
+		x.set.addSettings(source.Collection)
 	}
 	settings.Model.HasPublic = false // A step from a private property of a profile finds nothing.
 	if err := x.c.Viewer().Mask(&settings).Check(step.property); err != nil {
@@ -157,11 +168,7 @@ func (x *expander) readTarget(step *expandStep, source *schema.Type) error {
 }
 
 // count adds the keys that a query has examined to the request's total.
-func (x *expander) count(page *query.Page) {
-	if !page.Restricted {
-		x.keys += page.Examined
-	}
-}
+func (x *expander) count(page *query.Page) { x.keys += x.c.examined(page) }
 
 // startRow accounts for an entity of the page itself, whose expansions follow.
 func (x *expander) startRow(size int) { x.bytes, x.rowBytes = x.bytes+size, 0 }

@@ -162,11 +162,7 @@ func (s *expandStep) parseQuery() (err error) {
 // queryFor returns the query of a reverseStep for the entity with the given UUID.
 func (s *expandStep) queryFor(id entity.ID) *ql.Query {
 	q := *s.query
-	refers := refersTo(s.property, id)
-	if q.Where != nil {
-		refers = ql.All(refers, q.Where)
-	}
-	q.Where = refers
+	q.Where = both(refersTo(s.property, id), q.Where)
 	return &q
 }
 

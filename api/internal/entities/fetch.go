@@ -90,10 +90,19 @@ func (c *Call) Fetch(v *storage.View, r *Read) (_ Result, err error) {
 	result.Cursor, result.Total = page.Cursor, page.Total
 	if s.expander != nil {
 		result.Examined = s.expander.keys - req.Spent
-	} else if !page.Restricted {
-		result.Examined = page.Examined
+	} else {
+		result.Examined = c.examined(page)
 	}
 	return result, nil
+}
+
+// examined returns the number of keys that a query has examined, or 0 if that number could reveal
+// hidden entities.
+func (c *Call) examined(page *query.Page) int {
+	if page.Restricted && !c.Req.Access.Everything() {
+		return 0
+	}
+	return page.Examined
 }
 
 // ReadOf returns a Read for one entity that the caller has already looked up.

@@ -97,6 +97,9 @@ func (c *Call) WritePage(v *storage.View, resp *wire.Response, queryReq *query.R
 // otherwise silently miss entities. Such pages add up, unless [query.Request.Transient] is set.
 func (c *Call) Run(v *storage.View, queryReq *query.Request) (*query.Page, error) {
 	queryReq.For, queryReq.Owner = c.Viewer(), c.Req.App
+	if c.Req.Method() == "GET" { // The engine rejects the subqueries of a write.
+		queryReq.Inner = c.Reader().InnerSource
+	}
 	ctx := c.directCtx
 	if ctx == nil {
 		ctx = c.Req.Context()

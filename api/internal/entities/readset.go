@@ -1,6 +1,8 @@
 package entities
 
 import (
+	"cmp"
+
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
@@ -47,10 +49,15 @@ func (d *Dependency) Condition() ql.Node {
 	for i, id := range d.Values {
 		terms[i] = refersTo(d.Property, id)
 	}
-	if d.Where == nil {
-		return ql.Any(terms...)
+	return both(d.Where, ql.Any(terms...))
+}
+
+// both returns the conjunction of two conditions, each of which may be nil.
+func both(a, b ql.Node) ql.Node {
+	if a == nil || b == nil {
+		return cmp.Or(a, b)
 	}
-	return ql.All(d.Where, ql.Any(terms...))
+	return ql.All(a, b)
 }
 
 // dependencyBytes is the memory of a [Dependency] without its condition, names and values,
@@ -66,7 +73,7 @@ func (s *ReadSet) Size() (size int) {
 			size += len(alias.Value)
 		}
 		if d.Where != nil {
-			size += int(query.ParsedSize(&ql.Query{Where: d.Where}))
+			size += query.ParsedSize(&ql.Query{Where: d.Where})
 		}
 	}
 	return size
@@ -75,6 +82,10 @@ func (s *ReadSet) Size() (size int) {
 // addLookup adds a lookup by UUID. e is the zero entity for a miss.
 func (s *ReadSet) addLookup(collection string, id entity.ID, e *entity.Entity) {
 	s.Entries = append(s.Entries, Dependency{Kind: command.ReadEntity, Collection: collection, Target: command.Target{ID: id}, ID: e.ID, Rev: e.Rev})
+}
+
+func (s *ReadSet) addSettings(collection string) {
+	s.Entries = append(s.Entries, Dependency{Kind: command.ReadSettings, Collection: collection})
 }
 
 // IsFirstPage reports whether a request returns only the first entities that match its condition.
@@ -106,11 +117,30 @@ func (c *Call) runRecorded(v *storage.View, req *query.Request, set *ReadSet) (*
 	return page, err
 }
 
-// addQuery adds d to set with the condition of q.
+// addQuery adds d to set with the resolved condition of q. It then adds an entry for each subquery
+// of q and of the caller's read rule.
 func (c *Call) addQuery(v *storage.View, set *ReadSet, d Dependency, from query.Collection, q *ql.Query) error {
-	d.Where = q.Where
+	resolved, inner, err := c.dependencies(v, from, q)
+	if err != nil { // The error depends only on settings.
+		set.addSettings(from.Name)
+		for _, sub := range ql.Subqueries(q.Where) {
+			if typ, err := c.TypeNamed(sub.Collection); err == nil {
+				set.addSettings(typ.Collection)
+			}
+		}
+		return err
+	}
+	d.Where = resolved.Where
 	set.Entries = append(set.Entries, d)
+	for i := range inner {
+		set.Entries = append(set.Entries, Dependency{Kind: command.ReadMatches, Collection: inner[i].From.Name, Where: both(inner[i].Where, inner[i].Rule)})
+	}
 	return nil
+}
+
+// dependencies calls [query.Dependencies] for the caller.
+func (c *Call) dependencies(v *storage.View, from query.Collection, q *ql.Query) (*ql.Query, []query.Dependency, error) {
+	return query.Dependencies(v, &query.Request{App: c.Req.App.Number, From: from, For: c.Viewer(), Query: q, Inner: c.Reader().InnerSource})
 }
 
 // recordCollection records that the expansions depend on the settings and the read rule of a

@@ -54,6 +54,7 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 	if err != nil {
 		return nil, err
 	}
+	result.Entities = result.Entities[:min(len(result.Entities), req.Limit)] // "direct" ignores the limit.
 	return encodePage(&result), nil
 }
 
@@ -70,7 +71,11 @@ func (tx *transaction) readEntity(c *collection, in *request) ([]byte, error) {
 	if in.Expand == "" {
 		return c.render(v), nil
 	}
-	read := entities.ReadOf(c.Type, &query.Row{Entity: v.Entity})
+	id, _, err := storage.ReadCollectionID(tx.view, tx.app, c.Collection)
+	if err != nil {
+		return nil, err
+	}
+	read := entities.ReadOf(c.Type, &query.Row{Collection: id, Entity: v.Entity})
 	tx.entitiesRead, tx.bytesRead = tx.entitiesRead-1, tx.bytesRead-len(v.JSON) // fetch counts it again.
 	result, err := tx.fetch(tx.data.Call(c.Type, "GET"), &read, in.Expand)
 	if err != nil {

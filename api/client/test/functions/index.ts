@@ -22,3 +22,9 @@ export const remind = mutation(async (ctx) => {
 export const reader = query((ctx) => void ctx.collection('items').delete('lamp'))
 // @ts-expect-error: a hook cannot read
 export const hook = before('items', (write) => void write.collection('items'))
+export const report = query(async (ctx) => {
+  const items = ctx.collection<{ price: number }>('items')
+  const { entities, total } = await items.find`price > ${1}`.expand('maker').page({ total: true })
+  const rows = await items.aggregate`select sum(price)`.rows()
+  return [entities[0].price + total, entities[0].metadata.expand.maker, rows, await items.count()]
+})

@@ -1,2 +1,2 @@
 // In the program for actions and endpoints, the complete client library replaces this module.
-export {}
+export { pattern, property, ql } from 'trellis:sdk'

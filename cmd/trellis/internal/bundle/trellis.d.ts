@@ -20,13 +20,11 @@ interface Uint8Array {
 
 declare module 'trellis' {
   export type Properties = Record<string, any>
-  /** A stored entity. Unlike in the client, it has no `metadata`. */
-  export type Entity<T = Properties> = T & {
-    readonly uuid: string
-    readonly type: string
-    readonly created: number
-    readonly modified: number
-  }
+  /**
+   * A stored entity. Outside actions and endpoints, `metadata` exists only if the read has computed
+   * `expand` or `distance`, and holds nothing else.
+   */
+  export type Entity<T = Properties> = import('./trellis-client.js').Entity<T>
   /** An entity's name, its UUID or the entity itself. */
   export type Id = import('./trellis-client.js').Id
   /** An entity in any collection, or the result of `ref`. */
@@ -37,35 +35,28 @@ declare module 'trellis' {
   export type Increments<T> = import('./trellis-client.js').Increments<T>
   export type Scalar = string | number | boolean | Date | { readonly uuid: string }
 
-  /** A lazily executed query. */
-  export interface Query<T = Properties> {
-    first(): Promise<Entity<T> | undefined>
-    take(count: number): Promise<Entity<T>[]>
-    /** Returns all results. The run fails if they exceed its read limits. */
-    all(): Promise<Entity<T>[]>
-  }
+  export const ql: typeof import('./trellis-client.js').ql
+  export const pattern: typeof import('./trellis-client.js').pattern
+  export const property: typeof import('./trellis-client.js').property
 
-  /** The reading methods of a collection. Used as a query, it has all entities, newest first. */
-  export interface ReadonlyCollection<T = Properties> extends Query<T> {
-    readonly name: string
-    /** Returns an entity, or `undefined` if it does not exist. It sees the run's own writes. */
-    get(id: Id): Promise<Entity<T> | undefined>
-    /**
-     * Builds a query, such as ``find`price < ${5} order by price` ``. Values are never parsed as
-     * query text. The query throws if the run has already written to this collection.
-     */
-    find(strings: TemplateStringsArray, ...values: (Scalar | readonly Scalar[])[]): Query<T>
-    /** Returns a query for the targets of `verb` connections. It throws after any write. */
-    connected<To = Properties>(id: Id, verb: string): Query<To>
-    /** Returns a reference to an entity without reading it. */
-    ref(id: Id): Ref
-  }
+  /** A lazily executed query. It throws if the run has written to a collection that it reads. */
+  export type Query<T extends object = Properties> = Omit<
+    import('./trellis-client.js').Query<T>,
+    'live' | 'liveCount'
+  >
+
+  /** The reading methods of a collection. `get` sees the run's own writes. */
+  export type ReadonlyCollection<T extends object = Properties> = Query<T> &
+    Pick<
+      import('./trellis-client.js').Collection<T>,
+      'name' | 'get' | 'find' | 'aggregate' | 'connected' | 'ref'
+    >
 
   /**
    * A collection in a mutation. Writes are buffered and commit together. A duplicate name or a
    * schema violation fails the whole call at commit.
    */
-  export interface Collection<T = Properties> extends ReadonlyCollection<T> {
+  export interface Collection<T extends object = Properties> extends ReadonlyCollection<T> {
     create(entities: readonly New<T>[]): Promise<Entity<T>[]>
     create(entity: New<T>): Promise<Entity<T>>
     /** Changes the given properties. It throws if the entity does not exist. */

@@ -1,0 +1,139 @@
+package resttest_test
+
+import (
+	"fmt"
+	"net/url"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+)
+
+// blogFunctions complements the evaluators with an action and the query builders.
+const blogFunctions = `
+import { ql, pattern, property } from 'trellis'
+export const act = action(run), builders = [ql, pattern, property];`
+
+// newBlog returns a shop in which the writer ann has the posts p1 and p3, and bob has p2. Only ann
+// has a fan.
+func newBlog(t *testing.T) *shop {
+	s := newShop(t, evaluators+blogFunctions)
+	s.rest("POST", "/writers", `[{"name":"ann","Country":"NO"},{"name":"bob","Country":"SE"}]`)
+	s.rest("PUT", "/posts/_settings", `{"references":{"writer":{"collection":"writers"}}}`)
+	s.rest("PUT", "/fans/_settings", `{"unique":[["fan","writer"]]}`)
+	s.OK(s.eval("write", `const ann = await c('writers').get('ann'), bob = await c('writers').get('bob')
+		for (const n of [1, 2, 3]) await c('posts').create({name: 'p' + n, n, writer: (n % 2 ? ann : bob).uuid, location: {latitude: n / 100, longitude: 0}})
+		await c('fans').create({fan: 'lee', writer: ann.uuid})
+		await c('writers').connect(bob, 'likes', c('posts').ref('p1'))`))
+	return s
+}
+
+func TestAllKindsOfFunctionsReadAlike(t *testing.T) {
+	s := newBlog(t)
+	const start = `const posts = c('posts'), writers = c('writers'), names = list => list.map(e => e.name).join(), steps = e => e.metadata.expand; `
+	for _, c := range [][2]string{
+		{`return names((await posts.expand('writer').take(2)).map(e => steps(e).writer))`, `"ann,bob"`},
+		{`return steps(await posts.get('p2', {expand: ['writer']})).writer.Country`, `"SE"`},
+		{`const list = steps(await writers.get('ann', {expand: ['posts:writer(limit 1).writer']}))['posts:writer']
+		return [names(list.entities), list.more, steps(list.entities[0]).writer.name]`, `["p3",true,"ann"]`},
+		{`return (await writers.expand('posts:writer(select count(*))').all()).map(e => steps(e)['posts:writer'].rows[0].count)`, `[1,2]`},
+		{`return [await posts.count(), await posts.find~n > 1~.count(), await posts.limit(1).count(), await c('missing').count()]`, `[3,2,1,0]`},
+		{`return posts.aggregate~select sum(n) as n~.rows()`, `[{"n":6}]`},
+		{`const a = await posts.page({limit: 2, total: true}), b = await posts.page({cursor: a.cursor})
+		return [names(a.entities), a.total, names(b.entities), b.cursor ?? 0, names((await posts.page({offset: 1})).entities)]`, `["p3,p2",3,"p1",0,"p2,p1"]`},
+		{`const list = []; for await (const e of posts.limit(2)) list.push(e); return [names(list), names(await posts.limit(2).take(3))]`, `["p3,p2","p3,p2"]`},
+		{`return Math.round((await posts.find~location within 5000 of 0,0~.first()).metadata.distance)`, `1112`},
+		{`const e = await posts.find~select n~.expand('writer(select name)').first()
+		return [e.n, 'name' in e, steps(e).writer.name, 'Country' in steps(e).writer]`, `[3,false,"ann",false]`},
+		{`return names(await posts.find(ql~name = ${pattern('p*')} and writer = ${await writers.get('ann')} order by ${property('n')}~).all())`, `"p1,p3"`},
+		{`return names(await posts.find~writer.country = 'NO'~.all())`, `"p3,p1"`},
+		{`return posts.find~writer not in (select writer from fans where fan = 'lee')~.count()`, `1`},
+		{`return steps(await writers.connected('bob', 'likes').expand('writer').first()).writer.name`, `"ann"`},
+		{`return writers.connected('ann', 'hates').all()`, `[]`},
+	} {
+		for _, kind := range []string{"read", "write", "act"} {
+			// The write makes a mutation validate its reads.
+			code := `const result = await (async () => {` + start + js(c[0]) + `})(); if (ctx.teams) await c('logs').create({}); return result`
+			s.returns(c[1], s.eval(kind, code))
+		}
+	}
+	s.returns(`[false,["expand"],false,"NO",1,"p1","p2"]`, s.eval("read", start+js(`const e = await posts.expand('writer').first()
+		return ['metadata' in await posts.first(), Object.keys(e.metadata), 'metadata' in steps(e).writer, steps(e).writer.country,
+			await writers.connected('bob', 'likes').count(), names(steps(await writers.get('bob', {expand: ['connections:likes']}))['connections:likes'].entities),
+			names(await posts.find~direct p2, p1~.take(1))]`)))
+}
+
+func TestMutationsCombineReadsAndWrites(t *testing.T) {
+	s := newBlog(t)
+	s.returns(`[9,false,8,"bob"]`, s.eval("write", js(`const posts = c('posts'), e = await posts.expand('writer').first()
+		const part = await posts.find~select n where location within 5000 of 0,0~.first()
+		const copy = await posts.update(e, {...e, n: 9}), own = await posts.create({writer: (await c('writers').get('bob')).uuid})
+		return [copy.n, 'metadata' in copy, (await posts.update(part, {...part, n: 8})).n, (await posts.get(own, {expand: ['writer']})).metadata.expand.writer.name]`)))
+	for _, c := range [][2]string{
+		{`c('writers').create({}); await c('writers').count()`, "collection writers after writing"},
+		{`c('writers').create({}); await c('posts').find~n = 0~.expand('writer').all()`, "collection writers after writing"},
+		{`c('writers').create({}); await c('posts').get('p1', {expand: ['writer']})`, "collection writers after writing"},
+		{`c('writers').create({}); await c('posts').find~writer.country = 'NO'~.all()`, "collection writers after writing"},
+		{`c('posts').create({}); await c('posts').get('p1', {expand: ['writer.posts:writer']})`, "collection posts after writing"},
+		{`c('fans').create({}); await c('writers').expand("posts:writer(writer in (select writer from fans where fan = 'lee'))").all()`, "collection fans after writing"},
+		{`c('writers').expand('connections:likes').all()`, "must not follow connections"},
+		{`c('writers').connected('bob', 'likes').count()`, "cannot count"},
+		{`c('posts').update('p1', e => ({...e, metadata: {own: 1}}))`, "set by the server"},
+		{`c('posts').page({offset: -1})`, "offset must be"},
+		{`c('posts').live(() => {})`, "cannot subscribe"},
+		{`0; for (let i = 0; i < 60; i++) await c('writers').expand('posts:writer').first()`, "100 queries"},
+		{`c('lists').create({name: 'a', ids: Array(100).fill((await c('writers').first()).uuid)})
+		for (let i = 0; i < 20; i++) await c('lists').get('a', {expand: ['ids@writers']})`, "2000 entities"},
+	} {
+		s.fails(functionFailed, c[1], s.eval("write", "await "+js(c[0])))
+	}
+}
+
+// TestNewReadsOfMutationsAreSerializable deletes entities concurrently, while a read shows that
+// more than two remain. Only the validation of that read prevents write skew.
+func TestNewReadsOfMutationsAreSerializable(t *testing.T) {
+	s := newBlog(t)
+	const n = 8
+	s.rest("PUT", "/shifts/_settings", `{"unique":[["slot"]]}`)
+	s.OK(s.eval("write", fmt.Sprintf(`for (let i = 0; i < %d; i++) await c('slots').create({name: 's' + i})`, n)))
+	for _, remaining := range []string{
+		`await c('shifts').count()`,
+		`(await c('shifts').page({limit: 1, total: true})).total`,
+		`(await c('writers').get('ann', {expand: ['shifts:writer']})).metadata.expand['shifts:writer'].entities.length`,
+		`(await c('slots').expand('shift@shifts').all()).filter(e => e.metadata.expand['shift@shifts']).length`,
+		`(await c('slots').find~uuid in (select slot from shifts)~.all()).length`,
+	} {
+		s.OK(s.eval("write", `for (const slot of await c('slots').all()) {
+			const shift = await c('shifts').upsert(slot.name, {slot: slot.uuid, writer: (await c('writers').get('ann')).uuid})
+			await c('slots').update(slot, {shift: shift.uuid}) }`))
+		s.concurrently(n, func(i int) apitest.Call {
+			return s.eval("write", fmt.Sprintf(`if (%s > 2) await c('shifts').delete('s%d')`, js(remaining), i))
+		})
+		s.returns(`2`, s.eval("read", `return c('shifts').count() /*`+remaining+`*/`))
+	}
+}
+
+func TestSubqueriesNeedThePermissionToList(t *testing.T) {
+	s := newBlog(t)
+	s.rest("POST", "/roles/guest/permissions", `{"permission":"get:/posts/**"}`)
+	s.rest("POST", "/roles/guest/permissions", `{"permission":"get:/writers/**"}`)
+	condition := url.PathEscape("writer in (select writer from fans where fan eq 'lee')")
+	paths := []string{
+		"/posts?ql=" + condition,
+		"/posts?filter=" + condition,
+		"/posts?ql=select%20count(*)%20where%20" + condition,
+		"/posts;ql=" + condition + "/connecting/likes",
+		"/writers/bob/likes/posts?ql=" + condition,
+		"/writers/bob?expand=posts:writer(" + condition + ")",
+		"/writers/bob?expand=connections:likes(" + condition + ")",
+		"/writers?ql=n=0&expand=posts:writer(" + condition + ")",
+	}
+	for _, path := range paths {
+		s.Rejected(denied, apitest.Call{Method: "GET", Path: shopPath + path})
+	}
+	s.rest("POST", "/roles/guest/permissions", `{"permission":"get:/fans"}`)
+	for _, path := range paths {
+		s.OK(apitest.Call{Method: "GET", Path: shopPath + path})
+	}
+	s.Rejected(illegal, apitest.Call{Method: "DELETE", Path: shopPath + paths[0], Token: s.admin})
+	s.Rejected(illegal, apitest.Call{Method: "GET", Path: shopPath + "/fans?expand=post@posts(select%20writer.name)"})
+}
