@@ -249,15 +249,6 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 	s.stopExpiry = anonymous.StartExpiring(s.Accounts, data)
 	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, providers.Settings{Accounts: s.Accounts}, queries, s.validator)
-	s.changes = changes.New(cfg.Changes, changes.Parts{
-		Cluster: s.Node, ID: s.Node.Cluster().ID, Directory: s.Directory, Engine: queries, Queue: scheduler.queue, Log: cfg.Log, Metrics: reg,
-	})
-	s.sender = webhooks.NewSender(cfg.Webhooks)
-	s.webhooks = webhooks.New(webhooks.Parts{
-		Cluster: s.Node, Directory: s.Directory, Feeds: s.changes, Sender: s.sender, Protocol: s.Node.Protocol,
-		Key: s.Node.Cluster().Key, Keep: cfg.Changes.Retention, LowMemory: cfg.API.LowMemory,
-		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff, Metrics: reg,
-	})
 	s.Recipients = notifications.NewRecipients(queries)
 	pushes, err := s.startPush()
 	if err != nil {
@@ -296,6 +287,16 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	proposer.SetHooks(s.functions)
+	s.changes = changes.New(cfg.Changes, changes.Parts{
+		Cluster: s.Node, ID: s.Node.Cluster().ID, Directory: s.Directory, Engine: queries, Queue: scheduler.queue, Log: cfg.Log, Metrics: reg,
+		Data: s.Data, Functions: s.functions,
+	})
+	s.sender = webhooks.NewSender(cfg.Webhooks)
+	s.webhooks = webhooks.New(webhooks.Parts{
+		Cluster: s.Node, Directory: s.Directory, Feeds: s.changes, Sender: s.sender, Protocol: s.Node.Protocol,
+		Key: s.Node.Cluster().Key, Keep: cfg.Changes.Retention, LowMemory: cfg.API.LowMemory,
+		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff, Metrics: reg,
+	})
 	s.management = management.New(cfg.Management, management.Parts{
 		Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Passwords: passwords, Engine: queries,
 		CancelTask: s.transfer.Cancel, CheckAPIName: s.Sites.CheckAPIName, Log: cfg.Log,

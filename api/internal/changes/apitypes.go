@@ -16,11 +16,13 @@ type collectionParams struct {
 	QL     string   `json:"ql,omitempty" doc:"query to subscribe to; empty matches all entities"`
 	Filter []string `json:"filter,omitempty" doc:"further conditions"`
 	Limit  int      `json:"limit,omitempty" doc:"size of a live window, up to 256"`
+	Expand []string `json:"expand,omitempty" doc:"related entities to include in a live window"`
 }
 
 type applicationParams struct {
 	feedParams
-	On []string `json:"on" example:"items" doc:"up to 32 of COLLECTION[:QUERY], _teams and _teams/UUID/{members,invitations}"`
+	On     []string `json:"on" example:"items" doc:"up to 32 of COLLECTION[:QUERY], _functions/NAME[:JSON], _teams and _teams/UUID/{members,invitations}"`
+	Expand []string `json:"expand.0,omitempty" doc:"related entities to include in the first query, which must be a window; expand.N applies to the query with index N"`
 }
 
 // messageResponse describes a [message].
@@ -32,13 +34,13 @@ type messageResponse struct {
 }
 
 type changeResponse struct {
-	On    int            `json:"on,omitempty" doc:"index of the query"`
-	Set   route.Entity   `json:"set,omitzero" doc:"entity that was added or changed"`
-	Index int            `json:"index,omitempty" doc:"position of that entity in a live window"`
-	Out   string         `json:"out,omitempty" doc:"UUID of an entity that left the result"`
-	Reset bool           `json:"reset,omitempty" doc:"whether to discard the previous result of this query"`
-	Rows  []route.Object `json:"rows,omitempty" doc:"complete result of an aggregate query or team list"`
-	More  bool           `json:"more,omitempty" doc:"whether rows is incomplete"`
+	On    int          `json:"on,omitempty" doc:"index of the query"`
+	Set   route.Entity `json:"set,omitzero" doc:"entity that was added or changed"`
+	Index int          `json:"index,omitempty" doc:"position of that entity in a live window"`
+	Out   string       `json:"out,omitempty" doc:"UUID of an entity that left the result"`
+	Reset bool         `json:"reset,omitempty" doc:"whether to discard the previous result of this query"`
+	Rows  []any        `json:"rows,omitempty" doc:"complete result of an aggregate query or team list, or the result of a function as the only element"`
+	More  bool         `json:"more,omitempty" doc:"whether rows is incomplete"`
 }
 
 var feedResponse = route.Content{route.JSON: messageResponse{}, "text/event-stream": ""}

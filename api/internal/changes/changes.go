@@ -82,6 +82,8 @@ type Parts struct {
 	ID        entity.ID // cluster ID; positions issued by another cluster are invalid
 	Directory *directory.Directory
 	Engine    *query.Engine
+	Data      *entities.Handlers
+	Functions Functions
 	Queue     *fairshare.Queue // CPU scheduler that live queries share with ordinary queries
 	Log       *slog.Logger
 
@@ -118,9 +120,9 @@ type Handlers struct {
 
 // counts holds the metrics that streams and requests update.
 type counts struct {
-	streams, behind               prometheus.Gauge
-	messages, memoryWaits, reruns prometheus.Counter
-	resets                        [numResetReasons]prometheus.Counter
+	streams, behind                        prometheus.Gauge
+	messages, memoryWaits, reruns, wakeups prometheus.Counter
+	resets                                 [numResetReasons]prometheus.Counter
 }
 
 func newCounts(reg prometheus.Registerer) counts {
@@ -128,7 +130,8 @@ func newCounts(reg prometheus.Registerer) counts {
 		streams:     metrics.Gauge(reg, "trellis_changes_streams", "Number of open live query streams."),
 		behind:      metrics.Gauge(reg, "trellis_changes_behind", "Number of streams that are building their own next message because the client is slow or has just connected."),
 		messages:    metrics.Counter(reg, "trellis_changes_messages_total", "Total number of live query messages sent."),
-		reruns:      metrics.Counter(reg, "trellis_changes_reruns_total", "Total number of times that the query of a live window or aggregate was run."),
+		reruns:      metrics.Counter(reg, "trellis_changes_reruns_total", "Total number of times that a live function, or the query of a live window or aggregate, was run."),
+		wakeups:     metrics.Counter(reg, "trellis_changes_wakeups_total", "Total number of times that a change woke a subscriber with subqueries, expansions or functions."),
 		memoryWaits: metrics.Counter(reg, "trellis_changes_memory_waits_total", "Times that a message had to wait because its client's share of memory was exhausted."),
 	}
 	resets := metrics.CounterVec(reg, "trellis_changes_resets_total", "Total number of times a complete query result was sent, by reason. An increase for the reason old means that clients stay disconnected for longer than changes are retained.", "why")
@@ -146,7 +149,7 @@ const (
 	resetUnknown                    // The position is malformed or belongs to a different query, rule or cluster.
 	resetOld                        // The journal no longer contains the changes since the position.
 	// resetAltered means that the read rule, the user's group memberships or the indexes changed
-	// while the stream was open.
+	// while the stream was open, or that the result of a subquery changed.
 	resetAltered
 	resetLarge // A single change exceeds maxMessage.
 	numResetReasons

@@ -17,6 +17,10 @@
 //   - each.go resets the queries of a strict feed individually.
 //   - results.go maintains windows and aggregates, once for all feeds with identical queries.
 //   - teams.go adds lists of teams, members and invitations to those results.
+//   - functions.go adds the results of query functions.
+//   - read.go reads and encodes listings and results, including their expansions.
+//   - watch.go describes the dependencies of subqueries, expansions and functions as watches.
+//     watchtable.go finds the watches that a change affects, and tailwatch.go wakes their streams.
 //   - gather.go reads the journals and matches each change against many conditions together.
 //   - tail.go follows the log on behalf of all up-to-date streams of an application. It builds one
 //     message for all streams with identical queries. A stream that falls behind builds its own

@@ -131,10 +131,15 @@ func (f *feed) draftEach(w *worker, v *storage.View, applied uint64, floors []ui
 			resend(1<<i, resetOld)
 		}
 	}
-	if d.at.listing {
-		return nil
+	received := plain &^ d.at.pending
+	if d.at.listing && d.at.cursor != "" {
+		received.add(d.at.queryIndex)
 	}
-	err := f.addChanges(w, v, applied, d.at.pending|f.results.queries, d)
+	changed, err := f.changedSubqueries(w, v, received, d)
+	if resend(changed, resetAltered); err != nil || d.at.listing {
+		return err
+	}
+	err = f.addChanges(w, v, applied, d.at.pending|f.results.queries, d)
 	if errors.Is(err, errTooLarge) {
 		d.at, err = positionAfter(applied), nil
 		resend(plain, resetLarge)

@@ -7,10 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
@@ -22,9 +25,28 @@ func feedWithoutCluster(t *testing.T) *feed {
 		Parts: Parts{Log: slog.New(slog.DiscardHandler), Engine: query.New(query.DefaultConfig())},
 		ctx:   t.Context(), counts: newCounts(nil), messages: fairshare.NewPool(1 << 20),
 	}
+	h.Data = entities.New(entities.Parts{Engine: h.Engine})
 	h.mu.tails = map[entity.AppID]*tailer{}
 	h.mu.subscribers = map[*feed]context.CancelCauseFunc{}
 	return &feed{h: h, subscription: t.Context(), app: &wire.Application{Number: 7}, results: feedResults{shared: &sharedResults{}}}
+}
+
+// subscribe makes the server itself subscribe to a window or an aggregate over an empty collection.
+func subscribe(t *testing.T, f *feed, v *storage.View, text string) *query.LiveResult {
+	q, err := ql.Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.internal, f.principal = true, &auth.Principal{Kind: auth.AppClient}
+	s, err := query.NewScope(v, f.app.Number, query.Collection{Name: "items", Type: "item"}, q, f.viewer)
+	if err = errors.Join(err, f.add("items", q, []string{"1"})); err != nil {
+		t.Fatal(err)
+	}
+	f.scopes = []*query.Scope{s}
+	if f.results.shared.live[0], err = f.h.Engine.NewLiveResult(f.request(0), s); err != nil {
+		t.Fatal(err)
+	}
+	return f.results.shared.live[0]
 }
 
 func TestPanicStopsOnlyTheTailer(t *testing.T) {
@@ -56,17 +78,8 @@ func TestPanicDiscardsSharedResults(t *testing.T) {
 func TestRefreshReportsABriefShortageOfMemory(t *testing.T) {
 	f, v := feedWithoutCluster(t), storagetest.Open(t, storagetest.NewDisk()).State().View(1)
 	defer v.Close()
-	q, err := ql.Parse("select count(*)")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := query.NewScope(v, f.app.Number, query.Collection{Name: "items", Type: "item"}, q, f.viewer)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f.queries, f.scopes = []collectionQuery{{query: q, limit: 1}}, []*query.Scope{s}
 	next := errNoMemory
-	_, err = f.refresh(f.newWorker(t.Context(), false), v, 0, nil, func(int) (err error) {
+	_, err := f.refresh(f.newWorker(t.Context(), false), v, 0, subscribe(t, f, v, "select count(*)"), &update{}, func(int) (err error) {
 		err, next = next, nil
 		return err
 	})
@@ -93,14 +106,9 @@ func TestAppliedChangesAreCharged(t *testing.T) {
 		b.Set(keys.AppendEntity(nil, 1, f.app.Number, 1, e.Seq), entity.AppendRecord(nil, e))
 		must(errors.Join(b.Commit(), b.Close()))
 		v, w, shared := state.View(1), f.newWorker(t.Context(), false), f.results.shared
-		q, err := ql.Parse(tc.query)
-		must(err)
-		s, err := query.NewScope(v, f.app.Number, query.Collection{Name: "items", Type: "item"}, q, f.viewer)
-		must(err)
-		f.queries, f.scopes = []collectionQuery{{query: q, limit: 1}}, []*query.Scope{s}
 		w.queue, shared.memory = fairshare.NewQueue(1, 1), f.h.messages.Reserve(f.client, 0)
 		w.memory = new(f.h.messages.Reserve(f.client, 0))
-		_, err = f.refresh(w, v, 0, nil, func(int) error { return nil })
+		_, err := f.refresh(w, v, 0, subscribe(t, f, v, tc.query), &update{}, func(int) error { return nil })
 		must(errors.Join(err, f.applyChange(w, v, 1, &entity.JournalEntry{Seq: e.Seq}, []int{0}), v.Close()))
 		live, charge := shared.live[0], shared.memory.Size()
 		if live.Stale() != (tc.copies == 0) || charge < max(tc.copies*tc.size, live.GroupsSize()) {

@@ -9,6 +9,7 @@ import (
 	"math/bits"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -39,7 +40,12 @@ type collectionQuery struct {
 
 	// teamList is set instead of typ for a team list, which is treated as an aggregate.
 	teamList *teams.LiveList
+	function *functionCall // set instead of typ for a query function
+	expand   []string      // values of the parameter "expand"; nil if there are none
 }
+
+// hasReadSet reports whether the dependencies of the query are known only after it has run.
+func (q *collectionQuery) hasReadSet() bool { return q.function != nil || q.expand != nil }
 
 // feed holds the queries of one subscriber and the subscriber's progress through the changes. It is
 // not safe for concurrent use.
@@ -72,6 +78,12 @@ type feed struct {
 	// viewIndex is the log index of the last view from which the feed built its own message. A
 	// truncated message contains entities as of this index, although its position is earlier.
 	viewIndex uint64
+	// checkedIndex is the log index up to which the feed's messages reflect the changes to the
+	// results of its subqueries.
+	checkedIndex uint64
+	// watches selects the changes that can affect the feed after its last message. It is nil unless
+	// the feed has subqueries, expansions or functions.
+	watches *watchSet
 
 	subscription context.Context // set by acquireTailer; canceled if the tailer stops or the feed is shed
 
@@ -84,6 +96,7 @@ type feed struct {
 	message    fairshare.Reservation // memory reserved for the message that is being built or sent
 	conditions fairshare.Reservation // memory reserved for the parsed and compiled queries
 	parsed     int                   // size of the parsed request, in bytes; included in the conditions reservation
+	compiled   int                   // size of the scopes, in bytes; also included
 
 	strict    bool        // true if the request has strict=true
 	streaming bool        // true if the messages are sent as server-sent events
@@ -163,7 +176,7 @@ func (p *feedPosition) lastCompleteIndex() uint64 {
 // newFeed creates a feed from a request and checks the caller's permissions. It does not reserve
 // any memory.
 func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
-	for _, name := range []string{"cursor", "callback", "offset", "total", "expand"} {
+	for _, name := range []string{"cursor", "callback", "offset", "total"} {
 		if req.HasQuery(name) {
 			return nil, fault.New(fault.IllegalArgument, "parameter %q is not supported for live queries", name)
 		}
@@ -188,15 +201,48 @@ func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 	} else {
 		err = f.addAll(req)
 	}
+	if err == nil {
+		err = f.addExpansions(req)
+	}
 	if err != nil {
 		return nil, err
 	}
 	return f, f.checkAccess(&req.Access)
 }
 
+// expandParams returns the names of the request's parameters "expand" and "expand.N".
+func expandParams(req *wire.Request) (names []string) {
+	for _, name := range req.QueryNames() {
+		if name == "expand" || strings.HasPrefix(name, "expand.") {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// addExpansions assigns the request's expansions to the feed's queries.
+func (f *feed) addExpansions(req *wire.Request) error {
+	for _, name := range expandParams(req) {
+		i, _ := strconv.Atoi(strings.TrimPrefix(name, "expand.")) // The name is validated below.
+		switch {
+		case !f.multiQuery && name != "expand":
+			return fault.New(fault.IllegalArgument, "parameter %.40q is not supported for one collection; use \"expand\"", name)
+		case f.multiQuery && (i < 0 || i >= len(f.queries) || name != "expand."+strconv.Itoa(i)):
+			return fault.New(fault.IllegalArgument, "parameter %.40q must be expand.N, where N is the index of a query from 0 to %d", name, len(f.queries)-1)
+		}
+		q := &f.queries[i]
+		if q.typ == nil || q.limit == 0 || q.query.Aggregate != nil {
+			return f.inQuery(i, fault.New(fault.IllegalArgument, "parameter %q requires a window, which is a query for entities with a limit", name))
+		}
+		q.expand = req.QueryAll(name)
+	}
+	return nil
+}
+
 // addOne adds the query of a request for one collection.
 func (f *feed) addOne(req *wire.Request, collection string) (err error) {
-	if f.strict, err = req.Strict(slices.Concat(wire.QueryAliases, []string{"filter", "limit", "since", "wait"})...); err != nil {
+	if f.strict, err = req.Strict(slices.Concat(wire.QueryAliases, []string{"expand", "filter", "limit", "since", "wait"})...); err != nil {
 		return err
 	}
 	params := &entities.Params{URLQuery: req}
@@ -209,7 +255,7 @@ func (f *feed) addOne(req *wire.Request, collection string) (err error) {
 
 // addAll adds the queries in the parameter "on".
 func (f *feed) addAll(req *wire.Request) (err error) {
-	if f.strict, err = req.Strict("on", "since", "wait"); err != nil {
+	if f.strict, err = req.Strict(append(expandParams(req), "on", "since", "wait")...); err != nil {
 		return err
 	}
 	if req.HasQuery("limit") {
@@ -223,7 +269,7 @@ func (f *feed) addAll(req *wire.Request) (err error) {
 	for i, text := range on {
 		err := f.addOn(text)
 		if err == nil && f.queries[i].limit > 0 && !f.streaming {
-			err = fault.New(fault.IllegalArgument, "team lists, windows and aggregates on /_changes require Accept: text/event-stream")
+			err = fault.New(fault.IllegalArgument, "functions, team lists, windows and aggregates on /_changes require Accept: text/event-stream")
 		}
 		if err != nil {
 			return f.inQuery(i, err)
@@ -239,6 +285,9 @@ func (f *feed) addOn(text string) error {
 	if teams.IsLiveList(collection) {
 		return f.addTeamList(text)
 	}
+	if word, name, _ := strings.Cut(collection, "/"); strings.EqualFold(word, wire.FunctionsWord) {
+		return f.addFunction(name, condition)
+	}
 	q, err := entities.ParseAnyQuery(condition, f.strict)
 	if err != nil {
 		return err
@@ -246,9 +295,10 @@ func (f *feed) addOn(text string) error {
 	return f.add(strings.TrimSpace(collection), q, entities.LimitsOf(&entities.Params{}, q))
 }
 
-// inQuery attributes a client error, which may be nil, to the query with the given index.
+// inQuery attributes a client error or the failure of a function to the query with the given
+// index. The error may be nil.
 func (f *feed) inQuery(i int, err error) error {
-	if !f.multiQuery || fault.ClientError(err) == nil {
+	if !f.multiQuery || fault.ClientError(err) == nil && !fault.Is(err, fault.FunctionFailed) {
 		return err
 	}
 	return wire.InQuery(i, err)
@@ -288,8 +338,8 @@ func (f *feed) add(collection string, q *ql.Query, limits []string) error {
 // checkAccess returns an error unless the caller may list every collection in the feed.
 func (f *feed) checkAccess(access *auth.Access) error {
 	for i := range f.queries {
-		if f.queries[i].teamList != nil {
-			continue // Membership is checked instead, whenever the list is read.
+		if f.queries[i].typ == nil {
+			continue // A team list or a function is authorized whenever its result is refreshed.
 		}
 		if err := access.Check(auth.Get, []string{f.queries[i].typ.Collection}); err != nil {
 			return f.inQuery(i, err)
@@ -299,9 +349,10 @@ func (f *feed) checkAccess(access *auth.Access) error {
 }
 
 // reauthorize checks the caller's access again if credentials or permissions may have changed. It
-// reports whether the identity used to evaluate read rules has changed. Because it may block
-// waiting for a Raft quorum, it must not be called while holding a slot in the CPU scheduler.
-func (f *feed) reauthorize(ctx context.Context) (viewerChanged bool, err error) {
+// reports whether the feed must be compiled again, because the identity used to evaluate read rules
+// has changed or because its watches depend on further permissions. Because it may block waiting
+// for a Raft quorum, it must not be called while holding a slot in the CPU scheduler.
+func (f *feed) reauthorize(ctx context.Context) (rebind bool, err error) {
 	if f.internal {
 		return false, nil
 	}
@@ -329,7 +380,7 @@ func (f *feed) reauthorize(ctx context.Context) (viewerChanged bool, err error) 
 	before := f.viewer
 	user, _ := f.principal.Identity().UserIn(f.app.ID)
 	f.viewer, f.authVersions = visible.ViewerOf(user, &access), now
-	return before != f.viewer, err
+	return before != f.viewer || f.watches != nil, err
 }
 
 // authorized reports whether the caller was authorized at the given versions and the caller's
@@ -364,6 +415,9 @@ func (f *feed) computeFingerprint(scopes []*query.Scope) (p fingerprint) {
 		if q := &f.queries[i]; q.limit > 0 {
 			part(fmt.Appendf(nil, "%s limit %d", q.query, q.limit))
 		}
+		if expand := f.queries[i].expand; expand != nil {
+			part(fmt.Appendf(nil, "expand %q", expand))
+		}
 		if f.resetsEach() {
 			part([]byte(f.queries[i].text))
 		}
@@ -377,8 +431,15 @@ func (f *feed) computeFingerprint(scopes []*query.Scope) (p fingerprint) {
 // subscriber has left. Each remaining subscriber thus pays for at least half of them.
 func (f *feed) computeSharingKey() fingerprint {
 	b := binary.AppendVarint(slices.Clone(f.fingerprint[:]), int64(bits.Len(uint(f.conditions.Size()-1))))
-	for _, s := range f.scopes {
+	for i, s := range f.scopes {
 		b = s.Basis().AppendKey(b)
+		for _, d := range s.Dependencies() {
+			b = d.Basis.AppendKey(b)
+		}
+		// The caller's identity determines the permissions for expansions, and is an input of a function.
+		if p := f.principal; f.queries[i].hasReadSet() {
+			b = fmt.Appendf(b, "%d %s %q %t %v", p.Kind, p.Identity().Key(), p.Username, p.AnonymousUser, f.viewer)
+		}
 	}
 	return sha256.Sum256(b)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -21,7 +22,8 @@ type source struct {
 	id           entity.CollectionID
 	shape        wire.Shape
 	scopes       []*query.Scope
-	scopeIndexes []int32 // index of each scope in the slice passed to groupScopes
+	scopeIndexes []int32      // index of each scope in the slice passed to groupScopes
+	circles      []*ql.Within // result of [query.Scope.Near] for each scope
 	network      *query.ScopeMatcher
 	// restricted is the compiled query used to check whether the collection's read rule hides an
 	// entity from the subscriber. It is nil if the source serves several subscribers, or if the
@@ -44,6 +46,7 @@ func groupScopes(scopes []*query.Scope, w *worker) (list []*source) {
 			known[s.From.ID], list = from, append(list, from)
 		}
 		from.scopes, from.scopeIndexes = append(from.scopes, s), append(from.scopeIndexes, int32(i))
+		from.circles = append(from.circles, s.Near())
 	}
 	for _, from := range list {
 		from.network = query.NewScopeMatcher(from.scopes, w)
@@ -54,9 +57,24 @@ func groupScopes(scopes []*query.Scope, w *worker) (list []*source) {
 	return list
 }
 
+// matchScopes returns the sorted indexes in s.scopes of the scopes that contain e. The result is
+// valid until the next call.
+func (s *source) matchScopes(e *entity.Entity) ([]int32, error) {
+	found, err := s.network.Match(e)
+	confirmed := found[:0]
+	for _, at := range found {
+		if ok, err := s.scopes[at].Confirm(e); err != nil {
+			return nil, err
+		} else if ok {
+			confirmed = append(confirmed, at)
+		}
+	}
+	return confirmed, err
+}
+
 // match returns the sorted indexes of the compiled queries that match e.
 func (s *source) match(e *entity.Entity) ([]int32, error) {
-	found, err := s.network.Match(e)
+	found, err := s.matchScopes(e)
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
@@ -86,8 +104,9 @@ type changedEntity struct {
 
 // encodedEntity is an entity as it appears in a message.
 type encodedEntity struct {
-	id      entity.ID
-	encoded []byte // JSON encoding of the visible part; nil for a removal
+	id       entity.ID
+	encoded  []byte // JSON encoding of the visible part; nil for a removal
+	distance string // value of metadata.distance if encoded lacks it; usually empty
 }
 
 // distribute calls add for each query whose result loses or receives the entity.
@@ -404,12 +423,12 @@ func (b *batch) matchCurrent(from *source, seq entity.Seq, pinned int) (*changed
 		return nil, err
 	}
 	c.id = e.ID
-	return c, from.encodeMatches(c, row)
+	return c, from.encodeMatches(b.w, c, row)
 }
 
 // encodeMatches adds the queries that match a row to c, and encodes the row once for each mask.
-func (s *source) encodeMatches(c *changedEntity, row *query.Row) error {
-	found, err := s.network.Match(&row.Entity)
+func (s *source) encodeMatches(w *worker, c *changedEntity, row *query.Row) error {
+	found, err := s.matchScopes(&row.Entity)
 	if err != nil {
 		return err
 	}
@@ -424,6 +443,14 @@ func (s *source) encodeMatches(c *changedEntity, row *query.Row) error {
 			}
 			byMask[key] = e
 			c.largest, c.memory = max(c.largest, len(e.encoded)), c.memory+cap(e.encoded)
+		}
+		if circle := s.circles[at]; circle != nil {
+			if e, err = e.withDistance(circle, row.Entity.JSON); err == nil {
+				err = w.spend(len(row.Entity.JSON))
+			}
+			if c.memory += 2 * changeBytes; err != nil {
+				return err
+			}
 		}
 		c.in[i], c.encoded[i] = s.scopeIndexes[at], e
 	}
@@ -440,7 +467,7 @@ func encodeEntity(s *query.Scope, row *query.Row, shape *wire.Shape) (*encodedEn
 		return nil, fmt.Errorf("live query selected a hidden entity of collection %d", row.Collection)
 	}
 	buffer := make([]byte, 0, len(e.Content().JSON)+entityOverhead(shape))
-	return &encodedEntity{row.Entity.ID, wire.AppendEntity(buffer, &e, shape, nil)}, nil
+	return &encodedEntity{id: row.Entity.ID, encoded: wire.AppendEntity(buffer, &e, shape, nil)}, nil
 }
 
 // matchFormer returns the indexes of the queries that match a former version of an entity, omitting
@@ -542,7 +569,7 @@ func (p *changeSet) appendTo(b []byte) []byte {
 		if !p.sets[i].rows {
 			b = append(b, `"set":`...)
 		}
-		if b = append(b, p.sets[i].c.encoded...); p.sets[i].position > 0 {
+		if b = p.sets[i].c.appendTo(b); p.sets[i].position > 0 {
 			b = fmt.Appendf(b, `,"index":%d`, p.sets[i].position-1)
 		}
 		b = append(b, '}')

@@ -12,6 +12,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -85,11 +87,11 @@ func (f *feed) newMessage(at feedPosition, reset, more bool, parts ...*changeSet
 	return m
 }
 
-// journalNeededError indicates that a collection has no journal, or that its journal expires soon.
-type journalNeededError struct{ collection string }
+// journalNeededError indicates that collections have no journal, or one that expires soon.
+type journalNeededError struct{ collections []string }
 
 func (u journalNeededError) Error() string {
-	return "journal of collection " + u.collection + " is missing or about to expire"
+	return fmt.Sprintf("journals of collections %q are missing or about to expire", u.collections)
 }
 
 // next builds the client's next message and advances the feed's position past it. The boolean
@@ -103,7 +105,7 @@ func (f *feed) next(ctx context.Context, late bool) (*message, error) {
 	for {
 		w := f.newWorker(ctx, late)
 		build := f.buildNext
-		if f.results.queries != 0 {
+		if f.results.queries != 0 && !f.pollsExpansions() {
 			build = f.buildWithResults
 		}
 		m, err := build(w)
@@ -119,9 +121,12 @@ func (f *feed) next(ctx context.Context, late bool) (*message, error) {
 			// Give the command a context with its own entity.Freshness value. Running a command
 			// modifies that value, and the one in ctx is shared by all streams.
 			staleCtx := entity.WithFreshness(ctx, entity.Freshness{Stale: true})
-			_, err = cluster.Do(staleCtx, f.h.Cluster, command.Unrestricted(), f.app.Number, command.KeepChanges{
-				Collection: u.collection, Until: time.Now().Add(f.h.cfg.Retention).UnixMilli(),
-			})
+			for _, name := range u.collections {
+				keep := command.KeepChanges{Collection: name, Until: time.Now().Add(f.h.cfg.Retention).UnixMilli()}
+				if _, err = cluster.Do(staleCtx, f.h.Cluster, command.Unrestricted(), f.app.Number, keep); err != nil {
+					break
+				}
+			}
 			f.fresh = time.Now()
 		}
 		if err != nil {
@@ -233,7 +238,7 @@ func (f *feed) bind(w *worker, v *storage.View) error {
 	scopes, size := make([]*query.Scope, len(f.queries)), 0
 	for i := range f.queries {
 		var err error
-		if scopes[i], err = f.compile(v, &f.queries[i]); err != nil {
+		if scopes[i], err = f.compile(w, v, i); err != nil {
 			return f.inQuery(i, err)
 		}
 		bytes := scopes[i].Size()
@@ -247,25 +252,46 @@ func (f *feed) bind(w *worker, v *storage.View) error {
 	}
 	f.conditions.Shrink(f.parsed + size)
 	before := f.fingerprint
-	f.scopes, f.fingerprint = scopes, f.computeFingerprint(scopes)
+	f.scopes, f.compiled, f.fingerprint = scopes, size, f.computeFingerprint(scopes)
 	f.sharingKey = f.computeSharingKey()
 	f.rebound = f.rebound || before != f.fingerprint
 	if f.resetsEach() && before != f.fingerprint {
 		f.rehash()
 	}
-	return nil
+	return f.watchScopes(v)
 }
 
-// compile returns the scope of a query for the feed's viewer.
-func (f *feed) compile(v *storage.View, q *collectionQuery) (*query.Scope, error) {
+// compile returns the scope of query i for the feed's viewer.
+func (f *feed) compile(w *worker, v *storage.View, i int) (*query.Scope, error) {
+	q := &f.queries[i]
 	if q.teamList != nil {
 		return f.teamListScope(v, q)
+	}
+	if q.function != nil { // The scope matches no entities, and only identifies the call.
+		return query.NewScope(v, f.app.Number, query.Collection{Name: q.text}, q.query, f.viewer)
 	}
 	id, _, err := storage.ReadCollectionID(v, f.app.Number, q.typ.Collection)
 	if err != nil {
 		return nil, err
 	}
-	return query.NewScope(v, f.app.Number, query.Collection{ID: id, Name: q.typ.Collection, Type: q.typ.Name, Properties: q.typ}, q.query, f.viewer)
+	from := entities.SourceOf(id, q.typ)
+	if f.scopes == nil || len(f.scopes[i].Dependencies()) == 0 {
+		// Keep the CPU slot if possible, so that the view does not become outdated.
+		if s, err := query.NewScope(v, f.app.Number, from, q.query, f.viewer); f.internal || err == nil && len(s.Dependencies()) == 0 {
+			return s, err
+		}
+	}
+	w.leave() // Release the CPU slot, because the query engine acquires its own.
+	access, err := f.access(w.ctx)
+	if err != nil {
+		return nil, err
+	}
+	reader := visible.Reader{App: f.app.Number, User: f.viewer.User, Access: &access}
+	s, err := f.h.Engine.NewScope(w.ctx, v, &query.Request{App: f.app.Number, Owner: f.app, From: from, For: f.viewer, Query: q.query, Inner: reader.InnerSource})
+	if err != nil {
+		return nil, err
+	}
+	return s, w.enter()
 }
 
 // journalFloors returns, for each query, the log index after which the journal of its collection
@@ -274,19 +300,25 @@ func (f *feed) compile(v *storage.View, q *collectionQuery) (*query.Scope, error
 func (f *feed) journalFloors(v *storage.View) ([]uint64, error) {
 	floors := make([]uint64, len(f.scopes))
 	for i, s := range f.scopes {
-		if s.From.ID == 0 {
-			continue
-		}
-		head, ok, err := tables.Journals.Of(f.app.Number).Get(v, s.From.ID)
+		floor, kept, err := f.journalFloor(v, s.From.ID)
 		if err != nil {
 			return nil, err
 		}
-		if !ok || time.Until(time.UnixMilli(head.Until)) < f.h.cfg.Retention/2 {
-			return nil, journalNeededError{s.From.Name}
+		if floors[i] = floor; !kept {
+			return nil, journalNeededError{[]string{s.From.Name}}
 		}
-		floors[i] = head.Floor
 	}
 	return floors, nil
+}
+
+// journalFloor is like [feed.journalFloors], for one collection. It returns false instead of a
+// journalNeededError. A collection that does not exist needs no journal.
+func (f *feed) journalFloor(v *storage.View, id entity.CollectionID) (floor uint64, kept bool, err error) {
+	if id == 0 {
+		return 0, true, nil
+	}
+	head, ok, err := tables.Journals.Of(f.app.Number).Get(v, id)
+	return head.Floor, ok && time.Until(time.UnixMilli(head.Until)) >= f.h.cfg.Retention/2, err
 }
 
 // draft is a message that is being built.
@@ -296,6 +328,8 @@ type draft struct {
 	at     feedPosition
 	more   bool
 	reason resetReason // why results are sent again; noReset if they are not
+
+	checkedFrom uint64 // log index after which subqueries were checked for changes; 0 if none were
 }
 
 // buildMessage builds the next message from a view. The last argument is the index of the last log
@@ -303,6 +337,9 @@ type draft struct {
 func (f *feed) buildMessage(w *worker, v *storage.View, applied uint64) (*message, error) {
 	if err := f.bind(w, v); err != nil {
 		return nil, err
+	}
+	if f.pollsExpansions() {
+		return f.pollExpansions(w, v, applied)
 	}
 	floors, err := f.journalFloors(v)
 	if err != nil {
@@ -315,7 +352,6 @@ func (f *feed) buildMessage(w *worker, v *storage.View, applied uint64) (*messag
 		err = f.draftAll(w, v, applied, slices.Max(floors), d)
 	}
 	if err == nil && d.at.listing {
-		w.leave() // Release the CPU slot, because the query engine acquires its own.
 		err = f.addListing(w, v, applied, d)
 	}
 	if err != nil {
@@ -337,7 +373,7 @@ func (f *feed) buildMessage(w *worker, v *storage.View, applied uint64) (*messag
 	if d.reason != noReset {
 		f.h.counts.resets[d.reason].Inc()
 	}
-	f.since = ""
+	f.since, f.checkedIndex = "", applied
 	return m, nil
 }
 
@@ -363,12 +399,19 @@ func (f *feed) draftAll(w *worker, v *storage.View, applied, floor uint64, d *dr
 	if d.reason == noReset && (d.at.Index < floor || d.at.Index > applied) {
 		d.reason = resetOld
 	}
-	if d.reason == noReset && !d.at.listing {
-		// A JSON request for a window or an aggregate receives the whole result after any change.
-		skipped, polls := f.results.queries, f.results.queries != 0 && !f.streaming && !f.results.resetDue
-		if polls {
-			skipped = 0
+	// A JSON request for a window or an aggregate receives the whole result after any change.
+	skipped, polls := f.results.queries, f.results.queries != 0 && !f.streaming && !f.results.resetDue
+	if polls {
+		skipped = 0
+	}
+	if d.reason == noReset {
+		if changed, err := f.changedSubqueries(w, v, ^skipped, d); err != nil {
+			return err
+		} else if changed != 0 {
+			d.reason = resetAltered
 		}
+	}
+	if d.reason == noReset && !d.at.listing {
 		// If a changed entity matches several queries, a copy for each may exceed the message size
 		// limit. Resend the full query results instead, because they can be split across messages.
 		if err = f.addChanges(w, v, applied, skipped, d); errors.Is(err, errTooLarge) {
@@ -386,9 +429,11 @@ func (f *feed) draftAll(w *worker, v *storage.View, applied, floor uint64, d *dr
 
 // addChanges adds the changes after the draft's position, for all queries except the skipped ones.
 func (f *feed) addChanges(w *worker, v *storage.View, applied uint64, skipped querySet, d *draft) error {
-	scopes := slices.Clone(f.scopes)
-	for i := range skipped.all {
-		scopes[i] = nil
+	scopes := make([]*query.Scope, len(f.scopes))
+	for i, s := range f.scopes {
+		if !skipped.has(i) {
+			scopes[i] = s.On(v, probeMeter{w})
+		}
 	}
 	g, err := scanJournals(w, v, f.app.Number, d.at.Change, groupScopes(scopes, w), f.messageLimit(), f.h.cfg.MaxRecords)
 	if err != nil {
@@ -428,43 +473,28 @@ func (f *feed) addListing(w *worker, v *storage.View, applied uint64, d *draft) 
 		shape := wire.Shape{Type: s.From.Type, Path: "/" + s.From.Name}
 		// Reserve twice the size of the data. Query rows are converted to message items and then to
 		// JSON, so two copies are in memory at any time.
-		reserve := func(entities, bytes int) error {
-			return w.reserve(2 * (p.bytes + bytes + entities*(entityOverhead(&shape)+changeBytes)))
+		reserve := func(rows, bytes int) error {
+			return w.reserve(2 * (p.bytes + bytes + rows*(entityOverhead(&shape)+changeBytes)))
 		}
-		page := &query.Page{}
+		var page entities.Result
 		if s.From.ID != 0 {
+			req := f.request(at.queryIndex)
+			req.Limit, req.Cursor = limit.changes-p.count(), at.cursor
+			req.HasCapacity = func(rows, bytes int) bool { return p.bytes+bytes < limit.bytes && reserve(rows, bytes) == nil }
+			// The query engine always returns at least one row, even if there is no memory for it.
 			var err error
-			page, err = f.h.Engine.Run(w.ctx, v, &query.Request{
-				App: f.app.Number, Owner: f.app, From: s.From, For: f.viewer, Query: f.queries[at.queryIndex].query, Limit: limit.changes - p.count(), Cursor: at.cursor,
-				HasCapacity: func(entities, bytes int) bool {
-					return p.bytes+bytes < limit.bytes && reserve(entities, bytes) == nil
-				},
-			})
-			if err != nil {
+			page, err = f.fetch(w, v, at.queryIndex, &entities.Read{Request: req, Reserve: func(bytes int) error { return reserve(0, bytes) }})
+			if errors.Is(err, errNoMemory) && p.count() > 0 {
+				break
+			} else if err != nil {
 				return f.inQuery(at.queryIndex, err)
 			}
-		}
-		bytes := 0
-		for i := range page.Rows {
-			bytes += len(page.Rows[i].Entity.JSON)
-		}
-		// The query engine always returns at least one row, without checking that there is memory
-		// for it, so reserve memory for the returned rows here.
-		if err := reserve(len(page.Rows), bytes); err != nil {
-			if p.count() > 0 {
-				break
-			}
-			return err
 		}
 		if f.resetsEach() && at.cursor == "" {
 			p.reset(at.queryIndex)
 		}
-		for i := range page.Rows {
-			e, err := encodeEntity(s, &page.Rows[i], &shape)
-			if err != nil {
-				return err
-			}
-			p.add(e, true, f.queryLabel(at.queryIndex))
+		for _, e := range page.Entities {
+			p.add(&encodedEntity{id: e.ID, encoded: e.JSON}, true, f.queryLabel(at.queryIndex))
 		}
 		if at.cursor = page.Cursor; at.cursor == "" {
 			at.pending &^= 1 << at.queryIndex

@@ -130,7 +130,7 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	ctx := entity.WithFreshness(req.Context(), entity.Freshness{Stale: true})
-	for m.isEmpty() {
+	for expired := false; m.isEmpty() && !expired; {
 		f.message.Release()
 		if !m.more && t.join(f, false) {
 			select {
@@ -148,7 +148,10 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 			case <-req.Abandoned():
 				return m, nil
 			case <-timer.C:
-				return m, nil
+				if f.watches == nil || !t.leave(f) {
+					return m, nil
+				}
+				expired = true // The position of m would reveal whether a hidden change woke the request.
 			}
 		}
 		next, err := f.next(ctx, false)

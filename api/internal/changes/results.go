@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -29,6 +28,8 @@ const (
 	maxLiveGroups  = 1000 // maximum number of groups of a live aggregate
 	windowRowBytes = 32   // memory that a feed needs to remember one entity of a window
 )
+
+var errNoResultMemory = fault.New(fault.Overloaded, "not enough memory for the results of live queries; retry later")
 
 // feedResults is the state of a feed's windows and aggregates.
 type feedResults struct {
@@ -58,7 +59,7 @@ type summary struct {
 
 type windowRow struct {
 	id      entity.ID
-	version entity.ETag
+	version uint64 // hash of the encoding
 }
 
 // result is a window or an aggregate, encoded for clients. It is immutable.
@@ -66,7 +67,10 @@ type result struct {
 	*summary
 	encoded []*encodedEntity // the entities of a window, or one element with the rows of an aggregate
 	size    int              // memory in use, including that of the query's state, in bytes
-	readAt  versions         // for a team list, the versions at some time before its view was opened
+	readAt  versions         // versions at some time before its view was opened
+
+	reads     []*watch // read set of the expansions or the function
+	readsSize int      // memory of reads while they are filed, in bytes; not part of size
 }
 
 // sharedResults holds the results of all feeds with one sharing key.
@@ -99,7 +103,9 @@ type update struct {
 	from, at uint64    // the update covers the log entries in the range (from, at]
 	changes  changeSet // changes of the queries that are neither windows nor aggregates
 	results  [maxQueries]*result
-	seen     versions // versions of the credentials and permissions after the view was opened
+	seen     versions  // versions of the credentials and permissions after the view was opened
+	outdated querySet  // queries whose read sets have changed since the previous update
+	watches  *watchSet // value of feed.watches for the feeds that have sent the update
 
 	// message is the message for feeds that have sent base; it is nil until first needed.
 	message *message
@@ -218,7 +224,7 @@ func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, flo
 		}
 		return f.newMessage(d.at, reset, d.more || f.streaming, &d.changeSet), nil
 	}
-	u := &update{from: d.from, at: d.at.Index, changes: d.changeSet}
+	u := &update{from: max(d.from, d.checkedFrom), at: d.at.Index, changes: d.changeSet, watches: f.watches}
 	started := time.Now()
 	err := panics.Catch(f.h.Log, "live results", func() error { return f.refreshResults(w, v, floors, u) })
 	r.shared.notBefore = time.Now().Add(delayFactor * time.Since(started))
@@ -234,7 +240,7 @@ func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, flo
 // refreshResults brings the shared results up to date with a view, and stores them in u.
 func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *update) (err error) {
 	shared := f.results.shared
-	if err := f.applyJournals(w, v, floors); err != nil {
+	if err := f.applyJournals(w, v, floors, u); err != nil {
 		return err
 	}
 	w.leave() // Release the CPU slot, because the query engine acquires its own.
@@ -247,7 +253,7 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 	}
 	reserve := func(bytes int) error {
 		if !shared.memory.Grow(size + bytes) {
-			return fault.New(fault.Overloaded, "not enough memory for the results of live queries; retry later")
+			return errNoResultMemory
 		}
 		return nil
 	}
@@ -255,89 +261,66 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 		if shared.last != nil {
 			u.base[i] = u.results[i].summary
 		}
-		if f.queries[i].teamList != nil {
+		switch q := &f.queries[i]; {
+		case q.teamList != nil:
 			u.results[i], err = f.refreshTeamList(w, v, i, u, reserve)
-		} else {
-			u.results[i], err = f.refresh(w, v, i, u.results[i], reserve)
+		case q.function != nil:
+			u.results[i], err = f.refreshFunction(w, v, i, u, reserve)
+		case shared.live[i] == nil:
+			if shared.live[i], err = f.h.Engine.NewLiveResult(f.request(i), f.scopes[i]); err != nil {
+				break
+			}
+			fallthrough
+		default:
+			u.results[i], err = f.refresh(w, v, i, shared.live[i], u, reserve)
 		}
 		if err != nil {
 			return f.inQuery(i, err)
 		}
-		size += u.results[i].size
+		size, u.watches = size+u.results[i].size, u.watches.with(u.results[i].reads)
 	}
 	// The update's message is a further copy of whatever has changed, and is charged when it is built.
 	shared.memory.Shrink(size)
 	return reserve(0)
 }
 
-// refresh returns the result of query i in a view. It returns previous, which may be nil, if that
-// is still correct.
-func (f *feed) refresh(w *worker, v *storage.View, i int, previous *result, reserve func(bytes int) error) (_ *result, err error) {
-	shared, s, q := f.results.shared, f.scopes[i], &f.queries[i]
-	if shared.live[i] == nil {
-		req := &query.Request{App: f.app.Number, Owner: f.app, From: s.From, Query: q.query, Limit: q.limit, MaxGroups: maxLiveGroups}
-		if shared.live[i], err = f.h.Engine.NewLiveResult(req, s); err != nil {
-			return nil, err
-		}
-	}
-	live := shared.live[i]
-	if live.Stale() {
-		f.h.counts.reruns.Inc()
-	}
-	// A window is kept both as stored and as encoded entities.
-	if changed, err := live.Refresh(w.ctx, v, f.viewer, func(bytes int) error { return reserve(2 * bytes) }); err != nil || !changed {
-		return previous, err
-	}
-	next := &result{summary: &summary{}, size: live.Size()}
-	if a := live.Page.Aggregation; a != nil {
-		next.size += a.RowsSize(q.limit)
-		if err := reserve(next.size); err != nil {
-			return nil, err
-		}
-		rows, more := a.Rows(q.limit)
-		text := append([]byte(`"rows":`), rows...)
-		if more {
-			text = append(text, `,"more":true`...)
-		}
-		next.aggregate, next.encoded = sha256.Sum256(text), []*encodedEntity{{encoded: text}}
-	}
-	shape := wire.Shape{Type: s.From.Type, Path: "/" + s.From.Name}
-	for _, row := range live.Page.Rows {
-		next.size += 2*len(row.Entity.JSON) + entityOverhead(&shape) + 4*changeBytes
-		if err := reserve(next.size); err != nil {
-			return nil, err
-		}
-		e, err := encodeEntity(s, &row, &shape)
-		if err != nil {
-			return nil, err
-		}
-		next.window = append(next.window, windowRow{row.Entity.ID, row.Entity.ETag()})
-		next.encoded = append(next.encoded, e)
-	}
-	if previous != nil && previous.aggregate == next.aggregate && slices.Equal(previous.window, next.window) {
-		next.summary = previous.summary
-	}
-	return next, nil
-}
-
-// applyJournals passes the changes since the last update to the shared results.
-func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64) error {
+// applyJournals passes the changes since the last update to the shared results, and sets
+// u.outdated.
+func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64, u *update) error {
 	shared := f.results.shared
 	if shared.last == nil {
 		return nil
 	}
 	shared.kept = shared.memory.Size()
 	defer func() { shared.memory.Shrink(shared.kept) }()
+	after := shared.last.at
+	if a := f.waiter.subscriberGroup; a != nil && a.watches != nil && a.watches == shared.last.watches {
+		after = max(after, f.waiter.from) // The tailer has ruled out the changes in between.
+	}
+	changed, err := f.affectedQueries(w, v, f.subqueryWatches(f.results.queries), after)
+	if err != nil {
+		return err
+	}
+	var reads []*watch
+	for i := range f.results.queries.all {
+		reads = append(reads, shared.last.results[i].reads...)
+	}
+	if u.outdated, err = f.affectedQueries(w, v, reads, after); err != nil {
+		return err
+	}
 	byCollection := map[entity.CollectionID][]int{}
 	for i := range f.results.queries.all {
-		if id := f.scopes[i].From.ID; floors[i] > shared.last.at {
+		if s := f.scopes[i]; len(s.Dependencies()) > 0 {
+			shared.live[i].SetScope(s.On(v, probeMeter{w}))
+		}
+		if id := f.scopes[i].From.ID; floors[i] > after || changed.has(i) {
 			shared.live[i].Invalidate()
 		} else if id != 0 {
 			byCollection[id] = append(byCollection[id], i)
 		}
 	}
 	for id, queries := range byCollection {
-		if err := f.applyJournal(w, v, id, queries); err != nil {
+		if err := f.applyJournal(w, v, id, after, queries); err != nil {
 			return err
 		}
 	}
@@ -347,12 +330,12 @@ func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64) error 
 // applyJournal passes the changes of one collection to the given queries. It applies the oldest
 // replaced version and the current version of each changed entity. If there are too many changes
 // or memory is short, it invalidates the results instead.
-func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, queries []int) (err error) {
+func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, after uint64, queries []int) (err error) {
 	shared, app := f.results.shared, f.app.Number
 	journal := &journalReader{from: &source{id: id}}
 	defer func() { err = errors.Join(err, journal.close()) }()
 	seen, start := map[entity.Seq]bool{}, w.read
-	err = journal.open(v, app, append(keys.AppendChange(nil, v.Partition(), app, id, positionAfter(shared.last.at).Change), 0))
+	err = journal.open(v, app, append(keys.AppendChange(nil, v.Partition(), app, id, positionAfter(after).Change), 0))
 	for ; err == nil && journal.more; err = journal.advance(v, app) {
 		if len(seen) > f.h.cfg.MaxRecords || w.read-start > maxReadBytes {
 			for _, i := range queries {
@@ -379,26 +362,36 @@ func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, 
 	return err
 }
 
-func (f *feed) applyChange(w *worker, v *storage.View, id entity.CollectionID, r *entity.JournalEntry, queries []int) error {
-	var former, current *entity.Entity
+// readVersions returns the version of an entity that a change replaced, and its version in v. A
+// version is nil if the entity did not exist.
+func readVersions(v *storage.View, app entity.AppID, id entity.CollectionID, r *entity.JournalEntry) (former, current *entity.Entity, err error) {
 	if len(r.Former) > 0 {
 		e, err := entity.DecodeRecord(r.Former)
 		if err != nil {
-			return fmt.Errorf("decode previous entity version in journal of collection %d: %w", id, err)
+			return nil, nil, fmt.Errorf("decode previous entity version in journal of collection %d: %w", id, err)
 		}
 		former = &e
 	}
-	e, found, err := storage.ReadEntity(v, f.app.Number, id, r.Seq)
+	e, found, err := storage.ReadEntity(v, app, id, r.Seq)
 	if found {
 		current = &e
 	}
+	return former, current, err
+}
+
+func (f *feed) applyChange(w *worker, v *storage.View, id entity.CollectionID, r *entity.JournalEntry, queries []int) error {
+	former, current, err := readVersions(v, f.app.Number, id, r)
+	size := 0
+	if current != nil {
+		size = len(current.JSON)
+	}
 	// The worker yields while it holds both versions and the case-folded text of one.
-	shared, scratch := f.results.shared, len(r.Former)+len(e.JSON)+max(len(r.Former), len(e.JSON))
+	shared, scratch := f.results.shared, len(r.Former)+size+max(len(r.Former), size)
 	if err != nil || !shared.reserveScratch(scratch, queries) {
 		return err
 	}
 	for _, i := range queries {
-		if err := w.count(len(r.Former) + len(e.JSON)); err != nil {
+		if err := w.count(len(r.Former) + size); err != nil {
 			return err
 		}
 		before := shared.live[i].GroupsSize()
@@ -416,6 +409,14 @@ func (f *feed) applyChange(w *worker, v *storage.View, id entity.CollectionID, r
 // feed must hold the lock.
 func (f *feed) messageOf(w *worker, u *update) (*message, error) {
 	r := &f.results
+	// Every feed pays for the read sets, because each can keep those of another update filed.
+	size := f.compiled
+	for i := range r.queries.all {
+		size += u.results[i].readsSize
+	}
+	if err := f.reserveConditions(size); err != nil {
+		return nil, err
+	}
 	shareable := r.sent == u.base && !r.resetDue
 	m := u.message
 	if !shareable || m == nil {
@@ -434,7 +435,7 @@ func (f *feed) messageOf(w *worker, u *update) (*message, error) {
 	for i := range r.queries.all {
 		r.sent[i] = u.results[i].summary
 	}
-	r.resetDue, r.behind = false, false
+	r.resetDue, r.behind, f.watches = false, false, u.watches
 	return m, nil
 }
 
@@ -449,7 +450,7 @@ func (f *feed) addDifference(p *changeSet, i int, next *result) {
 			p.reset(on)
 		}
 	}
-	if q := &f.queries[i]; q.query.Aggregate != nil || q.teamList != nil {
+	if q := &f.queries[i]; q.query.Aggregate != nil || q.typ == nil {
 		if sent.aggregate != next.aggregate {
 			p.add(next.encoded[0], true, on)
 			p.sets[len(p.sets)-1].rows = true
@@ -457,7 +458,7 @@ func (f *feed) addDifference(p *changeSet, i int, next *result) {
 		return
 	}
 	// Unchanged entities keep their relative order, so only the others need a position.
-	had := make(map[entity.ID]entity.ETag, len(sent.window))
+	had := make(map[entity.ID]uint64, len(sent.window))
 	for _, row := range sent.window {
 		had[row.id] = row.version
 	}

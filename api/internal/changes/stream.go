@@ -238,11 +238,11 @@ func (s *stream) receive() (*message, error) {
 	if s.results.behind {
 		return nil, nil
 	}
-	keepAliveSet := s.waiting // A recheck must not postpone the keep-alive event.
+	keepAliveSet := s.waiting
 	for s.waiting || s.tail.join(s.feed, s.morePending) {
 		if s.waiting = true; !keepAliveSet {
-			s.keepAliveAt = time.Now().Add(s.h.cfg.KeepAliveInterval)
-			s.keepAliveTimer.Reset(s.h.cfg.KeepAliveInterval)
+			// Only a write postpones the event, because a hidden change can also wake the stream.
+			s.keepAliveTimer.Reset(time.Until(s.keepAliveAt))
 		}
 		select {
 		case m := <-s.waiter.inbox:
@@ -257,7 +257,7 @@ func (s *stream) receive() (*message, error) {
 			break
 		}
 		s.waiting, s.rechecked = false, rechecks
-		if viewerChanged, err := s.reauthorize(s.h.ctx); err != nil || viewerChanged {
+		if rebind, err := s.reauthorize(s.h.ctx); err != nil || rebind {
 			return nil, err
 		}
 		if keepAliveSet = !due; keepAliveSet {
@@ -280,7 +280,7 @@ func (s *stream) acceptMessage(m *message) (*message, error) {
 		return nil, nil
 	}
 	if !s.authorized(m.seen) {
-		if viewerChanged, err := s.reauthorize(s.h.ctx); err != nil || viewerChanged {
+		if rebind, err := s.reauthorize(s.h.ctx); err != nil || rebind {
 			s.message.Release()
 			return nil, err
 		}

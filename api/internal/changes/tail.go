@@ -77,6 +77,7 @@ type tailer struct {
 	}
 	collections map[string]collectionState // state of each subscribed collection, by name
 	version     entity.Version
+	watches     watchIndex
 	upToDate    time.Time
 	worker      worker
 	memory      fairshare.Reservation // memory reserved for the current round, until its messages are delivered
@@ -91,6 +92,7 @@ type tailer struct {
 		removed   int                           // total size of the indexed groups that were removed since the last trim
 		unindexed map[*subscriberGroup]struct{} // subscriber groups created since the last rebuild of the query index
 		recent    []*subscriberGroup            // groups that have a cached last message
+		watching  watchGroups
 	}
 }
 
@@ -106,6 +108,11 @@ type subscriberGroup struct {
 	// last is the group's most recent message, kept for subscribers that were busy when it was
 	// delivered. It is nil if the group's query results have not changed.
 	last *message
+
+	// A group with watches uses only refs, waiting and the following fields.
+	watches *watchSet
+	watcher *watcher
+	checked bool // true once a round has filed the watches
 }
 
 // notIndexed is the value of cachedSince for a new subscriber group whose queries the tailer does
@@ -196,7 +203,7 @@ func (t *tailer) recheckAccess() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var delay time.Duration
-	for _, a := range t.mu.groups {
+	for _, a := range slices.AppendSeq(slices.Collect(maps.Values(t.mu.groups)), maps.Values(t.mu.watching.bySet)) {
 		for w := range a.waiting {
 			if w.stream != nil {
 				w.stream.wake()
@@ -225,6 +232,8 @@ func (h *Handlers) acquireTailer(f *feed) *tailer {
 		t = &tailer{h: h, app: app, wake: make(chan struct{}, 1), accessChanged: make(chan struct{}, 1), upToDate: time.Now()}
 		t.rechecks.Store(1)
 		t.mu.groups, t.mu.unindexed = map[fingerprint]*subscriberGroup{}, map[*subscriberGroup]struct{}{}
+		t.mu.watching = watchGroups{bySet: map[*watchSet]*subscriberGroup{}, unfiled: map[*subscriberGroup]struct{}{}}
+		t.watches = watchIndex{table: watchTable{}, usesGroups: map[*watcher]struct{}{}}
 		t.ctx, t.stop = context.WithCancel(h.ctx)
 		client := f.client.As(tailerAccount)
 		t.memory, t.cache = h.messages.Reserve(client, freeBytes), h.messages.Reserve(client, freeBytes)
@@ -271,7 +280,13 @@ func (t *tailer) join(f *feed, morePending bool) bool {
 	defer t.mu.Unlock()
 	w.acknowledge()
 	at, a := f.at.lastCompleteIndex(), t.mu.groups[f.sharingKey]
-	if f.at.listing || f.at.pending != 0 || at < t.mu.at && (a == nil || at < a.cachedSince) {
+	if f.at.listing || f.at.pending != 0 {
+		return false
+	}
+	if f.watches != nil {
+		return !morePending && at >= f.viewIndex && t.joinWatching(f, at)
+	}
+	if at < t.mu.at && (a == nil || at < a.cachedSince) {
 		return false
 	}
 	// If the tailer is behind the view of a truncated message, its next message would declare a mix
@@ -322,7 +337,8 @@ func (t *tailer) leave(f *feed) bool {
 		return false
 	}
 	delete(w.subscriberGroup.waiting, w)
-	f.at = positionAfter(max(w.from, t.mu.at))
+	w.from = max(w.from, t.unaffectedUntil(w.subscriberGroup))
+	f.at = positionAfter(w.from)
 	return true
 }
 
@@ -347,6 +363,10 @@ func (t *tailer) unsubscribeLocked(w *waiter) {
 	w.subscriberGroup = nil
 	delete(a.waiting, w)
 	if a.refs--; a.refs > 0 {
+		return
+	}
+	if a.watches != nil {
+		t.removeWatching(a)
 		return
 	}
 	if a.cachedSince != notIndexed {
@@ -518,6 +538,9 @@ func (t *tailer) collectionNames() []string {
 			all[s.From.Name] = true
 		}
 	}
+	for target := range t.watches.table {
+		all[target.name] = true
+	}
 	return slices.Collect(maps.Keys(all))
 }
 
@@ -593,6 +616,10 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		if err != nil {
 			return err
 		}
+		defer t.worker.leave()
+		if list, err = t.watchRound(v, applied, before, seen.app); err != nil {
+			return err
+		}
 		t.mu.Lock()
 		at := t.mu.at
 		t.mu.Unlock()
@@ -602,7 +629,6 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		if err := t.worker.enter(); err != nil {
 			return err
 		}
-		defer t.worker.leave()
 		stale, err := t.rebuildIndex(v, at, seen.app != t.version)
 		if err != nil {
 			return err
@@ -627,7 +653,7 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		} else if g.truncated { // A single log entry has more changes than one journal scan may read.
 			stale, g.truncated = append(stale, t.indexed.groups...), false
 		}
-		list = t.advance(applied, seen, changeSets, stale, g.truncated)
+		list = append(t.advance(applied, seen, changeSets, stale, g.truncated), list...)
 		return nil
 	})
 	return list, err

@@ -1,8 +1,6 @@
 package changes
 
 import (
-	"crypto/sha256"
-
 	"github.com/trellisdb/trellis/api/internal/teams"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
@@ -52,9 +50,7 @@ func (f *feed) refreshTeamList(w *worker, v *storage.View, i int, u *update, res
 	if err != nil {
 		return nil, err
 	}
-	text := append([]byte(`"rows":`), rows...)
-	return &result{
-		summary: &summary{aggregate: sha256.Sum256(text)}, encoded: []*encodedEntity{{encoded: text}},
-		size: len(text), readAt: f.results.boundAt,
-	}, nil
+	next := rowsResult(rows, false)
+	next.readAt = f.results.boundAt
+	return next, nil
 }

@@ -112,6 +112,13 @@ func (w *worker) Pause(int) error {
 	return w.yield()
 }
 
+// probeMeter is the [query.Meter] for subqueries. Its time slices do not count toward the limit of a
+// message, because probes also read hidden entities.
+type probeMeter struct{ *worker }
+
+// Pause implements [query.Meter].
+func (m probeMeter) Pause(int) error { return m.yield() }
+
 // yield releases the CPU slot and waits for the next time slice.
 func (w *worker) yield() error {
 	w.queue.Pause(w.ctx, w.client, func() {
@@ -143,6 +150,14 @@ func (w *worker) skip(bytes int) error {
 		return nil
 	}
 	return w.yield()
+}
+
+// spend is like skip, but counts each time slice like one that is spent on matching.
+func (w *worker) spend(bytes int) error {
+	if w.slice += bytes; w.slice < sliceBytes {
+		return nil
+	}
+	return w.Pause(0)
 }
 
 // exhausted reports whether the worker has reached the work limit for one message.

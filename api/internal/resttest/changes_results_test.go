@@ -47,7 +47,8 @@ func (r *liveResult) format(on string) string {
 	return r.rows + strings.Join(lines, "\n")
 }
 
-// subscriber follows several queries on one stream, and can reconnect with other queries.
+// subscriber follows several queries on one stream, and can reconnect with other queries. A
+// query can end with "|" and its expansions.
 type subscriber struct {
 	r      *apitest.Rest
 	strict bool
@@ -78,7 +79,13 @@ func (s *subscriber) connect(on ...string) {
 	if s.r.Cluster != nil {
 		base = s.r.Cluster.Servers[s.connects%3].URL
 	}
-	query := url.Values{"on": on, "strict": {fmt.Sprint(s.strict)}, "since": {s.position}, "access_token": {s.r.Token}}
+	query := url.Values{"strict": {fmt.Sprint(s.strict)}, "since": {s.position}, "access_token": {s.r.Token}}
+	for i, text := range on {
+		text, expand, expands := strings.Cut(text, "|")
+		if query.Add("on", text); expands {
+			query.Add(fmt.Sprint("expand.", i), expand)
+		}
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	req, _ := http.NewRequestWithContext(ctx, "GET", base+s.r.App+"/_changes?"+query.Encode(), nil)
 	req.Header.Set("Accept", "text/event-stream")
@@ -157,10 +164,18 @@ func (s *subscriber) await() {
 	want := map[string]string{}
 	for on := range s.results {
 		collection, ql, _ := strings.Cut(on, ":")
+		if strings.HasPrefix(collection, "_functions/") {
+			want[on] = "[" + rawData(s.r.T, s.r.OK("POST", "/"+collection, ql)) + "]"
+			continue
+		}
+		ql, expand, expands := strings.Cut(ql, "|")
+		if expands {
+			expand = "&expand=" + url.QueryEscape(expand)
+		}
 		if !strings.Contains(ql, "limit") {
 			ql += " limit 1000"
 		}
-		resp := s.r.OK("GET", "/"+collection+"?ql="+url.QueryEscape(ql), "")
+		resp := s.r.OK("GET", "/"+collection+"?ql="+url.QueryEscape(ql)+expand, "")
 		var body struct {
 			Entities []map[string]any
 			Rows     json.RawMessage

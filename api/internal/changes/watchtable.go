@@ -1,0 +1,290 @@
+package changes
+
+import (
+	"errors"
+	"hash/maphash"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// watchKey is the hash of a property and a value. A collision causes only an unnecessary check.
+type watchKey uint64
+
+// Keys that represent no value.
+const (
+	everyEntity watchKey = iota // for watches without an equality
+	noEntity                    // for watches that depend only on their target
+)
+
+// keyOf returns the key for a value of a property. Both must be case-folded.
+func keyOf(property []byte, v *entity.Value) watchKey {
+	var hash uint64
+	switch v.Class {
+	case entity.StringClass:
+		hash = maphash.String(hashSeed, strings.TrimSpace(v.String)) // Lookups by name ignore this space.
+	case entity.NumberClass:
+		hash = maphash.Comparable(hashSeed, v.Number)
+	default:
+		hash = maphash.Comparable(hashSeed, v.Bool)
+	}
+	return watchKey(31*maphash.Bytes(hashSeed, property) + hash)
+}
+
+func stringKey(property, value string) watchKey {
+	return keyOf([]byte(property), &entity.Value{Class: entity.StringClass, String: value})
+}
+
+// watchTable finds the watches that changes affect. The cost of adding or removing a watch, and of
+// a change, does not depend on the watches that are filed under other values. It is not safe for
+// concurrent use.
+type watchTable map[watchTarget]watchBuckets
+
+// watchBuckets holds the watches of one target. It has no empty buckets.
+type watchBuckets map[watchKey][]*watchEntry
+
+// watchEntry is a watch in one bucket of a [watchTable].
+type watchEntry struct {
+	watch *watch
+	owner *watcher
+	key   watchKey
+	index int // position in the bucket
+}
+
+// watcher owns watches in one [watchTable], and records whether any of them is affected.
+type watcher struct {
+	since    uint64 // log index up to which changes are ignored
+	affected bool
+	filed    []*watchEntry
+	group    *subscriberGroup // nil unless the table belongs to a tailer
+}
+
+// file adds a watch to the table.
+func (t watchTable) file(owner *watcher, x *watch) {
+	b := t[x.target]
+	if b == nil {
+		b = watchBuckets{}
+		t[x.target] = b
+	}
+	list := x.keys
+	if list == nil {
+		list, _ = b.chooseKeys(x.condition)
+	}
+	if len(list) == 0 {
+		list = []watchKey{noEntity}
+	}
+	for _, key := range list {
+		if n := len(b[key]); n == 0 || b[key][n-1].watch != x || b[key][n-1].owner != owner {
+			entry := &watchEntry{x, owner, key, n}
+			b[key], owner.filed = append(b[key], entry), append(owner.filed, entry)
+		}
+	}
+}
+
+// remove removes all watches of an owner.
+func (t watchTable) remove(owner *watcher) {
+	for _, entry := range owner.filed {
+		b := t[entry.watch.target]
+		bucket := b[entry.key]
+		last := len(bucket) - 1
+		bucket[entry.index], bucket[last].index = bucket[last], entry.index
+		switch bucket[last] = nil; {
+		case last == 0:
+			delete(b, entry.key)
+		case last < cap(bucket)/4:
+			b[entry.key] = slices.Clone(bucket[:last])
+		default:
+			b[entry.key] = bucket[:last]
+		}
+		if len(b) == 0 {
+			delete(t, entry.watch.target)
+		}
+	}
+	owner.filed = nil
+}
+
+// chooseKeys returns keys of which every entity that matches a condition has at least one. Among
+// the operands of a conjunction, it chooses the one with the lowest cost, which is about the size
+// of its largest bucket. A value that many subscribers have in common thus attracts few of them.
+func (b watchBuckets) chooseKeys(n ql.Node) (list []watchKey, cost int) {
+	list, cost = []watchKey{everyEntity}, math.MaxInt
+	switch n := n.(type) {
+	case *ql.Truth:
+		if !n.Value {
+			return nil, -1
+		}
+	case *ql.Compare:
+		if n.Op == ql.Equal && !n.IsPattern() && hasKeys(n.Property) {
+			const commonValueCost = 32 // More entities share a status or a flag than a UUID.
+			list[0] = keyOf([]byte(n.Property), &n.Value)
+			cost = len(b[list[0]])
+			if _, isID := entity.ParseID(n.Value.String); !isID {
+				cost += commonValueCost
+			}
+		}
+	case *ql.And:
+		for _, part := range n.List {
+			if partKeys, partCost := b.chooseKeys(part); partCost < cost {
+				list, cost = partKeys, partCost
+			}
+		}
+	case *ql.Or:
+		list, cost = nil, -1
+		for _, part := range n.List {
+			partKeys, partCost := b.chooseKeys(part)
+			list, cost = append(list, partKeys...), max(cost, partCost)
+		}
+	}
+	return list, cost
+}
+
+// hasKeys reports whether a scan computes the keys for the values of a property.
+func hasKeys(property string) bool {
+	return property != "type" && property != "created" && property != "modified"
+}
+
+// scan marks and returns the watchers that are affected by a change in v after the given log index.
+// If the changes to a target are unknown, or take too long to check, all its watchers are affected.
+//
+// For a single subscriber, only time limits the scan, and the scan does not count toward the limits
+// of the message, because it also reads hidden entities.
+func (t watchTable) scan(w *worker, v *storage.View, app entity.AppID, after uint64) ([]*watcher, error) {
+	defer func(pauses int) { w.pauses = pauses }(w.pauses)
+	s := &watchScan{w: w, view: v, app: app, deadline: w.skipDeadline(), hits: map[watchKey]struct{}{}}
+	for target, buckets := range t {
+		s.buckets = buckets
+		complete, err := s.scanTarget(target, after)
+		if err != nil && !errors.Is(err, errTooCostly) && !(w.shared && errors.Is(err, errNoMemory)) {
+			return nil, err
+		}
+		if complete {
+			continue
+		}
+		for _, bucket := range buckets {
+			for _, entry := range bucket {
+				s.mark(entry.owner)
+			}
+		}
+	}
+	return s.affected, nil
+}
+
+// watchScan is the state of [watchTable.scan].
+type watchScan struct {
+	w        *worker
+	view     *storage.View
+	app      entity.AppID
+	deadline time.Time
+	affected []*watcher
+
+	buckets   watchBuckets          // watches of the current target
+	hits      map[watchKey]struct{} // keys of the current change that have a bucket
+	flattener index.Flattener
+}
+
+func (s *watchScan) mark(owner *watcher) {
+	if !owner.affected {
+		owner.affected, s.affected = true, append(s.affected, owner)
+	}
+}
+
+// pace records that the given number of bytes were processed. It yields at the end of a time slice,
+// and returns errTooCostly if the scan must stop.
+func (s *watchScan) pace(bytes int) error {
+	if !s.w.shared && time.Now().After(s.deadline) {
+		return errTooCostly
+	}
+	return s.w.spend(recordBytes + bytes)
+}
+
+// scanTarget checks the changes to one target, and reports whether it has seen all of them.
+func (s *watchScan) scanTarget(target watchTarget, after uint64) (complete bool, err error) {
+	v := s.view
+	now, err := readTarget(v, s.app, target.name)
+	if err = errors.Join(err, s.w.skip(recordBytes)); err != nil || now != target || target.id == 0 {
+		return now == target, err
+	}
+	if head, kept, err := tables.Journals.Of(s.app).Get(v, target.id); err != nil || !kept || head.Floor > after {
+		return false, err
+	}
+	if len(s.buckets) == 1 && s.buckets[noEntity] != nil {
+		return true, nil
+	}
+	journal := &journalReader{from: &source{id: target.id}}
+	defer func() { err = errors.Join(err, journal.close()) }()
+	err = journal.open(v, s.app, append(keys.AppendChange(nil, v.Partition(), s.app, target.id, positionAfter(after).Change), 0))
+	for ; err == nil && journal.more; err = journal.advance(v, s.app) {
+		if err := s.checkChange(journal); err != nil {
+			return false, err
+		}
+	}
+	return err == nil, err
+}
+
+// checkChange marks the watchers that the journal's current record affects.
+func (s *watchScan) checkChange(journal *journalReader) error {
+	r, err := entity.DecodeJournalEntry(journal.it.Value())
+	if err != nil {
+		return err
+	}
+	former, current, err := readVersions(s.view, s.app, journal.from.id, &r)
+	if err != nil {
+		return err
+	}
+	clear(s.hits)
+	s.hit(everyEntity)
+	size := 0
+	for _, e := range []*entity.Entity{former, current} {
+		if e == nil {
+			continue
+		}
+		size += len(e.JSON)
+		s.hit(stringKey("uuid", e.ID.String()))
+		if err := s.flattener.Flatten(e.JSON, s); err != nil {
+			return fault.Wrap(err, fault.Corrupt, "evaluate entity %s", e.ID)
+		}
+	}
+	if err := s.w.Scratch(2 * size); err != nil { // A condition can make a case-folded copy.
+		return err
+	}
+	for key := range s.hits {
+		for _, entry := range s.buckets[key] {
+			if entry.owner.affected || journal.at.Index <= entry.owner.since {
+				s.w.slice += changeBytes
+				continue
+			}
+			// A probe can fail after a change of settings. The subscriber then gets the error from its
+			// own query.
+			if affected, err := entry.watch.affectedBy(s.w, s.view, former, current); affected || fault.ClientError(err) != nil {
+				s.mark(entry.owner)
+			} else if err != nil {
+				return err
+			}
+			if err := s.pace(size); err != nil {
+				return err
+			}
+		}
+	}
+	return s.pace(size)
+}
+
+func (s *watchScan) hit(key watchKey) {
+	if s.buckets[key] != nil {
+		s.hits[key] = struct{}{}
+	}
+}
+
+// Scalar implements [index.Visitor].
+func (s *watchScan) Scalar(path []byte, v *entity.Value) { s.hit(keyOf(path, v)) }
+
+// Point implements [index.Visitor].
+func (*watchScan) Point([]byte, float64, float64) {}

@@ -1,0 +1,271 @@
+package resttest_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/testscale"
+)
+
+// liveChat is an application in which only the members of a room can read its posts.
+type liveChat struct {
+	*modeledApp
+	rooms []string
+}
+
+func newLiveChat(t *testing.T) *liveChat {
+	t.Parallel()
+	r := startDirect(t, func(c *server.Config) { c.Functions.Organizations = []string{"*"} })
+	c := &liveChat{modeledApp: newModeledApp(r, "chat", "")}
+	c.OK("PUT", "/rooms/_settings", `{"rules":{"read":"open = true"}}`)
+	c.OK("PUT", "/memberships/_settings", `{"unique":[["room","member"]],"rules":{"read":"listed = true"}}`)
+	c.awaitStatus("memberships", "ready")
+	c.OK("PUT", "/posts/_settings", `{"references":{"room":{"collection":"rooms"}},
+		"rules":{"read":"room in (select room from memberships where member = ${user})"}}`)
+	c.awaitStatus("posts", "ready")
+	for i := range 3 {
+		c.rooms = append(c.rooms, uuidOf(c.Rest, "POST", "/rooms", `{"open":true,"n":%d}`, i))
+	}
+	return c
+}
+
+// enter adds a user to a room, and returns the path of the membership.
+func (c *liveChat) enter(user string, room int) string {
+	return "/memberships/" + uuidOf(c.Rest, "POST", "/memberships", `{"room":%q,"member":%q}`, c.rooms[room], user)
+}
+
+func (c *liveChat) post(room int) string {
+	return uuidOf(c.Rest, "POST", "/posts", `{"room":%q}`, c.rooms[room])
+}
+
+func (c *liveChat) deploy(code string) {
+	if err := compileEngine(); err != nil {
+		c.Fatal(err)
+	}
+	c.manage("PUT", "/functions", fmt.Sprintf(`{"code":%q}`, prelude+js(code)), 200)
+}
+
+func TestLiveRelationsMatchQueries(t *testing.T) {
+	c, random := newLiveChat(t), rand.New(rand.NewPCG(5, 6))
+	ana := c.signUp("ana")
+	listed := "room in (select room from memberships where member = '" + ana.id + "')"
+	queries := []string{
+		"posts:", "posts:n > 1", "posts:room = '" + c.rooms[0] + "'", "posts:room.n > 0", "posts:not " + listed, "rooms:n > 0",
+		"posts:order by n limit 3", "posts:select count(*), sum(n)", "posts:" + listed + " limit 2", "posts:limit 4|room",
+		"rooms:limit 2|posts:room(select count(*))", "rooms:limit 3|posts:room(n > 0 limit 2).room",
+		"posts:location within 300000 of 1,1", "posts:location within 300000 of 2,1", "posts:location within 300000 of 0,0 limit 2",
+	}
+	clients := []*subscriber{{r: ana.Rest, strict: true}, {r: ana.Rest, strict: true}, {r: ana.Rest}, {r: c.Rest, strict: true}}
+	var ids [8]entity.ID
+	for i := range ids {
+		ids[i] = entity.NewID()
+	}
+	var on []string
+	for step := range testscale.Pick(48, 600) {
+		if step%8 == 0 {
+			on = nil
+			for _, i := range random.Perm(len(queries))[:2+random.IntN(7)] {
+				on = append(on, queries[i])
+			}
+			for _, s := range clients {
+				s.connect(on...)
+			}
+		}
+		away := clients[random.IntN(len(clients))]
+		away.stop()
+		for range 1 + random.IntN(3) {
+			room, n, flag := random.IntN(3), random.IntN(4), random.IntN(3) > 0
+			membership, post := fmt.Sprint("/memberships/", ids[room]), fmt.Sprint("/posts/", ids[3+random.IntN(5)])
+			switch random.IntN(9) {
+			case 0:
+				c.Request("DELETE", membership, "")
+			case 1:
+				c.Request("DELETE", post, "")
+			case 2, 3:
+				c.OK("PUT", membership, fmt.Sprintf(`{"room":%q,"member":%q,"listed":%t}`, c.rooms[room], ana.id, flag))
+			case 4, 5:
+				c.OK("PUT", "/rooms/"+c.rooms[room], fmt.Sprintf(`{"n":%d,"open":%t}`, n, flag))
+			default:
+				c.OK("PUT", post, fmt.Sprintf(`{"room":%q,"n":%d,"location":{"latitude":%[2]d,"longitude":1}}`, c.rooms[room], n))
+			}
+		}
+		if step%20 == 19 {
+			c.OK("PUT", "/rooms/_settings", fmt.Sprintf(`{"rules":{"read":"open = %t"}}`, step%40 != 19))
+		}
+		away.connect(on...)
+		for _, s := range clients {
+			s.await()
+		}
+	}
+}
+
+func TestOnlyRelevantInnerChangesReachAStream(t *testing.T) {
+	c := newLiveChat(t)
+	ana := c.signUp("ana")
+	membership, other := c.enter(ana.id, 0), entity.NewID().String()
+	plain := "posts:room = '" + c.rooms[0] + "'"
+	hidden := "rooms:uuid in (select room from memberships where member = '" + other + "')"
+	s := &subscriber{r: ana.Rest, strict: true}
+	s.connect(plain, plain+" limit 5", hidden)
+	s.await()
+	before := c.Metric(t, "trellis_changes_wakeups_total")
+	c.enter(other, 0)
+	c.enter(ana.id, 1)
+	c.post(1)
+	c.OK("PUT", membership, `{"muted":true}`)
+	c.post(0)
+	s.await()
+	if got := c.Metric(t, "trellis_changes_wakeups_total") - before; got > 1 {
+		t.Errorf("the stream was woken %v times for one post", got)
+	}
+	c.OK("DELETE", membership, "")
+	s.await()
+	s.stop()
+	for on, want := range map[string]int{plain: 2, plain + " limit 5": 1, hidden: 1} {
+		if got := s.results[on].resets; got != want {
+			t.Errorf("%s was reset %d times, want %d", on, got, want)
+		}
+	}
+}
+
+func TestRevocationPrecedesLaterEntities(t *testing.T) {
+	c := newLiveChat(t)
+	ana := c.signUp("ana")
+	membership := c.enter(ana.id, 0)
+	post := fmt.Sprintf(`{"room":%q}`, c.rooms[0])
+	c.OK("POST", "/posts", "["+strings.Repeat(post+",", 300)+post+"]")
+	var clients []*liveClient
+	for _, path := range []string{"/posts/_changes?", "/posts/_changes?limit=2", "/_changes?on=posts&strict=true"} {
+		listing, complete := &liveClient{r: ana.Rest, path: path, rows: map[string]string{}}, &liveClient{r: ana.Rest, path: path, rows: map[string]string{}}
+		listing.poll(0)
+		complete.catchUp()
+		clients = append(clients, listing, complete)
+	}
+	s := follow(ana.Rest, "posts", "").stream()
+	defer s.body.Close()
+	s.readUntil(listResult(ana.Rest, "posts", ""))
+
+	c.OK("DELETE", membership, "")
+	c.OK("DELETE", "/posts/"+c.post(0), "")
+	c.post(0)
+	check := func(path, text string) {
+		if !strings.Contains(text, `"reset":true`) || strings.Contains(text, `"set"`) || strings.Contains(text, `"out"`) {
+			t.Errorf("%s: got %.300s, want only a reset", path, text)
+		}
+	}
+	for _, client := range clients {
+		check(client.path, ana.Request("GET", client.path+"&since="+url.QueryEscape(client.position), "").Body)
+	}
+	line, err := "", error(nil)
+	for err == nil && !strings.HasPrefix(line, "data:") {
+		line, err = s.in.ReadString('\n')
+	}
+	check("stream", line)
+}
+
+func TestLiveRelationsFollowPermissions(t *testing.T) {
+	c := newLiveChat(t)
+	ana, bo := c.signUp("ana"), c.signUp("bo")
+	c.OK("PUT", "/notes/_settings", `{"references":{"room":{"collection":"rooms"}},"rules":{"read":"true"}}`)
+	c.OK("POST", "/notes", `{"room":"`+c.rooms[0]+`"}`)
+	c.OK("DELETE", "/roles/default", "")
+	for _, user := range []string{"ana", "bo"} {
+		c.OK("POST", "/users/"+user+"/permissions", `{"permission":"get:/notes/**"}`)
+	}
+	c.OK("POST", "/users/ana/permissions", `{"permission":"get:/rooms/**"}`)
+	clients := []*subscriber{{r: ana.Rest}, {r: bo.Rest}}
+	for _, s := range clients {
+		s.connect("notes:limit 1|room")
+		s.await()
+	}
+	subquery := follow(ana.Rest, "notes", "room.n = 0").stream()
+	defer subquery.body.Close()
+	bo.Fails("GET", subquery.path, "", 401, "unauthorized")
+	c.OK("DELETE", "/users/ana/permissions?permission=get:/rooms/**", "")
+	clients[0].await()
+	for subquery.next() { // The server closes the stream.
+	}
+}
+
+func TestLongPollWithExpansions(t *testing.T) {
+	c := newLiveChat(t)
+	c.post(0)
+	client := &liveClient{r: c.Rest, path: "/posts/_changes?limit=1&expand=room&strict=true"}
+	client.poll(0)
+	c.OK("PUT", "/rooms/"+c.rooms[1], `{"title":"other"}`)
+	if m := client.poll(1); m.Reset || len(m.Changes) > 0 {
+		t.Errorf("got %+v after an unrelated change", m)
+	}
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() { c.Request("PUT", "/rooms/"+c.rooms[0], `{"title":"renamed"}`) })
+	if m := client.poll(60); !m.Reset || !strings.Contains(fmt.Sprint(m.Changes), "renamed") {
+		t.Errorf("got %+v after a change to the room", m)
+	}
+}
+
+func TestLiveFunctions(t *testing.T) {
+	c := newLiveChat(t)
+	ana, bo := c.signUp("ana"), c.signUp("bo")
+	const code = `
+		export const count = query({allow: 'users'}, async (ctx, {room}) => [%d, ctx.user.username, await ctx.collection('posts').find~room = ${room}~.count()])
+		export const named = query({allow: 'users'}, async ctx => (await ctx.collection('flags').get('Motto'))?.text ?? null)
+		export const staff = query({allow: ['staff']}, () => 1), write = mutation({allow: 'users'}, () => 1)
+		export const broken = query({allow: 'users'}, () => { throw new Error('secret') })`
+	c.deploy(fmt.Sprintf(code, 1))
+	clients := []*subscriber{{r: ana.Rest, strict: true}, {r: bo.Rest, strict: true}}
+	await := func() {
+		t.Helper()
+		for _, s := range clients {
+			s.await()
+		}
+	}
+	for _, s := range clients {
+		s.connect(`_functions/count:{"room":"`+c.rooms[0]+`"}`, "_functions/named", "rooms:")
+	}
+	await()
+	for _, flag := range []string{`{"name":"other"}`, `{"name":"motto","text":"a"}`} {
+		c.OK("POST", "/flags", flag)
+		c.post(0)
+		await()
+	}
+	before := c.Metric(t, "trellis_changes_reruns_total")
+	c.post(1)
+	c.OK("POST", "/roles", `{"name":"staff"}`)
+	c.OK("POST", "/rooms", `{"open":true}`)
+	if await(); c.Metric(t, "trellis_changes_reruns_total") != before {
+		t.Error("a function ran again after changes outside its read set")
+	}
+	c.deploy(fmt.Sprintf(code, 2))
+	await()
+
+	for query, want := range map[string]int{
+		"_functions/write": 400, "_functions/": 400, "_functions/named:x": 400, "_functions/staff": 401, "_functions/broken": 500,
+		"_functions/named&expand.1=room": 400, "posts&expand.1=room": 400, "posts:limit+1&expand.1=connections:likes": 400,
+	} {
+		status, _, text := ana.Exchange("GET", c.App+"/_changes?on=rooms:limit+1&on="+query, "", "Accept", "text/event-stream")
+		if status != want || !strings.Contains(text, `"on":1`) || strings.Contains(text, "secret") {
+			t.Errorf("%s: got %d %s, want status %d", query, status, text, want)
+		}
+	}
+
+	c.OK("POST", "/roles/staff/users/ana", "")
+	for _, revoke := range []struct {
+		function string
+		apply    func()
+	}{
+		{"staff", func() { c.OK("DELETE", "/roles/staff/users/ana", "") }},
+		{"named", func() { c.manage("DELETE", "/functions", "", 200) }},
+	} {
+		s := (&liveClient{r: ana.Rest, path: "/_changes?on=_functions/" + revoke.function}).stream()
+		for revoke.apply(); s.next(); { // The server closes the stream.
+		}
+		s.body.Close()
+	}
+}
