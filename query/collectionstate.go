@@ -124,6 +124,9 @@ func (s *search) cache(p *collectionState, bytes int) error {
 // probe would return it only for some entities, which may be hidden.
 func (s *search) checkKeys(r *rule.Rule) error {
 	for _, n := range r.Subqueries() {
+		if !n.Resolved {
+			return errCannotProbe
+		}
 		settings, err := s.prober.source.Settings(n.Collection)
 		if err == nil && n.Key != nil {
 			_, err = rule.ReadyKey(n.Subquery, settings)

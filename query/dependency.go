@@ -66,6 +66,9 @@ func (s *Scope) setCandidates(readRule, condition ql.Node) {
 func (s *Scope) findDependencies(v *storage.View, req *Request) error {
 	outer := s.newSearch(v)
 	outer.req.Query, outer.req.Inner = req.Query, req.Inner
+	if s.readRule != nil && outer.fail(outer.checkKeys(s.readRule)) {
+		return outer.err
+	}
 	s.addDependencies(outer)
 	s.caller, s.caller.Probe = outer.caller.Caller, nil
 	s.setCandidates(s.rule, s.condition)

@@ -20,5 +20,5 @@ func NewFilter(condition ql.Node, plan *entity.IndexPlan, typ string) *Filter {
 }
 
 // Match reports whether an entity satisfies the condition. It returns an error only if the entity
-// is corrupt.
+// is corrupt or the condition has a subquery.
 func (f *Filter) Match(e *entity.Entity) (bool, error) { return f.matcher.match(e) }

@@ -58,6 +58,7 @@ type doc struct {
 	entity.Entity
 	collection *testCollection
 	atoms      []atom
+	object     map[string]any // decoded JSON; nil until first used
 }
 
 // link is a connection in a fixture.
@@ -210,7 +211,7 @@ func (k *testCollection) add(b *storage.Batch, id entity.ID, created, modified i
 // change replaces the JSON of an entity.
 func (k *testCollection) change(b *storage.Batch, d *doc, modified int64, text string) {
 	before := *d
-	d.JSON, d.Modified, d.Rev, d.Generation, d.atoms = []byte(text), modified, k.next, k.settings.Plan.Generation, nil
+	d.JSON, d.Modified, d.Rev, d.Generation, d.atoms, d.object = []byte(text), modified, k.next, k.settings.Plan.Generation, nil, nil
 	k.next++
 	k.put(b, &before, d)
 }

@@ -353,7 +353,7 @@ func (w *fixture) naive(req *Request, plan func(*testCollection) *entity.IndexPl
 		if !w.naiveCanRead(req.For, c.doc) {
 			continue
 		}
-		if p.None && (q.Where != nil || len(q.Order) > 0) || !naiveMatch(q.Where, values) {
+		if p.None && (q.Where != nil || len(q.Order) > 0) || !w.naiveEval(q.Where, req.For, c.doc, values, false) {
 			continue
 		}
 		for _, k := range q.Order {

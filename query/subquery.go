@@ -13,8 +13,8 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// This file evaluates subqueries for one value at a time, which is called a probe. Each subquery has
-// an inner search, which applies the inner read rule and condition as any other search does.
+// This file evaluates subqueries for one value at a time, which is called a probe. Each subquery
+// has an inner search, which applies the inner read rule and condition as any other search does.
 
 // An InnerSource describes the collection that a subquery names, and reports whether the caller has
 // the permission to list it. The ID of the result is ignored.
@@ -25,8 +25,8 @@ const usersName = "users"
 
 var errCannotProbe = fault.New(fault.IllegalArgument, "subquery cannot be evaluated in this context")
 
-// maxCachedProbes limits the size of a [probeCache]. The cache is not charged to the search, because
-// it also holds the values of hidden entities.
+// maxCachedProbes limits the size of a [probeCache]. The cache is not charged to the search,
+// because it also holds the values of hidden entities.
 const maxCachedProbes = 800
 
 // probeCache holds the results of probes for one view and one viewer.
@@ -37,8 +37,8 @@ type probeKey struct {
 	value    entity.ID
 }
 
-// put stores a result. It evicts a single arbitrary entry, so that a hidden entity cannot cause many
-// probes to be repeated.
+// put stores a result. It evicts a single arbitrary entry, so that a hidden entity cannot cause
+// many probes to be repeated.
 func (c probeCache) put(n *ql.Subquery, value entity.ID, found bool) {
 	if len(c) >= maxCachedProbes {
 		for key := range c {
@@ -85,8 +85,8 @@ func (s *search) enableProbes(cache probeCache) {
 	s.prober, p.source.Reader, s.caller.Probe = p, p, cache.ruleProbe(p.source)
 }
 
-// charge counts examined keys. It yields only during an exceptionally long probe, because the search
-// may be holding a hidden entity, for which it has reserved no memory.
+// charge counts examined keys. It yields only during an exceptionally long probe, because the
+// search may be holding a hidden entity, for which it has reserved no memory.
 func (p *prober) charge(n int) error {
 	if p.meter.examined += n; p.meter.examined < p.meter.check+16*checkEvery {
 		return nil
@@ -174,8 +174,8 @@ func hasSubquery(condition ql.Node) (found bool) {
 	return found
 }
 
-// openSubqueries creates the inner searches of a collection's condition, so that their errors do not
-// depend on the entities.
+// openSubqueries creates the inner searches of a collection's condition, so that their errors do
+// not depend on the entities.
 func (s *search) openSubqueries(p *collectionState) (err error) {
 	if p.hasSubqueries {
 		eachSubquery(p.condition, func(n *ql.Subquery) {

@@ -12,8 +12,8 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// This file finds the candidates of a query with subqueries (decision 0146). An index cannot prove a
-// subquery, because it does not distinguish a UUID from an array that contains it.
+// This file finds the candidates of a query with subqueries (decision 0146). An index cannot prove
+// a subquery, because it does not distinguish a UUID from an array that contains it.
 
 // maxInnerReads is the number of readable inner entities after which a search stops listing the
 // values of a subquery. A large entity counts several times.
@@ -165,8 +165,8 @@ func (s *search) valueOf(e *entity.Entity) (entity.ID, bool) {
 	return rule.Contribution(s.subquery, e)
 }
 
-// innerCandidates yields each possible match of an inner search once, and whether indexes prove that
-// it is a readable match.
+// innerCandidates yields each possible match of an inner search once, and whether indexes prove
+// that it is a readable match.
 func (s *search) innerCandidates(yield func(end entity.End, proven bool) bool) {
 	part := s.collectionState(s.req.From.ID)
 	if s.substitute(part); s.err != nil || part.from.ID == 0 || part.hidesAll() {

@@ -23,7 +23,11 @@ func (w *fixture) naiveCanRead(viewer Viewer, d *doc) bool {
 	if viewer == Unrestricted || d.collection.rule == nil {
 		return true
 	}
-	values := allAtoms(d)
+	return w.naiveEval(d.collection.rule, viewer, d, atoms(d, &entity.IndexPlan{All: true}), true)
+}
+
+// naiveEval evaluates the condition of a query or a rule for an entity with the given values.
+func (w *fixture) naiveEval(condition ql.Node, viewer Viewer, d *doc, values []atom, inRule bool) bool {
 	is := func(property string, ids ...entity.ID) bool {
 		return slices.ContainsFunc(values, func(a atom) bool {
 			return a.path == property && slices.ContainsFunc(ids, func(id entity.ID) bool { return a.at == id.String() })
@@ -41,6 +45,8 @@ func (w *fixture) naiveCanRead(viewer Viewer, d *doc) bool {
 			return !matches(n.Of)
 		case *ql.Truth:
 			return n.Value
+		case *ql.Subquery:
+			return w.naiveSubquery(n, viewer, d, inRule)
 		case *ql.Member:
 			return slices.ContainsFunc(groups, func(id entity.ID) bool { return id.String() == n.Group })
 		case *ql.Caller:
@@ -51,7 +57,7 @@ func (w *fixture) naiveCanRead(viewer Viewer, d *doc) bool {
 		}
 		return naiveMatch(n, values)
 	}
-	return matches(d.collection.rule)
+	return matches(condition)
 }
 
 // ruleText returns the text of a random rule. It never negates a comparison that depends on the

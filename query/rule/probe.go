@@ -201,8 +201,8 @@ func (src *Source) Find(s *ql.Subquery, user, value entity.ID, accept func(*enti
 	if err != nil {
 		return false, err
 	}
-	lower, upper := keys.ConstraintRange(src.Reader.Partition(), src.App, c, key.Number, hash[:])
-	return src.findInRange(c, lower, upper, func(e *entity.Entity) (bool, error) {
+	lower := keys.AppendConstraint(make([]byte, 0, 64), src.Reader.Partition(), src.App, c, key.Number, hash[:])
+	return src.findInRange(c, lower, keys.Successor(lower), func(e *entity.Entity) (bool, error) {
 		// A key ignores white space around a value, but a subquery does not.
 		if id, ok, err := SingleID(src.Meter, e, s.Column); !ok || id != value {
 			return false, err
@@ -264,11 +264,11 @@ func ReadyKey(s *ql.Subquery, settings *entity.Settings) (*entity.Constraint, er
 // keyValue returns the JSON value that a probe looks up for one property of the key.
 func keyValue(s *ql.Subquery, property string, user, value entity.ID) ([]byte, error) {
 	if property == s.Column {
-		return []byte(`"` + value.String() + `"`), nil
+		return quoteID(value), nil
 	}
 	switch n := ql.Fixed(s.Where, property).(type) {
 	case *ql.Caller:
-		return []byte(`"` + user.String() + `"`), nil
+		return quoteID(user), nil
 	case *ql.Compare:
 		switch v := &n.Value; v.Class {
 		case entity.BoolClass:
@@ -276,7 +276,14 @@ func keyValue(s *ql.Subquery, property string, user, value entity.ID) ([]byte, e
 		case entity.NumberClass:
 			return ql.AppendNumber(nil, v.Number), nil
 		}
+		if id, ok := entity.ParseID(n.Value.String); ok {
+			return quoteID(id), nil
+		}
 		return json.Marshal(n.Value.String)
 	}
 	return nil, ErrUnresolved
+}
+
+func quoteID(id entity.ID) []byte {
+	return append(id.AppendText(append(make([]byte, 0, 38), '"')), '"')
 }

@@ -91,6 +91,13 @@ func (h *Handlers) newResultSet(view *storage.View, app entity.AppID, collection
 	return &resultSet{engine: h.engine, view: view, request: query.Request{
 		App: app, From: query.Collection{ID: id, Name: typ.Collection, Type: typ.Name}, For: query.Unrestricted, Query: q, OldestFirst: true,
 		Limit: exportPageSize, HasCapacity: func(_, bytes int) bool { return bytes <= batchBytes },
+		Inner: func(name string) (query.Collection, bool, error) {
+			inner, err := schema.Of(name)
+			if err != nil {
+				return query.Collection{}, false, err
+			}
+			return entities.SourceOf(0, inner), true, nil
+		},
 	}}, err
 }
 

@@ -1,0 +1,520 @@
+package query
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/testscale"
+)
+
+func mayListAll(name string) (Collection, bool, error) {
+	return Collection{Name: name, Type: strings.TrimSuffix(name, "s")}, true, nil
+}
+
+func (w *fixture) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *fixture) named(name string) *testCollection {
+	for _, k := range w.kinds {
+		if k.name == name {
+			return k
+		}
+	}
+	return nil
+}
+
+// naiveID returns the single UUID in a property, or "".
+func naiveID(d *doc, property string) string {
+	if d.object == nil {
+		_ = json.Unmarshal(d.JSON, &d.object)
+		d.object["uuid"] = d.ID.String()
+	}
+	if text, _ := d.object[property].(string); len(text) == 36 {
+		return strings.ToLower(text)
+	}
+	return ""
+}
+
+// naiveSubquery evaluates a subquery by scanning the inner collection.
+func (w *fixture) naiveSubquery(n *ql.Subquery, viewer Viewer, d *doc, inRule bool) bool {
+	value := naiveID(d, n.Property)
+	if value == "" || inRule && viewer.User.IsZero() && strings.Contains(ql.Format(n), "${") {
+		return n.Negated && !inRule
+	}
+	for _, inner := range w.named(n.Collection).docs {
+		if naiveID(inner, n.Column) == value && (inRule || w.naiveCanRead(viewer, inner)) &&
+			w.naiveEval(n.Where, viewer, inner, atoms(inner, &entity.IndexPlan{All: true}), inRule) {
+			return !n.Negated
+		}
+	}
+	return n.Negated
+}
+
+// setRule resolves and stores a read rule. An empty text removes the rule.
+func (k *testCollection) setRule(text string) {
+	k.rule, k.settings.Rules = nil, entity.RowRules{}
+	if text != "" {
+		r, _, err := rule.Parse(text, nil)
+		k.w.must(err)
+		r, err = model.ResolveRule(r, &k.settings, func(name string) (*entity.Settings, error) { return &k.w.named(name).settings, nil })
+		k.w.must(err)
+		k.rule, _ = ql.ParseRule(text)
+		k.settings.Rules[entity.RuleRead] = entity.RowRule{Text: text, Tree: r.Tree()}
+	}
+	k.w.commit(k.putSettings)
+}
+
+// chat is a fixture in which posts and memberships refer to rooms.
+type chat struct {
+	*fixture
+	posts, rooms, memberships *testCollection
+}
+
+const memberRule = "room in (select room from memberships where member = ${user})"
+
+func roomsOf(viewer Viewer) string {
+	return strings.Replace(memberRule, "${user}", viewer.User.String(), 1)
+}
+
+func numberedID(kind byte, n int) entity.ID {
+	return entity.ID{kind, byte(n), byte(n >> 8), byte(n >> 16)}
+}
+
+func roomID(n int) entity.ID { return numberedID(0xab, n) }
+
+// newChat returns an empty chat whose posts have the given composite indexes.
+func newChat(w *fixture, indexes ...string) *chat {
+	c := &chat{w, rangeCollection(w, "false", indexes...), w.addCollection("rooms", "room"), w.addCollection("memberships", "membership")}
+	c.memberships.settings.Plan.Constraints = []entity.Constraint{{Number: 1, Kind: entity.KeyConstraint, Properties: []string{"room", "member"}}}
+	for _, k := range []*testCollection{c.posts, c.memberships, c.rooms} {
+		k.settings.Modeled, k.settings.Model.References = true, []entity.Reference{{Property: "room", Collection: "rooms"}}
+		k.setRule("")
+	}
+	return c
+}
+
+func (k *testCollection) insert(b *storage.Batch, format string, args ...any) *doc {
+	return k.add(b, numberedID(0x10+byte(k.id), int(k.next)), int64(k.next/2), int64(k.next), fmt.Sprintf(format, args...))
+}
+
+func (c *chat) join(b *storage.Batch, viewer Viewer, room int) *doc {
+	return c.memberships.insert(b, `{"room":%q,"member":%q}`, roomID(room), viewer.User)
+}
+
+func (c *chat) request(viewer Viewer, text string) Request {
+	return Request{App: testApp, From: c.posts.source(), For: viewer, Inner: mayListAll, Query: mustParse(c.t, text), Limit: 20, MaxGroups: 100}
+}
+
+func (m generator) chatUser() Viewer { return memberOfFirst(1 + m.IntN(3)) }
+
+func (m generator) chatObject() string {
+	id := roomID(m.IntN(9)).String()
+	room := strconv.Quote(id)
+	if m.oneIn(3) {
+		room = pick(m, strings.ToUpper(room), "["+room+"]", fmt.Sprintf("[%s,%q]", room, roomID(1)), `" `+id+`"`, "null", "3")
+	}
+	return fmt.Sprintf(`{%s"n":%d,"member":%q,"team":%q,"loc":%s,"room":%s}`,
+		pick(m, "", "", `"a":1,"b":2,`), m.IntN(5), m.chatUser().User, rangeTeam(m.IntN(4)), m.location(), room)
+}
+
+// relation returns a condition with at most four subqueries. user is a UUID, or the variable of a
+// rule.
+func (m generator) relation(user string) string {
+	isRule := user == "${user}"
+	plain := func() string {
+		if isRule && m.oneIn(5) {
+			return "team = ${groups}"
+		}
+		return pick(m, "n > 1", "n = 2", "not n = 3", "n < 4", "member = "+user)
+	}
+	in := func() string { return pick(m, " in ", " in ", " in ", " not in ") }
+	one := func() string {
+		mine := "(select room from memberships where member = " + user
+		text := "room" + in() + pick(m, mine+")", mine+")", mine+" and "+plain()+")", "(select uuid from rooms)", "(select uuid from rooms where "+plain()+")",
+			"(select uuid from rooms where "+pick(m, "uuid", "room")+in()+mine+"))", mine+" and room"+in()+"(select uuid from rooms where "+plain()+"))")
+		if m.oneIn(8) {
+			text = "uuid" + in() + mine + ")"
+		}
+		if !isRule && m.oneIn(6) {
+			return "not " + text
+		}
+		return text
+	}
+	return "(" + pick(m, one(), one()+pick(m, " and ", " or ")+pick(m, plain(), plain(), one())) + ")"
+}
+
+func TestRandomSubqueries(t *testing.T) {
+	for seed := range uint64(rounds(30)) {
+		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
+			m := newGenerator(9000 + seed)
+			indexes := [][]string{nil, {"room, created desc", "room, n"}, {"member, n", "room, created", "member, room, n desc"}}[seed%3]
+			c := newChat(newFixture(t).withSmallLimits(seed%2 == 1), indexes...)
+			if seed%5 == 4 { // Subqueries must not depend on the inner collection's indexes.
+				c.memberships.settings.Plan.All, c.memberships.settings.Plan.Fields = false, []string{"n"}
+			}
+			near := entity.End{Collection: c.rooms.id, Seq: 1}
+			c.commit(func(b *storage.Batch) {
+				for i := range 8 {
+					c.rooms.add(b, roomID(i), 1, 1, m.chatObject())
+				}
+				for range 24 {
+					c.memberships.insert(b, "%s", m.chatObject())
+				}
+				for range 50 {
+					d := c.posts.insert(b, "%s", m.chatObject())
+					c.connect(b, near, 1, c.posts.end(d))
+					c.list(b, List{Owner: near, List: keys.Feed}, d.Seq, int64(m.IntN(9)), true)
+				}
+			})
+			for range 60 {
+				m.checkSubquery(c, near)
+			}
+		})
+	}
+}
+
+func (m generator) checkSubquery(c *chat, near entity.End) {
+	m.tune(c.fixture)
+	c.engine.tune.maxValues = pick(m, 0, 3, 200)
+	text := pick(m, "n >= 0", m.relation(m.chatUser().User.String()), m.relation(m.chatUser().User.String()))
+	text += pick(m, "", "", "", "", " and room = "+roomID(m.IntN(9)).String(), pick(m, " and room = 'x'", " and loc within 5000000 of 37,-122"))
+	where := text
+	text += pick(m, "", "", " order by created desc", " order by created", " order by n", " order by n desc, modified")
+	req := c.request(pick(m, m.chatUser(), m.chatUser(), m.chatUser(), Viewer{}, Unrestricted), text)
+	what := fmt.Sprintf("%s for %v (%+v)", text, req.For, c.engine.tune)
+	for _, k := range []*testCollection{c.posts, c.rooms, c.memberships} {
+		k.setRule(pick(m, "", "", pick(m, "member = ${user}", "team = ${groups}"), m.relation("${user}"), m.relation("${user}")))
+		what += fmt.Sprintf("\n%s: %s", k.name, k.settings.Rules[entity.RuleRead].Text)
+	}
+	req.From = pick(m, c.posts, c.posts, c.posts, c.rooms).source()
+	m.checkScope(c, req, what)
+	if req.OldestFirst = m.oneIn(4); m.oneIn(8) {
+		req.From, req.Edges = Collection{}, &Edges{Near: near, Direction: keys.Outbound, Verbs: []entity.VerbID{1}, Collection: c.collection}
+	} else if m.oneIn(8) {
+		req.From, req.List = c.posts.source(), &List{Owner: near, List: keys.Feed}
+	}
+	c.compare(m, req, what)
+
+	want := c.naive(&req, planOf)
+	req.Offset, req.Limit, req.Total = 1, 2, true
+	page, err := c.page(&req)
+	c.must(err)
+	if d := difference(page.Rows, want[min(1, len(want)):min(3, len(want))]); d != "" || *page.Total != int64(len(want)) {
+		c.t.Fatalf("%s: total %d, want %d; %s", what, *page.Total, len(want), d)
+	}
+	req.Query = mustParse(c.t, "select min(n) as low, max(n) as high where "+where)
+	page, err = c.page(&req)
+	c.must(err)
+	low, high := 9.0, 0.0
+	for _, x := range want {
+		naiveID(x.doc, "uuid")
+		low, high = min(low, x.doc.object["n"].(float64)), max(high, x.doc.object["n"].(float64))
+	}
+	if got, _ := page.Aggregation.Rows(1); len(want) > 0 && string(got) != fmt.Sprintf(`[{"low":%v,"high":%v}]`, low, high) {
+		c.t.Fatalf("%s: got %s, want %v and %v", what, got, low, high)
+	}
+}
+
+// checkScope compares a scope with the reference implementation. It then changes a membership, and
+// verifies that the result changes only if a contribution does.
+func (m generator) checkScope(c *chat, req Request, what string) {
+	v := c.state.View(testPartition)
+	defer v.Close()
+	scope, err := c.engine.NewScope(c.t.Context(), v, &req)
+	c.must(err)
+	want, bound, matcher := c.naive(&req, planOf), scope.On(v, nil), NewScopeMatcher([]*Scope{scope}, nil)
+	for _, d := range c.kinds[req.From.ID].docs {
+		found, err := matcher.Match(&d.Entity)
+		c.must(err)
+		confirmed, err := bound.Confirm(&d.Entity)
+		c.must(err)
+		hidden, err := bound.Hides(&d.Entity)
+		c.must(err)
+		admitted, err := req.For.Admit(v, testApp, &Row{Collection: req.From.ID, Entity: d.Entity})
+		c.must(err)
+		matches := slices.ContainsFunc(want, func(x candidate) bool { return x.doc == d })
+		if (len(found) > 0 && confirmed) != matches || hidden == admitted || admitted != c.naiveCanRead(req.For, d) {
+			c.t.Fatalf("%s: %s: found %v, confirmed %v, hidden %v, admitted %v", what, d.JSON, found, confirmed, hidden, admitted)
+		}
+	}
+	d := pick(m, c.memberships.sorted()...)
+	former := d.Entity
+	c.commit(func(b *storage.Batch) { c.memberships.change(b, d, 1, m.chatObject()) })
+	same := slices.EqualFunc(want, c.naive(&req, planOf), func(a, b candidate) bool { return a.doc == b.doc })
+	if !c.isRelevant(scope, &former, &d.Entity) && !same {
+		c.t.Fatalf("%s: missed the change from %s to %s", what, former.JSON, d.JSON)
+	}
+}
+
+// isRelevant reports whether two versions of a membership contribute different values to a scope.
+func (c *chat) isRelevant(scope *Scope, former, current *entity.Entity) (relevant bool) {
+	v := c.state.View(testPartition)
+	defer v.Close()
+	bound := scope.On(v, nil)
+	for i, d := range scope.Dependencies() {
+		var values [2]string
+		for k, e := range []*entity.Entity{former, current} {
+			if e == nil || d.From.ID != c.memberships.id {
+				continue
+			}
+			watched, err := NewFilter(conjunction(d.Where, d.Rule), &c.posts.settings.Plan, "").Match(e)
+			c.must(err)
+			if values[k], err = bound.Contribution(i, e); err != nil || values[k] != "" && !watched {
+				c.t.Fatalf("dependency %s excludes %s (error: %v)", ql.Format(conjunction(d.Where, d.Rule)), e.JSON, err)
+			}
+		}
+		relevant = relevant || values[0] != values[1]
+	}
+	return relevant
+}
+
+// Members of a busyChat, and the number of their rooms.
+var (
+	inFive  = memberOfFirst(1)
+	inTenth = memberOfFirst(2) // a tenth of all rooms
+	inQuiet = memberOfFirst(3) // 250 rooms, of which one has posts
+)
+
+// busyChat returns a chat with one recent post per room, and 25 older posts in each of five rooms.
+func busyChat(t testing.TB, rooms int) *chat {
+	c := newChat(newFixture(t), "room, created desc", "owner, room, created desc")
+	c.commit(func(b *storage.Batch) {
+		for i := range 125 {
+			c.posts.insert(b, `{"room":%q,"owner":%q}`, roomID(i%5*10), inTenth.User)
+		}
+		for i := range rooms {
+			if c.posts.insert(b, `{"room":%q}`, roomID(i)); i%10 == 0 {
+				c.join(b, inTenth, i)
+			}
+		}
+		for i := range 250 {
+			if c.join(b, inQuiet, -i); i < 5 {
+				c.join(b, inFive, i*10)
+			}
+		}
+	})
+	return c
+}
+
+func TestSubqueriesExamineFewKeys(t *testing.T) {
+	c := busyChat(t, testscale.Pick(5000, 50_000))
+	examined := func(viewer Viewer, rule, text string) int {
+		c.posts.setRule(rule)
+		req := c.request(viewer, text)
+		page, err := c.page(&req)
+		if c.must(err); len(page.Rows) != req.Limit && page.Aggregation == nil {
+			t.Fatalf("%s: got %d rows", text, len(page.Rows))
+		}
+		t.Logf("%d keys: %q under %q", page.Examined, text, rule)
+		return page.Examined
+	}
+	for _, order := range []string{"", " order by created desc"} {
+		for viewer, most := range map[Viewer]int{inFive: 60, inTenth: 900, inQuiet: 5000} {
+			if n := max(examined(viewer, "", roomsOf(viewer)+order), examined(viewer, memberRule, order)); n > most {
+				t.Errorf("feed of %s%s examined %d keys, want at most %d", viewer.User, order, n, most)
+			}
+		}
+		text := "room = " + roomID(0).String() + order
+		owned := examined(inTenth, "owner = ${user}", text)
+		if few, many := examined(inFive, memberRule, text), examined(inTenth, memberRule, text); few != many || 10*many > 13*owned {
+			t.Errorf("%s examined %d and %d keys, and %d under an owner rule", text, few, many, owned)
+		}
+	}
+	if n := examined(inQuiet, memberRule, "select count(*)"); n > 5000 {
+		t.Errorf("count examined %d keys", n)
+	}
+}
+
+func BenchmarkSubqueries(b *testing.B) {
+	c := busyChat(b, 50_000)
+	room := "room = " + roomID(0).String()
+	for _, order := range []string{"", " order by created desc"} {
+		for _, x := range []struct {
+			name       string
+			viewer     Viewer
+			rule, text string
+		}{
+			{"all", inFive, "", ""}, {"5", inFive, "", roomsOf(inFive)}, {"5000", inTenth, "", roomsOf(inTenth)},
+			{"owner", inTenth, "owner = ${user}", room}, {"member", inTenth, memberRule, room},
+		} {
+			c.posts.setRule(x.rule)
+			req := c.request(x.viewer, x.text+order)
+			b.Run(x.name+order, func(b *testing.B) {
+				for b.Loop() {
+					if _, err := c.page(&req); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestSubqueryErrors(t *testing.T) {
+	c := newChat(newFixture(t))
+	c.rooms.settings.Model.Hidden = []string{"pin"}
+	c.commit(c.rooms.putSettings)
+	deny := func(r *Request) {
+		r.Inner = func(name string) (Collection, bool, error) { return Collection{Name: name}, false, nil }
+	}
+	allow := func(*Request) {}
+	for _, x := range []struct {
+		text   string
+		change func(*Request)
+		want   fault.Code
+	}{
+		{"room.n = 1", func(r *Request) { r.Query.Exact = true }, ""},
+		{"room.n = 1", func(r *Request) { r.Inner, r.For = nil, Unrestricted }, fault.IllegalArgument},
+		{"room.n = 1", deny, fault.Unauthorized},
+		{"room in (select unkeyed from rooms)", deny, fault.Unauthorized},
+		{"room in (select unkeyed from rooms)", func(r *Request) { r.From.ID = 0 }, fault.IllegalArgument},
+		{"room not in (select uuid from missings)", allow, ""},
+		{"room.pin = 1", allow, fault.Unauthorized},
+		{"room.room.pin is null", allow, fault.Unauthorized},
+		{"room.pin = 1", func(r *Request) { r.For, r.Explain = Unrestricted, true }, ""},
+		{"room.n = 1", func(r *Request) { r.Explain = true }, fault.Unauthorized},
+		{"a in (select uuid from users where name = 'x')", deny, ""},
+		{"a in (select uuid from users where email = 'x')", allow, fault.Unauthorized},
+		{"order by room.n", allow, fault.IllegalArgument},
+		{roomsOf(inFive), func(*Request) {
+			c.memberships.settings.Model.Hidden = []string{"room"}
+			c.commit(c.memberships.putSettings)
+		}, fault.Unauthorized},
+		{"", func(*Request) {
+			c.posts.setRule(memberRule)
+			c.memberships.settings.Older = []entity.IndexPlan{{All: true}}
+			c.commit(c.memberships.putSettings)
+		}, fault.Conflict},
+	} {
+		req := c.request(inFive, x.text)
+		x.change(&req)
+		v := c.state.View(testPartition)
+		_, err := c.page(&req)
+		_, scopeErr := c.engine.NewScope(t.Context(), v, &req)
+		for i, err := range []error{err, scopeErr}[:2-bit(req.Explain)] {
+			if (err != nil || x.want != "") && !fault.Is(err, x.want) {
+				t.Errorf("%q, call %d: got %v, want %q", x.text, i, err, x.want)
+			}
+		}
+		c.must(v.Close())
+	}
+}
+
+func TestUsersFindTheirOwnHiddenProfile(t *testing.T) {
+	c := newChat(newFixture(t))
+	c.named("users").setRule("false")
+	c.commit(func(b *storage.Batch) {
+		c.posts.insert(b, `{"name":"own","author":%q}`, inFive.User)
+		c.posts.insert(b, `{"name":"other","author":%q}`, inTenth.User)
+	})
+	for operator, want := range map[string]string{"in": "own", "not in": "other"} {
+		page, err := c.page(new(c.request(inFive, "author "+operator+" (select uuid from users)")))
+		if c.must(err); names(page.Rows) != want {
+			t.Errorf("%s: got %q, want %q", operator, names(page.Rows), want)
+		}
+	}
+}
+
+func TestSearchWithSubquery(t *testing.T) {
+	c := busyChat(t, 1)
+	c.commit(func(b *storage.Batch) {
+		for room, name := range map[int]string{0: "ant bee", 1: "ant cat", 10: "ant"} {
+			c.posts.insert(b, `{"name":%q,"room":%q}`, name, roomID(room))
+		}
+	})
+	for _, c.engine.tune.maxValues = range []int{0, 200} {
+		rows, err := c.walk(c.request(inFive, "search('ant', name) and "+roomsOf(inFive)), func() int { return 1 })
+		if c.must(err); names(rows) != "ant, ant bee" {
+			t.Errorf("got %q", names(rows))
+		}
+	}
+}
+
+func TestHiddenInnerEntitiesHaveNoEffect(t *testing.T) {
+	c := busyChat(t, 50)
+	c.memberships.setRule("member = ${user} and not n > 0")
+	c.engine.cfg.Memory, c.engine.cfg.MaxKeys, c.engine.tune.maxValues = exhaustedMemory{}, 1, 5
+	req := c.request(inFive, roomsOf(inFive))
+	observe := func() (*Scope, string) {
+		v := c.state.View(testPartition)
+		defer v.Close()
+		scope, err := c.engine.NewScope(t.Context(), v, &req)
+		c.must(err)
+		return scope, ql.Format(scope.candidates) + c.transcript(req) + c.transcript(c.request(inFive, "not "+roomsOf(inFive)))
+	}
+	scope, before := observe()
+	var hidden *doc
+	c.commit(func(b *storage.Batch) {
+		hidden = c.memberships.insert(b, `{"room":%q,"member":%q,"n":1,"padding":%s}`, roomID(49), inFive.User, padding(1<<20))
+	})
+	if _, after := observe(); after != before || strings.Contains(after, "memory") || c.isRelevant(scope, nil, &hidden.Entity) {
+		t.Errorf("got %s, want %s and an irrelevant change", after, before)
+	}
+}
+
+func TestCursorSurvivesInnerChanges(t *testing.T) {
+	c := busyChat(t, 50)
+	req := c.request(inFive, roomsOf(inFive)+" order by created desc")
+	v := c.state.View(testPartition)
+	defer v.Close()
+	page, err := c.engine.Run(t.Context(), v, &req)
+	c.must(err)
+	_, err = page.Truncate(1)
+	c.must(err)
+	c.commit(func(b *storage.Batch) { c.join(b, inFive, 39) })
+	req.Cursor = page.Cursor
+	page, err = c.page(&req)
+	c.must(err)
+	if d := difference(page.Rows, c.naive(&req, planOf)[1:21]); d != "" {
+		t.Error(d)
+	}
+}
+
+func TestScopeWithSubqueryFailsClosed(t *testing.T) {
+	c := busyChat(t, 1)
+	c.posts.setRule(memberRule)
+	v := c.state.View(testPartition)
+	defer v.Close()
+	req, post := c.request(inFive, "select count(*) where room = "+roomID(0).String()), &c.posts.docs[1].Entity
+	scope, err := c.engine.NewScope(t.Context(), v, &req)
+	c.must(err)
+	if ok, err := scope.Admit(&Row{Collection: c.posts.id, Entity: *post}); ok || err == nil {
+		t.Errorf("Admit without a view returned %v, %v", ok, err)
+	}
+	if ok, err := NewFilter(mustParse(t, "not "+roomsOf(inFive)).Where, &c.posts.settings.Plan, "").Match(post); ok || err == nil {
+		t.Errorf("Match without a view returned %v, %v", ok, err)
+	}
+	for _, d := range c.memberships.sorted()[:12] {
+		want := naiveID(d, "room") == roomID(0).String() && naiveID(d, "member") == inFive.User.String()
+		if c.isRelevant(scope, &d.Entity, nil) != want {
+			t.Errorf("relevance of %s is not %v", d.JSON, want)
+		}
+	}
+	live, err := c.engine.NewLiveResult(&req, scope)
+	c.must(err)
+	_, err = live.Refresh(t.Context(), v, inFive, func(int) error { return nil })
+	c.must(err)
+	m := &meter{ctx: t.Context(), limit: unlimited}
+	live.SetScope(scope.On(v, m))
+	if c.must(live.Apply(post, nil, m)); live.Page.Aggregation.matches != 25 {
+		t.Errorf("counted %d posts, want 25", live.Page.Aggregation.matches)
+	}
+	if live.SetScope(nil); live.Apply(nil, post, m) == nil {
+		t.Error("Apply without a view succeeded")
+	}
+}
