@@ -243,6 +243,23 @@ func (in *instance) newString(s string) uint64 {
 	return handle
 }
 
+// clearFreeHeap erases the compiler's garbage from the large free blocks of the heap. It allocates
+// them until it approaches the end of the memory, which the allocator uses last.
+func (in *instance) clearFreeHeap() {
+	const size = 32 << 10
+	var blocks []uint64
+	for range in.memory.size / size {
+		address := in.call("malloc", size)
+		clear(in.slice(address, size))
+		if blocks = append(blocks, address); address+3*size > uint64(in.memory.size) {
+			break
+		}
+	}
+	for _, address := range blocks {
+		in.call("free", address)
+	}
+}
+
 // boot initializes the engine and runs the prelude.
 func (in *instance) boot() {
 	in.call("_initialize")

@@ -5,6 +5,7 @@ import (
 	"container/list"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/storage/entity"
@@ -66,10 +67,24 @@ type Program struct {
 // image is the state of the guest after loading. Only refs changes.
 type image struct {
 	memory    []byte // linear memory above the stack
+	isZero    []bool // for each part of memory with the size of zeroPage
 	handles   handles
 	sourceMap *sourceMap
 	charged   int64
 	refs      int // one for the program's cache and one for each run
+}
+
+// copyTo restores the snapshot in memory, which must have its size. Much of a snapshot is free heap
+// that most runs never write, so clearing it is faster than copying it.
+func (img *image) copyTo(memory []byte) {
+	for i, isZero := range img.isZero {
+		offset := i * len(zeroPage)
+		if page := memory[offset:][:len(zeroPage)]; isZero {
+			clearSparse(page)
+		} else {
+			copy(page, img.memory[offset:])
+		}
+	}
 }
 
 // Load runs the top-level code of a bundle, without a [Host], and takes a snapshot. An error in the
@@ -173,6 +188,7 @@ func (p *Program) load(ctx context.Context) (*image, error) {
 			abortOn(&Exception{Message: "the top-level code awaits a promise that never settles"})
 		}
 		r.in.call("free", r.in.call("malloc", heapHeadroom))
+		r.in.clearFreeHeap()
 		// If the snapshot were just below the threshold, every run would collect the entire heap.
 		r.in.call("qjs_set_gc_threshold", max(r.in.call("qjs_get_gc_threshold"), uint64(r.in.memory.size-stackBytes)))
 	})
@@ -186,6 +202,9 @@ func (p *Program) load(ctx context.Context) (*image, error) {
 		return nil, ErrOverloaded
 	}
 	img.memory = bytes.Clone(memory)
+	for page := range slices.Chunk(memory, len(zeroPage)) {
+		img.isZero = append(img.isZero, bytes.Equal(page, zeroPage[:]))
+	}
 	return img, nil
 }
 

@@ -112,7 +112,7 @@ func (r *Run) restore(ctx context.Context) error {
 	} else if err := r.instantiate(ctx, stackBytes+len(img.memory)); err != nil {
 		return err
 	}
-	copy(r.in.memory.bytes()[stackBytes:], img.memory)
+	img.copyTo(r.in.memory.bytes()[stackBytes:])
 	r.in.handles = img.handles
 	return nil
 }
