@@ -215,11 +215,14 @@ func TestSecrecy(t *testing.T) {
 }
 
 func TestActionCollection(t *testing.T) {
-	s := newShop(t, actor)
+	s := newShop(t, actor+"import * as sdk from 'trellis'; const accented = sdk.ql`text = ${sdk.pattern('é*')}`")
 	for range 2 { // The second run reuses the instance, but not its state.
 		s.returns(`[false,true,404]`, s.eval("act", `const used = 'used' in ctx.app; ctx.app.used = true
 			const text = 'é\n\u{1f600}"\0', e = await c('items').create({text})
 			return [used, (await c('items').get(e)).text === text, await ctx.app.request('get', '/items/' + ctx.app.newUuid()).catch(e => e.status)]`))
+	}
+	for _, function := range []string{"act", "read"} {
+		s.returns(`2`, s.eval(function, `return c('items').find(accented).count()`))
 	}
 	s.returns(`"b"`, s.eval("read", `return new Headers({a: 'b'}).get('A')`))
 }

@@ -18,12 +18,11 @@ async function fetch(target, init) {
     headers: Object.entries(headers),
     body: body && new TextEncoder().encode(body).toBase64(),
   }
-  const { status, statusText, headers: pairs, text } = await exchange(request, signal)
+  const { status, headers: pairs, text } = await exchange(request, signal)
   const values = new Map(pairs)
   return {
     ok: status < 300,
     status,
-    statusText,
     headers: { get: (name) => values.get(name.toLowerCase()) ?? null },
     text: () => text,
   }
