@@ -32,6 +32,22 @@ for (const [entry, outfile, banner] of [
   for (const { path, text } of outputFiles) outputs[basename(path)] = text
 }
 
+// Every run of a function copies its snapshot, so omit the error classes and the sorting of live
+// results, which queries and mutations do not need.
+const omitUnused = {
+  name: 'omit-unused',
+  setup(build) {
+    build.onResolve({ filter: /\/(errors|order)\.js$/ }, ({ importer }) =>
+      basename(importer) === 'collection.ts' ? { path: 'unused', namespace: 'omitted' } : null,
+    )
+    build.onLoad({ filter: /./, namespace: 'omitted' }, () => ({
+      contents: `
+        export function InvalidError(code, message) { return new Error(message) }
+        export let NotFoundError, PartialWriteError, errorFromBody, comparator`,
+    }))
+  },
+}
+
 // Server-side functions build queries and check writes with the same code as the client.
 const { outputFiles: sandboxFiles } = await build({
   stdin: {
@@ -44,6 +60,7 @@ const { outputFiles: sandboxFiles } = await build({
   bundle: true,
   format: 'esm',
   write: false,
+  plugins: [omitUnused],
   banner: { js: '// Generated from api/client/src by `make client`. Do not edit.' },
 })
 outputs['../internal/functions/js/sdk.js'] = sandboxFiles[0].text

@@ -162,13 +162,15 @@ function errorFromBody(body, status, retryAfter = 0) {
 // src/json.ts
 function encodeJson(body) {
   return JSON.stringify(body, function(key, value) {
-    if (typeof value === "string" || Number.isFinite(value)) return value;
+    if (typeof value === "string" || typeof value === "boolean" || Number.isFinite(value))
+      return value;
     const kind = Object.prototype.toString.call(value).slice(8, -1);
     let problem;
     if (value === null && this[key] instanceof Date) problem = "an invalid Date";
     else if (typeof value === "number") problem = String(value);
     else if (value === void 0) problem = Array.isArray(this) ? "undefined" : void 0;
-    else if (!/^(Object|Array|String|Number|Boolean|Null|Module)$/.test(kind)) problem = kind;
+    else if (kind !== "Object" && !/^(Array|String|Number|Boolean|Null|Module)$/.test(kind))
+      problem = kind;
     if (problem)
       throw new TypeError(
         `Invalid ${key ? `value of "${key}"` : "body"}: JSON cannot hold ${problem}`

@@ -5,13 +5,15 @@
  */
 export function encodeJson(body: unknown): string {
   return JSON.stringify(body, function (this: Properties, key: string, value: unknown) {
-    if (typeof value === 'string' || Number.isFinite(value)) return value
+    if (typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value))
+      return value
     const kind = Object.prototype.toString.call(value).slice(8, -1)
     let problem: string | undefined
     if (value === null && this[key] instanceof Date) problem = 'an invalid Date'
     else if (typeof value === 'number') problem = String(value)
     else if (value === undefined) problem = Array.isArray(this) ? 'undefined' : undefined
-    else if (!/^(Object|Array|String|Number|Boolean|Null|Module)$/.test(kind)) problem = kind
+    else if (kind !== 'Object' && !/^(Array|String|Number|Boolean|Null|Module)$/.test(kind))
+      problem = kind
     if (problem)
       throw new TypeError(
         `Invalid ${key ? `value of "${key}"` : 'body'}: JSON cannot hold ${problem}`,

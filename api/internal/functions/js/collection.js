@@ -61,8 +61,9 @@ function unnumbered(entity, ...names) {
 
 // Replaces the SDK's HTTP client. The path of a query is an object that identifies its source.
 const transport = {
-  send(method, source, { query: { ql, expand, limit, cursor, offset, total } }) {
-    const response = send('read', { ...source, ql, expand, limit, cursor, offset, total })
+  send(method, source, { query }) {
+    delete query.strict // The host is always strict.
+    const response = send('read', { ...source, ...query })
     response.entities = response.entities?.map(received)
     return response
   },

@@ -107,95 +107,24 @@ function literal(value) {
   );
 }
 
-// src/errors.ts
-var TrellisError = class extends Error {
-  constructor(code, message, status = 0, operation, retryAfter = 0, options) {
-    super(message, options);
-    this.code = code;
-    this.status = status;
-    this.operation = operation;
-    this.retryAfter = retryAfter;
-  }
-  code;
-  status;
-  operation;
-  retryAfter;
-};
-var InvalidError = class extends TrellisError {
-};
-var NotFoundError = class extends TrellisError {
-};
-var DuplicateError = class extends TrellisError {
-};
-var ConflictError = class extends TrellisError {
-};
-var ChangedError = class extends TrellisError {
-};
-var SignInError = class extends TrellisError {
-};
-var NotActivatedError = class extends SignInError {
-};
-var MfaRequiredError = class extends SignInError {
-};
-var NotAllowedError = class extends TrellisError {
-};
-var SignedOutError = class extends NotAllowedError {
-};
-var QuotaExceededError = class extends TrellisError {
-};
-var TooManyRequestsError = class extends TrellisError {
-};
-var UnavailableError = class extends TrellisError {
-};
-var RejectedError = class extends InvalidError {
-};
-var FunctionFailedError = class extends TrellisError {
-};
-var PartialWriteError = class extends TrellisError {
-  constructor(created, errors) {
-    super(
-      "partial_write",
-      `${errors.length} of ${errors.length + created.length} entities were not created; element ${errors[0]?.operation}: ${errors[0]?.message}`,
-      200
-    );
-    this.created = created;
-    this.errors = errors;
-  }
-  created;
-  errors;
-};
-var errorClasses = {
-  TrellisError,
-  InvalidError,
-  NotFoundError,
-  DuplicateError,
-  ConflictError,
-  ChangedError,
-  SignInError,
-  NotActivatedError,
-  MfaRequiredError,
-  PartialWriteError,
-  NotAllowedError,
-  SignedOutError,
-  QuotaExceededError,
-  TooManyRequestsError,
-  UnavailableError,
-  RejectedError,
-  FunctionFailedError
-};
-for (const [name, errorClass] of Object.entries(errorClasses))
-  Object.defineProperty(errorClass.prototype, "name", { value: name });
+// omitted:unused
+function InvalidError(code, message) {
+  return new Error(message);
+}
+var comparator;
 
 // src/json.ts
 function encodeJson(body) {
   return JSON.stringify(body, function(key, value) {
-    if (typeof value === "string" || Number.isFinite(value)) return value;
+    if (typeof value === "string" || typeof value === "boolean" || Number.isFinite(value))
+      return value;
     const kind = Object.prototype.toString.call(value).slice(8, -1);
     let problem;
     if (value === null && this[key] instanceof Date) problem = "an invalid Date";
     else if (typeof value === "number") problem = String(value);
     else if (value === void 0) problem = Array.isArray(this) ? "undefined" : void 0;
-    else if (!/^(Object|Array|String|Number|Boolean|Null|Module)$/.test(kind)) problem = kind;
+    else if (kind !== "Object" && !/^(Array|String|Number|Boolean|Null|Module)$/.test(kind))
+      problem = kind;
     if (problem)
       throw new TypeError(
         `Invalid ${key ? `value of "${key}"` : "body"}: JSON cannot hold ${problem}`
@@ -222,67 +151,6 @@ function entityBody(input, target) {
       );
   }
   return body;
-}
-
-// src/order.ts
-var types = ["number", "string", "boolean", "undefined"];
-function compare(a, b, sign) {
-  return types.indexOf(typeof a) - types.indexOf(typeof b) || (a === b ? 0 : a < b ? -sign : sign);
-}
-function valuesAt(value, path) {
-  if (Array.isArray(value)) return value.flatMap((v) => Array.isArray(v) ? [] : valuesAt(v, path));
-  if (value === null || value === "") return [];
-  if (!path) return [typeof value === "string" ? value.toLowerCase() : value];
-  return Object.entries(typeof value === "object" ? value : {}).flatMap(
-    ([name, member]) => (path + ".").startsWith(name.toLowerCase() + ".") ? valuesAt(member, path.slice(name.length + 1)) : []
-  );
-}
-function distance(location, lat, lng) {
-  const [y, x] = [
-    ["latitude", "lat"],
-    ["longitude", "lon", "lng"]
-  ].map((names) => Number(names.flatMap((name) => valuesAt(location, name))[0]));
-  const radians = Math.PI / 180;
-  const haversine = (degrees) => Math.sin(degrees * radians / 2) ** 2;
-  const result = haversine(y - lat) + Math.cos(y * radians) * Math.cos(lat * radians) * haversine(x - lng);
-  return Number.isNaN(result) ? void 0 : result;
-}
-var property2 = String.raw`("(?:\\.|[^"\\])*"|[^\s,()]+)`;
-var pathOf = (name) => name.replace(/^"|"$|\\(.)/g, "$1").toLowerCase();
-function comparator(query) {
-  const { body, syntax, order } = clausesOf(query);
-  const within = new RegExp(
-    String.raw`(?<!\bnot[\s(]+|[^\s(])${property2}\s+within\s+\S+\s+of\s+([^\s,]+)\s*,\s*([^\s)]+)`,
-    "gi"
-  );
-  const circles = [...syntax.matchAll(within)].map(({ index, 1: name, 2: lat, 3: lng }) => ({
-    path: pathOf(body.slice(index, index + name.length)),
-    center: [Number(lat), Number(lng)],
-    sign: 1
-  }));
-  const byRelevance = !order && !circles.length && /(?<![\w.-])search\s*\(/i.test(syntax);
-  if (byRelevance || /\scollate\s*_/i.test(syntax)) return void 0;
-  const keys = order ? [...order.matchAll(new RegExp(property2 + String.raw`(?:\s+(asc|desc)\b)?`, "gi"))].map(
-    ([, name, direction]) => ({
-      path: pathOf(name),
-      center: circles.find(({ path }) => path === pathOf(name))?.center,
-      sign: /desc/i.test(direction) ? -1 : 1
-    })
-  ) : circles;
-  const cache = /* @__PURE__ */ new WeakMap();
-  const valuesOf = (entity) => {
-    const values = cache.get(entity) ?? keys.map(
-      ({ path, center, sign }) => valuesAt(entity, path).map((value) => center ? distance(value, ...center) : value).filter((value) => typeof value !== "object").reduce((best, value) => compare(value, best, sign) < 0 ? value : best, void 0)
-    );
-    cache.set(entity, values);
-    return values;
-  };
-  const oldestFirst = keys === circles ? keys.length > 0 : /^(created|modified)( asc)?$/i.test(order);
-  const ties = oldestFirst ? 1 : -1;
-  return (a, b) => {
-    const [x, y] = [valuesOf(a), valuesOf(b)];
-    return keys.reduce((result, { sign }, i) => result || compare(x[i], y[i], sign), 0) || compare(a.created, b.created, ties) || compare(a.uuid, b.uuid, ties);
-  };
 }
 
 // src/collection.ts
