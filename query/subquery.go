@@ -189,7 +189,10 @@ func (s *search) openSubqueries(p *collectionState) (err error) {
 
 // inner returns the search over the inner collection of a subquery, creating it on first use.
 func (s *search) inner(n *ql.Subquery) (_ *search, err error) {
-	if !n.Resolved || s.prober == nil {
+	if !n.Resolved {
+		return nil, rule.ErrUnresolved
+	}
+	if s.prober == nil {
 		return nil, errCannotProbe
 	}
 	if inner := s.prober.searches[n]; inner != nil {

@@ -31,6 +31,9 @@ func TestUnevaluableConditionsAreRejected(t *testing.T) {
 			rejected("DELETE", path+q, "")
 		}
 		rejected("POST", "/books;ql="+q+"/likes/authors/a", "")
+		if strings.Contains(condition, ".country") { // Reads follow the reference.
+			continue
+		}
 		rejected("GET", "/books?strict=true&ql="+q, "")
 		rejected("GET", "/books/_changes?strict=true&ql="+q, "")
 		rejected("GET", "/books?ql=select+count(*)+where+"+q, "")
@@ -45,9 +48,9 @@ func TestUnevaluableConditionsAreRejected(t *testing.T) {
 	rejected("DELETE", "/users?ql=not+activated='true'", "")
 	rejected("GET", "/books?ql=select+author.country,count(*)+group+by+author.country", "")
 	rejected("POST", "/devices;ql=not%20created='x'/notifications", `{"payloads":{"web":"x"}}`)
-	for _, condition := range []string{"not author.country = 'NO'", "not created > '2020'"} {
+	for condition, want := range map[string]string{"not author.country = 'NO'": "through a reference", "not created > '2020'": "cannot evaluate"} {
 		a := r.Fails("POST", "/_batch", `{"operations":[{"method":"DELETE","path":"/books/b","if":"`+condition+`"}]}`, 400, "illegal_argument")
-		if !strings.Contains(a.Body, "cannot evaluate") {
+		if !strings.Contains(a.Body, want) {
 			t.Errorf("batch with %s: %s", condition, a.Body)
 		}
 	}

@@ -1,25 +1,118 @@
 package resttest_test
 
 import (
+	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/server"
 )
 
-func TestRulesCannotFollowReferences(t *testing.T) {
-	_, r := newDefaultApp(t)
-	const rules, references = `"rules":{"create":"Room.members = ${user}"}`, `"references":{"room":{"collection":"rooms"}}`
-	rejected := func(path, body string) {
+const (
+	postsByPath = `{"rules":{"create":"room.members = ${user}"},"references":{"room":{"collection":"rooms"}}}`
+	postsBySeat = `{"rules":{"create":"room in (select room from seats where member = ${user})"}}`
+	keyedSeats  = `{"unique":[["room","member"]]}`
+)
+
+// wantText sends a request, and checks the status and a part of the response.
+func (w restoreEnv) wantText(app, request string, status int, text string) {
+	w.Helper()
+	if a := w.send(app, request); a.Status != status || !strings.Contains(a.Body, text) {
+		w.Errorf("%s: got %d %.600s, want %d and %s", request, a.Status, a.Body, status, text)
+	}
+}
+
+func TestRuleFollowsReference(t *testing.T) {
+	_, admin := newDefaultApp(t)
+	id := apitest.UUIDOf(t, admin.OK("POST", "/users", `{"username":"ana","password":"correct horse"}`))
+	ana := admin.as(admin.Login(admin.App, "ana", "correct horse"))
+	post := `{"room":"` + apitest.UUIDOf(t, admin.OK("POST", "/rooms", `{"name":"r","members":["`+id+`"]}`)) + `"}`
+	wantDryRun := func(settings, want string) {
 		t.Helper()
-		if a, err := r.Do("PUT", path, r.Token, body); err != nil || a.Status != 400 || !strings.Contains(a.Body, "follow") {
-			t.Errorf("PUT %s %s: %v %d %.300s", path, body, err, a.Status, a.Body)
+		if a := admin.Request("POST", "/posts/_rules/try", `{"as":"ana","method":"POST","body":`+post+`,"settings":`+settings+`}`); !strings.Contains(a.Body, want) {
+			t.Errorf("dry run returned %s, want %s", a.Body, want)
 		}
 	}
-	rejected(r.App+"/posts/_settings", "{"+rules+","+references+"}")
-	r.OK("PUT", "/notes/_settings", "{"+rules+"}")
-	rejected(r.App+"/notes/_settings", "{"+references+"}")
-	rejected(r.App+"/notes/_settings", `{"stamp":{"room":"${user}"}}`)
-	r.OK("PUT", "/links/_settings", "{"+references+"}")
-	rejected(r.App+"/links/_settings", "{"+rules+"}")
-	r.OK("PUT", "/links/_settings", "{"+rules+`,"references":null}`)
-	rejected("/management/orgs/acme/apps/shop/config", `{"version":1,"access":"open","collections":{"chats":{`+rules+","+references+"}}}")
+	wantDryRun(postsByPath, `"allowed":true`)
+	if a := admin.OK("PUT", "/posts/_settings", postsByPath); !strings.Contains(a.Body, "rooms, which has no update rule") || !strings.Contains(a.Body, "room.members") {
+		t.Errorf("response lacks the warning or the rule as written: %s", a.Body)
+	}
+	ana.OK("POST", "/posts", post)
+	ana.Fails("POST", "/posts", `{"room":{"members":"`+id+`"}}`, 401, "unauthorized")
+	admin.Fails("PUT", "/posts/_settings", `{"references":null}`, 400, "illegal_argument")
+	admin.OK("PUT", "/rooms/r", `{"members":null}`)
+	ana.Fails("POST", "/posts", post, 401, "unauthorized")
+	wantDryRun("null", `"failed":"room in (select uuid from rooms where members = ${user})"`)
+}
+
+func TestRuleSubqueriesAreAppliedAndRestored(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.newApp("chat")
+	const start = `{"version":1,"access":"open","collections":{"notes":` + postsByPath + `,"posts":` + postsBySeat
+	const config = start + `,"seats":` + keyedSeats + `}}`
+	w.wantText("chat", "PUT ~/config "+start+"}}", 400, "does not exist")
+	w.wantText("chat", "PUT ~/config "+config, 200, "seats, which has no create rule")
+	w.wantText("chat", "PUT ~/config "+config, 200, `"changes":[]`)
+	w.wantText("chat", "PUT ~/config?prune=true&allowDestructive=true "+start+"}}", 400, "is being dropped")
+	id := apitest.UUIDOf(t, w.send("chat", `POST /users {"username":"ana"}`))
+	w.run("chat", `POST /seats {"room":"`+id+`","member":"`+id+`"}`)
+	w.checkRestores("chat", func() {
+		w.run("chat", `PUT /posts/_settings {"rules":null}`, `PUT /seats/_settings {"unique":null}`)
+	})
+	// An import into an application with data merges the settings, one collection after another.
+	w.newApp("used")
+	w.run("used", `POST /things {}`)
+	w.restore("used", w.snapshot("chat"), "")
+	try := `POST /posts/_rules/try {"as":"ana","method":"POST","body":{"room":"` + id + `"}}`
+	for _, app := range []string{"chat", "chat-copy", "used"} {
+		w.wantText(app, try, 200, `"allowed":true`)
+	}
+
+	w.newApp("partial")
+	w.run("partial", `POST /users {"username":"ana"}`)
+	w.restore("partial", strings.Replace(w.export("chat", w.super, "&collection=posts"), "from seats", "from desks", 1), "")
+	w.wantText("partial", try, 409, "must save")
+	w.wantText("partial", `PUT ~/config?dryRun=true {"version":1,"access":"open"}`, 200, "cannot be evaluated")
+}
+
+func TestConditionsOfWritesRejectSubqueries(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.newApp("chat")
+	const stamp = `/_settings {"stamp":{"owner":"${user}"}}`
+	w.run("chat", "PUT /posts"+stamp, "PUT /devices"+stamp, `POST /rooms {"name":"r"}`, `POST /rooms/r/has/posts {"name":"p"}`,
+		`POST /notifiers {"name":"web","provider":"noop"}`)
+	for _, condition := range []string{"not owner.age = 1", "owner not in (select uuid from users where age = 1)"} {
+		q := url.PathEscape(condition)
+		for _, request := range []string{
+			"DELETE /posts?ql=" + q, "DELETE /posts?filter=" + q, "PUT /posts?ql=" + q + ` {"a":1}`,
+			"DELETE /rooms/r/has?ql=" + q, "PUT /rooms/r/has/posts?ql=" + q + ` {"a":1}`, "POST /posts;ql=" + q + "/likes/rooms/r",
+			`POST /_batch {"operations":[{"method":"DELETE","path":"/posts/p","if":"` + condition + `"}]}`,
+			"POST /devices;ql=" + q + `/notifications {"payloads":{"web":"x"}}`,
+			`POST ~/webhooks {"url":"https://8.8.8.8/","collection":"posts","since":"all","paused":true,"ql":"` + condition + `"}`,
+		} {
+			w.wantText("chat", request, 400, "subquer")
+		}
+	}
+}
+
+func TestRuleSubqueriesRequireProtocol12(t *testing.T) {
+	t.Parallel()
+	s := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 11 }})
+	s.Admin = s.Acme.Owner
+	w := restoreEnv{&testEnv{Server: s.Server, T: t}}
+	w.wantText("shop", "PUT /posts/_settings "+postsByPath, 501, "upgraded")
+	w.wantText("shop", "PUT /posts/_settings "+postsBySeat, 501, "upgraded")
+	w.wantText("shop", `POST ~/import?part=entities {"kind":"collection","name":"posts","settings":`+postsBySeat+"}", 200, "was locked")
+	w.wantText("shop", "GET /posts/_settings", 200, `"create":"false"`)
+}
+
+func TestUnresolvedReadRuleReturnsNoEntities(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("sandbox", `POST /posts {"name":"p","a":1}`,
+		`POST ~/import?part=entities {"kind":"collection","name":"posts","settings":{"stamp":{"by":"${user}"},"rules":{"read":"a = 1 and not by.b = 1"}}}`)
+	guest := restFor(t, w.Server, "")
+	for _, path := range []string{"/posts", "/posts/p", "/posts?ql=select+count(*)"} {
+		guest.Fails("GET", path, "", 409, "conflict")
+	}
 }
