@@ -114,7 +114,7 @@ func TestActionArgumentsAreLimitedToAQuarterOfTheMemory(t *testing.T) {
 }
 
 func TestPaddingOfActionArgumentsIsCharged(t *testing.T) {
-	s := newGatedShop(t, 12<<20, actor, func(context.Context, command.Command) error { return nil })
+	s := newGatedShop(t, 16<<20, actor, func(context.Context, command.Command) error { return nil })
 	call := s.eval("act", "return 1")
 	s.returns("1", call)
 	call.Body = `"return 1"` + strings.Repeat(" ", 7<<19)
