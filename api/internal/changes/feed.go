@@ -436,7 +436,7 @@ func (f *feed) computeSharingKey() fingerprint {
 		for _, d := range s.Dependencies() {
 			b = d.Basis.AppendKey(b)
 		}
-		// The caller's identity determines the permissions for expansions, and is an input of a function.
+		// The identity determines the permissions for expansions, and is an input of a function.
 		if p := f.principal; f.queries[i].hasReadSet() {
 			b = fmt.Appendf(b, "%d %s %q %t %v", p.Kind, p.Identity().Key(), p.Username, p.AnonymousUser, f.viewer)
 		}

@@ -184,7 +184,7 @@ func (t *tailer) advanceWatching(applied uint64, added, affected []*watcher) (li
 		o.group.checked = true
 	}
 	t.h.counts.wakeups.Add(float64(len(list)))
-	all.at = max(all.at, applied)
+	all.at = applied
 	for a := range all.unfiled {
 		if a.watcher.since < all.at {
 			t.signal()

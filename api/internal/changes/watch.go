@@ -131,8 +131,8 @@ func (s *watchSet) with(list []*watch) *watchSet {
 }
 
 // watchScopes sets f.watches to the watches of the feed's scopes, or to nil if each query depends
-// only on the entities that it selects. [query.Scope.Size] covers their memory, because they replace
-// the entries in a shared matcher.
+// only on the entities that it selects. [query.Scope.Size] covers their memory, because they
+// replace the entries in a shared matcher.
 func (f *feed) watchScopes(v *storage.View) error {
 	needed := false
 	for i, s := range f.scopes {

@@ -262,12 +262,13 @@ func (s *watchScan) checkChange(journal *journalReader) error {
 				s.w.slice += changeBytes
 				continue
 			}
-			// A probe can fail after a change of settings. The subscriber then gets the error from its
-			// own query.
-			if affected, err := entry.watch.affectedBy(s.w, s.view, former, current); affected || fault.ClientError(err) != nil {
-				s.mark(entry.owner)
-			} else if err != nil {
+			affected, err := entry.watch.affectedBy(s.w, s.view, former, current)
+			if err != nil && (!s.w.shared || errors.Is(err, errTooCostly) || s.w.ctx.Err() != nil) {
 				return err
+			}
+			// The tailer's probes can fail after a change of settings, which must not close other streams.
+			if affected || err != nil {
+				s.mark(entry.owner)
 			}
 			if err := s.pace(size); err != nil {
 				return err

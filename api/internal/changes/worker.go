@@ -112,8 +112,8 @@ func (w *worker) Pause(int) error {
 	return w.yield()
 }
 
-// probeMeter is the [query.Meter] for subqueries. Its time slices do not count toward the limit of a
-// message, because probes also read hidden entities.
+// probeMeter is the [query.Meter] for subqueries. Its time slices do not count toward the limit of
+// a message, because probes also read hidden entities.
 type probeMeter struct{ *worker }
 
 // Pause implements [query.Meter].

@@ -109,6 +109,7 @@ func TestOnlyRelevantInnerChangesReachAStream(t *testing.T) {
 	c := newLiveChat(t)
 	ana := c.signUp("ana")
 	membership, other := c.enter(ana.id, 0), entity.NewID().String()
+	c.post(2) // The first entity changes the settings of its collection, which wakes all streams.
 	plain := "posts:room = '" + c.rooms[0] + "'"
 	hidden := "rooms:uuid in (select room from memberships where member = '" + other + "')"
 	s := &subscriber{r: ana.Rest, strict: true}
@@ -131,6 +132,27 @@ func TestOnlyRelevantInnerChangesReachAStream(t *testing.T) {
 		if got := s.results[on].resets; got != want {
 			t.Errorf("%s was reset %d times, want %d", on, got, want)
 		}
+	}
+}
+
+func TestLiveSubqueryWithTooManyValuesForEqualities(t *testing.T) {
+	c := newLiveChat(t)
+	ana := c.signUp("ana")
+	memberships := make([]string, 210)
+	for i := range memberships {
+		memberships[i] = fmt.Sprintf(`{"room":"%s","member":%q}`, entity.NewID(), ana.id)
+	}
+	c.OK("POST", "/memberships", "["+strings.Join(memberships, ",")+"]")
+	s := &subscriber{r: ana.Rest, strict: true}
+	s.connect("posts:", "posts:limit 2", "posts:select count(*)")
+	for room := range 2 {
+		membership := c.enter(ana.id, room)
+		s.await()
+		c.post(0)
+		c.post(1)
+		s.await()
+		c.OK("DELETE", membership, "")
+		s.await()
 	}
 }
 
@@ -249,7 +271,7 @@ func TestLiveFunctions(t *testing.T) {
 		"_functions/write": 400, "_functions/": 400, "_functions/named:x": 400, "_functions/staff": 401, "_functions/broken": 500,
 		"_functions/named&expand.1=room": 400, "posts&expand.1=room": 400, "posts:limit+1&expand.1=connections:likes": 400,
 	} {
-		status, _, text := ana.Exchange("GET", c.App+"/_changes?on=rooms:limit+1&on="+query, "", "Accept", "text/event-stream")
+		status, _, text := ana.Exchange("GET", c.App+"/_changes?on=rooms:limit+1&on="+query, "", "Accept", "text/event-stream", "Authorization", "Bearer "+ana.Token)
 		if status != want || !strings.Contains(text, `"on":1`) || strings.Contains(text, "secret") {
 			t.Errorf("%s: got %d %s, want status %d", query, status, text, want)
 		}
