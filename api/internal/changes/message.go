@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/entities"
-	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -286,8 +285,12 @@ func (f *feed) compile(w *worker, v *storage.View, i int) (*query.Scope, error) 
 	if err != nil {
 		return nil, err
 	}
-	reader := visible.Reader{App: f.app.Number, User: f.viewer.User, Access: &access}
-	s, err := f.h.Engine.NewScope(w.ctx, v, &query.Request{App: f.app.Number, Owner: f.app, From: from, For: f.viewer, Query: q.query, Inner: reader.InnerSource})
+	call, done, err := f.h.Data.ListCall(w.ctx, f.app, f.principal, access, v, q.typ)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	s, err := f.h.Engine.NewScope(w.ctx, v, &query.Request{App: f.app.Number, Owner: f.app, From: from, For: f.viewer, Query: q.query, Inner: call.Reader().InnerSource})
 	if err != nil {
 		return nil, err
 	}
