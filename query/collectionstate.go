@@ -105,7 +105,7 @@ func (s *search) loadReadRule(p *collectionState) error {
 	}
 	if len(r.Subqueries()) > 0 {
 		s.enableProbes(nil)
-		if p.hasSubqueries = true; s.fail(s.checkKeys(r)) {
+		if p.hasSubqueries = true; s.fail(s.checkReady(r)) {
 			return s.err
 		}
 	}
@@ -120,18 +120,11 @@ func (s *search) cache(p *collectionState, bytes int) error {
 	return err
 }
 
-// checkKeys returns a Conflict error if a subquery of a rule needs a key that is being built. A
-// probe would return it only for some entities, which may be hidden.
-func (s *search) checkKeys(r *rule.Rule) error {
+// checkReady calls [rule.Source.CheckReady] for each subquery of a rule. A probe would return the
+// error only for some entities, which may be hidden.
+func (s *search) checkReady(r *rule.Rule) error {
 	for _, n := range r.Subqueries() {
-		if !n.Resolved {
-			return errCannotProbe
-		}
-		settings, err := s.prober.source.Settings(n.Collection)
-		if err == nil && n.Key != nil {
-			_, err = rule.ReadyKey(n.Subquery, settings)
-		}
-		if err != nil {
+		if err := s.prober.source.CheckReady(n); err != nil {
 			return err
 		}
 	}

@@ -66,7 +66,7 @@ func (s *Scope) setCandidates(readRule, condition ql.Node) {
 func (s *Scope) findDependencies(v *storage.View, req *Request) error {
 	outer := s.newSearch(v)
 	outer.req.Query, outer.req.Inner = req.Query, req.Inner
-	if s.readRule != nil && outer.fail(outer.checkKeys(s.readRule)) {
+	if s.readRule != nil && outer.fail(outer.checkReady(s.readRule)) {
 		return outer.err
 	}
 	s.addDependencies(outer)

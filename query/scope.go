@@ -46,16 +46,17 @@ type Basis struct {
 	generation uint32 // generation of the index plan
 	rule       string // encoded syntax tree of the read rule
 	mask       string // identifies the hidden and public properties
+	locked     bool   // result of [rule.IsLocked]
 }
 
 // BasisOf returns the [Basis] for the given collection settings.
 func BasisOf(settings *entity.Settings) Basis {
-	return Basis{settings.Plan.Generation, settings.Rules[entity.RuleRead].Tree, model.MaskOf(settings, entity.ID{}).Key()}
+	return Basis{settings.Plan.Generation, settings.Rules[entity.RuleRead].Tree, model.MaskOf(settings, entity.ID{}).Key(), rule.IsLocked(settings)}
 }
 
 // AppendKey appends bytes that are equal for two values only if the values are equal.
 func (b Basis) AppendKey(dst []byte) []byte {
-	for _, n := range []int{int(b.generation), len(b.rule), len(b.mask)} {
+	for _, n := range []int{int(b.generation), len(b.rule), len(b.mask), bit(b.locked)} {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
 	return append(append(dst, b.rule...), b.mask...)

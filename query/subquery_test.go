@@ -62,6 +62,9 @@ func (w *fixture) naiveSubquery(n *ql.Subquery, viewer Viewer, d *doc, inRule bo
 			return !n.Negated
 		}
 	}
+	if inRule && n.Negated && n.Column == "uuid" {
+		return slices.ContainsFunc(w.named(n.Collection).sorted(), func(inner *doc) bool { return inner.ID.String() == value })
+	}
 	return n.Negated
 }
 
@@ -400,6 +403,18 @@ func TestSubqueryErrors(t *testing.T) {
 			c.memberships.settings.Older = []entity.IndexPlan{{All: true}}
 			c.commit(c.memberships.putSettings)
 		}, fault.Conflict},
+		{"", func(*Request) {
+			c.memberships.settings.Older = nil
+			c.commit(c.memberships.putSettings)
+		}, ""},
+		{"", func(*Request) {
+			c.memberships.settings.Declared, c.memberships.settings.UpdatedBy = true, entity.RestoreLockPrefix
+			c.commit(c.memberships.putSettings)
+		}, fault.Conflict},
+		{"", func(*Request) {
+			c.memberships.settings.Dropping, c.memberships.settings.UpdatedBy = true, ""
+			c.commit(c.memberships.putSettings)
+		}, fault.Conflict},
 	} {
 		req := c.request(inFive, x.text)
 		x.change(&req)
@@ -516,5 +531,26 @@ func TestScopeWithSubqueryFailsClosed(t *testing.T) {
 	}
 	if live.SetScope(nil); live.Apply(nil, post, m) == nil {
 		t.Error("Apply without a view succeeded")
+	}
+}
+
+func TestProbesAndListedValuesIgnoreArrayInKey(t *testing.T) {
+	c := newChat(newFixture(t))
+	c.commit(func(b *storage.Batch) {
+		c.memberships.insert(b, `{"room":%q,"member":[%q]}`, roomID(0), inFive.User)
+		c.memberships.insert(b, `{"room":[%q],"member":%q}`, roomID(1), inFive.User)
+		c.join(b, inFive, 2)
+		for i := range 3 {
+			c.posts.insert(b, `{"room":%q}`, roomID(i))
+		}
+	})
+	for _, c.engine.tune.maxValues = range []int{0, 200} {
+		for text, want := range map[string]int{memberRule: 1, strings.Replace(memberRule, " in", " not in", 1): 2} {
+			c.posts.setRule(text)
+			page, err := c.page(new(c.request(inFive, "")))
+			if c.must(err); len(page.Rows) != want {
+				t.Errorf("%s: got %d rows, want %d", text, len(page.Rows), want)
+			}
+		}
 	}
 }

@@ -96,7 +96,7 @@ func (s *search) substitution(p *collectionState, n *ql.Subquery, positive bool)
 		}
 		return n
 	}
-	if n.Negated || !positive {
+	if cmp.Or(n.Origin, n).Negated || !positive { // No index serves the inverted condition of a rule.
 		return n
 	}
 	inner, err := s.inner(n)

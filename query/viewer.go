@@ -220,7 +220,7 @@ func (w Viewer) CheckQuery(q *ql.Query, settings *entity.Settings, types Propert
 	if err := cmp.Or(validateProperties(q), checkVisible(q, w.Mask(settings))); err != nil {
 		return err
 	}
-	if model.RejectSubqueries(q.Where, settings, "") != nil {
+	if !q.Literal && model.RejectSubqueries(q.Where, settings, "") != nil {
 		return nil // The other checks need the resolved query, so the search makes them.
 	}
 	return checkResolved(q, settings, types)

@@ -184,3 +184,75 @@ func TestImportedRuleWaitsForItsInnerCollection(t *testing.T) {
 	f.as(adminCaller, "", withoutKey)
 	f.as(1, fault.Conflict, f.post())
 }
+
+func deleteTestRoom() command.Op {
+	return command.DeleteEntity{Collection: "rooms", Target: command.Target{ID: idOf(testRoom)}}
+}
+
+func TestUserCannotCreateTargetOfDanglingReference(t *testing.T) {
+	for _, read := range []string{"room.members = ${user}", isRoomMember} {
+		f := newRoomFixture(t)
+		f.as(adminCaller, "", f.post(), deleteTestRoom(), f.configure("seats", seatKey, "", ""), f.configure("posts", roomReference, read, ""))
+		again := newOne("rooms", testRoom, `{}`)
+		f.as(2, fault.Conflict, again)
+		f.as(adminCaller, "", command.ReindexStep{Collection: "posts", Seqs: []entity.Seq{1}})
+		f.as(2, fault.Conflict, again)
+		f.as(2, "", f.create("rooms", `{}`))
+		f.as(adminCaller, "", again)
+	}
+}
+
+func TestKeyedSubqueryNeedsReferenceOfItsColumn(t *testing.T) {
+	f := newRoomFixture(t)
+	seats := f.configure("seats", entity.Model{Keys: seatKey.Keys, References: roomReference.References}, "", "")
+	unreferenced := f.configure("posts", entity.Model{}, isRoomMember, "")
+	f.as(adminCaller, "", f.configure("seats", seatKey, "", ""), unreferenced)
+	f.as(adminCaller, fault.IllegalArgument, seats)
+	f.as(adminCaller, "", f.configure("posts", roomReference, isRoomMember, ""), seats)
+	f.as(adminCaller, fault.IllegalArgument, unreferenced)
+}
+
+func TestNotInIsFalseForDeletedTarget(t *testing.T) {
+	f := newRoomFixture(t)
+	cascading := entity.Model{References: []entity.Reference{{Property: "room", Collection: "rooms", OnDelete: entity.Cascade}}}
+	f.as(adminCaller, "", f.configure("posts", cascading, "a = 1 and room not in (select uuid from rooms where members = ${user})", ""),
+		f.create("posts", `{"a":1,"room":"$room"}`), f.create("posts", `{"a":1,"room":"$room"}`))
+	remove := func(id int) command.Op {
+		return command.DeleteEntity{Collection: "posts", Target: command.Target{ID: idOf(id)}}
+	}
+	f.as(2, "", remove(f.lastID-1))
+	f.as(1, fault.ServiceResourceNotFound, remove(f.lastID))
+	f.as(adminCaller, "", deleteTestRoom())
+	f.as(1, fault.ServiceResourceNotFound, remove(f.lastID))
+}
+
+func TestProbeWaitsForRestoreOfInnerCollection(t *testing.T) {
+	f := newRoomFixture(t)
+	lock, unlock := f.configure("seats", seatKey, "false", "false"), f.configure("seats", seatKey, "", "")
+	lock.Restore, lock.Collections[0].Settings.By = true, entity.RestoreLockPrefix
+	f.as(adminCaller, "", unlock, f.configure("posts", entity.Model{}, "", strings.Replace(isRoomMember, " in", " not in", 1)), lock)
+	f.as(1, fault.Conflict, f.post())
+	f.as(adminCaller, "", unlock)
+	f.as(1, "", f.post())
+}
+
+func TestUnresolvedRulePreventsDropOfInnerCollection(t *testing.T) {
+	f := newRoomFixture(t)
+	posts := f.configure("posts", entity.Model{}, "", isRoomMember)
+	posts.Collections[0].Settings.By = "import"
+	f.as(adminCaller, "", posts)
+	f.as(adminCaller, fault.IllegalArgument, command.Configure{Drop: []string{"seats"}})
+	f.as(adminCaller, "", command.Configure{Drop: []string{"seats", "posts"}})
+}
+
+func TestLimitsOfInnerCollection(t *testing.T) {
+	f := newRoomFixture(t)
+	f.as(adminCaller, "", f.configure("seats", seatKey, "", ""))
+	dependent := func(n, property int) command.Op {
+		return f.configure(fmt.Sprintf("c%ds", n), entity.Model{}, fmt.Sprintf("%s and p%d = 1)", strings.TrimSuffix(isRoomMember, ")"), property), "")
+	}
+	for n := range 64 {
+		f.as(adminCaller, "", dependent(n, n%31)) // The 32nd property is member.
+	}
+	f.as(adminCaller, fault.IllegalArgument, dependent(64, 0), dependent(0, 31))
+}

@@ -23,6 +23,9 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup) (*
 	if q == nil {
 		return nil, nil
 	}
+	if q.Literal {
+		return q, RejectSubqueries(q.Where, nil, "a webhook or push target")
+	}
 	if err := checkClauses(q, outer); err != nil {
 		return nil, err
 	}
@@ -266,9 +269,8 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 		}
 		inner = new(entity.DefaultSettings())
 	}
-	// Without a reference, a user could create a deleted target again under its UUID.
-	if r.isRule && n.Column == "uuid" && TargetOf(outer, n.Property) != n.Collection {
-		return nil, illegal("property %.100q must be a reference to %.100s, because a subquery or path follows it", n.Property, n.Collection)
+	if target := requiredTarget(&n, inner); r.isRule && target != "" && TargetOf(outer, n.Property) != target {
+		return nil, illegal("property %.100q must be a reference to %.100s, because a subquery or path follows it", n.Property, target)
 	}
 	r.level++
 	if n.Where, err = r.resolve(n.Where, inner); err != nil {
@@ -279,6 +281,18 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 		return &n, nil
 	}
 	return &n, r.chooseKey(&n, inner)
+}
+
+// requiredTarget returns the collection to which the property of a rule's subquery must refer, or
+// "". Without that reference, a user could create a deleted target again under its UUID.
+func requiredTarget(n *ql.Subquery, inner *entity.Settings) string {
+	if n.Column == "uuid" {
+		return n.Collection
+	}
+	if target := TargetOf(inner, n.Column); !n.Negated && n.Property != "uuid" && !entity.IsBuiltIn(target) {
+		return target
+	}
+	return ""
 }
 
 func canHoldID(property string) bool {

@@ -111,13 +111,13 @@ func TestSubqueryNeedsResolutionAndProbe(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := &entity.Entity{JSON: []byte(`{"room":"` + entity.NewID().String() + `"}`)}
-	empty := &rule.Caller{Probe: func(*rule.Caller, *rule.Subquery, entity.ID) (bool, error) { return false, nil }}
-	for r, caller := range map[*rule.Rule]*rule.Caller{parsed: empty, resolved.Unresolved(): empty, resolved: {}} {
+	found := &rule.Caller{Probe: func(*rule.Caller, *rule.Subquery, entity.ID) (bool, error) { return true, nil }}
+	for r, caller := range map[*rule.Rule]*rule.Caller{parsed: found, resolved.Unresolved(): found, resolved: {}} {
 		if ok, err := r.Matches(caller, e, rule.Stored); ok || err == nil {
 			t.Errorf("got %v and error %v, want an error", ok, err)
 		}
 	}
-	if ok, err := resolved.Matches(empty, e, rule.Stored); !ok {
+	if ok, err := resolved.Matches(found, e, rule.Stored); !ok {
 		t.Errorf("resolved rule does not match: %v", err)
 	}
 	if got := rule.Widen(resolved.Root()).String(); got != "true" {

@@ -30,6 +30,9 @@ type Query struct {
 	// query fail if Exact is set. Otherwise the result does not depend on the index settings.
 	// IndexedOnly is not part of the canonical form.
 	IndexedOnly bool
+	// Literal makes every path read the entity itself, so that declaring a reference does not change
+	// the meaning of a stored query. Literal is not part of the canonical form.
+	Literal bool
 }
 
 // Column is a projected property, spelled as the client wrote it.

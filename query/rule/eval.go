@@ -55,7 +55,7 @@ func (r *Rule) add(n ql.Node) {
 	case *ql.Member:
 		r.groups = true
 	case *ql.Subquery:
-		inner := compile(n.Where)
+		inner := compile(probed(n).Where)
 		r.subqueries = append(append(r.subqueries, &Subquery{Subquery: n, Inner: inner}), inner.subqueries...)
 		r.groups = r.groups || inner.groups
 	}

@@ -20,7 +20,21 @@ import (
 // Subquery is a compiled subquery of a rule.
 type Subquery struct {
 	*ql.Subquery
-	Inner *Rule // compiled form of Where
+	Inner *Rule // condition that a probe tests; see [probed]
+}
+
+// isInverted reports whether n has the form "not in (select uuid …)".
+func isInverted(n *ql.Subquery) bool { return n.Negated && n.Column == "uuid" }
+
+// probed returns the form in which a rule evaluates a subquery. "not in (select uuid … where C)"
+// becomes "in (select uuid … where not C)", so that deleting the target grants no access.
+func probed(n *ql.Subquery) *ql.Subquery {
+	if !isInverted(n) {
+		return n
+	}
+	in := *n
+	in.Negated, in.Where = false, &ql.Not{Of: n.Where, At: n.At}
+	return &in
 }
 
 // Subqueries returns the rule's subqueries. Each is followed by the subqueries that it contains.
@@ -65,7 +79,7 @@ func (l *evaluation) test(n *ql.Subquery) (bool, error) {
 		return false, err
 	}
 	found, err := l.caller.Probe(l.caller, s, value)
-	return err == nil && found != s.Negated, err
+	return err == nil && found != (s.Negated && !isInverted(s.Subquery)), err
 }
 
 // SingleID returns the UUID in a case-folded top-level property, which may be "uuid". It returns
@@ -155,12 +169,43 @@ func (src *Source) Settings(collection string) (*entity.Settings, error) {
 
 // Probe implements [Caller.Probe] without a cache.
 func (src *Source) Probe(c *Caller, s *Subquery, value entity.ID) (bool, error) {
-	return src.Find(s.Subquery, c.User, value, func(e *entity.Entity) (bool, error) {
+	return src.FindForRule(s, c.User, value, func(e *entity.Entity) (bool, error) {
 		if src.Meter == nil {
 			return s.Inner.Matches(c, e, Stored)
 		}
 		return s.Inner.MatchesMetered(src.Meter, c, e, Stored)
 	})
+}
+
+// IsLocked reports whether a collection is being restored or dropped. Its entities may then be
+// incomplete, and its rules are placeholders.
+func IsLocked(s *entity.Settings) bool {
+	return s.Dropping || strings.HasPrefix(s.UpdatedBy, entity.RestoreLockPrefix)
+}
+
+// CheckReady returns a Conflict error if the subquery of a rule is unresolved, or if a probe could
+// miss an inner entity.
+func (src *Source) CheckReady(s *Subquery) error {
+	if !s.Resolved {
+		return ErrUnresolved
+	}
+	settings, err := src.Settings(s.Collection)
+	switch {
+	case err != nil:
+	case settings != nil && IsLocked(settings):
+		err = fault.New(fault.Conflict, "rule needs collection %.100s, which is being restored or dropped; retry later", s.Collection)
+	case s.Key != nil:
+		_, err = ReadyKey(s.Subquery, settings)
+	}
+	return err
+}
+
+// FindForRule calls [Source.CheckReady] and [Source.Find]. accept must evaluate s.Inner.
+func (src *Source) FindForRule(s *Subquery, user, value entity.ID, accept func(*entity.Entity) (bool, error)) (bool, error) {
+	if err := src.CheckReady(s); err != nil {
+		return false, err
+	}
+	return src.Find(probed(s.Subquery), user, value, accept)
 }
 
 // Find reports whether accept, which must evaluate s.Where, returns true for an inner entity whose

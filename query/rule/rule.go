@@ -292,10 +292,10 @@ func (c *Caller) substitute(n ql.Node) ql.Node {
 		stored.Stored = true
 		return &stored
 	case *ql.Subquery:
-		stored := *n
-		stored.Stored, stored.Origin, stored.Where = true, n, mapComparisons(n.Where, c.substitute)
+		stored := *probed(n)
+		stored.Stored, stored.Origin, stored.Where = true, n, mapComparisons(stored.Where, c.substitute)
 		truth, constant := stored.Where.(*ql.Truth)
-		if constant && !truth.Value && !n.Negated || c.User.IsZero() && compile(n.Where).UsesCaller() {
+		if constant && !truth.Value && !stored.Negated || c.User.IsZero() && compile(n.Where).UsesCaller() {
 			return &ql.Truth{}
 		}
 		return &stored

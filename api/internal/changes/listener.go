@@ -28,7 +28,7 @@ func (h *Handlers) Listen(app *wire.Application, collection, condition string) (
 	if err != nil {
 		return nil, err
 	}
-	q.IndexedOnly = false // A later change of the index settings must not change the result.
+	q.IndexedOnly, q.Literal = false, true // A later change of the settings must not change the result.
 	f := &feed{h: h, app: app, internal: true, parsed: len(condition), viewer: query.Unrestricted, waiter: waiter{inbox: make(chan *message, 1)}}
 	f.principal = &auth.Principal{Kind: auth.AppClient, ID: app.ID, App: app.ID}
 	f.setClient(fairshare.ID(app.Organization), auth.Identity{})

@@ -23,6 +23,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -150,6 +151,12 @@ func (t *dryRun) loadSettings(c *entities.Call) (err error) {
 	if err := compiled.CheckChange(c.Req, c.Protocol(), c.Type.Collection, t.settings, t.draft); err != nil {
 		return err
 	}
+	var former model.RuleUses
+	for i, row := range t.settings.Rules {
+		if r, err := rule.Decode(row.Tree); err == nil { // An empty tree does not decode.
+			former.Add(c.Type.Collection, i, r)
+		}
+	}
 	t.draft.ApplyTo(&t.settings.Model)
 	t.settings.Modeled = true
 	t.settings.Rules, t.settings.Stamp = *t.draft.Settings.Rules, *t.draft.Settings.Stamp
@@ -158,12 +165,16 @@ func (t *dryRun) loadSettings(c *entities.Call) (err error) {
 		return err
 	}
 	t.settings.Plan.Stamped = stamp.Folded()
-	return t.resolveDraft(c)
+	return t.resolveDraft(c, &former)
 }
 
 // resolveDraft resolves the draft's rules, as the state machine does when they are saved. A
 // subquery can use only stored keys, because it reads their indexes.
-func (t *dryRun) resolveDraft(c *entities.Call) error {
+func (t *dryRun) resolveDraft(c *entities.Call, former *model.RuleUses) error {
+	app, _, err := tables.AppModel.In(c.Req.App.Number).Get(t.v)
+	if err != nil {
+		return err
+	}
 	stored := rule.ViewSource(t.v, c.Req.App.Number)
 	lookup := func(name string) (*entity.Settings, error) {
 		if name == c.Type.Collection {
@@ -178,6 +189,9 @@ func (t *dryRun) resolveDraft(c *entities.Call) error {
 		r, err := rule.Decode(row.Tree)
 		if err == nil {
 			r, err = model.ResolveRule(r, &t.settings, lookup)
+		}
+		if err == nil {
+			err = cmp.Or(model.ValidateInner(&t.meter, i, r, lookup, app.Teams.Roles), former.CheckStillFollowed(c.Type.Collection, r))
 		}
 		if err != nil {
 			return err

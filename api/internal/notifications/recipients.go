@@ -130,7 +130,7 @@ func parseTarget(pathQuery []byte) (steps []step, by query.Viewer, err error) {
 // targetQuery parses a query that selects recipients and discards its sort order, which does not
 // affect who is notified. A location query is sorted by creation time instead of by distance,
 // because the position at which to resume reading its results can then be saved in a few bytes.
-// The result does not depend on the index settings, which can change before the query runs.
+// The result does not depend on indexes or references, which can change before the query runs.
 func targetQuery(text string) (*ql.Query, error) {
 	if err := checkQuerySize(text); err != nil { // An import can store any target.
 		return nil, err
@@ -139,7 +139,7 @@ func targetQuery(text string) (*ql.Query, error) {
 	if err != nil {
 		return nil, err
 	}
-	q = &ql.Query{Where: q.Where, Direct: q.Direct}
+	q = &ql.Query{Where: q.Where, Direct: q.Direct, Literal: true}
 	if len(q.Near()) > 0 {
 		q.Order = []ql.SortKey{{Property: "created", Desc: true}}
 	}

@@ -41,6 +41,8 @@ func TestRuleFollowsReference(t *testing.T) {
 	ana.OK("POST", "/posts", post)
 	ana.Fails("POST", "/posts", `{"room":{"members":"`+id+`"}}`, 401, "unauthorized")
 	admin.Fails("PUT", "/posts/_settings", `{"references":null}`, 400, "illegal_argument")
+	wantDryRun(`{"rules":{"create":"room.members = ${user}"}}`, "needs the reference")
+	wantDryRun(`{"rules":{"read":"room.size > 1"},"references":{"room":{"collection":"rooms"}}}`, "no index can serve")
 	admin.OK("PUT", "/rooms/r", `{"members":null}`)
 	ana.Fails("POST", "/posts", post, 401, "unauthorized")
 	wantDryRun("null", `"failed":"room in (select uuid from rooms where members = ${user})"`)
@@ -115,4 +117,85 @@ func TestUnresolvedReadRuleReturnsNoEntities(t *testing.T) {
 	for _, path := range []string{"/posts", "/posts/p", "/posts?ql=select+count(*)"} {
 		guest.Fails("GET", path, "", 409, "conflict")
 	}
+}
+
+func TestImportWarnsOfUnresolvedRule(t *testing.T) {
+	w := newRestoreEnv(t)
+	const warning = "create rule of collection posts has a subquery or path that cannot be evaluated"
+	w.newApp("chat")
+	w.run("chat", "PUT /posts/_settings "+postsByPath)
+	file := strings.Replace(w.export("chat", w.super, ""), "room.members = ${user}", "not room.archived = true", 1)
+	w.run("chat", "POST ~/import?replace=true&part=entities "+file)
+	w.wantText("chat", "POST ~/import?replace=true&part=edges "+file, 200, warning)
+	w.wantText("sandbox", `POST ~/import?part=entities {"kind":"collection","name":"posts","settings":`+postsBySeat+"}", 200, warning)
+}
+
+func TestWebhookPathIgnoresLaterReference(t *testing.T) {
+	to := newReceiver(t)
+	r := start(t, to)
+	h := to.create(r, `"collection":"todos","ql":"not author.country = 'NO'"`)
+	author := apitest.UUIDOf(t, r.OK("POST", "/authors", `{"country":"NO"}`))
+	r.As(r.Admin).OK("PUT", "/todos/_settings", `{"references":{"author":{"collection":"authors"}}}`)
+	r.OK("POST", "/todos", `{"name":"milk","author":"`+author+`"}`)
+	to.waitForNames("milk")
+	adminRequest(r, "PUT", h.path, `{"since":"all"}`)
+}
+
+func TestPushTargetPathIgnoresLaterReference(t *testing.T) {
+	r := newNotificationClient(t)
+	admin := r.as(r.Admin)
+	admin.OK("POST", "/notifiers", `{"name":"web","provider":"noop"}`)
+	admin.OK("POST", "/devices", `[{"name":"in","maker":{"n":1}},{"name":"out"}]`)
+	id := apitest.UUIDOf(t, admin.OK("POST", "/devices;ql=maker.n=1/notifications", `{"payloads":{"web":"x"},"deliver":4000000000000}`))
+	admin.OK("PUT", "/devices/_settings", `{"stamp":{"maker":"${user}"}}`)
+	if got := strings.Join(admin.recipients(id, 10), " "); got != "in" {
+		t.Errorf("recipients are %q, want in", got)
+	}
+}
+
+func TestRevocationEndsDownloadsButNotSignedURLs(t *testing.T) {
+	guest, admin := newDefaultApp(t)
+	id := apitest.UUIDOf(t, admin.OK("POST", "/users", `{"username":"ana","password":"correct horse"}`))
+	ana := &assetClient{admin.As(admin.Login(admin.App, "ana", "correct horse"))}
+	admin.OK("PUT", "/seats/_settings", keyedSeats)
+	admin.OK("PUT", "/posts/_settings", strings.Replace(postsBySeat, "create", "read", 1))
+	admin.OK("POST", "/seats", `{"name":"s","room":"`+id+`","member":"`+id+`"}`)
+	admin.OK("POST", "/posts", `{"name":"p","room":"`+id+`"}`)
+	(&assetClient{admin.Rest}).upload("PUT", "/posts/p", photo(t, 8, 8))
+	before, signed := ana.get("/posts/p", "image/jpeg"), ana.sign("posts", "entity=p")[0]
+	admin.OK("DELETE", "/seats/s", "")
+	after, again := ana.get("/posts/p", "image/jpeg"), ana.sign("posts", "entity=p")[0]
+	if after.Status != 404 || again.Status != 404 {
+		t.Errorf("download returned %d and signing returned %d, want 404", after.Status, again.Status)
+	}
+	if a := (&assetClient{guest.Rest}).wantStatus(200, signed.Path); a.Body != before.Body {
+		t.Error("signed URL and download returned different files")
+	}
+}
+
+func TestBlindIncrementOfInnerEntityIsRejected(t *testing.T) {
+	guest, admin := newDefaultApp(t)
+	admin.OK("POST", "/roles/guest/permissions", `{"permission":"put:/rooms/*"}`)
+	admin.OK("POST", "/rooms", `{"name":"r","n":1}`)
+	batch := `{"operations":[` + increment("/rooms/r", `{"n":1}`) + `]}`
+	guest.OK("POST", "/_batch", batch)
+	admin.OK("PUT", "/posts/_settings", strings.Replace(postsByPath, "members = ${user}", "n > 5", 1))
+	guest.Fails("POST", "/_batch", batch, 401, "unauthorized")
+}
+
+func TestStreamLosesPostsOfDeletedAuthor(t *testing.T) {
+	c := newLiveChat(t)
+	ana, bo := c.signUp("ana"), c.signUp("bo")
+	c.OK("PUT", "/notes/_settings", `{"stamp":{"author":"${user}"},
+		"rules":{"create":"true","read":"a = 1 and author not in (select uuid from users where banned = ${user})"}}`)
+	note := "/notes/" + apitest.UUIDOf(t, bo.OK("POST", "/notes", `{"a":1}`))
+	ana.OK("GET", note, "")
+	s := &subscriber{r: ana.Rest, strict: true}
+	s.connect("notes:", "notes:limit 2")
+	s.await()
+	c.OK("DELETE", "/users/"+bo.id, "")
+	if a := ana.Request("GET", note, ""); a.Status != 404 {
+		t.Errorf("got status %d, want 404", a.Status)
+	}
+	s.await()
 }

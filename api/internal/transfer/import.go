@@ -5,9 +5,11 @@ import (
 	"context"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -54,6 +56,13 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 		im.o.part = transfer.Rules
 		err = im.runPass(body)
 	}
+	if err == nil && im.changedSettings {
+		err = cluster.Read(req.Context(), h.cluster, app.Number, func(v *storage.View) error {
+			warnings, err := unresolvedWarnings(v, app.Number)
+			im.sum.Add(&transfer.Result{Warnings: warnings}, maxErrors)
+			return err
+		})
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -87,6 +96,8 @@ type lineImport struct {
 	app App
 	o   options
 	sum transfer.Result
+
+	changedSettings bool
 }
 
 func (im *lineImport) fail(line uint64, code fault.Code, message string) {
@@ -104,7 +115,10 @@ func (im *lineImport) run(b *batch) error {
 		return nil
 	case *transfer.Data:
 		return im.runData(op, b.lines[0])
+	case *command.Configure:
+		im.changedSettings = true
 	case *settings:
+		im.changedSettings = true
 		for _, one := range *op {
 			if _, err := im.h.do(im.req.Context(), im.app.Number, one); err != nil {
 				return err

@@ -120,13 +120,27 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 	case err != nil || !done:
 		return s, err
 	case body.Phase == body.lastPhase() && f.State != entity.JobFailed:
-		f.State = entity.JobFinished
+		if f.State = entity.JobFinished; body.File == body.Files-1 {
+			if f.Message, err = finalWarnings(host, task.App); err != nil {
+				return s, err
+			}
+		}
 	}
 	if f.State != state {
 		s.Effect = command.PutJob{Job: entity.Job{ID: task.ID, Kind: entity.JobImport, State: entity.JobStarted}, Files: []entity.JobFile{f}, DeriveState: true}
 	}
 	body.startFile(body.File + 1)
 	return s, nil
+}
+
+// finalWarnings returns the message for the last file of a job, with one warning per line.
+func finalWarnings(host background.Host, app entity.AppID) (message string, err error) {
+	err = withTaskView(host, func(v *storage.View) error {
+		warnings, err := unresolvedWarnings(v, app)
+		message = fault.Truncate(strings.Join(warnings, "\n"), entity.MaxJobText)
+		return err
+	})
+	return message, err
 }
 
 // startFile moves the task to the beginning of the given file.

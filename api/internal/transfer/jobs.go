@@ -360,7 +360,7 @@ func fileStatusOf(j *entity.Job, f *entity.JobFile) FileStatus {
 		UUID: fileID(j, f.Number).String(), Type: "file_" + typeOf(j), State: f.State.String(), Name: f.Name, Size: f.Size, Position: f.Position,
 		Lines: f.Lines, Imported: f.Imported, Existing: f.Existing, Linked: f.Linked, Failed: f.Failed, Message: f.Message,
 	}
-	if j.Kind == entity.JobImport && j.Collection != "" && f.State == entity.JobFinished && f.Message != "" { // See finishJobOp.
+	if j.Kind == entity.JobImport && f.State == entity.JobFinished && f.Message != "" { // See finishJobOp.
 		status.Message, status.Warnings = "", strings.Split(f.Message, "\n")
 	}
 	return status

@@ -108,6 +108,24 @@ func (p *planner) lockIfUnsupported(b *batch, typ *schema.Type, put *command.Put
 	}
 }
 
+// unresolvedWarnings returns a warning for each rule of an application that cannot be evaluated.
+func unresolvedWarnings(v *storage.View, app entity.AppID) (warnings []string, err error) {
+	all, err := storage.Collections(v, app)
+	for _, c := range all {
+		s, err := storage.ReadSettings(v, app, c.ID)
+		if err != nil {
+			return nil, err
+		}
+		for i, row := range s.Rules {
+			if r, err := rule.Decode(row.Tree); err == nil && !r.IsResolved() && len(warnings) < maxErrors {
+				warnings = append(warnings, "the "+entity.RuleNames[i]+" rule of collection "+c.Name+
+					" has a subquery or path that cannot be evaluated, so requests that need it return 409; save the collection's settings to see the cause")
+			}
+		}
+	}
+	return warnings, err
+}
+
 // isUnused reports whether a collection is missing, or is empty and has its initial settings.
 // Declaring a reference creates its target in that state.
 func isUnused(v *storage.View, app entity.AppID, name string) (bool, error) {

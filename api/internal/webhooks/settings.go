@@ -213,7 +213,7 @@ func (s *Service) apply(ctx context.Context, app *wire.Application, id entity.ID
 	default:
 		return nil
 	}
-	listener, err := s.listen(ctx, app, h.Collection, h.Condition)
+	listener, err := s.listen(ctx, app, h.Collection, h.Condition, h.Collection != before.Collection || h.Condition != before.Condition)
 	if err != nil {
 		return err
 	}
@@ -329,20 +329,21 @@ func (s *Service) Validate(ctx context.Context, app *wire.Application, stored *W
 			return err
 		}
 	}
-	listener, err := s.listen(ctx, app, *c.Collection, *c.Condition)
+	isNew := stored == nil || stored.Collection != *c.Collection || stored.Condition != *c.Condition
+	listener, err := s.listen(ctx, app, *c.Collection, *c.Condition, isNew)
 	if err == nil {
 		listener.Close()
 	}
 	return err
 }
 
-// listen returns a listener for a webhook's new condition, which must not use other collections.
-func (s *Service) listen(ctx context.Context, app *wire.Application, collection, condition string) (*changes.Listener, error) {
+// listen returns a listener for a webhook. A new condition must not use other collections.
+func (s *Service) listen(ctx context.Context, app *wire.Application, collection, condition string, isNew bool) (*changes.Listener, error) {
 	q, err := entities.ParseQuery(condition)
 	if err != nil {
 		return nil, err
 	}
-	if typ, err := schema.Of(collection); err == nil && q.Where != nil { // Listen reports an invalid name.
+	if typ, err := schema.Of(collection); err == nil && isNew && q.Where != nil { // Listen reports an invalid name.
 		err := cluster.Read(ctx, s.Cluster, app.Number, func(v *storage.View) error {
 			settings, _, err := storage.SettingsByName(v, app.Number, typ.Collection)
 			if err != nil {

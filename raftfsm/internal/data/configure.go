@@ -283,11 +283,15 @@ func startDrop(tx *Tx, name string, saved *[]savedRules) error {
 	return tx.RestartTask(&t)
 }
 
-// checkUnreferenced rejects the command if a reference targets a collection that is being dropped.
+// checkUnreferenced rejects the command if a reference or a rule needs a collection that is being
+// dropped.
 func checkUnreferenced(tx *Tx, name string) error {
 	c, err := tx.Peek(name)
 	if err == nil && len(c.Settings.Referrers) > 0 {
 		err = command.Reject(fault.Conflict, "cannot drop collection %s, because collection %s has a reference to it", name, c.Settings.Referrers[0].Collection)
+	}
+	if err == nil && len(c.Settings.Dependents) > 0 {
+		err = command.Reject(fault.IllegalArgument, "cannot drop collection %s, because a rule of collection %s has a subquery on it", name, c.Settings.Dependents[0].Collection)
 	}
 	return err
 }

@@ -161,6 +161,9 @@ func checkNew(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, ite
 	if err := checkNotQueued(tx, c, item.ID); err != nil {
 		return err
 	}
+	if err := checkNoOrphans(tx, c, item.ID); err != nil {
+		return err
+	}
 	return checkContent(tx, d, c, rules, item, seq)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -44,7 +45,7 @@ type probeError struct{ error }
 // caches nothing, so it sees the earlier writes of the command.
 func (tx *Tx) probe(c *rule.Caller, s *rule.Subquery, value entity.ID) (bool, error) {
 	src := rule.Source{Reader: tx.Batch, App: tx.App, Meter: &tx.Meter, Collection: tx.innerCollection}
-	found, err := src.Find(s.Subquery, c.User, value, func(e *entity.Entity) (bool, error) {
+	found, err := src.FindForRule(s, c.User, value, func(e *entity.Entity) (bool, error) {
 		return matchesRule(tx, s.Inner, e, rule.Stored)
 	})
 	switch {
@@ -54,6 +55,27 @@ func (tx *Tx) probe(c *rule.Caller, s *rule.Subquery, value entity.ID) (bool, er
 		err = command.RejectWith(err)
 	}
 	return false, probeError{txn.OverBudget(err)}
+}
+
+// checkNoOrphans prevents a user or guest from creating the missing target of a reference that a
+// subquery may follow, which would grant access to the entities that still refer to it. These
+// callers cannot choose the UUID of a user or group.
+func checkNoOrphans(tx *Tx, c *catalog.Collection, id entity.ID) error {
+	if len(c.Settings.Referrers) == 0 || tx.Protocol < 12 || !tx.caller.subjectToRules || entity.IsBuiltIn(c.Name) {
+		return nil
+	}
+	return eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
+		rules, err := source.Rules()
+		hasSubqueries := rules != nil && slices.ContainsFunc(rules.Rows[:], func(r *rule.Rule) bool { return r != nil && len(r.Subqueries()) > 0 })
+		if err != nil || !hasSubqueries && len(source.Settings.Dependents) == 0 && !rule.IsLocked(&source.Settings) {
+			return cmp.Or(err, checkBudget(tx))
+		}
+		found, err := hasDependent(tx, c, &entity.Entity{ID: id}, source, r, 0)
+		if found {
+			err = command.Reject(fault.Conflict, "cannot reuse the UUID %s, because other entities still refer to it", id)
+		}
+		return cmp.Or(err, checkBudget(tx))
+	})
 }
 
 // savedRules identifies a collection whose settings the current operation has changed.
