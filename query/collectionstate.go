@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
@@ -141,11 +140,7 @@ func (s *search) checkQuery(p *collectionState) error {
 	if err != nil {
 		return err
 	}
-	mask := s.req.For.Mask(settings)
-	if s.readsProfiles() && !s.req.For.unrestricted {
-		mask = model.ProfileMask(settings)
-	}
-	if err = checkVisible(q, mask); err == nil && s.subquery == nil {
+	if err = checkVisible(q, s.req.For.queryMask(settings, s.readsProfiles())); err == nil && s.subquery == nil {
 		q, err = s.req.resolve(s.view, settings)
 	}
 	if err != nil {

@@ -145,6 +145,7 @@ func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (*Page,
 		return nil, err
 	}
 	page.Total = &counted.Aggregation.matches
+	page.Examined, page.Restricted = page.Examined+counted.Examined, page.Restricted || counted.Restricted
 	return page, nil
 }
 

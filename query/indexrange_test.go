@@ -67,7 +67,7 @@ func rangeIssues(t testing.TB, n int) *testCollection {
 }
 
 // checkAgainstScan compares the first page of a request, or its aggregate, with the result of
-// evaluating every entity. It returns the number of examined keys.
+// evaluating every entity. It returns the number of keys examined without the total.
 func (k *testCollection) checkAgainstScan(viewer Viewer, text string, offset int) int {
 	w := k.w
 	w.t.Helper()
@@ -82,6 +82,9 @@ func (k *testCollection) checkAgainstScan(viewer Viewer, text string, offset int
 		if d := difference(page.Rows, matches[min(offset, len(matches)):min(offset+req.Limit, len(matches))]); d != "" || int(*page.Total) != len(matches) {
 			w.t.Fatalf("%s: got a total of %d, want %d; %s", what, *page.Total, len(matches), d)
 		}
+		req.Total = false
+		page, err = w.page(&req)
+		w.must(err)
 		return page.Examined
 	}
 	a := (&search{cfg: &w.engine.cfg, req: &req, execution: &execution{meter: meter{ctx: w.t.Context(), limit: math.MaxInt32}}}).newAggregation()

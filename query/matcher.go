@@ -74,7 +74,9 @@ func (l *matcher) init(condition ql.Node, order *order, plan *entity.IndexPlan, 
 		l.tree.add(condition, -1, l.addLeaf)
 	}
 	if order != nil {
-		l.near = order.near
+		if l.near = order.near; l.near != nil {
+			l.testsFor(l.near.Property) // Substituting a subquery can remove "within" from the condition.
+		}
 		l.addSortKeys()
 	}
 	l.evalType()

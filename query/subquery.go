@@ -150,14 +150,28 @@ func (r *Request) innerCollection(name string) (Collection, error) {
 }
 
 // resolve returns the request's query with resolved subqueries. It checks the permission for an
-// inner collection first, because other errors describe that collection's settings.
+// inner collection and its hidden properties first, because other errors describe its settings.
 func (r *Request) resolve(v *storage.View, settings *entity.Settings) (*ql.Query, error) {
 	return model.ResolveQuery(r.Query, settings, func(name string) (*entity.Settings, error) {
 		if _, err := r.innerCollection(name); err != nil {
 			return nil, err
 		}
 		return rule.ViewSource(v, r.App).Settings(name)
+	}, func(n *ql.Subquery, inner *entity.Settings) error {
+		return checkVisible(innerQuery(n), r.For.queryMask(inner, n.Collection == usersName))
 	})
+}
+
+// queryMask is like [Viewer.Mask], but can restrict users and guests to public profiles.
+func (w Viewer) queryMask(settings *entity.Settings, profiles bool) *model.Mask {
+	if profiles && !w.unrestricted {
+		return model.ProfileMask(settings)
+	}
+	return w.Mask(settings)
+}
+
+func innerQuery(n *ql.Subquery) *ql.Query {
+	return &ql.Query{Where: withoutTrue(n.Where), Columns: []ql.Column{{Property: n.Column}}}
 }
 
 // eachSubquery calls visit for the subqueries of a condition, but not for those nested in them.
@@ -198,7 +212,7 @@ func (s *search) inner(n *ql.Subquery) (_ *search, err error) {
 	if inner := s.prober.searches[n]; inner != nil {
 		return inner, nil
 	}
-	q := &ql.Query{Where: withoutTrue(n.Where), Columns: []ql.Column{{Property: n.Column}}}
+	q := innerQuery(n)
 	req := &Request{App: s.req.App, From: Collection{Name: n.Collection}, For: Unrestricted, Query: q, Inner: s.req.Inner}
 	if !n.Stored {
 		req.For, q.Exact = s.req.For, s.req.Query != nil && s.req.Query.Exact

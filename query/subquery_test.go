@@ -430,6 +430,75 @@ func TestSubqueryErrors(t *testing.T) {
 	}
 }
 
+func TestErrorDoesNotRevealHiddenInnerReference(t *testing.T) {
+	c := newChat(newFixture(t))
+	c.rooms.settings.Model.Hidden = []string{"sponsor"}
+	for _, text := range []string{"room.sponsor.x = 1", "room.sponsor.x.y != 1", "room in (select uuid from rooms where sponsor.x = 1)", "a in (select uuid from users where sponsor.x = 1)"} {
+		req := c.request(inFive, text)
+		req.Inner = func(name string) (Collection, bool, error) { return Collection{Name: name}, name == "rooms", nil }
+		var errs [2]error
+		for i, references := range [][]entity.Reference{nil, {{Property: "sponsor", Collection: "secrets"}}} {
+			for _, k := range []*testCollection{c.rooms, c.named("users")} {
+				k.settings.Modeled, k.settings.Model.References = true, references
+				c.commit(k.putSettings)
+			}
+			_, errs[i] = c.page(&req)
+		}
+		if !fault.Is(errs[0], fault.Unauthorized) || fmt.Sprint(errs[0]) != fmt.Sprint(errs[1]) {
+			t.Errorf("%s: got %v without the reference, and %v with it", text, errs[0], errs[1])
+		}
+	}
+}
+
+func TestOnlyKeyedEqualitiesHaveOneSpelling(t *testing.T) {
+	c := newChat(newFixture(t))
+	c.commit(func(b *storage.Batch) {
+		c.rooms.add(b, roomID(1), 1, 1, `{"city":"Oslo"}`)
+		c.memberships.insert(b, `{"room":%q,"member":"ann"}`, roomID(1))
+		c.posts.insert(b, `{"room":%q}`, roomID(1))
+	})
+	const long, keyed = "room in (select uuid from rooms where city = 'Oslo ')", "room in (select room from memberships where "
+	for text, want := range map[string]int{
+		"room.city = 'Oslo '":                  1,
+		long:                                   1,
+		keyed + long + " and member = 'ann')":  1,
+		keyed + long + " and member = 'ann ')": 0,
+		keyed + "room.city = 'Oslo ' and member = 'ann')": 1,
+	} {
+		page, err := c.page(new(c.request(inFive, text)))
+		if c.must(err); len(page.Rows) != want {
+			t.Errorf("%s: got %d rows, want %d", text, len(page.Rows), want)
+		}
+	}
+}
+
+func TestSubstitutionKeepsDistances(t *testing.T) {
+	c := newChat(newFixture(t))
+	c.commit(func(b *storage.Batch) { c.posts.insert(b, `{"n":1,"room":"x","loc":{"latitude":0,"longitude":0}}`) })
+	for _, where := range []string{"(loc within 1000 of 0,0 and room.name = 'none') or n = 1", "room = 'x' and (loc within 1000 of 0,0 or not room.n = 1)"} {
+		for _, order := range []string{"", " order by n", " order by created"} {
+			page, err := c.page(new(c.request(inFive, where+order)))
+			if c.must(err); len(page.Rows) != 1 || page.Rows[0].Distance != 0 {
+				t.Errorf("%s: want one row at distance 0", where+order)
+			}
+		}
+	}
+}
+
+func TestExaminedKeysIncludeTheTotal(t *testing.T) {
+	c := busyChat(t, 50)
+	for text, restricted := range map[string]bool{"room = 'ab*'": false, roomsOf(inFive): true} {
+		req := c.request(inFive, text)
+		plain, err := c.page(&req)
+		c.must(err)
+		req.Total = true
+		page, err := c.page(&req)
+		if c.must(err); page.Examined <= plain.Examined || page.Restricted != restricted {
+			t.Errorf("%s: examined %d keys with a total and %d without; restricted: %t", text, page.Examined, plain.Examined, page.Restricted)
+		}
+	}
+}
+
 func TestUsersFindTheirOwnHiddenProfile(t *testing.T) {
 	c := newChat(newFixture(t))
 	c.named("users").setRule("false")

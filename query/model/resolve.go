@@ -15,11 +15,14 @@ import (
 // SettingsLookup returns the settings of a collection, or nil if the collection does not exist.
 type SettingsLookup func(collection string) (*entity.Settings, error)
 
+// SubqueryCheck can reject a subquery before its condition and key are resolved.
+type SubqueryCheck func(n *ql.Subquery, inner *entity.Settings) error
+
 // ResolveQuery returns a copy of q in which each path through a reference has become a subquery and
 // each subquery has a key. It returns q itself, which may be nil, if there is nothing to resolve.
 // It returns an IllegalArgument error for an invalid subquery, and a Conflict error for a key that
-// is being built. It checks neither permissions nor hidden properties.
-func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup) (*ql.Query, error) {
+// is being built. It leaves permissions and hidden properties to lookup and the optional check.
+func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, check SubqueryCheck) (*ql.Query, error) {
 	if q == nil {
 		return nil, nil
 	}
@@ -32,7 +35,7 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup) (*
 	if findRelation(q.Where, outer) == "" {
 		return q, nil
 	}
-	where, err := (&resolver{lookup: lookup}).resolve(q.Where, outer)
+	where, err := (&resolver{lookup: lookup, check: check}).resolve(q.Where, outer)
 	if err != nil {
 		return nil, err
 	}
@@ -145,15 +148,25 @@ func pathOf(n ql.Node) string {
 	return ""
 }
 
-// withPath returns a copy of a comparison that has a [pathOf], with another path.
-func withPath(n ql.Node, path string) ql.Node {
-	switch n := n.(type) {
-	case *ql.Or:
-		or := &ql.Or{Written: withPath(n.Written, path), At: n.At}
-		for _, part := range n.List {
-			or.List = append(or.List, withPath(part, path))
+// trimPaths returns a copy of a condition without the prefix that all of its paths start with. Each
+// comparison must have a [pathOf].
+func trimPaths(n ql.Node, prefix string) ql.Node {
+	trimAll := func(list []ql.Node) (trimmed []ql.Node) {
+		for _, part := range list {
+			trimmed = append(trimmed, trimPaths(part, prefix))
 		}
-		return or
+		return trimmed
+	}
+	path := cmp.Or(strings.TrimPrefix(pathOf(n), prefix), ".") // A path must not be empty.
+	switch n := n.(type) {
+	case nil:
+		return nil
+	case *ql.And:
+		return &ql.And{List: trimAll(n.List), At: n.At}
+	case *ql.Or:
+		return &ql.Or{List: trimAll(n.List), Written: trimPaths(n.Written, prefix), At: n.At}
+	case *ql.Not:
+		return &ql.Not{Of: trimPaths(n.Of, prefix), At: n.At}
 	case *ql.Compare:
 		c := *n
 		c.Property = path
@@ -175,6 +188,7 @@ func withPath(n ql.Node, path string) ql.Node {
 // resolver resolves the subqueries of one condition.
 type resolver struct {
 	lookup SettingsLookup
+	check  SubqueryCheck // may be nil
 	isRule bool
 	count  int // number of subqueries so far
 	level  int // number of subqueries that enclose the current node
@@ -187,12 +201,10 @@ func (r *resolver) resolve(n ql.Node, s *entity.Settings) (ql.Node, error) {
 	}
 	switch n := n.(type) {
 	case *ql.And:
-		list, err := r.resolveAll(n.List, s)
-		return &ql.And{List: list, At: n.At}, err
+		return r.resolveAll(n.List, s, func(list []ql.Node) ql.Node { return &ql.And{List: list, At: n.At} })
 	case *ql.Or:
 		if n.Written == nil {
-			list, err := r.resolveAll(n.List, s)
-			return &ql.Or{List: list, At: n.At}, err
+			return r.resolveAll(n.List, s, func(list []ql.Node) ql.Node { return &ql.Or{List: list, At: n.At} })
 		}
 	case *ql.Not:
 		before := r.count
@@ -214,12 +226,69 @@ func (r *resolver) resolve(n ql.Node, s *entity.Settings) (ql.Node, error) {
 	return n, nil
 }
 
-func (r *resolver) resolveAll(list []ql.Node, s *entity.Settings) (resolved []ql.Node, err error) {
-	resolved = make([]ql.Node, len(list))
+// resolveAll resolves the operands of "and" or "or", and combines them with join.
+func (r *resolver) resolveAll(list []ql.Node, s *entity.Settings, join func([]ql.Node) ql.Node) (_ ql.Node, err error) {
+	// Merging could change a rule, because one variable makes its whole subquery false for guests.
+	if !r.isRule {
+		if list = mergePaths(list, s, join); len(list) == 1 {
+			return r.resolve(list[0], s)
+		}
+	}
+	resolved := make([]ql.Node, len(list))
 	for i := 0; i < len(list) && err == nil; i++ {
 		resolved[i], err = r.resolve(list[i], s)
 	}
-	return resolved, err
+	return join(resolved), err
+}
+
+// mergePaths replaces the operands that have the same [requiredReference] with one subquery. The
+// meaning is unchanged, because a subquery finds at most one target.
+func mergePaths(list []ql.Node, s *entity.Settings, join func([]ql.Node) ql.Node) (merged []ql.Node) {
+	groups, first := map[string][]ql.Node{}, map[string]int{}
+	for _, n := range list {
+		reference := requiredReference(n, s)
+		if groups[reference] == nil {
+			first[reference], merged = len(merged), append(merged, n)
+		}
+		if reference != "" {
+			groups[reference] = append(groups[reference], n)
+		}
+	}
+	for reference, group := range groups {
+		if len(group) > 1 {
+			merged[first[reference]] = new(longForm(join(group), reference, s))
+		}
+	}
+	return merged
+}
+
+// requiredReference returns the reference that all paths of a condition follow. It returns "" if
+// there is none, or if the condition has a plain "not", which can be true without a target.
+func requiredReference(n ql.Node, s *entity.Settings) (reference string) {
+	if path := pathOf(n); path != "" && !ql.HasNegativeOperator(n) {
+		return FollowedReference(s, path)
+	}
+	var list []ql.Node
+	switch n := n.(type) {
+	case *ql.Not:
+		if ql.HasNegativeOperator(n.Of) {
+			return FollowedReference(s, pathOf(n.Of))
+		}
+	case *ql.And:
+		list = n.List
+	case *ql.Or:
+		if n.Written == nil {
+			list = n.List
+		}
+	}
+	for i, part := range list {
+		next := requiredReference(part, s)
+		if next == "" || i > 0 && next != reference {
+			return ""
+		}
+		reference = next
+	}
+	return reference
 }
 
 func (r *resolver) checkOuterOnly(s *entity.Settings, operator string, paths ...string) error {
@@ -229,10 +298,9 @@ func (r *resolver) checkOuterOnly(s *entity.Settings, operator string, paths ...
 	return checkOwnPaths(s, operator, paths...)
 }
 
-// longForm returns the unresolved subquery for a comparison whose path starts with a reference.
+// longForm returns the unresolved subquery for a condition whose paths start with a reference.
 func longForm(n ql.Node, reference string, s *entity.Settings) ql.Subquery {
-	rest := cmp.Or(pathOf(n)[len(reference)+1:], ".") // A path must not be empty.
-	return ql.Subquery{Property: reference, Column: "uuid", Collection: TargetOf(s, reference), Where: withPath(n, rest), At: n.Pos()}
+	return ql.Subquery{Property: reference, Column: "uuid", Collection: TargetOf(s, reference), Where: trimPaths(n, reference+"."), At: n.Pos()}
 }
 
 // follow resolves a comparison of a path through a reference.
@@ -268,6 +336,11 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 			return nil, illegal("subquery needs collection %.100q, which does not exist or is being dropped", n.Collection)
 		}
 		inner = new(entity.DefaultSettings())
+	}
+	if r.check != nil {
+		if err := r.check(&n, inner); err != nil {
+			return nil, err
+		}
 	}
 	if target := requiredTarget(&n, inner); r.isRule && target != "" && TargetOf(outer, n.Property) != target {
 		return nil, illegal("property %.100q must be a reference to %.100s, because a subquery or path follows it", n.Property, target)

@@ -28,7 +28,7 @@ func resolveText(text string) (*ql.Query, error) {
 		return nil, err
 	}
 	outer, _ := findRooms("rooms")
-	return ResolveQuery(q, outer, findRooms)
+	return ResolveQuery(q, outer, findRooms, nil)
 }
 
 const inRooms = "room in (select uuid from rooms where "
@@ -39,13 +39,24 @@ var longForms = map[string]string{
 	"room.x != 1":                     inRooms + "x != 1)",
 	"not room.x = 1":                  "not " + inRooms + "x = 1)",
 	"not room.x != 1":                 "not " + inRooms + "x != 1)",
-	"room.x not in (1, 2)":            inRooms + "x not in (1, 2))",
+	"room.x not in (1, 2)":            inRooms + "not x in (1, 2))",
 	"not room.x in (1, 2)":            "not " + inRooms + "x in (1, 2))",
-	"room.x is null":                  inRooms + "x is null)",
-	"not room.x is null":              "not " + inRooms + "x is null)",
+	"room.x is null":                  inRooms + "not x is not null)",
+	"not room.x is null":              "not " + inRooms + "not x is not null)",
 	"room.owner.name != 'a'":          inRooms + "owner in (select uuid from users where name != 'a'))",
 	"x in (select uuid from missing)": "x in (select uuid from missing)",
 	"room.x not in (select A from Rooms where b in (1))": inRooms + "x not in (select a from rooms where b in (1)))",
+
+	"room.x > 1 and y = 1 and room.x != 3": inRooms + "x > 1 and x != 3) and y = 1",
+	"room.x = 1 or not room.y = 1":         inRooms + "x = 1) or not " + inRooms + "y = 1)",
+	"room.x = 1 or not room.y not in (1)":  inRooms + "x = 1) or not " + inRooms + "not y in (1))",
+	"not (room.x = 1 or room.y is null)":   "not " + inRooms + "x = 1 or not y is not null)",
+	"room.x = 1 and (room.y = 1 or z = 1)": inRooms + "x = 1) and (" + inRooms + "y = 1) or z = 1)",
+	"room.x = 1 or owner.x = 1":            inRooms + "x = 1) or owner in (select uuid from users where x = 1)",
+	"room.room.x = 1 or room.room.y != 1":  inRooms + inRooms + "x = 1 or y != 1))",
+
+	// The SDK sends this condition for a range of dates.
+	"(room.x > 1 or room.x > '1' and room.x < ':') and (room.x < 2 or room.x < '2')": inRooms + "(x > 1 or x > '1' and x < ':') and (x < 2 or x < '2'))",
 }
 
 func TestPathsBecomeSubqueries(t *testing.T) {
@@ -68,7 +79,7 @@ func TestInvalidSubqueriesAreRejected(t *testing.T) {
 		"x in (select uuid from rooms where search('a', b))": "must not use search",
 		"x not in (select uuid from rooms where a.0 = 1)":    "cannot be negated",
 		"room.room.room.x = 1":                               "2 levels",
-		strings.Repeat("room.x = 1 or ", 5) + "x = 1":        "4 subqueries",
+		strings.Repeat("not room.x = 1 or ", 5) + "x = 1":    "4 subqueries",
 		"select Room.x":           "in select",
 		"order by room.x":         "in order by",
 		"select sum(room.x)":      "in select",
@@ -125,7 +136,7 @@ func TestSubqueryNeedsResolutionAndProbe(t *testing.T) {
 	}
 }
 
-// FuzzResolve checks that a query and its canonical form resolve identically.
+// FuzzResolve checks that the canonical form of a resolved query resolves to itself.
 func FuzzResolve(f *testing.F) {
 	for short, long := range longForms {
 		f.Add(short)
@@ -139,11 +150,10 @@ func FuzzResolve(f *testing.F) {
 			}
 			return
 		}
-		parsed, _ := ql.ParseStrict(text)
-		got, err := ql.Parse(parsed.String())
+		got, err := ql.Parse(want.String())
 		outer, _ := findRooms("rooms")
 		for i := 0; i < 2 && err == nil; i++ { // Resolving again must change nothing.
-			got, err = ResolveQuery(got, outer, findRooms)
+			got, err = ResolveQuery(got, outer, findRooms, nil)
 		}
 		if err != nil || got.String() != want.String() {
 			t.Fatalf("%q: got %v and error %v, want %v", text, got, err, want)

@@ -20,7 +20,8 @@ const (
 
 // String returns the canonical form of q. The result starts with "select", uses single spaces as
 // separators, and has parentheses only where they are required. Parsing the result yields an
-// equivalent query.
+// equivalent query, unless q has an unresolved path through a reference: "not in" and "is null" are
+// written with a leading "not". The form must not change, because cursors are bound to it.
 func (q *Query) String() string {
 	dst := q.appendColumns([]byte("select "))
 	switch {
@@ -123,12 +124,6 @@ func (n *Not) appendTo(dst []byte, _ int) []byte {
 	}
 	if c, ok := of.(*Compare); ok && c.Unequal {
 		return appendValue(append(appendProperty(dst, c.Property), " != "...), c.Value)
-	}
-	if in, ok := of.(*In); ok && in.Negative {
-		return in.appendWith(dst, " not in (")
-	}
-	if exists, ok := of.(*Exists); ok && exists.Negative {
-		return append(appendName(dst, exists.Property), " is null"...)
 	}
 	return n.Of.appendTo(append(dst, "not "...), precNot)
 }
@@ -261,14 +256,7 @@ func appendName(dst []byte, name string) []byte {
 }
 
 func (n *In) appendTo(dst []byte, _ int) []byte {
-	if n.Negative {
-		return n.appendWith(append(dst, "not "...), " not in (")
-	}
-	return n.appendWith(dst, " in (")
-}
-
-func (n *In) appendWith(dst []byte, operator string) []byte {
-	dst = append(appendName(dst, n.Property), operator...)
+	dst = append(appendName(dst, n.Property), " in ("...)
 	for i, value := range n.Values {
 		dst = appendValue(appendSeparator(dst, i, ", "), value)
 	}
@@ -276,9 +264,6 @@ func (n *In) appendWith(dst []byte, operator string) []byte {
 }
 
 func (n *Exists) appendTo(dst []byte, _ int) []byte {
-	if n.Negative {
-		return (&Not{Of: n}).appendTo(append(dst, "not "...), precNot)
-	}
 	return append(appendName(dst, n.Property), " is not null"...)
 }
 

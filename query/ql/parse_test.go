@@ -100,13 +100,13 @@ func appendOutline(dst []byte, n Node) []byte {
 	case *Within:
 		return fmt.Appendf(dst, "%q within %v of %v, %v", n.Property, n.Meters, n.Lat, n.Lng)
 	case *In:
-		return fmt.Appendf(dst, "%q in %v %#v", n.Property, n.Negative, n.Values)
+		return fmt.Appendf(dst, "%q in %#v", n.Property, n.Values)
 	case *Truth:
 		return fmt.Append(dst, n.Value)
 	case *Subquery:
 		return list(fmt.Sprintf("%q %v %q %q", n.Property, n.Negated, n.Column, n.Collection), n.Where)
 	case *Exists:
-		return fmt.Appendf(dst, "%q exists %v", n.Property, n.Negative)
+		return fmt.Appendf(dst, "%q exists", n.Property)
 	case *Search:
 		return fmt.Appendf(dst, "search %q in %q", n.Text, n.Properties)
 	}

@@ -65,8 +65,9 @@ func ParseCondition(text string, strict bool) (Node, error) {
 type parser struct {
 	lex   lexer
 	tok   token
-	depth int // number of parentheses and "not" operators that enclose tok
-	level int // number of subqueries that enclose tok
+	depth int  // number of parentheses and "not" operators that enclose tok
+	level int  // number of subqueries that enclose tok
+	keyed bool // whether the innermost of those subqueries needs a unique key
 	rule  *ruleParser
 	// strict is true if tokens after a complete query are an error. Syntax that Usergrid does not have
 	// sets it, because no client can rely on those tokens being ignored.
@@ -423,8 +424,8 @@ func (p *parser) operand(c Compare) (Node, error) {
 		n.Value = value
 		return &n
 	}
-	// In a subquery, an equality has no other spellings, so that it can fix a key.
-	if c.Op != Equal || value.Class != entity.StringClass || p.level > 0 {
+	// An equality that could fix the key of a subquery has no other spellings.
+	if c.Op != Equal || value.Class != entity.StringClass || p.keyed && !isDotted(c.Property) {
 		return of(value), nil
 	}
 	return withSpellings(value.String, c.At, func(text string) Node { return of(entity.Value{Class: entity.StringClass, String: text}) }), nil

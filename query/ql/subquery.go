@@ -140,11 +140,13 @@ func (p *parser) subquery(property string, at Position) (_ Node, err error) {
 		return nil, err
 	}
 	if n.Collection = keys.Fold(collection); p.accept(tokWhere) {
-		position := p.position
+		position, keyed := p.position, p.keyed
+		p.keyed = n.Column != "uuid"
 		p.level++
 		if n.Where, err = p.disjunction(); err != nil {
 			return nil, err
 		}
+		p.keyed = keyed
 		if p.level--; n.Negated && p.exact && p.position != position {
 			return nil, p.negatedPositionError()
 		}

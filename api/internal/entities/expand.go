@@ -103,7 +103,7 @@ func (x *expander) checkTarget(step *expandStep, target *schema.Type) error {
 	if step.kind == reverseStep && step.text != "" {
 		from, err := x.c.Source(x.v, target)
 		if err == nil {
-			_, _, err = x.c.dependencies(x.v, from, step.queryFor(entity.ID{}))
+			_, _, err = x.c.dependencies(x.v, x.set, from, step.queryFor(entity.ID{}))
 		}
 		if err != nil {
 			return err
@@ -116,8 +116,8 @@ func (x *expander) checkTarget(step *expandStep, target *schema.Type) error {
 	if step.kind == reverseStep {
 		return x.c.Viewer().CheckQuery(step.queryFor(entity.ID{}), &settings, target)
 	}
-	settings.Model.HasPublic = false                        // Selecting a private property of a profile omits it.
-	_, err = model.ResolveQuery(step.query, &settings, nil) // A select list needs no other settings.
+	settings.Model.HasPublic = false                             // Selecting a private property of a profile omits it.
+	_, err = model.ResolveQuery(step.query, &settings, nil, nil) // A select list needs no other settings.
 	return cmp.Or(x.c.Viewer().CheckQuery(step.query, &settings, target), err)
 }
 

@@ -2,6 +2,7 @@ package entities
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
@@ -120,14 +121,11 @@ func (c *Call) runRecorded(v *storage.View, req *query.Request, set *ReadSet) (*
 // addQuery adds d to set with the resolved condition of q. It then adds an entry for each subquery
 // of q and of the caller's read rule.
 func (c *Call) addQuery(v *storage.View, set *ReadSet, d Dependency, from query.Collection, q *ql.Query) error {
-	resolved, inner, err := c.dependencies(v, from, q)
+	var settings ReadSet
+	resolved, inner, err := c.dependencies(v, &settings, from, q)
 	if err != nil { // The error depends only on settings.
 		set.addSettings(from.Name)
-		for _, sub := range ql.Subqueries(q.Where) {
-			if typ, err := c.TypeNamed(sub.Collection); err == nil {
-				set.addSettings(typ.Collection)
-			}
-		}
+		set.Entries = append(set.Entries, settings.Entries...)
 		return err
 	}
 	d.Where = resolved.Where
@@ -138,9 +136,19 @@ func (c *Call) addQuery(v *storage.View, set *ReadSet, d Dependency, from query.
 	return nil
 }
 
-// dependencies calls [query.Dependencies] for the caller.
-func (c *Call) dependencies(v *storage.View, from query.Collection, q *ql.Query) (*ql.Query, []query.Dependency, error) {
-	return query.Dependencies(v, &query.Request{App: c.Req.App.Number, From: from, For: c.Viewer(), Query: q, Inner: c.Reader().InnerSource})
+// dependencies calls [query.Dependencies] for the caller. Unless set is nil, it adds the settings
+// of each inner collection that the query names or reaches, even if the query is invalid.
+func (c *Call) dependencies(v *storage.View, set *ReadSet, from query.Collection, q *ql.Query) (*ql.Query, []query.Dependency, error) {
+	var added []string
+	source := func(name string) (query.Collection, bool, error) {
+		inner, mayList, err := c.Reader().InnerSource(name)
+		if err == nil && set != nil && !slices.Contains(added, inner.Name) {
+			added = append(added, inner.Name)
+			set.addSettings(inner.Name)
+		}
+		return inner, mayList, err
+	}
+	return query.Dependencies(v, &query.Request{App: c.Req.App.Number, From: from, For: c.Viewer(), Query: q, Inner: source})
 }
 
 // recordCollection records that the expansions depend on the settings and the read rule of a

@@ -1,0 +1,32 @@
+package query
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"testing"
+)
+
+// TestFingerprintsAreStable pins the hashes to which release 0.2 binds its cursors and the
+// positions of its live queries.
+func TestFingerprintsAreStable(t *testing.T) {
+	w := newFixture(t)
+	v := w.state.View(testPartition)
+	defer v.Close()
+	for text, want := range map[string]string{
+		"a.b is null":         "8ad5d26d7db0739c fef7f6158b1516c2",
+		"not a.b is null":     "39e502fe35ad4eb6 f48c526a586b6b9c",
+		"a.b not in (1, 'x')": "a58c5fd0ae699c49 a163f6fa9dbe460e",
+		"not a.b not in (1)":  "5932c2dcbb3d0a8e 04e3e562e4f718e5",
+		"a.b != 'x '":         "0af08f95f4a7acac 16b72752e35b397e",
+		"not a.b != 1":        "b17128bdbce4ee31 8fd84ed24bfd022b",
+	} {
+		req := &Request{App: testApp, From: Collection{ID: 99}, Query: mustParse(t, text)}
+		scope, err := NewScope(v, req.App, req.From, req.Query, Unrestricted)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprintf("%x %.8x", (&search{req: req}).fingerprint(), sha256.Sum256(scope.Fingerprint())); got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
