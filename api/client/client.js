@@ -233,17 +233,17 @@ function ql(strings, ...values) {
   for (const part of strings.raw.slice(0, values.length))
     if (/['"]/.test(withoutQuoted(template += part)))
       throw new TypeError("Remove the quotes around ${\u2026}: values are quoted automatically");
-  const appendTo = (query) => strings.raw.reduce(
-    (text, part, i) => i < values.length ? appendValue(text + part, values[i]) : text + part,
+  const appendTo = (query, inBatch = false) => strings.raw.reduce(
+    (text, part, i) => i < values.length ? appendValue(text + part, values[i], inBatch) : text + part,
     query
   );
   return new Ql(appendTo("").trim(), appendTo);
 }
 var comparison = /(?<![\p{L}\p{Nd}_.-])([\p{L}_][\p{L}\p{Nd}_.-]*)(?:\s*([<>!]?=|[<>])|\s+(eq|[lg]te?|(?:not\s+)?in))\s*$/iu;
 var uuidOrValue = (value) => typeof value?.uuid === "string" ? value.uuid : value;
-function appendValue(text, value) {
+function appendValue(text, value, inBatch) {
   if (value instanceof Ql)
-    return /^select\s/i.test(value.text) && /\sin\s*$/i.test(text) ? value.appendTo(text + "(") + ")" : value.appendTo(text);
+    return /^select\s/i.test(value.text) && /\sin\s*$/i.test(text) ? value.appendTo(text + "(") + ")" : value.appendTo(text, inBatch);
   value = Array.isArray(value) ? value.map(uuidOrValue) : uuidOrValue(value);
   const hasStar = typeof value === "string" && value.includes("*");
   if (!hasStar && ![value].flat().some((v) => v instanceof Date)) return text + literal(value);
@@ -265,6 +265,8 @@ function appendValue(text, value) {
   if (operator.endsWith("in")) throw new TypeError('The operator "in" requires an array');
   const [number, string] = forms.map(literal);
   if (isEquality) {
+    if (operator === "!=" && name.includes(".") && !inBatch)
+      return `${before}${name} not in ${literal(forms)}`;
     const either = `(${name} = ${number} or ${name} = ${string})`;
     return before + (operator === "=" ? either : `(not ${either})`);
   }
@@ -1125,9 +1127,10 @@ function batchPath(ref) {
 function conditions({ ifMatch, if: condition }) {
   if (condition !== void 0 && !(condition instanceof Ql))
     throw new TypeError('Invalid condition: "if" must be a ql`\u2026` template');
-  if (condition && /\sin \(/.test(clausesOf(condition.text).syntax))
+  const text = condition?.appendTo("", true).trim();
+  if (text && /\sin \(/.test(clausesOf(text).syntax))
     throw new TypeError('Invalid condition: "if" supports neither "in" nor a literal *');
-  return { ifMatch: ifMatchHeader(ifMatch).replace(/"/g, ""), if: condition?.text };
+  return { ifMatch: ifMatchHeader(ifMatch).replace(/"/g, ""), if: text };
 }
 
 // src/redirect.ts

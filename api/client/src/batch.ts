@@ -143,7 +143,8 @@ function batchPath(ref: Ref): string {
 function conditions({ ifMatch, if: condition }: BatchCondition): object {
   if (condition !== undefined && !(condition instanceof Ql))
     throw new TypeError('Invalid condition: "if" must be a ql`…` template')
-  if (condition && /\sin \(/.test(clausesOf(condition.text).syntax))
+  const text = condition?.appendTo('', true).trim()
+  if (text && /\sin \(/.test(clausesOf(text).syntax))
     throw new TypeError('Invalid condition: "if" supports neither "in" nor a literal *')
-  return { ifMatch: ifMatchHeader(ifMatch).replace(/"/g, ''), if: condition?.text }
+  return { ifMatch: ifMatchHeader(ifMatch).replace(/"/g, ''), if: text }
 }

@@ -16,10 +16,11 @@ export class Ql {
   constructor(
     readonly text: string,
     /**
-     * Appends the fragment to a query. The encoding of a value depends on the text before it.
+     * Appends the fragment to a query. The encoding of a value depends on the text before it, and
+     * on whether the text is the condition of a batch.
      * @internal
      */
-    readonly appendTo = (query: string) => query + text,
+    readonly appendTo: (query: string, inBatch?: boolean) => string = (query) => query + text,
   ) {}
 
   toString(): string {
@@ -67,9 +68,10 @@ export function ql(strings: TemplateStringsArray, ...values: Value[]): Ql {
   for (const part of strings.raw.slice(0, values.length))
     if (/['"]/.test(withoutQuoted((template += part))))
       throw new TypeError('Remove the quotes around ${…}: values are quoted automatically')
-  const appendTo = (query: string) =>
+  const appendTo = (query: string, inBatch = false) =>
     strings.raw.reduce(
-      (text, part, i) => (i < values.length ? appendValue(text + part, values[i]) : text + part),
+      (text, part, i) =>
+        i < values.length ? appendValue(text + part, values[i], inBatch) : text + part,
       query,
     )
   return new Ql(appendTo('').trim(), appendTo)
@@ -82,11 +84,11 @@ const comparison =
 const uuidOrValue = (value: any) => (typeof value?.uuid === 'string' ? value.uuid : value)
 
 /** Appends a value to a query, and rewrites the comparison if a literal cannot express the value. */
-function appendValue(text: string, value: any): string {
+function appendValue(text: string, value: any, inBatch: boolean): string {
   if (value instanceof Ql)
     return /^select\s/i.test(value.text) && /\sin\s*$/i.test(text)
       ? value.appendTo(text + '(') + ')'
-      : value.appendTo(text)
+      : value.appendTo(text, inBatch)
   value = Array.isArray(value) ? value.map(uuidOrValue) : uuidOrValue(value)
   const hasStar = typeof value === 'string' && value.includes('*')
   if (!hasStar && ![value].flat().some((v) => v instanceof Date)) return text + literal(value)
@@ -110,7 +112,10 @@ function appendValue(text: string, value: any): string {
   if (operator.endsWith('in')) throw new TypeError('The operator "in" requires an array')
   const [number, string] = forms.map(literal) as [string, string]
   if (isEquality) {
-    // The conditions of batches support neither "in" nor "!=".
+    // For a path through a reference, a leading "not" would also match entities without a target.
+    // The conditions of batches support neither such paths, nor "in" and "!=".
+    if (operator === '!=' && name.includes('.') && !inBatch)
+      return `${before}${name} not in ${literal(forms)}`
     const either = `(${name} = ${number} or ${name} = ${string})`
     return before + (operator === '=' ? either : `(not ${either})`)
   }

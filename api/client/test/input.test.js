@@ -60,6 +60,7 @@ test('a Date matches stored Dates and stored milliseconds', async (t) => {
     [ql`due ${ql`= ${march}`}`, 'a b'],
     [ql`due EQ ${march}`, 'a b'],
     [ql`due != ${march}`, 'c d'],
+    [ql`plan.due != ${march}`, 'c d'],
     [ql`due>${january}`, 'a b c'],
     [ql`due gte ${march} and due lt ${may}`, 'a b'],
     [ql`not due > ${january}`, 'd'],
@@ -79,7 +80,7 @@ test('a Date matches stored Dates and stored milliseconds', async (t) => {
   const added = await todos.create(entity('e', may))
   await results.until(() => results.texts === 'c e')
   const batch = app.batch()
-  batch.check(todos, added, { if: ql`due = ${may}` })
+  batch.check(todos, added, { if: ql`due = ${may} and ${ql`plan.due != ${march}`}` })
   await batch.send()
   assert.throws(() => ql`due > ${new Date(NaN)}`, TypeError)
   await todos.create({ due: 'someday' })
