@@ -1,8 +1,6 @@
 package entities
 
 import (
-	"cmp"
-
 	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
@@ -39,6 +37,8 @@ type Read struct {
 	Count func(bytes int) error
 	// Bare omits all metadata except distances and expansions.
 	Bare bool
+
+	counted bool // whether Count applies only to the expansions
 }
 
 // Result is the result of a [Read] without a Response.
@@ -67,7 +67,7 @@ func (c *Call) Fetch(v *storage.View, r *Read) (_ Result, err error) {
 	}
 	s := c.NewPageWriter(v, req, r.Response, path)
 	if r.Response == nil {
-		s.collected = &collector{reserve: r.Reserve, onRead: r.Count, bare: r.Bare}
+		s.collected = &collector{reserve: r.Reserve, onRead: r.Count, bare: r.Bare, counted: r.counted}
 	}
 	if len(r.Expand) > 0 {
 		if err := s.prepareExpansions(r); err != nil {
@@ -105,10 +105,10 @@ func (c *Call) examined(page *query.Page) int {
 	return page.Examined
 }
 
-// ReadOf returns a Read for one entity that the caller has already looked up.
+// ReadOf returns a Read for one entity that the caller has already looked up and counted.
 func ReadOf(typ *schema.Type, row *query.Row) Read {
 	page := &query.Page{Rows: []query.Row{*row}}
-	return Read{Request: &query.Request{Query: wholeEntities}, Type: typ, Run: func() (*query.Page, error) { return page, nil }}
+	return Read{Request: &query.Request{Query: wholeEntities}, Type: typ, counted: true, Run: func() (*query.Page, error) { return page, nil }}
 }
 
 func collectionPath(typ *schema.Type) string { return "/" + typ.Collection }
@@ -121,6 +121,7 @@ type collector struct {
 	reserve func(bytes int) error
 	onRead  func(bytes int) error // may be nil
 	bare    bool
+	counted bool // whether onRead applies only to the expansions
 }
 
 // count calls [Read.Count]. The receiver may be nil.
@@ -133,7 +134,12 @@ func (o *collector) count(bytes int) error {
 
 func (o *collector) add(e *visible.Entity, shape *wire.Shape, d *wire.Details) error {
 	size := shape.Size(e.Content(), d)
-	if err := cmp.Or(o.count(len(e.Content().JSON)), o.reserve(o.size+size)); err != nil {
+	if !o.counted {
+		if err := o.count(len(e.Content().JSON)); err != nil {
+			return err
+		}
+	}
+	if err := o.reserve(o.size + size); err != nil {
 		return err
 	}
 	o.size += size

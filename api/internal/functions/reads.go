@@ -54,7 +54,10 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 	if err != nil {
 		return nil, err
 	}
-	result.Entities = result.Entities[:min(len(result.Entities), req.Limit)] // "direct" ignores the limit.
+	// A "direct" query has no cursor, so a limit clause can shorten its result, but a page size cannot.
+	if req.Query.Limit != "" {
+		result.Entities = result.Entities[:min(len(result.Entities), req.Limit)]
+	}
 	return encodePage(&result), nil
 }
 
@@ -76,7 +79,6 @@ func (tx *transaction) readEntity(c *collection, in *request) ([]byte, error) {
 		return nil, err
 	}
 	read := entities.ReadOf(c.Type, &query.Row{Collection: id, Entity: v.Entity})
-	tx.entitiesRead, tx.bytesRead = tx.entitiesRead-1, tx.bytesRead-len(v.JSON) // fetch counts it again.
 	result, err := tx.fetch(tx.data.Call(c.Type, "GET"), &read, in.Expand)
 	if err != nil {
 		return nil, err

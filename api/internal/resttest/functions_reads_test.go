@@ -3,6 +3,7 @@ package resttest_test
 import (
 	"fmt"
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -75,6 +76,9 @@ func TestMutationsCombineReadsAndWrites(t *testing.T) {
 		{`c('writers').create({}); await c('posts').find~writer.country = 'NO'~.all()`, "collection writers after writing"},
 		{`c('posts').create({}); await c('posts').get('p1', {expand: ['writer.posts:writer']})`, "collection posts after writing"},
 		{`c('fans').create({}); await c('writers').expand("posts:writer(writer in (select writer from fans where fan = 'lee'))").all()`, "collection fans after writing"},
+		// The error for a missing key also depends on the inner collections.
+		{`c('writers').create({}); await c('posts').find~writer.x in (select x from fans)~.all()`, "collection writers after writing"},
+		{`c('fans').create({}); await c('writers').expand('posts:writer(x in (select x from fans))').all()`, "collection fans after writing"},
 		{`c('writers').expand('connections:likes').all()`, "must not follow connections"},
 		{`c('writers').connected('bob', 'likes').count()`, "cannot count"},
 		{`c('posts').update('p1', e => ({...e, metadata: {own: 1}}))`, "set by the server"},
@@ -86,6 +90,45 @@ func TestMutationsCombineReadsAndWrites(t *testing.T) {
 	} {
 		s.fails(functionFailed, c[1], s.eval("write", "await "+js(c[0])))
 	}
+}
+
+func TestFunctionsIterateOverAllDirectResults(t *testing.T) {
+	s := newBlog(t)
+	s.OK(s.eval("write", `await c('tags').create(Array.from({length: 150}, (_, i) => ({name: 't' + i})))`))
+	list := "t0"
+	for i := 1; i < 150; i++ {
+		list = fmt.Sprintf("%s, t%d", list, i)
+	}
+	s.returns(`[150,150,2,3]`, s.eval("read", js(`const q = c('tags').find~direct `+list+`~
+		let n = 0; for await (const e of q) n++
+		return [n, (await q.all()).length, (await q.take(2)).length, (await q.limit(3).all()).length]`)))
+}
+
+func TestCopyWithoutUUIDIgnoresDistance(t *testing.T) {
+	s := newBlog(t)
+	s.returns(`["p1",false]`, s.eval("write", js(`const {uuid, type, created, modified, ...rest} = await c('posts').find~location within 5000 of 0,0~.first()
+		const copy = await c('drafts').create(rest)
+		return [copy.name, 'metadata' in copy]`)))
+}
+
+func TestGetWithExpandCountsItsEntityOnce(t *testing.T) {
+	s := newBlog(t)
+	s.rest("PUT", "/posts/p1", apitest.Object{"text": strings.Repeat("-", 1_000_000)})
+	// Eight reads of the post fit into the limit.
+	const failures = `for (let i = 0; i < %d; i++) await c('posts').get('p1', {expand: ['unknown']}).catch(() => {})
+		return (await c('posts').get('p1', {expand: ['writer']})).n`
+	s.returns(`1`, s.eval("read", fmt.Sprintf(failures, 7)))
+	s.fails(functionFailed, "can read at most", s.eval("read", fmt.Sprintf(failures, 8)))
+}
+
+func TestDatesCompareThroughReferences(t *testing.T) {
+	s := newBlog(t)
+	s.rest("PUT", "/writers/ann", `{"born":1000}`)
+	s.rest("PUT", "/writers/bob", `{"born":"1970-01-01T00:00:02.000Z"}`)
+	s.rest("POST", "/posts", `{"name":"anonymous"}`)
+	s.returns(`[1,2,3]`, s.eval("read", js(`const posts = c('posts'), at = n => new Date(1000 * n)
+		return Promise.all([posts.find~writer.born != ${at(1)}~, posts.find~writer.born != ${at(2)}~,
+			posts.find~writer.born > ${at(0)} and writer.born < ${at(3)}~].map(q => q.count()))`)))
 }
 
 // TestNewReadsOfMutationsAreSerializable deletes entities concurrently, while a read shows that

@@ -17,7 +17,7 @@ const isComputed = (name) => name === 'expand' || name === 'distance'
 // Like the SDK's entityBody, but removes the system properties of a copied entity, as in
 // { ...todo, done: true }.
 export function entityBody(input, target) {
-  const computed = input?.metadata && input.uuid ? Object.keys(input.metadata) : []
+  const computed = input?.metadata ? Object.keys(input.metadata) : []
   if (computed.length && computed.every(isComputed)) input = { ...input, metadata: null }
   const body = checkedBody(input, target)
   if (body.metadata !== undefined && body.metadata !== null)
@@ -82,7 +82,7 @@ Query.prototype.take = async function (count, options) {
   const query = { ql: this.text, expand: this.expansions, limit: count === Infinity ? 0 : count }
   const { entities } = transport.send('GET', this.path, { query })
   if (!entities) throw new TypeError('Use aggregate instead of find for this query')
-  return entities
+  return entities.slice(0, count) // A "direct" query ignores the limit.
 }
 
 Query.prototype.toJSON = () => {
