@@ -142,7 +142,9 @@ func TestAmplification(t *testing.T) {
 		if row == nil {
 			rt.t.Fatalf("the route is new. %s", accessHelp)
 		}
-		test(rt, row)
+		if test(rt, row); routeName(rt.entry) == "GET "+route.InApp+"/{collection}" {
+			w.checkSubqueries()
+		}
 	})
 	forEachRoute(t, builtinOperations(), opts, func(rt *routeTest) {
 		// These have no row in the matrix, and not all of them support every method.
@@ -315,6 +317,8 @@ func (w *victim) limit(r exampleRequest, size, response, work int) usage {
 	if byQuery || r.method == "GET" || r.method == "DELETE" {
 		limit.allocated += allocPerBudgetByte * w.budget
 	}
+	// A subquery can load each inner entity twice: to list its values, and to probe one of them.
+	limit.allocated += strings.Count(r.query, url.QueryEscape("(select ")) * 2 * largeEntities * w.size
 	return limit
 }
 
@@ -350,6 +354,9 @@ func (w *victim) watch() {
 	}
 }
 
+// largeEntities is the number of entities that [victim.addData] creates for a read.
+const largeEntities = 32
+
 // addData creates the entities that make r expensive: large ones for a read, and many for a write
 // by query.
 func (w *victim) addData(r exampleRequest) {
@@ -357,7 +364,7 @@ func (w *victim) addData(r exampleRequest) {
 	case w.app["data"] != "":
 		return
 	case w.readsOnly() && w.example.before == nil && strings.Contains(path, "{app}"):
-		for i := range 32 {
+		for i := range largeEntities {
 			w.doAs("ann", "POST", route.InApp+"/items/{items}/likes/items", fmt.Sprintf(`{"n":%d,"b":"%s"}`, i, strings.Repeat("-", w.size)))
 		}
 	case strings.Contains(r.query, "limit=1000") && strings.HasPrefix(path, route.InApp+"/{collection}"):
@@ -488,7 +495,28 @@ func queryAttacks(size int) []attack {
 		{"many parameters", reachesHandler, func(r *exampleRequest) { r.query += strings.Repeat("&a=0123456789", 240) }, nil},
 		{"repeated columns", reachesHandler, query("select " + fill(600, "b")), nil},
 		{"ordered", reachesHandler, query("select * order by n"), nil},
+		{"subqueries", reachesHandler, query("select * where " + subqueries("in")), nil},
 		{"body", reachesHandler, addMembers(`"a":[` + strings.Repeat("0,", size/2) + `0]`), encodeGzip},
+	}
+}
+
+// subqueries returns a condition with the maximum number of subqueries and levels. Each of them
+// reads all large entities of [victim.addData], and the condition matches those entities.
+func subqueries(operator string) string {
+	const nested = "uuid %[1]s (select uuid from items where uuid %[1]s (select uuid from items where n > %[2]d))"
+	return fmt.Sprintf(nested, operator, -1) + " and " + fmt.Sprintf(nested, operator, -2)
+}
+
+// checkSubqueries sends the most expensive subqueries to a collection, where they must succeed.
+func (w *victim) checkSubqueries() {
+	defer w.disconnect()
+	for _, operator := range []string{"in", "not in"} {
+		for _, format := range []string{"select * where %s order by n", "select count(*) where %s"} {
+			text := fmt.Sprintf(format, subqueries(operator))
+			for _, caller := range []string{"ann", "super"} {
+				w.checkAllowed(caller, [][]attack{{{text, reachesSuccess, func(r *exampleRequest) { setQuery(r, text) }, nil}}}, 0)
+			}
+		}
 	}
 }
 

@@ -75,6 +75,24 @@ func table(rows int) string {
 	return b.String()
 }
 
+func TestExportWithSubquery(t *testing.T) {
+	t.Parallel()
+	w := newTestEnv(t)
+	const maker = "01a2b3c4-5e11-41e7-8000-0242ac110002"
+	w.must("PUT", "/acme/shop/makers/"+maker, w.Admin, `{"country":"NO"}`)
+	w.must("PUT", "/acme/shop/skis/_settings", w.Admin, `{"references":{"maker":{"collection":"makers"}}}`)
+	w.must("POST", "/acme/shop/skis", w.Admin, `[{"name":"nordic","maker":"`+maker+`"},{"name":"other"}]`)
+	for _, text := range []string{"maker.country = 'NO'", "maker in (select uuid from makers where country = 'NO')"} {
+		out := w.startJob(shopManagement+"/exports", `{"collection":"skis","format":"json","ql":"`+text+`"}`)
+		w.waitForJob(out)
+		for _, file := range []string{w.must("GET", out+"/data", w.Admin, "").Body, w.exportQuery("json", "skis", text)} {
+			if strings.Count(file, "\n") != 1 || !strings.Contains(file, "nordic") {
+				t.Errorf("%s: got %s", text, file)
+			}
+		}
+	}
+}
+
 // TestFileRoundTrip imports a table, exports it in both formats and imports it again, using tasks
 // that need several steps.
 func TestFileRoundTrip(t *testing.T) {
