@@ -47,20 +47,23 @@ type Basis struct {
 	rule       string // encoded syntax tree of the read rule
 	mask       string // identifies the hidden and public properties
 	locked     bool   // result of [rule.IsLocked]
+	stamp      string // a ${user} stamp makes a property a reference
 }
 
 // BasisOf returns the [Basis] for the given collection settings.
 func BasisOf(settings *entity.Settings) Basis {
-	return Basis{settings.Plan.Generation, settings.Rules[entity.RuleRead].Tree, model.MaskOf(settings, entity.ID{}).Key(), rule.IsLocked(settings)}
+	return Basis{settings.Plan.Generation, settings.Rules[entity.RuleRead].Tree, model.MaskOf(settings, entity.ID{}).Key(), rule.IsLocked(settings), settings.Stamp}
 }
 
 // AppendKey appends bytes that are equal for two values only if the values are equal.
 func (b Basis) AppendKey(dst []byte) []byte {
-	for _, n := range []int{int(b.generation), len(b.rule), len(b.mask), bit(b.locked)} {
+	for _, n := range []int{int(b.generation), len(b.rule), len(b.mask), bit(b.locked), len(b.stamp)} {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
-	return append(append(dst, b.rule...), b.mask...)
+	return append(append(append(dst, b.rule...), b.mask...), b.stamp...)
 }
+
+func (b Basis) size() int { return len(b.rule) + len(b.mask) + len(b.stamp) }
 
 // NewScope returns the scope of a query for a viewer, using the settings and group memberships in
 // v. The query may be nil, and must not have subqueries; see [Engine.NewScope].
@@ -208,13 +211,13 @@ func (s *Scope) Fingerprint() []byte { return s.fingerprint }
 // [ScopeMatcher].
 func (s *Scope) Size() int {
 	size := scopeSize + cap(s.fingerprint) + conditionSize(s.condition) + nameSize*len(s.plan.Fields)
-	size += (len(s.basis.rule) + len(s.basis.mask)) * 5 / 4 // Allocations are rounded up.
+	size += s.basis.size() * 5 / 4 // Allocations are rounded up.
 	if s.mask != nil {
 		size += len(s.basis.mask) + nameSize*strings.Count(s.basis.mask, ".")
 	}
 	for i := range s.dependencies {
 		d := &s.dependencies[i]
-		size += scopeSize + conditionSize(d.subquery) + conditionSize(d.Rule) + len(d.Basis.rule) + len(d.Basis.mask)
+		size += scopeSize + conditionSize(d.subquery) + conditionSize(d.Rule) + d.Basis.size()
 	}
 	if s.rule != nil || s.dependencies != nil {
 		size += conditionSize(s.candidates) + conditionSize(s.rule) + 2*len(s.basis.rule) + nodeSize + len(entity.ID{})*len(s.caller.Groups)
