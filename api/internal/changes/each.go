@@ -131,11 +131,11 @@ func (f *feed) draftEach(w *worker, v *storage.View, applied uint64, floors []ui
 			resend(1<<i, resetOld)
 		}
 	}
-	received := plain &^ d.at.pending
-	if d.at.listing && d.at.cursor != "" {
-		received.add(d.at.queryIndex)
+	checked := plain &^ d.at.pending
+	if d.at.listing { // After the listing, the pending queries also receive the changes since d.at.
+		checked = plain
 	}
-	changed, err := f.changedSubqueries(w, v, received, d)
+	changed, err := f.changedSubqueries(w, v, checked, d)
 	if resend(changed, resetAltered); err != nil || d.at.listing {
 		return err
 	}
@@ -145,7 +145,7 @@ func (f *feed) draftEach(w *worker, v *storage.View, applied uint64, floors []ui
 		resend(plain, resetLarge)
 	}
 	if d.at.pending != 0 {
-		d.at.listing, d.more = !d.more && d.count() == 0, true
+		d.at.listing, d.more = !d.more, true
 	}
 	return err
 }
