@@ -80,6 +80,17 @@ func (o *opIndex) find(first, second string) []*pattern {
 	return tail[:sort.Search(len(tail), func(i int) bool { return tail[i].compareKeys(first, second) > 0 })]
 }
 
+// MayReadIn reports whether a permission might allow reading some entity of a collection. It
+// assumes that a pattern that does not start with a literal does.
+func (a *Access) MayReadIn(collection string) bool {
+	first := inflect.Collection(collection)
+	return a.everything || slices.ContainsFunc(a.grants, func(s *Set) bool {
+		o := &s.byOp[bits.TrailingZeros8(byte(Get))]
+		_, found := sort.Find(len(o.sorted), func(i int) int { return strings.Compare(first, o.sorted[i].segments[0].canonical) })
+		return found || s.everything&Get != 0 || len(o.rest) > 0
+	})
+}
+
 // pathLookup holds a path and the keys used to look it up in a [Set].
 type pathLookup struct {
 	path          []string

@@ -88,6 +88,36 @@ func TestRefreshReportsABriefShortageOfMemory(t *testing.T) {
 	}
 }
 
+// unchangingCluster implements only the method Version of a [Cluster].
+type unchangingCluster struct{ Cluster }
+
+func (unchangingCluster) Version(context.Context, entity.AppID) (entity.Version, error) {
+	return entity.Version{}, nil
+}
+
+func TestReadSetsAreAlwaysCharged(t *testing.T) {
+	f, v := feedWithoutCluster(t), storagetest.Open(t, storagetest.NewDisk()).State().View(1)
+	defer v.Close()
+	subscribe(t, f, v, "a = 1")
+	f.h.Cluster, f.queries[0].expand = unchangingCluster{}, []string{"room@rooms"}
+	for _, r := range []*fairshare.Reservation{&f.conditions, &f.message, &f.results.shared.memory} {
+		*r = f.h.messages.Reserve(f.client, 0)
+	}
+	w, u := f.newWorker(t.Context(), false), &update{watches: &watchSet{}}
+	check := func(step string, err error) {
+		if err != nil {
+			t.Fatal(step, err)
+		}
+		if got, want := f.conditions.Size()-f.parsed-f.compiled, u.results[0].readsSize; got != want || want == 0 {
+			t.Errorf("%s: %d bytes are charged for read sets, want %d", step, got, want)
+		}
+	}
+	check("refresh", errors.Join(f.bind(w, v), f.refreshResults(w, v, nil, u)))
+	_, err := f.messageOf(w, u)
+	check("message", err)
+	check("bind", f.bind(w, v))
+}
+
 func TestAppliedChangesAreCharged(t *testing.T) {
 	must := func(err error) {
 		t.Helper()

@@ -97,6 +97,7 @@ type feed struct {
 	conditions fairshare.Reservation // memory reserved for the parsed and compiled queries
 	parsed     int                   // size of the parsed request, in bytes; included in the conditions reservation
 	compiled   int                   // size of the scopes, in bytes; also included
+	readsSize  int                   // size of the read sets of the last results, in bytes; also included
 
 	strict    bool        // true if the request has strict=true
 	streaming bool        // true if the messages are sent as server-sent events
@@ -113,13 +114,20 @@ func (f *feed) setClient(client fairshare.Client, caller auth.Identity) {
 	f.conditions = f.h.conditions.Reserve(f.client.As(caller.Key()), freeBytes)
 }
 
-// reserveConditions reserves memory for the feed's parsed queries, plus the given number of bytes
-// for their compiled form.
-func (f *feed) reserveConditions(scopes int) error {
-	if !f.conditions.Grow(f.parsed + scopes) {
+// reserveConditions reserves memory for the feed's parsed queries and its last read sets, plus the
+// given number of bytes for scopes and new read sets.
+func (f *feed) reserveConditions(bytes int) error {
+	if !f.conditions.Grow(f.parsed + f.readsSize + bytes) {
 		return fault.New(fault.Overloaded, "too many open live queries with large conditions; retry later")
 	}
 	return nil
+}
+
+// replaceReadSets charges the feed for read sets of the given size instead of the previous ones.
+func (f *feed) replaceReadSets(size int) error {
+	f.readsSize = size
+	f.conditions.Shrink(f.parsed + f.compiled + size)
+	return f.reserveConditions(f.compiled)
 }
 
 func (f *feed) release() {
@@ -377,10 +385,18 @@ func (f *feed) reauthorize(ctx context.Context) (rebind bool, err error) {
 	if err == nil {
 		err = f.checkAccess(&access)
 	}
-	before := f.viewer
+	before, outdated := f.viewer, f.watches != nil && !f.samePermissions(f.authVersions, now)
 	user, _ := f.principal.Identity().UserIn(f.app.ID)
 	f.viewer, f.authVersions = visible.ViewerOf(user, &access), now
-	return before != f.viewer || f.watches != nil, err
+	return before != f.viewer || outdated, err
+}
+
+// samePermissions reports whether the caller must have the same permissions at both versions. The
+// registry, which every tenant can change, can revoke the credentials of an application user, but
+// holds no permissions of users or guests.
+func (f *feed) samePermissions(a, b versions) bool {
+	kind := f.principal.Kind
+	return a == b || a.app == b.app && (kind == auth.AppUser || kind == auth.Anonymous)
 }
 
 // authorized reports whether the caller was authorized at the given versions and the caller's
@@ -430,7 +446,7 @@ func (f *feed) computeFingerprint(scopes []*query.Scope) (p fingerprint) {
 // charge for conditions, because a group keeps the queries of its first subscriber after that
 // subscriber has left. Each remaining subscriber thus pays for at least half of them.
 func (f *feed) computeSharingKey() fingerprint {
-	b := binary.AppendVarint(slices.Clone(f.fingerprint[:]), int64(bits.Len(uint(f.conditions.Size()-1))))
+	b := binary.AppendVarint(slices.Clone(f.fingerprint[:]), int64(bits.Len(uint(max(freeBytes, f.parsed+f.compiled)-1))))
 	for i, s := range f.scopes {
 		b = s.Basis().AppendKey(b)
 		for _, d := range s.Dependencies() {

@@ -43,7 +43,7 @@ func (f *feed) addFunction(name, args string) error {
 func (f *feed) refreshFunction(w *worker, v *storage.View, i int, u *update, reserve func(bytes int) error) (*result, error) {
 	call, previous := f.queries[i].function, u.results[i]
 	unchanged := previous != nil && !u.outdated.has(i)
-	if unchanged && previous.readAt == u.seen {
+	if unchanged && f.samePermissions(previous.readAt, u.seen) {
 		return previous, nil
 	}
 	access, err := f.access(w.ctx)

@@ -245,11 +245,11 @@ func (f *feed) bind(w *worker, v *storage.View) error {
 		if err := f.reserveConditions(size); err != nil {
 			return err
 		}
-		if err := w.count(bytes / 8); err != nil {
+		if err := w.count(compileCost(bytes)); err != nil {
 			return err
 		}
 	}
-	f.conditions.Shrink(f.parsed + size)
+	f.conditions.Shrink(f.parsed + f.readsSize + size)
 	before := f.fingerprint
 	f.scopes, f.compiled, f.fingerprint = scopes, size, f.computeFingerprint(scopes)
 	f.sharingKey = f.computeSharingKey()

@@ -65,7 +65,7 @@ func (f *feed) refresh(w *worker, v *storage.View, i int, live *query.LiveResult
 	changed, err := live.Refresh(w.ctx, v, f.viewer, func(bytes int) error { return reserve(2 * bytes) })
 	previous, expands := u.results[i], f.queries[i].expand != nil
 	// Expansions also depend on the caller's permissions and groups, which have no journal.
-	if err != nil || !changed && (!expands || !u.outdated.has(i) && previous.readAt == u.seen) {
+	if err != nil || !changed && (!expands || !u.outdated.has(i) && f.samePermissions(previous.readAt, u.seen)) {
 		return previous, err
 	}
 	kept := live.Size()
@@ -126,7 +126,7 @@ func (f *feed) pollExpansions(w *worker, v *storage.View, applied uint64) (*mess
 	}
 	r, err := f.refresh(w, v, 0, live, &update{}, reserve)
 	if err == nil { // A long poll keeps the watches after it has released its message.
-		err = cmp.Or(reserve(r.size), f.reserveConditions(f.compiled+r.readsSize))
+		err = cmp.Or(reserve(r.size), f.replaceReadSets(r.readsSize))
 	}
 	if err != nil {
 		return nil, err

@@ -247,7 +247,7 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 	if u.seen, err = f.h.versions(w.ctx, f.app.Number); err != nil {
 		return err
 	}
-	size := u.changes.bytes
+	size, newReads := u.changes.bytes, 0
 	if shared.last != nil {
 		u.results = shared.last.results
 	}
@@ -258,8 +258,9 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 		return nil
 	}
 	for i := range f.results.queries.all {
-		if shared.last != nil {
-			u.base[i] = u.results[i].summary
+		previous := u.results[i]
+		if previous != nil {
+			u.base[i] = previous.summary
 		}
 		switch q := &f.queries[i]; {
 		case q.teamList != nil:
@@ -273,6 +274,10 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 			fallthrough
 		default:
 			u.results[i], err = f.refresh(w, v, i, shared.live[i], u, reserve)
+		}
+		if err == nil && u.results[i] != previous {
+			newReads += u.results[i].readsSize
+			err = f.reserveConditions(f.compiled + newReads)
 		}
 		if err != nil {
 			return f.inQuery(i, err)
@@ -410,11 +415,11 @@ func (f *feed) applyChange(w *worker, v *storage.View, id entity.CollectionID, r
 func (f *feed) messageOf(w *worker, u *update) (*message, error) {
 	r := &f.results
 	// Every feed pays for the read sets, because each can keep those of another update filed.
-	size := f.compiled
+	size := 0
 	for i := range r.queries.all {
 		size += u.results[i].readsSize
 	}
-	if err := f.reserveConditions(size); err != nil {
+	if err := f.replaceReadSets(size); err != nil {
 		return nil, err
 	}
 	shareable := r.sent == u.base && !r.resetDue

@@ -538,8 +538,10 @@ func (t *tailer) collectionNames() []string {
 			all[s.From.Name] = true
 		}
 	}
-	for target := range t.watches.table {
-		all[target.name] = true
+	for target, buckets := range t.watches.table {
+		if buckets.needsJournal() {
+			all[target.name] = true
+		}
 	}
 	return slices.Collect(maps.Keys(all))
 }

@@ -34,7 +34,7 @@ func (f *feed) teamListScope(v *storage.View, q *collectionQuery) (*query.Scope,
 
 // refreshTeamList is like [feed.refresh], for a team list. u holds the previous result.
 func (f *feed) refreshTeamList(w *worker, v *storage.View, i int, u *update, reserve func(bytes int) error) (*result, error) {
-	if previous := u.results[i]; previous != nil && previous.readAt == u.seen {
+	if previous := u.results[i]; previous != nil && f.samePermissions(previous.readAt, u.seen) {
 		return previous, nil
 	}
 	if err := w.enter(); err != nil {

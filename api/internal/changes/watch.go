@@ -36,6 +36,7 @@ type watch struct {
 	// condition is true for every entity that can matter; nil is true for all.
 	condition ql.Node
 	widened   func() *rule.Rule // compiles condition on first use; nil if condition is nil
+	cost      int               // CPU time of one call of affectedBy, as a number of bytes read
 
 	scope      *query.Scope // nil for an entry of a read set
 	dependency int          // index in the dependencies of scope, or ownEntities
@@ -91,22 +92,29 @@ func (x *watch) size() int {
 	return size
 }
 
+// needsJournal reports whether the watch depends on entities, and not only on its target.
+func (x *watch) needsJournal() bool { return x.keys == nil || len(x.keys) > 0 }
+
 // affectedBy reports whether the result can depend on the difference between a replaced version of
 // an entity and its version in v. A nil version means that the entity does not exist.
 func (x *watch) affectedBy(w *worker, v *storage.View, former, current *entity.Entity) (bool, error) {
 	var values [2]string
+	var bound *query.Scope
 	for i, e := range []*entity.Entity{former, current} {
 		matches, err := e != nil, error(nil)
 		if matches && x.widened != nil {
 			matches, err = x.widened().Matches(&rule.Caller{}, e, rule.Stored)
 		}
+		if matches && x.scope != nil && bound == nil {
+			bound = x.scope.On(v, w)
+		}
 		switch {
 		case err != nil || !matches || x.scope == nil:
 		case x.dependency == ownEntities:
-			matches, err = x.scope.On(v, w).Confirm(e)
+			matches, err = bound.Confirm(e)
 		default:
 			matches = false
-			values[i], err = x.scope.On(v, w).Contribution(x.dependency, e)
+			values[i], err = bound.Contribution(x.dependency, e)
 		}
 		if err != nil || matches {
 			return matches, err
@@ -146,9 +154,10 @@ func (f *feed) watchScopes(v *storage.View) error {
 		q := &f.queries[i]
 		// A stream notices new permissions for its expansions when it rechecks its access.
 		f.watches.usesGroups = f.watches.usesGroups || s.UsesGroups() || q.teamList != nil || q.hasReadSet() && !f.streaming
+		cost := compileCost(s.Size())
 		add := func(dependency int, collection string, conditions ...ql.Node) {
 			x := newWatch(i, collection, conditions...)
-			x.scope, x.dependency = s, dependency
+			x.scope, x.dependency, x.cost = s, dependency, cost
 			f.watches.list = append(f.watches.list, x)
 		}
 		if q.typ != nil {
@@ -168,6 +177,7 @@ func (f *feed) watchReads(v *storage.View, i int, set *entities.ReadSet, r *resu
 		d := &set.Entries[n]
 		if d.Kind != command.ReadEntity && d.Kind != command.ReadSettings {
 			x := newWatch(i, d.Collection, d.Where)
+			x.cost = compileCost(x.size())
 			for _, id := range d.Values {
 				x.keys = append(x.keys, stringKey(d.Property, id.String()))
 			}
@@ -197,22 +207,25 @@ func (f *feed) watchReads(v *storage.View, i int, set *entities.ReadSet, r *resu
 }
 
 // resolveTargets completes the targets of new watches. It returns a journalNeededError with all
-// collections whose journals are missing or expire soon.
+// collections whose journals are needed, but are missing or expire soon.
 func (f *feed) resolveTargets(v *storage.View, list []*watch) (err error) {
 	var missing journalNeededError
-	targets := map[string]watchTarget{}
+	targets, checked := map[string]watchTarget{}, map[string]bool{}
 	for _, x := range list {
 		t, known := targets[x.target.name]
 		if !known {
 			if t, err = readTarget(v, f.app.Number, x.target.name); err != nil {
 				return err
 			}
+			targets[t.name] = t
+		}
+		if x.needsJournal() && !checked[t.name] {
 			if _, kept, err := f.journalFloor(v, t.id); err != nil {
 				return err
 			} else if !kept {
 				missing.collections = append(missing.collections, t.name)
 			}
-			targets[t.name] = t
+			checked[t.name] = true
 		}
 		x.target = t
 	}

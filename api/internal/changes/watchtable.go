@@ -52,6 +52,16 @@ type watchTable map[watchTarget]watchBuckets
 // watchBuckets holds the watches of one target. It has no empty buckets.
 type watchBuckets map[watchKey][]*watchEntry
 
+// needsJournal reports whether any watch needs the journal of the target.
+func (b watchBuckets) needsJournal() bool {
+	for _, bucket := range b {
+		if slices.ContainsFunc(bucket, func(e *watchEntry) bool { return e.watch.needsJournal() }) {
+			return true
+		}
+	}
+	return false
+}
+
 // watchEntry is a watch in one bucket of a [watchTable].
 type watchEntry struct {
 	watch *watch
@@ -152,6 +162,11 @@ func hasKeys(property string) bool {
 	return property != "type" && property != "created" && property != "modified"
 }
 
+// maxWatcherCost limits the total cost of the watches that one scan of a tailer evaluates for one
+// watcher. A watcher that exceeds it counts as affected, so its subscribers check the changes with
+// their own CPU quota.
+const maxWatcherCost = 4 * sliceBytes
+
 // scan marks and returns the watchers that are affected by a change in v after the given log index.
 // If the changes to a target are unknown, or take too long to check, all its watchers are affected.
 //
@@ -159,7 +174,7 @@ func hasKeys(property string) bool {
 // of the message, because it also reads hidden entities.
 func (t watchTable) scan(w *worker, v *storage.View, app entity.AppID, after uint64) ([]*watcher, error) {
 	defer func(pauses int) { w.pauses = pauses }(w.pauses)
-	s := &watchScan{w: w, view: v, app: app, deadline: w.skipDeadline(), hits: map[watchKey]struct{}{}}
+	s := &watchScan{w: w, view: v, app: app, deadline: w.skipDeadline(), hits: map[watchKey]struct{}{}, spent: map[*watcher]int{}}
 	for target, buckets := range t {
 		s.buckets = buckets
 		complete, err := s.scanTarget(target, after)
@@ -185,6 +200,7 @@ type watchScan struct {
 	app      entity.AppID
 	deadline time.Time
 	affected []*watcher
+	spent    map[*watcher]int // cost of the watches that were evaluated
 
 	buckets   watchBuckets          // watches of the current target
 	hits      map[watchKey]struct{} // keys of the current change that have a bucket
@@ -200,7 +216,7 @@ func (s *watchScan) mark(owner *watcher) {
 // pace records that the given number of bytes were processed. It yields at the end of a time slice,
 // and returns errTooCostly if the scan must stop.
 func (s *watchScan) pace(bytes int) error {
-	if !s.w.shared && time.Now().After(s.deadline) {
+	if time.Now().After(s.deadline) {
 		return errTooCostly
 	}
 	return s.w.spend(recordBytes + bytes)
@@ -213,11 +229,11 @@ func (s *watchScan) scanTarget(target watchTarget, after uint64) (complete bool,
 	if err = errors.Join(err, s.w.skip(recordBytes)); err != nil || now != target || target.id == 0 {
 		return now == target, err
 	}
-	if head, kept, err := tables.Journals.Of(s.app).Get(v, target.id); err != nil || !kept || head.Floor > after {
-		return false, err
-	}
 	if len(s.buckets) == 1 && s.buckets[noEntity] != nil {
 		return true, nil
+	}
+	if head, kept, err := tables.Journals.Of(s.app).Get(v, target.id); err != nil || !kept || head.Floor > after {
+		return false, err
 	}
 	journal := &journalReader{from: &source{id: target.id}}
 	defer func() { err = errors.Join(err, journal.close()) }()
@@ -262,6 +278,10 @@ func (s *watchScan) checkChange(journal *journalReader) error {
 				s.w.slice += changeBytes
 				continue
 			}
+			if s.spent[entry.owner] += entry.watch.cost; s.w.shared && s.spent[entry.owner] > maxWatcherCost {
+				s.mark(entry.owner)
+				continue
+			}
 			affected, err := entry.watch.affectedBy(s.w, s.view, former, current)
 			if err != nil && (!s.w.shared || errors.Is(err, errTooCostly) || s.w.ctx.Err() != nil) {
 				return err
@@ -270,7 +290,7 @@ func (s *watchScan) checkChange(journal *journalReader) error {
 			if affected || err != nil {
 				s.mark(entry.owner)
 			}
-			if err := s.pace(size); err != nil {
+			if err := s.pace(size + entry.watch.cost); err != nil {
 				return err
 			}
 		}

@@ -32,6 +32,10 @@ const (
 	maxReadBytes = 32 << 20
 )
 
+// compileCost returns the CPU time for compiling a condition, as a number of bytes read. size is
+// the memory of the condition.
+func compileCost(size int) int { return size / 8 }
+
 // maxPauses is the number of time slices that a journal scan may spend on matching before it stops
 // early. It corresponds to roughly half a second of CPU time.
 const maxPauses = 1024

@@ -45,8 +45,9 @@ type expander struct {
 	v    *storage.View
 	root *PageWriter // writer of the page itself
 
-	set      *ReadSet             // may be nil
-	recorded map[recordedKey]bool // collections and lookups in set
+	set        *ReadSet             // may be nil
+	recorded   map[recordedKey]bool // collections and lookups in set
+	unreadable []string             // collections whose lookups are not recorded
 
 	entities, bytes int  // totals for the page
 	rowBytes        int  // size of the expansions that are not yet part of the response
@@ -278,7 +279,7 @@ func (x *expander) appendTarget(dst []byte, step *expandStep, typ *schema.Type, 
 	if err == nil && exists { // A hidden entity also takes time to load.
 		err = x.c.Req.Compute(len(e.JSON), func() error { return nil })
 	}
-	if err == nil && x.isUnrecorded(typ, id) {
+	if err == nil && !slices.Contains(x.unreadable, typ.Collection) && x.isUnrecorded(typ, id) {
 		x.set.addLookup(typ.Collection, id, &e)
 	}
 	text := dst

@@ -152,9 +152,16 @@ func (c *Call) dependencies(v *storage.View, set *ReadSet, from query.Collection
 }
 
 // recordCollection records that the expansions depend on the settings and the read rule of a
-// collection.
+// collection. If the caller can read none of its entities, only the settings matter, so that the
+// caller cannot start a journal for it.
 func (x *expander) recordCollection(typ *schema.Type) error {
 	if !x.isUnrecorded(typ, entity.ID{}) {
+		return nil
+	}
+	// Profiles and teams are visible without a permission.
+	if typ.Grantee != schema.User && typ.Grantee != schema.Group && !x.c.Req.Access.MayReadIn(typ.Collection) {
+		x.unreadable = append(x.unreadable, typ.Collection)
+		x.set.addSettings(typ.Collection)
 		return nil
 	}
 	from, err := x.c.Source(x.v, typ)

@@ -256,9 +256,7 @@ func applySettings(tx *Tx, c *catalog.Collection, next entity.Settings, task ent
 		return err
 	}
 	c.SetSettings(next, older)
-	if c.Journaled { // Wake live queries, because the new row-level rules may change their results.
-		tx.Notify(c.ID)
-	}
+	tx.Notify(c.ID) // Live queries can depend on the settings of a collection without a journal.
 	if job != nil {
 		return tx.PutTask(job)
 	}

@@ -192,9 +192,8 @@ func resolveRules(tx *Tx, name string, before entity.RowRules, mayDefer func(*ru
 		return err
 	}
 	if s.Rules != c.Settings.Rules {
-		if c.SetSettings(s, c.Older); c.Journaled {
-			tx.Notify(c.ID)
-		}
+		c.SetSettings(s, c.Older)
+		tx.Notify(c.ID)
 	}
 	inner := slices.AppendSeq(slices.Collect(maps.Keys(former.Required)), maps.Keys(current.Required))
 	slices.Sort(inner)
