@@ -62,13 +62,14 @@ func TestSkippingManySmallValuesIsNotExpensive(t *testing.T) {
 func TestFullRebuildPaysForNewNames(t *testing.T) {
 	cost := func(protocol uint32, count int) work.Units {
 		f := newFixtureAt(t, protocol, testPartition, 0)
-		f.do(newItem(1, `{"text":`+distinctWords(1800)+`}`), "")
+		f.do(newItem(1, `{"text":"`+strings.Repeat("x", 20_000)+`"}`), "")
 		var names strings.Builder
 		for i := range count {
 			fmt.Fprintf(&names, `"p%d":1,`, i)
 		}
-		// The array exceeds the indexing limits, so the update discards its first builds.
-		return f.do(patchItem(1, `{%s"z":[%s1]}`, names.String(), strings.Repeat("1,", 9000)), "").Work
+		// The estimated cost of the text exceeds half of the budget, so the first build is discarded.
+		op := patchItem(1, `{%s"z":1}`, names.String())
+		return f.apply(command.Command{Request: requestOf(5000), App: 16, Budget: 20 * work.Millisecond, Op: op})[0].Work
 	}
 	if full, got := cost(11, 30)-cost(11, 0), cost(12, 30)-cost(12, 0); got < full*9/10 {
 		t.Errorf("the names cost %d, and %d without discarded builds", got, full)
