@@ -36,6 +36,8 @@ var peerSets = []struct {
 	{"items", []string{"get", "query", "page", "update", "create"}, (*peerBench).openItems},
 	{"issues", []string{"null", "max", "week", "offset", "search-letter", "search-word", "order", "count", "team-list", "team-sorted"}, (*peerBench).openIssues},
 	{"documents", []string{"update-text"}, (*peerBench).openDocuments},
+	{"blog", []string{"feed-few", "feed-many", "action"}, (*peerBench).openBlog},
+	{"chat", []string{"room-few", "room-many", "post-few", "post-many", "live-post", "live-join"}, (*peerBench).openChat},
 }
 
 // peerBench implements the peers command, which measures large collections on Trellis and,
@@ -55,7 +57,10 @@ type peerBench struct {
 type peerWorkload struct {
 	trellis, baseline peerRequests
 	sql               string
-	description       string // describes a baseline that is not PostgreSQL
+	description       string  // describes a baseline that is not PostgreSQL
+	rate              float64 // requests per second; 0 for a closed loop
+	// around, if not nil, prepares each measurement, calls measure and cleans up.
+	around func(ctx context.Context, isBaseline bool, measure func() error) error
 }
 
 // peerRequests returns a request and the expected response. Its argument previous is the last
@@ -65,9 +70,9 @@ type peerRequests func(rng *rand.Rand, previous []byte) ([]byte, expectedValues)
 func (b *peerBench) flags(f *pflag.FlagSet) {
 	b.measureFlags(f, 3*time.Second, time.Second, 64)
 	f.StringVar(&b.postgresBin, "postgres", "", "directory that contains the programs initdb and postgres (default: measure only Trellis)")
-	f.IntVar(&b.entities, "entities", 100_000, "number of items, and of issues")
+	f.IntVar(&b.entities, "entities", 100_000, "number of entities in each large collection")
 	f.IntVar(&b.rounds, "rounds", 3, "number of measured rounds, which follow one round that warms the caches; 0 only loads the data")
-	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; the data sets items, issues and documents select all of their workloads")
+	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; the data sets items, issues, documents, blog and chat select all of their workloads")
 	f.DurationVar(&b.settle, "settle", 2*time.Minute, "maximum time to wait until the servers are idle, before each measurement")
 	f.Uint64Var(&b.operations, "operations", 0, "maximum number of requests in each measurement (default: no limit)")
 }
@@ -84,6 +89,7 @@ func (b *peerBench) prepare(context.Context) error {
 	if err != nil {
 		return err
 	}
+	b.env = append(b.env, "TRELLIS_FUNCTIONS_ORGS="+b.org+communitySuffix)
 	b.password, err = loadOnce(b, "password", func() (string, error) { return cryptorand.Text(), nil })
 	return err
 }
@@ -168,11 +174,21 @@ func (b *peerBench) compare(ctx context.Context, r *report.Features, name string
 	for _, connections := range b.connections {
 		for round := range b.rounds + 1 {
 			b.seed++ // Repeated keys would be cached, so each round has its own seed.
-			rows, err := rotate(round, sides, func(s side) (report.Row, error) {
-				if err := b.waitUntilIdle(ctx); err != nil {
-					return report.Row{}, err
+			rows, err := rotate(round, sides, func(s side) (row report.Row, err error) {
+				m := measurement{name: name, label: s.label, plan: b.plan(connections), usage: s.usage, worker: s.requests.workers(s.addr, b.seed)}
+				m.plan.Rate = w.rate
+				measure := func() (err error) {
+					if err = b.waitUntilIdle(ctx); err == nil {
+						row, err = b.measureStrictly(ctx, m)
+					}
+					return err
 				}
-				return b.measureStrictly(ctx, measurement{name: name, label: s.label, plan: b.plan(connections), usage: s.usage, worker: s.requests.workers(s.addr, b.seed)})
+				if w.around == nil {
+					err = measure()
+				} else {
+					err = w.around(ctx, s.label != sides[0].label, measure)
+				}
+				return row, err
 			})
 			if err != nil {
 				return err

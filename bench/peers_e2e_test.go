@@ -24,7 +24,7 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", "1001", "--workloads", "items,issues,documents",
+	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", "1001", "--workloads", "items,issues,documents,blog,chat",
 		"--rounds", "1", "--connections", "1", "--operations", "3", "--duration", "0", "--warm-up", "0", "--settle", "0"}
 	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(found) > 0 {
 		args = append(args, "--postgres", filepath.Dir(found[0]))
