@@ -212,7 +212,7 @@ func (c *chat) withSubscribers(ctx context.Context, isBaseline bool, measure fun
 		path := c.admin.Path("_changes") + "?strict=true&on=" + url.QueryEscape(fmt.Sprint("messages:room = ", room.UUID, " limit ", issuePage))
 		for _, user := range c.users[2:] {
 			if err := group.open(user, 0, path, false); err != nil {
-				return err
+				return fmt.Errorf("open stream %d: %w", len(group.streams), err)
 			}
 		}
 	}

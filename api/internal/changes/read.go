@@ -61,7 +61,7 @@ func (f *feed) refresh(w *worker, v *storage.View, i int, live *query.LiveResult
 	if live.Stale() {
 		f.h.counts.reruns.Inc()
 	}
-	// A window is kept both as stored and as encoded entities.
+	// A window can be kept both as stored and as encoded entities.
 	changed, err := live.Refresh(w.ctx, v, f.viewer, func(bytes int) error { return reserve(2 * bytes) })
 	previous, expands := u.results[i], f.queries[i].expand != nil
 	// Expansions also depend on the caller's permissions and groups, which have no journal.
@@ -85,8 +85,12 @@ func (f *feed) refresh(w *worker, v *storage.View, i int, live *query.LiveResult
 	if page.Rows != nil {
 		next = rowsResult(page.Rows, page.More)
 	}
+	if !expands { // Only new expansions need the stored entities again.
+		kept, live.Page.Rows = live.Size()+2*changeBytes*len(page.Entities), nil
+	}
 	next.size += kept
 	for _, e := range page.Entities {
+		e.JSON = slices.Clone(e.JSON) // The buffer has the maximum size of an encoding.
 		next.size += cap(e.JSON)
 		next.window = append(next.window, windowRow{e.ID, maphash.Bytes(hashSeed, e.JSON)})
 		next.encoded = append(next.encoded, &encodedEntity{id: e.ID, encoded: e.JSON})
