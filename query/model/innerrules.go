@@ -3,6 +3,7 @@ package model
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -128,7 +129,8 @@ func RequiredProperties(read *rule.Rule, dependents []entity.Dependent) (list []
 }
 
 // SubqueryWarnings returns a warning for each missing create or update rule of a collection that
-// the rules in s read. The rules need not be resolved; invalid rules are skipped.
+// the rules in s read, and for each path that may lack its reference. The rules need not be
+// resolved; invalid rules are skipped.
 func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLookup) (warnings []string, err error) {
 	var names []string
 	if len(s.Dependents) > 0 {
@@ -143,8 +145,16 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 			for _, sub := range r.Subqueries() {
 				names = append(names, sub.Collection)
 			}
+			ql.Walk(r.Root(), func(n ql.Node) {
+				_, testsCaller := n.(*ql.Caller)
+				if root, _, nested := strings.Cut(pathOf(n), "."); nested && testsCaller {
+					warnings = append(warnings, fmt.Sprintf("%s is not a reference in %s, so the path %s in a rule reads a nested value that the writer chooses", root, collection, pathOf(n)))
+				}
+			})
 		}
 	}
+	slices.Sort(warnings)
+	warnings = slices.Compact(warnings)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		inner, err := lookup(name)

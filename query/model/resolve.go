@@ -332,7 +332,7 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 		return nil, err
 	}
 	if inner == nil || inner.Dropping {
-		if r.isRule && !builtIn {
+		if !builtIn && (r.isRule || n.Column != "uuid") {
 			return nil, illegal("subquery needs collection %.100q, which does not exist or is being dropped", n.Collection)
 		}
 		inner = new(entity.DefaultSettings())
@@ -398,6 +398,6 @@ func (r *resolver) chooseKey(n *ql.Subquery, inner *entity.Settings) (err error)
 			}
 		}
 	})
-	return illegal("subquery needs a unique key on its column and on properties that its condition fixes with =; declare the unique key [%.200s] in collection %.100s",
+	return illegal("subquery needs a unique key on its column and on properties that its condition fixes with =; fix all other properties of an existing key, or declare the unique key [%.200s] in collection %.100s",
 		strings.Join(wanted, ", "), n.Collection)
 }

@@ -73,6 +73,7 @@ func TestInvalidSubqueriesAreRejected(t *testing.T) {
 		"x in (select a from rooms where b = 1 or c = 1)":    "unique key [a]",
 		"x in (select a from rooms where b = 'x*')":          "unique key [a]",
 		"x in (select a from rooms where b != 1)":            "unique key [a]",
+		"x in (select a from roms where b = 1)":              "does not exist",
 		"x.y in (select uuid from rooms)":                    "top-level",
 		"x in (select uuid from roles)":                      "data collection",
 		"x in (select uuid from rooms limit 1)":              "in a subquery",
@@ -110,6 +111,21 @@ func TestInvalidRuleSubqueriesAreRejected(t *testing.T) {
 		}
 		if !fault.Is(err, fault.IllegalArgument) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", text, err, want)
+		}
+	}
+}
+
+func TestPathWithoutReferenceCausesWarning(t *testing.T) {
+	for text, want := range map[string]bool{"folder.owner = ${user}": true, "room.owner = ${user}": false, "flags.open = true": false} {
+		s, _ := findRooms("rooms")
+		r, _, err := rule.Parse(text, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Rules[entity.RuleCreate].Tree = r.Tree()
+		warnings, err := SubqueryWarnings("rooms", s, findRooms)
+		if err != nil || strings.Contains(strings.Join(warnings, " "), "is not a reference") != want {
+			t.Errorf("%s: got warnings %q and error %v", text, warnings, err)
 		}
 	}
 }
