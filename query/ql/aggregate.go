@@ -288,9 +288,7 @@ func (a *Aggregate) appendOutputs(dst []byte) []byte {
 			}
 			dst = append(dst, ')')
 		}
-		if o.Func != Value || o.Name != o.Property {
-			dst = appendName(append(dst, " as "...), o.Name)
-		}
+		dst = appendName(append(dst, " as "...), o.Name)
 	}
 	return dst
 }
