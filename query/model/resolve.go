@@ -350,6 +350,10 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 		return nil, err
 	}
 	r.level--
+	// The probe negates the condition, so a missing nested target would grant access.
+	if r.isRule && n.Negated && n.Column == "uuid" && len(ql.Subqueries(n.Where)) > 0 {
+		return nil, illegal("condition of 'not in (select uuid …)' must not have a subquery or a path through a reference; write 'REFERENCE.PROPERTY not in (select …)' instead")
+	}
 	if n.Resolved, n.Key = true, nil; n.Column == "uuid" {
 		return &n, nil
 	}

@@ -96,14 +96,15 @@ func TestInvalidSubqueriesAreRejected(t *testing.T) {
 func TestInvalidRuleSubqueriesAreRejected(t *testing.T) {
 	outer, _ := findRooms("rooms")
 	for text, want := range map[string]string{
-		"not room.x = 1":                                     "under not",
-		"not (x = 1 or " + inRooms + "x = 1))":               "under not",
-		inRooms + "not owner.x = 1)":                         "under not",
-		"x in (select uuid from rooms)":                      "must be a reference",
-		"x in (select a from others)":                        "does not exist",
-		"x in (select a from rooms where b = ${groups})":     "unique key",
-		"room.type = 'room'":                                 `"type"`,
-		strings.Repeat("x = 1 or ", 16) + inRooms + "x = 1)": "16 comparisons",
+		"not room.x = 1":                                         "under not",
+		"not (x = 1 or " + inRooms + "x = 1))":                   "under not",
+		inRooms + "not owner.x = 1)":                             "under not",
+		"room not in (select uuid from rooms where owner.x = 1)": "must not have a subquery",
+		"x in (select uuid from rooms)":                          "must be a reference",
+		"x in (select a from others)":                            "does not exist",
+		"x in (select a from rooms where b = ${groups})":         "unique key",
+		"room.type = 'room'":                                     `"type"`,
+		strings.Repeat("x = 1 or ", 16) + inRooms + "x = 1)":     "16 comparisons",
 	} {
 		r, _, err := rule.Parse(text, nil)
 		if err == nil {
