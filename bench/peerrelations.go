@@ -125,6 +125,8 @@ type chat struct {
 	community
 	rooms  []storedEntity
 	active int // number of rooms that have messages and subscribers
+	// closeDelay lets the server notice closed streams, which takes up to two keep-alive intervals.
+	closeDelay time.Duration
 }
 
 func (c *chat) appendMessage(dst []byte, user, room, n int) []byte {
@@ -139,6 +141,7 @@ func (b *peerBench) loadChat(ctx context.Context) (c chat, err error) {
 		return c, err
 	}
 	c.active = fewRooms + min(b.entities/1000, 1000)
+	c.closeDelay = min(b.settle, 32*time.Second)
 	var members [][2]int
 	for user, count := range append([]int{fewRooms, len(c.rooms)}, slices.Repeat([]int{c.active}, roomSize)...) {
 		for room := range count {
@@ -206,7 +209,11 @@ func (c *chat) withSubscribers(ctx context.Context, isBaseline bool, measure fun
 		others /= 100
 	}
 	group := newSubscriberGroup()
-	defer group.close()
+	defer func() {
+		if group.close(); !isBaseline {
+			_ = client.Sleep(ctx, c.closeDelay) // The next measurement reports a cancellation.
+		}
+	}()
 	group.recording.Store(true)
 	for _, room := range c.rooms[fewRooms-1 : fewRooms+others] {
 		path := c.admin.Path("_changes") + "?strict=true&on=" + url.QueryEscape(fmt.Sprint("messages:room = ", room.UUID, " limit ", issuePage))
