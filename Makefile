@@ -23,7 +23,7 @@ SHORT_TRANSPORT = TestGoldenResponses TestAccess$$ TestForward TestRandomChanges
 	TestActionClient TestSiteServesFiles TestMalformedRequests TestClientsUseTheSelectedProtocol
 SHORT_RACE = Test.*(Concurrent|Contention|Contend|WinsRaces) TestRandomChanges TestRandomFaults \
 	TestLiveResultsShow TestThreeNodeCluster
-SHORT_BROWSER = TestBrowser$$ TestBrowserSignsIn TestBrowserFirstRun TestBrowserUploads \
+SHORT_BROWSER = TestBrowser$$ TestBrowserPortalSuggestsRelations TestBrowserSignsIn TestBrowserFirstRun TestBrowserUploads \
 	TestBrowserPortal$$ TestBrowserPortalAccess TestBrowserPortalBrowse TestBrowserPortalByKeyboard \
 	TestBrowserPortalCluster TestBrowserPortalDesignTracker TestBrowserPortalHostileData \
 	TestBrowserPortalAddsAdvisedIndex TestBrowserPortalManages TestClientInBrowser TestTodoPageAsSiteInBrowser
