@@ -161,7 +161,7 @@ func (s *search) getFrom(entities *scan, end entity.End) (e entity.Entity, found
 		return s.get(end)
 	}
 	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, end.Collection, end.Seq)
-	// A step is cheaper than a seek, unless it passes many old versions of a frequently updated entity.
+	// A step is cheaper than a seek, unless it passes many old versions of an entity.
 	if entities.seq == end.Seq+1 && entities.skipped == 0 {
 		found = entities.next()
 	} else {

@@ -150,6 +150,9 @@ func (m generator) relation(user string) string {
 		mine := "(select room from memberships where member = " + user
 		text := "room" + in() + pick(m, mine+")", mine+")", mine+" and "+plain()+")", "(select uuid from rooms)", "(select uuid from rooms where "+plain()+")",
 			"(select uuid from rooms where "+pick(m, "uuid", "room")+in()+mine+"))", mine+" and room"+in()+"(select uuid from rooms where "+plain()+"))")
+		if rest, ok := strings.CutPrefix(text, "room not in (select uuid"); ok && isRule && strings.Contains(rest, "(select") {
+			text = "room in (select uuid" + rest // A rule cannot have the negated form.
+		}
 		if m.oneIn(8) {
 			text = "uuid" + in() + mine + ")"
 		}

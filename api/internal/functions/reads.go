@@ -54,7 +54,7 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 	if err != nil {
 		return nil, err
 	}
-	// A "direct" query has no cursor, so a limit clause can shorten its result, but a page size cannot.
+	// A "direct" query has no cursor, so a limit clause can shorten it, but a page size cannot.
 	if req.Query.Limit != "" {
 		result.Entities = result.Entities[:min(len(result.Entities), req.Limit)]
 	}
