@@ -38,6 +38,7 @@ var peerSets = []struct {
 	{"documents", []string{"update-text"}, (*peerBench).openDocuments},
 	{"blog", []string{"feed-few", "feed-many", "action"}, (*peerBench).openBlog},
 	{"chat", []string{"room-few", "room-many", "post-few", "post-many", "live-post", "live-join"}, (*peerBench).openChat},
+	{"records", []string{"list", "range", "sorted", "intersection", "union", "pattern", "function", "mutation", "stream", "window"}, (*peerBench).openRecords},
 }
 
 // peerBench implements the peers command, which measures large collections on Trellis and,
@@ -45,15 +46,17 @@ var peerSets = []struct {
 type peerBench struct {
 	driver
 	postgresBin      string
+	against          string
 	entities, rounds int
 	workloads        []string
 	settle           time.Duration
 
 	postgres *postgres.Server // nil without --postgres
+	other    *peerBench       // nil without --against
 }
 
 // peerWorkload is a workload of Trellis and its baseline. The baseline requests go to PostgreSQL if
-// sql is set, and otherwise to Trellis.
+// sql is set, and otherwise to Trellis. They may be nil.
 type peerWorkload struct {
 	trellis, baseline peerRequests
 	sql               string
@@ -70,9 +73,10 @@ type peerRequests func(rng *rand.Rand, previous []byte) ([]byte, expectedValues)
 func (b *peerBench) flags(f *pflag.FlagSet) {
 	b.measureFlags(f, 3*time.Second, time.Second, 64)
 	f.StringVar(&b.postgresBin, "postgres", "", "directory that contains the programs initdb and postgres (default: measure only Trellis)")
+	f.StringVar(&b.against, "against", "", "server binary that replaces the baseline of every workload")
 	f.IntVar(&b.entities, "entities", 100_000, "number of entities in each large collection")
 	f.IntVar(&b.rounds, "rounds", 3, "number of measured rounds, which follow one round that warms the caches; 0 only loads the data")
-	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; the data sets items, issues, documents, blog and chat select all of their workloads")
+	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; the data sets items, issues, documents, blog, chat and records select all of their workloads")
 	f.DurationVar(&b.settle, "settle", 2*time.Minute, "maximum time to wait until the servers are idle, before each measurement")
 	f.Uint64Var(&b.operations, "operations", 0, "maximum number of requests in each measurement (default: no limit)")
 }
@@ -82,14 +86,15 @@ func (b *peerBench) prepare(context.Context) error {
 	for _, set := range peerSets {
 		names = append(append(names, set.name), set.workloads...)
 	}
-	err := b.validate(between("entities", b.entities, 1000, itemScores), atLeast("rounds", b.rounds, 0))
+	err := b.validate(between("entities", b.entities, 1000, itemScores), atLeast("rounds", b.rounds, 0),
+		checkFlag("against", b.against, b.against == "" || b.postgresBin == "", "empty with --postgres"))
 	for _, name := range b.workloads {
 		err = errors.Join(err, checkFlag("workloads", name, slices.Contains(names, name), fmt.Sprint("one of ", names)))
 	}
 	if err != nil {
 		return err
 	}
-	b.env = append(b.env, "TRELLIS_FUNCTIONS_ORGS="+b.org+communitySuffix)
+	b.env = append(b.env, "TRELLIS_FUNCTIONS_ORGS="+b.org+","+b.org+communitySuffix)
 	b.password, err = loadOnce(b, "password", func() (string, error) { return cryptorand.Text(), nil })
 	return err
 }
@@ -123,22 +128,33 @@ func (b *peerBench) run(ctx context.Context) (err error) {
 		defer b.postgres.Stop()
 		b.note("baseline", "PostgreSQL %s", b.postgres.Version)
 	}
+	if b.against != "" {
+		other := *b
+		if other.testCluster, err = b.startSibling(ctx, "against", func(c *testCluster) { c.binary = b.against }); err != nil {
+			return err
+		}
+		b.other = &other
+		b.note("baseline", "%s", b.against)
+	}
 	r := &report.Features{Title: "Large collections", Peer: "baseline"}
 	r.Head = b.table.Head
 	var failures error
 	for _, set := range peerSets {
-		var workloads map[string]peerWorkload
+		var workloads, others map[string]peerWorkload
 		for _, name := range set.workloads {
 			if ctx.Err() != nil || !slices.Contains(b.workloads, set.name) && !slices.Contains(b.workloads, name) {
 				continue
 			}
 			if workloads == nil {
-				if workloads, err = set.open(b, ctx); err != nil {
+				if workloads, err = set.open(b, ctx); err == nil && b.other != nil {
+					others, err = set.open(b.other, ctx)
+				}
+				if err != nil {
 					return fmt.Errorf("load %s: %w", set.name, err)
 				}
 			}
 			// Continue after a failure, because a query can exceed the limits of an older server.
-			if err := b.compare(ctx, r, name, workloads[name]); err != nil {
+			if err := b.compare(ctx, r, name, workloads[name], others[name]); err != nil {
 				b.note(name+" failed", "%v", err)
 				failures = errors.Join(failures, fmt.Errorf("measure %s: %w", name, err))
 			}
@@ -147,8 +163,9 @@ func (b *peerBench) run(ctx context.Context) (err error) {
 	return errors.Join(failures, ctx.Err(), b.writeReport(r))
 }
 
-// compare measures a workload and its baseline alternately, and adds the results to r.
-func (b *peerBench) compare(ctx context.Context, r *report.Features, name string, w peerWorkload) error {
+// compare measures a workload and its baseline alternately, and adds the results to r. With
+// --against, the baseline is other, the same workload on the other build.
+func (b *peerBench) compare(ctx context.Context, r *report.Features, name string, w, other peerWorkload) error {
 	if b.rounds == 0 {
 		return b.waitUntilIdle(ctx)
 	}
@@ -158,10 +175,14 @@ func (b *peerBench) compare(ctx context.Context, r *report.Features, name string
 		usage       func() []server.Usage
 	}
 	sides := []side{{"Trellis", b.apps[0].Addr, w.trellis, nil}}
-	if w.sql == "" {
+	switch {
+	case b.other != nil:
+		sides = append(sides, side{"against", b.other.apps[0].Addr, other.trellis, b.other.firstNodeUsage})
+	case w.baseline == nil:
+	case w.sql == "":
 		b.note("baseline of "+name, "Trellis, %s", w.description)
 		sides = append(sides, side{"baseline", b.apps[0].Addr, w.baseline, nil})
-	} else if b.postgres != nil {
+	case b.postgres != nil:
 		addr, pid, stop, err := startHandler(ctx, "postgres", b.postgres.Dir, w.sql)
 		if err != nil {
 			return err
@@ -183,10 +204,13 @@ func (b *peerBench) compare(ctx context.Context, r *report.Features, name string
 					}
 					return err
 				}
-				if w.around == nil {
+				switch isBaseline := s.label != sides[0].label; {
+				case w.around == nil:
 					err = measure()
-				} else {
-					err = w.around(ctx, s.label != sides[0].label, measure)
+				case isBaseline && b.other != nil:
+					err = other.around(ctx, false, measure)
+				default:
+					err = w.around(ctx, isBaseline, measure)
 				}
 				return row, err
 			})
@@ -251,7 +275,7 @@ type peerCollection struct {
 // load stores a collection in each system that does not have it from an earlier run.
 func (b *peerBench) load(ctx context.Context, app client.Application, c peerCollection) ([]storedEntity, error) {
 	stored, err := loadOnce(b, c.name, func() ([]storedEntity, error) {
-		defer b.noteLoad(c, "Trellis")()
+		defer b.noteLoad(c, b.binary)()
 		return c.fill(ctx, app)
 	})
 	if err == nil && len(stored) != c.count {

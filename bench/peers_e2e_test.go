@@ -24,7 +24,7 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", "1001", "--workloads", "items,issues,documents,blog,chat",
+	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", "1001", "--workloads", "items,issues,documents,blog,chat,records",
 		"--rounds", "1", "--connections", "1", "--operations", "3", "--duration", "0", "--warm-up", "0", "--settle", "0"}
 	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(found) > 0 {
 		args = append(args, "--postgres", filepath.Dir(found[0]))
@@ -41,6 +41,10 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 				}
 			}
 		}
+	}
+	out, err := execute(t, append(args, "--postgres", "", "--against", binary)...)
+	if _, row, _ := strings.Cut(out, "| window | 1 |"); err != nil || !strings.Contains(row, "×") {
+		t.Errorf("got error %v, want a ratio to the other build:\n%s", err, out)
 	}
 	if _, err := execute(t, append(args, "--entities", "2000")...); err == nil || !strings.Contains(err.Error(), "--entities must be 1001") {
 		t.Errorf("got error %v, want a rejection of the different size", err)

@@ -42,6 +42,7 @@ func Read(pid int, addr, metricsPath string, headers ...string) (Usage, error) {
 	if u.CPU, err = parseCPU(stat); err != nil {
 		return u, err
 	}
+	u.CPU = max(u.CPU, threadCPUTime(pid))
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return u, fmt.Errorf("read resource usage: %w", err)
@@ -54,6 +55,20 @@ func Read(pid int, addr, metricsPath string, headers ...string) (Usage, error) {
 		u.Mallocs = ReadMetric(addr, metricsPath, mallocsMetric, headers...)
 	}
 	return u, nil
+}
+
+// threadCPUTime returns the CPU time of a process's threads. It is more precise than the clock
+// ticks in /proc/PID/stat, but omits the threads that have exited.
+func threadCPUTime(pid int) (total time.Duration) {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid)) // The pattern is valid.
+	for _, file := range files {
+		var used time.Duration
+		if stat, err := os.ReadFile(file); err == nil {
+			_, _ = fmt.Sscan(string(stat), &used)
+		}
+		total += used
+	}
+	return total
 }
 
 // ReadMetric returns the value of a metric without labels, or -1 if it is unavailable. The other
