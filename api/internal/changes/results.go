@@ -187,11 +187,23 @@ func (f *feed) buildWithResults(w *worker) (*message, error) {
 
 // buildAt calls [feed.buildNext]. now must be read before the call.
 func (f *feed) buildAt(w *worker, now versions) (*message, error) {
+	growStack(0)
 	m, err := f.buildNext(w)
 	if err == nil {
 		f.results.boundAt = now
 	}
 	return m, err
+}
+
+// growStack enlarges the goroutine's stack to the size that a query needs. A stream starts a
+// goroutine for each message, whose stack would otherwise be copied several times when it is deep.
+// The argument and the result keep the compiler from removing the frame.
+//
+//go:noinline
+func growStack(i uint8) byte {
+	var frame [16 << 10]byte
+	frame[i] = i
+	return frame[i/2]
 }
 
 // canUse reports whether an update, which may be nil, advances the feed without skipping a change.
