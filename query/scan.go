@@ -12,6 +12,9 @@ const (
 	// maxSkipCharge is the maximum number of skipped keys that are charged for one move. A client
 	// cannot force a compaction, so a query must be able to cross a few gaps of any length.
 	maxSkipCharge = 1 << 16
+	// After denseMoves moves without a charge, a scan checks for skipped keys only at every
+	// skipCheckInterval moves and at its end, because the check costs a fifth of a move.
+	denseMoves, skipCheckInterval = 256, 8
 )
 
 // scan is a storage iterator that charges the keys it examines to the search. A positioning method
@@ -22,6 +25,7 @@ type scan struct {
 	it      *storage.Iterator
 	keys    int        // number of keys examined, including deleted keys
 	skipped int        // value of [storage.Iterator.Skipped] at the last charge
+	moves   int        // number of moves since then
 	seq     entity.Seq // entity that [search.getFrom] read last; 0 if none
 }
 
@@ -77,8 +81,10 @@ func (c *scan) value() []byte { return c.it.Value() }
 // keys, even one that finds nothing.
 func (c *scan) moved(ok bool) bool {
 	skipped := 0
-	if total := c.it.Skipped(); total-c.skipped >= minSkipCharge {
-		skipped, c.skipped = min(total-c.skipped, maxSkipCharge), total
+	if c.moves++; !ok || c.moves < denseMoves || c.moves%skipCheckInterval == 0 {
+		if total := c.it.Skipped(); total-c.skipped >= minSkipCharge {
+			skipped, c.skipped, c.moves = min(total-c.skipped, maxSkipCharge), total, 0
+		}
 	}
 	c.keys += skipped
 	if ok {
