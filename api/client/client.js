@@ -274,9 +274,12 @@ function appendValue(text, value, inBatch) {
   return `${before}(${name} ${operator} ${number} or ${name} ${operator} ${bound})`;
 }
 var withoutQuoted = (text) => text.replace(/'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"/gs, (quoted) => "_".repeat(quoted.length));
+function splitLimit(text) {
+  const match = /(?:^|\s)limit\s+(\d+)$/i.exec(text);
+  return { body: text.slice(0, match?.index).trim(), limit: match ? Number(match[1]) : void 0 };
+}
 function clausesOf(text) {
-  const [, before = text, limit] = /^(.*?)(?:^|\s)limit\s+(\d+)$/is.exec(text) ?? [];
-  const body = before.trim();
+  const { body, limit } = splitLimit(text);
   const syntax = withoutQuoted(body);
   const orderBy = /(?<![\w.-])order\s+by\s/i.exec(syntax);
   const filter = body.slice(0, orderBy?.index).trim();
@@ -289,7 +292,7 @@ function clausesOf(text) {
     // the select list and the condition
     condition: filter.slice(/^(select|where)\b(?![.-])/i.test(syntax) ? select[0].length : 0).trim(),
     order: orderBy ? body.slice(orderBy.index + orderBy[0].length) : "",
-    limit: limit === void 0 ? void 0 : Number(limit)
+    limit
   };
 }
 function literal(value) {
@@ -457,6 +460,11 @@ var Transport = class {
     // the last value of currentNode that returned a successful response
     /** The functions to call when another node has started to serve the requests. */
     __publicField(this, "failoverListeners", /* @__PURE__ */ new Set());
+    /**
+     * Whether `customFetch` limits the duration of each request itself. Attempts then need neither a
+     * timer nor a signal of their own.
+     */
+    __publicField(this, "hasOwnTimeout", false);
     Object.seal(this);
   }
   /** The URL of the node that receives the next request. */
@@ -493,17 +501,22 @@ var Transport = class {
     for (let attempt = 1; ; attempt++) {
       throwIfAborted(signal);
       const node = this.currentNode;
-      const controller = new AbortController();
-      const onAbort = () => controller.abort(signal?.reason);
+      const controller = this.hasOwnTimeout ? void 0 : new AbortController();
+      const onAbort = () => controller?.abort(signal?.reason);
       signal?.addEventListener("abort", onAbort);
-      const timer = content instanceof Blob ? void 0 : setTimeout(
+      const timer = !controller || content instanceof Blob ? void 0 : setTimeout(
         () => controller.abort(),
         message.timeout ?? (noRetry || this.nodes.length < 2 ? this.retryTimeout : failoverTimeout)
       );
       let error;
       let streaming = false;
       try {
-        const init = { method, headers, body: content, signal: controller.signal };
+        const init = {
+          method,
+          headers,
+          body: content,
+          signal: controller?.signal ?? signal
+        };
         const response = await this.fetch(this.nodes[node] + target, init, message);
         if (response.ok && node === this.currentNode && node !== this.workingNode) {
           this.workingNode = node;
@@ -516,10 +529,10 @@ var Transport = class {
           response.status
         );
         if (response.ok && as !== "file" && /html/.test(type)) {
-          controller.abort();
+          controller?.abort();
           error = unexpected("returned a web page");
         } else if (response.ok && message.needsStrict && !response.headers.get("X-Trellis-Strict")) {
-          controller.abort();
+          controller?.abort();
           error = new UnavailableError(
             "not_implemented",
             `${this.nodes[node]} must be upgraded`,
@@ -543,7 +556,7 @@ var Transport = class {
         throwIfAborted(signal);
         error = new UnavailableError(
           "no_answer",
-          `No response from ${this.nodes[node]}: ${controller.signal.aborted ? "the request timed out" : cause?.cause?.message || cause?.message}`,
+          `No response from ${this.nodes[node]}: ${controller?.signal.aborted ? "the request timed out" : cause?.cause?.message || cause?.message}`,
           0,
           void 0,
           0,
@@ -636,7 +649,7 @@ var Aggregate = class {
     const query = { ql: this.text, strict: "true" };
     const { rows, more } = await this.app.send("GET", this.path, { signal, query });
     if (!rows) throw new TypeError("The query must select count(*), sum, avg, min or max");
-    if (more && !clausesOf(this.text).limit)
+    if (more && !splitLimit(this.text).limit)
       throw new InvalidError("query_too_costly", "More than 1,000 rows: add a limit", 400);
     return rows;
   }
@@ -658,7 +671,7 @@ var Query = class _Query {
    * @internal
    */
   arrange(entities) {
-    return entities.sort(comparator(this.text) ?? (() => 0)).slice(0, clausesOf(this.text).limit);
+    return entities.sort(comparator(this.text) ?? (() => 0)).slice(0, splitLimit(this.text).limit);
   }
   /**
    * Reports whether an entity is among the results.
@@ -677,7 +690,7 @@ var Query = class _Query {
   limit(count) {
     if (!Number.isSafeInteger(count) || count < 1)
       throw new TypeError(`Invalid limit ${count}: must be a positive integer`);
-    const text = `${clausesOf(this.text).body} limit ${count}`.trim();
+    const text = `${splitLimit(this.text).body} limit ${count}`.trim();
     return new _Query(this.app, this.path, text, this.expansions);
   }
   /**
@@ -690,7 +703,7 @@ var Query = class _Query {
   }
   /** Iterates over all results, fetching one page at a time. */
   async *[Symbol.asyncIterator]() {
-    let left = clausesOf(this.text).limit ?? Infinity;
+    let left = splitLimit(this.text).limit ?? Infinity;
     let cursor;
     do {
       const page = await this.page({ limit: Math.min(left, 100), cursor });
@@ -711,11 +724,12 @@ var Query = class _Query {
   all(options) {
     return this.take(Infinity, options);
   }
-  async page({ signal, expand = [], ...options } = {}) {
-    const { expansions } = this.expand(...[expand].flat());
-    const { body, syntax, limit: most } = clausesOf(this.text);
+  async page({ signal, expand, ...options } = {}) {
+    const { expansions } = expand ? this.expand(...[expand].flat()) : this;
+    const { body, limit: most } = splitLimit(this.text);
     const limit = Math.min(options.limit ?? most ?? 20, most ?? Infinity);
     if (!(limit > 0)) throw new TypeError(`Invalid limit ${limit}: must be a positive number`);
+    const collates = /collate/i.test(body) && /\scollate\b/i.test(clausesOf(body).syntax);
     const page = { entities: [], cursor: options.cursor, total: void 0 };
     do {
       const total = options.total && page.total === void 0 ? "true" : void 0;
@@ -728,7 +742,7 @@ var Query = class _Query {
           limit: Math.min(Math.ceil(limit) - page.entities.length, 1e3),
           cursor: page.cursor
         },
-        needsStrict: !!(total || offset || query.expand) || /\scollate\b/i.test(syntax)
+        needsStrict: !!(total || offset || query.expand) || collates
       });
       if (response.rows) throw new TypeError("Use aggregate instead of find for this query");
       page.entities.push(...response.entities);
@@ -740,11 +754,11 @@ var Query = class _Query {
   /** Returns the number of matching entities that the caller can read, up to the query's limit. */
   async count(options) {
     const [row] = await this.counting().rows(options);
-    return Math.min(row.count, clausesOf(this.text).limit ?? Infinity);
+    return Math.min(row.count, splitLimit(this.text).limit ?? Infinity);
   }
   /** Like `live`, but calls `callback` with the result of `count`. */
   liveCount(callback, onError) {
-    const most = clausesOf(this.text).limit ?? Infinity;
+    const most = splitLimit(this.text).limit ?? Infinity;
     return this.counting().live(([row]) => callback(Math.min(row.count, most)), onError);
   }
   counting() {

@@ -2,7 +2,7 @@ import type { App } from './app.js'
 import { InvalidError, NotFoundError, PartialWriteError, errorFromBody } from './errors.js'
 import { entityBody, isUuid, strict } from './json.js'
 import { comparator } from './order.js'
-import { Ql, clausesOf, ql, type Value } from './ql.js'
+import { Ql, clausesOf, ql, splitLimit, type Value } from './ql.js'
 import { randomHex, type Progress, type RequestOptions } from './transport.js'
 import { queryString } from './url.js'
 
@@ -150,7 +150,7 @@ export class Aggregate<Row extends object = Properties> {
     const query = { ql: this.text, strict: 'true' }
     const { rows, more } = await this.app.send('GET', this.path, { signal, query })
     if (!rows) throw new TypeError('The query must select count(*), sum, avg, min or max')
-    if (more && !clausesOf(this.text).limit)
+    if (more && !splitLimit(this.text).limit)
       throw new InvalidError('query_too_costly', 'More than 1,000 rows: add a limit', 400)
     return rows
   }
@@ -183,7 +183,7 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
    * @internal
    */
   arrange(entities: Entity<T>[]): Entity<T>[] {
-    return entities.sort(comparator(this.text) ?? (() => 0)).slice(0, clausesOf(this.text).limit)
+    return entities.sort(comparator(this.text) ?? (() => 0)).slice(0, splitLimit(this.text).limit)
   }
 
   /**
@@ -204,7 +204,7 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
   limit(count: number): Query<T> {
     if (!Number.isSafeInteger(count) || count < 1)
       throw new TypeError(`Invalid limit ${count}: must be a positive integer`)
-    const text = `${clausesOf(this.text).body} limit ${count}`.trim()
+    const text = `${splitLimit(this.text).body} limit ${count}`.trim()
     return new Query<T>(this.app, this.path, text, this.expansions)
   }
 
@@ -219,7 +219,7 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
 
   /** Iterates over all results, fetching one page at a time. */
   async *[Symbol.asyncIterator](): AsyncIterator<Entity<T>> {
-    let left = clausesOf(this.text).limit ?? Infinity
+    let left = splitLimit(this.text).limit ?? Infinity
     let cursor: string | undefined
     do {
       const page: Page<T> = await this.page({ limit: Math.min(left, 100), cursor })
@@ -250,11 +250,12 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
    */
   page(options: PageOptions & { total: true }): Promise<Page<T> & { total: number }>
   page(options?: PageOptions): Promise<Page<T>>
-  async page({ signal, expand = [], ...options }: PageOptions = {}): Promise<Page<T>> {
-    const { expansions } = this.expand(...[expand].flat())
-    const { body, syntax, limit: most } = clausesOf(this.text)
+  async page({ signal, expand, ...options }: PageOptions = {}): Promise<Page<T>> {
+    const { expansions } = expand ? this.expand(...[expand].flat()) : this
+    const { body, limit: most } = splitLimit(this.text)
     const limit = Math.min(options.limit ?? most ?? 20, most ?? Infinity)
     if (!(limit > 0)) throw new TypeError(`Invalid limit ${limit}: must be a positive number`)
+    const collates = /collate/i.test(body) && /\scollate\b/i.test(clausesOf(body).syntax)
     const page: Page<T> = { entities: [], cursor: options.cursor, total: undefined }
     do {
       const total = options.total && page.total === undefined ? 'true' : undefined
@@ -267,7 +268,7 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
           limit: Math.min(Math.ceil(limit) - page.entities.length, 1000),
           cursor: page.cursor,
         },
-        needsStrict: !!(total || offset || query.expand) || /\scollate\b/i.test(syntax),
+        needsStrict: !!(total || offset || query.expand) || collates,
       })
       if (response.rows) throw new TypeError('Use aggregate instead of find for this query')
       page.entities.push(...response.entities)
@@ -280,12 +281,12 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
   /** Returns the number of matching entities that the caller can read, up to the query's limit. */
   async count(options?: RequestOptions): Promise<number> {
     const [row] = await this.counting().rows(options)
-    return Math.min(row!.count, clausesOf(this.text).limit ?? Infinity)
+    return Math.min(row!.count, splitLimit(this.text).limit ?? Infinity)
   }
 
   /** Like `live`, but calls `callback` with the result of `count`. */
   liveCount(callback: (count: number) => void, onError?: (error: Error) => void): () => void {
-    const most = clausesOf(this.text).limit ?? Infinity
+    const most = splitLimit(this.text).limit ?? Infinity
     return this.counting().live(([row]) => callback(Math.min(row!.count, most)), onError)
   }
 

@@ -129,13 +129,21 @@ const withoutQuoted = (text: string) =>
   text.replace(/'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"/gs, (quoted) => '_'.repeat(quoted.length))
 
 /**
+ * Splits a query into its final `limit` and the text before it.
+ * @internal
+ */
+export function splitLimit(text: string) {
+  const match = /(?:^|\s)limit\s+(\d+)$/i.exec(text)
+  return { body: text.slice(0, match?.index).trim(), limit: match ? Number(match[1]) : undefined }
+}
+
+/**
  * Splits a query into its clauses. `body` is the text without the final `limit`, and `syntax` is the
  * body with its strings and quoted names blanked out.
  * @internal
  */
 export function clausesOf(text: string) {
-  const [, before = text, limit] = /^(.*?)(?:^|\s)limit\s+(\d+)$/is.exec(text) ?? []
-  const body = before.trim()
+  const { body, limit } = splitLimit(text)
   const syntax = withoutQuoted(body)
   const orderBy = /(?<![\w.-])order\s+by\s/i.exec(syntax)
   const filter = body.slice(0, orderBy?.index).trim()
@@ -149,7 +157,7 @@ export function clausesOf(text: string) {
       .slice(/^(select|where)\b(?![.-])/i.test(syntax) ? select[0].length : 0)
       .trim(),
     order: orderBy ? body.slice(orderBy.index + orderBy[0].length) : '',
-    limit: limit === undefined ? undefined : Number(limit),
+    limit,
   }
 }
 

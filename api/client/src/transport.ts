@@ -65,6 +65,12 @@ export class Transport {
   /** The functions to call when another node has started to serve the requests. */
   readonly failoverListeners = new Set<() => void>()
 
+  /**
+   * Whether `customFetch` limits the duration of each request itself. Attempts then need neither a
+   * timer nor a signal of their own.
+   */
+  hasOwnTimeout = false
+
   constructor(
     readonly nodes: readonly string[],
     readonly retryTimeout: number,
@@ -117,13 +123,13 @@ export class Transport {
     for (let attempt = 1; ; attempt++) {
       throwIfAborted(signal)
       const node = this.currentNode
-      const controller = new AbortController()
-      const onAbort = () => controller.abort(signal?.reason)
+      const controller = this.hasOwnTimeout ? undefined : new AbortController()
+      const onAbort = () => controller?.abort(signal?.reason)
       signal?.addEventListener('abort', onAbort)
       // Uploads have no timeout. If there is no node to fail over to, wait for the full retry
       // timeout.
       const timer =
-        content instanceof Blob
+        !controller || content instanceof Blob
           ? undefined
           : setTimeout(
               () => controller.abort(),
@@ -133,7 +139,12 @@ export class Transport {
       let error: TrellisError
       let streaming = false // whether the caller continues to read the response body
       try {
-        const init: RequestInit = { method, headers, body: content, signal: controller.signal }
+        const init: RequestInit = {
+          method,
+          headers,
+          body: content,
+          signal: controller?.signal ?? signal,
+        }
         const response = await this.fetch(this.nodes[node] + target, init, message)
         if (response.ok && node === this.currentNode && node !== this.workingNode) {
           this.workingNode = node
@@ -147,14 +158,14 @@ export class Transport {
             response.status,
           )
         if (response.ok && as !== 'file' && /html/.test(type)) {
-          controller.abort()
+          controller?.abort()
           error = unexpected('returned a web page')
         } else if (
           response.ok &&
           message.needsStrict &&
           !response.headers.get('X-Trellis-Strict')
         ) {
-          controller.abort() // Try another node, because the response may be the wrong page.
+          controller?.abort() // Try another node, because the response may be the wrong page.
           error = new UnavailableError(
             'not_implemented',
             `${this.nodes[node]} must be upgraded`,
@@ -179,7 +190,7 @@ export class Transport {
         throwIfAborted(signal)
         error = new UnavailableError(
           'no_answer',
-          `No response from ${this.nodes[node]}: ${controller.signal.aborted ? 'the request timed out' : cause?.cause?.message || cause?.message}`,
+          `No response from ${this.nodes[node]}: ${controller?.signal.aborted ? 'the request timed out' : cause?.cause?.message || cause?.message}`,
           0,
           undefined,
           0,

@@ -29,11 +29,15 @@ const (
 	maxHeaders            = 100
 	maxHeaderBytes        = 32 << 10 // including the URL
 	maxRedirects          = 10
-	connectionBytes       = 128 << 10 // memory charged for a request in flight
+	connectionBytes       = 160 << 10 // memory charged for a request in flight
 )
 
 // appHeaders lists the request headers that ctx.app may send.
 var appHeaders = []string{"accept", "content-type", "idempotency-key", "if-match", "if-none-match", "range"}
+
+// clientHeaders lists the headers that the SDK reads from a JSON response. The others are not worth
+// the cost of decoding them in the guest.
+var clientHeaders = []string{"Content-Type", "Retry-After", "X-Trellis-Strict"}
 
 // connectionHeaders lists the request headers that only the HTTP client may set.
 var connectionHeaders = []string{"connection", "expect", "host", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}
@@ -239,6 +243,9 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 	in.Status = resp.StatusCode
 	_, in.StatusText, _ = strings.Cut(resp.Status, " ")
 	for name, values := range resp.Header {
+		if out.App && out.Text && !slices.Contains(clientHeaders, name) {
+			continue
+		}
 		for _, value := range values {
 			in.Headers = append(in.Headers, [2]string{strings.ToLower(name), value})
 		}
@@ -258,10 +265,11 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 
 // read reads a response body, and charges for its buffer before each allocation.
 func (t *transfer) read(src io.Reader) (body []byte, err error) {
-	const copies = 4 // the buffer, and the encoded event as bytes and as a string
+	const copies = 4              // the buffer, and the encoded event as bytes and as a string
+	body = make([]byte, 0, 8<<10) // included in connectionBytes
 	for err == nil {
 		if len(body) == cap(body) {
-			size := min(max(2*cap(body), 8<<10), maxFetchBytes+1)
+			size := min(2*cap(body), maxFetchBytes+1)
 			if err := t.charge(copies * (size - cap(body))); err != nil {
 				return nil, err
 			}

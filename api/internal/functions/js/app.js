@@ -30,6 +30,7 @@ async function fetch(target, init) {
 
 function connect() {
   const app = new client.App(base, { fetch })
+  app.session.transport.hasOwnTimeout = true // The server ends each request at its deadline.
   Object.getPrototypeOf(app.users.find``).toJSON = () => {
     throw new TypeError('The query was not run: call all(), first() or take(), and await it')
   }

@@ -55,7 +55,7 @@ export function encode(body) {
     if (value === null) problem = this[key] instanceof Date && 'an invalid Date'
     else if (type === 'number') problem = !Number.isFinite(value) && String(value)
     else if (value === undefined) problem = Array.isArray(this) && 'undefined'
-    else {
+    else if (Object.getPrototypeOf(value) !== Object.prototype) {
       const kind = Object.prototype.toString.call(value).slice(8, -1)
       problem = !['Object', 'Array', 'String', 'Number', 'Boolean', 'Module'].includes(kind) && kind
     }

@@ -103,15 +103,15 @@ class AbortController {
 // Sends a request to the host, and resolves with its event.
 function exchange(request, signal) {
   return new Promise((resolve, reject) => {
-    signal.throwIfAborted()
+    signal?.throwIfAborted()
     const id = host('fetch', JSON.stringify(request), TypeError)
     const onAbort = () => {
       host('cancel', id)
       reject(signal.reason)
     }
-    signal.addEventListener('abort', onAbort)
+    signal?.addEventListener('abort', onAbort)
     requests.set(Number(id), (event) => {
-      signal.removeEventListener('abort', onAbort)
+      signal?.removeEventListener('abort', onAbort)
       if (event.error) reject(new TypeError(`fetch failed: ${event.error}`))
       else resolve(event)
     })

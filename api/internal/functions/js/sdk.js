@@ -77,9 +77,12 @@ function appendValue(text, value, inBatch) {
   return `${before}(${name} ${operator} ${number} or ${name} ${operator} ${bound})`;
 }
 var withoutQuoted = (text) => text.replace(/'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"/gs, (quoted) => "_".repeat(quoted.length));
+function splitLimit(text) {
+  const match = /(?:^|\s)limit\s+(\d+)$/i.exec(text);
+  return { body: text.slice(0, match?.index).trim(), limit: match ? Number(match[1]) : void 0 };
+}
 function clausesOf(text) {
-  const [, before = text, limit] = /^(.*?)(?:^|\s)limit\s+(\d+)$/is.exec(text) ?? [];
-  const body = before.trim();
+  const { body, limit } = splitLimit(text);
   const syntax = withoutQuoted(body);
   const orderBy = /(?<![\w.-])order\s+by\s/i.exec(syntax);
   const filter = body.slice(0, orderBy?.index).trim();
@@ -92,7 +95,7 @@ function clausesOf(text) {
     // the select list and the condition
     condition: filter.slice(/^(select|where)\b(?![.-])/i.test(syntax) ? select[0].length : 0).trim(),
     order: orderBy ? body.slice(orderBy.index + orderBy[0].length) : "",
-    limit: limit === void 0 ? void 0 : Number(limit)
+    limit
   };
 }
 function literal(value) {
@@ -174,7 +177,7 @@ var Aggregate = class {
     const query = { ql: this.text, strict: "true" };
     const { rows, more } = await this.app.send("GET", this.path, { signal, query });
     if (!rows) throw new TypeError("The query must select count(*), sum, avg, min or max");
-    if (more && !clausesOf(this.text).limit)
+    if (more && !splitLimit(this.text).limit)
       throw new InvalidError("query_too_costly", "More than 1,000 rows: add a limit", 400);
     return rows;
   }
@@ -200,7 +203,7 @@ var Query = class _Query {
    * @internal
    */
   arrange(entities) {
-    return entities.sort(comparator(this.text) ?? (() => 0)).slice(0, clausesOf(this.text).limit);
+    return entities.sort(comparator(this.text) ?? (() => 0)).slice(0, splitLimit(this.text).limit);
   }
   /**
    * Reports whether an entity is among the results.
@@ -219,7 +222,7 @@ var Query = class _Query {
   limit(count) {
     if (!Number.isSafeInteger(count) || count < 1)
       throw new TypeError(`Invalid limit ${count}: must be a positive integer`);
-    const text = `${clausesOf(this.text).body} limit ${count}`.trim();
+    const text = `${splitLimit(this.text).body} limit ${count}`.trim();
     return new _Query(this.app, this.path, text, this.expansions);
   }
   /**
@@ -232,7 +235,7 @@ var Query = class _Query {
   }
   /** Iterates over all results, fetching one page at a time. */
   async *[Symbol.asyncIterator]() {
-    let left = clausesOf(this.text).limit ?? Infinity;
+    let left = splitLimit(this.text).limit ?? Infinity;
     let cursor;
     do {
       const page = await this.page({ limit: Math.min(left, 100), cursor });
@@ -253,11 +256,12 @@ var Query = class _Query {
   all(options) {
     return this.take(Infinity, options);
   }
-  async page({ signal, expand = [], ...options } = {}) {
-    const { expansions } = this.expand(...[expand].flat());
-    const { body, syntax, limit: most } = clausesOf(this.text);
+  async page({ signal, expand, ...options } = {}) {
+    const { expansions } = expand ? this.expand(...[expand].flat()) : this;
+    const { body, limit: most } = splitLimit(this.text);
     const limit = Math.min(options.limit ?? most ?? 20, most ?? Infinity);
     if (!(limit > 0)) throw new TypeError(`Invalid limit ${limit}: must be a positive number`);
+    const collates = /collate/i.test(body) && /\scollate\b/i.test(clausesOf(body).syntax);
     const page = { entities: [], cursor: options.cursor, total: void 0 };
     do {
       const total = options.total && page.total === void 0 ? "true" : void 0;
@@ -270,7 +274,7 @@ var Query = class _Query {
           limit: Math.min(Math.ceil(limit) - page.entities.length, 1e3),
           cursor: page.cursor
         },
-        needsStrict: !!(total || offset || query.expand) || /\scollate\b/i.test(syntax)
+        needsStrict: !!(total || offset || query.expand) || collates
       });
       if (response.rows) throw new TypeError("Use aggregate instead of find for this query");
       page.entities.push(...response.entities);
@@ -282,11 +286,11 @@ var Query = class _Query {
   /** Returns the number of matching entities that the caller can read, up to the query's limit. */
   async count(options) {
     const [row] = await this.counting().rows(options);
-    return Math.min(row.count, clausesOf(this.text).limit ?? Infinity);
+    return Math.min(row.count, splitLimit(this.text).limit ?? Infinity);
   }
   /** Like `live`, but calls `callback` with the result of `count`. */
   liveCount(callback, onError) {
-    const most = clausesOf(this.text).limit ?? Infinity;
+    const most = splitLimit(this.text).limit ?? Infinity;
     return this.counting().live(([row]) => callback(Math.min(row.count, most)), onError);
   }
   counting() {
