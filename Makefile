@@ -43,7 +43,7 @@ E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceR
 # JavaScript tools, and the sources that they format. See also .prettierignore.
 NODE_BIN = api/client/node_modules/.bin
 JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{src,test}/**/*.{js,ts}' \
-	api/client/build.js 'api/internal/functions/sandbox/js/*.js' 'api/internal/functions/js/**/*.js' \
+	api/client/build.js 'api/internal/functions/sandbox/js/**/*.js' 'api/internal/functions/js/**/*.js' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'bench/**/*.js' \
 	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}'
 

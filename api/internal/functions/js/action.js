@@ -1,22 +1,9 @@
 // Actions and endpoints.
-import { host } from 'trellis:host'
+import { host, require } from 'trellis:host'
 import { app } from 'trellis:app'
 import * as client from 'trellis:client'
 import { Rejection, respond, send } from 'trellis:core'
-import * as http from 'trellis:http'
-import * as loop from 'trellis:loop'
 import { scheduling } from 'trellis:schedule'
-
-for (const [module, names] of [
-  [loop, ['setTimeout', 'clearTimeout', 'AbortController', 'AbortSignal']],
-  [http, ['fetch', 'Request', 'Response', 'Headers', 'Blob']],
-])
-  for (const name of names)
-    Object.defineProperty(globalThis, name, {
-      value: module[name],
-      writable: true,
-      configurable: true,
-    })
 
 function context(caller) {
   const { id, secrets } = JSON.parse(host('context', ''))
@@ -41,11 +28,15 @@ async function run(handler, caller, input) {
   }
 }
 
-export const event = loop.dispatch
+export const event = (payload) => require('loop').dispatch(payload)
 
 export const action = (handler) => respond((caller, args) => run(handler, caller, args))
 
 export const endpoint = (handler) =>
   respond(async (caller, request) => {
-    send('respond', http.encodeResponse(await run(handler, caller, http.decodeRequest(request))))
+    const http = require('http')
+    send(
+      'respond',
+      await http.encodeResponse(await run(handler, caller, http.decodeRequest(request))),
+    )
   })

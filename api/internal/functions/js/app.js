@@ -1,7 +1,6 @@
 // The client for ctx.app. The host supplies the application and the credentials.
 import * as client from 'trellis:client'
-import { Request, send } from 'trellis:http'
-import { exchange } from 'trellis:loop'
+import { preload, require } from 'trellis:host'
 
 const base = 'http://localhost/this/application'
 
@@ -9,7 +8,10 @@ const base = 'http://localhost/this/application'
 async function fetch(target, init) {
   const url = target.slice(base.length).replace(/[^!-~]+/g, encodeURIComponent)
   const { method, headers, body, signal } = init
-  if (typeof body === 'object' || headers.Accept) return send(new Request(base, init), url, true)
+  if (typeof body === 'object' || headers.Accept) {
+    const { Request, send } = require('http')
+    return send(new Request(base, init), url, true)
+  }
   const request = {
     app: true,
     text: true,
@@ -18,7 +20,7 @@ async function fetch(target, init) {
     headers: Object.entries(headers),
     body: body && new TextEncoder().encode(body).toBase64(),
   }
-  const { status, headers: pairs, text } = await exchange(request, signal)
+  const { status, headers: pairs, text } = await require('loop').exchange(request, signal)
   const values = new Map(pairs)
   return {
     ok: status < 300,
@@ -29,6 +31,8 @@ async function fetch(target, init) {
 }
 
 function connect() {
+  for (const name of ['http', 'encoding', 'loop', 'url']) require(name) // The client uses them.
+  preload()
   const app = new client.App(base, { fetch })
   app.session.transport.hasOwnTimeout = true // The server ends each request at its deadline.
   Object.getPrototypeOf(app.users.find``).toJSON = () => {

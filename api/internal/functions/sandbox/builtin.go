@@ -31,10 +31,18 @@ func (r *Run) builtin(op, payload string) (string, error) {
 		return "", err
 	}
 	defer r.Release(scratch)
+	if err := r.Check(); err != nil {
+		return "", err
+	}
 	name, parameter, _ := strings.Cut(op, ":")
 	switch name {
 	case "$loaded":
 		r.loading = false
+		return "", nil
+	case "$mentions":
+		if len(payload) <= maxNameBytes && strings.Contains(r.code, payload) {
+			return "yes", nil
+		}
 		return "", nil
 	case "$throw":
 		stack, message, _ := strings.Cut(payload, "\x00")

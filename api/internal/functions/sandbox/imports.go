@@ -98,8 +98,11 @@ func (r *Run) hostCall(args []uint64) uint64 {
 	op, opBytes := r.readString(binary.LittleEndian.Uint32(argv), maxNameBytes)
 	payload, payloadBytes := r.readString(binary.LittleEndian.Uint32(argv[4:]), MaxPayloadBytes)
 	var result string
+	var handle uint64
 	var err error
 	switch {
+	case op == "$module":
+		handle = r.evalModule(payload)
 	case strings.HasPrefix(op, "$"):
 		result, err = r.builtin(op, payload)
 	case r.options.Host == nil:
@@ -107,11 +110,10 @@ func (r *Run) hostCall(args []uint64) uint64 {
 	default:
 		result, err = r.options.Host(r.ctx, r, op, payload)
 	}
-	var handle uint64
 	var thrown ThrowError
 	if errors.As(err, &thrown) {
 		r.throw(string(thrown))
-	} else {
+	} else if handle == 0 {
 		abortOn(err)
 		handle = r.in.newString(result)
 	}
@@ -180,7 +182,7 @@ func (r *Run) loadModule(args []uint64) uint64 {
 	case bundleName:
 		source = r.code
 	case hostModule:
-		source = "export const { host, inspect, describe } = globalThis.__host; delete globalThis.__host"
+		source = "export const { host, inspect, describe, require, preload } = globalThis.__host; delete globalThis.__host"
 	default:
 		source = r.program.source.Library.Modules[name]
 	}

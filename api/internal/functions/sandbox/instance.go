@@ -16,18 +16,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox/meter"
 )
 
-var (
-	//go:embed quickjs/quickjs.wasm
-	engineWasm []byte
-	//go:embed js/console.js
-	consoleJS string
-	//go:embed js/web.js
-	webJS string
-	//go:embed js/url.js
-	urlJS string
-	//go:embed js/prelude.js
-	preludeJS string
-)
+//go:embed quickjs/quickjs.wasm
+var engineWasm []byte
 
 const (
 	pageBytes        = 64 << 10
@@ -46,8 +36,19 @@ type compiledModule struct {
 // instanceKey is the context key under which imported functions find their *instance.
 type instanceKey struct{}
 
+var compilation struct {
+	once   sync.Once
+	module *compiledModule
+	err    error
+}
+
 // compileOnce compiles the engine. The result lives as long as the process.
-var compileOnce = sync.OnceValues(func() (c *compiledModule, err error) {
+func compileOnce() (*compiledModule, error) {
+	compilation.once.Do(func() { compilation.module, compilation.err = compileEngine() })
+	return compilation.module, compilation.err
+}
+
+func compileEngine() (c *compiledModule, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("compile the engine: %v", p)
@@ -85,7 +86,7 @@ var compileOnce = sync.OnceValues(func() (c *compiledModule, err error) {
 		}
 	}
 	return c, nil
-})
+}
 
 func canExecuteMemory() bool {
 	page, err := unix.Mmap(-1, 0, pageBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
@@ -206,7 +207,7 @@ func (in *instance) call(name string, args ...uint64) uint64 {
 		f = in.module.ExportedFunction(name)
 	}
 	in.functions[name] = nil
-	var stack [4]uint64
+	var stack [6]uint64
 	copy(stack[:], args)
 	if err := f.CallWithStack(in.ctx, stack[:]); err != nil {
 		panic(err)
@@ -260,21 +261,20 @@ func (in *instance) clearFreeHeap() {
 	}
 }
 
-// boot initializes the engine and runs the prelude.
-func (in *instance) boot() {
+// initialize creates the JavaScript runtime.
+func (in *instance) initialize() {
 	in.call("_initialize")
 	in.call("qjs_init")
 	in.call("qjs_set_max_stack_size", 0) // The guest could catch the engine's own overflow error.
 	in.call("qjs_set_module_loader", 1)
 	in.call("qjs_set_promise_rejection_handler", 1)
 	in.handles = handles{undefined: in.call("qjs_get_undefined"), scratch: in.call("malloc", 32)}
+}
+
+// boot initializes the engine and runs the prelude.
+func (in *instance) boot() {
+	in.initialize()
 	name := in.cString("__host")
 	in.call("qjs_set_prop_string", in.call("qjs_get_global"), name, in.call("qjs_new_host_function", name, uint64(len("__host")), 2))
-	source := "(() => {'use strict';" + consoleJS + webJS + urlJS + preludeJS + "\nreturn install()})()"
-	address := in.cString(source)
-	in.handles.enter = in.call("qjs_eval", address, uint64(len(source)), in.cString(preludeName), 0)
-	in.call("free", address)
-	if in.call("qjs_is_function", in.handles.enter) == 0 {
-		abortOn(fmt.Errorf("%w: the prelude threw an exception", ErrInternal))
-	}
+	in.handles.enter = in.run.evalPrelude()
 }

@@ -37,8 +37,8 @@ type Bundle struct {
 type Library struct {
 	// Modules maps names to ES modules. It must contain "trellis:main", whose default export is the
 	// function that [Run.Call] calls. Other names must be "trellis" or start with "trellis:". The
-	// modules can import each other, "trellis:bundle", and {host, inspect, describe} from
-	// "trellis:host".
+	// modules can import each other, "trellis:bundle", and {host, inspect, describe, require,
+	// preload} from "trellis:host".
 	Modules map[string]string
 }
 

@@ -12,7 +12,7 @@ function inspect(value, parents = []) {
     return Object.is(value, -0) ? '-0' : String(value)
   if (parents.includes(value)) return '[Circular]'
   if (value instanceof Date) return isNaN(value) ? 'Invalid Date' : value.toISOString()
-  if (value instanceof RegExp || value instanceof URL) return String(value)
+  if (value instanceof RegExp || value[Symbol.toStringTag] === 'URL') return String(value)
   const name = Object.getPrototypeOf(value)?.constructor?.name ?? '[Object: null prototype]'
   if (parents.length > 2) return `[${name}]`
   const child = (item) => inspect(item, [...parents, value])

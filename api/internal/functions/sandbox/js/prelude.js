@@ -31,12 +31,9 @@ function fail(thrown) {
 
 // install defines the globals and returns the function through which Go enters the guest.
 function install() {
-  const globals = { console, crypto, CryptoKey, TextEncoder, TextDecoder, URL, URLSearchParams }
-  for (const [name, value] of Object.entries(globals))
-    Object.defineProperty(globalThis, name, { value, writable: true, configurable: true })
+  defineGlobals()
   delete globalThis.performance // Its origin would be the time of the snapshot.
-  Math.random = random
-  globalThis.__host = { host, inspect, describe }
+  globalThis.__host = { host, inspect, describe, require, preload }
   let main
   async function load() {
     await import('trellis:host')

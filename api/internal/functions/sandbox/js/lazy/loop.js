@@ -1,5 +1,4 @@
 // The guest's half of the event loop.
-import { host } from 'trellis:host'
 
 const timers = new Map()
 const requests = new Map() // maps the number of a request to the function that takes its event
@@ -118,4 +117,4 @@ function exchange(request, signal) {
   })
 }
 
-export { setTimeout, clearTimeout, AbortController, AbortSignal, dispatch, exchange }
+return { setTimeout, clearTimeout, AbortController, AbortSignal, dispatch, exchange }

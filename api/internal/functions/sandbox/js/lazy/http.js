@@ -1,5 +1,5 @@
 // The Fetch API without streams.
-import { AbortSignal, exchange } from 'trellis:loop'
+const { AbortSignal, exchange } = require('loop')
 
 const contents = new WeakMap() // maps a Blob, a Request or a Response to its bytes
 const empty = new Uint8Array()
@@ -227,4 +227,4 @@ function encodeResponse(response) {
   return { status: response.status, ...encodeBody(response) }
 }
 
-export { fetch, Request, Response, Headers, Blob, send, decodeRequest, encodeResponse }
+return { fetch, Request, Response, Headers, Blob, send, decodeRequest, encodeResponse }

@@ -170,3 +170,6 @@ class URL {
     return this.href
   }
 }
+
+tag(URL, URLSearchParams)
+return { URL, URLSearchParams }

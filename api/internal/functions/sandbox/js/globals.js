@@ -1,0 +1,59 @@
+// Every run restores the snapshot, so the modules in the directory lazy enter it only if needed.
+
+// Maps each module to its globals. A word that starts with a dot is only a hint for preload.
+const lazyGlobals = {
+  encoding: 'TextEncoder TextDecoder',
+  http: 'fetch Headers Request Response Blob',
+  loop: 'setTimeout clearTimeout AbortController AbortSignal',
+  url: 'URL URLSearchParams',
+
+  subtle: 'CryptoKey .subtle',
+}
+
+// Maps the prototype of a web API to the function with which structuredClone copies an instance.
+const cloners = new Map()
+
+// tag gives classes the Symbol.toStringTag by which libraries recognize web APIs.
+function tag(...classes) {
+  for (const { prototype, name } of classes)
+    Object.defineProperty(prototype, Symbol.toStringTag, { value: name, configurable: true })
+}
+
+const modules = { __proto__: null }
+
+// require returns the exports of a module. The arguments must match moduleScope in modules.go.
+function require(name) {
+  return (modules[name] ??= host('$module', name)(
+    host,
+    require,
+    bytesOf,
+    wellFormed,
+    randomBytes,
+    tag,
+    cloners,
+  ))
+}
+
+// preload adds the modules that the bundle mentions to the snapshot.
+function preload() {
+  for (const [name, words] of Object.entries(lazyGlobals))
+    if (words.split(' ').some((word) => host('$mentions', word))) require(name)
+}
+
+function defineGlobal(name, value) {
+  Reflect.defineProperty(globalThis, name, { value, writable: true, configurable: true })
+}
+
+function defineGlobals() {
+  for (const [module, words] of Object.entries(lazyGlobals))
+    for (const name of words.split(' '))
+      if (name[0] !== '.')
+        Object.defineProperty(globalThis, name, {
+          get: () => require(module)[name],
+          set: (value) => defineGlobal(name, value),
+          configurable: true,
+        })
+  defineGlobal('console', console)
+  defineGlobal('crypto', crypto)
+  Math.random = random
+}
