@@ -104,7 +104,7 @@ func (p *Parts) outcomeApp(req *wire.Request, segments []string, failure error) 
 func (p *Parts) recordNoOp(req *wire.Request, app entity.AppID, key wire.IdempotencyKey, failure error) error {
 	var op command.RecordNoOp
 	if f := fault.ClientError(failure); f != nil {
-		op.Code, op.Message = f.Code, fault.Ellipsize(f.Message, maxRecordedMessage)
+		op.Code, op.Message, op.Property = f.Code, fault.Ellipsize(f.Message, maxRecordedMessage), f.Property
 	}
 	_, err := cluster.Run(req.Context(), p.Cluster, command.Unrestricted(), command.Command{
 		App: app, Request: key.Command, Idempotent: &command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint}, Op: op,

@@ -139,5 +139,5 @@ func explainReserved(req *wire.Request, segments []string, isRoute bool, err err
 	if !explain {
 		return err
 	}
-	return fault.Wrap(err, f.Code, "%s (the name %q is reserved for a built-in collection or route; store your own data under another name)", f.Message, segments[0])
+	return fault.Wrap(err, f.Code, "%s (the name %q is reserved for a built-in collection or route; store your own data under another name)", f.Message, segments[0]).WithProperty(f.Property)
 }

@@ -258,7 +258,7 @@ func recordNoOp(_ *txn.Tx, op *command.RecordNoOp) (txn.Result, error) {
 	if op.Code == "" {
 		return txn.Result{}, nil
 	}
-	return txn.Result{}, command.Reject(op.Code, "%s", op.Message)
+	return txn.Result{}, command.RejectProperty(op.Property, op.Code, "%s", op.Message)
 }
 
 func forgetAnswers(tx *txn.Tx, op *command.ForgetAnswers) (txn.Result, error) {

@@ -10,6 +10,8 @@ declare class TrellisError extends Error {
     readonly operation?: number | undefined;
     /** The number of seconds to wait before retrying, from the Retry-After header. */
     readonly retryAfter: number;
+    /** The dotted path of the duplicate or invalid property, such as `email` or `tags.0`. */
+    readonly property?: string;
     constructor(code: ErrorCode, message: string, 
     /** The HTTP status code, or 0 if no response was received. */
     status?: number, 

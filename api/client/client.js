@@ -153,6 +153,7 @@ function errorFromBody(body, status, retryAfter = 0) {
     body.operation ?? body.on ?? body.index,
     retryAfter
   );
+  if (body.property) Object.assign(error, { property: body.property });
   if (error instanceof RejectedError) Object.assign(error, { reason: body.reason });
   if (error instanceof FunctionFailedError) Object.assign(error, { run: body.run });
   if (body.mfa_token) Object.defineProperty(error, "mfaToken", { value: body.mfa_token });
@@ -2322,7 +2323,7 @@ function serveGroup(name, source) {
   };
 }
 function encodeError(error) {
-  const { name, message, code, status, operation, retryAfter, reason, run } = error;
+  const { name, message, code, status, operation, retryAfter, reason, run, property: property3 } = error;
   return {
     name,
     message,
@@ -2331,6 +2332,7 @@ function encodeError(error) {
     operation,
     retryAfter,
     ...reason && { reason },
+    ...property3 && { property: property3 },
     ...run && { run }
   };
 }

@@ -88,5 +88,5 @@ func toInteger(property, text string, original []byte) ([]byte, error) {
 
 func notConvertible(property string, class Class) error {
 	want := map[Class]string{String: "a string", Integer: "an integer", Boolean: "a boolean"}[class]
-	return fault.New(fault.PropertyTypeConversion, "value of property %q cannot be converted to %s", property, want)
+	return fault.New(fault.PropertyTypeConversion, "value of property %q cannot be converted to %s", property, want).WithProperty(property)
 }

@@ -236,9 +236,9 @@ func (t *Type) Rules() command.Rules {
 // code is IllegalArgument for groups and RequiredProperty for all other types.
 func (t *Type) MissingPropertyError(property string) error {
 	if t.missingFormat != "" {
-		return fault.New(fault.IllegalArgument, t.missingFormat, property)
+		return fault.New(fault.IllegalArgument, t.missingFormat, property).WithProperty(property)
 	}
-	return fault.New(fault.RequiredProperty, "Entity %s requires a property named %s", t.Name, property)
+	return fault.New(fault.RequiredProperty, "Entity %s requires a property named %s", t.Name, property).WithProperty(property)
 }
 
 // Class returns the declared class of a top-level property. The name is case-insensitive.

@@ -38,11 +38,11 @@ func CheckHookPatch(meter *work.Meter, collection string, s *entity.Settings, pa
 		}
 		switch name := member.Folded(); {
 		case collection == users && IsAccountState(topLevel(name)):
-			return fault.Replicated(fault.IllegalArgument, "hook must not change property %.100q, which is part of the account's state", member.Name())
+			return fault.Replicated(fault.IllegalArgument, "hook must not change property %.100q, which is part of the account's state", member.Name()).WithProperty(member.Name())
 		case slices.Contains(fixed, name):
-			return fault.Replicated(fault.IllegalArgument, "hook must not change property %.100q: names, stamps and sequence numbers are fixed", member.Name())
+			return fault.Replicated(fault.IllegalArgument, "hook must not change property %.100q: names, stamps and sequence numbers are fixed", member.Name()).WithProperty(member.Name())
 		case slices.Contains(frozen, topLevel(name)):
-			return fault.Replicated(fault.IllegalArgument, "hook must not change the immutable property %.100q when a user updates an entity", member.Name())
+			return fault.Replicated(fault.IllegalArgument, "hook must not change the immutable property %.100q when a user updates an entity", member.Name()).WithProperty(member.Name())
 		}
 	}
 	return nil

@@ -203,7 +203,7 @@ func memberCost(m jsontext.Member) work.Units {
 }
 
 func errProtected(name string) error {
-	return fault.Replicated(fault.Unauthorized, "property %.100q is protected and cannot be set or changed by users", name)
+	return fault.Replicated(fault.Unauthorized, "property %.100q is protected and cannot be set or changed by users", name).WithProperty(name)
 }
 
 // CheckCreate returns an Unauthorized error if a user may not create an entity with the given

@@ -346,5 +346,5 @@ func (n *pathNode) errMember(m jsontext.Member, format string, args ...any) erro
 	if n.parent != nil {
 		path = n.path() + "." + path
 	}
-	return invalid("%.100s: "+format, append([]any{path}, args...)...)
+	return fault.ClientError(invalid("%.100s: "+format, append([]any{path}, args...)...)).WithProperty(path)
 }

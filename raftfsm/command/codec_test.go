@@ -272,6 +272,11 @@ func samples() []Command {
 			Record: entity.Verification{Partition: 300, Version: 1, Agreed: 2, Time: 3, Index: 4, Complete: true, NoMajority: true, Rejected: []string{"a"}, Disputed: []string{"b"}, Mismatches: 5},
 		}},
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Commit{Reads: []Read{{Kind: ReadMatches, State: [16]byte{1}, Next: 300, Condition: "tree", Count: 7}}}},
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: RecordNoOp{Code: fault.Duplicate, Property: "a"}},
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Commit{Result: FunctionResult{Rejected: true, Property: "a"}}, Validated: &Validated{
+			Results: []ValidationResult{{Violation: "bad", Property: "b"}}, Verdicts: []HookVerdict{{Action: HookReject, Property: "c"}},
+		}},
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Deploy{Manifest: entity.Manifest{Functions: []entity.Function{{Name: "a", Paths: []string{"/*"}}}}}},
 	)
 }
 
@@ -347,6 +352,9 @@ func sampleRecords() []Record {
 			Versions: []HookVersion{{Sum: [32]byte{1}, ID: idOf(1), Created: 5, Modified: 300, Former: []byte("{}"), Entity: []byte(`{"a":1}`)}},
 		}}}},
 		{App: 17, Kind: KindUpdateEntity, Outcome: Outcome{Entities: []entity.Entity{{ID: idOf(1), Truncated: true, JSON: []byte("{}")}}}, Collections: []entity.CollectionID{0}},
+		{Kind: KindCreateEntities, App: 16, Outcome: Outcome{
+			Fault: &fault.Error{Code: fault.Duplicate, Property: "a:b"}, Errors: []ItemError{{Code: fault.Rejected, Reason: "r", Property: "c"}},
+		}},
 	}
 }
 

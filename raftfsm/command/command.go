@@ -590,10 +590,11 @@ type Outcome struct {
 
 // ItemError describes why an item of a bulk operation was skipped.
 type ItemError struct {
-	Index   int
-	Code    fault.Code
-	Message string
-	Reason  string // see [fault.Error.Reason]
+	Index    int
+	Code     fault.Code
+	Message  string
+	Reason   string // see [fault.Error.Reason]
+	Property string // see [fault.Error.Property]
 }
 
 // These are the [Rules] for the entity types that the management application stores.

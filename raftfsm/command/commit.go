@@ -50,7 +50,11 @@ func (o Commit) fields(c *codec) Op {
 	for i := range record.List(&c.Codec, &o.Ops, 2) {
 		c.nestedOp(&o.Ops[i], func(k Kind) bool { return k.MayBatch() || k == KindCreateTeam || k == KindSetTeamMember })
 	}
+	if c.unversioned {
+		o.Result.Property = ""
+	}
 	o.Result.fields(&c.Codec)
+	c.Check(!c.unversioned || o.Result.Property == "")
 	o.Cause.Fields(&c.Codec)
 	c.newCalls(&o.Calls)
 	if ref := record.Optional(&c.Codec, &o.Completes); ref != nil {
@@ -64,6 +68,7 @@ type FunctionResult struct {
 	JSON            []byte
 	Rejected        bool // if set, the Commit must have no operations and no calls
 	Reason, Message string
+	Property        string // see [fault.Error.Property]
 }
 
 // IsTruncated reports whether r is the replayed result of a mutation whose value was not kept.
@@ -71,8 +76,12 @@ func (r *FunctionResult) IsTruncated() bool { return !r.Rejected && len(r.JSON) 
 
 func (r *FunctionResult) fields(c *record.Codec) {
 	c.Bytes(&r.JSON)
-	c.Bool(&r.Rejected)
-	c.Text(&r.Reason, &r.Message)
+	hasProperty := r.Property != ""
+	c.Flags(&r.Rejected, &hasProperty)
+	if c.Text(&r.Reason, &r.Message); hasProperty {
+		c.Text(&r.Property)
+		c.Check(r.Property != "")
+	}
 }
 
 // ReadKind specifies what a [Read] observed.

@@ -33,6 +33,7 @@ type HookVerdict struct {
 	// [UpdateEntity.Patch]. Unlike a whole replacement, it does not repeat the entity in the log.
 	Patch           []byte
 	Reason, Message string
+	Property        string // see [fault.Error.Property]
 }
 
 func (v *HookVerdict) fields(c *record.Codec) {

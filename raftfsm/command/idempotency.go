@@ -29,14 +29,16 @@ type Idempotent struct {
 // prevents an earlier attempt that is still in flight from taking effect after the response has
 // been sent.
 type RecordNoOp struct {
-	Code    fault.Code
-	Message string
+	Code     fault.Code
+	Message  string
+	Property string
 }
 
 func (RecordNoOp) kind() Kind { return KindRecordNoOp }
 
 func (o RecordNoOp) fields(c *codec) Op {
 	c.Text((*string)(&o.Code), &o.Message)
+	c.errorProperty(&o.Property, o.Code != "")
 	return o
 }
 

@@ -2,6 +2,7 @@ package command
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -96,7 +97,8 @@ const minRecorded = 1 + 1 + 18 + 5
 //	[optional function result · optional conflict: cause (1) · read (uvarint) ·
 //	    if both are absent, the writes that lack the verdict of a hook]
 //
-// A reason follows the message of an error whose code is fault.Rejected.
+// A reason follows the message of an error whose code is fault.Rejected. If an error names a
+// property, its code has the form CODE:PROPERTY.
 func (r *Record) Fields(c *record.Codec) {
 	o := &r.Outcome
 	rejected, more := o.Fault != nil, !o.Source.IsZero() || len(o.Collections) > 0 || o.Handled != 0
@@ -110,7 +112,7 @@ func (r *Record) Fields(c *record.Codec) {
 		if c.Reading() {
 			o.Fault = new(fault.Error)
 		}
-		codeError(c, &o.Fault.Code, &o.Fault.Message, &o.Fault.Reason)
+		codeError(c, &o.Fault.Code, &o.Fault.Message, &o.Fault.Reason, &o.Fault.Property)
 	}
 	list := record.List(c, &o.Entities, minRecorded)
 	if c.Reading() && len(list) > 0 {
@@ -123,7 +125,7 @@ func (r *Record) Fields(c *record.Codec) {
 	for i := range record.List(c, &o.Errors, 3) {
 		e := &o.Errors[i]
 		c.Count(&e.Index)
-		codeError(c, &e.Code, &e.Message, &e.Reason)
+		codeError(c, &e.Code, &e.Message, &e.Reason, &e.Property)
 	}
 	if more {
 		c.Fixed(o.Source[:])
@@ -164,8 +166,17 @@ func (r *Record) Fields(c *record.Codec) {
 }
 
 // codeError encodes or decodes an error. Only the rejection by a hook has a reason.
-func codeError(c *record.Codec, code *fault.Code, message, reason *string) {
-	if c.Text((*string)(code), message); *code == fault.Rejected {
+func codeError(c *record.Codec, code *fault.Code, message, reason, property *string) {
+	label := string(*code)
+	if *property != "" {
+		label += ":" + *property
+	}
+	if c.Text(&label, message); c.Reading() {
+		name, path, found := strings.Cut(label, ":")
+		c.Check(found == (path != ""))
+		*code, *property = fault.Code(name), path
+	}
+	if *code == fault.Rejected {
 		c.Text(reason)
 	}
 }

@@ -24,6 +24,19 @@ func Reject(code fault.Code, format string, args ...any) error {
 	return Rejection{Fault: fault.Replicated(code, format, args...)}
 }
 
+// RejectProperty is like [Reject] for an error that one property causes.
+func RejectProperty(property string, code fault.Code, format string, args ...any) error {
+	return Rejection{Fault: fault.Replicated(code, format, args...).WithProperty(property)}
+}
+
+// errorProperty encodes or decodes a [fault.Error.Property] if isError is true. Commands before
+// protocol 12 omit it.
+func (c *codec) errorProperty(property *string, isError bool) {
+	if isError && !c.unversioned {
+		c.Text(property)
+	}
+}
+
 // RejectWith converts err to a [Rejection]. An error without a code becomes IllegalArgument. err
 // must come from a deterministic function, because its message is replicated.
 func RejectWith(err error) error {
@@ -52,7 +65,7 @@ func RejectedOutcome(err error) (Outcome, bool) {
 // shares with other outcomes.
 func (o *Outcome) Reword() {
 	if f := o.Fault; f != nil {
-		o.Fault = &fault.Error{Code: f.Code, Message: fault.Reword(f.Message), Cause: f.Cause, Reason: f.Reason}
+		o.Fault = &fault.Error{Code: f.Code, Message: fault.Reword(f.Message), Cause: f.Cause, Reason: f.Reason, Property: f.Property}
 	}
 	o.Errors = slices.Clone(o.Errors)
 	for i := range o.Errors {

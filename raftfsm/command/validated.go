@@ -54,10 +54,12 @@ func (c *codec) validatedOp(validated **Validated, op *Op, kind Kind, allowed fu
 	for i := range record.List(&c.Codec, &v.Results, 33) {
 		c.Fixed(v.Results[i].Sum[:])
 		c.Text(&v.Results[i].Violation)
+		c.errorProperty(&v.Results[i].Property, v.Results[i].Violation != "")
 	}
 	if kind == KindHooked {
 		for i := range record.List(&c.Codec, &v.Verdicts, 32+4) {
 			v.Verdicts[i].fields(&c.Codec)
+			c.errorProperty(&v.Verdicts[i].Property, v.Verdicts[i].Action >= HookReject)
 		}
 	}
 	c.nestedOp(op, allowed)
@@ -67,6 +69,7 @@ func (c *codec) validatedOp(validated **Validated, op *Op, kind Kind, allowed fu
 type ValidationResult struct {
 	Sum       [32]byte // [ValidationSum] of the schema and the entity
 	Violation string   // description of the schema violation; empty if the entity is valid
+	Property  string   // see [fault.Error.Property]
 }
 
 // Unvalidated is an entity version that has not been validated against its collection's schema.

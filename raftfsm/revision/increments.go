@@ -46,7 +46,7 @@ func (w *Writer) Sums(object []byte, add []command.Addend, found bool) (sums []s
 			path, top = strings.Split(a.Property, "."), top+1
 		}
 		if path = append(path, a.Nested...); len(path) > command.MaxAddendDepth {
-			return nil, nil, command.Reject(fault.IllegalArgument, "cannot increment property %s: it is nested too deeply", command.Excerpt(a.Path()))
+			return nil, nil, command.RejectProperty(a.Path(), fault.IllegalArgument, "cannot increment property %s: it is nested too deeply", command.Excerpt(a.Path()))
 		}
 		at, seen := positions[names[top]]
 		if !seen {
@@ -149,7 +149,7 @@ func (w *Writer) exactSum(value []byte, a *command.Addend) (string, error) {
 }
 
 func errCannotIncrement(a *command.Addend, reason string) error {
-	return command.Reject(fault.PropertyTypeConversion, "cannot increment property %s: %s", command.Excerpt(a.Path()), reason)
+	return command.RejectProperty(a.Path(), fault.PropertyTypeConversion, "cannot increment property %s: %s", command.Excerpt(a.Path()), reason)
 }
 
 // WithSums returns a change whose patch, or whose new entity unless found is true, includes the

@@ -234,7 +234,7 @@ func (w *Writer) respell(strict bool) func(jsontext.Member) (bool, error) {
 		spelling, declared := w.Paths.Spelling(m.Name())
 		if strict && !declared {
 			return false, fault.Replicated(fault.IllegalArgument,
-				"property %.100q is stored with another spelling, and property names are case-insensitive; use that spelling, or remove the property first", m.Name())
+				"property %.100q is stored with another spelling, and property names are case-insensitive; use that spelling, or remove the property first", m.Name()).WithProperty(m.Name())
 		}
 		return declared && m.IsExactly(spelling), nil
 	}

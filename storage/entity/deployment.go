@@ -2,6 +2,7 @@ package entity
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/trellisdb/trellis/storage/record"
 )
@@ -52,6 +53,7 @@ type Function struct {
 	Args       string   // JSON Schema of the arguments; may be empty
 	Collection string   // canonical collection name; set only for hooks and triggers
 	Cron       string   // schedule of a mutation or an action; may be empty
+	Paths      []string // patterns of the paths that an endpoint serves on the application's site
 }
 
 // Manifest lists the functions of a deployment.
@@ -59,13 +61,25 @@ type Manifest struct{ Functions []Function }
 
 // Fields encodes or decodes the manifest.
 func (m *Manifest) Fields(c *record.Codec) {
-	c.Version(1)
+	version := byte(1)
+	if m.HasPaths() {
+		version = 2
+	}
+	c.Byte(&version)
 	for i := range record.List(c, &m.Functions, 7) {
 		f := &m.Functions[i]
 		c.Byte((*byte)(&f.Kind), (*byte)(&f.Allow))
 		c.Text(&f.Name, &f.Args, &f.Collection, &f.Cron)
-		c.TextList(&f.Roles)
+		if c.TextList(&f.Roles); version == 2 {
+			c.TextList(&f.Paths)
+		}
 	}
+	c.Check(version == 1 || version == 2 && m.HasPaths())
+}
+
+// HasPaths reports whether any function has paths, which requires protocol 12.
+func (m *Manifest) HasPaths() bool {
+	return slices.ContainsFunc(m.Functions, func(f Function) bool { return len(f.Paths) > 0 })
 }
 
 // Function returns the function with the given name, or nil if there is none.

@@ -116,6 +116,8 @@ type Error struct {
 	Message string // description that is safe to return to any client
 	Cause   error  // underlying error, which is only logged and never leaves the node
 	Reason  string // code that a function chose for its rejection; set only if Code is Rejected
+	// Property is the dotted path of the duplicate or invalid property, or empty.
+	Property string
 	// OldMessage, if not empty, is the wording of Message that protocols before 12 store.
 	OldMessage string
 }
@@ -130,6 +132,15 @@ func (e *Error) Error() string {
 
 // Unwrap returns the cause, which may be nil.
 func (e *Error) Unwrap() error { return e.Cause }
+
+// MaxProperty is the maximum length of [Error.Property], in bytes.
+const MaxProperty = 256
+
+// WithProperty sets e.Property, truncated to [MaxProperty], and returns e.
+func (e *Error) WithProperty(path string) *Error {
+	e.Property = Truncate(path, MaxProperty)
+	return e
+}
 
 // New returns an error with the given code and formatted message.
 func New(code Code, format string, args ...any) *Error {

@@ -29,15 +29,15 @@ func Replicated(code Code, format string, args ...any) *Error {
 	return e
 }
 
-// ForProtocol returns the error with the message that a command of the given protocol version
-// stores. It returns e itself if all versions store the same message.
+// ForProtocol returns the error as a command of the given protocol version stores it. It returns e
+// itself if all versions store the same message and property.
 func (e *Error) ForProtocol(version uint32) *Error {
-	if e.OldMessage == "" {
+	if e.OldMessage == "" && e.Property == "" {
 		return e
 	}
 	stored := *e
 	if stored.OldMessage = ""; version < 12 {
-		stored.Message = e.OldMessage
+		stored.Message, stored.Property = cmp.Or(e.OldMessage, e.Message), ""
 	}
 	return &stored
 }

@@ -84,6 +84,9 @@ export type ErrorCode =
 
 /** The base class of all server and network errors. The message is intended for developers. */
 export class TrellisError extends Error {
+  /** The dotted path of the duplicate or invalid property, such as `email` or `tags.0`. */
+  declare readonly property?: string
+
   constructor(
     readonly code: ErrorCode,
     message: string,
@@ -242,6 +245,7 @@ interface ErrorBody {
   on?: number
   index?: number
   reason?: string
+  property?: string
   run?: string
   mfa_token?: string
 }
@@ -278,6 +282,7 @@ export function errorFromBody(body: ErrorBody, status: number, retryAfter = 0): 
     body.operation ?? body.on ?? body.index,
     retryAfter,
   )
+  if (body.property) Object.assign(error, { property: body.property })
   if (error instanceof RejectedError) Object.assign(error, { reason: body.reason })
   if (error instanceof FunctionFailedError) Object.assign(error, { run: body.run })
   if (body.mfa_token) Object.defineProperty(error, 'mfaToken', { value: body.mfa_token })

@@ -263,7 +263,7 @@ function serveGroup(name: string, source: QuerySource): () => void {
 
 /** Returns the fields of an error, because a message does not preserve its class. */
 function encodeError(error: Error): Partial<TrellisError> {
-  const { name, message, code, status, operation, retryAfter, reason, run } = error as any
+  const { name, message, code, status, operation, retryAfter, reason, run, property } = error as any
   return {
     name,
     message,
@@ -272,6 +272,7 @@ function encodeError(error: Error): Partial<TrellisError> {
     operation,
     retryAfter,
     ...(reason && { reason }),
+    ...(property && { property }),
     ...(run && { run }),
   }
 }

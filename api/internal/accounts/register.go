@@ -110,7 +110,7 @@ func (s *Accounts) Hash(ctx context.Context, app entity.AppID, password string) 
 // SealPin returns the credential that stores a user's PIN in encrypted form.
 func (s *Accounts) SealPin(user entity.ID, pin string) (command.Credential, error) {
 	if len(pin) > maxPin {
-		return command.Credential{}, BadRequest("PIN must be at most %d bytes long", maxPin)
+		return command.Credential{}, fault.New(fault.IllegalArgument, "PIN must be at most %d bytes long", maxPin).WithProperty("pin")
 	}
 	sealed, err := s.Directory.Seal(user, entity.CredentialPin, []byte(pin))
 	return command.Credential{Kind: entity.CredentialPin, Value: sealed}, err
@@ -128,7 +128,7 @@ func AccountOf(app entity.AppID, out *command.Outcome) (*directory.Account, erro
 // cannot be used in a URL path. [Change.Prepare] checks the usernames of application users.
 func CheckAdminUsername(username string) error {
 	if keys.AnyFold([]string{"me", "resetpw", ".", ".."}, username) {
-		return BadRequest("username %q is reserved", username)
+		return fault.New(fault.IllegalArgument, "username %q is reserved", username).WithProperty("username")
 	}
 	return directory.CheckName("username", username)
 }
@@ -144,14 +144,14 @@ func CheckEmail(email string) error {
 
 // InvalidEmail returns the error for a malformed email address.
 func InvalidEmail(email string) error {
-	return BadRequest("invalid email address %q", fault.Truncate(email, directory.MaxName))
+	return fault.New(fault.IllegalArgument, "invalid email address %q", fault.Truncate(email, directory.MaxName)).WithProperty("email")
 }
 
 // NewAdmin builds the entity for a new admin user and sets a.ID to its UUID. If secret is blank,
 // the account gets a random password that is never revealed.
 func (s *Accounts) NewAdmin(ctx context.Context, a *directory.Account, secret string, properties map[string]json.RawMessage) (*command.NewEntity, error) {
 	if len(a.Name) > directory.MaxName {
-		return nil, BadRequest("name must be at most %d bytes long (got %d)", directory.MaxName, len(a.Name))
+		return nil, fault.New(fault.IllegalArgument, "name must be at most %d bytes long (got %d)", directory.MaxName, len(a.Name)).WithProperty("name")
 	}
 	record := directory.Fields{}
 	for key, value := range map[string]any{

@@ -55,7 +55,7 @@ func (hooks) KeepsName(inBody, inPath string) bool {
 func validateAsset(c *entities.Call, doc *document.Document, t *command.Target) error {
 	if doc.Has("owner") {
 		if _, ok := document.ParseUUID(doc.Value("owner")); !ok {
-			return fault.New(fault.PropertyTypeConversion, "owner of an entity in %s must be a UUID", c.Type.Collection)
+			return fault.New(fault.PropertyTypeConversion, "owner of an entity in %s must be a UUID", c.Type.Collection).WithProperty("owner")
 		}
 	}
 	if !doc.Has("path") {
@@ -88,5 +88,5 @@ func checkAlternatePath(c *entities.Call, path string, t *command.Target) error 
 			return err
 		}
 	}
-	return fault.New(fault.Duplicate, "Entity %s requires that property named path be unique, value of %s exists", c.Type.Name, path)
+	return fault.New(fault.Duplicate, "Entity %s requires that property named path be unique, value of %s exists", c.Type.Name, path).WithProperty("path")
 }

@@ -239,7 +239,7 @@ func (o *operation) appendAddend(a command.Addend, value string) error {
 	amount, inRange := command.ParseDecimal(value, command.MaxAmountDigits)
 	switch {
 	case !isNumber:
-		return fault.New(fault.PropertyTypeConversion, "increment for property %.100s must be a number", path)
+		return fault.New(fault.PropertyTypeConversion, "increment for property %.100s must be a number", path).WithProperty(path)
 	case !inRange:
 		return fault.New(fault.IllegalArgument, "increment for property %.100s must have at most %d digits on each side of the decimal point", path, command.MaxAmountDigits)
 	case len(o.Add) == maxAdded:

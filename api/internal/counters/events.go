@@ -119,7 +119,7 @@ func (c *call) createManyEvents(text []byte) (*wire.Response, error) {
 		f := fault.ClientError(err)
 		switch {
 		case f != nil:
-			b.errs = append(b.errs, entities.Skipped{Index: i, Error: string(f.Code), Description: f.Message})
+			b.errs = append(b.errs, entities.Skipped{Index: i, Error: string(f.Code), Description: f.Message, Property: f.Property})
 			continue
 		case err != nil:
 			return nil, err
@@ -188,7 +188,7 @@ func (b *eventBatch) flush() error {
 	b.created = append(b.created, out.Entities...)
 	for _, e := range out.Errors {
 		if e.Index >= 0 && e.Index < len(b.indexes) {
-			b.errs = append(b.errs, entities.Skipped{Index: b.indexes[e.Index], Error: string(e.Code), Description: e.Message})
+			b.errs = append(b.errs, entities.Skipped{Index: b.indexes[e.Index], Error: string(e.Code), Description: e.Message, Property: e.Property})
 		}
 	}
 	b.reset()
@@ -246,7 +246,7 @@ func (c *call) counterDelta(doc *document.Document, now int64) (t command.Counte
 	t.Time = now
 	if doc.Has("timestamp") {
 		if t.Time, err = strconv.ParseInt(string(doc.Value("timestamp")), 10, 64); err != nil {
-			return t, fault.New(fault.PropertyTypeConversion, "event timestamp must be an integer")
+			return t, fault.New(fault.PropertyTypeConversion, "event timestamp must be an integer").WithProperty("timestamp")
 		}
 	}
 	if text, ok := doc.Text("category"); ok {
@@ -280,7 +280,7 @@ func uuidProperty(doc *document.Document, key string) (entity.ID, error) {
 	if id, ok := document.ParseUUID(doc.Value(key)); ok {
 		return id, nil
 	}
-	return entity.ID{}, fault.New(fault.PropertyTypeConversion, "event property %q must be a UUID", key)
+	return entity.ID{}, fault.New(fault.PropertyTypeConversion, "event property %q must be a UUID", key).WithProperty(key)
 }
 
 // parseIncrements parses an event's counters, which must be a JSON object whose values are integers
@@ -288,7 +288,7 @@ func uuidProperty(doc *document.Document, key string) (entity.ID, error) {
 // and the corresponding increments. If zeroResets is set, a value of 0 resets the counter.
 func parseIncrements(value []byte, zeroResets bool) (object []byte, list []command.Increment, err error) {
 	if value[0] != '{' {
-		return nil, nil, fault.New(fault.PropertyTypeConversion, "counters must be a JSON object with integer values")
+		return nil, nil, fault.New(fault.PropertyTypeConversion, "counters must be a JSON object with integer values").WithProperty("counters")
 	}
 	var b jsontext.Builder
 	for m := range jsontext.Members(value) {
@@ -308,7 +308,7 @@ func parseIncrements(value []byte, zeroResets bool) (object []byte, list []comma
 		exact, _ := strconv.ParseFloat(strings.Trim(string(m.Value), `" `), 64)
 		// Reject null, the empty string and fractions, which cannot be counted exactly.
 		if err != nil || exact != math.Trunc(exact) {
-			return nil, nil, fault.New(fault.PropertyTypeConversion, "value of counter %q must be an integer", key)
+			return nil, nil, fault.New(fault.PropertyTypeConversion, "value of counter %q must be an integer", key).WithProperty("counters." + key)
 		}
 		b.Key(m.Key).Int(by)
 		list = append(list, command.Increment{Name: name, By: by, Reset: by == 0 && zeroResets})

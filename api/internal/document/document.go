@@ -109,12 +109,12 @@ func normalize(t *schema.Type, text []byte, p Purpose, now int64, strict bool) (
 func (d *Document) checkName(t *schema.Type, name string, value []byte, strict bool) error {
 	// Queries and rules cannot distinguish such a name from the nested property that the server sets.
 	if parent, _, dotted := strings.Cut(name, "."); dotted && !jsontext.IsEmpty(value) && keys.SameFold(parent, command.FileMetadata) {
-		return fault.New(fault.IllegalArgument, "property %.100q must not be set, because the server manages %s", name, command.FileMetadata)
+		return fault.New(fault.IllegalArgument, "property %.100q must not be set, because the server manages %s", name, command.FileMetadata).WithProperty(name)
 	}
 	switch {
 	case !strict:
 	case schema.Dropped(name) && name != keys.Fold(name):
-		return fault.New(fault.IllegalArgument, "property %.100q is set by the server and cannot be written; use another name", name)
+		return fault.New(fault.IllegalArgument, "property %.100q is set by the server and cannot be written; use another name", name).WithProperty(name)
 	case d.find(name) >= 0, t.Secret(name) && slices.ContainsFunc(d.secrets, func(s Property) bool { return keys.SameFold(s.Key, name) }):
 		return DuplicateNameError(name)
 	}
@@ -126,7 +126,7 @@ var ErrDuplicateName = errors.New("duplicate property name")
 
 // DuplicateNameError returns the IllegalArgument error for an object that repeats a name.
 func DuplicateNameError(name string) error {
-	return fault.Wrap(ErrDuplicateName, fault.IllegalArgument, "duplicate property %.100q: property names are case-insensitive, so they must not differ only in case", name)
+	return fault.Wrap(ErrDuplicateName, fault.IllegalArgument, "duplicate property %.100q: property names are case-insensitive, so they must not differ only in case", name).WithProperty(name)
 }
 
 // presizeFrom is the body size, in bytes, above which Normalize first counts the body's fields, so

@@ -23,7 +23,7 @@ func CleanPath(path string) string {
 func (d *Document) CheckNames(t *schema.Type) error {
 	if t.ReservedName != "" {
 		if name, ok := d.Text(t.Aliases[0]); ok && strings.EqualFold(name, t.ReservedName) {
-			return fault.New(fault.IllegalArgument, "%s %q is reserved", t.Aliases[0], name)
+			return fault.New(fault.IllegalArgument, "%s %q is reserved", t.Aliases[0], name).WithProperty(t.Aliases[0])
 		}
 	}
 	if t.RestrictedPath && d.Has("path") {
@@ -34,7 +34,7 @@ func (d *Document) CheckNames(t *schema.Type) error {
 	if t.ReferencedByID() {
 		name, _ := d.Text(t.Aliases[0])
 		if _, isID := entity.ParseID(strings.TrimSpace(name)); isID {
-			return fault.New(fault.IllegalArgument, "%s %s must not look like a UUID", t.Name, t.Aliases[0])
+			return fault.New(fault.IllegalArgument, "%s %s must not look like a UUID", t.Name, t.Aliases[0]).WithProperty(t.Aliases[0])
 		}
 	}
 	return nil
@@ -44,11 +44,11 @@ func (d *Document) checkPath(t *schema.Type) error {
 	sent, _ := d.Text("path")
 	path := CleanPath(sent)
 	if path == "" {
-		return fault.New(fault.IllegalArgument, "%s path must contain letters or digits", t.Name)
+		return fault.New(fault.IllegalArgument, "%s path must contain letters or digits", t.Name).WithProperty("path")
 	}
 	for _, c := range path {
 		if !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune("-./", c) {
-			return fault.New(fault.IllegalArgument, "%s path %.100q contains invalid character %q; use only letters, digits, '-', '.' and '/'", t.Name, path, c)
+			return fault.New(fault.IllegalArgument, "%s path %.100q contains invalid character %q; use only letters, digits, '-', '.' and '/'", t.Name, path, c).WithProperty("path")
 		}
 	}
 	if path == sent {

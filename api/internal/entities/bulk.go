@@ -69,7 +69,7 @@ func updateMany(c *Call, p *Params) (*wire.Response, error) {
 	case len(page.Rows) == 0 && queryReq.Cursor == "":
 		return nil, NotFound()
 	case unique != "" && len(page.Rows) > 1:
-		return nil, fault.New(fault.IllegalArgument, "cannot set unique property %q on the %d entities that match the query", unique, len(page.Rows))
+		return nil, fault.New(fault.IllegalArgument, "cannot set unique property %q on the %d entities that match the query", unique, len(page.Rows)).WithProperty(unique)
 	}
 	cursor := page.Cursor // Copy the cursor so that the page's rows can be freed during the write.
 	changed, err := c.UpdateSelected(page.Rows, patch)

@@ -117,6 +117,7 @@ type Skipped struct {
 	Error       string `json:"error"`
 	Description string `json:"error_description"`
 	Reason      string `json:"reason,omitempty" doc:"code of a hook's rejection"`
+	Property    string `json:"property,omitempty" doc:"dotted path of the duplicate or invalid property"`
 }
 
 // createMany creates an entity for each element of a JSON array. Elements that fail are skipped and
@@ -176,7 +177,7 @@ func newArray(c *Call, elements [][]byte, size int) (*Array, error) {
 		f := fault.ClientError(err)
 		switch {
 		case f != nil:
-			b.errs[i] = &Skipped{i, string(f.Code), f.Message, f.Reason}
+			b.errs[i] = &Skipped{i, string(f.Code), f.Message, f.Reason, f.Property}
 		case err != nil:
 			return nil, err
 		default:
@@ -226,7 +227,7 @@ func (b *Array) Report(out *command.Outcome, resp *wire.Response) {
 	for _, e := range out.Errors {
 		if e.Index >= 0 && e.Index < len(b.indexes) {
 			i := b.indexes[e.Index]
-			b.errs[i] = &Skipped{i, string(e.Code), e.Message, e.Reason}
+			b.errs[i] = &Skipped{i, string(e.Code), e.Message, e.Reason, e.Property}
 		}
 	}
 	var skipped []*Skipped
@@ -345,7 +346,7 @@ func createItems(c *Call, op *command.CreateEntities) (all command.Outcome, err 
 		// Report the error for this item only, except that a reused idempotency key fails the whole
 		// request.
 		case f != nil && f.Code != fault.KeyReused:
-			all.Errors = append(all.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message, Reason: f.Reason})
+			all.Errors = append(all.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message, Reason: f.Reason, Property: f.Property})
 		case err != nil:
 			return all, err
 		default:

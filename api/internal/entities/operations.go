@@ -245,7 +245,7 @@ func validateAddends(c *Call, t command.Target, body []byte, add []command.Adden
 			}
 		}
 		if c.Type.Class(a.Property) == schema.Integer && strings.Contains(a.Amount, ".") {
-			return fault.New(fault.PropertyTypeConversion, "increment for property %.100s must be an integer", a.Property)
+			return fault.New(fault.PropertyTypeConversion, "increment for property %.100s must be an integer", a.Property).WithProperty(a.Property)
 		}
 	}
 	return nil
@@ -258,7 +258,7 @@ func validateIncremented(c *Call, t command.Target, body []byte, name, sample st
 		return fault.New(fault.IllegalArgument, `property %.100s must not appear in both "body" and "add"`, name)
 	}
 	if keys.AnyFold(c.Type.Unique, name) {
-		return fault.New(fault.IllegalArgument, "cannot increment unique property %.100s", name)
+		return fault.New(fault.IllegalArgument, "cannot increment unique property %.100s", name).WithProperty(name)
 	}
 	var patch jsontext.Builder
 	patch.Name(name).Raw([]byte(sample))
@@ -267,7 +267,7 @@ func validateIncremented(c *Call, t command.Target, body []byte, name, sample st
 		return err
 	}
 	if m, kept := jsontext.Find(update.Patch, name); !kept || string(m.Value) != sample {
-		return fault.New(fault.IllegalArgument, "cannot increment property %.100s in collection %s", name, c.Type.Collection)
+		return fault.New(fault.IllegalArgument, "cannot increment property %.100s in collection %s", name, c.Type.Collection).WithProperty(name)
 	}
 	return nil
 }

@@ -42,13 +42,14 @@ func (r *run) reserveHookTurn(ctx context.Context) (release func(), err error) {
 }
 
 // hookRejection is a hook's Rejection of a write, which is thrown in the mutation.
-type hookRejection struct{ reason, message string }
+type hookRejection struct{ reason, message, property string }
 
 func (e *hookRejection) Error() string { return e.reason + ": " + e.message }
 
-// response returns the form that "send" in js/core.js throws.
-func (e *hookRejection) response() string {
-	return fmt.Sprintf("![%s,%s]", jsontext.AppendString(nil, e.reason), jsontext.AppendString(nil, e.message))
+// thrownResponse returns the response for which "send" in js/core.js throws a Rejection, or an
+// Error if reason is empty.
+func thrownResponse(reason, message, property string) string {
+	return fmt.Sprintf("![%s,%s,%s]", jsontext.AppendString(nil, reason), jsontext.AppendString(nil, message), jsontext.AppendString(nil, property))
 }
 
 // hookOf returns the hook of a collection, or nil if it has none.
@@ -90,7 +91,7 @@ func (tx *transaction) runHook(ctx context.Context, c *collection, f *entity.Fun
 	case cause != nil:
 		return nil, cause
 	case result.Rejected:
-		return nil, &hookRejection{result.Reason, result.Message}
+		return nil, &hookRejection{result.Reason, result.Message, result.Property}
 	case result.Invalid != nil:
 		return nil, result.Invalid
 	}

@@ -70,7 +70,7 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 		cause = exceeded("the hook exceeded its CPU time limit of %v", hookCPU)
 	case cause != nil:
 	case r.result.Rejected:
-		result = validation.HookResult{Rejected: true, Reason: r.result.Reason, Message: r.result.Message}
+		result = validation.HookResult{Rejected: true, Reason: r.result.Reason, Message: r.result.Message, Property: r.result.Property}
 	default:
 		result, cause = h.resultOf(ctx, f.Collection, v, r.result.JSON)
 		r.result.JSON = nil

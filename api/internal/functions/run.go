@@ -205,14 +205,15 @@ func (r *run) validateArgs(ctx context.Context, f *entity.Function, args []byte)
 	if f.Args == "" {
 		return nil
 	}
-	var reason string
+	var reason, property string
 	ended := r.guest.BlockCounted(func() {
 		session := r.s.parts.Validator.Start(ctx)
 		defer session.Close()
 		reason, err = session.Validate(f.Args, args)
+		property = session.InvalidProperty()
 	})
 	if err = cmp.Or(ended, err); err == nil && reason != "" {
-		err = invalid("invalid arguments for function %s: %s", f.Name, reason)
+		err = fault.New(fault.IllegalArgument, "invalid arguments for function %s: %s", f.Name, reason).WithProperty(property)
 	}
 	return err
 }
@@ -251,14 +252,14 @@ func opReturn(_ context.Context, r *run, payload string) (string, error) {
 
 func opReject(_ context.Context, r *run, payload string) (string, error) {
 	const maxReason, maxMessage = command.MaxHookReason, command.MaxHookMessage
-	var in struct{ Reason, Message string }
+	var in struct{ Reason, Message, Property string }
 	if r.result != nil || decode([]byte(payload), &in) != nil || in.Reason == "" {
 		return "", sandbox.ErrMisuse
 	}
 	if len(in.Reason) > maxReason || len(in.Message) > maxMessage {
 		return "", exceeded("a Rejection must have a reason of at most %d bytes and a message of at most %d bytes", maxReason, maxMessage)
 	}
-	r.result = &command.FunctionResult{Rejected: true, Reason: in.Reason, Message: in.Message}
+	r.result = &command.FunctionResult{Rejected: true, Reason: in.Reason, Message: in.Message, Property: fault.Truncate(in.Property, fault.MaxProperty)}
 	return "null", nil
 }
 
@@ -362,5 +363,5 @@ func rejection(result *command.FunctionResult) error {
 	if !result.Rejected {
 		return nil
 	}
-	return &fault.Error{Code: fault.Rejected, Message: result.Message, Reason: result.Reason}
+	return &fault.Error{Code: fault.Rejected, Message: result.Message, Reason: result.Reason, Property: result.Property}
 }

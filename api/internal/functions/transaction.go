@@ -149,7 +149,10 @@ func onCollection(fixed string, op func(*transaction, context.Context, *collecti
 		defer r.guest.Release(parsing)
 		result, err := op(r.tx, ctx, c, in)
 		if rejected, ok := errors.AsType[*hookRejection](err); ok {
-			return rejected.response(), r.guest.Check()
+			return thrownResponse(rejected.reason, rejected.message, rejected.property), r.guest.Check()
+		}
+		if f := fault.ClientError(err); f != nil && f.Property != "" && !errors.As(err, new(callError)) {
+			return thrownResponse("", f.Message, f.Property), r.guest.Check()
 		}
 		return cmp.Or(string(result), "null"), cmp.Or(r.guest.Check(), err)
 	}

@@ -69,5 +69,5 @@ func (p Policy) Check(password string) error {
 	if unmet == nil {
 		return nil
 	}
-	return fault.New(fault.PasswordPolicy, "The password must have %s.", strings.Join(unmet, ", "))
+	return fault.New(fault.PasswordPolicy, "The password must have %s.", strings.Join(unmet, ", ")).WithProperty("password")
 }

@@ -31,7 +31,7 @@ func prepareNewRole(group entity.ID, doc *document.Document) error {
 	}
 	doc.Remove("group")
 	if name == "" {
-		return fault.New(fault.RequiredProperty, "Entity role requires a property named name")
+		return fault.New(fault.RequiredProperty, "Entity role requires a property named name").WithProperty("name")
 	}
 	own := name[strings.LastIndexByte(name, ':')+1:]
 	stored := name

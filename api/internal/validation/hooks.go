@@ -57,6 +57,7 @@ type HookResult struct {
 	Invalid         *fault.Error // reason why the entity that the hook returned cannot be written
 	Rejected        bool
 	Reason, Message string // code and message of a rejection
+	Property        string // property that a rejection names
 }
 
 // SetHooks sets the implementation of hooks. It must be called before the first command. Without
@@ -70,9 +71,9 @@ type checked struct {
 }
 
 func (c *checked) size() int {
-	n := 128 + len(c.verdict.Patch) + len(c.verdict.Reason) + len(c.verdict.Message)
+	n := 128 + len(c.verdict.Patch) + len(c.verdict.Reason) + len(c.verdict.Message) + len(c.verdict.Property)
 	for i := range c.schema {
-		n += len(c.schema[i].Violation)
+		n += len(c.schema[i].Violation) + len(c.schema[i].Property)
 	}
 	return n
 }

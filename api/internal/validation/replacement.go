@@ -19,10 +19,11 @@ func verdictOf(v *command.HookVersion, result *HookResult) command.HookVerdict {
 	verdict := command.HookVerdict{Sum: v.Sum, Action: command.HookAccept}
 	switch {
 	case result.Rejected:
-		verdict.Action = command.HookReject
+		verdict.Action, verdict.Property = command.HookReject, result.Property
 		verdict.Reason, verdict.Message = fault.Truncate(result.Reason, command.MaxHookReason), fault.Truncate(result.Message, command.MaxHookMessage)
 	case result.Invalid != nil:
 		verdict.Action, verdict.Message = command.HookInvalid, fault.Truncate(result.Invalid.Message, command.MaxHookMessage)
+		verdict.Property = result.Invalid.Property
 	case result.Patch != nil:
 		verdict.Action, verdict.Patch = command.HookReplace, result.Patch
 	}
@@ -100,7 +101,7 @@ func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byt
 		switch name := member.Folded(); {
 		case isSameValue(current[name], member.Value):
 		case isFixed(name):
-			return nil, fault.New(fault.IllegalArgument, "property %.100q is set by the server and must not be changed", member.Name())
+			return nil, fault.New(fault.IllegalArgument, "property %.100q is set by the server and must not be changed", member.Name()).WithProperty(member.Name())
 		default:
 			changes.Key(member.Key).Raw(member.Value)
 		}

@@ -142,6 +142,8 @@ type Session struct {
 	sliceEnd int   // step count at which the current time slice ends and the session must wait for a CPU slot
 	limit    int   // step count at which the current entity or schema is rejected as too costly
 	stopped  error // error that stopped work on the current entity or schema
+
+	invalidProperty string
 }
 
 // Start returns a session for the [fairshare.Site] in ctx. All work without an address counts as a
@@ -244,6 +246,7 @@ func (s *Session) Validate(schema string, value []byte) (reason string, err erro
 // validate is like [Session.Validate] for the result of [schemaInput], which it also returns. It
 // builds that copy only within a reservation, so that a waiting session does not hold it.
 func (s *Session) validate(settings *entity.Settings, properties, patch []byte) ([]byte, string, error) {
+	s.invalidProperty = ""
 	x, copies := extentOf(properties), 0
 	if len(patch)+len(settings.Unvalidated) > 0 {
 		added := extentOf(patch)
@@ -322,6 +325,7 @@ func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent)
 	}
 	e := evaluator{Session: s, schema: c, scratch: c.scratchFor(x)}
 	if valid := e.check(c.root, encoder.out, nil); !valid && s.stopped == nil {
+		s.invalidProperty = e.failedProperty()
 		return e.reason()
 	}
 	// Queries and rules ignore case, so another spelling would take the place of a declared property
@@ -330,6 +334,7 @@ func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent)
 		return ""
 	}
 	if _, err := c.paths.Check(nil, entity); err != nil {
+		s.invalidProperty = fault.ClientError(err).Property
 		return fault.ClientError(err).Message
 	}
 	return ""
@@ -460,7 +465,7 @@ func (s *Session) verdict(settings *entity.Settings, properties, patch []byte) (
 	if err != nil {
 		return command.ValidationResult{}, err
 	}
-	return command.ValidationResult{Sum: command.ValidationSum(settings.Schema, input), Violation: reason}, nil
+	return command.ValidationResult{Sum: command.ValidationSum(settings.Schema, input), Violation: reason, Property: s.invalidProperty}, nil
 }
 
 // Import validates the entities of an import against their collection's schema and returns the

@@ -208,6 +208,7 @@ type problem struct {
 	code        fault.Code
 	description string
 	reason      string // code of a function's rejection
+	property    string
 	oauth       bool
 	mfaToken    string
 	challenge   bool
@@ -233,7 +234,7 @@ func toProblem(err error) problem {
 	var f *fault.Error
 	if errors.As(err, &f) {
 		if r, ok := mappingFor(f.Code); ok && (r.status != 500 || f.Code == fault.FunctionFailed) {
-			p.errorMapping, p.code, p.description, p.reason = r, f.Code, f.Message, f.Reason
+			p.errorMapping, p.code, p.description, p.reason, p.property = r, f.Code, f.Message, f.Reason, f.Property
 			return p
 		}
 	} else if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
@@ -271,6 +272,9 @@ func appendProblem(dst []byte, p *problem, start, duration int64) []byte {
 	}
 	if p.reason != "" {
 		b.Name("reason").Text(p.reason)
+	}
+	if p.property != "" {
+		b.Name("property").Text(p.property)
 	}
 	if !p.id.IsZero() {
 		b.Name("error_id").Quoted(p.id.AppendText)

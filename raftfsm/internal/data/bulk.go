@@ -215,6 +215,7 @@ func skipItem(tx *Tx, res *txn.Result, i int, err error) error {
 	if f == nil || tx.StopsAt(i, err) || f == errUnhooked.Fault || f == functions.ErrQueueFull.Fault {
 		return err
 	}
-	res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.ForProtocol(tx.Protocol).Message, Reason: f.Reason})
+	f = f.ForProtocol(tx.Protocol)
+	res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message, Reason: f.Reason, Property: f.Property})
 	return nil
 }

@@ -85,7 +85,7 @@ func checkCommit(tx *Tx, op *command.Commit) error {
 			queries++
 		}
 	}
-	size, writes := len(op.Result.JSON)+len(op.Result.Reason)+len(op.Result.Message), len(op.Ops)+len(op.Calls)
+	size, writes := len(op.Result.JSON)+len(op.Result.Reason)+len(op.Result.Message)+len(op.Result.Property), len(op.Ops)+len(op.Calls)
 	switch {
 	case op.Index >= tx.AppIndex():
 		return command.Reject(fault.IllegalArgument, "log index of the reads must be below %d (got %d)", tx.AppIndex(), op.Index)

@@ -147,10 +147,12 @@ func checkKeys(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, be
 		return nil
 	}
 	if key := d.entries.InvalidKey(); key != nil && (before == nil || before.InvalidKey() == nil) {
-		return command.Reject(fault.IllegalArgument, "properties of the unique key (%s) must not be arrays or objects", model.KeyName(c.Meter, &c.Settings, key))
+		name := model.KeyName(c.Meter, &c.Settings, key)
+		return command.RejectProperty(name, fault.IllegalArgument, "properties of the unique key (%s) must not be arrays or objects", name)
 	}
 	if d.violated != nil {
-		return command.Reject(fault.Duplicate, "another %s has the same values for the unique key (%s)", rules.Type, model.KeyName(c.Meter, &c.Settings, d.violated))
+		name := model.KeyName(c.Meter, &c.Settings, d.violated)
+		return command.RejectProperty(name, fault.Duplicate, "another %s has the same values for the unique key (%s)", rules.Type, name)
 	}
 	return nil
 }
@@ -211,10 +213,10 @@ func (n *numbering) equal(o *numbering) bool {
 // check rejects an entity that lacks the sequence's reference or has an invalid number.
 func (n *numbering) check(s *model.Sequence) error {
 	if !n.hasPer {
-		return command.Reject(fault.RequiredProperty, "property %s is required, because the sequence %s is numbered per %s", s.Per, s.Name, s.Per)
+		return command.RejectProperty(s.Per, fault.RequiredProperty, "property %s is required, because the sequence %s is numbered per %s", s.Per, s.Name, s.Per)
 	}
 	if _, ok := model.ParseNumber(n.value); n.value != nil && !ok {
-		return command.Reject(fault.IllegalArgument, "sequence number %s must be a positive integer", s.Name)
+		return command.RejectProperty(s.Name, fault.IllegalArgument, "sequence number %s must be a positive integer", s.Name)
 	}
 	return nil
 }

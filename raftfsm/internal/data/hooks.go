@@ -99,11 +99,12 @@ func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) (patc
 	case verdict.Action == command.HookAccept:
 		return nil, nil
 	case verdict.Action == command.HookReject:
-		return nil, command.Rejection{Fault: &fault.Error{Code: fault.Rejected, Message: message, Reason: fault.Truncate(verdict.Reason, command.MaxHookReason)}}
+		f := &fault.Error{Code: fault.Rejected, Message: message, Reason: fault.Truncate(verdict.Reason, command.MaxHookReason)}
+		return nil, command.Rejection{Fault: f.WithProperty(verdict.Property)}
 	case verdict.Action == command.HookReplace && next != nil:
 		return verdict.Patch, checkPatchSyntax(tx, c, verdict.Patch)
 	}
-	return nil, command.Reject(fault.IllegalArgument, "hook of collection %s returned an invalid result: %s", c.Name, message)
+	return nil, command.RejectProperty(verdict.Property, fault.IllegalArgument, "hook of collection %s returned an invalid result: %s", c.Name, message)
 }
 
 // reportUnhooked adds a version to the outcome if it fits, and rejects the write. The first version

@@ -104,7 +104,7 @@ func checkReferences(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error
 		if valid, err := isValidReference(tx, r, values); err != nil {
 			return err
 		} else if !valid { // One error covers all causes, so that it reveals nothing about the target.
-			return command.Reject(fault.InvalidReference, "property %s must be the UUID of a matching, accessible entity in collection %s", r.Name, r.Collection)
+			return command.RejectProperty(r.Name, fault.InvalidReference, "property %s must be the UUID of a matching, accessible entity in collection %s", r.Name, r.Collection)
 		}
 	}
 	return nil

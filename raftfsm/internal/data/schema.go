@@ -15,9 +15,8 @@ import (
 // schemaValidation holds the schema validation results for the entities that the current command
 // writes.
 type schemaValidation struct {
-	// known holds the validation results, keyed by a hash of the schema and the entity's JSON. Each
-	// value is an error message, or "" if the entity is valid.
-	known       map[[32]byte]string
+	// known holds the validation results, keyed by a hash of the schema and the entity's JSON.
+	known       map[[32]byte]*command.ValidationResult
 	unvalidated []command.Unvalidated // entity versions encountered that have no validation result
 	bytes       int                   // total size of the unvalidated versions, in bytes
 	hooks       hookState
@@ -47,9 +46,9 @@ func validationOf(cmd *command.Command) (f schemaValidation) {
 	if validated == nil {
 		return f
 	}
-	f.known = make(map[[32]byte]string, len(validated.Results))
+	f.known = make(map[[32]byte]*command.ValidationResult, len(validated.Results))
 	for i := range validated.Results {
-		f.known[validated.Results[i].Sum] = validated.Results[i].Violation
+		f.known[validated.Results[i].Sum] = &validated.Results[i]
 	}
 	f.hooks.verdicts = make(map[[32]byte]*command.HookVerdict, len(validated.Verdicts))
 	for i := range validated.Verdicts {
@@ -73,12 +72,12 @@ func checkSchema(tx *Tx, c *catalog.Collection, json []byte) error {
 		return err
 	}
 	sum := command.ValidationSum(schema, json)
-	violation, known := tx.validation.known[sum]
+	result, known := tx.validation.known[sum]
 	switch {
-	case known && violation == "", tx.validation.speculated[sum]:
+	case known && result.Violation == "", tx.validation.speculated[sum]:
 		return nil
 	case known:
-		return command.Reject(fault.IllegalArgument, "%s", violation)
+		return command.RejectProperty(result.Property, fault.IllegalArgument, "%s", result.Violation)
 	}
 	if tx.Protocol >= 10 {
 		// The outcome includes a copy of the schema for each unvalidated entity, so count the

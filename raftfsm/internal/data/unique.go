@@ -85,5 +85,5 @@ func duplicateError(rules *command.Rules, e *index.Entry, id entity.ID) *fault.E
 		return fault.Replicated(fault.Conflict, "entity %s already exists in collection %s", id, rules.Collection)
 	}
 	return fault.Replicated(fault.Duplicate, "Entity %s requires that property named %s be unique, value of %s exists",
-		rules.Type, e.Unique, command.Excerpt(strings.TrimSpace(e.Text)))
+		rules.Type, e.Unique, command.Excerpt(strings.TrimSpace(e.Text))).WithProperty(e.Unique)
 }

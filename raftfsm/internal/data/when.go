@@ -185,7 +185,7 @@ func sumOf(member *jsontext.Member, a *command.Addend) (string, error) {
 	if len(member.Value) > 0 && !jsontext.IsEmpty(member.Value) {
 		ok := false
 		if now, ok = entity.ParseNumber(string(member.Value)); !ok {
-			return "", command.Reject(fault.PropertyTypeConversion, "cannot increment property %s: its value is not a number", command.Excerpt(a.Property))
+			return "", command.RejectProperty(a.Property, fault.PropertyTypeConversion, "cannot increment property %s: its value is not a number", command.Excerpt(a.Property))
 		}
 	}
 	x, xIsInt := now.Int()
@@ -195,7 +195,7 @@ func sumOf(member *jsontext.Member, a *command.Addend) (string, error) {
 	}
 	sum := now.Nearest() + a.By.Nearest()
 	if math.IsInf(sum, 0) {
-		return "", command.Reject(fault.PropertyTypeConversion, "cannot increment property %s: the result is out of range", command.Excerpt(a.Property))
+		return "", command.RejectProperty(a.Property, fault.PropertyTypeConversion, "cannot increment property %s: the result is out of range", command.Excerpt(a.Property))
 	}
 	format := byte('f')
 	if size := math.Abs(sum); size != 0 && (size < 1e-6 || size >= 1e21) {

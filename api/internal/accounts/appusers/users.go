@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -166,7 +167,7 @@ func newUser(s *accounts.Accounts, c *entities.Call, doc *document.Document, ite
 func checkIdentifiers(c *entities.Call, doc *document.Document) error {
 	for _, property := range []string{"username", "email"} {
 		if text, _ := doc.Text(property); len(text) > directory.MaxIdentifier {
-			return accounts.BadRequest("%s must be at most %d bytes long (got %d)", property, directory.MaxIdentifier, len(text))
+			return fault.New(fault.IllegalArgument, "%s must be at most %d bytes long (got %d)", property, directory.MaxIdentifier, len(text)).WithProperty(property)
 		}
 	}
 	return doc.CheckNames(c.Type)
@@ -294,7 +295,7 @@ func rejectSecretChange(s *accounts.Accounts, c *entities.Call, doc *document.Do
 				continue
 			}
 		}
-		return accounts.BadRequest("cannot change %s with this request; use %s (nothing was changed)", credential.name, credential.change)
+		return fault.New(fault.IllegalArgument, "cannot change %s with this request; use %s (nothing was changed)", credential.name, credential.change).WithProperty(credential.name)
 	}
 	return nil
 }

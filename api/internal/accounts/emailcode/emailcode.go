@@ -110,7 +110,7 @@ func Send(c *accounts.Call, address string, to accounts.Destination) (string, er
 		return "", err
 	}
 	if len(address) > 254 || !auth.IsPlausibleEmail(address) {
-		return "", accounts.BadRequest("email must be an email address")
+		return "", fault.New(fault.IllegalArgument, "email must be an email address").WithProperty("email")
 	}
 	a, record, err := readAddressee(c, address)
 	state := record.Value

@@ -75,7 +75,7 @@ func changePassword(c *accounts.Call, a *directory.Account, password string, e a
 			if same, err := c.Accounts.Passwords.Is(ctx, old, password); err != nil {
 				return err
 			} else if same {
-				return fault.New(fault.PasswordReused, "new password must differ from recently used passwords")
+				return fault.New(fault.PasswordReused, "new password must differ from recently used passwords").WithProperty("password")
 			}
 		}
 	}

@@ -23,7 +23,7 @@ async function run(handler, caller, input) {
     return await handler(context(caller), input)
   } catch (error) {
     if (error?.code === 'rejected' && error instanceof client.RejectedError)
-      throw new Rejection(error.reason, error.message)
+      throw new Rejection(error.reason, error.message, error)
     throw error
   }
 }

@@ -2,12 +2,13 @@
 import { host } from 'trellis:host'
 
 export class Rejection extends Error {
-  constructor(reason, message = reason) {
+  constructor(reason, message = reason, options) {
     if (typeof reason !== 'string' || !reason)
       throw new TypeError('The reason of a Rejection must be a non-empty string')
     super(message)
     this.name = 'Rejection'
     this.reason = reason
+    if (options?.property) this.property = String(options.property)
   }
 }
 
@@ -66,11 +67,13 @@ export function encode(body) {
 }
 
 // Calls a host operation whose request and response are JSON. A response that starts with "!" is a
-// hook's Rejection of a write.
+// hook's Rejection of a write, or an error that names a property.
 export function send(op, request) {
   const response = host(op, JSON.stringify(request))
-  if (response[0] === '!') throw new Rejection(...JSON.parse(response.slice(1)))
-  return JSON.parse(response)
+  if (response[0] !== '!') return JSON.parse(response)
+  const [reason, message, property] = JSON.parse(response.slice(1))
+  if (reason) throw new Rejection(reason, message, { property })
+  throw Object.assign(new Error(message), { property })
 }
 
 // Calls run with the caller and the arguments, and reports its result or Rejection to the host.
@@ -81,7 +84,7 @@ export async function respond(run) {
     result = await run({ user, admin }, args)
   } catch (error) {
     if (!(error instanceof Rejection)) throw error
-    send('reject', { reason: error.reason, message: error.message })
+    send('reject', { reason: error.reason, message: error.message, property: error.property })
     return
   }
   host('return', encode(result) ?? 'null')

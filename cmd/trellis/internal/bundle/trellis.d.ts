@@ -228,7 +228,9 @@ declare module 'trellis' {
 
   /** An expected failure. The caller gets status 400 with the reason and the message. */
   export class Rejection extends Error {
-    constructor(reason: string, message?: string)
+    constructor(reason: string, message?: string, options?: { property?: string })
     readonly reason: string
+    /** The path of the invalid property, which the caller gets in the field `property`. */
+    readonly property?: string
   }
 }
