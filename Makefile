@@ -45,6 +45,7 @@ NODE_BIN = api/client/node_modules/.bin
 JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{src,test}/**/*.{js,ts}' \
 	api/client/build.js 'api/internal/functions/sandbox/js/**/*.js' 'api/internal/functions/js/**/*.js' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'bench/**/*.js' \
+	'api/internal/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
 	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}'
 
 .PHONY: portal build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
@@ -163,6 +164,12 @@ test-example: docs/examples/tracker/node_modules test-server
 # Regenerates the reference pages for the CLI, the settings and the error codes.
 reference:
 	$(GO) test ./cmd/trellis ./api/internal/wire -run ReferenceIsCurrent -rewrite
+
+# Records the locale data of functions, and the results that tests expect, from Node.js 20.
+.PHONY: intl
+intl:
+	ZONES="$$(unzip -Z1 query/ql/zoneinfo.zip)" node api/internal/functions/sandbox/intl/generate.mjs
+	node api/internal/functions/sandbox/testdata/node/record.mjs intl
 
 # Replaces the JavaScript engine with QUICKJS_VERSION of the npm package quickjs-wasi, and prints the
 # checksum that TestEngineIsPinned must expect. Also compare LICENSE.quickjs-ng with its upstream.

@@ -31,6 +31,9 @@ contents:
   - src: docs/install/sysusers.conf
     dst: /usr/lib/sysusers.d/trellis.conf
     file_info: {mode: 0o644}
+  - src: api/internal/functions/sandbox/LICENSE.unicode
+    dst: /usr/share/doc/trellis/LICENSE.unicode
+    file_info: {mode: 0o644}
   - src: api/internal/functions/sandbox/quickjs/LICENSE.quickjs-ng
     dst: /usr/share/doc/trellis/LICENSE.quickjs-ng
     file_info: {mode: 0o644}

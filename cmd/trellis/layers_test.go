@@ -57,7 +57,7 @@ var libraryUsers = map[string][]string{
 	"github.com/jackc":                {"bench/internal/postgres"},
 	"github.com/wneessen/go-mail":     {"api/internal/email"},
 	"github.com/coreos/go-oidc":       {"api/internal/accounts/idp"},
-	"github.com/go-jose/go-jose":      {"push/provider", "api/internal/accounts/idp", "bench/internal/apns"},
+	"github.com/go-jose/go-jose":      {"push/provider", "api/internal/accounts/idp", "api/internal/functions/sandbox/webcrypto", "bench/internal/apns"},
 	"github.com/minio/minio-go":       {"storage/objects"},
 	"software.sslmate.com/src":        {"push/internal/apns"},
 	"github.com/mholt/acmez":          {"api/internal/certificates"},

@@ -1,19 +1,18 @@
 package sandbox
 
 import (
-	"crypto/hmac"
 	"crypto/rand"
-	"crypto/sha256"
-	"crypto/sha512"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"hash"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/nlnwa/whatwg-url/url"
+
+	"github.com/trellisdb/trellis/api/internal/functions/sandbox/intl"
+	"github.com/trellisdb/trellis/api/internal/functions/sandbox/webcrypto"
 )
 
 const (
@@ -65,8 +64,13 @@ func (r *Run) builtin(op, payload string) (string, error) {
 			return "", ThrowError("The encoded data was not valid for encoding utf-8")
 		}
 		return decodeUTF8(b), nil
-	case "$digest", "$hmac":
-		return digest(name == "$hmac", parameter, payload)
+	case "$crypto":
+		if parameter == "generate" && r.image == nil {
+			return "", ThrowError("generateKey is not allowed in top-level code, because each node would have another key; call it in a handler, or import a secret")
+		}
+		return catchable(webcrypto.Do(parameter, payload, func() { abortOn(r.Check()) }))
+	case "$intl":
+		return catchable(intl.Do(parameter, payload))
 	case "$url":
 		return parseURL(parameter, payload)
 	}
@@ -121,21 +125,12 @@ func decodeUTF8(b []byte) string {
 	return s.String()
 }
 
-// digest hashes a payload of the form "key,data".
-func digest(keyed bool, algorithm, payload string) (string, error) {
-	newHash := map[string]func() hash.Hash{"SHA-256": sha256.New, "SHA-384": sha512.New384, "SHA-512": sha512.New}[algorithm]
-	encodedKey, encodedData, _ := strings.Cut(payload, ",")
-	key, keyErr := base64.StdEncoding.DecodeString(encodedKey)
-	data, dataErr := base64.StdEncoding.DecodeString(encodedData)
-	if newHash == nil || keyErr != nil || dataErr != nil {
-		return "", fmt.Errorf("%w: malformed hash request", ErrMisuse)
+// catchable converts the error of an operation to an exception in the guest.
+func catchable(result string, err error) (string, error) {
+	if err != nil {
+		return "", ThrowError(err.Error())
 	}
-	h := newHash()
-	if keyed {
-		h = hmac.New(newHash, key)
-	}
-	h.Write(data)
-	return base64.StdEncoding.EncodeToString(h.Sum(nil)), nil
+	return result, nil
 }
 
 var urlSetters = map[string]func(*url.Url, string){

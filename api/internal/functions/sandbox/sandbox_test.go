@@ -282,7 +282,6 @@ func FuzzBuiltinParsers(f *testing.F) {
 	f.Add("host", `["http://a/","b:1"]`)
 	f.Fuzz(func(_ *testing.T, parameter, payload string) {
 		_, _ = parseURL(parameter, payload)
-		_, _ = digest(true, parameter, payload)
 		decodeUTF8([]byte(payload))
 	})
 }

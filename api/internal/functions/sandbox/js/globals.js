@@ -7,7 +7,8 @@ const lazyGlobals = {
   loop: 'setTimeout clearTimeout AbortController AbortSignal',
   url: 'URL URLSearchParams',
 
-  subtle: 'CryptoKey .subtle',
+  subtle: 'Crypto CryptoKey SubtleCrypto .subtle',
+  intl: 'Intl',
 }
 
 // Maps the prototype of a web API to the function with which structuredClone copies an instance.
@@ -56,4 +57,20 @@ function defineGlobals() {
   defineGlobal('console', console)
   defineGlobal('crypto', crypto)
   Math.random = random
+  for (const [{ prototype }, module, names = 'toLocaleString'] of [
+    [Date, 'intldate', 'toLocaleString toLocaleDateString toLocaleTimeString'],
+    [Number, 'intlnumber'],
+    [BigInt, 'intlnumber'],
+    [String, 'intltext', 'localeCompare toLocaleLowerCase toLocaleUpperCase'],
+    [Array, 'intltext'],
+    [Object.getPrototypeOf(Uint8Array), 'intltext'],
+  ])
+    for (const name of names.split(' '))
+      Object.defineProperty(prototype, name, {
+        value(first, second, third) {
+          return require(module)[name](this, first, second, third)
+        },
+        writable: true,
+        configurable: true,
+      })
 }

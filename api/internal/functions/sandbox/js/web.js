@@ -21,6 +21,8 @@ const crypto = {
   getRandomValues(array) {
     if (!ArrayBuffer.isView(array) || !/Int|Uint/.test(array[Symbol.toStringTag]))
       throw new DOMException('the array must have an integer type', 'TypeMismatchError')
+    if (array.byteLength > 65536)
+      throw new DOMException('the array must be at most 65536 bytes', 'QuotaExceededError')
     bytesOf(array).set(randomBytes(array.byteLength))
     return array
   },
