@@ -4,30 +4,35 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-// The table is part of the on-disk format, so it must never change.
+// The tables are part of the on-disk format, so they must never change.
 func TestSearchTableIsPinned(t *testing.T) {
-	if got := fmt.Sprintf("%x", sha256.Sum256([]byte(searchTableText))); got != "e7bea44b81b51f09bb62c9d91e1aaf900379427d2b5753be4af00d870bf9ae28" {
+	if got := fmt.Sprintf("%x", sha256.Sum256([]byte(searchTableText11))); got != "e7bea44b81b51f09bb62c9d91e1aaf900379427d2b5753be4af00d870bf9ae28" {
+		t.Errorf("SHA-256 of searchtable11.txt is %s", got)
+	}
+	if got := fmt.Sprintf("%x", sha256.Sum256([]byte(searchTableText))); got != "6a3a90a461d3f8ba0f4167356c8f563a371f991276d8fbb18ff7605504bfe369" {
 		t.Errorf("SHA-256 of searchtable.txt is %s", got)
 	}
 }
 
 func searchWords(text string) (words []string) {
 	for word := range SearchWords(keys.Fold(text)) {
-		words = append(words, string(word))
+		words = append(words, string(word.Text))
 	}
 	return words
 }
 
-func TestSearchWords(t *testing.T) {
+func TestSearchWordsOfProtocol11(t *testing.T) {
 	for text, want := range map[string]string{
 		"E-Mail l'été snake_case":        "e mail l ete snake case",
 		"ẞÆŒØŁĐıς İ ℌ ½ ＡＢ":              "ssaeoeoldiσ i h 1 2 ab",
@@ -37,7 +42,11 @@ func TestSearchWords(t *testing.T) {
 		"हिन्दी":                         "हिन्दी",
 		strings.Repeat("é", 63) + "жa b": strings.Repeat("e", 63) + " b",
 	} {
-		if got := strings.Join(searchWords(text), " "); got != want {
+		var words []string
+		for word := range SearchWords11(keys.Fold(text)) {
+			words = append(words, string(word))
+		}
+		if got := strings.Join(words, " "); got != want {
 			t.Errorf("words of %q are %q, want %q", text, got, want)
 		}
 	}
@@ -46,7 +55,7 @@ func TestSearchWords(t *testing.T) {
 func TestLongRunsKeepEverySubstring(t *testing.T) {
 	var run []rune
 	for i := range rune(300) {
-		run = append(run, 0x4e00+i)
+		run = append(run, 0xa000+i)
 	}
 	parts := searchWords(string(run))
 	for i := 0; i+keys.MaxWord/3 <= len(run); i++ {
@@ -58,8 +67,19 @@ func TestLongRunsKeepEverySubstring(t *testing.T) {
 
 func FuzzSearchWords(f *testing.F) {
 	f.Add("Café 東京 \u1112\u1161 ก\u0e48\xff")
+	f.Add("ولل\u200cكتاب ובה׳ הִ हिन्दी ーｶﾞｰ・ㅋㅋ ก" + strings.Repeat("\u0e48", 200))
 	f.Fuzz(func(t *testing.T, text string) {
-		for word, isRun := range SearchWords(keys.Fold(text)) {
+		for _, term := range searchTerms(text) {
+			if term == "" && len(text) < maxSearchWords || len(term) > keys.MaxWord || !utf8.ValidString(term) {
+				t.Errorf("%q has the term %q", text, term)
+			}
+		}
+		for word := range SearchWords(keys.Fold(text)) {
+			if match, _ := FindInRun(word.Text, word.Text, false); word.IsRun && match != ExactMatch {
+				t.Errorf("run %q does not match itself", word.Text)
+			}
+		}
+		for word, isRun := range SearchWords11(keys.Fold(text)) {
 			if len(word) == 0 || !isRun && len(word) > keys.MaxWord || slices.Contains(word, 0) {
 				t.Errorf("%q has the word %q", text, word)
 			}
@@ -70,7 +90,7 @@ func FuzzSearchWords(f *testing.F) {
 // buildSearch builds only the search entries of an entity with the given text.
 func buildSearch(meter *work.Meter, text string) (entries int, err error) {
 	var s Set
-	k := entity.Constraint{Kind: entity.SearchConstraint, Properties: []string{"body"}}
+	k := entity.Constraint{Kind: entity.SearchConstraint, AllScripts: true, Properties: []string{"body"}}
 	err = s.addSearch(&Collection{Meter: meter}, &k, &entity.Entity{JSON: []byte(`{"body":["` + text + `","end"]}`)})
 	return len(s.entries), err
 }
@@ -96,5 +116,63 @@ func TestOneAccentDoesNotMultiplyTheSearchCost(t *testing.T) {
 	}
 	if _, err := buildSearch(&work.Meter{Limit: 3 * plain.Used}, "café "+text); err != nil {
 		t.Error(err)
+	}
+}
+
+func searchTerms(text string) []string {
+	c := searchCollector{allScripts: true, words: map[string]struct{}{}}
+	c.Scalar(nil, &entity.Value{String: keys.Fold(text)})
+	return slices.Sorted(maps.Keys(c.words))
+}
+
+// The terms and their prices are part of the replication protocol.
+func TestSearchTermsArePinned(t *testing.T) {
+	var cost work.Units
+	for text, want := range map[string]string{
+		"E-Mail l'été Þór co\u00adop ۱۲": "12 coop e ete l mail thor",
+		"وَالْكِتَاب للبيت":              "البيت الكتاب بيت كتاب للبيت والكتاب",
+		"ובבית הים":                      "בבית בית הימ ובבית ימ",
+		"м'ясо":                          "м мясо ясо",
+		"हिन्दी":                         "हिंदी हिन्दी",
+		"東京のバース":                         "す のは はす 东 京",
+		"น้ำดี":                          "ด นา าด",
+		"한국":                             "\u1100\u116e\u1100 \u1112\u1161\u1102\u1100",
+		strings.Repeat("é", 63) + "жa b": "b " + strings.Repeat("e", 63),
+	} {
+		if got := strings.Join(searchTerms(text), " "); got != want {
+			t.Errorf("terms of %q are %q, want %q", text, got, want)
+		}
+		cost += searchCost(text)
+	}
+	if cost != 44310 {
+		t.Errorf("total cost is %d", cost)
+	}
+}
+
+// [Set.skipSearch] relies on the upper bound.
+func TestExpansionIsChargedWithinTheBound(t *testing.T) {
+	if searchCost("ﷺ") <= 2*searchCost("中") {
+		t.Error("expansion to 18 characters is not charged")
+	}
+	for r := range rune(0x30000) {
+		if text := string(r); searchCost(text) > work.Of(len(text), priceSearchByte) {
+			t.Errorf("%U costs %d units", r, searchCost(text))
+		}
+	}
+}
+
+func BenchmarkSearchTerms(b *testing.B) {
+	for _, text := range []string{"the quick brown fox, ", "déjà l'été à zürich ", "للكتاب ", "ובהבית ", "괜찮습니다", "イヤホン", "हिन्दी ", "ﷺ", "㌖"} {
+		for _, allScripts := range []bool{false, true} {
+			b.Run(fmt.Sprint(text, allScripts), func(b *testing.B) {
+				var meter work.Meter
+				value := entity.Value{String: strings.Repeat(text, 20)}
+				for b.Loop() {
+					c := searchCollector{allScripts: allScripts, meter: &meter, words: map[string]struct{}{}}
+					c.Scalar(nil, &value)
+				}
+				b.ReportMetric(float64(meter.Used)/float64(b.N), "units/op")
+			})
+		}
 	}
 }

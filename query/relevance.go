@@ -13,7 +13,7 @@ import (
 // This file avoids evaluating the matches of a search that cannot be on the page (decision 0140).
 //
 // Relevance ranks form tiers: tier 2k holds the entities that have all words in properties 0 to k,
-// and tier 2k+1 holds those in which the last word is only a prefix. Every decision in this file
+// and tier 2k+1 holds those in which a word matches only loosely. Every decision in this file
 // depends only on the page found so far, which contains no hidden entity.
 
 // ranksPerTier is the number of relevance ranks in a tier, one for each length of the text.
@@ -36,7 +36,7 @@ func (p *planner) searchTiers() (tiers []*term) {
 		return nil
 	}
 	t := p.l.searches[0]
-	if len(t.words) == 0 || t.words[len(t.words)-1].isRun {
+	if len(t.words) == 0 || t.words[len(t.words)-1].isRun || p.c.oldSearchWords(p.s.order.search, t.words) != nil {
 		return nil
 	}
 	last := t.words[len(t.words)-1]
@@ -45,8 +45,11 @@ func (p *planner) searchTiers() (tiers []*term) {
 		if !ok {
 			return nil
 		}
-		whole, longer := x.word(last, false), x.word(last, true)
+		whole, longer := x.spelling(last.text, false), x.spelling(last.text, true)
 		longer.leaf.ranges[0].lower = keys.Successor(whole.leaf.run)
+		if last.alternative != nil {
+			longer.leaf.ranges = append(longer.leaf.ranges, x.spelling(last.alternative, true).leaf.ranges...)
+		}
 		tiers = append(tiers, &term{kind: anyOf, parts: []*term{x.lookup("", true), whole}}, longer)
 	}
 	return tiers

@@ -30,7 +30,7 @@ func searchableNotes(t testing.TB, n int, text func(words int) string) *testColl
 	w.state = store.State()
 	k := w.notesWithRule("owner = ${user}")
 	for i, name := range []string{"title", "body"} {
-		k.settings.Plan.Constraints = append(k.settings.Plan.Constraints, entity.Constraint{Number: uint32(i + 1), Kind: entity.SearchConstraint, Properties: []string{name}})
+		k.settings.Plan.Constraints = append(k.settings.Plan.Constraints, entity.Constraint{Number: uint32(i + 1), Kind: entity.SearchConstraint, AllScripts: true, Properties: []string{name}})
 	}
 	for from := 0; from < n; from += 100 {
 		k.w.commit(func(b *storage.Batch) {
@@ -48,7 +48,8 @@ func searchableNotes(t testing.TB, n int, text func(words int) string) *testColl
 // every match is evaluated.
 func TestRankedPagesMatchFullRanking(t *testing.T) {
 	m, texts := newGenerator(1400), 0
-	words := []string{"a", "ant", "Anteater", "bee", "béer", "cat", "北京", "кот", "коты", strings.Repeat("b", 70), "x", "y", "z"}
+	words := []string{"a", "ant", "Anteater", "bee", "béer", "cat", "北京", "кот", "коты", strings.Repeat("b", 70), "x", "y", "z",
+		"الكتاب", "كتاب", "والكتاب", "می\u200cرود", "رود", "aʻbee", "한국", "하", "ㅎ", "ビール", "ひる", "ひ", "น้ำ", "हिन्दी", "हिंदी"}
 	k := searchableNotes(t, 100, func(n int) string {
 		list := make([]string, m.IntN(n/2+2))
 		for i := range list {
@@ -59,7 +60,7 @@ func TestRankedPagesMatchFullRanking(t *testing.T) {
 		}
 		return `["` + strings.Join(list, pick(m, " ", " ", `","`)) + `"]`
 	})
-	for range 120 {
+	for range 200 {
 		text := fmt.Sprintf("search('%s%s', %s)%s", pick(m, "", "", "cat "), pick(m, append(words, "an", "b")...),
 			pick(m, "title", "title, body", "title, body", "body, title", "title, owner"), pick(m, "", "", " and n = 1", " and n > 0"))
 		req := Request{From: k.source(), For: pick(m, searchOwner, Unrestricted), Query: mustParse(t, text)}

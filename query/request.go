@@ -57,6 +57,8 @@ type Request struct {
 	// Spent is the number of keys that earlier queries of the same HTTP request have examined. They
 	// count toward [Config.MaxKeys].
 	Spent int
+
+	oldSearch oldSearchMode
 }
 
 // Collection describes a collection to be queried. A collection with ID 0 has no entities.

@@ -17,25 +17,53 @@ import (
 const (
 	maxSearchWords  = 16 // number of words of a search string that are used
 	maxCountedWords = 16 // number of words above which the length of a property does not affect its rank
+	maxGrams        = 8  // number of n-grams of a run that are looked up in an index
+	runWordBytes    = 9  // length of the part of a run that counts as one word for the rank
 )
 
 // searchWord is a word of a search string; see [index.SearchWords].
 type searchWord struct {
-	text  []byte
-	isRun bool
+	text []byte
+	// alternative is another spelling that matches with a lower rank, or nil.
+	alternative []byte
+	isRun       bool
+	isPrefix    bool // whether the word may be incomplete, because it is the last one or was cut
 }
 
 func searchWordsOf(n *ql.Search) (words []searchWord) {
-	for text, isRun := range index.SearchWords(n.Text) {
-		end := min(len(text), keys.MaxWord)
-		for end < len(text) && !utf8.RuneStart(text[end]) {
-			end--
+	last := 0
+	for word := range index.SearchWords(n.Text) {
+		text := cutWord(word.Text)
+		last = len(words)
+		for _, alternative := range word.Alternatives() {
+			words = append(words, searchWord{text, alternative, word.IsRun, len(text) < len(word.Text)})
 		}
-		if words = append(words, searchWord{bytes.Clone(text[:end]), isRun}); len(words) == maxSearchWords {
+		if len(words) >= maxSearchWords {
+			words = words[:maxSearchWords]
 			break
 		}
 	}
+	for i := last; i < len(words); i++ {
+		words[i].isPrefix = true
+	}
 	return words
+}
+
+// cutWord returns a copy of the characters in the first [keys.MaxWord] bytes of text.
+func cutWord(text []byte) []byte {
+	end := min(len(text), keys.MaxWord)
+	for end < len(text) && !utf8.RuneStart(text[end]) {
+		end--
+	}
+	return bytes.Clone(text[:end])
+}
+
+// accepts reports whether w matches a word or a variant that is not a run.
+func (w *searchWord) accepts(text []byte) bool {
+	if w.isPrefix {
+		return bytes.HasPrefix(text, w.text) || w.alternative != nil && bytes.HasPrefix(text, w.alternative)
+	}
+	return bytes.Equal(text, w.text) || bytes.Equal(text, w.alternative)
 }
 
 // searchTest evaluates a search for one entity at a time.
@@ -45,14 +73,16 @@ type searchTest struct {
 	found []foundWords // by position in the list of searched properties
 	rank  int64        // relevance of the most recent match; lower ranks come first
 
-	properties []string
-	flat       index.PathFlattener // see [matcher.isOutranked]
+	hasAlternatives bool // whether any word has an alternative
+	properties      []string
+	flat            index.PathFlattener // see [matcher.isOutranked]
 }
 
 // foundWords describes the words of one property. Bit i of a mask stands for word i of the search.
 type foundWords struct {
-	whole, prefix uint32
-	count         int
+	whole  uint32
+	prefix uint32 // words that match at least as a prefix or in another spelling
+	count  int
 }
 
 // searchedProperty links a property to a search that includes it.
@@ -63,6 +93,7 @@ type searchedProperty struct {
 
 func (l *matcher) addSearch(n *ql.Search, leaf int32) {
 	t := &searchTest{words: searchWordsOf(n), leaf: leaf, properties: n.Properties, found: make([]foundWords, len(n.Properties))}
+	t.hasAlternatives = slices.ContainsFunc(t.words, func(w searchWord) bool { return w.alternative != nil })
 	l.searches = append(l.searches, t)
 	for position, property := range n.Properties {
 		if w := l.testsFor(property); w != nil {
@@ -73,26 +104,24 @@ func (l *matcher) addSearch(n *ql.Search, leaf int32) {
 
 // searchText records which words of the given searches occur in a case-folded string.
 func (l *matcher) searchText(searches []searchedProperty, text string) {
-	if len(searches) == 1 && len(text) <= yieldBytes && isASCII(text) {
+	if len(searches) == 1 && !searches[0].test.hasAlternatives && len(text) <= yieldBytes && isASCII(text) {
 		l.searchASCII(searches[0], text)
 		return
 	}
-	for word, isRun := range index.SearchWords(text) {
+	if !l.spend(len(text) / stepBytes) { // Ignored characters produce no words.
+		return
+	}
+	for word := range index.SearchWords(text) {
 		final := true // whether further words cannot change any rank
-		if !l.spend(len(searches) * (1 + len(word)/16)) {
+		if !l.spend(len(searches) * (1 + len(word.Text)/16)) {
 			return
 		}
 		for _, s := range searches {
 			found := &s.test.found[s.position]
-			found.count++
-			for i, wanted := range s.test.words {
-				switch {
-				case isRun != wanted.isRun:
-				case isRun && bytes.Contains(word, wanted.text), bytes.Equal(word, wanted.text):
-					found.whole |= 1 << i
-				case i == len(s.test.words)-1 && bytes.HasPrefix(word, wanted.text):
-					found.prefix |= 1 << i
-				}
+			if word.IsRun {
+				l.spend(found.addRun(s.test.words, word.Text))
+			} else if found.addWord(s.test.words, word.Text); word.MayHaveVariants() {
+				l.spend(found.addVariants(s.test.words, word))
 			}
 			final = final && found.count >= maxCountedWords && found.whole == 1<<len(s.test.words)-1
 		}
@@ -100,6 +129,48 @@ func (l *matcher) searchText(searches []searchedProperty, text string) {
 			return
 		}
 	}
+}
+
+// addWord records the wanted words that match a word of the property.
+func (f *foundWords) addWord(wanted []searchWord, text []byte) {
+	f.count++
+	for i := range wanted {
+		if w := &wanted[i]; w.accepts(text) {
+			f.prefix |= 1 << i
+			if bytes.Equal(text, w.text) {
+				f.whole |= 1 << i
+			}
+		}
+	}
+}
+
+// addVariants records the wanted words that match a variant of a word. It returns the work done.
+func (f *foundWords) addVariants(wanted []searchWord, word index.SearchWord) (steps int) {
+	word.EachVariant(func(variant []byte) {
+		steps++
+		for i := range wanted {
+			if wanted[i].accepts(variant) {
+				f.prefix |= 1 << i
+			}
+		}
+	})
+	return steps
+}
+
+// addRun records the wanted words that occur in a run. It returns the work done.
+func (f *foundWords) addRun(wanted []searchWord, run []byte) (steps int) {
+	f.count += 1 + len(run)/runWordBytes
+	for i := range wanted {
+		if w := &wanted[i]; w.isRun && f.whole&(1<<i) == 0 {
+			match, compared := index.FindInRun(run, w.text, w.isPrefix)
+			if steps += compared; match == index.ExactMatch {
+				f.whole |= 1 << i
+			} else if match == index.LooseMatch {
+				f.prefix |= 1 << i
+			}
+		}
+	}
+	return steps
 }
 
 // searchASCII is a fast path of [matcher.searchText]. It looks for each wanted word instead of
@@ -110,7 +181,8 @@ func (l *matcher) searchASCII(s searchedProperty, text string) {
 	for i := 0; i < len(text) && found.count < maxCountedWords; i++ {
 		found.count += bit(inWord(i) && !inWord(i-1))
 	}
-	for i, wanted := range s.test.words {
+	for i := range s.test.words {
+		wanted := &s.test.words[i]
 		steps := 1 + len(text)/stepBytes
 		for end := 0; found.whole&(1<<i) == 0; steps++ {
 			at := strings.Index(text[end:], unsafeString(wanted.text))
@@ -122,7 +194,7 @@ func (l *matcher) searchASCII(s searchedProperty, text string) {
 			case inWord(at - 1):
 			case !inWord(end) || len(wanted.text) == keys.MaxWord:
 				found.whole |= 1 << i
-			case i == len(s.test.words)-1:
+			case wanted.isPrefix:
 				found.prefix |= 1 << i
 			}
 		}
@@ -142,9 +214,9 @@ func isASCII(s string) bool {
 }
 
 // evaluate reports whether the entity matches, and sets its rank. Entities are ranked by the number
-// of leading properties that are needed to find all words, then by whether the last word is only a
-// prefix, and then by the length of the last needed property. The rank depends on no other entity,
-// so it reveals nothing about hidden entities and stays valid in cursors.
+// of leading properties that are needed to find all words, then by whether any word matches only
+// loosely, and then by the length of the last needed property. The rank depends on no other
+// entity, so it reveals nothing about hidden entities and stays valid in cursors.
 func (t *searchTest) evaluate() bool {
 	all := uint32(1)<<len(t.words) - 1
 	var whole, prefix uint32
@@ -161,6 +233,15 @@ func (t *searchTest) evaluate() bool {
 // index.
 func (c *catalog) search(n *ql.Search) *term {
 	words := searchWordsOf(n)
+	t := c.searchWords(n, words, (*searchIndex).word)
+	if old := c.oldSearchWords(n, words); old != nil && t.kind == allOf {
+		return &term{kind: anyOf, parts: []*term{t, c.searchWords(n, old, (*searchIndex).oldWord)}}
+	}
+	return t
+}
+
+// searchWords returns the term that finds each word in one of the searched properties.
+func (c *catalog) searchWords(n *ql.Search, words []searchWord, find func(*searchIndex, searchWord) *term) *term {
 	if len(words) == 0 {
 		return constant(false)
 	}
@@ -177,7 +258,7 @@ func (c *catalog) search(n *ql.Search) *term {
 		tooLarge := x.lookup("", true)
 		hasTooLarge := c.s.meter.restricted || c.s.estimate(tooLarge.leaf.run) > 0
 		for i, word := range words {
-			if all.parts[i].parts = append(all.parts[i].parts, x.word(word, i == len(words)-1)); hasTooLarge {
+			if all.parts[i].parts = append(all.parts[i].parts, find(&x, word)); hasTooLarge {
 				all.parts[i].parts = append(all.parts[i].parts, tooLarge)
 			}
 		}
@@ -189,6 +270,7 @@ func (c *catalog) search(n *ql.Search) *term {
 type searchIndex struct {
 	name   string
 	prefix []byte
+	isOld  bool // whether entries can have the words of protocol 11
 }
 
 // searchIndex returns the search index of a property, or false if it has no complete one.
@@ -196,31 +278,46 @@ func (c *catalog) searchIndex(property string) (searchIndex, bool) {
 	at := slices.IndexFunc(c.settings.Plan.Constraints, func(k entity.Constraint) bool {
 		return k.Kind == entity.SearchConstraint && k.Properties[0] == property
 	})
-	if at < 0 || c.settings.Building(c.settings.Plan.Constraints[at].Number) {
+	if at < 0 || c.s.req.oldSearch == scanInstead || c.settings.Building(c.settings.Plan.Constraints[at].Number) {
 		return searchIndex{}, false
 	}
-	return searchIndex{property + " search", keys.AppendSearch(nil, c.s.view.Partition(), c.s.req.App, c.c, c.settings.Plan.Constraints[at].Number)}, true
+	return searchIndex{property + " search", keys.AppendSearch(nil, c.s.view.Partition(), c.s.req.App, c.c, c.settings.Plan.Constraints[at].Number), c.settings.HasOldSearch()}, true
 }
 
 func (x *searchIndex) lookup(word string, inexact bool) *term {
 	return &term{kind: atRun, leaf: &leaf{index: x.name, run: keys.AppendWord(bytes.Clone(x.prefix), word), inexact: inexact}}
 }
 
-// word returns the term that finds a word of a search string, or the words that start with it.
-func (x *searchIndex) word(word searchWord, isPrefix bool) *term {
-	switch text := string(word.text); {
-	case word.isRun: // The index has the characters of a run, but not their positions.
-		all := &term{kind: allOf}
-		for _, character := range slices.Compact(slices.Sorted(strings.SplitSeq(text, ""))) {
-			all.parts = append(all.parts, x.lookup(character, true))
-		}
-		return all
-	case isPrefix:
-		lower := keys.AppendWordPrefix(bytes.Clone(x.prefix), text)
-		// A mark can start a word, and can also be a character of a run.
-		first, _ := utf8.DecodeRuneInString(text)
-		return &term{kind: inRanges, leaf: &leaf{index: x.name, ranges: []keyRange{{lower, keys.Successor(lower)}}, inexact: first >= utf8.RuneSelf}}
-	default:
-		return x.lookup(text, text[0] >= utf8.RuneSelf)
+// word returns the term that finds a word of a search string.
+func (x *searchIndex) word(word searchWord) *term {
+	if word.isRun {
+		return x.run(word.text)
 	}
+	t := x.spelling(word.text, word.isPrefix)
+	if word.alternative == nil {
+		return t
+	}
+	return &term{kind: anyOf, parts: []*term{t, x.spelling(word.alternative, word.isPrefix)}}
+}
+
+// run returns the term that finds the candidates for a run. The index has the n-grams of a run, but
+// not their positions.
+func (x *searchIndex) run(text []byte) *term {
+	all := &term{kind: allOf}
+	for gram, complete := range index.Grams(text) {
+		if len(all.parts) == 0 || complete && len(all.parts) < maxGrams {
+			all.parts = append(all.parts, x.spelling(gram, !complete))
+		}
+	}
+	return all
+}
+
+// spelling returns the term that finds the entries that equal text, or that start with it.
+func (x *searchIndex) spelling(text []byte, isPrefix bool) *term {
+	inexact := x.isOld || text[0] >= utf8.RuneSelf // An n-gram does not prove a match.
+	if !isPrefix {
+		return x.lookup(string(text), inexact)
+	}
+	lower := keys.AppendWordPrefix(bytes.Clone(x.prefix), string(text))
+	return &term{kind: inRanges, leaf: &leaf{index: x.name, ranges: []keyRange{{lower, keys.Successor(lower)}}, inexact: inexact}}
 }

@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -149,7 +150,7 @@ func (m *Machines) Apply(p entity.Partition, cmd command.Command) command.Outcom
 		cmds = []command.Command{commandtest.NewApplication(cmd.App), cmd}
 		m.apps[cmd.App] = true
 	}
-	entry := &raft.Log{Index: uint64(len(m.logs[p]) + 1), Term: 1, Type: raft.LogCommand, Data: commandtest.Entry(cmds...)}
+	entry := &raft.Log{Index: uint64(len(m.logs[p]) + 1), Term: 1, Type: raft.LogCommand, Data: commandtest.EntryAt(cmp.Or(cmd.Protocol, entity.Protocol), cmds...)}
 	m.logs[p] = append(m.logs[p], entry)
 	return m.machines[p].Apply(entry).([]command.Outcome)[len(cmds)-1]
 }

@@ -100,6 +100,9 @@ func (o ClearSettings) fields(c *codec) Op {
 // Reindex schedules a task that reindexes a collection. The task covers only entities that use an
 // older index plan and were modified at or after the time in the Updated field. The command is
 // rejected with ServiceResourceNotFound if the collection does not exist.
+//
+// Since protocol 12, a zero Task instead upgrades the collection's search indexes of protocol 11,
+// and has no effect if there are none.
 type Reindex struct {
 	Collection string
 	Task       entity.ID

@@ -103,6 +103,9 @@ type Constraint struct {
 	// NameKey marks the key on "owner" and "name" that resolves names in paths. Unlike other keys,
 	// it also covers entities without an owner.
 	NameKey bool
+	// AllScripts marks a search index that has the words of protocol 12 (decision 0153). An index
+	// keeps its number when it is upgraded, so that the entries of unchanged words stay in place.
+	AllScripts bool
 }
 
 // ConstraintKind identifies the declaration that a [Constraint] supports.
@@ -116,7 +119,7 @@ const (
 	SearchConstraint // the search index of one property
 )
 
-// Same reports whether two constraints are equal apart from their numbers.
+// Same reports whether two constraints are equal apart from Number and AllScripts.
 func (k *Constraint) Same(o *Constraint) bool {
 	return k.Kind == o.Kind && k.Target == o.Target && k.NameKey == o.NameKey && slices.Equal(k.Properties, o.Properties)
 }
@@ -151,6 +154,19 @@ func (s *Settings) Building(number uint32) bool {
 	}
 	return false
 }
+
+// HasOldSearch reports whether the plan has a search index with the words of protocol 11.
+func (p *IndexPlan) HasOldSearch() bool {
+	return slices.ContainsFunc(p.Constraints, func(k Constraint) bool { return k.Kind == SearchConstraint && !k.AllScripts })
+}
+
+// HasOldSearch reports whether [IndexPlan.HasOldSearch] is true for any plan in use.
+func (s *Settings) HasOldSearch() bool {
+	return s.Plan.HasOldSearch() || slices.ContainsFunc(s.Older, func(p IndexPlan) bool { return p.HasOldSearch() })
+}
+
+// TaskUpgradeSearch is the kind of the periodic task that starts the rebuild of old search indexes.
+const TaskUpgradeSearch = "upgrade-search"
 
 // UseNameKey makes names unique per owner instead of per collection. It must be called only on the
 // initial settings of an empty collection.
@@ -215,12 +231,12 @@ func (s *Settings) modelFields(c *record.Codec) {
 
 func (s *Settings) hasModelFields() bool { return s.Modeled || s.Dropping || len(s.Referrers) > 0 }
 
-// fields encodes or decodes a constraint: Number, Kind (1 byte), NameKey (1 byte), Properties and
-// Target.
+// fields encodes or decodes a constraint: Number, Kind (1 byte), a flags byte (NameKey,
+// AllScripts), Properties and Target.
 func (k *Constraint) fields(c *record.Codec) {
 	c.Uvarint32(&k.Number)
 	c.Byte((*byte)(&k.Kind))
-	c.Bool(&k.NameKey)
+	c.Flags(&k.NameKey, &k.AllScripts)
 	c.TextList(&k.Properties)
 	c.Text(&k.Target)
 	c.Check(k.Kind >= KeyConstraint && k.Kind <= SearchConstraint && len(k.Properties) > 0)

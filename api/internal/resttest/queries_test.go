@@ -130,10 +130,11 @@ func TestSearchIgnoresAccentsAndRanks(t *testing.T) {
 			r.As(r.Admin).OK("PUT", "/posts/_settings", settings)
 			r.OK("POST", "/posts", `[{"name":"short","title":"Login bu"},{"name":"long","title":"The login bu again"},{"name":"prefix","title":"Login bug"},
 				{"name":"body","title":"Login","body":["x","bug"]},{"name":"accents","title":"l'été, Café E-Mail Straße ﬁn Ørsted"},
+				{"name":"ahmad","title":"أحمد"},{"name":"earphones","title":"ワイヤレスイヤホン"},
 				{"name":"east","title":"東京都の天気 한국어 สวัสดีครับ"},{"name":"decomposed","title":"cafe\u0301 \u1112\u1161\u11ab"}]`)
 			for text, want := range map[string]string{
 				"login bu": "short long prefix body", "bu login": "short long", "cafe": "decomposed accents", "ete e-ma": "accents", "STRASSE fin orst": "accents",
-				"京都": "east", "都京": "", "한": "decomposed east", "ดีครับ": "east", "": "", "?!": "",
+				"احمد": "ahmad", "イヤホン": "earphones", "京都": "east", "都京": "", "한": "decomposed east", "ดีครับ": "east", "": "", "?!": "",
 			} {
 				if got := apitest.Names(runQuery(r, "/posts", "search('"+text+"', title, body)")); got != want {
 					t.Errorf("search for %q returns %q, want %q", text, got, want)

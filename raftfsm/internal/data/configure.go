@@ -153,11 +153,11 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 	for i := range next.Plan.Constraints {
 		k := &next.Plan.Constraints[i]
 		if at := slices.IndexFunc(c.Settings.Plan.Constraints, func(o entity.Constraint) bool { return k.Same(&o) }); at >= 0 {
-			k.Number = c.Settings.Plan.Constraints[at].Number
+			k.Number, k.AllScripts = c.Settings.Plan.Constraints[at].Number, c.Settings.Plan.Constraints[at].AllScripts
 			continue
 		}
 		next.Composites++
-		k.Number = next.Composites
+		k.Number, k.AllScripts = next.Composites, k.Kind == entity.SearchConstraint && tx.Protocol >= 12
 	}
 	slices.SortStableFunc(next.Plan.Constraints, func(a, b entity.Constraint) int { return cmp.Compare(a.Number, b.Number) })
 	a, err := appModel(tx)

@@ -272,7 +272,7 @@ func samePlan(a, b *entity.IndexPlan) bool {
 		}
 		return !slices.ContainsFunc(a.Fields, missing) && !slices.ContainsFunc(a.Declared, missing)
 	}
-	if a.OrdinaryName != b.OrdinaryName || !slices.EqualFunc(a.Constraints, b.Constraints, func(x, y entity.Constraint) bool { return x.Number == y.Number }) {
+	if a.OrdinaryName != b.OrdinaryName || !slices.EqualFunc(a.Constraints, b.Constraints, func(x, y entity.Constraint) bool { return x.Number == y.Number && x.AllScripts == y.AllScripts }) {
 		return false
 	}
 	return a.None == b.None && a.All == b.All && slices.Equal(a.Stamped, b.Stamped) && slices.Equal(a.Required, b.Required) &&
@@ -326,6 +326,9 @@ func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
 	if err != nil {
 		return txn.Result{}, err
 	}
+	if tx.Protocol >= 12 && op.Task.IsZero() {
+		return txn.Result{}, upgradeSearch(tx, c)
+	}
 	if replan, err := reindexNeedsPlan(tx, c); err != nil {
 		return txn.Result{}, err
 	} else if replan {
@@ -344,6 +347,22 @@ func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
 	next.Reindexed, next.Job = tx.Time, op.Task
 	c.SetSettings(next, c.Older)
 	return txn.Result{}, tx.PutTask(t)
+}
+
+// upgradeSearch starts rebuilding a collection's search indexes of protocol 11.
+func upgradeSearch(tx *Tx, c *catalog.Collection) error {
+	next := c.Settings
+	if next.Dropping || !next.Plan.HasOldSearch() {
+		return nil
+	}
+	if err := tx.Charge(settingsCost(&command.PutSettings{}, &next)); err != nil {
+		return err
+	}
+	next.Plan.Constraints = slices.Clone(next.Plan.Constraints)
+	for i, k := range next.Plan.Constraints {
+		next.Plan.Constraints[i].AllScripts = k.Kind == entity.SearchConstraint
+	}
+	return applySettings(tx, c, next, replanTaskID(c))
 }
 
 func checkSeqCount(seqs []entity.Seq) error {
@@ -387,6 +406,9 @@ func ReindexStep(tx *Tx, op *command.ReindexStep) (txn.Result, error) {
 	c, err := Open(tx, op.Collection, nil)
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if tx.Protocol >= 12 && c.Settings.HasOldSearch() {
+		tx.Notify(c.ID) // Live searches start over after the last step.
 	}
 	return eachEntity(tx, c, op.Seqs, func(i int, e *entity.Entity) error {
 		if e.Generation == c.Settings.Plan.Generation {

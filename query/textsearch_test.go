@@ -1,0 +1,144 @@
+package query
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// scriptCases lists texts with searches that must and must not find them, separated by commas.
+var scriptCases = []struct{ text, found, missed string }{
+	{"أحمد", "احمد,إحمد,ﺃﺣﻤﺪ", "حمد"},
+	{"مُحَمَّـــد مصطفى", "محمد مصطفي", ""},
+	{"بالمدرسة للطلاب", "مدرسه طلاب,المدرسة الطلاب", "درس"},
+	{"كتاب وقلم", "الكتاب قلم", "تاب"},
+	{"کیف ۱۴۰۲ می\u200cخواهم", "كيف 1402,١٤٠٢,میخواهم,می خواهم", ""},
+	{"نرم افزار", "نرم\u200cافزار", ""},
+	{"لاہور میں", "لاهور مين", ""},
+	{"שָׁלוֹם ובבית צה״ל ג'ירפה", `שלומ,בית,הבית,צהל,צה"ל,גירפה,ג׳ירפה`, "ית"},
+	{"서울대학교에서", "ㅅ,서우,서울ㄷ,대하,학교 서울,학교엣", "서우 학교,ㄹ,서울시,ㅅㅇ"},
+	{"사과 달걀 없다 좋아ㅋㅋ", "삭,사고,닭,업,좋아 사과,ㅋㅋ", ""},
+	{"ワイヤレスイヤホン", "イヤホン,いやほん,ｲﾔﾎﾝ", "イヤボン"},
+	{"サーバのユーザーガイド", "サーバー,ユーザガイド,ｶﾞｲﾄﾞ,か゛いと", ""},
+	{"高層ビル", "ひる", "ビール,ピル"},
+	{"スティーブ・ジョブズ 髙橋", "スティーブジョブズ,ジョブズ,高橋", ""},
+	{"臺灣iPhone手機", "台湾,iphone 手机", "湾台"},
+	{"ข้าวผัดน้ำพริก ที่", "ขาว,น\u0e4d\u0e49า,ท\u0e48\u0e35", "ข่าว,ผด"},
+	{"ພາສາລາວ ភាសា\u200bខ្មែរ မြန်မာစာ", "ລາວ,ភាសាខ្មែរ,မာစာ", ""},
+	{"हिन्दी ज़िंदगी माँ किताब", "हिंदी,जिन्दगी,\u095bिंदगी,मां", "कताब,कुताब"},
+	{"അവൻ ශ්\u200dරී கொடி", "അവന്\u200d,ශ්රී,கெ", "கடி"},
+	{"ΟΔΌΣ ᾠδή", "οδος ωδη", ""},
+	{"Ёлка м’ясо", "елка,м'ясо,мʼясо,мясо", ""},
+	{"Đà Nẵng IŞIK İstanbul Oʻzbek Þór co\u00adop", "da nang,ışık,isik istanbul,o'zbek,ozbek,thor,coop", ""},
+	{strings.Repeat("가나다", 40) + "대한민국헌법재판소결정문", "대한민국헌법재판소결정문 가나", ""},
+}
+
+func searchPlan(allScripts bool) entity.IndexPlan {
+	return entity.IndexPlan{Generation: entity.FirstPlan, All: true, Constraints: []entity.Constraint{
+		{Number: 1, Kind: entity.SearchConstraint, AllScripts: allScripts, Properties: []string{"name"}},
+	}}
+}
+
+// notesNamed returns a collection of entities with the given names, which searchOwner may read.
+func notesNamed(t *testing.T, plan entity.IndexPlan, names ...string) *testCollection {
+	k := newFixture(t).notesWithRule("owner = ${user}")
+	k.settings.Plan.Constraints, k.w.engine.cfg.MaxTime = plan.Constraints, 24*time.Hour
+	k.w.commit(func(b *storage.Batch) {
+		k.putSettings(b)
+		for i, name := range names {
+			quoted, _ := json.Marshal(name)
+			k.add(b, entity.ID{3, byte(i >> 8), byte(i)}, 1, 1, fmt.Sprintf(`{"owner":%q,"name":%s}`, searchOwner.User, quoted))
+		}
+	})
+	return k
+}
+
+func (k *testCollection) searchNames(viewer Viewer, text string) (names []string) {
+	q := &ql.Query{Where: &ql.Search{Text: keys.Fold(text), Properties: []string{"name"}}}
+	rows, err := k.w.walk(Request{From: k.source(), For: viewer, Query: q}, func() int { return 3 })
+	k.w.must(err)
+	for i := range rows {
+		names = append(names, nameOf(k.docs[rows[i].Entity.Seq]))
+	}
+	return names
+}
+
+func TestSearchInEveryScript(t *testing.T) {
+	var texts []string
+	for _, c := range scriptCases {
+		texts = append(texts, c.text)
+	}
+	scanned, indexed, old := notesNamed(t, entity.IndexPlan{}, texts...), notesNamed(t, searchPlan(true), texts...), notesNamed(t, searchPlan(false), texts...)
+	for _, c := range scriptCases {
+		check := func(input string, want bool) {
+			names := scanned.searchNames(Unrestricted, input)
+			if slices.Contains(names, c.text) != want {
+				t.Errorf("%q finds %q: got %t, want %t", input, c.text, !want, want)
+			}
+			for i, k := range []*testCollection{indexed, old} {
+				for _, viewer := range []Viewer{Unrestricted, searchOwner} {
+					if got := k.searchNames(viewer, input); !slices.Equal(got, names) {
+						t.Errorf("%q with index %d for %v: got %q, want %q", input, i, viewer, got, names)
+					}
+				}
+			}
+		}
+		for input := range strings.SplitSeq(c.found, ",") {
+			check(input, true)
+		}
+		for input := range strings.SplitSeq(c.missed, ",") {
+			check(input, false)
+		}
+		for at, r := range c.text {
+			check(c.text[:at]+string(r), true)
+		}
+	}
+}
+
+func TestExactSpellingsRankFirst(t *testing.T) {
+	for _, names := range [][]string{{"ビル", "ビール"}, {"한", "한국어", "하나"}, {"كتاب", "الكتاب"}, {"الكتاب", "كتاب"}, {"ขาว", "ข้าว"}} {
+		if got := notesNamed(t, searchPlan(true), names...).searchNames(Unrestricted, names[0]); !slices.Equal(got, names) {
+			t.Errorf("got %q, want %q", got, names)
+		}
+	}
+}
+
+func TestOldIndexServesCollectionThatIsTooLargeToScan(t *testing.T) {
+	names := []string{"أحمد", "イヤホン", "한국어", "ภาษา", "café"}
+	k := notesNamed(t, searchPlan(false), slices.Concat(names, names, slices.Repeat([]string{strings.Repeat("ж ", 100)}, 200))...)
+	check := func(input string, want int) {
+		for _, k.w.engine.cfg.MaxKeys = range []int{150, 250} { // With 250, the scan starts and is abandoned.
+			if got := k.searchNames(Unrestricted, input); len(got) != want {
+				t.Errorf("%q: got %q, want %d entities", input, got, want)
+			}
+		}
+	}
+	k.w.commit(func(b *storage.Batch) { k.setPlan(b, searchPlan(true)) })
+	for i, name := range names {
+		check(name, 2)
+		k.w.commit(func(b *storage.Batch) { k.reindex(b, k.docs[entity.Seq(i+1)]) })
+		check(name, 2)
+	}
+	check("cafe", 2)
+	scope := func() *Scope {
+		v := k.w.state.View(testPartition)
+		defer v.Close()
+		s, err := NewScope(v, testApp, k.source(), mustParse(t, "search('احمد', name)"), Unrestricted)
+		k.w.must(err)
+		return s
+	}
+	during := scope()
+	k.reindexAll()
+	if after := scope(); after.Basis() == during.Basis() || slices.Equal(after.Fingerprint(), during.Fingerprint()) {
+		t.Error("the end of the rebuild does not reset a live search")
+	}
+	check("احمد", 2)
+}
