@@ -169,6 +169,7 @@ func (p *peers) client(node string, dial dialFunc) *fasthttp.HostClient {
 		MaxConns:                      maxForwarded,
 		MaxIdleConnDuration:           peerIdleTimeout,
 		MaxIdemponentCallAttempts:     1,
+		ReadBufferSize:                wire.MaxSiteHeaderBytes + 8<<10,
 		StreamResponseBody:            true,
 		NoDefaultUserAgentHeader:      true,
 		DisableHeaderNamesNormalizing: true,

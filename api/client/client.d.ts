@@ -1178,8 +1178,13 @@ declare class Site {
     private readonly management;
     private readonly path;
     private send;
-    /** Deploys a tar archive, which may be compressed with gzip, and returns the release's number. */
-    deploy(archive: Blob, options?: RequestOptions): Promise<number>;
+    /**
+     * Deploys a tar archive, which may be compressed with gzip, and returns the release's number.
+     * Skipped files and ineffective rules are reported to `onWarning`, by default `console.warn`.
+     */
+    deploy(archive: Blob, options?: RequestOptions & {
+        onWarning?: (warning: string) => void;
+    }): Promise<number>;
     /** Returns the releases and host names. */
     status(options?: RequestOptions): Promise<SiteStatus>;
     /** Activates a release, by default the one that the active one replaced. Returns its number. */

@@ -3181,9 +3181,15 @@ var Site = class {
   async send(method, path, message) {
     return (await this.management.send(method, this.path + path, message)).data;
   }
-  /** Deploys a tar archive, which may be compressed with gzip, and returns the release's number. */
+  /**
+   * Deploys a tar archive, which may be compressed with gzip, and returns the release's number.
+   * Skipped files and ineffective rules are reported to `onWarning`, by default `console.warn`.
+   */
   async deploy(archive, options) {
-    return (await this.send("PUT", "", { ...options, body: archive })).active;
+    const { onWarning = console.warn, ...rest } = options ?? {};
+    const { active, warnings = [] } = await this.send("PUT", "", { ...rest, body: archive });
+    for (const warning of warnings) onWarning(warning);
+    return active;
   }
   /** Returns the releases and host names. */
   status(options) {

@@ -27,7 +27,7 @@ The command writes the types of the "trellis" module to trellis.d.ts and
 trellis-client.d.ts in DIR, and refers to them in node_modules/@types/trellis.
 
 With --site, upload the files in DIR as a new release of the application's
-static site instead. Hidden files other than .well-known are skipped. Private
+static site instead. Hidden files such as .env are skipped. Private
 keys and symbolic links that leave DIR are rejected.`,
 		Args: cobra.ExactArgs(1),
 	}

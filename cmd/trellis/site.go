@@ -24,6 +24,7 @@ type siteState struct {
 	Active   uint64
 	Hosts    []string
 	BaseURL  string
+	Warnings []string
 	Releases []struct {
 		Number, Files, Size uint64
 		Deployed            int64
@@ -63,6 +64,9 @@ func (c *functionsClient) deploySite(cmd *cobra.Command, dir string, hosts []str
 	c.contentType = "application/gzip"
 	if err := c.doWithTimeout(cmd.Context(), siteUploadTimeout, http.MethodPut, c.sitePath(), archive, &site); err != nil {
 		return err
+	}
+	for _, warning := range site.Warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", escapeLine(warning))
 	}
 	c.printActiveRelease(cmd, site.Active)
 	if err := c.do(cmd.Context(), http.MethodGet, c.sitePath(), &site); err != nil {

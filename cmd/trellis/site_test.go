@@ -40,10 +40,12 @@ func TestSiteArchiveRejectsSecrets(t *testing.T) {
 		{"symbolic link must", map[string]string{"../secret": "x", "a": "->../secret"}},
 		{"symbolic link must", map[string]string{"../outside/b": "x", "a": "->../outside"}},
 		{"symbolic link must", map[string]string{".env": "x", "a": "->.env"}},
-		{"regular file", map[string]string{"d/b": "x", "a": "->d"}},
+		{"symbolic link must", map[string]string{".git/b": "x", "a": "->.git"}},
+		{"cycle", map[string]string{"a/b": "->../b", "b/a": "->../a"}},
+		{"cycle", map[string]string{"a": "->."}},
 		{"private key", map[string]string{"tls.pem": begin + "\nMIIE"}},
 		{"private key", map[string]string{"account.json": `{"private_key": "` + begin + `\nMIIE"}`}},
-		{"node_modules", map[string]string{"node_modules/a.js": "x"}},
+		{"node_modules", map[string]string{"node_modules/a.js": "x", "package.json": "{}"}},
 	} {
 		if err := writeSiteArchive(io.Discard, writeSite(t, c.files), func(string) {}); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v: got %v, want %q", c.files, err, c.want)
@@ -81,11 +83,14 @@ func TestSiteCommands(t *testing.T) {
 	}
 	send("POST", "localhost", "/management/orgs", `{"organization":"acme","username":"dana","email":"dana@example.com","password":"s3same-open"}`, "acme")
 
-	first := writeSite(t, map[string]string{"index.html": "first", "copy.html": "->index.html", ".env": "secret", ".git/config": "secret", ".well-known/security.txt": "contact"})
-	cli(`skipped hidden \.env.*skipped hidden \.git\n.*Release 1 .*http://sandbox\.acme\.localhost:\d+/`, "deploy", first, "--site")
+	first := writeSite(t, map[string]string{"index.html": "first", "copy.html": "->index.html", ".env": "secret", ".git/config": "secret", ".well-known/security.txt": "contact",
+		"node_modules/.pnpm/a/b.js": "module", "node_modules/a": "->.pnpm/a", "_redirects": "/copy /"})
+	cli(`skipped hidden \.env.*skipped hidden \.git\n.*warning: _redirects:1: .*Release 1 .*http://sandbox\.acme\.localhost:\d+/`, "deploy", first, "--site")
 	send("GET", "sandbox.acme.localhost", "/.env", "", "Not Found")
 	send("GET", "sandbox.acme.localhost", "/.well-known/security.txt", "", "contact")
 	send("GET", "sandbox.acme.localhost", "/copy.html", "", "first")
+	send("GET", "sandbox.acme.localhost", "/node_modules/a/b.js", "", "module")
+	cli("trellis: .*_headers:1: ", "deploy", writeSite(t, map[string]string{"_headers": "A: b"}), "--site")
 	cli(`Approved app\.example\.org.*Release 2 `, "deploy", writeSite(t, map[string]string{"index.html": "second"}), "--site", "--host", "App.example.org")
 	send("GET", "app.example.org", "/", "", "second")
 	cli("Release 1 ", "site", "rollback")

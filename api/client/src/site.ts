@@ -24,9 +24,18 @@ export class Site {
     return (await this.management.send(method, this.path + path, message)).data
   }
 
-  /** Deploys a tar archive, which may be compressed with gzip, and returns the release's number. */
-  async deploy(archive: Blob, options?: RequestOptions): Promise<number> {
-    return (await this.send('PUT', '', { ...options, body: archive })).active
+  /**
+   * Deploys a tar archive, which may be compressed with gzip, and returns the release's number.
+   * Skipped files and ineffective rules are reported to `onWarning`, by default `console.warn`.
+   */
+  async deploy(
+    archive: Blob,
+    options?: RequestOptions & { onWarning?: (warning: string) => void },
+  ): Promise<number> {
+    const { onWarning = console.warn, ...rest } = options ?? {}
+    const { active, warnings = [] } = await this.send('PUT', '', { ...rest, body: archive })
+    for (const warning of warnings) onWarning(warning)
+    return active
   }
 
   /** Returns the releases and host names. */

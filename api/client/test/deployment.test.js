@@ -119,7 +119,11 @@ test('the client deploys and rolls back a site', async (t) => {
   const archive = new Blob([execFileSync('tar', ['-czC', dir, '.'])])
   const site = management.site(org, 'sandbox')
   assert.equal(await site.deploy(archive), 1)
-  assert.equal(await site.deploy(archive), 2)
+  writeFileSync(join(dir, '.env'), 'secret')
+  const withSecret = new Blob([execFileSync('tar', ['-czC', dir, '.'])])
+  const warnings = []
+  assert.equal(await site.deploy(withSecret, { onWarning: (text) => warnings.push(text) }), 2)
+  assert.deepEqual(warnings, ['skipped hidden .env'])
   assert.equal(await site.rollBack(), 1)
   assert.equal(await site.rollBack(2), 2)
   assert.equal((await site.status()).releases.length, 2)

@@ -299,7 +299,7 @@ func TestBrowserPortalManagesSiteAndQuota(t *testing.T) {
 	const site = managedSettings + "/site"
 	var archive bytes.Buffer
 	w, file := tar.NewWriter(&archive), filepath.Join(t.TempDir(), "site.tar")
-	err := w.AddFS(fstest.MapFS{"index.html": {Data: []byte("Hello")}})
+	err := w.AddFS(fstest.MapFS{"index.html": {Data: []byte("Hello")}, ".env": {}})
 	if err = errors.Join(err, w.Close(), os.WriteFile(file, archive.Bytes(), 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -308,6 +308,7 @@ func TestBrowserPortalManagesSiteAndQuota(t *testing.T) {
 		m.do(chromedp.SetUploadFiles(chromedp.CSS("[name=archive]"), []string{file}))
 		m.choose("Deploy")
 		m.await(site, fmt.Sprintf(`"active":%d`, release))
+		m.do(chromedp.WaitReady(chromedp.Search(`//p[contains(., "skipped hidden .env")]`)))
 	}
 	m.choose("Roll back")
 	m.await(site, `"active":1`)

@@ -180,7 +180,7 @@ func checkSiteFiles(c siteClient) {
 	c.wantHeaders(c.want("GET /empty.txt", 200, ""), "Content-Length", "0")
 
 	plain, zipped := c.want(script, 200, code, "Accept-Encoding: gzip;q=0"), c.want(script, 200, "\x1f\x8b", "Accept-Encoding: br, gzip")
-	c.wantHeaders(zipped, "Content-Encoding", "gzip", "Vary", "Accept-Encoding", "Cache-Control", "public, max-age=31536000, immutable", "Content-Type", "text/javascript; charset=utf-8")
+	c.wantHeaders(zipped, "Content-Encoding", "gzip", "Vary", "Accept-Encoding", "Cache-Control", "no-cache", "Content-Type", "text/javascript; charset=utf-8")
 	z, err := gzip.NewReader(strings.NewReader(zipped.Body))
 	if err != nil {
 		c.Fatal(err)
@@ -193,11 +193,12 @@ func checkSiteFiles(c siteClient) {
 	c.want("GET /docs/", 200, "docs")
 	c.wantHeaders(c.want("GET /docs?a=1", 308, ""), "Location", "/docs/?a=1")
 	c.want("GET /todos/42", 200, "home")
-	c.want("GET /users/ann.lee", 200, "home", "Accept: text/html")
-	for _, path := range []string{"/users/ann.lee", "/assets/gone.js", "/A.mp4", "/.env", "/.well-known/webfinger"} {
+	c.want("GET /docs%2Fann.lee", 200, "home")
+	c.want("GET /packages/chart.js", 200, "home", "Accept: text/html")
+	for _, path := range []string{"/assets/gone.js", "/A.mp4", "/.env", "/.well-known/webfinger"} {
 		c.want("GET "+path, 404, "Not Found")
 	}
-	for _, path := range []string{"/../index.html", "/docs/%2e%2e/about.html", "//docs", "/docs%2Findex.html", "/%5Cdocs", "/a%00", "/%ff"} {
+	for _, path := range []string{"/../index.html", "/docs/%2e%2e/about.html", "//docs", "/a%00", "/%ff"} {
 		c.want("GET "+path, 400, "")
 	}
 	c.want("GET /sw.js", 200, "console.warn", "Service-Worker: script")

@@ -3,7 +3,8 @@ package sites
 // This file declares the parameters, requests and responses of the package's routes.
 
 type activeRelease struct {
-	Active int `json:"active" doc:"number of the active release; 0 if there is none"`
+	Active   int      `json:"active" doc:"number of the active release; 0 if there is none"`
+	Warnings []string `json:"warnings,omitempty" doc:"files that a deployment skipped, and rules that may not work as intended"`
 }
 
 type rollbackParams struct {

@@ -96,7 +96,7 @@ func (s *Service) deploySite(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	s.deployments.Inc()
-	return releaseResponse(c, "deploy site", out.Handled, nil)
+	return releaseResponse(c, "deploy site", out.Handled, nil, p.warnings...)
 }
 
 // release is a stored release with the record of its blob.

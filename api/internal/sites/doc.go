@@ -13,4 +13,10 @@
 // a compressed copy, followed by a manifest. One command then makes the blob the active release.
 // [Service.Serve] reads the number of the active release for every request, and caches only the
 // manifests, which never change.
+//
+// # Rules
+//
+// The files _headers and _redirects are validated while the archive is converted, and parsed again
+// when a manifest is loaded. Rules match a percent-encoded form of the path, so the values of their
+// placeholders cannot contain line breaks or the delimiters of a header.
 package sites

@@ -3,7 +3,6 @@ package sites
 import (
 	"net/url"
 	"path"
-	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -14,13 +13,15 @@ import (
 )
 
 const (
-	maxPathBytes = 512 // maximum length of a file's path within a site
-	wellKnown    = ".well-known/"
+	maxPathBytes     = 512 // maximum length of a file's path within a site
+	wellKnown        = ".well-known/"
+	appleAssociation = "apple-app-site-association"
 )
 
-// isForbiddenRune reports whether r is invisible, or separates paths on some systems.
+// isForbiddenRune reports whether r can disguise a name, or separates paths on some systems.
+// Joiners are allowed, because Persian words and emoji contain them.
 func isForbiddenRune(r rune) bool {
-	return r == '\\' || unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp)
+	return r == '\\' || unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
 }
 
 // parseFileName validates the name of a file in an archive, and returns its path within the site in
@@ -30,38 +31,62 @@ func parseFileName(name string) (string, error) {
 	if len(clean) <= maxPathBytes {
 		clean = norm.NFC.String(clean)
 	}
-	lower, problem := strings.ToLower(clean), ""
+	var problem string
 	switch {
 	case len(clean) > maxPathBytes:
-		problem = "exceeds the limit of 512 bytes"
+		problem = "exceeds the limit of 512 bytes; shorten it"
 	case !utf8.ValidString(clean) || strings.ContainsFunc(clean, isForbiddenRune):
-		problem = "must be valid UTF-8 without backslashes or invisible characters"
+		problem = "must be valid UTF-8 without backslashes or control characters; rename the file"
 	case clean != path.Clean("/" + clean)[1:] || clean == "":
 		problem = `must be a relative path without "." or ".." segments`
-	case strings.Contains("/"+strings.TrimPrefix(clean, wellKnown), "/."):
-		problem = "is hidden; only the directory .well-known may start with a dot"
-	case strings.HasPrefix(lower, wellKnown+"acme-challenge/"), strings.HasPrefix(lower, wellKnown+"pki-validation/"):
-		// With such a file, a tenant could obtain a certificate that outlives the name's approval.
-		problem = "is reserved for certificate authorities"
+	case isReserved(clean):
+		problem = "is reserved for certificate authorities; remove the file"
+	case strings.HasPrefix(clean+"/", "_worker.js/"):
+		problem = "is server code for Cloudflare, which would become public; build a static site, and move the code to an endpoint"
 	default:
 		return clean, nil
 	}
 	return "", fault.New(fault.IllegalArgument, "file name %.200q %s", name, problem)
 }
 
-// parseRequestPath decodes the path of a request and removes its leading slash. It reports false if
-// the path is malformed, or has an encoded slash or an empty, "." or ".." segment.
-func parseRequestPath(raw string) (string, bool) {
-	raw = strings.TrimPrefix(raw, "/")
-	name, err := url.PathUnescape(raw)
-	if err != nil || strings.Count(name, "/") != strings.Count(raw, "/") || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
-		return "", false
-	}
-	if inner := "/" + name; strings.Contains(inner, "//") || strings.Contains(inner+"/", "/./") || strings.Contains(inner+"/", "/../") || strings.Contains(name, `\`) {
-		return "", false
-	}
-	return norm.NFC.String(name), true
+// isReserved reports whether certificate authorities request a file to validate a host name. With
+// such a file or a redirect, a tenant could obtain a certificate that outlives the name's approval.
+func isReserved(name string) bool {
+	name = strings.ToLower(name)
+	return strings.HasPrefix(name, wellKnown+"acme-challenge/") || strings.HasPrefix(name, wellKnown+"pki-validation/")
 }
+
+// parseRequestPath returns the canonical form of a path: it starts with a slash, has no repeated
+// slashes, and each segment is in normalization form C and encoded with [url.PathEscape]. Any part
+// of it is therefore safe in a header. It reports false if the path is malformed, starts with two
+// slashes, or has a "." or ".." segment.
+func parseRequestPath(raw string) (string, bool) {
+	var b strings.Builder
+	for part := range strings.SplitSeq(raw, "/") {
+		text, err := url.PathUnescape(part)
+		if err != nil || text == "." || text == ".." || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
+			return "", false
+		}
+		if text != "" {
+			b.WriteByte('/')
+			b.WriteString(url.PathEscape(norm.NFC.String(text)))
+		}
+	}
+	if raw == "" || strings.HasSuffix(raw, "/") {
+		b.WriteByte('/')
+	}
+	return b.String(), !strings.HasPrefix(raw, "//")
+}
+
+// fileNameOf decodes a canonical path and removes its leading slash. Encoded slashes stay encoded,
+// because they do not separate directories, and generators keep them in the names of files.
+func fileNameOf(canonical string) string {
+	name, _ := url.PathUnescape(strings.ReplaceAll(canonical[1:], "%2F", "%252F")) // A canonical path is valid.
+	return name
+}
+
+// escapePath percent-encodes each segment of a path.
+func escapePath(name string) string { return strings.ReplaceAll(url.PathEscape(name), "%2F", "/") }
 
 // fileType describes the files with one extension.
 type fileType struct {
@@ -74,6 +99,8 @@ const (
 	scriptType = "text/javascript; charset=utf-8"
 	textType   = "text/plain; charset=utf-8"
 	jsonType   = "application/json"
+	binaryType = "application/octet-stream"
+	officeType = "application/vnd.openxmlformats-officedocument."
 )
 
 // fileTypes is used instead of package mime, whose results depend on the machine.
@@ -94,18 +121,43 @@ var fileTypes = map[string]fileType{
 	".mp3": {"audio/mpeg", false}, ".m4a": {"audio/mp4", false}, ".ogg": {"audio/ogg", false}, ".opus": {"audio/ogg", false},
 	".wav": {"audio/wav", false}, ".flac": {"audio/flac", false}, ".gltf": {"model/gltf+json", true}, ".glb": {"model/gltf-binary", true},
 	".pdf": {"application/pdf", false}, ".zip": {"application/zip", false}, ".gz": {"application/gzip", false},
+	".xsl": {"application/xml", true}, ".xslt": {"application/xml", true}, ".xsd": {"application/xml", true}, ".opml": {"text/x-opml", true},
+	".rdf": {"application/rdf+xml", true}, ".gpx": {"application/gpx+xml", true}, ".kml": {"application/vnd.google-earth.kml+xml", true},
+	".toml": {"application/toml", true}, ".tsv": {"text/tab-separated-values; charset=utf-8", true}, ".vcf": {"text/vcard; charset=utf-8", true},
+	".asc": {textType, true}, ".srt": {textType, true}, ".sh": {textType, true}, ".rsc": {"text/x-component", true},
+	".tif": {"image/tiff", false}, ".tiff": {"image/tiff", false}, ".heic": {"image/heic", false}, ".jfif": {"image/jpeg", false},
+	".cur": {"image/x-icon", true}, ".ktx2": {"image/ktx2", false}, ".eot": {"application/vnd.ms-fontobject", true}, ".ttc": {"font/collection", true},
+	".m4v": {"video/mp4", false}, ".ogv": {"video/ogg", false}, ".mkv": {"video/matroska", false}, ".ts": {"video/mp2t", false},
+	".m4s": {"video/iso.segment", false}, ".mpd": {"application/dash+xml", true}, ".aac": {"audio/aac", false}, ".oga": {"audio/ogg", false},
+	".weba": {"audio/webm", false}, ".mid": {"audio/midi", false}, ".usdz": {"model/vnd.usdz+zip", false}, ".stl": {"model/stl", false},
+	".epub": {"application/epub+zip", false}, ".rtf": {"application/rtf", true}, ".tar": {"application/x-tar", false}, ".tgz": {"application/gzip", false},
+	".apk": {"application/vnd.android.package-archive", false}, ".pkpass": {"application/vnd.apple.pkpass", false}, ".xpi": {"application/x-xpinstall", false},
+	".docx": {officeType + "wordprocessingml.document", false}, ".xlsx": {officeType + "spreadsheetml.sheet", false},
+	".pptx": {officeType + "presentationml.presentation", false}, ".bin": {binaryType, false}, ".data": {binaryType, false},
+}
+
+// wellKnownTypes lists the types of standard files that have no extension.
+var wellKnownTypes = map[string]string{
+	appleAssociation: jsonType, wellKnown + appleAssociation: jsonType, wellKnown + "webauthn": jsonType, wellKnown + "passkey-endpoints": jsonType,
+	wellKnown + "openid-configuration": jsonType, wellKnown + "oauth-authorization-server": jsonType, wellKnown + "oauth-protected-resource": jsonType,
+	wellKnown + "matrix/client": jsonType, wellKnown + "matrix/server": jsonType, wellKnown + "nodeinfo": jsonType,
+	wellKnown + "webfinger": "application/jrd+json", wellKnown + "host-meta": "application/xrd+xml", wellKnown + "atproto-did": textType,
+}
+
+func isPage(name string) bool {
+	t, _ := typeOf(name)
+	return strings.Contains(t.media, "html")
 }
 
 // typeOf returns the type of the file at a path, and reports whether the type is known.
 func typeOf(name string) (fileType, bool) {
-	switch name {
-	case wellKnown + "apple-app-site-association", wellKnown + "webauthn":
-		return fileType{jsonType, true}, true
+	if t, ok := wellKnownTypes[name[max(strings.LastIndex(name, wellKnown), 0):]]; ok {
+		return fileType{t, true}, true
 	}
 	if t, ok := fileTypes[strings.ToLower(path.Ext(name))]; ok {
 		return t, true
 	}
-	return fileType{media: "application/octet-stream"}, false
+	return fileType{media: binaryType}, false
 }
 
 // MayBeLarge reports whether a request path may name a file that takes long to download, as opposed
@@ -116,52 +168,4 @@ func MayBeLarge(requestPath string) bool {
 		return false
 	}
 	return true
-}
-
-var (
-	// hashedDirectory matches directories in which a framework puts only files that never change.
-	hashedDirectory = regexp.MustCompile(`^(_next/static|_app/immutable|_astro)/`)
-	// buildDirectory matches directories that contain both hashed files and files named by people.
-	buildDirectory = regexp.MustCompile(`(^|/)(assets|static|_nuxt)/`)
-	// hexHash matches names like main.3f2a1b9c.chunk.js (webpack).
-	hexHash = regexp.MustCompile(`(?:^|[.-])([0-9a-f]{8,32})(?:\.chunk|\.bundle|\.min)?\.[a-z0-9]+$`)
-	// base64Hash matches names like index-BxK3mP9a.js (Vite).
-	base64Hash = regexp.MustCompile(`(?:^|-)([A-Za-z0-9_-]{8})\.[a-z0-9]+$`)
-	// words matches text that a person may have chosen, like SemiBold, MyImage2 or v2-Final.
-	words = regexp.MustCompile(`^[A-Z]?[a-z]*([A-Z]+[a-z]{2,}|[-_][A-Za-z][a-z]*|[-_xv]?[0-9]+)*([A-Z]*|[a-z])$`)
-	uuid  = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-`)
-)
-
-// isHashed reports whether the path of a file contains a hash of its contents, so that clients may
-// cache the file forever. When in doubt it returns false, because a wrong result cannot be undone.
-func isHashed(name string) bool {
-	t, known := typeOf(name)
-	if t.media == htmlType {
-		return false
-	}
-	if hashedDirectory.MatchString(name) {
-		return true
-	}
-	base, ext := path.Base(strings.TrimSuffix(name, ".map")), path.Ext(strings.TrimSuffix(name, ".map"))
-	isCode, isBuilt := ext == ".js" || ext == ".mjs" || ext == ".css" || ext == ".wasm", buildDirectory.MatchString(name)
-	if !known || !isCode && (!isBuilt || t.media == jsonType) || uuid.MatchString(base) {
-		return false
-	}
-	if m := hexHash.FindStringSubmatch(base); m != nil && classChanges(m[1]) >= 3 {
-		return true
-	}
-	m := base64Hash.FindStringSubmatch(base)
-	return isBuilt && m != nil && m[1] != strings.ToLower(m[1]) && classChanges(m[1]) >= 3 && !words.MatchString(m[1])
-}
-
-// classChanges counts the changes between lowercase letters, uppercase letters and digits.
-func classChanges(text string) int {
-	changes, last := -1, byte(0)
-	for _, c := range []byte(text) {
-		// In ASCII, each of the three classes has its own block of 32 characters.
-		if class := c / 32; c != '-' && c != '_' && class != last {
-			changes, last = changes+1, class
-		}
-	}
-	return changes
 }

@@ -40,8 +40,9 @@ func (l *fileList) Fields(c *record.Codec) {
 	}
 }
 
-// manifest maps the paths of a release to its files. It is immutable.
+// manifest holds the files of a release by their paths, and its rules. It is immutable.
 type manifest struct {
+	rules
 	files  map[string]*file
 	weight int // approximate memory use, in bytes
 }
@@ -70,25 +71,53 @@ func (s *Service) manifestOf(req *wire.Request, r *release) (m *manifest, err er
 	if m, ok := s.manifests.Get(r.Blob); ok {
 		return m, nil
 	}
-	size, total := int64(r.ManifestSize), int64(r.blob.Size)                          // #nosec G115 -- both are bounded by the size of a blob
-	if err := req.Reserve(int(2*r.ManifestSize + fileOverhead*r.Files)); err != nil { // #nosec G115 -- bounded by Deploy
+	size, total := int64(r.ManifestSize), int64(r.blob.Size)                        // #nosec G115 -- both are bounded by the size of a blob
+	if err := req.Reserve(int(r.ManifestSize + fileOverhead*r.Files)); err != nil { // #nosec G115 -- bounded by Deploy
 		return nil, err
 	}
-	body, err := s.parts.Assets.Open(req.Context(), req.App.Number, r.Blob, &r.blob, total-size, size)
+	raw, err := s.readBlob(req, r, total-size, size)
+	if err != nil {
+		return nil, err
+	}
+	err = req.Compute(len(raw), func() (err error) {
+		m, err = decodeManifest(raw, total-size)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range []*file{m.files[headersFile], m.files[redirectsFile]} {
+		if f == nil {
+			continue
+		}
+		if raw, err = s.readBlob(req, r, f.offset, f.size); err != nil {
+			return nil, err
+		}
+		text := string(raw)
+		if err := m.parse(req, f.path, text); err != nil {
+			return nil, err
+		}
+		m.weight += ruleMemory(text)
+	}
+	if m.weight <= s.manifests.Limit() {
+		s.manifests.Add(r.Blob, m, m.weight)
+	}
+	return m, nil
+}
+
+// readBlob reads a part of a release into memory, which it charges to the request.
+func (s *Service) readBlob(req *wire.Request, r *release, offset, size int64) ([]byte, error) {
+	if err := req.Reserve(int(size)); err != nil || size == 0 {
+		return nil, err
+	}
+	body, err := s.parts.Assets.Open(req.Context(), req.App.Number, r.Blob, &r.blob, offset, size)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = body.Close() }() // Closing a reader cannot lose data.
 	raw := make([]byte, size)
 	if _, err := io.ReadFull(body, raw); err != nil {
-		return nil, fmt.Errorf("read manifest of release %d: %w", r.Number, err)
+		return nil, fmt.Errorf("read release %d: %w", r.Number, err)
 	}
-	err = req.Compute(len(raw), func() (err error) {
-		m, err = decodeManifest(raw, total-size)
-		return err
-	})
-	if err == nil && m.weight <= s.manifests.Limit() {
-		s.manifests.Add(r.Blob, m, m.weight)
-	}
-	return m, err
+	return raw, nil
 }

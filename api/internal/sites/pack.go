@@ -7,14 +7,15 @@ import (
 	"compress/gzip"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"hash"
 	"io"
 	"math"
-	"slices"
+	"path"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/sitefile"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
 )
 
@@ -49,7 +50,11 @@ type packer struct {
 	limit   int64            // maximum size of the blob
 
 	files        fileList
-	folded       map[string]string // paths of the files by their case-folded form
+	names        map[string]bool // paths of the files
+	rules        rules
+	warnings     []string
+	warningCount int   // includes the warnings beyond maxWarnings
+	skipped      int64 // total size of the hidden files
 	entries      int
 	manifestSize int   // an upper bound until done is set
 	written      int64 // size of the blob so far
@@ -106,7 +111,7 @@ func newPacker(b budget, archive io.Reader, limit int64) (*packer, error) {
 	if err := b.Reserve(packerBytes); err != nil {
 		return nil, err
 	}
-	p := &packer{budget: b, limit: limit, folded: make(map[string]string), sum: sha256.New(), chunk: make([]byte, packChunkBytes), manifestSize: 8}
+	p := &packer{budget: b, limit: limit, names: make(map[string]bool), sum: sha256.New(), chunk: make([]byte, packChunkBytes), manifestSize: 8}
 	p.compressor = gzip.NewWriter(&p.compressed)
 	bound := func(src io.Reader) io.Reader {
 		r := &limitedReader{src, b, 1 << 20} // Each entry raises the limit; see nextFile.
@@ -152,6 +157,7 @@ func (p *packer) Read(dst []byte) (n int, err error) {
 			err = p.errTooLarge()
 		}
 		if err != nil {
+			p.pending = nil
 			return 0, err
 		}
 	}
@@ -188,7 +194,7 @@ func (p *packer) nextFile() error {
 	case tar.TypeReg:
 		return p.startFile(h)
 	}
-	return fault.New(fault.IllegalArgument, "%.200q must be a regular file or a directory; links are not supported", h.Name)
+	return fault.New(fault.IllegalArgument, "%.200q must be a regular file or a directory; replace links with copies, for example with tar --dereference --hard-dereference", h.Name)
 }
 
 // allow raises the limits on the size of the archive.
@@ -203,17 +209,32 @@ func (p *packer) startFile(h *tar.Header) error {
 	if err != nil {
 		return err
 	}
-	folded := keys.Fold(name)
-	if other, exists := p.folded[folded]; exists {
-		return fault.New(fault.IllegalArgument, "file names %q and %q must differ in more than case or Unicode normalization", other, name)
-	}
-	if h.Size > p.limit-p.written {
+	if h.Size > p.limit-p.written-p.skipped {
 		return p.errTooLarge()
+	}
+	p.allow(entryBytes + h.Size + h.Size/64)
+	switch {
+	case sitefile.IsHidden(name):
+		p.warn("skipped hidden %s", name)
+		p.skipped += h.Size
+		if _, err := io.Copy(io.Discard, p.archive); err != nil {
+			return archiveError(err)
+		}
+		return nil
+	case isRuleFile("/" + name):
+		if h.Size > maxRuleFileBytes {
+			return fault.New(fault.RequestTooLarge, "%s exceeds the limit of %d bytes; combine rules with * or placeholders", name, maxRuleFileBytes)
+		}
+		name = "/" + name
+	case isRuleFile("/" + path.Base(name)), name == "netlify.toml", name == "vercel.json", name == "staticwebapp.config.json":
+		p.warn("%s is served as an ordinary file; put its rules in _headers and _redirects at the top level", name)
+	}
+	if p.names[name] {
+		return fault.New(fault.IllegalArgument, "file name %.200q appears twice, possibly in different Unicode normalization forms; remove one file", h.Name)
 	}
 	if p.manifestSize += len(name) + 32; p.manifestSize > maxManifestBytes {
 		return fault.New(fault.RequestTooLarge, "file names of the site exceed the limit of %d bytes in total", maxManifestBytes)
 	}
-	p.allow(entryBytes + h.Size + h.Size/64)
 	t, _ := typeOf(name)
 	p.compressing = t.compress && h.Size >= minCompressBytes && h.Size <= maxCompressBytes
 	memory, capacity := 3*len(name)+2*fileOverhead, 0
@@ -235,8 +256,11 @@ func (p *packer) startFile(h *tar.Header) error {
 	}
 	// Copy the name, which may be part of a much larger header.
 	name = strings.Clone(name)
-	p.folded[keys.Fold(name)], p.files, p.reading = name, append(p.files, file{path: name, size: h.Size}), true
+	p.names[name], p.files, p.reading = true, append(p.files, file{path: name, size: h.Size}), true
 	p.sum.Reset()
+	if isRuleFile(name) {
+		return p.readRules(name, h.Size)
+	}
 	return nil
 }
 
@@ -280,10 +304,48 @@ func (p *packer) finish() error {
 	if _, err := io.Copy(io.Discard, p.inputs[len(p.inputs)-1]); err != nil {
 		return archiveError(err)
 	}
-	if !slices.ContainsFunc(p.files, func(f file) bool { return f.path == indexPage || f.path == fallbackPage }) {
-		return fault.New(fault.IllegalArgument, "missing %s at the top level of the site", indexPage)
+	if !p.names[indexPage] && !p.names[fallbackPage] && p.rules.redirects == nil {
+		return fault.New(fault.IllegalArgument, "missing %s at the top level of the site; deploy the contents of the output directory, or add a rule for / to _redirects", indexPage)
 	}
 	p.pending, p.done = record.Append(nil, &p.files), true
 	p.manifestSize = len(p.pending)
-	return nil
+	return p.budget.Compute(p.manifestSize+p.rules.size, p.checkRules)
+}
+
+// checkRules runs the checks that need all files and rules, and completes the warnings.
+func (p *packer) checkRules() error {
+	m := &manifest{files: make(map[string]*file, len(p.files))}
+	for i := range p.files {
+		m.files[p.files[i].path] = &p.files[i]
+	}
+	for i := range p.rules.redirects {
+		d := &p.rules.redirects[i]
+		if text := d.warning(m); text != "" {
+			p.warn("_redirects:%d: %s", d.line, text)
+		}
+	}
+	if p.warningCount > maxWarnings {
+		p.warnings = append(p.warnings, fmt.Sprintf("%d more warnings are not listed", p.warningCount-maxWarnings))
+	}
+	_, err := p.rules.findHeaders(&siteRequest{path: segment("/")})
+	return err
+}
+
+func (p *packer) warn(format string, args ...any) {
+	if p.warningCount++; p.warningCount <= maxWarnings {
+		p.warnings = append(p.warnings, fmt.Sprintf(format, args...))
+	}
+}
+
+// readRules validates and emits the current file, which is a rule file.
+func (p *packer) readRules(name string, size int64) error {
+	if err := p.budget.Reserve(int(size)); err != nil {
+		return err
+	}
+	p.pending = make([]byte, size)
+	if _, err := io.ReadFull(p.archive, p.pending); err != nil {
+		return archiveError(err)
+	}
+	_, _ = p.sum.Write(p.pending) // hash.Write never returns an error.
+	return p.rules.parse(p.budget, name, string(p.pending))
 }

@@ -22,7 +22,8 @@ func (s *Service) Routes() []route.Route {
 	}, {
 		Pattern: "PUT " + route.App + "/site", Handle: s.deploySite, Needs: route.AppData, BodyBytes: route.LargeBody,
 		Allow: route.Members | route.APIKeys, Audit: "site.deploy", Flags: route.Upload,
-		Doc:     "Deploys a static site, and atomically activates the new release. The body is a tar archive, optionally compressed with gzip.",
+		Doc: "Deploys a static site, and atomically activates the new release. The body is a tar archive, optionally compressed with gzip. " +
+			"If `_headers` or `_redirects` has an invalid or unsupported rule, the request fails with the line number.",
 		Request: route.Media("application/x-tar", "application/gzip"), Response: route.Result[activeRelease]{},
 	}, {
 		Pattern: "DELETE " + route.App + "/site", Handle: removeSite, Needs: route.AppData,
@@ -68,14 +69,14 @@ func removeSite(c *route.Call) (*wire.Response, error) {
 	return releaseResponse(c, "remove site", 0, c.Apply(command.RemoveSite{}))
 }
 
-func releaseResponse(c *route.Call, action string, active int, err error) (*wire.Response, error) {
+func releaseResponse(c *route.Call, action string, active int, err error, warnings ...string) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
 	if active != 0 {
 		c.Req.Audit.Detail = fmt.Sprintf("release %d", active)
 	}
-	return wire.Management(action).Field("data", activeRelease{Active: active}), nil
+	return wire.Management(action).Field("data", activeRelease{Active: active, Warnings: warnings}), nil
 }
 
 func hostResponse(action, host string, err error) (*wire.Response, error) {

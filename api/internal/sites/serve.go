@@ -1,12 +1,12 @@
 package sites
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net/http"
-	"net/url"
-	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -115,69 +115,81 @@ func isLocal(req *wire.Request) bool {
 	return req.Address().IsLoopback()
 }
 
-// servePath selects the response for a decoded path.
-func (s *Service) servePath(req *wire.Request, name string, active, previous *release) (*wire.Response, error) {
+// servePath responds to a request for a canonical path.
+func (s *Service) servePath(req *wire.Request, path string, active, previous *release) (*wire.Response, error) {
 	m, err := s.manifestOf(req, active)
 	if err != nil {
 		return nil, err
 	}
-	candidates := []string{name, name + ".html"}
-	if name == "" || strings.HasSuffix(name, "/") {
-		candidates = []string{name + indexPage}
+	r := &siteRequest{
+		host: segment(strings.ReplaceAll(string(normalizeHost([]byte(req.Host()))), ".", "/")), path: segment(path), query: req.RawQuery(),
+		// Behind a proxy that is not trusted, only the base URL reveals that clients use HTTPS.
+		isSecure:     req.Secure() || strings.HasPrefix(s.baseURL, "https:"),
+		isNavigation: strings.Contains(req.Header("Accept"), "text/html"),
 	}
-	for _, candidate := range candidates {
-		if f := m.files[candidate]; f != nil {
-			return s.send(req, active, f, http.StatusOK)
-		}
-	}
-	if m.files[name+"/"+indexPage] != nil { // Relative links need the trailing slash.
-		location := url.URL{Path: "/" + name + "/", RawQuery: req.RawQuery()}
-		return plain(http.StatusPermanentRedirect).Header("Location", location.String()), nil
-	}
-	if wantsWorker(req) {
-		return missing(req, http.StatusNotFound), nil
-	}
-	if previous != nil && len(name) <= maxPathBytes && isHashed(name) { // Open tabs may still load these files.
-		old, err := s.manifestOf(req, previous)
-		if err != nil {
+	var old *manifest
+	work := m.cost() + len(path)
+	if f, _ := m.find(path); f == nil && previous != nil && !r.isNavigation && !wantsWorker(req) {
+		if old, err = s.manifestOf(req, previous); err != nil { // Open tabs may still load its files.
 			return nil, err
 		}
-		if f := old.files[name]; f != nil {
-			return s.send(req, previous, f, http.StatusOK)
-		}
+		work += old.cost()
 	}
-	return s.serveUnknown(req, name, active, m)
-}
-
-// serveUnknown responds to a path that names no file. A site is a single-page application if it has
-// a fallbackPage or has no notFoundPage.
-func (s *Service) serveUnknown(req *wire.Request, name string, r *release, m *manifest) (*wire.Response, error) {
-	fallback, notFound := m.files[fallbackPage], m.files[notFoundPage]
-	if fallback == nil && notFound == nil {
-		fallback = m.files[indexPage]
-	}
-	_, isAsset := typeOf(name)
-	isPage := !isAsset && !strings.HasPrefix(name, ".")
-	if isPage && path.Ext(name) != "" { // The path may be a route, such as /users/ann.lee.
+	var res resolution
+	err = req.Compute(work, func() (err error) {
+		res, err = m.resolve(r, old)
+		return err
+	})
+	if res.variesByAccept {
 		req.SetResponseHeader("Vary", "Accept")
-		isPage = strings.Contains(req.Header("Accept"), "text/html")
 	}
 	switch {
-	case isPage && fallback != nil:
-		return s.send(req, r, fallback, http.StatusOK)
-	case notFound != nil:
-		return s.send(req, r, notFound, http.StatusNotFound)
+	case err != nil:
+		return nil, err
+	case wantsWorker(req) && (res.file == nil || res.isSubstitute): // Browsers reject a redirected worker.
+		return missing(req, http.StatusNotFound), nil
+	case len(res.location) > wire.MaxSiteHeaderBytes:
+		return plain(http.StatusRequestURITooLong), nil
+	case res.location != "":
+		return plain(res.status).Header("Location", res.location), nil
+	case res.file == nil:
+		return plain(res.status), nil
+	case res.isPrevious:
+		return s.send(req, previous, &res)
 	}
-	return plain(http.StatusNotFound), nil
+	return s.send(req, active, &res)
 }
 
-// send responds with a file. If status is 200, it honors the conditional and Range headers.
-func (s *Service) send(req *wire.Request, r *release, f *file, status int) (*wire.Response, error) {
-	t, _ := typeOf(f.path)
+// responseHeaders returns the content type and the other headers for the resolved file.
+func (res *resolution) responseHeaders() (media string, headers [][2]string) {
+	if _, ok := res.headers["Cache-Control"]; !ok {
+		headers = append(headers, [2]string{"Cache-Control", "no-cache"})
+	}
+	for name, values := range res.headers {
+		switch {
+		case values == nil || name == "Content-Type" || name == "X-Content-Type-Options":
+		case name == "Set-Cookie":
+			for _, value := range values {
+				headers = append(headers, [2]string{name, value})
+			}
+		default:
+			headers = append(headers, [2]string{name, strings.Join(values, ", ")})
+		}
+	}
+	t, _ := typeOf(res.file.path)
+	return cmp.Or(res.headers.Get("Content-Type"), t.media), headers
+}
+
+// send responds with a file. If the status is 200, it honors the conditional and Range headers.
+func (s *Service) send(req *wire.Request, r *release, res *resolution) (*wire.Response, error) {
+	f, status := res.file, res.status
 	part, tag := assets.Range{Offset: f.offset, Size: f.size}, hex.EncodeToString(f.sum[:])
-	headers := [][2]string{{"Cache-Control", "no-cache"}}
-	if isHashed(f.path) {
-		headers[0][1] = "public, max-age=31536000, immutable"
+	media, headers := res.responseHeaders()
+	if len(res.headers) > 0 {
+		// A 304 response cannot remove a cached header, so different headers need a different tag.
+		sum := crc32.NewIEEE()
+		_ = res.headers.Write(sum) // hash.Write never returns an error.
+		tag += hex.EncodeToString(sum.Sum(nil))
 	}
 	respond := func(resp *wire.Response) (*wire.Response, error) {
 		for _, h := range headers {
@@ -187,7 +199,7 @@ func (s *Service) send(req *wire.Request, r *release, f *file, status int) (*wir
 	}
 	// Ranges always refer to the uncompressed file.
 	ranged := status == http.StatusOK && !req.Head() && req.Header("Range") != ""
-	compressed := f.gzipSize > 0 && !ranged && acceptsGzip(req.Header("Accept-Encoding"))
+	compressed := f.gzipSize > 0 && !ranged && res.headers["Content-Encoding"] == nil && acceptsGzip(req.Header("Accept-Encoding"))
 	if f.gzipSize > 0 {
 		headers = append(headers, [2]string{"Vary", "Accept-Encoding"})
 	}
@@ -222,7 +234,7 @@ func (s *Service) send(req *wire.Request, r *release, f *file, status int) (*wir
 			return nil, err
 		}
 	}
-	return respond(wire.Download(status, t.media, body, part.Size))
+	return respond(wire.Download(status, media, body, part.Size))
 }
 
 // acceptsGzip reports whether an Accept-Encoding header lists gzip with a nonzero weight.

@@ -15,22 +15,6 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-func TestOnlyHashedNamesAreImmutable(t *testing.T) {
-	for want, names := range map[bool]string{
-		true: `assets/index-BxK3mP9a.js assets/index-D8b4DHJx.css assets/react-CHdo91hT.svg assets/index-BxK3mP9a.js.map main.3f2a1b9c.js
-			static/js/787.c4e7f8f9.chunk.js static/media/logo.6ce24c58023cc2f8fd88fe9d219db6c6.svg _next/static/chunks/main.js _app/immutable/entry/start.Bx.js`,
-		false: `index.html assets/index-BxK3mP9a.html sw.js assets/app.js assets/Inter-SemiBold.woff2 assets/logo-Original.svg assets/hero-MyImage2.png
-			assets/icon-1024x768.png assets/app-20240101.js assets/data-deadbeef.js assets/react-markdown.js assets/photo-iPhone15.jpg assets/logo-v2-Final.png
-			assets/chart-HDRImage.js assets/123e4567-e89b-12d3-a456-4a6b1c17d000.png photo-1a2b3c4d.jpg index-BxK3mP9a.js _app/version.json assets/app-2024feb1.js`,
-	} {
-		for name := range strings.FieldsSeq(names) {
-			if isHashed(name) != want {
-				t.Errorf("isHashed(%q) = %v", name, !want)
-			}
-		}
-	}
-}
-
 type unlimited struct{}
 
 func (unlimited) Reserve(int) error                   { return nil }
@@ -81,8 +65,8 @@ func TestHostileArchivesAreRejected(t *testing.T) {
 		}
 	}
 	for _, name := range []string{
-		"../a", "/a", "a/../b", "a//b", `a\b`, ".env", "a/.git/config", ".well-known/.env", "a/.well-known/b", ".well-known/ACME-challenge/x",
-		"INDEX.html", "index.html", "a\u202egnp.js", "a\nb", "\xff", strings.Repeat("a", 513),
+		"../a", "/a", "a/../b", "a//b", `a\b`, "/_headers", ".well-known/ACME-challenge/x",
+		"index.html", "a\u202egnp.js", "a\nb", "\xff", strings.Repeat("a", 513),
 	} {
 		check(name, archiveOf(t, tar.Header{Name: name}), fault.IllegalArgument)
 	}
@@ -98,6 +82,7 @@ func TestHostileArchivesAreRejected(t *testing.T) {
 	check("no end marker", whole[:len(whole)-1024], fault.IllegalArgument)
 	check("no end marker, compressed", gzipped(whole[:len(whole)-1024]), fault.IllegalArgument)
 	check("large file", gzipped(archiveOf(t, tar.Header{Name: "a", Size: testLimit + 1})), fault.RequestTooLarge)
+	check("large hidden files", archiveOf(t, tar.Header{Name: ".a", Size: testLimit / 2}, tar.Header{Name: ".b", Size: testLimit}), fault.RequestTooLarge)
 	check("padding", gzipped(append(archiveOf(t), make([]byte, 2<<20)...)), fault.RequestTooLarge)
 	many := make([]tar.Header, maxFiles)
 	for i := range many {
@@ -124,7 +109,7 @@ func FuzzPack(f *testing.F) {
 			t.Fatalf("blob of %d bytes: %v", len(blob), err)
 		}
 		for name := range m.files {
-			if !fs.ValidPath(name) {
+			if !fs.ValidPath(name) && !isRuleFile(name) {
 				t.Errorf("invalid path %q", name)
 			}
 		}
@@ -136,8 +121,8 @@ func FuzzRequest(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		_, _ = acceptsGzip(text), isHashed(text)
-		if name, ok := parseRequestPath(text); ok && name != "" && !fs.ValidPath(strings.TrimSuffix(name, "/")) {
+		_ = acceptsGzip(text)
+		if name, ok := parseRequestPath(text); ok && name != "/" && !fs.ValidPath(strings.TrimSuffix(fileNameOf(name), "/")) {
 			t.Errorf("path %q became %q", text, name)
 		}
 		_ = normalizeHost([]byte(text))

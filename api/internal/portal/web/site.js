@@ -5,6 +5,7 @@ import {
   count,
   html,
   size,
+  useState,
   Badge,
   Button,
   Card,
@@ -21,8 +22,11 @@ import { useResource, DeleteButton, DeployCommand } from './manage.js'
 export function Site({ path, org, app }) {
   const url = managementPath(path) + '/site'
   const loaded = useResource(url)
+  const [warnings, setWarnings] = useState([])
   const upload = async ({ archive }, form) => {
-    await request('PUT', url, { body: archive })
+    setWarnings([])
+    const { data } = await request('PUT', url, { body: archive })
+    setWarnings(data.warnings ?? [])
     form.reset()
   }
   const content = ({ data }) => html`<${Releases} url=${url} ...${data} />
@@ -33,6 +37,7 @@ export function Site({ path, org, app }) {
         <${Field} label="Or upload an archive" name="archive" type="file" accept=".tar,.gz,.tgz"
           required hint="A .tar or .tar.gz file with index.html at the top level." />
       <//>
+      <div role="status">${warnings.map((text) => html`<p>Warning: ${text}</p>`)}</div>
     <//>`
   return html`<${PageHeader} title="Site" description="Serve your front end from Trellis." />
     <${Loaded} of=${loaded}>${content}<//>`
