@@ -18,6 +18,9 @@ func (p *Parts) identify(req *wire.Request) error {
 		ClientSecret:  req.Query("client_secret"),
 		Basic:         req.CheckBasicAuth,
 	}
+	if req.IsSite() && strings.Contains(strings.ToLower(c.Authorization), "basic ") {
+		c.Authorization = "" // A browser must never have a reason to send the superuser's password to a site.
+	}
 	segments := req.Segments()
 	routeHas := func(flags route.Flags) bool { // Most requests do not need this lookup.
 		e, _ := p.match(req.Context(), req.Method(), segments)

@@ -81,6 +81,9 @@ type Parts struct {
 
 	// Sites, which may be nil, handles all requests for the host names of static sites.
 	Sites *sites.Service
+	// EndpointAt returns the name of the function that serves a path of an application's site, or "".
+	// It is required if Sites is set.
+	EndpointAt func(ctx context.Context, app *wire.Application, path string) (string, error)
 
 	// Audit, which may be nil, receives each request that this node responds to, with its error.
 	Audit func(*wire.Request, error)
@@ -175,6 +178,10 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Response, error) {
 	if !req.ActionOf.IsZero() {
 		if err := parts.tables.checkAction(req); err != nil {
 			return nil, err
+		}
+	} else if req.IsNested() {
+		if e, _ := parts.match(req.Context(), req.Method(), req.Segments()); e.has(req.Method(), route.Stream) {
+			return nil, fault.New(fault.ForbiddenOperation, "live queries are not available to ctx.client")
 		}
 	}
 	if err := parts.classifyCall(req); err != nil {

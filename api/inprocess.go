@@ -26,8 +26,9 @@ type actionConn struct {
 }
 
 // ServeAction serves a request that an action makes as the client of its application. The request
-// needs no credentials, and is limited to the routes that allow [route.Actions]. The caller must
-// close the response body, which waits for the handler to return.
+// needs no credentials, and is limited to the routes that allow [route.Actions]. If app is zero, it
+// is an ordinary request from the address in its context. The caller must close the response body,
+// which waits for the handler to return.
 func (s *Server) ServeAction(app entity.ID, req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(req.Context())
 	near, far := net.Pipe()

@@ -233,7 +233,13 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	case len(fh.Request.Header.RequestURI()) > s.cfg.URIBytes:
 		wire.Fail(fh, fault.New(fault.URITooLong, "path and query string must be at most %d bytes long (got %d)", s.cfg.URIBytes, len(fh.Request.Header.RequestURI())))
 	case t.err == nil && !isAPI:
-		s.handleSite(fh, &t)
+		if s.handleSite(fh, &t); t.endpoint != nil {
+			s.handle(fh, &t, nil)
+		}
+		if !t.forwarded && len(s.cfg.TrustedProxies) > 0 {
+			// These headers may have selected the site, and a script may have sent them.
+			fh.Response.Header.Add("Vary", "X-Forwarded-Host, Forwarded")
+		}
 	case session == nil && s.serveOldPeerCall(fh, &t):
 		return
 	case fh.IsOptions() && isPreflight(&fh.Request.Header):
@@ -256,11 +262,11 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 
 func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Session) {
 	ctx, span := s.cfg.Traces.StartRequest(s.parentContext(fh), traceHeader{&fh.Request.Header})
-	req, err := wire.NewRequest(ctx, fh, &s.limits)
+	req, err := t.newRequest(ctx, fh, &s.limits)
 	err = cmp.Or(t.err, err)
 	t.identify(req)
 	_, req.Monitoring = fh.Conn().(monitorConn)
-	req.Mutation.IsCall = req.Method() == "POST" && wire.MayCallFunction(req.Segments())
+	req.Mutation.IsCall = req.Method() == "POST" && !req.IsSite() && wire.MayCallFunction(req.Segments())
 	if session != nil {
 		err = cmp.Or(err, session.Admit(req))
 	}

@@ -23,8 +23,18 @@ type target struct {
 	host  sites.Host
 	err   error // if not nil, neither the API nor a site may handle the request
 
+	endpoint []string // API path of the function that serves a request for a site, or nil
+
 	envelope
 	forwarded bool // whether another node sent the request
+}
+
+// newRequest parses a request to the API, or to an endpoint function on a site.
+func (t *target) newRequest(ctx context.Context, fh *fasthttp.RequestCtx, limits *wire.Limits) (*wire.Request, error) {
+	if t.endpoint != nil {
+		return wire.NewSiteEndpointRequest(ctx, fh, limits, t.endpoint), nil
+	}
+	return wire.NewRequest(ctx, fh, limits)
 }
 
 // identify stores the request's origin in req.
@@ -112,7 +122,8 @@ func (p *Parts) worksWithoutQuorum(h *fasthttp.RequestHeader) bool {
 	return e != nil && (e.open || e.has("GET", route.Diagnostic))
 }
 
-// handleSite responds to a request whose host name does not serve the API.
+// handleSite responds to a request whose host name does not serve the API. If a function serves the
+// path, handleSite sets t.endpoint instead.
 func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 	ctx, span := s.cfg.Traces.StartRequest(s.ctx, traceHeader{&fh.Request.Header})
 	req := wire.NewSiteRequest(ctx, fh, &s.limits)
@@ -120,11 +131,19 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 	req.Route = siteRoute
 	id, method, attrs := req.ID(), req.Method(), s.logAttrs(req)
 	defer func() { span.End(method, siteRoute, id, fh.Response.StatusCode()) }()
-	resp, err := req.Run(func(req *wire.Request) (*wire.Response, error) {
+	resp, err := req.Run(func(req *wire.Request) (_ *wire.Response, err error) {
+		if t.endpoint, err = t.parts.findEndpoint(req, t.host); err != nil || t.endpoint != nil {
+			return nil, err
+		}
 		return t.parts.Sites.Serve(req, t.host, func(app *wire.Application) error { return t.parts.admitSite(req, app) })
 	})
+	if t.endpoint != nil {
+		req.Abandon()
+		return
+	}
 	timings := s.metrics.site
 	if err != nil {
+		req.Function = method != "GET" // Only a function accepts other methods, and it can run for minutes.
 		if err = s.forward(fh, req, span, err); err == nil {
 			timings, attrs = s.metrics.forwarded, append(attrs, "forwarded", true)
 		}
@@ -137,27 +156,37 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 		}
 		fh.Response.Header.Set(wire.IDHeader, id)
 	}
-	if !t.forwarded && len(s.cfg.TrustedProxies) > 0 {
-		// These headers may have selected the site, and a script may have sent them.
-		fh.Response.Header.Add("Vary", "X-Forwarded-Host, Forwarded")
-	}
 	timings.Observe(fh.Response.StatusCode(), fh.Time())
 	s.logRequest(fh, attrs)
 }
 
-// admitSite checks that this node may serve a request for an application's site. The rate limits of
-// the organization apply, but the application's do not: they are meant for API calls, and loading
-// one page can take dozens of requests.
-func (p *Parts) admitSite(req *wire.Request, app *wire.Application) error {
-	if p.starting() {
-		return errStarting()
+// findEndpoint checks that this node can serve a request for a site, and returns the API path of
+// the function that serves it, or nil if there is none.
+func (p *Parts) findEndpoint(req *wire.Request, host sites.Host) ([]string, error) {
+	app, err := p.Sites.Application(req, host)
+	if app == nil || err != nil {
+		return nil, err
+	}
+	if req.App = app; p.starting() {
+		return nil, errStarting()
 	}
 	if p.CheckLocal != nil {
 		req.SetLocalApplication(app.Number)
 		if err := p.CheckLocal(app.Number); err != nil {
-			return err
+			return nil, err
 		}
 	}
+	name, err := p.EndpointAt(req.Context(), app, req.Path())
+	if name == "" || err != nil {
+		return nil, err
+	}
+	return []string{"apps", app.ID.String(), wire.FunctionsWord, name}, nil
+}
+
+// admitSite checks the rate limits of a request for a file of a site. The limits of the
+// organization apply, but the application's do not: they are meant for API calls, and loading one
+// page can take dozens of requests.
+func (p *Parts) admitSite(req *wire.Request, app *wire.Application) error {
 	limited := *app
 	limited.Rates = wire.Rates{}
 	return p.checkRateLimits(req, &limited)

@@ -446,6 +446,7 @@ func (s *Server) installAPI(features []feature) error {
 		Audit:        s.AuditLog.Observe,
 		Requests:     s.diagnostics.requests,
 		Sites:        s.Sites,
+		EndpointAt:   s.functions.EndpointAt,
 		Serve:        resolver.Serve,
 		Collections:  collections.Describer(s.Data),
 		CountTraffic: s.requests.Counting,

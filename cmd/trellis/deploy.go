@@ -95,6 +95,7 @@ func (c *functionsClient) deploy(cmd *cobra.Command, b *bundle.Bundle) error {
 			Functions []struct {
 				Name, Kind, Collection, Cron string
 				Allow                        any
+				Paths                        []string
 			}
 		}
 	}
@@ -112,6 +113,9 @@ func (c *functionsClient) deploy(cmd *cobra.Command, b *bundle.Bundle) error {
 			}
 			if f.Cron != "" {
 				detail += "; cron: " + f.Cron
+			}
+			if f.Paths != nil {
+				detail += fmt.Sprint("; path: ", f.Paths)
 			}
 			add("  "+escapeLine(f.Name), escapeLine(f.Kind), escapeLine(detail))
 		}

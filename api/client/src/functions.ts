@@ -36,6 +36,8 @@ export interface Deployment {
     name: string
     kind: 'query' | 'mutation' | 'action' | 'endpoint' | 'before' | 'after'
     allow?: 'anyone' | 'users' | string[]
+    /** The paths of an endpoint on the application's site. */
+    paths?: string[]
     args?: object
     collection?: string
     cron?: string

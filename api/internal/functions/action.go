@@ -28,7 +28,7 @@ var actionRuntime = runtime{
 	ops: []map[string]hostOp{callOps, actionOps, scheduleOps},
 }
 
-var actionOps = map[string]hostOp{"context": opContext, "wake": opWake, "fetch": opFetch, "cancel": opCancel, "respond": opRespond}
+var actionOps = map[string]hostOp{"context": opContext, "wake": opWake, "fetch": opFetch, "cancel": opCancel, "respond": opRespond, "authenticate": opAuthenticate}
 
 // eventLoop is the state of a running action. Only the run's goroutine may change it.
 type eventLoop struct {

@@ -1,11 +1,11 @@
 package functions
 
 import (
+	"bytes"
 	"context"
-	"encoding/json"
+	"fmt"
 	"mime"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -14,44 +14,73 @@ import (
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+const (
+	maxAPIHeaderBytes = 3 << 10 // the server's own headers must also fit in a proxy's 4 KiB buffer
+	maxWarnings       = 8       // per request
+	binaryType        = "application/octet-stream"
+	siteHint          = "to send it, give the endpoint a path and call it on the host name of the application's site"
 )
 
 var (
-	// hiddenHeaders lists the request headers that an endpoint does not see. Referer may contain a
-	// token, and the last two no longer describe the body.
-	hiddenHeaders = []string{"authorization", "proxy-authorization", "cookie", "x-portal-key", "referer", "content-encoding", "transfer-encoding"}
-	hiddenParams  = []string{"access_token", "client_id", "client_secret", "portal_key"}
+	// framingHeaders lists the response headers that the server replaces with its own. Frameworks
+	// set them, and the result of a fetch has them.
+	framingHeaders = []string{"Alt-Svc", "Connection", "Content-Length", "Date", "Keep-Alive", "Transfer-Encoding", "X-Content-Type-Options"}
 
-	// passedHeaders lists the response headers that an endpoint can set, besides Content-Type.
-	passedHeaders = []string{"Content-Disposition", "Cache-Control", "Etag", "Location", "Retry-After"}
+	// passedHeaders and passedTypes list what an endpoint can send on the origin of the API.
+	passedHeaders = []string{"Content-Type", "Content-Disposition", "Cache-Control", "Etag", "Location", "Retry-After"}
 	passedTypes   = []string{
 		"application/json", "application/problem+json", "application/xml", "text/xml", "text/plain", "text/csv", "application/pdf",
 		"image/png", "image/jpeg", "image/gif", "image/webp", "image/avif", "image/bmp", "image/tiff",
 	}
 )
 
+// endpointCall describes the HTTP request that an endpoint handles.
+type endpointCall struct {
+	onSite                bool // whether the request is for the application's own origin
+	mayBeForged           bool // see [wire.Request.MayBeForged]
+	fromBrowser           bool
+	authorizationWithheld bool
+	userAgent             string
+	warnings              []consoleLine // what was removed from the request and the response
+}
+
+func (c *endpointCall) warn(format string, args ...any) {
+	if len(c.warnings) < maxWarnings {
+		c.warnings = append(c.warnings, consoleLine{"warn", fmt.Sprintf(format, args...)})
+	}
+}
+
 // serveEndpoint runs an endpoint and returns its response.
 func (s *Service) serveEndpoint(req *wire.Request, d *deployed, f *entity.Function) (*wire.Response, error) {
 	req.DisableJSONP()
-	req.SetResponseHeader("Content-Security-Policy", "sandbox")
+	if !req.IsSite() {
+		req.SetResponseHeader("Content-Security-Policy", "sandbox")
+	}
 	admit := func(ctx context.Context, next *entity.Function) error { return s.authorize(ctx, req, f.Name, next) }
 	if err := s.checkCall(req, f, admit); err != nil {
 		return nil, err
 	}
-	args, err := describeRequest(req)
+	call := &endpointCall{onSite: req.IsSite(), mayBeForged: req.MayBeForged(), userAgent: wire.UserAgentOf(req.Context())}
+	call.fromBrowser = req.Header("Sec-Fetch-Site") != "" || strings.HasPrefix(call.userAgent, "Mozilla/")
+	filter := requestFilter{req: req, directory: s.parts.Directory, call: call}
+	args, err := filter.describe()
 	if err != nil {
 		return nil, err
 	}
 	r := s.newRun(req.App, d, f, callerOf(req), args)
-	r.admit = admit
+	r.admit, r.endpoint = admit, call
 	result, err := s.serveAction(req, r)
+	r.record.Console = append(r.record.Console, call.warnings...)
 	if err == nil && !result.Rejected && r.loop.response == nil {
 		err = sandbox.ErrMisuse
 	}
 	// A client repeats its credentials when it follows a redirect, and the portal also repeats its
 	// session key. The endpoint could then use an administrator's rights in other organizations.
-	if err == nil && r.loop.redirects && req.Header("Authorization") != "" && req.Principal.App != req.App.ID {
-		err = exceeded("an endpoint must not redirect a request whose Authorization header belongs to neither a user nor the client of its application")
+	if err == nil && r.loop.redirects && call.authorizationWithheld && req.Principal.App != req.App.ID {
+		err = exceeded("an endpoint must not redirect a request whose Authorization header was withheld from it")
 	}
 	if err := r.finishRequest(req, result, err); err != nil {
 		return nil, err
@@ -60,46 +89,20 @@ func (s *Service) serveEndpoint(req *wire.Request, d *deployed, f *entity.Functi
 	return r.loop.response, nil
 }
 
-// describeRequest returns the JSON form of a request, without its credentials.
-func describeRequest(req *wire.Request) ([]byte, error) {
-	body, err := req.RawBody()
-	if err != nil {
-		return nil, err
-	}
-	headers := slices.DeleteFunc(req.Headers(), func(h [2]string) bool {
-		name := strings.ToLower(h[0])
-		return slices.Contains(hiddenHeaders, name) || strings.HasPrefix(name, "x-trellis-")
-	})
-	target := req.BaseURL() + "/" + strings.TrimLeft(req.Path(), "/")
-	if query := publicQuery(req.RawQuery()); query != "" {
-		target += "?" + query
-	}
-	return json.Marshal(map[string]any{"method": req.Verb(), "url": target, "headers": headers, "body": body})
-}
-
-// publicQuery removes the credentials from a query string, and leaves the rest unchanged.
-func publicQuery(query string) string {
-	return strings.Join(slices.DeleteFunc(strings.Split(query, "&"), func(pair string) bool {
-		name, _, _ := strings.Cut(pair, "=")
-		name, _ = url.QueryUnescape(name) // A name that cannot be decoded is not a credential.
-		return slices.Contains(hiddenParams, strings.ToLower(name))
-	}), "&")
-}
-
 // opRespond sets the response of an endpoint.
 func opRespond(_ context.Context, r *run, payload string) (response string, err error) {
-	if r.function.Kind != entity.FunctionEndpoint || r.loop.response != nil {
+	if r.endpoint == nil || r.loop.response != nil {
 		return "", sandbox.ErrMisuse
 	}
-	if r.loop.response, r.loop.redirects, err = parseResponse(payload); err != nil {
+	if r.loop.response, r.loop.redirects, err = r.endpoint.parseResponse(payload); err != nil {
 		return "", err
 	}
 	r.loop.responseBytes = len(payload)
 	return "null", r.guest.Charge(int64(len(payload)))
 }
 
-// parseResponse converts a response from guest code to one that is safe in the portal's origin.
-func parseResponse(payload string) (_ *wire.Response, redirects bool, _ error) {
+// parseResponse converts a response from guest code to one that is safe in the request's origin.
+func (c *endpointCall) parseResponse(payload string) (_ *wire.Response, redirects bool, _ error) {
 	var in struct {
 		Status  int
 		Headers [][2]string
@@ -115,26 +118,60 @@ func parseResponse(payload string) (_ *wire.Response, redirects bool, _ error) {
 	case len(in.Body) > maxBody || len(in.Headers) > maxHeaders:
 		return nil, false, exceeded("a response must have at most %d bytes and %d headers", maxBody, maxHeaders)
 	}
-	header := http.Header{"Cache-Control": {"no-store"}}
+	header, size, limit := http.Header{}, 0, maxAPIHeaderBytes
+	if c.onSite {
+		limit = wire.MaxSiteHeaderBytes
+	}
 	for _, h := range in.Headers {
-		header.Set(h[0], h[1])
-	}
-	contentType := ""
-	if len(in.Body) > 0 || header.Get("Content-Type") != "" {
-		contentType = safeContentType(header.Get("Content-Type"))
-	}
-	resp, size := wire.Raw(in.Status, contentType, in.Body), 0
-	for _, name := range passedHeaders {
-		const limit = 3 << 10 // the server's own headers must also fit in a proxy's 4 KiB buffer
-		value := header.Get(name)
-		if size += len(value); size > limit || !httpguts.ValidHeaderFieldValue(value) {
-			return nil, false, exceeded("invalid response header %s: headers must have no control characters and at most %d bytes in total", name, limit)
+		name, value := http.CanonicalHeaderKey(h[0]), h[1]
+		// fetch decompresses a body, but keeps the header.
+		decompressed := name == "Content-Encoding" && strings.EqualFold(value, "gzip") && !bytes.HasPrefix(in.Body, []byte{0x1f, 0x8b})
+		if decompressed || !c.maySend(name) {
+			continue
 		}
-		if value != "" {
+		if err := wire.CheckSiteHeader(name, value); err != nil && !(name == "Content-Encoding" && httpguts.ValidHeaderFieldName(value)) {
+			return nil, false, exceeded("%s", fault.ClientError(err).Message)
+		}
+		if size += len(name) + len(value); size > limit {
+			return nil, false, exceeded("response headers must have at most %d bytes in total", limit)
+		}
+		header.Add(name, value)
+	}
+	contentType := header.Get("Content-Type")
+	if contentType == "" && len(in.Body) > 0 {
+		contentType = binaryType
+	}
+	if !c.onSite && contentType != "" && contentType != binaryType {
+		if contentType = safeContentType(contentType); contentType == binaryType {
+			c.warn("sent the content type %.64q as %s; "+siteHint, header.Get("Content-Type"), binaryType)
+		}
+	}
+	header.Del("Content-Type")
+	if header.Get("Cache-Control") == "" {
+		header.Set("Cache-Control", "no-store")
+	}
+	resp := wire.Raw(in.Status, contentType, in.Body)
+	for name, values := range header {
+		for _, value := range values {
 			resp.Header(name, value)
 		}
 	}
-	return resp, in.Status/100 == 3 && header.Get("Location") != "", nil
+	return resp, in.Status/100 == 3 && len(header["Location"]) > 0, nil
+}
+
+// maySend reports whether the response may have a header, given by its canonical name.
+func (c *endpointCall) maySend(name string) bool {
+	switch {
+	case slices.Contains(framingHeaders, name):
+	case c.onSite && c.mayBeForged && name == "Set-Cookie":
+		c.warn("omitted the response header Set-Cookie, because a page of another origin sent the request")
+	// A browser would ask for a password in the name of the portal, and send it to other tenants.
+	case c.onSite, slices.Contains(passedHeaders, name), name == "Www-Authenticate" && !c.fromBrowser:
+		return true
+	default:
+		c.warn("omitted the response header %.64q; "+siteHint, name)
+	}
+	return false
 }
 
 // safeContentType returns a content type that browsers do not run. It builds a new value, because
@@ -142,7 +179,7 @@ func parseResponse(payload string) (_ *wire.Response, redirects bool, _ error) {
 func safeContentType(declared string) string {
 	media, params, err := mime.ParseMediaType(declared)
 	if err != nil || !slices.Contains(passedTypes, media) {
-		return "application/octet-stream"
+		return binaryType
 	}
 	if charset := params["charset"]; len(charset) <= 40 && httpguts.ValidHeaderFieldName(charset) {
 		return media + "; charset=" + charset

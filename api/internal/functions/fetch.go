@@ -17,6 +17,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
 	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/panics"
 )
 
@@ -65,10 +66,12 @@ type incoming struct {
 
 // request validates o and converts it. appPath is the path of the run's application.
 func (o *outgoing) request(appPath string) (*http.Request, error) {
+	asClient := slices.ContainsFunc(o.Headers, isNestedHeader)
 	header, size := http.Header{}, len(o.URL)+len(o.Method)
 	for _, h := range o.Headers {
 		name := strings.ToLower(h[0])
-		if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(h[1]) || slices.Contains(connectionHeaders, name) || o.App && !slices.Contains(appHeaders, name) {
+		allowed := !o.App || slices.Contains(appHeaders, name) || asClient && (name == "authorization" || isNestedHeader(h))
+		if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(h[1]) || slices.Contains(connectionHeaders, name) || !allowed {
 			return nil, invalid("request header %.64q is invalid or not allowed", h[0])
 		}
 		size += len(name) + len(h[1])
@@ -113,6 +116,9 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 		return "", exceeded("a run may make at most %d fetches and %d requests to ctx.app", maxFetches, maxAppRequests)
 	}
 	req, err := out.request("/apps/" + r.app.ID.String())
+	if err == nil && out.App && isClientRequest(req) {
+		err = r.prepareClientRequest(req)
+	}
 	if err != nil {
 		return "", err
 	}
@@ -223,7 +229,9 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 		return in, err
 	}
 	var resp *http.Response
-	if out.App {
+	if out.App && isClientRequest(req) {
+		resp, err = t.r.s.parts.ServeAction(entity.ID{}, req)
+	} else if out.App {
 		resp, err = t.r.s.parts.ServeAction(t.r.app.ID, req)
 	} else {
 		c := http.Client{Transport: t.r.s.egress, CheckRedirect: func(next *http.Request, via []*http.Request) error {

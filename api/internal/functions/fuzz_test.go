@@ -19,10 +19,16 @@ func FuzzGuestInput(f *testing.F) {
 }
 
 func FuzzActionInput(f *testing.F) {
+	f.Add(`"/api/*"`)
 	f.Add(`{"status":200,"headers":[["location","a\r\nb: c"]],"body":"AA=="}`)
 	f.Add(`{"app":true,"method":"GET","url":"/items?a=b","headers":[["accept","*/*"]]}`)
 	f.Fuzz(func(t *testing.T, payload string) {
-		_, _, _ = parseResponse(payload)
+		for _, onSite := range []bool{false, true} {
+			_, _, _ = (&endpointCall{onSite: onSite}).parseResponse(payload)
+		}
+		if paths, err := parsePaths([]byte(payload)); err == nil && len(paths) == 1 && matchRank(paths, paths[0]) == 0 {
+			t.Errorf("path %q does not match itself", paths[0])
+		}
 		if got := safeContentType(payload); strings.ContainsAny(got, ",\r\n") {
 			t.Errorf("content type %q", got)
 		}

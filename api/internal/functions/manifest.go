@@ -34,7 +34,7 @@ var (
 		entity.FunctionQuery:    {"allow", "args"},
 		entity.FunctionMutation: {"allow", "args", "cron"},
 		entity.FunctionAction:   {"allow", "args", "cron"},
-		entity.FunctionEndpoint: {"allow"},
+		entity.FunctionEndpoint: {"allow", "path"},
 		entity.FunctionBefore:   {"collection"},
 		entity.FunctionAfter:    {"collection"},
 	}
@@ -79,7 +79,7 @@ func (s *Service) parseManifest(ctx context.Context, text string) (m entity.Mani
 		}
 		m.Functions = append(m.Functions, f)
 	}
-	return m, nil
+	return m, checkPaths(&m)
 }
 
 func (s *Service) parseExport(ctx context.Context, e *export) (f entity.Function, err error) {
@@ -97,6 +97,8 @@ func (s *Service) parseExport(ctx context.Context, e *export) (f entity.Function
 			err = invalid("unknown option %.40q; %s accepts %s", option, e.Kind, strings.Join(kindOptions[f.Kind], ", "))
 		case option == "allow":
 			f.Allow, f.Roles, err = parseAllow(value)
+		case option == "path":
+			f.Paths, err = parsePaths(value)
 		case option == "args":
 			f.Args, err = s.parseArgs(ctx, value)
 		case option == "cron":
@@ -192,6 +194,7 @@ type Function struct {
 	Name       string          `json:"name"`
 	Kind       string          `json:"kind"`
 	Allow      any             `json:"allow,omitempty" doc:"class of callers, or a list of roles"`
+	Paths      []string        `json:"paths,omitempty" doc:"paths of an endpoint on the application's site"`
 	Args       json.RawMessage `json:"args,omitempty"`
 	Collection string          `json:"collection,omitempty"`
 	Cron       string          `json:"cron,omitempty"`
@@ -202,7 +205,7 @@ func describeManifest(m *entity.Manifest) []Function {
 	for i := range m.Functions {
 		f := &m.Functions[i]
 		allow := map[entity.Allow]any{entity.AllowAnyone: "anyone", entity.AllowUsers: "users", entity.AllowRoles: f.Roles}[f.Allow]
-		list[i] = Function{Name: f.Name, Kind: kindNames[f.Kind], Allow: allow, Args: json.RawMessage(f.Args), Collection: f.Collection, Cron: f.Cron}
+		list[i] = Function{Name: f.Name, Kind: kindNames[f.Kind], Allow: allow, Paths: f.Paths, Args: json.RawMessage(f.Args), Collection: f.Collection, Cron: f.Cron}
 	}
 	return list
 }

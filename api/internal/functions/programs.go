@@ -86,7 +86,7 @@ func (p *programs) get(v *storage.View, app *wire.Application) (*deployed, error
 	}
 	d.size = int64(len(record.Append(nil, &d.manifest)))
 	for i := range d.manifest.Functions {
-		d.size += int64(128 + 32*len(d.manifest.Functions[i].Roles))
+		d.size += int64(128 + 32*len(d.manifest.Functions[i].Roles) + 32*len(d.manifest.Functions[i].Paths))
 	}
 	if !p.engine.Reserve(d.org, d.size) {
 		return nil, errNoMemory()

@@ -87,6 +87,8 @@ type run struct {
 	discardsResult bool
 	// watched receives the reads of a live function. It is nil for other runs.
 	watched *entities.ReadSet
+	// endpoint is nil unless the function is an endpoint.
+	endpoint *endpointCall
 
 	// The following fields are valid during an attempt.
 	guest     *sandbox.Run

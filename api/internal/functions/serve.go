@@ -49,18 +49,26 @@ func (s *Service) PreferLeader(ctx context.Context, app *wire.Application, segme
 	return forward
 }
 
-// serve calls the function that a request names.
-func (s *Service) serve(c *route.Call) (*wire.Response, error) {
-	var d *deployed
-	err := cluster.Read(c.Req.Context(), s.parts.Cluster, c.Req.App.Number, func(v *storage.View) (err error) {
-		d, err = s.programs.get(v, c.Req.App)
+// readDeployed returns the current deployment of an application.
+func (s *Service) readDeployed(ctx context.Context, app *wire.Application) (d *deployed, err error) {
+	err = cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) (err error) {
+		d, err = s.programs.get(v, app)
 		return err
 	})
+	return d, err
+}
+
+// serve calls the function that a request names.
+func (s *Service) serve(c *route.Call) (*wire.Response, error) {
+	d, err := s.readDeployed(c.Req.Context(), c.Req.App)
 	if err != nil {
 		return nil, err
 	}
 	if f := d.manifest.Function(c.Req.Segments()[1]); f != nil && f.Kind == entity.FunctionEndpoint {
 		return s.serveEndpoint(c.Req, d, f)
+	}
+	if c.Req.IsSite() {
+		return nil, s.sandboxError(c.Req.App, errReplaced)
 	}
 	if err := cmp.Or(c.Req.Deferred, c.Req.RejectConditional()); err != nil {
 		return nil, err
@@ -127,8 +135,8 @@ func (s *Service) checkCall(req *wire.Request, f *entity.Function, admit func(co
 	switch err := cmp.Or(s.checkEnabled(req.Context(), req.App), admit(req.Context(), f)); {
 	case err != nil:
 		return err
-	case !req.ActionOf.IsZero() && f.Kind != entity.FunctionQuery && f.Kind != entity.FunctionMutation:
-		return fault.New(fault.ForbiddenOperation, "ctx.app can call only queries and mutations; %s is an %s", f.Name, kindNames[f.Kind])
+	case req.IsNested() && f.Kind != entity.FunctionQuery && f.Kind != entity.FunctionMutation:
+		return fault.New(fault.ForbiddenOperation, "ctx.client and ctx.app can call only queries and mutations; %s is an %s", f.Name, kindNames[f.Kind])
 	case f.Kind != entity.FunctionEndpoint && (len(req.Segments()) > 2 || req.Method() != "POST"):
 		return wire.NoRoute(len(req.Segments()) == 2)
 	}

@@ -72,7 +72,8 @@ type Parts struct {
 	Protocol func() uint32
 	// LowMemory reports whether the heap is almost full.
 	LowMemory func() bool
-	// ServeAction serves a request of ctx.app in process, as the client of the application.
+	// ServeAction serves a request of ctx.app in process, as the client of the application. If app is
+	// zero, the request has only the rights of its own credentials.
 	ServeAction func(app entity.ID, req *http.Request) (*http.Response, error)
 	Log         *slog.Logger
 	Metrics     prometheus.Registerer

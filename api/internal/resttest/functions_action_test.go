@@ -40,7 +40,7 @@ func (s *shop) raw(method, path, body string, headers ...string) apitest.Result 
 	for i := 0; i < len(headers); i += 2 {
 		req.Header.Set(headers[i], headers[i+1])
 	}
-	req.Close = true
+	req.Close, req.Host = true, req.Header.Get("Host")
 	resp, err := http.DefaultTransport.RoundTrip(req)
 	if err != nil {
 		s.T.Fatal(err)

@@ -128,6 +128,18 @@ func (s *Service) Classify(ctx context.Context, header []byte, mayBeStale func()
 	}
 }
 
+// Application returns the application that a host serves to the client, or nil if there is none.
+func (s *Service) Application(req *wire.Request, host Host) (*wire.Application, error) {
+	switch app, err := s.applicationOf(req, host); {
+	case fault.Is(err, fault.OrganizationApplicationNotFound):
+		return nil, nil
+	case err != nil || app == nil:
+		return nil, err
+	default:
+		return app.Detached, nil
+	}
+}
+
 // IsAPIName reports whether the value of a Host header is one of [Config.APINames].
 func (s *Service) IsAPIName(header []byte) bool { return s.apiNames[string(normalizeHost(header))] }
 

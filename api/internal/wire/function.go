@@ -4,11 +4,16 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/valyala/fasthttp"
 )
 
 const (
 	// FunctionsWord is the path segment under an application that precedes a function's name.
 	FunctionsWord = "_functions"
+	// NestedHeader marks a request of ctx.client. It only restricts a request, so it needs no
+	// authentication.
+	NestedHeader = "X-Trellis-Nested"
 	// MaxActionTime is the limit on the elapsed time of an action or an endpoint.
 	MaxActionTime = 5 * time.Minute
 )
@@ -20,6 +25,12 @@ func MayCallFunction(segments []string) bool {
 		return len(s) == len(FunctionsWord) && strings.EqualFold(s, FunctionsWord)
 	})
 }
+
+// IsNested reports whether a function made the request, through ctx.app or ctx.client.
+func (r *Request) IsNested() bool { return !r.ActionOf.IsZero() || len(peek(r.fh, NestedHeader)) > 0 }
+
+// DecodeParam decodes the valid escapes of a query parameter, and keeps the invalid ones.
+func DecodeParam(text string) string { return string(fasthttp.AppendUnquotedArg(nil, []byte(text))) }
 
 // Verb returns the method exactly as the client sent it.
 func (r *Request) Verb() string { return string(r.fh.Method()) }

@@ -25,6 +25,12 @@ func (r *Request) CheckBasicAuth() error {
 	return nil
 }
 
+// MayBeForged reports whether a page of an untrusted origin sent a request with an unsafe method.
+// The credentials that a browser adds by itself must not authorize such a request.
+func (r *Request) MayBeForged() bool {
+	return r.method != "GET" && !r.fh.IsOptions() && r.Header("Sec-Fetch-Site") != "same-origin" && r.isCrossOrigin()
+}
+
 // isCrossOrigin reports whether the request may come from a web page whose origin is neither this
 // server nor an allowed origin. It relies on headers that only browsers send.
 func (r *Request) isCrossOrigin() bool {

@@ -459,6 +459,9 @@ func (r *Request) client() fairshare.Client {
 func (r *Request) BaseURL() string { return string(r.appendBaseURL(nil)) }
 
 func (r *Request) appendBaseURL(dst []byte) []byte {
+	if r.site {
+		return r.appendOrigin(dst)
+	}
 	if r.App != nil && r.App.BaseURL != "" {
 		return append(dst, r.App.BaseURL...)
 	}

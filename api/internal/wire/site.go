@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/valyala/fasthttp"
@@ -15,6 +16,14 @@ func NewSiteRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Lim
 	if r.method != "GET" {
 		r.method = ""
 	}
+	return r
+}
+
+// NewSiteEndpointRequest is like [NewSiteRequest] for a request that an endpoint function serves.
+// The segments are those of the function's route in the API.
+func NewSiteEndpointRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits, segments []string) *Request {
+	r := NewSiteRequest(parent, fh, limits)
+	r.method, r.segments = cmp.Or(methodOf(fh.Method()), "POST"), segments
 	return r
 }
 

@@ -1,6 +1,6 @@
 // Actions and endpoints.
 import { host, require } from 'trellis:host'
-import { app } from 'trellis:app'
+import { app, connectAs } from 'trellis:app'
 import * as client from 'trellis:client'
 import { Rejection, respond, send } from 'trellis:core'
 import { scheduling } from 'trellis:schedule'
@@ -32,8 +32,11 @@ export const event = (payload) => require('loop').dispatch(payload)
 
 export const action = (handler) => respond((caller, args) => run(handler, caller, args))
 
+const authenticate = async (token) => JSON.parse(host('authenticate', String(token)))
+
 export const endpoint = (handler) =>
   respond(async (caller, request) => {
+    Object.assign(caller, { client: connectAs, authenticate })
     const http = require('http')
     send(
       'respond',

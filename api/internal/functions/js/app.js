@@ -53,3 +53,15 @@ function connect() {
 
 // The instance is part of the snapshot, so every run starts with an unused copy.
 export const app = client.App && connect()
+
+// Implements ctx.client. It does not retry, so that the caller learns of a rate limit immediately.
+export function connectAs(token) {
+  const app = new client.App(base, {
+    token: token ? encodeURIComponent(token) : undefined,
+    retryTimeout: 0,
+    fetch: (target, init) =>
+      fetch(target, { ...init, headers: { ...init.headers, 'X-Trellis-Nested': 'true' } }),
+  })
+  app.session.transport.hasOwnTimeout = true
+  return app
+}

@@ -71,11 +71,12 @@ export function Functions({ path, org, app, query }) {
 }
 
 /** Describes the callers or the events that run a function. */
-function callers({ collection, allow, cron }) {
+function callers({ collection, allow, cron, paths }) {
   if (collection) return `Writes to ${collection}`
   const who = Array.isArray(allow)
     ? `Roles: ${allow.join(', ')}`
     : ({ anyone: 'Anyone', users: 'Signed-in users' }[allow] ?? 'Administrators')
+  if (paths) return `${who}; site: ${paths.join(', ')}`
   return cron ? `${who}; cron` : who
 }
 

@@ -140,11 +140,33 @@ declare module 'trellis' {
     readonly collection: ActionContext['app']['collection']
   }
 
-  export interface EndpointOptions {
+  /** The context of an endpoint. */
+  export interface EndpointContext extends ActionContext {
+    /** Returns the user of an access token, or `null` if the token is missing or invalid. */
+    authenticate(
+      token: string | null | undefined,
+    ): Promise<{ uuid: string; username: string; anonymous: boolean } | null>
+    /**
+     * Returns a new client with the rights of a token's user, or of a guest. Its requests have the
+     * caller's address, so use it to sign users up, in and out.
+     */
+    client(
+      token?: string | null,
+    ): Omit<
+      import('./trellis-client.js').App,
+      'live' | 'signInWithPasskey' | 'signInWithRedirect' | 'finishSignIn'
+    >
+  }
+
+  export interface EndpointOptions extends AccessOptions {
+    /** Paths on the application's site: `'/feed.xml'`, `'/api/*'` or `['/*', '!/assets/*']`. */
+    path?: string | readonly string[]
+  }
+  export interface AccessOptions {
     /** The permitted callers or role names. By default, only administrators may call. */
     allow?: 'anyone' | 'users' | readonly string[]
   }
-  export interface QueryOptions extends EndpointOptions {
+  export interface QueryOptions extends AccessOptions {
     /** A JSON Schema that the arguments must match. */
     args?: object
   }
@@ -191,7 +213,7 @@ declare module 'trellis' {
     handler: Handler<ActionContext, A, R>,
   ): Definition<'action', A, Awaited<R>>
 
-  export type EndpointHandler = Handler<ActionContext, Request, Response | Promise<Response>>
+  export type EndpointHandler = Handler<EndpointContext, Request, Response | Promise<Response>>
 
   /** Defines an action that handles raw HTTP requests at `/_functions/{name}` and below. */
   export function endpoint(handler: EndpointHandler): Definition<'endpoint'>
