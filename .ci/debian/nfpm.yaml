@@ -31,8 +31,8 @@ contents:
   - src: docs/install/sysusers.conf
     dst: /usr/lib/sysusers.d/trellis.conf
     file_info: {mode: 0o644}
-  - src: api/internal/functions/sandbox/LICENSE.unicode
-    dst: /usr/share/doc/trellis/LICENSE.unicode
+  - src: api/internal/functions/sandbox/LICENSE.cldr
+    dst: /usr/share/doc/trellis/LICENSE.cldr
     file_info: {mode: 0o644}
   - src: api/internal/functions/sandbox/quickjs/LICENSE.quickjs-ng
     dst: /usr/share/doc/trellis/LICENSE.quickjs-ng
