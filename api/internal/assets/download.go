@@ -83,8 +83,8 @@ type storedFile struct {
 	blob      entity.Blob
 	mediaType string
 	etag      string
-	modified  time.Time
-	name      string // original file name; may be empty
+	modified  time.Time // zero if only the entity tag identifies the version
+	name      string    // original file name; may be empty
 
 	attachment bool // whether browsers save the file instead of displaying it
 	// cacheControl is the Cache-Control header of a file URL. It is empty for other downloads, which
@@ -203,7 +203,10 @@ func withMetadata(resp *wire.Response, h *storedFile) *wire.Response {
 	if h.name != "" || h.attachment {
 		resp.Header("Content-Disposition", contentDisposition(h.attachment, h.name)).Header("Access-Control-Expose-Headers", "Content-Disposition")
 	}
-	resp.Header("Last-Modified", h.modified.UTC().Format(http.TimeFormat)).Header("Accept-Ranges", "bytes")
+	if !h.modified.IsZero() {
+		resp.Header("Last-Modified", h.modified.UTC().Format(http.TimeFormat))
+	}
+	resp.Header("Accept-Ranges", "bytes")
 	if h.cacheControl != "" {
 		return resp.Header("Cache-Control", h.cacheControl)
 	}

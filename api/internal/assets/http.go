@@ -129,7 +129,7 @@ func NotModified(noneMatch, since, etag string, modified time.Time) bool {
 		return matchesETag(noneMatch, etag)
 	}
 	t, err := http.ParseTime(since)
-	return since != "" && err == nil && !modified.Truncate(time.Second).After(t)
+	return !modified.IsZero() && err == nil && !modified.Truncate(time.Second).After(t)
 }
 
 // matchesETag reports whether a comma-separated list of entity tags matches etag, using weak

@@ -109,7 +109,8 @@ func newThumbnailer(store *Store, cfg ThumbnailConfig, reg prometheus.Registerer
 // sendThumbnail responds with a thumbnail of a file.
 func (f *Files) sendThumbnail(req *wire.Request, original storedFile, size entity.ThumbnailSize) (*wire.Response, error) {
 	file := original
-	file.etag, file.mediaType = `"`+original.id.String()+"-"+size.String()+`"`, ""
+	file.etag, file.mediaType = `"`+original.id.String()+"-"+size.String()+"-"+thumbnail.Revision+`"`, ""
+	file.modified = time.Time{} // The original's date would validate thumbnails of other revisions.
 	if file.isCachedBy(req) {
 		file.name, file.attachment = "", false // The client keeps its Content-Disposition header.
 		return withMetadata(wire.Raw(304, "", nil), &file), nil

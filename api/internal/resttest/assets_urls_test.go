@@ -208,6 +208,12 @@ func TestThumbnails(t *testing.T) {
 	r.upload("PUT", "/pics/p", file)
 	a := r.wantThumbnail("/pics/p/_file?thumb=20x20f", 20, 15)
 	r.wantStatus(304, "/pics/p/_file?thumb=20x20f", "If-None-Match", a.Header.Get("ETag"))
+	// The validators of release 0.2 do not match, because its thumbnails had other colors.
+	blob, _, _ := strings.Cut(a.Header.Get("ETag"), "-20x20f")
+	date := r.wantStatus(200, "/pics/p/_file").Header.Get("Last-Modified")
+	r.wantStatus(200, "/pics/p/_file?thumb=20x20f", "If-None-Match", blob+`-20x20f"`)
+	r.wantStatus(200, "/pics/p/_file?thumb=20x20f", "If-Modified-Since", date)
+	r.wantStatus(200, "/pics/p/_file?thumb=20x20f", "If-Range", date, "Range", "bytes=2-9")
 	if got := r.wantStatus(206, "/pics/p/_file?thumb=20x20f", "Range", "bytes=2-9").Body; got != a.Body[2:10] {
 		t.Errorf("range is %q", got)
 	}
@@ -240,7 +246,7 @@ func TestThumbnails(t *testing.T) {
 		t.Error("the failure was not cached")
 	}
 	metrics, err := r.Metrics()
-	for _, want := range []string{`{result="cached"} 1`, `{result="created"} 2`, `{result="rejected"} 3`} {
+	for _, want := range []string{`{result="cached"} 4`, `{result="created"} 2`, `{result="rejected"} 3`} {
 		if err != nil || !strings.Contains(metrics, "trellis_thumbnails_total"+want) {
 			t.Errorf("metrics lack %s: %v", want, err)
 		}

@@ -19,15 +19,20 @@ const (
 	markerScan        = 0xda
 	markerJFIF        = 0xe0 // the first application segment
 	markerEXIF        = 0xe1
+	markerProfile     = 0xe2
 	markerAdobe       = 0xee
 	markerComment     = 0xfe
 )
+
+// profilePrefix starts each segment of an ICC profile. The segment's number and the total follow.
+const profilePrefix = "ICC_PROFILE\x00"
 
 // inspectJPEG reads the marker segments of a JPEG image, and empties the metadata segments in the
 // decoder's input.
 func (s *Source) inspectJPEG(data []byte) error {
 	s.decode, s.isPhoto, s.parts = jpeg.Decode, true, nil
-	var hasEXIF, isRGB bool
+	var hasEXIF, isRGB, hasScan bool
+	var profileSegments [][]byte
 	kept := 0 // start of the data that has been neither added to s.parts nor skipped
 	for at, segments := 2, 0; ; segments++ {
 		if at = nextMarker(data, at); at+2 <= len(data) && data[at+1] == markerEnd {
@@ -49,12 +54,15 @@ func (s *Source) inspectJPEG(data []byte) error {
 			}
 			isRGB = isRGB || usesRGB
 		case marker == markerScan: // A read ends with its part, so the decoder can yield before each scan.
-			s.parts, kept = append(s.parts, data[kept:at]), at
+			s.parts, kept, hasScan = append(s.parts, data[kept:at]), at, true
 		case marker == markerAdobe: // The decoder needs this segment and the JFIF segment for the color space.
 			isRGB = isRGB || len(body) >= 12 && body[11] == 0
 		case marker > markerJFIF && marker <= markerComment:
 			if marker == markerEXIF && !hasEXIF && hasPrefix(body, exifPrefix) {
 				s.orientation, hasEXIF = parseOrientation(body), true
+			}
+			if marker == markerProfile && !hasScan && hasPrefix(body, profilePrefix) && len(body) >= len(profilePrefix)+2 {
+				profileSegments = append(profileSegments, body[len(profilePrefix):])
 			}
 			// Leave an empty segment. Otherwise, a fill byte before the segment would combine with the
 			// byte after it, and the decoder would see a marker that has not been inspected.
@@ -65,6 +73,7 @@ func (s *Source) inspectJPEG(data []byte) error {
 	if s.width == 0 {
 		return malformed("JPEG has no baseline or progressive frame")
 	}
+	s.profile.parts = orderProfileSegments(profileSegments)
 	if isRGB {
 		s.decoderBytes += 4 * s.pixels() // The decoder converts the planes to a second image.
 	}
@@ -88,6 +97,20 @@ func (s *Source) inspectJPEG(data []byte) error {
 	return nil
 }
 
+// orderProfileSegments returns the parts of a profile in order, or nil if their numbers are
+// inconsistent. Each segment starts with its number and the total.
+func orderProfileSegments(segments [][]byte) [][]byte {
+	parts := make([][]byte, len(segments))
+	for _, segment := range segments {
+		i := int(segment[0]) - 1
+		if int(segment[1]) != len(parts) || i < 0 || i >= len(parts) || parts[i] != nil {
+			return nil
+		}
+		parts[i] = segment[2:]
+	}
+	return parts
+}
+
 // nextMarker returns the position of the first marker at or after a position, or len(data). It
 // skips compressed data, fill bytes and restart markers.
 func nextMarker(data []byte, at int) int {
@@ -109,6 +132,12 @@ func (s *Source) inspectJPEGFrame(header []byte, progressive bool) (isRGB bool, 
 	}
 	if err := s.setCanvas(int64(binary.BigEndian.Uint16(header[3:])), int64(binary.BigEndian.Uint16(header[1:])), maxPixels); err != nil {
 		return false, err
+	}
+	switch header[5] {
+	case 1:
+		s.space = spaceGray
+	case 4:
+		s.space = spaceCMYK
 	}
 	components := header[6:] // three bytes each: ID, sampling factors and quantization table
 	factors := func(i int) int64 { return max(1, int64(components[3*i+1]>>4)*int64(components[3*i+1]&15)) }

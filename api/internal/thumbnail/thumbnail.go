@@ -9,14 +9,16 @@ package thumbnail
 import (
 	"bytes"
 	"image"
-	"image/jpeg"
-	"image/png"
 	"io"
 	"time"
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
+
+// Revision is part of the entity tag of a thumbnail. Increase it when the result of [Source.Render]
+// changes, so that clients replace the thumbnails in their caches.
+const Revision = "2"
 
 // Limits on source images.
 const (
@@ -51,6 +53,10 @@ type Source struct {
 	isPhoto       bool  // whether the image is lossy and opaque, so that its thumbnail is a JPEG
 	decoderBytes  int64 // upper bound on the memory that the decoder allocates for the pixels
 
+	space     string // color space of the stored pixels
+	profile   embeddedProfile
+	pngColors map[string][]byte // bodies of the chunks in pngColorChunks, keyed by type
+
 	parts  [][]byte // input of the decoder
 	decode func(io.Reader) (image.Image, error)
 }
@@ -65,7 +71,7 @@ type Image struct {
 // format, and an IllegalArgument error if the image is malformed or exceeds a limit. The result
 // refers to data, which must not change.
 func Inspect(data []byte) (*Source, error) {
-	s := &Source{parts: [][]byte{data}}
+	s := &Source{parts: [][]byte{data}, space: spaceRGB}
 	var err error
 	switch {
 	case hasPrefix(data, "\xff\xd8"):
@@ -90,7 +96,7 @@ func hasPrefix(data []byte, prefix string) bool {
 }
 
 func malformed(reason any) error {
-	return fault.New(fault.IllegalArgument, "cannot create a thumbnail of a malformed or unsupported image: %v", reason)
+	return fault.New(fault.IllegalArgument, "cannot create a thumbnail of a malformed or unsupported image: %v; save it again as a standard JPEG or PNG file", reason)
 }
 
 // setCanvas checks the dimensions of the image and records them.
@@ -115,7 +121,7 @@ func (s *Source) Memory(size entity.ThumbnailSize) int64 {
 	if s.isPhoto {
 		perPixel = 10
 	}
-	return fixedBytes + s.decoderBytes + perPixel*int64(out.X*out.Y)
+	return fixedBytes + s.decoderBytes + s.profile.maxBytes() + perPixel*int64(out.X*out.Y)
 }
 
 // layout returns the area of the canvas that a thumbnail shows and the size to which that area is
@@ -144,8 +150,8 @@ func largestWithin(bounds, shape image.Point) image.Point {
 }
 
 // Render decodes the image, or the first frame of an animation, and returns an upright thumbnail
-// without metadata. It calls yield regularly, and stops with the error that yield returns. All
-// other failures, including a panic of the decoder, are IllegalArgument errors.
+// whose only metadata is its color space. It calls yield regularly, and stops with the error that
+// yield returns. All other failures, including a panic of the decoder, are IllegalArgument errors.
 func (s *Source) Render(size entity.ThumbnailSize, yield func() error) (Image, error) {
 	p := &pacer{yield: yield}
 	decoded, err := s.decodeFrame(p)
@@ -157,22 +163,26 @@ func (s *Source) Render(size entity.ThumbnailSize, yield func() error) (Image, e
 	if err != nil {
 		return Image{}, err
 	}
-	w, mediaType := &pacedWriter{pacer: p}, "image/png"
-	if s.isPhoto {
-		mediaType, err = "image/jpeg", jpeg.Encode(w, small, &jpeg.Options{Quality: jpegQuality})
-	} else {
-		err = png.Encode(w, small)
-	}
+	embedded, converted, err := s.preserveColors(small, p)
 	if err != nil {
 		return Image{}, err
 	}
-	return Image{Data: bytes.Clone(w.buf.Bytes()), MediaType: mediaType}, nil
+	var colors colorInfo
+	if !converted {
+		colors = colorInfo{profile: embedded, isGray: s.space == spaceGray, pngChunks: s.pngColors}
+	}
+	if s.isPhoto {
+		return encodeJPEG(small, colors, p)
+	}
+	return encodePNG(small, colors, p)
 }
 
 // input returns a new reader for the input of the decoder.
-func (s *Source) input() io.Reader {
-	readers := make([]io.Reader, len(s.parts))
-	for i, part := range s.parts {
+func (s *Source) input() io.Reader { return concatenate(s.parts) }
+
+func concatenate(parts [][]byte) io.Reader {
+	readers := make([]io.Reader, len(parts))
+	for i, part := range parts {
 		readers[i] = bytes.NewReader(part)
 	}
 	return io.MultiReader(readers...)

@@ -198,7 +198,6 @@ func TestOrientationIsAppliedAndMetadataRemoved(t *testing.T) {
 		}
 		check(t, withSegment(encode(t, "jpeg", stored), markerEXIF, append([]byte(exifPrefix), exif(binary.BigEndian, value)...)), "64x48f", "jpeg", width, height, colors)
 		check(t, withPNGChunk(encode(t, "png", stored), "eXIf", exif(binary.LittleEndian, value)), "12x20", "png", 12, 20, colors)
-		check(t, withWebPChunk(fixture(t, "lossy.webp"), "EXIF", exif(binary.LittleEndian, value)), "64x48f", "jpeg", width, height, colors)
 	}
 }
 
@@ -327,6 +326,7 @@ func FuzzRender(f *testing.F) {
 	for _, seed := range [][]byte{
 		withSegment(encode(f, "jpeg", m), markerEXIF, append([]byte(exifPrefix), tag...)), withPNGChunk(encode(f, "png", m), "eXIf", tag), encode(f, "gif", m),
 		fixture(f, "progressive.jpg"), withWebPChunk(fixture(f, "lossy.webp"), "EXIF", tag), fixture(f, "alpha.webp"), fixture(f, "animated.webp"),
+		withProfile(encode(f, "jpeg", m), newProfile(spaceRGB)), withProfile(encode(f, "png", m), newProfile(spaceRGB)),
 	} {
 		f.Add(seed, "5x3f")
 		f.Add(seed, "3x7")

@@ -17,11 +17,12 @@ const (
 	riffHeaderBytes      = 8
 	webpFrameHeaderBytes = 16 // size of the fields that precede the chunks of an animation frame
 	webpAlphaFlag        = 1 << 4
+	webpProfileFlag      = 1 << 5
 )
 
 // webpChunks holds the bodies of the chunks that describe a still image or the first frame of an
 // animation. A missing chunk is nil.
-type webpChunks struct{ canvas, frame, alpha, lossy, lossless, exif []byte }
+type webpChunks struct{ canvas, frame, alpha, lossy, lossless, profile []byte }
 
 // read adds the first chunk of each type in data to c.
 func (c *webpChunks) read(data []byte) error {
@@ -42,8 +43,8 @@ func (c *webpChunks) read(data []byte) error {
 			body = &c.lossy
 		case "VP8L":
 			body = &c.lossless
-		case "EXIF":
-			body = &c.exif
+		case "ICCP":
+			body = &c.profile
 		}
 		if body != nil && *body == nil {
 			*body = data[riffHeaderBytes:end]
@@ -86,6 +87,9 @@ func (s *Source) inspectWebP(data []byte) error {
 	canvasWidth, canvasHeight := width, height
 	if len(c.canvas) >= 10 {
 		canvasWidth, canvasHeight = uint24(c.canvas[4:])+1, uint24(c.canvas[7:])+1
+		if c.canvas[0]&webpProfileFlag != 0 {
+			s.profile.parts = [][]byte{c.profile}
+		}
 	}
 	if err := s.setCanvas(canvasWidth, canvasHeight, maxWebPPixels); err != nil {
 		return err
@@ -93,7 +97,7 @@ func (s *Source) inspectWebP(data []byte) error {
 	if width == 0 || height == 0 || int64(s.offset.X)+width > canvasWidth || int64(s.offset.Y)+height > canvasHeight {
 		return malformed("WebP frame is missing or exceeds the canvas")
 	}
-	s.decode, s.orientation = decodeWebP, parseOrientation(c.exif)
+	s.decode = decodeWebP // The EXIF orientation is not applied, because Chromium ignores it.
 	s.isPhoto = c.lossy != nil && c.alpha == nil && width == canvasWidth && height == canvasHeight
 	s.setWebPFrame(&c, width, height)
 	return nil
