@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { gzipSync } from 'node:zlib'
 import { build, transform } from 'esbuild'
 
-const maxGzipBytes = 21_500 // size limit of client.js after minification and compression
+const maxGzipBytes = 22_150 // size limit of client.js after minification and compression
 process.chdir(fileURLToPath(new URL('.', import.meta.url)))
 
 // The files are not minified, so that stack traces are readable without the source maps.
@@ -65,6 +65,21 @@ const { outputFiles: sandboxFiles } = await build({
 })
 outputs['../internal/functions/js/sdk.js'] = sandboxFiles[0].text
 
+// The portal and the hosted pages use the client's passkey prompt.
+for (const [outfile, options] of [
+  ['../internal/portal/web/lib/webauthn.js', { format: 'esm' }],
+  ['../internal/accounts/pages/webauthn.js', { format: 'iife', globalName: 'webauthn' }],
+]) {
+  const { code } = await transform(readFileSync('src/webauthn.ts', 'utf8'), {
+    ...options,
+    loader: 'ts',
+    target: 'es2020',
+    minify: true,
+    banner: '// @ts-nocheck\n// Generated from api/client/src by `make client`. Do not edit.',
+  })
+  outputs[outfile] = code
+}
+
 // Concatenate the declarations of all modules. Names are unique across modules, so imports can be
 // dropped. Only the names that index.ts exports are exported.
 const types = mkdtempSync(join(tmpdir(), 'trellis-types-'))
@@ -77,6 +92,7 @@ try {
     'transport',
     'ql',
     'session',
+    'webauthn',
     'security',
     'client',
     'collection',

@@ -172,6 +172,24 @@ declare interface ClientCredentials {
     secret: string;
 }
 /**
+ * Shows the passkey prompts of a native app. Each method receives options in WebAuthn's JSON form,
+ * and returns the credential as an object or as JSON text, or `null` if the user canceled.
+ */
+declare interface PasskeyAuthenticator {
+    create(options: any): Promise<object | string | null>;
+    get(options: any): Promise<object | string | null>;
+}
+/** Options for `signInWithPasskey`. */
+declare interface PasskeyPrompt {
+    /** Cancels the prompt. Starting another passkey prompt also cancels it, with an `AbortError`. */
+    signal?: AbortSignal;
+    /**
+     * Offers passkeys in the input that has `autocomplete="username webauthn"` instead of in a
+     * dialog, and waits until the user picks one. Throws a `NotSupportedError` if that is impossible.
+     */
+    autofill?: boolean;
+}
+/**
  * Confirms a sensitive change. Pass `mfaCode` if the account has a second factor, and otherwise
  * `password`. An account that has neither must have signed in within the last 10 minutes.
  */
@@ -243,7 +261,7 @@ declare class Mfa {
 /** Manages the signed-in user's passkeys. */
 declare class Passkeys {
     private readonly client;
-    /** Whether the browser can register passkeys and sign in with them on this page. */
+    /** Whether this page or app can register passkeys and sign in with them. */
     get supported(): boolean;
     all(): Promise<Passkey[]>;
     /**
@@ -297,6 +315,8 @@ declare interface Options {
     patience?: number;
     /** A replacement for the global `fetch`. */
     fetch?: typeof fetch;
+    /** A replacement for the browser's passkey prompts, for React Native and other native apps. */
+    passkeyAuthenticator?: PasskeyAuthenticator;
 }
 /** Options for `signInWithRedirect`. */
 declare interface Redirect {
@@ -351,9 +371,7 @@ declare abstract class Client<U extends {
      * Prompts the user to choose a passkey, and signs in with it. If the user cancels, it throws the
      * browser's `DOMException`.
      */
-    signInWithPasskey({ signal }?: {
-        signal?: AbortSignal;
-    }): Promise<U>;
+    signInWithPasskey(options?: PasskeyPrompt): Promise<U>;
     /**
      * Emails a sign-in code, and returns the token that `signInWithEmailCode` requires. To protect
      * accounts, the server returns a token even if the address is unknown.
@@ -921,6 +939,8 @@ declare interface Deployment {
         name: string;
         kind: 'query' | 'mutation' | 'action' | 'endpoint' | 'before' | 'after';
         allow?: 'anyone' | 'users' | string[];
+        /** The paths of an endpoint on the application's site. */
+        paths?: string[];
         args?: object;
         collection?: string;
         cron?: string;
@@ -1431,6 +1451,7 @@ export type { Invitation, Invitations, Member, Team, TeamProperties, TeamQuery, 
 export type { Site, SiteStatus };
 export type { Deployment, FunctionArgs, FunctionName, FunctionResult, FunctionRun, Functions, QueuedCall, };
 export type { Mfa, MfaSetup, MfaStatus, Passkey, Passkeys, Reauthentication, SessionInfo, Sessions, };
+export type { PasskeyAuthenticator, PasskeyPrompt };
 export type { LinkedProvider, Providers, ProviderToken };
 export type { Progress, RequestOptions };
 export { TrellisError, InvalidError, NotFoundError, DuplicateError, ConflictError, ChangedError, SignInError, NotActivatedError, MfaRequiredError, PartialWriteError, NotAllowedError, SignedOutError, QuotaExceededError, TooManyRequestsError, UnavailableError, RejectedError, FunctionFailedError, type ErrorCode, };

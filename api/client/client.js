@@ -1185,6 +1185,83 @@ function readRedirect(key, parameter) {
   throw new SignInError(error ?? "access_denied", "Sign-in was canceled or denied");
 }
 
+// src/webauthn.ts
+function supportsPasskeys() {
+  return !!(globalThis.PublicKeyCredential && globalThis.navigator?.credentials);
+}
+var namedError = (name, message) => Object.assign(new Error(message), { name });
+var decodeBinary = (text) => Uint8Array.from(atob(text.replace(/-/g, "+").replace(/_/g, "/")), (c) => c.charCodeAt(0)).buffer;
+function encodeBinary(value) {
+  if (!value || typeof value === "string") return value || void 0;
+  const bytes = value.buffer ? new Uint8Array(value.buffer, value.byteOffset, value.byteLength) : new Uint8Array("byteLength" in value ? value : Object.values(value));
+  const text = btoa(String.fromCharCode(...bytes));
+  return text.replace(/\+/g, "-").replace(/\//g, "_").replace(/=/g, "");
+}
+function decodeOptions(options) {
+  const decodeId = (item) => ({ ...item, id: decodeBinary(item.id) });
+  const decoded = { ...options, challenge: decodeBinary(options.challenge) };
+  if (options.user) {
+    decoded.user = decodeId(options.user);
+    decoded.excludeCredentials = options.excludeCredentials.map(decodeId);
+  }
+  return decoded;
+}
+function encodeCredential(result, isNew) {
+  if (!result) throw namedError("NotAllowedError", "No passkey was chosen");
+  if (typeof result === "string") result = JSON.parse(result);
+  const id = encodeBinary(result.rawId) || result.id;
+  const names = isNew ? ["attestationObject"] : ["authenticatorData", "signature", "userHandle"];
+  const response = {};
+  for (const name of ["clientDataJSON", ...names])
+    response[name] = encodeBinary(result.response?.[name]);
+  return { id, rawId: id, type: "public-key", response };
+}
+var cancelPrompt;
+async function promptForPasskey(load, { signal, autofill } = {}, native = void 0) {
+  if (!autofill && !native && !supportsPasskeys())
+    throw new TypeError("Passkeys require an HTTPS page or the option passkeyAuthenticator");
+  if (!signal?.aborted) cancelPrompt?.();
+  let cancel;
+  const canceled = new Promise((_, reject) => {
+    cancel = () => reject(signal?.reason ?? namedError("AbortError", "The prompt was canceled"));
+  });
+  const wait = (...results) => Promise.race([canceled, ...results]);
+  if (signal?.aborted) cancel();
+  else cancelPrompt = cancel;
+  signal?.addEventListener("abort", cancel);
+  let pending;
+  let timer;
+  try {
+    const browser = native ? void 0 : globalThis.PublicKeyCredential;
+    if (!await wait(!autofill || browser?.isConditionalMediationAvailable?.()))
+      throw namedError("NotSupportedError", "Autofill is unavailable; offer a button instead");
+    for (; ; ) {
+      const options = await wait(load());
+      const method = options.user ? "create" : "get";
+      pending = new AbortController();
+      const result = await wait(
+        native ? native[method](options) : navigator.credentials[method]({
+          publicKey: decodeOptions(options),
+          signal: pending.signal,
+          ...autofill && { mediation: "conditional" }
+        }),
+        // Autofill has no time limit, so it needs a new challenge before this one expires.
+        new Promise((renew) => {
+          if (autofill) timer = setTimeout(renew, options.timeout * 0.8, pending);
+        })
+      );
+      if (result !== pending) return encodeCredential(result, !!options.user);
+      pending.abort();
+    }
+  } catch (error) {
+    pending?.abort();
+    throw error;
+  } finally {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", cancel);
+  }
+}
+
 // src/security.ts
 function encodeProof({ password, mfaCode }) {
   return { password, mfa_code: mfaCode };
@@ -1195,13 +1272,6 @@ function encodeId(item) {
 }
 function sendToAccount(client, method, path, body, anonymous) {
   return client.send(method, "/users/me/" + path, { body, anonymous, isAttempt: true });
-}
-function webAuthn() {
-  if (!hasWebAuthn()) throw new TypeError("Passkeys require a recent browser and an HTTPS page");
-  return PublicKeyCredential;
-}
-function hasWebAuthn() {
-  return !!globalThis.PublicKeyCredential?.parseRequestOptionsFromJSON;
 }
 var Mfa = class {
   /** @internal */
@@ -1246,9 +1316,9 @@ var Passkeys = class {
   constructor(client) {
     __publicField(this, "client", client);
   }
-  /** Whether the browser can register passkeys and sign in with them on this page. */
+  /** Whether this page or app can register passkeys and sign in with them. */
   get supported() {
-    return hasWebAuthn();
+    return !!this.client.authenticator || supportsPasskeys();
   }
   async all() {
     return (await sendToAccount(this.client, "GET", "_passkeys")).data;
@@ -1258,11 +1328,9 @@ var Passkeys = class {
    * throws the browser's `DOMException`.
    */
   async register(options = {}) {
-    const api = webAuthn();
-    const { data } = await sendToAccount(this.client, "POST", "_passkeys", encodeProof(options));
-    const publicKey = api.parseCreationOptionsFromJSON(data.publicKey);
-    const created = await navigator.credentials.create({ publicKey, signal: options.signal });
-    const body = { credential: created.toJSON(), name: options.name };
+    const load = async () => (await sendToAccount(this.client, "POST", "_passkeys", encodeProof(options))).data.publicKey;
+    const credential = await promptForPasskey(load, options, this.client.authenticator);
+    const body = { credential, name: options.name };
     return (await sendToAccount(this.client, "PUT", "_passkeys", body)).data;
   }
   async rename(passkey, name) {
@@ -1601,6 +1669,8 @@ var Client = class {
   constructor(server, path, options) {
     /** @internal */
     __publicField(this, "session");
+    /** @internal */
+    __publicField(this, "authenticator");
     const nodes = [server, ...options.nodes ?? []].map((node) => absoluteUrl(node) + path);
     const credentials = options.clientCredentials;
     if (credentials && !(credentials.id && credentials.secret))
@@ -1608,6 +1678,7 @@ var Client = class {
     const { apiKey } = options;
     if ("apiKey" in options && (!apiKey || credentials || options.token))
       throw new TypeError("apiKey must not be empty, or combined with token or clientCredentials");
+    this.authenticator = options.passkeyAuthenticator;
     this.session = new Session(
       new Transport(nodes, options.retryTimeout ?? options.patience ?? 2e4, options.fetch),
       !credentials && !apiKey && (options.store ?? browserStore()) || memoryStore(),
@@ -1660,12 +1731,10 @@ var Client = class {
    * Prompts the user to choose a passkey, and signs in with it. If the user cancels, it throws the
    * browser's `DOMException`.
    */
-  async signInWithPasskey({ signal } = {}) {
-    const api = webAuthn();
-    const { data } = await this.send("POST", "/_passkeys", { anonymous: true, signal });
-    const publicKey = api.parseRequestOptionsFromJSON(data.publicKey);
-    const chosen = await navigator.credentials.get({ publicKey, signal });
-    const credential = chosen.toJSON();
+  async signInWithPasskey(options = {}) {
+    const { signal } = options;
+    const load = async () => (await this.send("POST", "/_passkeys", { anonymous: true, signal })).data.publicKey;
+    const credential = await promptForPasskey(load, options, this.authenticator);
     return this.session.signIn({ grant_type: "passkey", credential }, { signal });
   }
   /**

@@ -1,6 +1,6 @@
 import { encodeSegment } from './collection.js'
 import { readRedirect, startRedirect } from './redirect.js'
-import { Mfa, Passkeys, webAuthn, type Sessions } from './security.js'
+import { Mfa, Passkeys, type Sessions } from './security.js'
 import {
   Session,
   browserStore,
@@ -11,6 +11,7 @@ import {
 } from './session.js'
 import { Transport, type Message, type RequestOptions } from './transport.js'
 import { absoluteUrl, parameterOf } from './url.js'
+import { promptForPasskey, type PasskeyAuthenticator, type PasskeyPrompt } from './webauthn.js'
 
 export interface Options {
   /**
@@ -43,6 +44,8 @@ export interface Options {
   patience?: number
   /** A replacement for the global `fetch`. */
   fetch?: typeof fetch
+  /** A replacement for the browser's passkey prompts, for React Native and other native apps. */
+  passkeyAuthenticator?: PasskeyAuthenticator
 }
 
 /** Options for `signInWithRedirect`. */
@@ -69,6 +72,8 @@ export interface Redirect {
 export abstract class Client<U extends { uuid: string }> {
   /** @internal */
   readonly session: Session<U>
+  /** @internal */
+  readonly authenticator?: PasskeyAuthenticator
 
   /** @internal */
   constructor(server: string, path: string, options: Options) {
@@ -80,6 +85,7 @@ export abstract class Client<U extends { uuid: string }> {
     // Without this check, an unset environment variable would create an unauthenticated client.
     if ('apiKey' in options && (!apiKey || credentials || options.token))
       throw new TypeError('apiKey must not be empty, or combined with token or clientCredentials')
+    this.authenticator = options.passkeyAuthenticator
     this.session = new Session(
       new Transport(nodes, options.retryTimeout ?? options.patience ?? 20_000, options.fetch),
       (!credentials && !apiKey && (options.store ?? browserStore())) || memoryStore(),
@@ -139,12 +145,11 @@ export abstract class Client<U extends { uuid: string }> {
    * Prompts the user to choose a passkey, and signs in with it. If the user cancels, it throws the
    * browser's `DOMException`.
    */
-  async signInWithPasskey({ signal }: { signal?: AbortSignal } = {}): Promise<U> {
-    const api = webAuthn()
-    const { data } = await this.send('POST', '/_passkeys', { anonymous: true, signal })
-    const publicKey = api.parseRequestOptionsFromJSON(data.publicKey)
-    const chosen = await navigator.credentials.get({ publicKey, signal })
-    const credential = (chosen as PublicKeyCredential).toJSON()
+  async signInWithPasskey(options: PasskeyPrompt = {}): Promise<U> {
+    const { signal } = options
+    const load = async () =>
+      (await this.send('POST', '/_passkeys', { anonymous: true, signal })).data.publicKey
+    const credential = await promptForPasskey(load, options, this.authenticator)
     return this.session.signIn({ grant_type: 'passkey', credential }, { signal })
   }
 

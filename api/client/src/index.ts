@@ -63,6 +63,7 @@ export type {
   SessionInfo,
   Sessions,
 } from './security.js'
+export type { PasskeyAuthenticator, PasskeyPrompt } from './webauthn.js'
 export type { LinkedProvider, Providers, ProviderToken } from './providers.js'
 export type { Progress, RequestOptions } from './transport.js'
 export {

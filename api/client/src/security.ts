@@ -1,5 +1,6 @@
 import type { Client } from './client.js'
 import { encodeSegment } from './collection.js'
+import { promptForPasskey, supportsPasskeys } from './webauthn.js'
 
 /**
  * Confirms a sensitive change. Pass `mfaCode` if the account has a second factor, and otherwise
@@ -77,19 +78,6 @@ export function sendToAccount(
   return client.send(method, '/users/me/' + path, { body, anonymous, isAttempt: true })
 }
 
-/**
- * Returns the browser's WebAuthn interface. Throws a `TypeError` if it is unavailable.
- * @internal
- */
-export function webAuthn(): typeof PublicKeyCredential {
-  if (!hasWebAuthn()) throw new TypeError('Passkeys require a recent browser and an HTTPS page')
-  return PublicKeyCredential
-}
-
-function hasWebAuthn(): boolean {
-  return !!globalThis.PublicKeyCredential?.parseRequestOptionsFromJSON
-}
-
 /** Manages the signed-in user's second factor, which is an authenticator app (TOTP). */
 export class Mfa {
   /** @internal */
@@ -138,9 +126,9 @@ export class Passkeys {
   /** @internal */
   constructor(private readonly client: Client<any>) {}
 
-  /** Whether the browser can register passkeys and sign in with them on this page. */
+  /** Whether this page or app can register passkeys and sign in with them. */
   get supported(): boolean {
-    return hasWebAuthn()
+    return !!this.client.authenticator || supportsPasskeys()
   }
 
   async all(): Promise<Passkey[]> {
@@ -154,11 +142,10 @@ export class Passkeys {
   async register(
     options: Reauthentication & { name?: string; signal?: AbortSignal } = {},
   ): Promise<Passkey> {
-    const api = webAuthn()
-    const { data } = await sendToAccount(this.client, 'POST', '_passkeys', encodeProof(options))
-    const publicKey = api.parseCreationOptionsFromJSON(data.publicKey)
-    const created = await navigator.credentials.create({ publicKey, signal: options.signal })
-    const body = { credential: (created as PublicKeyCredential).toJSON(), name: options.name }
+    const load = async () =>
+      (await sendToAccount(this.client, 'POST', '_passkeys', encodeProof(options))).data.publicKey
+    const credential = await promptForPasskey(load, options, this.client.authenticator)
+    const body = { credential, name: options.name }
     return (await sendToAccount(this.client, 'PUT', '_passkeys', body)).data
   }
 

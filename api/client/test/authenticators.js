@@ -21,24 +21,16 @@ const sha256 = (data) => createHash('sha256').update(data).digest()
 const base64url = (data) => Buffer.from(data).toString('base64url')
 const hex = (text) => Buffer.from(text, 'hex')
 
-/** Defines the WebAuthn globals of a page at `origin`, with an authenticator that has one key. */
-export function installPasskeyAuthenticator(origin) {
+/** Returns the native authenticator of an app with the given origin. It has one key. */
+export function nativeAuthenticator(origin) {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
   const id = randomBytes(16)
   let userHandle
-  const clientData = (type, { challenge }) => JSON.stringify({ type, challenge, origin })
+  const clientData = (type, { challenge }) => JSON.stringify({ type, challenge, origin, extra: {} })
   // The flags 0x05 report user presence and verification. The signature counter is always 0.
   const header = (rpId, flags) => Buffer.concat([sha256(rpId), Buffer.of(flags, 0, 0, 0, 0)])
-  const credential = (response) => ({
-    toJSON: () => ({
-      id: base64url(id),
-      rawId: base64url(id),
-      type: 'public-key',
-      response,
-      clientExtensionResults: {},
-    }),
-  })
-  const create = async ({ publicKey: options }) => {
+  const credential = (response) => JSON.stringify({ id: base64url(id), response })
+  const create = async (options) => {
     userHandle = options.user.id
     const { x, y } = publicKey.export({ format: 'jwk' })
     const data = Buffer.concat([
@@ -58,7 +50,7 @@ export function installPasskeyAuthenticator(origin) {
       attestationObject: base64url(Buffer.concat([prefix, Buffer.of(data.length), data])),
     })
   }
-  const get = async ({ publicKey: options }) => {
+  const get = async (options) => {
     const json = clientData('webauthn.get', options)
     const data = header(options.rpId, 0x05)
     return credential({
@@ -68,12 +60,31 @@ export function installPasskeyAuthenticator(origin) {
       userHandle,
     })
   }
-  globalThis.PublicKeyCredential = {
-    parseCreationOptionsFromJSON: (options) => options,
-    parseRequestOptionsFromJSON: (options) => options,
+  return { create, get }
+}
+
+/**
+ * Defines the WebAuthn globals like a password manager: without working JSON methods, and with the
+ * binary type to which `convert` converts a Buffer.
+ */
+export function installPasswordManager(authenticator, convert) {
+  const prompt = async ({ publicKey: { user, challenge, ...options } }) => {
+    const json = {
+      ...options,
+      challenge: base64url(challenge),
+      user: user && { id: base64url(user.id) },
+    }
+    const { id, response } = JSON.parse(await authenticator[user ? 'create' : 'get'](json))
+    const binary = (text) => convert(Buffer.from(text, 'base64url'))
+    for (const name in response) response[name] = binary(response[name])
+    const toJSON = () => {
+      throw new TypeError('Illegal invocation')
+    }
+    return { id, rawId: binary(id), response, toJSON }
   }
+  globalThis.PublicKeyCredential = {}
   globalThis.navigator ??= {}
-  navigator.credentials = { create, get }
+  navigator.credentials = { create: prompt, get: prompt }
 }
 
 /**

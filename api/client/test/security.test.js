@@ -5,7 +5,12 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { inspect } from 'node:util'
 import { App, Management, MfaRequiredError } from '../client.js'
-import { installPasskeyAuthenticator, oneTimeCode, startProvider } from './authenticators.js'
+import {
+  installPasswordManager,
+  nativeAuthenticator,
+  oneTimeCode,
+  startProvider,
+} from './authenticators.js'
 import { latest, until } from './latest.js'
 import { freePort, start } from './server.js'
 
@@ -242,15 +247,67 @@ test('passkeys', async () => {
   await createApp('keys', { passkeys: { rpId: 'example.org', origins: [new URL(page).origin] } })
   const app = await signUp('keys', 'hal')
   assert.equal(app.passkeys.supported, false)
-  await assert.rejects(app.signInWithPasskey(), /require a recent browser/)
-  installPasskeyAuthenticator(new URL(page).origin)
+  await assert.rejects(app.signInWithPasskey(), /passkeyAuthenticator/)
+  const key = nativeAuthenticator(new URL(page).origin)
+  installPasswordManager(key, (bytes) => [...bytes])
   const passkey = await app.passkeys.register({ password, name: 'Phone' })
   assert.equal(passkey.name, 'Phone')
   assert.deepEqual([await app.passkeys.rename(passkey, 'Laptop')], await app.passkeys.all())
   await app.signOut()
-  assert.equal((await app.signInWithPasskey()).username, 'hal')
+  for (const convert of [
+    (bytes) => Uint8Array.from(bytes).buffer,
+    (bytes) => new DataView(Uint8Array.of(0, ...bytes).buffer, 1),
+    (bytes) => ({ ...bytes }),
+    (bytes) => bytes.toString('base64'),
+  ]) {
+    installPasswordManager(key, convert)
+    assert.equal((await app.signInWithPasskey()).username, 'hal')
+  }
   await app.passkeys.remove(passkey, { password })
   await assert.rejects(app.signInWithPasskey(), { name: 'SignInError', code: 'invalid_grant' })
+})
+
+test('passkeys in an Android app', async () => {
+  const origin = 'android:apk-key-hash:' + 'A'.repeat(43)
+  await createApp('android', { passkeys: { rpId: 'example.org', origins: [origin] } })
+  await signUp('android', 'ann')
+  delete globalThis.PublicKeyCredential
+  const passkeyAuthenticator = nativeAuthenticator(origin)
+  const app = connect('android', { passkeyAuthenticator })
+  assert.ok(app.passkeys.supported)
+  await app.signIn('ann', password)
+  await app.passkeys.register({ password })
+  await app.signOut()
+  assert.equal((await app.signInWithPasskey()).username, 'ann')
+  await assert.rejects(app.signInWithPasskey({ autofill: true }), { name: 'NotSupportedError' })
+  passkeyAuthenticator.get = async () => null
+  await assert.rejects(app.signInWithPasskey(), { name: 'NotAllowedError' })
+})
+
+test('autofill of passkeys renews its challenge until it is canceled', async () => {
+  const prompts = []
+  const fetch = async () =>
+    Response.json({
+      data: { publicKey: { challenge: btoa(prompts.length), timeout: prompts.length ? 1e6 : 1 } },
+    })
+  const app = connect('autofill', { fetch })
+  installPasswordManager()
+  PublicKeyCredential.isConditionalMediationAvailable = async () => true
+  navigator.credentials.get = (request) => new Promise(() => prompts.push(request))
+  const canceled = (options) =>
+    assert.rejects(app.signInWithPasskey(options), { name: 'AbortError' })
+  const autofill = canceled({ autofill: true })
+  await until(() => prompts.length === 2)
+  const controller = new AbortController()
+  const dialog = canceled(controller)
+  await until(() => prompts.length === 3)
+  assert.deepEqual(
+    prompts.map((p) => `${Buffer.from(p.publicKey.challenge)} ${p.mediation} ${p.signal.aborted}`),
+    ['0 conditional true', '1 conditional true', '2 undefined false'],
+  )
+  controller.abort()
+  await Promise.all([autofill, dialog, canceled(controller)])
+  assert.ok(prompts.length === 3 && prompts[2].signal.aborted)
 })
 
 test('emailed code with a second factor', async () => {

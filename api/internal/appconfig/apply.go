@@ -49,6 +49,9 @@ func (s *Service) Apply(req *wire.Request, app *directory.Application, text []by
 		return nil, err
 	}
 	res, protocol := &Result{Unmanaged: t.keepUnmanaged(st, o.Prune)}, s.Protocol()
+	if err := t.Auth.SignIn.Passkeys.CheckProtocol(protocol); err != nil {
+		return nil, at(err, "auth", "signIn")
+	}
 	err = req.Compute(memoryFactor*(st.bytes+len(text)), func() error {
 		resolved, err := t.reviewRules(st, protocol)
 		if err == nil {

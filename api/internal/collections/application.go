@@ -192,6 +192,13 @@ func (h *Handlers) tryUpdate(c *entities.Call, patch *document.Document, names [
 		if err != nil {
 			return false, err
 		}
+		settings, err := directory.ParseSignInSettings(merged)
+		if err == nil {
+			err = settings.Passkeys.CheckProtocol(c.Protocol())
+		}
+		if err != nil {
+			return false, err
+		}
 		patch.SetAs(directory.SignInProperty, merged)
 		guard = append(guard, check)
 	}

@@ -4,7 +4,7 @@
 // /portal/api/, where a session cookie replaces the access token; see wire.Session.
 //
 // The directory web/lib contains Preact, htm, CodeMirror and Lucide icons, with their licenses.
-// "make portal" builds them from their npm releases.
+// "make portal" builds them from their npm releases. "make client" adds the passkey prompt.
 package portal
 
 import (

@@ -96,7 +96,7 @@ func TestPasskeys(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	w.Rejected("403 forbidden_service_operation", call{Method: "POST", Path: "/acme/shop/_passkeys"})
-	foreign := object{"passkeys": object{"rpId": "shop.example", "origins": []string{"https://evil.example"}}}
+	foreign := object{"passkeys": object{"rpId": "shop.example", "origins": []string{"http://evil.example"}}}
 	w.Rejected("400 illegal_argument", call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"sign_in_settings": foreign}})
 	setSignIn(w, object{"passkeys": object{"rpId": "shop.example", "origins": []string{shopOrigin}}})
 	w.Rejected("403 reauth_required", call{Method: "POST", Path: myPasskeys, Token: w.Acme.User, Body: object{}})

@@ -380,7 +380,7 @@ func passwordResetFlow(p *tab) func() {
 func clientPasskeyFlow(p *tab) func() {
 	p.eval("shop.signIn(%q, %q)", p.addUser("shop", "cal"), apitest.Password)
 	p.expect("Laptop", `(await shop.passkeys.register({ name: "Laptop", password: %q })).name`, apitest.Password)
-	p.expect("cal", "(await shop.signOut(), await shop.signInWithPasskey()).username")
+	p.expect("cal", "(await shop.signOut(), await shop.signInWithPasskey({ autofill: true })).username")
 	used := p.lastPost()
 	// Fetch the next challenge now, but delay the authenticator until the test calls touch.
 	p.eval(`shop.signOut().then(() => new Promise((prompted, failed) => {

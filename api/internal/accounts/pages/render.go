@@ -15,6 +15,11 @@ import (
 //go:embed templates
 var files embed.FS
 
+// passkeyScript is the passkey prompt of the client library, which "make client" generates.
+//
+//go:embed webauthn.js
+var passkeyScript string
+
 // load parses the embedded templates and reads the style sheet.
 func (s *Site) load() error {
 	layout, err := template.ParseFS(files, "templates/layout.html")
@@ -63,6 +68,11 @@ type templateData struct {
 	Style    template.CSS
 	Question challenge.Question
 	Data     any
+}
+
+// PasskeyScript returns the script that defines the global variable webauthn.
+func (templateData) PasskeyScript() template.JS {
+	return template.JS(passkeyScript) // The script is trusted because it is embedded in the binary.
 }
 
 func (s *Site) render(v Visit, d pageSpec) Page {

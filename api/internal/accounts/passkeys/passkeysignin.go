@@ -1,7 +1,6 @@
 package passkeys
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 
@@ -25,7 +24,7 @@ func servePasskeyChallenge(c *accounts.Call) (*wire.Response, error) {
 }
 
 func badAssertion() error {
-	return fault.New(fault.InvalidGrant, "invalid passkey, or expired challenge")
+	return fault.New(fault.InvalidGrant, "passkey is invalid or not registered; sign in with another method and add it again")
 }
 
 // SignIn signs in with the request's WebAuthn assertion.
@@ -39,11 +38,14 @@ func SignIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 	if err != nil {
 		return nil, accounts.OAuthError(badAssertion())
 	}
-	assertion, err := protocol.ParseCredentialRequestResponseBytes(text)
-	if err != nil {
-		return nil, accounts.OAuthError(badAssertion())
+	assertion, err := parseAssertion(text)
+	if err == nil {
+		accounts.AuditAttempt(c.Req.Context(), c.AppNumber(), "passkey", nil)
+		err = rp.diagnose(&assertion.Response.CollectedClientData, &assertion.Response.AuthenticatorData)
 	}
-	accounts.AuditAttempt(c.Req.Context(), c.AppNumber(), "passkey", nil)
+	if err != nil {
+		return nil, accounts.OAuthError(fault.New(fault.InvalidGrant, "invalid credential: %.300s", err.Error()))
+	}
 	var a *directory.Account
 	err = records.Retry(func() (err error) {
 		a, err = useAssertion(c, rp, assertion, to)
@@ -74,9 +76,9 @@ func replacesCode(c *accounts.Call, a *directory.Account, id string) (bool, erro
 // It writes nothing unless the signature is valid.
 func useAssertion(c *accounts.Call, rp *RelyingParty, r *protocol.ParsedCredentialAssertionData, to accounts.Destination) (*directory.Account, error) {
 	ctx := c.Req.Context()
-	use, ok, err := c.Accounts.OpenChallenge(ctx, c.AppNumber(), "passkey get "+to.Purpose(), r.Response.CollectedClientData.Challenge, new(int))
+	use, ok, err := c.Accounts.OpenChallenge(ctx, c.AppNumber(), "passkey get "+to.Purpose(), directory.ToBase64URL(r.Response.CollectedClientData.Challenge), new(int))
 	if !ok {
-		return nil, cmp.Or(err, badAssertion())
+		return nil, cmp.Or[error](err, fault.New(fault.InvalidGrant, "challenge is invalid, expired or already used; request new options, and decode their challenge from base64url"))
 	}
 	record, err := readPasskey(c, passkeyID(r.RawID))
 	if err != nil || !record.Exists() {
@@ -92,13 +94,20 @@ func useAssertion(c *accounts.Call, rp *RelyingParty, r *protocol.ParsedCredenti
 		return nil, err
 	}
 	p := record.Value
-	if err != nil || !bytes.Equal(r.Response.UserHandle, userHandle(a)) || !rp.verifyAssertion(r, &p) {
+	if err != nil || !rp.verifyAssertion(r, &p) {
 		return nil, badAssertion()
+	}
+	if !matchesUserHandle(r.Response.UserHandle, a) {
+		return nil, fault.New(fault.InvalidGrant, "response.userHandle must be the user.id of the registration in base64url, or be omitted")
+	}
+	// A passkey that can be synchronized has legitimate copies, whose counters may lag or be zero.
+	data := &r.Response.AuthenticatorData
+	if !data.Flags.HasBackupEligible() && p.Counter != 0 && data.Counter <= p.Counter {
+		return nil, fault.New(fault.InvalidGrant, "signature counter did not increase, so the passkey may have been cloned; delete it and add a new one")
 	}
 	if err := c.Accounts.CheckCanSignIn(a); err != nil {
 		return nil, err
 	}
-	data := &r.Response.AuthenticatorData
 	p.Counter, p.BackedUp, p.LastUsed = data.Counter, data.Flags.HasBackupState(), c.Now()
 	change, err := accounts.PutOwned(record, a, p)
 	if err == nil {

@@ -1,12 +1,15 @@
 package passkeys
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"net/netip"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/go-webauthn/webauthn/protocol"
@@ -46,7 +49,26 @@ func (rp *RelyingParty) allowedOrigins(claimed string) []string {
 	if u, err := url.Parse(claimed); rp.origins == nil && err == nil && u.Hostname() == "localhost" {
 		return []string{claimed}
 	}
+	if slices.ContainsFunc(rp.origins, func(origin string) bool { return directory.IsSameAndroidApp(origin, claimed) }) {
+		return []string{claimed}
+	}
 	return rp.origins
+}
+
+// diagnose returns an error that explains how to correct a response that verification would reject
+// because of a misconfiguration. The error does not depend on any account.
+func (rp *RelyingParty) diagnose(client *protocol.CollectedClientData, data *protocol.AuthenticatorData) error {
+	switch hash := sha256.Sum256([]byte(rp.id)); {
+	case !protocol.IsOriginInHaystack(client.Origin, rp.allowedOrigins(client.Origin)):
+		return fmt.Errorf("origin %.100q must be listed in sign_in_settings.passkeys.origins (or match base-url, for hosted pages and administrators)", client.Origin)
+	case client.CrossOrigin:
+		return errors.New("passkeys must not be used in a cross-origin frame; open the page in its own window")
+	case !bytes.Equal(data.RPIDHash, hash[:]):
+		return fmt.Errorf("relying party ID must be %q; pass the server's options to the authenticator unchanged", rp.id)
+	case !data.Flags.HasUserPresent() || !data.Flags.HasUserVerified():
+		return errors.New("authenticator must verify the user; set up a PIN or a screen lock, or use another authenticator")
+	}
+	return nil
 }
 
 // RelyingPartyOf returns the relying party for the hosted page or for the API. It returns a
@@ -90,6 +112,14 @@ func RelyingPartyOf(c *accounts.Call, to accounts.Destination) (*RelyingParty, e
 func userHandle(a *directory.Account) []byte {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s", a.App, a.ID.String()))
 	return sum[:]
+}
+
+// matchesUserHandle reports whether the user handle of a response is consistent with an account.
+// Some native libraries omit the handle or encode it twice. That is harmless, because the handle is
+// not signed, and the credential ID already identifies the account.
+func matchesUserHandle(handle []byte, a *directory.Account) bool {
+	want := userHandle(a)
+	return len(handle) == 0 || bytes.Equal(handle, want) || directory.ToBase64URL(string(handle)) == base64.RawURLEncoding.EncodeToString(want)
 }
 
 // credentialJSON returns the WebAuthn response in the request: an object in a JSON body, or a
@@ -160,9 +190,12 @@ func CreationOptions(c *accounts.Call, a *directory.Account, to accounts.Destina
 // verifyCreation verifies a registration response, and returns the passkey and the challenge that
 // the response answers. The caller must validate the challenge.
 func (rp *RelyingParty) verifyCreation(text []byte) (p passkey, challenge string, err error) {
-	r, err := protocol.ParseCredentialCreationResponseBytes(text)
+	r, err := parseCreation(text)
+	if err == nil {
+		err = rp.diagnose(&r.Response.CollectedClientData, &r.Response.AttestationObject.AuthData)
+	}
 	if err != nil {
-		return p, "", accounts.BadRequest("invalid credential: %.200s", err.Error())
+		return p, "", accounts.BadRequest("invalid credential: %.300s", err.Error())
 	}
 	client, data := &r.Response.CollectedClientData, &r.Response.AttestationObject.AuthData
 	if len(data.AttData.CredentialPublicKey) > maxPublicKey {
@@ -170,23 +203,23 @@ func (rp *RelyingParty) verifyCreation(text []byte) (p passkey, challenge string
 	}
 	_, err = r.Verify(client.Challenge, rp.id, rp.allowedOrigins(client.Origin), nil, nil, protocol.TopOriginExplicitVerificationMode,
 		false, true, true, nil, passkeyAlgorithms, protocol.AttestationPolicy{}, protocol.SignaturePolicy{})
+	if e, ok := errors.AsType[*protocol.Error](err); ok && e.DevInfo != "" {
+		err = fmt.Errorf("%w: %s", err, e.DevInfo)
+	} else if err == nil {
+		_, err = webauthncose.ParsePublicKey(data.AttData.CredentialPublicKey)
+	}
 	if err != nil {
 		return p, "", accounts.BadRequest("invalid credential: %.200s", err.Error())
 	}
 	p = passkey{CredentialID: data.AttData.CredentialID, PublicKey: data.AttData.CredentialPublicKey, RPID: rp.id, Counter: data.Counter}
 	p.ID, p.BackedUp = passkeyID(p.CredentialID), data.Flags.HasBackupState()
-	return p, client.Challenge, nil
+	return p, directory.ToBase64URL(client.Challenge), nil
 }
 
 // verifyAssertion reports whether a response was signed by p, with user verification, on an allowed
 // origin and outside a cross-origin frame. The caller must validate the challenge.
 func (rp *RelyingParty) verifyAssertion(r *protocol.ParsedCredentialAssertionData, p *passkey) bool {
-	client, counter := &r.Response.CollectedClientData, r.Response.AuthenticatorData.Counter
-	// A counter that does not increase indicates a cloned authenticator. Synchronized passkeys
-	// always report 0.
-	if p.RPID != rp.id || p.Counter != 0 && counter <= p.Counter {
-		return false
-	}
-	return r.Verify(client.Challenge, rp.id, "", rp.allowedOrigins(client.Origin), nil, nil, protocol.TopOriginExplicitVerificationMode,
+	client := &r.Response.CollectedClientData
+	return p.RPID == rp.id && r.Verify(client.Challenge, rp.id, "", rp.allowedOrigins(client.Origin), nil, nil, protocol.TopOriginExplicitVerificationMode,
 		false, true, true, p.PublicKey, protocol.SignaturePolicy{}) == nil
 }

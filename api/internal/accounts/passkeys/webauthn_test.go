@@ -2,8 +2,6 @@ package passkeys
 
 import (
 	"testing"
-
-	"github.com/go-webauthn/webauthn/protocol"
 )
 
 func FuzzWebAuthnResponse(f *testing.F) {
@@ -13,7 +11,7 @@ func FuzzWebAuthnResponse(f *testing.F) {
 		if p, _, err := rp.verifyCreation(text); err == nil && len(p.PublicKey) > maxPublicKey {
 			t.Errorf("accepted %q", text)
 		}
-		if r, err := protocol.ParseCredentialRequestResponseBytes(text); err == nil && rp.verifyAssertion(r, &passkey{RPID: rp.id}) {
+		if r, err := parseAssertion(text); err == nil && rp.verifyAssertion(r, &passkey{RPID: rp.id}) {
 			t.Errorf("accepted %q without a key", text)
 		}
 	})

@@ -77,7 +77,7 @@ function Methods({ settings, update }) {
         defaultValue=${settings.passkeys?.rpId} hint="Changing it makes existing passkeys unusable." />
       <${Field} label="Origins" name="origins" placeholder="https://app.example"
         defaultValue=${settings.passkeys?.origins?.join(', ')}
-        hint="Separated by commas. Leave both fields empty to use only the hosted sign-in page." />
+        hint="Separated by commas. For an Android app, enter android:apk-key-hash: and the SHA-256 fingerprint of its certificate. Leave both fields empty to use only the hosted sign-in page." />
     <//>
     <${Toggle} name="anonymous" initial=${settings.anonymous} label="Anonymous users"
       hint="Visitors get an account without credentials, and can upgrade it later.">

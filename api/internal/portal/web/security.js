@@ -16,7 +16,7 @@ import {
   Table,
   Time,
 } from './ui.js'
-import { createPasskey, supportsPasskeys } from './webauthn.js'
+import { requestPasskey, supportsPasskeys } from './passkeys.js'
 
 const account = '/management/users/me'
 
@@ -163,7 +163,7 @@ function Passkeys({ hasFactor, reloadFactor }) {
   const reload = () => Promise.all([loaded.reload(), reloadFactor()])
   const add = async ({ name, ...proof }) => {
     const { data } = await send('POST', '/_passkeys', proof)
-    const credential = await createPasskey(data.publicKey)
+    const credential = await requestPasskey(data.publicKey)
     await send('PUT', '/_passkeys', { credential, name: name || undefined })
     await reload()
   }

@@ -26,7 +26,7 @@ import {
   Snippet,
   Time,
 } from './ui.js'
-import { getPasskey, supportsPasskeys } from './webauthn.js'
+import { requestPasskey, supportsPasskeys } from './passkeys.js'
 
 export function SignIn() {
   const [byEmail, setByEmail] = useState(false)
@@ -61,7 +61,7 @@ function PasswordStep({ chooseEmail }) {
   const submit = ({ username, password }) => signIn({ grant_type: 'password', username, password })
   const signInWithPasskey = async () => {
     const { data } = await request('POST', '/management/_passkeys', { anonymous: true })
-    await signIn({ grant_type: 'passkey', credential: await getPasskey(data.publicKey) })
+    await signIn({ grant_type: 'passkey', credential: await requestPasskey(data.publicKey) })
   }
   return html`<${Form} action=${submit} button="Sign in">
       <${Field} label="Username or email address" name="username" autocomplete="username" required autofocus />
