@@ -50,16 +50,19 @@ type Paths struct {
 	Size      int
 	Cost      work.Units // cost of compiling
 	hasTokens bool       // whether the entities are devices, whose push tokens have names with dots
-	Depth     int        // maximum number of segments in a path
+	Depth     int        // upper bound on the number of segments that Check follows in a request body
 }
 
 // pathNode is one segment of a path. As in queries, array elements share the node of their array.
 type pathNode struct {
 	children map[string]*pathNode // by case-folded segment
-	parent   *pathNode
-	segment  string
-	source   string // setting that first declared the segment
-	depth    int
+	// shared holds the children that the schema declares below the top level. Other nodes may have
+	// the same map, so a child is copied to children before another setting changes it.
+	shared  map[string]*pathNode
+	parent  *pathNode
+	segment string
+	source  string // setting that first declared the segment
+	depth   int
 	// names lists the member names that may lead to this node. A name contains dots only if the
 	// schema declares it in that form. If the list is empty, the node is only a part of such a name.
 	names    []string
@@ -197,11 +200,16 @@ func (p *Paths) addMember(n *pathNode, name, source string) *pathNode {
 func (p *Paths) addSegment(n *pathNode, segment, source string) *pathNode {
 	p.Size += 1 + len(segment)/8
 	folded := keys.Fold(segment)
+	if n.children == nil {
+		n.children = map[string]*pathNode{}
+	}
 	child := n.children[folded]
+	if child == nil && n.shared[folded] != nil {
+		p.Size += stepsPerNode
+		child = n.shared[folded].copyBelow(n)
+		n.children[folded] = child
+	}
 	if child == nil {
-		if n.children == nil {
-			n.children = map[string]*pathNode{}
-		}
 		p.Size += stepsPerNode
 		child = &pathNode{parent: n, segment: segment, source: source, depth: n.depth + 1}
 		n.children[folded], p.Depth = child, max(p.Depth, child.depth)
@@ -209,6 +217,24 @@ func (p *Paths) addSegment(n *pathNode, segment, source string) *pathNode {
 		p.conflict(child.source + " spells a property " + excerpt(child.segment) + ", but " + source + " spells it " + excerpt(segment))
 	}
 	return child
+}
+
+// copyBelow returns a copy of a shared node that has the given parent.
+func (n *pathNode) copyBelow(parent *pathNode) *pathNode {
+	c := *n
+	c.parent, c.depth = parent, parent.depth+1
+	return &c
+}
+
+// child returns the child of n for a case-folded segment, or nil.
+func (n *pathNode) child(segment string) *pathNode {
+	c := n.children[segment]
+	if c == nil {
+		if c = n.shared[segment]; c != nil && c.parent != n {
+			return c.copyBelow(n) // Error messages derive the path from the parents.
+		}
+	}
+	return c
 }
 
 func excerpt(name string) string { return string(Quote(fault.Ellipsize(name, 100))) }
@@ -240,11 +266,15 @@ func (p *Paths) Spelling(name string) (string, bool) {
 func (n *pathNode) find(name string) (found, overlapped *pathNode) {
 	for {
 		segment, rest, dotted := strings.Cut(name, ".")
-		if n = n.children[segment]; n == nil || !dotted {
+		if n = n.child(segment); n == nil || !dotted {
 			return n, overlapped
 		}
 		if name = rest; n.declared {
 			overlapped = n
+		}
+		// In a recursive schema, a name with millions of dots could follow a cycle.
+		if overlapped != nil && n.depth > 10*jsontext.MaxDepth {
+			return nil, overlapped
 		}
 	}
 }
@@ -307,7 +337,7 @@ func (n *pathNode) checkMember(meter *work.Meter, m jsontext.Member, folded stri
 	default:
 		return n.errMember(m, "must be nested as in %s, where the path %.100q ends with the name %.100q", child.source, child.path(), child.names[0])
 	}
-	if len(child.children) == 0 {
+	if len(child.children)+len(child.shared) == 0 {
 		return nil
 	}
 	if jsontext.First(m.Value) != '[' {

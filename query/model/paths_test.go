@@ -86,7 +86,8 @@ func TestPathsAreBounded(t *testing.T) {
 	for i := range 40 { // The references describe 2^40 paths.
 		definitions = append(definitions, fmt.Sprintf(`"%d":{"properties":{"a":{"$ref":"#/$defs/%d"},"b":{"$ref":"#/$defs/%[2]d"}}}`, i, i+1))
 	}
-	p := SchemaPaths(`{"$ref":"#/$defs/0","$defs":{` + strings.Join(definitions, ",") + `}}`)
+	// The subschemas at a path depend on its last 40 segments, so few paths are equivalent.
+	p := SchemaPaths(`{"properties":{"a":{"allOf":[{"$ref":"#"},{"$ref":"#/$defs/0"}]},"b":{"$ref":"#"}},"$defs":{` + strings.Join(definitions, ",") + `}}`)
 	if p.Size > maxSchemaPaths+100 || len(p.Conflicts) != 1 {
 		t.Errorf("got the size %d and the conflicts %q", p.Size, p.Conflicts)
 	}
@@ -183,4 +184,29 @@ func FuzzPaths(f *testing.F) {
 			t.Errorf("rules find %d values in %s, but an exact lookup finds %d", found[0].n, accepted, found[1].n)
 		}
 	})
+}
+
+func TestRecursiveSchemaDeclaresPathsAtEveryDepth(t *testing.T) {
+	s := withRule("left.left.extra = 1")
+	s.Schema = `{"properties":{"isOk":{},"x.y":{},"left":{"$ref":"#"},"right":{"anyOf":[{"$ref":"#"},{"items":{"$ref":"#/properties/right"}}]}}}`
+	p := CompilePaths("items", s)
+	if p.Size > 500 || len(p.Conflicts) > 0 {
+		t.Errorf("got the size %d and the conflicts %q", p.Size, p.Conflicts)
+	}
+	for document, want := range map[string]string{
+		`{"right":[{"left":{"right":{"isOk":1,"x.y":1,"Name":1}}}]}`: "<nil>",
+		`{"right":[{"left":{"right":{"isok":1}}}]}`:                  "right.left.right.isok: must be spelled",
+		`{"left":{"left":{"left":{"left.isOk":1}}}}`:                 "must be nested",
+		`{"left":{"left":{"Extra":1}}}`:                              "left.left.Extra: must be spelled",
+		`{"right":{"left":{"Extra":1}}}`:                             "<nil>",
+		`{"left":{"left":{"left":{"Extra":1}}}}`:                     "<nil>",
+	} {
+		if _, err := p.Check(nil, []byte(document)); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %s", document, err, want)
+		}
+	}
+	s.Rules[entity.RuleCreate].Text = "left.right.left.right.isok = 1"
+	if got := CompilePaths("items", s).Conflicts; len(got) != 1 {
+		t.Errorf("got the conflicts %q for a rule with another spelling", got)
+	}
 }

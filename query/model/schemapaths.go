@@ -1,13 +1,16 @@
 package model
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"maps"
 	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -16,9 +19,10 @@ const maxSchemaPaths = 100_000
 
 // SchemaPaths returns the paths that a JSON Schema names in any of its branches. It follows
 // references within the schema. Paths below patternProperties and additionalProperties have no
-// fixed name, so they are not declared.
+// fixed name, so they are not declared. Paths to which the same subschemas apply share their
+// descendants, so a recursive schema yields a finite graph.
 func SchemaPaths(schema string) *Paths {
-	w := schemaWalker{paths: new(Paths), resources: map[string]any{}}
+	w := schemaWalker{paths: new(Paths), resources: map[string]any{}, pending: map[*pathNode][]subschema{}, expanded: map[string]*pathNode{}}
 	var root any
 	if schema == "" || json.Unmarshal([]byte(schema), &root) != nil {
 		return w.paths
@@ -26,9 +30,17 @@ func SchemaPaths(schema string) *Paths {
 	w.root = root
 	w.index(root)
 	// The traversal is breadth-first, so that the limit affects only the deepest paths.
-	w.queue = []subschema{{root, root, &w.paths.root}}
-	for i := 0; i < len(w.queue) && !w.isFull(); i++ {
-		w.visit(w.queue[i])
+	queue := []*pathNode{&w.paths.root}
+	w.pending[queue[0]] = []subschema{{root, root, queue[0]}}
+	for i := 0; i < len(queue); i++ {
+		n := queue[i]
+		w.expand(n)
+		for _, segment := range sortedKeys(n.children) {
+			queue = append(queue, n.children[segment])
+		}
+		if i > 0 && n.children != nil {
+			n.shared, n.children = n.children, nil
+		}
 	}
 	if w.isFull() {
 		w.paths.Conflicts = append(w.paths.Conflicts, "the schema declares too many properties, counted once per reference")
@@ -40,8 +52,9 @@ func SchemaPaths(schema string) *Paths {
 type schemaWalker struct {
 	paths     *Paths
 	root      any
-	resources map[string]any // subschemas by "#" and their anchor, or by the last segment of their ID
-	queue     []subschema
+	resources map[string]any            // subschemas by "#" and their anchor, or by the last segment of their ID
+	pending   map[*pathNode][]subschema // subschemas of the nodes that have not been expanded
+	expanded  map[string]*pathNode      // by the addresses of the subschemas that named the node's children
 }
 
 func (w *schemaWalker) isFull() bool { return w.paths.Size > maxSchemaPaths }
@@ -53,7 +66,7 @@ type subschema struct {
 	at     *pathNode
 }
 
-func sortedKeys(object map[string]any) []string {
+func sortedKeys[V any](object map[string]V) []string {
 	if len(object) == 0 {
 		return nil
 	}
@@ -92,22 +105,86 @@ func (w *schemaWalker) index(value any) {
 	}
 }
 
-// visit declares the properties that a subschema names, and queues its subschemas.
-func (w *schemaWalker) visit(s subschema) {
-	object, _ := s.schema.(map[string]any)
-	if id := idOf(object); id != "" && id[0] != '#' {
-		s.base = s.schema
+var (
+	dependencyKeywords = []string{"dependentRequired", "dependentSchemas", "dependencies"}
+	namingKeywords     = append([]string{"properties", "required"}, dependencyKeywords...)
+)
+
+// expand creates the children of n, or shares those of an equivalent node. The ancestors of n must
+// have been expanded.
+func (w *schemaWalker) expand(n *pathNode) {
+	naming, key := w.collect(n)
+	// A node that already has children is part of a name with dots, which key does not describe.
+	if len(naming) > 0 && n.parent != nil && n.children == nil {
+		if twin := w.expanded[key]; twin != nil {
+			n.shared, w.paths.Depth = twin.shared, max(w.paths.Depth, jsontext.MaxDepth)
+			return
+		}
+		w.expanded[key] = n
 	}
+	for i := 0; i < len(naming) && !w.isFull(); i++ {
+		w.declare(naming[i])
+	}
+}
+
+// collect returns the subschemas that name properties of the object at n, and a key for that set.
+// Keys differ between replicas, so they may only be compared for equality.
+func (w *schemaWalker) collect(n *pathNode) (naming []subschema, key string) {
+	var addresses []uintptr
+	visited := map[uintptr]bool{}
+	for i := 0; i < len(w.pending[n]) && !w.isFull(); i++ {
+		s := w.pending[n][i]
+		object, _ := s.schema.(map[string]any)
+		address := reflect.ValueOf(object).Pointer()
+		if len(object) == 0 || visited[address] {
+			continue
+		}
+		visited[address] = true
+		if id := idOf(object); id != "" && id[0] != '#' {
+			s.base = s.schema
+		}
+		w.follow(s)
+		if slices.ContainsFunc(namingKeywords, func(keyword string) bool { return object[keyword] != nil }) {
+			naming, addresses = append(naming, s), append(addresses, address)
+		}
+	}
+	delete(w.pending, n)
+	slices.Sort(addresses)
+	var encoded []byte
+	for _, address := range addresses {
+		encoded = binary.BigEndian.AppendUint64(encoded, uint64(address))
+	}
+	return naming, string(encoded)
+}
+
+// declare declares the properties that a subschema names, and queues their subschemas.
+func (w *schemaWalker) declare(s subschema) {
+	object, _ := s.schema.(map[string]any)
 	properties, _ := object["properties"].(map[string]any)
 	for _, name := range sortedKeys(properties) {
 		w.add(properties[name], s.base, w.paths.addMember(s.at, name, schemaSource))
 	}
 	w.add(object["required"], s.base, s.at)
-	for _, keyword := range []string{"dependentRequired", "dependentSchemas", "dependencies"} {
+	for _, keyword := range dependencyKeywords {
 		dependencies, _ := object[keyword].(map[string]any)
 		for _, name := range sortedKeys(dependencies) {
 			w.paths.addMember(s.at, name, schemaSource)
-			w.add(dependencies[name], s.base, s.at)
+			required, _ := dependencies[name].([]any)
+			w.add(required, s.base, s.at)
+		}
+	}
+}
+
+// follow queues the subschemas that apply to the same path as s.
+func (w *schemaWalker) follow(s subschema) {
+	object, _ := s.schema.(map[string]any)
+	for _, keyword := range dependencyKeywords {
+		dependencies, _ := object[keyword].(map[string]any)
+		for _, name := range sortedKeys(dependencies) {
+			w.paths.Size += 1 + len(name)/8
+			if dependent, ok := dependencies[name].(map[string]any); ok {
+				w.add(dependent, s.base, s.at)
+			}
 		}
 	}
 	for _, keyword := range []string{
@@ -141,7 +218,7 @@ func (w *schemaWalker) add(value, base any, at *pathNode) {
 			w.paths.addMember(at, element, schemaSource)
 		case map[string]any:
 			w.paths.Size += stepsPerSubschema
-			w.queue = append(w.queue, subschema{element, base, at})
+			w.pending[at] = append(w.pending[at], subschema{element, base, at})
 		}
 	}
 }
