@@ -272,6 +272,9 @@ func (b *bundler) locate(base *resource, text string) (to subschema, name string
 		return to, "", false
 	}
 	if _, known := base.anchors[""]; !known {
+		if base.url.Host == "json-schema.org" {
+			return to, "", false
+		}
 		base = b.root.base // The validator resolves an unknown relative address to the schema itself.
 	}
 	if !strings.HasPrefix(fragment, "/") {

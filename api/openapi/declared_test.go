@@ -63,7 +63,7 @@ func TestTypeExpansionIsBounded(t *testing.T) {
 			`{"properties":{"city":{"type":"string"}}}`,
 		)
 		ts, err := openapi.TypeScript(doc, "")
-		if err != nil || strings.Count(ts, "too complex") != 2 || !strings.Contains(ts, "city?: string") {
+		if err != nil || strings.Count(ts, "too complex") != 1 || !strings.Contains(ts, "type C1_A") || !strings.Contains(ts, "city?: string") {
 			t.Errorf("%s: %v\n%.2000s", level, err, ts)
 		}
 		text, err := openapi.Go(doc, "shop")

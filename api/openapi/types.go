@@ -2,6 +2,7 @@ package openapi
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"go/format"
@@ -19,6 +20,7 @@ type collectionType struct {
 	collection, name string // collection name, and the name of the generated type
 	schema           object
 	budget           budget // remaining work for generating the type
+	named            namedTypes
 	properties       object
 	required         []string
 	components       object            // all schemas of the document, by name
@@ -227,6 +229,7 @@ func TypeScript(document []byte, only string) (string, error) {
 			members = "  " + tooComplex + "  [name: string]: unknown;\n"
 		}
 		fmt.Fprintf(&b, "\nexport interface %s extends Entity {\n%s%s}\n", d.name, members, d.expandType(all))
+		b.WriteString(d.declarations())
 	}
 	return b.String(), nil
 }
@@ -296,8 +299,12 @@ func (d *collectionType) alternatives(value any, depth int) (types []string) {
 		return union(literals)
 	}
 	var factors [][]string // unions whose intersection is the type
-	for _, part := range d.conjuncts(schema) {
-		factors = append(factors, d.alternatives(part, depth+1))
+	for i, part := range d.conjuncts(schema) {
+		if reference, ok := schema["$ref"].(string); ok && i == 0 {
+			factors = append(factors, d.referencedAlternatives(reference, part, depth+1))
+		} else {
+			factors = append(factors, d.alternatives(part, depth+1))
+		}
 	}
 	for _, keyword := range []string{"anyOf", "oneOf"} {
 		var options []string
@@ -451,7 +458,7 @@ func Go(document []byte, pkg string) (string, error) {
 		if !ok {
 			fields = tooComplex
 		}
-		b.WriteString(fields + "}\n")
+		b.WriteString(fields + "}\n" + d.declarations())
 	}
 	text, err := format.Source([]byte(b.String()))
 	if err != nil {
@@ -519,7 +526,11 @@ func (d *collectionType) simplify(value any, depth int) object {
 	for _, part := range d.conjuncts(schema) {
 		if simple := d.simplify(part, depth+1); kindsOf(simple) != nil {
 			d.budget.spend(wrapperCost)
-			return object{"type": simple["type"], "items": simple["items"], "prefixItems": simple["prefixItems"], "allOf": []any{schema}, "properties": object{}}
+			wrapper := object{"type": simple["type"], "items": simple["items"], "prefixItems": simple["prefixItems"], "allOf": []any{schema}, "properties": object{}}
+			if len(d.conjuncts(schema)) == 1 {
+				wrapper[originKeyword] = cmp.Or(schema["$ref"], simple[originKeyword])
+			}
+			return wrapper
 		}
 	}
 	var options []object
@@ -534,8 +545,8 @@ func (d *collectionType) simplify(value any, depth int) object {
 	return nil
 }
 
-func (d *collectionType) goType(value any, depth int) string {
-	schema := d.simplify(value, depth)
+// goLiteralType returns an unnamed Go type for a result of [collectionType.simplify].
+func (d *collectionType) goLiteralType(schema object, depth int) string {
 	kinds := slices.DeleteFunc(kindsOf(schema), func(kind string) bool { return kind == "null" })
 	if len(kinds) != 1 || depth > maxTypeDepth {
 		return "any"

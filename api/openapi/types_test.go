@@ -54,3 +54,21 @@ func TestTypes(t *testing.T) {
 		t.Error("package name with a space was accepted")
 	}
 }
+
+func TestRecursiveTypesAreNamed(t *testing.T) {
+	doc := (&openapi.API{Version: "1"}).Application("acme/shop", "https://api.example.com/acme/shop", []openapi.Collection{
+		{Name: "items", Type: "item", Declared: true, Properties: json.RawMessage(`{"properties":{"tree":{"$ref":"#/$defs/node"},"data":{"$ref":"#/$defs/json"}},"$defs":{
+			"node":{"required":["left"],"properties":{"left":{"anyOf":[{"$ref":"#/$defs/node"},{"type":"null"}]},"rest":{"type":"array","items":{"$ref":"#/$defs/node"}}}},
+			"json":{"anyOf":[{"type":"string"},{"type":"array","items":{"$ref":"#/$defs/json"}}]}}}`)},
+	})
+	ts, _ := openapi.TypeScript(doc, "")
+	code, _ := openapi.Go(doc, "shop")
+	for _, want := range []string{
+		"tree?: Item_Node;", "export type Item_Node = { left: Item_Node | null; rest?: Array<Item_Node> };", "export type Item_Json = string | Array<Item_Json>;",
+		"Tree *Item_Node", "type Item_Node struct", "Left *Item_Node", "Rest []*Item_Node", "Data any",
+	} {
+		if !strings.Contains(ts+code, want) {
+			t.Errorf("missing %s:\n%s%s", want, ts, code)
+		}
+	}
+}

@@ -58,16 +58,25 @@ export function typeOf(value) {
   return Array.isArray(value) ? 'array' : typeof value
 }
 
+/** Returns the subschema that a JSON pointer, an ID or an anchor refers to. */
+function findTarget(ref, schema) {
+  if (ref === '#' || ref.startsWith('#/')) return ref.split('/').slice(1).reduce(own, schema)
+  if (!schema || typeof schema !== 'object') return undefined
+  if (schema.$id === ref || (ref[0] === '#' && schema.$anchor === ref.slice(1))) return schema
+  return Object.values(schema).reduce((found, child) => found ?? findTarget(ref, child), undefined)
+}
+
 /**
  * Merges the $ref and allOf of a schema into it, and removes null from its types. The type of the
  * result is undefined if several types remain.
  */
-export function flatten(schema, root) {
-  if (typeOf(schema) !== 'object') return {}
-  const target = schema.$ref?.startsWith('#/') && schema.$ref.split('/').slice(1).reduce(own, root)
+export function flatten(schema, root, visited = new Set()) {
+  if (typeOf(schema) !== 'object' || visited.has(schema)) return {}
+  visited.add(schema)
+  const target = schema.$ref && findTarget(schema.$ref, root)
   const choices = (schema.anyOf ?? schema.oneOf)?.filter((choice) => choice.type !== 'null')
   const included = [target, choices?.length === 1 && choices[0], ...(schema.allOf ?? [])]
-  const parts = [...included.map((part) => flatten(part, root)), schema]
+  const parts = [...included.map((part) => flatten(part, root, visited)), schema]
   const types = [parts.findLast((part) => part.type)?.type].flat()
   const [type, other] = types.filter((type) => type !== 'null')
   return Object.assign({}, ...parts, {

@@ -10,29 +10,50 @@ import { html, useEffect, useState, Dialog, Loaded, Snippet, Tabs } from './ui.j
 const uniqueText = '%UNIQUE%'
 const uniqueNumber = '%NUMBER%'
 
-/** Returns a value for a flattened schema. sample is a stored value, if there is one. */
-function exampleValue(schema, root, sample, isUnique) {
+/**
+ * Returns a value for a flattened schema, or undefined if it finds no finite one. sample is a
+ * stored value, if there is one. walk holds the enclosing subschemas and the remaining work.
+ */
+function exampleValue(schema, root, sample, isUnique, walk = { path: new Set(), steps: 1000 }) {
   const given = schema.const ?? schema.enum?.find((value) => value !== null)
   const suggested = schema.examples?.[0] ?? schema.default
   if (given !== undefined || (suggested !== undefined && !isUnique)) return given ?? suggested
-  const nested = (child, sample) => exampleValue(flatten(child, root), root, sample, false)
-  const alternative = !schema.type && (schema.anyOf ?? schema.oneOf)?.[0]
-  if (alternative) return nested(alternative, sample)
+  const nested = (child = {}, sample) => {
+    const flat = walk.steps-- > 0 && flatten(child, root)
+    let value
+    if (flat && !walk.path.has(child)) {
+      walk.path.add(child)
+      value = exampleValue(flat, root, sample, false, walk)
+      walk.path.delete(child)
+    }
+    if (value !== undefined || !flat) return value
+    if (flat.type === 'array' && !flat.minItems) return []
+    return flat.nullable ? null : undefined
+  }
+  const alternatives = !schema.type && (schema.anyOf ?? schema.oneOf)
+  if (alternatives)
+    return alternatives.reduce((value, other) => value ?? nested(other, sample), undefined)
   switch (schema.type ?? typeOf(sample)) {
     case 'boolean':
       return false
     case 'integer':
     case 'number':
       return exampleNumber(schema, isUnique)
-    case 'array':
-      return Array.from({ length: schema.minItems ?? 1 }, (_, i) =>
-        nested(schema.items, sample?.[i]),
-      )
+    case 'array': {
+      const length = Math.min(schema.minItems ?? 1, 1000)
+      const items = Array.from({ length }, (_, i) => nested(schema.items, sample?.[i]))
+      if (!items.includes(undefined)) return items
+      return schema.minItems ? undefined : []
+    }
     case 'object': {
       const names = schema.type ? schema.required : Object.keys(sample).slice(0, 5)
-      return Object.fromEntries(
-        names.map((name) => [name, nested(own(schema.properties, name), own(sample, name))]),
-      )
+      const members = names.map((name) => [
+        name,
+        nested(own(schema.properties, name), own(sample, name)),
+      ])
+      return members.some(([, value]) => value === undefined)
+        ? undefined
+        : Object.fromEntries(members)
     }
   }
   const text = exampleText(schema, isUnique ? uniqueText : '')
@@ -78,7 +99,7 @@ function matchesPattern({ pattern = '' }, value) {
   try {
     return new RegExp(pattern, 'u').test(String(value).replace(uniqueText, 'a1b2c3d4'))
   } catch {
-    // The server uses Go's syntax, which differs slightly.
+    // The server also accepts patterns that the flag u forbids.
     return true
   }
 }
@@ -94,7 +115,7 @@ function exampleEntity({ settings, fields, example }) {
     const { schema = {}, target, stamped, sequence, initial } = fields.get(name) ?? {}
     if (target || stamped || sequence || [...readOnly, ...hidden].includes(name)) continue
     const isUnique = name === 'name' || unique.flat().includes(name)
-    const value = initial ?? exampleValue(schema, root, own(example, name), isUnique)
+    const value = initial ?? exampleValue(schema, root, own(example, name), isUnique) ?? null
     if (required.includes(name) || matchesPattern(schema, value)) entity[name] = value
   }
   return entity
