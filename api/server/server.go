@@ -208,6 +208,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	s.validator = validation.NewValidator(cfg.Validation, reg)
+	s.validator.UseProtocol(s.Node.Protocol)
 	s.validator.GiveWayTo(cfg.API.Urgent)
 	proposer := validation.NewProposer(s.Node, s.validator, s.ReadMemory, s.Node.LivePeers)
 	data := dataNode{s.Node, proposer}

@@ -21,6 +21,17 @@ export const properties = JSON.parse(String.raw`{
 /** Each schema has an entity that conforms to it. In all of them, `to.city` is a string. */
 export const schemas = {
   orders: { schema: { properties: { to: { $ref: '#/$defs/address' } }, $defs: { address } } },
+  threads: {
+    schema: {
+      type: 'object',
+      properties: {
+        to: address,
+        replies: { type: 'array', items: { $ref: '#' } },
+        parent: { anyOf: [{ $ref: '#' }, { type: 'null' }] },
+      },
+    },
+    entity: { replies: [{ replies: [{ parent: null }] }] },
+  },
   // The root is a reference to a closed object, and other references point into its properties.
   invoices: {
     schema: {

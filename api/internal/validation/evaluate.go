@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"io"
 	"math"
 	"math/big"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 
+	"github.com/trellisdb/trellis/api/internal/validation/regex"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -32,6 +32,12 @@ type evaluator struct {
 	*Session
 	schema  *compiled
 	scratch int // remaining bytes of temporary memory for the uniqueItems, unevaluatedItems and unevaluatedProperties checks
+	nesting int // remaining levels of nested subschemas
+
+	matcher    regex.Matcher
+	meter      regex.Meter // the session's charge method
+	results    map[application]bool
+	maxResults int
 
 	quiet   int                  // greater than zero while evaluating a subschema whose errors are not reported
 	failure jsonschema.ErrorKind // the first reported error
@@ -89,6 +95,16 @@ func (e *evaluator) allocate(n int) bool {
 // check reports whether v satisfies the schema s. It also updates the seen argument to mark the
 // properties or elements of v that the schema evaluated.
 func (e *evaluator) check(s *jsonschema.Schema, v value, seen marks) bool {
+	if e.nesting == 0 {
+		return e.halt(errTooCostly)
+	}
+	e.nesting--
+	valid := e.checkKeywords(s, v, seen)
+	e.nesting++
+	return valid
+}
+
+func (e *evaluator) checkKeywords(s *jsonschema.Schema, v value, seen marks) bool {
 	if !e.charge(stepsPerVisit) {
 		return false
 	}
@@ -99,7 +115,7 @@ func (e *evaluator) check(s *jsonschema.Schema, v value, seen marks) bool {
 		return false
 	}
 	if s.Ref != nil && s.DraftVersion < 2019 { // Before draft 2019-09, $ref overrides its sibling keywords.
-		return e.check(s.Ref, v, seen)
+		return e.checkReference(s.Ref, v, seen)
 	}
 	var unevaluated *jsonschema.Schema
 	switch v[0] {
@@ -215,7 +231,7 @@ func (e *evaluator) checkByType(s *jsonschema.Schema, v value, seen marks) bool 
 // checkSubschemas checks keywords such as $ref, not, allOf and anyOf, which validate v against
 // other schemas.
 func (e *evaluator) checkSubschemas(s *jsonschema.Schema, v value, seen marks) bool {
-	if s.Ref != nil && !e.check(s.Ref, v, seen) || s.RecursiveRef != nil && !e.check(s.RecursiveRef, v, seen) {
+	if s.Ref != nil && !e.checkReference(s.Ref, v, seen) || s.RecursiveRef != nil && !e.check(s.RecursiveRef, v, seen) {
 		return false
 	}
 	if s.Not != nil && e.matches(s.Not, v, nil) {
@@ -347,9 +363,11 @@ func (e *evaluator) checkFormat(f *jsonschema.Format, text []byte) bool {
 		return false
 	}
 	var err error
-	if f.Name != "regex" {
+	if f.Name == "duration" {
+		err = f.Validate(withoutFraction(string(text)))
+	} else if f.Name != "regex" {
 		err = f.Validate(string(text))
-	} else if _, err = e.parsePattern(string(text)); errors.Is(err, errPatternTooCostly) {
+	} else if _, err = regex.Parse(string(text), e.meter); errors.Is(err, regex.ErrTooComplex) {
 		return e.halt(errTooCostly)
 	}
 	return err == nil || e.fail(func() jsonschema.ErrorKind {
@@ -357,33 +375,14 @@ func (e *evaluator) checkFormat(f *jsonschema.Format, text []byte) bool {
 	})
 }
 
-// matchPattern reports whether a regular expression matches text. Matching takes time proportional
-// to the input length times the program size, so long input is passed through a [meteredReader].
-func (e *evaluator) matchPattern(re jsonschema.Regexp, text []byte) bool {
-	p := re.(*pattern)
-	steps := 2 + p.instructions
-	if total := steps * (len(text) + 4); total <= stepsPerSlice {
-		return e.charge(total) && p.Match(text)
+// withoutFraction removes the fraction from the seconds of a duration. RFC 3339 has no fractions,
+// but ISO 8601 and the libraries that generate schemas do.
+func withoutFraction(duration string) string {
+	i := strings.IndexAny(duration, ".,")
+	if i >= 0 && i+2 < len(duration) && strings.TrimLeft(duration[i+1:], "0123456789") == "S" {
+		return duration[:i] + "S"
 	}
-	return p.MatchReader(&meteredReader{session: e.Session, text: text, steps: steps})
-}
-
-// meteredReader is an [io.RuneReader] that counts each rune read against the session's work limit.
-// It returns io.EOF early if the session stops.
-type meteredReader struct {
-	session *Session
-	text    []byte
-	steps   int
-}
-
-// ReadRune implements [io.RuneReader].
-func (r *meteredReader) ReadRune() (rune, int, error) {
-	if len(r.text) == 0 || !r.session.charge(r.steps) {
-		return 0, 0, io.EOF
-	}
-	c, size := utf8.DecodeRune(r.text)
-	r.text = r.text[size:]
-	return c, size, nil
+	return duration
 }
 
 func (e *evaluator) checkArray(s *jsonschema.Schema, v value) bool {

@@ -54,6 +54,9 @@ func TestCompiledSchemasRetainAtMostTheirCharge(t *testing.T) {
 		"one-pass pattern":        `"pattern":"^` + repeat("()", 100) + "[" + string(class) + `]$"`,
 		"merged classes":          `"pattern":"[` + repeat(`\\pC`, 100) + `\\s\\S]x"`,
 		"discarded pattern nodes": `"pattern":"(?:` + repeat("ab|", 5000) + `ac)x"`,
+		"counted repetition":      `"pattern":"^.{1,20000}$"`,
+		"recursion":               all(200, `{"items":{"$ref":"#"}}`),
+		"recursive metaschema":    `"$ref":"http://json-schema.org/draft-07/schema#"`,
 		"many patterns":           all(80, `{"pattern":"§","format":"regex"}`),
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
+	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query/model"
@@ -34,9 +35,9 @@ const (
 // Placeholder base URLs of a schema. They do not refer to resources that can be fetched.
 const (
 	schemaURL = "urn:trellis:schema"
-	// nestedIDsURL is used only if a schema fails to compile with the URN because of a duplicate ID.
-	// Every relative $id or $ref resolves against a URN to the URN itself, so a subschema cannot have
-	// a relative $id. Stored schemas may depend on that resolution for their references.
+	// nestedIDsURL is used only if a schema has a duplicate ID or is recursive with the URN. Every
+	// relative $id or $ref resolves against a URN to the URN itself, so a reference to another file
+	// would appear to be recursion. Stored schemas may depend on that resolution.
 	nestedIDsURL = "https://schema.invalid/"
 )
 
@@ -47,9 +48,11 @@ type compiled struct {
 
 	root     *jsonschema.Schema
 	operands map[*jsonschema.Schema]*operands
-	depth    int // maximum nesting depth of the subschemas
+	depth    int // maximum nesting depth of the subschemas; if recursive, of those for one value
 	paths    *model.Paths
 
+	largestPatterns                          [2]*pattern
+	recursive, hasNewPatterns                bool
 	usesScratch, usesFormat, usesRegexFormat bool
 }
 
@@ -219,7 +222,7 @@ func (d *document) retained() int {
 // compile compiles a schema document. The default dialect is JSON Schema draft 2020-12. If the
 // session stops, the result is meaningless.
 func (s *Session) compile(d *document) *compiled {
-	patterns := &patternCompiler{session: s}
+	patterns := &patternCompiler{session: s, patterns: map[string]*pattern{}}
 	compileAt := func(base string) (*jsonschema.Schema, error) {
 		library := jsonschema.NewCompiler()
 		library.AssertFormat()
@@ -233,23 +236,25 @@ func (s *Session) compile(d *document) *compiled {
 	c := &compiled{operands: map[*jsonschema.Schema]*operands{}}
 	var err error
 	var duplicate *jsonschema.DuplicateIDError
-	if c.root, err = compileAt(schemaURL); errors.As(err, &duplicate) {
+	if c.root, err = compileAt(schemaURL); errors.As(err, &duplicate) || err == nil && d.external && newGraph(c.root, subschemas).cycle != nil {
 		c.root, err = compileAt(nestedIDsURL)
+	}
+	if errors.As(err, &duplicate) {
+		err = fmt.Errorf("%w; declare the type once and refer to it with $ref", err)
 	}
 	// The compiled schema keeps a reference to the pattern compiler. Clear the compiler's session,
 	// so that the cached schema does not keep the request's memory alive.
 	patterns.session = nil
 	if err == nil {
-		var root subtree
-		root, err = c.prepare(s, c.root, map[*jsonschema.Schema]subtree{})
-		c.depth, c.memory = root.depth, c.memory+d.retained()+patterns.memory
+		err = c.prepareAll(s)
 	}
 	if err != nil {
 		return invalidSchema(firstCause(err))
 	}
 	c.paths = model.SchemaPaths(d.text)
-	c.memory += model.BytesPerStep * c.paths.Size
-	makeNullableOptional(c.root, map[*jsonschema.Schema]bool{})
+	c.largestPatterns, c.hasNewPatterns = patterns.largest(), patterns.isNew
+	c.memory += d.retained() + patterns.memory + model.BytesPerStep*c.paths.Size
+	c.root = c.makeNullableOptional(c.root, map[*jsonschema.Schema]*jsonschema.Schema{})
 	return c
 }
 
@@ -264,6 +269,9 @@ func firstCause(err error) error {
 	for len(cause.Causes) > 0 {
 		cause = cause.Causes[0]
 	}
+	if format, ok := cause.ErrorKind.(*kind.Format); ok { // A long pattern would displace the reason.
+		format.Got = fault.Ellipsize(fmt.Sprint(format.Got), maxExcerpt)
+	}
 	return fmt.Errorf("schema does not match the metaschema: %w", cause)
 }
 
@@ -272,42 +280,11 @@ type noLoader struct{}
 
 // Load implements [jsonschema.URLLoader].
 func (noLoader) Load(url string) (any, error) {
-	return nil, errors.New("external reference " + fault.Ellipsize(url, maxExcerpt) + " is not supported")
+	return nil, errors.New("external reference " + fault.Ellipsize(url, maxExcerpt) + " is not supported; copy its target into $defs")
 }
 
-// subtree holds the size of a subschema with all references expanded. The zero value marks a
-// subschema whose size is still being computed.
-type subtree struct{ parts, depth int }
-
-// prepare verifies that a subschema is not recursive and is within the size limits, and precomputes
-// the data that the evaluator needs.
-func (c *compiled) prepare(session *Session, s *jsonschema.Schema, known map[*jsonschema.Schema]subtree) (subtree, error) {
-	size, visited := known[s]
-	switch {
-	case visited && size.parts > 0:
-		return size, nil
-	case visited || s.RecursiveRef != nil && s.RecursiveRef.RecursiveAnchor:
-		return size, errors.New("recursive schemas are not supported")
-	case s.DynamicRef != nil:
-		return size, errors.New("$dynamicRef is not supported")
-	}
-	known[s] = size
-	size = subtree{parts: 1, depth: 1}
-	if s.Enum != nil {
-		size.parts += len(s.Enum.Values)
-	}
-	for _, child := range subschemas(s) {
-		sub, err := c.prepare(session, child, known)
-		if err != nil {
-			return size, err
-		}
-		size = subtree{size.parts + sub.parts, max(size.depth, 1+sub.depth)}
-	}
-	if size.parts > maxParts {
-		return size, fmt.Errorf("too many subschemas and enum values (maximum %d, counted once per reference)", maxParts)
-	}
-	known[s] = size
-
+// prepare precomputes the data that the evaluator needs for one subschema.
+func (c *compiled) prepare(session *Session, s *jsonschema.Schema) (err error) {
 	slices.Sort(s.Required)
 	for _, names := range s.DependentRequired {
 		slices.Sort(names)
@@ -320,23 +297,18 @@ func (c *compiled) prepare(session *Session, s *jsonschema.Schema, known map[*js
 	c.usesFormat = c.usesFormat || s.Format != nil
 	c.usesRegexFormat = c.usesRegexFormat || s.Format != nil && s.Format.Name == "regex"
 	if s.Const == nil && s.Enum == nil && !hasNumericKeyword(s) {
-		return size, nil
+		return nil
 	}
-	var err error
 	c.operands[s], err = c.operandsOf(session, s)
-	return size, err
+	return err
 }
 
 // subschemas returns the immediate subschemas of s, including the targets of its references.
 func subschemas(s *jsonschema.Schema) []*jsonschema.Schema {
-	all := slices.Concat(s.AllOf, s.AnyOf, s.OneOf, s.PrefixItems, []*jsonschema.Schema{
-		s.Ref, s.RecursiveRef, s.Not, s.If, s.Then, s.Else,
-		s.PropertyNames, s.UnevaluatedProperties, s.Contains, s.Items2020, s.UnevaluatedItems,
-	})
+	all := slices.Concat(inPlaceSubschemas(s), s.PrefixItems, []*jsonschema.Schema{s.PropertyNames, s.UnevaluatedProperties, s.Contains, s.Items2020, s.UnevaluatedItems})
 	all = slices.AppendSeq(all, maps.Values(s.Properties))
 	all = slices.AppendSeq(all, maps.Values(s.PatternProperties))
-	all = slices.AppendSeq(all, maps.Values(s.DependentSchemas))
-	for _, v := range slices.AppendSeq([]any{s.AdditionalProperties, s.Items, s.AdditionalItems}, maps.Values(s.Dependencies)) {
+	for _, v := range []any{s.AdditionalProperties, s.Items, s.AdditionalItems} {
 		switch v := v.(type) {
 		case *jsonschema.Schema:
 			all = append(all, v)
@@ -394,12 +366,17 @@ func (c *compiled) scratchFor(x extent) int {
 
 // memoryFor returns an upper bound on the peak memory needed to validate an entity, in bytes.
 func (c *compiled) memoryFor(x extent) int {
-	n := x.memory() + c.scratchFor(x) + 2048*c.depth // Allow 2 KiB of stack for each level of schema nesting.
+	n := x.memory() + c.scratchFor(x) + bytesPerResult*c.resultsFor(x) + 2048*c.nestingFor(x) // Allow 2 KiB of stack for each level of schema nesting.
+	for _, p := range c.largestPatterns {
+		if p != nil {
+			n += p.MatchMemory(x.bytes)
+		}
+	}
 	if c.usesFormat {
 		n += 6*x.bytes + 20*min(x.bytes, maxFormatted)
 	}
 	if c.usesRegexFormat {
-		n += 8 << 20
+		n += 8<<20 + 256*min(x.bytes, maxFormatted)
 	}
 	return n
 }
@@ -407,15 +384,27 @@ func (c *compiled) memoryFor(x extent) int {
 // makeNullableOptional makes the nullable top-level properties of a subschema optional. The server
 // removes a property whose value is null, so a schema that requires a nullable property would
 // otherwise reject a body that conforms to it. Schema generators describe nullable properties in
-// this way. The schema must not be recursive.
-func makeNullableOptional(s *jsonschema.Schema, visited map[*jsonschema.Schema]bool) {
-	visited[s] = true
-	s.Required = slices.DeleteFunc(s.Required, func(name string) bool { return declaresNull(s.Properties[name]) })
-	for _, branch := range slices.Concat(s.AllOf, s.AnyOf, s.OneOf, []*jsonschema.Schema{s.Ref}) {
-		if branch != nil && !visited[branch] {
-			makeNullableOptional(branch, visited)
+// this way. For a recursive schema, the result is a copy, because nested objects keep their nulls.
+func (c *compiled) makeNullableOptional(original *jsonschema.Schema, done map[*jsonschema.Schema]*jsonschema.Schema) *jsonschema.Schema {
+	if original == nil || done[original] != nil {
+		return done[original]
+	}
+	s := original
+	if c.recursive {
+		s = new(*original)
+		c.operands[s] = c.operands[original]
+		c.memory += 1024 + 16*len(s.Required)
+	}
+	done[original] = s
+	s.Required = slices.DeleteFunc(slices.Clone(s.Required), func(name string) bool { return declaresNull(s.Properties[name]) })
+	s.Ref = c.makeNullableOptional(s.Ref, done)
+	for _, branches := range []*[]*jsonschema.Schema{&s.AllOf, &s.AnyOf, &s.OneOf} {
+		*branches = slices.Clone(*branches)
+		for i, branch := range *branches {
+			(*branches)[i] = c.makeNullableOptional(branch, done)
 		}
 	}
+	return s
 }
 
 // declaresNull reports whether a subschema, which may be nil, explicitly allows null.
@@ -432,8 +421,7 @@ func declaresNull(s *jsonschema.Schema) bool {
 }
 
 // unsatisfiable returns the reason why no entity can conform to a schema, or "" if it finds none.
-// The schema must not be recursive. known caches the results, because thousands of references can
-// resolve to the same subschema.
+// known caches the results, because thousands of references can resolve to the same subschema.
 func unsatisfiable(s *jsonschema.Schema, known map[*jsonschema.Schema]string) string {
 	reason, ok := known[s]
 	if !ok {

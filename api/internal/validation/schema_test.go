@@ -16,6 +16,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/validation/regex"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -126,13 +127,16 @@ func TestCostlyOrInvalidSchemasAreRejected(t *testing.T) {
 		"external reference":       `{"$ref":"https://example.com/schema.json"}`,
 		"file":                     `{"$ref":"file:///etc/passwd"}`,
 		"unknown dialect":          `{"$schema":"https://example.com/dialect"}`,
-		"recursion":                `{"properties":{"a":{"$ref":"#"}}}`,
+		"infinite loop":            `{"properties":{"a":{"anyOf":[{"not":{"$ref":"#/properties/a"}}]}}}`,
+		"other file":               `{"properties":{"a":{"$ref":"address.json"}}}`,
+		"exponential recursion":    fanOut("allOf", 19, `{"items":{"$ref":"#"}}`),
+		"empty repetitions":        `{"pattern":"(?:(?:){99999}){99999}"}`,
 		"recursion through anchor": `{"$schema":"https://json-schema.org/draft/2019-09/schema","$recursiveAnchor":true,"$recursiveRef":"#/$defs/a","$defs":{"a":{"$recursiveAnchor":true}}}`,
 		"exponential references":   fanOut("allOf", 19, `{"type":"string"}`),
 		"large program":            `{"pattern":"(` + long[:3_000] + `){1000}"}`,
 		"case-insensitive ranges":  `{"pattern":"(?i)[` + strings.Repeat(`B-\\x{1e942}`, 4_000) + `]"}`,
 		"Unicode classes":          `{"pattern":"` + strings.Repeat(`\\pL`, 15_000) + `"}`,
-		"invalid pattern":          `{"pattern":"(?=a)"}`,
+		"invalid pattern":          `{"pattern":"(?>a)"}`,
 		"invalid type":             `{"type":"thing"}`,
 		"many subschemas":          `{"allOf":[` + list(20_000, `{}`) + `]}`,
 		"long pointers":            `{"properties":{"` + long + `":{"allOf":[` + list(4_000, `{}`) + `]}}}`,
@@ -199,18 +203,22 @@ func TestValidationIsBounded(t *testing.T) {
 	of := func(sub string) string { return `{"properties":{"a":` + sub + `}}` }
 	zeros := `{"a":[` + list(2_000, "0") + `]}`
 	for name, c := range map[string]struct{ schema, entity, want string }{
-		"many errors":      {fanOut("allOf", 10, `{"type":"string"}`), zeros, "a.0: got number"},
-		"many branches":    {fanOut("anyOf", 10, `{"type":"string"}`), zeros, "a.0: 'anyOf' failed"},
-		"many successes":   {fanOut("allOf", 10, `{"type":"number"}`), zeros, tooCostly},
-		"negated":          {`{"not":` + of(`{"items":{"allOf":[`+list(1_000, `{"minimum":0}`)+`]}}`) + `}`, zeros, tooCostly},
-		"similar elements": {of(`{"uniqueItems":true}`), `{"a":[` + colliding(4_000) + `]}`, ""},
-		"large enum":       {of(`{"items":{"enum":[` + list(4_000, "§") + `]}}`), `{"a":[` + list(4_000, "§") + `]}`, ""},
-		"small objects":    {of(`{"items":{"type":"object"}}`), `{"a":[` + list(50_000, `{"b":0}`) + `]}`, ""},
-		"slow pattern":     {of(`{"pattern":"[ab]{400}c"}`), `{"a":"` + strings.Repeat("a", 100_000) + `"}`, tooCostly},
-		"long format":      {of(`{"format":"json-pointer"}`), `{"a":"` + strings.Repeat("/", 100_000) + `"}`, tooCostly},
-		"long URI":         {of(`{"format":"uri"}`), `{"a":"data:,` + strings.Repeat("a", 500_000) + `"}`, ""},
-		"regex format":     {of(`{"format":"regex"}`), `{"a":"` + strings.Repeat(`\\pL`, 15_000) + `"}`, tooCostly},
-		"nested marks":     {of(strings.Repeat(`{"unevaluatedItems":true,"allOf":[`, 40) + `{}` + strings.Repeat(`]}`, 40)), zeros, tooCostly},
+		"many errors":        {fanOut("allOf", 10, `{"type":"string"}`), zeros, "a.0: got number"},
+		"many branches":      {fanOut("anyOf", 10, `{"type":"string"}`), zeros, "a.0: 'anyOf' failed"},
+		"many successes":     {fanOut("allOf", 10, `{"type":"number"}`), zeros, tooCostly},
+		"negated":            {`{"not":` + of(`{"items":{"allOf":[`+list(1_000, `{"minimum":0}`)+`]}}`) + `}`, zeros, tooCostly},
+		"similar elements":   {of(`{"uniqueItems":true}`), `{"a":[` + colliding(4_000) + `]}`, ""},
+		"large enum":         {of(`{"items":{"enum":[` + list(4_000, "§") + `]}}`), `{"a":[` + list(4_000, "§") + `]}`, ""},
+		"small objects":      {of(`{"items":{"type":"object"}}`), `{"a":[` + list(50_000, `{"b":0}`) + `]}`, ""},
+		"slow pattern":       {of(`{"pattern":"[ab]{400}c"}`), `{"a":"` + strings.Repeat("a", 100_000) + `"}`, tooCostly},
+		"negated pattern":    {of(`{"not":{"pattern":"^(a+)+\\1b"}}`), `{"a":"` + strings.Repeat("a", 50) + `"}`, tooCostly},
+		"backtracking stack": {of(`{"not":{"pattern":"^(?:a(){50})*\\1b"}}`), `{"a":"` + strings.Repeat("a", 50) + `"}`, tooCostly},
+		"deep recursion":     {of(strings.Repeat(`{"not":`, 40) + `{"$ref":"#"}` + strings.Repeat(`}`, 40)), strings.Repeat(`{"a":`, 99) + `1` + strings.Repeat(`}`, 99), tooCostly},
+		"recursive union":    {`{"oneOf":[` + list(9, `{"properties":{"a":{"$ref":"#"},"kind":{"const":§}}}`) + `]}`, strings.Repeat(`{"kind":8,"a":`, 99) + `{"kind":1}` + strings.Repeat(`}`, 99), ""},
+		"long format":        {of(`{"format":"json-pointer"}`), `{"a":"` + strings.Repeat("/", 100_000) + `"}`, tooCostly},
+		"long URI":           {of(`{"format":"uri"}`), `{"a":"data:,` + strings.Repeat("a", 500_000) + `"}`, ""},
+		"regex format":       {of(`{"format":"regex"}`), `{"a":"` + strings.Repeat(`\\pL`, 15_000) + `"}`, tooCostly},
+		"nested marks":       {of(strings.Repeat(`{"unevaluatedItems":true,"allOf":[`, 40) + `{}` + strings.Repeat(`]}`, 40)), zeros, tooCostly},
 	} {
 		v := NewValidator(DefaultConfig(), nil)
 		v.entitySteps = 3_000_000
@@ -303,6 +311,20 @@ func TestOnlyLargeValidationsWaitForMemory(t *testing.T) {
 	})
 }
 
+func unlimited(int) bool { return true }
+
+// unmeteredPattern is a valid regular expression for the library's evaluator.
+type unmeteredPattern string
+
+func (p unmeteredPattern) String() string { return string(p) }
+
+func (p unmeteredPattern) MatchString(text string) bool {
+	parsed, _ := regex.Parse(string(p), unlimited)
+	program, _ := parsed.Compile(maxInstructions, unlimited)
+	matched, _ := new(regex.Matcher).Match(program, []byte(text), unlimited)
+	return matched
+}
+
 // compareWithLibrary checks that the evaluator and the jsonschema library agree. It returns false
 // if the schema or the entity is unsuitable for the comparison.
 func compareWithLibrary(t *testing.T, v *Validator, text, entity string) bool {
@@ -322,6 +344,10 @@ func compareWithLibrary(t *testing.T, v *Validator, text, entity string) bool {
 	json.Unmarshal([]byte(text), &doc)
 	library := jsonschema.NewCompiler()
 	library.AssertFormat()
+	library.UseRegexpEngine(func(text string) (jsonschema.Regexp, error) {
+		_, err := regex.Parse(text, unlimited)
+		return unmeteredPattern(text), err
+	})
 	library.AddResource(schemaURL, doc)
 	if want := library.MustCompile(schemaURL).Validate(decoded); (want == nil) != (reason == "") {
 		t.Fatalf("schema %s\nentity %s\ngot %q, library %v", text, entity, reason, want)
@@ -364,6 +390,7 @@ func (g generator) generate(what byte, depth int) string {
 	for i := range keywords {
 		keywords[i] = g.expand(g.pick(
 			`"type":["integer","object","array"]`, `"const":§V`, `"enum":[§V,5]`, `"format":"email"`, `"format":"regex"`, `"$ref":"#/definitions/d"`,
+			`"items":{"$ref":"#/properties/x"}`, `"additionalProperties":{"$ref":"#/definitions/d"}`,
 			`"not":§S`, `"allOf":[§S,§S]`, `"anyOf":[§S,§S]`, `"oneOf":[§S,§S]`, `"if":§S,"then":§S,"else":§S`, `"if":§S`,
 			`"minimum":§I`, `"maximum":§I`, `"exclusiveMinimum":§I`, `"exclusiveMaximum":§I`, `"multipleOf":2`, `"multipleOf":0.1`,
 			`"minLength":§I`, `"maxLength":§I`, `"pattern":"^a"`, `"minItems":§I`, `"maxItems":§I`, `"uniqueItems":true`,
@@ -431,5 +458,41 @@ func TestSharedSubschemaIsCheckedOnce(t *testing.T) {
 	}
 	if one, many := allocations(1), allocations(100); many > one+300 {
 		t.Errorf("got %v allocations for 100 references, and %v for one", many, one)
+	}
+}
+
+func TestRecursiveSchemasApplyAtEveryDepth(t *testing.T) {
+	node := func(ref string) string {
+		return `"type":"object","required":["next"],"properties":{"n":{"type":"number"},"next":{"anyOf":[{"$ref":"` + ref + `"},{"type":"null"}]}}`
+	}
+	v := NewValidator(DefaultConfig(), nil)
+	for _, text := range []string{
+		`{` + node("#") + `}`,
+		`{"$id":"Node",` + node("Node") + `}`,
+		`{"$ref":"#node","$defs":{"a":{"$anchor":"node",` + node("#node") + `}}}`,
+		`{"$ref":"#/$defs/a","$defs":{"a":{` + node("#/$defs/b") + `},"b":{` + node("#/$defs/a") + `}}}`,
+	} {
+		if got := validate(t, v, text, `{}`); got != "" {
+			t.Errorf("%s: got %q after the top-level null was removed", text, got)
+		}
+		for leaf, valid := range map[string]bool{`{"n":1,"next":null}`: true, `{"n":"1","next":null}`: false, `{"N":"1","next":null}`: false, `{}`: false} {
+			if got := validate(t, v, text, strings.Repeat(`{"next":`, 98)+leaf+strings.Repeat(`}`, 98)); (got == "") != valid {
+				t.Errorf("%s: got %q for %s", text, got, leaf)
+			}
+		}
+	}
+}
+
+func TestNewSchemaFeaturesWaitForTheUpgrade(t *testing.T) {
+	v := NewValidator(DefaultConfig(), nil)
+	for text, isNew := range map[string]bool{
+		`{"items":{"$ref":"#"}}`: true, `{"pattern":"(?=a)"}`: true, `{"pattern":"a{1,600}"}`: true, `{"pattern":"(?i)a{400}"}`: false,
+	} {
+		for _, protocol := range []uint32{11, 12} {
+			v.UseProtocol(func() uint32 { return protocol })
+			if err := declare(v, text); (err != nil) != (isNew && protocol == 11) || err != nil && !fault.Is(err, fault.NotImplemented) {
+				t.Errorf("%s under protocol %d: got %v", text, protocol, err)
+			}
+		}
 	}
 }

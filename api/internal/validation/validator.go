@@ -93,6 +93,7 @@ type Validator struct {
 
 	schemas   *bytecache.Cache[string, *compiled] // keyed by the schema's JSON
 	lowMemory func() bool
+	protocol  func() uint32 // may be nil
 }
 
 // GiveWayTo registers a function that reports whether the node has higher-priority work to do. Long
@@ -318,19 +319,20 @@ func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent)
 	if s.startWork(s.validator.entitySteps); !s.charge(100 + (schemaSize+len(entity))/bytesPerScanStep + x.memory()/bytesPerCopyStep) {
 		return ""
 	}
-	encoder := newEncoder(s, x)
+	encoder, before := newEncoder(s, x), s.spent
 	_, encoder.withFile = c.paths.Spelling(command.FileMetadata)
 	if !encoder.encode(entity, 0) || s.stopped != nil {
 		return encoder.problem
 	}
-	e := evaluator{Session: s, schema: c, scratch: c.scratchFor(x)}
+	scanSteps := s.spent - before // cost of scanning each level of the entity
+	e := evaluator{Session: s, schema: c, scratch: c.scratchFor(x), nesting: c.nestingFor(x), maxResults: c.resultsFor(x), meter: s.charge}
 	if valid := e.check(c.root, encoder.out, nil); !valid && s.stopped == nil {
 		s.invalidProperty = e.failedProperty()
 		return e.reason()
 	}
 	// Queries and rules ignore case, so another spelling would take the place of a declared property
 	// without being validated.
-	if s.stopped != nil || !s.charge(2*min(c.paths.Depth, x.depth)*len(entity)/bytesPerScanStep) {
+	if s.stopped != nil || !s.charge(2*min(c.paths.Depth*len(entity)/bytesPerScanStep, scanSteps)) {
 		return ""
 	}
 	if _, err := c.paths.Check(nil, entity); err != nil {
@@ -437,6 +439,9 @@ func (v *Validator) ParseSchema(ctx context.Context, t *schema.Type, text json.R
 	}
 	if c.problem != "" {
 		return nil, fault.New(fault.IllegalArgument, "invalid schema: %s", c.problem)
+	}
+	if err := v.checkProtocol(c); err != nil {
+		return nil, err
 	}
 	return &compact, nil
 }
