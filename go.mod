@@ -161,4 +161,3 @@ require (
 	modernc.org/mathutil v1.7.1 // indirect
 	modernc.org/memory v1.12.1 // indirect
 )
-require github.com/robfig/cron/v3 v3.0.1

@@ -62,7 +62,7 @@ var libraryUsers = map[string][]string{
 	"software.sslmate.com/src":        {"push/internal/apns"},
 	"github.com/mholt/acmez":          {"api/internal/certificates"},
 	"github.com/letsencrypt/pebble":   {}, // only for test helpers
-	"github.com/robfig/cron":          {"api/internal/functions"},
+	"github.com/dlclark/regexp2":      {"api/internal/validation/regex"},
 	"github.com/tetratelabs/wazero":   {"api/internal/functions/sandbox"},
 	"github.com/evanw/esbuild":        {"cmd/trellis/internal/bundle"},
 	"golang.org/x/image":              {"api/internal/thumbnail"},

@@ -1,19 +1,16 @@
 package functions
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/robfig/cron/v3"
-
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/functions/cron"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -105,7 +102,7 @@ func (s *Service) parseExport(ctx context.Context, e *export) (f entity.Function
 			if json.Unmarshal(value, &f.Cron) != nil {
 				return f, invalid("cron must be a string")
 			}
-			_, err = nextCron(f.Cron, time.Now().UnixMilli())
+			err = s.checkCron(f.Cron)
 		}
 		if err != nil {
 			return f, err
@@ -160,33 +157,36 @@ func (s *Service) parseCollection(kind entity.FunctionKind, value []byte) (strin
 	return typ.Collection, nil
 }
 
-// nextCron returns the first time of a schedule after the given time, in Unix milliseconds.
-func nextCron(text string, after int64) (int64, error) {
-	fields := strings.Fields(text)
-	if len(fields) != 5 || len(text) > 256 || strings.ContainsAny(text, "=@") {
-		return 0, invalid("cron must have five fields: minute, hour, day of month, month and day of week (got %.100q)", text)
-	}
-	schedule, err := cron.ParseStandard(strings.Join(fields, " "))
+// checkCron validates the schedule of a new deployment.
+func (s *Service) checkCron(text string) error {
+	schedule, err := cron.Parse(text)
 	if err != nil {
-		return 0, invalid("invalid cron %q: %v", text, cmp.Or(cronFieldError(fields), err))
+		return invalid("invalid cron %.100q: %v", text, err)
 	}
-	next := schedule.Next(time.UnixMilli(after).UTC())
-	if next.IsZero() {
-		return 0, invalid("cron %q matches no time in the next five years", text)
+	if _, ok := schedule.Next(time.Now()); !ok {
+		return invalid("cron %q never occurs; check its days and months", text)
 	}
-	return next.UnixMilli(), nil
-}
-
-// cronFieldError returns an error that names the first invalid field of a schedule, or nil.
-func cronFieldError(fields []string) error {
-	for i, name := range []string{"minute", "hour", "day of month", "month", "day of week"} {
-		alone := slices.Repeat([]string{"*"}, len(fields))
-		alone[i] = fields[i]
-		if _, err := cron.ParseStandard(strings.Join(alone, " ")); err != nil {
-			return fmt.Errorf("%s field: %w", name, err)
-		}
+	if schedule.Extended && s.parts.Protocol() < 12 {
+		return fault.New(fault.NotImplemented, "cron %q is supported only after all nodes are upgraded", text)
 	}
 	return nil
+}
+
+// nextCron returns the first time of a schedule after the given time, in Unix milliseconds.
+func nextCron(text string, after int64) (int64, error) {
+	schedule, err := cron.Parse(text)
+	if err != nil {
+		return 0, invalid("invalid cron %.100q: %v", text, err)
+	}
+	next, ok := schedule.Next(time.UnixMilli(after))
+	if !ok { // Release 0.2 may have stored a schedule such as "0 0 30 2 */2".
+		schedule.EitherDay = true
+		next, ok = schedule.Next(time.UnixMilli(after))
+	}
+	if !ok {
+		return 0, invalid("cron %q never occurs", text)
+	}
+	return next.UnixMilli(), nil
 }
 
 // Function is the JSON form of a manifest entry.

@@ -110,7 +110,7 @@ func TestDeployment(t *testing.T) {
 		`export const a = (`:     "SyntaxError",
 		`export function a() {}`: "plain function",
 		`export const a = query({cron: '* * * * *'}, () => {})`:                  "unknown option",
-		`export const a = mutation({cron: '@daily'}, () => {})`:                  "five fields",
+		`export const a = mutation({cron: '0 3 * '}, () => {})`:                  "five fields",
 		`export const a = query({allow: 'all'}, () => {})`:                       "allow must",
 		`export const a = query({args: {type: 1}}, () => {})`:                    "invalid schema",
 		`export const a = before('roles', () => {})`:                             "cannot have a hook",

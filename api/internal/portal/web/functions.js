@@ -95,6 +95,8 @@ function Deployment({ number, deployed, functions, actions, undeploy }) {
   <//>`
 }
 
+const zonePrefix = /^\s*\w+\s*=\s*["']*([^\s"']*)\S*\s+/
+
 function Schedules({ url, functions, actions }) {
   const rows = functions.filter((fn) => fn.cron)
   const queue = useResource(rows.length > 0 && url + '/calls', { limit: 1000 })
@@ -108,7 +110,8 @@ function Schedules({ url, functions, actions }) {
   }
   const columns = [
     ['Name', (fn) => html`<code>${fn.name}</code>`],
-    ['Schedule (UTC)', (fn) => html`<code>${fn.cron}</code>`],
+    ['Schedule', (fn) => html`<code>${fn.cron.replace(zonePrefix, '')}</code>`],
+    ['Time zone', (fn) => zonePrefix.exec(fn.cron)?.[1] || 'UTC'],
     ['Next call', nextCall],
     ['', actions, 'end'],
   ]

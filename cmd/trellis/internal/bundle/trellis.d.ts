@@ -172,7 +172,7 @@ declare module 'trellis' {
   }
   /** The options of a mutation or an action. */
   export interface Options extends QueryOptions {
-    /** A schedule of five fields, in UTC, such as `'0 3 * * *'`. */
+    /** A crontab schedule, such as `'0 3 * * *'` (UTC) or `'CRON_TZ=Europe/Paris @daily'`. */
     cron?: string
   }
 

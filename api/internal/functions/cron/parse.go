@@ -1,0 +1,172 @@
+// Package cron parses the schedules of a Linux crontab and computes their times in a time zone.
+//
+// Only the node that proposes a command computes a time, and the command carries the result.
+// Replicas therefore agree even if their time zone databases differ.
+package cron
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/trellisdb/trellis/query/ql"
+)
+
+const maxLength = 256 // maximum length of a schedule, in bytes
+
+// Positions of the fields of a schedule.
+const (
+	minute = iota
+	hour
+	day
+	month
+	weekday
+)
+
+type field struct {
+	name     string
+	min, max int
+	names    []string // names of the values, starting at min
+}
+
+var fields = [...]field{
+	minute:  {"minute", 0, 59, nil},
+	hour:    {"hour", 0, 23, nil},
+	day:     {"day of month", 1, 31, nil},
+	month:   {"month", 1, 12, strings.Fields("january february march april may june july august september october november december")},
+	weekday: {"day of week", 0, 7, strings.Fields("sunday monday tuesday wednesday thursday friday saturday")},
+}
+
+var nicknames = map[string]string{
+	"@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@monthly": "0 0 1 * *", "@weekly": "0 0 * * 0",
+	"@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
+}
+
+// Schedule is a parsed schedule.
+type Schedule struct {
+	// Extended is set if the schedule has syntax that release 0.2 rejects.
+	Extended bool
+	// EitherDay is set if a date must match only one of the day of month and the day of week.
+	EitherDay bool
+
+	values [len(fields)]uint64 // bit set for each field
+	fixed  bool                // whether neither the minute nor the hour is a wildcard
+	zone   *time.Location
+	seed   uint32 // selects the values of random ranges
+}
+
+// Parse parses five fields or a nickname such as @daily, after an optional CRON_TZ= or TZ=.
+func Parse(text string) (*Schedule, error) {
+	if len(text) > maxLength {
+		return nil, fmt.Errorf("must be at most %d bytes long", maxLength)
+	}
+	s := &Schedule{zone: time.UTC, Extended: strings.ContainsAny(text, "=@~"), seed: crc32.ChecksumIEEE([]byte(text))}
+	variable, rest, hasZone := strings.Cut(text, "=")
+	words := strings.Fields(text)
+	if hasZone {
+		if variable, words = strings.TrimSpace(variable), strings.Fields(rest); variable != "CRON_TZ" && variable != "TZ" || len(words) == 0 {
+			return nil, errors.New("only a time zone may be assigned, before the fields, as in CRON_TZ=Europe/Paris 0 9 * * *")
+		}
+		var known bool
+		if s.zone, known = (&ql.Output{Zone: strings.Trim(words[0], `"'`)}).Location(); !known {
+			return nil, fmt.Errorf("unknown time zone %q; use a case-sensitive IANA name such as America/New_York", words[0])
+		}
+		words = words[1:]
+	}
+	if len(words) > 0 && words[0][0] == '@' {
+		name := strings.ToLower(words[0])
+		if name == "@reboot" {
+			return nil, errors.New("@reboot is not supported, because a cluster keeps running while its nodes restart; run the function with trellis call after you deploy it")
+		} else if nicknames[name] == "" {
+			return nil, fmt.Errorf("unknown nickname %s; use @hourly, @daily, @weekly, @monthly, @yearly or five fields such as */5 * * * *", name)
+		}
+		words = append(strings.Fields(nicknames[name]), words[1:]...)
+	}
+	if len(words) != len(fields) {
+		return nil, errors.New("must have five fields, without seconds, a year or a command: minute, hour, day of month, month and day of week")
+	}
+	for i, word := range words {
+		for item := range strings.FieldsFuncSeq(strings.ToLower(word), func(r rune) bool { return r == ',' }) {
+			if err := s.addRange(i, item); err != nil {
+				return nil, fmt.Errorf("%s field: %w", fields[i].name, err)
+			}
+		}
+	}
+	s.values[weekday] |= s.values[weekday] >> 7
+	// Like Vixie cron, examine only the first character, so that */2 is also a wildcard.
+	isWildcard := func(i int) bool { return words[i][0] == '*' || words[i][0] == '?' }
+	s.fixed, s.EitherDay = !isWildcard(minute) && !isWildcard(hour), !isWildcard(day) && !isWildcard(weekday)
+	return s, nil
+}
+
+// addRange adds one item of a comma-separated list to field i.
+func (s *Schedule) addRange(i int, item string) error {
+	bounds, stepText, hasStep := strings.Cut(item, "/")
+	step, err := strconv.Atoi(stepText)
+	if hasStep && (err != nil || step < 1) {
+		return fmt.Errorf("step must be a positive integer (got %q)", stepText)
+	}
+	step = min(max(step, 1), 64)
+	low, high := fields[i].min, fields[i].max
+	if i == weekday {
+		high = 6 // An open range includes Sunday only as 0.
+	}
+	first, last, isRandom := strings.Cut(bounds, "~")
+	isRange := isRandom
+	if isRandom {
+		first, last = cmp.Or(first, strconv.Itoa(low)), cmp.Or(last, strconv.Itoa(high))
+	} else {
+		first, last, isRange = strings.Cut(bounds, "-")
+	}
+	if first != "*" && first != "?" {
+		if low, err = s.value(i, first); err == nil && isRange {
+			high, err = s.value(i, last)
+		} else if !hasStep || low > high {
+			high = low
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if i == weekday && low > 0 && high == 0 { // as in fri-sun
+		high, s.Extended = 7, true
+	}
+	if low > high {
+		return fmt.Errorf("range %s must be ascending; write %d-%d,%d-%d", bounds, low, fields[i].max, fields[i].min, high)
+	}
+	if isRandom {
+		if !hasStep {
+			step = 64
+		}
+		low += int(s.seed>>(4*i)&0xffff) % min(step, high-low+1)
+	}
+	for v := low; v <= high; v += step {
+		s.values[i] |= 1 << v
+	}
+	return nil
+}
+
+// value parses a number or a lowercase name in field i.
+func (s *Schedule) value(i int, text string) (int, error) {
+	f := &fields[i]
+	if n := slices.IndexFunc(f.names, func(name string) bool { return len(text) >= 3 && strings.HasPrefix(name, text) }); n >= 0 {
+		s.Extended = s.Extended || len(text) > 3
+		return f.min + n, nil
+	}
+	n, err := strconv.Atoi(text)
+	switch {
+	case err == nil && n >= f.min && n <= f.max:
+		s.Extended = s.Extended || i == weekday && n == 7
+		return n, nil
+	case err != nil && i >= day && strings.ContainsAny(text, "lw#"):
+		return 0, fmt.Errorf("invalid value %q; instead of L, W or #, schedule all candidate days and check the date in the function", text)
+	case f.names != nil:
+		return 0, fmt.Errorf("value must be %d to %d or a name such as %.3s (got %q)", f.min, f.max, f.names[0], text)
+	}
+	return 0, fmt.Errorf("value must be %d to %d (got %q)", f.min, f.max, text)
+}
