@@ -129,7 +129,11 @@ func (s *Service) Classify(ctx context.Context, header []byte, mayBeStale func()
 }
 
 // Application returns the application that a host serves to the client, or nil if there is none.
+// It also returns nil for an invalid path, which [Service.Serve] rejects without forwarding.
 func (s *Service) Application(req *wire.Request, host Host) (*wire.Application, error) {
+	if _, valid := parseRequestPath(req.Path()); !valid {
+		return nil, nil
+	}
 	switch app, err := s.applicationOf(req, host); {
 	case fault.Is(err, fault.OrganizationApplicationNotFound):
 		return nil, nil
