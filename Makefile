@@ -43,12 +43,12 @@ E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceR
 # JavaScript tools, and the sources that they format. See also .prettierignore.
 NODE_BIN = api/client/node_modules/.bin
 JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{src,test}/**/*.{js,ts}' \
-	api/client/build.js 'api/internal/functions/sandbox/js/**/*.js' 'api/internal/functions/js/**/*.js' \
+	api/client/build.js 'api/internal/functions/sandbox/**/*.{js,mjs}' 'api/internal/functions/js/**/*.js' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'bench/**/*.js' \
 	'api/internal/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
 	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}'
 
-.PHONY: portal build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
+.PHONY: portal polyfills build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
 	campaign cost upgrade proxies test-example race-build test-server
 
@@ -135,6 +135,10 @@ client: api/client/node_modules
 portal: api/client/node_modules
 	node api/internal/portal/build.js
 
+# Rebuilds the committed polyfills of functions. Requires Node.js and npm.
+polyfills: api/client/node_modules
+	node api/internal/functions/sandbox/build.mjs
+
 api/client/node_modules: api/client/package-lock.json
 	cd api/client && npm ci --ignore-scripts && touch node_modules
 
@@ -143,11 +147,12 @@ format-js: api/client/node_modules
 	$(NODE_BIN)/prettier --write --log-level warn $(JS_SOURCES)
 
 # Checks the formatting of those sources, and type-checks the portal and the API reference page.
-# Also checks that the portal's committed libraries match their source.
+# Also checks that the committed libraries and polyfills match their source.
 lint-js: api/client/node_modules
 	$(NODE_BIN)/prettier --check $(JS_SOURCES)
 	$(NODE_BIN)/tsc -p api/internal/portal
 	node api/internal/portal/build.js --check
+	node api/internal/functions/sandbox/build.mjs --check
 
 # Checks that the committed client matches its source, and tests it in Node.js and in a browser.
 # Requires openssl.

@@ -40,6 +40,9 @@ contents:
   - src: api/internal/functions/sandbox/quickjs/LICENSE.quickjs-wasi
     dst: /usr/share/doc/trellis/LICENSE.quickjs-wasi
     file_info: {mode: 0o644}
+  - src: api/internal/functions/sandbox/LICENSE.polyfills
+    dst: /usr/share/doc/trellis/LICENSE.polyfills
+    file_info: {mode: 0o644}
   - src: LICENSE
     dst: /usr/share/doc/trellis/copyright
     file_info: {mode: 0o644}

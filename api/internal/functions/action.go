@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -41,6 +42,7 @@ type eventLoop struct {
 
 	slots                chan struct{}              // semaphore for requests in flight
 	pending              map[int]context.CancelFunc // unfinished requests, by number; nil if aborted
+	responded            []int                      // numbers of the fetches whose headers have arrived
 	fetches, appRequests int
 	response             *wire.Response // result of an endpoint
 	responseBytes        int
@@ -99,8 +101,8 @@ func (r *run) act(parent context.Context, id string) (*command.FunctionResult, e
 // warnOfUnfinishedRequests logs the number of requests that the end of the run cancels.
 func (r *run) warnOfUnfinishedRequests() {
 	n := 0
-	for _, cancel := range r.loop.pending {
-		if cancel != nil {
+	for id, cancel := range r.loop.pending {
+		if cancel != nil && !slices.Contains(r.loop.responded, id) {
 			n++
 		}
 	}

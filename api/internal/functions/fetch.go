@@ -2,6 +2,7 @@ package functions
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -52,9 +53,11 @@ type outgoing struct {
 	Body                  []byte
 }
 
-// incoming is the event that completes a request.
+// incoming is an event of a request. A fetch has one for the headers, one for each chunk of the
+// body, and one for the end. A request of ctx.app has only one.
 type incoming struct {
 	ID         int         `json:"id"`
+	More       bool        `json:"more,omitempty"` // whether further events follow
 	Error      string      `json:"error,omitempty"`
 	Status     int         `json:"status"`
 	StatusText string      `json:"statusText"`
@@ -128,6 +131,7 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 		return "", err
 	}
 	id := l.fetches + l.appRequests
+	t.id = id
 	ctx, cancel := context.WithCancel(l.ctx)
 	l.pending[id] = cancel
 	l.workers.Go(func() {
@@ -141,7 +145,7 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 			outcome := "ok"
 			if errors.Is(err, egress.ErrForbidden) || errors.Is(err, errPaused) {
 				outcome = "blocked"
-			} else if err != nil {
+			} else if err != nil && (in.Status == 0 || ctx.Err() == nil) { // The guest need not read the body.
 				outcome = "failed"
 			}
 			r.s.fetches.WithLabelValues(outcome).Inc()
@@ -164,6 +168,7 @@ func opCancel(_ context.Context, r *run, payload string) (string, error) {
 // transfer is one request in flight.
 type transfer struct {
 	r       *run
+	id      int
 	charged int64 // bytes charged to the run; only the run's goroutine uses it
 }
 
@@ -214,7 +219,11 @@ var errPaused = errors.New(`the cluster is paused because it was restored; its o
 
 var errRedirect = errors.New("the service redirected too often, or the request does not allow redirects")
 
-// exchange sends a request and reads the whole response.
+func errResponseTooLarge() error {
+	return exceeded("a response must be at most %d bytes long after decompression", maxFetchBytes)
+}
+
+// exchange sends a request and returns its last event.
 func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err error) {
 	if !out.App && t.r.s.parts.Paused() {
 		return in, errPaused
@@ -267,8 +276,54 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 			return in, err
 		}
 	}
+	if !out.App {
+		return incoming{Status: in.Status}, t.stream(in, body)
+	}
 	in.Body, err = t.read(body)
 	return in, err
+}
+
+// stream delivers the headers, and then each chunk of the body as it arrives. It does not wait for
+// the guest to read, so that an unread response does not keep its slot.
+func (t *transfer) stream(head incoming, body io.Reader) error {
+	const chunkBytes = 16 << 10
+	if err := t.charge(6 * chunkBytes); err != nil { // the buffer and two encoded events
+		return err
+	}
+	err := t.emit(&head)
+	for chunk, size := make([]byte, chunkBytes), 0; err == nil; {
+		var n int
+		n, err = body.Read(chunk)
+		if size += n; size > maxFetchBytes {
+			return errResponseTooLarge()
+		}
+		if n > 0 {
+			err = cmp.Or(t.emit(&incoming{Body: chunk[:n]}), err)
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// emit passes an event other than the last to the guest.
+func (t *transfer) emit(in *incoming) error {
+	in.ID, in.More = t.id, true
+	event, err := json.Marshal(in)
+	if err != nil {
+		return err
+	}
+	l := t.r.loop
+	if !l.post(func() error {
+		if in.Status != 0 {
+			l.responded = append(l.responded, t.id)
+		}
+		return t.r.guest.Call(l.ctx, "event", string(event)+"\n")
+	}) {
+		return context.Canceled
+	}
+	return nil
 }
 
 // read reads a response body, and charges for its buffer before each allocation.
@@ -286,7 +341,7 @@ func (t *transfer) read(src io.Reader) (body []byte, err error) {
 		var n int
 		n, err = src.Read(body[len(body):cap(body)])
 		if body = body[:len(body)+n]; len(body) > maxFetchBytes {
-			return nil, exceeded("a response must be at most %d bytes long after decompression", maxFetchBytes)
+			return nil, errResponseTooLarge()
 		}
 	}
 	if !errors.Is(err, io.EOF) {

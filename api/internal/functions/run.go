@@ -193,7 +193,7 @@ func (r *run) host(ctx context.Context, guest *sandbox.Run, op, payload string) 
 		}
 		return result, err
 	}
-	return "", sandbox.ThrowError(fmt.Sprintf("%.40s is not available in a %s", op, kindNames[r.function.Kind]))
+	return "", sandbox.ThrowError(fmt.Sprintf("%.40s is not available in a %s; use an action", op, kindNames[r.function.Kind]))
 }
 
 // callError is a client error that aborts the run instead of being thrown in the guest.

@@ -89,6 +89,13 @@ func TestActionFetch(t *testing.T) {
 		case "/hang":
 			<-r.Context().Done()
 			panic(http.ErrAbortHandler) // Returning would complete a response with status 200.
+		case "/partial", "/broken":
+			fmt.Fprint(w, "first")
+			w.(http.Flusher).Flush()
+			if r.URL.Path == "/partial" {
+				<-r.Context().Done()
+			}
+			panic(http.ErrAbortHandler)
 		case "/wait":
 			close(arrived)
 			select {
@@ -114,16 +121,27 @@ func TestActionFetch(t *testing.T) {
 		{`[1,2,3]`, `const a = []; clearTimeout(setTimeout(() => a.push(0))); setTimeout(() => a.push(2)); a.push(1); await new Promise(r => setTimeout(r, 5)); return [...a, 3]`},
 		{`[true,"|00ff"]`, `const r = await fetch(base + '/moved', {method: 'POST', body: new Uint8Array([0, 255])}); return [r.redirected, await r.text()]`},
 		{`"application/x-www-form-urlencoded;charset=UTF-8|613d62"`, `return (await fetch(base, {method: 'POST', body: new URLSearchParams({a: 'b'})})).text()`},
+		{`3`, `let n = 0; await new Promise(r => { const id = setInterval(() => ++n == 3 && (clearInterval(id), setTimeout(r, 5))) }); return n`},
+		{`[1]`, `const {port1, port2} = new MessageChannel(), a = [1]; port1.postMessage(a); a.pop(); return new Promise(r => port2.onmessage = e => r(e.data))`},
+		{`"first"`, `for await (const text of (await fetch(base + '/partial')).body.pipeThrough(new TextDecoderStream())) return text`},
+		{`1`, `for (let i = 0; i < 20; i++) await fetch(base), await (await fetch(base + '/partial')).body.cancel(); return 1`},
+		{`"AbortError"`, `const a = new AbortController(), r = await fetch(base + '/partial', a); a.abort(); return r.text().catch(e => e.name)`},
+		{`"TypeError"`, `return (await fetch(base + '/broken')).text().catch(e => e.name)`},
+		{`"|61|61"`, `const r = await fetch(base, {method: 'POST', body: new Blob(['a']).stream()}); return await r.clone().text() + await r.text()`},
+		{`[200,"TypeError"]`, `return Promise.all([new URL(base).host, 'other'].map(host => fetch(base, {headers: {host, connection: 'close'}}).then(r => r.status, e => e.name)))`},
 		{`307`, `return (await fetch(base + '/moved', {redirect: 'manual'})).status`},
 		{`"TimeoutError"`, `return fetch(base + '/hang', {signal: AbortSignal.timeout(5)}).catch(e => e.name)`},
 		{`200`, `return (await Promise.race([fetch(base + '/hang'), fetch(base)])).status`},
 	} {
 		s.returns(c[0], s.eval("act", c[1]))
 	}
-	s.fails("500 function_failed", "after decompression", s.eval("act", `await fetch(base + '/bomb')`))
+	s.fails("500 function_failed", "after decompression", s.eval("act", `await (await fetch(base + '/bomb')).bytes()`))
 	s.fails("500 function_failed", "100 fetches", s.eval("act", `for (;;) fetch(base + '/hang')`))
 	s.fails("500 function_failed", "never settles", s.eval("act", `await new Promise(() => {})`))
 	s.fails("500 function_failed", "not available", s.eval("write", `await fetch(base)`))
+	s.fails("500 function_failed", "handler of an action", s.eval("read", `setInterval(() => {})`))
+	s.fails("500 function_failed", "", s.eval("write", `const t = new EventTarget(); t.addEventListener('a', () => { throw 1 }); t.dispatchEvent(new Event('a'))`))
+	s.returns(`[1]`, s.eval("write", `return structuredClone(await c('items').create({a: [1]})).a`))
 
 	// A run survives a deployment.
 	done := make(chan struct{})

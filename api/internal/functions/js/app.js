@@ -31,7 +31,7 @@ async function fetch(target, init) {
 }
 
 function connect() {
-  for (const name of ['http', 'encoding', 'loop', 'url']) require(name) // The client uses them.
+  for (const name of ['blob', 'encoding', 'loop', 'url']) require(name) // The client uses them.
   preload()
   const app = new client.App(base, { fetch })
   app.session.transport.hasOwnTimeout = true // The server ends each request at its deadline.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/nlnwa/whatwg-url/url"
@@ -24,7 +25,7 @@ const (
 // builtin serves the operations of the prelude, whose names start with "$". Bytes are encoded in
 // base64, and a name may have a parameter after a colon.
 func (r *Run) builtin(op, payload string) (string, error) {
-	// No operation allocates more than four times the size of its input.
+	// An operation that allocates more than four times the size of its input charges the rest.
 	scratch := 4 * int64(len(payload))
 	if err := r.Charge(scratch); err != nil {
 		return "", err
@@ -56,6 +57,20 @@ func (r *Run) builtin(op, payload string) (string, error) {
 		b := make([]byte, n)
 		_, _ = rand.Read(b) // Read never fails.
 		return base64.StdEncoding.EncodeToString(b), nil
+	case "$origin":
+		return strconv.FormatInt(r.created.UnixMilli(), 10), nil
+	case "$elapsed":
+		return strconv.FormatInt(time.Since(r.created).Milliseconds(), 10), nil
+	case "$compress":
+		return r.convert(compress, parameter, payload)
+	case "$decompress":
+		return r.convert(decompress, parameter, payload)
+	case "$multipart":
+		return r.parseMultipart(payload)
+	case "$encoding":
+		return encodingName(payload)
+	case "$transcode":
+		return r.transcode(parameter, payload)
 	case "$encode":
 		return base64.StdEncoding.EncodeToString([]byte(payload)), nil
 	case "$decode":

@@ -171,6 +171,10 @@ func (r *Run) resolveModule(args []uint64) uint64 {
 	case trusted && name == hostModule, modules[name] != "" && (trusted || name == libraryModule):
 		return r.in.cString(name)
 	}
+	if strings.HasPrefix(name, "node:") {
+		r.throw(fmt.Sprintf("cannot import %q: functions have no Node.js modules; use a web API, or a package that supports edge runtimes", name))
+		return 0
+	}
 	r.throw(fmt.Sprintf("cannot import %q: a bundle can import only %q", name, libraryModule))
 	return 0
 }

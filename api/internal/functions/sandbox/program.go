@@ -5,17 +5,21 @@ import (
 	"container/list"
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Limits of a bundle.
 const (
-	MaxCodeBytes      = 1 << 20
-	MaxSourceMapBytes = 3 << 20
-	loadCPU           = 2 * time.Second
+	loadCPU = 8 * time.Second
+	// minMappedBytes is the size from which a snapshot is mapped, because copying it would cost more
+	// than the page faults of a typical run.
+	minMappedBytes = 3 << 20
 )
 
 const (
@@ -66,8 +70,10 @@ type Program struct {
 
 // image is the state of the guest after loading. Only refs changes.
 type image struct {
-	memory    []byte // linear memory above the stack
-	isZero    []bool // for each part of memory with the size of zeroPage
+	size      int      // bytes of linear memory above the stack
+	file      *os.File // that memory, if runs map it copy-on-write
+	memory    []byte   // that memory, if file is nil
+	isZero    []bool   // for each part of memory with the size of zeroPage
 	handles   handles
 	sourceMap *sourceMap
 	charged   int64
@@ -76,7 +82,11 @@ type image struct {
 
 // copyTo restores the snapshot in memory, which must have its size. Much of a snapshot is free heap
 // that most runs never write, so clearing it is faster than copying it.
-func (img *image) copyTo(memory []byte) {
+func (img *image) copyTo(memory []byte) error {
+	if img.file != nil {
+		_, err := unix.MmapPtr(int(img.file.Fd()), 0, unsafe.Pointer(&memory[0]), uintptr(img.size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_FIXED)
+		return err
+	}
 	for i, isZero := range img.isZero {
 		offset := i * len(zeroPage)
 		if page := memory[offset:][:len(zeroPage)]; isZero {
@@ -85,6 +95,7 @@ func (img *image) copyTo(memory []byte) {
 			copy(page, img.memory[offset:])
 		}
 	}
+	return nil
 }
 
 // Load runs the top-level code of a bundle, without a [Host], and takes a snapshot. An error in the
@@ -171,10 +182,10 @@ func (p *Program) load(ctx context.Context) (*image, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case len(bundle.Code) > MaxCodeBytes:
-		return nil, &Exception{Message: fmt.Sprintf("code must be at most %d bytes (got %d)", MaxCodeBytes, len(bundle.Code))}
-	case len(bundle.SourceMap) > MaxSourceMapBytes:
-		return nil, &Exception{Message: fmt.Sprintf("sourceMap must be at most %d bytes (got %d)", MaxSourceMapBytes, len(bundle.SourceMap))}
+	case len(bundle.Code) > entity.MaxCode:
+		return nil, &Exception{Message: fmt.Sprintf("code must be at most %d bytes (got %d)", entity.MaxCode, len(bundle.Code))}
+	case len(bundle.SourceMap) > entity.MaxSourceMap:
+		return nil, &Exception{Message: fmt.Sprintf("sourceMap must be at most %d bytes (got %d)", entity.MaxSourceMap, len(bundle.SourceMap))}
 	}
 	size := int64(len(bundle.Code) + len(bundle.SourceMap))
 	if err := r.Charge(size); err != nil {
@@ -197,9 +208,14 @@ func (p *Program) load(ctx context.Context) (*image, error) {
 	}
 	r.Release(size)
 	memory := r.in.memory.bytes()[stackBytes:]
-	img := &image{handles: r.in.handles, sourceMap: r.sourceMap, charged: int64(len(memory) + 2*len(bundle.SourceMap)), refs: 1}
+	img := &image{size: len(memory), handles: r.in.handles, sourceMap: r.sourceMap, charged: int64(len(memory) + 2*len(bundle.SourceMap)), refs: 1}
 	if !p.engine.Reserve(p.source.Org, img.charged) {
 		return nil, ErrOverloaded
+	}
+	if img.size >= minMappedBytes {
+		if img.file = newMemoryFile(memory); img.file != nil {
+			return img, nil
+		}
 	}
 	img.memory = bytes.Clone(memory)
 	for page := range slices.Chunk(memory, len(zeroPage)) {
@@ -218,6 +234,9 @@ func (p *Program) discardIdle(in *instance) {
 
 func (p *Program) unref(img *image) {
 	if img.refs--; img.refs == 0 {
+		if img.file != nil {
+			img.file.Close()
+		}
 		p.engine.Release(p.source.Org, img.charged)
 	}
 }

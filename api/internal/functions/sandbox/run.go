@@ -51,6 +51,7 @@ type Run struct {
 	in        *instance
 	err       error // reason why the run has stopped
 	charged   int64 // bytes held in the pool
+	created   time.Time
 	started   bool
 	parked    bool // the memory of the stack has been returned
 	closed    bool
@@ -109,10 +110,13 @@ func (r *Run) restore(ctx context.Context) error {
 		if !r.in.stackIsZero {
 			clearSparse(r.in.memory.bytes()[:stackBytes])
 		}
-	} else if err := r.instantiate(ctx, stackBytes+len(img.memory)); err != nil {
+	} else if err := r.instantiate(ctx, stackBytes+img.size); err != nil {
 		return err
 	}
-	img.copyTo(r.in.memory.bytes()[stackBytes:])
+	if err := img.copyTo(r.in.memory.bytes()[stackBytes:]); err != nil {
+		r.err = fmt.Errorf("%w: map the snapshot: %w", ErrInternal, err)
+		return r.err
+	}
 	r.in.handles = img.handles
 	return nil
 }
@@ -139,7 +143,7 @@ func (p *Program) newRun(options Options) *Run {
 		e.orgs[p.source.Org] = org
 	}
 	org.runs++
-	return &Run{program: p, options: options, org: org}
+	return &Run{program: p, options: options, org: org, created: time.Now()}
 }
 
 // Call calls the default export of "trellis:main" with op and payload, and then runs all pending
@@ -270,7 +274,7 @@ func (r *Run) Close() {
 	}
 	p, e := r.program, r.program.engine
 	// An instance that has not trapped has its initial stack pointer and call depth.
-	reusable := r.err == nil && r.in != nil && r.image != nil && r.in.memory.size == stackBytes+len(r.image.memory)
+	reusable := r.err == nil && r.in != nil && r.image != nil && r.in.memory.size == stackBytes+r.image.size
 	if reusable && r.parked { // An idle instance is charged for its stack.
 		reusable = r.Charge(stackBytes) == nil
 	}

@@ -1,12 +1,12 @@
 // Types of the "trellis" module. "trellis deploy" writes this file. Do not edit your copy.
 //
-// The DOM library declares more than the runtime has. The globals are ECMAScript without Intl,
-// console, URL, URLSearchParams, TextEncoder, TextDecoder, atob, btoa and part of Web Crypto.
-// Actions and endpoints also have fetch, Request, Response, Headers, AbortSignal and setTimeout.
+// The DOM library declares more than the runtime has. The globals are those of the Minimum Common
+// Web API (ECMA-429), without WebAssembly. fetch and timers work only in actions and endpoints.
 
 /// <reference lib="es2023" />
 /// <reference lib="dom" />
 /// <reference lib="dom.iterable" />
+/// <reference lib="dom.asynciterable" />
 
 interface Uint8ArrayConstructor {
   fromHex(text: string): ReturnType<TextEncoder['encode']>

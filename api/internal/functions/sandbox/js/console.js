@@ -22,6 +22,10 @@ function inspect(value, parents = []) {
   }
   const wrap = (prefix, open, parts, close) =>
     prefix + (parts.length ? `${open} ${parts.join(', ')} ${close}` : open + close)
+  if (['Headers', 'FormData', 'URLSearchParams'].includes(value[Symbol.toStringTag]))
+    return `${name} ${inspect([...value])}`
+  if (['Request', 'Response'].includes(value[Symbol.toStringTag]))
+    return `${name} ${value.method ?? value.status} ${value.url}`
   if (Array.isArray(value)) return wrap('', '[', list(value, value.length, child), ']')
   if (ArrayBuffer.isView(value) && 'length' in value)
     return wrap(`${name}(${value.length}) `, '[', list(value, value.length, child), ']')
@@ -75,13 +79,29 @@ function print(level, args) {
   if (!consoleFull) consoleFull = host(`$console:${level}`, format(args).slice(0, 20000)) === 'full'
 }
 
+const counts = new Map()
+const startTimes = new Map()
+
 const console = {
   assert(condition, ...args) {
     if (!condition) print('error', ['Assertion failed', ...args])
   },
   trace: (...args) => print('debug', [`Trace: ${format(args)}\n${new Error().stack}`]),
   dir: (value) => print('log', [inspect(value)]),
+  count: (label = 'default') =>
+    print('log', [`${label}: ${counts.set(label, (counts.get(label) ?? 0) + 1).get(label)}`]),
+  countReset: (label = 'default') => void counts.delete(label),
+  time: (label = 'default') => void startTimes.set(label, Date.now()),
+  timeLog: (label = 'default', ...args) =>
+    print('log', [`${label}: ${Date.now() - startTimes.get(label)}ms`, ...args]),
+  timeEnd(label = 'default') {
+    console.timeLog(label)
+    startTimes.delete(label)
+  },
+  groupEnd() {},
+  clear() {},
   table: (value) => print('log', [value]),
 }
 for (const level of ['debug', 'log', 'info', 'warn', 'error'])
   console[level] = (...args) => print(level, args)
+console.group = console.groupCollapsed = console.dirxml = console.log

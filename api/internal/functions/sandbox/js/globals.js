@@ -2,9 +2,23 @@
 
 // Maps each module to its globals. A word that starts with a dot is only a hint for preload.
 const lazyGlobals = {
+  blob: 'Blob File',
+  clone: 'structuredClone',
   encoding: 'TextEncoder TextDecoder',
-  http: 'fetch Headers Request Response Blob',
-  loop: 'setTimeout clearTimeout AbortController AbortSignal',
+  events:
+    'Event EventTarget CustomEvent ErrorEvent MessageEvent PromiseRejectionEvent AbortController AbortSignal',
+  form: 'FormData .formData',
+  http: 'fetch Headers Request Response',
+  loop: 'setTimeout clearTimeout setInterval clearInterval',
+  scope: 'navigator performance Performance reportError MessageChannel MessagePort',
+  streams:
+    'ReadableStream ReadableStreamDefaultReader ReadableStreamDefaultController ' +
+    'ReadableStreamBYOBReader ReadableStreamBYOBRequest ReadableByteStreamController ' +
+    'WritableStream WritableStreamDefaultWriter WritableStreamDefaultController ' +
+    'TransformStream TransformStreamDefaultController ByteLengthQueuingStrategy ' +
+    'CountQueuingStrategy .getReader',
+  transforms: 'TextEncoderStream TextDecoderStream CompressionStream DecompressionStream',
+  urlpattern: 'URLPattern',
   url: 'URL URLSearchParams',
 
   subtle: 'Crypto CryptoKey SubtleCrypto .subtle',
@@ -54,6 +68,7 @@ function defineGlobals() {
           set: (value) => defineGlobal(name, value),
           configurable: true,
         })
+  defineGlobal('self', globalThis)
   defineGlobal('console', console)
   defineGlobal('crypto', crypto)
   Math.random = random

@@ -12,11 +12,19 @@ function host(op, payload = '', ErrorType = Error) {
   }
 }
 
+// hint returns advice for the use of a missing global. The global itself must stay undefined,
+// because packages detect their environment with typeof.
+const hint = (error) =>
+  error instanceof ReferenceError ? require('hints').hint(error.message) : ''
+
 // describe returns the message and the unmapped stack of any thrown value.
 function describe(thrown) {
   try {
     if (thrown instanceof Error)
-      return { message: `${thrown.name}: ${thrown.message}`, stack: `${thrown.stack ?? ''}` }
+      return {
+        message: `${thrown.name}: ${thrown.message}${hint(thrown)}`,
+        stack: `${thrown.stack ?? ''}`,
+      }
     return { message: format([thrown]), stack: '' }
   } catch {
     return { message: 'an exception was thrown that cannot be described', stack: '' }
@@ -32,7 +40,6 @@ function fail(thrown) {
 // install defines the globals and returns the function through which Go enters the guest.
 function install() {
   defineGlobals()
-  delete globalThis.performance // Its origin would be the time of the snapshot.
   globalThis.__host = { host, inspect, describe, require, preload }
   let main
   async function load() {

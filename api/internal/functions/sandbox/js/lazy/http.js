@@ -1,49 +1,11 @@
-// The Fetch API without streams.
-const { AbortSignal, exchange } = require('loop')
+// The Fetch API.
+const { Blob, byteStream, concat, partBytes, sourceOf } = require('blob')
+const { decode } = require('encoding')
 
-const contents = new WeakMap() // maps a Blob, a Request or a Response to its bytes
-const empty = new Uint8Array()
-const decode = (bytes) => new TextDecoder().decode(bytes)
-
-function bytesOf(value) {
-  if (value instanceof Blob) return contents.get(value)
-  if (value instanceof ArrayBuffer) return new Uint8Array(value).slice()
-  if (ArrayBuffer.isView(value))
-    return new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice()
-  const text = String(value)
-  if (typeof value === 'object' && /^\[object \w+\]$/.test(text))
-    throw new TypeError('Invalid body: must be a string, bytes, a Blob or URLSearchParams')
-  return new TextEncoder().encode(text)
-}
-
-class Blob {
-  constructor(parts = [], { type = '' } = {}) {
-    const chunks = Array.from(parts, bytesOf)
-    const bytes = new Uint8Array(chunks.reduce((size, chunk) => size + chunk.length, 0))
-    this.size = 0
-    this.type = String(type).toLowerCase()
-    for (const chunk of chunks) {
-      bytes.set(chunk, this.size)
-      this.size += chunk.length
-    }
-    contents.set(this, bytes)
-  }
-  slice(start, end, type) {
-    return new Blob([contents.get(this).subarray(start, end)], { type })
-  }
-  async bytes() {
-    return contents.get(this).slice()
-  }
-  async arrayBuffer() {
-    return contents.get(this).slice().buffer
-  }
-  async text() {
-    return decode(contents.get(this))
-  }
-}
+const token = /^[\w!#$%&'*+.^`|~-]+$/
 
 function headerName(name) {
-  if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name)) throw new TypeError(`Invalid header name "${name}"`)
+  if (!token.test(name)) throw new TypeError(`Invalid header name "${name}"`)
   return String(name).toLowerCase()
 }
 
@@ -67,8 +29,11 @@ class Headers {
     }
   }
   constructor(init = []) {
-    for (const [name, value] of init[Symbol.iterator] ? init : Object.entries(init))
-      this.append(name, value)
+    if (Object(init) !== init) throw new TypeError('Headers must be an object or a list of pairs')
+    for (const [...pair] of init[Symbol.iterator] ? init : Object.entries(init)) {
+      if (pair.length !== 2) throw new TypeError('Each header must have a name and a value')
+      this.append(...pair)
+    }
   }
   #add(name, value) {
     if (this.#values.has(name)) this.#values.get(name).push(value)
@@ -92,101 +57,217 @@ class Headers {
   delete(name) {
     this.#values.delete(headerName(name))
   }
-  forEach(callback, self) {
-    for (const [name, value] of this) callback.call(self, value, name, this)
-  }
-  keys() {
-    return [...this.#values.keys()].sort().values()
-  }
-  *values() {
-    for (const [, value] of this) yield value
-  }
   *entries() {
-    for (const name of this.keys()) yield [name, this.#values.get(name).join(', ')]
-  }
-  [Symbol.iterator]() {
-    return this.entries()
+    for (const name of [...this.#values.keys()].sort())
+      if (name === 'set-cookie') for (const value of this.getSetCookie()) yield [name, value]
+      else if (this.#values.has(name)) yield [name, this.#values.get(name).join(', ')]
   }
 }
 
-function take(message) {
-  if (message.bodyUsed) throw new TypeError('The body has already been read')
-  message.bodyUsed = contents.has(message)
-  return contents.get(message) ?? empty
+// Maps a Request or a Response to its attributes and its body. A body is a source for byteStream
+// until code needs its stream, because streams are slow to load and to read.
+const states = new WeakMap()
+
+function defineAttributes({ prototype }, names) {
+  for (const name of names)
+    Object.defineProperty(prototype, name, {
+      get() {
+        return states.get(this)[name]
+      },
+      enumerable: true,
+      configurable: true,
+    })
 }
 
-function copy(message, to) {
-  if (message.bodyUsed) throw new TypeError('The body has already been read')
-  if (contents.has(message)) contents.set(to, contents.get(message).slice())
-  return Object.assign(to, message, { headers: received(message.headers) })
+// The standard has no public way to tell whether a stream has been read.
+const isUsed = ({ used, stream }) => !!(used || stream?._disturbed)
+
+function checkUnused(state) {
+  if (isUsed(state) || state.stream?.locked)
+    throw new TypeError(
+      'The body has already been read or is locked: call clone() before reading it',
+    )
 }
+
+function setBody(state, body) {
+  if (body === null || body === undefined) return
+  if (body.getReader || body[Symbol.asyncIterator]) {
+    const { ReadableStream } = require('streams')
+    state.stream = body instanceof ReadableStream ? body : ReadableStream.from(body)
+    return checkUnused(state)
+  }
+  if (body[Symbol.toStringTag] === 'FormData') body = require('form').encodeForm(body)
+  const isBuffer = body instanceof ArrayBuffer || ArrayBuffer.isView(body)
+  state.source = sourceOf(isBuffer ? partBytes(body).slice() : partBytes(body))
+  let type = body instanceof Blob ? body.type : !isBuffer && 'text/plain;charset=UTF-8'
+  if (body[Symbol.toStringTag] === 'URLSearchParams')
+    type = 'application/x-www-form-urlencoded;charset=UTF-8'
+  if (type && !state.headers.has('content-type')) state.headers.set('content-type', type)
+}
+
+function streamOf(state) {
+  if (state.source && !state.stream) {
+    state.stream = byteStream(state.source)
+    if (state.used) state.stream.getReader()
+  }
+  return state.stream ?? null
+}
+
+// Reads a whole body. The limit stops an endless stream.
+async function consume(message, limit = Infinity, signal = undefined) {
+  const state = states.get(message)
+  checkUnused(state)
+  state.used = !!(state.source || state.stream)
+  const chunks = []
+  if (!state.stream) {
+    for (let chunk; (chunk = await state.source?.next());) chunks.push(chunk)
+    return chunks.length === 1 ? chunks[0] : concat(chunks)
+  }
+  const reader = state.stream.getReader()
+  signal?.addEventListener('abort', () => reader.cancel(signal.reason).catch(() => {}))
+  for (let size = 0; ;) {
+    const { done, value } = await reader.read()
+    if (done) return concat(chunks)
+    if (!(value instanceof Uint8Array))
+      throw new TypeError(
+        'Each chunk of a body must be a Uint8Array: use a TextEncoderStream for strings',
+      )
+    if ((size += value.length) > limit)
+      throw new TypeError(
+        `A body is sent when its stream ends, and must be at most ${limit} bytes long`,
+      )
+    chunks.push(new Uint8Array(value))
+  }
+}
+
+function create({ prototype }, state) {
+  const message = Object.create(prototype)
+  states.set(message, state)
+  return message
+}
+
+function copy(type, message) {
+  const state = states.get(message)
+  checkUnused(state)
+  const other = { ...state, headers: received(state.headers) }
+  if (state.source?.bytes && !state.stream) other.source = sourceOf(state.source.bytes)
+  else if (streamOf(state)) [state.stream, other.stream] = state.stream.tee()
+  return create(type, other)
+}
+
+const contentType = (message) => message.headers.get('content-type') ?? ''
 
 class Body {
-  bodyUsed = false
-
-  constructor(body, headers) {
-    this.headers = new Headers(headers ?? [])
-    if (body === null || body === undefined) return
-    contents.set(this, body instanceof Blob ? contents.get(body).slice() : bytesOf(body))
-    let type = body instanceof Blob && body.type
-    if (typeof body === 'string') type = 'text/plain;charset=UTF-8'
-    if (body instanceof URLSearchParams) type = 'application/x-www-form-urlencoded;charset=UTF-8'
-    if (type && !this.headers.has('content-type')) this.headers.set('content-type', type)
+  get body() {
+    return streamOf(states.get(this))
   }
-  async bytes() {
-    return take(this)
+  get bodyUsed() {
+    return isUsed(states.get(this))
+  }
+  bytes() {
+    return consume(this)
   }
   async arrayBuffer() {
-    return take(this).buffer
+    return (await consume(this)).buffer
   }
   async blob() {
-    return new Blob([take(this)], { type: this.headers.get('content-type') ?? '' })
+    return new Blob([await consume(this)], { type: contentType(this) })
+  }
+  async formData() {
+    return require('form').decodeForm(await consume(this), contentType(this))
   }
   async text() {
-    return decode(take(this))
+    return decode(await consume(this))
   }
   async json() {
-    return JSON.parse(decode(take(this)))
+    return JSON.parse(decode(await consume(this)))
   }
 }
+
+const requestDefaults = {
+  method: 'GET',
+  redirect: 'follow',
+  cache: 'default',
+  credentials: 'same-origin',
+  mode: 'cors',
+  duplex: 'half',
+  keepalive: false,
+  integrity: '',
+  referrer: 'about:client',
+  referrerPolicy: '',
+  destination: '',
+}
+
+const allowedValues = Object.entries({
+  redirect: ['follow', 'manual', 'error'],
+  cache: ['default', 'no-store', 'reload', 'no-cache', 'force-cache'],
+  credentials: ['same-origin', 'include', 'omit'],
+  mode: ['cors', 'no-cors', 'same-origin'],
+  duplex: ['half'],
+})
 
 class Request extends Body {
-  constructor(input, init = {}) {
-    const from = input instanceof Request ? input : { url: new URL(input).href }
-    const body = init.body ?? (contents.has(from) ? take(from) : null)
-    super(body, init.headers ?? from.headers)
-    this.url = from.url
-    this.method = String(init.method ?? from.method ?? 'GET').toUpperCase()
-    this.redirect = init.redirect ?? from.redirect ?? 'follow'
-    this.signal = init.signal ?? from.signal ?? new AbortSignal()
-    if (!['follow', 'manual', 'error'].includes(this.redirect))
-      throw new TypeError('Invalid redirect: must be "follow", "manual" or "error"')
-    if (body !== null && ['GET', 'HEAD'].includes(this.method))
-      throw new TypeError(`A ${this.method} request must not have a body`)
+  constructor(input, init = undefined) {
+    super()
+    init ??= {}
+    const from =
+      input instanceof Request ? states.get(input) : { url: new (require('url').URL)(input).href }
+    const { headers = from.headers, signal = from.signal, body = null } = init
+    const state = { url: from.url, headers: new Headers(headers ?? []), signal }
+    states.set(this, state)
+    for (const name in requestDefaults)
+      state[name] = init[name] ?? from[name] ?? requestDefaults[name]
+    for (const [name, values] of allowedValues)
+      if (!values.includes(state[name]))
+        throw new TypeError(`Invalid ${name}: must be one of ${values.join(', ')}`)
+    if (!token.test(state.method)) throw new TypeError(`Invalid method "${state.method}"`)
+    state.method = `${state.method}`.toUpperCase()
+    const inheritsBody = body === null && (from.source || from.stream)
+    if ((body !== null || inheritsBody) && ['GET', 'HEAD'].includes(state.method))
+      throw new TypeError(`A ${state.method} request must not have a body`)
+    setBody(state, body)
+    if (inheritsBody) {
+      checkUnused(from)
+      from.used = true
+      state.source = from.source
+      state.stream = from.stream?.pipeThrough(new (require('streams').TransformStream)())
+    }
+  }
+  get signal() {
+    return (states.get(this).signal ??= new (require('events').AbortSignal)())
   }
   clone() {
-    return copy(this, new Request('http://localhost'))
+    return copy(Request, this)
   }
 }
 
-class Response extends Body {
-  url = ''
-  redirected = false
+const responseDefaults = { type: 'default', url: '', redirected: false, status: 0, statusText: '' }
+const emptyStatuses = [204, 205, 304]
 
-  constructor(body = null, { status = 200, statusText = '', headers } = {}) {
-    super(body, headers)
-    if (!Number.isInteger(status) || status < 200 || status > 599)
+class Response extends Body {
+  constructor(body = null, init = undefined) {
+    super()
+    const { status = 200, statusText = '', headers } = init ?? {}
+    if (!(status >= 200 && status <= 599))
       throw new RangeError(`Invalid status ${status}: must be from 200 to 599`)
-    if (body !== null && [204, 205, 304].includes(status))
+    if (body !== null && emptyStatuses.includes(+status))
       throw new TypeError(`A response with status ${status} must not have a body`)
-    Object.assign(this, { status, statusText })
+    const state = {
+      ...responseDefaults,
+      status: Math.trunc(status),
+      statusText: `${statusText}`,
+      headers: new Headers(headers ?? []),
+    }
+    states.set(this, state)
+    setBody(state, body)
   }
-  static json(value, init = {}) {
+  static error() {
+    return create(Response, { ...responseDefaults, type: 'error', headers: new Headers() })
+  }
+  static json(value, init) {
     const text = JSON.stringify(value)
     if (text === undefined) throw new TypeError('Invalid value: JSON cannot hold it')
-    const headers = new Headers(init.headers ?? [])
-    if (!headers.has('content-type')) headers.set('content-type', 'application/json')
-    return new Response(text, { ...init, headers })
+    return new Response(new Blob([text], { type: 'application/json' }), init)
   }
   static redirect(url, status = 302) {
     if (![301, 302, 303, 307, 308].includes(status))
@@ -197,34 +278,64 @@ class Response extends Body {
     return this.status >= 200 && this.status < 300
   }
   clone() {
-    return copy(this, new Response())
+    return copy(Response, this)
   }
 }
 
-// Fills a Request or a Response with the fields that the host has sent.
-function fill(message, { headers, body, id, text, ...fields }) {
-  if (body) contents.set(message, Uint8Array.fromBase64(body))
-  return Object.assign(message, fields, { headers: received(headers) })
+defineAttributes(Request, ['url', 'headers', ...Object.keys(requestDefaults)])
+defineAttributes(Response, ['headers', ...Object.keys(responseDefaults)])
+tag(Headers, Request, Response)
+require('pairs').makeIterable(Headers)
+
+// Returns the state of a Request or a Response that the host has sent.
+function decodeMessage({ headers, body, ...fields }) {
+  if (body) fields.source = sourceOf(Uint8Array.fromBase64(body))
+  return { ...fields, headers: received(headers) }
 }
 
-const encodeBody = (message) => ({ headers: [...message.headers], body: take(message).toBase64() })
+// Passes the headers and the body to deliver. It waits only for a stream, so that a request without
+// await still starts and counts against the limits.
+async function encodeMessage(message, signal, deliver) {
+  const state = states.get(message)
+  let bytes = state.source ? state.source.bytes : new Uint8Array()
+  checkUnused(state)
+  if (state.stream || !bytes) bytes = await consume(message, 8 << 20, signal)
+  else state.used = !!state.source
+  return deliver({ headers: [...message.headers], body: bytes.toBase64() })
+}
 
 async function send(request, url, app) {
-  const { method, redirect, signal } = request
-  const event = await exchange({ app, method, url, redirect, ...encodeBody(request) }, signal)
-  return fill(new Response(), event)
+  const { method, redirect, signal } = states.get(request)
+  if (signal?.aborted) throw signal.reason
+  const start = (fields) =>
+    require('loop').exchange({ app, method, url, redirect, ...fields }, signal)
+  const state = decodeMessage(await encodeMessage(request, signal, start))
+  if (method === 'HEAD' || emptyStatuses.includes(state.status)) state.source = null
+  return create(Response, { ...state, type: 'basic' })
 }
 
 async function fetch(input, init) {
   const request = new Request(input, init)
+  if (request.integrity)
+    throw new TypeError('integrity is not supported: check the body with crypto.subtle.digest')
+  if (/^https?:/i.test(request.referrer))
+    throw new TypeError('referrer is not supported: set the Referer header')
+  if (init?.dispatcher)
+    throw new TypeError('dispatcher is not supported: remove it to connect directly')
+  // Packages set these headers and rely on fetch to replace them. The host rejects other values.
+  const { headers } = request
+  if (headers.has('host') && headers.get('host') === new (require('url').URL)(request.url).host)
+    headers.delete('host')
+  if (/^(keep-alive|close)$/i.test(headers.get('connection'))) headers.delete('connection')
+  if (headers.get('expect') === '100-continue') headers.delete('expect')
   return send(request, request.url, false)
 }
 
-const decodeRequest = (fields) => fill(new Request('http://localhost'), fields)
+const decodeRequest = (fields) => create(Request, { ...requestDefaults, ...decodeMessage(fields) })
 
-function encodeResponse(response) {
+async function encodeResponse(response) {
   if (!(response instanceof Response)) throw new TypeError('An endpoint must return a Response')
-  return { status: response.status, ...encodeBody(response) }
+  return encodeMessage(response, null, (fields) => ({ status: response.status, ...fields }))
 }
 
-return { fetch, Request, Response, Headers, Blob, send, decodeRequest, encodeResponse }
+return { fetch, Request, Response, Headers, send, decodeRequest, encodeResponse }

@@ -15,17 +15,27 @@ function arm() {
   host('wake', first ? String(Math.max(0, first.due - Date.now())) : '')
 }
 
-function setTimeout(callback, delay, ...args) {
+function addTimer(repeats, callback, delay, args) {
   if (typeof callback !== 'function') throw new TypeError('The callback must be a function')
   const id = ++lastTimer
-  const due = Date.now() + Math.min(Math.max(Math.ceil(delay) || 0, 0), 2 ** 31)
-  timers.set(id, { id, due, run: () => callback(...args) })
-  arm()
+  delay = Math.min(Math.max(Math.ceil(delay) || 0, repeats ? 1 : 0), 2 ** 31)
+  timers.set(id, { id, repeats, delay, due: Date.now() + delay, run: () => callback(...args) })
+  try {
+    arm()
+  } catch {
+    timers.delete(id)
+    throw new Error(
+      'Timers are not available here: use them in the handler of an action or an endpoint',
+    )
+  }
   return id
 }
 
+const setTimeout = (callback, delay, ...args) => addTimer(false, callback, delay, args)
+const setInterval = (callback, delay, ...args) => addTimer(true, callback, delay, args)
+
 function clearTimeout(id) {
-  if (timers.delete(id)) arm()
+  if (timers.delete(Number(id))) arm()
 }
 
 // Handles a response, or runs one timer, so that promise jobs run between timers. A response is
@@ -36,85 +46,62 @@ function dispatch(payload) {
     const event = JSON.parse(payload.slice(0, end))
     event.text = payload.slice(end + 1)
     requests.get(event.id)?.(event)
-    requests.delete(event.id)
+    if (!event.more) requests.delete(event.id)
     return
   }
   const first = earliest()
   const isDue = first && first.due <= Date.now()
-  if (isDue) timers.delete(first.id)
+  if (isDue && first.repeats) first.due = Date.now() + first.delay
+  else if (isDue) timers.delete(first.id)
   arm()
   if (isDue) first.run()
 }
 
-const namedError = (name, message) => Object.assign(new Error(message), { name })
-let abort
-
-class AbortSignal {
-  #listeners = new Set()
-  aborted = false
-  reason
-  onabort = null
-
-  static {
-    abort = (signal, reason = namedError('AbortError', 'The operation was aborted')) => {
-      if (signal.aborted) return signal
-      Object.assign(signal, { aborted: true, reason })
-      const event = { type: 'abort', target: signal }
-      for (const listener of [signal.onabort, ...signal.#listeners])
-        if (listener?.handleEvent) listener.handleEvent(event)
-        else listener?.call(signal, event)
-      return signal
-    }
+// Buffers the chunks of a response as they arrive. The host limits their total size.
+class Download {
+  #chunks = []
+  #finish // returns or throws the outcome, once it is known
+  #wake
+  constructor(id) {
+    this.cancel = () => void host('cancel', id)
   }
-  static abort(reason) {
-    return abort(new AbortSignal(), reason)
+  push(chunk) {
+    if (!this.#finish) this.#chunks.push(chunk)
+    this.#wake?.()
   }
-  static timeout(ms) {
-    const signal = new AbortSignal()
-    setTimeout(() => abort(signal, namedError('TimeoutError', 'The operation timed out')), ms)
-    return signal
+  end(finish) {
+    this.#finish ??= finish
+    this.#wake?.()
   }
-  static any(sources) {
-    const signal = new AbortSignal()
-    for (const source of sources)
-      if (source.aborted) abort(signal, source.reason)
-      else source.addEventListener('abort', () => abort(signal, source.reason))
-    return signal
-  }
-  addEventListener(type, listener) {
-    if (type === 'abort') this.#listeners.add(listener)
-  }
-  removeEventListener(type, listener) {
-    if (type === 'abort') this.#listeners.delete(listener)
-  }
-  throwIfAborted() {
-    if (this.aborted) throw this.reason
+  async next() {
+    while (!this.#chunks.length && !this.#finish) await new Promise((wake) => (this.#wake = wake))
+    return this.#chunks.shift() ?? this.#finish()
   }
 }
 
-class AbortController {
-  signal = new AbortSignal()
-  abort(reason) {
-    abort(this.signal, reason)
-  }
-}
-
-// Sends a request to the host, and resolves with its event.
+// Sends a request to the host, and resolves with its first event. If more events follow, the
+// source of that event yields their bodies.
 function exchange(request, signal) {
   return new Promise((resolve, reject) => {
-    signal?.throwIfAborted()
+    if (signal?.aborted) throw signal.reason
     const id = host('fetch', JSON.stringify(request), TypeError)
+    let download
+    const fail = (error) => (download ? download.end(() => Promise.reject(error)) : reject(error))
     const onAbort = () => {
       host('cancel', id)
-      reject(signal.reason)
+      fail(signal.reason)
     }
     signal?.addEventListener('abort', onAbort)
     requests.set(Number(id), (event) => {
-      signal?.removeEventListener('abort', onAbort)
-      if (event.error) reject(new TypeError(`fetch failed: ${event.error}`))
-      else resolve(event)
+      if (!event.more) signal?.removeEventListener('abort', onAbort)
+      if (event.error) fail(new TypeError(`fetch failed: ${event.error}`))
+      else if (!download) {
+        if (event.more) event.source = download = new Download(id)
+        resolve(event)
+      } else if (event.more) download.push(Uint8Array.fromBase64(event.body))
+      else download.end(() => {})
     })
   })
 }
 
-return { setTimeout, clearTimeout, AbortController, AbortSignal, dispatch, exchange }
+return { setTimeout, setInterval, clearTimeout, clearInterval: clearTimeout, dispatch, exchange }

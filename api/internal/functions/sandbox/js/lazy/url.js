@@ -79,20 +79,8 @@ class URLSearchParams {
     this.#pairs.sort(([a], [b]) => (a > b) - (a < b))
     this.#changed()
   }
-  forEach(callback, self) {
-    for (const [name, value] of this) callback.call(self, value, name, this)
-  }
   *entries() {
     for (let i = 0; i < this.#pairs.length; i++) yield [...this.#pairs[i]]
-  }
-  keys() {
-    return this.entries().map((pair) => pair[0])
-  }
-  values() {
-    return this.entries().map((pair) => pair[1])
-  }
-  [Symbol.iterator]() {
-    return this.entries()
   }
   toString() {
     return this.#pairs.map((pair) => pair.map(encodeForm).join('=')).join('&')
@@ -171,5 +159,6 @@ class URL {
   }
 }
 
+require('pairs').makeIterable(URLSearchParams)
 tag(URL, URLSearchParams)
 return { URL, URLSearchParams }
