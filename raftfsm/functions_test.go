@@ -231,6 +231,9 @@ func TestCommitRecordsResultsButNotConflicts(t *testing.T) {
 	f.do(command.Deploy{})
 	largest := deployOf()
 	largest.Code, largest.SourceMap = make([]byte, entity.MaxCode), make([]byte, entity.MaxSourceMap)
+	if out := f.applyAt(11, command.Command{App: 16, Op: largest})[0]; out.Handled != 0 {
+		t.Fatalf("largest deployment under protocol 11: %+v", out)
+	}
 	if out := f.do(largest); out.Handled != 3 {
 		t.Fatalf("largest deployment: %+v", out)
 	}

@@ -11,8 +11,10 @@ import (
 const (
 	MaxFunctions    = 200
 	MaxFunctionName = 128
-	MaxCode         = 1 << 20
-	MaxSourceMap    = 3 << 20
+	MaxCode         = 4 << 20
+	MaxSourceMap    = 5 << 20
+	MaxCode11       = 1 << 20   // replaces MaxCode before protocol 12
+	MaxSourceMap11  = 3 << 20   // replaces MaxSourceMap before protocol 12
 	MaxManifest     = 512 << 10 // maximum size of an encoded [Manifest]
 	MaxSecrets      = 100
 	MaxSecretName   = 128

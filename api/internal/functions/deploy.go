@@ -90,6 +90,8 @@ func (s *Service) deploy(c *route.Call) (*wire.Response, error) {
 		return nil, invalid("code must be 1 to %d bytes long (got %d)", entity.MaxCode, len(in.Code))
 	case len(in.SourceMap) > entity.MaxSourceMap:
 		return nil, invalid("sourceMap must be at most %d bytes long (got %d)", entity.MaxSourceMap, len(in.SourceMap))
+	case s.parts.Protocol() < 12 && (len(in.Code) > entity.MaxCode11 || len(in.SourceMap) > entity.MaxSourceMap11):
+		return nil, invalid("until all nodes are upgraded, code must be at most %d bytes long, and sourceMap at most %d", entity.MaxCode11, entity.MaxSourceMap11)
 	}
 	exports, err := s.listExports(ctx, app, sandbox.Bundle{Code: in.Code, SourceMap: in.SourceMap})
 	if err != nil {

@@ -209,7 +209,7 @@ func TestContentionOnThreeNodes(t *testing.T) {
 			if (all.some(e => e.name === 'a' + i)) await ctx.collection('accounts').delete('a' + i)
 		})`)
 	s.rest("PUT", "/checks/_settings", `{"schema":{"properties":{"n":{"type":"integer"}}}}`)
-	clients, sourceMapBytes := testscale.Pick(16, 64), testscale.Pick(1<<10, 3<<20)
+	clients, sourceMapBytes := testscale.Pick(16, 64), testscale.Pick(1<<10, 5<<20)
 	for _, name := range []string{"plains", "checks"} {
 		s.rest("POST", "/"+name, `{"name":"a","n":0}`)
 		s.concurrently(clients, func(int) apitest.Call { return functionCall(s.admin, "bump", `"`+name+`"`) })
@@ -222,7 +222,7 @@ func TestContentionOnThreeNodes(t *testing.T) {
 		t.Errorf("write skew: %v", got)
 	}
 	large := s.deployment("")
-	large.Body = apitest.Object{"code": prelude + "export const one = query(() => 1) //" + strings.Repeat("x", 1<<20-200), "sourceMap": strings.Repeat(" ", sourceMapBytes)}
+	large.Body = apitest.Object{"code": prelude + "export const one = query(() => 1) //" + strings.Repeat("x", 4<<20-200), "sourceMap": strings.Repeat(" ", sourceMapBytes)}
 	s.OK(large)
 	for range 3 {
 		s.returns(`1`, functionCall(s.admin, "one", ""))

@@ -24,7 +24,7 @@ func Deploy(tx *txn.Tx, op *command.Deploy) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	manifest := record.Append(nil, &op.Manifest)
-	bindings, err := checkDeployment(op, len(manifest))
+	bindings, err := checkDeployment(tx.Protocol, op, len(manifest))
 	if err := cmp.Or(err, tx.Afford(work.Of(len(manifest)+len(op.Code)+len(op.SourceMap), txn.PriceWriteByte))); err != nil {
 		return txn.Result{}, err
 	}
@@ -59,11 +59,15 @@ func setOrDelete(tx *txn.Tx, key, value []byte) {
 }
 
 // checkDeployment rejects an invalid deployment, and returns its hooks and triggers.
-func checkDeployment(op *command.Deploy, manifestSize int) (bindings []entity.Binding, err error) {
+func checkDeployment(protocol uint32, op *command.Deploy, manifestSize int) (bindings []entity.Binding, err error) {
 	functions := op.Manifest.Functions
+	maxCode, maxSourceMap := entity.MaxCode, entity.MaxSourceMap
+	if protocol < 12 {
+		maxCode, maxSourceMap = entity.MaxCode11, entity.MaxSourceMap11
+	}
 	switch {
-	case len(op.Code) > entity.MaxCode || len(op.SourceMap) > entity.MaxSourceMap || manifestSize > entity.MaxManifest:
-		return nil, command.Reject(fault.RequestTooLarge, "deployment must have at most %d bytes of code, %d of source map and %d of function options", entity.MaxCode, entity.MaxSourceMap, entity.MaxManifest)
+	case len(op.Code) > maxCode || len(op.SourceMap) > maxSourceMap || manifestSize > entity.MaxManifest:
+		return nil, command.Reject(fault.RequestTooLarge, "deployment must have at most %d bytes of code, %d of source map and %d of function options", maxCode, maxSourceMap, entity.MaxManifest)
 	case len(functions) > entity.MaxFunctions:
 		return nil, command.Reject(fault.IllegalArgument, "deployment must have at most %d functions (got %d)", entity.MaxFunctions, len(functions))
 	case len(op.Code) == 0 && len(functions)+len(op.SourceMap) > 0:

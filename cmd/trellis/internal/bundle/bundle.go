@@ -18,8 +18,8 @@ import (
 
 // The server's size limits for a deployment, in bytes.
 const (
-	maxCodeBytes      = 1 << 20
-	maxSourceMapBytes = 3 << 20
+	maxCodeBytes      = 4 << 20
+	maxSourceMapBytes = 5 << 20
 )
 
 // Bundle is a compiled directory. Its JSON encoding is the body of a deployment request.
@@ -116,6 +116,10 @@ func buildOptions(dir string) (api.BuildOptions, error) {
 		LogLevel:         api.LogLevelSilent,
 		Plugins: []api.Plugin{{Name: "trellis", Setup: func(build api.PluginBuild) {
 			build.OnResolve(api.OnResolveOptions{Filter: `^(trellis$|https?://|//)`}, resolveExternal)
+			// Packages import Node.js modules dynamically in code that only Node.js reaches.
+			build.OnResolve(api.OnResolveOptions{Filter: `^node:`}, func(args api.OnResolveArgs) (api.OnResolveResult, error) {
+				return api.OnResolveResult{External: args.Kind == api.ResolveJSDynamicImport}, nil
+			})
 		}}},
 	}, err
 }
