@@ -288,3 +288,6 @@ func (s *Accounts) Do(ctx context.Context, app entity.AppID, op command.Op) (com
 func ForExport(node cluster.Node, dir *directory.Directory) *Accounts {
 	return &Accounts{Cluster: node, Directory: dir}
 }
+
+// Protocol returns the protocol version of the cluster.
+func (s *Accounts) Protocol() uint32 { return s.protocol() }

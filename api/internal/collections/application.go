@@ -131,7 +131,7 @@ func (h *Handlers) updateApplication(c *entities.Call) error {
 		case keys.AnyFold(directory.SignInKeys(), name) && !jsontext.IsEmpty(m.Value):
 			return fault.New(fault.IllegalArgument, `%s must be inside %s, as in {%[2]q: {%[1]q: ...}}`, name, directory.SignInProperty)
 		}
-		if m.Value, err = directory.CheckSetting(name, m.Value); err != nil {
+		if m.Value, err = directory.CheckSetting(name, m.Value, c.Protocol()); err != nil {
 			return err
 		}
 		value := document.AppendValue(nil, m.Value, name)
@@ -189,13 +189,6 @@ func (h *Handlers) tryUpdate(c *entities.Call, patch *document.Document, names [
 	var guard []command.Op
 	if signIn != nil {
 		merged, check, err := h.directory.MergeSignInSettings(c.Req.Context(), c.Req.App.ID, signIn)
-		if err != nil {
-			return false, err
-		}
-		settings, err := directory.ParseSignInSettings(merged)
-		if err == nil {
-			err = settings.Passkeys.CheckProtocol(c.Protocol())
-		}
 		if err != nil {
 			return false, err
 		}

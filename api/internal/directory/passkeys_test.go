@@ -25,7 +25,8 @@ func TestPasskeyOriginsAreAcceptedOrExplained(t *testing.T) {
 		if err := p.validate(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", origin, err, want)
 		}
-		if err := p.CheckProtocol(11); fault.Is(err, fault.NotImplemented) == strings.Contains(origin, "www") || p.CheckProtocol(12) != nil {
+		_, err := CheckSetting(SignInProperty, []byte(`{"passkeys":{"rpId":"shop.example","origins":["`+origin+`"]}}`), 11)
+		if want == "" && fault.Is(err, fault.NotImplemented) == strings.Contains(origin, "www") || p.CheckProtocol(12) != nil {
 			t.Errorf("%s: got %v during an upgrade", origin, err)
 		}
 	}
