@@ -31,11 +31,20 @@ func TestPasskeysInAppsAndPasswordManagers(t *testing.T) {
 			t.Errorf("got %s, want %q", a.Text, want)
 		}
 	}
-	key.counter = 0
+	// A clone cannot avoid detection by claiming to be synchronized.
+	const synchronized = userVerified | 0x18
+	key.counter, key.flags = 0, synchronized
 	wantError("signature counter")
-	for _, backup := range []byte{0x18, 0x08, 0} { // synchronized, eligible, and neither
-		key.flags = userVerified | backup
+	for _, key.counter = range []uint32{8, 3, 0} {
 		w.OK(key.grant(w, "/acme/shop"))
+	}
+	key.counter, key.flags = 8, userVerified
+	wantError("signature counter")
+	key.flags = synchronized
+
+	missing := call{Method: "POST", Path: shopToken, Body: object{"grant_type": "passkey"}}
+	if a := w.Rejected("400 invalid_grant", missing); !strings.Contains(a.Text, "credential must be") {
+		t.Errorf("got %s without a credential", a.Text)
 	}
 
 	extension := "chrome-extension://" + strings.Repeat("a", 32)

@@ -36,7 +36,7 @@ func SignIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 	c.StartAttempt("passkey")
 	text, err := credentialJSON(c)
 	if err != nil {
-		return nil, accounts.OAuthError(badAssertion())
+		return nil, accounts.OAuthError(fault.New(fault.InvalidGrant, "credential must be a WebAuthn response of at most %d bytes", maxCredential))
 	}
 	assertion, err := parseAssertion(text)
 	if err == nil {
@@ -100,15 +100,17 @@ func useAssertion(c *accounts.Call, rp *RelyingParty, r *protocol.ParsedCredenti
 	if !matchesUserHandle(r.Response.UserHandle, a) {
 		return nil, fault.New(fault.InvalidGrant, "response.userHandle must be the user.id of the registration in base64url, or be omitted")
 	}
-	// A passkey that can be synchronized has legitimate copies, whose counters may lag or be zero.
+	// A synchronized passkey has legitimate copies, whose counters may lag or be zero. A clone can
+	// choose its flags, so the stored state must agree, and the stored counter never decreases.
 	data := &r.Response.AuthenticatorData
-	if !data.Flags.HasBackupEligible() && p.Counter != 0 && data.Counter <= p.Counter {
+	isSynchronized := p.BackedUp && data.Flags.HasBackupEligible()
+	if !isSynchronized && p.Counter != 0 && data.Counter <= p.Counter {
 		return nil, fault.New(fault.InvalidGrant, "signature counter did not increase, so the passkey may have been cloned; delete it and add a new one")
 	}
 	if err := c.Accounts.CheckCanSignIn(a); err != nil {
 		return nil, err
 	}
-	p.Counter, p.BackedUp, p.LastUsed = data.Counter, data.Flags.HasBackupState(), c.Now()
+	p.Counter, p.BackedUp, p.LastUsed = max(p.Counter, data.Counter), data.Flags.HasBackupState(), c.Now()
 	change, err := accounts.PutOwned(record, a, p)
 	if err == nil {
 		_, err = c.Accounts.Do(ctx, a.App, records.Change(use, change))

@@ -77,7 +77,7 @@ func parseCreation(text []byte) (*protocol.ParsedCredentialCreationData, error) 
 	raw.AttestationResponse.ClientDataJSON, raw.AttestationResponse.AttestationObject = []byte(r.Response.ClientData), []byte(r.Response.Attestation)
 	parsed, err := raw.Parse()
 	if err != nil {
-		return nil, errors.New("response.attestationObject or response.clientDataJSON is missing or malformed; send both unchanged, in base64url")
+		return nil, errors.New("response.attestationObject or response.clientDataJSON is missing or malformed; send both unchanged, in base64url, or use another authenticator")
 	}
 	attestation := &parsed.Response.AttestationObject
 	attestation.Format, attestation.AttStatement = string(protocol.AttestationFormatNone), nil
