@@ -163,6 +163,10 @@ func (s *Service) checkCron(text string) error {
 	if err != nil {
 		return invalid("invalid cron %.100q: %v", text, err)
 	}
+	if schedule.Ambiguous {
+		return invalid("cron %q is ambiguous, because Linux and release 0.2 combine its day fields differently; "+
+			"start it with CRON_TZ=UTC for the rule of Linux, or replace * with a range such as 1-31/2 to run when either field matches", text)
+	}
 	if _, ok := schedule.Next(time.Now()); !ok {
 		return invalid("cron %q never occurs; check its days and months", text)
 	}
@@ -179,10 +183,6 @@ func nextCron(text string, after int64) (int64, error) {
 		return 0, invalid("invalid cron %.100q: %v", text, err)
 	}
 	next, ok := schedule.Next(time.UnixMilli(after))
-	if !ok { // Release 0.2 may have stored a schedule such as "0 0 30 2 */2".
-		schedule.EitherDay = true
-		next, ok = schedule.Next(time.UnixMilli(after))
-	}
 	if !ok {
 		return 0, invalid("cron %q never occurs", text)
 	}

@@ -19,7 +19,8 @@ func TestCronJobIsQueuedForLocalTime(t *testing.T) {
 	if calls := s.queued(""); len(calls) != 1 || time.UnixMilli(calls[0].Due).In(zone).Format(time.TimeOnly) != "09:00:00" {
 		t.Errorf("got the calls %+v, want one at 09:00 in New York", calls)
 	}
-	s.fails(illegal, "never occurs", s.deployment(cronJob("0 0 30 2 */2")))
+	s.fails(illegal, "never occurs", s.deployment(cronJob("0 0 30 2 *")))
+	s.fails(illegal, "start it with CRON_TZ=UTC", s.deployment(cronJob("0 0 */2 * mon")))
 }
 
 func TestNewSchedulesAndSchemasRequireProtocol12(t *testing.T) {

@@ -58,7 +58,7 @@ func (s *Schedule) nextWall(t, end time.Time) time.Time {
 	for t.Before(end) && s.values[minute] != 0 && s.values[hour] != 0 {
 		onDay, onWeekday := s.has(day, t.Day()), s.has(weekday, int(t.Weekday()))
 		var unit time.Duration
-		switch onDate := onDay && onWeekday || s.EitherDay && (onDay || onWeekday); {
+		switch onDate := onDay && onWeekday || s.eitherDay && (onDay || onWeekday); {
 		case !onDate || !s.has(month, int(t.Month())):
 			unit = 24 * time.Hour
 		case !s.has(hour, t.Hour()):

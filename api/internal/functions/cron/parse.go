@@ -51,13 +51,15 @@ var nicknames = map[string]string{
 type Schedule struct {
 	// Extended is set if the schedule has syntax that release 0.2 rejects.
 	Extended bool
-	// EitherDay is set if a date must match only one of the day of month and the day of week.
-	EitherDay bool
+	// Ambiguous is set if release 0.2 accepts the schedule, but combines its day fields differently
+	// than Linux does. It then keeps the meaning of 0.2, because that release may have stored it.
+	Ambiguous bool
 
-	values [len(fields)]uint64 // bit set for each field
-	fixed  bool                // whether neither the minute nor the hour is a wildcard
-	zone   *time.Location
-	seed   uint32 // selects the values of random ranges
+	values    [len(fields)]uint64 // bit set for each field
+	fixed     bool                // whether neither the minute nor the hour is a wildcard
+	eitherDay bool                // whether a date must match only one of the two day fields
+	zone      *time.Location
+	seed      uint32 // selects the values of random ranges
 }
 
 // Parse parses five fields or a nickname such as @daily, after an optional CRON_TZ= or TZ=.
@@ -65,7 +67,7 @@ func Parse(text string) (*Schedule, error) {
 	if len(text) > maxLength {
 		return nil, fmt.Errorf("must be at most %d bytes long", maxLength)
 	}
-	s := &Schedule{zone: time.UTC, Extended: strings.ContainsAny(text, "=@~"), seed: crc32.ChecksumIEEE([]byte(text))}
+	s := &Schedule{zone: time.UTC, Extended: strings.ContainsAny(text, "=@"), seed: crc32.ChecksumIEEE([]byte(text))}
 	variable, rest, hasZone := strings.Cut(text, "=")
 	words := strings.Fields(text)
 	if hasZone {
@@ -90,18 +92,30 @@ func Parse(text string) (*Schedule, error) {
 	if len(words) != len(fields) {
 		return nil, errors.New("must have five fields, without seconds, a year or a command: minute, hour, day of month, month and day of week")
 	}
+	hasPlainWildcard := false // whether a day field has an item such as * or */1
 	for i, word := range words {
 		for item := range strings.FieldsFuncSeq(strings.ToLower(word), func(r rune) bool { return r == ',' }) {
 			if err := s.addRange(i, item); err != nil {
 				return nil, fmt.Errorf("%s field: %w", fields[i].name, err)
 			}
+			hasPlainWildcard = hasPlainWildcard || (i == day || i == weekday) && isPlainWildcard(item)
 		}
 	}
 	s.values[weekday] |= s.values[weekday] >> 7
 	// Like Vixie cron, examine only the first character, so that */2 is also a wildcard.
 	isWildcard := func(i int) bool { return words[i][0] == '*' || words[i][0] == '?' }
-	s.fixed, s.EitherDay = !isWildcard(minute) && !isWildcard(hour), !isWildcard(day) && !isWildcard(weekday)
+	s.fixed, s.eitherDay = !isWildcard(minute) && !isWildcard(hour), !isWildcard(day) && !isWildcard(weekday)
+	if !s.Extended && s.eitherDay == hasPlainWildcard {
+		s.Ambiguous, s.eitherDay = true, !hasPlainWildcard
+	}
 	return s, nil
+}
+
+// isPlainWildcard reports whether a valid item is a wildcard that skips no values.
+func isPlainWildcard(item string) bool {
+	_, stepText, _ := strings.Cut(item, "/")
+	step, _ := strconv.Atoi(stepText)
+	return (item[0] == '*' || item[0] == '?') && step <= 1
 }
 
 // addRange adds one item of a comma-separated list to field i.
@@ -116,12 +130,12 @@ func (s *Schedule) addRange(i int, item string) error {
 	if i == weekday {
 		high = 6 // An open range includes Sunday only as 0.
 	}
-	first, last, isRandom := strings.Cut(bounds, "~")
-	isRange := isRandom
+	first, last, isRange := strings.Cut(bounds, "-")
+	isRandom := strings.Contains(first, "~")
 	if isRandom {
+		s.Extended = true
+		first, last, isRange = strings.Cut(bounds, "~")
 		first, last = cmp.Or(first, strconv.Itoa(low)), cmp.Or(last, strconv.Itoa(high))
-	} else {
-		first, last, isRange = strings.Cut(bounds, "-")
 	}
 	if first != "*" && first != "?" {
 		if low, err = s.value(i, first); err == nil && isRange {
