@@ -2,6 +2,7 @@ package regex
 
 import (
 	"cmp"
+	"math/bits"
 	"slices"
 	"strings"
 	"sync"
@@ -82,7 +83,7 @@ func (c *class) contains(r rune) bool {
 
 // steps returns the cost of contains, in addition to the cost of an instruction.
 func (c *class) steps(r rune) int {
-	n := 3 * len(c.properties)
+	n := 3*len(c.properties) + bits.Len(uint(len(c.spans)))/3
 	switch {
 	case !c.ignoreCase:
 		return n

@@ -167,6 +167,7 @@ func (m *Matcher) search(anchored bool) bool {
 }
 
 func (m *Matcher) push(f frame) {
+	m.steps++
 	m.frames = append(m.frames, f)
 	m.stopped = m.stopped || len(m.frames) > m.program.frameLimit(len(m.text))
 }

@@ -343,7 +343,7 @@ func (p *parser) escape(c *class) (r rune, isCharacter bool) {
 		return '\b' + rune(i), true
 	}
 	if r <= unicode.MaxASCII && (unicode.IsLetter(r) || unicode.IsDigit(r)) {
-		p.fail(`invalid escape \%c; use the syntax of ECMAScript`, r)
+		p.fail(`invalid escape \%c; use the syntax of ECMAScript, such as ^ and $ for \A and \Z`, r)
 	}
 	return r, true
 }

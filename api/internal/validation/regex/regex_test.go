@@ -116,3 +116,15 @@ func FuzzMatch(f *testing.F) {
 		}
 	})
 }
+
+func TestLargeClassesCostMore(t *testing.T) {
+	var members []rune
+	for i := range rune(5_000) {
+		members = append(members, 0x4e00+2*i)
+	}
+	for class, want := range map[string]error{"b": nil, string(members): ErrTooComplex} {
+		if _, err := match("["+class+"]", strings.Repeat("a", 1_000), 4_000); !errors.Is(err, want) {
+			t.Errorf("class of %d bytes: got %v, want %v", len(class), err, want)
+		}
+	}
+}
