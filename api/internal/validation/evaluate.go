@@ -249,7 +249,7 @@ func (e *evaluator) checkSubschemas(s *jsonschema.Schema, v value, seen marks) b
 		}
 	}
 	if !matched {
-		return e.fail(func() jsonschema.ErrorKind { return &kind.AnyOf{} })
+		return e.failUnion(s.AnyOf, v, func() jsonschema.ErrorKind { return &kind.AnyOf{} })
 	}
 	first := -1
 	for i, sub := range s.OneOf {
@@ -262,7 +262,7 @@ func (e *evaluator) checkSubschemas(s *jsonschema.Schema, v value, seen marks) b
 		first = i
 	}
 	if len(s.OneOf) > 0 && first < 0 {
-		return e.fail(func() jsonschema.ErrorKind { return &kind.OneOf{} })
+		return e.failUnion(s.OneOf, v, func() jsonschema.ErrorKind { return &kind.OneOf{} })
 	}
 	if s.If == nil {
 		return true
@@ -371,8 +371,14 @@ func (e *evaluator) checkFormat(f *jsonschema.Format, text []byte) bool {
 		return e.halt(errTooCostly)
 	}
 	return err == nil || e.fail(func() jsonschema.ErrorKind {
-		return &kind.Format{Got: excerpt(text), Want: f.Name, Err: errors.New(fault.Ellipsize(err.Error(), maxReason))}
+		return &kind.Format{Got: excerpt(text), Want: f.Name, Err: errors.New(fault.Ellipsize(err.Error(), maxReason) + formatHints[f.Name])}
 	})
+}
+
+// formatHints holds suffixes for error messages that do not state what a format requires.
+var formatHints = map[string]string{
+	"date-time": "; it must have seconds and an offset, as in 2030-01-31T09:00:00Z",
+	"time":      "; it must have seconds and an offset, as in 09:00:00Z",
 }
 
 // withoutFraction removes the fraction from the seconds of a duration. RFC 3339 has no fractions,

@@ -17,8 +17,8 @@ func (v *Validator) UseProtocol(protocol func() uint32) { v.protocol = protocol 
 // checkProtocol returns a NotImplemented error if the cluster may have nodes that cannot compile a
 // schema, because they would reject every write to its collection.
 func (v *Validator) checkProtocol(c *compiled) error {
-	if (c.recursive || c.hasNewPatterns) && v.protocol != nil && v.protocol() < 12 {
-		return fault.New(fault.NotImplemented, "schema can use recursion, large patterns or patterns outside Go's syntax only after all nodes are upgraded")
+	if (c.recursive || c.hasNewSyntax) && v.protocol != nil && v.protocol() < 12 {
+		return fault.New(fault.NotImplemented, "schema can use recursion, repeated IDs, more than %d parts, large patterns or patterns outside Go's syntax only after all nodes are upgraded", maxParts)
 	}
 	return nil
 }

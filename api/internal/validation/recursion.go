@@ -19,7 +19,7 @@ const (
 )
 
 var (
-	errTooManyParts = fmt.Errorf("too many subschemas and enum values (maximum %d, counted once per reference)", maxParts)
+	errTooManyParts = fmt.Errorf("too many subschemas and enum values apply to the same value (maximum %d, counted once per reference); use smaller unions and enums", maxParts)
 	errDynamicRef   = errors.New("$dynamicRef and $recursiveRef are not supported; use $ref")
 )
 
@@ -79,7 +79,8 @@ func (c *compiled) prepareAll(session *Session) error {
 	all := newGraph(c.root, subschemas)
 	limited := all
 	// A recursive schema has no finite expansion, so only the parts for one value are limited.
-	if c.recursive = all.cycle != nil; c.recursive {
+	// A schema with a large expansion is treated in the same way.
+	if c.recursive = all.cycle != nil || all.sizes[c.root].parts > maxParts; c.recursive {
 		limited = newGraph(c.root, inPlaceSubschemas)
 	}
 	total := 0

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/big"
 	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,7 +24,7 @@ import (
 
 // Limits on a schema, in addition to the size limit [entity.MaxSchema].
 const (
-	maxParts = 5_000 // maximum number of subschemas and enum values after expanding every $ref
+	maxParts = 5_000 // maximum number of subschemas and enum values that apply to the same value
 	// maxCompileSteps limits the estimated work of compiling a schema. Compiling the schema's
 	// regular expressions has a separate budget of the same size.
 	maxCompileSteps = 40_000_000
@@ -52,7 +53,7 @@ type compiled struct {
 	paths    *model.Paths
 
 	largestPatterns                          [2]*pattern
-	recursive, hasNewPatterns                bool
+	recursive, hasNewSyntax                  bool
 	usesScratch, usesFormat, usesRegexFormat bool
 }
 
@@ -239,8 +240,13 @@ func (s *Session) compile(d *document) *compiled {
 	if c.root, err = compileAt(schemaURL); errors.As(err, &duplicate) || err == nil && d.external && newGraph(c.root, subschemas).cycle != nil {
 		c.root, err = compileAt(nestedIDsURL)
 	}
+	if errors.As(err, &duplicate) && s.charge(d.compileSteps()) {
+		replaceCopies(d.root)
+		c.root, err = compileAt(nestedIDsURL)
+		c.hasNewSyntax = true
+	}
 	if errors.As(err, &duplicate) {
-		err = fmt.Errorf("%w; declare the type once and refer to it with $ref", err)
+		err = fmt.Errorf("%w; give each type its own $id, or declare it once and refer to it with $ref", err)
 	}
 	// The compiled schema keeps a reference to the pattern compiler. Clear the compiler's session,
 	// so that the cached schema does not keep the request's memory alive.
@@ -252,10 +258,44 @@ func (s *Session) compile(d *document) *compiled {
 		return invalidSchema(firstCause(err))
 	}
 	c.paths = model.SchemaPaths(d.text)
-	c.largestPatterns, c.hasNewPatterns = patterns.largest(), patterns.isNew
+	c.largestPatterns, c.hasNewSyntax = patterns.largest(), c.hasNewSyntax || patterns.isNew
 	c.memory += d.retained() + patterns.memory + model.BytesPerStep*c.paths.Size
 	c.root = c.makeNullableOptional(c.root, map[*jsonschema.Schema]*jsonschema.Schema{})
 	return c
+}
+
+// replaceCopies replaces each exact copy of a subschema that has an ID with a reference, because
+// generators repeat such a subschema wherever it is used.
+func replaceCopies(root any) {
+	originals := map[string]any{} // by ID
+	var copies []map[string]any
+	var visit func(v any, isContainer bool) // The keys of a container are not keywords.
+	visit = func(v any, isContainer bool) {
+		list, _ := v.([]any)
+		for _, element := range list {
+			visit(element, false)
+		}
+		object, _ := v.(map[string]any)
+		if id, ok := object["$id"].(string); ok && object["$ref"] == nil {
+			if originals[id] == nil {
+				originals[id] = v
+			} else if reflect.DeepEqual(originals[id], v) {
+				copies = append(copies, object)
+				return
+			}
+		}
+		for _, key := range slices.Sorted(maps.Keys(object)) {
+			if isContainer || !slices.Contains([]string{"const", "enum", "default", "examples"}, key) {
+				visit(object[key], !isContainer && slices.Contains(schemaContainers, key))
+			}
+		}
+	}
+	visit(root, false)
+	for _, object := range copies {
+		id := object["$id"]
+		clear(object)
+		object["$ref"] = id
+	}
 }
 
 // firstCause reduces a metaschema violation to its first cause, because formatting all causes can

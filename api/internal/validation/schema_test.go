@@ -185,7 +185,7 @@ func TestRelativeAddressesResolve(t *testing.T) {
 			t.Errorf("%s does not restrict the property to strings", text)
 		}
 	}
-	if declare(v, `{"properties":{"a":{"$id":"Text"},"b":{"$id":"Text"}}}`) == nil {
+	if declare(v, `{"properties":{"a":{"$id":"Text"},"b":{"$id":"Text","type":"string"}}}`) == nil {
 		t.Error("a schema with a duplicate ID was accepted")
 	}
 }
