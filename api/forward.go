@@ -252,6 +252,9 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	if req.Function && !errors.As(err, new(wire.PreferLeaderError)) {
 		req.AllowLong() // A node without a replica cannot determine whether the function is an action.
 	}
+	if isDeployment(req) {
+		req.AllowLong()
+	}
 	repeatable, bodyErr := req.Rewind(bulkBytes)
 	if bodyErr != nil {
 		s.log.Debug("failed to forward request", "error", bodyErr)
@@ -262,6 +265,12 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	}
 	req.Abandon()
 	return nil
+}
+
+// isDeployment reports whether req deploys functions.
+func isDeployment(req *wire.Request) bool {
+	path := strings.Split(strings.Trim(req.Path(), "/"), "/")
+	return req.Method() == "PUT" && len(path) == 6 && strings.EqualFold(path[0], "management") && strings.EqualFold(path[5], "functions")
 }
 
 // outgoingRequest builds the request for one attempt to forward req, which must have been rewound.

@@ -99,7 +99,7 @@ func (c *functionsClient) deploy(cmd *cobra.Command, b *bundle.Bundle) error {
 			}
 		}
 	}
-	if err := c.manage(cmd.Context(), http.MethodPut, "", b, &response); err != nil {
+	if err := c.exchange(cmd.Context(), callTimeout, http.MethodPut, c.functionsPath(""), b, &response); err != nil {
 		return err
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "Deployment %d of %s/%s is active\n", response.Data.Number, c.org, c.app)

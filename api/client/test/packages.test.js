@@ -19,7 +19,7 @@ const settings = {
   TRELLIS_SUPERUSER_PASSWORD: 'a password for tests',
 }
 const { url, connect } = await setUpOrganizationAt([await start(() => settings)])
-const app = connect()
+const app = connect('sandbox', { retryTimeout: 300_000 })
 
 const dir = mkdtempSync(join(tmpdir(), 'trellis-packages-'))
 const source = fileURLToPath(new URL('packages/index.js', import.meta.url))
@@ -50,6 +50,9 @@ await once(service, 'listening')
 after(() => service.close().closeAllConnections())
 const { port } = service.address()
 const base = `http://127.0.0.1:${port}`
+
+// On a busy machine, the first action can time out while the bundle loads.
+for (let attempts = 10; attempts--;) if (await app.call('guarded').catch(() => false)) break
 
 test('stripe creates a payment and verifies a webhook', async () => {
   assert.deepEqual(await app.call('pay', { port }), {

@@ -20,6 +20,9 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
+// deployTimeout is the timeout for loading and checking a new bundle.
+const deployTimeout = 2 * time.Minute
+
 // Deployment is the JSON form of an application's deployment.
 type Deployment struct {
 	Number    uint64     `json:"number"`
@@ -93,11 +96,20 @@ func (s *Service) deploy(c *route.Call) (*wire.Response, error) {
 	case s.parts.Protocol() < 12 && (len(in.Code) > entity.MaxCode11 || len(in.SourceMap) > entity.MaxSourceMap11):
 		return nil, invalid("until all nodes are upgraded, code must be at most %d bytes long, and sourceMap at most %d", entity.MaxCode11, entity.MaxSourceMap11)
 	}
+	// A load can outlast the request timeout, and must not hold the slots of other requests.
+	release, err := c.Req.Park()
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	ctx, cancel := context.WithTimeout(ctx, deployTimeout)
+	defer cancel()
 	exports, err := s.listExports(ctx, app, sandbox.Bundle{Code: in.Code, SourceMap: in.SourceMap})
 	if err != nil {
 		return nil, err
 	}
 	decoded := 24 * int64(len(exports)) // A few bytes of code can generate the longest list.
+	decoded += 2 * int64(len(body))     // the command and its encoding
 	if !s.engine.Reserve(app.Organization, decoded) {
 		return nil, errNoMemory()
 	}
@@ -153,10 +165,7 @@ func (s *Service) listExports(ctx context.Context, app *wire.Application, b sand
 			err = s.sandboxError(app, err)
 		}
 	}()
-	program, err := s.engine.Load(ctx, sandbox.Source{Org: app.Organization, Library: s.libraries[basicProgram], Bundle: func(context.Context) (sandbox.Bundle, error) { return b, nil }})
-	if err != nil {
-		return "", err
-	}
+	program := s.engine.NewProgram(sandbox.Source{Org: app.Organization, Library: s.libraries[basicProgram], Bundle: func(context.Context) (sandbox.Bundle, error) { return b, nil }})
 	defer program.Close()
 	host := func(_ context.Context, _ *sandbox.Run, op, payload string) (string, error) {
 		if op != "manifest" {

@@ -59,6 +59,7 @@ type incoming struct {
 	ID         int         `json:"id"`
 	More       bool        `json:"more,omitempty"` // whether further events follow
 	Error      string      `json:"error,omitempty"`
+	Network    bool        `json:"network,omitempty"` // whether Error is a network error
 	Status     int         `json:"status"`
 	StatusText string      `json:"statusText"`
 	URL        string      `json:"url"`
@@ -99,6 +100,16 @@ func (o *outgoing) request(appPath string) (*http.Request, error) {
 			return nil, invalid("path must start with a slash and be percent-encoded")
 		}
 		req.URL, req.Close = &url.URL{Opaque: appPath + o.URL}, true
+		return req, nil
+	}
+	if header["Accept"] == nil {
+		header.Set("Accept", "*/*")
+	}
+	// Do not offer an encoding that the guest would receive undecoded.
+	if offered := strings.ToLower(header.Get("Accept-Encoding")); strings.Contains(offered, "gzip") {
+		header.Set("Accept-Encoding", "gzip")
+	} else if offered != "" {
+		header.Set("Accept-Encoding", "identity")
 	}
 	return req, nil
 }
@@ -202,7 +213,7 @@ func (t *transfer) deliver(in *incoming, asText bool, err error) error {
 	case errors.Is(err, egress.ErrForbidden):
 		in.Error = egress.Describe(err) + "; to allow private addresses, start the server with --functions-allow-private"
 	case err != nil:
-		in.Error = egress.Describe(err)
+		in.Error, in.Network = egress.Describe(err), true
 	}
 	var text []byte
 	if asText {

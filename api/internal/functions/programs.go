@@ -37,8 +37,7 @@ type deployed struct {
 	org      entity.ID
 	number   uint64
 	manifest entity.Manifest
-	size     int64                       // bytes reserved for the manifest
-	loading  [programKinds]chan struct{} // semaphores that admit one load at a time
+	size     int64 // bytes reserved for the manifest
 
 	hookTurnsOnce sync.Once
 	hookTurns     *fairshare.Queue // see [run.reserveHookTurn]
@@ -75,9 +74,6 @@ func (p *programs) get(v *storage.View, app *wire.Application) (*deployed, error
 	}
 	// Until it is cached, the deployment counts as dropped, so that it cannot own a program.
 	d = &deployed{app: app.Number, org: app.Organization, number: header.Number, dropped: true}
-	for kind := range d.loading {
-		d.loading[kind] = make(chan struct{}, 1)
-	}
 	if !header.Live {
 		return d, nil
 	}
@@ -135,28 +131,21 @@ func (p *programs) drop(d *deployed) {
 	}
 }
 
-// program returns a deployment's program for a runtime, and loads it on first use.
-func (s *Service) program(ctx context.Context, d *deployed, rt *runtime) (*sandbox.Program, error) {
+// program returns a deployment's program for a runtime, and creates it on first use.
+func (s *Service) program(d *deployed, rt *runtime) (*sandbox.Program, error) {
 	kind := basicProgram
 	if rt.background {
 		kind = actionProgram
 	}
-	select {
-	case d.loading[kind] <- struct{}{}:
-		defer func() { <-d.loading[kind] }()
-	case <-ctx.Done():
-		return nil, sandbox.ErrOverloaded
-	}
 	s.programs.mu.Lock()
-	program, dropped := d.programs[kind], d.dropped
-	s.programs.mu.Unlock()
-	if dropped {
+	defer s.programs.mu.Unlock()
+	if d.dropped {
 		return nil, errReplaced
 	}
-	if program != nil {
+	if program := d.programs[kind]; program != nil {
 		return program, nil
 	}
-	program, err := s.engine.Load(ctx, sandbox.Source{Org: d.org, Library: s.libraries[kind], Bundle: func(ctx context.Context) (b sandbox.Bundle, err error) {
+	d.programs[kind] = s.engine.NewProgram(sandbox.Source{Org: d.org, Library: s.libraries[kind], Bundle: func(ctx context.Context) (b sandbox.Bundle, err error) {
 		err = cluster.Read(readbudget.NoWait(ctx), s.parts.Cluster, d.app, func(v *storage.View) error {
 			header, _, err := tables.Deployment.In(d.app).Get(v)
 			if err != nil || header.Number != d.number {
@@ -167,17 +156,7 @@ func (s *Service) program(ctx context.Context, d *deployed, rt *runtime) (*sandb
 		})
 		return b, err
 	}})
-	if err != nil {
-		return nil, err
-	}
-	s.programs.mu.Lock()
-	defer s.programs.mu.Unlock()
-	if d.dropped {
-		program.Close()
-		return nil, errReplaced
-	}
-	d.programs[kind] = program
-	return program, nil
+	return d.programs[kind], nil
 }
 
 func readBundle(v *storage.View, app entity.AppID) (sandbox.Bundle, error) {

@@ -136,7 +136,7 @@ func (r *run) refresh(ctx context.Context, v *storage.View) error {
 func (r *run) start(ctx context.Context) error {
 	r.record.Attempts++
 	r.record.Console, r.result, r.unhandled = nil, nil, ""
-	program, err := r.s.program(ctx, r.deployment, r.runtime)
+	program, err := r.s.program(r.deployment, r.runtime)
 	if err != nil {
 		return err
 	}

@@ -86,6 +86,8 @@ func TestActionFetch(t *testing.T) {
 		switch r.URL.Path {
 		case "/moved":
 			http.Redirect(w, r, "/echo", http.StatusTemporaryRedirect)
+		case "/accepted":
+			fmt.Fprint(w, r.Header.Get("Accept"), " ", r.Header.Get("Accept-Encoding"))
 		case "/hang":
 			<-r.Context().Done()
 			panic(http.ErrAbortHandler) // Returning would complete a response with status 200.
@@ -126,7 +128,8 @@ func TestActionFetch(t *testing.T) {
 		{`"first"`, `for await (const text of (await fetch(base + '/partial')).body.pipeThrough(new TextDecoderStream())) return text`},
 		{`1`, `for (let i = 0; i < 20; i++) await fetch(base), await (await fetch(base + '/partial')).body.cancel(); return 1`},
 		{`"AbortError"`, `const a = new AbortController(), r = await fetch(base + '/partial', a); a.abort(); return r.text().catch(e => e.name)`},
-		{`"TypeError"`, `return (await fetch(base + '/broken')).text().catch(e => e.name)`},
+		{`["TypeError: fetch failed","Error"]`, `return (await fetch(base + '/broken')).text().catch(e => [String(e), e.cause.name])`},
+		{`"*/* gzip"`, `return (await fetch(base + '/accepted', {headers: {'accept-encoding': 'br, gzip'}})).text()`},
 		{`"|61|61"`, `const r = await fetch(base, {method: 'POST', body: new Blob(['a']).stream()}); return await r.clone().text() + await r.text()`},
 		{`[200,"TypeError"]`, `return Promise.all([new URL(base).host, 'other'].map(host => fetch(base, {headers: {host, connection: 'close'}}).then(r => r.status, e => e.name)))`},
 		{`307`, `return (await fetch(base + '/moved', {redirect: 'manual'})).status`},

@@ -110,9 +110,12 @@ var compileEngine = sync.OnceValue(func() error {
 		return err
 	}
 	defer engine.Close()
-	_, err = engine.Load(context.Background(), sandbox.Source{
+	run, err := engine.NewProgram(sandbox.Source{
 		Library: sandbox.Library{Modules: map[string]string{"trellis:main": "export default () => {}"}},
 		Bundle:  func(context.Context) (sandbox.Bundle, error) { return sandbox.Bundle{}, nil },
-	})
+	}).Start(context.Background(), sandbox.Options{})
+	if err == nil {
+		run.Close()
+	}
 	return err
 })

@@ -60,7 +60,8 @@ func (r *Run) builtin(op, payload string) (string, error) {
 	case "$origin":
 		return strconv.FormatInt(r.created.UnixMilli(), 10), nil
 	case "$elapsed":
-		return strconv.FormatInt(time.Since(r.created).Milliseconds(), 10), nil
+		// Round up, because packages such as lru-cache take 0 for a missing time.
+		return strconv.FormatInt(time.Since(r.created).Milliseconds()+1, 10), nil
 	case "$compress":
 		return r.convert(compress, parameter, payload)
 	case "$decompress":

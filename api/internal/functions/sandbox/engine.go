@@ -37,8 +37,7 @@ type Config struct {
 	Metrics prometheus.Registerer // may be nil
 }
 
-// Engine divides a node's memory and CPU slots among runs. It starts no goroutines and is safe for
-// concurrent use.
+// Engine divides a node's memory and CPU slots among runs. It is safe for concurrent use.
 type Engine struct {
 	config    Config
 	pool      *fairshare.Pool
@@ -46,6 +45,7 @@ type Engine struct {
 	instances atomic.Int64
 	closed    atomic.Bool
 	warnOnce  sync.Once
+	loads     sync.WaitGroup // goroutines that load programs, which start while mu is held
 
 	// mu guards the following fields, and the cached state of every program and organization.
 	mu     sync.Mutex
@@ -90,6 +90,7 @@ func New(config Config) (*Engine, error) {
 // run must still close it.
 func (e *Engine) Close() {
 	e.closed.Store(true)
+	defer e.loads.Wait()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for e.cached.Len() > 0 {
@@ -110,6 +111,14 @@ func (e *Engine) Reserve(org entity.ID, n int64) bool {
 		}
 	}
 	return true
+}
+
+// checkPoolSize returns an error if a bundle needs a larger pool, because a retry could not succeed.
+func (e *Engine) checkPoolSize(needed int64) error {
+	if needed <= e.config.Memory {
+		return nil
+	}
+	return &Exception{Message: fmt.Sprintf("the loaded bundle is too large for this server; remove imports, or raise --functions-mb above %d", needed>>20+1)}
 }
 
 // Release returns bytes that [Engine.Reserve] took.

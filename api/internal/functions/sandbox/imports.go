@@ -194,18 +194,22 @@ func (r *Run) loadModule(args []uint64) uint64 {
 	return r.in.cString(source)
 }
 
-// rejection is a rejected promise without a handler. The run owns both handles.
-type rejection struct{ identity, promise, reason uint64 }
+// rejection is a rejected promise that has not been reported. The run owns both handles.
+type rejection struct {
+	identity, promise, reason uint64
+	handled                   bool // whether the promise got a handler after an earlier report
+}
 
 // trackRejection records unhandled rejections. Its arguments are (promise, reason, is handled).
 func (r *Run) trackRejection(args []uint64) uint64 {
-	current := rejection{binary.LittleEndian.Uint64(r.in.slice(args[0], 8)), args[0], args[1]}
-	if args[2] == 0 && len(r.rejected) < maxRejections {
+	current := rejection{binary.LittleEndian.Uint64(r.in.slice(args[0], 8)), args[0], args[1], args[2] != 0}
+	i := slices.IndexFunc(r.rejected, func(o rejection) bool { return o.identity == current.identity })
+	if i < 0 && (!current.handled || r.unhandled) && len(r.rejected) < maxRejections {
 		r.rejected = append(r.rejected, current)
 		return 0
 	}
 	free := []uint64{current.promise, current.reason}
-	if i := slices.IndexFunc(r.rejected, func(o rejection) bool { return o.identity == current.identity }); i >= 0 {
+	if i >= 0 {
 		free = append(free, r.rejected[i].promise, r.rejected[i].reason)
 		r.rejected = slices.Delete(r.rejected, i, i+1)
 	}
@@ -219,8 +223,11 @@ func (r *Run) reportRejections() {
 	for len(r.rejected) > 0 {
 		first := r.rejected[0]
 		r.rejected, r.unhandled = r.rejected[1:], true
-		r.in.call("qjs_free_value", first.promise)
-		r.invokeWith(r.in.newString("unhandled"), first.reason)
+		event := "unhandledrejection"
+		if first.handled {
+			event = "rejectionhandled"
+		}
+		r.invokeWith(r.in.newString(event), first.reason, first.promise)
 	}
 }
 

@@ -43,12 +43,47 @@ func TestWaitingRunCanResumeWhenMemoryIsFull(t *testing.T) {
 func TestLoadReadsTheBundleOnlyWithMemory(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	_, err := newEngine(t, 1<<20).Load(ctx, Source{Org: entity.ID{1}, Library: testLibrary, Bundle: func(context.Context) (Bundle, error) {
+	_, err := newEngine(t, 1<<20).NewProgram(Source{Org: entity.ID{1}, Library: testLibrary, Bundle: func(context.Context) (Bundle, error) {
 		t.Error("the bundle was read")
 		return Bundle{}, nil
-	}})
+	}}).Start(ctx, Options{})
 	if !errors.Is(err, ErrOverloaded) {
 		t.Errorf("got %v; want %v", err, ErrOverloaded)
+	}
+}
+
+func TestLoadOutlivesItsCaller(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	loads := 0
+	p := newEngine(t, 64<<20).NewProgram(Source{Library: testLibrary, Bundle: func(context.Context) (Bundle, error) {
+		loads++
+		cancel()
+		return Bundle{Code: evalBundle}, nil
+	}})
+	if r, err := p.Start(ctx, Options{}); err == nil {
+		r.Close()
+	}
+	if _, err := evaluate(p, time.Minute, `1`); err != nil || loads != 1 {
+		t.Errorf("got %v after %d loads; want 1 load", err, loads)
+	}
+}
+
+func TestCloseStopsALoad(t *testing.T) {
+	var p *Program
+	p = newEngine(t, 64<<20).NewProgram(Source{Library: testLibrary, Bundle: func(context.Context) (Bundle, error) {
+		p.Close()
+		return Bundle{Code: `for (;;);` + evalBundle}, nil
+	}})
+	if _, err := p.Start(t.Context(), Options{}); !errors.Is(err, ErrClosed) {
+		t.Errorf("got %v; want %v", err, ErrClosed)
+	}
+}
+
+func TestBundleThatNeverFitsNamesTheSetting(t *testing.T) {
+	_, err := load(newEngine(t, 32<<20), 1, Bundle{Code: `const large = new Uint8Array(9 << 20);` + evalBundle})
+	if err == nil || !strings.Contains(err.Error(), "--functions-mb") {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/panics"
 )
 
 const (
@@ -60,12 +62,12 @@ type Program struct {
 	engine  *Engine
 	source  Source
 	loading chan struct{} // semaphore that admits one load at a time
+	closed  atomic.Bool
 
 	// The following fields are guarded by engine.mu.
 	image   *image        // nil if evicted
 	element *list.Element // position in engine.cached
 	idle    []*instance
-	closed  bool
 }
 
 // image is the state of the guest after loading. Only refs changes.
@@ -98,25 +100,17 @@ func (img *image) copyTo(memory []byte) error {
 	return nil
 }
 
-// Load runs the top-level code of a bundle, without a [Host], and takes a snapshot. An error in the
-// bundle is an [*Exception] or an exceeded limit. The caller must close the program.
-func (e *Engine) Load(ctx context.Context, source Source) (*Program, error) {
-	p := &Program{engine: e, source: source, loading: make(chan struct{}, 1)}
-	img, err := p.acquire(ctx)
-	if err != nil {
-		return nil, err
-	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	p.unref(img)
-	return p, nil
+// NewProgram returns a program, which the caller must close. [Program.Start] loads it on demand: it
+// runs the top-level code without a [Host], and takes a snapshot.
+func (e *Engine) NewProgram(source Source) *Program {
+	return &Program{engine: e, source: source, loading: make(chan struct{}, 1)}
 }
 
-// Close frees the program's caches. Runs that have started can continue.
+// Close frees the program's caches and stops its load. Runs that have started can continue.
 func (p *Program) Close() {
 	p.engine.mu.Lock()
 	defer p.engine.mu.Unlock()
-	p.closed = true
+	p.closed.Store(true)
 	p.dropImage()
 }
 
@@ -127,32 +121,80 @@ func (p *Program) acquire(ctx context.Context) (*image, error) {
 	}
 	select {
 	case p.loading <- struct{}{}:
-		defer func() { <-p.loading }()
 	case <-ctx.Done():
 		return nil, waitError(ctx)
 	}
+	r, started := p.newRun(Options{CPU: loadCPU}), false
+	defer func() {
+		if !started {
+			r.Close()
+			<-p.loading
+		}
+	}()
 	if img, err := p.cachedImage(); img != nil || err != nil {
 		return img, err
 	}
-	img, err := p.load(ctx)
-	if err != nil {
+	if err := p.prepareLoad(ctx, r); err != nil {
 		return nil, err
 	}
-	e := p.engine
+	// The load outlives ctx. Otherwise a busy node would start it again for each request, and never
+	// finish it.
+	e, results, abandoned := p.engine, make(chan loadResult), make(chan struct{})
+	defer close(abandoned)
 	e.mu.Lock()
-	defer e.mu.Unlock()
-	if !p.closed && !e.closed.Load() {
+	if started = !e.closed.Load(); started {
+		e.loads.Go(func() { p.finishLoad(r, results, abandoned) })
+	}
+	e.mu.Unlock()
+	if !started {
+		return nil, ErrClosed
+	}
+	select {
+	case result := <-results:
+		return result.image, result.err
+	case <-ctx.Done():
+		return nil, waitError(ctx)
+	}
+}
+
+type loadResult struct {
+	image *image
+	err   error
+}
+
+// finishLoad caches the image of a prepared run, closes the run and releases p.loading. It sends a
+// reference to the image unless abandoned is closed.
+func (p *Program) finishLoad(r *Run, results chan<- loadResult, abandoned <-chan struct{}) {
+	defer func() { <-p.loading }()
+	e := p.engine
+	var img *image
+	err := panics.Catch(e.config.Log, "load functions", func() (err error) {
+		defer r.Close()
+		img, err = p.takeSnapshot(r)
+		return err
+	})
+	e.mu.Lock()
+	if err == nil && !p.closed.Load() && !e.closed.Load() {
 		img.refs++
 		p.image, p.element = img, e.cached.PushBack(p)
 	}
-	return img, nil
+	e.mu.Unlock()
+	select {
+	case results <- loadResult{img, err}:
+	case <-abandoned:
+		if err == nil {
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			p.unref(img)
+		}
+	}
 }
 
 func (p *Program) cachedImage() (*image, error) {
 	e := p.engine
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if p.closed || e.closed.Load() {
+	if p.closed.Load() || e.closed.Load() {
 		return nil, ErrClosed
 	}
 	if p.image != nil {
@@ -162,37 +204,38 @@ func (p *Program) cachedImage() (*image, error) {
 	return p.image, nil
 }
 
-func (p *Program) load(ctx context.Context) (*image, error) {
+// prepareLoad gives r an instance and the bundle.
+func (p *Program) prepareLoad(ctx context.Context, r *Run) error {
 	module, err := compileOnce()
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrInternal, err)
+		return fmt.Errorf("%w: %w", ErrInternal, err)
 	}
 	if module.interpreted {
 		p.engine.warnOnce.Do(func() {
 			p.engine.config.Log.Warn("executable memory is unavailable, so functions run about 50 times slower; remove MemoryDenyWriteExecute from the systemd unit")
 		})
 	}
-	r := p.newRun(Options{CPU: loadCPU})
-	defer r.Close()
 	// Wait for memory first, so that a waiting load does not hold a bundle.
 	if err := r.instantiate(ctx, initialMemory); err != nil {
-		return nil, err
+		return err
 	}
 	bundle, err := p.source.Bundle(ctx)
 	switch {
 	case err != nil:
-		return nil, err
+		return err
 	case len(bundle.Code) > entity.MaxCode:
-		return nil, &Exception{Message: fmt.Sprintf("code must be at most %d bytes (got %d)", entity.MaxCode, len(bundle.Code))}
+		return &Exception{Message: fmt.Sprintf("code must be at most %d bytes (got %d)", entity.MaxCode, len(bundle.Code))}
 	case len(bundle.SourceMap) > entity.MaxSourceMap:
-		return nil, &Exception{Message: fmt.Sprintf("sourceMap must be at most %d bytes (got %d)", entity.MaxSourceMap, len(bundle.SourceMap))}
-	}
-	size := int64(len(bundle.Code) + len(bundle.SourceMap))
-	if err := r.Charge(size); err != nil {
-		return nil, err
+		return &Exception{Message: fmt.Sprintf("sourceMap must be at most %d bytes (got %d)", entity.MaxSourceMap, len(bundle.SourceMap))}
 	}
 	r.loading, r.code, r.sourceMap = true, bundle.Code, &sourceMap{text: bundle.SourceMap}
-	err = r.enter(ctx, func() {
+	return r.Charge(int64(len(bundle.Code) + len(bundle.SourceMap)))
+}
+
+// takeSnapshot runs the top-level code of the bundle.
+func (p *Program) takeSnapshot(r *Run) (*image, error) {
+	codeBytes, mapBytes := len(r.code), len(r.sourceMap.text)
+	err := r.enter(context.Background(), func() {
 		r.in.boot()
 		r.invoke("load", "", "")
 		if r.loading {
@@ -206,9 +249,12 @@ func (p *Program) load(ctx context.Context) (*image, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Release(size)
+	r.Release(int64(codeBytes + mapBytes))
 	memory := r.in.memory.bytes()[stackBytes:]
-	img := &image{size: len(memory), handles: r.in.handles, sourceMap: r.sourceMap, charged: int64(len(memory) + 2*len(bundle.SourceMap)), refs: 1}
+	img := &image{size: len(memory), handles: r.in.handles, sourceMap: r.sourceMap, charged: int64(len(memory) + 2*mapBytes), refs: 1}
+	if err := p.engine.checkPoolSize(2 * (r.charged + img.charged)); err != nil {
+		return nil, err
+	}
 	if !p.engine.Reserve(p.source.Org, img.charged) {
 		return nil, ErrOverloaded
 	}

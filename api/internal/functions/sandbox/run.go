@@ -59,7 +59,7 @@ type Run struct {
 	code      string // the bundle, while it is loading
 	logged    int    // bytes of console output
 	rejected  []rejection
-	unhandled bool // whether rejected was nonempty when a call returned
+	unhandled bool // whether a call has returned with an unhandled rejection
 
 	cpu time.Duration // CPU time used before cpuMark
 
@@ -73,7 +73,8 @@ type Run struct {
 }
 
 // Start returns a new run, which the caller must close. A background run waits for memory here,
-// until ctx is canceled. Other runs wait for it in their first call.
+// until ctx is canceled. Other runs wait for it in their first call. An error in loading the bundle
+// is an [*Exception] or an exceeded limit.
 func (p *Program) Start(ctx context.Context, options Options) (*Run, error) {
 	img, err := p.acquire(ctx)
 	if err != nil {
@@ -82,7 +83,10 @@ func (p *Program) Start(ctx context.Context, options Options) (*Run, error) {
 	r := p.newRun(options)
 	r.image, r.sourceMap = img, img.sourceMap
 	if options.Background {
-		if err := r.restore(ctx); err != nil {
+		if err = p.engine.checkPoolSize(4 * int64(stackBytes+img.size+instanceOverhead)); err == nil {
+			err = r.restore(ctx)
+		}
+		if err != nil {
 			r.Close()
 			return nil, err
 		}

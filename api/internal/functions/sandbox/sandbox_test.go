@@ -44,7 +44,12 @@ func newEngine(tb testing.TB, memory int64) *Engine {
 }
 
 func load(e *Engine, org byte, bundle Bundle) (*Program, error) {
-	return e.Load(context.Background(), Source{Org: entity.ID{org}, Library: testLibrary, Bundle: func(context.Context) (Bundle, error) { return bundle, nil }})
+	p := e.NewProgram(Source{Org: entity.ID{org}, Library: testLibrary, Bundle: func(context.Context) (Bundle, error) { return bundle, nil }})
+	r, err := p.Start(context.Background(), Options{})
+	if err == nil {
+		r.Close()
+	}
+	return p, err
 }
 
 func evaluator(tb testing.TB, e *Engine, org byte) *Program {

@@ -68,7 +68,7 @@ func (r *Run) CPU() time.Duration {
 func (r *Run) Check() error {
 	switch {
 	case r.err != nil || !r.hasSlot:
-	case r.program.engine.closed.Load():
+	case r.program.engine.closed.Load(), r.image == nil && r.program.closed.Load():
 		r.err = ErrClosed
 	case r.ctx.Err() != nil:
 		r.err = fmt.Errorf("%w: %w", ErrCanceled, r.ctx.Err())

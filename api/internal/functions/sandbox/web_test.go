@@ -30,6 +30,13 @@ func TestWebAPIs(t *testing.T) {
 		{"true,5,true,7,f,true,2", `const b = Uint8Array.of(7), o = {m: new Map([[1, new Date(5)]]), b, f: new File([], 'f'), e: new RangeError('', {cause: 2})}; o.o = o
 			const c = structuredClone(o, {transfer: [b.buffer]}); return [c.o === c && c !== o, +c.m.get(1), b.buffer.detached, c.b, c.f.name, c.e instanceof RangeError, c.e.cause]`},
 		{`{"__proto__":{"a":1}}`, `return JSON.stringify(structuredClone(new Proxy(JSON.parse('{"__proto__":{"a":1}}'), {})))`},
+		{"3,1,b", `const p = performance; p.mark('a', {startTime: 2}); p.mark('b', {startTime: 5})
+			const times = [p.measure('m', 'a', 'b').duration, p.measure('m', {end: 'b', duration: 4}).startTime]
+			p.clearMarks('a'); p.clearMeasures(); return [times, p.getEntries().map(e => e.name)]`},
+		{"unhandled: Unhandled promise rejection: 1|rejectionhandled,1", `onunhandledrejection = e => e.promise.catch(() => {}); Promise.reject(1)
+			const e = await new Promise(resolve => onrejectionhandled = resolve); return [e.type, e.reason]`},
+		{"error: 1|Uncaught 1", `return new Promise(resolve => { onerror = resolve; reportError(1) })`},
+		{"a=1; b=2", `return new Headers([['Cookie', 'a=1'], ['Cookie', 'b=2']]).get('cookie')`},
 		{"7", `return new URLPattern({pathname: '/books/:id'}).exec('https://a.example/books/7').pathname.groups.id`},
 		{"€\u0081é", `return new TextDecoder('latin1').decode(hex('8081e9'))`},
 		{"日,本", `return pipe(['93', 'fa96', '7b'].map(s => hex(s)), new TextDecoderStream('sjis'))`},
@@ -68,6 +75,9 @@ func TestWebAPIs(t *testing.T) {
 		if _, err := evaluate(p, time.Minute, asyncBody(c[1])); !strings.Contains(fmt.Sprint(err), c[0]) {
 			t.Errorf("%s\n got %v; want %q", c[1], err, c[0])
 		}
+	}
+	if got, err := evaluate(p, time.Minute, `onerror = text => console.log(text); queueMicrotask(() => { throw 1 })`); got != "log: Uncaught 1|" || err == nil {
+		t.Errorf("got %q, %v; want a call of onerror and a failure", got, err)
 	}
 	if _, err := evaluate(p, 20*time.Millisecond, `for (;;) host('$compress:gzip', 'AAAA')`); !errors.Is(err, ErrCPU) {
 		t.Errorf("got %v; want %v", err, ErrCPU)

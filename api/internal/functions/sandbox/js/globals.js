@@ -69,6 +69,8 @@ function defineGlobals() {
           configurable: true,
         })
   defineGlobal('self', globalThis)
+  for (const name of ['onerror', 'onunhandledrejection', 'onrejectionhandled'])
+    defineGlobal(name, null)
   defineGlobal('console', console)
   defineGlobal('crypto', crypto)
   Math.random = random

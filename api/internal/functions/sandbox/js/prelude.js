@@ -12,10 +12,12 @@ function host(op, payload = '', ErrorType = Error) {
   }
 }
 
-// hint returns advice for the use of a missing global. The global itself must stay undefined,
-// because packages detect their environment with typeof.
-const hint = (error) =>
-  error instanceof ReferenceError ? require('hints').hint(error.message) : ''
+// hint returns the cause of a network error, or advice for the use of a missing global. The global
+// must stay undefined, because packages detect their environment with typeof.
+function hint(error) {
+  if (error.message === 'fetch failed' && error.cause) return `: ${error.cause.message}`
+  return error instanceof ReferenceError ? require('hints').hint(error.message) : ''
+}
 
 // describe returns the message and the unmapped stack of any thrown value.
 function describe(thrown) {
@@ -50,8 +52,10 @@ function install() {
   return (mode, value, payload) => {
     try {
       if (mode === 'load') return load().catch(fail)
-      if (mode === 'throw') return fail(value)
-      if (mode === 'unhandled') return print('unhandled', ['Unhandled promise rejection:', value])
+      if (mode === 'throw') throw value
+      if (mode === 'unhandledrejection') print('unhandled', ['Unhandled promise rejection:', value])
+      if (mode === 'unhandledrejection' || mode === 'rejectionhandled')
+        return globalThis[`on${mode}`] && require('scope').notifyRejection(mode, payload, value)
       if (mode === 'start') {
         randomState = undefined
         consoleFull = false
@@ -59,6 +63,7 @@ function install() {
       const result = main(value, payload)
       if (result instanceof Promise) result.catch(fail)
     } catch (thrown) {
+      if (globalThis.onerror) require('scope').notifyError(thrown)
       fail(thrown)
     }
   }

@@ -46,7 +46,10 @@ class Headers {
     this.#values.set(headerName(name), [headerValue(name, value)])
   }
   get(name) {
-    return this.#values.get(headerName(name))?.join(', ') ?? null
+    return this.#combine(headerName(name))
+  }
+  #combine(name) {
+    return this.#values.get(name)?.join(name === 'cookie' ? '; ' : ', ') ?? null
   }
   getSetCookie() {
     return [...(this.#values.get('set-cookie') ?? [])]
@@ -60,7 +63,7 @@ class Headers {
   *entries() {
     for (const name of [...this.#values.keys()].sort())
       if (name === 'set-cookie') for (const value of this.getSetCookie()) yield [name, value]
-      else if (this.#values.has(name)) yield [name, this.#values.get(name).join(', ')]
+      else if (this.#values.has(name)) yield [name, this.#combine(name)]
   }
 }
 

@@ -94,7 +94,9 @@ function exchange(request, signal) {
     signal?.addEventListener('abort', onAbort)
     requests.set(Number(id), (event) => {
       if (!event.more) signal?.removeEventListener('abort', onAbort)
-      if (event.error) fail(new TypeError(`fetch failed: ${event.error}`))
+      // Packages retry only if the message is exactly that of a known runtime.
+      if (event.network) fail(new TypeError('fetch failed', { cause: new Error(event.error) }))
+      else if (event.error) fail(new TypeError(`fetch failed: ${event.error}`))
       else if (!download) {
         if (event.more) event.source = download = new Download(id)
         resolve(event)

@@ -1,7 +1,61 @@
-// Members of the global scope from the HTML and High Resolution Time standards.
-const { EventTarget, MessageEvent, defineHandler } = require('events')
+// Members of the global scope from the HTML, High Resolution Time and User Timing standards.
+const { EventTarget, MessageEvent, PromiseRejectionEvent, defineHandler } = require('events')
+
+function notifyError(error) {
+  try {
+    globalThis.onerror?.(`Uncaught ${String(error)}`, '', 0, 0, error)
+  } catch (thrown) {
+    console.error(thrown)
+  }
+}
+
+const notifyRejection = (type, promise, reason) =>
+  globalThis[`on${type}`](new PromiseRejectionEvent(type, { promise, reason }))
 
 class Performance extends EventTarget {
+  #entries = new Set()
+  #add(entryType, name, startTime, duration, detail = null) {
+    const entry = { name: `${name}`, entryType, startTime, duration, detail }
+    this.#entries.add(entry)
+    return entry
+  }
+  #clear(type, name) {
+    for (const entry of this.getEntriesByType(type))
+      if (name === undefined || entry.name === `${name}`) this.#entries.delete(entry)
+  }
+  #timeOf(mark) {
+    if (typeof mark !== 'string') return mark
+    const entry = this.getEntriesByName(mark, 'mark').pop()
+    if (!entry) throw new DOMException(`The mark "${mark}" does not exist`, 'SyntaxError')
+    return entry.startTime
+  }
+  mark(name, options) {
+    return this.#add('mark', name, options?.startTime ?? this.now(), 0, options?.detail)
+  }
+  measure(name, options, endMark) {
+    if (typeof options === 'string') options = { start: options }
+    let { start, end = endMark, duration, detail } = options ?? {}
+    start = this.#timeOf(start)
+    end = this.#timeOf(end) ?? (isNaN(start + duration) ? this.now() : start + duration)
+    start ??= end - (duration ?? end)
+    return this.#add('measure', name, start, end - start, detail)
+  }
+  clearMarks(name) {
+    this.#clear('mark', name)
+  }
+  clearMeasures(name) {
+    this.#clear('measure', name)
+  }
+  getEntries() {
+    return [...this.#entries].sort((a, b) => a.startTime - b.startTime)
+  }
+  getEntriesByType(type) {
+    return this.getEntries().filter((entry) => entry.entryType === type)
+  }
+  getEntriesByName(name, type) {
+    const entries = type ? this.getEntriesByType(type) : this.getEntries()
+    return entries.filter((entry) => entry.name === `${name}`)
+  }
   get timeOrigin() {
     return +host('$origin')
   }
@@ -62,5 +116,10 @@ return {
   MessageChannel,
   performance: new Performance(),
   navigator: { userAgent: 'Trellis' },
-  reportError: (error) => console.error(error),
+  reportError(error) {
+    notifyError(error)
+    console.error(error)
+  },
+  notifyError,
+  notifyRejection,
 }
