@@ -74,7 +74,7 @@ func (c *searchCollector) Scalar(path []byte, v *entity.Value) {
 				c.add(gram)
 			}
 		} else if c.words[string(word.Text)] = struct{}{}; word.MayHaveVariants() {
-			word.EachVariant(c.add)
+			word.EachVariant(true, c.add)
 		}
 		if c.overflows() {
 			return

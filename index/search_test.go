@@ -20,7 +20,7 @@ func TestSearchTableIsPinned(t *testing.T) {
 	if got := fmt.Sprintf("%x", sha256.Sum256([]byte(searchTableText11))); got != "e7bea44b81b51f09bb62c9d91e1aaf900379427d2b5753be4af00d870bf9ae28" {
 		t.Errorf("SHA-256 of searchtable11.txt is %s", got)
 	}
-	if got := fmt.Sprintf("%x", sha256.Sum256([]byte(searchTableText))); got != "6a3a90a461d3f8ba0f4167356c8f563a371f991276d8fbb18ff7605504bfe369" {
+	if got := fmt.Sprintf("%x", sha256.Sum256([]byte(searchTableText))); got != "8c511cc9ea994f3eeab711bdf341b8cf90ff11c5a2b1a87b30f2837f6cc63b71" {
 		t.Errorf("SHA-256 of searchtable.txt is %s", got)
 	}
 }
@@ -54,12 +54,12 @@ func TestSearchWordsOfProtocol11(t *testing.T) {
 
 func TestLongRunsKeepEverySubstring(t *testing.T) {
 	var run []rune
-	for i := range rune(300) {
+	for i := range rune(900) {
 		run = append(run, 0xa000+i)
 	}
 	parts := searchWords(string(run))
-	for i := 0; i+keys.MaxWord/3 <= len(run); i++ {
-		if !slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(part, string(run[i:i+keys.MaxWord/3])) }) {
+	for i := 0; i+MaxWantedRun/3 <= len(run); i++ {
+		if !slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(part, string(run[i:i+MaxWantedRun/3])) }) {
 			t.Errorf("no part has the substring at %d", i)
 		}
 	}

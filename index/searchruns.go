@@ -96,6 +96,46 @@ func FindInRun(run, wanted []byte, isPrefix bool) (best Match, compared int) {
 	return best, compared
 }
 
+// ContinueInRun finds wanted in consecutive runs, such as the two parts of a name. All but the last
+// of these runs must match entirely, and the first must contain a whole n-gram. The earlier runs
+// have matched done bytes. It returns that number for the next run, or len(wanted) after a match.
+func ContinueInRun(run, wanted []byte, done int, isPrefix bool) int {
+	t := loadSearchTable()
+	if done > 0 && t.matchStart(run, wanted[done:], isPrefix, new(int)) != NoMatch {
+		return len(wanted)
+	}
+	for _, start := range [...]int{done, 0} {
+		if end := start + len(run); bytes.HasPrefix(wanted[start:], run) && t.allowsSpace(wanted, end) {
+			var buf [4 * utf8.UTFMax]byte
+			if _, complete := t.appendGram(buf[:0], run); complete || start > 0 {
+				return end
+			}
+		}
+	}
+	return 0
+}
+
+// allowsSpace reports whether another writer could put a space before byte at of a run.
+func (t *searchTable) allowsSpace(run []byte, at int) bool {
+	r, size := utf8.DecodeRune(run[at:])
+	if t.at(r).class != classJamo {
+		return t.startsUnit(run[at:])
+	}
+	last, _ := utf8.DecodeLastRune(run[:at])
+	isEmoticon := last == r && t.startsUnit(run[at-size:])
+	return !isVowelJamo(r) && !isEmoticon && (at+size == len(run) || t.startsUnit(run[at:]))
+}
+
+// ShortGrams returns the terms that an index has instead of gram if a space interrupts it.
+func ShortGrams(gram []byte) (terms []string) {
+	for at := range string(gram) {
+		if at > 0 && loadSearchTable().allowsSpace(gram, at) {
+			terms = append(terms, string(gram[:at]))
+		}
+	}
+	return terms
+}
+
 // matchStart compares wanted with the start of run. The order of a letter's marks is irrelevant.
 func (t *searchTable) matchStart(run, wanted []byte, isPrefix bool, compared *int) Match {
 	match := ExactMatch

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -24,6 +25,7 @@ import (
 // tailoring lists equivalences that the data lacks. In each group, the first character replaces the
 // others.
 const tailoring = "اٱٲٳ يیېےۍ كکڪ هہھەۃ نں eəǝ oɔ \u3099゛ \u309a゜ 高髙 崎﨑 吉𠮷 沢澤 辺邊邉 浜濱 斉齊 斎齋 " +
+	"豊豐 館舘 淵渕 桑桒 你妳 咨諮 岳嶽 雕彫 痹痺 径逕 巨鉅 आऑ \u093e\u0949 ሀሃ አኣ " +
 	"\u0902\u0901 \u0a02\u0a01\u0a70 \u0a82\u0a81" // Candrabindu and tippi are often written as anusvara.
 
 var (
@@ -169,6 +171,20 @@ func equate(variant, base rune) {
 	replacements[first(normalize(string(variant)))] = normalize(string(base))
 }
 
+// addIdeographs equates the simplified, traditional and regional forms of each ideograph.
+func addIdeographs() {
+	codePoint := regexp.MustCompile(`U\+(\w+)`)
+	for _, m := range append(matches("Unihan_OtherMappings.txt.bz2", `^U\+(\w+)\tkJinmeiyoKanji\t\d+:(U\+\w+)`),
+		matches("Unihan_Variants.txt.bz2", `^U\+(\w+)\t(?:k(?:Simplified|Z)Variant(.*)|kSemanticVariant.*(U\+\w+)<\S*kHKGlyph)`)...) {
+		for _, other := range slices.Backward(codePoint.FindAllStringSubmatch(strings.Join(m[2:], " "), -1)) {
+			equate(parse(m[1])[0], parse(other[1])[0])
+		}
+	}
+	for _, m := range matches("cldr/common/transforms/Simplified-Traditional.xml", `^(\p{Han}) ?[↔←] ?(\p{Han}) ?;`) {
+		equate(first(m[2]), first(m[1]))
+	}
+}
+
 func main() {
 	if len(os.Args) != 2 || unicode.Version != "15.0.0" || norm.Version != "15.0.0" {
 		log.Fatal("usage: go run searchtable_gen.go DIRECTORY, with a Go release that has Unicode 15.0.0")
@@ -189,12 +205,17 @@ func main() {
 			replacements[first(m[1])] = m[2]
 		}
 	}
-	for _, m := range append(matches("Unihan_OtherMappings.txt.bz2", `^U\+(\w+)\tkJinmeiyoKanji\t\d+:U\+(\w+)`),
-		matches("Unihan_Variants.txt.bz2", `^U\+(\w+)\t(?:k(?:Simplified|Z)Variant.*U\+(\w+)|kSemanticVariant.*U\+(\w+)<\S*kHKGlyph)`)...) {
-		pair := parse(strings.Join(m[1:], " "))
-		equate(pair[0], pair[1])
+	addIdeographs()
+	// Amharic has several rows of seven syllables for the same consonant, and writers mix them.
+	for _, rows := range []string{"ሀሐኀ", "ሰሠ", "አዐ", "ጸፀ"} {
+		for _, row := range rows {
+			for vowel := range rune(7) {
+				equate(row+vowel, first(rows)+vowel)
+			}
+		}
 	}
-	replacements['゛'], replacements['゜'] = "゛", "゜" // Their decompositions start with a space.
+	replacements['™'], replacements['℠'], replacements['№'] = " tm ", " sm ", " no " // They touch other words.
+	replacements['゛'], replacements['゜'] = "゛", "゜"                                  // Their decompositions start with a space.
 	for group := range strings.FieldsSeq(tailoring) {
 		for _, r := range group {
 			equate(r, first(group))

@@ -3,6 +3,7 @@ package index
 import (
 	"bytes"
 	"math/bits"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -10,6 +11,7 @@ import (
 // First bytes of the letters of some scripts in UTF-8. Arabic and Hebrew letters have two bytes.
 const (
 	hebrewLead, arabicLead, indicLead = 0xd7, 0xd8, 0xe0
+	lastArabicLead                    = 0xdb
 	letterBytes                       = 2
 )
 
@@ -22,6 +24,21 @@ var (
 
 const arabicArticle, hebrewArticle = "ال", "ה"
 
+// allah starts like the article, but its remainder is an unrelated word.
+const allah = "الله"
+
+// addImpliedJoints marks the positions in an Arabic or Hebrew word at which other writers put a
+// space: after "Abd" and "Abu" in a name, and before a number or a Latin word.
+func (w *SearchWord) addImpliedJoints() {
+	text := unsafeString(w.Text)
+	if strings.HasPrefix(text, "عبدال") || strings.HasPrefix(text, "ابو") && len(text) >= 6*letterBytes {
+		w.joints |= 1 << (3 * letterBytes)
+	}
+	if at := slices.IndexFunc(w.Text, func(b byte) bool { return b < utf8.RuneSelf }); at > 0 {
+		w.joints |= 1 << at
+	}
+}
+
 // nasalClusters maps each Devanagari nasal to the consonants before which it can be written as
 // anusvara.
 var nasalClusters = map[rune]string{'ङ': "कखगघ", 'ञ': "चछजझ", 'ण': "टठडढ", 'न': "चछजझटठडढतथदधस", 'म': "पफबभ"}
@@ -32,11 +49,14 @@ func (w *SearchWord) MayHaveVariants() bool { return w.joints != 0 || w.Text[0] 
 // EachVariant calls visit with the other spellings by which a stored word is found: its parts
 // between joiners, the word without attached Arabic or Hebrew particles, and its spelling with
 // anusvara. The word must not be a run. The variants are part of the on-disk format.
-func (w *SearchWord) EachVariant(visit func([]byte)) {
+//
+// Many Hebrew roots start with the letter of a particle, so a stem of two letters is visited only
+// after the article, or if shortStems is set.
+func (w *SearchWord) EachVariant(shortStems bool, visit func([]byte)) {
 	w.eachPart(visit)
 	switch w.Text[0] {
 	case hebrewLead:
-		eachHebrewStem(w.Text, visit)
+		eachHebrewStem(w.Text, shortStems, visit)
 	case arabicLead, arabicLead + 1:
 		eachArabicStem(w.Text, visit)
 	case indicLead:
@@ -54,7 +74,7 @@ func (w *SearchWord) Alternatives() (list [][]byte) {
 		return list
 	}
 	for _, article := range []string{arabicArticle, hebrewArticle} {
-		if stem, ok := bytes.CutPrefix(w.Text, []byte(article)); ok && len(w.Text) >= 4*letterBytes {
+		if stem, ok := bytes.CutPrefix(w.Text, []byte(article)); ok && len(w.Text) >= 4*letterBytes && string(w.Text) != allah {
 			return [][]byte{bytes.Clone(stem)}
 		}
 	}
@@ -77,12 +97,11 @@ func cutClitic(word []byte, letters string) ([]byte, bool) {
 	return word, false
 }
 
-// eachHebrewStem visits the word after removing each particle. Many roots start with the same
-// letters, so a stem of two letters counts only after the article.
-func eachHebrewStem(word []byte, visit func([]byte)) {
+// eachHebrewStem visits the word after removing each particle.
+func eachHebrewStem(word []byte, shortStems bool, visit func([]byte)) {
 	for _, letters := range hebrewClitics {
 		var ok bool
-		if word, ok = cutClitic(word, letters); ok && (len(word) > 2*letterBytes || letters == hebrewArticle) {
+		if word, ok = cutClitic(word, letters); ok && (shortStems || len(word) > 2*letterBytes || letters == hebrewArticle) {
 			visit(word)
 		}
 	}
@@ -103,8 +122,9 @@ func eachArabicStem(word []byte, visit func([]byte)) {
 		stem, ok = bytes.CutPrefix(word, []byte(arabicArticle))
 	}
 	if ok && len(stem) >= 2*letterBytes {
-		visit(word)
-		visit(stem)
+		if visit(word); string(word) != allah {
+			visit(stem)
+		}
 	}
 }
 

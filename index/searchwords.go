@@ -132,13 +132,16 @@ var loadSearchTable = sync.OnceValue(func() *searchTable {
 type SearchWord struct {
 	Text   []byte
 	IsRun  bool
-	joints uint64 // bit i is set if a joiner was removed before byte i
+	joints uint64 // bit i is set if a joiner was removed, or is implied, before byte i
 }
+
+// MaxWantedRun is the length in bytes of the longest match that is found anywhere in a run.
+const MaxWantedRun = 3 * keys.MaxWord
 
 // A run that reaches maxRun bytes is split into parts that share about runOverlap bytes.
 const (
-	maxRun     = 8 * keys.MaxWord
-	runOverlap = 2 * keys.MaxWord
+	maxRun     = 16 * keys.MaxWord
+	runOverlap = MaxWantedRun + keys.MaxWord
 )
 
 // wordScanner collects normalized characters into words.
@@ -151,6 +154,9 @@ type wordScanner struct {
 
 func (s *wordScanner) flush() {
 	if len(s.Text) > 0 {
+		if s.Text[0] >= hebrewLead && s.Text[0] <= lastArabicLead {
+			s.addImpliedJoints()
+		}
 		s.joints &^= 1 << len(s.Text)
 		s.stopped = s.stopped || !s.yield(s.SearchWord)
 	}
@@ -189,6 +195,27 @@ func (s *wordScanner) joins(r rune) bool {
 	return n > 0 && n < keys.MaxWord*3/4 && (s.Text[n-1] >= utf8.RuneSelf || r == zwnj || r >= firstModifier && r <= lastModifier)
 }
 
+// respell returns the character to add in place of r. It unifies pairs of characters that look like
+// another spelling, and may remove the first character of the pair.
+func (s *wordScanner) respell(r rune) rune {
+	if r != 'ւ' && r != 'ដ' && r != 'เ' && r != 'ເ' && r != '\u0d57' || s.cut {
+		return r
+	}
+	last, size := utf8.DecodeLastRune(s.Text)
+	switch [2]rune{last, r} {
+	case [2]rune{'ե', 'ւ'}: // The Armenian ligature և is capitalized as Եվ.
+		return 'վ'
+	case [2]rune{'\u17d2', 'ដ'}: // These Khmer letters have the same subscript form.
+		return 'ត'
+	case [2]rune{'เ', 'เ'}, [2]rune{'ເ', 'ເ'}: // The Thai and Lao vowel AE looks like E twice.
+		s.Text = s.Text[:len(s.Text)-size]
+		return r + 1
+	case [2]rune{'\u0d46', '\u0d57'}: // Modern Malayalam omits the left part of the vowel AU.
+		s.Text = s.Text[:len(s.Text)-size]
+	}
+	return r
+}
+
 // addNormalized processes one normalized character.
 func (s *wordScanner) addNormalized(t *searchTable, r rune) {
 	if len(s.Text) >= maxRun {
@@ -196,9 +223,9 @@ func (s *wordScanner) addNormalized(t *searchTable, r rune) {
 	}
 	switch class := t.at(r).class; {
 	case class == classLetter, class >= classIdeograph:
-		s.add(r, class != classLetter)
+		s.add(s.respell(r), class != classLetter)
 	case class == classMark && len(s.Text) > 0, class == classOptional && s.IsRun:
-		s.add(r, s.IsRun)
+		s.add(s.respell(r), s.IsRun)
 	case class == classIgnored, class == classDivider && s.IsRun:
 	case class != classJoiner || !s.joins(r):
 		s.flush()
@@ -211,8 +238,8 @@ func (s *wordScanner) addNormalized(t *searchTable, r rune) {
 // only until the next one is produced. A word is cut at [keys.MaxWord] bytes, and a long run is
 // returned in overlapping parts.
 //
-// Each character is normalized independently and nothing is composed, so a partly typed word
-// normalizes to a prefix of the whole word. The result is part of the on-disk format.
+// Syllables and accents are not composed, so a partly typed word normalizes to a prefix of the
+// whole word. The result is part of the on-disk format.
 func SearchWords(folded string) iter.Seq[SearchWord] {
 	return func(yield func(SearchWord) bool) {
 		s := wordScanner{yield: yield, SearchWord: SearchWord{Text: make([]byte, 0, keys.MaxWord)}}

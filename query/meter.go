@@ -157,7 +157,7 @@ func (m *meter) checkpoint() error {
 	if err := m.ctx.Err(); err != nil {
 		return fault.Wrap(err, fault.Timeout, "query timed out")
 	}
-	if m.restricted && time.Now().After(m.deadline) {
+	if !m.deadline.IsZero() && time.Now().After(m.deadline) {
 		return fault.New(fault.QueryTooCostly, "query exceeded its time limit; add a condition that an index can narrow down")
 	}
 	if m.switchPlan != nil {

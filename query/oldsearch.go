@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // This file serves searches while an index still has words of protocol 11 (decision 0153). Such an
@@ -29,7 +30,11 @@ const (
 // matches, so a long scan is not worthwhile.
 const asciiScanDivisor = 50
 
-// scanTimeDivisor reduces the time limit of a restricted scan, to leave time for the second run.
+// nestedScanDivisor reduces the limits of a scan for [Request.IsNested], to fit into the CPU time
+// of a hook.
+const nestedScanDivisor = 200
+
+// scanTimeDivisor reduces the time limit of a scan, to leave time for the second run.
 const scanTimeDivisor = 8
 
 // errScanAbandoned makes the engine repeat a request with useOldIndex.
@@ -54,7 +59,9 @@ func (s *search) prepareOldSearch() {
 		return // The query scans anyway.
 	}
 	limit, timeout := s.meter.limit, s.cfg.MaxTime/scanTimeDivisor
-	if isASCII(s.order.search.Text) {
+	if s.req.IsNested {
+		limit, timeout = limit/nestedScanDivisor, timeout/nestedScanDivisor
+	} else if isASCII(s.order.search.Text) {
 		limit, timeout = limit/asciiScanDivisor, timeout/asciiScanDivisor
 	}
 	switch _, isOnlyCondition := conditionOf(s.req.Query).(*ql.Search); {
@@ -62,7 +69,7 @@ func (s *search) prepareOldSearch() {
 		s.req.oldSearch = scanInstead
 		s.meter.restrict(s.started.Add(timeout))
 	case !isOnlyCondition || s.newCatalog(settings).entityCount() < uint64(max(limit, 0)):
-		s.req.oldSearch, s.meter.limit = scanInstead, limit
+		s.req.oldSearch, s.meter.limit, s.meter.deadline = scanInstead, limit, s.started.Add(timeout)
 	}
 }
 
@@ -73,7 +80,7 @@ func (c *catalog) oldSearchWords(n *ql.Search, current []searchWord) (words []se
 		return nil
 	}
 	for text, isRun := range index.SearchWords11(n.Text) {
-		if words = append(words, searchWord{text: cutWord(text), isRun: isRun}); len(words) == maxSearchWords {
+		if words = append(words, searchWord{text: cutWord(text, keys.MaxWord), isRun: isRun}); len(words) == maxSearchWords {
 			break
 		}
 	}

@@ -57,6 +57,8 @@ type Request struct {
 	// Spent is the number of keys that earlier queries of the same HTTP request have examined. They
 	// count toward [Config.MaxKeys].
 	Spent int
+	// IsNested marks a query of a function or an expansion, which shares a small budget with others.
+	IsNested bool
 
 	oldSearch oldSearchMode
 }

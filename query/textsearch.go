@@ -33,7 +33,7 @@ type searchWord struct {
 func searchWordsOf(n *ql.Search) (words []searchWord) {
 	last := 0
 	for word := range index.SearchWords(n.Text) {
-		text := cutWord(word.Text)
+		text := cutWord(word.Text, index.MaxWantedRun)
 		last = len(words)
 		for _, alternative := range word.Alternatives() {
 			words = append(words, searchWord{text, alternative, word.IsRun, len(text) < len(word.Text)})
@@ -49,9 +49,9 @@ func searchWordsOf(n *ql.Search) (words []searchWord) {
 	return words
 }
 
-// cutWord returns a copy of the characters in the first [keys.MaxWord] bytes of text.
-func cutWord(text []byte) []byte {
-	end := min(len(text), keys.MaxWord)
+// cutWord returns a copy of the characters in the first limit bytes of text.
+func cutWord(text []byte, limit int) []byte {
+	end := min(len(text), limit)
 	for end < len(text) && !utf8.RuneStart(text[end]) {
 		end--
 	}
@@ -83,6 +83,7 @@ type foundWords struct {
 	whole  uint32
 	prefix uint32 // words that match at least as a prefix or in another spelling
 	count  int
+	joined [maxSearchWords]uint8 // bytes of each word that the preceding runs have matched
 }
 
 // searchedProperty links a property to a search that includes it.
@@ -111,6 +112,7 @@ func (l *matcher) searchText(searches []searchedProperty, text string) {
 	if !l.spend(len(text) / stepBytes) { // Ignored characters produce no words.
 		return
 	}
+	afterRun := false
 	for word := range index.SearchWords(text) {
 		final := true // whether further words cannot change any rank
 		if !l.spend(len(searches) * (1 + len(word.Text)/16)) {
@@ -119,13 +121,16 @@ func (l *matcher) searchText(searches []searchedProperty, text string) {
 		for _, s := range searches {
 			found := &s.test.found[s.position]
 			if word.IsRun {
+				if !afterRun {
+					clear(found.joined[:])
+				}
 				l.spend(found.addRun(s.test.words, word.Text))
 			} else if found.addWord(s.test.words, word.Text); word.MayHaveVariants() {
 				l.spend(found.addVariants(s.test.words, word))
 			}
 			final = final && found.count >= maxCountedWords && found.whole == 1<<len(s.test.words)-1
 		}
-		if final {
+		if afterRun = word.IsRun; final {
 			return
 		}
 	}
@@ -146,7 +151,8 @@ func (f *foundWords) addWord(wanted []searchWord, text []byte) {
 
 // addVariants records the wanted words that match a variant of a word. It returns the work done.
 func (f *foundWords) addVariants(wanted []searchWord, word index.SearchWord) (steps int) {
-	word.EachVariant(func(variant []byte) {
+	// A short stem is ambiguous unless another word narrows the search.
+	word.EachVariant(len(wanted) > 1, func(variant []byte) {
 		steps++
 		for i := range wanted {
 			if wanted[i].accepts(variant) {
@@ -167,6 +173,10 @@ func (f *foundWords) addRun(wanted []searchWord, run []byte) (steps int) {
 				f.whole |= 1 << i
 			} else if match == index.LooseMatch {
 				f.prefix |= 1 << i
+			} else if f.prefix&(1<<i) == 0 {
+				steps += bit(f.joined[i] > 0) * min(len(run), len(w.text)) / 3
+				f.joined[i] = uint8(index.ContinueInRun(run, w.text, int(f.joined[i]), w.isPrefix))
+				f.prefix |= uint32(bit(int(f.joined[i]) == len(w.text))) << i
 			}
 		}
 	}
@@ -305,8 +315,14 @@ func (x *searchIndex) word(word searchWord) *term {
 func (x *searchIndex) run(text []byte) *term {
 	all := &term{kind: allOf}
 	for gram, complete := range index.Grams(text) {
-		if len(all.parts) == 0 || complete && len(all.parts) < maxGrams {
+		if len(all.parts) == 0 {
 			all.parts = append(all.parts, x.spelling(gram, !complete))
+		} else if complete && len(all.parts) < maxGrams {
+			t := x.spelling(gram, false)
+			for _, short := range index.ShortGrams(gram) {
+				t = &term{kind: anyOf, parts: []*term{t, x.lookup(short, true)}}
+			}
+			all.parts = append(all.parts, t)
 		}
 	}
 	return all

@@ -3,6 +3,7 @@ package query
 import (
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -38,7 +39,17 @@ var scriptCases = []struct{ text, found, missed string }{
 	{"ΟΔΌΣ ᾠδή", "οδος ωδη", ""},
 	{"Ёлка м’ясо", "елка,м'ясо,мʼясо,мясо", ""},
 	{"Đà Nẵng IŞIK İstanbul Oʻzbek Þór co\u00adop", "da nang,ışık,isik istanbul,o'zbek,ozbek,thor,coop", ""},
-	{strings.Repeat("가나다", 40) + "대한민국헌법재판소결정문", "대한민국헌법재판소결정문 가나", ""},
+	{"購買蘋果 週末開線 紐西蘭 戰", "购买苹果,周末开线,纽西兰,战", ""},
+	{"عبدالرحمن أبو ظبي", "عبد الرحمن,ابوظبي", ""},
+	{"هدية لها", "هديه", "الله"},
+	{"בתל אביב ב2020 כלב", "תל אביב,2020", "לב"},
+	{"삼성 무선 이어폰 아버지가 방에", "무선이어폰,삼성무선이어폰,무선ㅇ,무선이어폰 삼성", "가방,삼성이어폰"},
+	{"山田 太郎 やまだ\u3000たろう 北 x 京", "山田太郎,ヤマダタロウ", "田太,北京"},
+	{"국민건강보험공단부산지사", "부산", "국민건강보험공단서울지사"},
+	{"กาแฟ ແມວ កណ្ដាល പൗരൻ Երևան", "กาเเฟ,ເເມວ,កណ្តាល,പൌരൻ,ԵՐԵՎԱՆ", "กาเฟ"},
+	{"ፀሐይ ኃይሌ ሥላሴ ዓለም डॉक्टर", "ጸሀይ ሀይሌ ስላሴ አለም,डाक्टर", ""},
+	{"Core™ i7 №57", "core i7,57", ""},
+	{strings.Repeat("가나다", 55) + "대한민국헌법재판소결정문", "대한민국헌법재판소결정문 가나", ""},
 }
 
 func searchPlan(allScripts bool) entity.IndexPlan {
@@ -107,6 +118,42 @@ func TestExactSpellingsRankFirst(t *testing.T) {
 	for _, names := range [][]string{{"ビル", "ビール"}, {"한", "한국어", "하나"}, {"كتاب", "الكتاب"}, {"الكتاب", "كتاب"}, {"ขาว", "ข้าว"}} {
 		if got := notesNamed(t, searchPlan(true), names...).searchNames(Unrestricted, names[0]); !slices.Equal(got, names) {
 			t.Errorf("got %q, want %q", got, names)
+		}
+	}
+}
+
+func TestScanInsteadOfOldIndexIsBounded(t *testing.T) {
+	k := notesNamed(t, searchPlan(false), append(slices.Repeat([]string{"ж"}, 600), "чай")...)
+	check := func(isNested, wantScan bool) {
+		t.Helper()
+		v := k.w.state.View(testPartition)
+		defer v.Close()
+		req := Request{App: testApp, From: k.source(), For: Unrestricted, Query: mustParse(t, "search('чай', name)"), Limit: 10, IsNested: isNested}
+		page, err := k.w.engine.Run(t.Context(), v, &req)
+		if k.w.must(err); len(page.Rows) != 1 || page.Examined >= 600 != wantScan {
+			t.Errorf("got %d entities after %d keys", len(page.Rows), page.Examined)
+		}
+	}
+	k.w.engine.cfg.MaxKeys = 100_000
+	check(false, true)
+	check(true, false)
+	k.w.engine.cfg.MaxTime = -time.Hour
+	check(false, false)
+}
+
+func TestIndexFindsRunsAcrossSpaces(t *testing.T) {
+	random, letters := rand.New(rand.NewPCG(1, 2)), []rune("가각과닭ㄱㅋㅋㅏかがー山เก่    ")
+	texts := make([]string, 200)
+	for i := range texts {
+		for range 8 {
+			texts[i] += string(letters[random.IntN(len(letters))])
+		}
+	}
+	scanned, indexed := notesNamed(t, entity.IndexPlan{}, texts...), notesNamed(t, searchPlan(true), texts...)
+	for _, text := range texts {
+		input := strings.ReplaceAll(text, " ", "")
+		if got, want := indexed.searchNames(Unrestricted, input), scanned.searchNames(Unrestricted, input); !slices.Equal(got, want) {
+			t.Errorf("%q: got %q, want %q", input, got, want)
 		}
 	}
 }
