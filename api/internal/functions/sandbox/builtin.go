@@ -49,6 +49,10 @@ func (r *Run) builtin(op, payload string) (string, error) {
 		return "", &Exception{Message: truncate(message, maxMessageBytes), Stack: strings.TrimRight(r.MapStack(stack), "\n")}
 	case "$console":
 		return r.console(parameter, payload)
+	case "$defer":
+		if r.image == nil {
+			return "", &randomnessError{truncate(strings.TrimRight(r.MapStack(payload), "\n"), 512)}
+		}
 	case "$random":
 		n, err := strconv.ParseUint(payload, 10, 32)
 		if err != nil || n > 65536 {
@@ -81,8 +85,8 @@ func (r *Run) builtin(op, payload string) (string, error) {
 		}
 		return decodeUTF8(b), nil
 	case "$crypto":
-		if parameter == "generate" && r.image == nil {
-			return "", ThrowError("generateKey is not allowed in top-level code, because each node would have another key; call it in a handler, or import a secret")
+		if parameter == "generate" && r.loading {
+			return "", ThrowError("generateKey is not allowed in top-level code, because the key would not persist; call it in a handler, or import a secret")
 		}
 		return catchable(webcrypto.Do(parameter, payload, func() { abortOn(r.Check()) }))
 	case "$intl":

@@ -168,7 +168,7 @@ func (r *Run) resolveModule(args []uint64) uint64 {
 	switch {
 	case trusted && name == bundleModule:
 		return r.in.cString(bundleName)
-	case trusted && name == hostModule, modules[name] != "" && (trusted || name == libraryModule):
+	case trusted && name == hostModule, r.gated && name == gateModule, modules[name] != "" && (trusted || name == libraryModule):
 		return r.in.cString(name)
 	}
 	if strings.HasPrefix(name, "node:") {
@@ -185,6 +185,8 @@ func (r *Run) loadModule(args []uint64) uint64 {
 	switch name := r.readName(args[0]); name {
 	case bundleName:
 		source = r.code
+	case gateModule:
+		source = gateSource
 	case hostModule:
 		source = "export const { host, inspect, describe, require, preload } = globalThis.__host; delete globalThis.__host"
 	default:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"container/list"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -64,6 +65,8 @@ type Program struct {
 	loading chan struct{} // semaphore that admits one load at a time
 	closed  atomic.Bool
 
+	deferredBy *randomnessError // error of an earlier load, or nil; guarded by loading
+
 	// The following fields are guarded by engine.mu.
 	image   *image        // nil if evicted
 	element *list.Element // position in engine.cached
@@ -80,6 +83,8 @@ type image struct {
 	sourceMap *sourceMap
 	charged   int64
 	refs      int // one for the program's cache and one for each run
+
+	deferredBy *randomnessError // reason why the top-level code has not run, or nil
 }
 
 // copyTo restores the snapshot in memory, which must have its size. Much of a snapshot is free heap
@@ -101,7 +106,8 @@ func (img *image) copyTo(memory []byte) error {
 }
 
 // NewProgram returns a program, which the caller must close. [Program.Start] loads it on demand: it
-// runs the top-level code without a [Host], and takes a snapshot.
+// runs the top-level code without a [Host], and takes a snapshot. Top-level code that uses random
+// values runs in the first [Run.Call] of each run instead.
 func (e *Engine) NewProgram(source Source) *Program {
 	return &Program{engine: e, source: source, loading: make(chan struct{}, 1)}
 }
@@ -232,26 +238,32 @@ func (p *Program) prepareLoad(ctx context.Context, r *Run) error {
 	return r.Charge(int64(len(bundle.Code) + len(bundle.SourceMap)))
 }
 
-// takeSnapshot runs the top-level code of the bundle.
+// takeSnapshot runs the top-level code of the bundle, unless that code is deferred.
 func (p *Program) takeSnapshot(r *Run) (*image, error) {
 	codeBytes, mapBytes := len(r.code), len(r.sourceMap.text)
+	if r.gated = p.deferredBy != nil; r.gated {
+		r.code += "\n;import '" + gateModule + "'"
+	}
 	err := r.enter(context.Background(), func() {
 		r.in.boot()
 		r.invoke("load", "", "")
-		if r.loading {
-			abortOn(&Exception{Message: "the top-level code awaits a promise that never settles"})
+		if !r.gated {
+			r.requireLoaded()
 		}
 		r.in.call("free", r.in.call("malloc", heapHeadroom))
 		r.in.clearFreeHeap()
 		// If the snapshot were just below the threshold, every run would collect the entire heap.
 		r.in.call("qjs_set_gc_threshold", max(r.in.call("qjs_get_gc_threshold"), uint64(r.in.memory.size-stackBytes)))
 	})
+	if reason, ok := errors.AsType[*randomnessError](err); ok {
+		p.deferredBy = reason
+	}
 	if err != nil {
 		return nil, err
 	}
 	r.Release(int64(codeBytes + mapBytes))
 	memory := r.in.memory.bytes()[stackBytes:]
-	img := &image{size: len(memory), handles: r.in.handles, sourceMap: r.sourceMap, charged: int64(len(memory) + 2*mapBytes), refs: 1}
+	img := &image{size: len(memory), handles: r.in.handles, sourceMap: r.sourceMap, charged: int64(len(memory) + 2*mapBytes), refs: 1, deferredBy: p.deferredBy}
 	if err := p.engine.checkPoolSize(2 * (r.charged + img.charged)); err != nil {
 		return nil, err
 	}

@@ -56,6 +56,7 @@ type Run struct {
 	parked    bool // the memory of the stack has been returned
 	closed    bool
 	loading   bool
+	gated     bool   // the bundle may import gateModule
 	code      string // the bundle, while it is loading
 	logged    int    // bytes of console output
 	rejected  []rejection
@@ -77,6 +78,9 @@ type Run struct {
 // is an [*Exception] or an exceeded limit.
 func (p *Program) Start(ctx context.Context, options Options) (*Run, error) {
 	img, err := p.acquire(ctx)
+	if errors.As(err, new(*randomnessError)) { // The next load defers the top-level code.
+		img, err = p.acquire(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -159,6 +163,9 @@ func (r *Run) Call(ctx context.Context, op, payload string) error {
 		mode := "call"
 		if !r.started {
 			mode, r.started = "start", true
+			if r.image.deferredBy != nil {
+				r.evaluateDeferred()
+			}
 		}
 		r.invoke(mode, op, payload)
 		r.reportRejections()

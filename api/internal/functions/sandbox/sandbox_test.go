@@ -25,7 +25,7 @@ var testLibrary = Library{
 	},
 }
 
-const evalBundle = `import { host } from 'trellis'; Math.random(); export default code => eval(code)`
+const evalBundle = `import { host } from 'trellis'; export default code => eval(code)`
 
 // newEngine returns an engine that must have released all memory at the end of the test.
 func newEngine(tb testing.TB, memory int64) *Engine {

@@ -101,6 +101,43 @@ func TestGeneratedKeysNeverEnterASnapshot(t *testing.T) {
 	}
 }
 
+func TestRandomValuesNeverEnterASnapshot(t *testing.T) {
+	e := newEngine(t, 64<<20)
+	for _, seed := range []string{"Math.random()", "await crypto.randomUUID()", "crypto.getRandomValues(new Uint8Array(16))"} {
+		p, err := load(e, 1, Bundle{Code: "const seed = " + seed + "; console.log('loading'); Promise.reject(1); export default () => (console.log('running'), seed) // comment"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		seen := map[string]bool{}
+		for range 3 {
+			got, err := evaluate(p, time.Minute, "")
+			lines := strings.Split(got, "|")
+			if err != nil || seen[got] || len(lines) != 3 || !strings.Contains(lines[0], "bundle.js:1") || lines[1] != "log: running" {
+				t.Errorf("%s: got %q, %v; want a hint, the handler's output and a new value", seed, got, err)
+			}
+			seen[got] = true
+		}
+	}
+}
+
+func TestDeferredTopLevelCodeKeepsItsRestrictions(t *testing.T) {
+	e := newEngine(t, 64<<20)
+	for code, want := range map[string]string{
+		"host('get')":                 "not in top-level code",
+		"await new Promise(() => {})": "never settles",
+		"":                            "of 20ms",
+		"await crypto.subtle.generateKey('Ed25519', true, ['sign'])": "not allowed in top-level code",
+	} {
+		p, err := load(e, 1, Bundle{Code: evalBundle + "; Math.random();" + code})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := evaluate(p, 20*time.Millisecond, "for (;;);"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v; want %q", code, err, want)
+		}
+	}
+}
+
 func FuzzWebCrypto(f *testing.F) {
 	f.Add("decrypt", `{"name":"AES-GCM","key":"AAAAAAAAAAAAAAAAAAAAAA==","iv":"AAAA","tagLength":32}`, []byte("12345678"))
 	f.Add("import", `{"name":"RSA-PSS","format":"jwk"}`, []byte(`{"n":"Dw==","e":"Aw==","d":"Aw==","p":"Aw==","q":"BQ==","dp":"AA==","dq":"AA==","qi":"AA=="}`))

@@ -56,10 +56,9 @@ function install() {
       if (mode === 'unhandledrejection') print('unhandled', ['Unhandled promise rejection:', value])
       if (mode === 'unhandledrejection' || mode === 'rejectionhandled')
         return globalThis[`on${mode}`] && require('scope').notifyRejection(mode, payload, value)
-      if (mode === 'start') {
-        randomState = undefined
-        consoleFull = false
-      }
+      inSnapshot = false
+      if (mode === 'resume') return globalThis.__resume()
+      if (mode === 'start') consoleFull = false
       const result = main(value, payload)
       if (result instanceof Promise) result.catch(fail)
     } catch (thrown) {

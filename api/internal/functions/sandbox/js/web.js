@@ -6,9 +6,15 @@ function bytesOf(data) {
   throw new TypeError('data must be an ArrayBuffer, a typed array or a DataView')
 }
 
-const randomBytes = (count) => Uint8Array.fromBase64(host('$random', `${count}`))
+// inSnapshot is true until a run starts. Random values must not enter a snapshot; see deferred.go.
+let inSnapshot = true
 
-// randomState holds unused random words from the host. It is discarded at the start of each run.
+function randomBytes(count) {
+  if (inSnapshot) host('$defer', `${new Error().stack}`)
+  return Uint8Array.fromBase64(host('$random', `${count}`))
+}
+
+// randomState holds unused random words from the host.
 let randomState
 function random() {
   if (!randomState?.left)

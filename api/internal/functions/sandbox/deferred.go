@@ -1,0 +1,38 @@
+package sandbox
+
+// A random value in a snapshot would repeat in every run, and so would the IDs and nonces that a
+// package derives from it. If top-level code requests one, the program is loaded again with an
+// import of gateModule. That snapshot has the compiled bundle, and each run evaluates it.
+const (
+	gateModule = "trellis:gate"
+	gateSource = "await new Promise((resolve) => { globalThis.__resume = resolve })"
+)
+
+// randomnessError stops a load whose top-level code requests a random value.
+type randomnessError struct{ stack string }
+
+func (e *randomnessError) Error() string {
+	return "The top-level code runs again for every call, because it uses random values. To save that time, move this use into a handler:\n" + e.stack
+}
+
+// evaluateDeferred runs the top-level code that the snapshot omits. As in a load, that code has no
+// host, no console and its own CPU limit.
+func (r *Run) evaluateDeferred() {
+	options := r.options
+	r.options.Host, r.options.Console, r.options.CPU = nil, nil, loadCPU
+	r.loading = true
+	r.invoke("resume", "", "")
+	r.requireLoaded()
+	r.options, r.rejected = options, nil
+	r.cpu, r.cpuMark = 0, threadCPU()
+	if options.Console != nil {
+		options.Console("debug", r.image.deferredBy.Error())
+	}
+}
+
+// requireLoaded aborts the run unless the top-level code has finished.
+func (r *Run) requireLoaded() {
+	if r.loading {
+		abortOn(&Exception{Message: "the top-level code awaits a promise that never settles"})
+	}
+}
