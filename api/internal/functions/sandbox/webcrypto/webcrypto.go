@@ -9,13 +9,13 @@ import (
 	"crypto"
 	"crypto/hkdf"
 	"crypto/hmac"
+	"crypto/pbkdf2"
 	"crypto/rand"
 	_ "crypto/sha1" // These packages register the hash functions.
 	_ "crypto/sha256"
 	_ "crypto/sha512"
-	"crypto/subtle"
+	"encoding"
 	"encoding/base64"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"hash"
@@ -151,7 +151,7 @@ func (r *request) sum(h hash.Hash) []byte {
 	return h.Sum(nil)
 }
 
-// derive implements HKDF and PBKDF2. Package crypto/pbkdf2 is unsuitable because it cannot yield.
+// derive implements HKDF and PBKDF2.
 func (r *request) derive() ([]byte, error) {
 	size := int(r.Length / 8)
 	switch {
@@ -163,22 +163,31 @@ func (r *request) derive() ([]byte, error) {
 		return hkdf.Key(r.hash.New, r.Key, r.Salt, string(r.Info), size)
 	case r.Iterations == 0:
 		return nil, fmt.Errorf("iterations must be positive (got %d)", r.Iterations)
+	case size == 0:
+		return nil, nil
 	}
-	mac := hmac.New(r.hash.New, r.Key)
-	var result, input []byte
-	for index := uint32(1); len(result) < size; index++ {
-		block := make([]byte, mac.Size())
-		input = binary.BigEndian.AppendUint32(append(input[:0], r.Salt...), index)
-		for i := range r.Iterations {
-			if i%512 == 0 {
-				r.check()
-			}
-			mac.Reset()
-			mac.Write(input)
-			input = mac.Sum(input[:0])
-			subtle.XORBytes(block, block, input)
-		}
-		result = append(result, block...)
+	newHash := func() hash.Hash { return &yieldingHash{resumableHash: r.hash.New().(resumableHash), check: r.check} }
+	return pbkdf2.Key(newHash, string(r.Key), r.Salt, int(r.Iterations), size)
+}
+
+// resumableHash has the methods with which HMAC avoids hashing its key for each message.
+type resumableHash interface {
+	hash.Hash
+	encoding.BinaryMarshaler
+	encoding.BinaryUnmarshaler
+}
+
+// yieldingHash checks the run's limits from within [pbkdf2.Key], which has no other way to stop.
+type yieldingHash struct {
+	resumableHash
+	check     func()
+	unchecked int // bytes written since the last check
+}
+
+func (h *yieldingHash) Write(p []byte) (int, error) {
+	if h.unchecked += len(p); h.unchecked >= 16<<10 {
+		h.unchecked = 0
+		h.check()
 	}
-	return result[:size], nil
+	return h.resumableHash.Write(p)
 }
