@@ -51,6 +51,7 @@ func TestDifferencesFromNodeAreExplicit(t *testing.T) {
 		{`1..toLocaleString('en-u-nu-thai')`, `must be one of latn`},
 		{`1..toLocaleString('en', { notation: 'scientific' })`, `must be one of standard, compact`},
 		{`'a'.repeat(1e5).localeCompare('b')`, `use slice`},
+		{`subtle.importKey('spki', Uint8Array.of(48, 0), rsa, true, [])`, `openssl x509 -pubkey`},
 		{`new Intl.DisplayNames()`, `not supported`},
 		{`subtle.generateKey({ ...rsa, modulusLength: 16384 }, true, ['sign'])`, `from 1024 to 4096`},
 		{`subtle.importKey('jwk', { kty: 'RSA', n: ones(4000), e: 'AQAB' }, rsa, true, [])`, `1024 to 8192 bits`},

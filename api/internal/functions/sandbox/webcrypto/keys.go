@@ -29,6 +29,9 @@ const (
 	maxKeyBytes    = 8 << 10 // in any format
 )
 
+const supportedKeys = "the key type must be RSA (not RSA-PSS), Ed25519, X25519, or P-256, P-384 or P-521 " +
+	"as written by openssl ec -param_enc named_curve -conv_form uncompressed"
+
 var (
 	curves    = map[string]elliptic.Curve{"P-256": elliptic.P256(), "P-384": elliptic.P384(), "P-521": elliptic.P521()}
 	base64URL = base64.RawURLEncoding
@@ -61,7 +64,9 @@ func (r *request) parse(format string, data []byte) (key any, err error) {
 	case format != "raw" && bytes.HasPrefix(data, []byte("-----")):
 		err = errors.New("remove the PEM header and footer, and decode the base64")
 	case format == "spki":
-		key, err = x509.ParsePKIXPublicKey(data)
+		if key, err = x509.ParsePKIXPublicKey(data); err != nil { // The error is meant for Go programmers.
+			err = errors.New("convert a certificate with openssl x509 -pubkey -noout, or PKCS #1 with openssl rsa -RSAPublicKey_in -pubout; " + supportedKeys)
+		}
 	case format == "pkcs8":
 		key, err = parsePKCS8(data)
 	case format == "jwk":
@@ -125,7 +130,11 @@ func parsePKCS8(data []byte) (any, error) {
 			return nil, err
 		}
 	}
-	return x509.ParsePKCS8PrivateKey(data)
+	key, err := x509.ParsePKCS8PrivateKey(data)
+	if err != nil {
+		return nil, fmt.Errorf("%w; %s", err, supportedKeys)
+	}
+	return key, nil
 }
 
 // parsePoint decodes a public key in the raw format.
