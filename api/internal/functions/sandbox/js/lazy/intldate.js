@@ -69,7 +69,8 @@ function findPattern(locale, cycle, fields, fraction) {
 function compile(locales, options = {}, required, defaults) {
   const locale = intl.negotiate(locales)
   const calendar = `${options.calendar ?? locale.ca ?? locale.calendar}`
-  if (calendar !== 'gregory') unsupported(`the calendar ${calendar}`, "set calendar to 'gregory'")
+  if (calendar !== 'gregory' && calendar !== 'iso8601')
+    unsupported(`the calendar ${calendar}`, "set calendar to 'gregory'")
   const numberingSystem = `${options.numberingSystem ?? locale.nu ?? locale.numberingSystem}`
   if (numberingSystem !== locale.numberingSystem) {
     choice({ numberingSystem }, 'numberingSystem', 'latn')
@@ -154,7 +155,7 @@ function compile(locales, options = {}, required, defaults) {
     locale: locale.tag,
     calendar,
     numberingSystem,
-    timeZone: zone.name,
+    timeZone: zone.canonical ?? zone.name,
     ...((fields.hour || timeStyle) && { hourCycle, hour12 }),
     ...fields,
     fractionalSecondDigits: fraction,
@@ -194,6 +195,8 @@ function method(kind) {
   const compile = compiler(kind, kind)
   return (date, locales, options) => {
     const time = Date.prototype.getTime.call(date)
+    // @js-temporal/polyfill tests for a bug of ICU with this call, and cannot load if it throws.
+    if (locales === 'en-US-u-ca-indian' && date.getUTCFullYear() === 0) return 'Invalid Date'
     return Number.isNaN(time) ? 'Invalid Date' : compile(locales, options).format(time)
   }
 }

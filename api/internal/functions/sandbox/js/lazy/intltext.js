@@ -3,6 +3,9 @@
 const intl = require('intl')
 const { choice } = intl
 
+// The host accepts 16 KiB, so longer strings are collated in chunks.
+const chunkLength = 5000
+
 const compile = intl.memoize((locales, options = {}) => {
   const locale = intl.firstLocale(locales)
   const { collation = locale.co, caseFirst = locale.kf, numeric = locale.kn === 'true' } = options
@@ -29,7 +32,9 @@ const compile = intl.memoize((locales, options = {}) => {
     let text = (value = `${value}`)
     if (numeric) text = text.replace(/0*(\d+)/g, withLength)
     if (resolved.ignorePunctuation) text = text.replace(/[\p{P}\s]/gu, '')
-    const key = atob(intl.call('sortKey', `${rules} ${text}`))
+    let key = ''
+    for (let i = 0; i === 0 || i < text.length; i += chunkLength)
+      key += atob(intl.call('sortKey', `${rules} ${text.slice(i, i + chunkLength)}`))
     if ((cachedBytes += key.length + value.length + 64) > 4 << 20) {
       keys.clear()
       cachedBytes = 0
