@@ -43,6 +43,12 @@ contents:
   - src: api/internal/functions/sandbox/LICENSE.polyfills
     dst: /usr/share/doc/trellis/LICENSE.polyfills
     file_info: {mode: 0o644}
+  - src: index/LICENSE.unicode
+    dst: /usr/share/doc/trellis/LICENSE.unicode
+    file_info: {mode: 0o644}
+  - src: api/internal/portal/web/lib/*.LICENSE
+    dst: /usr/share/doc/trellis/
+    file_info: {mode: 0o644}
   - src: LICENSE
     dst: /usr/share/doc/trellis/copyright
     file_info: {mode: 0o644}
