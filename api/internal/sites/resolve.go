@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 )
 
@@ -33,8 +34,13 @@ type resolution struct {
 
 	isPrevious     bool // whether file belongs to the previous release
 	isSubstitute   bool // whether file is a page that is served in place of a missing file
+	isImmutable    bool // whether the requested path never has other contents
 	variesByAccept bool
 }
+
+// hashedDirectory matches the directories that Astro, Next.js and SvelteKit reserve for files that
+// never change.
+var hashedDirectory = regexp.MustCompile(`^(_astro|_next/static|_app/immutable)/`)
 
 // delimiterEscaper encodes the characters that some generators keep encoded in file names.
 var delimiterEscaper = strings.NewReplacer("#", "%23", "?", "%3F")
@@ -86,6 +92,7 @@ func (m *manifest) route(r *siteRequest, previous *manifest) (resolution, error)
 	case err != nil:
 		return res, err
 	case rule == nil && f != nil:
+		res.isImmutable = hashedDirectory.MatchString(f.path) && !isPage(f.path)
 		if moved != "" && !m.redirectsAway(r, moved) {
 			res = resolution{status: http.StatusPermanentRedirect, location: moved + r.querySuffix()}
 		}

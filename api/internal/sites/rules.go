@@ -36,8 +36,11 @@ type rules struct {
 	steps     int // segments and parameters that a request may be compared with one at a time
 }
 
-// cost returns the work of matching one request, as an equivalent number of bytes.
-func (rs *rules) cost() int { return rs.size + 64*rs.steps }
+// cost returns the work of matching one request, as an equivalent number of bytes. The URL may be
+// encoded once for each placeholder of each skipped redirect.
+func (rs *rules) cost(r *siteRequest) int {
+	return rs.size + 64*rs.steps + (len(r.path.text)+len(r.query))*(1+maxPlaceholders*min(len(rs.redirects), maxSelfRedirects))
+}
 
 // countSteps accounts for a pattern with the given number of query parameters.
 func (rs *rules) countSteps(p *pattern, parameters int) error {

@@ -207,3 +207,13 @@ func BenchmarkLargestRuleFile(b *testing.B) {
 		m.resolve(r, nil)
 	}
 }
+
+func TestLongURLsAreChargedForSubstitution(t *testing.T) {
+	m, _, err := deployText("index.html\n== _redirects\n" + strings.Repeat("/a x=:a x=:b x=:c /a?x=:a\n", maxSelfRedirects))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := m.cost(requestFor("/a?x="+strings.Repeat("/", 8000))), 3*8000*maxSelfRedirects; got < want {
+		t.Errorf("got cost %d, want at least %d", got, want)
+	}
+}

@@ -24,9 +24,9 @@ const (
 	notFoundPage = "404.html"
 )
 
-// retiredWorker replaces a service worker whose file no longer exists. Browsers keep running a
+// RetiredWorker replaces a service worker whose file no longer exists. Browsers keep running a
 // worker if the check for an update fails, so an error response would not remove it.
-const retiredWorker = `console.warn("The script of this service worker does not exist. Unregistering the worker.");
+const RetiredWorker = `console.warn("The script of this service worker does not exist. Unregistering the worker.");
 self.addEventListener("install", () => self.skipWaiting());
 self.addEventListener("activate", (event) => event.waitUntil(self.registration.unregister()));
 `
@@ -41,7 +41,7 @@ func wantsWorker(req *wire.Request) bool { return req.Header("Service-Worker") =
 // missing returns the response for a file that does not exist.
 func missing(req *wire.Request, status int) *wire.Response {
 	if wantsWorker(req) {
-		return wire.Raw(http.StatusOK, scriptType, []byte(retiredWorker)).Header("Cache-Control", "no-store")
+		return wire.Raw(http.StatusOK, scriptType, []byte(RetiredWorker)).Header("Cache-Control", "no-store")
 	}
 	return plain(status)
 }
@@ -128,12 +128,12 @@ func (s *Service) servePath(req *wire.Request, path string, active, previous *re
 		isNavigation: strings.Contains(req.Header("Accept"), "text/html"),
 	}
 	var old *manifest
-	work := m.cost() + len(path)
+	work := m.cost(r)
 	if f, _ := m.find(path); f == nil && previous != nil && !r.isNavigation && !wantsWorker(req) {
 		if old, err = s.manifestOf(req, previous); err != nil { // Open tabs may still load its files.
 			return nil, err
 		}
-		work += old.cost()
+		work += old.cost(r)
 	}
 	var res resolution
 	err = req.Compute(work, func() (err error) {
@@ -162,7 +162,9 @@ func (s *Service) servePath(req *wire.Request, path string, active, previous *re
 
 // responseHeaders returns the content type and the other headers for the resolved file.
 func (res *resolution) responseHeaders() (media string, headers [][2]string) {
-	if _, ok := res.headers["Cache-Control"]; !ok {
+	if _, ok := res.headers["Cache-Control"]; !ok && res.isImmutable {
+		headers = append(headers, [2]string{"Cache-Control", "public, max-age=31536000, immutable"})
+	} else if !ok {
 		headers = append(headers, [2]string{"Cache-Control", "no-cache"})
 	}
 	for name, values := range res.headers {
