@@ -287,8 +287,12 @@ func (p *Parts) outgoingRequest(fh *fasthttp.RequestCtx, req *wire.Request, span
 	uri.SetPath("/" + strings.TrimLeft(req.Path(), "/"))
 	uri.SetQueryString(req.RawQuery())
 
-	for name, value := range fh.Request.Header.All() {
-		if isEndToEnd(name) {
+	for name, value := range req.Headers() {
+		if string(name) == "Cookie" { // Keep fasthttp from parsing the cookies.
+			h.DisableSpecialHeader()
+			h.AddBytesKV(name, value)
+			h.EnableSpecialHeader()
+		} else if isEndToEnd(name) {
 			h.AddBytesKV(name, value)
 		}
 	}
@@ -409,7 +413,8 @@ func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, out *fast
 	case parts.tables.isStream(fh, req):
 		release()
 		return s.forwardStream(fh, req, out, node, parts.Dial)
-	case req.Long() || parts.tables.isBulk(fh, req):
+	// Most reads of a site are for small files, which are not worth a new connection.
+	case req.Long() && (!req.IsSite() || req.Method() != "GET") || parts.tables.isBulk(fh, req):
 		return s.forwardBulk(fh, req, out, node, parts.Dial, release)
 	}
 	return s.forwardPooled(fh, req, out, node, parts.Dial, release)

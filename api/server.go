@@ -235,6 +235,7 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	case t.err == nil && !isAPI:
 		if s.handleSite(fh, &t); t.endpoint != nil {
 			s.handle(fh, &t, nil)
+			retireMissingWorker(fh)
 		}
 		if !t.forwarded && len(s.cfg.TrustedProxies) > 0 {
 			// These headers may have selected the site, and a script may have sent them.
@@ -352,7 +353,7 @@ func (s *Server) safeDispatch(req *wire.Request) (resp *wire.Response, err error
 			resp, err = nil, fmt.Errorf("panic: %v\n%s", v, debug.Stack())
 		}
 	}()
-	if req.Monitoring || req.Path() == "/status" || req.Path() == "/lb-status" {
+	if req.Monitoring || !req.IsSite() && (req.Path() == "/status" || req.Path() == "/lb-status") {
 		return s.dispatch(req) // Health checks and monitoring never wait.
 	}
 	return req.Run(s.dispatch)

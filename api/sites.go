@@ -143,7 +143,7 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 	}
 	timings := s.metrics.site
 	if err != nil {
-		req.Function = method != "GET" // Only a function accepts other methods, and it can run for minutes.
+		req.Function = true // Only a replica can determine whether an endpoint serves the path.
 		if err = s.forward(fh, req, span, err); err == nil {
 			timings, attrs = s.metrics.forwarded, append(attrs, "forwarded", true)
 		}
@@ -158,6 +158,21 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 	}
 	timings.Observe(fh.Response.StatusCode(), fh.Time())
 	s.logRequest(fh, attrs)
+}
+
+// retireMissingWorker replaces an endpoint's response to a request for a service worker, unless it
+// is a script or a temporary error. The worker may belong to a previous owner of the host name.
+func retireMissingWorker(fh *fasthttp.RequestCtx) {
+	h, status := &fh.Response.Header, fh.Response.StatusCode()
+	isScript := status == fasthttp.StatusNotModified || status == fasthttp.StatusOK && bytes.Contains(h.ContentType(), []byte("script"))
+	if string(fh.Request.Header.Peek("Service-Worker")) != "script" || isScript || status == fasthttp.StatusTooManyRequests || status >= 500 {
+		return
+	}
+	h.SetStatusCode(fasthttp.StatusOK)
+	h.Set("Cache-Control", "no-store")
+	h.Del("Content-Encoding")
+	h.Del("ETag")
+	fh.SuccessString("text/javascript", sites.RetiredWorker)
 }
 
 // findEndpoint checks that this node can serve a request for a site, and returns the API path of
@@ -176,7 +191,7 @@ func (p *Parts) findEndpoint(req *wire.Request, host sites.Host) ([]string, erro
 			return nil, err
 		}
 	}
-	name, err := p.EndpointAt(req.Context(), app, req.Path())
+	name, err := p.EndpointAt(req.Context(), app, sites.DecodePath(req.Path()))
 	if name == "" || err != nil {
 		return nil, err
 	}

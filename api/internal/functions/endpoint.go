@@ -65,7 +65,7 @@ func (s *Service) serveEndpoint(req *wire.Request, d *deployed, f *entity.Functi
 	}
 	call := &endpointCall{onSite: req.IsSite(), mayBeForged: req.MayBeForged(), userAgent: wire.UserAgentOf(req.Context())}
 	call.fromBrowser = req.Header("Sec-Fetch-Site") != "" || strings.HasPrefix(call.userAgent, "Mozilla/")
-	filter := requestFilter{req: req, directory: s.parts.Directory, call: call}
+	filter := requestFilter{req: req, s: s, call: call}
 	args, err := filter.describe()
 	if err != nil {
 		return nil, err
@@ -79,7 +79,9 @@ func (s *Service) serveEndpoint(req *wire.Request, d *deployed, f *entity.Functi
 	}
 	// A client repeats its credentials when it follows a redirect, and the portal also repeats its
 	// session key. The endpoint could then use an administrator's rights in other organizations.
-	if err == nil && r.loop.redirects && call.authorizationWithheld && req.Principal.App != req.App.ID {
+	// If the URL has credentials, the principal may not be the owner of the header.
+	isOwnHeader := req.Principal.App == req.App.ID && !req.HasQuery("access_token") && !req.HasQuery("client_secret")
+	if err == nil && r.loop.redirects && call.authorizationWithheld && !isOwnHeader {
 		err = exceeded("an endpoint must not redirect a request whose Authorization header was withheld from it")
 	}
 	if err := r.finishRequest(req, result, err); err != nil {
@@ -147,7 +149,8 @@ func (c *endpointCall) parseResponse(payload string) (_ *wire.Response, redirect
 		}
 	}
 	header.Del("Content-Type")
-	if header.Get("Cache-Control") == "" {
+	// A shared cache must not pass a challenge on to a browser; see maySend.
+	if header.Get("Cache-Control") == "" || !c.onSite && header["Www-Authenticate"] != nil {
 		header.Set("Cache-Control", "no-store")
 	}
 	resp := wire.Raw(in.Status, contentType, in.Body)

@@ -3,10 +3,11 @@ package functions
 import (
 	"context"
 	"encoding/json"
-	"net/url"
 	"regexp"
 	"slices"
 	"strings"
+
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -30,13 +31,14 @@ func parsePaths(value []byte) ([]string, error) {
 	if json.Unmarshal(value, &paths[0]) != nil && json.Unmarshal(value, &paths) != nil || len(paths) > maxPaths || !slices.ContainsFunc(paths, isInclusion) {
 		return nil, invalid("path must be a string that starts with a slash, or an array of up to %d patterns that has such a string", maxPaths)
 	}
-	for _, p := range paths {
+	for i, p := range paths {
 		if challengePath.MatchString(p) {
 			return nil, invalid("path %.100q is reserved for certificate authorities", p)
 		}
 		if len(p) > maxPathBytes || !strings.Contains(p, "/") || !validPath.MatchString(p) {
 			return nil, invalid("invalid path %.100q: must have the form /feed.xml, /api/* or !/assets/*, at most %d bytes, and no parameters or percent-encoding", p, maxPathBytes)
 		}
+		paths[i] = norm.NFC.String(p)
 	}
 	return paths, nil
 }
@@ -76,17 +78,13 @@ func matchRank(patterns []string, path string) (rank int) {
 	return rank
 }
 
-// EndpointAt returns the name of the endpoint that serves a percent-encoded path on the site of an
-// application, or "" if there is none.
+// EndpointAt returns the name of the endpoint that serves a decoded, normalized path on the site of
+// an application, or "" if there is none.
 func (s *Service) EndpointAt(ctx context.Context, app *wire.Application, path string) (name string, _ error) {
 	d, err := s.readDeployed(ctx, app)
 	if err != nil {
 		return "", err
 	}
-	if decoded, err := url.PathUnescape(path); err == nil {
-		path = decoded
-	}
-	path = "/" + strings.TrimLeft(path, "/")
 	if challengePath.MatchString(path) {
 		return "", nil
 	}

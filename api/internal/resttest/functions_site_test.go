@@ -20,6 +20,7 @@ export const echo = endpoint({allow: 'anyone', path: ['/api/echo/*', '!/api/echo
 	Response.json({method: r.method, url: r.url, admin: ctx.admin, body: await r.text(), ...Object.fromEntries(r.headers)}))
 export const reply = endpoint({allow: 'anyone', path: '/reply'}, (ctx, r) => new Response('<p>', {headers: JSON.parse(r.headers.get('Want'))}))
 export const run = endpoint({allow: 'anyone', path: '/run'}, async (ctx, r) => Response.json(await eval(await r.text()).catch(e => e.code)))
+export const away = endpoint({allow: 'anyone'}, () => new Response(null, {status: 307, headers: {Location: '/management/me'}}))
 export const closed = endpoint({path: '/closed'}, () => new Response(''))
 export const caller = query({allow: 'anyone'}, ctx => [ctx.user?.username ?? '', ctx.admin])
 `
@@ -64,6 +65,7 @@ func TestEndpointsImplementExistingAPIs(t *testing.T) {
 			checkEndpointClient(s)
 			checkCookieSession(s)
 			checkTokenAPI(s)
+			checkEndpointsWithFiles(s)
 		})
 	}
 }
@@ -90,7 +92,39 @@ func checkEndpointRouting(s *shop) {
 	}
 }
 
+func checkEndpointsWithFiles(s *shop) {
+	archive := siteArchive(s.T, "index.html", "home", "café", "file", "api/echo/a", "file", "_headers", "/*\nX-Static: 1", "_redirects", "/reply / 302!\n/* / 200")
+	if a := s.raw("PUT", "/management/orgs/acme/apps/shop/site", archive, "Authorization", "Bearer "+s.admin); a.Status != 200 {
+		s.T.Fatal(a.Text)
+	}
+	for _, path := range []string{"/api/echo/a", "/api//echo/a", "/cafe%CC%81", "/api/echo/file%2F"} {
+		if a := s.site(200, `"method"`, "GET "+path, ""); a.Header.Get("X-Static") != "" {
+			s.T.Errorf("%s: got headers %v", path, a.Header)
+		}
+	}
+	s.site(200, "home", "GET /api%2Fecho/a", "")
+	s.site(405, "", "POST /management/token", "")
+
+	// The worker of a previous owner of the host name must not survive.
+	s.site(200, "unregister", "GET /api/echo/sw.js", "", "Service-Worker", "script")
+	s.site(200, "unregister", "GET /closed", "", "Service-Worker", "script")
+	s.site(200, "<p>", "GET /reply", "", "Service-Worker", "script", "Want", `{"Content-Type": "application/javascript"}`)
+
+	// A router in the endpoint must see the path that selected the endpoint.
+	c := siteClient{Rest: &apitest.Rest{T: s.T, Server: s.Server}}
+	for _, r := range [][2]string{{`/api/echo/..\..\closed`, "shop.example.org"}, {"/api/echo", "shop.example.org:80/closed?"}, {shopPath + "/_functions/echo/../%2E./../../closed", "localhost"}} {
+		if a := c.exchange("GET "+r[0], []string{"Host: " + r[1]}); a.Status != 400 && !strings.Contains(a.Body, "/api/echo/..%5C") {
+			s.T.Errorf("%q: got %d %s", r, a.Status, a.Body)
+		}
+	}
+}
+
 func checkEndpointHeaders(s *shop) {
+	const cookies = `g_state={"i_l":0}; a="b\054c"; d="e"`
+	s.site(200, fmt.Sprintf("%q", cookies), "GET /api/echo", "", "Cookie", cookies)
+	if h := s.endpoint("GET", "reply", "", "Want", `{"WWW-Authenticate": "Basic", "Cache-Control": "max-age=60"}`).Header; h.Get("Cache-Control") != "no-store" {
+		s.T.Errorf("a shared cache can send a challenge to browsers: %v", h)
+	}
 	policy := strings.Repeat("a", 6<<10)
 	want := `[["Content-Type","text/html"],["Set-Cookie","a=1"],["Set-Cookie","a=2; Path=/b"],["Content-Length","1"],["WWW-Authenticate","Basic"],["Content-Security-Policy","` + policy + `"]]`
 	h := s.site(200, "<p>", "GET /reply", "", "Want", want, "Origin", "https://evil.example").Header
@@ -138,6 +172,24 @@ func checkEndpointCredentials(s *shop) {
 	}
 	check(false, "sealed", "portal_key=sealed", "", "Cookie", "a=1; trellis-portal-0=sealed")
 	s.site(400, "", "GET /api/echo/"+s.admin, "")
+	check(false, s.admin, "", "access%5Ftoken="+s.admin, "Content-Type", "application/x-www-form-urlencoded", "Cookie", `a={"t":"`+s.admin+`"}`)
+	s.site(400, "at most", "POST /api/echo", strings.Repeat("access_token=a&", 17), "Content-Type", "application/x-www-form-urlencoded")
+	encoded := strings.TrimPrefix(basicHeader(superuser), "Basic ")
+	for _, scheme := range []string{"Basic \u00a0", "Basic Basic ", "Basic: "} {
+		check(false, encoded, "", "", "Authorization", scheme+encoded)
+	}
+	if a := s.endpoint("GET", "echo", "", "Authorization", "Basic dTpw", "Sec-Fetch-Site", "cross-site"); a.Status != 200 || strings.Contains(a.Text, "dTpw") {
+		s.T.Errorf("password that a browser has cached for the API: got %d %s", a.Status, a.Text)
+	}
+	s.site(200, "dTpw", "GET /api/echo", "", "Authorization", "Basic dTpw", "Sec-Fetch-Site", "none")
+	if a := s.endpoint("GET", "away?access_token="+s.user, "", "Authorization", "Bearer "+s.Super); a.Status != 500 {
+		s.T.Errorf("redirect of an administrator: got %d", a.Status)
+	}
+	for pair, visible := range map[string]bool{"other@example.org:hook": true, superuser: false} {
+		s.setSecret("INBOUND", pair)
+		check(visible, basicHeader(pair), "", "", "Authorization", basicHeader(pair))
+		check(false, basicHeader(pair+"x"), "", "", "Authorization", basicHeader(pair+"x"))
+	}
 }
 
 func checkEndpointClient(s *shop) {

@@ -85,6 +85,16 @@ func fileNameOf(canonical string) string {
 	return name
 }
 
+// DecodePath returns a request path in the form in which it is compared with the names of files,
+// but with a leading slash. It returns "" if the path is invalid.
+func DecodePath(raw string) string {
+	canonical, ok := parseRequestPath(raw)
+	if !ok {
+		return ""
+	}
+	return "/" + fileNameOf(canonical)
+}
+
 // escapePath percent-encodes each segment of a path.
 func escapePath(name string) string { return strings.ReplaceAll(url.PathEscape(name), "%2F", "/") }
 

@@ -1,6 +1,8 @@
 package wire
 
 import (
+	"bytes"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -38,12 +40,30 @@ func (r *Request) Verb() string { return string(r.fh.Method()) }
 // RawQuery returns the query string exactly as the client sent it.
 func (r *Request) RawQuery() string { return r.rawQuery }
 
-// Headers returns all request headers as pairs of name and value.
-func (r *Request) Headers() (all [][2]string) {
-	for name, value := range r.fh.Request.Header.All() {
-		all = append(all, [2]string{string(name), string(value)})
+// Headers iterates over the names and values of the request headers, which the caller must not
+// retain. A site gets its cookies exactly as the client sent them, although fasthttp drops or
+// changes those that contain quotes.
+func (r *Request) Headers() iter.Seq2[[]byte, []byte] {
+	h := &r.fh.Request.Header
+	if !r.site {
+		return h.All()
 	}
-	return all
+	return func(yield func(name, value []byte) bool) {
+		var cookies [][]byte
+		for line := range bytes.Lines(h.RawHeaders()) {
+			if name, value, _ := bytes.Cut(line, []byte(":")); bytes.EqualFold(name, []byte("Cookie")) {
+				cookies = append(cookies, bytes.TrimSpace(value))
+			}
+		}
+		for name, value := range h.All() {
+			if string(name) != "Cookie" && !yield(name, value) {
+				return
+			}
+		}
+		if cookies != nil {
+			yield([]byte("Cookie"), bytes.Join(cookies, []byte("; ")))
+		}
+	}
 }
 
 // AllowLong extends the request's deadline by [MaxActionTime], once.
