@@ -13,6 +13,7 @@ import (
 	"math"
 	"path"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/sitefile"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -63,6 +64,7 @@ type packer struct {
 
 	// These fields describe the last entry of files.
 	reading, compressing bool
+	expectsUTF8          bool // whether the default type declares UTF-8, and the file is valid so far
 	sum                  hash.Hash
 	compressor           *gzip.Writer
 	compressed           bytes.Buffer
@@ -167,7 +169,7 @@ func (p *packer) Read(dst []byte) (n int, err error) {
 }
 
 func (p *packer) errTooLarge() error {
-	return fault.New(fault.RequestTooLarge, "site exceeds the limit of %d bytes, which includes a compressed copy of each text file", p.limit)
+	return fault.New(fault.RequestTooLarge, "site exceeds the limit of %d bytes, which includes a compressed copy of each text file and a copy for each link; remove files, or raise the server's --max-asset-mb", p.limit)
 }
 
 // nextFile processes the next header of the archive.
@@ -236,6 +238,7 @@ func (p *packer) startFile(h *tar.Header) error {
 		return fault.New(fault.RequestTooLarge, "file names of the site exceed the limit of %d bytes in total", maxManifestBytes)
 	}
 	t, _ := typeOf(name)
+	p.expectsUTF8 = strings.HasSuffix(t.media, "charset=utf-8")
 	p.compressing = t.compress && h.Size >= minCompressBytes && h.Size <= maxCompressBytes
 	memory, capacity := 3*len(name)+2*fileOverhead, 0
 	if p.compressing {
@@ -276,11 +279,20 @@ func (p *packer) readChunk() error {
 	p.pending = p.chunk[:n]
 	return p.budget.Compute(n, func() (err error) {
 		_, _ = p.sum.Write(p.pending) // hash.Write never returns an error.
+		if p.expectsUTF8 && !isUTF8Chunk(p.pending) {
+			p.expectsUTF8 = false
+			p.warn("%s is not UTF-8; convert it, or set its charset with Content-Type in _headers", p.files[len(p.files)-1].path)
+		}
 		if p.compressing {
 			_, err = p.compressor.Write(p.pending)
 		}
 		return err
 	})
+}
+
+// isUTF8Chunk reports whether b is valid UTF-8, except for incomplete characters at its ends.
+func isUTF8Chunk(b []byte) bool {
+	return utf8.Valid(bytes.TrimFunc(b, func(r rune) bool { return r == utf8.RuneError }))
 }
 
 func (p *packer) endFile() error {

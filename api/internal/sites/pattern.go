@@ -124,7 +124,7 @@ func (p *pattern) parseGlob(text, destination string) (glob, error) {
 			continue
 		}
 		found := slices.DeleteFunc(wildcardSyntax.FindAllStringIndex(part, -1), func(at []int) bool {
-			return part[at[0]] == ':' && at[0] > 0 && !strings.Contains("@-_.~*", part[at[0]-1:at[0]]) && !strings.Contains(destination, part[at[0]:at[1]])
+			return part[at[0]] == ':' && at[0] > 0 && !strings.ContainsAny(part[at[0]-1:at[0]], "@-_.~*") && !strings.Contains(destination, part[at[0]:at[1]])
 		})
 		if len(found) == 0 {
 			parts = append(parts, canonicalLiteral(part))

@@ -217,3 +217,11 @@ func TestLongURLsAreChargedForSubstitution(t *testing.T) {
 		t.Errorf("got cost %d, want at least %d", got, want)
 	}
 }
+
+func TestTextInAnotherEncodingCausesAWarning(t *testing.T) {
+	const eucKR = "<p>\xb9\xae\xbc\xad</p>"
+	_, warnings, err := deployText("index.html\n== old.html\n" + eucKR + "\n== a.png\n" + eucKR + "\n== new.html\n" + strings.Repeat("문서", packChunkBytes/2))
+	if err != nil || len(warnings) != 1 || !strings.HasPrefix(warnings[0], "old.html is not UTF-8") {
+		t.Errorf("got warnings %q and error %v, want one warning about old.html", warnings, err)
+	}
+}

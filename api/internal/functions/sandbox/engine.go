@@ -113,7 +113,7 @@ func (e *Engine) Reserve(org entity.ID, n int64) bool {
 	return true
 }
 
-// checkPoolSize returns an error if a bundle needs a larger pool, because a retry could not succeed.
+// checkPoolSize returns an error if a bundle needs a larger pool, because a retry cannot succeed.
 func (e *Engine) checkPoolSize(needed int64) error {
 	if needed <= e.config.Memory {
 		return nil
