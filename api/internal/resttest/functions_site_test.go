@@ -236,6 +236,8 @@ func checkTokenAPI(s *shop) {
 	}
 	_ = json.Unmarshal([]byte(s.site(200, "kim", "POST /api/users", kim, "User-Agent", "Conduit/1").Text), &got)
 	s.site(422, `"errors":{"email":`, "POST /api/users", strings.Replace(kim, "kim", "kim2", 1))
+	s.site(422, `"errors":{"username":`, "POST /api/users", strings.Replace(kim, "kim", "", 1))
+	s.site(422, `"errors":{"email":`, "POST /api/users/login", "{}")
 	s.site(200, "kim@example.org", "GET /api/user", "", "Authorization", "Token "+got.User.Token)
 	s.site(401, "", "GET /api/user", "")
 	if list := s.rest("GET", "/users/kim/_sessions", nil).Text; !strings.Contains(list, "Conduit/1") {
