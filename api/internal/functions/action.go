@@ -40,7 +40,7 @@ type eventLoop struct {
 	timer    *time.Timer       // fires when the guest's earliest timer is due
 	sleeping bool              // whether the timer is set
 
-	slots                chan struct{}              // semaphore for requests in flight
+	fetchSlots, appSlots chan struct{}              // semaphores for requests in flight
 	pending              map[int]context.CancelFunc // unfinished requests, by number; nil if aborted
 	responded            []int                      // numbers of the fetches whose headers have arrived
 	fetches, appRequests int
@@ -61,7 +61,8 @@ func (r *run) act(parent context.Context, id string) (*command.FunctionResult, e
 	}
 	l := &eventLoop{
 		id: id, ctx: ctx, tasks: make(chan func() error), timer: time.NewTimer(r.runtime.elapsed),
-		slots: make(chan struct{}, maxConcurrentRequests), pending: map[int]context.CancelFunc{},
+		fetchSlots: make(chan struct{}, maxConcurrentRequests), appSlots: make(chan struct{}, maxConcurrentRequests),
+		pending: map[int]context.CancelFunc{},
 	}
 	l.timer.Stop()
 	r.loop = l

@@ -239,9 +239,13 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 	if !out.App && t.r.s.parts.Paused() {
 		return in, errPaused
 	}
+	slots := t.r.loop.fetchSlots
+	if out.App { // These requests have no timeout while they wait, so stalled fetches must not block them.
+		slots = t.r.loop.appSlots
+	}
 	select {
-	case t.r.loop.slots <- struct{}{}:
-		defer func() { <-t.r.loop.slots }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
 	case <-req.Context().Done():
 		return in, req.Context().Err()
 	}

@@ -23,6 +23,7 @@ import (
 const (
 	hookCPU         = 100 * time.Millisecond // limit for one run of a hook
 	requestHookCPU  = time.Second            // limit for all runs of one request
+	requestSetupCPU = 4 * time.Second        // limit for the top-level code that those runs repeat
 	hookTimeout     = 15 * time.Second       // applies only if the write has no deadline
 	maxHookRecords  = 20                     // log records of one request, excluding a failure
 	hookValueBytes  = 64 << 20               // minimum size of [Service.hookValues]
@@ -37,6 +38,7 @@ type hookRunner struct {
 	app    *wire.Application
 	caller caller
 	cpu    time.Duration // total of all runs so far
+	setup  time.Duration // total of [sandbox.Run.SetupCPU] so far
 	logged int           // number of log records so far
 	held   int64         // bytes of [Service.hookValues] that the current run holds
 }
@@ -59,6 +61,7 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	}
 	if r.guest != nil {
 		h.cpu += r.guest.CPU()
+		h.setup += r.guest.SetupCPU()
 	}
 	r.args = nil
 	switch {
@@ -69,6 +72,8 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	case errors.Is(cause, sandbox.ErrCPU):
 		cause = exceeded("the hook exceeded its CPU time limit of %v", hookCPU)
 	case cause != nil:
+	case h.setup > requestSetupCPU:
+		cause = exceeded("the top-level code runs before each hook because it uses random values, and exceeded its CPU time limit of %v per request; move that use into a handler, or write fewer entities per request", requestSetupCPU)
 	case r.result.Rejected:
 		result = validation.HookResult{Rejected: true, Reason: r.result.Reason, Message: r.result.Message, Property: r.result.Property}
 	default:

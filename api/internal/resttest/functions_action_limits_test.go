@@ -64,3 +64,16 @@ func TestActionLimitsAndSecretDeletion(t *testing.T) {
 			if (!/private network/.test(await fetch('http://' + host + ':1').catch(e => e.message))) reached.push(host)
 		return reached`))
 }
+
+func TestStalledFetchesDoNotBlockTheApplication(t *testing.T) {
+	t.Parallel()
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	}))
+	t.Cleanup(service.Close)
+	s := shopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
+	s.deploy(actor)
+	s.returns("[]", s.eval("act", `for (let i = 0; i < 16; i++) await fetch('`+service.URL+`')
+		return ctx.collection('items').take(1)`))
+}

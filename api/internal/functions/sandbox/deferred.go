@@ -1,5 +1,7 @@
 package sandbox
 
+import "time"
+
 // A random value in a snapshot would repeat in every run, and so would the IDs and nonces that a
 // package derives from it. If top-level code requests one, the program is loaded again with an
 // import of gateModule. That snapshot has the compiled bundle, and each run evaluates it.
@@ -7,6 +9,13 @@ const (
 	gateModule = "trellis:gate"
 	gateSource = "await new Promise((resolve) => { globalThis.__resume = resolve })"
 )
+
+// deferredCPU limits the top-level code of one run. It is the limit that 0.2 had for a whole load.
+const deferredCPU = 2 * time.Second
+
+// SetupCPU returns the CPU time that the run has spent on deferred top-level code. [Run.CPU] does
+// not include it.
+func (r *Run) SetupCPU() time.Duration { return r.setupCPU }
 
 // randomnessError stops a load whose top-level code requests a random value.
 type randomnessError struct{ stack string }
@@ -19,11 +28,12 @@ func (e *randomnessError) Error() string {
 // host, no console and its own CPU limit.
 func (r *Run) evaluateDeferred() {
 	options := r.options
-	r.options.Host, r.options.Console, r.options.CPU = nil, nil, loadCPU
+	r.options.Host, r.options.Console, r.options.CPU = nil, nil, deferredCPU
 	r.loading = true
 	r.invoke("resume", "", "")
 	r.requireLoaded()
 	r.options, r.rejected = options, nil
+	r.setupCPU = r.CPU()
 	r.cpu, r.cpuMark = 0, threadCPU()
 	if options.Console != nil {
 		options.Console("debug", r.image.deferredBy.Error())

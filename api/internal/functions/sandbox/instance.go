@@ -114,7 +114,11 @@ func (m *linearMemory) Reallocate(size uint64) []byte {
 		abortOn(fmt.Errorf("%w of %d MiB", ErrMemory, MaxMemoryBytes>>20))
 	}
 	if more := int(size) - m.size; more > 0 {
-		abortOn(m.in.run.Charge(int64(more)))
+		r := m.in.run
+		if r.loading && r.options.Background { // Deferred top-level code needs this memory in every run.
+			abortOn(r.program.engine.checkPoolSize(4 * (r.charged + int64(more))))
+		}
+		abortOn(r.Charge(int64(more)))
 		m.size += more
 	}
 	if err := unix.Mprotect(m.bytes(), unix.PROT_READ|unix.PROT_WRITE); err != nil {

@@ -19,7 +19,12 @@ import (
 )
 
 const (
-	loadCPU = 8 * time.Second
+	// loadCPU is the CPU limit of a load, and also its increase for each MiB of code. Real packages
+	// need about a third of that, which leaves a margin for slower nodes.
+	loadCPU = 4 * time.Second
+	// reloadDelay is the time for which a program reports a failure of its top-level code, instead of
+	// running that code again.
+	reloadDelay = 30 * time.Second
 	// minMappedBytes is the size from which a snapshot is mapped, because copying it would cost more
 	// than the page faults of a typical run.
 	minMappedBytes = 3 << 20
@@ -68,9 +73,11 @@ type Program struct {
 	deferredBy *randomnessError // error of an earlier load, or nil; guarded by loading
 
 	// The following fields are guarded by engine.mu.
-	image   *image        // nil if evicted
-	element *list.Element // position in engine.cached
-	idle    []*instance
+	image    *image        // nil if evicted
+	element  *list.Element // position in engine.cached
+	idle     []*instance
+	failure  error // last error of the top-level code, or nil
+	failedAt time.Time
 }
 
 // image is the state of the guest after loading. Only refs changes.
@@ -184,6 +191,9 @@ func (p *Program) finishLoad(r *Run, results chan<- loadResult, abandoned <-chan
 		img.refs++
 		p.image, p.element = img, e.cached.PushBack(p)
 	}
+	if errors.As(err, new(*Exception)) || errors.Is(err, ErrCPU) || errors.Is(err, ErrMemory) || errors.Is(err, ErrStack) || errors.Is(err, ErrMisuse) {
+		p.failure, p.failedAt = err, time.Now()
+	}
 	e.mu.Unlock()
 	select {
 	case results <- loadResult{img, err}:
@@ -202,6 +212,9 @@ func (p *Program) cachedImage() (*image, error) {
 	defer e.mu.Unlock()
 	if p.closed.Load() || e.closed.Load() {
 		return nil, ErrClosed
+	}
+	if p.failure != nil && time.Since(p.failedAt) < reloadDelay {
+		return nil, p.failure
 	}
 	if p.image != nil {
 		p.image.refs++
@@ -234,6 +247,7 @@ func (p *Program) prepareLoad(ctx context.Context, r *Run) error {
 	case len(bundle.SourceMap) > entity.MaxSourceMap:
 		return &Exception{Message: fmt.Sprintf("sourceMap must be at most %d bytes (got %d)", entity.MaxSourceMap, len(bundle.SourceMap))}
 	}
+	r.options.CPU += (loadCPU * time.Duration(len(bundle.Code)) >> 20).Truncate(time.Second)
 	r.loading, r.code, r.sourceMap = true, bundle.Code, &sourceMap{text: bundle.SourceMap}
 	return r.Charge(int64(len(bundle.Code) + len(bundle.SourceMap)))
 }

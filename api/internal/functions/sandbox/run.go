@@ -62,7 +62,8 @@ type Run struct {
 	rejected  []rejection
 	unhandled bool // whether a call has returned with an unhandled rejection
 
-	cpu time.Duration // CPU time used before cpuMark
+	cpu      time.Duration // CPU time used before cpuMark
+	setupCPU time.Duration // see [Run.SetupCPU]
 
 	// The following fields describe the current entry.
 	ctx         context.Context // nil outside of an entry
