@@ -8,21 +8,35 @@ import { fileURLToPath } from 'node:url'
 import { gzipSync } from 'node:zlib'
 import { build, transform } from 'esbuild'
 
-const maxGzipBytes = 22_150 // size limit of client.js after minification and compression
+const maxGzipBytes = 22_500 // size limit of client.js after minification and compression
 process.chdir(fileURLToPath(new URL('.', import.meta.url)))
 
 // The files are not minified, so that stack traces are readable without the source maps.
 const outputs = {}
 const parserLicense = readFileSync('node_modules/eventsource-parser/LICENSE', 'utf8')
+const idbLicense = readFileSync('node_modules/idb/LICENSE', 'utf8')
+
+// Other entry points import client.js, so that an application has one copy of its classes.
+const importClient = {
+  name: 'import-client',
+  setup(build) {
+    build.onResolve({ filter: /^\.\.?\/index\.js$/ }, () => ({
+      path: './client.js',
+      external: true,
+    }))
+  },
+}
 for (const [entry, outfile, banner] of [
   ['index', 'client.js', `/*! Includes eventsource-parser:\n\n${parserLicense}*/`],
   ['react', 'react.js', ''],
+  ['offline', 'offline.js', `/*! Includes idb:\n\n${idbLicense}*/`],
 ]) {
   const { outputFiles } = await build({
     entryPoints: [`src/${entry}.ts`],
     outfile,
     bundle: true,
     external: ['react'],
+    plugins: [importClient],
     format: 'esm',
     target: 'es2020',
     sourcemap: true,
@@ -114,6 +128,13 @@ try {
   outputs['client.d.ts'] = declarations
   outputs['react.d.ts'] =
     header + readFileSync(join(types, 'react.d.ts'), 'utf8').replace('./index.js', './client.js')
+  outputs['offline.d.ts'] =
+    header +
+    ['offline/types.d.ts', 'offline.d.ts']
+      .map((name) => readFileSync(join(types, name), 'utf8'))
+      .join('')
+      .replace(/^.* from '\.\/offline\/.*\n/gm, '')
+      .replace(/\.?\.\/index\.js/g, './client.js')
 } finally {
   rmSync(types, { recursive: true })
 }

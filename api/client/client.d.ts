@@ -542,6 +542,11 @@ declare interface Condition {
         };
     };
 }
+/** Describes a result of a live query. */
+declare interface LiveStatus {
+    /** True if offline support delivers a result that the server is not keeping up to date. */
+    stale: boolean;
+}
 /** One page of query results. */
 declare interface Page<T> {
     entities: Entity<T>[];
@@ -571,7 +576,7 @@ declare class Aggregate<Row extends object = Properties> {
      */
     rows({ signal }?: RequestOptions): Promise<Row[]>;
     /** Like `Query.live`, but calls `callback` with the rows initially and whenever they change. */
-    live(callback: (rows: Row[]) => void, onError?: (error: Error) => void): () => void;
+    live(callback: (rows: Row[], status: LiveStatus) => void, onError?: (error: Error) => void): () => void;
 }
 /**
  * A lazily executed query. No request is sent until you iterate with `for await` or call `take`,
@@ -623,7 +628,7 @@ declare class Query<T extends object = Properties> implements AsyncIterable<Enti
      * connect for `retryTimeout`; the client keeps trying, and calls `callback` when it succeeds. By
      * default, errors are logged to the console. Returns a function that unsubscribes.
      */
-    live(callback: (entities: Entity<T>[]) => void, onError?: (error: Error) => void): () => void;
+    live(callback: (entities: Entity<T>[], status: LiveStatus) => void, onError?: (error: Error) => void): () => void;
 }
 /**
  * A collection of entities, such as `items`. Used as a query, it returns all its entities, newest
@@ -761,7 +766,6 @@ declare interface BatchCondition extends Condition {
  */
 declare class Batch {
     private readonly app;
-    private readonly operations;
     /**
      * Creates an entity and returns a placeholder reference for use in the same batch. The
      * placeholder's `uuid` can also be used as a property value.
@@ -1170,9 +1174,9 @@ declare class App<C extends {
      * result changes. A `Rejection` or a failure of the function ends the subscription. See
      * `Query.live` for `onError` and the returned function.
      */
-    live(name: 0 extends 1 & F ? string : never, args: unknown, callback: (result: any) => void, onError?: (error: Error) => void): () => void;
+    live(name: 0 extends 1 & F ? string : never, args: unknown, callback: (result: any, status: LiveStatus) => void, onError?: (error: Error) => void): () => void;
     /** Subscribes to a query function, with the argument and result types from the module `F`. */
-    live<N extends FunctionName<F, 'query'>>(name: N, args: FunctionArgs<F, N>, callback: (result: FunctionResult<F, N>) => void, onError?: (error: Error) => void): () => void;
+    live<N extends FunctionName<F, 'query'>>(name: N, args: FunctionArgs<F, N>, callback: (result: FunctionResult<F, N>, status: LiveStatus) => void, onError?: (error: Error) => void): () => void;
     /** Starts a batch: a set of operations that are applied atomically. */
     batch(): Batch;
     /** Returns a new time-ordered UUID (version 7). Pass it to `upsert` to create an entity. */
@@ -1445,7 +1449,7 @@ export { Management, type Admin, type ApplyOptions, type ApplyResult, type Colle
 export { ql, pattern, property, type Ql, type Pattern, type Value };
 export type { Client, Options, Redirect };
 export type { ClientCredentials, Store, TokenSource };
-export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, FileUrlOptions, Id, Input, New, Page, PageOptions, Properties, Query, Ref, SignedUrl, SignOptions, };
+export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, FileUrlOptions, Id, Input, LiveStatus, New, Page, PageOptions, Properties, Query, Ref, SignedUrl, SignOptions, };
 export type { Batch, BatchCondition, Increments, Result };
 export type { Invitation, Invitations, Member, Team, TeamProperties, TeamQuery, Teams, };
 export type { Site, SiteStatus };

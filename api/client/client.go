@@ -24,6 +24,7 @@ import (
 // files holds the contents of the npm package. It must match "files" in package.json.
 //
 //go:embed package.json README.md LICENSE client.js client.js.map client.d.ts react.js react.js.map react.d.ts
+//go:embed offline.js offline.js.map offline.d.ts
 var files embed.FS
 
 // Declarations returns the TypeScript declarations of the client library.

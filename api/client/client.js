@@ -466,6 +466,8 @@ var Transport = class {
      * timer nor a signal of their own.
      */
     __publicField(this, "hasOwnTimeout", false);
+    /** Receives true when a node serves a request, and false when all nodes have failed to. */
+    __publicField(this, "onReachable");
     Object.seal(this);
   }
   /** The URL of the node that receives the next request. */
@@ -501,6 +503,7 @@ var Transport = class {
     const deadline = Date.now() + this.retryTimeout;
     for (let attempt = 1; ; attempt++) {
       throwIfAborted(signal);
+      message.onAttempt?.();
       const node = this.currentNode;
       const controller = this.hasOwnTimeout ? void 0 : new AbortController();
       const onAbort = () => controller?.abort(signal?.reason);
@@ -540,6 +543,7 @@ var Transport = class {
             503
           );
         } else if (response.ok) {
+          this.onReachable?.(true);
           if (as) clearTimeout(timer);
           if (as === "stream") {
             streaming = true;
@@ -567,6 +571,8 @@ var Transport = class {
         clearTimeout(timer);
         if (!streaming) signal?.removeEventListener("abort", onAbort);
       }
+      if (error instanceof UnavailableError && attempt >= this.nodes.length)
+        this.onReachable?.(false);
       const rateLimited = error.status === 429 && !message.isAttempt;
       if (noRetry || !(rateLimited || [0, 502, 503, 504].includes(error.status))) throw error;
       if (!rateLimited && this.currentNode === node)
@@ -1076,6 +1082,7 @@ var Batch = class {
   /** @internal */
   constructor(app) {
     __publicField(this, "app", app);
+    /** @internal */
     __publicField(this, "operations", []);
   }
   /**
@@ -1425,6 +1432,15 @@ var Session = class _Session {
     if (!this.isAsync) this.parse(this.store.getItem(this.key));
     return this.state && this.state.expires > Date.now() ? this.state : void 0;
   }
+  /** The session, if it has expired. It remains stored until the user signs in or out. */
+  get expired() {
+    return this.current || this.credentials || !this.state?.token ? void 0 : this.state;
+  }
+  /** Throws a `SignedOutError` if the session has expired, so that the user never acts as a guest. */
+  requireUnexpired() {
+    if (this.expired)
+      throw new SignedOutError("expired_token", "The session has expired; sign in or sign out");
+  }
   /** The token that is available without waiting. */
   get token() {
     const { source } = this;
@@ -1445,6 +1461,7 @@ var Session = class _Session {
       });
       return current.token;
     }
+    this.requireUnexpired();
     if (source instanceof _Session) return source.accessToken();
     return typeof source === "function" ? source() : source;
   }
@@ -1464,7 +1481,7 @@ var Session = class _Session {
     } catch (error) {
       const mustEnroll = error?.code === "mfa_enrollment_required" && !this.current?.anonymous && this.current?.user?.type === "user";
       if (!(error instanceof SignedOutError || mustEnroll)) throw error;
-      await this.discard(token);
+      await this.discard(token, error);
       if (isRetry || !(this.credentials || token && uuid && uuid === this.uuid)) throw error;
       return this.send(method, path, message, true);
     }
@@ -1492,7 +1509,7 @@ var Session = class _Session {
     try {
       return await started;
     } catch (error) {
-      await this.discard(error instanceof SignedOutError ? token : issued).catch(() => {
+      await this.discard(error instanceof SignedOutError ? token : issued, error).catch(() => {
       });
       throw error;
     }
@@ -1516,6 +1533,7 @@ var Session = class _Session {
     this.requireUserClient("sign out");
     this.signOuts++;
     if (!this.loaded) await this.ready;
+    if (this.expired) return this.save(void 0);
     const { current, source } = this;
     const token = current?.token ?? (source instanceof _Session ? void 0 : await this.accessToken());
     if (!token) return;
@@ -1543,15 +1561,17 @@ var Session = class _Session {
       if (latest?.token === previous) await this.save(state);
       return state.user;
     } catch (error) {
-      if (error instanceof SignedOutError) await this.discard(previous);
+      if (error instanceof SignedOutError) await this.discard(previous, error);
       throw error;
     }
   }
   /** Ends the session, unless its token has changed, for example in another tab. */
-  async discard(token) {
+  async discard(token, cause) {
     if (token && this.replacing) await this.replacing;
-    if (token && this.current?.token === token) await this.save(void 0);
-    else if (this.source instanceof _Session) await this.source.discard(token);
+    const hasExpired = cause?.code === "expired_token";
+    if (token && this.current?.token === token)
+      await this.save(hasExpired ? { ...this.state, expires: 0 } : void 0);
+    else if (this.source instanceof _Session) await this.source.discard(token, cause);
   }
   /** Replaces the session immediately, and resolves when the store has saved it. */
   async save(state) {
@@ -2475,16 +2495,19 @@ var Feed = class _Feed {
   }
   serve({ on, isList, onResults, onError }) {
     const existing = this.subscriptions.get(on);
-    if (existing) {
-      existing.consistent = false;
-      existing.changed = true;
-      this.reconnect();
-    }
+    if (existing) this.refresh(existing);
     return this.listen(on, isList, {
       order: () => 0,
       callback: onResults,
       onError: (error) => onError(error, !this.subscriptions.has(on))
     });
+  }
+  /** Withholds a subscription's results until the server has updated them. */
+  refresh(sub) {
+    sub.consistent = false;
+    sub.changed = true;
+    sub.shared = void 0;
+    this.reconnect();
   }
   listen(on, isList, listener) {
     this.unwatch ?? (this.unwatch = this.watchSession());
@@ -2511,11 +2534,13 @@ var Feed = class _Feed {
       this.subscriptions.set(on, subscription);
       this.reconnect();
     }
-    return () => {
+    const unsubscribe = () => {
       subscription.listeners.delete(listener);
       if (this.member || [...this.subscriptions.values()].every((sub) => !sub.listeners.size))
         this.reconnect();
     };
+    unsubscribe.refresh = () => this.refresh(subscription);
+    return unsubscribe;
   }
   /**
    * Records the current token. If the `token` option has supplied a new one, which may belong to
@@ -2633,12 +2658,13 @@ var Feed = class _Feed {
     this.member = void 0;
   }
   share(sub) {
-    return sub.shared ?? (sub.shared = {
+    const shared = sub.shared ?? (sub.shared = {
       on: sub.on,
       isList: !!sub.list,
-      onResults: (results) => replaceResults(sub, results),
+      onResults: (results) => sub.shared === shared && replaceResults(sub, results),
       onError: (error, isRejected) => isRejected ? this.cancel([[sub, error]]) : reportOutage([sub], error)
     });
+    return shared;
   }
   /** Reads a stream, and reopens it after errors, until `signal` is aborted. */
   async keepConnected(subscriptions, position, isPolled, signal) {
@@ -2828,7 +2854,8 @@ function notify(subscription, listener) {
   if (!subscription.listeners.has(listener)) return;
   try {
     listener.callback(
-      subscription.list?.slice() ?? [...subscription.entities.values()].sort(listener.order)
+      subscription.list?.slice() ?? [...subscription.entities.values()].sort(listener.order),
+      { stale: false }
     );
   } catch (error) {
     reportError(subscription, listener, error);
@@ -2840,6 +2867,30 @@ function reportError(subscription, listener, error) {
   } catch (cause) {
     reportCallbackError(cause);
   }
+}
+
+// src/overlay.ts
+function applyWrites(results, writes) {
+  let list = [...results];
+  for (const { kind, uuid, properties } of writes) {
+    if (kind === "remove") {
+      list = list.filter((entity) => entity.uuid !== uuid);
+      continue;
+    }
+    if (kind === "create" && !list.some((entity) => entity.uuid === uuid)) {
+      const created = parseInt(uuid.replace("-", "").slice(0, 12), 16);
+      const metadata = { etag: "", path: "", expand: {} };
+      list.unshift({ uuid, type: "", created, modified: created, metadata });
+    }
+    list = list.map((entity) => entity.uuid === uuid ? withChanges(entity, properties) : entity);
+  }
+  return list;
+}
+function withChanges(entity, changes) {
+  const { uuid, type, created, modified, metadata } = entity;
+  const merged = Object.entries({ ...entity, ...changes });
+  const stored = merged.filter(([, value]) => value !== null && value !== "");
+  return { ...Object.fromEntries(stored), uuid, type, created, modified, metadata };
 }
 
 // src/providers.ts
@@ -3070,6 +3121,11 @@ var App = class extends Client {
     /** @internal */
     __publicField(this, "feed");
     /**
+     * The optimistic overlay, for the other entry points.
+     * @internal
+     */
+    __publicField(this, "applyWrites", applyWrites);
+    /**
      * The requests for signed URLs that have not been sent yet, by path.
      * @internal
      */
@@ -3159,7 +3215,7 @@ var App = class extends Client {
   live(name, args = {}, callback, onError) {
     checkFunctionName(name);
     const path = `/_functions/${name}:${encodeJson(args)}`;
-    return this.feed.addList(path, ([result]) => callback(result), onError);
+    return this.feed.addList(path, ([result], status) => callback(result, status), onError);
   }
   /** Starts a batch: a set of operations that are applied atomically. */
   batch() {
@@ -3292,6 +3348,8 @@ var Management = class extends Client {
    * named `sandbox` that allows unauthenticated access.
    */
   async createOrganization(organization, options) {
+    await this.ready;
+    if (this.session.expired) await this.signOut();
     await this.request("POST", "/orgs", organization, options);
     return this.signIn(organization.username, organization.password);
   }

@@ -1,5 +1,6 @@
 // Generated from api/client/src by `make client`. Do not edit.
-import type { Aggregate, App, Changes, Client, Collection, Entity, FileMetadata, FunctionArgs, FunctionName, FunctionResult, New, Query, SignOptions, TeamQuery } from './client.js';
+import type { Aggregate, App, Changes, Client, Collection, Entity, FileMetadata, FunctionArgs, FunctionName, FunctionResult, LiveStatus, New, Query, SignOptions, TeamQuery } from './client.js';
+import type { Connection, OfflineQueue, OfflineState } from './offline.js';
 /** The result of `useUser`. */
 export interface UserState<U> {
     /** The signed-in user, or `undefined`. */
@@ -20,6 +21,9 @@ export interface QueryState<Row> {
  * Writes with optimistic updates. Each function changes `data` immediately and sends the write. If
  * the write fails, it rolls the change back and rejects with the error. Writes to the same entity
  * are sent in order.
+ *
+ * With offline support, the functions queue the write and resolve with a placeholder when it is
+ * stored. `usePendingWrites` then reports rejections.
  */
 export interface Mutations<T extends object> {
     /** Creates an entity with a UUID that the client generates, which requires `put` permission. */
@@ -58,14 +62,18 @@ export type Optional<Q> = Q | false | null | undefined;
 export declare function useUser<U extends {
     uuid: string;
 }>(client: Client<U>): UserState<U>;
+/** Returns the connection state of the queue that `offline` has returned. */
+export declare function useConnection(queue: OfflineQueue): Connection;
+/** Returns the current user's pending and rejected writes, from all tabs. */
+export declare function usePendingWrites(queue: OfflineQueue): Omit<OfflineState, 'connection'>;
 /**
  * Subscribes to a query or an aggregate, like `live`. It subscribes again when the text of the query
  * or the signed-in user changes, and never returns the results of another query or user.
  */
-export declare function useLiveQuery<T extends object>(query: Optional<Query<T>>): QueryState<Entity<T>> & Mutations<T>;
-export declare function useLiveQuery<Row extends object>(query: Optional<Aggregate<Row> | TeamQuery<Row>>): QueryState<Row>;
+export declare function useLiveQuery<T extends object>(query: Optional<Query<T>>): QueryState<Entity<T>> & LiveStatus & Mutations<T>;
+export declare function useLiveQuery<Row extends object>(query: Optional<Aggregate<Row> | TeamQuery<Row>>): QueryState<Row> & LiveStatus;
 /** The result of `useLiveFunction`. */
-export interface FunctionState<Result> extends Omit<QueryState<never>, 'data'> {
+export interface FunctionState<Result> extends Omit<QueryState<never>, 'data'>, LiveStatus {
     /** The function's result, or `undefined` until it first arrives. */
     data: Result | undefined;
 }

@@ -7,6 +7,27 @@ import { useCallback, useEffect, useMemo, useState, useSyncExternalStore } from 
 function useUser(client) {
   return useSession(client);
 }
+var loadingQueue = {
+  loading: true,
+  connection: "connecting",
+  pending: [],
+  rejected: [],
+  error: void 0
+};
+function useQueue(queue, select) {
+  return useSyncExternalStore(
+    useCallback((onChange) => queue?.subscribe(onChange) ?? (() => {
+    }), [queue]),
+    () => select(queue?.state ?? loadingQueue),
+    () => select(loadingQueue)
+  );
+}
+function useConnection(queue) {
+  return useQueue(queue, (state) => state.connection);
+}
+function usePendingWrites(queue) {
+  return useQueue(queue, (state) => state);
+}
 var loadingSession = /* @__PURE__ */ Symbol();
 function useSession(client) {
   const subscribe = useCallback(
@@ -44,20 +65,29 @@ function useLiveQuery(input) {
       results: old.source === source && isOutage(error2) ? old.results : void 0
     }));
     try {
-      return source?.query.live((results2) => setState({ source, results: results2 }), onError);
+      return source?.query.live(
+        (results2, status) => setState({ source, results: results2, ...status }),
+        onError
+      );
     } catch (error2) {
       return onError(error2);
     }
   }, [source]);
-  const { results, error } = source && state.source === source ? state : {};
+  const { results, error, stale } = source && state.source === source ? state : {};
   const { data, mutations } = useOptimistic(source, results);
-  return { data, error, loading: !!input && !results && !error, ...mutations };
+  return {
+    data,
+    error,
+    loading: !!input && !results && !error,
+    stale: !!results && !!(stale || error),
+    ...mutations
+  };
 }
 function useLiveFunction(app, name, args) {
-  const live = (callback, onError) => app.live(name, args, (result) => callback([result]), onError);
+  const live = (callback, onError) => app.live(name, args, (result, status) => callback([result], status), onError);
   const query = { app, path: name, text: JSON.stringify(args), live };
-  const { data, error, loading } = useLiveQuery(!!name && query);
-  return { data: data?.[0], error, loading };
+  const { data, error, loading, stale } = useLiveQuery(!!name && query);
+  return { data: data?.[0], error, loading, stale };
 }
 function isOutage(error) {
   return ["UnavailableError", "TooManyRequestsError"].includes(error.name);
@@ -68,7 +98,9 @@ function usePagedQuery(input, { pageSize = 20, total = false } = {}) {
   const [selected, setSelected] = useState({ list, page: 1 });
   const [version, setVersion] = useState(0);
   const page = selected.list === list ? selected.page : 1;
-  const request = useMemo(() => ({}), [list, page, total, version]);
+  const queue = source?.query.app.queue;
+  const queueState = useQueue(queue, (state2) => state2);
+  const request = useMemo(() => ({}), [list, page, total, version, queue?.finished]);
   const [state, setState] = useState({});
   const setPage = useCallback(
     (page2) => setSelected({ list, page: Math.max(1, Math.floor(page2) || 1) }),
@@ -78,7 +110,7 @@ function usePagedQuery(input, { pageSize = 20, total = false } = {}) {
   useEffect(() => {
     const controller = new AbortController();
     const { signal } = controller;
-    const requestedAt2 = ++clock;
+    const requestedAt2 = queue?.finished ?? ++clock;
     const offset = (page - 1) * pageSize;
     source?.query.page({ limit: pageSize + 1, offset, total, signal }).then(
       (result2) => {
@@ -95,7 +127,11 @@ function usePagedQuery(input, { pageSize = 20, total = false } = {}) {
   const current = source && state.source === source ? state : {};
   const { result, requestedAt = 0 } = current;
   const isCurrent = current.request === request;
-  const { data, mutations } = useOptimistic(source, result?.entities, { requestedAt, refresh });
+  const entities = useMemo(
+    () => result && (queue?.overlay(source.query, result.entities, requestedAt) ?? result.entities),
+    [result, queueState]
+  );
+  const { data, mutations } = useOptimistic(source, entities, { requestedAt, refresh });
   return {
     data,
     error: isCurrent ? current.error : void 0,
@@ -192,7 +228,7 @@ function useOptimistic(source, results, paging) {
     return () => controller.abort();
   }, [awaited.map(({ uuid }) => uuid).join()]);
   const data = useMemo(
-    () => results && pending.length ? source.query.arrange(applyWrites(results, pending)) : results,
+    () => results && pending.length ? source.query.arrange(source.query.app.applyWrites(results, pending)) : results,
     [results, pending]
   );
   const mutations = useMemo(() => {
@@ -203,6 +239,13 @@ function useOptimistic(source, results, paging) {
       const { app, path } = source.query;
       const collection = app.collection(decodeURIComponent(path.slice(1)));
       const properties = collection.encode(input, target);
+      if (app.queue) {
+        const query = source.query;
+        if (kind === "create") return app.queue.create(query, properties);
+        if (kind === "remove") return app.queue.delete(query, uuid);
+        await app.queue.update(query, target, properties);
+        return app.applyWrites([target], [{ kind, uuid, properties }])[0];
+      }
       const write = { source, kind, uuid, properties };
       const replace = (...next) => setWrites((list) => list.flatMap((old) => old.properties === properties ? next : old));
       const send = () => kind === "remove" ? collection.remove(uuid) : collection[kind === "create" ? "upsert" : "update"](uuid, properties);
@@ -229,33 +272,13 @@ function useOptimistic(source, results, paging) {
   }, [source, refresh]);
   return { data, mutations };
 }
-function applyWrites(results, writes) {
-  let list = [...results];
-  for (const { kind, uuid, properties } of writes) {
-    if (kind === "remove") {
-      list = list.filter((entity) => entity.uuid !== uuid);
-      continue;
-    }
-    if (kind === "create" && !list.some((entity) => entity.uuid === uuid)) {
-      const created = parseInt(uuid.replace("-", "").slice(0, 12), 16);
-      const metadata = { etag: "", path: "", expand: {} };
-      list.unshift({ uuid, type: "", created, modified: created, metadata });
-    }
-    list = list.map((entity) => entity.uuid === uuid ? withChanges(entity, properties) : entity);
-  }
-  return list;
-}
-function withChanges(entity, changes) {
-  const { uuid, type, created, modified, metadata } = entity;
-  const merged = Object.entries({ ...entity, ...changes });
-  const stored = merged.filter(([, value]) => value !== null && value !== "");
-  return { ...Object.fromEntries(stored), uuid, type, created, modified, metadata };
-}
 export {
+  useConnection,
   useFileUrl,
   useLiveFunction,
   useLiveQuery,
   usePagedQuery,
+  usePendingWrites,
   useUser
 };
 //# sourceMappingURL=react.js.map

@@ -1,9 +1,17 @@
 import { Batch } from './batch.js'
 import { Client, type Options } from './client.js'
-import { Collection, encodeSegment, type Entity, type Properties } from './collection.js'
+import {
+  Collection,
+  encodeSegment,
+  type Entity,
+  type LiveStatus,
+  type Properties,
+} from './collection.js'
 import type { CallParameters, FunctionArgs, FunctionName, FunctionResult } from './functions.js'
 import { encodeJson, entityBody, strict } from './json.js'
-import { Feed } from './live.js'
+import { Feed, type LiveSource } from './live.js'
+import type { OfflineQueue } from './offline.js'
+import { applyWrites } from './overlay.js'
 import { Providers, type ProviderToken } from './providers.js'
 import { Sessions, sendToAccount } from './security.js'
 import { Invitations, Teams } from './teams.js'
@@ -34,7 +42,17 @@ export type User = Entity<UserProperties>
  */
 export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Client<User> {
   /** @internal */
-  readonly feed: Feed
+  feed: LiveSource
+  /**
+   * The write queue, if offline support is enabled.
+   * @internal
+   */
+  declare queue: OfflineQueue | undefined
+  /**
+   * The optimistic overlay, for the other entry points.
+   * @internal
+   */
+  readonly applyWrites = applyWrites
   /**
    * The requests for signed URLs that have not been sent yet, by path.
    * @internal
@@ -195,25 +213,25 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
   live(
     name: 0 extends 1 & F ? string : never,
     args: unknown,
-    callback: (result: any) => void,
+    callback: (result: any, status: LiveStatus) => void,
     onError?: (error: Error) => void,
   ): () => void
   /** Subscribes to a query function, with the argument and result types from the module `F`. */
   live<N extends FunctionName<F, 'query'>>(
     name: N,
     args: FunctionArgs<F, N>,
-    callback: (result: FunctionResult<F, N>) => void,
+    callback: (result: FunctionResult<F, N>, status: LiveStatus) => void,
     onError?: (error: Error) => void,
   ): () => void
   live(
     name: string,
     args: unknown = {},
-    callback: (result: any) => void,
+    callback: (result: any, status: LiveStatus) => void,
     onError?: (error: Error) => void,
   ): () => void {
     checkFunctionName(name)
     const path = `/_functions/${name}:${encodeJson(args)}`
-    return this.feed.addList(path, ([result]) => callback(result), onError)
+    return this.feed.addList(path, ([result], status) => callback(result, status), onError)
   }
 
   /** Starts a batch: a set of operations that are applied atomically. */

@@ -50,7 +50,8 @@ export interface BatchCondition extends Condition {
  *     await batch.send()
  */
 export class Batch {
-  private readonly operations: object[] = []
+  /** @internal */
+  readonly operations: object[] = []
 
   /** @internal */
   constructor(private readonly app: App) {}

@@ -107,6 +107,12 @@ export interface Condition {
   ifMatch?: string | { readonly metadata: { readonly etag: string } }
 }
 
+/** Describes a result of a live query. */
+export interface LiveStatus {
+  /** True if offline support delivers a result that the server is not keeping up to date. */
+  stale: boolean
+}
+
 /** One page of query results. */
 export interface Page<T> {
   entities: Entity<T>[]
@@ -156,7 +162,10 @@ export class Aggregate<Row extends object = Properties> {
   }
 
   /** Like `Query.live`, but calls `callback` with the rows initially and whenever they change. */
-  live(callback: (rows: Row[]) => void, onError?: (error: Error) => void): () => void {
+  live(
+    callback: (rows: Row[], status: LiveStatus) => void,
+    onError?: (error: Error) => void,
+  ): () => void {
     return this.app.feed.add(this.path, this.text, true, callback, onError)
   }
 }
@@ -311,7 +320,10 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
    * connect for `retryTimeout`; the client keeps trying, and calls `callback` when it succeeds. By
    * default, errors are logged to the console. Returns a function that unsubscribes.
    */
-  live(callback: (entities: Entity<T>[]) => void, onError?: (error: Error) => void): () => void {
+  live(
+    callback: (entities: Entity<T>[], status: LiveStatus) => void,
+    onError?: (error: Error) => void,
+  ): () => void {
     return this.app.feed.add(this.path, this.text, false, callback, onError, this.expansions)
   }
 }

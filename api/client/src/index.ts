@@ -24,6 +24,7 @@ export type {
   FileUrlOptions,
   Id,
   Input,
+  LiveStatus,
   New,
   Page,
   PageOptions,

@@ -1,5 +1,5 @@
 import { createParser } from 'eventsource-parser'
-import type { Entity } from './collection.js'
+import type { Entity, LiveStatus } from './collection.js'
 import { TrellisError, UnavailableError } from './errors.js'
 import { comparator } from './order.js'
 import { clausesOf } from './ql.js'
@@ -10,9 +10,21 @@ import { reportCallbackError, sleep } from './transport.js'
 
 interface Listener {
   order: ((a: Entity, b: Entity) => number) | undefined // undefined if the server sorts
-  callback: (results: any[]) => void
+  callback: (results: any[], status: LiveStatus) => void
   onError: (error: Error) => void
 }
+
+/**
+ * Ends a subscription. After `refresh`, the next result includes all writes acknowledged so far.
+ * @internal
+ */
+export type Unsubscribe = (() => void) & { refresh(): void }
+
+/**
+ * The source of an application's live results. Offline support wraps the `Feed` in another one.
+ * @internal
+ */
+export type LiveSource = { [M in 'add' | 'addList']: (...args: Parameters<Feed[M]>) => () => void }
 
 /** The current results of one query, and its listeners. */
 interface Subscription {
@@ -99,7 +111,7 @@ export class Feed implements QuerySource {
     callback: Listener['callback'],
     onError: Listener['onError'] = reportCallbackError,
     expand = '',
-  ): () => void {
+  ): Unsubscribe {
     if (path.lastIndexOf('/') > 0) throw new TypeError('Live queries do not support connections')
     const { filter, limit, ...clauses } = clausesOf(query)
     if (isAggregate !== clauses.isAggregate)
@@ -123,7 +135,7 @@ export class Feed implements QuerySource {
     path: string,
     callback: Listener['callback'],
     onError: Listener['onError'] = reportCallbackError,
-  ): () => void {
+  ): Unsubscribe {
     return this.listen(encodeURIComponent(path.slice(1)), true, {
       order: undefined,
       callback,
@@ -133,12 +145,8 @@ export class Feed implements QuerySource {
 
   serve({ on, isList, onResults, onError }: SharedQuery): () => void {
     const existing = this.subscriptions.get(on)
-    if (existing) {
-      // The results may lack a write that the tab has just made, so ask the server to update them.
-      existing.consistent = false
-      existing.changed = true
-      this.reconnect()
-    }
+    // The results may lack a write that the tab has just made.
+    if (existing) this.refresh(existing)
     return this.listen(on, isList, {
       order: () => 0,
       callback: onResults,
@@ -146,7 +154,15 @@ export class Feed implements QuerySource {
     })
   }
 
-  private listen(on: string, isList: boolean, listener: Listener): () => void {
+  /** Withholds a subscription's results until the server has updated them. */
+  private refresh(sub: Subscription): void {
+    sub.consistent = false
+    sub.changed = true
+    sub.shared = undefined
+    this.reconnect()
+  }
+
+  private listen(on: string, isList: boolean, listener: Listener): Unsubscribe {
     this.unwatch ??= this.watchSession()
     const existing = this.subscriptions.get(on)
     const subscription: Subscription = existing ?? {
@@ -171,13 +187,15 @@ export class Feed implements QuerySource {
       this.subscriptions.set(on, subscription)
       this.reconnect()
     }
-    return () => {
+    const unsubscribe = () => {
       subscription.listeners.delete(listener)
       // Keep the stream open while any query has listeners. Unused queries are dropped on the next
       // reconnect. For a member of a group, that only updates its list of queries.
       if (this.member || [...this.subscriptions.values()].every((sub) => !sub.listeners.size))
         this.reconnect()
     }
+    unsubscribe.refresh = () => this.refresh(subscription)
+    return unsubscribe
   }
 
   /**
@@ -307,13 +325,14 @@ export class Feed implements QuerySource {
   }
 
   private share(sub: Subscription): SharedQuery {
-    return (sub.shared ??= {
+    const shared: SharedQuery = (sub.shared ??= {
       on: sub.on,
       isList: !!sub.list,
-      onResults: (results) => replaceResults(sub, results as Entity[]),
+      onResults: (results) => sub.shared === shared && replaceResults(sub, results as Entity[]),
       onError: (error, isRejected) =>
         isRejected ? this.cancel([[sub, error]]) : reportOutage([sub], error),
     })
+    return shared
   }
 
   /**
@@ -561,6 +580,7 @@ function notify(subscription: Subscription, listener: Listener): void {
   try {
     listener.callback(
       subscription.list?.slice() ?? [...subscription.entities.values()].sort(listener.order),
+      { stale: false },
     )
   } catch (error) {
     reportError(subscription, listener, error as Error)

@@ -184,6 +184,8 @@ export class Management extends Client<Admin> {
     organization: NewOrganization,
     options?: RequestOptions,
   ): Promise<Admin> {
+    await this.ready
+    if (this.session.expired) await this.signOut() // Signing up needs no session.
     await this.request('POST', '/orgs', organization, options)
     return this.signIn(organization.username, organization.password)
   }

@@ -13,12 +13,15 @@ import type {
   FunctionArgs,
   FunctionName,
   FunctionResult,
+  LiveStatus,
   New,
   Page,
   Query,
   SignOptions,
   TeamQuery,
 } from './index.js'
+import type { Connection, OfflineQueue, OfflineState } from './offline.js'
+import type { Effect } from './overlay.js'
 
 /** The result of `useUser`. */
 export interface UserState<U> {
@@ -42,6 +45,9 @@ export interface QueryState<Row> {
  * Writes with optimistic updates. Each function changes `data` immediately and sends the write. If
  * the write fails, it rolls the change back and rejects with the error. Writes to the same entity
  * are sent in order.
+ *
+ * With offline support, the functions queue the write and resolve with a placeholder when it is
+ * stored. `usePendingWrites` then reports rejections.
  */
 export interface Mutations<T extends object> {
   /** Creates an entity with a UUID that the client generates, which requires `put` permission. */
@@ -79,6 +85,32 @@ export type Optional<Q> = Q | false | null | undefined
 /** Returns the signed-in user of an `App` or a `Management` client. */
 export function useUser<U extends { uuid: string }>(client: Client<U>): UserState<U> {
   return useSession(client)
+}
+
+const loadingQueue: OfflineState = {
+  loading: true,
+  connection: 'connecting',
+  pending: [],
+  rejected: [],
+  error: undefined,
+}
+
+function useQueue<V>(queue: OfflineQueue | undefined, select: (state: OfflineState) => V): V {
+  return useSyncExternalStore(
+    useCallback((onChange: () => void) => queue?.subscribe(onChange) ?? (() => {}), [queue]),
+    () => select(queue?.state ?? loadingQueue),
+    () => select(loadingQueue),
+  )
+}
+
+/** Returns the connection state of the queue that `offline` has returned. */
+export function useConnection(queue: OfflineQueue): Connection {
+  return useQueue(queue, (state) => state.connection)
+}
+
+/** Returns the current user's pending and rejected writes, from all tabs. */
+export function usePendingWrites(queue: OfflineQueue): Omit<OfflineState, 'connection'> {
+  return useQueue(queue, (state) => state)
 }
 
 const loadingSession = Symbol()
@@ -122,15 +154,20 @@ function useSource<Q extends Query<any> | Aggregate<any> | TeamQuery<any>>(
  */
 export function useLiveQuery<T extends object>(
   query: Optional<Query<T>>,
-): QueryState<Entity<T>> & Mutations<T>
+): QueryState<Entity<T>> & LiveStatus & Mutations<T>
 export function useLiveQuery<Row extends object>(
   query: Optional<Aggregate<Row> | TeamQuery<Row>>,
-): QueryState<Row>
+): QueryState<Row> & LiveStatus
 export function useLiveQuery(
   input: Optional<Query | Aggregate | TeamQuery<object>>,
-): QueryState<object> {
+): QueryState<object> & LiveStatus {
   const source = useSource(input)
-  const [state, setState] = useState<{ source?: object; results?: Entity[]; error?: Error }>({})
+  const [state, setState] = useState<{
+    source?: object
+    results?: Entity[]
+    stale?: boolean
+    error?: Error
+  }>({})
   useEffect(() => {
     const onError = (error: Error) =>
       setState((old) => ({
@@ -140,18 +177,27 @@ export function useLiveQuery(
         results: old.source === source && isOutage(error) ? old.results : undefined,
       }))
     try {
-      return source?.query.live((results: any[]) => setState({ source, results }), onError)
+      return source?.query.live(
+        (results: any[], status?: LiveStatus) => setState({ source, results, ...status }),
+        onError,
+      )
     } catch (error) {
       return onError(error as Error)
     }
   }, [source])
-  const { results, error } = source && state.source === source ? state : ({} as typeof state)
+  const { results, error, stale } = source && state.source === source ? state : ({} as typeof state)
   const { data, mutations } = useOptimistic(source as { query: Query } | undefined, results)
-  return { data, error, loading: !!input && !results && !error, ...mutations }
+  return {
+    data,
+    error,
+    loading: !!input && !results && !error,
+    stale: !!results && !!(stale || error),
+    ...mutations,
+  }
 }
 
 /** The result of `useLiveFunction`. */
-export interface FunctionState<Result> extends Omit<QueryState<never>, 'data'> {
+export interface FunctionState<Result> extends Omit<QueryState<never>, 'data'>, LiveStatus {
   /** The function's result, or `undefined` until it first arrives. */
   data: Result | undefined
 }
@@ -165,11 +211,13 @@ export function useLiveFunction<F, N extends FunctionName<F, 'query'>>(
   name: Optional<N>,
   args: FunctionArgs<F, N>,
 ): FunctionState<FunctionResult<F, N>> {
-  const live: TeamQuery<any>['live'] = (callback, onError) =>
-    app.live(name as N, args, (result) => callback([result]), onError)
+  const live = (
+    callback: (rows: any[], status: LiveStatus) => void,
+    onError?: (error: Error) => void,
+  ) => app.live(name as N, args, (result, status) => callback([result], status), onError)
   const query = { app: app as App<any>, path: name as string, text: JSON.stringify(args), live }
-  const { data, error, loading } = useLiveQuery<any>(!!name && query)
-  return { data: data?.[0], error, loading }
+  const { data, error, loading, stale } = useLiveQuery<any>(!!name && query)
+  return { data: data?.[0], error, loading, stale }
 }
 
 function isOutage(error: Error): boolean {
@@ -189,7 +237,9 @@ export function usePagedQuery<T extends object>(
   const [selected, setSelected] = useState({ list, page: 1 })
   const [version, setVersion] = useState(0)
   const page = selected.list === list ? selected.page : 1
-  const request = useMemo(() => ({}), [list, page, total, version])
+  const queue = source?.query.app.queue
+  const queueState = useQueue(queue, (state) => state)
+  const request = useMemo(() => ({}), [list, page, total, version, queue?.finished])
   const [state, setState] = useState<{
     source?: object
     request?: object
@@ -207,7 +257,7 @@ export function usePagedQuery<T extends object>(
   useEffect(() => {
     const controller = new AbortController()
     const { signal } = controller
-    const requestedAt = ++clock
+    const requestedAt = queue?.finished ?? ++clock
     const offset = (page - 1) * pageSize
     // The additional entity shows whether there is a next page.
     source?.query.page({ limit: pageSize + 1, offset, total, signal }).then(
@@ -227,7 +277,12 @@ export function usePagedQuery<T extends object>(
   const current = source && state.source === source ? state : ({} as typeof state)
   const { result, requestedAt = 0 } = current
   const isCurrent = current.request === request
-  const { data, mutations } = useOptimistic(source, result?.entities, { requestedAt, refresh })
+  const entities = useMemo(
+    () =>
+      result && (queue?.overlay(source!.query, result.entities, requestedAt) ?? result.entities),
+    [result, queueState],
+  )
+  const { data, mutations } = useOptimistic(source, entities, { requestedAt, refresh })
   return {
     data,
     error: isCurrent ? current.error : undefined,
@@ -320,11 +375,8 @@ const deliveryDelay = 1000
 const queues = new Map<string, Promise<unknown>>()
 
 /** A write that the query's results may not include yet. */
-interface PendingWrite {
+interface PendingWrite extends Effect {
   source: object
-  kind: keyof Mutations<object>
-  uuid: string
-  properties: object
   /** Set after the server has applied the write. `modified` is from the entity's last version. */
   saved?: { at: number; modified: number }
 }
@@ -375,7 +427,9 @@ function useOptimistic<T extends object>(
 
   const data = useMemo(
     () =>
-      results && pending.length ? source!.query.arrange(applyWrites(results, pending)) : results,
+      results && pending.length
+        ? source!.query.arrange(source!.query.app.applyWrites(results, pending))
+        : results,
     [results, pending],
   )
 
@@ -392,6 +446,13 @@ function useOptimistic<T extends object>(
       const collection = app.collection(decodeURIComponent(path.slice(1)))
       // Reject invalid input before showing it. The copy has the form that the server stores.
       const properties = collection.encode(input, target)
+      if (app.queue) {
+        const query = source.query as Query<any>
+        if (kind === 'create') return app.queue.create(query, properties)
+        if (kind === 'remove') return app.queue.delete(query, uuid)
+        await app.queue.update(query, target, properties)
+        return app.applyWrites([target as Entity], [{ kind, uuid, properties }])[0]
+      }
       const write: PendingWrite = { source, kind, uuid, properties }
       const replace = (...next: PendingWrite[]) =>
         setWrites((list) => list.flatMap((old) => (old.properties === properties ? next : old)))
@@ -422,29 +483,4 @@ function useOptimistic<T extends object>(
     }
   }, [source, refresh])
   return { data, mutations }
-}
-
-function applyWrites<T>(results: Entity<T>[], writes: PendingWrite[]): Entity<T>[] {
-  let list: Entity<any>[] = [...results]
-  for (const { kind, uuid, properties } of writes) {
-    if (kind === 'remove') {
-      list = list.filter((entity) => entity.uuid !== uuid)
-      continue
-    }
-    if (kind === 'create' && !list.some((entity) => entity.uuid === uuid)) {
-      const created = parseInt(uuid.replace('-', '').slice(0, 12), 16) // the time in a UUIDv7
-      const metadata = { etag: '', path: '', expand: {} }
-      list.unshift({ uuid, type: '', created, modified: created, metadata })
-    }
-    list = list.map((entity) => (entity.uuid === uuid ? withChanges(entity, properties) : entity))
-  }
-  return list
-}
-
-/** Returns an entity with changes applied as the server applies them. */
-function withChanges(entity: Entity, changes: object): Entity {
-  const { uuid, type, created, modified, metadata } = entity
-  const merged = Object.entries({ ...entity, ...changes })
-  const stored = merged.filter(([, value]) => value !== null && value !== '')
-  return { ...Object.fromEntries(stored), uuid, type, created, modified, metadata }
 }

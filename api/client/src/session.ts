@@ -63,7 +63,7 @@ export class Session<U> {
     readonly transport: Transport,
     private readonly store: Store,
     readonly key: string,
-    private readonly source: TokenSource | Session<any> | undefined,
+    readonly source: TokenSource | Session<any> | undefined,
     readonly credentials: (() => ClientCredentials) | undefined,
     private readonly hasApiKey: boolean,
   ) {
@@ -89,6 +89,17 @@ export class Session<U> {
     return this.state && this.state.expires > Date.now() ? this.state : undefined
   }
 
+  /** The session, if it has expired. It remains stored until the user signs in or out. */
+  get expired(): State<U> | undefined {
+    return this.current || this.credentials || !this.state?.token ? undefined : this.state
+  }
+
+  /** Throws a `SignedOutError` if the session has expired, so that the user never acts as a guest. */
+  requireUnexpired(): void {
+    if (this.expired)
+      throw new SignedOutError('expired_token', 'The session has expired; sign in or sign out')
+  }
+
   /** The token that is available without waiting. */
   get token(): string | undefined {
     const { source } = this
@@ -111,6 +122,7 @@ export class Session<U> {
       if (current.renew < Date.now()) this.renew().catch(() => {})
       return current.token
     }
+    this.requireUnexpired()
     if (source instanceof Session) return source.accessToken()
     return typeof source === 'function' ? source() : source
   }
@@ -138,7 +150,7 @@ export class Session<U> {
         !this.current?.anonymous &&
         (this.current?.user as { type?: string } | undefined)?.type === 'user'
       if (!(error instanceof SignedOutError || mustEnroll)) throw error
-      await this.discard(token)
+      await this.discard(token, error)
       // If the same user is still signed in, the token was replaced during the request.
       if (isRetry || !(this.credentials || (token && uuid && uuid === this.uuid))) throw error
       return this.send(method, path, message, true)
@@ -169,7 +181,7 @@ export class Session<U> {
       return await started
     } catch (error) {
       // Report the first error if the store fails again.
-      await this.discard(error instanceof SignedOutError ? token : issued).catch(() => {})
+      await this.discard(error instanceof SignedOutError ? token : issued, error).catch(() => {})
       throw error
     }
   }
@@ -195,6 +207,7 @@ export class Session<U> {
     this.requireUserClient('sign out')
     this.signOuts++
     if (!this.loaded) await this.ready
+    if (this.expired) return this.save(undefined)
     const { current, source } = this
     const token =
       current?.token ?? (source instanceof Session ? undefined : await this.accessToken())
@@ -228,16 +241,19 @@ export class Session<U> {
       if (latest?.token === previous) await this.save(state)
       return state.user
     } catch (error) {
-      if (error instanceof SignedOutError) await this.discard(previous)
+      if (error instanceof SignedOutError) await this.discard(previous, error)
       throw error
     }
   }
 
   /** Ends the session, unless its token has changed, for example in another tab. */
-  async discard(token: string | undefined): Promise<void> {
+  async discard(token: string | undefined, cause?: unknown): Promise<void> {
     if (token && this.replacing) await this.replacing
-    if (token && this.current?.token === token) await this.save(undefined)
-    else if (this.source instanceof Session) await this.source.discard(token)
+    // The server's clock can be ahead of the device's.
+    const hasExpired = (cause as TrellisError)?.code === 'expired_token'
+    if (token && this.current?.token === token)
+      await this.save(hasExpired ? { ...this.state!, expires: 0 } : undefined)
+    else if (this.source instanceof Session) await this.source.discard(token, cause)
   }
 
   /** Replaces the session immediately, and resolves when the store has saved it. */

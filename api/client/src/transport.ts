@@ -45,6 +45,8 @@ export interface Message extends RequestOptions {
   timeout?: number
   /** Receives the access token before the request is sent with it. */
   onToken?: (token: string | undefined) => void
+  /** Called before each attempt. It can throw to end the request. */
+  onAttempt?: () => void
   /** Omits the access token. */
   anonymous?: boolean
   /** Marks a request whose parameters a node of version 0.1 would silently ignore. */
@@ -70,6 +72,9 @@ export class Transport {
    * timer nor a signal of their own.
    */
   hasOwnTimeout = false
+
+  /** Receives true when a node serves a request, and false when all nodes have failed to. */
+  onReachable: ((isReachable: boolean) => void) | undefined = undefined
 
   constructor(
     readonly nodes: readonly string[],
@@ -122,6 +127,7 @@ export class Transport {
 
     for (let attempt = 1; ; attempt++) {
       throwIfAborted(signal)
+      message.onAttempt?.()
       const node = this.currentNode
       const controller = this.hasOwnTimeout ? undefined : new AbortController()
       const onAbort = () => controller?.abort(signal?.reason)
@@ -172,6 +178,7 @@ export class Transport {
             503,
           )
         } else if (response.ok) {
+          this.onReachable?.(true)
           if (as) clearTimeout(timer)
           if (as === 'stream') {
             streaming = true
@@ -201,6 +208,8 @@ export class Transport {
         if (!streaming) signal?.removeEventListener('abort', onAbort)
       }
 
+      if (error instanceof UnavailableError && attempt >= this.nodes.length)
+        this.onReachable?.(false)
       const rateLimited = error.status === 429 && !message.isAttempt
       if (noRetry || !(rateLimited || [0, 502, 503, 504].includes(error.status))) throw error
       if (!rateLimited && this.currentNode === node)

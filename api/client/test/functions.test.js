@@ -16,8 +16,10 @@ test('functions and their callers type-check without a tsconfig.json', (t) => {
   cpSync(here('functions'), dir, { recursive: true })
   cpSync(here('../../../cmd/trellis/internal/bundle/trellis.d.ts'), join(dir, 'trellis.d.ts'))
   cpSync(here('../client.d.ts'), join(dir, 'trellis-client.d.ts'))
-  const hooks = readFileSync(here('../react.d.ts'), 'utf8')
-  writeFileSync(join(dir, 'react.d.ts'), hooks.replace('./client.js', './trellis-client.js'))
+  for (const name of ['react.d.ts', 'offline.d.ts']) {
+    const types = readFileSync(here('../' + name), 'utf8')
+    writeFileSync(join(dir, name), types.replaceAll('./client.js', './trellis-client.js'))
+  }
   const types = join(dir, 'node_modules/@types/trellis')
   mkdirSync(types, { recursive: true })
   writeFileSync(join(types, 'index.d.ts'), '/// <reference path="../../../trellis.d.ts" />\n')

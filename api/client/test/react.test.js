@@ -4,7 +4,16 @@ import { Window } from 'happy-dom'
 import { StrictMode, createElement } from 'react'
 import { renderToString } from 'react-dom/server'
 import { NotAllowedError } from '../client.js'
-import { useFileUrl, useLiveFunction, useLiveQuery, usePagedQuery, useUser } from '../react.js'
+import { offline } from '../offline.js'
+import {
+  useConnection,
+  usePendingWrites,
+  useFileUrl,
+  useLiveFunction,
+  useLiveQuery,
+  usePagedQuery,
+  useUser,
+} from '../react.js'
 import { until } from './latest.js'
 import { setUpOrganization } from './server.js'
 
@@ -239,4 +248,31 @@ test('useFileUrl follows the client to another node', async (t) => {
   isDown = true
   await photos.get(photo)
   await until(() => hook.view.url.startsWith(other))
+})
+
+test('with offline support, the hooks share the queue and report its state', async (t) => {
+  const { app, pause } = await signUp('traveler')
+  const queue = offline(app, { store: window.sessionStorage })
+  t.after(() => queue.close())
+  const query = app.collection('todos').find`order by text`
+  const live = render(t, () => useLiveQuery(query))
+  const paged = render(t, () => usePagedQuery(query))
+  const status = render(t, () => ({ ...usePendingWrites(queue), connection: useConnection(queue) }))
+  const bothShow = (texts) => Promise.all([live.shows(texts), paged.shows(texts)])
+  await bothShow('')
+  const resume = pause()
+  await paged.view.update(await live.view.create({ text: 'draft' }), { text: 'a' })
+  await paged.view.create({ text: 'bad' })
+  await bothShow('a bad')
+  await until(() => status.view.pending.length === 3 && status.view.connection === 'online')
+  for (const rendered of [live, paged]) listsOf(rendered)
+  resume()
+  await bothShow('a')
+  await until(() => status.view.rejected.length && paged.view.data[0].metadata.etag)
+  for (const rendered of [live, paged])
+    assert.deepEqual(
+      listsOf(rendered).filter((texts) => texts !== 'a bad'),
+      ['a'],
+    )
+  assert.equal(live.view.stale, false)
 })

@@ -1,0 +1,1271 @@
+// @trellisdb/client. Generated from api/client/src. Do not edit.
+/*! Includes idb:
+
+ISC License (ISC)
+Copyright (c) 2016, Jake Archibald <jaffathecake@gmail.com>
+
+Permission to use, copy, modify, and/or distribute this software for any purpose with or without fee is hereby granted, provided that the above copyright notice and this permission notice appear in all copies.
+
+THE SOFTWARE IS PROVIDED "AS IS" AND THE AUTHOR DISCLAIMS ALL WARRANTIES WITH REGARD TO THIS SOFTWARE INCLUDING ALL IMPLIED WARRANTIES OF MERCHANTABILITY AND FITNESS. IN NO EVENT SHALL THE AUTHOR BE LIABLE FOR ANY SPECIAL, DIRECT, INDIRECT, OR CONSEQUENTIAL DAMAGES OR ANY DAMAGES WHATSOEVER RESULTING FROM LOSS OF USE, DATA OR PROFITS, WHETHER IN AN ACTION OF CONTRACT, NEGLIGENCE OR OTHER TORTIOUS ACTION, ARISING OUT OF OR IN CONNECTION WITH THE USE OR PERFORMANCE OF THIS SOFTWARE.
+*/
+var __defProp = Object.defineProperty;
+var __defNormalProp = (obj, key, value) => key in obj ? __defProp(obj, key, { enumerable: true, configurable: true, writable: true, value }) : obj[key] = value;
+var __publicField = (obj, key, value) => __defNormalProp(obj, typeof key !== "symbol" ? key + "" : key, value);
+
+// src/offline.ts
+import { SignedOutError as SignedOutError2 } from "./client.js";
+
+// src/json.ts
+function encodeJson(body) {
+  return JSON.stringify(body, function(key, value) {
+    if (typeof value === "string" || typeof value === "boolean" || Number.isFinite(value))
+      return value;
+    const kind = Object.prototype.toString.call(value).slice(8, -1);
+    let problem;
+    if (value === null && this[key] instanceof Date) problem = "an invalid Date";
+    else if (typeof value === "number") problem = String(value);
+    else if (value === void 0) problem = Array.isArray(this) ? "undefined" : void 0;
+    else if (kind !== "Object" && !/^(Array|String|Number|Boolean|Null|Module)$/.test(kind))
+      problem = kind;
+    if (problem)
+      throw new TypeError(
+        `Invalid ${key ? `value of "${key}"` : "body"}: JSON cannot hold ${problem}`
+      );
+    return value;
+  });
+}
+function isUuid(text) {
+  return /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text);
+}
+
+// src/transport.ts
+function randomHex() {
+  const bytes = new Uint8Array(16);
+  const filled = globalThis.crypto?.getRandomValues?.(bytes) ?? bytes.map(() => Math.random() * 256);
+  return Array.from(filled, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+function sleep(ms, signal) {
+  return new Promise((resolve) => {
+    const onAbort = () => {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", onAbort);
+      resolve();
+    };
+    const timer = setTimeout(onAbort, signal?.aborted ? 0 : ms);
+    signal?.addEventListener("abort", onAbort);
+  });
+}
+
+// src/offline/log.ts
+var maxSaved = 100;
+var maxSavedInMemory = 5e3;
+var reserveLength = 1e3;
+function emptyHeader() {
+  return { finished: 0, last: 0, saved: [], rejected: [], uncreated: [], garbage: [] };
+}
+function pendingIds({ finished, last }) {
+  return Array.from({ length: last - finished }, (_, i) => finished + 1 + i);
+}
+function referencedIds(header) {
+  return [...header.saved, ...header.rejected].map(({ id }) => id).concat(pendingIds(header));
+}
+var WriteLog = class {
+  /** `announce` asks the other tabs to call `load`. `onChange` reports a change of the copy. */
+  constructor(db, announce = () => {
+  }, onChange = () => {
+  }) {
+    __publicField(this, "db", db);
+    __publicField(this, "announce", announce);
+    __publicField(this, "onChange", onChange);
+    __publicField(this, "header", emptyHeader());
+    __publicField(this, "loaded", false);
+    __publicField(this, "records", /* @__PURE__ */ new Map());
+    __publicField(this, "saved", []);
+  }
+  get pending() {
+    return pendingIds(this.header).map((id) => this.records.get(id));
+  }
+  get rejected() {
+    return this.header.rejected.map((failure2) => ({ ...this.records.get(failure2.id), ...failure2 }));
+  }
+  /** Returns the acknowledged writes after the given ID. */
+  savedAfter(id) {
+    return this.saved.filter((write) => write.id > id);
+  }
+  load(onLocked) {
+    return this.db.locked(async () => {
+      onLocked?.();
+      await this.adopt(await this.readHeader());
+    });
+  }
+  async readHeader() {
+    return await this.db.get("queue") ?? emptyHeader();
+  }
+  async adopt(header, added) {
+    if (this.loaded && JSON.stringify(header) === JSON.stringify(this.header)) return;
+    const known = header.epoch === this.header.epoch ? this.records : void 0;
+    const records = /* @__PURE__ */ new Map();
+    for (const id of referencedIds(header)) {
+      const write = id === added?.id ? added : known?.get(id) ?? await this.db.get("write:" + id);
+      records.set(id, write ?? { id, method: "", path: "", effects: [] });
+    }
+    const saved = known ? this.saved : [];
+    for (const { id } of header.saved)
+      if (!known || id > this.header.finished) saved.push(records.get(id));
+    this.saved = saved.slice(-maxSavedInMemory);
+    Object.assign(this, { header, records, loaded: true });
+    this.onChange();
+  }
+  /** Changes the header atomically. If `edit` returns a write, that record is stored first. */
+  change(edit) {
+    return this.db.locked(async () => {
+      await this.adopt(await this.readHeader());
+      try {
+        await this.commit(edit);
+      } catch (error) {
+        const isUnchanged = JSON.stringify(await this.readHeader()) === JSON.stringify(this.header);
+        if (!isUnchanged || !this.header.saved.length) throw error;
+        await this.commit((header) => void (header.saved = []));
+        await this.commit(edit);
+      }
+    });
+  }
+  async commit(edit) {
+    const header = JSON.parse(JSON.stringify(this.header));
+    await this.collectGarbage();
+    const added = edit(header) ?? void 0;
+    const kept = new Set(referencedIds(header));
+    header.garbage = referencedIds(this.header).filter((id) => !kept.has(id));
+    header.epoch ?? (header.epoch = randomHex());
+    if (header.finished === header.last && !header.rejected.length) header.uncreated = [];
+    header.reserve = added && " ".repeat(reserveLength);
+    if (added) await this.db.set("write:" + added.id, added);
+    this.announce();
+    try {
+      await this.db.set("queue", header);
+    } catch (error) {
+      if (!added) throw error;
+      if ((await this.readHeader()).last < added.id) {
+        await this.db.remove("write:" + added.id);
+        throw error;
+      }
+    }
+    await this.adopt(header, added);
+    await this.collectGarbage().catch(() => {
+    });
+  }
+  async collectGarbage() {
+    for (const id of this.header.garbage) await this.db.remove("write:" + id);
+  }
+  append(write) {
+    return this.change((header) => ({ ...write, id: ++header.last }));
+  }
+  isFirst({ id, idempotencyKey }) {
+    return id === this.header.finished + 1 && id <= this.header.last && idempotencyKey === this.records.get(id)?.idempotencyKey;
+  }
+  setStartedAt(write, time) {
+    return this.change((header) => {
+      if (this.isFirst(write)) header.startedAt = time;
+    });
+  }
+  /** Removes the first write from the queue, unless it has been discarded. */
+  finish(write, result) {
+    return this.change((header) => {
+      if (!this.isFirst(write)) return;
+      const id = ++header.finished;
+      header.startedAt = void 0;
+      if ("error" in result) {
+        header.rejected.push({ id, ...result });
+        for (const { kind, uuid } of write.effects)
+          if (kind === "create" && result.outcome === "rejected") header.uncreated.push(uuid);
+      } else if (write.effects.length) {
+        header.saved = [...header.saved, { id, ...result }].slice(-maxSaved);
+      }
+    });
+  }
+  dismiss(id) {
+    return this.change((header) => {
+      header.rejected = header.rejected.filter((write) => write.id !== id);
+    });
+  }
+  discard() {
+    return this.change((header) => {
+      Object.assign(header, { finished: header.last, startedAt: void 0, rejected: [] });
+    });
+  }
+  /** Deletes everything that the server also has. */
+  async purge() {
+    await this.db.locked(() => this.db.clearResults());
+    await this.change((header) => void (header.saved = []));
+    this.db.disconnect();
+  }
+};
+
+// src/offline/sender.ts
+import {
+  NotAllowedError,
+  NotFoundError,
+  SignedOutError,
+  TrellisError,
+  UnavailableError
+} from "./client.js";
+
+// node_modules/idb/build/index.js
+var instanceOfAny = (object, constructors) => constructors.some((c) => object instanceof c);
+var idbProxyableTypes;
+var cursorAdvanceMethods;
+function getIdbProxyableTypes() {
+  return idbProxyableTypes || (idbProxyableTypes = [
+    IDBIndex,
+    IDBObjectStore,
+    IDBCursor,
+    IDBDatabase,
+    IDBTransaction
+  ]);
+}
+function getCursorAdvanceMethods() {
+  return cursorAdvanceMethods || (cursorAdvanceMethods = ["advance", "continue", "continuePrimaryKey"].map((method) => IDBCursor.prototype[method]));
+}
+var transactionDoneMap = /* @__PURE__ */ new WeakMap();
+var transformCache = /* @__PURE__ */ new WeakMap();
+var reverseTransformCache = /* @__PURE__ */ new WeakMap();
+function promisifyRequest(request) {
+  const promise = new Promise((resolve, reject) => {
+    const unlisten = () => {
+      request.removeEventListener("success", success);
+      request.removeEventListener("error", error);
+    };
+    const success = () => {
+      resolve(wrap(request.result));
+      unlisten();
+    };
+    const error = () => {
+      reject(request.error);
+      unlisten();
+    };
+    request.addEventListener("success", success);
+    request.addEventListener("error", error);
+  });
+  reverseTransformCache.set(promise, request);
+  return promise;
+}
+function cacheDonePromiseForTransaction(tx) {
+  if (transactionDoneMap.has(tx))
+    return;
+  const done = new Promise((resolve, reject) => {
+    const unlisten = () => {
+      tx.removeEventListener("complete", complete);
+      tx.removeEventListener("error", error);
+      tx.removeEventListener("abort", error);
+    };
+    const complete = () => {
+      resolve();
+      unlisten();
+    };
+    const error = () => {
+      reject(tx.error || new DOMException("AbortError", "AbortError"));
+      unlisten();
+    };
+    tx.addEventListener("complete", complete);
+    tx.addEventListener("error", error);
+    tx.addEventListener("abort", error);
+  });
+  transactionDoneMap.set(tx, done);
+}
+var idbProxyTraps = {
+  get(target, prop, receiver) {
+    if (target instanceof IDBTransaction) {
+      if (prop === "done")
+        return transactionDoneMap.get(target);
+      if (prop === "store") {
+        return receiver.objectStoreNames[1] ? void 0 : receiver.objectStore(receiver.objectStoreNames[0]);
+      }
+    }
+    return wrap(target[prop]);
+  },
+  set(target, prop, value) {
+    target[prop] = value;
+    return true;
+  },
+  has(target, prop) {
+    if (target instanceof IDBTransaction && (prop === "done" || prop === "store")) {
+      return true;
+    }
+    return prop in target;
+  }
+};
+function replaceTraps(callback) {
+  idbProxyTraps = callback(idbProxyTraps);
+}
+function wrapFunction(func) {
+  if (getCursorAdvanceMethods().includes(func)) {
+    return function(...args) {
+      func.apply(unwrap(this), args);
+      return wrap(this.request);
+    };
+  }
+  return function(...args) {
+    return wrap(func.apply(unwrap(this), args));
+  };
+}
+function transformCachableValue(value) {
+  if (typeof value === "function")
+    return wrapFunction(value);
+  if (value instanceof IDBTransaction)
+    cacheDonePromiseForTransaction(value);
+  if (instanceOfAny(value, getIdbProxyableTypes()))
+    return new Proxy(value, idbProxyTraps);
+  return value;
+}
+function wrap(value) {
+  if (value instanceof IDBRequest)
+    return promisifyRequest(value);
+  if (transformCache.has(value))
+    return transformCache.get(value);
+  const newValue = transformCachableValue(value);
+  if (!Object.is(newValue, value)) {
+    transformCache.set(value, newValue);
+    reverseTransformCache.set(newValue, value);
+  }
+  return newValue;
+}
+var unwrap = (value) => reverseTransformCache.get(value);
+function openDB(name, version, { blocked, upgrade, blocking, terminated } = {}) {
+  const request = indexedDB.open(name, version);
+  const openPromise = wrap(request);
+  if (upgrade) {
+    request.addEventListener("upgradeneeded", (event) => {
+      upgrade(wrap(request.result), event.oldVersion, event.newVersion, wrap(request.transaction), event);
+    });
+  }
+  if (blocked) {
+    request.addEventListener("blocked", (event) => blocked(
+      // Casting due to https://github.com/microsoft/TypeScript-DOM-lib-generator/pull/1405
+      event.oldVersion,
+      event.newVersion,
+      event
+    ));
+  }
+  openPromise.then((db) => {
+    if (terminated)
+      db.addEventListener("close", () => terminated());
+    if (blocking) {
+      db.addEventListener("versionchange", (event) => blocking(event.oldVersion, event.newVersion, event));
+    }
+  }).catch(() => {
+  });
+  return openPromise;
+}
+var readMethods = ["get", "getKey", "getAll", "getAllKeys", "count"];
+var writeMethods = ["put", "add", "delete", "clear"];
+var cachedMethods = {};
+function getMethod(target, prop) {
+  if (!(target instanceof IDBDatabase && !(prop in target) && typeof prop === "string")) {
+    return;
+  }
+  if (cachedMethods[prop])
+    return cachedMethods[prop];
+  const targetFuncName = prop.replace(/FromIndex$/, "");
+  const useIndex = prop !== targetFuncName;
+  const isWrite = writeMethods.includes(targetFuncName);
+  if (
+    // Bail if the target doesn't exist on the target. Eg, getAll isn't in Edge.
+    !(targetFuncName in (useIndex ? IDBIndex : IDBObjectStore).prototype) || !(isWrite || readMethods.includes(targetFuncName))
+  ) {
+    return;
+  }
+  const method = async function(storeName, ...args) {
+    const tx = this.transaction(storeName, isWrite ? "readwrite" : "readonly");
+    let target2 = tx.store;
+    if (useIndex)
+      target2 = target2.index(args.shift());
+    return (await Promise.all([
+      target2[targetFuncName](...args),
+      isWrite && tx.done
+    ]))[0];
+  };
+  return cachedMethods[prop] = method;
+}
+replaceTraps((oldTraps) => ({
+  ...oldTraps,
+  get: (target, prop, receiver) => getMethod(target, prop) || oldTraps.get(target, prop, receiver),
+  has: (target, prop) => !!getMethod(target, prop) || oldTraps.has(target, prop)
+}));
+var advanceMethodProps = ["advance", "continue", "continuePrimaryKey"];
+var methodMap = {};
+var advanceResults = /* @__PURE__ */ new WeakMap();
+var ittrProxiedCursorToOriginalProxy = /* @__PURE__ */ new WeakMap();
+var cursorIteratorTraps = {
+  get(target, prop) {
+    if (!advanceMethodProps.includes(prop))
+      return target[prop];
+    let cachedFunc = methodMap[prop];
+    if (!cachedFunc) {
+      cachedFunc = methodMap[prop] = function(...args) {
+        advanceResults.set(this, ittrProxiedCursorToOriginalProxy.get(this)[prop](...args));
+      };
+    }
+    return cachedFunc;
+  }
+};
+async function* iterate(...args) {
+  let cursor = this;
+  if (!(cursor instanceof IDBCursor)) {
+    cursor = await cursor.openCursor(...args);
+  }
+  if (!cursor)
+    return;
+  cursor = cursor;
+  const proxiedCursor = new Proxy(cursor, cursorIteratorTraps);
+  ittrProxiedCursorToOriginalProxy.set(proxiedCursor, cursor);
+  reverseTransformCache.set(proxiedCursor, unwrap(cursor));
+  while (cursor) {
+    yield proxiedCursor;
+    cursor = await (advanceResults.get(proxiedCursor) || cursor.continue());
+    advanceResults.delete(proxiedCursor);
+  }
+}
+function isIteratorProp(target, prop) {
+  return prop === Symbol.asyncIterator && instanceOfAny(target, [IDBIndex, IDBObjectStore, IDBCursor]) || prop === "iterate" && instanceOfAny(target, [IDBIndex, IDBObjectStore]);
+}
+replaceTraps((oldTraps) => ({
+  ...oldTraps,
+  get(target, prop, receiver) {
+    if (isIteratorProp(target, prop))
+      return iterate;
+    return oldTraps.get(target, prop, receiver);
+  },
+  has(target, prop) {
+    return isIteratorProp(target, prop) || oldTraps.has(target, prop);
+  }
+}));
+
+// src/offline/types.ts
+var StorageError = class extends Error {
+  constructor(cause) {
+    super(`Offline storage failed: ${cause?.message || cause}`, { cause });
+    __publicField(this, "name", "StorageError");
+  }
+};
+
+// src/offline/storage.ts
+var lockTails = /* @__PURE__ */ new Map();
+async function withLock(name, task) {
+  if (globalThis.navigator?.locks) {
+    let isGranted = false;
+    try {
+      return await navigator.locks.request(name, () => (isGranted = true, task()));
+    } catch (error) {
+      throw isGranted ? error : new StorageError(error);
+    }
+  }
+  const result = (lockTails.get(name) ?? Promise.resolve()).then(task, task);
+  lockTails.set(name, result);
+  return result;
+}
+var maxResults = 200;
+var maxResultsLength = 4e6;
+var Database = class {
+  constructor(name, store) {
+    __publicField(this, "name", name);
+    __publicField(this, "store", store);
+    __publicField(this, "connection");
+  }
+  locked(task) {
+    return withLock(this.name, task);
+  }
+  async open() {
+    if (!globalThis.indexedDB || !globalThis.navigator?.locks)
+      throw new Error("IndexedDB or Web Locks are missing; a web page must use HTTPS");
+    return this.connection ?? (this.connection = await openDB(this.name, 1, {
+      upgrade: (db) => void db.createObjectStore("items"),
+      blocking: () => this.disconnect(),
+      terminated: () => this.disconnect()
+    }));
+  }
+  /** Closes the connection. The next operation opens another one. */
+  disconnect() {
+    this.connection?.close();
+    this.connection = void 0;
+  }
+  async get(key) {
+    try {
+      const text = this.store ? await this.store.getItem(`${this.name}:${key}`) : await (await this.open()).get("items", key);
+      return text ? JSON.parse(text) : void 0;
+    } catch (error) {
+      this.disconnect();
+      throw new StorageError(error);
+    }
+  }
+  /** Stores a string, or removes the key if there is none. */
+  async write(key, text, durability) {
+    try {
+      if (this.store) {
+        const name = `${this.name}:${key}`;
+        await (text ? this.store.setItem(name, text) : this.store.removeItem(name));
+      } else {
+        const { store, done } = (await this.open()).transaction("items", "readwrite", {
+          durability
+        });
+        await Promise.all([text ? store.put(text, key) : store.delete(key), done]);
+      }
+    } catch (error) {
+      this.disconnect();
+      throw new StorageError(error);
+    }
+  }
+  remove(key) {
+    return this.write(key);
+  }
+  /** Stores a value that is never evicted. */
+  set(key, value) {
+    return this.withEviction(() => this.write(key, JSON.stringify(value), "strict"));
+  }
+  /** Evicts results until a task succeeds. Stores have no common error for being full. */
+  async withEviction(task, keep = 0) {
+    for (; ; ) {
+      try {
+        return await task();
+      } catch (error) {
+        const index = await this.resultIndex();
+        if (index.length <= keep) throw error;
+        await this.evict(index, 1);
+      }
+    }
+  }
+  async resultIndex() {
+    return await this.get("results") ?? [];
+  }
+  /** Removes the first `count` results, and then stores the rest of the index. */
+  async evict(index, count) {
+    for (const [key] of index.splice(0, count)) await this.remove(key);
+    await this.write("results", index.length ? JSON.stringify(index) : void 0);
+  }
+  /** Marks a result as the most recently used one, and enforces the limits. */
+  async touchResult(key, length) {
+    const index = (await this.resultIndex()).filter(([other]) => other !== key);
+    index.push([key, length]);
+    let total = index.reduce((sum, [, length2]) => sum + length2, 0);
+    let count = 0;
+    while (total > maxResultsLength || index.length - count > maxResults)
+      total -= index[count++][1];
+    await this.evict(index, count);
+  }
+  async setResult(key, value) {
+    const text = JSON.stringify(value);
+    if (text.length > maxResultsLength) {
+      await this.remove(key);
+      throw new StorageError(new Error(`a result exceeds ${maxResultsLength} characters`));
+    }
+    await this.withEviction(() => this.touchResult(key, text.length));
+    await this.withEviction(() => this.write(key, text), 1);
+  }
+  async clearResults() {
+    await this.evict(await this.resultIndex(), Infinity);
+  }
+};
+
+// src/offline/sender.ts
+var keyLifetime = 23 * 36e5;
+function isTransient(error) {
+  return !(error instanceof TrellisError) || error instanceof SignedOutError || error instanceof UnavailableError && error.status !== 500 || [408, 429].includes(error.status) || error.code === "mfa_enrollment_required" || // The response came from a proxy or a captive portal. Only a request's size cannot change.
+  /^http_(?!41[34])/.test(error.code);
+}
+function ownerOf({ session }) {
+  return (session.current ?? session.expired)?.user.uuid ?? "guest";
+}
+function failure(outcome, code, message) {
+  return { outcome, error: { code, message, status: 0 } };
+}
+var Sender = class {
+  constructor(app, owner, log, signal, isResponding) {
+    __publicField(this, "app", app);
+    __publicField(this, "owner", owner);
+    __publicField(this, "log", log);
+    __publicField(this, "signal", signal);
+    __publicField(this, "isResponding", isResponding);
+  }
+  /** Sends a request with the owner's token, and never with another one. */
+  async request(method, path, message = {}) {
+    const check = (isValid) => {
+      if (!isValid) throw new Error("The session has changed");
+    };
+    const response = await this.app.send(method, path, {
+      ...message,
+      signal: this.signal,
+      onToken: (token) => check(token === this.app.session.current?.token),
+      onAttempt: () => {
+        check(ownerOf(this.app) === this.owner && !this.app.session.expired);
+        message.onAttempt?.();
+      }
+    });
+    if (!response.timestamp) throw new Error("The response did not come from the server");
+    return response;
+  }
+  /** Resolves if the server responds, even if it denies the request. */
+  async probe() {
+    await this.request("GET", "/users/me").catch((error) => {
+      if (isTransient(error)) throw error;
+    });
+  }
+  /** Sends the first pending write, if there is one, and stores its outcome. */
+  sendFirst() {
+    const { log } = this;
+    return withLock(log.db.name + ":send", async () => {
+      if (this.signal.aborted) return;
+      await log.load();
+      const [write] = log.pending;
+      if (write) await log.finish(write, await this.deliver(write));
+    });
+  }
+  async deliver(write) {
+    const { log } = this;
+    const { method, path, effects } = write;
+    if (!method) return failure("unknown", "write_lost", "The write is missing from the store");
+    if (effects.some(({ uuid }) => log.header.uncreated.includes(uuid)))
+      return failure("rejected", "create_rejected", "The creation of the entity was rejected");
+    const isKeyExpired = () => Math.abs(Date.now() - log.header.startedAt) > keyLifetime;
+    let isNew = log.header.startedAt === void 0;
+    if (!isNew && isKeyExpired()) {
+      const unknown = failure("unknown", "key_expired", "The write got no response for 23 hours");
+      if (method !== "PUT" || effects[0]?.kind !== "create") return unknown;
+      try {
+        await this.request("GET", path);
+        return {};
+      } catch (error) {
+        if (isTransient(error)) throw error;
+        if (!(error instanceof NotFoundError)) return unknown;
+        isNew = true;
+      }
+    }
+    if (isNew) {
+      if (!this.isResponding()) await this.probe();
+      await log.setStartedAt(write, Date.now());
+    }
+    let attempts = 0;
+    const onAttempt = () => {
+      if (!log.isFirst(write) || isKeyExpired()) throw new Error("The write must not be retried");
+      attempts++;
+    };
+    try {
+      const response = await this.request(method, path, { ...write, onAttempt });
+      const entity = method === "PUT" && !response.truncated && response.entities?.[0];
+      return entity ? { version: { uuid: entity.uuid, etag: entity.metadata?.etag } } : {};
+    } catch (cause) {
+      if (isTransient(cause)) {
+        if (isNew && attempts <= (cause instanceof SignedOutError && cause.status ? 1 : 0))
+          await log.setStartedAt(write, void 0);
+        throw cause;
+      }
+      const error = cause;
+      const isInDoubt = cause instanceof NotAllowedError && (!isNew || attempts > 1);
+      const outcome = isInDoubt || cause instanceof UnavailableError ? "unknown" : "rejected";
+      return { outcome, error: { ...error, message: error.message } };
+    }
+  }
+};
+
+// src/offline/account.ts
+var responseLifetime = 2e3;
+var accounts = /* @__PURE__ */ new Set();
+var Account = class {
+  constructor(app, options, onChange) {
+    __publicField(this, "app", app);
+    __publicField(this, "options", options);
+    __publicField(this, "onChange", onChange);
+    __publicField(this, "owner");
+    __publicField(this, "log");
+    __publicField(this, "ready");
+    __publicField(this, "connection", "connecting");
+    __publicField(this, "error");
+    __publicField(this, "respondedAt", 0);
+    __publicField(this, "needsLoad", true);
+    __publicField(this, "needsProbe", true);
+    __publicField(this, "isRunning", false);
+    __publicField(this, "isLoadQueued", false);
+    __publicField(this, "backoff");
+    __publicField(this, "lifetime", new AbortController());
+    __publicField(this, "sender");
+    __publicField(this, "channel");
+    /** Reads the session, because another tab can change it before this tab receives an event. */
+    __publicField(this, "isCurrent", () => !this.lifetime.signal.aborted && ownerOf(this.app) === this.owner);
+    __publicField(this, "onStorageError", (error) => {
+      if (this.error?.message === error.message) return;
+      this.error = error;
+      this.onChange();
+      guard(() => (this.options.onError ?? console.error)(error));
+    });
+    this.owner = ownerOf(app);
+    const db = this.database(this.owner);
+    if (globalThis.document && globalThis.BroadcastChannel) {
+      this.channel = new BroadcastChannel(db.name);
+      this.channel.onmessage = ({ data }) => data === "probe" ? this.probe() : this.reload();
+    }
+    const announce = () => {
+      if (this.lifetime.signal.aborted || !this.channel) {
+        for (const other of accounts)
+          if (other !== this && other.log.db.name === db.name) other.reload();
+      } else {
+        this.channel.postMessage("load");
+      }
+    };
+    this.log = new WriteLog(db, announce, () => {
+      this.error = void 0;
+      onChange();
+      void this.run();
+    });
+    const isResponding = () => this.connection === "online" && Math.abs(Date.now() - this.respondedAt) < responseLifetime;
+    this.sender = new Sender(app, this.owner, this.log, this.lifetime.signal, isResponding);
+    accounts.add(this);
+    this.ready = Promise.all(
+      [this.log.load(), this.purgePrevious()].map((task) => task.catch(this.onStorageError))
+    ).then(() => void this.run());
+  }
+  database(name) {
+    return new Database(`${this.app.session.key}:${name}`, this.options.store);
+  }
+  /** Deletes the previous user's results, in case the page was closed during the sign-out. */
+  purgePrevious() {
+    const device = this.database("device");
+    return device.locked(async () => {
+      const previous = await device.get("owner");
+      if (previous !== this.owner && this.isCurrent()) {
+        if (previous) await new WriteLog(this.database(previous)).purge();
+        await device.set("owner", this.owner);
+      }
+      device.disconnect();
+    });
+  }
+  /** Reads the changes of other tabs. */
+  reload() {
+    if (this.isLoadQueued) return;
+    this.isLoadQueued = true;
+    this.log.load(() => this.isLoadQueued = false).catch(() => {
+      this.isLoadQueued = false;
+      this.needsLoad = true;
+      void this.run();
+    });
+  }
+  setReachable(isReachable) {
+    if (isReachable) this.respondedAt = Date.now();
+    const connection = isReachable ? "online" : "offline";
+    if (connection === this.connection) return;
+    this.connection = connection;
+    if (!isReachable) this.channel?.postMessage("probe");
+    this.onChange();
+    void this.run();
+  }
+  /** Checks the connection and resumes sending, without waiting for the backoff. */
+  probe() {
+    this.needsProbe = true;
+    this.backoff?.abort();
+    void this.run();
+  }
+  /** Sends writes until none is left and the server responds, or until the session ends. */
+  async run() {
+    if (this.isRunning) return;
+    this.isRunning = true;
+    let failures = 0;
+    while (this.isCurrent() && !this.app.session.expired) {
+      try {
+        if (this.needsLoad) {
+          await this.log.load();
+          this.needsLoad = false;
+        } else if (this.needsProbe || this.connection !== "online") {
+          await this.sender.probe();
+          this.needsProbe = false;
+          if (this.isCurrent()) this.setReachable(true);
+        } else if (this.log.pending.length) {
+          await this.sender.sendFirst();
+          failures = 0;
+        } else {
+          break;
+        }
+      } catch (error) {
+        if (!this.isCurrent()) break;
+        if (error instanceof StorageError) this.onStorageError(error);
+        const delay = Math.min(5e3, 100 * 2 ** failures++) * (0.5 + Math.random() / 2);
+        const retryAfter = error?.retryAfter * 1e3 || 0;
+        await sleep(Math.max(delay, retryAfter), (this.backoff = new AbortController()).signal);
+      }
+    }
+    this.isRunning = false;
+  }
+  close() {
+    accounts.delete(this);
+    this.lifetime.abort();
+    this.backoff?.abort();
+    this.channel?.close();
+    this.log.db.disconnect();
+  }
+};
+function guard(callback) {
+  try {
+    callback();
+  } catch (error) {
+    console.error(error);
+  }
+}
+
+// src/offline/view.ts
+import { UnavailableError as UnavailableError2 } from "./client.js";
+
+// src/ql.ts
+var withoutQuoted = (text) => text.replace(/'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"/gs, (quoted) => "_".repeat(quoted.length));
+function splitLimit(text) {
+  const match = /(?:^|\s)limit\s+(\d+)$/i.exec(text);
+  return { body: text.slice(0, match?.index).trim(), limit: match ? Number(match[1]) : void 0 };
+}
+function clausesOf(text) {
+  const { body, limit } = splitLimit(text);
+  const syntax = withoutQuoted(body);
+  const orderBy = /(?<![\w.-])order\s+by\s/i.exec(syntax);
+  const filter = body.slice(0, orderBy?.index).trim();
+  const select = /^(select\s*(\*|\{.*?\}|[^\s,]+(\s*,\s*[^\s,]+)*)\s*)?(where\b)?/is.exec(syntax);
+  return {
+    body,
+    syntax,
+    isAggregate: /^select\s.*\b(count|sum|avg|min|max)\s*\(|\sgroup\s+by\s/is.test(syntax),
+    filter,
+    // the select list and the condition
+    condition: filter.slice(/^(select|where)\b(?![.-])/i.test(syntax) ? select[0].length : 0).trim(),
+    order: orderBy ? body.slice(orderBy.index + orderBy[0].length) : "",
+    limit
+  };
+}
+
+// src/offline/view.ts
+var refreshDelay = 1e3;
+var resumeDelay = 5e3;
+function overlay(query, log, { rows, through }) {
+  const { condition } = clausesOf(query.text);
+  const effects = [];
+  const names = new Map(rows.map(({ name, uuid }) => [name?.toLowerCase?.(), uuid]));
+  for (const write of [...log.savedAfter(through), ...log.pending]) {
+    for (const effect of write.effects) {
+      if (effect.path !== query.path || log.header.uncreated.includes(effect.uuid)) continue;
+      const uuid = isUuid(effect.uuid) ? effect.uuid : names.get(effect.uuid);
+      if (!uuid) continue;
+      let { kind } = effect;
+      if (kind === "create" || kind === "upsert")
+        kind = !condition || condition === effect.condition ? "create" : "update";
+      const { name } = effect.properties;
+      if (typeof name === "string") names.set(name.toLowerCase(), uuid);
+      effects.push({ ...effect, kind, uuid });
+    }
+  }
+  return effects.length ? query.arrange(query.app.applyWrites(rows, effects)) : rows;
+}
+var View = class {
+  constructor(subscriber, context) {
+    __publicField(this, "subscriber", subscriber);
+    __publicField(this, "context", context);
+    /** The last result that the subscriber received. */
+    __publicField(this, "delivered");
+    __publicField(this, "snapshot");
+    __publicField(this, "stale", true);
+    __publicField(this, "isLoaded", false);
+    __publicField(this, "isClosed", false);
+    __publicField(this, "isSaveQueued", false);
+    /** The ID of the last finished write at the time of the outstanding request for a result. */
+    __publicField(this, "requested");
+    __publicField(this, "unsubscribe");
+    __publicField(this, "resumeTimer");
+    __publicField(this, "timer");
+    this.resume();
+    void this.load();
+  }
+  /** Subscribes, unless the view is already subscribed. */
+  resume() {
+    if (this.unsubscribe || this.isClosed) return;
+    this.unsubscribe = this.subscriber.listen(
+      (rows) => this.receive(rows),
+      (error) => this.fail(error)
+    );
+    this.refresh();
+  }
+  refresh() {
+    this.requested = this.context.log.header.finished;
+    this.unsubscribe?.refresh();
+  }
+  async load() {
+    const { app, log, ready, onStorageError } = this.context;
+    const { key } = this.subscriber;
+    await ready;
+    if (!this.isClosed && (this.requested ?? this.snapshot?.through) !== log.header.finished) {
+      this.stale = true;
+      this.refresh();
+    }
+    await log.db.locked(async () => {
+      if (app.session.expired) return;
+      const stored = await log.db.get(key);
+      this.snapshot ?? (this.snapshot = stored);
+      if (stored) await log.db.touchResult(key, JSON.stringify(stored).length);
+    }).catch(onStorageError);
+    this.isLoaded = true;
+    this.render();
+  }
+  receive(rows) {
+    if (!this.context.isCurrent()) return;
+    this.snapshot = { rows, through: this.requested ?? this.snapshot?.through ?? 0 };
+    this.requested = void 0;
+    this.stale = false;
+    this.render();
+    this.save();
+  }
+  fail(error) {
+    if (!this.context.isCurrent()) return;
+    if (!(error instanceof UnavailableError2)) {
+      clearTimeout(this.resumeTimer);
+      if (!this.context.app.session.expired)
+        this.resumeTimer = setTimeout(() => this.resume(), resumeDelay);
+      this.unsubscribe?.();
+      this.unsubscribe = void 0;
+    }
+    if (isTransient(error)) {
+      this.stale = true;
+      this.render();
+    } else {
+      this.close();
+      this.snapshot = void 0;
+      const { db } = this.context.log;
+      db.locked(() => db.remove(this.subscriber.key)).catch(this.context.onStorageError);
+    }
+    this.subscriber.onError(error);
+  }
+  /** Stores the latest result. Calls are coalesced while the store is busy. */
+  save() {
+    if (this.isSaveQueued) return;
+    this.isSaveQueued = true;
+    const { log, ready, isCurrent, onStorageError } = this.context;
+    const store = async () => {
+      this.isSaveQueued = false;
+      if (this.snapshot && isCurrent()) await log.db.setResult(this.subscriber.key, this.snapshot);
+    };
+    ready.then(() => log.db.locked(store)).catch(onStorageError);
+  }
+  /** Delivers the result with the overlay, if it has changed. */
+  render() {
+    const { app, log, isCurrent } = this.context;
+    if (!this.isLoaded || !isCurrent() || this.isClosed || app.session.expired) return;
+    const { query, callback } = this.subscriber;
+    const { stale, delivered, snapshot = { rows: [], through: 0 } } = this;
+    if (query && !stale) this.confirmWrites(query, snapshot);
+    const rows = query ? overlay(query, log, snapshot) : snapshot.rows;
+    if (!this.snapshot && !delivered && !rows.length) return;
+    const isSame = (row, i) => row === rows[i] || JSON.stringify(row) === JSON.stringify(rows[i]);
+    if (delivered?.stale === stale && delivered.rows.length === rows.length) {
+      if (delivered.rows.every(isSame)) return;
+    }
+    this.delivered = { rows, stale };
+    callback([...rows], { stale });
+  }
+  /** Removes acknowledged writes from the overlay, or requests a result that includes them. */
+  confirmWrites({ path }, snapshot) {
+    const { log } = this.context;
+    if (snapshot.through > log.header.finished) snapshot.through = 0;
+    for (const { id, version } of log.header.saved) {
+      if (id <= snapshot.through || !version?.etag) continue;
+      const entity = snapshot.rows.find(({ uuid }) => uuid === version.uuid);
+      if (entity?.metadata?.etag === version.etag) snapshot.through = id;
+    }
+    const isBehind = log.savedAfter(snapshot.through).some(({ effects }) => effects.some((effect) => effect.path === path));
+    if (isBehind && this.requested === void 0) {
+      this.timer ?? (this.timer = setTimeout(() => {
+        this.timer = void 0;
+        this.refresh();
+      }, refreshDelay));
+    } else {
+      clearTimeout(this.timer);
+      this.timer = void 0;
+    }
+  }
+  close() {
+    this.isClosed = true;
+    clearTimeout(this.resumeTimer);
+    clearTimeout(this.timer);
+    this.unsubscribe?.();
+  }
+};
+
+// src/offline.ts
+function offline(app, options = {}) {
+  if (app.queue) throw new TypeError("offline was already called for this client");
+  if (app.session.source || app.session.credentials)
+    throw new TypeError("offline does not support the options token, apiKey and clientCredentials");
+  return new OfflineQueue(app, options);
+}
+var initialState = {
+  loading: true,
+  connection: "connecting",
+  pending: [],
+  rejected: [],
+  error: void 0
+};
+var pageEvents = ["online", "offline", "pageshow"];
+var OfflineQueue = class {
+  /** @internal */
+  constructor(app, options) {
+    __publicField(this, "app", app);
+    __publicField(this, "options", options);
+    __publicField(this, "account");
+    __publicField(this, "snapshot", initialState);
+    __publicField(this, "isClosed", false);
+    __publicField(this, "feed");
+    __publicField(this, "views", /* @__PURE__ */ new Map());
+    __publicField(this, "listeners", /* @__PURE__ */ new Set());
+    __publicField(this, "unwatch");
+    __publicField(this, "onPageEvent", ({ type }) => {
+      const account = this.currentAccount();
+      if (type === "offline") return account?.setReachable(false);
+      account?.reload();
+      account?.probe();
+    });
+    const feed = this.feed = app.feed;
+    app.queue = this;
+    app.feed = {
+      add: (path, text, isAggregate, callback, onError = console.error, expand = "") => this.watch({
+        key: "result:" + JSON.stringify([path, text, expand]),
+        query: isAggregate ? void 0 : Object.assign(collectionAt(app, path), { text }),
+        empty: /^select count\(\*\)( where |$)/.test(text) ? [{ count: 0 }] : [],
+        listen: (receive, fail) => feed.add(path, text, isAggregate, receive, fail, expand),
+        callback,
+        onError
+      }),
+      addList: (path, callback, onError = console.error) => this.watch({
+        key: "result:" + path,
+        empty: [],
+        listen: (receive, fail) => feed.addList(path, receive, fail),
+        callback,
+        onError
+      })
+    };
+    app.session.transport.onReachable = (isReachable) => this.account?.setReachable(isReachable);
+    for (const type of pageEvents) globalThis.addEventListener?.(type, this.onPageEvent);
+    this.unwatch = app.onAuthChange(() => {
+      this.currentAccount()?.probe();
+      if (!app.session.expired) for (const view of this.views.values()) view?.resume();
+      this.publish();
+    });
+    Object.seal(this);
+  }
+  /** The connection state, and the current user's pending and rejected writes. */
+  get state() {
+    return this.account?.isCurrent() ? this.snapshot : initialState;
+  }
+  /** Calls `callback` immediately and when `state` changes. Returns a function that unsubscribes. */
+  subscribe(callback) {
+    const listener = () => callback(this.state);
+    listener();
+    this.listeners.add(listener);
+    return () => void this.listeners.delete(listener);
+  }
+  /**
+   * Queues the creation of an entity, and returns a placeholder that has its final UUID. It appears
+   * in the live queries that have the condition of `query`, or none. Requires `put` permission.
+   */
+  async create(query, properties) {
+    const uuid = this.app.newUuid();
+    const collection = this.recordingCollection(query, "create");
+    const body = collection.encode(properties, uuid);
+    await collection.upsert(uuid, body);
+    return this.app.applyWrites([], [{ kind: "create", uuid, properties: body }])[0];
+  }
+  /** Queues `Collection.update` for the collection of `query`. */
+  async update(query, id, changes, { ifMatch } = {}) {
+    if (typeof changes === "function")
+      throw new TypeError("An update with a function cannot be queued; use a batch or a mutation");
+    await this.recordingCollection(query, "update").update(id, changes, { ifMatch });
+  }
+  /** Queues `Collection.upsert` for the collection of `query`. */
+  async upsert(query, id, properties) {
+    await this.recordingCollection(query, "upsert").upsert(id, properties);
+  }
+  /** Queues `Collection.delete` for the collection of `query`. */
+  async delete(query, id, { ifMatch } = {}) {
+    await this.recordingCollection(query, "remove").delete(id, { ifMatch });
+  }
+  /** Queues a batch. Its creates get their UUIDs from the client, like those of `create`. */
+  async send(batch) {
+    const uuids = /* @__PURE__ */ new Map();
+    for (const { id } of batch.operations)
+      if (id) uuids.set(`{${id}}`, this.app.newUuid());
+    const resolve = (value) => uuids.get(value) ?? value;
+    const operations = JSON.parse(encodeJson(batch.operations), (_, value) => resolve(value));
+    const effects = [];
+    for (const operation of operations) {
+      const { id, method, ifMatch, body } = operation;
+      if (id)
+        Object.assign(operation, {
+          id: void 0,
+          method: "PUT",
+          path: `${operation.path}/{${id}}`
+        });
+      const segments = operation.path.split("/").map(resolve);
+      operation.path = segments.join("/");
+      const kind = id ? "create" : method === "DELETE" ? "remove" : ifMatch ? "update" : "upsert";
+      if (segments.length === 3 && method !== "GET")
+        effects.push(effectOf(kind, operation.path, body));
+    }
+    await this.append(
+      "POST",
+      "/_batch",
+      { query: { strict: "true" }, body: { operations } },
+      effects
+    );
+  }
+  /** Queues a call of a mutation. Its result is discarded. Do not pass the name of an action. */
+  async call(name, args) {
+    await this.recordingApp(() => []).call(name, args);
+  }
+  /**
+   * Resolves when the server has acknowledged or rejected all writes that were queued before the
+   * call. Throws a `SignedOutError` if the session ends or the queue is closed first.
+   */
+  async flush() {
+    if (!this.app.session.loaded) await this.app.ready;
+    const { log, isCurrent } = this.requireAccount();
+    await log.load();
+    const { last } = log.header;
+    while (log.header.finished < Math.min(last, log.header.last)) {
+      if (!isCurrent() || this.app.session.expired)
+        throw new SignedOutError2("expired_token", "The session ended before the writes were sent");
+      await new Promise((resolve) => {
+        const listener = () => (this.listeners.delete(listener), resolve());
+        this.listeners.add(listener);
+      });
+    }
+  }
+  /** Removes a write from `state.rejected`. */
+  async dismiss(id) {
+    if (!this.app.session.loaded) await this.app.ready;
+    await this.requireAccount().log.dismiss(id);
+  }
+  /** Deletes the user's pending and rejected writes. A write in flight may still be applied. */
+  async discard() {
+    if (!this.app.session.loaded) await this.app.ready;
+    await this.requireAccount().log.discard();
+  }
+  /** Stops sending, and ends the client's live queries. The stored data remains. */
+  close() {
+    if (this.isClosed) return;
+    this.isClosed = true;
+    this.unwatch();
+    for (const type of pageEvents) globalThis.removeEventListener?.(type, this.onPageEvent);
+    for (const view of this.views.values()) view?.close();
+    this.account?.close();
+    this.app.feed = this.feed;
+    this.app.queue = this.app.session.transport.onReachable = void 0;
+    for (const listener of [...this.listeners]) guard(listener);
+  }
+  /**
+   * The ID of the last write that has left the queue.
+   * @internal
+   */
+  get finished() {
+    return this.account?.log.header.finished ?? 0;
+  }
+  /**
+   * Applies the overlay to a page that was requested when `finished` was `through`.
+   * @internal
+   */
+  overlay(query, rows, through) {
+    return this.account?.isCurrent() ? overlay(query, this.account.log, { rows, through }) : rows;
+  }
+  /** Returns a client that validates and encodes requests as usual, but queues them. */
+  recordingApp(effectsOf) {
+    const send = async (method, path, message = {}) => {
+      await this.append(method, path, message, effectsOf(path, message.body));
+      return { entities: [] };
+    };
+    return Object.create(this.app, { send: { value: send } });
+  }
+  recordingCollection(query, kind) {
+    if (query.path.lastIndexOf("/") > 0 || query.app.url !== this.app.url)
+      throw new TypeError(`${kind} requires a query of one of this application's collections`);
+    const { condition } = clausesOf(query.text);
+    const app = this.recordingApp((path, body) => [effectOf(kind, path, body, condition)]);
+    return collectionAt(app, query.path);
+  }
+  /** Callers must not await before this call, which determines the write's user and position. */
+  async append(method, path, { query, headers, body }, effects) {
+    if (/[^ -~]/.test(headers?.["If-Match"] ?? ""))
+      throw new TypeError("Invalid ifMatch: must be printable ASCII");
+    const idempotencyKey = randomHex();
+    const write = JSON.parse(
+      encodeJson({ method, path, query, headers, body, effects, idempotencyKey })
+    );
+    if (!this.app.session.loaded) await this.app.ready;
+    this.app.session.requireUnexpired();
+    await this.requireAccount().log.append(write);
+  }
+  requireAccount() {
+    const account = this.currentAccount();
+    if (!account) throw new TypeError("The offline queue is closed");
+    return account;
+  }
+  /** Returns the account of the current user, after replacing that of the previous user. */
+  currentAccount() {
+    if (this.isClosed || !this.app.session.loaded) return void 0;
+    const previous = this.account;
+    if (previous?.owner === ownerOf(this.app)) return previous;
+    previous?.close();
+    previous?.log.purge().catch(previous.onStorageError);
+    const account = this.account = new Account(this.app, this.options, () => this.publish());
+    this.snapshot = initialState;
+    for (const [subscriber, view] of [...this.views]) {
+      if (!this.views.has(subscriber)) continue;
+      view?.close();
+      try {
+        this.views.set(subscriber, new View(subscriber, account));
+      } catch (error) {
+        guard(() => subscriber.onError(error));
+      }
+      if (view?.delivered) subscriber.callback([...subscriber.empty], { stale: true });
+    }
+    this.publish();
+    return account;
+  }
+  watch(subscriber) {
+    const { callback, onError } = subscriber;
+    subscriber.callback = (rows, status) => {
+      try {
+        callback(rows, status);
+      } catch (error) {
+        guard(() => onError(error));
+      }
+    };
+    const account = this.currentAccount();
+    this.views.set(subscriber, account && new View(subscriber, account));
+    return () => {
+      this.views.get(subscriber)?.close();
+      this.views.delete(subscriber);
+    };
+  }
+  publish() {
+    const { account, snapshot: previous } = this;
+    if (!account?.isCurrent()) return;
+    const { pending, rejected, loaded } = account.log;
+    const connection = this.app.session.expired ? "expired" : account.connection;
+    this.snapshot = { loading: !loaded, connection, pending, rejected, error: account.error };
+    for (const view of [...this.views.values()]) view?.render();
+    for (const listener of [...this.listeners]) guard(listener);
+    const known = new Set(previous.rejected.map(({ id }) => id));
+    for (const write of previous.loading ? [] : rejected)
+      if (!known.has(write.id) && account.isCurrent()) guard(() => this.options.onRejected?.(write));
+  }
+};
+function collectionAt(app, path) {
+  return app.collection(decodeURIComponent(path.slice(1)));
+}
+function effectOf(kind, entityPath, properties = {}, condition = "") {
+  const [, collection, id] = entityPath.split("/");
+  const uuid = decodeURIComponent(id).toLowerCase();
+  return { kind, path: "/" + collection, uuid, properties, condition };
+}
+export {
+  OfflineQueue,
+  StorageError,
+  offline
+};
+//# sourceMappingURL=offline.js.map

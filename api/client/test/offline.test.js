@@ -1,0 +1,338 @@
+// Tests the offline queue with an asynchronous key-value store and without Web Locks.
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
+import { SignedOutError } from '../client.js'
+import { StorageError, offline } from '../offline.js'
+import { until } from './latest.js'
+import { setUpOrganization } from './server.js'
+
+delete globalThis.navigator
+const { management, connect } = await setUpOrganization()
+await management.createApplication('acme', { name: 'todo', access: 'owner' })
+const own = 'owner = ${user}'
+await management.configure('acme', 'todo', 'todos', {
+  rules: { read: own, create: `${own} and not text = 'bad'`, update: own, delete: own },
+})
+const day = 24 * 3600_000
+const lose = () => Promise.reject(new Error('no network'))
+const textsOf = (entities) => entities.map(({ text }) => text).join(' ')
+const failuresOf = (writes) => writes.map(({ outcome, error }) => `${outcome} ${error.code}`)
+const storedText = ({ items }) => [...items.values()].join('')
+
+/**
+ * Starts an app on a device. `items` is the device's storage, `onStore` runs before each change of
+ * it, `onWrite` replaces `fetch` for writes, and `isDown` disconnects the network.
+ */
+function launch(t, { items = new Map(), application = 'todo', ...settings } = {}) {
+  const device = { items, sent: [], errors: [], rejected: [], ...settings }
+  const change = async (key, value) => {
+    await setImmediate()
+    await device.onStore?.(key, value)
+    return value ? items.set(key, value) : items.delete(key)
+  }
+  const store = { getItem: async (key) => items.get(key), setItem: change, removeItem: change }
+  const app = connect(application, {
+    store: settings.sessions ?? store,
+    retryTimeout: 60_000,
+    fetch(url, init) {
+      if (device.isDown) return lose()
+      if (init.method === 'GET' || /\/(token|users)/.test(url)) return fetch(url, init)
+      device.sent.push(init)
+      return (device.onWrite ?? fetch)(url, init)
+    },
+  })
+  const queue = offline(app, {
+    store,
+    onError: (error) => device.errors.push(error),
+    onRejected: (write) => device.rejected.push(write),
+  })
+  t.after(() => queue.close())
+  const todos = app.collection('todos')
+  const read = async () => textsOf(await todos.find`order by text`.all())
+  return Object.assign(device, { app, queue, todos, read })
+}
+
+let users = 0
+const signUp = (app) => app.signUp({ username: 'user' + ++users, password: 'secret' })
+
+async function launchSignedIn(t, settings) {
+  const device = launch(t, settings)
+  device.user = await signUp(device.app)
+  await until(() => device.queue.state.connection === 'online')
+  return device
+}
+
+function restart(t, { queue, items }, settings) {
+  queue.close()
+  return launch(t, { items: new Map(items), ...settings })
+}
+
+/** Records the results of a live query. A stale result ends with a question mark. */
+function watch(query) {
+  const history = []
+  query.live(
+    (rows, { stale }) => history.push(textsOf(rows) + (stale ? '?' : '')),
+    () => {},
+  )
+  return { history, shows: (texts) => until(() => history.at(-1) === texts) }
+}
+
+function increment({ app, queue, todos }, name) {
+  const batch = app.batch()
+  batch.upsert(todos, name, {}, { add: { count: 1 } })
+  return queue.send(batch)
+}
+
+test('results and writes survive a cold start without a network', async (t) => {
+  let device = await launchSignedIn(t)
+  const [milk, tea] = await device.todos.create([{ text: 'milk' }, { text: 'tea' }])
+  await watch(device.todos.find`order by text`).shows('milk tea')
+  await until(() => storedText(device).includes('milk'))
+  device.isDown = true
+  const draft = await device.queue.create(device.todos, { text: 'draft' })
+  await device.queue.update(device.todos, draft, { text: 'bread' })
+  await device.queue.update(device.todos, milk, { text: 'oats' }, { ifMatch: milk })
+  await device.queue.delete(device.todos, tea)
+
+  device = restart(t, device, { isDown: true })
+  const view = watch(device.todos.find`order by text`)
+  await view.shows('bread oats?')
+  await until(() => device.queue.state.connection === 'offline')
+  assert.equal(device.queue.state.pending.length, 4)
+  device.isDown = false
+  await device.queue.flush()
+  await view.shows('bread oats')
+  assert.deepEqual([...new Set(view.history)], ['bread oats?', 'bread oats'])
+  assert.equal(await device.read(), 'bread oats')
+})
+
+test('two clients send one queue in order, despite lost and foreign responses', async (t) => {
+  const faults = [
+    (...request) => fetch(...request).then(lose),
+    ...[200, 403, 429, 503].map((status) => async () => new Response('', { status })),
+  ]
+  const order = []
+  const onWrite = (url, init) => {
+    const { n } = JSON.parse(init.body)
+    if (n !== undefined) order.push(n)
+    return (faults.shift() ?? fetch)(url, init)
+  }
+  const first = await launchSignedIn(t, { onWrite })
+  const tabs = [first, launch(t, { items: first.items, onWrite })]
+  await increment(tabs[1], 'counter')
+  const numbers = [...Array(20).keys()]
+  await Promise.all(numbers.map((n) => tabs[n % 2].queue.update(first.todos, 'counter', { n })))
+  await Promise.all(tabs.map(({ queue }) => queue.flush()))
+  assert.deepEqual([order, faults, first.rejected], [numbers, [], []])
+  assert.equal((await first.todos.get('counter')).count, 1)
+})
+
+test('a crash between any two storage operations neither loses nor repeats a write', async (t) => {
+  let device = await launchSignedIn(t)
+  for (let step = 0, hasCrashed = true; hasCrashed; step++) {
+    let [left, accepted] = [step, 0]
+    hasCrashed = false
+    const { queue } = device
+    device.onStore = () => {
+      if (left-- > 0) return
+      hasCrashed = true
+      queue.close()
+      throw new Error('crashed')
+    }
+    try {
+      for (; accepted < 2; accepted++) await increment(device, 'step' + step)
+      await queue.flush()
+    } catch (error) {
+      if (!hasCrashed) throw error
+    }
+    device = restart(t, device)
+    await device.queue.flush()
+    assert.equal((await device.todos.get('step' + step))?.count ?? 0, accepted, 'step ' + step)
+    assert.ok(hasCrashed || step >= 8)
+  }
+})
+
+test('a rejection is rolled back and stored, and stops only writes to its entity', async (t) => {
+  let device = await launchSignedIn(t)
+  const { queue, todos } = device
+  const view = watch(todos.find`order by text`)
+  await view.shows('')
+  const bad = await queue.create(todos, { text: 'bad' })
+  await queue.upsert(todos, bad, { text: 'dependent' })
+  await queue.create(todos, { text: 'good' })
+  await queue.flush()
+  await view.shows('good')
+  assert.ok(view.history.includes('bad'))
+  assert.deepEqual(failuresOf(device.rejected), [
+    'rejected unauthorized',
+    'rejected create_rejected',
+  ])
+  await queue.dismiss(device.rejected[1].id)
+  device = restart(t, device)
+  await device.queue.flush()
+  assert.deepEqual(
+    device.queue.state.rejected.map(({ body }) => body),
+    [{ text: 'bad' }],
+  )
+})
+
+test('a create that does not match its query disappears after the acknowledgment', async (t) => {
+  const { queue, todos } = await launchSignedIn(t)
+  const [open, other] = [watch(todos.find`done = false`), watch(todos.find`text = 'x'`)]
+  await Promise.all([open.shows(''), other.shows('')])
+  await queue.create(todos.find`done = false`, { text: 'done', done: true })
+  await open.shows('')
+  assert.deepEqual([open.history, other.history], [['', 'done', ''], ['']])
+})
+
+test('guests queue batches with references, and mutations', async (t) => {
+  const code = `import { mutation } from 'trellis'
+    export const add = mutation({ allow: 'anyone' },
+      (ctx) => ctx.db.collection('todos').create({ text: 'called' }))`
+  await management.functions('acme', 'sandbox').deploy({ code })
+  const { app, queue, todos, read, rejected } = launch(t, { application: 'sandbox' })
+  const batch = app.batch()
+  const parent = batch.create(todos, { text: 'parent' })
+  batch.connect(parent, 'has', batch.create(todos, { text: 'child', parent: parent.uuid }))
+  await Promise.all([queue.send(batch), queue.call('add', {})])
+  await assert.rejects(queue.create(todos, { n: NaN }), TypeError)
+  await queue.flush()
+  assert.deepEqual([rejected, await read()], [[], 'called child parent'])
+  const child = await todos.find`text = 'child'`.first()
+  assert.equal(textsOf(await todos.connected(child.parent, 'has').all()), 'child')
+})
+
+test('after a change of user, nothing of the previous user is shown or sent', async (t) => {
+  let session
+  const sessions = { getItem: () => session, setItem: (_, text) => (session = text) }
+  await signUp(connect('todo', { store: sessions }))
+  const otherSession = session
+  const device = await launchSignedIn(t, { sessions })
+  const { app, queue, todos, user } = device
+  await todos.create({ text: 'private' })
+  const view = watch(todos.find`order by text`)
+  await until(() => storedText(device).includes('private'))
+  // Another tab changes the user just before the request, and this tab receives no event.
+  device.sent = []
+  device.onStore = (_, value) => value?.includes('startedAt') && (session = otherSession)
+  await queue.create(todos, { text: 'unsent' })
+  await view.shows('')
+  await until(() => !storedText(device).includes('private'))
+  assert.deepEqual([device.sent, queue.state.pending, view.history.at(-2)], [[], [], '?'])
+  device.onStore = undefined
+  await app.signIn(user.username, 'secret')
+  await queue.flush()
+  assert.equal(await device.read(), 'private unsent')
+})
+
+test('the next start deletes the results after an interrupted sign-out', async (t) => {
+  let device = await launchSignedIn(t)
+  await device.todos.create({ text: 'private' })
+  watch(device.todos)
+  await until(() => storedText(device).includes('private'))
+  device.items.delete('trellis:' + device.app.url)
+  device = restart(t, device, { isDown: true })
+  await until(() => !storedText(device).includes('private'))
+})
+
+test('discard deletes the unsent writes', async (t) => {
+  const device = await launchSignedIn(t)
+  device.isDown = true
+  await device.queue.create(device.todos, { text: 'discarded' })
+  await device.queue.discard()
+  assert.ok(!storedText(device).includes('discarded'))
+  device.isDown = false
+  await device.queue.create(device.todos, { text: 'kept' })
+  await device.queue.flush()
+  assert.equal(await device.read(), 'kept')
+})
+
+test('an expired session sends nothing, and pauses the queue', async (t) => {
+  let device = await launchSignedIn(t)
+  const { username } = device.user
+  device = restart(t, device, { isDown: true })
+  await increment(device, 'counter')
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 400 * day })
+  const { app, queue, todos, sent } = restart(t, device)
+  const view = watch(todos)
+  for (const attempt of [
+    () => todos.create({ text: 'direct' }),
+    () => todos.all(),
+    () => queue.create(todos, { text: 'queued' }),
+    () => queue.flush(),
+  ])
+    await assert.rejects(attempt, SignedOutError)
+  assert.deepEqual([sent, queue.state.connection, view.history], [[], 'expired', []])
+  await app.signIn(username, 'secret')
+  await queue.flush()
+  await view.shows('')
+  assert.equal((await todos.get('counter')).count, 1)
+  t.mock.timers.tick(400 * day)
+  await app.signOut()
+  await assert.rejects(todos.all(), { code: 'unauthorized' })
+})
+
+test('a session that the server reports as expired does not become a guest', async (t) => {
+  const onWrite = async () => Response.json({ error: 'expired_token' }, { status: 401 })
+  const { queue, todos, sent } = await launchSignedIn(t, { onWrite })
+  await queue.create(todos, { text: 'waits' })
+  await assert.rejects(queue.flush(), SignedOutError)
+  await assert.rejects(todos.create({ text: 'direct' }), SignedOutError)
+  assert.deepEqual([sent.length, queue.state.pending.length], [1, 1])
+})
+
+for (const [name, method, isApplied, resent, failures] of [
+  ['an applied create is not sent again', 'create', true, 0, []],
+  ['a lost create is sent again', 'create', false, 1, []],
+  ['another write is reported as unknown', 'upsert', true, 0, ['unknown key_expired']],
+])
+  test('after 23 hours without a response, ' + name, async (t) => {
+    const onWrite = isApplied ? (...request) => fetch(...request).then(lose) : lose
+    const device = await launchSignedIn(t, { onWrite })
+    await device.queue[method](device.todos, ...(method === 'upsert' ? ['a'] : []), { text: 'a' })
+    await device.queue.create(device.todos, { text: 'b' })
+    await until(() => device.sent.length > 1)
+    t.mock.timers.enable({ apis: ['Date'], now: Date.now() + day - 1_800_000 })
+    Object.assign(device, { onWrite: undefined, sent: [] })
+    await device.queue.flush()
+    assert.deepEqual(
+      [device.sent.length - 1, failuresOf(device.rejected), await device.read()],
+      [resent, failures, 'a b'],
+    )
+  })
+
+test('a full store evicts results, then rejects writes, and still sends the queue', async (t) => {
+  let device = await launchSignedIn(t)
+  await device.todos.create({ text: 'cached' })
+  watch(device.todos)
+  await until(() => storedText(device).includes('cached'))
+  const capacity = storedText(device).length + 4000
+  const onStore = (key, value = '') => {
+    if (storedText({ items: new Map(device.items).set(key, value) }).length > capacity)
+      throw new Error('full')
+  }
+  device = restart(t, device, { isDown: true, onStore })
+  let accepted = 0
+  await assert.rejects(async () => {
+    for (; ; accepted++) await increment(device, 'counter')
+  }, StorageError)
+  assert.ok(!storedText(device).includes('cached'))
+  device.isDown = false
+  await device.queue.flush()
+  await increment(device, 'counter')
+  await device.queue.flush()
+  assert.equal((await device.todos.get('counter')).count, accepted + 1)
+})
+
+test('without storage, writes fail and live queries still work', async (t) => {
+  const app = connect()
+  const errors = []
+  const queue = offline(app, { onError: (error) => errors.push(error) })
+  t.after(() => queue.close())
+  const notes = app.collection('notes')
+  await assert.rejects(queue.create(notes, { text: 'queued' }), StorageError)
+  await notes.create({ text: 'direct' })
+  await watch(notes).shows('direct')
+  assert.ok(errors[0] instanceof StorageError && queue.state.error instanceof StorageError)
+})
