@@ -202,13 +202,7 @@ var WriteLog = class {
 };
 
 // src/offline/sender.ts
-import {
-  NotAllowedError,
-  NotFoundError,
-  SignedOutError,
-  TrellisError,
-  UnavailableError
-} from "./client.js";
+import { NotFoundError, SignedOutError, TrellisError, UnavailableError } from "./client.js";
 
 // node_modules/idb/build/index.js
 var instanceOfAny = (object, constructors) => constructors.some((c) => object instanceof c);
@@ -658,8 +652,7 @@ var Sender = class {
         throw cause;
       }
       const error = cause;
-      const isInDoubt = cause instanceof NotAllowedError && (!isNew || attempts > 1);
-      const outcome = isInDoubt || cause instanceof UnavailableError ? "unknown" : "rejected";
+      const outcome = cause instanceof UnavailableError ? "unknown" : "rejected";
       return { outcome, error: { ...error, message: error.message } };
     }
   }

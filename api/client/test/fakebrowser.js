@@ -193,7 +193,7 @@ export class FakeBrowser {
     const reject = (status, body) => new Response(JSON.stringify(body), { status })
     const token = headers.Authorization?.slice('Bearer '.length)
     const user = this.users.get(token)
-    if (token && !user) return reject(401, { error: 'expired_token' })
+    if (token && !user) return reject(401, { error: 'auth_bad_access_token' })
     if (on.length > 32) return reject(400, { error: 'illegal_argument' })
     if (on.includes('secrets'))
       return reject(401, { error: 'unauthorized', on: on.indexOf('secrets') })

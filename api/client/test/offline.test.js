@@ -189,7 +189,7 @@ test('a create that does not match its query disappears after the acknowledgment
 test('guests queue batches with references, and mutations', async (t) => {
   const code = `import { mutation } from 'trellis'
     export const add = mutation({ allow: 'anyone' },
-      (ctx) => ctx.db.collection('todos').create({ text: 'called' }))`
+      (ctx) => ctx.collection('todos').create({ text: 'called' }))`
   await management.functions('acme', 'sandbox').deploy({ code })
   const { app, queue, todos, read, rejected } = launch(t, { application: 'sandbox' })
   const batch = app.batch()

@@ -1,10 +1,4 @@
-import {
-  NotAllowedError,
-  NotFoundError,
-  SignedOutError,
-  TrellisError,
-  UnavailableError,
-} from '../index.js'
+import { NotFoundError, SignedOutError, TrellisError, UnavailableError } from '../index.js'
 import type { App } from '../index.js'
 import type { Message } from '../transport.js'
 import type { Failure, Version, Write, WriteLog } from './log.js'
@@ -125,9 +119,7 @@ export class Sender {
         throw cause
       }
       const error = cause as TrellisError
-      // The server checks permissions before it looks up the outcome of an earlier attempt.
-      const isInDoubt = cause instanceof NotAllowedError && (!isNew || attempts > 1)
-      const outcome = isInDoubt || cause instanceof UnavailableError ? 'unknown' : 'rejected'
+      const outcome = cause instanceof UnavailableError ? 'unknown' : 'rejected'
       return { outcome, error: { ...error, message: error.message } }
     }
   }
