@@ -1,9 +1,10 @@
 // Runs a three-node cluster of real server processes and kills its nodes in rotation.
-import { spawn } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { freePort } from './server.js'
 
 const nodes = 3
@@ -60,11 +61,32 @@ export async function startCluster() {
       await sleep(100)
     }
   }
+  const kill = async (node) => {
+    children[node].ref()
+    children[node].kill('SIGKILL')
+    await once(children[node], 'exit')
+  }
   all.forEach(startNode)
   await Promise.all(all.map(waitUntilReady))
 
   return {
     urls,
+    kill,
+    /**
+     * Returns the index of the node that leads the applications' partition, according to `node`.
+     * Returns -1 if there is no leader, or if a partition tolerates fewer than `failures` failures.
+     */
+    async leader(node, failures) {
+      const options = { env: { ...env, TRELLIS_URL: urls[node] } }
+      const args = ['cluster', 'status', '--json']
+      // The command also fails if the cluster is degraded.
+      const { stdout } = await promisify(execFile)(env.TRELLIS, args, options).catch(
+        (error) => error,
+      )
+      const { partitions } = JSON.parse(stdout || '{}')
+      if (!partitions?.every(({ survives }) => survives >= failures)) return -1
+      return all.findIndex((index) => partitions[1]?.leader.startsWith(`n${index}`))
+    },
     /**
      * Kills and restarts one node at a time until `work` finishes, and returns the number of kills.
      * Each node must be ready again before the next is killed.
@@ -75,9 +97,7 @@ export async function startCluster() {
       const working = work(() => kills).finally(() => (finished = true))
       const killing = (async () => {
         for (let node = 0; !finished; node = (node + 1) % nodes) {
-          children[node].ref()
-          children[node].kill('SIGKILL')
-          await once(children[node], 'exit')
+          await kill(node)
           kills++
           await sleep(1000) // Give the other nodes time to detect the failure.
           startNode(node)

@@ -1,7 +1,7 @@
 // Runs client.test.js against a three-node cluster whose nodes are killed and restarted in
 // rotation.
 import assert from 'node:assert/strict'
-import { execFile, execFileSync, spawn } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import http from 'node:http'
@@ -12,6 +12,7 @@ import { setTimeout } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { build } from 'esbuild'
+import { chromiumPath } from './chromium.js'
 import { startCluster } from './cluster.js'
 
 const here = fileURLToPath(new URL('.', import.meta.url))
@@ -89,7 +90,7 @@ test('the suite passes in a browser while nodes are killed', async (t) => {
       const profile = mkdtempSync(join(tmpdir(), 'trellis-browser-'))
       const result = new Promise((done) => (resolveResult = done))
       const browser = spawn(
-        chromium(),
+        chromiumPath(),
         [
           '--headless',
           '--disable-gpu',
@@ -130,13 +131,3 @@ test('the suite passes in a browser while nodes are killed', async (t) => {
     }),
   )
 })
-
-/** Returns the path of the Chromium executable. */
-function chromium() {
-  for (const name of ['chromium', 'chromium-browser', 'google-chrome']) {
-    try {
-      return execFileSync('sh', ['-c', `command -v ${name}`], { encoding: 'utf8' }).trim()
-    } catch {} // Try the next name.
-  }
-  throw new Error('chromium, chromium-browser or google-chrome must be in PATH')
-}
