@@ -482,6 +482,7 @@ func (b *bundler) allowsNull(s subschema) (allowed bool) {
 // properties is not empty, an array has items, and a required property exists.
 func makeExplicit(schema object) {
 	kinds := kindsOf(schema)
+	widenNumber(schema, kinds)
 	if !hasAny(schema, closingKeywords, []string{"allOf"}) {
 		properties, _ := schema["properties"].(object)
 		for _, name := range stringList(schema["required"]) {

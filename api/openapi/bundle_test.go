@@ -27,7 +27,8 @@ func FuzzBundle(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		work := budget(maxBundledBytes)
 		root, defs := bundle(text, "def.", nameSet{}, &work)
-		for _, m := range references.FindAllSubmatch(encode([]any{root, defs}), -1) {
+		create, update := inputSchemas(root, defs, nil)
+		for _, m := range references.FindAllSubmatch(encode([]any{root, defs, create, update}), -1) {
 			if defs[strings.TrimPrefix(string(m[1]), "#/components/schemas/")] == nil {
 				t.Errorf("reference %s has no target", m[1])
 			}

@@ -51,6 +51,24 @@ func TestConversionWorkIsBounded(t *testing.T) {
 	}
 }
 
+func TestRequestTypesAreBounded(t *testing.T) {
+	schema := `{"properties":{"a":{"description":"` + strings.Repeat("a", 200<<10) + `"}}}`
+	doc := string(describe(schema, schema, schema))
+	if typed, declared := strings.Count(doc, `.update":`), strings.Count(doc, `"x-declared":true`); typed != 2 || declared != 3 {
+		t.Errorf("got %d update types for %d schemas, want 2 for 3", typed, declared)
+	}
+}
+
+func TestDefaultAppliesToReferencedType(t *testing.T) {
+	doc := (&openapi.API{}).Application("acme/shop", "/", []openapi.Collection{{
+		Name: "items", Type: "item", Declared: true, Modeled: map[string]openapi.Property{"a": {Default: json.RawMessage(`"x"`)}},
+		Properties: json.RawMessage(`{"required":["a"],"properties":{"a":{"$ref":"#/$defs/a"}},"$defs":{"a":{"type":"string"}}}`),
+	}})
+	if ts, err := openapi.TypeScript(doc, ""); err != nil || !strings.Contains(ts, "a?: string") {
+		t.Errorf("%v; want an optional string in\n%s", err, ts)
+	}
+}
+
 func TestTypeExpansionIsBounded(t *testing.T) {
 	for _, level := range []string{`{"type":"array","prefixItems":[@,@]}`, `{"properties":{"a":@,"b":@}}`, `{"allOf":[@,@]}`, `{"anyOf":[@,@]}`} {
 		var defs []string

@@ -68,20 +68,22 @@ type template struct {
 	types      *reflector
 	operations map[*route.Entry]object
 	generic    map[*route.Entry]object // operations that are repeated for each collection
+	order      []*route.Entry          // keys of generic, in a fixed order
 	parameters object                  // parameters of the generic operations
 }
 
 func newTemplate(routes []*route.Entry) template {
 	t := template{types: newReflector(), operations: map[*route.Entry]object{}, generic: map[*route.Entry]object{}, parameters: object{}}
-	envelopes := map[string]string{}
+	envelopes, shared := map[string]string{}, map[string]string{}
 	for _, e := range routes {
 		if !e.InApp {
 			continue
 		}
 		op := t.types.operation(e)
 		if strings.TrimSuffix(e.Path, "/{entity}") == route.InApp+"/{collection}" {
-			t.types.shareParameters(op, t.parameters)
+			t.types.shareParameters(op, t.parameters, shared)
 			t.generic[e] = decodeValue(encode(op)).(object)
+			t.order = append(t.order, e)
 			t.types.omitEntities(t.generic[e], envelopes)
 		}
 		encodeMembers(op)
@@ -113,17 +115,23 @@ func (a *API) Application(name, base string, collections []Collection) []byte {
 			addOperation(paths, e, "/"+strings.Join(e.Segments, "/"), maps.Clone(op))
 		}
 	}
-	remaining := maxBundledBytes
+	// Name the entities first, so that a derived name never takes the name of an entity.
+	entities := make([]string, len(collections))
+	for i := range collections {
+		entities[i] = r.names.add("type." + componentName(collections[i].Type))
+	}
+	remaining := limits{schemas: maxBundledBytes, inputs: maxInputBytes}
 	for i := range collections {
 		c := &collections[i]
-		schema := r.names.add("type." + componentName(c.Type))
-		remaining -= addCollection(r.components, r.names, schema, c, remaining)
+		types := collectionTypes{entity: entities[i], responses: map[string]string{}}
+		size := types.add(r.components, r.names, c, &remaining)
+		remaining.schemas -= size
 		if strings.Contains(c.Name, "%") {
 			continue // openapi-typescript fails on such a path. The routes under /{collection} apply.
 		}
-		for e, op := range a.template.generic {
+		for _, e := range a.template.order {
 			path := "/" + url.PathEscape(c.Name) + strings.TrimPrefix(e.Path, route.InApp+"/{collection}")
-			addOperation(paths, e, path, forCollection(op, ref("schemas", schema)))
+			addOperation(paths, e, path, r.forCollection(e, a.template.generic[e], &types))
 		}
 	}
 	addOperationIDs(paths)
@@ -140,10 +148,21 @@ func partsCost(text []byte) int {
 	return partCost * (bytes.Count(text, []byte("{")) + bytes.Count(text, []byte(",")))
 }
 
-// addCollection adds the named component for the entities of a collection, and the components that
+// limits holds the remaining parts of [maxBundledBytes] and [maxInputBytes].
+type limits struct{ schemas, inputs int }
+
+// collectionTypes holds the names of the components that describe a collection.
+type collectionTypes struct {
+	entity         string
+	create, update string            // empty if the request bodies are arbitrary objects
+	responses      map[string]string // by the name of the envelope
+}
+
+// add adds the component for the entities of a collection, and the components that
 // it refers to. It returns the size of the declared schema or the work of converting it, whichever
-// is greater. It omits the schema if that size exceeds limit.
-func addCollection(schemas object, names nameSet, name string, c *Collection, limit int) (size int) {
+// is greater. It omits the schema if that size exceeds the remaining limit.
+func (t *collectionTypes) add(schemas object, names nameSet, c *Collection, remaining *limits) (size int) {
+	name, limit := t.entity, remaining.schemas
 	prefix := "def" + strings.TrimPrefix(name, "type") + "."
 	own := object{"allOf": []any{ref("schemas", "Entity")}, "x-collection": c.Name, "x-declared": c.Declared}
 	schemas[name] = own
@@ -151,13 +170,16 @@ func addCollection(schemas object, names nameSet, name string, c *Collection, li
 		own["properties"] = decodeValue(encode(c.Modeled))
 		for _, property := range own["properties"].(object) {
 			maps.DeleteFunc(property.(object), func(_ string, value any) bool { return !isInert(value) })
+			widenNumber(property.(object), kindsOf(property.(object)))
 		}
 		extractPercentProperties(own, prefix, names, schemas)
-		own["properties"] = json.RawMessage(encode(own["properties"]))
+		defer func() { own["properties"] = json.RawMessage(encode(own["properties"])) }()
 	}
+	modeled, _ := own["properties"].(object)
 	switch properties := c.Properties.(type) {
 	case object:
 		extractPercentProperties(properties, prefix, names, schemas)
+		repeatTypes(modeled, properties, nil)
 		own["allOf"] = []any{ref("schemas", "Entity"), properties}
 	case json.RawMessage:
 		if own["x-declared"] = false; limit <= 0 {
@@ -171,6 +193,7 @@ func addCollection(schemas object, names nameSet, name string, c *Collection, li
 		// Encode each schema now, because the decoded schemas use many times more memory.
 		encoded := json.RawMessage(encode(root))
 		size = len(encoded) + partsCost(properties) + partsCost(encoded)
+		decoded := maps.Clone(defs)
 		for def, schema := range defs {
 			text := json.RawMessage(encode(schema))
 			defs[def], size = text, size+len(def)+len(text)+partsCost(text)
@@ -178,6 +201,12 @@ func addCollection(schemas object, names nameSet, name string, c *Collection, li
 		if size = max(size, limit-int(work)); size <= limit {
 			own["allOf"], own["x-declared"] = []any{ref("schemas", "Entity"), encoded}, c.Declared
 			maps.Copy(schemas, defs)
+			if size <= remaining.inputs {
+				remaining.inputs -= size
+				repeatTypes(modeled, root, decoded)
+				t.create, t.update = names.add(name+".create"), names.add(name+".update")
+				schemas[t.create], schemas[t.update] = inputSchemas(root, decoded, c.Modeled)
+			}
 		}
 	}
 	return size
@@ -300,17 +329,15 @@ var codes = []fault.Code{
 }
 
 func (a *API) document(r *reflector, title, summary, base string) object {
-	failed := func(description string) object {
-		return object{"description": description, "content": r.content(route.Error{})}
-	}
-	errorResponses := object{"Failure": failed("Any other status indicates an error")}
 	byStatus := map[int][]string{}
 	for _, code := range codes {
 		byStatus[wire.Status(code)] = append(byStatus[wire.Status(code)], "`"+string(code)+"`")
 	}
-	for status, list := range byStatus {
-		errorResponses[strconv.Itoa(status)] = failed(http.StatusText(status) + ": " + strings.Join(list, ", "))
+	failures := []string{"Any other status indicates an error. Common codes are:"}
+	for _, status := range slices.Sorted(maps.Keys(byStatus)) {
+		failures = append(failures, fmt.Sprintf("- %d %s: %s", status, http.StatusText(status), strings.Join(byStatus[status], ", ")))
 	}
+	failure := object{"description": strings.Join(failures, "\n"), "content": r.content(route.Error{})}
 	r.schemaOf(route.Entity{}) // The schemas of collections refer to this component.
 	return object{
 		"openapi": "3.1.0",
@@ -321,7 +348,7 @@ func (a *API) document(r *reflector, title, summary, base string) object {
 		"security": []any{object{}, object{"token": []string{}}, object{"password": []string{}}},
 		"paths":    object{},
 		"components": object{
-			"responses": errorResponses,
+			"responses": object{"Failure": failure},
 			"securitySchemes": object{
 				"token":    object{"type": "http", "scheme": "bearer", "description": "An `access_token` issued by one of the /token endpoints"},
 				"password": object{"type": "http", "scheme": "basic", "description": "A client ID and secret, or the superuser's credentials"},

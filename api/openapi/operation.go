@@ -1,6 +1,7 @@
 package openapi
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"net/http"
@@ -47,6 +48,9 @@ func (r *reflector) parameters(e *route.Entry) (all []object) {
 	if e.Params != nil {
 		fields := r.structSchema(reflect.TypeOf(e.Params)).Properties
 		for _, p := range e.Parameters() {
+			if p.In == "query" && !p.Required && hasBodyField(e, p.Name) {
+				continue // Offer each input once, and keep passwords out of URLs.
+			}
 			s := fields[p.Name]
 			parameter := object{"name": p.Name, "in": p.In, "required": p.Required, "description": s.Description, "schema": s}
 			s.Description = ""
@@ -63,6 +67,15 @@ func (r *reflector) parameters(e *route.Entry) (all []object) {
 		all = append(all, ref("parameters", "Consistency"))
 	}
 	return all
+}
+
+// hasBodyField reports whether the JSON body of a route has the named field.
+func hasBodyField(e *route.Entry, name string) bool {
+	t := reflect.TypeOf(route.ContentOf(e.Request)[route.JSON])
+	if e.Method != http.MethodPost && e.Method != http.MethodPut || t == nil || t.Kind() != reflect.Struct {
+		return false
+	}
+	return slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool { return jsonName(f) == name })
 }
 
 func (r *reflector) content(body any) object {
@@ -91,13 +104,9 @@ func (r *reflector) requestBody(e *route.Entry) object {
 }
 
 // responses describes the responses of a route, including those that its request headers imply.
+// Errors share the default response, so that a generated client has one field for them.
 func (r *reflector) responses(e *route.Entry) object {
 	all := object{"default": ref("responses", "Failure")}
-	addErrors := func(statuses ...int) {
-		for _, status := range statuses {
-			all[strconv.Itoa(status)] = ref("responses", strconv.Itoa(status))
-		}
-	}
 	add := func(status int, body any, headers ...string) {
 		described := object{}
 		for _, name := range headers {
@@ -108,12 +117,10 @@ func (r *reflector) responses(e *route.Entry) object {
 	accepts := func(header string) bool {
 		return slices.ContainsFunc(e.Parameters(), func(p route.Parameter) bool { return p.Name == header })
 	}
-	addErrors(400, 401, 404, 429, 503)
 	var headers []string
 	switch {
 	case accepts("If-Match"):
 		headers = []string{"ETag"}
-		addErrors(http.StatusPreconditionFailed)
 	case accepts("Range"):
 		headers = []string{"ETag", "Last-Modified", "Content-Disposition"}
 		add(http.StatusPartialContent, route.Media("*/*"), "ETag", "Content-Range")
@@ -128,19 +135,23 @@ func (r *reflector) responses(e *route.Entry) object {
 }
 
 // shareParameters moves the parameters of an operation to components, so that the copies of the
-// operation for each collection are small.
-func (r *reflector) shareParameters(op, components object) {
+// operation for each collection are small. Equal parameters share a component, whose name is stored
+// in shared under their encoding.
+func (r *reflector) shareParameters(op, components object, shared map[string]string) {
 	parameters, _ := op["parameters"].([]object)
 	for i, p := range parameters {
 		if name, ok := p["name"].(string); ok {
-			name = r.names.add("param." + name)
-			components[name], parameters[i] = p, ref("parameters", name)
+			key := string(encode(p))
+			if shared[key] == "" {
+				shared[key] = r.names.add("param." + name)
+			}
+			components[shared[key]], parameters[i] = p, ref("parameters", shared[key])
 		}
 	}
 }
 
 // omitEntities makes an operation refer to a copy of its response schema without the property
-// "entities", which [forCollection] adds. If both parts had that property, TypeScript would use the
+// "entities", which forCollection adds. If both parts had that property, TypeScript would use the
 // generic element type in methods such as map. The copies argument maps each original component to
 // the name of its copy.
 func (r *reflector) omitEntities(op object, copies map[string]string) {
@@ -156,15 +167,29 @@ func (r *reflector) omitEntities(op object, copies map[string]string) {
 	media["schema"] = ref("schemas", copies[name])
 }
 
-// forCollection returns a copy of an operation on any collection, whose response contains entities
-// with the given schema. The copy has no example, because the collection's schema may reject it.
-func forCollection(generic, entity object) object {
+// forCollection returns a copy of an operation on any collection, with the types of one collection.
+// The copy has no example, because the collection's schema may reject it.
+func (r *reflector) forCollection(e *route.Entry, generic object, types *collectionTypes) object {
 	op := maps.Clone(generic)
 	media := clonePath(op, "responses", "200", "content", route.JSON)
-	entities := object{"properties": object{"entities": object{"type": "array", "items": entity}}, "required": []string{"entities"}}
-	media["schema"] = object{"allOf": []any{media["schema"], entities}}
-	if op["requestBody"] != nil {
-		delete(clonePath(op, "requestBody", "content", route.JSON), "example")
+	envelope := strings.TrimPrefix(media["schema"].(object)["$ref"].(string), "#/components/schemas/")
+	if types.responses[envelope] == "" {
+		role := strings.TrimSuffix(strings.TrimPrefix(envelope, "Entities"), "Envelope")
+		name := r.names.add(types.entity + "." + cmp.Or(strings.ToLower(role), "result"))
+		list := object{"type": "array", "items": ref("schemas", types.entity)}
+		entities := object{"properties": object{"entities": list}, "required": []string{"entities"}}
+		types.responses[envelope], r.components[name] = name, object{"allOf": []any{media["schema"], entities}}
+	}
+	media["schema"] = ref("schemas", types.responses[envelope])
+	if body := clonePath(op, "requestBody", "content", route.JSON); body != nil {
+		delete(body, "example")
+		switch {
+		case types.create == "":
+		case e.Method == http.MethodPut:
+			body["schema"] = ref("schemas", types.update)
+		case !strings.HasSuffix(e.Path, "/{entity}"):
+			body["schema"] = ref("schemas", types.create)
+		}
 	}
 	return op
 }
@@ -202,7 +227,7 @@ func addOperationIDs(paths object) {
 		}
 		for method, op := range paths[path].(object) {
 			if op, ok := op.(object); ok {
-				op["operationId"] = ids.add(method + strings.Join(words, ""))
+				op["operationId"] = ids.add(method + cmp.Or(strings.Join(words, ""), "Root"))
 			}
 		}
 	}

@@ -124,7 +124,7 @@ function show(doc) {
   const sections = [...groups]
     .sort()
     .map(([name, routes]) => createElement('section', createElement('h2', name), ...routes))
-  const types = Object.entries(doc.components.schemas).filter(([name]) => name.startsWith('type.'))
+  const types = Object.entries(doc.components.schemas).filter(([, type]) => type['x-collection'])
   if (types.length) {
     sections.unshift(
       createElement(

@@ -182,7 +182,7 @@ var (
 // and route.List[webhooks.Webhook] becomes WebhookList.
 func typeName(t reflect.Type) string {
 	var prefix, name string
-	for _, m := range typeWord.FindAllStringSubmatch(t.String(), -1) {
+	for _, m := range typeWord.FindAllStringSubmatch(strings.ReplaceAll(t.String(), "encoding/json.RawMessage", "Any"), -1) {
 		pkg, word := m[1], capitalize(roleSuffix.ReplaceAllString(m[2], ""))
 		// The subpackages of accounts share its prefix. Only type arguments have a path in m.
 		if strings.Contains(t.PkgPath()+m[0], "/internal/accounts/") {

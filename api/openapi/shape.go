@@ -84,6 +84,7 @@ func (s *Shape) Schema() map[string]any {
 	case len(types) > 1:
 		schema["type"] = types
 	}
+	widenNumber(schema, slices.Collect(maps.Keys(s.types)))
 	if s.types["array"] {
 		schema["items"] = s.items.Schema()
 	}

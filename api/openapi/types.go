@@ -606,7 +606,7 @@ func (d *collectionType) addModeled(properties object) {
 	assigned := map[string]bool{}
 	for name, value := range properties {
 		schema, _ := value.(object)
-		if parts := d.conjuncts(schema); len(parts) == 1 {
+		if parts := d.conjuncts(schema); len(parts) == 1 && strings.Contains(name, "%") {
 			schema, _ = parts[0].(object)
 		}
 		assigned[name] = schema["default"] != nil || schema["readOnly"] == true

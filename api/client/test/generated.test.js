@@ -130,7 +130,7 @@ test('the generated TypeScript compiles and has the declared types', async () =>
     same<Collections['pets']['metadata']['distance'], number | undefined>(true)
     const extra: Schemas['type.pet']['extra'] = { a: 1 }
     type Body = NonNullable<paths['/orders']['post']['requestBody']>['content']['application/json']
-    const bodies: Body[] = [{ to: { city: 'Oslo' } }, [{ to: { city: 'Oslo' } }]]
+    same<NonNullable<Body['to']>['city'], string>(true)
     new App<Collections>('/acme/sandbox').collection('orders').create({ to: { city: 'Oslo' } })`,
   )
   const options = '--strict --noEmit --skipDefaultLibCheck --target es2022 --module preserve'

@@ -86,12 +86,12 @@ func TestOpenAPIMatchesServer(t *testing.T) {
 
 	app, text := loadDescription(t, r, "/acme/sandbox/openapi.json")
 	// Only the collection's own part of a response may declare the type of the entities.
-	parts := lookUp(app.Doc, "paths", "/items", "get", "responses", "200", "content", "application/json", "schema", "allOf").([]any)
+	parts := lookUp(app.Doc, "components", "schemas", "type.item.page", "allOf").([]any)
 	envelope := lookUp(app.Doc, strings.Split(lookUp(parts[0], "$ref").(string)+"/properties", "/")[1:]...)
 	if lookUp(envelope, "entities") != nil || lookUp(envelope, "cursor") == nil {
 		t.Errorf("the envelope of a list of items has the properties %v, want cursor but not entities", envelope)
 	}
-	if !strings.Contains(text, `"/items/{entity}"`) || !strings.Contains(text, `"price":{"type":"number"}`) || !strings.Contains(text, `"tags":{"items":{"type":"string"},"type":"array"}`) {
+	if !strings.Contains(text, `"/items/{entity}"`) || !strings.Contains(text, `"price":{"format":"double","type":"number"}`) || !strings.Contains(text, `"tags":{"items":{"type":"string"},"type":"array"}`) {
 		t.Errorf("the application's description has no items with price and tags: %.3000s", text)
 	}
 	status, header, page := r.Exchange("GET", "/docs", "")
@@ -186,11 +186,13 @@ func TestOpenAPIDeclaresTypes(t *testing.T) {
 	}
 	const collection, item = "paths /{org}/{app}/{collection} ", "paths /{org}/{app}/{collection}/{entity} "
 	for path, want := range map[string]any{
-		item + "put operationId": "putEntity",
+		"paths /{org}/{app}/token post parameters password in":                        nil,
+		"paths /{org}/{app}/token get parameters password in":                         "query",
+		item + "put operationId":                                                      "putEntity",
 		item + "put requestBody content application/json schema additionalProperties": true,
 		item + "put requestBody content application/octet-stream schema format":       "binary",
 		item + "put parameters If-Match in":                                           "header",
-		item + "put responses 412 $ref":                                               "#/components/responses/412",
+		item + "put responses default $ref":                                           "#/components/responses/Failure",
 		item + "get responses 206 headers Content-Range schema type":                  "string",
 		collection + "get parameters limit schema type":                               "integer",
 		collection + "get parameters total schema type":                               "boolean",

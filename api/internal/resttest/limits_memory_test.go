@@ -166,7 +166,7 @@ func TestDescriptionDoesNotDecodeLargeEntities(t *testing.T) {
 	r.OK("POST", "/small", `{"price":1}`)
 	r.OK("PUT", "/typed/_settings", `{"schema":{"type":"object"}}`)
 	_, text := loadDescription(t, r, r.App+"/openapi.json")
-	if strings.Contains(text, `"skipped"`) || !strings.Contains(text, `"price":{"type":"number"}`) || !strings.Contains(text, `"x-collection":"typeds","x-declared":true`) {
+	if strings.Contains(text, `"skipped"`) || !strings.Contains(text, `"price":{"format":"double","type":"number"}`) || !strings.Contains(text, `"x-collection":"typeds","x-declared":true`) {
 		t.Errorf("unexpected description: %.3000s", text)
 	}
 }
