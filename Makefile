@@ -46,11 +46,12 @@ JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{
 	api/client/build.js 'api/internal/functions/sandbox/**/*.{js,mjs}' 'api/internal/functions/js/**/*.js' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'bench/**/*.js' \
 	'api/internal/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
-	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}'
+	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}' \
+	'docs/examples/clients/{*.js,example.ts,functions/index.ts}'
 
 .PHONY: portal polyfills build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
-	campaign cost upgrade proxies test-example race-build test-server
+	campaign cost upgrade proxies test-example test-generated race-build test-server
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
@@ -165,6 +166,13 @@ docs/examples/tracker/node_modules: docs/examples/tracker/package-lock.json
 # Deploys the example application to three nodes, and tests it in Chromium while a node is killed.
 test-example: docs/examples/tracker/node_modules test-server
 	cd docs/examples/tracker && TRELLIS=$(TEST_SERVER) npm test
+
+docs/examples/clients/node_modules: docs/examples/clients/package-lock.json
+	cd docs/examples/clients && npm ci --ignore-scripts && touch node_modules
+
+# Generates Go and TypeScript clients from an application's OpenAPI document, and runs both.
+test-generated: docs/examples/clients/node_modules test-server
+	cd docs/examples/clients && TRELLIS=$(TEST_SERVER) node --test clients.test.js
 
 # Regenerates the reference pages for the CLI, the settings and the error codes.
 reference:

@@ -32,6 +32,8 @@ var layers = map[string][]string{
 	"storage": {},
 	// The benchmark harness uses only HTTP and shares no code with the server that it measures.
 	"bench": {},
+	// The examples of generated clients are a separate module.
+	"docs/examples/clients": {},
 }
 
 // layerOf returns the key of a package's row in layers, or "" if there is none.
