@@ -348,6 +348,11 @@ declare abstract class Client<U extends {
     get ready(): Promise<void>;
     /** The signed-in user, or `undefined` if no user is signed in. */
     get user(): U | undefined;
+    /**
+     * Whether the stored session has expired or, with offline support, was revoked. It stays true until
+     * a user signs in or `signOut` is called.
+     */
+    get sessionExpired(): boolean;
     /** The access token sent with requests, or `undefined` if there is none yet. */
     get token(): string | undefined;
     /**

@@ -571,6 +571,7 @@ var Transport = class {
         clearTimeout(timer);
         if (!streaming) signal?.removeEventListener("abort", onAbort);
       }
+      message.onFailure?.(error);
       if (error instanceof UnavailableError && attempt >= this.nodes.length)
         this.onReachable?.(false);
       const rateLimited = error.status === 429 && !message.isAttempt;
@@ -1395,6 +1396,10 @@ var Session = class _Session {
     /** Resolves when the stored session has been loaded. */
     __publicField(this, "ready");
     __publicField(this, "loaded", true);
+    __publicField(this, "hasQueue", false);
+    // whether offline support is enabled
+    __publicField(this, "wasActive", false);
+    // whether this client has had an unexpired session
     __publicField(this, "state");
     __publicField(this, "stored");
     // the text that `state` was parsed from
@@ -1423,6 +1428,7 @@ var Session = class _Session {
         this.notify();
       });
     } else {
+      this.parse(stored);
       this.ready = Promise.resolve();
     }
     Object.seal(this);
@@ -1436,10 +1442,9 @@ var Session = class _Session {
   get expired() {
     return this.current || this.credentials || !this.state?.token ? void 0 : this.state;
   }
-  /** Throws a `SignedOutError` if the session has expired, so that the user never acts as a guest. */
-  requireUnexpired() {
-    if (this.expired)
-      throw new SignedOutError("expired_token", "The session has expired; sign in or sign out");
+  /** Whether the session has expired, or was revoked while offline support was enabled. */
+  get hasEnded() {
+    return !!(this.expired || this.state?.revoked);
   }
   /** The token that is available without waiting. */
   get token() {
@@ -1450,8 +1455,11 @@ var Session = class _Session {
     });
     return void 0;
   }
-  /** Returns the token for a request, and obtains or renews it if necessary. */
-  async accessToken() {
+  /**
+   * Returns the token for a request, and obtains or renews it if necessary. Throws a
+   * `SignedOutError` if the request must not run as a guest because the session has expired.
+   */
+  async accessToken(isRead = false) {
     if (!this.loaded) await this.ready;
     if (this.credentials && !this.current) await this.renew();
     const { current, source } = this;
@@ -1461,9 +1469,14 @@ var Session = class _Session {
       });
       return current.token;
     }
-    this.requireUnexpired();
-    if (source instanceof _Session) return source.accessToken();
-    return typeof source === "function" ? source() : source;
+    const { expired } = this;
+    if (source instanceof _Session) {
+      if (!expired) return source.accessToken();
+    } else {
+      const token = typeof source === "function" ? await source() : source;
+      if (token || !expired || isRead && !this.wasActive && !this.hasQueue) return token;
+    }
+    throw new SignedOutError("expired_token", "The session has expired; sign in or sign out");
   }
   /** The UUID of the user for whom requests are sent, if it is known. */
   get uuid() {
@@ -1473,7 +1486,7 @@ var Session = class _Session {
   }
   /** Sends an authenticated request. */
   async send(method, path, message, isRetry = false) {
-    const token = message.anonymous ? void 0 : await this.accessToken();
+    const token = message.anonymous ? void 0 : await this.accessToken(method === "GET");
     const { uuid } = this;
     message.onToken?.(token);
     try {
@@ -1501,7 +1514,9 @@ var Session = class _Session {
       if (signOuts !== this.signOuts)
         throw new SignInError("access_denied", "Sign-in was canceled by signOut");
       issued = grant.access_token;
-      await this.save(stateOf(grant));
+      const { expired } = this;
+      const replaces = grant.anonymous && expired?.anonymous ? expired.user.uuid : void 0;
+      await this.save({ ...stateOf(grant), replaces });
       return grant;
     });
     if (token) this.replacing = started.catch(() => {
@@ -1533,17 +1548,17 @@ var Session = class _Session {
     this.requireUserClient("sign out");
     this.signOuts++;
     if (!this.loaded) await this.ready;
-    if (this.expired) return this.save(void 0);
-    const { current, source } = this;
+    const { current } = this;
+    await Promise.all([this.state && this.save(void 0), this.revoke(current)]);
+  }
+  async revoke(current) {
+    const { source } = this;
     const token = current?.token ?? (source instanceof _Session ? void 0 : await this.accessToken());
     if (!token) return;
     const path = `/users/${current?.user?.uuid ?? "me"}/revoketoken`;
-    await Promise.all([
-      current && this.save(void 0),
-      this.transport.send("PUT", path, { body: { token } }, token).catch((error) => {
-        if (!(error instanceof SignedOutError)) throw error;
-      })
-    ]);
+    await this.transport.send("PUT", path, { body: { token } }, token).catch((error) => {
+      if (!(error instanceof SignedOutError)) throw error;
+    });
   }
   /** Obtains a new token. Concurrent calls share one request. */
   renew() {
@@ -1569,8 +1584,9 @@ var Session = class _Session {
   async discard(token, cause) {
     if (token && this.replacing) await this.replacing;
     const hasExpired = cause?.code === "expired_token";
+    const marker = this.hasQueue && cause instanceof TrellisError ? { revoked: true } : void 0;
     if (token && this.current?.token === token)
-      await this.save(hasExpired ? { ...this.state, expires: 0 } : void 0);
+      await this.save(hasExpired ? { ...this.state, expires: 0 } : marker);
     else if (this.source instanceof _Session) await this.source.discard(token, cause);
   }
   /** Replaces the session immediately, and resolves when the store has saved it. */
@@ -1591,6 +1607,7 @@ var Session = class _Session {
     this.stored = text;
     try {
       this.state = JSON.parse(text ?? "null") ?? void 0;
+      this.wasActive || (this.wasActive = !!this.state && this.state.expires > Date.now());
     } catch {
       this.state = void 0;
     }
@@ -1718,6 +1735,13 @@ var Client = class {
   /** The signed-in user, or `undefined` if no user is signed in. */
   get user() {
     return this.session.current?.user;
+  }
+  /**
+   * Whether the stored session has expired or, with offline support, was revoked. It stays true until
+   * a user signs in or `signOut` is called.
+   */
+  get sessionExpired() {
+    return this.session.hasEnded;
   }
   /** The access token sent with requests, or `undefined` if there is none yet. */
   get token() {
@@ -2447,7 +2471,7 @@ var Feed = class _Feed {
     __publicField(this, "streams");
     __publicField(this, "positions", []);
     __publicField(this, "user");
-    // UUID of the user for whom the results were loaded
+    // UUID of the results' user, or `expired`
     __publicField(this, "token");
     // the token with which the streams were opened
     __publicField(this, "unwatch");
@@ -2522,7 +2546,7 @@ var Feed = class _Feed {
     };
     subscription.listeners.add(listener);
     if (existing) {
-      this.session.accessToken().then(
+      this.session.accessToken(true).then(
         (token) => {
           if (this.adoptToken(token)) this.reconnect();
           if (existing.consistent) notify(existing, listener);
@@ -2567,8 +2591,10 @@ var Feed = class _Feed {
     const unsubscribe = this.session.subscribe((user) => {
       const previous = token;
       token = this.session.current?.token;
-      if (user?.uuid !== this.user) {
-        this.user = user?.uuid;
+      const identity = user?.uuid ?? (this.session.expired && "expired");
+      if (identity !== this.user) {
+        this.user = identity;
+        for (const sub of this.subscriptions.values()) sub.outage = void 0;
         this.positions = [];
         this.invalidateResults();
       } else if (token === previous) {
@@ -2630,11 +2656,11 @@ var Feed = class _Feed {
     };
     while (!signal.aborted && !this.isSuspended) {
       try {
-        const token = await session.accessToken();
+        const token = await session.accessToken(true);
         if (signal.aborted) return;
         this.adoptToken(token);
         const user = session.current?.user?.uuid;
-        if (!user && token !== await session.accessToken()) return stopSharing();
+        if (!user && token !== await session.accessToken(true)) return stopSharing();
         const name = await groupName(session.key, user ?? token ?? "");
         if (signal.aborted) return;
         if (this.member?.name !== name) this.leaveGroup();
@@ -2674,7 +2700,7 @@ var Feed = class _Feed {
     while (!signal.aborted) {
       const started = Date.now();
       try {
-        this.adoptToken(await this.session.accessToken());
+        this.adoptToken(await this.session.accessToken(true));
         if (signal.aborted) return;
         const read = async () => {
           if (!signal.aborted)
@@ -2789,7 +2815,7 @@ var Feed = class _Feed {
 };
 var emptyStream = new UnavailableError("no_answer", "The server closed the stream without data");
 function isRejection(error) {
-  return error instanceof TrellisError && !(error instanceof UnavailableError || [408, 429].includes(error.status));
+  return error instanceof TrellisError && !(error instanceof UnavailableError || [0, 408, 429].includes(error.status));
 }
 function encodeQueries(subscriptions) {
   return subscriptions.map(({ on }, i) => "on=" + on.replace("&", `&expand.${i}=`)).join("&");

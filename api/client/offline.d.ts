@@ -59,7 +59,7 @@ export declare function offline<F = any>(app: App<any, F>, options?: OfflineOpti
  * A persistent queue of the current user's writes, which all tabs share. Create one with `offline`.
  *
  * A method that writes resolves when the write is stored on the device. It throws a `StorageError`
- * if that fails, and a `SignedOutError` if the session has expired.
+ * if that fails, and a `SignedOutError` if the session has expired or was revoked.
  */
 export declare class OfflineQueue<F = any> {
     private readonly app;
@@ -106,6 +106,7 @@ export declare class OfflineQueue<F = any> {
     private recordingCollection;
     /** Callers must not await before this call, which determines the write's user and position. */
     private append;
+    private requireSession;
     private requireAccount;
     /** Returns the account of the current user, after replacing that of the previous user. */
     private currentAccount;

@@ -578,6 +578,8 @@ var Sender = class {
     __publicField(this, "log", log);
     __publicField(this, "signal", signal);
     __publicField(this, "isResponding", isResponding);
+    /** The key and error code of the last attempt, if a proxy denied it but then passed a probe. */
+    __publicField(this, "lastDenial");
   }
   /** Sends a request with the owner's token, and never with another one. */
   async request(method, path, message = {}) {
@@ -615,6 +617,7 @@ var Sender = class {
   async deliver(write) {
     const { log } = this;
     const { method, path, effects } = write;
+    if (write.failure) return write.failure;
     if (!method) return failure("unknown", "write_lost", "The write is missing from the store");
     if (effects.some(({ uuid }) => log.header.uncreated.includes(uuid)))
       return failure("rejected", "create_rejected", "The creation of the entity was rejected");
@@ -636,23 +639,34 @@ var Sender = class {
       if (!this.isResponding()) await this.probe();
       await log.setStartedAt(write, Date.now());
     }
+    const { lastDenial } = this;
+    this.lastDenial = void 0;
     let attempts = 0;
+    const onFailure = ({ status }) => {
+      if (status >= 400 && status < 500 && status !== 408) attempts--;
+    };
     const onAttempt = () => {
       if (!log.isFirst(write) || isKeyExpired()) throw new Error("The write must not be retried");
       attempts++;
     };
     try {
-      const response = await this.request(method, path, { ...write, onAttempt });
+      const response = await this.request(method, path, { ...write, onAttempt, onFailure });
       const entity = method === "PUT" && !response.truncated && response.entities?.[0];
       return entity ? { version: { uuid: entity.uuid, etag: entity.metadata?.etag } } : {};
     } catch (cause) {
-      if (isTransient(cause)) {
-        if (isNew && attempts <= (cause instanceof SignedOutError && cause.status ? 1 : 0))
-          await log.setStartedAt(write, void 0);
-        throw cause;
-      }
       const error = cause;
-      const outcome = cause instanceof UnavailableError ? "unknown" : "rejected";
+      const mayBeApplied = !isNew || attempts > 0;
+      const denial = /^http_4(?!08|29)/.test(error?.code) && write.idempotencyKey + error.code;
+      if (isTransient(error) && denial !== lastDenial) {
+        if (!mayBeApplied) await log.setStartedAt(write, void 0);
+        if (denial) {
+          await this.probe();
+          this.lastDenial = denial;
+        }
+        throw error;
+      }
+      const isUnknown = cause instanceof UnavailableError || denial && mayBeApplied;
+      const outcome = isUnknown ? "unknown" : "rejected";
       return { outcome, error: { ...error, message: error.message } };
     }
   }
@@ -695,9 +709,13 @@ var Account = class {
       this.channel.onmessage = ({ data }) => data === "probe" ? this.probe() : this.reload();
     }
     const announce = () => {
-      if (this.lifetime.signal.aborted || !this.channel) {
+      if (!this.channel) {
         for (const other of accounts)
           if (other !== this && other.log.db.name === db.name) other.reload();
+      } else if (this.lifetime.signal.aborted) {
+        const channel = new BroadcastChannel(db.name);
+        channel.postMessage("load");
+        channel.close();
       } else {
         this.channel.postMessage("load");
       }
@@ -723,11 +741,26 @@ var Account = class {
     return device.locked(async () => {
       const previous = await device.get("owner");
       if (previous !== this.owner && this.isCurrent()) {
+        await this.reportOrphans();
         if (previous) await new WriteLog(this.database(previous)).purge();
         await device.set("owner", this.owner);
       }
       device.disconnect();
     });
+  }
+  /** Reports the pending writes of a replaced anonymous user, who can never sign in again. */
+  async reportOrphans() {
+    const replaced = this.app.session.current?.replaces;
+    if (!replaced) return;
+    const log = new WriteLog(this.database(replaced));
+    await log.load();
+    for (const write of log.pending) {
+      const outcome = log.isFirst(write) && log.header.startedAt ? "unknown" : "rejected";
+      const result = failure(outcome, "session_expired", "The anonymous session has expired");
+      await this.log.append({ failure: result, ...write, effects: [] });
+    }
+    await log.discard();
+    log.db.disconnect();
   }
   /** Reads the changes of other tabs. */
   reload() {
@@ -1016,6 +1049,7 @@ var OfflineQueue = class {
     });
     const feed = this.feed = app.feed;
     app.queue = this;
+    app.session.hasQueue = true;
     app.feed = {
       add: (path, text, isAggregate, callback, onError = console.error, expand = "") => this.watch({
         key: "result:" + JSON.stringify([path, text, expand]),
@@ -1117,6 +1151,7 @@ var OfflineQueue = class {
    */
   async flush() {
     if (!this.app.session.loaded) await this.app.ready;
+    this.requireSession();
     const { log, isCurrent } = this.requireAccount();
     await log.load();
     const { last } = log.header;
@@ -1148,6 +1183,7 @@ var OfflineQueue = class {
     for (const view of this.views.values()) view?.close();
     this.account?.close();
     this.app.feed = this.feed;
+    this.app.session.hasQueue = false;
     this.app.queue = this.app.session.transport.onReachable = void 0;
     for (const listener of [...this.listeners]) guard(listener);
   }
@@ -1189,8 +1225,12 @@ var OfflineQueue = class {
       encodeJson({ method, path, query, headers, body, effects, idempotencyKey })
     );
     if (!this.app.session.loaded) await this.app.ready;
-    this.app.session.requireUnexpired();
+    this.requireSession();
     await this.requireAccount().log.append(write);
+  }
+  requireSession() {
+    if (this.app.sessionExpired)
+      throw new SignedOutError2("expired_token", "The session has ended; sign in or sign out");
   }
   requireAccount() {
     const account = this.currentAccount();
@@ -1239,7 +1279,7 @@ var OfflineQueue = class {
     const { account, snapshot: previous } = this;
     if (!account?.isCurrent()) return;
     const { pending, rejected, loaded } = account.log;
-    const connection = this.app.session.expired ? "expired" : account.connection;
+    const connection = this.app.sessionExpired ? "expired" : account.connection;
     this.snapshot = { loading: !loaded, connection, pending, rejected, error: account.error };
     for (const view of [...this.views.values()]) view?.render();
     for (const listener of [...this.listeners]) guard(listener);

@@ -109,6 +109,14 @@ export abstract class Client<U extends { uuid: string }> {
     return this.session.current?.user
   }
 
+  /**
+   * Whether the stored session has expired or, with offline support, was revoked. It stays true until
+   * a user signs in or `signOut` is called.
+   */
+  get sessionExpired(): boolean {
+    return this.session.hasEnded
+  }
+
   /** The access token sent with requests, or `undefined` if there is none yet. */
   get token(): string | undefined {
     return this.session.token

@@ -86,7 +86,7 @@ export class Feed implements QuerySource {
   private readonly subscriptions = new Map<string, Subscription>()
   private streams: AbortController | undefined
   private positions: Position[] = []
-  private user: string | undefined // UUID of the user for whom the results were loaded
+  private user: string | undefined // UUID of the results' user, or `expired`
   private token: string | undefined // the token with which the streams were opened
   private unwatch: (() => void) | undefined
   private isShared: boolean // whether the results come from a group of tabs
@@ -175,7 +175,7 @@ export class Feed implements QuerySource {
     }
     subscription.listeners.add(listener)
     if (existing) {
-      this.session.accessToken().then(
+      this.session.accessToken(true).then(
         (token) => {
           if (this.adoptToken(token)) this.reconnect()
           if (existing.consistent) notify(existing, listener)
@@ -225,9 +225,11 @@ export class Feed implements QuerySource {
     const unsubscribe = this.session.subscribe((user) => {
       const previous = token
       token = this.session.current?.token
-      if (user?.uuid !== this.user) {
+      const identity = user?.uuid ?? (this.session.expired && 'expired')
+      if (identity !== this.user) {
         // The results depend on the user's permissions.
-        this.user = user?.uuid
+        this.user = identity
+        for (const sub of this.subscriptions.values()) sub.outage = undefined
         this.positions = []
         this.invalidateResults()
       } else if (token === previous) {
@@ -294,12 +296,12 @@ export class Feed implements QuerySource {
     }
     while (!signal.aborted && !this.isSuspended) {
       try {
-        const token = await session.accessToken()
+        const token = await session.accessToken(true)
         if (signal.aborted) return
         this.adoptToken(token)
         const user = session.current?.user?.uuid
         // Without a session, only the token identifies the user, so it must be stable.
-        if (!user && token !== (await session.accessToken())) return stopSharing()
+        if (!user && token !== (await session.accessToken(true))) return stopSharing()
         const name = await groupName(session.key, user ?? token ?? '')
         if (signal.aborted) return
         if (this.member?.name !== name) this.leaveGroup()
@@ -356,7 +358,7 @@ export class Feed implements QuerySource {
     while (!signal.aborted) {
       const started = Date.now()
       try {
-        this.adoptToken(await this.session.accessToken())
+        this.adoptToken(await this.session.accessToken(true))
         if (signal.aborted) return
         const read = async () => {
           if (!signal.aborted)
@@ -491,11 +493,14 @@ export class Feed implements QuerySource {
 /** The server ends a stream without an event if it is overloaded or has no quorum. */
 const emptyStream = new UnavailableError('no_answer', 'The server closed the stream without data')
 
-/** Reports whether repeating the request that caused an error would fail again. */
+/**
+ * Reports whether repeating the request that caused an error would fail again. The error of an
+ * expired session has the status 0, and lasts only until the user signs in or out.
+ */
 function isRejection(error: TrellisError): boolean {
   return (
     error instanceof TrellisError &&
-    !(error instanceof UnavailableError || [408, 429].includes(error.status))
+    !(error instanceof UnavailableError || [0, 408, 429].includes(error.status))
   )
 }
 

@@ -50,7 +50,7 @@ const pageEvents = ['online', 'offline', 'pageshow']
  * A persistent queue of the current user's writes, which all tabs share. Create one with `offline`.
  *
  * A method that writes resolves when the write is stored on the device. It throws a `StorageError`
- * if that fails, and a `SignedOutError` if the session has expired.
+ * if that fails, and a `SignedOutError` if the session has expired or was revoked.
  */
 export class OfflineQueue<F = any> {
   private account: Account | undefined = undefined
@@ -68,6 +68,7 @@ export class OfflineQueue<F = any> {
   ) {
     const feed = (this.feed = app.feed as Feed)
     app.queue = this
+    app.session.hasQueue = true
     app.feed = {
       add: (path, text, isAggregate, callback, onError = console.error, expand = '') =>
         this.watch({
@@ -188,6 +189,7 @@ export class OfflineQueue<F = any> {
    */
   async flush(): Promise<void> {
     if (!this.app.session.loaded) await this.app.ready
+    this.requireSession()
     const { log, isCurrent } = this.requireAccount()
     await log.load()
     const { last } = log.header
@@ -222,6 +224,7 @@ export class OfflineQueue<F = any> {
     for (const view of this.views.values()) view?.close()
     this.account?.close()
     this.app.feed = this.feed
+    this.app.session.hasQueue = false
     this.app.queue = this.app.session.transport.onReachable = undefined
     for (const listener of [...this.listeners]) guard(listener)
   }
@@ -273,8 +276,13 @@ export class OfflineQueue<F = any> {
       encodeJson({ method, path, query, headers, body, effects, idempotencyKey }),
     )
     if (!this.app.session.loaded) await this.app.ready
-    this.app.session.requireUnexpired()
+    this.requireSession()
     await this.requireAccount().log.append(write)
+  }
+
+  private requireSession(): void {
+    if (this.app.sessionExpired)
+      throw new SignedOutError('expired_token', 'The session has ended; sign in or sign out')
   }
 
   private requireAccount(): Account {
@@ -334,7 +342,7 @@ export class OfflineQueue<F = any> {
     const { account, snapshot: previous } = this
     if (!account?.isCurrent()) return
     const { pending, rejected, loaded } = account.log
-    const connection = this.app.session.expired ? 'expired' : account.connection
+    const connection = this.app.sessionExpired ? 'expired' : account.connection
     this.snapshot = { loading: !loaded, connection, pending, rejected, error: account.error }
     for (const view of [...this.views.values()]) view?.render()
     for (const listener of [...this.listeners]) guard(listener)

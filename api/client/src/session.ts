@@ -1,4 +1,4 @@
-import { SignInError, SignedOutError, type TrellisError } from './errors.js'
+import { SignInError, SignedOutError, TrellisError } from './errors.js'
 import { reportCallbackError, type Message, type Transport } from './transport.js'
 
 /**
@@ -24,6 +24,8 @@ interface State<U> {
   token: string
   user: U
   anonymous?: boolean
+  replaces?: string // UUID of the expired anonymous user that this anonymous user replaced
+  revoked?: boolean // if true, the state has no other fields
   expires: number // expiration time, in milliseconds since the Unix epoch
   renew: number // time after which the token is renewed
 }
@@ -42,6 +44,8 @@ export class Session<U> {
   /** Resolves when the stored session has been loaded. */
   readonly ready: Promise<void>
   loaded = true
+  hasQueue = false // whether offline support is enabled
+  private wasActive = false // whether this client has had an unexpired session
   private state: State<U> | undefined
   private stored: string | null | undefined // the text that `state` was parsed from
   private isAsync = false // whether the store returns promises
@@ -78,6 +82,7 @@ export class Session<U> {
           this.notify()
         })
     } else {
+      this.parse(stored)
       this.ready = Promise.resolve()
     }
     Object.seal(this) // Reactive frameworks do not wrap sealed objects in proxies.
@@ -94,10 +99,9 @@ export class Session<U> {
     return this.current || this.credentials || !this.state?.token ? undefined : this.state
   }
 
-  /** Throws a `SignedOutError` if the session has expired, so that the user never acts as a guest. */
-  requireUnexpired(): void {
-    if (this.expired)
-      throw new SignedOutError('expired_token', 'The session has expired; sign in or sign out')
+  /** Whether the session has expired, or was revoked while offline support was enabled. */
+  get hasEnded(): boolean {
+    return !!(this.expired || this.state?.revoked)
   }
 
   /** The token that is available without waiting. */
@@ -111,8 +115,11 @@ export class Session<U> {
     return undefined
   }
 
-  /** Returns the token for a request, and obtains or renews it if necessary. */
-  async accessToken(): Promise<string | undefined> {
+  /**
+   * Returns the token for a request, and obtains or renews it if necessary. Throws a
+   * `SignedOutError` if the request must not run as a guest because the session has expired.
+   */
+  async accessToken(isRead = false): Promise<string | undefined> {
     if (!this.loaded) await this.ready
     if (this.credentials && !this.current) await this.renew()
     const { current, source } = this
@@ -122,9 +129,14 @@ export class Session<U> {
       if (current.renew < Date.now()) this.renew().catch(() => {})
       return current.token
     }
-    this.requireUnexpired()
-    if (source instanceof Session) return source.accessToken()
-    return typeof source === 'function' ? source() : source
+    const { expired } = this
+    if (source instanceof Session) {
+      if (!expired) return source.accessToken()
+    } else {
+      const token = typeof source === 'function' ? await source() : source
+      if (token || !expired || (isRead && !this.wasActive && !this.hasQueue)) return token
+    }
+    throw new SignedOutError('expired_token', 'The session has expired; sign in or sign out')
   }
 
   /** The UUID of the user for whom requests are sent, if it is known. */
@@ -136,7 +148,7 @@ export class Session<U> {
 
   /** Sends an authenticated request. */
   async send(method: string, path: string, message: Message, isRetry = false): Promise<any> {
-    const token = message.anonymous ? undefined : await this.accessToken()
+    const token = message.anonymous ? undefined : await this.accessToken(method === 'GET')
     const { uuid } = this
     message.onToken?.(token)
     try {
@@ -173,7 +185,9 @@ export class Session<U> {
       if (signOuts !== this.signOuts)
         throw new SignInError('access_denied', 'Sign-in was canceled by signOut')
       issued = grant.access_token
-      await this.save(stateOf(grant))
+      const { expired } = this as Session<any>
+      const replaces = grant.anonymous && expired?.anonymous ? expired.user.uuid : undefined
+      await this.save({ ...stateOf<U>(grant), replaces })
       return grant
     })
     if (token) this.replacing = started.catch(() => {})
@@ -207,18 +221,19 @@ export class Session<U> {
     this.requireUserClient('sign out')
     this.signOuts++
     if (!this.loaded) await this.ready
-    if (this.expired) return this.save(undefined)
-    const { current, source } = this
+    const { current } = this
+    await Promise.all([this.state && this.save(undefined), this.revoke(current)])
+  }
+
+  private async revoke(current: State<U> | undefined): Promise<void> {
+    const { source } = this
     const token =
       current?.token ?? (source instanceof Session ? undefined : await this.accessToken())
     if (!token) return
     const path = `/users/${(current?.user as { uuid?: string })?.uuid ?? 'me'}/revoketoken`
-    await Promise.all([
-      current && this.save(undefined),
-      this.transport.send('PUT', path, { body: { token } }, token).catch((error) => {
-        if (!(error instanceof SignedOutError)) throw error
-      }),
-    ])
+    await this.transport.send('PUT', path, { body: { token } }, token).catch((error) => {
+      if (!(error instanceof SignedOutError)) throw error
+    })
   }
 
   /** Obtains a new token. Concurrent calls share one request. */
@@ -251,8 +266,11 @@ export class Session<U> {
     if (token && this.replacing) await this.replacing
     // The server's clock can be ahead of the device's.
     const hasExpired = (cause as TrellisError)?.code === 'expired_token'
+    // A queue sends in the background, so the application may not have received the error.
+    const marker =
+      this.hasQueue && cause instanceof TrellisError ? ({ revoked: true } as State<U>) : undefined
     if (token && this.current?.token === token)
-      await this.save(hasExpired ? { ...this.state!, expires: 0 } : undefined)
+      await this.save(hasExpired ? { ...this.state!, expires: 0 } : marker)
     else if (this.source instanceof Session) await this.source.discard(token, cause)
   }
 
@@ -278,6 +296,7 @@ export class Session<U> {
     this.stored = text
     try {
       this.state = JSON.parse(text ?? 'null') ?? undefined
+      this.wasActive ||= !!this.state && this.state.expires > Date.now()
     } catch {
       this.state = undefined // Treat a corrupt session as signed out.
     }

@@ -47,6 +47,8 @@ export interface Message extends RequestOptions {
   onToken?: (token: string | undefined) => void
   /** Called before each attempt. It can throw to end the request. */
   onAttempt?: () => void
+  /** Receives the error of each failed attempt. */
+  onFailure?: (error: TrellisError) => void
   /** Omits the access token. */
   anonymous?: boolean
   /** Marks a request whose parameters a node of version 0.1 would silently ignore. */
@@ -208,6 +210,7 @@ export class Transport {
         if (!streaming) signal?.removeEventListener('abort', onAbort)
       }
 
+      message.onFailure?.(error)
       if (error instanceof UnavailableError && attempt >= this.nodes.length)
         this.onReachable?.(false)
       const rateLimited = error.status === 429 && !message.isAttempt

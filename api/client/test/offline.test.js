@@ -4,12 +4,12 @@ import { test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { SignedOutError } from '../client.js'
 import { StorageError, offline } from '../offline.js'
-import { until } from './latest.js'
+import { latest, until } from './latest.js'
 import { setUpOrganization } from './server.js'
 
 delete globalThis.navigator
 const { management, connect } = await setUpOrganization()
-await management.createApplication('acme', { name: 'todo', access: 'owner' })
+const admin = await management.createApplication('acme', { name: 'todo', access: 'owner' })
 const own = 'owner = ${user}'
 await management.configure('acme', 'todo', 'todos', {
   rules: { read: own, create: `${own} and not text = 'bad'`, update: own, delete: own },
@@ -335,4 +335,136 @@ test('without storage, writes fail and live queries still work', async (t) => {
   await notes.create({ text: 'direct' })
   await watch(notes).shows('direct')
   assert.ok(errors[0] instanceof StorageError && queue.state.error instanceof StorageError)
+})
+
+/** Returns a store with a session that has expired. */
+function expiredStore() {
+  let text = JSON.stringify({ token: 'old', user: { uuid: 'old' }, expires: 1 })
+  const change = (_, value) => (text = value)
+  return { getItem: () => text, setItem: change, removeItem: change }
+}
+
+test('without a queue, a session that expired before the visit reads as a guest', async (t) => {
+  await connect().collection('posts').create({ text: 'public' })
+  const app = connect('sandbox', { store: expiredStore() })
+  const posts = app.collection('posts')
+  await assert.rejects(posts.create({ text: 'unsent' }), SignedOutError)
+  await assert.rejects(app.call('list'), SignedOutError)
+  assert.deepEqual([textsOf(await posts.all()), app.sessionExpired], ['public', true])
+  const view = latest(posts)
+  t.after(view.unsubscribe)
+  await until(() => view.texts === 'public')
+  await app.signOut()
+  await posts.create({ text: 'guest' })
+  assert.deepEqual([view.errors, app.sessionExpired], [[], false])
+})
+
+for (const [name, application, resume, texts] of [
+  ['sign-in', 'todo', signUp, ''],
+  ['sign-out', 'sandbox', (app) => app.signOut(), 'mine'],
+])
+  test('without a queue, a live query reports expiration and resumes on ' + name, async (t) => {
+    const app = connect(application)
+    await signUp(app)
+    const todos = app.collection('todos')
+    await todos.create({ text: 'mine' })
+    const view = latest(todos.find`text = 'mine'`)
+    t.after(view.unsubscribe)
+    await until(() => view.texts === 'mine')
+    t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 400 * day })
+    await assert.rejects(todos.all(), SignedOutError)
+    assert.ok((await until(() => view.errors[0])) instanceof SignedOutError)
+    view.texts = undefined
+    await resume(app)
+    t.mock.timers.reset()
+    await until(() => view.texts === texts)
+  })
+
+test('an expired session falls back to the token option, but not to a parent', async () => {
+  for (const wrap of [(token) => token, (token) => async () => token]) {
+    const other = connect('todo')
+    await signUp(other)
+    const app = connect('todo', { store: expiredStore(), token: wrap(other.token) })
+    await app.collection('todos').create({ text: 'sent' })
+    await app.signOut()
+    await assert.rejects(other.users.get('me'), SignedOutError)
+  }
+  const child = connect('sandbox', { store: expiredStore(), parent: management.session })
+  await assert.rejects(child.users.all(), SignedOutError)
+  const guest = connect('sandbox', { store: expiredStore(), token: () => undefined })
+  await assert.rejects(guest.collection('posts').create({}), SignedOutError)
+})
+
+test('after a revocation, writes are not queued for a guest until signOut', async (t) => {
+  let device = await launchSignedIn(t)
+  await connect('todo', { token: device.app.token }).signOut()
+  device = restart(t, device)
+  await until(() => storedText(device).includes('revoked'))
+  await assert.rejects(increment(device, 'counter'), SignedOutError)
+  device = restart(t, device)
+  await assert.rejects(increment(device, 'counter'), SignedOutError)
+  await assert.rejects(device.queue.flush(), SignedOutError)
+  assert.deepEqual([device.queue.state.connection, device.sent], ['expired', []])
+  await device.app.signOut()
+  await increment(device, 'counter')
+})
+
+test('the writes of a replaced anonymous user are reported', async (t) => {
+  await admin.request('PUT', '', { sign_in_settings: { anonymous: true } })
+  let device = launch(t)
+  await device.app.signInAnonymously()
+  device = restart(t, device, { isDown: true })
+  await device.queue.create(device.todos, { text: 'orphan' })
+  t.mock.timers.enable({ apis: ['Date'], now: device.app.session.current.expires })
+  const { app, rejected, sent } = restart(t, device)
+  await app.signInAnonymously()
+  t.mock.timers.reset()
+  await until(() => rejected.length)
+  assert.deepEqual(
+    [failuresOf(rejected), rejected[0].body, sent],
+    [['rejected session_expired'], { text: 'orphan' }, []],
+  )
+})
+
+for (const [outcome, faults] of [
+  ['rejected', []],
+  ['unknown', [lose]],
+])
+  test('a write that a proxy keeps denying ends as ' + outcome, async (t) => {
+    const deny = async () => new Response('', { status: 403 })
+    const onWrite = (url, init) =>
+      (init.body.includes('denied') ? (faults.shift() ?? deny) : fetch)(url, init)
+    const { queue, todos, rejected, read } = await launchSignedIn(t, { onWrite })
+    for (const text of ['denied', 'later']) await queue.create(todos, { text })
+    await queue.flush()
+    assert.deepEqual([failuresOf(rejected), await read()], [[outcome + ' http_403'], 'later'])
+  })
+
+test('a write whose attempts were all denied can wait for more than 23 hours', async (t) => {
+  const responses = [
+    Response.json({ error: 'too_many_requests' }, { status: 429 }),
+    Response.json({ error: 'mfa_enrollment_required' }, { status: 403 }),
+  ]
+  const onWrite = async (...request) => responses.shift() ?? fetch(...request)
+  const device = await launchSignedIn(t, { onWrite })
+  await increment(device, 'counter')
+  await until(() => !device.app.user)
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() + day })
+  await device.app.signIn(device.user.username, 'secret')
+  await device.queue.flush()
+  assert.deepEqual([device.rejected, (await device.todos.get('counter'))?.count], [[], 1])
+})
+
+test('a write that commits after close is announced to other tabs', async (t) => {
+  globalThis.document = {}
+  t.after(() => delete globalThis.document)
+  const { app, queue, todos, user } = await launchSignedIn(t)
+  const channel = new BroadcastChannel(`trellis:${app.url}:${user.uuid}`)
+  t.after(() => channel.close())
+  const messages = []
+  channel.onmessage = ({ data }) => messages.push(data)
+  const stored = queue.create(todos, { text: 'late' })
+  queue.close()
+  await stored
+  await until(() => messages.includes('load'))
 })

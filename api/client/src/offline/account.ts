@@ -1,7 +1,7 @@
 import type { App, TrellisError } from '../index.js'
 import { sleep } from '../transport.js'
 import { WriteLog } from './log.js'
-import { Sender, ownerOf } from './sender.js'
+import { Sender, failure, ownerOf } from './sender.js'
 import { Database } from './storage.js'
 import { StorageError, type OfflineOptions } from './types.js'
 import type { ViewContext } from './view.js'
@@ -41,9 +41,14 @@ export class Account implements ViewContext {
       this.channel.onmessage = ({ data }) => (data === 'probe' ? this.probe() : this.reload())
     }
     const announce = () => {
-      if (this.lifetime.signal.aborted || !this.channel) {
+      if (!this.channel) {
         for (const other of accounts)
           if (other !== this && other.log.db.name === db.name) other.reload()
+      } else if (this.lifetime.signal.aborted) {
+        // A change that started before `close` still commits.
+        const channel = new BroadcastChannel(db.name)
+        channel.postMessage('load')
+        channel.close()
       } else {
         this.channel.postMessage('load')
       }
@@ -72,11 +77,27 @@ export class Account implements ViewContext {
     return device.locked(async () => {
       const previous = await device.get<string>('owner')
       if (previous !== this.owner && this.isCurrent()) {
+        await this.reportOrphans()
         if (previous) await new WriteLog(this.database(previous)).purge()
         await device.set('owner', this.owner)
       }
       device.disconnect()
     })
+  }
+
+  /** Reports the pending writes of a replaced anonymous user, who can never sign in again. */
+  private async reportOrphans(): Promise<void> {
+    const replaced = this.app.session.current?.replaces
+    if (!replaced) return
+    const log = new WriteLog(this.database(replaced))
+    await log.load()
+    for (const write of log.pending) {
+      const outcome = log.isFirst(write) && log.header.startedAt ? 'unknown' : 'rejected'
+      const result = failure(outcome, 'session_expired', 'The anonymous session has expired')
+      await this.log.append({ failure: result, ...write, effects: [] })
+    }
+    await log.discard()
+    log.db.disconnect()
   }
 
   /** Reads the session, because another tab can change it before this tab receives an event. */

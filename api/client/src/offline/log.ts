@@ -14,6 +14,8 @@ export interface QueuedEffect extends Omit<Effect, 'kind'> {
 /** The immutable record of a write. */
 export interface Write extends QueuedWrite, Pick<Message, 'query' | 'headers' | 'idempotencyKey'> {
   effects: QueuedEffect[]
+  /** The outcome of a write that must be reported instead of sent. */
+  failure?: Failure
 }
 
 export type Failure = Pick<RejectedWrite, 'outcome' | 'error'>

@@ -25,12 +25,15 @@ export function ownerOf({ session }: App): string {
   return (session.current ?? session.expired)?.user.uuid ?? 'guest'
 }
 
-function failure(outcome: Failure['outcome'], code: string, message: string): Failure {
+export function failure(outcome: Failure['outcome'], code: string, message: string): Failure {
   return { outcome, error: { code, message, status: 0 } }
 }
 
 /** Sends the writes of one user. Its methods throw if they must be retried. */
 export class Sender {
+  /** The key and error code of the last attempt, if a proxy denied it but then passed a probe. */
+  private lastDenial: string | undefined
+
   constructor(
     private readonly app: App,
     private readonly owner: string,
@@ -78,6 +81,7 @@ export class Sender {
   private async deliver(write: Write): Promise<Failure | { version?: Version }> {
     const { log } = this
     const { method, path, effects } = write
+    if (write.failure) return write.failure
     if (!method) return failure('unknown', 'write_lost', 'The write is missing from the store')
     if (effects.some(({ uuid }) => log.header.uncreated.includes(uuid)))
       return failure('rejected', 'create_rejected', 'The creation of the entity was rejected')
@@ -101,25 +105,37 @@ export class Sender {
       await log.setStartedAt(write, Date.now())
     }
 
-    let attempts = 0
+    const { lastDenial } = this
+    this.lastDenial = undefined
+    let attempts = 0 // the attempts that may have been applied
+    const onFailure = ({ status }: TrellisError) => {
+      if (status >= 400 && status < 500 && status !== 408) attempts--
+    }
     const onAttempt = () => {
       // The device can sleep between two attempts.
       if (!log.isFirst(write) || isKeyExpired()) throw new Error('The write must not be retried')
       attempts++
     }
     try {
-      const response = await this.request(method, path, { ...write, onAttempt })
+      const response = await this.request(method, path, { ...write, onAttempt, onFailure })
       const entity = method === 'PUT' && !response.truncated && response.entities?.[0]
       return entity ? { version: { uuid: entity.uuid, etag: entity.metadata?.etag } } : {}
     } catch (cause) {
-      if (isTransient(cause)) {
-        // A write that cannot have been applied may wait for a sign-in indefinitely.
-        if (isNew && attempts <= (cause instanceof SignedOutError && cause.status ? 1 : 0))
-          await log.setStartedAt(write, undefined)
-        throw cause
-      }
       const error = cause as TrellisError
-      const outcome = cause instanceof UnavailableError ? 'unknown' : 'rejected'
+      const mayBeApplied = !isNew || attempts > 0
+      const denial = /^http_4(?!08|29)/.test(error?.code) && write.idempotencyKey + error.code
+      if (isTransient(error) && denial !== lastDenial) {
+        // A write that cannot have been applied may wait indefinitely.
+        if (!mayBeApplied) await log.setStartedAt(write, undefined)
+        if (denial) {
+          await this.probe() // A captive portal also denies this request.
+          this.lastDenial = denial
+        }
+        throw error
+      }
+      // Unlike the server, a proxy does not replay the outcome of an earlier attempt.
+      const isUnknown = cause instanceof UnavailableError || (denial && mayBeApplied)
+      const outcome = isUnknown ? 'unknown' : 'rejected'
       return { outcome, error: { ...error, message: error.message } }
     }
   }
