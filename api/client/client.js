@@ -2904,7 +2904,11 @@ function applyWrites(results, writes) {
       continue;
     }
     if (kind === "create" && !list.some((entity) => entity.uuid === uuid)) {
-      const created = parseInt(uuid.replace("-", "").slice(0, 12), 16);
+      const queued = parseInt(uuid.replace("-", "").slice(0, 12), 16);
+      const created = list.reduce(
+        (time, { created: created2 }) => created2 >= time ? created2 + 1 : time,
+        queued
+      );
       const metadata = { etag: "", path: "", expand: {} };
       list.unshift({ uuid, type: "", created, modified: created, metadata });
     }

@@ -889,6 +889,8 @@ var View = class {
     /** The last result that the subscriber received. */
     __publicField(this, "delivered");
     __publicField(this, "snapshot");
+    /** The ID of the last write that finished before the view was opened. */
+    __publicField(this, "openedAfter", 0);
     __publicField(this, "stale", true);
     __publicField(this, "isLoaded", false);
     __publicField(this, "isClosed", false);
@@ -918,6 +920,7 @@ var View = class {
     const { app, log, ready, onStorageError } = this.context;
     const { key } = this.subscriber;
     await ready;
+    this.openedAfter = log.header.finished;
     if (!this.isClosed && (this.requested ?? this.snapshot?.through) !== log.header.finished) {
       this.stale = true;
       this.refresh();
@@ -975,7 +978,7 @@ var View = class {
     const { app, log, isCurrent } = this.context;
     if (!this.isLoaded || !isCurrent() || this.isClosed || app.session.expired) return;
     const { query, callback } = this.subscriber;
-    const { stale, delivered, snapshot = { rows: [], through: 0 } } = this;
+    const { stale, delivered, snapshot = { rows: [], through: this.openedAfter } } = this;
     if (query && !stale) this.confirmWrites(query, snapshot);
     const rows = query ? overlay(query, log, snapshot) : snapshot.rows;
     if (!this.snapshot && !delivered && !rows.length) return;

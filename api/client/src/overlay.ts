@@ -22,7 +22,12 @@ export function applyWrites<T>(results: Entity<T>[], writes: Effect[]): Entity<T
       continue
     }
     if (kind === 'create' && !list.some((entity) => entity.uuid === uuid)) {
-      const created = parseInt(uuid.replace('-', '').slice(0, 12), 16) // the time in a UUIDv7
+      const queued = parseInt(uuid.replace('-', '').slice(0, 12), 16) // the time in a UUIDv7
+      // The server will create the entity after those that are already listed.
+      const created = list.reduce(
+        (time, { created }) => (created >= time ? created + 1 : time),
+        queued,
+      )
       const metadata = { etag: '', path: '', expand: {} }
       list.unshift({ uuid, type: '', created, modified: created, metadata })
     }

@@ -107,6 +107,36 @@ test('results and writes survive a cold start without a network', async (t) => {
   assert.equal(await device.read(), 'bread oats')
 })
 
+test('queued entities keep their order while they are sent', async (t) => {
+  const device = await launchSignedIn(t)
+  const view = watch(device.todos.find`order by created`)
+  await view.shows('')
+  let resume
+  const paused = new Promise((resolve) => (resume = resolve))
+  device.onWrite = async (url, init) => {
+    if (device.sent.length > 1) await paused
+    return fetch(url, init)
+  }
+  await Promise.all([...'abcde'].map((text) => device.queue.create(device.todos, { text })))
+  await until(() => [...device.items.values()].some((item) => /"rows":\[\{/.test(item)))
+  await view.shows('a b c d e')
+  resume()
+  await device.queue.flush()
+  for (const texts of view.history) assert.ok('a b c d e'.startsWith(texts.replace('?', '')), texts)
+})
+
+test('a query without a stored result does not show old writes', async (t) => {
+  let device = await launchSignedIn(t)
+  const { uuid } = await device.queue.create(device.todos, { text: 'deleted' })
+  await device.queue.flush()
+  await device.todos.delete(uuid)
+  device = restart(t, device, { isDown: true })
+  await device.queue.create(device.todos, { text: 'new' })
+  const { history } = watch(device.todos)
+  await until(() => history.length)
+  assert.deepEqual(history, ['new?'])
+})
+
 test('two clients send one queue in order, despite lost and foreign responses', async (t) => {
   const faults = [
     (...request) => fetch(...request).then(lose),

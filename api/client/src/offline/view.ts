@@ -66,6 +66,8 @@ export class View {
   /** The last result that the subscriber received. */
   delivered: { rows: Entity[]; stale: boolean } | undefined
   private snapshot: Snapshot | undefined
+  /** The ID of the last write that finished before the view was opened. */
+  private openedAfter = 0
   private stale = true
   private isLoaded = false
   private isClosed = false
@@ -103,6 +105,7 @@ export class View {
     const { app, log, ready, onStorageError } = this.context
     const { key } = this.subscriber
     await ready
+    this.openedAfter = log.header.finished
     // A result that was requested before the log was read may lack the log's finished writes.
     if (!this.isClosed && (this.requested ?? this.snapshot?.through) !== log.header.finished) {
       this.stale = true
@@ -169,7 +172,7 @@ export class View {
     const { app, log, isCurrent } = this.context
     if (!this.isLoaded || !isCurrent() || this.isClosed || app.session.expired) return
     const { query, callback } = this.subscriber
-    const { stale, delivered, snapshot = { rows: [], through: 0 } } = this
+    const { stale, delivered, snapshot = { rows: [], through: this.openedAfter } } = this
     if (query && !stale) this.confirmWrites(query, snapshot)
     const rows = query ? overlay(query, log, snapshot) : snapshot.rows
     if (!this.snapshot && !delivered && !rows.length) return
