@@ -128,3 +128,24 @@ func TestSchemaCannotDeclareCollections(t *testing.T) {
 		t.Errorf("want only the reserved keywords to be removed:\n%s", doc)
 	}
 }
+
+func TestRequestTypesOmitIgnoredKeywords(t *testing.T) {
+	text := describe(`{"properties":{"a":{"$ref":"#/$defs/a"},"b":{"allOf":[{"type":"string","default":"x"}]},
+		"c":{"type":"string","readOnly":true},"d":{"description":"untyped"}},
+		"allOf":[{"properties":{"d":{"type":"boolean"}}}],"$defs":{"a":{"type":"string","default":"x"}}}`)
+	var doc struct {
+		Components struct{ Schemas map[string]json.RawMessage }
+	}
+	if err := json.Unmarshal(text, &doc); err != nil {
+		t.Fatal(err)
+	}
+	var types strings.Builder
+	for name, schema := range doc.Components.Schemas {
+		if strings.Contains(name, "c0") && !strings.Contains(string(schema), "x-declared") {
+			types.Write(schema)
+		}
+	}
+	if got := types.String(); strings.Contains(got, "default") || strings.Contains(got, "readOnly") || !strings.Contains(got, `"d":{"type":"boolean"}`) {
+		t.Errorf("want a boolean d, and neither default nor readOnly, in %s", got)
+	}
+}

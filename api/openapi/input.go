@@ -28,12 +28,30 @@ func topLevel(root, defs object) (all object, required map[string]bool) {
 		}
 		properties, _ := part["properties"].(object)
 		for name, property := range properties {
-			if known, _ := all[name].(object); len(known) == 0 {
+			if known, _ := all[name].(object); len(known) == 0 || !isTyped(known) && isTyped(property.(object)) {
 				all[name] = maps.Clone(property.(object))
+				removeIgnoredKeywords(all[name])
 			}
 		}
 	}
 	return all, required
+}
+
+// isTyped reports whether a generator can derive a type from schema.
+func isTyped(schema object) bool {
+	return hasAny(schema, listKeywords, []string{"type", "enum", "const", "$ref"})
+}
+
+// removeIgnoredKeywords removes "default" and "readOnly" from a declared schema and its unconditional
+// parts. The server ignores both, but a generated client could send the default, and so overwrite
+// the stored value, or omit a required property.
+func removeIgnoredKeywords(value any) {
+	schema, _ := value.(object)
+	delete(schema, "default")
+	delete(schema, "readOnly")
+	for _, part := range listOf(schema["allOf"]) {
+		removeIgnoredKeywords(part)
+	}
 }
 
 // repeatTypes adds the schema of each modeled property to its annotations, because oapi-codegen
@@ -42,9 +60,6 @@ func repeatTypes(modeled, root, defs object) {
 	properties, _ := topLevel(root, defs)
 	for name, annotations := range modeled {
 		if schema, ok := properties[name].(object); ok {
-			// The server applies these keywords only if they come from the other settings.
-			delete(schema, "default")
-			delete(schema, "readOnly")
 			maps.Copy(schema, annotations.(object))
 			modeled[name] = schema
 		}
@@ -58,8 +73,6 @@ func inputSchemas(root, defs object, modeled map[string]Property) (create, updat
 	updated, mandatory := object{}, []string{}
 	for _, name := range slices.Sorted(maps.Keys(created)) {
 		property := created[name].(object)
-		// A generated client could send a default, and so overwrite the stored value.
-		delete(property, "default")
 		// Null removes a property. For percent signs, see [extractPercentProperties].
 		if updated[name] = property; !required[name] && !strings.Contains(name, "%") {
 			updated[name] = orNull(property)

@@ -195,6 +195,7 @@ func (t *collectionTypes) add(schemas object, names nameSet, c *Collection, rema
 		size = len(encoded) + partsCost(properties) + partsCost(encoded)
 		decoded := maps.Clone(defs)
 		for def, schema := range defs {
+			removeIgnoredKeywords(schema) // Request types refer to the same components.
 			text := json.RawMessage(encode(schema))
 			defs[def], size = text, size+len(def)+len(text)+partsCost(text)
 		}
