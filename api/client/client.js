@@ -1457,7 +1457,7 @@ var Session = class _Session {
   }
   /**
    * Returns the token for a request, and obtains or renews it if necessary. Throws a
-   * `SignedOutError` if the request must not run as a guest because the session has expired.
+   * `SignedOutError` if the request must not run as a guest because the session has ended.
    */
   async accessToken(isRead = false) {
     if (!this.loaded) await this.ready;
@@ -1469,7 +1469,7 @@ var Session = class _Session {
       });
       return current.token;
     }
-    const { expired } = this;
+    const expired = isRead ? this.expired : this.hasEnded;
     if (source instanceof _Session) {
       if (!expired) return source.accessToken();
     } else {
@@ -1514,9 +1514,7 @@ var Session = class _Session {
       if (signOuts !== this.signOuts)
         throw new SignInError("access_denied", "Sign-in was canceled by signOut");
       issued = grant.access_token;
-      const { expired } = this;
-      const replaces = grant.anonymous && expired?.anonymous ? expired.user.uuid : void 0;
-      await this.save({ ...stateOf(grant), replaces });
+      await this.save(stateOf(grant));
       return grant;
     });
     if (token) this.replacing = started.catch(() => {

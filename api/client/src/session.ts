@@ -24,7 +24,6 @@ interface State<U> {
   token: string
   user: U
   anonymous?: boolean
-  replaces?: string // UUID of the expired anonymous user that this anonymous user replaced
   revoked?: boolean // if true, the state has no other fields
   expires: number // expiration time, in milliseconds since the Unix epoch
   renew: number // time after which the token is renewed
@@ -117,7 +116,7 @@ export class Session<U> {
 
   /**
    * Returns the token for a request, and obtains or renews it if necessary. Throws a
-   * `SignedOutError` if the request must not run as a guest because the session has expired.
+   * `SignedOutError` if the request must not run as a guest because the session has ended.
    */
   async accessToken(isRead = false): Promise<string | undefined> {
     if (!this.loaded) await this.ready
@@ -129,7 +128,7 @@ export class Session<U> {
       if (current.renew < Date.now()) this.renew().catch(() => {})
       return current.token
     }
-    const { expired } = this
+    const expired = isRead ? this.expired : this.hasEnded
     if (source instanceof Session) {
       if (!expired) return source.accessToken()
     } else {
@@ -185,9 +184,7 @@ export class Session<U> {
       if (signOuts !== this.signOuts)
         throw new SignInError('access_denied', 'Sign-in was canceled by signOut')
       issued = grant.access_token
-      const { expired } = this as Session<any>
-      const replaces = grant.anonymous && expired?.anonymous ? expired.user.uuid : undefined
-      await this.save({ ...stateOf<U>(grant), replaces })
+      await this.save(stateOf<U>(grant))
       return grant
     })
     if (token) this.replacing = started.catch(() => {})

@@ -434,27 +434,38 @@ test('after a revocation, writes are not queued for a guest until signOut', asyn
   device = restart(t, device)
   await assert.rejects(increment(device, 'counter'), SignedOutError)
   await assert.rejects(device.queue.flush(), SignedOutError)
+  await assert.rejects(device.todos.create({ text: 'direct' }), SignedOutError)
   assert.deepEqual([device.queue.state.connection, device.sent], ['expired', []])
   await device.app.signOut()
   await increment(device, 'counter')
 })
 
-test('the writes of a replaced anonymous user are reported', async (t) => {
-  await admin.request('PUT', '', { sign_in_settings: { anonymous: true } })
-  let device = launch(t)
-  await device.app.signInAnonymously()
-  device = restart(t, device, { isDown: true })
-  await device.queue.create(device.todos, { text: 'orphan' })
-  t.mock.timers.enable({ apis: ['Date'], now: device.app.session.current.expires })
-  const { app, rejected, sent } = restart(t, device)
-  await app.signInAnonymously()
-  t.mock.timers.reset()
-  await until(() => rejected.length)
-  assert.deepEqual(
-    [failuresOf(rejected), rejected[0].body, sent],
-    [['rejected session_expired'], { text: 'orphan' }, []],
-  )
-})
+for (const [ending, end] of Object.entries({
+  expiration: (app) => app.session.save({ ...app.session.current, expires: 0 }),
+  revocation: (app) => app.session.save({ revoked: true }),
+  'sign-out': (app) => app.session.save(undefined),
+}))
+  test("an anonymous user's writes are reported without contents after " + ending, async (t) => {
+    await admin.request('PUT', '', { sign_in_settings: { anonymous: true } })
+    let device = launch(t)
+    await device.app.signInAnonymously()
+    device = restart(t, device, { isDown: true })
+    await device.queue.create(device.todos, { text: 'orphan' })
+    await device.queue.account.ready
+    await end(device.app)
+    device = restart(t, device)
+    await device.app.signInAnonymously()
+    await until(() => device.rejected.length)
+    assert.deepEqual([failuresOf(device.rejected), device.sent], [['rejected session_expired'], []])
+    assert.doesNotMatch(JSON.stringify(device.rejected), /orphan|todos/)
+
+    const { app, queue } = restart(t, device)
+    await app.ready
+    await queue.flush()
+    await queue.account.ready
+    await queue.flush()
+    assert.equal(queue.state.rejected.length, 1)
+  })
 
 for (const [outcome, faults] of [
   ['rejected', []],

@@ -77,27 +77,34 @@ export class Account implements ViewContext {
     return device.locked(async () => {
       const previous = await device.get<string>('owner')
       if (previous !== this.owner && this.isCurrent()) {
-        await this.reportOrphans()
         if (previous) await new WriteLog(this.database(previous)).purge()
         await device.set('owner', this.owner)
       }
+      await this.reportOrphans(device)
       device.disconnect()
     })
   }
 
-  /** Reports the pending writes of a replaced anonymous user, who can never sign in again. */
-  private async reportOrphans(): Promise<void> {
-    const replaced = this.app.session.current?.replaces
-    if (!replaced) return
-    const log = new WriteLog(this.database(replaced))
-    await log.load()
-    for (const write of log.pending) {
-      const outcome = log.isFirst(write) && log.header.startedAt ? 'unknown' : 'rejected'
-      const result = failure(outcome, 'session_expired', 'The anonymous session has expired')
-      await this.log.append({ failure: result, ...write, effects: [] })
+  /**
+   * Reports that an earlier anonymous user, who cannot sign in again, has left unsent writes. The
+   * report omits their contents. If the store is full, the next start repeats the attempt.
+   */
+  private async reportOrphans(device: Database): Promise<void> {
+    const previous = await device.get<string>('anonymous')
+    const { current } = this.app.session
+    if (!current || !this.isCurrent()) return
+    if (previous && previous !== this.owner) {
+      const log = new WriteLog(this.database(previous))
+      await log.load()
+      log.db.disconnect()
+      if (log.pending.length) {
+        const outcome = log.header.startedAt ? 'unknown' : 'rejected'
+        const result = failure(outcome, 'session_expired', 'An anonymous user left unsent writes')
+        await this.log.append({ method: '', path: '', effects: [], failure: result })
+      }
     }
-    await log.discard()
-    log.db.disconnect()
+    if (current.anonymous && previous !== this.owner) await device.set('anonymous', this.owner)
+    else if (!current.anonymous && previous) await device.remove('anonymous')
   }
 
   /** Reads the session, because another tab can change it before this tab receives an event. */
@@ -148,7 +155,7 @@ export class Account implements ViewContext {
     if (this.isRunning) return
     this.isRunning = true
     let failures = 0
-    while (this.isCurrent() && !this.app.session.expired) {
+    while (this.isCurrent() && !this.app.session.hasEnded) {
       try {
         if (this.needsLoad) {
           await this.log.load()
