@@ -13,9 +13,8 @@ RUN --mount=type=cache,target=/go/cache \
     install -d -m 755 /rootfs /rootfs/var /rootfs/var/lib \
     && install -d -m 700 -o 65532 -g 65532 /rootfs/var/lib/trellis \
     && install -d -m 1777 /rootfs/tmp \
-    && install -D -m 644 LICENSE /rootfs/usr/share/doc/trellis/LICENSE \
-    && install -m 644 api/internal/functions/sandbox/quickjs/LICENSE.* api/internal/functions/sandbox/LICENSE.* \
-       index/LICENSE.* api/internal/portal/web/lib/*.LICENSE /rootfs/usr/share/doc/trellis/ \
+    && install -d -m 755 /rootfs/usr/share/doc/trellis \
+    && .ci/licenses >/rootfs/usr/share/doc/trellis/LICENSES.txt \
     && CGO_ENABLED=0 GOOS=linux GOARCH="$TARGETARCH" \
        go build -trimpath -ldflags '-s -w -buildid=' -o /rootfs/trellis ./cmd/trellis
 

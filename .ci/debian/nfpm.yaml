@@ -31,25 +31,8 @@ contents:
   - src: docs/install/sysusers.conf
     dst: /usr/lib/sysusers.d/trellis.conf
     file_info: {mode: 0o644}
-  - src: api/internal/functions/sandbox/LICENSE.cldr
-    dst: /usr/share/doc/trellis/LICENSE.cldr
-    file_info: {mode: 0o644}
-  - src: api/internal/functions/sandbox/quickjs/LICENSE.quickjs-ng
-    dst: /usr/share/doc/trellis/LICENSE.quickjs-ng
-    file_info: {mode: 0o644}
-  - src: api/internal/functions/sandbox/quickjs/LICENSE.quickjs-wasi
-    dst: /usr/share/doc/trellis/LICENSE.quickjs-wasi
-    file_info: {mode: 0o644}
-  - src: api/internal/functions/sandbox/LICENSE.polyfills
-    dst: /usr/share/doc/trellis/LICENSE.polyfills
-    file_info: {mode: 0o644}
-  - src: index/LICENSE.unicode
-    dst: /usr/share/doc/trellis/LICENSE.unicode
-    file_info: {mode: 0o644}
-  - src: api/internal/portal/web/lib/*.LICENSE
-    dst: /usr/share/doc/trellis/
-    file_info: {mode: 0o644}
-  - src: LICENSE
+  - src: ${LICENSES}
+    expand: true
     dst: /usr/share/doc/trellis/copyright
     file_info: {mode: 0o644}
 
