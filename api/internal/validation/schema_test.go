@@ -237,6 +237,15 @@ func TestValidationIsBounded(t *testing.T) {
 	}
 }
 
+func TestSmallEntityHasASmallWorkLimit(t *testing.T) {
+	s := NewValidator(DefaultConfig(), nil).Start(t.Context())
+	defer s.Close()
+	reason, err := s.Validate(`{"properties":{"a":{"pattern":"^(a*)*\\1b$"}}}`, []byte(`{"a":"`+strings.Repeat("a", 60)+`"}`))
+	if reason != errTooCostly.Error() || err != nil || s.spent > 20_000_000 {
+		t.Errorf("got %q, %v after %d steps; want a rejection within 20 million steps", reason, err, s.spent)
+	}
+}
+
 func TestCacheIsLimitedByBytes(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.CacheBytes = 100_000

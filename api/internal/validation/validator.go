@@ -31,6 +31,10 @@ const (
 	bytesPerScanStep  = 4     // bytes per step when examining bytes individually
 	bytesPerCopyStep  = 32    // bytes per step when copying, comparing or hashing
 
+	// The limit for one entity grows with its size, so that a small write cannot be very expensive.
+	minEntitySteps = 10_000_000
+	stepsPerByte   = 20_000
+
 	maxEntitySteps = 300_000_000 // maximum number of steps for validating one entity
 	stepsPerSlice  = 100_000     // number of steps after which a session yields the CPU to another client
 	freeSteps      = 20_000      // number of steps that a session may use before it has to wait for a CPU slot
@@ -314,9 +318,10 @@ func (s *Session) ValidateStored(settings *entity.Settings, paths *model.Paths, 
 // evaluate performs a single attempt to validate an entity. The result is meaningless if s.stopped
 // is set.
 func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent) (reason string) {
+	s.startWork(min(s.validator.entitySteps, minEntitySteps+stepsPerByte*len(entity)))
 	// Before starting, count two costs against the work limit: the buffers that this function
 	// allocates, and the hashes of the schema and the entity that the caller computes.
-	if s.startWork(s.validator.entitySteps); !s.charge(100 + (schemaSize+len(entity))/bytesPerScanStep + x.memory()/bytesPerCopyStep) {
+	if !s.charge(100 + (schemaSize+len(entity))/bytesPerScanStep + x.memory()/bytesPerCopyStep) {
 		return ""
 	}
 	encoder, before := newEncoder(s, x), s.spent
