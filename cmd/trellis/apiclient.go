@@ -41,6 +41,12 @@ type apiClient struct {
 	idempotencyKey string
 	// userToken is an access token that replaces all other credentials, if it is not empty.
 	userToken string
+
+	project *project // the project that contains the working directory, or nil
+	env     string   // name of the selected environment
+	// untrustedURL is true for a remote URL that only the project file specifies. Credentials from
+	// environment variables are not sent to it, because the file may come from an attacker.
+	untrustedURL bool
 }
 
 const requestTimeout = 30 * time.Second
@@ -49,7 +55,8 @@ const requestTimeout = 30 * time.Second
 // the environment, because other users can see command lines. It must not be a flag's default
 // value, because --help prints defaults.
 func (o *apiClient) addFlags(c *cobra.Command) {
-	c.PersistentFlags().StringVar(&o.url, "url", "http://"+defaults.Addr, "URL of any node's REST API (env: TRELLIS_URL; otherwise derived from TRELLIS_HTTP_ADDR)")
+	c.PersistentFlags().StringVar(&o.url, "url", "http://"+defaults.Addr, "URL of any node's REST API (env: TRELLIS_URL; otherwise from --env, or derived from TRELLIS_HTTP_ADDR)")
+	c.PersistentFlags().StringVar(&o.env, "env", localEnvironment, "environment in the project's trellis.yaml that supplies the URL, organization and application (env: TRELLIS_ENV)")
 	c.PersistentFlags().StringVar(&o.name, "superuser", defaults.Accounts.SuperuserName, "name of the superuser (env: TRELLIS_SUPERUSER_NAME); the password is read from TRELLIS_SUPERUSER_PASSWORD, and a one-time code from TRELLIS_MFA_CODE")
 	c.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
 		// Call checkInput here, because Cobra runs this hook instead of the root command's
@@ -78,10 +85,17 @@ func (o *apiClient) configure(addFlags *pflag.FlagSet) error {
 		return errors.New("--superuser cannot be used while TRELLIS_TOKEN or TRELLIS_CLIENT_ID is set")
 	}
 	o.password = node["superuser-password"]
+	target, err := o.selectEnvironment(addFlags)
+	if err != nil {
+		return err
+	}
 	switch url := os.Getenv(envPrefix + "URL"); {
 	case addFlags.Changed("url"):
-	case url != "":
-		o.url = url
+	case o.env != localEnvironment:
+		o.url = target.URL
+		o.untrustedURL = !isLoopbackURL(o.url) && strings.TrimSuffix(o.url, "/") != strings.TrimSuffix(url, "/")
+	case cmp.Or(url, target.URL) != "":
+		o.url = cmp.Or(url, target.URL)
 	default:
 		if o.url, err = localURL(cmp.Or(node["http-addr"], defaults.Addr), node["tls-cert"] != ""); err != nil {
 			return err
@@ -96,6 +110,38 @@ func (o *apiClient) configure(addFlags *pflag.FlagSet) error {
 		return fmt.Errorf("invalid --url or TRELLIS_URL: %w", err)
 	}
 	return nil
+}
+
+// environmentAnnotation marks the --org and --app flags that default to the selected environment.
+const environmentAnnotation = "default-from-environment"
+
+// selectEnvironment finds the project, and sets the missing --org and --app flags from the selected
+// environment, which it returns. Outside of a project, it returns the zero value.
+func (o *apiClient) selectEnvironment(flags *pflag.FlagSet) (target environment, err error) {
+	if !flags.Changed("env") {
+		o.env = cmp.Or(os.Getenv(envPrefix+"ENV"), localEnvironment)
+	}
+	app := flags.Lookup("app")
+	hasApp := app != nil && app.Annotations[environmentAnnotation] != nil
+	switch o.project, err = findProject(); {
+	case o.project == nil && o.env != localEnvironment:
+		return target, fmt.Errorf("select environment %q: %w", o.env, cmp.Or(err, errNoProject))
+	case !hasApp && (flags.Changed("url") || errors.Is(err, os.ErrPermission)) && o.project == nil:
+		return target, nil // An operator's command does not need the project.
+	case o.project == nil:
+		return target, err
+	}
+	if target, err = o.project.environment(o.env); err != nil || !hasApp {
+		return target, err
+	}
+	// If --app is optional, --org without --app selects the whole organization.
+	if !app.Changed && (!flags.Changed("org") || app.Annotations[cobra.BashCompOneRequiredFlag] != nil) {
+		err = flags.Set("app", target.App)
+	}
+	if !flags.Changed("org") {
+		err = errors.Join(err, flags.Set("org", target.Org))
+	}
+	return target, err
 }
 
 // localURL returns the URL of a node on this machine that listens on addr.
@@ -119,6 +165,8 @@ func (o *apiClient) authorize(req *http.Request) error {
 	switch {
 	case o.userToken != "":
 		req.Header.Set("Authorization", "Bearer "+o.userToken)
+	case o.untrustedURL:
+		return fmt.Errorf("missing credentials: to send credentials from environment variables to this server, set TRELLIS_URL=%s", o.url)
 	case token != "" && (o.allowTokenAuth || password == ""):
 		req.Header.Set("Authorization", "Bearer "+token)
 	case o.allowTokenAuth && id != "":

@@ -37,8 +37,17 @@ type configKey struct {
 // envReference matches a reference to an environment variable. A second dollar sign escapes it.
 var envReference = regexp.MustCompile(`\$?\$\{env:([^}]*)\}`)
 
+// isCredentialVariable reports whether an environment variable holds a credential of a client or a
+// secret setting of a server. A file from an untrusted source could send it to a webhook.
+func isCredentialVariable(name string) bool {
+	name = strings.ToUpper(name)
+	key := keyOf(name)
+	s := serveSettings.Lookup(key)
+	return strings.HasPrefix(name, envPrefix) && (key == "token" || key == "client-secret" || key == "mfa-code" || s != nil && !s.HasFlag)
+}
+
 // parseConfigFile converts a configuration to JSON and expands ${env:NAME} in its string values,
-// using lookup. name is the file name for error messages.
+// using lookup. It omits the [projectKeys]. name is the file name for error messages.
 func parseConfigFile(name string, text []byte, lookup func(variable string) (string, bool)) (*configFile, error) {
 	var root yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
@@ -91,7 +100,10 @@ func (f *configFile) convertMapping(n *yaml.Node, path string, depth int) error 
 		if key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge" || seen[key.Value] {
 			return f.errorAt(key, "key %.100q must be a string that appears only once; merge keys are not supported", key.Value)
 		}
-		if seen[key.Value] = true; i > 0 {
+		if seen[key.Value] = true; depth == 0 && slices.Contains(projectKeys, key.Value) {
+			continue
+		}
+		if f.json[len(f.json)-1] != '{' {
 			f.json = append(f.json, ',')
 		}
 		child := strings.TrimPrefix(path+"."+key.Value, ".")
@@ -114,7 +126,9 @@ func (f *configFile) convertScalar(n *yaml.Node) (err error) {
 			}
 			variable := envReference.FindStringSubmatch(reference)[1]
 			value, set := f.lookup(variable)
-			if !set {
+			if isCredentialVariable(variable) {
+				err = f.errorAt(n, "environment variable %s is a credential of Trellis, and must not be used in settings", variable)
+			} else if !set {
 				err = f.errorAt(n, "environment variable %s is not set", variable)
 			}
 			return value

@@ -20,7 +20,7 @@ import (
 // settings. Every command accepts these variables, even if it does not use them, so that all
 // commands can run in the same environment. TRELLIS_VERSION is used only by
 // docs/install/compose.yaml, to select the image.
-var commandVariables = []string{"url", "token", "client-id", "client-secret", "mfa-code", "version"}
+var commandVariables = []string{"env", "url", "token", "client-id", "client-secret", "mfa-code", "version"}
 
 // serviceVariable matches the environment variables that Kubernetes sets for a service whose name
 // starts with "trellis", such as TRELLIS_SERVICE_HOST and TRELLIS_PORT_8080_TCP_ADDR. They are not

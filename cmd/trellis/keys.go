@@ -115,7 +115,7 @@ func newKeysCommand(cmd *cobra.Command, run func(c *functionsClient, args []stri
 		return run(c, args)
 	}).Flags().Lookup("app")
 	cmd.Long = strings.Replace(cmd.Long, credentialsHelp, credentialsHelpWithoutKeys, 1)
-	app.Usage += "; omit it for the keys of the organization"
+	app.Usage += "; pass only --org for the keys of the organization"
 	delete(app.Annotations, cobra.BashCompOneRequiredFlag)
 	return cmd
 }

@@ -19,10 +19,11 @@ func (c *transferClient) addFlags(cmd *cobra.Command) {
 func (c *transferClient) addAppFlags(cmd *cobra.Command) {
 	c.allowTokenAuth = true
 	c.apiClient.addFlags(cmd)
-	cmd.Flags().StringVar(&c.org, "org", "", "name of the organization")
-	cmd.Flags().StringVar(&c.app, "app", "", "name of the application")
+	cmd.Flags().StringVar(&c.org, "org", "", "name of the organization (default in a project: from --env)")
+	cmd.Flags().StringVar(&c.app, "app", "", "name of the application (default in a project: from --env)")
 	_ = cmd.MarkFlagRequired("org") // cannot fail, because both flags are defined above
 	_ = cmd.MarkFlagRequired("app")
+	_ = cmd.Flags().SetAnnotation("app", environmentAnnotation, []string{"true"})
 }
 
 // credentialsHelp is the help text on authentication for commands that access an application.
