@@ -277,6 +277,7 @@ func samples() []Command {
 			Results: []ValidationResult{{Violation: "bad", Property: "b"}}, Verdicts: []HookVerdict{{Action: HookReject, Property: "c"}},
 		}},
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Deploy{Manifest: entity.Manifest{Functions: []entity.Function{{Name: "a", Paths: []string{"/*"}}}}}},
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Commit{Progress: &RecordChange{Name: "migration/a", Expect: idOf(1)}}},
 	)
 }
 

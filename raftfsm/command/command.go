@@ -498,7 +498,7 @@ func (o SetProtocol) fields(c *codec) Op {
 func (c *Command) MinProtocol() (version uint32) {
 	for op := range All(c.Op) {
 		version = max(version, op.kind().Protocol())
-		if hasSettingsOf12(op) || hasReadsOf12(op) {
+		if hasSettingsOf12(op) || isCommitOf12(op) {
 			version = max(version, 12)
 		}
 	}

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"slices"
 
@@ -38,6 +39,10 @@ type Commit struct {
 	Cause     entity.Cause // caller of the function; replaced by the call's cause if Completes is set
 	Calls     []NewCall
 	Completes *CallRef
+	// Progress, if not nil, makes the commit a step of a migration (protocol 12). The commit then also
+	// changes this record, queues no triggers, and queues [entity.MigrationsCall]. A modified record
+	// is a [ConflictCall].
+	Progress *RecordChange
 }
 
 func (Commit) kind() Kind { return KindCommit }
@@ -57,8 +62,14 @@ func (o Commit) fields(c *codec) Op {
 	c.Check(!c.unversioned || o.Result.Property == "")
 	o.Cause.Fields(&c.Codec)
 	c.newCalls(&o.Calls)
-	if ref := record.Optional(&c.Codec, &o.Completes); ref != nil {
-		ref.fields(c)
+	completes, migrates := o.Completes != nil, o.Progress != nil
+	if c.Flags(&completes, &migrates); completes {
+		o.Completes = cmp.Or(o.Completes, new(CallRef))
+		o.Completes.fields(c)
+	}
+	if migrates {
+		o.Progress = cmp.Or(o.Progress, new(RecordChange))
+		o.Progress.fields(c)
 	}
 	return o
 }
@@ -144,10 +155,10 @@ func (r *Read) fields(c *codec) {
 	}
 }
 
-// hasReadsOf12 reports whether op is a [Commit] with a read that protocol 11 cannot decode.
-func hasReadsOf12(op Op) bool {
+// isCommitOf12 reports whether op is a [Commit] that protocol 11 cannot decode.
+func isCommitOf12(op Op) bool {
 	commit, ok := op.(Commit)
-	return ok && slices.ContainsFunc(commit.Reads, func(r Read) bool { return r.Kind == ReadMatches })
+	return ok && (commit.Progress != nil || slices.ContainsFunc(commit.Reads, func(r Read) bool { return r.Kind == ReadMatches }))
 }
 
 // Fingerprint returns a hash of a collection's settings and of the given additional bytes, and the

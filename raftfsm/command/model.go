@@ -156,7 +156,7 @@ func hasSettingsOf12(op Op) bool {
 		isNew := func(r entity.RowRule) bool { return strings.Contains(r.Text, entity.RegisteredGroup.String()) }
 		return op.Collection == "users" && op.Schema != nil && *op.Schema != "" || op.Rules != nil && slices.ContainsFunc(op.Rules[:], isNew)
 	case Deploy:
-		if op.Manifest.HasPaths() {
+		if op.Manifest.HasPaths() || op.Manifest.HasMigrations() {
 			return true
 		}
 		return slices.ContainsFunc(op.Manifest.Functions, func(f entity.Function) bool { return f.Kind == entity.FunctionBefore && f.Collection == "users" })

@@ -4,6 +4,8 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func TestAllVisitsEveryFieldThatHoldsOperations(t *testing.T) {
@@ -63,6 +65,16 @@ func TestReadMatchesRequiresProtocol12(t *testing.T) {
 		cmd := Command{Op: Commit{Reads: []Read{{Kind: kind}}}}
 		if got := cmd.MinProtocol(); got != want {
 			t.Errorf("read kind %d: got protocol %d, want %d", kind, got, want)
+		}
+	}
+}
+
+func TestMigrationsRequireProtocol12(t *testing.T) {
+	var deploy Deploy
+	deploy.Manifest.Functions = []entity.Function{{Kind: entity.FunctionMigration}}
+	for _, op := range []Op{deploy, Commit{Progress: &RecordChange{}}} {
+		if got := (&Command{Op: op}).MinProtocol(); got != 12 {
+			t.Errorf("%T: got protocol %d, want 12", op, got)
 		}
 	}
 }

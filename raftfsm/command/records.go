@@ -32,18 +32,21 @@ type RecordChange struct {
 	CheckOnly bool // whether to compare the revision without changing the record
 }
 
+func (o *RecordChange) fields(c *codec) {
+	c.Text(&o.Name)
+	c.Fixed(o.Expect[:])
+	if r := record.Optional(&c.Codec, &o.Record); r != nil {
+		r.Fields(&c.Codec)
+	}
+	c.Uvarint((*uint64)(&o.OwnerSeq))
+	c.Bool(&o.CheckOnly)
+}
+
 func (ChangeRecords) kind() Kind { return KindChangeRecords }
 
 func (o ChangeRecords) fields(c *codec) Op {
 	for i := range record.List(&c.Codec, &o.Changes, len(entity.ID{})) {
-		change := &o.Changes[i]
-		c.Text(&change.Name)
-		c.Fixed(change.Expect[:])
-		if r := record.Optional(&c.Codec, &change.Record); r != nil {
-			r.Fields(&c.Codec)
-		}
-		c.Uvarint((*uint64)(&change.OwnerSeq))
-		c.Bool(&change.CheckOnly)
+		o.Changes[i].fields(c)
 	}
 	c.Bool(&o.Invalidate)
 	c.Check(len(o.Changes) <= MaxRecordChanges)

@@ -18,10 +18,11 @@ func (c *checker) deployment(k []byte, d *entity.Deployment) error {
 		if err != nil {
 			return err
 		}
-		if f.Collection != "" {
+		isBound := f.Collection != "" && f.Kind != entity.FunctionMigration
+		if isBound {
 			bound++
 		}
-		if scheduled != (f.Cron != "") || f.Collection != "" && d.Bound(f.Collection, f.Kind) != f.Name {
+		if scheduled != (f.Cron != "") || isBound && d.Bound(f.Collection, f.Kind) != f.Name {
 			c.problem(k, "schedule or binding of function %s does not match the manifest", f.Name)
 		}
 	}

@@ -26,6 +26,10 @@ func CallsTask(app AppID) ID {
 	return HashID([]byte(TaskCalls), binary.BigEndian.AppendUint32(nil, uint32(app)))
 }
 
+// MigrationsCall is the function name of the call that runs the next step of an application's
+// migrations. An application has at most one such call, and no export can have this name.
+const MigrationsCall = "_migrations"
+
 // CallsChanged takes the place of a collection ID in the change notification that reports a newly
 // queued or rescheduled call.
 const CallsChanged CollectionID = math.MaxUint32

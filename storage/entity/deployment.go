@@ -33,6 +33,7 @@ const (
 	FunctionEndpoint
 	FunctionBefore
 	FunctionAfter
+	FunctionMigration // requires protocol 12
 )
 
 // Allow specifies who, in addition to administrators, may call a function.
@@ -53,7 +54,7 @@ type Function struct {
 	Allow      Allow
 	Roles      []string // set only for AllowRoles
 	Args       string   // JSON Schema of the arguments; may be empty
-	Collection string   // canonical collection name; set only for hooks and triggers
+	Collection string   // canonical collection name; set only for hooks, triggers and migrations
 	Cron       string   // schedule of a mutation or an action; may be empty
 	Paths      []string // patterns of the paths that an endpoint serves on the application's site
 }
@@ -82,6 +83,11 @@ func (m *Manifest) Fields(c *record.Codec) {
 // HasPaths reports whether any function has paths, which requires protocol 12.
 func (m *Manifest) HasPaths() bool {
 	return slices.ContainsFunc(m.Functions, func(f Function) bool { return len(f.Paths) > 0 })
+}
+
+// HasMigrations reports whether any function is a migration, which requires protocol 12.
+func (m *Manifest) HasMigrations() bool {
+	return slices.ContainsFunc(m.Functions, func(f Function) bool { return f.Kind == FunctionMigration })
 }
 
 // Function returns the function with the given name, or nil if there is none.

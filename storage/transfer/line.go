@@ -136,6 +136,15 @@ type Application struct {
 	// UniqueNames is true if the access mode is AccessOwner, but names in new collections are unique
 	// across all owners, as in release 0.1.
 	UniqueNames bool `json:"uniqueNames,omitempty"`
+	// Migrations lists the data migrations that have finished or have changed entities.
+	Migrations []Migration `json:"migrations,omitempty"`
+}
+
+// Migration is the record of a data migration.
+type Migration struct {
+	Name       string `json:"name"`
+	Collection string `json:"collection"`
+	Finished   int64  `json:"finished,omitempty"` // in Unix milliseconds; 0 if it is incomplete
 }
 
 // Rates holds an application's rate limits, in requests per second. Zero means unlimited.

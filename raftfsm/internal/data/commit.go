@@ -32,7 +32,7 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 	if err := checkCommit(tx, op); err != nil {
 		return txn.Result{}, err
 	}
-	tx.Calls.Cause, tx.validation.hooks.skip = op.Cause, true
+	tx.Calls.Cause, tx.validation.hooks.skip = op.Cause, op.Progress == nil // A migration runs no hooks at all.
 	var call entity.Call
 	if op.Completes != nil {
 		var found bool
@@ -60,6 +60,18 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 		}
 		if cause != 0 {
 			return conflict(cause, i), nil
+		}
+	}
+	if op.Progress != nil {
+		err := changeRecord(tx, op.Progress)
+		if f := command.RejectionCause(err); f != nil && f.Code == fault.Conflict {
+			return conflict(command.ConflictCall, 0), nil
+		}
+		if err == nil {
+			err = functions.QueueMigrations(tx.Tx)
+		}
+		if err != nil {
+			return txn.Result{}, err
 		}
 	}
 	if op.Completes != nil { // Remove the call first, so that its successor fits into a full queue.

@@ -12,9 +12,11 @@ import (
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-// skipsTriggers reports whether op imports, reindexes or clears a collection.
+// skipsTriggers reports whether op imports, migrates, reindexes or clears a collection.
 func skipsTriggers(op command.Op) bool {
-	switch command.Main(op).(type) {
+	switch op := command.Main(op).(type) {
+	case command.Commit:
+		return op.Progress != nil
 	case command.ImportEntities, command.ImportEdges, command.ImportData, command.ImportModel, command.ClearStep, command.ReindexStep:
 		return true
 	}

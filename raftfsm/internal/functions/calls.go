@@ -216,6 +216,24 @@ func queueCron(tx *txn.Tx, function, cron string, previous, due int64) error {
 	return addCall(tx, &call)
 }
 
+// QueueMigrations queues [entity.MigrationsCall], or replaces the queued one. The call gets a new
+// revision, so that an attempt that found nothing to do in an older state cannot remove it. Like a
+// cron call, it ignores the queue's limits.
+func QueueMigrations(tx *txn.Tx) error {
+	id := entity.HashID([]byte(entity.MigrationsCall))
+	old, exists, err := tables.Calls.In(tx.App).Get(tx.Batch, id)
+	if exists {
+		err = removeCall(tx, &old)
+	}
+	if err != nil {
+		return err
+	}
+	return addCall(tx, &entity.Call{
+		ID: id, Kind: entity.CallFunction, State: entity.CallWaiting, Function: entity.MigrationsCall,
+		Created: tx.Time, Due: max(tx.Time, 0), Revision: max(tx.AppIndex(), old.Revision+1),
+	})
+}
+
 // ChangeCall applies a [command.ChangeCall].
 func ChangeCall(tx *txn.Tx, op *command.ChangeCall) (txn.Result, error) {
 	if err := tx.CheckNotPurged(tx.App); err != nil {

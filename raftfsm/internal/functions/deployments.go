@@ -36,6 +36,11 @@ func Deploy(tx *txn.Tx, op *command.Deploy) (txn.Result, error) {
 	if err := deploySchedules(tx, op); err != nil {
 		return txn.Result{}, err
 	}
+	if op.Manifest.HasMigrations() {
+		if err := QueueMigrations(tx); err != nil {
+			return txn.Result{}, err
+		}
+	}
 	tx.ForgetDeployment()
 	tables.Deployment.In(tx.App).Put(tx.Batch, d)
 	if !d.Live {
@@ -78,14 +83,15 @@ func checkDeployment(protocol uint32, op *command.Deploy, manifestSize int) (bin
 	for i := range functions {
 		f := &functions[i]
 		bound, problem := f.Kind == entity.FunctionBefore || f.Kind == entity.FunctionAfter, ""
+		migrates := f.Kind == entity.FunctionMigration && protocol >= 12
 		switch {
 		case f.Name == "" || len(f.Name) > entity.MaxFunctionName || op.Manifest.Function(f.Name) != f:
 			problem = "must have a unique name of 1 to 128 bytes"
-		case f.Kind < entity.FunctionQuery || f.Kind > entity.FunctionAfter:
+		case f.Kind < entity.FunctionQuery || f.Kind > entity.FunctionAfter && !migrates:
 			problem = "has an unknown kind"
 		case f.Allow > entity.AllowRoles || f.Allow != entity.AllowRoles && len(f.Roles) > 0:
 			problem = "has an invalid allow option"
-		case bound != (f.Collection != "") || len(f.Collection) > catalog.MaxName:
+		case (bound || migrates) != (f.Collection != "") || len(f.Collection) > catalog.MaxName:
 			problem = "must name a valid collection if and only if it is a hook or a trigger"
 		case f.Cron != "" && f.Kind != entity.FunctionMutation && f.Kind != entity.FunctionAction:
 			problem = "must be a mutation or an action to have a cron schedule"
