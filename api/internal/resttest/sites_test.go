@@ -303,3 +303,9 @@ func TestProductionServerHasNoDevelopmentHosts(t *testing.T) {
 	c.want("GET /", 404, "Not Found", "Host: sandbox.acme.localhost")
 	c.want("GET /status", 200, "{", "Host: localhost", "X-Forwarded-Host: "+c.host) // The client is not a trusted proxy.
 }
+
+func TestSiteReportsApplicationURL(t *testing.T) {
+	c := openSiteClient(t, apitest.Options{Config: func(c *server.Config) { c.API.BaseURL = "https://api.example.org/v1" }})
+	c.deploy(200, "index.html", "home")
+	c.want("GET /.well-known/trellis.json", 200, `{"url":"https://api.example.org/v1/acme/`)
+}

@@ -3,10 +3,13 @@ package sites
 import (
 	"cmp"
 	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"hash/crc32"
 	"io"
+	"net"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -80,7 +83,25 @@ func (s *Service) Serve(req *wire.Request, host Host, admit func(*wire.Applicati
 	if active == nil {
 		return s.noSite(req, host), nil
 	}
+	if req.Path() == "/.well-known/trellis.json" {
+		return s.describeApplication(req)
+	}
 	return s.servePath(req, name, active, previous)
+}
+
+// describeApplication responds with the URL of the site's application, so that the same files work
+// in every environment.
+func (s *Service) describeApplication(req *wire.Request) (*wire.Response, error) {
+	base := strings.TrimSuffix(cmp.Or(req.App.BaseURL, s.baseURL), "/")
+	if base == "" {
+		origin, err := url.Parse(req.BaseURL())
+		if err != nil || !s.development {
+			return wire.Raw(http.StatusNotFound, textType, []byte("The URL of the API is unknown. The operator must set base-url.\n")).Header("Cache-Control", "no-store"), nil
+		}
+		base = origin.Scheme + "://" + strings.TrimSuffix(net.JoinHostPort("localhost", origin.Port()), ":")
+	}
+	body, err := json.Marshal(map[string]string{"url": base + "/" + url.PathEscape(req.App.OrganizationName) + "/" + url.PathEscape(req.App.Name)})
+	return wire.Raw(http.StatusOK, "application/json", body).Header("Cache-Control", "no-cache"), err
 }
 
 // noSite returns the response for a host that has no site. Only a local developer receives an
