@@ -136,9 +136,9 @@ func (c *Config) checkAccounts() error {
 		return errors.New("smtp-host and mail-spool must not both be set")
 	case sendsEmail && c.Email.From == "":
 		return errors.New("mail-from must be set when smtp-host or mail-spool is set")
-	case sendsEmail && c.API.BaseURL == "":
+	case sendsEmail && c.API.BaseURL == "" && (c.Email.Host != "" || c.exposedBy() != ""):
 		// Require a base URL, because links in emails would otherwise be built from the Host
-		// header, which the client controls.
+		// header, which the client controls. A development server may spool emails without one.
 		return errors.New("--base-url must be set when email is enabled")
 	case (c.Recaptcha.PublicKey == "") != (c.Recaptcha.PrivateKey == ""):
 		return errors.New("recaptcha-public-key and recaptcha-private-key must be set together")

@@ -34,7 +34,7 @@ import (
 type Config struct {
 	Enabled       bool     `key:"functions" default:"true" help:"allow the organizations in --functions-orgs to deploy and run functions"`
 	EmailsPerHour int      `key:"functions-emails-per-hour" default:"200" range:"1,1000000" help:"emails that the functions of one organization may send per hour, counted on each node; further emails wait in the queue"`
-	Organizations []string `key:"functions-orgs" help:"names or UUIDs of the organizations that may run functions, or * for all (default: the first organization that was created in the cluster)"`
+	Organizations []string `key:"functions-orgs" help:"names or UUIDs of the organizations that may run functions, or * for all (default: the cluster's first organization on an exposed server, and otherwise all)"`
 	Memory        int64    `key:"functions-mb" unit:"MiB" range:"32,1048576" help:"memory for function runs, cached code and function logs, in MiB; one organization can use at most half; 0 derives the size from the available memory"`
 	AllowPrivate  bool     `key:"functions-allow-private" help:"allow functions to fetch from loopback and private addresses; unsafe unless all deployed code is trusted"`
 }
