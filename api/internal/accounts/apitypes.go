@@ -13,6 +13,7 @@ type TTLParams struct {
 type tokenParams struct {
 	TTLParams
 	GrantType    string `json:"grant_type,omitempty" enum:"password,pin,mfa,passkey,email_code,anonymous,client_credentials,authorization_code" doc:"way to sign in"`
+	Renewable    bool   `json:"renewable,omitempty" doc:"for an administrator's password grant: start a session whose tokens last 30 days and can be refreshed until it is revoked"`
 	Username     string `json:"username,omitempty" doc:"username or email address"`
 	Email        string `json:"email,omitempty" doc:"alternative to username"`
 	Password     string `json:"password,omitempty" doc:"password; prefer sending it in the request body"`

@@ -28,6 +28,7 @@ type GrantType struct {
 type grantRequest struct {
 	grant, username, password, pin, clientID, clientSecret, ttl string
 	code, redirectURI, verifier                                 string // parameters of the authorization_code grant
+	renewable                                                   string
 }
 
 // readGrant parses the parameters of a token request.
@@ -45,7 +46,7 @@ func readGrant(req *wire.Request) (grantRequest, error) {
 	g := grantRequest{
 		grant: a.Get("grant_type"), username: a.Get("username"), password: a.Exact("password"), pin: a.Get("pin"),
 		clientID: a.Get("client_id"), clientSecret: a.Get("client_secret"), ttl: a.Get("ttl"),
-		code: a.Get("code"), redirectURI: a.Get("redirect_uri"), verifier: a.Get("code_verifier"),
+		code: a.Get("code"), redirectURI: a.Get("redirect_uri"), verifier: a.Get("code_verifier"), renewable: a.Get("renewable"),
 	}
 	if g.username == "" {
 		g.username = a.Get("email")
@@ -63,6 +64,12 @@ func serveManagementToken(c *Call) (*wire.Response, error) {
 	life, err := c.Accounts.tokenLifetime(g.ttl, nil)
 	if err != nil {
 		return nil, err
+	}
+	if g.renewable != "" && g.renewable != "false" {
+		if g.renewable != "true" || g.grant != "password" || g.ttl != "" {
+			return nil, BadRequest("renewable must be true or false, and requires the password grant without ttl")
+		}
+		life = renewableTokenMillis
 	}
 	if t, ok := c.Accounts.grantTypes[g.grant]; ok && !t.UsersOnly {
 		return t.SignIn(c, Destination{Life: life})
@@ -264,6 +271,11 @@ func serveApplicationToken(c *Call) (*wire.Response, error) {
 // was issued with a longer lifetime.
 const maxSessionMillis = 90 * 24 * 3600 * 1000
 
+// renewableTokenMillis is the lifetime of the tokens of an administrator's renewable session, which
+// is exempt from maxSessionMillis. The lifetime identifies these tokens: it exceeds the maximum of
+// the ttl parameter, so no other token can be exchanged for one.
+const renewableTokenMillis = 30 * 24 * 3600 * 1000
+
 // shortLivedMillis is the lifetime, in milliseconds, at or below which a token is considered
 // short-lived. Refreshing a short-lived token does not extend its expiry, because clients put such
 // tokens in URLs, where they can leak. This does not apply to a token with the application's normal
@@ -285,7 +297,8 @@ func refreshLifetime(old *entity.Token, life, now int64) int64 {
 }
 
 // refreshToken issues a new token in exchange for the caller's current one. The new token has the
-// normal lifetime, limited by maxSessionMillis. Neither limit applies to an anonymous user.
+// normal lifetime, limited by maxSessionMillis. Neither limit applies to an anonymous user or to a
+// renewable session.
 //
 // The new token keeps the creation time of the original sign-in, so revoking the user's tokens also
 // revokes it, even if the revocation is concurrent with the refresh. Revoking any token of a
@@ -310,6 +323,8 @@ func (c *Call) refreshToken(ttl string, life int64) (*wire.Response, error) {
 	now := time.Now().UnixMilli()
 	if user.Anonymous {
 		life = AnonymousLifetime(ttl, life)
+	} else if user.App == entity.Management && old.life == renewableTokenMillis && ttl == "" {
+		life = renewableTokenMillis
 	} else {
 		life = refreshLifetime(&old.Token, life, now)
 	}

@@ -592,3 +592,27 @@ func TestForgedTokenForUnknownApplication(t *testing.T) {
 	w.Rejected("401 auth_bad_access_token", call{Path: "/nope/nope", Token: "x"})
 	w.Rejected("401 auth_invalid", call{Path: "/acme/shop/users", Token: "ZW0t" + strings.Repeat("A", 48)})
 }
+
+func TestOnlyPasswordStartsRenewableSession(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	request := func(token string, body object) call {
+		return call{Method: "POST", Path: "/management/token", Token: token, Body: body}
+	}
+	issue := func(days float64, token string, body object) string {
+		t.Helper()
+		a := w.OK(request(token, body))
+		if got := a.Get("expires_in"); got != days*24*3600 {
+			t.Errorf("got expires_in %v, want %v days", got, days)
+		}
+		return a.Str("access_token")
+	}
+	renewable := issue(30, "", object{"grant_type": "password", "username": apitest.SuperuserName, "password": apitest.SuperuserPassword, "renewable": true})
+	ordinary := issue(1, issue(30, renewable, object{}), object{"ttl": 24 * 3600 * 1000})
+	issue(7, ordinary, object{})
+	for _, body := range []object{{"renewable": true}, {"ttl": int64(30 * 24 * 3600 * 1000)}} {
+		if a := w.Request(request(ordinary, body)); a.Status != 400 {
+			t.Errorf("%v: got status %d, want 400", body, a.Status)
+		}
+	}
+}
