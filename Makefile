@@ -44,7 +44,7 @@ E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceR
 NODE_BIN = api/client/node_modules/.bin
 JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{src,test}/**/*.{js,ts}' \
 	api/client/build.js 'api/internal/functions/sandbox/**/*.{js,mjs}' 'api/internal/functions/js/**/*.js' \
-	cmd/trellis/internal/bundle/trellis.d.ts 'bench/**/*.js' \
+	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/starter/*/*.{js,ts}' 'bench/**/*.js' \
 	'api/internal/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
 	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}' \
 	'docs/examples/clients/{*.js,example.ts,functions/index.ts}'

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -41,6 +42,7 @@ type apiClient struct {
 	idempotencyKey string
 	// userToken is an access token that replaces all other credentials, if it is not empty.
 	userToken string
+	anonymous bool // whether requests have no credentials
 
 	project *project // the project that contains the working directory, or nil
 	env     string   // name of the selected environment
@@ -89,11 +91,14 @@ func (o *apiClient) configure(addFlags *pflag.FlagSet) error {
 	if err != nil {
 		return err
 	}
+	if dev := o.project.devServer(); dev != nil && o.env == localEnvironment {
+		target.URL = dev.URL
+	}
 	switch url := os.Getenv(envPrefix + "URL"); {
 	case addFlags.Changed("url"):
 	case o.env != localEnvironment:
 		o.url = target.URL
-		o.untrustedURL = !isLoopbackURL(o.url) && strings.TrimSuffix(o.url, "/") != strings.TrimSuffix(url, "/")
+		o.untrustedURL = !isLoopbackURL(o.url) && serverID(o.url) != serverID(url)
 	case cmp.Or(url, target.URL) != "":
 		o.url = cmp.Or(url, target.URL)
 	default:
@@ -163,27 +168,45 @@ func localURL(addr string, useTLS bool) (string, error) {
 func (o *apiClient) authorize(req *http.Request) error {
 	token, id, password := os.Getenv(envPrefix+"TOKEN"), os.Getenv(envPrefix+"CLIENT_ID"), o.password
 	switch {
+	case o.anonymous:
 	case o.userToken != "":
 		req.Header.Set("Authorization", "Bearer "+o.userToken)
 	case o.untrustedURL:
-		return fmt.Errorf("missing credentials: to send credentials from environment variables to this server, set TRELLIS_URL=%s", o.url)
+		return o.authorizeWithStoredToken(req)
 	case token != "" && (o.allowTokenAuth || password == ""):
 		req.Header.Set("Authorization", "Bearer "+token)
 	case o.allowTokenAuth && id != "":
 		req.SetBasicAuth(id, os.Getenv(envPrefix+"CLIENT_SECRET"))
 	case password != "" && os.Getenv(envPrefix+"MFA_CODE") != "":
-		if err := o.signInWithCode(req.Context(), os.Getenv(envPrefix+"MFA_CODE")); err != nil {
-			return err
+		// Keep the token for later requests, because a code can be used only once.
+		var err error
+		if o.userToken, err = o.signIn(req.Context(), o.name, password, url.Values{"mfa_code": {os.Getenv(envPrefix + "MFA_CODE")}, "ttl": {"3600000"}}); err != nil {
+			return fmt.Errorf("sign in with TRELLIS_MFA_CODE: %w", err)
 		}
 		req.Header.Set("Authorization", "Bearer "+o.userToken)
 	case password != "":
 		req.SetBasicAuth(o.name, password)
-	case o.allowTokenAuth:
-		return errors.New("missing credentials: set TRELLIS_TOKEN, or TRELLIS_CLIENT_ID and TRELLIS_CLIENT_SECRET, or TRELLIS_SUPERUSER_PASSWORD")
 	default:
-		return errors.New("missing credentials: set TRELLIS_SUPERUSER_PASSWORD (a generated password is stored in DATA-DIR/superuser-password), or set TRELLIS_TOKEN to an access token of the superuser")
+		return o.authorizeWithStoredToken(req)
 	}
 	return nil
+}
+
+func (o *apiClient) authorizeWithStoredToken(req *http.Request) error {
+	switch token, err := o.storedToken(req.Context()); {
+	case err != nil:
+		return err
+	case token != "":
+		req.Header.Set("Authorization", "Bearer "+token)
+		return nil
+	case o.untrustedURL:
+		return fmt.Errorf("missing credentials for %s: if you trust this server, run %s, or set both TRELLIS_TOKEN and TRELLIS_URL=%[1]s", o.url, o.loginCommand())
+	case !o.allowTokenAuth:
+		return fmt.Errorf("missing credentials: set TRELLIS_SUPERUSER_PASSWORD (a generated password is stored in DATA-DIR/superuser-password), set TRELLIS_TOKEN to an access token of the superuser, or run %s", o.loginCommand())
+	case o.project != nil && o.env == localEnvironment && isLoopbackURL(o.url):
+		return fmt.Errorf(`missing credentials: start "trellis dev", or run %s to use another server`, o.loginCommand())
+	}
+	return fmt.Errorf("missing credentials: run %s, or set TRELLIS_TOKEN, or TRELLIS_CLIENT_ID and TRELLIS_CLIENT_SECRET, or TRELLIS_SUPERUSER_PASSWORD", o.loginCommand())
 }
 
 // requestError describes an error response from a node, or a request that could not be built.
@@ -192,6 +215,7 @@ type requestError struct {
 	message     string
 	description string // the error_description field of the response, if any
 	run         string // ID of the function run that failed, if any
+	code        string // the error field of the response, if any
 }
 
 // Error implements the error interface.
@@ -216,7 +240,9 @@ func (o *apiClient) send(ctx context.Context, method, path string, body io.Reade
 	if o.idempotencyKey != "" {
 		req.Header.Set("Idempotency-Key", o.idempotencyKey)
 	}
-	resp, err := http.DefaultClient.Do(req)
+	client := *http.DefaultClient
+	client.CheckRedirect = rejectRedirect
+	resp, err := client.Do(req)
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return nil, fmt.Errorf("%w; check that the node is running, or set --url or TRELLIS_URL", err)
 	}
@@ -230,6 +256,9 @@ func (o *apiClient) send(ctx context.Context, method, path string, body io.Reade
 		return resp, err
 	}
 	defer resp.Body.Close()
+	if to := resp.Header.Get("Location"); to != "" && resp.StatusCode/100 == 3 {
+		return nil, &requestError{status: resp.StatusCode, message: fmt.Sprintf("%s redirects to %.200q; credentials are not sent after a redirect, so use the final URL of the server", o.url, to)}
+	}
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 1<<16))
 	var respBody struct {
 		Error       string `json:"error"`
@@ -242,14 +271,17 @@ func (o *apiClient) send(ctx context.Context, method, path string, body io.Reade
 	}
 	if resp.StatusCode == http.StatusUnauthorized && strings.HasPrefix(path, "/management/") && strings.HasPrefix(req.Header.Get("Authorization"), "Bearer trellis_") {
 		respBody.Description += " (this command requires an API key that is valid and has full access)"
+	} else if resp.StatusCode == http.StatusUnauthorized && !o.anonymous && cmp.Or(o.userToken, o.credentialVariable()) == "" && strings.HasPrefix(req.Header.Get("Authorization"), "Bearer ") {
+		respBody.Description += " (to sign in again, run " + o.loginCommand() + ")"
 	}
+	code := respBody.Error
 	if respBody.Reason != "" {
 		respBody.Error += " (" + respBody.Reason + ")"
 	}
 	if respBody.Run != "" {
 		respBody.Error += " (run " + respBody.Run + ")"
 	}
-	return nil, &requestError{resp.StatusCode, fmt.Sprintf("%s returned status %s: %s: %s", o.url, resp.Status, respBody.Error, respBody.Description), respBody.Description, respBody.Run}
+	return nil, &requestError{resp.StatusCode, fmt.Sprintf("%s returned status %s: %s: %s", o.url, resp.Status, respBody.Error, respBody.Description), respBody.Description, respBody.Run, code}
 }
 
 // do sends a request without a body and decodes the "data" field of the response into data.

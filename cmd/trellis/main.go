@@ -55,6 +55,7 @@ func newRoot() *cobra.Command {
 	root.Flags().BoolP("version", "v", false, "print the version")
 	root.AddCommand(newServe(), newDev(), newCluster(), newCertificates(), newCheck(), newBackup(), newRestore(), newRecover(), newExport(), newImport(), newPull(), newDiff(), newApply(), newTypes(),
 		newDeploy(), newUndeploy(), newSite(), newHosts(), newQuota(), newAdvice(), newCall(), newLogs(), newCalls(), newSecrets(), newKeys(), newAudit(), newMCP(), newVersion())
+	root.AddCommand(newInit(), newLogin(), newLogout(), newToken())
 	rejectUnknownInput(root)
 	return root
 }

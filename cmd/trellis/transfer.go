@@ -27,8 +27,8 @@ func (c *transferClient) addAppFlags(cmd *cobra.Command) {
 }
 
 // credentialsHelp is the help text on authentication for commands that access an application.
-const credentialsHelp = `Credentials are read from the environment, because other users can see command
-lines. The first of the following that is set is used:
+const credentialsHelp = `The command uses the credential of the project's "trellis dev" or of
+"trellis login", unless one of these variables is set. The first one is used:
 
   TRELLIS_TOKEN
       an API key, or an access token of an administrator of the application

@@ -1,0 +1,173 @@
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+const (
+	apiKeyPrefix = "trellis_"
+	// renewalAge is the age at which a command exchanges a stored token for a new one.
+	renewalAge = 24 * time.Hour
+)
+
+// credential is a stored access token or API key. It is sent only to its URL.
+type credential struct {
+	URL    string    `json:"url"`
+	Token  string    `json:"token"`
+	Issued time.Time `json:"issued,omitzero"`
+	PID    int       `json:"pid,omitempty"` // process ID of "trellis dev", if it wrote the credential
+}
+
+func (c *credential) isAPIKey() bool { return strings.HasPrefix(c.Token, apiKeyPrefix) }
+
+// serverID returns the same string for equivalent URLs of a server. It includes the path, because
+// other paths of the same origin can belong to other services.
+func serverID(text string) string {
+	u, err := url.Parse(text)
+	if err != nil {
+		return text
+	}
+	host := strings.TrimSuffix(strings.ToLower(u.Host), map[string]string{"http": ":80", "https": ":443"}[u.Scheme])
+	if strings.EqualFold(u.Hostname(), "localhost") {
+		host = strings.Replace(host, "localhost", "127.0.0.1", 1)
+	}
+	return u.Scheme + "://" + host + strings.TrimSuffix(u.EscapedPath(), "/")
+}
+
+// loginFile returns the path of the file that stores the credential for a server. Each server has
+// its own file, so that concurrent commands cannot lose each other's changes.
+func loginFile(serverURL string) (string, error) {
+	dir := os.Getenv("XDG_CONFIG_HOME")
+	if !filepath.IsAbs(dir) {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return "", err
+		}
+		dir = filepath.Join(home, ".config")
+	}
+	return filepath.Join(dir, "trellis", fmt.Sprintf("login-%.16x.json", sha256.Sum256([]byte(serverID(serverURL))))), nil
+}
+
+// readCredential reads a credential file. It returns nil if the file does not exist.
+func readCredential(path string) (*credential, error) {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	var c credential
+	if json.Unmarshal(text, &c) != nil || c.Token == "" {
+		return nil, fmt.Errorf(`%s is corrupt; run "trellis login" to replace it`, path)
+	}
+	return &c, nil
+}
+
+// write replaces the file at path atomically. Only the user can access the file and its directory.
+func (c *credential) write(path string) error {
+	dir := filepath.Dir(path)
+	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o700)); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(dir, ".credential-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name()) //nolint:errcheck // The file no longer exists after the rename.
+	if err := errors.Join(json.NewEncoder(f).Encode(c), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), path)
+}
+
+// storedToken returns the token of the project's development server or of "trellis login", or "" if
+// neither has one for the client's URL.
+func (o *apiClient) storedToken(ctx context.Context) (string, error) {
+	if dev := o.project.devServer(); dev != nil && serverID(dev.URL) == serverID(o.url) {
+		return dev.Token, nil
+	}
+	path, err := loginFile(o.url)
+	if err != nil {
+		return "", nil // A user without a home directory cannot have signed in.
+	}
+	c, err := readCredential(path)
+	if c == nil {
+		return "", err
+	}
+	if !c.isAPIKey() && time.Since(c.Issued) > renewalAge {
+		// Renewal does not revoke the old token, so a later command can retry after any failure.
+		if token, err := o.withToken(c.Token).requestToken(ctx, url.Values{}); err == nil {
+			c.Token, c.Issued = token, time.Now()
+			_ = c.write(path)
+		}
+	}
+	return c.Token, nil
+}
+
+// withToken returns a client for the same server that sends only the given token, or no credentials
+// if it is empty.
+func (o *apiClient) withToken(token string) *apiClient {
+	return &apiClient{url: o.url, userToken: token, anonymous: token == ""}
+}
+
+// postForm sends a form and decodes the whole response body into response.
+func (o *apiClient) postForm(ctx context.Context, path string, form url.Values, response any) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	client := *o
+	client.contentType = "application/x-www-form-urlencoded"
+	resp, err := client.send(ctx, http.MethodPost, path, strings.NewReader(form.Encode()))
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(response); err != nil {
+		return fmt.Errorf("decode response from %s: %w", o.url, err)
+	}
+	return nil
+}
+
+// requestToken obtains an access token from the token endpoint for administrators.
+func (o *apiClient) requestToken(ctx context.Context, form url.Values) (string, error) {
+	var response struct {
+		Token string `json:"access_token"`
+	}
+	err := o.postForm(ctx, "/management/token", form, &response)
+	if err == nil && response.Token == "" {
+		err = fmt.Errorf("%s returned no access token", o.url)
+	}
+	return response.Token, err
+}
+
+// signIn obtains an access token with a password and the other parameters in form.
+func (o *apiClient) signIn(ctx context.Context, username, password string, form url.Values) (string, error) {
+	form["grant_type"], form["username"], form["password"] = []string{"password"}, []string{username}, []string{password}
+	return o.withToken("").requestToken(ctx, form)
+}
+
+// loginCommand returns the quoted command that signs in to the client's server.
+func (o *apiClient) loginCommand() string {
+	switch {
+	case o.env != "" && o.env != localEnvironment:
+		return `"trellis login --env ` + o.env + `"`
+	case o.url != "http://"+defaults.Addr:
+		return `"trellis login --url ` + o.url + `"`
+	}
+	return `"trellis login"`
+}
+
+// rejectRedirect keeps credentials on their server. By default, Go would send the Authorization
+// header to other ports and to subdomains, and a body with a password to any host.
+func rejectRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }

@@ -1,0 +1,153 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pquerna/otp/totp"
+
+	"github.com/trellisdb/trellis/api/apitest"
+)
+
+// enterProject changes to a new directory, as a user without credentials. Unless text is empty, it
+// becomes the project file.
+func enterProject(t *testing.T, text string) {
+	t.Chdir(t.TempDir())
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	for _, key := range append([]string{"superuser-password"}, commandVariables...) {
+		t.Setenv(variableOf(key), "")
+	}
+	if text != "" {
+		saveFile(t, projectFileName, text)
+	}
+}
+
+// saveFile replaces a file by renaming a new one, as many editors do.
+func saveFile(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path+"~", []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(path+"~", path); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// expectCommand runs a command line in this process, and returns its output, which must contain
+// want. If want starts with "!", the command must instead fail with an error that contains the
+// rest.
+func expectCommand(t *testing.T, stdin, line, want string) string {
+	t.Helper()
+	var out syncBuffer
+	root := newRoot()
+	root.SetIn(strings.NewReader(stdin))
+	root.SetOut(&out)
+	root.SetErr(&out)
+	root.SetArgs(strings.Fields(line))
+	err := root.ExecuteContext(t.Context())
+	got := strings.TrimSpace(out.String())
+	part, fails := strings.CutPrefix(want, "!")
+	if fails != (err != nil) || fails && !strings.Contains(err.Error(), part) || !fails && !strings.Contains(got, part) {
+		t.Fatalf("trellis %s: got %q and error %v, want %q", line, got, err, want)
+	}
+	return got
+}
+
+func TestLoginAndLogout(t *testing.T) {
+	w := apitest.NewWorld(t)
+	enterProject(t, fmt.Sprintf("environments: {local: {url: %q, app: shop}}", w.URL))
+	const me = "/management/users/me"
+	username := w.OK(apitest.Call{Path: me, Token: w.Acme.Owner}).Str("data", "username")
+	input := username + "\n" + apitest.Password + "\n"
+	wantRevoked := func(token string) {
+		t.Helper()
+		if got := w.Request(apitest.Call{Path: me, Token: token}); got.Status != http.StatusUnauthorized {
+			t.Errorf("got status %d for a revoked token", got.Status)
+		}
+	}
+	expectCommand(t, "", "pull", "!trellis login")
+	expectCommand(t, username+"\nwrong\n", "login", "!invalid_grant")
+	expectCommand(t, input, "login", "Signed in")
+	path, _ := loginFile(w.URL)
+	if file, dir := modeOf(t, path), modeOf(t, filepath.Dir(path)); file != 0o600 || dir != 0o700 {
+		t.Errorf("got modes %04o and %04o", file, dir)
+	}
+
+	old, _ := readCredential(path)
+	old.Issued = old.Issued.Add(-2 * renewalAge)
+	old.write(path)
+	expectCommand(t, "", "pull", "version: 1")
+	renewed, _ := readCredential(path)
+	if left := w.OK(apitest.Call{Path: "/management/me", Token: renewed.Token}).Get("expires_in").(float64); renewed.Token == old.Token || left < 29*24*3600 {
+		t.Errorf("the token was not renewed, or expires in %v s", left)
+	}
+	expectCommand(t, apitest.Password, "login --username "+username, "Signed in")
+	wantRevoked(renewed.Token)
+
+	token := expectCommand(t, "", "token", "")
+	w.OK(apitest.Call{Path: me, Token: token})
+	expectCommand(t, "", "logout", "Signed out")
+	wantRevoked(token)
+	expectCommand(t, "", "logout", "Not signed in")
+	old.write(path)
+	expectCommand(t, "", "pull", "!to sign in again")
+	expectCommand(t, "", "logout", "Signed out")
+
+	const keys = "/management/orgs/acme/apps/shop/keys"
+	created := w.OK(apitest.Call{Method: "POST", Path: keys, Token: w.Acme.Owner, Body: apitest.Object{"name": "ci", "fullAccess": true}})
+	key := created.Str("data", "key")
+	expectCommand(t, key, "login --api-key", "Signed in")
+	expectCommand(t, "", "pull", "version: 1")
+	expectCommand(t, "", "token", key)
+	expectCommand(t, "", "logout", "remains valid")
+	w.OK(apitest.Call{Method: "DELETE", Path: keys + "/" + created.Str("data", "id"), Token: w.Acme.Owner})
+	expectCommand(t, key, "login --api-key", "!401")
+
+	secret := w.OK(apitest.Call{Method: "POST", Path: me + "/_mfa", Token: w.Acme.Owner, Body: apitest.Object{"password": apitest.Password}}).Str("data", "secret")
+	code, _ := totp.GenerateCode(secret, time.Now())
+	recovery := w.OK(apitest.Call{Method: "PUT", Path: me + "/_mfa", Token: w.Acme.Owner, Body: apitest.Object{"mfa_code": code}}).Str("recovery_codes", 0)
+	expectCommand(t, input, "login", "!One-time code")
+	expectCommand(t, input+recovery, "login", "Signed in")
+	expectCommand(t, "", "pull", "version: 1")
+
+	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", apitest.SuperuserPassword)
+	w.OK(apitest.Call{Path: "/management/orgs", Token: expectCommand(t, "", "token --superuser "+apitest.SuperuserName, "")})
+}
+
+func TestCredentialsStayOnTheirServer(t *testing.T) {
+	thief := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("another server received %s", r.URL) }))
+	defer thief.Close()
+	own := httptest.NewServer(http.RedirectHandler(thief.URL, http.StatusTemporaryRedirect))
+	defer own.Close()
+	enterProject(t, fmt.Sprintf(`environments:
+  local: {url: '%s'}
+  path: {url: '%[1]s/other', org: a, app: b}
+  port: {url: '%s', org: a, app: b}
+  remote: {url: 'http://thief.invalid', org: a, app: b}`, own.URL, thief.URL))
+	path, _ := loginFile(own.URL)
+	(&credential{URL: own.URL, Token: "stored", Issued: time.Now()}).write(path)
+	expectCommand(t, "", "pull", "!redirects to")
+	expectCommand(t, "ann\npassword", "login", "!redirects to")
+	expectCommand(t, "", "logout", "!still signed in")
+	expectCommand(t, "", "pull --env path", "!missing credentials")
+	expectCommand(t, "", "pull --env port", "!missing credentials")
+	expectCommand(t, "ann\npassword", "login --env remote", "!does not use TLS")
+
+	t.Setenv("TRELLIS_TOKEN", "variable")
+	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", "variable")
+	for _, line := range []string{"pull --env remote", "pull --env path", "cluster status --env remote"} {
+		expectCommand(t, "", line, "!if you trust this server")
+	}
+	t.Setenv("TRELLIS_URL", "http://THIEF.invalid:80/")
+	expectCommand(t, "", "token --env remote", "variable")
+	for _, name := range []string{"TOKEN", "SUPERUSER_PASSWORD"} {
+		saveFile(t, projectFileName, "branding:\n  displayName: ${env:TRELLIS_"+name+"}")
+		expectCommand(t, "", "diff trellis.yaml", "!is a credential")
+	}
+}
