@@ -995,6 +995,15 @@ declare class Functions {
         code: string;
         sourceMap?: string;
     }, options?: RequestOptions): Promise<Deployment>;
+    /** Validates a bundle and compares it with the active deployment, without deploying it. */
+    check(bundle: {
+        code: string;
+        sourceMap?: string;
+    }, options?: RequestOptions): Promise<{
+        changed: boolean;
+        functions: Deployment['functions'];
+        previous: Deployment['functions'];
+    }>;
     /** Returns the deployment. Throws a `NotFoundError` if there is none. */
     deployment(options?: RequestOptions): Promise<Deployment & {
         code: string;
@@ -1214,6 +1223,13 @@ declare class Site {
     deploy(archive: Blob, options?: RequestOptions & {
         onWarning?: (warning: string) => void;
     }): Promise<number>;
+    /** Validates an archive and counts the files that differ from the active release. */
+    check(archive: Blob, options?: RequestOptions): Promise<{
+        added: number;
+        changed: number;
+        removed: number;
+        warnings?: string[];
+    }>;
     /** Returns the releases and host names. */
     status(options?: RequestOptions): Promise<SiteStatus>;
     /** Activates a release, by default the one that the active one replaced. Returns its number. */
@@ -1302,9 +1318,14 @@ declare interface Config {
 declare interface ApplyOptions extends RequestOptions {
     /** Reports the changes without applying them. */
     dryRun?: boolean;
+    /** The `cursor` of the previous dry run. */
+    cursor?: string;
     /** Drops the collections, roles, providers and webhooks that the configuration omits. */
     prune?: boolean;
-    /** Permits destructive changes, which otherwise fail with a `ConflictError`. */
+    /**
+     * Permits changes that are destructive or may make entities invalid, which otherwise fail with a
+     * `ConflictError`.
+     */
     allowDestructive?: boolean;
     /**
      * The `etag` from `getConfig`. If the configuration has changed since then, the request fails
@@ -1325,6 +1346,18 @@ declare interface ApplyResult {
     /** The resources that the configuration omits and the server keeps. */
     unmanaged: string[];
     warnings: string[];
+    /** The number of valid entities that each changed schema would make invalid, with examples. */
+    invalidated?: {
+        collection: string;
+        compared: number;
+        count: number;
+        first: {
+            uuid: string;
+            reason: string;
+        }[];
+    }[];
+    /** Present if more entities must be checked. Repeat the dry run with it, and add up the counts. */
+    cursor?: string;
 }
 /** Totals for the runs of a query that examined many keys per result. */
 declare interface InefficientQuery {

@@ -3274,6 +3274,10 @@ var Functions = class {
   async deploy(bundle, options) {
     return (await this.send("PUT", "", options, { sourceMap: "", ...bundle })).data;
   }
+  /** Validates a bundle and compares it with the active deployment, without deploying it. */
+  async check(bundle, options) {
+    return (await this.send("POST", "/check", options, bundle)).data;
+  }
   /** Returns the deployment. Throws a `NotFoundError` if there is none. */
   async deployment(options) {
     return (await this.send("GET", "", options)).data;
@@ -3343,6 +3347,10 @@ var Site = class {
     const { active, warnings = [] } = await this.send("PUT", "", { ...rest, body: archive });
     for (const warning of warnings) onWarning(warning);
     return active;
+  }
+  /** Validates an archive and counts the files that differ from the active release. */
+  check(archive, options) {
+    return this.send("POST", "/check", { ...options, body: archive });
   }
   /** Returns the releases and host names. */
   status(options) {
@@ -3446,7 +3454,7 @@ var Management = class extends Client {
    * server to build new keys, references and sequences; see `CollectionSettings.status`.
    */
   async applyConfig(organization, application, config, options = {}) {
-    const { dryRun, prune, allowDestructive, ifMatch, ...requestOptions } = options;
+    const { dryRun, cursor, prune, allowDestructive, ifMatch, ...requestOptions } = options;
     const flag = (enabled) => enabled ? "true" : void 0;
     const { data } = await this.send(
       "PUT",
@@ -3456,6 +3464,7 @@ var Management = class extends Client {
         body: config,
         query: {
           dryRun: flag(dryRun),
+          cursor,
           prune: flag(prune),
           allowDestructive: flag(allowDestructive)
         },
@@ -3464,6 +3473,7 @@ var Management = class extends Client {
       }
     );
     return {
+      ...data,
       changes: data.changes ?? [],
       unmanaged: data.unmanaged ?? [],
       warnings: data.warnings ?? []

@@ -1,14 +1,15 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
-	"sync"
-	"time"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -17,9 +18,12 @@ import (
 
 func newDeploy() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "deploy DIR",
-		Short: "Deploy the functions or the static site in a directory",
-		Long: `Bundle DIR/index.ts or DIR/index.js with the files and npm packages that it
+		Use:   "deploy [DIR]",
+		Short: "Deploy the project, or the functions or the static site in a directory",
+		Long: `Validate the project's settings, secrets, functions, migrations and site, and then
+deploy the parts that have changed. If the command is interrupted, run it again.
+
+With DIR, bundle its index.ts or index.js with the files and npm packages that it
 imports, and replace the application's functions with its exports. If the
 server rejects the bundle, the previous deployment stays. Types are not checked.
 
@@ -29,33 +33,41 @@ trellis-client.d.ts in DIR, and refers to them in node_modules/@types/trellis.
 With --site, upload the files in DIR as a new release of the application's
 static site instead. Hidden files such as .env are skipped. Private
 keys and symbolic links that leave DIR are rejected.`,
-		Args: cobra.ExactArgs(1),
+		Args: cobra.MaximumNArgs(1),
 	}
 	watch := cmd.Flags().Bool("watch", false, "deploy again whenever a source file changes, and print the logs")
 	site := cmd.Flags().Bool("site", false, "deploy a built front end instead of functions")
 	hosts := cmd.Flags().StringArray("host", nil, "host name to approve for the site (superuser only); can be repeated")
-	return newFunctionsCommand(cmd, func(c *functionsClient, args []string) error {
+	options := addDeployFlags(cmd)
+	return newFunctionsCommand(cmd, func(c *functionsClient, args []string) (err error) {
+		d := newDeployment(cmd, c)
+		d.deployOptions, d.hosts = *options, *hosts
 		switch {
+		case *options != deployOptions{} && (*watch || len(args) > 0):
+			return errors.New("--yes, --prune and --create cannot be combined with DIR or --watch")
 		case *site && *watch:
 			return errors.New("--watch cannot be combined with --site")
+		case *site && (len(args) == 0 || args[0] == ""):
+			return errors.New("--site requires a directory; omit --site to deploy the project with its site")
 		case *site:
-			return c.deploySite(cmd, args[0], *hosts)
+			d.site = args[0]
 		case len(*hosts) > 0:
 			return errors.New("--host requires --site")
+		case len(args) == 0 && *watch:
+			return c.watchProject(cmd, nil, nil)
+		case len(args) == 0:
+			err = d.addProject(c.project, true)
 		case isFrontEnd(args[0]):
 			return fmt.Errorf("%s contains index.html; to deploy a front end, add --site", args[0])
+		case *watch:
+			return c.watchFunctions(cmd, args[0])
+		default:
+			err = d.addFunctions(args[0])
 		}
-		if err := bundle.WriteTypes(args[0]); err != nil {
-			return err
-		}
-		if *watch {
-			return c.watch(cmd, args[0])
-		}
-		b, err := bundle.Build(args[0])
 		if err != nil {
 			return err
 		}
-		return c.deploy(cmd, b)
+		return d.run(cmd.Context())
 	})
 }
 
@@ -84,27 +96,89 @@ func newUndeploy() *cobra.Command {
 	})
 }
 
-// deploy uploads a bundle and prints the functions that the server found in it.
-func (c *functionsClient) deploy(cmd *cobra.Command, b *bundle.Bundle) error {
-	for _, warning := range b.Warnings {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", escapeLines(warning))
+// functionInfo is the server's description of a function.
+type functionInfo struct {
+	Name, Kind, Collection, Cron string
+	Allow, Args                  any
+	Paths                        []string
+}
+
+// bundleInfo is the server's description of a bundle that it has checked or deployed.
+type bundleInfo struct {
+	Number              uint64
+	Changed             bool
+	Functions, Previous []functionInfo
+}
+
+func (d *deployment) addFunctions(dir string) (err error) {
+	if err = bundle.WriteTypes(dir); err == nil {
+		d.functions, err = bundle.Build(dir)
 	}
-	var response struct {
-		Data struct {
-			Number    uint64
-			Functions []struct {
-				Name, Kind, Collection, Cron string
-				Allow                        any
-				Paths                        []string
+	d.buildFailed = err != nil
+	return err
+}
+
+func (d *deployment) uploadFunctions(ctx context.Context, method, suffix string) error {
+	var response struct{ Data bundleInfo }
+	err := d.exchange(ctx, callTimeout, method, d.functionsPath(suffix), d.functions, &response)
+	d.bundle = response.Data
+	return err
+}
+
+// checkFunctions lets the server load the bundle, and sets d.bundle.
+func (d *deployment) checkFunctions(ctx context.Context) error {
+	if d.functions == nil {
+		return nil
+	}
+	if d.warn(d.functions.Warnings...); d.legacy {
+		d.bundle.Changed = true
+		return nil
+	}
+	return d.uploadFunctions(ctx, http.MethodPost, "/check")
+}
+
+// reportFunctions prints the differences between the bundle and the active deployment.
+func (d *deployment) reportFunctions() {
+	if !d.bundle.Changed {
+		return
+	}
+	previous := map[string]functionInfo{}
+	for _, f := range d.bundle.Previous {
+		previous[f.Name] = f
+	}
+	if len(previous) > 0 {
+		d.report("~ functions: code changed")
+	}
+	options := func(f functionInfo) []any { return []any{f.Kind, f.Collection, f.Allow, f.Args, f.Cron, f.Paths} }
+	for _, f := range d.bundle.Functions {
+		old, existed := previous[f.Name]
+		if delete(previous, f.Name); !existed {
+			d.report("+ functions.%s: %s", f.Name, f.Kind)
+			continue
+		}
+		for i, name := range []string{"kind", "collection", "allow", "args", "cron", "path"} {
+			if from, to := encodeValue(options(old)[i]), encodeValue(options(f)[i]); !bytes.Equal(from, to) {
+				d.report("%s", configChange{Path: "functions." + f.Name + "." + name, From: from, To: to})
 			}
 		}
 	}
-	if err := c.exchange(cmd.Context(), callTimeout, http.MethodPut, c.functionsPath(""), b, &response); err != nil {
-		return err
+	for _, name := range slices.Sorted(maps.Keys(previous)) {
+		d.report("- functions.%s: %s", name, previous[name].Kind)
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "Deployment %d of %s/%s is active\n", response.Data.Number, c.org, c.app)
-	printTable(cmd.OutOrStdout(), func(add func(...any)) {
-		for _, f := range response.Data.Functions {
+}
+
+// deployFunctions uploads the bundle if it has changed, and prints its functions.
+func (d *deployment) deployFunctions(ctx context.Context) error {
+	if d.bundle.Changed {
+		if err := d.uploadFunctions(ctx, http.MethodPut, ""); err != nil {
+			return err
+		}
+	} else if d.functions == nil || d.isProject {
+		return nil
+	}
+	fmt.Fprintf(d.cmd.OutOrStdout(), "Deployment %d of %s/%s is active\n", d.bundle.Number, d.org, d.app)
+	printTable(d.cmd.OutOrStdout(), func(add func(...any)) {
+		for _, f := range d.bundle.Functions {
 			detail := "allow: administrators"
 			if f.Collection != "" {
 				detail = "collection: " + f.Collection
@@ -121,51 +195,4 @@ func (c *functionsClient) deploy(cmd *cobra.Command, b *bundle.Bundle) error {
 		}
 	})
 	return nil
-}
-
-// watch deploys dir after every change and prints new runs, until the command is interrupted. It
-// prints errors and continues, and retries a deployment while the server is unavailable.
-func (c *functionsClient) watch(cmd *cobra.Command, dir string) error {
-	type build struct {
-		bundle *bundle.Bundle
-		err    error
-	}
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	ctx, cancel := context.WithCancel(cmd.Context())
-	defer cancel()
-	builds, stopped := make(chan build), make(chan error, 1)
-	watcher.Go(func() {
-		stopped <- bundle.Watch(ctx, dir, func(b *bundle.Bundle, err error) {
-			select {
-			case builds <- build{b, err}:
-			case <-ctx.Done():
-			}
-		})
-	})
-
-	logs := &logFollower{fetch: c.logFetcher(""), stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}
-	deployErrors, logErrors := errorPrinter{out: cmd.ErrOrStderr()}, errorPrinter{out: cmd.ErrOrStderr()}
-	ticker := time.NewTicker(logPollInterval)
-	defer ticker.Stop()
-	var pending *bundle.Bundle
-	for {
-		select {
-		case err := <-stopped:
-			return err
-		case b := <-builds:
-			pending, deployErrors.last = b.bundle, ""
-			deployErrors.print(ctx, b.err)
-		case <-ticker.C:
-		}
-		// Poll first, because the first poll skips existing runs.
-		logErrors.print(ctx, logs.poll(ctx))
-		if pending != nil {
-			err := c.deploy(cmd, pending)
-			deployErrors.print(ctx, err)
-			if !isTransient(err) {
-				pending = nil
-			}
-		}
-	}
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 	"unicode"
@@ -30,17 +29,18 @@ func newFunctionsCommand(cmd *cobra.Command, run func(c *functionsClient, args [
 	}
 	cmd.Long += "\n\n" + credentialsHelp
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		if err := run(c, args); err != nil {
-			return errors.New(escapeLines(err.Error()))
+		err := run(c, args)
+		if err == nil || errors.Is(err, errReported) {
+			return err
 		}
-		return nil
+		return errors.New(escapeLines(err.Error()))
 	}
 	return cmd
 }
 
 // functionsPath returns the management path of the application's functions, followed by suffix.
 func (c *functionsClient) functionsPath(suffix string) string {
-	return fmt.Sprintf("/management/orgs/%s/apps/%s/functions%s", url.PathEscape(c.org), url.PathEscape(c.app), suffix)
+	return c.appPath("/functions" + suffix)
 }
 
 // exchange sends request as JSON, unless it is nil, and decodes the whole response body into

@@ -2,9 +2,11 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"net/url"
@@ -25,7 +27,9 @@ type siteState struct {
 	Hosts    []string
 	BaseURL  string
 	Warnings []string
-	Releases []struct {
+	// These numbers of files are the result of a check.
+	Added, Changed, Removed int
+	Releases                []struct {
 		Number, Files, Size uint64
 		Deployed            int64
 	}
@@ -33,47 +37,73 @@ type siteState struct {
 
 // sitePath returns the management path of the application's site.
 func (c *functionsClient) sitePath() string {
-	return fmt.Sprintf("/management/orgs/%s/apps/%s/site", url.PathEscape(c.org), url.PathEscape(c.app))
+	return c.appPath("/site")
 }
 
-// deploySite uploads dir as a release, and approves the given host names for it.
-func (c *functionsClient) deploySite(cmd *cobra.Command, dir string, hosts []string) error {
-	// Finish the archive first, so that nothing is sent if a file is rejected.
-	archive, err := os.CreateTemp("", "trellis-site-")
+// archiveSite writes the site to a temporary file, so that the files that are deployed are those
+// that were checked. The caller must call remove, even after an error.
+func (d *deployment) archiveSite() (remove func(), err error) {
+	if d.site == "" {
+		return func() {}, nil
+	}
+	if d.archive, err = os.CreateTemp("", "trellis-site-"); err != nil {
+		return func() {}, err
+	}
+	remove = func() {
+		d.archive.Close()
+		_ = os.Remove(d.archive.Name()) // A leftover temporary file is harmless.
+	}
+	return remove, writeSiteArchive(d.archive, d.site, func(name string) { d.warn("skipped hidden " + name) })
+}
+
+func (d *deployment) uploadSite(ctx context.Context, method, suffix string) (site siteState, err error) {
+	client := d.apiClient
+	client.contentType = "application/gzip"
+	err = client.doWithTimeout(ctx, siteUploadTimeout, method, d.sitePath()+suffix, io.NewSectionReader(d.archive, 0, math.MaxInt64), &site)
+	return site, err
+}
+
+func (d *deployment) planSite(ctx context.Context) error {
+	if d.siteChanged = d.site != ""; d.site == "" || d.legacy {
+		return nil
+	}
+	site, err := d.uploadSite(ctx, http.MethodPost, "/check")
 	if err != nil {
-		return err
+		return fmt.Errorf("check the site: %w", err)
 	}
-	defer os.Remove(archive.Name()) //nolint:errcheck // A leftover temporary file is harmless.
-	defer archive.Close()
-	err = writeSiteArchive(archive, dir, func(name string) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: skipped hidden", escapeLine(name))
-	})
-	if err != nil {
-		return err
+	d.warn(site.Warnings...)
+	if d.release, d.siteChanged = site.Active, site.Added+site.Changed+site.Removed > 0; d.siteChanged {
+		d.report("~ site: %d added, %d changed, %d removed", site.Added, site.Changed, site.Removed)
 	}
-	if _, err := archive.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
+	return nil
+}
+
+// deploySite approves the host names, and uploads the site if it has changed.
+func (d *deployment) deploySite(ctx context.Context) error {
 	// Approve first, so that a caller who is not the superuser changes nothing.
-	for _, host := range hosts {
-		if err := c.approveHost(cmd, host); err != nil {
+	for _, host := range d.hosts {
+		if err := d.approveHost(d.cmd, host); err != nil {
 			return err
 		}
 	}
-	var site siteState
-	c.contentType = "application/gzip"
-	if err := c.doWithTimeout(cmd.Context(), siteUploadTimeout, http.MethodPut, c.sitePath(), archive, &site); err != nil {
-		return err
-	}
-	for _, warning := range site.Warnings {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", escapeLine(warning))
-	}
-	c.printActiveRelease(cmd, site.Active)
-	if err := c.do(cmd.Context(), http.MethodGet, c.sitePath(), &site); err != nil {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: failed to list the site's host names:", escapeLines(err.Error()))
+	if d.siteChanged {
+		site, err := d.uploadSite(ctx, http.MethodPut, "")
+		if err != nil {
+			return err
+		}
+		if d.release = site.Active; d.legacy {
+			d.warn(site.Warnings...)
+		}
+	} else if d.site == "" || d.isProject {
 		return nil
 	}
-	c.printSiteURLs(cmd, &site)
+	d.printActiveRelease(d.cmd, d.release)
+	var site siteState
+	if err := d.do(ctx, http.MethodGet, d.sitePath(), &site); err != nil {
+		d.warn("failed to list the site's host names: " + err.Error())
+		return nil
+	}
+	d.printSiteURLs(d.cmd, &site)
 	return nil
 }
 

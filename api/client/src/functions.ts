@@ -93,6 +93,18 @@ export class Functions {
     return (await this.send('PUT', '', options, { sourceMap: '', ...bundle })).data
   }
 
+  /** Validates a bundle and compares it with the active deployment, without deploying it. */
+  async check(
+    bundle: { code: string; sourceMap?: string },
+    options?: RequestOptions,
+  ): Promise<{
+    changed: boolean
+    functions: Deployment['functions']
+    previous: Deployment['functions']
+  }> {
+    return (await this.send('POST', '/check', options, bundle)).data
+  }
+
   /** Returns the deployment. Throws a `NotFoundError` if there is none. */
   async deployment(
     options?: RequestOptions,

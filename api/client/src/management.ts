@@ -91,9 +91,14 @@ export interface Config {
 export interface ApplyOptions extends RequestOptions {
   /** Reports the changes without applying them. */
   dryRun?: boolean
+  /** The `cursor` of the previous dry run. */
+  cursor?: string
   /** Drops the collections, roles, providers and webhooks that the configuration omits. */
   prune?: boolean
-  /** Permits destructive changes, which otherwise fail with a `ConflictError`. */
+  /**
+   * Permits changes that are destructive or may make entities invalid, which otherwise fail with a
+   * `ConflictError`.
+   */
   allowDestructive?: boolean
   /**
    * The `etag` from `getConfig`. If the configuration has changed since then, the request fails
@@ -116,6 +121,15 @@ export interface ApplyResult {
   /** The resources that the configuration omits and the server keeps. */
   unmanaged: string[]
   warnings: string[]
+  /** The number of valid entities that each changed schema would make invalid, with examples. */
+  invalidated?: {
+    collection: string
+    compared: number
+    count: number
+    first: { uuid: string; reason: string }[]
+  }[]
+  /** Present if more entities must be checked. Repeat the dry run with it, and add up the counts. */
+  cursor?: string
 }
 
 /** Totals for the runs of a query that examined many keys per result. */
@@ -280,7 +294,7 @@ export class Management extends Client<Admin> {
     config: Config,
     options: ApplyOptions = {},
   ): Promise<ApplyResult> {
-    const { dryRun, prune, allowDestructive, ifMatch, ...requestOptions } = options
+    const { dryRun, cursor, prune, allowDestructive, ifMatch, ...requestOptions } = options
     const flag = (enabled?: boolean) => (enabled ? 'true' : undefined)
     const { data } = await this.send(
       'PUT',
@@ -290,6 +304,7 @@ export class Management extends Client<Admin> {
         body: config,
         query: {
           dryRun: flag(dryRun),
+          cursor,
           prune: flag(prune),
           allowDestructive: flag(allowDestructive),
         },
@@ -299,6 +314,7 @@ export class Management extends Client<Admin> {
       },
     )
     return {
+      ...data,
       changes: data.changes ?? [],
       unmanaged: data.unmanaged ?? [],
       warnings: data.warnings ?? [],

@@ -38,6 +38,14 @@ export class Site {
     return active
   }
 
+  /** Validates an archive and counts the files that differ from the active release. */
+  check(
+    archive: Blob,
+    options?: RequestOptions,
+  ): Promise<{ added: number; changed: number; removed: number; warnings?: string[] }> {
+    return this.send('POST', '/check', { ...options, body: archive })
+  }
+
   /** Returns the releases and host names. */
   status(options?: RequestOptions): Promise<SiteStatus> {
     return this.send('GET', '', options)

@@ -132,6 +132,9 @@ type Result struct {
 	Changes   []Change `json:"changes"`
 	Unmanaged []string `json:"unmanaged" doc:"paths of the objects that the document omits and that are kept"`
 	Warnings  []string `json:"warnings"`
+
+	Invalidated []Invalidated `json:"invalidated,omitempty" doc:"valid entities that the changed schemas would make invalid"`
+	Cursor      string        `json:"cursor,omitempty" doc:"present if more entities must be checked; repeat the dry run with it, and add up the counts"`
 }
 
 // Options controls how a configuration is applied.
@@ -139,6 +142,7 @@ type Options struct {
 	DryRun           bool // validate and report the changes, but do not apply them
 	Prune            bool // drop the collections, roles, providers and webhooks that the document omits
 	AllowDestructive bool
+	Cursor           string // [Result.Cursor] of the previous dry run
 	Condition        wire.Condition
 	By               string // name of the caller, recorded in the settings of changed collections
 }

@@ -29,8 +29,8 @@ import (
 // may be incomplete; applying the document again completes them.
 //
 // Apply returns a PreconditionFailed error if o.Condition does not hold or the configuration
-// changes concurrently, and a ConfirmationRequired error for a destructive change that o does not
-// allow.
+// changes concurrently, and a ConfirmationRequired error if o does not allow a change that is
+// destructive or may make entities invalid.
 func (s *Service) Apply(req *wire.Request, app *directory.Application, text []byte, o Options) (*Result, error) {
 	if err := req.Reserve(submittedWeight * memoryFactor * len(text)); err != nil {
 		return nil, err
@@ -70,12 +70,19 @@ func (s *Service) Apply(req *wire.Request, app *directory.Application, text []by
 	if err := t.checkWebhooks(op); err != nil {
 		return nil, err
 	}
-	unconfirmed := slices.IndexFunc(res.Changes, func(c Change) bool { return c.Destructive && !o.AllowDestructive })
-	if o.DryRun || unconfirmed >= 0 {
-		if err := s.dryRun(req.Context(), app.Number, op); err != nil || o.DryRun {
+	if o.DryRun || !o.AllowDestructive {
+		if o.Cursor == "" { // Invalid settings take precedence over a missing confirmation.
+			err = s.dryRun(req.Context(), app.Number, op)
+		}
+		if err == nil {
+			err = s.countInvalidated(st, t, o.Cursor, res)
+		}
+		if err == nil && !o.DryRun {
+			err = res.checkHarmless()
+		}
+		if err != nil || o.DryRun {
 			return res, err
 		}
-		return nil, fault.New(fault.ConfirmationRequired, "change of %.300s is destructive; set allowDestructive=true to apply it (nothing was changed)", res.Changes[unconfirmed].Path)
 	}
 	if op != nil {
 		op.IfRevision = &st.model.Revision
@@ -96,8 +103,9 @@ func (s *Service) dryRun(ctx context.Context, app entity.AppID, op *command.Conf
 	if op == nil {
 		return nil
 	}
-	op.DryRun = true
-	if err := s.propose(ctx, app, *op); !fault.Is(err, fault.PreconditionFailed) {
+	trial := *op
+	trial.DryRun = true
+	if err := s.propose(ctx, app, trial); !fault.Is(err, fault.PreconditionFailed) {
 		return err
 	}
 	return nil

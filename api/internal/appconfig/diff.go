@@ -43,6 +43,10 @@ func members(object json.RawMessage) map[string]json.RawMessage {
 // names of its parents, so the size of the documents does not limit it.
 const maxPathBytes = 4 << 20
 
+// maxSchemaPath is the maximum number of segments in the path of a change within a schema. It
+// bounds the work, because each level parses its values again.
+const maxSchemaPath = 12
+
 // differ computes the changes between two documents.
 type differ struct {
 	st        *state
@@ -63,6 +67,8 @@ func isContainer(path []string, exists bool) bool {
 		return len(path) == 2 && path[1] == "templates"
 	case path[0] == "auth":
 		return path[1] == "signIn" && len(path) == 2 || path[1] == "providers" && (len(path) == 2 || len(path) == 3 && exists)
+	case path[0] == "collections" && len(path) >= 3 && path[2] == "schema":
+		return exists && len(path) < maxSchemaPath
 	case path[0] == "collections" && len(path) == 3:
 		return slices.Contains([]string{"rules", "stamp", "defaults", "references", "sequences"}, path[2])
 	}
@@ -71,14 +77,14 @@ func isContainer(path []string, exists bool) bool {
 
 // compare adds the changes between two values. A missing value is nil.
 func (d *differ) compare(path []string, from, to json.RawMessage) {
-	if isContainer(path, from != nil && to != nil) && cmp.Or(jsontext.First(from), jsontext.First(to)) == '{' {
+	if isContainer(path, from != nil && to != nil) && cmp.Or(jsontext.First(from), jsontext.First(to)) == '{' && (to == nil || jsontext.First(to) == '{') {
 		before, after := members(from), members(to)
 		for _, name := range sortedSet(slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))) {
 			d.compare(append(slices.Clip(path), name), before[name], after[name])
 		}
 		return
 	}
-	if d.pathBytes > maxPathBytes || equal(from, to) {
+	if d.pathBytes > maxPathBytes || equal(from, to) && (len(path) < 4 || path[2] != "schema" || (from == nil) == (to == nil)) { // A keyword can be null.
 		return
 	}
 	change := Change{Path: strings.Join(path, "."), Destructive: d.isDestructive(path, from, to)}

@@ -29,6 +29,16 @@ func (s *Service) Routes() []route.Route {
 		Allow: route.Members | route.APIKeys, Audit: "collection.drop",
 		Doc:    "Drops a data collection with its entities, files and settings, in the background.",
 		Params: dropParams{}, Response: dropResult{},
+	}, {
+		Pattern: "PUT " + route.App + "/deploy-lock", Handle: acquireLock, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.OpaqueBody,
+		Doc:    "Acquires or renews the deployment lock for 30 seconds. Returns 409 if another deployment holds it. The lock is advisory, so it does not block other requests.",
+		Params: acquireParams{}, Response: route.Envelope{},
+	}, {
+		Pattern: "DELETE " + route.App + "/deploy-lock", Handle: releaseLock, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.OpaqueBody,
+		Doc:    "Releases the deployment lock if the given deployment holds it.",
+		Params: lockParams{}, Response: route.Envelope{},
 	}}
 }
 
@@ -49,14 +59,19 @@ func (s *Service) applyConfig(c *route.Call) (*wire.Response, error) {
 	params := entities.Params{URLQuery: c.Req}
 	for _, name := range c.Req.QueryNames() { // A misspelled dryRun must not apply the changes.
 		switch value := strings.ToLower(c.Req.Query(name)); {
+		case name == "cursor":
+			o.Cursor = c.Req.Query(name)
 		case flags[name] == nil && params.Neutral(name):
 		case flags[name] == nil:
-			return nil, invalid("unknown parameter %.100q; must be dryRun, prune or allowDestructive", name)
+			return nil, invalid("unknown parameter %.100q; must be dryRun, cursor, prune or allowDestructive", name)
 		case value != "true" && value != "false":
 			return nil, invalid("parameter %s must be true or false", name)
 		default:
 			*flags[name] = value == "true"
 		}
+	}
+	if o.Cursor != "" && !o.DryRun {
+		return nil, invalid("parameter cursor requires dryRun=true")
 	}
 	err := c.Req.LimitBody(MaxBytes)
 	if err == nil {

@@ -40,7 +40,7 @@ type settingsResult struct {
 	Data     settingsObject   `json:"data,omitzero"`
 	Warnings []string         `json:"warnings,omitempty"`
 	Without  map[string]int   `json:"without,omitempty" doc:"number of entities that lack each stamped property"`
-	Unfit    validationReport `json:"unfit,omitzero"`
+	Unfit    ValidationReport `json:"unfit,omitzero"`
 }
 
 type showSettingsParams struct {

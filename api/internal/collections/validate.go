@@ -8,33 +8,14 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
-
-// Limits on the number of stored entities that one request validates against a schema. The response
-// includes a cursor for the remaining entities.
-const (
-	maxValidated          = 100_000
-	validationTimeLimit   = 2 * time.Second
-	maxReportedViolations = 10 // maximum number of invalid entities listed in a response
-)
-
-// validationReport is the result of validating stored entities against their collection's schema.
-// Entities can be invalid if they were written before the schema was set or replaced.
-type validationReport struct {
-	Compared int               `json:"compared"`
-	Count    int               `json:"count"`
-	First    []schemaViolation `json:"first"`
-}
-
-type schemaViolation struct {
-	UUID   string `json:"uuid"`
-	Reason string `json:"reason"`
-}
 
 // addValidationReport validates the collection's entities against its schema and its declared
 // paths, newest first, and adds the result to the response. Invalid entities are not modified.
@@ -58,7 +39,7 @@ func (h *Handlers) addValidationReport(c *entities.Call, v *storage.View, resp *
 		}
 		after = entity.Seq(binary.BigEndian.Uint64(position))
 	}
-	found, last, err := h.validateStored(c, v, col, &settings, after)
+	found, last, err := NewScan(c.Req, h.schemas, c.Req.App.Number).Validate(v, c.Type.Collection, &settings, nil, after)
 	if err != nil {
 		return err
 	}
@@ -71,45 +52,97 @@ func (h *Handlers) addValidationReport(c *entities.Call, v *storage.View, resp *
 
 var validationCursorBinding = []byte("unfit")
 
-// validateStored validates stored entities against a schema, resuming the scan after the given
-// sequence number. If it stops before the end of the collection, it returns the sequence number of
-// the last entity that it validated.
-func (h *Handlers) validateStored(c *entities.Call, v *storage.View, col entity.CollectionID, s *entity.Settings, after entity.Seq) (found validationReport, last entity.Seq, err error) {
+// Limits on the number of stored entities that one request validates against a schema. The response
+// includes a cursor for the remaining entities.
+const (
+	maxValidated          = 100_000
+	validationTimeLimit   = 2 * time.Second
+	maxReportedViolations = 10 // maximum number of invalid entities listed in a response
+)
+
+// ValidationReport is the result of validating stored entities against a schema. Entities can be
+// invalid if they were written before the schema was set or replaced.
+type ValidationReport struct {
+	Compared int               `json:"compared"`
+	Count    int               `json:"count"`
+	First    []schemaViolation `json:"first"`
+}
+
+type schemaViolation struct {
+	UUID   string `json:"uuid"`
+	Reason string `json:"reason"`
+}
+
+// Scan validates the stored entities of one or more collections within the limits of one request.
+type Scan struct {
+	req      *wire.Request
+	schemas  *validation.Validator
+	app      entity.AppID
+	deadline time.Time
+	compared int
+}
+
+// NewScan returns a scan whose time limit starts now.
+func NewScan(req *wire.Request, schemas *validation.Validator, app entity.AppID) *Scan {
+	return &Scan{req: req, schemas: schemas, app: app, deadline: time.Now().Add(validationTimeLimit)}
+}
+
+// Exhausted reports whether the scan has reached a limit.
+func (s *Scan) Exhausted() bool {
+	return s.compared >= maxValidated || s.compared > 0 && time.Now().After(s.deadline)
+}
+
+// Validate validates the entities that follow the given sequence number against settings. If
+// previous is not nil, it ignores the entities that also violate those settings. If it stops before
+// the end of the collection, it returns the sequence number of the last entity that it validated.
+func (s *Scan) Validate(v *storage.View, collection string, settings, previous *entity.Settings, after entity.Seq) (found ValidationReport, last entity.Seq, err error) {
 	found.First = []schemaViolation{}
-	paths, err := compiled.Paths(c.Req, c.Type.Collection, s)
+	col, exists, err := storage.ReadCollectionID(v, s.app, collection)
+	if err != nil || !exists {
+		return found, 0, err
+	}
+	var previousPaths *model.Paths
+	paths, err := compiled.Paths(s.req, collection, settings)
+	if err == nil && previous != nil {
+		previousPaths, err = compiled.Paths(s.req, collection, previous)
+	}
 	if err != nil {
 		return found, 0, err
 	}
-	lower, upper := keys.EntityRange(v.Partition(), c.Req.App.Number, col)
+	lower, upper := keys.EntityRange(v.Partition(), s.app, col)
 	if after != 0 {
-		lower = append(keys.AppendEntity(nil, v.Partition(), c.Req.App.Number, col, after), 0)
+		lower = append(keys.AppendEntity(nil, v.Partition(), s.app, col, after), 0)
 	}
 	it, err := v.Streaming().Scan(lower, upper)
 	if err != nil {
 		return found, 0, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	session := h.schemas.Start(c.Req.Context())
+	session := s.schemas.Start(s.req.Context())
 	defer session.Close()
-	until := time.Now().Add(validationTimeLimit)
 	for more := it.First(); more; more = it.Next() {
-		if found.Compared == maxValidated || found.Compared > 0 && time.Now().After(until) {
+		if found.Compared > 0 && s.Exhausted() {
 			return found, last, nil
 		}
-		if c.Req.Context().Err() != nil {
-			return found, 0, context.Cause(c.Req.Context())
+		if s.req.Context().Err() != nil {
+			return found, 0, context.Cause(s.req.Context())
 		}
 		e, err := entity.DecodeRecord(it.Value())
 		if err != nil {
 			return found, 0, err
 		}
 		found.Compared++
+		s.compared++
 		last = e.Seq
-		reason, err := session.ValidateStored(s, paths, e.JSON)
+		var previousReason string
+		reason, err := session.ValidateStored(settings, paths, e.JSON)
+		if err == nil && reason != "" && previous != nil {
+			previousReason, err = session.ValidateStored(previous, previousPaths, e.JSON)
+		}
 		if err != nil {
 			return found, 0, err
 		}
-		if reason != "" {
+		if reason != "" && previousReason == "" {
 			if found.Count++; len(found.First) < maxReportedViolations {
 				found.First = append(found.First, schemaViolation{e.ID.String(), reason})
 			}

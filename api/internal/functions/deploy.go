@@ -69,7 +69,10 @@ func escapedResponse(req *wire.Request, action string, data any, size int) (*wir
 }
 
 // deploy replaces an application's deployment with the one in the request body.
-func (s *Service) deploy(c *route.Call) (*wire.Response, error) {
+func (s *Service) deploy(c *route.Call) (*wire.Response, error) { return s.submit(c, false) }
+
+// submit validates the bundle in the request body, and deploys it unless dryRun is true.
+func (s *Service) submit(c *route.Call, dryRun bool) (*wire.Response, error) {
 	ctx, app := c.Req.Context(), &c.App.Application
 	body, err := c.Req.JSON()
 	if err == nil {
@@ -117,6 +120,9 @@ func (s *Service) deploy(c *route.Call) (*wire.Response, error) {
 	op := command.Deploy{Code: []byte(in.Code), SourceMap: []byte(in.SourceMap)}
 	if op.Manifest, err = s.parseManifest(ctx, exports); err != nil {
 		return nil, err
+	}
+	if dryRun {
+		return compareDeployment(c, &op)
 	}
 	if op.FirstDue, err = s.firstDue(ctx, app.Number, &op.Manifest); err != nil {
 		return nil, err

@@ -38,6 +38,12 @@ func (s *Service) Routes() []route.Route {
 		Request: deployRequest{}, Response: route.Result[Deployment]{},
 		Example: `{"code": "import { query } from 'trellis'; export const hello = query(() => 'Hello')", "sourceMap": ""}`,
 	}, {
+		Pattern: "POST " + route.App + "/functions/check", Handle: s.checkBundle, Needs: route.AppData, BodyBytes: route.LargeBody,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.OpaqueBody,
+		Doc:     "Validates functions and compares them with the active deployment, without deploying them.",
+		Request: deployRequest{}, Response: route.Result[bundleCheck]{},
+		Example: `{"code": "import { query } from 'trellis'; export const hello = query(() => 'Hello')", "sourceMap": ""}`,
+	}, {
 		Pattern: "DELETE " + route.App + "/functions", Handle: s.undeploy, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "functions.undeploy", Flags: route.OpaqueBody,
 		Doc: "Deletes the deployed functions of an application.", Response: route.Result[deploymentReference]{},

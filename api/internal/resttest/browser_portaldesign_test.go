@@ -207,7 +207,7 @@ func TestBrowserPortalDesignKeepsSettings(t *testing.T) {
 	d.tap(`[title="Remove cost"]`)
 	d.click("Review and save")
 	d.see(`//dialog[.//span[.="Destructive"]]//button[.="Apply changes"][@disabled]`)
-	d.see(`//dialog//div[div/b="Property “price”"]/ins[contains(., "minimum: 10")]`)
+	d.see(`//dialog[contains(., "2 of 2 entities would become invalid")]//div[div/b="Property “price”: minimum"]/ins[contains(., "10")]`)
 	admin.OK("PUT", "/items/_settings", `{"search":["title"],"hidden":["cost","margin"]}`)
 	d.tap("[name=confirmed]")
 	d.tap("dialog .danger:enabled")

@@ -210,13 +210,15 @@ func adjustManagementExamples() {
 	adjust("PUT "+app+"/webhooks/{webhook}", routeExample{set: `"url": "http://localhost:1/other", "since": null`})
 
 	const deploySite = "PUT " + app + "/site"
-	adjust(deploySite, routeExample{after: func(f *fixture, r *exampleRequest) {
+	withArchive := routeExample{after: func(f *fixture, r *exampleRequest) {
 		var archive strings.Builder
 		w := tar.NewWriter(&archive)
 		f.must(w.WriteHeader(&tar.Header{Name: "index.html"}))
 		f.must(w.Close())
 		r.body, r.contentType = archive.String(), "application/x-tar"
-	}})
+	}}
+	adjust(deploySite, withArchive)
+	adjust("POST "+app+"/site/check", withArchive)
 	adjust("DELETE "+app+"/site", routeExample{before: running(deploySite)})
 	adjust("POST "+app+"/site/rollback", routeExample{before: running(deploySite, deploySite)})
 

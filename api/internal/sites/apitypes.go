@@ -7,6 +7,13 @@ type activeRelease struct {
 	Warnings []string `json:"warnings,omitempty" doc:"files that a deployment skipped, and rules that may not work as intended"`
 }
 
+type siteCheck struct {
+	activeRelease
+	Added   int `json:"added" doc:"number of files that the active release lacks"`
+	Changed int `json:"changed" doc:"number of files whose contents differ"`
+	Removed int `json:"removed" doc:"number of files that only the active release has"`
+}
+
 type rollbackParams struct {
 	Release int64 `json:"release,omitempty" doc:"number of the release; by default, the release that the active one replaced"`
 }

@@ -2,6 +2,7 @@ package sites
 
 import (
 	"context"
+	"io"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
@@ -99,10 +100,49 @@ func (s *Service) deploySite(c *route.Call) (*wire.Response, error) {
 	return releaseResponse(c, "deploy site", out.Handled, nil, p.warnings...)
 }
 
+// checkSite validates the tar archive in the request body, and compares it with the active release.
+func (s *Service) checkSite(c *route.Call) (*wire.Response, error) {
+	if err := s.parts.Assets.Admit(); err != nil {
+		return nil, err
+	}
+	up, err := c.Req.Upload(wire.UploadAny)
+	if err != nil {
+		return nil, err
+	}
+	defer up.Close()
+	p, err := newPacker(c.Req, up, s.parts.Assets.FileBytes())
+	if err == nil {
+		_, err = io.Copy(io.Discard, p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.Req.ResetDeadline()
+	check, stored := siteCheck{activeRelease: activeRelease{Warnings: p.warnings}}, new(manifest)
+	active, _, err := s.readReleases(c.Req.Context(), c.App.Number)
+	if err == nil && active != nil {
+		check.Active = int(active.Number) // #nosec G115 -- counts deployments
+		stored, err = s.manifestOf(c.Req, active)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range p.files {
+		if old := stored.files[f.path]; old == nil {
+			check.Added++
+		} else if old.sum != f.sum {
+			check.Changed++
+		}
+	}
+	check.Removed = len(stored.files) + check.Added - len(p.files)
+	return wire.Management("check site").Field("data", check), nil
+}
+
 // release is a stored release with the record of its blob.
 type release struct {
 	entity.SiteRelease
 	blob entity.Blob
+	app  entity.AppID
 }
 
 // readReleases returns the active and the previous release of a site. Either may be nil.
@@ -128,5 +168,5 @@ func readRelease(v *storage.View, app entity.AppID, r *entity.SiteRelease) (*rel
 	if err == nil && !found {
 		err = fault.New(fault.Corrupt, "missing blob of release %d of application %d", r.Number, app)
 	}
-	return &release{*r, blob}, err
+	return &release{*r, blob, app}, err
 }

@@ -110,7 +110,7 @@ func (s *Service) readBlob(req *wire.Request, r *release, offset, size int64) ([
 	if err := req.Reserve(int(size)); err != nil || size == 0 {
 		return nil, err
 	}
-	body, err := s.parts.Assets.Open(req.Context(), req.App.Number, r.Blob, &r.blob, offset, size)
+	body, err := s.parts.Assets.Open(req.Context(), r.app, r.Blob, &r.blob, offset, size)
 	if err != nil {
 		return nil, err
 	}

@@ -26,6 +26,11 @@ func (s *Service) Routes() []route.Route {
 			"If `_headers` or `_redirects` has an invalid or unsupported rule, the request fails with the line number.",
 		Request: route.Media("application/x-tar", "application/gzip"), Response: route.Result[activeRelease]{},
 	}, {
+		Pattern: "POST " + route.App + "/site/check", Handle: s.checkSite, Needs: route.AppData, BodyBytes: route.LargeBody,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.Upload,
+		Doc:     "Validates the archive of a site and compares its files with the active release, without deploying it.",
+		Request: route.Media("application/x-tar", "application/gzip"), Response: route.Result[siteCheck]{},
+	}, {
 		Pattern: "DELETE " + route.App + "/site", Handle: removeSite, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "site.undeploy", Flags: route.OpaqueBody,
 		Doc: "Deletes all releases of a site. Its host names remain approved.", Response: route.Result[activeRelease]{},

@@ -77,7 +77,17 @@ export async function planSave(path, name, base, draft) {
   const conflicts = []
   const design = merge(base, draft, current, conflicts)
   const result = await putDesign(snapshot, name, design, { dryRun: true })
-  return { ...result, snapshot, design, conflicts, merged: !equal(base, current) }
+  // Only this collection changes, so each page has at most one count.
+  const invalid = { compared: 0, count: 0, first: [], ...result.invalidated?.[0] }
+  for (let page = result; page.cursor;) {
+    page = await putDesign(snapshot, name, design, { dryRun: true, cursor: page.cursor })
+    for (const { compared, count, first } of page.invalidated ?? []) {
+      invalid.compared += compared
+      invalid.count += count
+      invalid.first.push(...first)
+    }
+  }
+  return { ...result, invalid, snapshot, design, conflicts, merged: !equal(base, current) }
 }
 
 /** Displays the result of planSave, and applies it after confirmation. */
@@ -85,10 +95,13 @@ export function Review({ name, plan, replan, saved, close }) {
   const [outdated, setOutdated] = useState(false)
   const [confirmedPlan, setConfirmedPlan] = useState()
   const destructive = plan.changes.some((change) => change.destructive)
-  const risky = destructive || plan.conflicts.length > 0
+  const { invalid } = plan
+  // The server cannot repeat a check that took several requests.
+  const allowDestructive = destructive || invalid.count > 0 || Boolean(plan.cursor)
+  const risky = destructive || invalid.count > 0 || plan.conflicts.length > 0
   const [apply, busy, error] = useAction(async () => {
     try {
-      await putDesign(plan.snapshot, name, plan.design, { allowDestructive: destructive })
+      await putDesign(plan.snapshot, name, plan.design, { allowDestructive })
     } catch (e) {
       if (e.status !== 412 && e.code !== 'confirmation_required') throw e
       await replan()
@@ -119,6 +132,12 @@ export function Review({ name, plan, replan, saved, close }) {
         (change) =>
           html`<${Change} ...${change} title=${titleOf(change.path.replace(prefix + '.', ''))} />`,
       )}
+    ${
+      invalid.count > 0 &&
+      html`<div class="notice" role="alert">
+      ${invalid.count.toLocaleString()} of ${invalid.compared.toLocaleString()} entities would become invalid.
+      <ul>${invalid.first.slice(0, 3).map((e) => html`<li><code>${e.uuid}</code>: ${e.reason}</li>`)}</ul></div>`
+    }
     ${warnings.map((text) => html`<p class="notice">Warning${text.slice(prefix.length)}</p>`)}
     ${
       risky &&
@@ -128,7 +147,9 @@ export function Review({ name, plan, replan, saved, close }) {
       ${
         destructive
           ? 'I understand that destructive changes can expose or delete data, or remove checks on it.'
-          : 'Replace the conflicting changes with mine.'
+          : invalid.count > 0
+            ? 'I understand that an update of an invalid entity fails unless it makes the entity valid.'
+            : 'Replace the conflicting changes with mine.'
       }
     </label></p>`
     }
@@ -141,7 +162,7 @@ export function Review({ name, plan, replan, saved, close }) {
   <//>`
 }
 
-/** Splits the change of a schema, which the server reports as a whole, by keyword and property. */
+/** Splits an added or removed schema by keyword and property. */
 function splitSchemaChange(change) {
   const { path, from, to } = change
   if (!/\.schema(\.properties)?$/.test(path) || !isObject(from ?? {}) || !isObject(to ?? {}))
@@ -184,6 +205,8 @@ const titles = {
 }
 
 function titleOf(path) {
+  const [, property, keyword] = /^schema\.properties\.([^.]+)\.(.+)/.exec(path) ?? []
+  if (keyword) return `Property “${property}”: ${keywordTitles.get(keyword) ?? keyword}`
   const key = keysOf(titles).find((key) =>
     key.endsWith('*') ? path.startsWith(key.slice(0, -1)) : key === path,
   )

@@ -4,7 +4,7 @@
 package bundle
 
 import (
-	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -27,6 +27,7 @@ type Bundle struct {
 	Code      string   `json:"code"`
 	SourceMap string   `json:"sourceMap"` // file names are relative to the directory
 	Warnings  []string `json:"-"`
+	Inputs    []string `json:"-"` // paths of the source files, except those of npm packages
 }
 
 // Build bundles index.ts or index.js in dir with everything that it imports, except "trellis".
@@ -37,35 +38,18 @@ func Build(dir string) (*Bundle, error) {
 		return nil, err
 	}
 	result := api.Build(options)
-	return fromResult(&result)
-}
-
-// Watch builds dir immediately, and again whenever a file that the build depends on changes, until
-// ctx is canceled. It passes each result to report, one at a time. It returns an error only if it
-// cannot start.
-func Watch(ctx context.Context, dir string, report func(*Bundle, error)) error {
-	options, err := buildOptions(dir)
+	b, err := fromResult(&result)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	options.Plugins = append(options.Plugins, api.Plugin{Name: "report", Setup: func(build api.PluginBuild) {
-		build.OnEnd(func(result *api.BuildResult) (api.OnEndResult, error) {
-			if ctx.Err() == nil {
-				report(fromResult(result))
-			}
-			return api.OnEndResult{}, nil
-		})
-	}})
-	builder, invalid := api.Context(options)
-	if invalid != nil {
-		return invalid
+	var metafile struct{ Inputs map[string]struct{} }
+	err = json.Unmarshal([]byte(result.Metafile), &metafile)
+	for name := range metafile.Inputs {
+		if !strings.Contains(name, "node_modules/") {
+			b.Inputs = append(b.Inputs, filepath.Join(options.AbsWorkingDir, name))
+		}
 	}
-	defer builder.Dispose()
-	if err := builder.Watch(api.WatchOptions{}); err != nil {
-		return err
-	}
-	<-ctx.Done()
-	return nil
+	return b, err
 }
 
 // entryPoint returns the name of the main file in dir.

@@ -1,7 +1,6 @@
 package bundle
 
 import (
-	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -60,21 +59,5 @@ func TestBuildErrors(t *testing.T) {
 		if _, err := Build(writeFiles(t, t.TempDir(), files)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
-	}
-}
-
-func TestWatchSurvivesErrorInImportedFile(t *testing.T) {
-	dir := writeFiles(t, t.TempDir(), map[string]string{"index.ts": "export * from './a'", "a.ts": "export const a = ;"})
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	err := Watch(ctx, dir, func(b *Bundle, err error) {
-		if err != nil {
-			os.WriteFile(filepath.Join(dir, "a.ts"), []byte("export const a = 'fixed'"), 0o644)
-		} else if strings.Contains(b.Code, "fixed") {
-			cancel()
-		}
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -1,0 +1,224 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/bundle"
+)
+
+// deployOptions holds the flags that the commands apply and deploy share.
+type deployOptions struct{ prune, yes, create bool }
+
+func addDeployFlags(cmd *cobra.Command) *deployOptions {
+	var o deployOptions
+	cmd.Flags().BoolVar(&o.prune, "prune", false, "drop the collections, roles, providers and webhooks that the file omits")
+	cmd.Flags().BoolVar(&o.create, "create", false, "create the application if it does not exist")
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "confirm changes that are destructive or make entities invalid")
+	return &o
+}
+
+// deployment makes an application match local files. It plans, which validates every part and
+// compares it with the server's state, and then executes the differences. It stores no progress, so
+// a new deployment completes an interrupted one. A value must be used only once.
+type deployment struct {
+	*functionsClient
+	deployOptions
+	cmd         *cobra.Command
+	isProject   bool
+	unattended  bool // never prompt for confirmation
+	buildFailed bool // whether the functions could not be bundled
+
+	// Each part is optional.
+	settings  *configFile
+	secrets   []string // names of the required secrets
+	functions *bundle.Bundle
+	site      string   // directory of the built site
+	hosts     []string // host names to approve for the site
+
+	// The remaining fields hold the plan.
+	legacy      bool // the server is older than 0.3, so it can check only settings
+	differs     bool
+	risky       bool // whether the plan must be confirmed
+	config      *configPlan
+	bundle      bundleInfo
+	archive     *os.File
+	release     uint64 // number of the site's active release
+	siteChanged bool
+}
+
+func newDeployment(cmd *cobra.Command, c *functionsClient) *deployment {
+	return &deployment{functionsClient: c, cmd: cmd}
+}
+
+// addProject adds all parts of a project. If build is true, it runs the site's build command.
+func (d *deployment) addProject(p *project, build bool) (err error) {
+	if p == nil {
+		return errNoProject
+	}
+	local := d.env == localEnvironment
+	d.isProject, d.create, d.secrets, d.site = true, d.create || local, p.Secrets, p.siteDir()
+	if d.settings, err = p.settings(local); err == nil && p.functionsDir() != "" {
+		err = d.addFunctions(p.functionsDir())
+	}
+	if err != nil || !build || p.Site.Build == "" {
+		return err
+	}
+	shell, flag := "sh", "-c"
+	if runtime.GOOS == "windows" {
+		shell, flag = "cmd", "/C"
+	}
+	builder := exec.CommandContext(d.cmd.Context(), shell, flag, p.Site.Build)
+	builder.Dir, builder.Stdout, builder.Stderr = p.dir, d.cmd.ErrOrStderr(), d.cmd.ErrOrStderr()
+	// Build tools can copy variables into public files, so they get no credentials.
+	builder.Env = append(slices.DeleteFunc(builder.Environ(), func(v string) bool { return strings.HasPrefix(v, envPrefix) }),
+		"PUBLIC_TRELLIS_URL="+d.url, "PUBLIC_TRELLIS_ORG="+d.org, "PUBLIC_TRELLIS_APP="+d.app)
+	if err := builder.Run(); err != nil {
+		return fmt.Errorf("build the site with %q: %w", p.Site.Build, err)
+	}
+	return nil
+}
+
+// report prints a line of the plan. A deployment of only functions or a site prints no plan.
+func (d *deployment) report(format string, args ...any) {
+	if d.differs = true; d.settings != nil {
+		fmt.Fprintln(d.cmd.OutOrStdout(), escapeLine(fmt.Sprintf(format, args...)))
+	}
+}
+
+func (d *deployment) warn(warnings ...string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(d.cmd.ErrOrStderr(), "warning:", escapeLines(warning))
+	}
+}
+
+// diff prints the plan, and returns errReported if it is not empty.
+func (d *deployment) diff(ctx context.Context) error {
+	remove, err := d.archiveSite()
+	defer remove()
+	if err != nil {
+		return err
+	}
+	if _, _, err = d.fetchConfig(ctx); d.create && hasStatus(err, http.StatusNotFound) {
+		d.report("+ application %s/%s", d.org, d.app)
+		return errReported
+	} else if err != nil {
+		return err
+	}
+	if err = d.plan(ctx); err == nil && d.differs {
+		return errReported
+	}
+	return err
+}
+
+// run plans the deployment, asks for confirmation if necessary, and executes the plan.
+func (d *deployment) run(ctx context.Context) error {
+	remove, err := d.archiveSite()
+	defer remove()
+	if err == nil && d.settings != nil {
+		err = d.ensureApplication(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return d.withLock(ctx, func(ctx context.Context) error {
+		if err := d.plan(ctx); err != nil {
+			return err
+		}
+		if d.risky && !d.confirmed() {
+			return fmt.Errorf("destructive changes were not confirmed, so nothing was changed; %s to apply them", d.confirmationHint())
+		}
+		err := d.execute(ctx)
+		if d.isProject && err != nil {
+			return fmt.Errorf("%w\nThe deployment is incomplete. It is safe to deploy again", err)
+		} else if d.isProject {
+			fmt.Fprintf(d.cmd.OutOrStdout(), "%s/%s is up to date\n", d.org, d.app)
+		}
+		return err
+	})
+}
+
+func (d *deployment) confirmed() bool { return d.yes || !d.unattended && confirm(d.cmd) }
+
+func (d *deployment) confirmationHint() string {
+	if d.unattended {
+		return `run "trellis deploy --yes"`
+	}
+	return "use --yes"
+}
+
+// ensureApplication checks that the application exists, or creates it if that is allowed.
+func (d *deployment) ensureApplication(ctx context.Context) error {
+	if _, _, err := d.fetchConfig(ctx); !hasStatus(err, http.StatusNotFound) {
+		return err
+	} else if !d.create {
+		return fmt.Errorf("%w; check the organization and the application, or use --create to create the application", err)
+	}
+	var config struct{ Access string }
+	if json.Unmarshal(d.settings.json, &config) != nil || config.Access == "" {
+		return fmt.Errorf("%s: access must be open or owner", d.settings.name)
+	}
+	body := map[string]string{"name": d.app, "access": config.Access}
+	if err := d.exchange(ctx, requestTimeout, http.MethodPost, "/management/orgs/"+url.PathEscape(d.org)+"/apps", body, nil); err != nil {
+		return fmt.Errorf("create application: %w", err)
+	}
+	fmt.Fprintf(d.cmd.OutOrStdout(), "Created application %s/%s\n", d.org, d.app)
+	return nil
+}
+
+var errLegacyServer = errors.New(`a project requires Trellis 0.3 or later on every node; until then, use "trellis apply FILE" and "trellis deploy DIR"`)
+
+// plan validates all parts and prints their differences. It changes nothing. Each check requires
+// the same permission as the corresponding change.
+func (d *deployment) plan(ctx context.Context) error {
+	if d.legacy && d.isProject {
+		return errLegacyServer
+	}
+	err := errors.Join(d.checkSecrets(ctx), d.checkFunctions(ctx))
+	if err == nil && d.settings != nil {
+		err = d.planSettings(ctx)
+	}
+	if err == nil {
+		d.reportFunctions()
+		err = d.planSite(ctx)
+	}
+	if d.isProject && hasStatus(err, http.StatusNotFound) {
+		return errors.Join(err, errLegacyServer)
+	}
+	return err
+}
+
+func (d *deployment) checkSecrets(ctx context.Context) error {
+	if len(d.secrets) == 0 {
+		return nil
+	}
+	var stored []string
+	if err := d.do(ctx, http.MethodGet, d.functionsPath("/secrets"), &stored); err != nil {
+		return err
+	}
+	if missing := slices.DeleteFunc(slices.Clone(d.secrets), func(name string) bool { return slices.Contains(stored, name) }); len(missing) > 0 {
+		return fmt.Errorf(`missing secrets: %s; set each with "trellis secrets set NAME --env %s"`, strings.Join(missing, ", "), d.env)
+	}
+	return nil
+}
+
+// execute deploys each part before the parts that depend on it.
+func (d *deployment) execute(ctx context.Context) error {
+	for _, step := range []func(context.Context) error{d.deploySettings, d.deployFunctions, d.deploySite} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,147 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+)
+
+const deployedApp = "/management/orgs/acme/apps/sandbox"
+
+// deployFixture runs commands in a project, with an API key, through a proxy.
+type deployFixture struct {
+	*apitest.Server
+	t         *testing.T
+	proxy     http.Handler
+	intercept atomic.Pointer[http.HandlerFunc] // replaces proxy if it is not nil
+}
+
+func newDeployFixture(t *testing.T) *deployFixture {
+	f := &deployFixture{Server: apitest.Start(t), t: t}
+	target, _ := url.Parse(f.URL)
+	f.proxy = httputil.NewSingleHostReverseProxy(target)
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if handle := f.intercept.Load(); handle != nil {
+			(*handle)(w, r)
+		} else {
+			f.proxy.ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(front.Close)
+	key := f.request(200, "POST", deployedApp+"/keys", `{"name":"ci","fullAccess":true}`)
+	t.Setenv("TRELLIS_TOKEN", regexp.MustCompile(`trellis_[\w-]{30,}`).FindString(key))
+	t.Setenv("TRELLIS_URL", front.URL)
+	t.Chdir(t.TempDir())
+	return f
+}
+
+func (f *deployFixture) interceptWith(handle http.HandlerFunc) { f.intercept.Store(&handle) }
+
+func (f *deployFixture) request(status int, method, path, body string) string {
+	f.t.Helper()
+	a, err := f.Do(method, path, f.Admin, body)
+	if err != nil || a.Status != status {
+		f.t.Errorf("%s %s: got %v %d %.500s, want %d", method, path, err, a.Status, a.Body, status)
+	}
+	return a.Body
+}
+
+// write replaces a file atomically, like an editor.
+func (f *deployFixture) write(name, text string) {
+	if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(".new", []byte(text), 0o600), os.Rename(".new", name)); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *deployFixture) writeSchema(schema, more string) {
+	f.write("trellis.yaml", "version: 1\naccess: open\ncollections:\n  listings:\n    schema: "+schema+"\n"+more)
+}
+
+// run returns the output of a command, followed by "ok" or by "failed: " and its error.
+func (f *deployFixture) run(ctx context.Context, args ...string) string {
+	var out strings.Builder
+	root := newRoot()
+	root.SetOut(&out)
+	root.SetErr(&out)
+	root.SetIn(strings.NewReader(""))
+	root.SetArgs(append(args, "--app", "sandbox"))
+	if err := root.ExecuteContext(ctx); err != nil {
+		return out.String() + "failed: " + err.Error()
+	}
+	return out.String() + "ok"
+}
+
+func (f *deployFixture) expect(pattern string, args ...string) {
+	f.t.Helper()
+	if out := f.run(f.t.Context(), args...); !regexp.MustCompile("(?s)" + pattern).MatchString(out) {
+		f.t.Fatalf("trellis %q: want %s, got:\n%s", args, pattern, out)
+	}
+}
+
+func TestInvalidatingSchemaNeedsConfirmation(t *testing.T) {
+	f := newDeployFixture(t)
+	f.request(200, "POST", f.App+"/listings", `[{"name":"a","price":1},{"price":2,"amount":2},{}]`)
+	f.writeSchema("{required: [price]}", "")
+	f.expect(`1 of 3 entities.*ok$`, "deploy", "--yes")
+	// An entity that is already invalid does not count.
+	f.writeSchema("{required: [price], properties: {title: {maxLength: 9}, a: {}, b: {}}}", "")
+	f.expect(`^[^!]*ok$`, "deploy")
+
+	f.writeSchema("{required: [amount], properties: {title: {maxLength: 8}, a: false, b: {const: null}}}", "")
+	const plan = `\.a: {} -> false.*\.b.const: null.*properties.title.maxLength: 9 -> 8\n.*required: \["price"\] -> \["amount"\]\n.*1 of 3 entities.*missing property 'amount'.*failed: `
+	f.expect(plan, "diff")
+	f.expect(plan, "diff", "trellis.yaml")
+	f.expect(plan+".*--yes", "deploy")
+	f.expect(plan+".*--yes", "apply", "trellis.yaml")
+	const config = `{"version":1,"access":"open","collections":{"listings":{"schema":{"required":["amount"]}}}}`
+	f.request(409, "PUT", deployedApp+"/config", config)
+	f.request(400, "PUT", deployedApp+"/config?cursor=0.zebras", config)
+	f.request(200, "PUT", f.App+"/listings/a", `{"title":"lamp"}`)
+}
+
+func TestDeploymentsDetectConcurrentChanges(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeSchema("{type: object}", "")
+	const lock = deployedApp + "/deploy-lock?id=other"
+	f.request(200, "PUT", lock, "")
+	var attempts atomic.Int32
+	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/deploy-lock") && attempts.Add(1) == 2 {
+			f.request(200, "DELETE", lock, "")
+		}
+		if r.URL.Query().Has("allowDestructive") {
+			f.request(200, "DELETE", lock, "") // This must not release the command's lock.
+			f.request(409, "PUT", lock, "")
+			f.request(200, "PUT", f.App+"/listings/_settings", `{"hidden":["cost"]}`)
+		}
+		f.proxy.ServeHTTP(w, r)
+	})
+	f.expect(`^Waiting for another deployment.*failed: the settings were changed concurrently`, "deploy")
+	f.request(409, "PUT", lock+"&renew=true", "")
+	f.request(200, "PUT", lock, "")
+}
+
+func TestDeployToServerWithoutChecks(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeSchema("{type: object}", "site: {dir: public}")
+	f.write("public/index.html", "home")
+	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
+		r.URL.Path = strings.NewReplacer("/check", "/unknown", "/deploy-lock", "/unknown").Replace(r.URL.Path)
+		f.proxy.ServeHTTP(w, r)
+	})
+	f.expect(`failed: .*requires Trellis 0.3`, "diff")
+	f.expect(`failed: .*requires Trellis 0.3`, "deploy")
+	f.expect(`\+ collections.listings.*ok$`, "apply", "trellis.yaml")
+	f.expect(`Release 1 .*ok$`, "deploy", "public", "--site")
+}

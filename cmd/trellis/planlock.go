@@ -1,0 +1,65 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+)
+
+const (
+	lockRenewInterval = 5 * time.Second // also the timeout for renewing or releasing the lock
+	lockPollInterval  = 250 * time.Millisecond
+	// lockWait exceeds the lifetime of a lock, so that the lock of a killed process expires in time.
+	lockWait = 45 * time.Second
+)
+
+// hasStatus reports whether err is an error response with the given status.
+func hasStatus(err error, status int) bool {
+	rejected, ok := errors.AsType[*requestError](err)
+	return ok && rejected.status == status
+}
+
+// isUnavailable is like [isTransient], but is false for an error that no request has caused.
+func isUnavailable(err error) bool {
+	return errors.As(err, new(*url.Error)) || errors.As(err, new(*requestError)) && isTransient(err)
+}
+
+// withLock calls f while it holds the application's deployment lock. It cancels the context of f if
+// the lock is lost. If the server has no locks, it sets d.legacy and calls f anyway.
+func (d *deployment) withLock(parent context.Context, f func(context.Context) error) error {
+	path := d.appPath("/deploy-lock?id=" + rand.Text())
+	defer func() {
+		// A failed request may have acquired the lock. If the release fails, the lock expires.
+		_ = d.exchange(context.WithoutCancel(parent), lockRenewInterval, http.MethodDelete, path, nil, nil)
+	}()
+	err := d.do(parent, http.MethodPut, path, nil)
+	if hasStatus(err, http.StatusConflict) {
+		fmt.Fprintln(d.cmd.ErrOrStderr(), "Waiting for another deployment to finish")
+	}
+	for start := time.Now(); hasStatus(err, http.StatusConflict) && time.Since(start) < lockWait && waitFor(parent, lockPollInterval); {
+		err = d.do(parent, http.MethodPut, path, nil)
+	}
+	if d.legacy = hasStatus(err, http.StatusNotFound); d.legacy {
+		return f(parent)
+	} else if err != nil {
+		return err
+	}
+	var renewer sync.WaitGroup
+	defer renewer.Wait()
+	ctx, cancel := context.WithCancelCause(parent)
+	defer cancel(nil)
+	client := d.apiClient
+	renewer.Go(func() {
+		for waitFor(ctx, lockRenewInterval) {
+			if err := client.doWithTimeout(ctx, lockRenewInterval, http.MethodPut, path+"&renew=true", nil, nil); err != nil && !isTransient(err) {
+				cancel(fmt.Errorf("lost the deployment lock: %w", err))
+			}
+		}
+	})
+	return f(ctx)
+}
