@@ -3,12 +3,23 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // guideSetup is a shell script that creates the organization used in the quickstart and sets TOKEN
@@ -23,33 +34,232 @@ TOKEN=$(curl -s http://localhost:8080/management/token -d '{"grant_type":"passwo
 // the directory in which the page's commands run.
 var serverVariables = regexp.MustCompile(`<!-- server: (.*) -->`)
 
-// TestGuideExamples runs the console examples of each documentation page against a new server.
+// setupLinkScript sends the same requests as the portal's setup page with its default names.
+const setupLinkScript = `SETUP=$(curl -s http://localhost:8080/management/token \
+  -d "grant_type=authorization_code&client_id=portal&code=$CODE&code_verifier=$CODE" | sed 's/.*"access_token":"\([^"]*\)".*/\1/')
+send() { curl -sSf -o /dev/null -H "Authorization: Bearer $SETUP" -X "$1" "http://localhost:8080/management/orgs$2" -d "$3" || exit; }
+send POST '' '{"organization":"my-org","username":"me@example.org","email":"me@example.org","password":"s3same-open"}'
+send PUT /my-org/apps/sandbox/access '{"access":"owner"}'
+send POST /my-org/apps '{"name":"my-app","access":"owner"}'`
+
+// setupGuide creates the project in which the other guides run.
+const setupGuide = "docs/guides/setup.md"
+
+// These patterns implement the conventions that docs/contributing/guides.md describes.
+var (
+	setupGuideLink = regexp.MustCompile(`[(/]setup\.md[)#]`)
+	// guideBlock matches a hidden command, or a code block with its directive and its language.
+	guideBlock = regexp.MustCompile("(?m)^<!-- test: run (.*) -->|^(?:<!-- test: (skip|no-deploy).*-->\n+)?```(\\w*)\n((?s:.*?))^```")
+	fileHeader = regexp.MustCompile(`^// ([\w./-]+\.\w+)\n`)
+)
+
+// guidePages lists the pages that have examples: those that can share one project, those that need
+// their own project, and those that use no project.
+func guidePages(t *testing.T) (shared, standalone, plain []string) {
+	testedElsewhere := []string{
+		diskFullRunbook, overloadRunbook, setupGuide, "README.md", "docs/tutorials/quickstart.md", "docs/guides/migration.md",
+	}
+	for _, page := range repositoryFiles(t, ".md") {
+		text := readRepositoryFile(t, page)
+		switch {
+		case slices.Contains(testedElsewhere, page) || !strings.Contains(text, "```"):
+		case !setupGuideLink.MatchString(text):
+			if len(parseSteps(t, page, "")) > 0 {
+				plain = append(plain, page)
+			}
+		case serverVariables.MatchString(text) || strings.Contains(text, "<!-- test: standalone"):
+			standalone = append(standalone, page)
+		default:
+			shared = append(shared, page)
+		}
+	}
+	if len(shared) < 10 {
+		t.Errorf("only %d pages link to %s", len(shared), setupGuide)
+	}
+	return shared, standalone, plain
+}
+
+func pageName(page string) string { return strings.TrimSuffix(filepath.Base(page), ".md") }
+
+// pageEnvironment returns the environment variables for a page's server.
+func pageEnvironment(t *testing.T, page, dir string) []string {
+	environment := []string{"TRELLIS_PARTITIONS=1"}
+	for _, m := range serverVariables.FindAllStringSubmatch(readRepositoryFile(t, page), -1) {
+		environment = append(environment, strings.Fields(strings.ReplaceAll(m[1], "{dir}", dir))...)
+	}
+	return environment
+}
+
+// TestGuideExamples runs the examples of every documentation page. The guides share one project, as
+// they do for a reader who follows them in sequence.
 func TestGuideExamples(t *testing.T) {
 	t.Parallel()
-	testedElsewhere := []string{diskFullRunbook, overloadRunbook, "README.md", "docs/tutorials/quickstart.md", "docs/guides/migration.md", "docs/guides/functions-testing.md"}
-	pages := 0
-	for _, page := range repositoryFiles(t, ".md") {
-		steps := parseSteps(t, page, "")
-		if len(steps) == 0 || slices.Contains(testedElsewhere, page) {
-			continue
+	shared, standalone, plain := guidePages(t)
+	t.Run("one-project", func(t *testing.T) {
+		t.Parallel()
+		project := newGuideProject(t, setupGuide)
+		for _, page := range shared {
+			t.Run(pageName(page), func(t *testing.T) { project.follow(t, page) })
 		}
-		pages++
-		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
+	})
+	followSeparately(t, standalone)
+	for _, page := range plain {
+		t.Run(pageName(page), func(t *testing.T) {
 			t.Parallel()
-			text, err := os.ReadFile(filepath.Join(repositoryRoot, page))
-			if err != nil {
-				t.Fatal(err)
-			}
-			dir, environment := t.TempDir(), []string{"TRELLIS_SUPERUSER_PASSWORD=correct-horse", "TRELLIS_PARTITIONS=1"}
-			for _, m := range serverVariables.FindAllStringSubmatch(string(text), -1) {
-				environment = append(environment, strings.Fields(strings.ReplaceAll(m[1], "{dir}", dir))...)
-			}
-			url := startServer(t, t.TempDir(), environment...)
-			runSteps(t, append([]step{{command: guideSetup}}, steps...), url, dir,
-				"PATH="+binDir+":"+os.Getenv("PATH"), "TRELLIS_URL="+url, "TRELLIS_SUPERUSER_PASSWORD=correct-horse")
+			dir, password := t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD=correct-horse"
+			url := startServer(t, t.TempDir(), append(pageEnvironment(t, page, dir), password)...)
+			runSteps(t, append([]step{{command: guideSetup}}, parseSteps(t, page, "")...), url, dir,
+				"PATH="+binDir+":"+os.Getenv("PATH"), "TRELLIS_URL="+url, "XDG_CONFIG_HOME="+t.TempDir(), password)
 		})
 	}
-	if pages < 10 {
-		t.Errorf("only %d pages have examples", pages)
+}
+
+// TestGuidesAreIndependent verifies that no guide depends on the results of another guide.
+func TestGuidesAreIndependent(t *testing.T) {
+	t.Parallel()
+	shared, _, _ := guidePages(t)
+	followSeparately(t, shared)
+}
+
+// followSeparately runs each page in a new project, on a new server.
+func followSeparately(t *testing.T, pages []string) {
+	for _, page := range pages {
+		t.Run(pageName(page), func(t *testing.T) {
+			t.Parallel()
+			newGuideProject(t, page).follow(t, page)
+		})
+	}
+}
+
+// A guideProject is a reader's project directory, together with its server.
+type guideProject struct {
+	url, dir string
+	env      []string // additional environment variables of the reader's shell
+}
+
+// newGuideProject starts a server with the settings of a page, and follows the README and
+// [setupGuide].
+func newGuideProject(t *testing.T, page string) *guideProject {
+	data, dir := t.TempDir(), t.TempDir()
+	server := launch(t, data, pageEnvironment(t, page, dir)...)
+	link := regexp.MustCompile(`#setup\?code=(\S+)\n`)
+	waittest.Until(t, "the server has printed its setup link", func() bool { return link.MatchString(server.out.String()) })
+	password, err := os.ReadFile(filepath.Join(data, "superuser-password"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	url := startValidatingProxy(t, server.url)
+	p := &guideProject{url: url, dir: dir, env: []string{
+		"PATH=" + binDir + ":" + os.Getenv("PATH"), "TRELLIS_URL=" + url, "SUPERUSER_PASSWORD=" + strings.TrimSpace(string(password)),
+		"HOME=" + t.TempDir(), "XDG_CONFIG_HOME=", "npm_config_audit=false", "npm_config_update_notifier=false",
+	}}
+	steps := []step{{command: "CODE=" + link.FindStringSubmatch(server.out.String())[1] + "\n" + setupLinkScript}}
+	runStepsAt(t, slices.Concat(steps, parseSteps(t, "README.md", "Quickstart"), p.steps(t, setupGuide)), url, dir, p.env...)
+	return p
+}
+
+// follow runs the examples of a page in a new shell and a new playground.
+func (p *guideProject) follow(t *testing.T, page string) {
+	runStepsAt(t, append([]step{{command: "TOKEN=$(trellis token)"}}, p.steps(t, page)...), p.url, p.dir, p.env...)
+}
+
+// steps converts the code blocks of a page into shell commands.
+func (p *guideProject) steps(t *testing.T, page string) (steps []step) {
+	// To keep all steps in order, the shell requests those that are implemented in Go.
+	mux := http.NewServeMux()
+	callbacks := httptest.NewServer(mux)
+	t.Cleanup(callbacks.Close)
+	addCallback := func(run func() error) {
+		path := fmt.Sprint("/", len(steps))
+		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) {
+			if err := run(); err != nil {
+				fmt.Fprint(w, err)
+			}
+		})
+		steps = append(steps, step{command: "curl -sSf " + callbacks.URL + path + " || exit"})
+	}
+	paste := p.playground(t)
+	for _, m := range guideBlock.FindAllStringSubmatch(readRepositoryFile(t, page), -1) {
+		hidden, directive, language, code := m[1], m[2], m[3], m[4]
+		switch file := fileHeader.FindStringSubmatch(code); {
+		case directive == "skip":
+		case hidden != "":
+			steps = append(steps, step{command: "{ " + hidden + "\n} || exit", want: "…"})
+		case file != nil:
+			steps = append(steps, step{command: fmt.Sprintf("mkdir -p %s; cat > %s <<'EOF'\n%sEOF", filepath.Dir(file[1]), file[1], code)})
+		case strings.HasPrefix(code, "# trellis.yaml\n"):
+			addCallback(func() error { return p.addSettings(strings.ReplaceAll(code, documentURL, p.url)) })
+			if directive != "no-deploy" {
+				steps = append(steps, step{command: "trellis deploy --yes || exit", want: "…"})
+			}
+		case language == "js":
+			addCallback(func() error { return paste(strings.ReplaceAll(code, documentURL, p.url)) })
+		case language == "console":
+			for _, s := range parseTranscript(code) {
+				mayFail := strings.Contains(s.command, "2>&1") || strings.HasPrefix(s.command, "trellis diff")
+				if strings.Contains(s.command, "trellis ") && !mayFail {
+					s.command += "\n[ $? = 0 ] || exit"
+				}
+				steps = append(steps, s)
+			}
+		}
+	}
+	return steps
+}
+
+// playground returns a function that pastes code into the prompt of playground.mjs and checks the
+// results. Its first call starts Node.js, which runs until the test ends.
+func (p *guideProject) playground(t *testing.T) func(code string) error {
+	driver, err := filepath.Abs("testdata/paste.mjs")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var errOut syncBuffer
+	cmd := exec.CommandContext(t.Context(), "node", "--import", driver, "playground.mjs")
+	cmd.Dir, cmd.Env, cmd.Stderr = p.dir, append(os.Environ(), p.env...), &errOut
+	in, _ := cmd.StdinPipe() // Start also fails if a pipe cannot be created.
+	out, _ := cmd.StdoutPipe()
+	t.Cleanup(func() { _ = cmd.Wait() }) // The process has been killed, or was never started.
+	start, results := sync.OnceValue(cmd.Start), json.NewDecoder(out)
+	return func(code string) error {
+		var failures string
+		if err := errors.Join(start(), json.NewEncoder(in).Encode(code), results.Decode(&failures)); err != nil {
+			return fmt.Errorf("playground: %w\n%s", err, errOut.String())
+		}
+		if failures != "" {
+			return errors.New(failures + errOut.String())
+		}
+		return nil
+	}
+}
+
+// addSettings merges an excerpt into the project file.
+func (p *guideProject) addSettings(excerpt string) error {
+	name := filepath.Join(p.dir, "trellis.yaml")
+	var settings, added map[string]any
+	text, err := os.ReadFile(name)
+	if err = errors.Join(err, yaml.Unmarshal(text, &settings), yaml.Unmarshal([]byte(excerpt), &added)); err != nil {
+		return err
+	}
+	mergeSettings(settings, added)
+	text, err = yaml.Marshal(settings)
+	return errors.Join(err, os.WriteFile(name, text, 0o600))
+}
+
+// mergeSettings merges maps and the list of secrets, replaces other values, and deletes the keys
+// whose new value is null.
+func mergeSettings(settings, added map[string]any) {
+	for key, value := range added {
+		oldMap, _ := settings[key].(map[string]any)
+		oldList, _ := settings[key].([]any)
+		if newMap, ok := value.(map[string]any); ok && oldMap != nil {
+			mergeSettings(oldMap, newMap)
+		} else if newList, ok := value.([]any); ok && key == "secrets" {
+			settings[key] = slices.Concat(oldList, newList)
+		} else if value == nil {
+			delete(settings, key)
+		} else {
+			settings[key] = value
+		}
 	}
 }

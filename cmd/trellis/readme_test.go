@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,20 +27,11 @@ type step struct {
 	want    string
 }
 
-// functionFile matches the start of a code block that contains a source file of functions.
-var functionFile = regexp.MustCompile(`^ts\n// (functions/\w+\.ts)\n`)
-
 // parseSteps extracts the steps from the console blocks of a document, or of the section with the
-// given heading. A line that starts with "$ " is a command. A command continues on the next line
-// after a trailing backslash or an unclosed quote. All other lines are expected output. A block
-// that matches [functionFile] becomes a step that writes the file.
+// given heading.
 func parseSteps(t *testing.T, document, heading string) []step {
 	t.Helper()
-	all, err := os.ReadFile("../../" + document)
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := string(all)
+	text := readRepositoryFile(t, document)
 	if heading != "" {
 		_, after, found := strings.Cut(text, "## "+heading+"\n")
 		if !found {
@@ -49,27 +41,29 @@ func parseSteps(t *testing.T, document, heading string) []step {
 	}
 	var steps []step
 	for i, block := range strings.Split(text, "```") {
-		if m := functionFile.FindStringSubmatch(block); m != nil {
-			steps = append(steps, step{command: fmt.Sprintf("mkdir -p functions; cat > %s <<'EOF'\n%sEOF", m[1], strings.TrimPrefix(block, "ts\n"))})
-		} else if i%2 == 1 && strings.Contains(block, " from 'trellis'") {
-			t.Errorf("%s: an example of functions must start with a comment such as // functions/index.ts", document)
+		if transcript, ok := strings.CutPrefix(block, "console\n"); ok && i%2 == 1 {
+			steps = append(steps, parseTranscript(transcript)...)
 		}
-		if i%2 == 0 || !strings.HasPrefix(block, "console\n") {
-			continue
+	}
+	return steps
+}
+
+// parseTranscript parses a console block. A line that starts with "$ " is a command. A command
+// continues on the next line after a trailing backslash or an unclosed quote. All other lines are
+// expected output.
+func parseTranscript(text string) (steps []step) {
+	more := false
+	for line := range strings.SplitSeq(text, "\n") {
+		switch {
+		case strings.HasPrefix(line, "$ "):
+			steps = append(steps, step{command: strings.TrimPrefix(line, "$ ")})
+		case more:
+			steps[len(steps)-1].command += "\n" + line
+		case len(steps) > 0:
+			steps[len(steps)-1].want += line + "\n"
 		}
-		more := false
-		for _, line := range strings.Split(strings.TrimPrefix(block, "console\n"), "\n") {
-			switch {
-			case strings.HasPrefix(line, "$ "):
-				steps = append(steps, step{command: strings.TrimPrefix(line, "$ ")})
-			case more:
-				steps[len(steps)-1].command += "\n" + line
-			case line != "":
-				steps[len(steps)-1].want += line + "\n"
-			}
-			more = strings.HasSuffix(line, `\`) ||
-				len(steps) > 0 && steps[len(steps)-1].want == "" && strings.Count(steps[len(steps)-1].command, "'")%2 == 1
-		}
+		more = strings.HasSuffix(line, `\`) ||
+			len(steps) > 0 && steps[len(steps)-1].want == "" && strings.Count(steps[len(steps)-1].command, "'")%2 == 1
 	}
 	return steps
 }
@@ -93,36 +87,46 @@ func TestReadmeTour(t *testing.T) {
 // the document.
 func runSteps(t *testing.T, steps []step, url, dir string, env ...string) {
 	t.Helper()
-	url = startValidatingProxy(t, url)
+	runStepsAt(t, steps, startValidatingProxy(t, url), dir, env...)
+}
+
+// runStepsAt is like [runSteps], but sends the requests directly to url.
+func runStepsAt(t *testing.T, steps []step, url, dir string, env ...string) {
+	t.Helper()
 	const mark = "-- end of step --"
 	var script strings.Builder
 	for _, s := range steps {
 		fmt.Fprintf(&script, "%s\necho; echo '%s'\n", strings.ReplaceAll(s.command, documentURL, url), mark)
 	}
-	ctx := t.Context()
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", script.String())
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
 	cmd.WaitDelay = 10 * time.Second
 	var errOut bytes.Buffer
 	cmd.Stderr = &errOut
 	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, errOut.String())
-	}
 	got := strings.Split(string(out), mark+"\n")
-	if len(got) != len(steps)+1 {
-		t.Fatalf("got %d outputs for %d commands:\n%s", len(got)-1, len(steps), out)
-	}
 	for i, s := range steps {
+		if i == len(got)-1 {
+			t.Fatalf("%s\ndid not complete: %v\n%s\n%s", s.command, err, got[i], errOut.String())
+		}
 		have := strings.ReplaceAll(strings.TrimSpace(got[i]), url, documentURL)
-		if err := compare(have, strings.TrimSpace(s.want)); err != nil {
+		want := strings.ReplaceAll(strings.TrimSpace(s.want), "http://127.0.0.1:8080", documentURL)
+		if err := compare(have, want); err != nil {
 			t.Errorf("%s\nprints   %s\ndocument: %s\n%v", s.command, have, s.want, err)
 		}
+	}
+	if err != nil {
+		t.Error(err)
+	}
+	if t.Failed() {
+		t.Log("standard error:", errOut.String())
 	}
 }
 
 // startValidatingProxy starts a proxy to the server at address and returns the proxy's address. The
-// proxy validates every response against the OpenAPI document.
+// proxy validates every response against the OpenAPI document, except for streams and sites.
 func startValidatingProxy(t *testing.T, address string) string {
 	t.Helper()
 	server, err := url.Parse(address)
@@ -139,6 +143,10 @@ func startValidatingProxy(t *testing.T, address string) string {
 			r.Out.Host = r.In.Host
 		},
 		ModifyResponse: func(resp *http.Response) error {
+			isSite := !strings.HasPrefix(resp.Request.Host, server.Hostname())
+			if isSite || strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream") {
+				return nil
+			}
 			body, err := io.ReadAll(resp.Body)
 			if err = errors.Join(err, resp.Body.Close()); err != nil {
 				return err
@@ -157,11 +165,12 @@ func startValidatingProxy(t *testing.T, address string) string {
 
 // compare returns an error if a response differs from the documented response. It ignores values
 // that vary between runs (IDs, timestamps and tokens), and the parts of lines, strings and objects
-// that the document abbreviates with "…".
+// that the document abbreviates with "…". A line with only "…" matches any number of lines.
 func compare(got, want string) error {
 	var g, w any
 	if json.Unmarshal([]byte(want), &w) != nil {
-		if !regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(want), "…", ".*") + "$").MatchString(got) {
+		pattern := regexp.MustCompile(`(?m)^ *…\n`).ReplaceAllString(regexp.QuoteMeta(want)+"\n", `(.*\n)*`)
+		if !regexp.MustCompile("^" + strings.ReplaceAll(pattern, "…", ".*") + "$").MatchString(got + "\n") {
 			return fmt.Errorf("outputs differ")
 		}
 		return nil

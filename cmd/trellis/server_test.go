@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -61,7 +62,7 @@ func runTests(m *testing.M) (int, error) {
 	defer func() { _ = os.RemoveAll(binDir) }() // a leftover temporary directory is harmless
 	binary = filepath.Join(binDir, "trellis")
 	err = errors.Join(
-		os.Symlink(self, binary),
+		os.Symlink(cmp.Or(os.Getenv("TRELLIS"), self), binary), // TRELLIS is the path of a prebuilt server
 		os.Setenv(runMainVariable, "1"),
 		os.Setenv("TRELLIS_SHUTDOWN_DELAY", "0s"), // inherited by the nodes that the tests start
 	)
