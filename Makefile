@@ -16,7 +16,7 @@ short_run = $(if $(SHORT),-run $(call pattern,$(1)))
 SHORT_E2E = TestClusterSurvivesLeaderKills TestAcknowledgedWritesSurviveKill TestBackupUnderLoad \
 	TestCountersAreExactAcrossFailover TestWebhookSurvivesLeaderKill TestRecoverFromSingleSurvivor \
 	TestPermissionChangesApplyOnEveryNode TestTLSForTheAPIAndBetweenNodes TestSoakPasses \
-	TestSoakDetects TestFailoverMeasuresDowntime TestRunComparesClusterWithSingleNode
+	TestSoakDetects TestFailoverMeasuresDowntime TestRunComparesClusterWithSingleNode TestGuideExamples
 SHORT_TRANSPORT = TestGoldenResponses TestAccess$$ TestForward TestRandomChanges TestRawUploads \
 	TestUploadAndDownload TestRangesAndConditions TestInterruptedUpload TestZipStream \
 	TestFileRoundTrip TestIdempotency TestRetryReplays TestRateLimits$$ TestRotationRevokes \
@@ -43,7 +43,7 @@ E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceR
 # JavaScript tools, and the sources that they format. See also .prettierignore.
 NODE_BIN = api/client/node_modules/.bin
 JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{src,test}/**/*.{js,ts}' \
-	api/client/build.js 'api/internal/functions/sandbox/**/*.{js,mjs}' 'api/internal/functions/js/**/*.js' \
+	cmd/trellis/testdata/paste.mjs api/client/build.js 'api/internal/functions/sandbox/**/*.{js,mjs}' 'api/internal/functions/js/**/*.js' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/starter/*/*.{js,ts}' 'bench/**/*.js' \
 	'api/internal/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
 	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}' \

@@ -15,10 +15,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/trellisdb/trellis/node/nodetest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -121,6 +123,31 @@ func TestGuidesAreIndependent(t *testing.T) {
 	followSeparately(t, shared)
 }
 
+// TestGuidesWithDev follows the guides while "trellis dev" serves and deploys the project. It omits
+// the guides that edit the project file without deploying it.
+func TestGuidesWithDev(t *testing.T) {
+	t.Parallel()
+	t.Run("dev", func(t *testing.T) { // The subtest lets -run select pages as in TestGuideExamples.
+		addr := nodetest.FreeAddr(t)
+		p := &guideProject{url: "http://" + addr, dir: t.TempDir(), env: readerEnvironment(t)}
+		setup := slices.DeleteFunc(p.steps(t, setupGuide), func(s step) bool { return strings.Contains(s.command, "trellis login") })
+		runStepsAt(t, setup[:1], p.url, p.dir, p.env...)
+		_, port, _ := strings.Cut(addr, ":")
+		cmd := exec.Command(binary, "dev", "--port", port)
+		cmd.Dir, cmd.Env = p.dir, append(os.Environ(), p.env...)
+		dev := spawn(t, addr, cmd)
+		defer func() { _ = dev.stop(syscall.SIGINT) }() // Unlike SIGKILL, this also stops its node.
+		waittest.Until(t, "the project is deployed", func() bool { return strings.Contains(dev.out.String(), "Ready") })
+		runStepsAt(t, setup[1:], p.url, p.dir, p.env...)
+		shared, _, _ := guidePages(t)
+		for _, page := range shared {
+			if !strings.Contains(readRepositoryFile(t, page), "<!-- test: no-deploy") {
+				t.Run(pageName(page), func(t *testing.T) { p.follow(t, page) })
+			}
+		}
+	})
+}
+
 // followSeparately runs each page in a new project, on a new server.
 func followSeparately(t *testing.T, pages []string) {
 	for _, page := range pages {
@@ -137,6 +164,14 @@ type guideProject struct {
 	env      []string // additional environment variables of the reader's shell
 }
 
+// readerEnvironment returns the variables of a shell that has the trellis command and no login.
+func readerEnvironment(t *testing.T) []string {
+	return []string{
+		"PATH=" + binDir + ":" + os.Getenv("PATH"), "HOME=" + t.TempDir(), "XDG_CONFIG_HOME=",
+		"npm_config_audit=false", "npm_config_update_notifier=false",
+	}
+}
+
 // newGuideProject starts a server with the settings of a page, and follows the README and
 // [setupGuide].
 func newGuideProject(t *testing.T, page string) *guideProject {
@@ -149,10 +184,8 @@ func newGuideProject(t *testing.T, page string) *guideProject {
 		t.Fatal(err)
 	}
 	url := startValidatingProxy(t, server.url)
-	p := &guideProject{url: url, dir: dir, env: []string{
-		"PATH=" + binDir + ":" + os.Getenv("PATH"), "TRELLIS_URL=" + url, "SUPERUSER_PASSWORD=" + strings.TrimSpace(string(password)),
-		"HOME=" + t.TempDir(), "XDG_CONFIG_HOME=", "npm_config_audit=false", "npm_config_update_notifier=false",
-	}}
+	p := &guideProject{url: url, dir: dir, env: append(readerEnvironment(t),
+		"TRELLIS_URL="+url, "SUPERUSER_PASSWORD="+strings.TrimSpace(string(password)))}
 	steps := []step{{command: "CODE=" + link.FindStringSubmatch(server.out.String())[1] + "\n" + setupLinkScript}}
 	runStepsAt(t, slices.Concat(steps, parseSteps(t, "README.md", "Quickstart"), p.steps(t, setupGuide)), url, dir, p.env...)
 	return p

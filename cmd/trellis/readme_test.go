@@ -141,6 +141,7 @@ func startValidatingProxy(t *testing.T, address string) string {
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(server)
 			r.Out.Host = r.In.Host
+			r.Out.Header.Del("Accept-Encoding") // A compressed body cannot be validated.
 		},
 		ModifyResponse: func(resp *http.Response) error {
 			isSite := !strings.HasPrefix(resp.Request.Host, server.Hostname())

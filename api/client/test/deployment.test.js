@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { delimiter, dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { FunctionFailedError, NotAllowedError, NotFoundError, RejectedError } from '../client.js'
@@ -76,34 +76,18 @@ function temporaryDirectory(t) {
   return dir
 }
 
-function codeBlocks(guide, language) {
-  const text = readFileSync(here(`../../../docs/guides/${guide}.md`), 'utf8')
-  const pattern = new RegExp('^```' + language + '\\n(.*?)^```', 'gms')
-  return [...text.matchAll(pattern)].map(([, block]) => block)
-}
-
-test('the test in the testing guide passes', (t) => {
-  const dir = temporaryDirectory(t)
-  mkdirSync(join(dir, 'functions'))
-  writeFileSync(join(dir, 'functions/index.ts'), codeBlocks('functions-testing', 'ts')[0])
-  const program = codeBlocks('functions-testing', 'js')[0]
-    .replace('http://localhost:8080', url)
-    .replace('@trellisdb/client', here('../client.js').href)
-  writeFileSync(join(dir, 'functions.test.mjs'), program)
-  const env = { ...process.env, PATH: dirname(process.env.TRELLIS) + delimiter + process.env.PATH }
-  delete env.NODE_TEST_CONTEXT // With this variable, a nested runner skips its files.
-  const command = codeBlocks('functions-testing', 'sh').at(-1)
-  assert.match(execFileSync('sh', ['-ec', command], { cwd: dir, env }).toString(), /pass 1/)
-})
-
 test('the functions in the guides compile in strict mode', (t) => {
   const dir = temporaryDirectory(t)
   const write = (name, text) => (writeFileSync(join(dir, name), text), name)
   const types = readFileSync(here('../../../cmd/trellis/internal/bundle/trellis.d.ts'))
   write('trellis-client.d.ts', readFileSync(here('../client.d.ts')))
-  const files = ['', '-checkout', '-cron', '-email', '-hooks', '-testing', '-webhook']
-    .flatMap((suffix) => codeBlocks('functions' + suffix, 'ts'))
-    .map((block, i) => write(`example${i}.ts`, block))
+  const guides = here('../../../docs/guides/')
+  const files = readdirSync(guides).flatMap((page) => {
+    const text = readFileSync(new URL(page, guides), 'utf8')
+    const blocks = [...text.matchAll(/^```ts\n(\/\/ functions\/.*?)^```/gms)]
+    return blocks.map(([, code], i) => write(`${page}${i}.ts`, code))
+  })
+  assert.ok(files.length >= 8)
   const options = ['--strict', '--noEmit', '--skipLibCheck', '--target', 'es2022']
   const tsc = fileURLToPath(here('../node_modules/.bin/tsc'))
   execFileSync(tsc, [...options, write('trellis.d.ts', types), ...files], {

@@ -5,9 +5,9 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { transformSync } from 'esbuild'
-import { start } from './server.js'
+import { setUpOrganization } from './server.js'
 
-const url = await start()
+const { url, management } = await setUpOrganization()
 
 // Each of these expressions must fail type checking.
 const typeErrors = [
@@ -24,16 +24,19 @@ const typeErrors = [
 test('the README examples compile and run', async (t) => {
   const here = fileURLToPath(new URL('..', import.meta.url))
   const readme = readFileSync(here + 'README.md', 'utf8').replaceAll('http://localhost:8080', url)
-  const code = (language, substring = '') =>
+  const code = (language) =>
     [...readme.matchAll(new RegExp('^```' + language + '\\n(.*?)^```', 'gms'))]
       .map(([, block]) => block)
-      .filter((block) => block.includes(substring))
       .join('\n')
-  execFileSync('sh', ['-ec', code('sh', 'SERVER=')], { stdio: 'ignore' })
   const dir = mkdtempSync(join(tmpdir(), 'trellis-readme-'))
   t.after(() => rmSync(dir, { recursive: true }))
+  writeFileSync(join(dir, 'trellis.yaml'), 'version: 1\naccess: owner\n' + code('yaml'))
+  const env = { ...process.env, TRELLIS_URL: url, TRELLIS_TOKEN: management.token }
+  execFileSync(process.env.TRELLIS, ['deploy'], { cwd: dir, env })
   for (const file of ['client.js', 'client.d.ts']) copyFileSync(here + file, join(dir, file))
-  const program = code('ts').replace("'@trellisdb/client'", "'./client.js'")
+  const program = code('ts')
+    .replace("'@trellisdb/client'", "'./client.js'")
+    .replace("token: '…'", `token: '${management.token}'`)
   writeFileSync(
     join(dir, 'readme.ts'),
     `${program}\nexport function wrong() {\n${typeErrors.map((line) => '// @ts-expect-error\n' + line).join('\n')}\n}`,

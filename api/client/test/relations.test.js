@@ -1,53 +1,10 @@
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { NotAllowedError, RejectedError } from '../client.js'
-import { latest, until } from './latest.js'
+import { RejectedError } from '../client.js'
+import { until } from './latest.js'
 import { setUpOrganization } from './server.js'
 
-const { url, management, connect } = await setUpOrganization()
-
-test('the guide to relations', async (t) => {
-  const page = readFileSync(new URL('../../../docs/guides/relations.md', import.meta.url), 'utf8')
-  const program = [...page.matchAll(/^```js\n(.*?)^```/gms)]
-    .map(([, block]) => block)
-    .join('')
-    .replace('@trellisdb/client', new URL('../client.js', import.meta.url))
-    .replaceAll('http://localhost:8080', url)
-  process.env.TOKEN = management.token
-  const log = t.mock.method(console, 'log', () => {})
-  const exported = 'export { ana, bo, follow, headlines, stop, room, memberships, posts }'
-  const guide = await import(
-    'data:text/javascript,' +
-      encodeURIComponent(program + exported + '\n//# sourceURL=relations.md')
-  )
-  t.after(guide.stop)
-  assert.deepEqual(
-    log.mock.calls.map((call) => call.arguments.join(' ')),
-    [...program.matchAll(/^console\.log.* \/\/ (.*)/gm)].map(([, output]) => output),
-  )
-
-  const { ana, bo, follow, room, memberships } = guide
-  await assert.rejects(bo.collection('letters').create({ text: 'a' }), NotAllowedError)
-  await ana.collection('articles').create({ text: 'Peaks' })
-  await until(() => guide.headlines?.join() === 'Ana: Peaks,Ana: Fjords')
-  await ana.users.update('me', { name: 'Anna' })
-  await until(() => guide.headlines.join() === 'Anna: Peaks,Anna: Fjords')
-  await bo.collection('follows').delete(follow)
-  await until(() => !guide.headlines.length)
-
-  const posts = latest(guide.posts)
-  t.after(posts.unsubscribe)
-  await until(() => posts.texts === '')
-  const join = { room: room.uuid, member: bo.user.uuid }
-  await assert.rejects(bo.collection('memberships').create(join), NotAllowedError)
-  const membership = await memberships.create(join)
-  await until(() => posts.texts === 'Saturday?')
-  await bo.collection('posts').create({ room: room.uuid, text: 'Yes' })
-  await until(() => posts.texts === 'Yes Saturday?')
-  await bo.collection('memberships').delete(membership)
-  await until(() => posts.texts === '')
-})
+const { management, connect } = await setUpOrganization()
 
 test('live queries that differ only in their expansions stay separate', async (t) => {
   const app = connect()

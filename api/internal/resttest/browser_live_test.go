@@ -62,7 +62,7 @@ func TestChatInBrowsers(t *testing.T) {
 	waitForMessages("anahello", "bo<i>hi</i>", "bostill there?", "anayes")
 }
 
-// TestEventSourceInBrowser runs the first example client in docs/guides/realtime.md. It breaks the
+// TestEventSourceInBrowser runs the EventSource client in docs/guides/realtime.md. It breaks the
 // client's connection and routes the reconnection to a different node. The client must resume the
 // stream where it left off, even if that node is initially at its stream limit.
 func TestEventSourceInBrowser(t *testing.T) {
@@ -77,7 +77,7 @@ func TestEventSourceInBrowser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	script := strings.NewReplacer("/acme/todo", org.App, "&access_token=…", "").Replace(regexp.MustCompile("(?s)```js(.*?)```").FindStringSubmatch(string(doc))[1])
+	script := strings.NewReplacer("http://localhost:8080/acme/demo/chores", org.App+"/todos", "&access_token=…", "").Replace(regexp.MustCompile("(?s)with EventSource\n.*?```js(.*?)```").FindStringSubmatch(string(doc))[1])
 	var node atomic.Int32         // index of the node to which the test's proxy sends requests
 	var completed [3]atomic.Int32 // number of responses that each node has completed cleanly
 	address := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -47,8 +47,9 @@ func TestEndpointsImplementExistingAPIs(t *testing.T) {
 		t.Fatal(err)
 	}
 	code := siteEndpoints
-	for _, block := range regexp.MustCompile("(?s)```js\n(.*?)```").FindAllSubmatch(guide, -1) {
-		code += string(block[1])
+	for _, block := range regexp.MustCompile("(?s)```js\n.*?\n\n(.*?)```").FindAllSubmatch(guide, -1) {
+		// The blocks form one module here, so omit their imports and export only functions.
+		code += strings.Replace(string(block[1]), "export const escapeHtml", "const escapeHtml", 1)
 	}
 	for _, forward := range []bool{false, true} {
 		t.Run(fmt.Sprint("forward=", forward), func(t *testing.T) {
@@ -71,7 +72,7 @@ func TestEndpointsImplementExistingAPIs(t *testing.T) {
 }
 
 func checkEndpointRouting(s *shop) {
-	s.rest("POST", "/posts", `{"title": "A & B"}`)
+	s.rest("POST", "/stories", `{"title": "A & B"}`)
 	if a := s.site(200, "A &#38; B", "GET /feed.xml", ""); a.Header.Get("Content-Type") != "application/rss+xml" {
 		s.T.Errorf("feed: got headers %v", a.Header)
 	}

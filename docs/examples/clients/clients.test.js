@@ -102,5 +102,5 @@ test('the guide shows the tested code', () => {
       .join('\n')
   const source = readFileSync('example.go', 'utf8')
   assert.equal(blocks('go'), source.slice(source.indexOf('type client')))
-  assert.equal(blocks('yaml'), readFileSync('oapi-codegen.yaml', 'utf8'))
+  assert.ok(blocks('yaml').endsWith(readFileSync('oapi-codegen.yaml', 'utf8')))
 })
