@@ -25,6 +25,7 @@ type survivalTest struct {
 	names        []string
 	followers    int
 	entities     int
+	listings     int
 	counts       int
 	maxCities    int // maximum number of cities to load; 0 means all
 	devices      int
@@ -46,7 +47,7 @@ type work interface {
 }
 
 // workNames lists the available jobs in their default order.
-var workNames = []string{"counters", "stock", "transfers", "feed", "clear", "pages", "import", "broadcast", "apns"}
+var workNames = []string{"counters", "stock", "transfers", "feed", "clear", "rename", "pages", "import", "broadcast", "apns"}
 
 // newWork returns the named job and the application whose partition leader should be killed while
 // it runs.
@@ -63,6 +64,8 @@ func (s *survivalTest) newWork(name string) (work, client.Application) {
 		return &feedWork{Application: first, followers: s.followers}, first
 	case "clear":
 		return &clearWork{first, s.entities}, first
+	case "rename":
+		return &renameWork{Application: first, testCluster: s.testCluster, entities: s.listings}, first
 	case "pages":
 		return &pagesWork{Application: first, testCluster: s.testCluster, cities: s.cities}, first
 	case "import":
@@ -79,6 +82,7 @@ func (s *survivalTest) flags(f *pflag.FlagSet) {
 	f.StringSliceVar(&s.names, "works", workNames, "jobs to run: "+strings.Join(workNames, ", "))
 	f.IntVar(&s.followers, "followers", 100_000, "number of followers in the feed job")
 	f.IntVar(&s.entities, "entities", 1_000_000, "number of entities in the collection that is cleared")
+	f.IntVar(&s.listings, "listings", 1_000_000, "number of entities that the rename job migrates")
 	f.IntVar(&s.counts, "counts", 100_000, "number of counter increments, each retried until it succeeds; the stock and transfers jobs use a tenth of this number")
 	f.IntVar(&s.maxCities, "places", 0, "number of cities in the pages and import jobs; 0 means all")
 	f.IntVar(&s.devices, "devices", 1_000_000, "number of devices in the broadcast job; the apns job uses a tenth of this number")
@@ -99,6 +103,8 @@ func (s *survivalTest) prepare(ctx context.Context) (err error) {
 		return fmt.Errorf("--followers must be at least 1 (got %d)", s.followers)
 	case s.entities < 1:
 		return fmt.Errorf("--entities must be at least 1 (got %d)", s.entities)
+	case s.listings < 1:
+		return fmt.Errorf("--listings must be at least 1 (got %d)", s.listings)
 	case s.counts < 1:
 		return fmt.Errorf("--counts must be at least 1 (got %d)", s.counts)
 	case s.devices < 10:

@@ -946,7 +946,7 @@ declare interface Deployment {
     deployed: number;
     functions: {
         name: string;
-        kind: 'query' | 'mutation' | 'action' | 'endpoint' | 'before' | 'after';
+        kind: 'query' | 'mutation' | 'action' | 'endpoint' | 'before' | 'after' | 'migration';
         allow?: 'anyone' | 'users' | string[];
         /** The paths of an endpoint on the application's site. */
         paths?: string[];
@@ -964,7 +964,7 @@ declare interface FunctionRun {
     function: string;
     /** `unknown` means that a queued call named a function that is not deployed. */
     kind: Deployment['functions'][number]['kind'] | 'email' | 'unknown';
-    /** `guest`, `admin`, `user:{username}`, `trigger`, `schedule` or `cron`. */
+    /** `guest`, `admin`, `user:{username}`, `trigger`, `schedule`, `cron`, `migration` or `dry run`. */
     caller: string;
     outcome: 'ok' | 'rejected' | 'failed' | 'overloaded';
     durationMs: number;
@@ -984,6 +984,37 @@ declare interface QueuedCall {
     due: number;
     attempts: number;
     lastError?: string;
+}
+/** The progress of a data migration. `removed` means unfinished and no longer deployed. */
+declare interface Migration {
+    name: string;
+    collection: string;
+    state: 'pending' | 'running' | 'finished' | 'failed' | 'canceled' | 'removed';
+    processed: number;
+    changed: number;
+    /** An estimate of the final value of `processed`. */
+    total: number;
+    started?: number;
+    finished?: number;
+    error?: string;
+    /** The UUID of the entity at which the migration failed. */
+    entity?: string;
+}
+/** The result of a dry run for consecutive entities of one collection. */
+declare interface MigrationDryRun {
+    /** The unfinished migrations. One whose handler fails in this page has the state `failed`. */
+    migrations: Migration[];
+    collection?: string;
+    processed: number;
+    changed: number;
+    /** The number of entities that violate the schema after all migrations. */
+    invalid: number;
+    violations?: {
+        uuid: string;
+        reason: string;
+    }[];
+    /** Continues the dry run. The last page has none. */
+    cursor?: string;
 }
 /** Manages the functions of an application. Create one with `Management.functions`. */
 declare class Functions {
@@ -1036,6 +1067,24 @@ declare class Functions {
     retryCall(id: string, options?: RequestOptions): Promise<void>;
     /** Deletes a queued or failed call. */
     deleteCall(id: string, options?: RequestOptions): Promise<void>;
+    /** Returns the data migrations in the order in which they run. */
+    migrations(options?: RequestOptions): Promise<Migration[]>;
+    /**
+     * Runs one page of the unfinished migrations without writing. `code` replaces the deployed
+     * functions, and `schemas` replaces the stored schemas of the named collections.
+     */
+    dryRunMigrations(request?: {
+        code?: string;
+        sourceMap?: string;
+        schemas?: Record<string, object | null>;
+        cursor?: string;
+    }, options?: RequestOptions): Promise<MigrationDryRun>;
+    /** Resumes a failed or canceled migration where it stopped. */
+    retryMigration(name: string, options?: RequestOptions): Promise<void>;
+    /** Stops a migration. Its changes remain, and later migrations wait. */
+    cancelMigration(name: string, options?: RequestOptions): Promise<void>;
+    /** Runs a migration again on all entities, including those already migrated. */
+    rerunMigration(name: string, options?: RequestOptions): Promise<void>;
     /** Returns the names of the secrets. Their values cannot be read. */
     secrets(options?: RequestOptions): Promise<string[]>;
     /** Creates or replaces a secret. */
@@ -1491,7 +1540,7 @@ export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, F
 export type { Batch, BatchCondition, Increments, Result };
 export type { Invitation, Invitations, Member, Team, TeamProperties, TeamQuery, Teams, };
 export type { Site, SiteStatus };
-export type { Deployment, FunctionArgs, FunctionName, FunctionResult, FunctionRun, Functions, QueuedCall, };
+export type { Deployment, FunctionArgs, FunctionName, FunctionResult, FunctionRun, Functions, Migration, MigrationDryRun, QueuedCall, };
 export type { Mfa, MfaSetup, MfaStatus, Passkey, Passkeys, Reauthentication, SessionInfo, Sessions, };
 export type { PasskeyAuthenticator, PasskeyPrompt };
 export type { LinkedProvider, Providers, ProviderToken };

@@ -3307,6 +3307,29 @@ var Functions = class {
   async deleteCall(id, options) {
     await this.send("DELETE", "/calls/" + encodeSegment(id), options);
   }
+  /** Returns the data migrations in the order in which they run. */
+  async migrations(options) {
+    return (await this.send("GET", "/migrations", options)).data;
+  }
+  /**
+   * Runs one page of the unfinished migrations without writing. `code` replaces the deployed
+   * functions, and `schemas` replaces the stored schemas of the named collections.
+   */
+  async dryRunMigrations(request = {}, options) {
+    return (await this.send("POST", "/migrations/dry-run", options, request)).data;
+  }
+  /** Resumes a failed or canceled migration where it stopped. */
+  async retryMigration(name, options) {
+    await this.send("POST", `/migrations/${encodeSegment(name)}/retry`, options);
+  }
+  /** Stops a migration. Its changes remain, and later migrations wait. */
+  async cancelMigration(name, options) {
+    await this.send("POST", `/migrations/${encodeSegment(name)}/cancel`, options);
+  }
+  /** Runs a migration again on all entities, including those already migrated. */
+  async rerunMigration(name, options) {
+    await this.send("POST", `/migrations/${encodeSegment(name)}/rerun`, options);
+  }
   /** Returns the names of the secrets. Their values cannot be read. */
   async secrets(options) {
     return (await this.send("GET", "/secrets", options)).data;

@@ -282,7 +282,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.functions, err = functions.New(cfg.Functions, functions.Parts{
 		Email: s.functionEmailSender(), Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
 		Cluster: data, Node: string(s.Node.ID()), Directory: s.Directory, Data: s.Data, Validator: s.validator, CallPeer: s.front.CallPeer, Log: cfg.Log, Metrics: reg,
-		ServeAction: s.ServeAction, Paused: s.Node.Paused, Protocol: s.Node.Protocol, LowMemory: cfg.API.LowMemory,
+		ServeAction: s.ServeAction, Hold: proposer.Hold, Paused: s.Node.Paused, Protocol: s.Node.Protocol, LowMemory: cfg.API.LowMemory,
 	})
 	if err != nil {
 		return err

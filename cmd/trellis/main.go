@@ -54,7 +54,7 @@ func newRoot() *cobra.Command {
 	// extra arguments.
 	root.Flags().BoolP("version", "v", false, "print the version")
 	root.AddCommand(newServe(), newDev(), newCluster(), newCertificates(), newCheck(), newBackup(), newRestore(), newRecover(), newExport(), newImport(), newPull(), newDiff(), newApply(), newTypes(),
-		newDeploy(), newUndeploy(), newSite(), newHosts(), newQuota(), newAdvice(), newCall(), newLogs(), newCalls(), newSecrets(), newKeys(), newAudit(), newMCP(), newVersion())
+		newDeploy(), newUndeploy(), newSite(), newHosts(), newQuota(), newAdvice(), newCall(), newLogs(), newCalls(), newMigrations(), newSecrets(), newKeys(), newAudit(), newMCP(), newVersion())
 	root.AddCommand(newInit(), newLogin(), newLogout(), newToken())
 	rejectUnknownInput(root)
 	return root

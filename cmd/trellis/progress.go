@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"strings"
 	"time"
 )
 
@@ -11,6 +12,8 @@ import (
 type progress struct {
 	out       io.Writer
 	terminal  bool
+	task      string // if not empty, the progress counts entities instead of lines, and has a bar
+	skipped   uint64 // initial value of done, which does not count toward the rate
 	total     uint64
 	done      uint64
 	startTime time.Time
@@ -30,6 +33,12 @@ func (p *progress) start(out io.Writer, total uint64) {
 	p.next = p.startTime.Add(p.interval())
 }
 
+// startEntities is like start for a named task that has already processed some entities.
+func (p *progress) startEntities(out io.Writer, task string, done uint64) {
+	p.start(out, 0)
+	p.task, p.done, p.skipped = task, done, done
+}
+
 func (p *progress) interval() time.Duration {
 	if p.terminal {
 		return terminalProgressInterval
@@ -37,7 +46,7 @@ func (p *progress) interval() time.Duration {
 	return logProgressInterval
 }
 
-// add records n more processed lines, and prints an update if one is due.
+// add records n more processed items, and prints an update if one is due.
 func (p *progress) add(n uint64) {
 	p.done += n
 	now := time.Now()
@@ -45,7 +54,7 @@ func (p *progress) add(n uint64) {
 		return
 	}
 	p.next = now.Add(p.interval())
-	text := formatProgress(p.done, p.total, now.Sub(p.startTime))
+	text := p.format(now.Sub(p.startTime))
 	if p.terminal {
 		fmt.Fprintf(p.out, "\r\x1b[K%s", text)
 		p.drawn = true
@@ -54,10 +63,16 @@ func (p *progress) add(n uint64) {
 	fmt.Fprintln(p.out, text)
 }
 
-// formatProgress formats the number of lines processed, the processing rate and the estimated
+// format formats the number of items processed, the processing rate and the estimated
 // remaining time.
-func formatProgress(done, total uint64, elapsed time.Duration) string {
-	rate := float64(done) / max(elapsed.Seconds(), 1e-3)
+func (p *progress) format(elapsed time.Duration) string {
+	done, total, prefix, unit := p.done, p.total, "", " lines"
+	rate := float64(done-p.skipped) / max(elapsed.Seconds(), 1e-3)
+	if p.task != "" { // A line that is wider than the terminal cannot be redrawn.
+		const width = 10
+		total, unit = max(total, done, 1), ""
+		prefix = fmt.Sprintf("%.18s [%-*s] ", p.task, width, strings.Repeat("=", int(width*done/total)))
+	}
 	if total == 0 {
 		return fmt.Sprintf("%d lines read, %.0f/s", done, rate)
 	}
@@ -65,7 +80,7 @@ func formatProgress(done, total uint64, elapsed time.Duration) string {
 	if total > done && rate > 0 {
 		remaining = (time.Duration(float64(total-done)/rate) * time.Second).String() + " left"
 	}
-	return fmt.Sprintf("%d of %d lines (%d%%), %.0f/s, %s", done, total, 100*done/total, rate, remaining)
+	return fmt.Sprintf("%s%d of %d%s (%d%%), %.0f/s, %s", prefix, done, total, unit, 100*done/total, rate, remaining)
 }
 
 // clear erases the progress line from the terminal, so that other output can be printed.

@@ -34,7 +34,7 @@ export interface Deployment {
   deployed: number
   functions: {
     name: string
-    kind: 'query' | 'mutation' | 'action' | 'endpoint' | 'before' | 'after'
+    kind: 'query' | 'mutation' | 'action' | 'endpoint' | 'before' | 'after' | 'migration'
     allow?: 'anyone' | 'users' | string[]
     /** The paths of an endpoint on the application's site. */
     paths?: string[]
@@ -53,7 +53,7 @@ export interface FunctionRun {
   function: string
   /** `unknown` means that a queued call named a function that is not deployed. */
   kind: Deployment['functions'][number]['kind'] | 'email' | 'unknown'
-  /** `guest`, `admin`, `user:{username}`, `trigger`, `schedule` or `cron`. */
+  /** `guest`, `admin`, `user:{username}`, `trigger`, `schedule`, `cron`, `migration` or `dry run`. */
   caller: string
   outcome: 'ok' | 'rejected' | 'failed' | 'overloaded'
   durationMs: number
@@ -71,6 +71,36 @@ export interface QueuedCall {
   due: number
   attempts: number
   lastError?: string
+}
+
+/** The progress of a data migration. `removed` means unfinished and no longer deployed. */
+export interface Migration {
+  name: string
+  collection: string
+  state: 'pending' | 'running' | 'finished' | 'failed' | 'canceled' | 'removed'
+  processed: number
+  changed: number
+  /** An estimate of the final value of `processed`. */
+  total: number
+  started?: number
+  finished?: number
+  error?: string
+  /** The UUID of the entity at which the migration failed. */
+  entity?: string
+}
+
+/** The result of a dry run for consecutive entities of one collection. */
+export interface MigrationDryRun {
+  /** The unfinished migrations. One whose handler fails in this page has the state `failed`. */
+  migrations: Migration[]
+  collection?: string
+  processed: number
+  changed: number
+  /** The number of entities that violate the schema after all migrations. */
+  invalid: number
+  violations?: { uuid: string; reason: string }[]
+  /** Continues the dry run. The last page has none. */
+  cursor?: string
 }
 
 /** Manages the functions of an application. Create one with `Management.functions`. */
@@ -146,6 +176,42 @@ export class Functions {
   /** Deletes a queued or failed call. */
   async deleteCall(id: string, options?: RequestOptions): Promise<void> {
     await this.send('DELETE', '/calls/' + encodeSegment(id), options)
+  }
+
+  /** Returns the data migrations in the order in which they run. */
+  async migrations(options?: RequestOptions): Promise<Migration[]> {
+    return (await this.send('GET', '/migrations', options)).data
+  }
+
+  /**
+   * Runs one page of the unfinished migrations without writing. `code` replaces the deployed
+   * functions, and `schemas` replaces the stored schemas of the named collections.
+   */
+  async dryRunMigrations(
+    request: {
+      code?: string
+      sourceMap?: string
+      schemas?: Record<string, object | null>
+      cursor?: string
+    } = {},
+    options?: RequestOptions,
+  ): Promise<MigrationDryRun> {
+    return (await this.send('POST', '/migrations/dry-run', options, request)).data
+  }
+
+  /** Resumes a failed or canceled migration where it stopped. */
+  async retryMigration(name: string, options?: RequestOptions): Promise<void> {
+    await this.send('POST', `/migrations/${encodeSegment(name)}/retry`, options)
+  }
+
+  /** Stops a migration. Its changes remain, and later migrations wait. */
+  async cancelMigration(name: string, options?: RequestOptions): Promise<void> {
+    await this.send('POST', `/migrations/${encodeSegment(name)}/cancel`, options)
+  }
+
+  /** Runs a migration again on all entities, including those already migrated. */
+  async rerunMigration(name: string, options?: RequestOptions): Promise<void> {
+    await this.send('POST', `/migrations/${encodeSegment(name)}/rerun`, options)
   }
 
   /** Returns the names of the secrets. Their values cannot be read. */

@@ -52,6 +52,8 @@ export type {
   FunctionResult,
   FunctionRun,
   Functions,
+  Migration,
+  MigrationDryRun,
   QueuedCall,
 } from './functions.js'
 export type {

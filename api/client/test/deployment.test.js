@@ -66,6 +66,24 @@ test('the client deploys, calls and manages functions', async () => {
     await new Promise((done) => setTimeout(done, 50))
   await functions.retryCall(failedCall.id)
 
+  await admin.collection('gauges').create({ n: 1 })
+  const migrations = {
+    code: `import { migration } from 'trellis'
+      export const double = migration({ collection: 'gauges' }, (ctx, e) => ({ ...e, n: 2 * e.n }))`,
+  }
+  assert.equal((await functions.dryRunMigrations(migrations)).changed, 1)
+  for (const start of [
+    () => functions.deploy(migrations),
+    () => functions.rerunMigration('double'),
+  ]) {
+    await start()
+    while ((await functions.migrations())[0].state !== 'finished')
+      await new Promise((done) => setTimeout(done, 50))
+  }
+  await functions.retryMigration('double')
+  await assert.rejects(functions.cancelMigration('double'), /has finished/)
+  assert.equal((await admin.collection('gauges').first()).n, 4)
+
   await functions.undeploy()
   await assert.rejects(admin.call('echo'), NotFoundError)
 })

@@ -129,6 +129,9 @@ func changeCall(c *route.Call) (*wire.Response, error) {
 	if err != nil || !found {
 		return nil, cmp.Or[error](err, fault.New(fault.EntityNotFound, "call %.40q not found; it may have completed", id))
 	}
+	if call.Function == entity.MigrationsCall {
+		return nil, invalid("this call runs the migrations; cancel or retry a migration instead")
+	}
 	ref, err := call.ref()
 	if err == nil {
 		err = c.Apply(command.ChangeCall{Call: ref, Change: change})

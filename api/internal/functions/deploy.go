@@ -107,20 +107,17 @@ func (s *Service) submit(c *route.Call, dryRun bool) (*wire.Response, error) {
 	defer release()
 	ctx, cancel := context.WithTimeout(ctx, deployTimeout)
 	defer cancel()
-	exports, err := s.listExports(ctx, app, sandbox.Bundle{Code: in.Code, SourceMap: in.SourceMap})
+	loaded, err := s.loadBundle(ctx, app, sandbox.Bundle{Code: in.Code, SourceMap: in.SourceMap})
 	if err != nil {
 		return nil, err
 	}
-	decoded := 24 * int64(len(exports)) // A few bytes of code can generate the longest list.
-	decoded += 2 * int64(len(body))     // the command and its encoding
-	if !s.engine.Reserve(app.Organization, decoded) {
+	defer s.unload(loaded)
+	encoded := 2 * int64(len(body)) // the command and its encoding
+	if !s.engine.Reserve(app.Organization, encoded) {
 		return nil, errNoMemory()
 	}
-	defer s.engine.Release(app.Organization, decoded)
-	op := command.Deploy{Code: []byte(in.Code), SourceMap: []byte(in.SourceMap)}
-	if op.Manifest, err = s.parseManifest(ctx, exports); err != nil {
-		return nil, err
-	}
+	defer s.engine.Release(app.Organization, encoded)
+	op := command.Deploy{Manifest: loaded.manifest, Code: []byte(in.Code), SourceMap: []byte(in.SourceMap)}
 	if dryRun {
 		return compareDeployment(c, &op)
 	}
@@ -162,8 +159,39 @@ func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
 	return wire.Management("delete functions").Field("data", deploymentReference{Number: out.Handled}), nil
 }
 
-// listExports loads a bundle and returns its unvalidated list of definitions.
-func (s *Service) listExports(ctx context.Context, app *wire.Application, b sandbox.Bundle) (exports string, err error) {
+// loadBundle validates a bundle, and returns it as an uncached deployment with the number 0. The
+// caller must pass the result to [Service.unload].
+func (s *Service) loadBundle(ctx context.Context, app *wire.Application, b sandbox.Bundle) (_ *deployed, err error) {
+	program := s.engine.NewProgram(sandbox.Source{Org: app.Organization, Library: s.libraries[basicProgram], Bundle: func(context.Context) (sandbox.Bundle, error) { return b, nil }})
+	d := &deployed{app: app.Number, org: app.Organization}
+	d.programs[basicProgram] = program
+	defer func() {
+		if err != nil {
+			s.unload(d)
+		}
+	}()
+	exports, err := s.listExports(ctx, app, program)
+	if err != nil {
+		return nil, err
+	}
+	size := 24 * int64(len(exports)) // A few bytes of code can generate the longest list.
+	if !s.engine.Reserve(d.org, size) {
+		return nil, errNoMemory()
+	}
+	d.size = size
+	if d.manifest, err = s.parseManifest(ctx, exports); err != nil {
+		return nil, err
+	}
+	return d, s.checkMigrations(ctx, d.app, &d.manifest)
+}
+
+func (s *Service) unload(d *deployed) {
+	d.programs[basicProgram].Close()
+	s.engine.Release(d.org, d.size)
+}
+
+// listExports loads a program and returns its unvalidated list of definitions.
+func (s *Service) listExports(ctx context.Context, app *wire.Application, program *sandbox.Program) (exports string, err error) {
 	defer func() {
 		if f := guestFailure(err); f != nil {
 			err = invalid("failed to load the functions: %s", f.describe())
@@ -171,8 +199,6 @@ func (s *Service) listExports(ctx context.Context, app *wire.Application, b sand
 			err = s.sandboxError(app, err)
 		}
 	}()
-	program := s.engine.NewProgram(sandbox.Source{Org: app.Organization, Library: s.libraries[basicProgram], Bundle: func(context.Context) (sandbox.Bundle, error) { return b, nil }})
-	defer program.Close()
 	host := func(_ context.Context, _ *sandbox.Run, op, payload string) (string, error) {
 		if op != "manifest" {
 			return "", sandbox.ErrMisuse

@@ -25,15 +25,16 @@ var (
 
 	kindNames = []string{
 		entity.FunctionQuery: "query", entity.FunctionMutation: "mutation", entity.FunctionAction: "action",
-		entity.FunctionEndpoint: "endpoint", entity.FunctionBefore: "before", entity.FunctionAfter: "after",
+		entity.FunctionEndpoint: "endpoint", entity.FunctionBefore: "before", entity.FunctionAfter: "after", entity.FunctionMigration: "migration",
 	}
 	kindOptions = map[entity.FunctionKind][]string{
-		entity.FunctionQuery:    {"allow", "args"},
-		entity.FunctionMutation: {"allow", "args", "cron"},
-		entity.FunctionAction:   {"allow", "args", "cron"},
-		entity.FunctionEndpoint: {"allow", "path"},
-		entity.FunctionBefore:   {"collection"},
-		entity.FunctionAfter:    {"collection"},
+		entity.FunctionQuery:     {"allow", "args"},
+		entity.FunctionMutation:  {"allow", "args", "cron"},
+		entity.FunctionAction:    {"allow", "args", "cron"},
+		entity.FunctionEndpoint:  {"allow", "path"},
+		entity.FunctionBefore:    {"collection"},
+		entity.FunctionAfter:     {"collection"},
+		entity.FunctionMigration: {"collection"},
 	}
 )
 
@@ -70,7 +71,7 @@ func (s *Service) parseManifest(ctx context.Context, text string) (m entity.Mani
 			switch other := &m.Functions[j]; {
 			case other.Name == f.Name:
 				return m, invalid("function %q is exported twice", f.Name)
-			case f.Collection != "" && other.Collection == f.Collection && other.Kind == f.Kind:
+			case f.Collection != "" && !isMigration(&f) && other.Collection == f.Collection && other.Kind == f.Kind:
 				return m, invalid("collection %s can have only one %q function (got %s and %s)", f.Collection, kindNames[f.Kind], other.Name, f.Name)
 			}
 		}
@@ -108,7 +109,7 @@ func (s *Service) parseExport(ctx context.Context, e *export) (f entity.Function
 			return f, err
 		}
 	}
-	if f.Kind == entity.FunctionBefore || f.Kind == entity.FunctionAfter {
+	if slices.Contains(kindOptions[f.Kind], "collection") {
 		f.Collection, err = s.parseCollection(f.Kind, e.Options["collection"])
 	}
 	return f, err
@@ -139,10 +140,13 @@ func (s *Service) parseArgs(ctx context.Context, value []byte) (string, error) {
 	return *text, nil
 }
 
-// parseCollection returns the canonical name of the collection of a hook or a trigger.
+// parseCollection returns the canonical name of the collection that a function declares.
 func (s *Service) parseCollection(kind entity.FunctionKind, value []byte) (string, error) {
 	var name string
 	if json.Unmarshal(value, &name) != nil {
+		if kind == entity.FunctionMigration {
+			return "", invalid("the option collection must be the name of a collection")
+		}
 		return "", invalid("the first argument must be the name of a collection")
 	}
 	typ, err := s.parts.Data.Type(name)
@@ -151,6 +155,8 @@ func (s *Service) parseCollection(kind entity.FunctionKind, value []byte) (strin
 		return "", err
 	case kind == entity.FunctionBefore && !schema.IsData(typ.Collection) && typ.Grantee != schema.User:
 		return "", invalid("built-in collection %s cannot have a hook", typ.Collection)
+	case kind == entity.FunctionMigration && !schema.IsData(typ.Collection) && typ.Grantee != schema.User:
+		return "", invalid("built-in collection %s cannot have a migration", typ.Collection)
 	case !entities.HasStoredForm(typ):
 		return "", invalid("collection %s has no change feed, so it cannot have a trigger", typ.Collection)
 	}

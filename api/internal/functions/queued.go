@@ -87,13 +87,16 @@ func (s *Service) attemptCall(ctx context.Context, app *wire.Application, id ent
 	}
 	defer s.engine.Release(app.Organization, size)
 	var change command.ChangeCall
-	if call.Kind == entity.CallEmail {
+	switch {
+	case call.Kind == entity.CallEmail:
 		change = s.sendEmail(ctx, app, &call.Call)
-	} else if change, err = s.callFunction(ctx, app, d, &call); err != nil {
-		return err
+	case call.Function == entity.MigrationsCall:
+		change, err = s.migrate(ctx, app)
+	default:
+		change, err = s.callFunction(ctx, app, d, &call)
 	}
-	if change.Change == 0 {
-		return nil
+	if err != nil || change.Change == 0 {
+		return err
 	}
 	if change.Call, err = call.ref(); err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 
 // Routes returns the routes that call, deploy and inspect functions.
 func (s *Service) Routes() []route.Route {
+	migration := map[string]string{"migration": "name of the migration"}
 	return []route.Route{{
 		Pattern: "POST " + route.InApp + "/_functions/{name}", Handle: s.serve, BodyBytes: maxBody,
 		Allow: route.CheckedByHandler | route.AllClients, Audit: route.NotAudited,
@@ -62,6 +63,28 @@ func (s *Service) Routes() []route.Route {
 		Allow: route.Members | route.APIKeys, Audit: "functions.call.delete", Flags: route.OpaqueBody,
 		Doc:      "Deletes a call. Deleting the queued call of a cron schedule skips that time.",
 		Response: route.Result[callReference]{},
+	}, {
+		Pattern: "GET " + route.App + "/functions/migrations", Handle: s.listMigrations, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Lists the data migrations of an application with their progress, in the order in which they run.", Response: route.List[Migration]{},
+	}, {
+		Pattern: "POST " + route.App + "/functions/migrations/dry-run", Handle: s.dryRun, Needs: route.AppData, BodyBytes: route.LargeBody,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.OpaqueBody,
+		Doc:     "Runs the unfinished migrations without writing. Repeat the request with each `cursor`, and add up the counts.",
+		Request: dryRunRequest{}, Response: route.Result[dryRunPage]{},
+		Example: `{"code": "import { migration } from 'trellis'; export const addStock = migration({ collection: 'items' }, (ctx, item) => ({ stock: 0, ...item }))"}`,
+	}, {
+		Pattern: "POST " + route.App + "/functions/migrations/{migration}/retry", Handle: s.changeMigration("retry", retryMigration), Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "functions.migration.retry", Flags: route.OpaqueBody,
+		Doc: "Resumes a failed or canceled migration where it stopped.", Placeholders: migration, Response: route.Envelope{},
+	}, {
+		Pattern: "POST " + route.App + "/functions/migrations/{migration}/cancel", Handle: s.changeMigration("cancel", cancelMigration), Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "functions.migration.cancel", Flags: route.OpaqueBody,
+		Doc: "Stops a migration. Its changes remain, and later migrations wait.", Placeholders: migration, Response: route.Envelope{},
+	}, {
+		Pattern: "POST " + route.App + "/functions/migrations/{migration}/rerun", Handle: s.changeMigration("rerun", rerunMigration), Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "functions.migration.rerun", Flags: route.OpaqueBody,
+		Doc: "Runs a migration again on all entities, including those already migrated.", Placeholders: migration, Response: route.Envelope{},
 	}, {
 		Pattern: "GET " + route.App + "/functions/secrets", Handle: s.listSecrets, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,

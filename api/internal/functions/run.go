@@ -29,7 +29,7 @@ const maxErrorText = 4 << 10
 type caller struct {
 	entity.Cause
 	username string // name of Cause.User
-	label    string // logged as "guest", "admin", "user:NAME", "trigger", "schedule" or "cron"
+	label    string // name in the log, such as "guest", "user:NAME" or "cron"
 }
 
 // hostOp serves one operation of guest code. A client error is thrown in the guest, which can catch
@@ -55,6 +55,8 @@ func runtimeOf(kind entity.FunctionKind) *runtime {
 		return &queryRuntime
 	case entity.FunctionMutation, entity.FunctionAfter:
 		return &mutationRuntime
+	case entity.FunctionMigration:
+		return &migrationRuntime
 	case entity.FunctionAction, entity.FunctionEndpoint:
 		return &actionRuntime
 	default:
@@ -89,6 +91,8 @@ type run struct {
 	watched *entities.ReadSet
 	// endpoint is nil unless the function is an endpoint.
 	endpoint *endpointCall
+	// step is nil unless the function is a migration.
+	step *migrationStep
 
 	// The following fields are valid during an attempt.
 	guest     *sandbox.Run
@@ -114,6 +118,9 @@ func (s *Service) newRunWith(rt *runtime, app *wire.Application, d *deployed, f 
 
 // refresh switches the run to the deployment in v.
 func (r *run) refresh(ctx context.Context, v *storage.View) error {
+	if r.deployment.number == 0 { // The bundle of a dry run is not deployed.
+		return nil
+	}
 	d, err := r.s.programs.get(v, r.app)
 	if err != nil {
 		return err
@@ -136,6 +143,9 @@ func (r *run) refresh(ctx context.Context, v *storage.View) error {
 func (r *run) start(ctx context.Context) error {
 	r.record.Attempts++
 	r.record.Console, r.result, r.unhandled = nil, nil, ""
+	if r.step != nil {
+		r.step.stepAttempt = stepAttempt{}
+	}
 	program, err := r.s.program(r.deployment, r.runtime)
 	if err != nil {
 		return err

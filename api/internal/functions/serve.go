@@ -159,7 +159,7 @@ func (r *run) finishRequest(req *wire.Request, result *command.FunctionResult, e
 func (s *Service) authorize(ctx context.Context, req *wire.Request, name string, f *entity.Function) (err error) {
 	allowed := req.Access.Everything()
 	switch {
-	case f == nil || f.Kind == entity.FunctionBefore || f.Kind == entity.FunctionAfter:
+	case f == nil || f.Kind == entity.FunctionBefore || f.Kind == entity.FunctionAfter || isMigration(f):
 		if allowed {
 			return fault.New(fault.EntityNotFound, "the deployment has no callable function %.128q", name)
 		}

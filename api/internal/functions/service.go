@@ -66,6 +66,8 @@ type Parts struct {
 	Validator *validation.Validator
 	// CallPeer calls a handler of [Service.PeerCalls] on another node.
 	CallPeer func(ctx context.Context, node, path string, body []byte) ([]byte, error)
+	// Hold is [validation.Proposer.Hold].
+	Hold func(ctx context.Context, app entity.AppID, targets map[string][]string) error
 	// Paused reports whether the cluster is a restored copy that must not contact other systems.
 	Paused func() bool
 	// Protocol returns the protocol version that the cluster uses.
@@ -103,6 +105,9 @@ type Service struct {
 	runs      *prometheus.CounterVec
 	durations *prometheus.HistogramVec
 	conflicts prometheus.Counter
+
+	migrated   prometheus.Counter
+	migrations *prometheus.CounterVec
 }
 
 //go:embed js/*.js
@@ -163,6 +168,8 @@ func New(config Config, parts Parts) (*Service, error) {
 		runs:       metrics.CounterVec(parts.Metrics, "trellis_functions_runs_total", "Function runs by kind and outcome.", "kind", "outcome"),
 		durations:  metrics.Durations(parts.Metrics, "trellis_functions_run_duration_seconds", "Duration of function runs, including all attempts.", "kind"),
 		conflicts:  metrics.Counter(parts.Metrics, "trellis_functions_conflicts_total", "Attempts of mutations that failed validation."),
+		migrated:   metrics.Counter(parts.Metrics, "trellis_functions_migrated_entities_total", "Entities that the committed steps of migrations have processed."),
+		migrations: metrics.CounterVec(parts.Metrics, "trellis_functions_migrations_total", "Migrations that have stopped, by outcome: finished or failed.", "outcome"),
 	}, nil
 }
 

@@ -151,6 +151,11 @@ func (tx *transaction) change(ctx context.Context, c *collection, former *versio
 	if err != nil {
 		return nil, err
 	}
+	return tx.patch(ctx, c, former, body)
+}
+
+// patch is like [transaction.change] for a checked body whose numbers have their stored digits.
+func (tx *transaction) patch(ctx context.Context, c *collection, former *version, body []byte) ([]byte, error) {
 	put := &entities.Operation{Method: "PUT", Segments: []string{former.ID.String()}, Body: body}
 	put.Exists = true
 	op, err := tx.data.Build(c.Type, put)

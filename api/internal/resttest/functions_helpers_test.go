@@ -14,7 +14,7 @@ import (
 const (
 	shopPath      = "/acme/shop"
 	functionsPath = "/management/orgs/acme/apps/shop/functions"
-	prelude       = "import { query, mutation, action, endpoint, before, after, Rejection } from 'trellis';"
+	prelude       = "import { query, mutation, action, endpoint, before, after, migration, Rejection } from 'trellis';"
 )
 
 // shop is a client for the application acme/shop, which has the user "lee".

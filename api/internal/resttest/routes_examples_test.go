@@ -243,6 +243,15 @@ func adjustManagementExamples() {
 	}}
 	adjust("POST "+app+"/functions/calls/{call}/retry", failedCall)
 	adjust("DELETE "+app+"/functions/calls/{call}", failedCall)
+	adjust("POST "+app+"/functions/migrations/dry-run", routeExample{repeatable: true})
+	for _, action := range []string{"retry", "cancel", "rerun"} {
+		adjust("POST "+app+"/functions/migrations/{migration}/"+action, routeExample{before: func(f *fixture) {
+			f.do("POST", route.InApp+"/gauges", `{"n": 1}`)
+			f.do("PUT", app+"/functions", fmt.Sprintf(`{"code": %q}`, prelude+`export const broken = migration({collection: 'gauges'}, () => 1)`))
+			f.await(app+"/functions/calls", `"data":[]`)
+			f.app["migration"] = "broken"
+		}})
+	}
 }
 
 func adjustJobExamples() {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/document"
+	"github.com/trellisdb/trellis/api/internal/functions/history"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -86,6 +88,9 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	of := auth.Application{ID: app.ID}
 	o.hasData, o.keepsSettings = h.hasData(ctx, app.Number, o.replace), h.keepsSettings(ctx, app.Number, o.replace)
 	o.applySettings = func(a *transfer.Application) error { return h.apps.Carry(ctx, app.ID, a, o.export != nil) }
+	o.importMigrations = func(list []transfer.Migration) ([]string, error) {
+		return history.Import(records.Latest(ctx, h.cluster), app.Number, list)
+	}
 	o.target = &restoreTarget{ctx: ctx, h: h, app: app}
 	o.checkRules = func(rules *entity.RowRules) error { return h.dir.CheckGroupRules(ctx, of, app.Number, rules) }
 	o.checkSchema = func(t *schema.Type, text json.RawMessage) (*string, error) {

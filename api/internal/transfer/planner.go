@@ -70,6 +70,8 @@ type options struct {
 	keepsSettings func() (keeps, owned bool, err error)
 	// applySettings applies the imported application settings.
 	applySettings func(*transfer.Application) error
+	// importMigrations records the data migrations that the exported entities have passed through.
+	importMigrations func([]transfer.Migration) (warnings []string, err error)
 	// checkRules and checkGrant return an error if the import would let users add themselves to a
 	// group that a row-level rule depends on. checkRules checks imported rules, and checkGrant
 	// checks imported role permissions.
@@ -251,7 +253,12 @@ func extendBatch[T any](b *batch, line uint64, size int, maxSize limit) (*T, err
 func (p *planner) add(b *batch, line *transfer.Line) error {
 	switch line.Kind {
 	case transfer.KindApplication:
-		return p.addAccess(b, line)
+		if err := p.addAccess(b, line); err != nil {
+			return err
+		}
+		warnings, err := p.o.importMigrations(line.Application.Migrations)
+		b.warnings = append(b.warnings, warnings...)
+		return err
 	case transfer.KindCollection:
 		return p.addSettings(b, line)
 	case transfer.KindData:

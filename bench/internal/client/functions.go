@@ -53,3 +53,13 @@ func (f Functions) WaitForQueue(ctx context.Context, limit time.Duration) error 
 		return fmt.Errorf("queue of function calls is not empty after %s; first call: %v", limit, calls.Data[0])
 	})
 }
+
+// Migration is the progress of a data migration.
+type Migration struct{ State, Error string }
+
+// Migrations lists the application's data migrations.
+func (f Functions) Migrations() ([]Migration, error) {
+	var list struct{ Data []Migration }
+	err := f.call(http.MethodGet, "/migrations", nil, &list)
+	return list.Data, err
+}

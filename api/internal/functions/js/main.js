@@ -5,6 +5,7 @@ import { definitions, encode } from 'trellis:core'
 import { action, endpoint, event } from 'trellis:action'
 import before from 'trellis:before'
 import { toChange } from 'trellis:entity'
+import migration from 'trellis:migration'
 import mutation from 'trellis:mutation'
 import query from 'trellis:query'
 
@@ -15,12 +16,21 @@ function manifest() {
   const list = []
   for (const [name, value] of Object.entries(bundle)) {
     const definition = definitions.get(value)
+    if (definition?.kind === 'migration') continue
     if (definition) list.push({ name, kind: definition.kind, options: definition.options })
     // Constants and classes may be exported, but a plain function is probably meant to be called.
     else if (typeof value === 'function' && !/^class\b/.test(String(value)))
       throw new TypeError(
         `Export "${name}" is a plain function: wrap it in query(), mutation() or action(), or do not export it`,
       )
+  }
+  // The order of the declarations is the order in which migrations run.
+  for (const [value, { kind, options }] of definitions) {
+    if (kind !== 'migration') continue
+    const names = Object.keys(bundle).filter((name) => bundle[name] === value)
+    if (names.length !== 1)
+      throw new TypeError(`A migration of ${options.collection} must be exported exactly once`)
+    list.push({ name: names[0], kind, options })
   }
   host('manifest', encode(list))
 }
@@ -31,5 +41,6 @@ export default function (op, name) {
   const definition = definitions.get(bundle[name])
   if (definition?.kind !== op)
     throw new TypeError(`Export "${name}" is no longer the ${op} that was deployed`)
+  if (op === 'migration') return migration((name) => definitions.get(bundle[name]).handler)
   return kinds[op](definition.handler)
 }

@@ -20,3 +20,4 @@ export function before(collection, hook) {
   return define('before', { collection }, hook)
 }
 export const after = (collection, handler) => define('after', { collection }, handler)
+export const migration = (options, handler) => define('migration', options, handler)

@@ -21,6 +21,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/trellisdb/trellis/api/internal/functions/history"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/storage"
@@ -158,6 +159,9 @@ func (e *exporter) application() error {
 			line.Access = transfer.AccessOwner
 		}
 		if err := e.addAppModel(&line); err != nil {
+			return err
+		}
+		if line.Migrations, err = history.Export(e.view, e.App); err != nil {
 			return err
 		}
 		e.w.Application(line)

@@ -248,6 +248,19 @@ declare module 'trellis' {
     handler: Handler<MutationContext, Change<T & { readonly truncated?: true }>, unknown>,
   ): Definition<'after'>
 
+  /** The next version of a migrated entity. It must keep its `uuid`, as in `{ ...entity }`. */
+  export type Migrated = { readonly uuid: string; [property: string]: unknown } | void
+
+  /**
+   * Defines a data migration, which takes effect once for each entity of a collection. The handler
+   * returns a replacement, or edits the entity and returns nothing. Migrations start when they are
+   * deployed, run in the order of their declarations, and skip hooks and triggers. Never rename one.
+   */
+  export function migration<T extends object = Properties>(
+    options: { collection: string },
+    handler: Handler<MutationContext, Entity<T>, Migrated | Promise<Migrated>>,
+  ): Definition<'migration'>
+
   /** An expected failure. The caller gets status 400 with the reason and the message. */
   export class Rejection extends Error {
     constructor(reason: string, message?: string, options?: { property?: string })

@@ -1,0 +1,142 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/workload"
+)
+
+// renameCode is not idempotent, so that a repeated step is detected. It copies the counter that
+// the clients increment into the result, so that a stale read could overwrite their writes.
+const renameCode = `import { migration } from 'trellis'
+export const renamePrice = migration({ collection: 'listings' }, (ctx, { price, ...listing }) =>
+  ({ ...listing, amount: price, stats: { ...listing.stats, runs: listing.stats.runs + 1 } }))`
+
+const (
+	renameWriters = 6 // Half of the writers, one per node, update the same entity.
+	renameDelay   = 20 * time.Millisecond
+)
+
+// renameWork renames a required property with a data migration, while clients update the entities.
+// It changes the schema in the same stages as "trellis deploy".
+type renameWork struct {
+	client.Application
+	testCluster *testCluster
+	entities    int
+	views       []atomic.Int32 // acknowledged increments of each entity
+}
+
+func listingSchema(property string) string {
+	return fmt.Sprintf(`{"required":[%q],"additionalProperties":false,"properties":{%[1]q:{"type":"integer"},"name":{},"stats":{}}}`, property)
+}
+
+func (w *renameWork) setSchema(ctx context.Context, schema string) error {
+	q := w.Caller(0)
+	return errors.Join(q.Call(ctx, "PUT", w.Path("listings", "_settings"), []byte(`{"schema":`+schema+`}`), "", nil), q.Close())
+}
+
+func (w *renameWork) functions(node int) client.Functions {
+	return w.testCluster.functions(w.At(w.Nodes[node%len(w.Nodes)]))
+}
+
+func (w *renameWork) prepare(ctx context.Context) error {
+	w.views = make([]atomic.Int32, w.entities)
+	listings := workload.Entities{Collection: "listings", Append: func(dst []byte, n uint64) []byte {
+		return fmt.Appendf(dst, `{"name":"l%d","price":%[1]d,"stats":{"views":0,"runs":0}}`, n)
+	}}
+	if err := listings.Fill(ctx, w.Application, w.entities, nil); err != nil {
+		return err
+	}
+	if err := w.setSchema(ctx, `{"anyOf":[`+listingSchema("price")+`,`+listingSchema("amount")+`]}`); err != nil {
+		return err
+	}
+	// Start the JavaScript engine on all nodes, so that the first kill interrupts the migration.
+	for node := range w.Nodes {
+		if err := w.functions(node).Deploy(ctx, `import { query } from 'trellis'; export const idle = query(() => 0)`, time.Minute); err != nil {
+			return err
+		}
+	}
+	return w.functions(0).Deploy(ctx, renameCode, time.Minute)
+}
+
+func (w *renameWork) run(ctx context.Context) error {
+	var finished atomic.Bool
+	var writers sync.WaitGroup
+	errs := make([]error, renameWriters)
+	for number := range errs {
+		writers.Go(func() { errs[number] = w.write(ctx, number, &finished) })
+	}
+	err := w.await(ctx)
+	if err == nil {
+		err = w.setSchema(ctx, listingSchema("amount"))
+	}
+	finished.Store(true)
+	writers.Wait()
+	return errors.Join(append(errs, err)...)
+}
+
+func (w *renameWork) await(ctx context.Context) error {
+	for node := 0; ; node++ {
+		list, err := w.functions(node).Migrations() // The node may be down.
+		if len(list) == 1 && list[0].State == "finished" {
+			return nil
+		}
+		if len(list) == 1 && list[0].State == "failed" {
+			return fmt.Errorf("migration failed: %s", list[0].Error)
+		}
+		if stopped := client.Sleep(ctx, 500*time.Millisecond); stopped != nil {
+			return errors.Join(stopped, err)
+		}
+	}
+}
+
+func (w *renameWork) write(ctx context.Context, number int, finished *atomic.Bool) (err error) {
+	q := w.Caller(number)
+	for i := 0; err == nil && !finished.Load(); i++ {
+		n := w.entities / 2
+		if number >= renameWriters/2 {
+			n = rand.N(w.entities)
+		}
+		body := fmt.Appendf(nil, `{"operations":[{"method":"PUT","path":"/listings/l%d","add":{"stats.views":1}}]}`, n)
+		if err = q.Call(ctx, "POST", w.Path("_batch"), body, fmt.Sprintf("view-%d-%d", number, i), nil); err == nil {
+			w.views[n].Add(1)
+			err = client.Sleep(ctx, renameDelay)
+		}
+	}
+	return errors.Join(err, q.Close())
+}
+
+func (w *renameWork) verify(ctx context.Context) error {
+	q, count, writes := w.Caller(0), 0, 0
+	err := q.Walk(ctx, "listings", 1000, func(raw json.RawMessage) error {
+		var e struct {
+			Name          string
+			Price, Amount *int
+			Stats         struct{ Views, Runs int32 }
+		}
+		if err := json.Unmarshal(raw, &e); err != nil {
+			return err
+		}
+		if e.Price != nil || e.Amount == nil || e.Name != fmt.Sprint("l", *e.Amount) || e.Stats.Runs != 1 {
+			return fmt.Errorf("entity was not migrated exactly once: %s", raw)
+		}
+		if want := w.views[*e.Amount].Load(); e.Stats.Views != want {
+			return fmt.Errorf("entity must have %d views: %s", want, raw)
+		}
+		count, writes = count+1, writes+int(e.Stats.Views)
+		return nil
+	})
+	if err := errors.Join(err, q.Close()); err != nil {
+		return err
+	}
+	fmt.Fprintf(w.testCluster.out, "rename: checked %d entities and %d concurrent writes\n", count, writes)
+	return checkCount(w.Target, "listings", count, w.entities)
+}
