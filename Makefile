@@ -16,7 +16,7 @@ short_run = $(if $(SHORT),-run $(call pattern,$(1)))
 SHORT_E2E = TestClusterSurvivesLeaderKills TestAcknowledgedWritesSurviveKill TestBackupUnderLoad \
 	TestCountersAreExactAcrossFailover TestWebhookSurvivesLeaderKill TestRecoverFromSingleSurvivor \
 	TestPermissionChangesApplyOnEveryNode TestTLSForTheAPIAndBetweenNodes TestSoakPasses \
-	TestSoakDetects TestFailoverMeasuresDowntime TestRunComparesClusterWithSingleNode TestGuideExamples
+	TestSoakDetects TestDevProject TestFailoverMeasuresDowntime TestRunComparesClusterWithSingleNode TestGuideExamples
 SHORT_TRANSPORT = TestGoldenResponses TestAccess$$ TestForward TestRandomChanges TestRawUploads \
 	TestUploadAndDownload TestRangesAndConditions TestInterruptedUpload TestZipStream \
 	TestFileRoundTrip TestIdempotency TestRetryReplays TestRateLimits$$ TestRotationRevokes \

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -43,14 +44,24 @@ type devCluster struct {
 	out     io.Writer
 
 	localWebhooks bool
+	// standalone is true if the only node needs no cluster and gossip ports.
+	standalone bool
+	env        []string // defaults for the nodes' environment variables
+	// onReady, if not nil, runs once the nodes serve requests. The nodes stop when it returns.
+	onReady func(ctx context.Context, superuserPassword string) error
 }
 
 func newDev() *cobra.Command {
 	d := &devCluster{}
 	c := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a local cluster for development",
-		Long: `Run a multi-node cluster on this machine, with one process per node. By default,
+		Short: "Run a project, or a local cluster, for development",
+		Long: `In a project, start a server, create the application, and deploy the project
+whenever you save a file. The command prints function logs and emails, reads
+secrets from .env.local, and stores data in .trellis. It never applies a
+destructive change. While it runs, other commands in the project need no login.
+
+Elsewhere, run a cluster on this machine, with one process per node. By default,
 data is stored in ./trellis-dev and the APIs listen on ports 8080, 8081 and so on.
 You can kill a node to test failover. All nodes stop when this command exits.
 The available memory, or GOMEMLIMIT if it is set, is divided among the nodes.
@@ -60,11 +71,16 @@ is not set, a password is generated and saved to a file.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			d.out = c.OutOrStdout()
+			if p, err := findProject(); err != nil {
+				return err
+			} else if p != nil {
+				return d.runProject(c, p)
+			}
 			return d.run(c.Context())
 		},
 	}
-	c.Flags().IntVar(&d.nodes, "nodes", 3, "number of nodes in the cluster, from 1 to 5")
-	c.Flags().StringVar(&d.dataDir, "data-dir", "trellis-dev", "parent directory of the nodes' data directories")
+	c.Flags().IntVar(&d.nodes, "nodes", 3, "number of nodes in the cluster, from 1 to 5; a new project has 1")
+	c.Flags().StringVar(&d.dataDir, "data-dir", "trellis-dev", "parent directory of the nodes' data directories; a project uses .trellis")
 	c.Flags().IntVar(&d.port, "port", 8080, "API port of the first node; the other nodes use the following ports, and each node also uses its API port plus 1000 and plus 2000")
 	webhooks := serveSettings.Lookup("webhooks-allow-localhost")
 	c.Flags().BoolVar(&d.localWebhooks, webhooks.Key, false, webhooks.Help)
@@ -75,11 +91,18 @@ func (d *devCluster) run(ctx context.Context) error {
 	if d.nodes < 1 || d.nodes > 5 {
 		return fmt.Errorf("--nodes must be between 1 and 5 (got %d)", d.nodes)
 	}
-	if d.port < 1 || d.port+devGossipPortOffset+d.nodes > 65535 {
-		return fmt.Errorf("--port must be between 1 and %d (got %d)", 65535-devGossipPortOffset-d.nodes, d.port)
+	offsets := []int{0, devClusterPortOffset, devGossipPortOffset}
+	if d.standalone {
+		offsets = offsets[:1]
+	}
+	if limit := 65535 - slices.Max(offsets) - d.nodes; d.port < 1 || d.port > limit {
+		return fmt.Errorf("--port must be between 1 and %d (got %d)", limit, d.port)
 	}
 	if _, err := os.Stat(filepath.Join(d.dataDir, fmt.Sprintf("node-%d", d.nodes+1))); err == nil {
 		return fmt.Errorf("--nodes %d is too small: the existing cluster in %s has more nodes", d.nodes, d.dataDir)
+	}
+	if err := d.checkPorts(offsets); err != nil {
+		return err
 	}
 	for _, key := range devOverrides {
 		if os.Getenv(variableOf(key)) != "" {
@@ -109,7 +132,9 @@ func (d *devCluster) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(d.out, "node-%d: http://%s, process %d\n", i+1, d.addr(0, i), cmd.Process.Pid)
+		if !d.standalone {
+			fmt.Fprintf(d.out, "node-%d: http://%s, process %d\n", i+1, d.addr(0, i), cmd.Process.Pid)
+		}
 		running.Go(func() {
 			err := cmd.Wait()
 			if ctx.Err() == nil {
@@ -120,12 +145,38 @@ func (d *devCluster) run(ctx context.Context) error {
 			}
 		})
 	}
-	if d.awaitReady(ctx) {
+	switch {
+	case !d.awaitReady(ctx):
+	case d.onReady == nil:
 		d.printReady(passwordFile)
+	default:
+		if err := d.onReady(ctx, password); ctx.Err() == nil {
+			return err
+		}
 	}
 	<-ctx.Done()
 	if errors.Is(context.Cause(ctx), errAllNodesExited) {
 		return errAllNodesExited
+	}
+	return nil
+}
+
+// checkPorts returns an error if a node's port is in use. The command would otherwise mistake
+// another server for its own.
+func (d *devCluster) checkPorts(offsets []int) error {
+	for i := range d.nodes {
+		for _, offset := range offsets {
+			conn, err := net.DialTimeout("tcp", d.addr(offset, i), time.Second)
+			if err != nil {
+				continue
+			}
+			conn.Close()
+			remedy := fmt.Sprintf(`stop the program that uses it, or run "trellis dev --port %d"`, d.port+10)
+			if d.onReady != nil && offset == 0 {
+				remedy += `. If it is "trellis serve", you can also keep it: run "trellis login", and then "trellis deploy --watch"`
+			}
+			return fmt.Errorf("port %d is in use; %s", d.port+offset+i, remedy)
+		}
 	}
 	return nil
 }
@@ -181,12 +232,16 @@ func (d *devCluster) startNode(ctx context.Context, binary string, i int, secret
 	}
 	cmd := exec.CommandContext(ctx, binary, "serve", "--node-id", fmt.Sprintf("node-%d", i+1),
 		"--data-dir", filepath.Join(d.dataDir, fmt.Sprintf("node-%d", i+1)), "--http-addr", d.addr(0, i),
-		"--cluster-addr", d.addr(devClusterPortOffset, i), "--gossip-addr", d.addr(devGossipPortOffset, i),
-		"--bootstrap-expect", strconv.Itoa(d.nodes), "--log-level", "warn", "--shutdown-delay", "0s", "--functions-orgs", "*", "--functions-allow-private")
+		"--log-level", "warn", "--shutdown-delay", "0s", "--functions-orgs", "*", "--functions-allow-private")
+	if d.standalone {
+		secret = ""
+	} else {
+		cmd.Args = append(cmd.Args, "--cluster-addr", d.addr(devClusterPortOffset, i), "--gossip-addr", d.addr(devGossipPortOffset, i), "--bootstrap-expect", strconv.Itoa(d.nodes))
+	}
 	if d.localWebhooks {
 		cmd.Args = append(cmd.Args, "--webhooks-allow-localhost")
 	}
-	cmd.Env = append(os.Environ(), envPrefix+"JOIN="+strings.Join(others, ","), envPrefix+"CLUSTER_SECRET="+secret,
+	cmd.Env = append(slices.Concat(d.env, os.Environ()), envPrefix+"JOIN="+strings.Join(others, ","), envPrefix+"CLUSTER_SECRET="+secret,
 		envPrefix+"SUPERUSER_NAME="+defaults.Accounts.SuperuserName, envPrefix+"SUPERUSER_PASSWORD="+password,
 		fmt.Sprintf("GOMEMLIMIT=%d", server.ProcessMemory().Bytes/int64(d.nodes)))
 	cmd.Stderr = os.Stderr

@@ -1,8 +1,24 @@
 package main
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/http"
+	"net/url"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
 	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/api/openapi"
+	"github.com/trellisdb/trellis/api/server"
 )
 
 const (
@@ -10,6 +26,12 @@ const (
 	devDir = ".trellis"
 	// devServerFile is the file in devDir through which other commands find the running server.
 	devServerFile = "server.json"
+	// appTypesFile is the file in a project that receives the generated types.
+	appTypesFile = "trellis-app.d.ts"
+
+	// The administrator of a development server is the one that the guides use.
+	devAdmin         = "dana"
+	devAdminPassword = "s3same-open"
 )
 
 // devServer returns the URL and a token of the project's running development server. It returns nil
@@ -27,4 +49,179 @@ func (p *project) devServer() *credential {
 		return nil
 	}
 	return c
+}
+
+// runProject runs the nodes and keeps p deployed on them, until the command is interrupted.
+func (d *devCluster) runProject(cmd *cobra.Command, p *project) error {
+	if running := p.devServer(); running != nil && respondsOK(cmd.Context(), &http.Client{Timeout: requestTimeout}, running.URL+"/status") {
+		return fmt.Errorf(`"trellis dev" already runs this project at %s (process %d)`, running.URL, running.PID)
+	}
+	settings, err := nodeSettings("base-url", "domain", "trusted-proxies", "mail-spool")
+	if err != nil {
+		return err
+	}
+	if settings["base-url"]+settings["domain"]+settings["trusted-proxies"] != "" {
+		return errors.New(`base-url, domain and trusted-proxies must not be set, because the administrator of this server has a well-known password; to expose a server, use "trellis serve" and "trellis deploy --watch"`)
+	}
+	if !cmd.Flags().Changed("data-dir") {
+		d.dataDir = p.path(devDir)
+	}
+	existing, _ := fs.Glob(os.DirFS(d.dataDir), "node-[1-5]") // The pattern is valid.
+	if !cmd.Flags().Changed("nodes") {
+		d.nodes = max(1, len(existing))
+	} else if len(existing) > 0 && len(existing) != d.nodes {
+		return fmt.Errorf("--nodes must be %d for the data in %s; to start another cluster, add --data-dir %s", len(existing), d.dataDir, p.path(devDir, "cluster"))
+	}
+	s := &devSession{cmd: cmd, mailDir: p.path(devDir, "mail")}
+	if err := errors.Join(os.MkdirAll(s.mailDir, 0o700), os.WriteFile(p.path(devDir, ".gitignore"), []byte("*\n"), 0o600)); err != nil {
+		return err
+	}
+	if settings["mail-spool"] != "" {
+		s.mailDir = settings["mail-spool"]
+	}
+	s.apiClient = apiClient{url: "http://" + d.addr(0, 0), contentType: "application/json", project: p, env: localEnvironment}
+	d.standalone, d.localWebhooks, d.onReady = d.nodes == 1, true, s.run
+	d.env = []string{variableOf("mail-spool") + "=" + s.mailDir, variableOf("mail-from") + "=noreply@example.org"}
+	return d.run(cmd.Context())
+}
+
+// devSession keeps a project deployed on its development server.
+type devSession struct {
+	functionsClient
+	cmd     *cobra.Command
+	mailDir string
+	secrets map[string]string // the secrets that this session has stored in the application
+}
+
+func (s *devSession) run(ctx context.Context, superuserPassword string) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var mailer sync.WaitGroup
+	defer mailer.Wait()
+	defer cancel()
+	s.cmd.SetContext(ctx)
+	if s.userToken, err = s.signIn(ctx, defaults.Accounts.SuperuserName, superuserPassword, url.Values{"renewable": {"true"}}); err != nil {
+		return fmt.Errorf("sign in as the superuser: %w", err)
+	}
+	if err := s.ensureOrganization(localOrg, "/management/orgs", map[string]string{
+		"username": devAdmin, "name": "Dana Roe", "email": devAdmin + "@example.org", "password": devAdminPassword,
+	}); err != nil {
+		return err
+	}
+	path := s.project.path(devDir, devServerFile)
+	if err := (&credential{URL: s.url, Token: s.userToken, PID: os.Getpid()}).write(path); err != nil {
+		return err
+	}
+	defer os.Remove(path) //nolint:errcheck // Other commands ignore a leftover file.
+	mailer.Go(followEmails(ctx, s.mailDir, s.cmd.OutOrStdout()))
+
+	// The watcher reads the application's logs first. It repeats this call, and prints its error.
+	_ = s.prepare(s.project)
+	ready, problems := false, errorPrinter{out: s.cmd.ErrOrStderr()}
+	return s.watchProject(s.cmd, s.prepare, func(p *project, err error) {
+		if err == nil || !ready {
+			problems.print(ctx, s.writeTypes(p))
+		}
+		if !ready && ctx.Err() == nil {
+			s.printReady(p)
+			ready = true
+		}
+	})
+}
+
+// ensureOrganization posts body to path to create the named organization, unless it exists.
+func (s *devSession) ensureOrganization(name, path string, body map[string]string) error {
+	err := s.do(s.cmd.Context(), http.MethodGet, "/management/orgs/"+url.PathEscape(name), nil)
+	if hasStatus(err, http.StatusBadRequest) { // As in Usergrid, the status is not 404.
+		body["organization"] = name
+		err = s.exchange(s.cmd.Context(), requestTimeout, http.MethodPost, path, body, nil)
+	}
+	if err != nil {
+		return fmt.Errorf("create organization %s: %w", name, err)
+	}
+	return nil
+}
+
+// prepare creates the local environment's application if necessary, and stores its secrets.
+func (s *devSession) prepare(p *project) error {
+	target, err := p.environment(localEnvironment)
+	if err != nil {
+		return err
+	}
+	if target.Org != s.org || target.App != s.app {
+		s.org, s.app, s.secrets = target.Org, target.App, nil
+	}
+	if err := s.ensureOrganization(s.org, "/management/users/"+devAdmin+"/orgs", map[string]string{}); err != nil {
+		return err
+	}
+	d := newDeployment(s.cmd, &s.functionsClient)
+	d.create = true
+	if d.settings, err = p.settings(true); err != nil {
+		return err
+	}
+	if err := d.ensureApplication(s.cmd.Context()); err != nil {
+		return err
+	}
+	return s.storeSecrets(p)
+}
+
+// storeSecrets applies the changes to the file of local secrets. It keeps secrets that were set in
+// another way. An empty value counts as missing.
+func (s *devSession) storeSecrets(p *project) error {
+	secrets, err := p.localSecrets()
+	if err != nil {
+		return err
+	}
+	if s.secrets == nil {
+		s.secrets = map[string]string{}
+	}
+	for _, name := range slices.AppendSeq(slices.Sorted(maps.Keys(secrets)), maps.Keys(s.secrets)) {
+		switch value := secrets[name]; value {
+		case s.secrets[name]:
+			continue
+		case "":
+			err = s.manage(s.cmd.Context(), http.MethodDelete, "/secrets/"+name, nil, nil)
+		default:
+			err = s.manage(s.cmd.Context(), http.MethodPut, "/secrets/"+name, map[string]string{"value": value}, nil)
+		}
+		if err != nil && !hasStatus(err, http.StatusNotFound) {
+			return fmt.Errorf("update secret %s: %w", name, err)
+		}
+		s.secrets[name] = secrets[name]
+	}
+	return nil
+}
+
+// writeTypes updates the types of the application's entities and functions. It does not touch a
+// file that is up to date, so that it does not trigger file watchers.
+func (s *devSession) writeTypes(p *project) error {
+	document, err := s.fetchOpenAPI(s.cmd.Context())
+	if err != nil {
+		return fmt.Errorf("generate types: %w", err)
+	}
+	text, err := openapi.TypeScript(document, "")
+	if err != nil {
+		return fmt.Errorf("generate types: %w", err)
+	}
+	if dir, err := filepath.Rel(p.dir, p.functionsDir()); err == nil && p.functionsDir() != "" {
+		text += fmt.Sprintf("\n/** Usage with the client: new App<Collections, Functions>(address) */\nexport type Functions = typeof import(%q);\n", "./"+filepath.ToSlash(dir)+"/index.js")
+	}
+	path := p.path(appTypesFile)
+	switch old, _ := os.ReadFile(path); {
+	case string(old) == text:
+		return nil
+	case len(old) > 0 && !strings.HasPrefix(string(old), "// Generated by trellis"):
+		return fmt.Errorf("%s was not generated by Trellis; rename it to get generated types", path)
+	}
+	return os.WriteFile(path, []byte(text), 0o644)
+}
+
+func (s *devSession) printReady(p *project) {
+	base := strings.Replace(s.url, "127.0.0.1", "localhost", 1)
+	text := "\n"
+	if p.siteDir() != "" {
+		text += "  Site    " + strings.Replace(base, "//", "//"+s.app+"."+s.org+".", 1) + "/\n"
+	}
+	text += fmt.Sprintf("  API     %s/%s/%s\n  Guides  %[1]s/docs\n", base, s.org, s.app)
+	text += fmt.Sprintf("  Portal  %s%s#/%s/%s (username %s, password %s)\n", base, server.PortalPath, s.org, s.app, devAdmin, devAdminPassword)
+	fmt.Fprintln(s.cmd.OutOrStdout(), text+"\nReady. Save a file to deploy it, or press Ctrl-C to stop.")
 }

@@ -161,7 +161,7 @@ func devPort(t *testing.T) string {
 	for range 100 {
 		port := 9100 + rand.N(800)
 		free := true
-		for _, above := range []int{0, devClusterPortOffset, devGossipPortOffset} {
+		for _, above := range []int{0, 1, devClusterPortOffset, devClusterPortOffset + 1, devGossipPortOffset, devGossipPortOffset + 1} {
 			l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port+above)))
 			if free = free && err == nil; err == nil {
 				_ = l.Close() // the listener was never used

@@ -123,12 +123,13 @@ func TestFunctionsWorkAfterSetupLink(t *testing.T) {
 	w.OK(apitest.Call{Method: "POST", Path: "/management/orgs", Token: setup, Body: apitest.Object{
 		"organization": "my-org", "username": "me@example.org", "email": "me@example.org", "password": apitest.Password,
 	}})
-	runSteps(t, parseSteps(t, "README.md", "Quickstart"), w.URL, ".")
+	runSteps(t, append(parseSteps(t, "README.md", "Quickstart"), parseSteps(t, "docs/tutorials/quickstart.md", "Store and query data")...), w.URL, ".")
 
 	enterProject(t, "")
 	t.Setenv("TRELLIS_URL", w.URL)
 	expectCommand(t, "", "init", "Created")
 	expectCommand(t, "s3same-open", "login --username dana", "Signed in")
+	expectCommand(t, "", "deploy", "acme/demo is up to date")
 	expectCommand(t, "", "deploy functions --org acme --app sandbox", "is active")
 	if got := w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/_functions/hello"}).Str("data"); got != "Hello, world!" {
 		t.Errorf("got %q", got)
