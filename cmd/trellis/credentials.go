@@ -60,6 +60,17 @@ func loginFile(serverURL string) (string, error) {
 	return filepath.Join(dir, "trellis", fmt.Sprintf("login-%.16x.json", sha256.Sum256([]byte(serverID(serverURL))))), nil
 }
 
+// keyFile is like [loginFile] for an API key. In a project, each environment's application has its
+// own file, because a key may be valid for only one application.
+func (o *apiClient) keyFile() (string, error) {
+	path, err := loginFile(o.url)
+	if err != nil || o.project == nil {
+		return path, err
+	}
+	e, err := o.project.environment(o.env)
+	return fmt.Sprintf("%s-%.8x.json", strings.TrimSuffix(path, ".json"), sha256.Sum256([]byte(e.Org+"/"+e.App))), err
+}
+
 // readCredential reads a credential file. It returns nil if the file does not exist.
 func readCredential(path string) (*credential, error) {
 	text, err := os.ReadFile(path)
@@ -101,6 +112,11 @@ func (o *apiClient) storedToken(ctx context.Context) (string, error) {
 	path, err := loginFile(o.url)
 	if err != nil {
 		return "", nil // A user without a home directory cannot have signed in.
+	}
+	if keyPath, err := o.keyFile(); err == nil {
+		if _, err := os.Stat(keyPath); err == nil {
+			path = keyPath
+		}
 	}
 	c, err := readCredential(path)
 	if c == nil {

@@ -71,7 +71,7 @@ func TestDevProject(t *testing.T) {
 export const word = action(ctx => ctx.secrets.WORD)
 export const add = mutation(async ctx => {
   await ctx.collection('notes').create({ text: 'milk' })
-  await ctx.email.send({ to: 'ana@example.org', subject: 'Café', text: 'a=b', html: '<p>a' })
+  await ctx.sendEmail({ to: 'ana@example.org', subject: 'Café', text: 'a=b', html: '<p>a' })
   console.log('added a note')
 })`)
 	saveFile(t, "public/new.txt", "new file")

@@ -56,7 +56,8 @@ sent only to this server. It expires after 30 days without use.`,
 			return fmt.Errorf("%s does not use TLS; use an https:// URL, or pass --allow-http if you trust the network", c.url)
 		}
 		path, err := loginFile(c.url)
-		if err != nil {
+		keyPath, keyErr := c.keyFile()
+		if err := cmp.Or(err, keyErr); err != nil {
 			return err
 		}
 		ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
@@ -67,6 +68,7 @@ sent only to this server. It expires after 30 days without use.`,
 			*username = cmp.Or(*username, c.name)
 		}
 		if *apiKey {
+			path = keyPath
 			login.Token, err = c.promptForKey(ctx, in)
 		} else {
 			login.Token, err = c.promptForSession(ctx, in, *username)
@@ -77,6 +79,11 @@ sent only to this server. It expires after 30 days without use.`,
 		previous, _ := readCredential(path) // A corrupt file is replaced.
 		if err := login.write(path); err != nil {
 			return fmt.Errorf("store credential: %w", err)
+		}
+		if path != keyPath { // A stored key would take precedence over the session.
+			if err := os.RemoveAll(keyPath); err != nil {
+				return err
+			}
 		}
 		if previous != nil && !previous.isAPIKey() {
 			if err := c.revokeSession(ctx, previous.Token); err != nil {
@@ -154,27 +161,31 @@ func (o *apiClient) revokeSession(ctx context.Context, token string) error {
 func newLogout() *cobra.Command {
 	cmd := &cobra.Command{Use: "logout", Short: "Revoke and delete the stored credential for a server"}
 	return newAccountCommand(cmd, func(c *apiClient) error {
-		path, err := loginFile(c.url)
-		if err != nil {
+		sessionPath, err := loginFile(c.url)
+		keyPath, keyErr := c.keyFile()
+		if err := cmp.Or(err, keyErr); err != nil {
 			return err
 		}
-		switch login, err := readCredential(path); {
-		case err != nil:
-			return err
-		case login == nil:
-			fmt.Fprintln(cmd.OutOrStdout(), "Not signed in to", c.url)
-			return nil
-		case login.isAPIKey():
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning: the API key remains valid until an administrator revokes it, for example in the portal")
-		default:
-			if err := c.revokeSession(cmd.Context(), login.Token); err != nil {
-				return fmt.Errorf("revoke session: %w\nYou are still signed in. To discard the session without revoking it, delete %s", err, path)
+		result := "Not signed in to"
+		for _, path := range []string{keyPath, sessionPath} {
+			switch login, err := readCredential(path); {
+			case err != nil:
+				return err
+			case login == nil:
+				continue
+			case login.isAPIKey():
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: the API key remains valid until an administrator revokes it, for example in the portal")
+			default:
+				if err := c.revokeSession(cmd.Context(), login.Token); err != nil {
+					return fmt.Errorf("revoke session: %w\nYou are still signed in. To discard the session without revoking it, delete %s", err, path)
+				}
 			}
+			if err := os.Remove(path); err != nil {
+				return err
+			}
+			result = "Signed out of"
 		}
-		if err := os.Remove(path); err != nil {
-			return err
-		}
-		fmt.Fprintln(cmd.OutOrStdout(), "Signed out of", c.url)
+		fmt.Fprintln(cmd.OutOrStdout(), result, c.url)
 		return nil
 	})
 }

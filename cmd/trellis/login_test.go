@@ -61,7 +61,7 @@ func expectCommand(t *testing.T, stdin, line, want string) string {
 
 func TestLoginAndLogout(t *testing.T) {
 	w := apitest.NewWorld(t)
-	enterProject(t, fmt.Sprintf("environments: {local: {url: %q, app: shop}}", w.URL))
+	enterProject(t, fmt.Sprintf("environments: {local: {url: %q, app: shop}, other: {url: %[1]q, org: acme, app: sandbox}}", w.URL))
 	const me = "/management/users/me"
 	username := w.OK(apitest.Call{Path: me, Token: w.Acme.Owner}).Str("data", "username")
 	input := username + "\n" + apitest.Password + "\n"
@@ -105,6 +105,7 @@ func TestLoginAndLogout(t *testing.T) {
 	expectCommand(t, key, "login --api-key", "Signed in")
 	expectCommand(t, "", "pull", "version: 1")
 	expectCommand(t, "", "token", key)
+	expectCommand(t, "", "pull --env other", "!missing credentials")
 	expectCommand(t, "", "logout", "remains valid")
 	w.OK(apitest.Call{Method: "DELETE", Path: keys + "/" + created.Str("data", "id"), Token: w.Acme.Owner})
 	expectCommand(t, key, "login --api-key", "!401")
