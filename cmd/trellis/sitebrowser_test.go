@@ -383,3 +383,26 @@ func (tab *todoTab) addTask(text string, pictureWidth int) {
 	tab.evaluate(fmt.Sprintf(`add.text.value = %q; add.querySelector('button').click()`, text))
 	tab.await(`add.text.value ? 'saving' : 'saved'`, "saved")
 }
+
+// TestNewProjectInBrowser uses the page that "trellis init" creates, as two users.
+func TestNewProjectInBrowser(t *testing.T) {
+	url := startServer(t, t.TempDir(), "TRELLIS_PARTITIONS=1")
+	runSteps(t, parseSteps(t, "README.md", "Quickstart"), url, ".")
+	tab := &todoTab{t, browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP * 127.0.0.1"), chromedp.Flag("no-proxy-server", true))}
+	enterProject(t, "")
+	t.Setenv("TRELLIS_URL", url)
+	expectCommand(t, "", "init", "Created")
+	expectCommand(t, "s3same-open", "login --username dana", "Signed in")
+	expectCommand(t, "", "deploy", "up to date")
+	if err := chromedp.Do(tab.ctx, chromedp.Navigate(strings.Replace(url, "127.0.0.1", "demo.acme.localhost", 1))); err != nil {
+		t.Fatal(err)
+	}
+	for _, user := range []string{"ana", "bo"} {
+		tab.await("greeting.textContent", "Hello, world!")
+		tab.evaluate(`account.username.value = '` + user + `'; account.password.value = 'sunny-day-1'; signup.click()`)
+		tab.await("greeting.textContent", "Hello, "+user+"!")
+		tab.evaluate(`add.text.value = '<b>` + user + `'; add.requestSubmit()`)
+		tab.await("notes.textContent + message.textContent", "<b>"+user)
+		tab.evaluate("signout.click()")
+	}
+}
