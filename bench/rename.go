@@ -22,6 +22,7 @@ export const renamePrice = migration({ collection: 'listings' }, (ctx, { price, 
 
 const (
 	renameWriters = 6 // Half of the writers, one per node, update the same entity.
+	renameKills   = 2
 	renameDelay   = 20 * time.Millisecond
 )
 
@@ -32,6 +33,9 @@ type renameWork struct {
 	testCluster *testCluster
 	entities    int
 	views       []atomic.Int32 // acknowledged increments of each entity
+	// milestones schedules the kills by progress. A fixed interval could prevent all progress,
+	// because a restarted node must first compile the JavaScript engine.
+	milestones chan time.Time
 }
 
 func listingSchema(property string) string {
@@ -58,7 +62,7 @@ func (w *renameWork) prepare(ctx context.Context) error {
 	if err := w.setSchema(ctx, `{"anyOf":[`+listingSchema("price")+`,`+listingSchema("amount")+`]}`); err != nil {
 		return err
 	}
-	// Start the JavaScript engine on all nodes, so that the first kill interrupts the migration.
+	// Start the JavaScript engine on all nodes, so that the job does not measure that.
 	for node := range w.Nodes {
 		if err := w.functions(node).Deploy(ctx, `import { query } from 'trellis'; export const idle = query(() => 0)`, time.Minute); err != nil {
 			return err
@@ -84,7 +88,8 @@ func (w *renameWork) run(ctx context.Context) error {
 }
 
 func (w *renameWork) await(ctx context.Context) error {
-	for node := 0; ; node++ {
+	start := time.Now()
+	for node, kills := 0, 0; ; node++ {
 		list, err := w.functions(node).Migrations() // The node may be down.
 		if len(list) == 1 && list[0].State == "finished" {
 			return nil
@@ -92,7 +97,12 @@ func (w *renameWork) await(ctx context.Context) error {
 		if len(list) == 1 && list[0].State == "failed" {
 			return fmt.Errorf("migration failed: %s", list[0].Error)
 		}
-		if stopped := client.Sleep(ctx, 500*time.Millisecond); stopped != nil {
+		if len(list) == 1 && kills < renameKills && list[0].Processed > w.entities*(2*kills+1)/(2*renameKills+1) {
+			fmt.Fprintf(w.testCluster.out, "rename: %d entities migrated after %s\n", list[0].Processed, time.Since(start).Round(100*time.Millisecond))
+			w.milestones <- time.Now()
+			kills++
+		}
+		if stopped := client.Sleep(ctx, 250*time.Millisecond); stopped != nil {
 			return errors.Join(stopped, err)
 		}
 	}

@@ -65,7 +65,7 @@ func (s *survivalTest) newWork(name string) (work, client.Application) {
 	case "clear":
 		return &clearWork{first, s.entities}, first
 	case "rename":
-		return &renameWork{Application: first, testCluster: s.testCluster, entities: s.listings}, first
+		return &renameWork{Application: first, testCluster: s.testCluster, entities: s.listings, milestones: make(chan time.Time, renameKills)}, first
 	case "pages":
 		return &pagesWork{Application: first, testCluster: s.testCluster, cities: s.cities}, first
 	case "import":
@@ -170,7 +170,7 @@ func (s *survivalTest) runWork(ctx context.Context, name string) error {
 	done := make(chan error, 1)
 	startTime, s.peak = time.Now(), 0
 	go func() { done <- w.run(workCtx) }()
-	kills, err := s.killLeaders(workCtx, partition, done)
+	kills, err := s.killLeaders(workCtx, w, partition, done)
 	if err != nil {
 		stop()
 		return errors.Join(err, drain(done))
@@ -197,12 +197,14 @@ func drain(done <-chan error) error {
 
 // killLeaders repeatedly kills and restarts the leader of a partition until the job finishes. On
 // success, all nodes are running when it returns.
-func (s *survivalTest) killLeaders(ctx context.Context, partition int, done chan error) (kills int, err error) {
+func (s *survivalTest) killLeaders(ctx context.Context, w work, partition int, done chan error) (kills int, err error) {
 	c := s.cluster
 	for ; ; kills++ {
 		wait := time.After(s.killInterval / time.Duration(min(2, kills+1)))
 		if s.kills > 0 && kills == s.kills {
 			wait = nil
+		} else if rename, ok := w.(*renameWork); ok {
+			wait = rename.milestones
 		}
 		select {
 		case err := <-done:

@@ -55,7 +55,10 @@ func (f Functions) WaitForQueue(ctx context.Context, limit time.Duration) error 
 }
 
 // Migration is the progress of a data migration.
-type Migration struct{ State, Error string }
+type Migration struct {
+	State, Error string
+	Processed    int
+}
 
 // Migrations lists the application's data migrations.
 func (f Functions) Migrations() ([]Migration, error) {
