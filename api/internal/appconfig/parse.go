@@ -370,7 +370,7 @@ func (s *Service) parseSchemas(ctx context.Context, st *state, t *target, collec
 			return at(err, "collections", name, "schema")
 		}
 		settings := settingsOf(change)
-		t.warn(typ.Collection, model.KeyWarnings(&settings))
+		t.warn(typ.Collection, keyWarnings(&settings))
 		for _, r := range change.Model.References {
 			if t.changes[r.Collection] == nil && !entity.IsBuiltIn(r.Collection) {
 				t.warn(typ.Collection, []string{fmt.Sprintf("reference %s targets collection %s, which the configuration does not list; "+

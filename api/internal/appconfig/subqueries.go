@@ -53,3 +53,13 @@ func (t *target) reviewRules(st *state, protocol uint32) (changes []Change, err 
 	}
 	return changes, nil
 }
+
+// keyWarnings is like [model.KeyWarnings] for settings that are not stored yet, in which the paths
+// of the read rule do not follow their references.
+func keyWarnings(s *entity.Settings) []string {
+	expanded := *s
+	if r, err := rule.Decode(s.Rules[entity.RuleRead].Tree); err == nil { // An empty tree does not decode.
+		expanded.Rules[entity.RuleRead].Tree = model.ExpandRule(r, s).Tree()
+	}
+	return model.KeyWarnings(&expanded)
+}

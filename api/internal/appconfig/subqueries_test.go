@@ -24,3 +24,17 @@ func TestDiffReportsPathThatDoesNotFollowItsReference(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyWarningsFollowReferences(t *testing.T) {
+	r, text, err := rule.Parse("owner.friends = ${user}", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := entity.Settings{Stamp: `{"owner":"${user}"}`, Rules: entity.RowRules{{Text: text, Tree: r.Tree()}}}
+	for property, want := range map[string]int{"owner": 0, "title": 1} {
+		s.Model.Keys = [][]string{{property, "position"}}
+		if got := keyWarnings(&s); len(got) != want {
+			t.Errorf("key with %s: got warnings %q, want %d", property, got, want)
+		}
+	}
+}
