@@ -26,7 +26,8 @@ SHORT_RACE = Test.*(Concurrent|Contention|Contend|WinsRaces) TestRandomChanges T
 SHORT_BROWSER = TestBrowser$$ TestBrowserPortalSuggestsRelations TestBrowserSignsIn TestBrowserFirstRun TestBrowserUploads \
 	TestBrowserPortal$$ TestBrowserPortalAccess TestBrowserPortalBrowse TestBrowserPortalByKeyboard \
 	TestBrowserPortalCluster TestBrowserPortalDesignTracker TestBrowserPortalHostileData \
-	TestBrowserPortalAddsAdvisedIndex TestBrowserPortalManages TestClientInBrowser TestTodoPageAsSiteInBrowser
+	TestBrowserPortalAddsAdvisedIndex TestBrowserPortalManages TestClientInBrowser TestTodoPageAsSiteInBrowser \
+	TestBrowserDocs
 # Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
 HEAVY = TestAmplification$$ TestLargeStoredData$$
 
@@ -42,7 +43,7 @@ E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceR
 
 # JavaScript tools, and the sources that they format. See also .prettierignore.
 NODE_BIN = api/client/node_modules/.bin
-JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{src,test}/**/*.{js,ts}' \
+JS_SOURCES = 'api/internal/{portal,docsite}/**/*.{js,ts}' 'api/client/{src,test}/**/*.{js,ts}' \
 	cmd/trellis/testdata/paste.mjs api/client/build.js 'api/internal/functions/sandbox/**/*.{js,mjs}' 'api/internal/functions/js/**/*.js' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/starter/*/*.{js,ts}' 'bench/**/*.js' \
 	'api/internal/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
@@ -132,7 +133,7 @@ browser: api/client/node_modules
 client: api/client/node_modules
 	cd api/client && node build.js
 
-# Rebuilds the committed libraries of the portal. Requires Node.js and npm.
+# Rebuilds the committed libraries of the portal and of /docs. Requires Node.js and npm.
 portal: api/client/node_modules
 	node api/internal/portal/build.js
 
@@ -147,7 +148,7 @@ api/client/node_modules: api/client/package-lock.json
 format-js: api/client/node_modules
 	$(NODE_BIN)/prettier --write --log-level warn $(JS_SOURCES)
 
-# Checks the formatting of those sources, and type-checks the portal and the API reference page.
+# Checks the formatting of those sources, and type-checks the portal and the documentation site.
 # Also checks that the committed libraries and polyfills match their source.
 lint-js: api/client/node_modules
 	$(NODE_BIN)/prettier --check $(JS_SOURCES)

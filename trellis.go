@@ -123,6 +123,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	components.Docs = documentation
 	s := new(Server)
 	if s.server, err = server.Start(ctx, components); err != nil {
 		return nil, err

@@ -5,7 +5,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/api/openapi"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -45,10 +44,4 @@ func (p *Parts) describeApplication(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	return wire.Raw(200, "application/json", document), nil
-}
-
-// docsPage serves the HTML page that displays the OpenAPI document.
-func docsPage(*route.Call) (*wire.Response, error) {
-	text, policy := openapi.Page()
-	return wire.HTML(text).Header("Content-Security-Policy", policy).Header("Referrer-Policy", "no-referrer").Header("X-Frame-Options", "DENY"), nil
 }

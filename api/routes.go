@@ -243,7 +243,8 @@ func newTable(exact int) *table {
 	return &table{router: router.New(), known: map[string]*endpoint{}, firstSegments: map[string]bool{}, exact: exact}
 }
 
-// add registers a route.
+// add registers a route. One route per table can also serve the paths below its own: the route that
+// calls functions, or a route that ends in {path}.
 func (t *table) add(r *instrumentedRoute) {
 	segments := slices.Clone(r.Segments)
 	for i, s := range segments {
@@ -259,7 +260,7 @@ func (t *table) add(r *instrumentedRoute) {
 		t.router.ANY(path, func(fh *fasthttp.RequestCtx) { fh.SetUserValue(endpointKey, e) })
 	}
 	e.add(r)
-	if r.Flags.Has(route.CallsFunction) {
+	if r.Flags.Has(route.CallsFunction) || strings.HasSuffix(r.Path, "/{path}") {
 		t.subtree = r.Segments
 	}
 }

@@ -24,9 +24,6 @@ func (s *Server) builtinRoutes(parts *Parts) []route.Route {
 		Allow: route.Unauthenticated, Audit: route.NotAudited,
 		Doc: "Returns this OpenAPI document.", Response: route.Object{},
 	}, {
-		Pattern: "GET /docs", Handle: docsPage, Allow: route.Unauthenticated, Audit: route.NotAudited,
-		Doc: "Returns the API documentation as an HTML page.", Response: route.Media("text/html"),
-	}, {
 		Pattern: "GET /status", Handle: s.health, Allow: route.Unauthenticated, Audit: route.NotAudited,
 		Doc:    "Reports the health of the node. Details are included only for operators.",
 		Params: healthParams{}, Response: statusResponse[healthStatus]{},

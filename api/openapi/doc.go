@@ -1,5 +1,4 @@
-// Package openapi generates OpenAPI 3.1 documents for the API and provides an HTML page that
-// displays them.
+// Package openapi generates OpenAPI 3.1 documents for the API.
 //
 // A document is built from the Go types that each package declares for its routes. The document
 // for an application also includes its collections and the properties of their entities. The

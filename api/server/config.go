@@ -2,6 +2,7 @@ package server
 
 import (
 	"crypto/tls"
+	"io/fs"
 	"log/slog"
 	"net/url"
 	"os"
@@ -62,6 +63,8 @@ type Config struct {
 	TLS *tls.Config // TLS configuration of the REST API; nil means plain HTTP
 	// Exposed reports whether other machines can reach the server. It enables warnings.
 	Exposed bool
+	// Docs holds the files to serve at /docs, under their paths in the repository. It may be nil.
+	Docs fs.FS
 
 	Node           node.Config
 	API            api.Config

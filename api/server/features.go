@@ -25,6 +25,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/collections"
 	"github.com/trellisdb/trellis/api/internal/connections"
 	"github.com/trellisdb/trellis/api/internal/counters"
+	"github.com/trellisdb/trellis/api/internal/docsite"
 	"github.com/trellisdb/trellis/api/internal/notifications"
 	"github.com/trellisdb/trellis/api/internal/quotas"
 	"github.com/trellisdb/trellis/api/internal/roles"
@@ -71,6 +72,7 @@ func (s *Server) features() []feature {
 		{routes: notifications.Routes()},
 		{routes: s.Data.Routes()},
 		{routes: s.diagnostics.routes()},
+		{routes: docsite.Routes(docsite.Config{Files: s.cfg.Docs, Version: Version, Portal: s.cfg.API.Portal})},
 		{routes: s.functions.Routes(), tasks: s.functions.Tasks()},
 		{routes: s.management.Routes()},
 		{routes: quotas.Routes()},

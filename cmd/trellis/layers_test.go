@@ -67,6 +67,7 @@ var libraryUsers = map[string][]string{
 	"github.com/dlclark/regexp2":      {"api/internal/validation/regex"},
 	"github.com/tetratelabs/wazero":   {"api/internal/functions/sandbox"},
 	"github.com/evanw/esbuild":        {"cmd/trellis/internal/bundle"},
+	"github.com/yuin/goldmark":        {"api/internal/docsite"},
 	"golang.org/x/image":              {"api/internal/thumbnail"},
 	"github.com/gabriel-vasile":       {"api/internal/assets"},
 	"go.mongodb.org/mongo-driver":     {"cmd/trellis/internal/importer/parse"},

@@ -1,6 +1,7 @@
-// Builds the third-party libraries in web/lib from the packages installed in api/client. With
-// --check, writes nothing and fails if the committed files are out of date.
-import { readFileSync, writeFileSync } from 'node:fs'
+// Builds the third-party libraries of the portal and the documentation site from the packages
+// installed in api/client. With --check, writes nothing and fails if the committed files are out of
+// date.
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 
@@ -29,12 +30,15 @@ function buildIcons() {
   }
 }
 
-function buildEditor() {
+function licenseOf(name) {
+  const files = readdirSync(new URL('node_modules/' + name, packages))
+  return read(`${name}/${files.find((file) => file.startsWith('LICENSE'))}`)
+}
+
+/** Bundles the source of a module with the packages that it imports, and collects their licenses. */
+function bundle(library, contents) {
   const { outputFiles, metafile } = require('esbuild').buildSync({
-    stdin: {
-      contents: readFileSync(new URL('codemirror.js', import.meta.url), 'utf8'),
-      resolveDir: fileURLToPath(packages),
-    },
+    stdin: { contents, resolveDir: fileURLToPath(packages) },
     bundle: true,
     minify: true,
     format: 'esm',
@@ -44,22 +48,38 @@ function buildEditor() {
   const names = Object.keys(metafile.inputs).flatMap(
     (path) => /.*node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(path)?.[1] ?? [],
   )
-  const licenses = [...new Set(names)].sort().map((name) => `${name}\n\n${read(name + '/LICENSE')}`)
-  return { 'codemirror.js': outputFiles[0].text, 'codemirror.LICENSE': licenses.join('\n') }
+  const licenses = [...new Set(names)].sort().map((name) => `${name}\n\n${licenseOf(name)}`)
+  return { [library + '.js']: outputFiles[0].text, [library + '.LICENSE']: licenses.join('\n') }
 }
 
-const outputs = {
+const portal = {
   'preact.js': read('preact/dist/preact.module.js'),
   'hooks.js': read('preact/hooks/dist/hooks.module.js'),
   'preact.LICENSE': read('preact/LICENSE'),
   'htm.js': read('htm/dist/htm.module.js'),
   'htm.LICENSE': read('htm/LICENSE'),
   ...buildIcons(),
-  ...buildEditor(),
+  ...bundle('codemirror', readFileSync(new URL('codemirror.js', import.meta.url), 'utf8')),
 }
-for (const [name, text] of Object.entries(outputs)) {
-  const file = new URL('web/lib/' + name, import.meta.url)
-  if (!process.argv.includes('--check')) writeFileSync(file, text)
-  else if (readFileSync(file, 'utf8') !== text)
-    throw new Error(`web/lib/${name} is out of date: run "make portal" and commit the result`)
+
+const languages = 'bash css go http javascript json typescript xml yaml'.split(' ')
+const highlighter = [
+  `import hljs from 'highlight.js/lib/core'; export default hljs`,
+  ...languages.map((name) => `import ${name} from 'highlight.js/lib/languages/${name}'`),
+  ...languages.map((name) => `hljs.registerLanguage('${name}', ${name})`),
+]
+const docsite = {
+  ...bundle('highlight', highlighter.join(';')),
+  ...bundle('minisearch', `export { default } from 'minisearch'`),
+  'rapidoc.js': read('rapidoc/dist/rapidoc-min.js'),
+  'rapidoc.LICENSE': licenseOf('rapidoc') + '\n' + read('rapidoc/dist/rapidoc-min.js.LICENSE.txt'),
+}
+
+for (const [directory, outputs] of Object.entries({ portal, docsite })) {
+  for (const [name, text] of Object.entries(outputs)) {
+    const file = new URL(`../${directory}/web/lib/${name}`, import.meta.url)
+    if (!process.argv.includes('--check')) writeFileSync(file, text)
+    else if (readFileSync(file, 'utf8') !== text)
+      throw new Error(`${file.pathname} is out of date: run "make portal" and commit the result`)
+  }
 }

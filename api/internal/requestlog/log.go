@@ -56,7 +56,7 @@ func (r *Record) Start(req *wire.Request) {
 	r.path.appendPath(segments)
 	if r.method == "GET" && len(segments) > 0 {
 		switch segments[0] {
-		case "status", "lb-status", "metrics", "portal", "system":
+		case "status", "lb-status", "metrics", "portal", "docs", "system":
 			r.monitoring = true
 		}
 	}

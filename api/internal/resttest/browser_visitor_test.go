@@ -38,9 +38,9 @@ type visitor struct {
 	externalURLs []string // requested URLs that belong to other servers
 }
 
-func visit(t *testing.T, url string) *visitor {
+func visit(t *testing.T, url string, options ...chromedp.ExecAllocatorOption) *visitor {
 	t.Helper()
-	v := &visitor{t: t, ctx: browsertest.Start(t), url: url}
+	v := &visitor{t: t, ctx: browsertest.Start(t, options...), url: url}
 	if err := chromedp.Listen(v.ctx, v.handleEvent); err != nil {
 		t.Fatal(err)
 	}

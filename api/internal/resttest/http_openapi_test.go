@@ -94,10 +94,6 @@ func TestOpenAPIMatchesServer(t *testing.T) {
 	if !strings.Contains(text, `"/items/{entity}"`) || !strings.Contains(text, `"price":{"format":"double","type":"number"}`) || !strings.Contains(text, `"tags":{"items":{"type":"string"},"type":"array"}`) {
 		t.Errorf("the application's description has no items with price and tags: %.3000s", text)
 	}
-	status, header, page := r.Exchange("GET", "/docs", "")
-	if status != 200 || !strings.Contains(header.Get("Content-Security-Policy"), "default-src 'none'") || strings.Contains(page, "https://") {
-		t.Errorf("/docs: %d %v", status, header)
-	}
 }
 
 // loadDescription fetches a description and validates it against the OpenAPI schema. It also

@@ -340,6 +340,7 @@ func matrix(w *world) []accessRow {
 		{"GET", "/testproperties", nil, ignoresCredentials(method)},
 		{"GET", "/openapi.json", nil, ignoresCredentials(yes)},
 		{"GET", "/docs", nil, ignoresCredentials(yes)},
+		{"GET", "/docs/api", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/main.js", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/lib/preact.js", nil, ignoresCredentials(yes)},

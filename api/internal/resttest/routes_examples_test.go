@@ -99,6 +99,7 @@ func adjustSystemExamples() {
 	adjust("GET /testproperties", routeExample{alwaysFails: "405"})
 	adjust("GET /management/tokendetails", routeExample{alwaysFails: "501"})
 	adjust("POST /system/cluster/repair/{partition}", routeExample{path: "/system/cluster/repair/1", repeatable: true})
+	adjust("GET /docs/{path}", routeExample{path: "/docs/api"})
 	adjust("GET /portal/{file}", routeExample{path: "/portal/main.js"})
 	adjust("GET /portal/lib/{file}", routeExample{path: "/portal/lib/preact.js"})
 	adjust("GET /system/cluster/verify/{partition}", routeExample{path: "/system/cluster/verify/1"})

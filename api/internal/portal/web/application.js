@@ -26,7 +26,7 @@ export function Application({ path, org, app }) {
   const [deleting, setDeleting] = useState(false)
   const loaded = useRequest(path)
   return html`<${PageHeader} title=${app} description=${html`<code>${serverURL + path}</code>`}>
-      <a class="button" href="${serverURL}/docs"><${Icon} name="code" />API reference</a>
+      <a class="button" href="${serverURL}/docs/api?app=${path.slice(1)}"><${Icon} name="code" />API reference</a>
     <//>
     <${Loaded} of=${loaded}>${(data) => html`<${Totals} collections=${collectionsOf(data)} />`}<//>
     <${Connect} url=${serverURL + path} />

@@ -280,6 +280,6 @@ export function CollectionSnippets({ path, collection, model, close }) {
     <${Loaded} of=${prepared}>${(data) => html`
       ${data.warnings.map((warning) => html`<p class="notice">${warning}</p>`)}
       <${Snippet} code=${generators[tab]({ ...context, ...data })} />`}<//>
-    <p><a href="${serverURL}/docs">API reference</a></p>
+    <p><a href="${serverURL}/docs/api?app=${path.slice(1)}">API reference</a></p>
   <//>`
 }

@@ -7,6 +7,7 @@ import {
   isSuperuser,
   refreshUser,
   segment,
+  serverURL,
   signIn,
   signOut,
   requestLog,
@@ -16,7 +17,7 @@ import { html, render, useEffect, useLayoutEffect, useState } from './ui.js'
 import { OpenAccessWarning } from './application.js'
 import { Home, Organization } from './home.js'
 import { ApplicationMenu, SystemMenu } from './menu.js'
-import { applicationPages, systemPages } from './pages.js'
+import { applicationPages, guideOf, systemPages } from './pages.js'
 import { WithheldNotice, useWithheld } from './security.js'
 import { SignIn } from './signin.js'
 
@@ -112,6 +113,7 @@ function Portal() {
         ${route.app && html`<span>/</span><a href="#/${segment(route.org)}/${segment(route.app)}">${route.app}</a>`}
       </nav>
       <nav class="end" aria-label="Server">
+        <a href="${serverURL}/docs/${guideOf(route)}" target="_blank" title="Open the guide to this page in a new tab">Guide</a>
         ${isSuperuser() && html`<a href="#cluster">Cluster</a>`}
         <a href="#account">${session.user.username}</a>
         <button class="plain" onClick=${signOut}>Sign out</button>

@@ -40,39 +40,136 @@ const Data = ({ rest: [collection, entity], ...props }) =>
 /**
  * Application pages, keyed by path segment. The menu lists the pages that have a group. Each View
  * receives {path, org, app, rest, query}. If perCollection is set, rest[0] names a collection.
+ * Every page has a guide, which is a path below /docs.
  */
 export const applicationPages = {
-  '': { title: 'Overview', icon: 'house', View: Application },
-  data: { title: 'Data', View: Data, perCollection: true },
-  design: { title: 'Design', View: Design, perCollection: true },
+  '': {
+    title: 'Overview',
+    icon: 'house',
+    guide: 'guides/portal#manage-an-application',
+    View: Application,
+  },
+  data: { title: 'Data', guide: 'guides/portal#browse-data', View: Data, perCollection: true },
+  design: {
+    title: 'Design',
+    guide: 'guides/portal#design-a-collection',
+    View: Design,
+    perCollection: true,
+  },
 
-  users: { title: 'Users', icon: 'user', group: 'Authentication', View: Users },
-  teams: { title: 'Teams', icon: 'users', group: 'Authentication', View: Teams },
+  users: {
+    title: 'Users',
+    icon: 'user',
+    group: 'Authentication',
+    guide: 'guides/sign-in',
+    View: Users,
+  },
+  teams: {
+    title: 'Teams',
+    icon: 'users',
+    group: 'Authentication',
+    guide: 'guides/teams',
+    View: Teams,
+  },
   'sign-in': {
     title: 'Sign-in methods',
     icon: 'log-in',
     group: 'Authentication',
+    guide: 'guides/social-login',
     View: SignInMethods,
   },
-  email: { title: 'Email', icon: 'mail', group: 'Authentication', View: Email },
-  keys: { title: 'API keys', icon: 'key-round', group: 'Authentication', View: Keys },
-  access: { title: 'Access', icon: 'shield', group: 'Authentication', View: Access },
+  email: {
+    title: 'Email',
+    icon: 'mail',
+    group: 'Authentication',
+    guide: 'guides/branding',
+    View: Email,
+  },
+  keys: {
+    title: 'API keys',
+    icon: 'key-round',
+    group: 'Authentication',
+    guide: 'guides/api-keys',
+    View: Keys,
+  },
+  access: {
+    title: 'Access',
+    icon: 'shield',
+    group: 'Authentication',
+    guide: 'guides/permissions',
+    View: Access,
+  },
 
-  functions: { title: 'Functions', icon: 'square-function', group: 'Build', View: Functions },
-  secrets: { title: 'Secrets', icon: 'lock', group: 'Build', View: Secrets },
-  site: { title: 'Site', icon: 'globe', group: 'Build', View: Site },
-  webhooks: { title: 'Webhooks', icon: 'webhook', group: 'Build', View: Webhooks },
-  push: { title: 'Push', icon: 'bell', group: 'Build', View: Push },
+  functions: {
+    title: 'Functions',
+    icon: 'square-function',
+    group: 'Build',
+    guide: 'guides/functions',
+    View: Functions,
+  },
+  secrets: {
+    title: 'Secrets',
+    icon: 'lock',
+    group: 'Build',
+    guide: 'reference/functions#secrets',
+    View: Secrets,
+  },
+  site: { title: 'Site', icon: 'globe', group: 'Build', guide: 'guides/hosting', View: Site },
+  webhooks: {
+    title: 'Webhooks',
+    icon: 'webhook',
+    group: 'Build',
+    guide: 'guides/webhooks',
+    View: Webhooks,
+  },
+  push: {
+    title: 'Push',
+    icon: 'bell',
+    group: 'Build',
+    guide: 'guides/push-notifications',
+    View: Push,
+  },
 
-  usage: { title: 'Usage and quotas', icon: 'hard-drive', group: 'Operate', View: Usage },
-  advice: { title: 'Index advice', icon: 'gauge', group: 'Operate', View: IndexAdvice },
-  audit: { title: 'Audit log', icon: 'scroll-text', group: 'Operate', View: Audit },
-  counters: { title: 'Counters', icon: 'chart-column', group: 'Operate', View: Counters },
-  tasks: { title: 'Tasks', icon: 'list-checks', group: 'Operate', View: Tasks },
+  usage: {
+    title: 'Usage and quotas',
+    icon: 'hard-drive',
+    group: 'Operate',
+    guide: 'operations/quotas',
+    View: Usage,
+  },
+  advice: {
+    title: 'Index advice',
+    icon: 'gauge',
+    group: 'Operate',
+    guide: 'guides/indexes#find-missing-indexes',
+    View: IndexAdvice,
+  },
+  audit: {
+    title: 'Audit log',
+    icon: 'scroll-text',
+    group: 'Operate',
+    guide: 'guides/audit-log',
+    View: Audit,
+  },
+  counters: {
+    title: 'Counters',
+    icon: 'chart-column',
+    group: 'Operate',
+    guide: 'guides/counters',
+    View: Counters,
+  },
+  tasks: {
+    title: 'Tasks',
+    icon: 'list-checks',
+    group: 'Operate',
+    guide: 'guides/import-export#background-tasks-of-an-application',
+    View: Tasks,
+  },
   transfer: {
     title: 'Export and import',
     icon: 'arrow-left-right',
     group: 'Operate',
+    guide: 'guides/import-export',
     View: Transfer,
   },
 }
@@ -82,18 +179,67 @@ export const applicationPages = {
  * of organizations. Each View receives {query, withheld}. The group Server is for the superuser.
  */
 export const systemPages = {
-  cluster: { title: 'Cluster', icon: 'server', group: 'Server', View: Cluster },
+  cluster: {
+    title: 'Cluster',
+    icon: 'server',
+    group: 'Server',
+    guide: 'operations/nodes',
+    View: Cluster,
+  },
   applications: {
     title: 'Applications',
     icon: 'hard-drive',
     group: 'Server',
+    guide: 'operations/scale-out',
     View: ApplicationLoad,
   },
-  requests: { title: 'Requests', icon: 'activity', group: 'Server', View: Requests },
-  performance: { title: 'Performance', icon: 'gauge', group: 'Server', View: Performance },
-  backups: { title: 'Backups', icon: 'history', group: 'Server', View: Backups },
-  tasks: { title: 'Tasks', icon: 'list-checks', group: 'Server', View: SystemTasks },
+  requests: {
+    title: 'Requests',
+    icon: 'activity',
+    group: 'Server',
+    guide: 'operations/monitoring#recent-requests',
+    View: Requests,
+  },
+  performance: {
+    title: 'Performance',
+    icon: 'gauge',
+    group: 'Server',
+    guide: 'operations/monitoring',
+    View: Performance,
+  },
+  backups: {
+    title: 'Backups',
+    icon: 'history',
+    group: 'Server',
+    guide: 'operations/backup',
+    View: Backups,
+  },
+  tasks: {
+    title: 'Tasks',
+    icon: 'list-checks',
+    group: 'Server',
+    guide: 'operations/troubleshooting#background-tasks',
+    View: SystemTasks,
+  },
 
-  account: { title: 'Your account', icon: 'circle-user', group: 'Account', View: Account },
-  security: { title: 'Security', icon: 'lock', group: 'Account', View: Security },
+  account: {
+    title: 'Your account',
+    icon: 'circle-user',
+    group: 'Account',
+    guide: 'operations/organizations',
+    View: Account,
+  },
+  security: {
+    title: 'Security',
+    icon: 'lock',
+    group: 'Account',
+    guide: 'guides/portal#protect-your-account',
+    View: Security,
+  },
+}
+
+/** Returns the guide for a route. The pages outside the two tables display organizations. */
+export function guideOf({ system = '', app = '', page = '' }) {
+  const entry = app ? applicationPages[page] : systemPages[system]
+  return (entry ?? { guide: 'operations/organizations' }).guide
 }

@@ -1,0 +1,78 @@
+// The page around the OpenAPI viewer. It fetches a document with the reader's credentials, and
+// passes only the document to the sandboxed frame.
+
+import { element, find, theme } from './ui.js'
+
+const form = find('main form')
+const status = find('main [role=status]')
+const download = find('main [download]')
+const portal = await import('portal').catch(() => {}) // The portal can be disabled.
+const session = portal && portal.currentSession()
+
+/** Fetches the document of an application, or of the server if app is empty. */
+async function fetchDocument(app, token, signal) {
+  if (app && (!/^[^/]+\/[^/]+$/.test(app) || /(^|\/)\.\.?(\/|$)/.test(app)))
+    throw new Error('the application must have the form ORGANIZATION/APPLICATION')
+  const path = (app && '/' + app.split('/').map(encodeURIComponent).join('/')) + '/openapi.json'
+  if (app && !token && portal && session) return portal.request('GET', path, { as: 'blob', signal })
+  const headers = token ? { Authorization: 'Bearer ' + token } : {}
+  const response = await fetch(path, { headers, signal })
+  if (response.status === 401) throw new Error('enter a valid token, or sign in to the portal')
+  if (!response.ok) throw new Error((await response.json()).error_description)
+  return response.blob()
+}
+
+let frame, loading
+const send = (message) => frame?.contentWindow?.postMessage(message, '*') // Its origin is opaque.
+
+async function load() {
+  loading?.abort()
+  const { signal } = (loading = new AbortController())
+  // Each document gets a new frame, so that one tenant's content never sees that of another.
+  frame?.remove()
+  download.hidden = true
+  status.textContent = 'Loading…'
+  try {
+    const app = form.app.value.trim()
+    const text = await (await fetchDocument(app, form.token.value.trim(), signal)).text()
+    signal.throwIfAborted()
+    const spec = JSON.parse(text)
+    frame = element('iframe', {
+      title: 'API reference',
+      sandbox: 'allow-scripts',
+      allow: 'clipboard-write *',
+      src: '/docs/api/viewer',
+    })
+    const start = () => send({ spec, theme: theme(), section: location.hash.slice(1) })
+    frame.addEventListener('load', start, { once: true })
+    status.after(frame)
+    URL.revokeObjectURL(download.href)
+    download.href = URL.createObjectURL(new Blob([text], { type: 'application/json' }))
+    download.hidden = false
+  } catch (error) {
+    if (!signal.aborted) status.textContent = `Failed to load the API reference: ${error.message}`
+  }
+}
+
+// Messages from the frame are untrusted. They can only end the wait and set the URL's fragment.
+addEventListener('message', ({ source, data }) => {
+  if (source !== frame?.contentWindow) return
+  status.textContent = ''
+  if (data.section) history.replaceState(null, '', '#' + data.section)
+})
+addEventListener('themechange', () => send({ theme: theme() }))
+addEventListener('hashchange', () => send({ section: location.hash.slice(1) }))
+
+if (session) {
+  form.token.placeholder = `Signed in as ${session.user.username}`
+  for (const { applications } of Object.values(session.user.organizations ?? {}))
+    for (const value of Object.keys(applications ?? {}))
+      find('datalist').append(element('option', { value }))
+}
+form.app.value = new URLSearchParams(location.search).get('app') ?? ''
+form.onsubmit = (event) => {
+  event.preventDefault()
+  history.replaceState(null, '', '?' + new URLSearchParams({ app: form.app.value.trim() }))
+  load()
+}
+load()

@@ -1,0 +1,17 @@
+package trellis
+
+import "embed"
+
+// documentation holds the files that the server renders at /docs. This package embeds them because
+// it is at the top of the import graph, so editing a page recompiles no part of the server.
+//
+// No pattern may match the whole directory of an example, which can contain installed packages,
+// build output and credentials.
+//
+//go:embed README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE
+//go:embed api/client/README.md bench/README.md
+//go:embed docs/*.md docs/*.png docs/*.svg docs/*/*.md docs/*/*.svg
+//go:embed docs/install docs/monitoring docs/operations/runbooks
+//go:embed docs/examples/*.html docs/examples/*/README.md docs/examples/*/trellis.yaml
+//go:embed docs/examples/*/src docs/examples/tracker/functions/index.ts
+var documentation embed.FS
