@@ -14,6 +14,7 @@ pattern = '^($(subst $(space),|,$(strip $(1))))'
 short_run = $(if $(SHORT),-run $(call pattern,$(1)))
 
 SHORT_E2E = TestClusterSurvivesLeaderKills TestAcknowledgedWritesSurviveKill TestBackupUnderLoad \
+	TestProjectRename TestProjectIsValidated TestProjectIsDeployedOnSave \
 	TestCountersAreExactAcrossFailover TestWebhookSurvivesLeaderKill TestRecoverFromSingleSurvivor \
 	TestPermissionChangesApplyOnEveryNode TestTLSForTheAPIAndBetweenNodes TestSoakPasses \
 	TestSoakDetects TestDevProject TestFailoverMeasuresDowntime TestRunComparesClusterWithSingleNode TestGuideExamples

@@ -151,11 +151,7 @@ func (f *configFile) convertScalar(n *yaml.Node) (err error) {
 }
 
 func appendJSONString(dst []byte, text string) []byte {
-	b := bytes.NewBuffer(dst)
-	encoder := json.NewEncoder(b)
-	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(text) // Encoding a string to a buffer cannot fail.
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
+	return append(dst, encodeValue(text)...)
 }
 
 // locate adds the file name and line to an error from the server. The server starts its message

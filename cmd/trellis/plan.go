@@ -52,6 +52,8 @@ type deployment struct {
 	differs     bool
 	risky       bool // whether the plan must be confirmed
 	config      *configPlan
+	transition  []byte   // settings that apply while migrations run; nil if none are needed
+	migrations  []string // names of the unfinished migrations
 	bundle      bundleInfo
 	archive     *os.File
 	release     uint64 // number of the site's active release
@@ -82,8 +84,7 @@ func (d *deployment) addProject(p *project, build bool) (err error) {
 	builder := exec.CommandContext(d.cmd.Context(), shell, flag, p.Site.Build)
 	builder.Dir, builder.Stdout, builder.Stderr = p.dir, d.cmd.ErrOrStderr(), d.cmd.ErrOrStderr()
 	// Build tools can copy variables into public files, so they get no credentials.
-	builder.Env = append(slices.DeleteFunc(builder.Environ(), func(v string) bool { return strings.HasPrefix(v, envPrefix) }),
-		"PUBLIC_TRELLIS_URL="+d.url, "PUBLIC_TRELLIS_ORG="+d.org, "PUBLIC_TRELLIS_APP="+d.app)
+	builder.Env = slices.DeleteFunc(builder.Environ(), func(v string) bool { return strings.HasPrefix(v, envPrefix) })
 	if err := builder.Run(); err != nil {
 		return fmt.Errorf("build the site with %q: %w", p.Site.Build, err)
 	}
@@ -213,9 +214,10 @@ func (d *deployment) checkSecrets(ctx context.Context) error {
 	return nil
 }
 
-// execute deploys each part before the parts that depend on it.
+// execute deploys each part before the parts that depend on it. The site precedes the final
+// schemas, because it replaces the clients that write entities in the old form.
 func (d *deployment) execute(ctx context.Context) error {
-	for _, step := range []func(context.Context) error{d.deploySettings, d.deployFunctions, d.deploySite} {
+	for _, step := range []func(context.Context) error{d.deploySettings, d.deployFunctions, d.awaitMigrations, d.deploySite, d.finishTransition} {
 		if err := step(ctx); err != nil {
 			return err
 		}

@@ -6,7 +6,10 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,7 +20,7 @@ const helloFunction = "import { query } from 'trellis'\nexport const hello = que
 
 func TestProjectIsValidatedBeforeFirstChange(t *testing.T) {
 	f := newDeployFixture(t)
-	const more = "secrets: [STRIPE]\nsite: {dir: public, build: 'test -z $TRELLIS_TOKEN && echo $PUBLIC_TRELLIS_APP > public/index.html'}"
+	const more = "secrets: [STRIPE]\nsite: {dir: public, build: 'test -z $TRELLIS_TOKEN && echo home > public/index.html'}"
 	f.writeSchema("{type: thing}", more)
 	f.write("functions/index.ts", helloFunction+"throw new Error('at load')")
 	f.expect(`failed: build the site`, "deploy")
@@ -83,4 +86,94 @@ func TestInvalidatedCountIsExact(t *testing.T) {
 	f.request(409, "PUT", deployedApp+"/config", `{"version":1,"access":"open","collections":{"listings":{"fields":"none","schema":{"minProperties":1}}}}`)
 	f.writeSchema("{minProperties: 1}", fmt.Sprintf(more, "null"))
 	f.expect(`^[^!]*ok$`, "deploy")
+}
+
+// writeRename writes a project whose listings require the property p<n> instead of p<n-1>.
+func (f *deployFixture) writeRename(n int) {
+	f.writeSchema(fmt.Sprintf("{required: [p%d], additionalProperties: false, $defs: {n: {type: integer}}, properties: {name: {}, title: {}, p%[1]d: {$ref: '#/$defs/n'}}}", n), "site: {dir: public}")
+	f.write("public/index.html", fmt.Sprint(n))
+	code := "import { migration } from 'trellis'\n"
+	for i := range n + 1 {
+		code += fmt.Sprintf("export const rename%d = migration({ collection: 'listings' }, (ctx, { p%d: old, ...rest }) => ({ p%[1]d: old, ...rest }))\n", i, max(i-1, 0))
+	}
+	f.write("functions/index.ts", code)
+}
+
+// TestProjectRenameSurvivesInterruptions interrupts a deployment before and after each of its
+// requests. An update must succeed at each of those points.
+func TestProjectRenameSurvivesInterruptions(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeRename(0)
+	f.expect(`ok$`, "deploy")
+	f.request(200, "POST", f.App+"/listings", `{"name":"a","p0":7}`)
+	for n, interrupted := 1, true; interrupted; n++ {
+		f.writeRename(n)
+		ctx, cancel := context.WithCancel(t.Context())
+		var requests atomic.Int32
+		f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
+			if int(requests.Add(1)) != (n+1)/2 || r.Method == "DELETE" {
+				f.proxy.ServeHTTP(w, r)
+				return
+			}
+			if n%2 == 0 {
+				f.proxy.ServeHTTP(httptest.NewRecorder(), r)
+			}
+			cancel()
+			panic(http.ErrAbortHandler)
+		})
+		f.run(ctx, "deploy")
+		interrupted = ctx.Err() != nil
+		cancel()
+		f.intercept.Store(nil)
+		f.request(200, "PUT", f.App+"/listings/a", fmt.Sprintf(`{"title":%d}`, n))
+		f.request(400, "PUT", f.App+"/listings/a", `{"other":1}`)
+		f.expect(`^[^!]*ok$`, "deploy")
+		for path, want := range map[string]string{
+			f.App + "/listings/a":      fmt.Sprintf(`"p%d":7`, n),
+			deployedApp + "/functions": fmt.Sprintf(`"number":%d,`, n+1),
+			deployedApp + "/site":      fmt.Sprintf(`"active":%d,`, n+1),
+		} {
+			if got := f.request(200, "GET", path, ""); !strings.Contains(got, want) {
+				t.Fatalf("interruption %d: got %s, want %s", n, got, want)
+			}
+		}
+		f.expect(`ok$`, "diff", "trellis.yaml")
+	}
+}
+
+func TestProjectRenameReportsLateWrites(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeRename(0)
+	f.expect(`ok$`, "deploy")
+	f.request(200, "POST", f.App+"/listings", `{"name":"a","p0":7}`)
+	f.writeRename(1)
+	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
+		switch r.Method + " " + strings.TrimPrefix(r.URL.Path, deployedApp) {
+		case "PUT /functions": // A new client updates an entity that has not been migrated.
+			f.request(200, "PUT", f.App+"/listings/a", `{"p1":8}`)
+			f.request(400, "PUT", f.App+"/listings/a", `{"p1":"text"}`)
+		case "PUT /site": // An old client writes after the migration.
+			f.request(200, "POST", f.App+"/listings", `{"name":"b","p0":7}`)
+		}
+		f.proxy.ServeHTTP(w, r)
+	})
+	f.expect(`Release 2 .*1 of 2 entities.*failed: .*migrations rerun`, "deploy")
+	f.request(200, "PUT", f.App+"/listings/b", `{"title":"lamp"}`)
+	f.expect(`ok$`, "migrations", "rerun", "rename1")
+	f.expect(`^[^!]*ok$`, "deploy")
+	f.request(400, "POST", f.App+"/listings", `{"p0":7}`)
+}
+
+func TestProjectRenameWithTwoMigrations(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeRename(0)
+	f.expect(`ok$`, "deploy")
+	f.request(200, "POST", f.App+"/listings", `{"p0":7}`)
+	f.writeRename(1)
+	f.writeSchema("{required: [p0]}", "") // The stored entity is valid, but not after its migration.
+	f.expect(`1 of 1 entities would become invalid.*not confirmed`, "deploy")
+	f.writeRename(2)
+	f.expect(`^[^!]*! collections.listings: writes are not validated[^!]*not confirmed`, "deploy")
+	f.expect(`Migration rename2 changed 1 .*ok$`, "deploy", "--yes")
+	f.expect(`ok$`, "diff")
 }

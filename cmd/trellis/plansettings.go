@@ -38,10 +38,8 @@ type configChange struct {
 type invalidatedEntities struct {
 	Collection      string
 	Compared, Count uint64
-	First           []invalidEntity
+	First           []struct{ UUID, Reason string }
 }
-
-type invalidEntity struct{ UUID, Reason string }
 
 func (c configChange) String() string {
 	line := fmt.Sprintf("~ %s: %s -> %s", c.Path, c.From, c.To)
@@ -58,8 +56,11 @@ func (c configChange) String() string {
 
 // encodeValue encodes a value that was decoded from JSON, which cannot fail.
 func encodeValue(value any) json.RawMessage {
-	text, _ := json.Marshal(value)
-	return text
+	var b bytes.Buffer
+	encoder := json.NewEncoder(&b)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(value)
+	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
 
 // putConfig submits a configuration with the given query string.
@@ -118,6 +119,9 @@ func (d *deployment) planSettings(ctx context.Context) (err error) {
 	if err := d.checkBindings(); err != nil {
 		return err
 	}
+	if err := d.planMigrations(ctx); err != nil {
+		return err
+	}
 	for _, found := range d.config.Invalidated {
 		if found.Count > 0 {
 			d.risky = true
@@ -165,6 +169,9 @@ func (d *deployment) deploySettings(ctx context.Context) error {
 	if d.settings == nil {
 		return nil
 	}
+	if d.transition != nil {
+		return d.startTransition(ctx)
+	}
 	return d.applySettings(ctx, d.config)
 }
 
@@ -174,12 +181,12 @@ func (d *deployment) deploySettings(ctx context.Context) error {
 func (d *deployment) applySettings(ctx context.Context, plan *configPlan) error {
 	// Without allowDestructive, the server checks the entities again, which must fit in one request.
 	allow := d.yes || d.risky || plan.Cursor != "" || slices.ContainsFunc(plan.Invalidated, func(e invalidatedEntities) bool { return e.Compared > maxRechecked })
-	applied, err := d.putConfig(ctx, d.settings.json, plan.etag, fmt.Sprintf("prune=%t&allowDestructive=%t", d.prune, allow))
+	_, err := d.putConfig(ctx, d.settings.json, plan.etag, fmt.Sprintf("prune=%t&allowDestructive=%t", d.prune, allow))
 	if err != nil {
 		return err
 	}
-	if len(applied.Changes) > 0 || !d.isProject {
-		fmt.Fprintf(d.cmd.OutOrStdout(), "Changes applied: %d\n", len(applied.Changes))
+	if len(d.config.Changes) > 0 || !d.isProject {
+		fmt.Fprintf(d.cmd.OutOrStdout(), "Changes applied: %d\n", len(d.config.Changes))
 	}
 	return d.waitForBuilds(d.cmd, d.settings, false)
 }

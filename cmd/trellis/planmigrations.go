@@ -1,0 +1,217 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/api/schema"
+)
+
+// collectionsOf decodes a valid configuration. It also returns the settings of its collections by
+// their canonical names; changing them changes config.
+func collectionsOf(text []byte) (config map[string]any, collections map[string]map[string]any) {
+	config, collections = decodeObject(text), map[string]map[string]any{}
+	listed, _ := config["collections"].(map[string]any)
+	for name, settings := range listed {
+		if typ, err := schema.Of(name); err == nil {
+			collections[typ.Collection], _ = settings.(map[string]any)
+		}
+	}
+	return config, collections
+}
+
+// decodeObject decodes a JSON object without rounding its numbers. It returns nil for other values.
+func decodeObject(text []byte) (object map[string]any) {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	_ = decoder.Decode(&object)
+	return object
+}
+
+// planMigrations makes a dry run of a project's unfinished migrations. For their collections, the
+// results replace the stored entities in the count of invalid entities.
+func (d *deployment) planMigrations(ctx context.Context) error {
+	if !slices.ContainsFunc(d.bundle.Functions, func(f functionInfo) bool { return f.Kind == "migration" }) {
+		return nil
+	}
+	_, collections := collectionsOf(d.settings.json)
+	schemas := map[string]json.RawMessage{}
+	for name, settings := range collections {
+		schemas[name] = encodeValue(settings["schema"])
+	}
+	plan, err := d.dryRunMigrations(ctx, d.cmd.ErrOrStderr(), d.functions, schemas)
+	if err == nil {
+		err = plan.err()
+	}
+	if err != nil {
+		return err
+	}
+	// The migration of an interrupted deployment may have finished since the entities were counted.
+	if slices.ContainsFunc(d.config.Invalidated, func(found invalidatedEntities) bool {
+		return found.Count > 0 && !slices.ContainsFunc(plan.Collections, func(c migratedCollection) bool { return c.Collection == found.Collection })
+	}) {
+		recounted, err := d.dryRunSettings(ctx)
+		if err != nil {
+			return err
+		}
+		d.config.Invalidated = recounted.Invalidated
+	}
+	plan.print(d.cmd.OutOrStdout())
+	for _, c := range plan.Collections {
+		found := d.config.invalidatedIn(c.Collection)
+		found.Compared, found.Count, found.First = c.Processed, c.Invalid, c.Violations
+	}
+	pending := map[string]int{}
+	for _, m := range plan.Migrations {
+		if d.differs, d.migrations = true, append(d.migrations, m.Name); m.Total > 0 {
+			pending[m.Collection]++
+		}
+	}
+	if len(pending) == 0 {
+		return nil
+	}
+	return d.planTransition(ctx, pending)
+}
+
+// planTransition sets d.transition, given the number of unfinished migrations of each collection.
+func (d *deployment) planTransition(ctx context.Context, pending map[string]int) error {
+	config, collections := collectionsOf(d.settings.json)
+	_, stored := collectionsOf(d.config.stored)
+	for _, name := range slices.Sorted(maps.Keys(pending)) {
+		from, to := encodeValue(stored[name]["schema"]), encodeValue(collections[name]["schema"])
+		if len(decodeObject(to)) == 0 || bytes.Equal(from, to) {
+			continue
+		}
+		if delete(collections[name], "schema"); len(decodeObject(from)) == 0 {
+			continue
+		}
+		reason := "the form of an entity between two migrations is unknown"
+		if pending[name] == 1 {
+			reason = "the old and the new schema cannot be combined"
+			if combined := combineSchemas(decodeObject(from), decodeObject(to)); combined != nil {
+				collections[name]["schema"] = combined
+				err := d.exchange(ctx, requestTimeout, http.MethodPut, d.appPath("/config?dryRun=true"), config, nil)
+				if err == nil {
+					continue
+				} else if !hasStatus(err, http.StatusBadRequest) {
+					return err
+				}
+				delete(collections[name], "schema")
+			}
+		}
+		d.risky = true
+		d.report("! collections.%s: writes are not validated until the migrations finish, because %s", name, reason)
+	}
+	d.transition = encodeValue(config)
+	return nil
+}
+
+// transitionComment identifies a stored result of [combineSchemas].
+const transitionComment = "accepts old and new entities until the deployment is complete"
+
+// combineSchemas returns a schema that accepts the entities of both schemas, and old entities that
+// also have new properties. It returns nil if their drafts differ. It modifies its arguments.
+func combineSchemas(old, next map[string]any) map[string]any {
+	draft := next["$schema"]
+	if !bytes.Equal(encodeValue(old["$schema"]), encodeValue(draft)) {
+		return nil
+	}
+	for _, keyword := range []string{"$schema", "$id"} {
+		delete(old, keyword)
+		delete(next, keyword)
+	}
+	branches, _ := old["anyOf"].([]any)
+	if old["$comment"] != transitionComment || len(branches) == 0 {
+		branches = []any{moveReferences(old, 0)}
+	}
+	// An interrupted deployment may have added the new schema already.
+	if last := len(branches) - 1; !bytes.Equal(encodeValue(branches[last]), encodeValue(moveReferences(decodeObject(encodeValue(next)), last))) {
+		moveReferences(next, last+1)
+		added, _ := next["properties"].(map[string]any)
+		for _, branch := range branches {
+			branch, _ := branch.(map[string]any)
+			if own, _ := branch["properties"].(map[string]any); added != nil && (branch["additionalProperties"] == false || branch["unevaluatedProperties"] == false) {
+				all := maps.Clone(added)
+				maps.Copy(all, own)
+				branch["properties"] = all
+			}
+		}
+		branches = append(branches, next)
+	}
+	combined := map[string]any{"$comment": transitionComment, "anyOf": branches}
+	if draft != nil {
+		combined["$schema"] = draft
+	}
+	return combined
+}
+
+// moveReferences adjusts the JSON pointers in a schema that becomes a branch of a top-level anyOf,
+// and returns the schema.
+func moveReferences(value any, branch int) any {
+	list, _ := value.([]any)
+	object, _ := value.(map[string]any)
+	if _, isResource := object["$id"].(string); isResource { // Its pointers are relative to itself.
+		return value
+	}
+	if ref, _ := object["$ref"].(string); ref == "#" || strings.HasPrefix(ref, "#/") {
+		object["$ref"] = fmt.Sprintf("#/anyOf/%d%s", branch, ref[1:])
+	}
+	for _, child := range slices.AppendSeq(list, maps.Values(object)) {
+		moveReferences(child, branch)
+	}
+	return value
+}
+
+// startTransition applies the transitional settings. It drops nothing and tolerates duplicate keys,
+// because a migration may read an obsolete collection or remove duplicates.
+func (d *deployment) startTransition(ctx context.Context) error {
+	if _, err := d.putConfig(ctx, d.transition, d.config.etag, "allowDestructive=true"); err != nil {
+		return err
+	}
+	return d.waitForBuilds(d.cmd, d.settings, true)
+}
+
+func (d *deployment) awaitMigrations(ctx context.Context) error {
+	if len(d.migrations) == 0 {
+		return nil
+	}
+	return d.waitForMigrations(ctx, d.cmd.OutOrStdout(), d.cmd.ErrOrStderr(), d.migrations...)
+}
+
+// finishTransition applies the final settings. It plans them again, because clients may have
+// written entities in the old form after their migration.
+func (d *deployment) finishTransition(ctx context.Context) error {
+	if d.transition == nil {
+		return nil
+	}
+	plan, err := d.dryRunSettings(ctx)
+	if err != nil {
+		return err
+	}
+	for _, change := range plan.Changes {
+		planned := slices.ContainsFunc(d.config.Changes, func(c configChange) bool {
+			collection, _, inSchema := strings.Cut(c.Path, ".schema")
+			return c.Path == change.Path || inSchema && strings.HasPrefix(change.Path, collection+".schema")
+		})
+		if !planned {
+			return fmt.Errorf("%s was changed concurrently", change.Path)
+		}
+	}
+	for _, found := range plan.Invalidated {
+		if found.Count > d.config.invalidatedIn(found.Collection).Count {
+			d.reportInvalidated(found)
+			err = errors.New(`entities were written in the old form after their migration, so the schema still accepts both forms; update those clients, and run "trellis migrations rerun NAME"`)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return d.applySettings(ctx, plan)
+}
