@@ -10,8 +10,9 @@ SHORT ?=
 space := $() $()
 # $(call pattern,PREFIXES) is a regular expression for the -run and -skip flags.
 pattern = '^($(subst $(space),|,$(strip $(1))))'
-# $(call short_run,PREFIXES) restricts the short form to the given tests.
-short_run = $(if $(SHORT),-run $(call pattern,$(1)))
+# $(call short_run,PREFIXES) restricts the short form to the given tests. The full form also sets
+# -run, so that it includes the slow tests.
+short_run = -run $(if $(SHORT),$(call pattern,$(1)),.)
 
 SHORT_E2E = TestClusterSurvivesLeaderKills TestAcknowledgedWritesSurviveKill TestBackupUnderLoad \
 	TestProjectRename TestProjectIsValidated TestProjectIsDeployedOnSave \
@@ -51,7 +52,7 @@ JS_SOURCES = 'api/internal/{portal,docsite}/**/*.{js,ts}' 'api/client/{src,test}
 	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}' \
 	'docs/examples/clients/{*.js,example.ts,functions/index.ts}'
 
-.PHONY: portal polyfills build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
+.PHONY: portal polyfills build release check format lint layers test slow e2e forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
 	campaign cost upgrade proxies test-example test-generated race-build test-server
 
@@ -84,6 +85,16 @@ layers:
 test:
 	$(GO) test ./...
 
+# Runs the tests that the default suite omits: the packages whose tests need the slow tag, and the
+# tests that each testdata/slow.txt names. It has no short form.
+SLOW_PACKAGES = $(sort $(dir $(shell grep -rl '^//go:build slow' --include='*_test.go' .)))
+SLOW_LISTS = $(shell find . -name node_modules -prune -o -path '*/testdata/slow.txt' -print)
+slow:
+	@status=0; $(GO) test -tags slow -vet=off $(SLOW_PACKAGES) || status=1; \
+	for list in $(SLOW_LISTS); do \
+		$(GO) test -vet=off -timeout 30m -run "^($$(paste -sd '|' $$list))\$$" $${list%/testdata/*} || status=1; \
+	done; exit $$status
+
 # Runs the tests at full size, and those that start processes. The packages run one at a time,
 # because several of them use all CPUs, and their servers have the timeouts of production.
 e2e:
@@ -102,7 +113,7 @@ http2:
 
 # The race detector makes tests CPU-bound, so clusters time out if many tests run in parallel. It
 # needs cgo and compiles every package again, so the tag avoids compiling the C version of zstd.
-RACE_TEST = $(GO) test -race -tags pebblegozstd -vet=off $(if $(SHORT),./node $(REST),$(RACE))
+RACE_TEST = $(GO) test -race -tags pebblegozstd,slow -vet=off $(if $(SHORT),./node $(REST),$(RACE))
 race:
 	$(RACE_TEST) -short -parallel 2 -timeout 40m $(call short_run,$(SHORT_RACE)) -skip $(call pattern,$(HEAVY))
 
@@ -118,7 +129,7 @@ alerts:
 # Triggers each alert with a real fault, in about 15 minutes. Requires prometheus and the privileges
 # of "bench soak --netns --disks".
 alerts-faults:
-	$(GO) test -tags alerts -run TestAlerts -count 1 -timeout 1h -v ./bench
+	$(GO) test -tags alerts,slow -run TestAlerts -count 1 -timeout 1h -v ./bench
 
 # Tests the proxy configurations in docs/install. Requires nginx and caddy.
 proxies:
@@ -127,7 +138,7 @@ proxies:
 # Tests the portal, the hosted pages and a deployed site in a headless browser.
 # Requires Chromium or Chrome, and npm.
 browser: api/client/node_modules
-	$(GO) test -tags browser -vet=off -count 1 -timeout 45m $(or $(call short_run,$(SHORT_BROWSER)),-run Browser) \
+	$(GO) test -tags browser -vet=off -count 1 -timeout 45m $(if $(SHORT),$(call short_run,$(SHORT_BROWSER)),-run Browser) \
 		./api/internal/accounts/pages $(REST) $(if $(SHORT),,./cmd/trellis)
 
 # Rebuilds the committed JavaScript client that the server embeds. Requires Node.js and npm.

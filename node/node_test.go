@@ -25,6 +25,7 @@ func TestMain(m *testing.M) {
 	if err := initCompression(); err != nil {
 		panic(err)
 	}
+	testscale.OmitSlowTests()
 	leaktest.Exit(m.Run())
 }
 

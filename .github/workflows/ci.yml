@@ -34,6 +34,7 @@ jobs:
           - lint
           - vuln
           - test
+          - slow
           - e2e
           - forwarded
           - http2

@@ -22,6 +22,7 @@ import (
 
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
+	testscale.OmitSlowTests()
 	leaktest.Exit(m.Run())
 }
 

@@ -17,5 +17,6 @@ import (
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
 	http.DefaultClient.Transport = apitest.WatchRequests(http.DefaultTransport, apitest.Stalls)
+	testscale.OmitSlowTests()
 	leaktest.Exit(m.Run())
 }

@@ -14,9 +14,13 @@ import (
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/leaktest"
+	"github.com/trellisdb/trellis/storage/testscale"
 )
 
-func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }
+func TestMain(m *testing.M) {
+	testscale.OmitSlowTests()
+	leaktest.Exit(m.Run())
+}
 
 var testLibrary = Library{
 	Modules: map[string]string{
