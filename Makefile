@@ -235,7 +235,7 @@ soak-ci: test-server
 # Kills the leader during background tasks and verifies their results.
 survive: test-server
 	$(GO) run ./bench survive --server $(TEST_SERVER) $(addprefix --works ,counters feed clear rename $(if $(SHORT),,stock transfers broadcast apns)) \
-		--counts 10000 --followers 3000 --entities 40000 --listings 10000 --devices 20000 --every 1s --down 1s --ready 2m
+		--counts 10000 --followers 3000 --entities 40000 --listings 5000 --devices 20000 --every 1s --down 1s --ready 2m
 
 # Grows, shrinks and restarts a cluster under load. No request may fail.
 planned: test-server

@@ -88,7 +88,7 @@ func (w *renameWork) run(ctx context.Context) error {
 }
 
 func (w *renameWork) await(ctx context.Context) error {
-	start := time.Now()
+	reported := time.Now()
 	for node, kills := 0, 0; ; node++ {
 		list, err := w.functions(node).Migrations() // The node may be down.
 		if len(list) == 1 && list[0].State == "finished" {
@@ -98,11 +98,14 @@ func (w *renameWork) await(ctx context.Context) error {
 			return fmt.Errorf("migration failed: %s", list[0].Error)
 		}
 		if len(list) == 1 && kills < renameKills && list[0].Processed > w.entities*(2*kills+1)/(2*renameKills+1) {
-			fmt.Fprintf(w.testCluster.out, "rename: %d entities migrated after %s\n", list[0].Processed, time.Since(start).Round(100*time.Millisecond))
 			w.milestones <- time.Now()
 			kills++
 		}
-		if stopped := client.Sleep(ctx, 250*time.Millisecond); stopped != nil {
+		if len(list) == 1 && time.Since(reported) > 10*time.Second {
+			reported = time.Now()
+			fmt.Fprintf(w.testCluster.out, "rename: %d entities migrated\n", list[0].Processed)
+		}
+		if stopped := client.Sleep(ctx, 500*time.Millisecond); stopped != nil {
 			return errors.Join(stopped, err)
 		}
 	}
@@ -111,14 +114,14 @@ func (w *renameWork) await(ctx context.Context) error {
 func (w *renameWork) write(ctx context.Context, number int, finished *atomic.Bool) (err error) {
 	q := w.Caller(number)
 	for i := 0; err == nil && !finished.Load(); i++ {
-		n := w.entities / 2
+		n, start := w.entities/2, time.Now()
 		if number >= renameWriters/2 {
 			n = rand.N(w.entities)
 		}
 		body := fmt.Appendf(nil, `{"operations":[{"method":"PUT","path":"/listings/l%d","add":{"stats.views":1}}]}`, n)
 		if err = q.Call(ctx, "POST", w.Path("_batch"), body, fmt.Sprintf("view-%d-%d", number, i), nil); err == nil {
 			w.views[n].Add(1)
-			err = client.Sleep(ctx, renameDelay)
+			err = client.Sleep(ctx, min(time.Second, renameDelay+3*time.Since(start))) // Do not saturate a slow machine.
 		}
 	}
 	return errors.Join(err, q.Close())

@@ -149,7 +149,7 @@ func TestMigrationKeepsDigitsFilesAndAccounts(t *testing.T) {
 	s := newShop(t, evaluators)
 	const ids = `[9007199254740992,9007199254740993]`
 	s.rest("PUT", "/cubes/_settings", `{"fields": "none", "stamp": {"owner": "${user}"}, "readOnly": ["ids"]}`)
-	s.rest("POST", "/cubes", `[{"name": "a", "old": `+ids+`, "text": "`+strings.Repeat("x", 600<<10)+`"}, {"name": "b", "old": 1}, {"name": "c"}]`)
+	s.rest("POST", "/cubes", `[{"name": "a", "old": `+ids+`, "text": "`+strings.Repeat("x", 600<<10)+`"}, {"name": "b", "Old": 1}, {"name": "c"}]`)
 	s.OK(apitest.Call{Method: "PUT", Path: shopPath + "/cubes/b", Token: s.admin, Type: "image/png", Body: "pixels"})
 	s.deploy(`
 export const move = migration({collection: 'cubes'}, async (ctx, {old, ...e}) => ({...e, ids: old, owner: (await ctx.collection('users').get('lee')).uuid, peers: await ctx.collection('cubes').count()}))

@@ -38,6 +38,21 @@ export function toEntity(properties) {
   return entity
 }
 
+const respelling = new Proxy(
+  {},
+  {
+    get(inherited, name, entity) {
+      if (name in inherited) return Reflect.get(inherited, name, entity)
+      return getOwn(entity, name)
+    },
+  },
+)
+const getOwn = trap((entity, name) => (Object.hasOwn(entity, name) ? entity[name] : undefined))
+
+// Like toEntity, but only reading a property ignores case. The result is much cheaper to copy,
+// because only a missing name reaches the proxy.
+export const toBulkEntity = (properties) => Object.setPrototypeOf(properties, respelling)
+
 // Returns the argument of a hook or a trigger.
 export const toChange = (change) => ({
   ...change,

@@ -1,6 +1,6 @@
 import { host } from 'trellis:host'
 import { encode, respond } from 'trellis:core'
-import { toEntity } from 'trellis:entity'
+import { toBulkEntity } from 'trellis:entity'
 import { context } from 'trellis:mutation'
 
 // Runs one step. The host selects each migration and entity, because a dry run chains migrations.
@@ -8,7 +8,7 @@ export default (handlerOf) =>
   respond(async (caller) => {
     const ctx = context(caller)
     for (let next; (next = JSON.parse(host('nextEntity', '')));) {
-      const entity = toEntity(next.entity)
+      const entity = toBulkEntity(next.entity)
       const replacement = await handlerOf(next.migration)(ctx, entity)
       host('replaceEntity', encode(replacement === undefined ? entity : replacement))
     }
