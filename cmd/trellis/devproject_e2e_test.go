@@ -88,9 +88,14 @@ export const add = mutation(async ctx => {
 	saveFile(t, projectFileName, strings.Replace(settings, "properties:", "properties:\n        pinned: { type: boolean }", 1))
 	waittest.Until(t, "the types are updated", func() bool { return strings.Contains(read(appTypesFile), "pinned?: boolean") }, dev.out)
 
+	saveFile(t, "functions/index.ts", `import { migration } from 'trellis'
+export const erase = migration({ collection: 'notes' }, (ctx, note) => ({ ...note, text: 'erased' }))`)
+	await("trellis deploy --yes")
+
 	if err := dev.stop(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
+	saveFile(t, "functions/index.ts", "export * from './more'")
 	saveFile(t, projectFileName, strings.Replace(settings, "[text]", "[title]", 1))
 	start()
 	await("trellis deploy --yes")

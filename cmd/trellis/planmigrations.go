@@ -77,6 +77,8 @@ func (d *deployment) planMigrations(ctx context.Context) error {
 	if len(pending) == 0 {
 		return nil
 	}
+	// An editor can save a half-written migration, which would change the data irreversibly.
+	d.risky = d.risky || d.unattended
 	return d.planTransition(ctx, pending)
 }
 
