@@ -13,9 +13,9 @@ const read = (path) => readFileSync(new URL('node_modules/' + path, packages), '
 const iconNames = `activity arrow-down arrow-left-right arrow-up bell box braces building-2 calendar
   chart-column check chevron-down chevron-left chevron-right circle-user clock code columns-3 copy
   database download external-link eye eye-off file gauge globe hard-drive hash history house image
-  info key-round link list list-checks lock lock-open log-in mail menu paperclip pencil play plus
-  refresh-cw scroll-text search server settings-2 shield square-function table-2 toggle-left trash-2
-  triangle-alert type upload user users webhook x`
+  info key-round link list list-checks lock lock-open log-in mail map-pin menu paperclip pencil play
+  plus refresh-cw scroll-text search server settings-2 shield square-function table-2 toggle-left
+  trash-2 triangle-alert type upload user users webhook x`
 
 function buildIcons() {
   const lucide = require('lucide')

@@ -5,6 +5,8 @@ package resttest_test
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -240,6 +242,85 @@ func TestBrowserPortalDesignKeepsSettings(t *testing.T) {
 	for _, complaint := range d.takeComplaints() {
 		if !strings.Contains(complaint, "412") {
 			t.Errorf("browser console error: %s", complaint)
+		}
+	}
+}
+
+// TestBrowserPortalFileAndLocation designs both kinds of property, and fills them in the editor.
+func TestBrowserPortalFileAndLocation(t *testing.T) {
+	s := apitest.Start(t)
+	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	// These properties are spelled as in a handwritten configuration file.
+	const handwritten = `"title": {"type": "string"},
+		"location": {"required": ["lat", "lon"], "properties": {"lat": {}, "lon": {}}}`
+	admin.OK("PUT", "/photos/_settings", `{"schema": {"properties": {`+handwritten+`}}}`)
+	d := designer{visit(t, s.URL), s}
+	d.signIn("dana", "dana-secret")
+	d.open("#" + s.App + "/design/photos")
+	d.see(`//button[@title="Edit location"][span="Location"]`)
+	d.tap(`[title="Edit location"]`)
+	d.click("Done")
+	d.addProperty("camera", "location")
+	d.click("Add property")
+	d.tap("dialog button[value=file]")
+	d.fill("dialog [name=contentTypes]", "image/*, application/pdf")
+	d.fill("dialog [name=maxBytes]", "100")
+	d.tap("dialog [name=required]")
+	d.checkScreen("file-property")
+	d.click("Done")
+	d.save()
+	d.see(`//button[contains(., "File · image/*, application/pdf · at most 100")]`)
+	d.expect("photos", `{"schema": {"required": ["file-metadata"], "properties": {`+handwritten+`,
+		"camera": {"type": "object", "required": ["latitude", "longitude"], "properties": {
+			"latitude": {"type": "number", "minimum": -90, "maximum": 90},
+			"longitude": {"type": "number", "minimum": -180, "maximum": 180}}},
+		"file-metadata": {"type": "object", "properties": {
+			"content-type": {"pattern": "^(image/.*|application/pdf)$"},
+			"content-length": {"maximum": 100}}}}}}`)
+
+	saveWithFile := func(name, content string) {
+		t.Helper()
+		file := filepath.Join(t.TempDir(), name)
+		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		d.do(chromedp.SetUploadFiles(chromedp.CSS("#attachment"), []string{file}))
+		d.click("Save")
+	}
+	seeError := func(text string) {
+		t.Helper()
+		d.see(fmt.Sprintf(`//small[@class="bad"][contains(., %q)]`, text))
+	}
+	d.open("#" + s.App + "/data/photos")
+	d.click("New")
+	d.fill("#property-title", "Harbor")
+	d.fill("#property-camera", "91.5, 10.75")
+	d.fill("#property-location", "0")
+	d.fill(`[aria-label="Longitude of location"]`, "-3.5")
+	d.click("Save")
+	seeError("from -90 to 90")
+	seeError("Choose a file")
+	d.checkScreen("file-and-location")
+	d.fill("#property-camera", "59.91")
+	saveWithFile("large.pdf", strings.Repeat("%PDF-", 21))
+	seeError("at most 100")
+	saveWithFile("notes.txt", "text")
+	seeError("must be of type image/* or application/pdf")
+	saveWithFile("first.pdf", "%PDF-1.4")
+	d.see(`//main[not(.//dialog)]//tbody[count(tr)=1]`)
+
+	d.click("Harbor")
+	d.fill("#property-title", "")
+	d.fill("#property-location", "1")
+	admin.OK("PUT", "/photos?ql=select+*", `{"rating":5}`)
+	saveWithFile("second.pdf", "%PDF-1.5")
+	d.see(`//div[@role="alert"][contains(., "modified after you opened it")]`)
+	d.click("Save")
+	d.see(`//main[not(.//dialog)]//tbody[count(tr)=1][not(contains(., "Harbor"))]`)
+	got := admin.OK("GET", "/photos?ql=camera+within+10+of+59.91,10.75", "").Body
+	for _, want := range []string{`{"lat":1,"lon":-3.5}`, `"second.pdf"`} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the entity lacks %s: %s", want, got)
 		}
 	}
 }

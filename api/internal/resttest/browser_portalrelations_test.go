@@ -59,3 +59,42 @@ func TestBrowserPortalSuggestsRelations(t *testing.T) {
 		t.Errorf("browser console error: %s", complaint)
 	}
 }
+
+func TestBrowserPortalListsReferrers(t *testing.T) {
+	s := apitest.Start(t)
+	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	const room, user = "11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222"
+	admin.OK("PUT", "/rooms/"+room, `{"name":"lobby"}`)
+	admin.OK("PUT", "/users/"+user, `{"username":"ana"}`)
+	admin.OK("PUT", "/posts/_settings", `{"stamp":{"author":"${user}"},"references":{
+		"room":{"collection":"rooms","onDelete":"cascade"},"origin":{"collection":"rooms"}}}`)
+	for i := range 12 {
+		admin.OK("POST", "/posts", fmt.Sprintf(`{"title":"<i>post %d","room":%q}`, i, room))
+	}
+	admin.OK("POST", "/posts", `{"title":"elsewhere","author":"`+user+`"}`)
+	v := visit(t, s.URL)
+	v.signIn("dana", "dana-secret")
+
+	v.open("#" + s.App + "/data/rooms/lobby")
+	v.click("Referenced by")
+	const list = `//section[@aria-label="posts.room"][h3/span="12"][contains(p, "also deletes")]`
+	v.see(list + `//tbody[count(tr)=10]`)
+	v.see(`//section[@aria-label="posts.origin"][contains(., "No entities")]`)
+	v.checkScreen("referrers")
+	v.click("Next")
+	v.see(list + `//tbody[count(tr)=2]`)
+	v.click("Previous")
+	v.click("<i>post 11")
+	v.see(`//dialog//input[@id="property-title"]`)
+	v.click("Referenced by")
+	v.see(`//p[.="No collection has a reference to posts."]`)
+
+	v.open("#" + s.App + "/data/users/ana")
+	v.see(`//dialog//input[@id="property-username"]`)
+	v.click("Referenced by")
+	v.click("posts.author")
+	v.see(`//main[not(.//dialog)]//tbody[count(tr)=1][contains(., "elsewhere")]`)
+	for _, complaint := range v.takeComplaints() {
+		t.Errorf("browser console error: %s", complaint)
+	}
+}

@@ -81,7 +81,8 @@ func TestBrowserPortalViews(t *testing.T) {
 	opened := [][]string{
 		{"#/", "New organization"}, {"#security", "Set up authenticator app"}, {"#/acme", "New application"}, {"#/acme", "Add member"}, {app, "Delete sandbox …"},
 		{app + "/data/items", "New"}, {app + "/data/items", "Edit all …"}, {app + "/data/items", "Import"}, {app + "/data/items", "Download"}, {app + "/data/items", "Code"},
-		{app + "/data/items", "plain"}, {app + "/data/items", "plain", "JSON"}, {app + "/data/items", "plain", "Connections"}, {app + "/data/items", "plain", "File"},
+		{app + "/data/items", "plain"}, {app + "/data/items", "plain", "JSON"}, {app + "/data/items", "plain", "Referenced by"},
+		{app + "/data/items", "plain", "Connections"}, {app + "/data/items", "plain", "File"},
 		{app + "/data/users", "lee", "Account"}, {app + "/data/groups/staff", "Members"},
 	}
 	for name := range strings.FieldsSeq("users users/lee teams sign-in email keys functions secrets site usage advice audit") {

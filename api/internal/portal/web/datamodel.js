@@ -4,7 +4,10 @@
 import { segment } from './api.js'
 import { useMemo, useRequest } from './ui.js'
 
-const systemNames = new Set(['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata'])
+/** The property that describes an entity's file. */
+export const fileProperty = 'file-metadata'
+
+const systemNames = new Set(['uuid', 'type', 'created', 'modified', 'metadata', fileProperty])
 
 /** The properties that name an entity, in order of preference. */
 export const titleNames = ['name', 'username', 'title', 'path', 'subject', 'label']
@@ -23,6 +26,39 @@ export const isText = (value) => typeof value === 'string' && !isUUID(value) && 
 
 /** Returns a property of an object, ignoring inherited ones such as "constructor". */
 export const own = (object, name) => (Object.hasOwn(object ?? {}, name) ? object[name] : undefined)
+
+/** Returns the names that an object uses for latitude and longitude, if it has both. */
+export function coordinateNames(object) {
+  const find = (...names) => names.find((name) => own(object, name) !== undefined)
+  const names = [find('latitude', 'lat'), find('longitude', 'lon', 'lng')]
+  return names.every(Boolean) ? names : undefined
+}
+
+/** Returns the schema of a content type from a list such as ['image/*', 'application/pdf']. */
+export function contentTypeSchema(list) {
+  if (!list.some((type) => type.includes('*'))) return { enum: list }
+  const escape = (type) => type.replace(/[.+?^$|()[\]{}\\]/g, '\\$&').replaceAll('*', '.*')
+  return { pattern: `^(${list.map(escape).join('|')})$` }
+}
+
+/** Returns the content types and the size that the schema of a file allows, if it limits them. */
+export function fileLimits(schema) {
+  const { enum: listed, pattern } = schema?.properties?.['content-type'] ?? {}
+  const parsed = String(pattern).slice(2, -2).replaceAll('.*', '*').replaceAll('\\', '').split('|')
+  const matched = pattern && contentTypeSchema(parsed).pattern === pattern ? parsed : undefined
+  return {
+    contentTypes: Array.isArray(listed) ? listed : matched,
+    maxBytes: schema?.properties?.['content-length']?.maximum,
+  }
+}
+
+/** Returns the limits of an entity's file and whether it is required, if the schema mentions it. */
+export function fileFieldOf({ schema }) {
+  const { properties = {}, required = [] } = flatten(schema, schema)
+  const isRequired = required.includes(fileProperty)
+  if (!isRequired && !properties[fileProperty]) return undefined
+  return { required: isRequired, ...fileLimits(flatten(properties[fileProperty], schema)) }
+}
 
 /** Returns the entity without its system properties. */
 export const editableProperties = (entity) =>

@@ -4,6 +4,7 @@
 // references. readProperty collects those parts, and writeProperty distributes them again.
 
 import { isBuiltIn, stringify } from './api.js'
+import { coordinateNames, fileProperty } from './datamodel.js'
 
 export const ruleNames = ['read', 'create', 'update', 'delete']
 export const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata']
@@ -88,6 +89,19 @@ export const types = {
   date: { title: 'Date', icon: 'calendar', schema: { type: 'string', format: 'date-time' } },
   reference: { title: 'Reference', icon: 'link', schema: { type: 'string' } },
   sequence: { title: 'Sequence', icon: 'arrow-up', schema: { type: 'integer' } },
+  file: { title: 'File', icon: 'paperclip', schema: { type: 'object' } },
+  location: {
+    title: 'Location',
+    icon: 'map-pin',
+    schema: {
+      type: 'object',
+      required: ['latitude', 'longitude'],
+      properties: {
+        latitude: { type: 'number', minimum: -90, maximum: 90 },
+        longitude: { type: 'number', minimum: -180, maximum: 180 },
+      },
+    },
+  },
   array: { title: 'Array', icon: 'list', schema: { type: 'array' } },
   object: { title: 'Object', icon: 'braces', schema: { type: 'object' } },
   any: { title: 'Any', icon: 'box' },
@@ -96,18 +110,21 @@ export const types = {
 /** Returns the key in types that best describes a property. */
 export function typeOf(property) {
   const { schema } = property
+  if (property.name === fileProperty) return 'file'
   if (property.references) return 'reference'
   if (property.sequences) return 'sequence'
   if (Array.isArray(schema?.enum)) return 'choice'
   const [type, other] = [schema?.type].flat().filter((name) => name !== 'null')
   if (type === 'string' && /^date(-time)?$/.test(schema.format)) return 'date'
+  if (!other && (type ?? 'object') === 'object' && coordinateNames(schema?.properties))
+    return 'location'
   return !other && types[type]?.schema?.type === type ? (type ?? 'any') : 'any'
 }
 
 const typeKeywords = `type enum format pattern minLength maxLength minimum maximum
-  items minItems maxItems uniqueItems`.split(/\s+/)
+  items minItems maxItems uniqueItems properties required`.split(/\s+/)
 
-/** Converts a schema to another type. Keywords that the form does not edit are kept. */
+/** Converts a schema to another type. It keeps general keywords, such as description. */
 export function withType(schema, type) {
   const kept = type === 'number' || type === 'integer' ? ['minimum', 'maximum'] : []
   const others = Object.entries(schema ?? {}).filter(

@@ -1,7 +1,8 @@
 // The designer's list of properties.
 
 import { stringify } from './api.js'
-import { html, useState, Badge, Card, Empty, Icon } from './ui.js'
+import { fileLimits } from './datamodel.js'
+import { html, size, useState, Badge, Card, Empty, Icon } from './ui.js'
 import { Check, IconButton, Problem } from './designfields.js'
 import { PropertyForm } from './designproperty.js'
 import {
@@ -26,7 +27,8 @@ export function Properties({ collection, config, settings, stored, sample, chang
   const undeclared = Object.keys(sample).filter((name) => !hasName(names, name))
   const add = (name, value) => {
     const type = Array.isArray(value) ? 'array' : JSON.isRawJSON?.(value) ? 'number' : typeof value
-    setEditing({ name, schema: types[type].schema })
+    const isLocation = [value?.latitude, value?.longitude].every(Number.isFinite)
+    setEditing({ name, schema: types[isLocation ? 'location' : type].schema })
   }
   const description = isUsers
     ? 'Sign-ups and changes of a profile are validated against these properties. Status properties, such as activated, do not have types.'
@@ -115,6 +117,7 @@ function summarize(property) {
   const { references, sequences, stamp, defaults } = property
   const schema = property.schema ?? {}
   const type = typeOf(property)
+  const { contentTypes, maxBytes } = fileLimits(type === 'file' && schema)
   const range = (min, max, unit) => [
     min !== undefined && `at least ${stringify(min)}${unit}`,
     max !== undefined && `at most ${stringify(max)}${unit}`,
@@ -125,6 +128,8 @@ function summarize(property) {
       schema.enum.map((v) => (typeof v === 'string' ? v : stringify(v))).join(', '),
     schema.items && `${types[typeOf({ schema: schema.items })].title.toLowerCase()} items`,
     schema.format,
+    contentTypes?.join(', '),
+    maxBytes && `at most ${size(maxBytes)}`,
     ...range(schema.minLength, schema.maxLength, ' characters'),
     ...range(schema.minimum, schema.maximum, ''),
     ...range(schema.minItems, schema.maxItems, ' items'),

@@ -1,6 +1,7 @@
 // The designer's form for one property.
 
 import { isBuiltIn, stringify } from './api.js'
+import { contentTypeSchema, fileLimits, fileProperty } from './datamodel.js'
 import { html, useState, Dialog, Form } from './ui.js'
 import { Check, Input, Select, Tiles, optionsOf } from './designfields.js'
 import {
@@ -18,6 +19,7 @@ import {
   toggle,
   typeOf,
   types,
+  unlessEmpty,
   usesOf,
   withOrder,
   withType,
@@ -42,12 +44,19 @@ export function PropertyForm({ collection, config, settings, initial, isSaved, c
   const others = writeProperty(settings, { name: initial.name })
   const type = typeOf(property)
   const typed = supportsType(collection, property.name) && !property.hidden
-  const offered = isBuiltIn(collection)
-    ? patch(types, { reference: undefined, sequence: undefined })
+  const isNameFixed = isSaved || (exists && usesOf(settings, initial.name).length > 0)
+  const isFile = type === 'file'
+  let offered = isBuiltIn(collection)
+    ? patch(types, { reference: undefined, sequence: undefined, file: undefined })
     : types
+  // A file has a fixed name, so changing the type to or from a file renames the property.
+  if (isNameFixed) offered = isFile ? { file: types.file } : patch(offered, { file: undefined })
+  const nameFor = (next) =>
+    next === 'file' ? fileProperty : (!isFile && property.name) || (next === 'location' ? next : '')
   const setType = (next) =>
     next !== type &&
     set({
+      name: nameFor(next),
       schema: withType(property.schema, next),
       references: next === 'reference' ? {} : undefined,
       sequences: next === 'sequence' ? {} : undefined,
@@ -65,7 +74,8 @@ export function PropertyForm({ collection, config, settings, initial, isSaved, c
   return html`<${Dialog} drawer title=${exists ? `Property ${initial.name}` : 'New property'} close=${dismiss}>
     <${Form} action=${submit} button="Done">
       <${Input} label="Name" name="name" required autofocus value=${property.name}
-        disabled=${isSaved || (exists && usesOf(settings, initial.name).length > 0)}
+        disabled=${isNameFixed || isFile}
+        hint=${isFile && 'An entity has one file, which this property describes.'}
         change=${(name = '') => set({ name })} />
       ${
         typed &&
@@ -89,7 +99,7 @@ export function PropertyForm({ collection, config, settings, initial, isSaved, c
         }`
       }
       ${
-        !(typed && type === 'sequence') &&
+        !(typed && (isFile || type === 'sequence')) &&
         html`
         <${InitialValue} property=${property} type=${typed ? type : 'any'} set=${set} />
         <${Select} label="Protection" name="protection"
@@ -127,7 +137,9 @@ function normalize(property, typed) {
     ? ['schema', 'required', 'references', 'sequences']
     : property.sequences
       ? ['required', 'defaults', 'stamp']
-      : []
+      : property.name === fileProperty
+        ? ['defaults', 'stamp', 'readOnly', 'immutable']
+        : []
   return patch(property, { name: property.name.trim(), ...optionsOf(absent, () => undefined) })
 }
 
@@ -140,6 +152,10 @@ function applyProperty(settings, oldName, property, typed) {
     settings = writeProperty(settings, { name: oldName })
     if (hasName(systemProperties, name))
       throw new SyntaxError(`“${name}” is set by the server. Choose another name.`)
+    if (name === fileProperty && hasName(propertyNames(settings), name))
+      throw new SyntaxError(
+        'an entity can have only one file. Store others in a second collection.',
+      )
     if (hasName(propertyNames(settings), name))
       throw new SyntaxError(`the property “${name}” already exists.`)
   }
@@ -164,7 +180,18 @@ const formats = {
   time: 'Time of day',
 }
 const itemTypes = optionsOf(
-  ['any', 'string', 'number', 'integer', 'boolean', 'choice', 'date', 'object', 'array'],
+  [
+    'any',
+    'string',
+    'number',
+    'integer',
+    'boolean',
+    'choice',
+    'date',
+    'location',
+    'object',
+    'array',
+  ],
   (type) => types[type].title,
 )
 
@@ -199,6 +226,10 @@ function Limits({ type, schema, change }) {
         options=${{ 'date-time': 'Date and time (2030-01-31T09:00:00Z)', date: 'Date only (2030-01-31)' }} />`
     case 'choice':
       return html`<${Choices} ...${bind('enum')} />`
+    case 'file':
+      return html`<${FileLimits} schema=${schema} change=${change} />`
+    case 'location':
+      return html`<p class="quiet">A latitude and a longitude, for queries with <code>within</code>.</p>`
     case 'array': {
       const items = bind('items')
       const itemType = typeOf({ schema: items.value })
@@ -213,6 +244,28 @@ function Limits({ type, schema, change }) {
     }
   }
   return null
+}
+
+/** Edits the content types and the size that the schema of a file allows. */
+function FileLimits({ schema, change }) {
+  const { contentTypes, maxBytes } = fileLimits(schema)
+  const set = (name, keywords) => {
+    const member = unlessEmpty(patch(schema?.properties?.[name], keywords))
+    change(
+      patch(schema, { properties: unlessEmpty(patch(schema?.properties, { [name]: member })) }),
+    )
+  }
+  const setTypes = (list) =>
+    set('content-type', {
+      enum: undefined,
+      pattern: undefined,
+      ...(list && contentTypeSchema(list)),
+    })
+  return html`<${Input} kind="list" label="Allowed content types" name="contentTypes"
+      placeholder="image/*, application/pdf" hint="Separate the types with commas."
+      pattern="[^,]+/[^,]+(,[^,]+/[^,]+)*" value=${contentTypes} change=${setTypes} />
+    <${Input} kind="number" label="Maximum size in bytes" name="maxBytes" min="1" step="1"
+      value=${maxBytes} change=${(maximum) => set('content-length', { maximum })} />`
 }
 
 /** Edits an enum, as JSON if a comma-separated list cannot represent its values. */
@@ -339,9 +392,14 @@ function TypedValue({ type, schema, value, change }) {
       value=${index < 0 ? '' : '#' + index} change=${(key) => change(choices[key?.slice(1)])} />`
   }
   const kind =
-    { number: 'number', integer: 'number', array: 'json', object: 'json', any: untypedKind }[
-      type
-    ] ?? 'text'
+    {
+      number: 'number',
+      integer: 'number',
+      array: 'json',
+      object: 'json',
+      location: 'json',
+      any: untypedKind,
+    }[type] ?? 'text'
   // A value that remains from another type must be entered again.
   const usable = kind === 'json' || (kind === 'text') === (typeof value === 'string')
   return html`<${Input} ...${field} kind=${kind} hint=${kind === 'json' && 'As JSON.'}

@@ -4,7 +4,7 @@ import { quoteName } from './dataquery.js'
 import { currentUser, innerCollection, keysOf, propertyNames, sameName } from './designmodel.js'
 
 /** Returns a pair [property, collection] for each property that refers to an entity. */
-function linksOf({ references, stamp } = /** @type {any} */ ({})) {
+export function linksOf({ references, stamp } = /** @type {any} */ ({})) {
   return keysOf(references, stamp)
     .map((name) => [
       name,

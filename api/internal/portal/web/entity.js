@@ -1,8 +1,9 @@
-// The entity drawer: properties (as a form or as JSON), connections and the attached file.
+// The entity drawer: properties (as a form or as JSON), referrers, connections and the file.
 
 import { request, segment } from './api.js'
 import { own, titleOf } from './datamodel.js'
 import { EntityForm } from './entityform.js'
+import { Referrers } from './entityreferrers.js'
 import { attachFile, dataURL } from './files.js'
 import {
   html,
@@ -62,6 +63,7 @@ export function Entity({ path, collection, id, model, changed, close }) {
         'Form',
         'JSON',
         ...(collection === 'users' ? ['Account'] : collection === 'groups' ? ['Members'] : []),
+        'Referenced by',
         'Connections',
         'File',
       ]
@@ -94,6 +96,7 @@ export function Entity({ path, collection, id, model, changed, close }) {
       }
       ${tab === 'Account' && html`<${Account} url=${url} user=${entity} reload=${reload} />`}
       ${tab === 'Members' && html`<${Members} title="Users" url=${url + '/users'} /><${Members} title="Roles" url=${url + '/roles'} />`}
+      ${tab === 'Referenced by' && html`<${Referrers} path=${path} collection=${collection} uuid=${entity.uuid} />`}
       ${tab === 'Connections' && html`<${Connections} path=${path} url=${url} />`}
       ${tab === 'File' && html`<${File} url=${url} entity=${entity} reload=${reload} />`}
       ${

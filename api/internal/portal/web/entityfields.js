@@ -1,9 +1,9 @@
 // The inputs of the entity form, and the errors that belong to them.
 
 import { parse, stringify } from './api.js'
-import { isDate, isUUID, own, typeOf } from './datamodel.js'
+import { coordinateNames, isDate, isUUID, own, typeOf } from './datamodel.js'
 import { EntityPicker } from './entitypicker.js'
-import { html, useState, Icon } from './ui.js'
+import { html, size, useState, Icon } from './ui.js'
 
 /** Input that cannot be converted to a value. It stays in the draft, and prevents saving. */
 class InvalidInput {
@@ -31,6 +31,12 @@ export function validate(draft, stored, fields) {
   for (const [name, value] of Object.entries(draft))
     if (value instanceof InvalidInput) errors[name] = value.message
   return errors
+}
+
+/** Returns the error for a chosen file, if any. Only the server can detect its content type. */
+export function validateFile(file, attached, field) {
+  if (field?.required && !file && !attached) return 'Choose a file.'
+  if (file?.size > field?.maxBytes) return `Must be at most ${size(field.maxBytes)}.`
 }
 
 const boundMessages = {
@@ -112,6 +118,7 @@ function controlFor({ name, type, schema, target }, value, example) {
   if (schema.enum) return [Choice, 'list']
   // Only the JSON input can both display and correct a value of the wrong type.
   if (expected && actual !== expected) return [JSONInput, 'braces']
+  if (isLocation(value ?? undefined, schema, example)) return [LocationInput, 'map-pin']
   if (actual === 'boolean') return [Checkbox, 'toggle-left']
   if (actual === 'number') return [NumberInput, 'hash']
   if (actual !== 'string') return [JSONInput, 'braces']
@@ -124,6 +131,21 @@ function controlFor({ name, type, schema, target }, value, example) {
     /^(body|content|description|notes?|text)$/.test(name) ||
     /\n|^.{81}/.test(value ?? '')
   return [isLong ? LongText : Text, schema.format === 'email' ? 'mail' : 'type']
+}
+
+/** Reports whether LocationInput can display the whole value, and any member that it needs. */
+function isLocation(value, { properties = {} }, example) {
+  if (value !== undefined && typeOf(value) !== 'object') return false
+  const shapes = [value, properties].filter((shape) => Object.keys(shape ?? {}).length)
+  const members = Object.assign(
+    {},
+    ...(shapes.length ? shapes : [coordinateNames(example) && example]),
+  )
+  return (
+    !!coordinateNames(members) &&
+    Object.keys(members).length === 2 &&
+    Object.values(value ?? {}).every(Number.isFinite)
+  )
 }
 
 /** The label, input, hint and error of one property. */
@@ -209,6 +231,50 @@ function DateInput({ field, value, set, input }) {
   return html`<input ...${input} type=${hasTime ? 'datetime-local' : 'date'} step="any"
     max=${hasTime ? '9999-12-31T23:59' : '9999-12-31'} defaultValue=${initial}
     onInput=${update} onKeyUp=${check} onBlur=${check} />`
+}
+
+/** Edits a latitude and a longitude. Either input also accepts a pasted pair, as maps copy it. */
+function LocationInput({ field, value, set, input }) {
+  const [names] = useState(
+    coordinateNames(value) ?? coordinateNames(field.schema.properties) ?? ['latitude', 'longitude'],
+  )
+  const [texts, setTexts] = useState(names.map((name) => String(value?.[name] ?? '')))
+  const update = (i, { target: { value: text }, inputType }) => {
+    const pasted = inputType !== 'insertText'
+    const next =
+      /^\s*(-?\d+\.\d+)\s*,\s*(-?\d+\.\d+)\s*$/.exec(pasted ? text : '')?.slice(1) ??
+      texts.with(i, text)
+    setTexts(next)
+    const [latitude, longitude] = next.map((part) => (part.trim() ? Number(part) : NaN))
+    const message = 'Enter a latitude from -90 to 90, and a longitude from -180 to 180.'
+    if (Math.abs(latitude) <= 90 && Math.abs(longitude) <= 180)
+      set({ [names[0]]: latitude, [names[1]]: longitude })
+    else set(next.join('').trim() ? new InvalidInput(next.join(', '), message) : undefined)
+  }
+  return html`<div class="coordinates">${['Latitude', 'Longitude'].map(
+    (title, i) => html`<label><small>${title}</small>
+      <input ...${input} id=${i ? undefined : input.id} aria-label="${title} of ${field.name}"
+        class="json" autocomplete="off" value=${texts[i]} onInput=${(e) => update(i, e)} />
+    </label>`,
+  )}</div>`
+}
+
+/** Chooses the entity's file. field describes its limits, and attached is the stored file. */
+export function FileInput({ field, attached, error, choose }) {
+  const { required, contentTypes, maxBytes } = field ?? {}
+  const limits = [contentTypes?.join(', '), maxBytes && `at most ${size(maxBytes)}`]
+  const note =
+    contentTypes && error?.includes('content-type')
+      ? `The content must be of type ${contentTypes.join(' or ')}.`
+      : (error ?? limits.filter(Boolean).join(' · '))
+  return html`<div class="property">
+    <label for="attachment"><${Icon} name="paperclip" />
+      <span>${attached ? `Replace ${attached.filename ?? 'the file'}` : 'Attach a file'}</span>
+      ${required && !attached && html`<small>required</small>`}</label>
+    <input id="attachment" type="file" name="attachment" accept=${contentTypes?.join()}
+      aria-invalid=${!!error} aria-describedby="attachment-note" onChange=${(e) => choose(e.target.files[0])} />
+    <small id="attachment-note" class=${error ? 'bad' : ''} aria-live="polite">${note}</small>
+  </div>`
 }
 
 /**

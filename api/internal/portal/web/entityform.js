@@ -1,9 +1,23 @@
 // The form that creates or updates an entity.
 
 import { ApiError, parse, request, stringify } from './api.js'
-import { editableProperties, hasCredentials, own, typeOf } from './datamodel.js'
+import {
+  editableProperties,
+  fileFieldOf,
+  fileProperty,
+  hasCredentials,
+  own,
+  typeOf,
+} from './datamodel.js'
 import { CodeEditor } from './editor.js'
-import { attribute, isEmpty, validate, Properties } from './entityfields.js'
+import {
+  attribute,
+  isEmpty,
+  validate,
+  validateFile,
+  FileInput,
+  Properties,
+} from './entityfields.js'
 import { attachFile } from './files.js'
 import {
   html,
@@ -13,7 +27,6 @@ import {
   useRef,
   useState,
   ErrorMessage,
-  Field,
   Value,
 } from './ui.js'
 
@@ -29,27 +42,45 @@ function parseObject(text) {
   return value
 }
 
+/** Writes properties and an optional file atomically, and returns the entity. */
+async function send(method, url, properties, file, headers) {
+  let body = properties
+  if (file) {
+    body = new FormData()
+    body.set('properties', stringify(properties))
+    body.set('file', file)
+  }
+  // Without strict, the server would rename the members of a location with lat and lon.
+  const query = { strict: !!file || properties.location?.lon !== undefined }
+  const options = { body, query, headers, secret: hasCredentials(properties) }
+  return (await request(method, url, options)).entities[0]
+}
+
 /** Creates an entity from the nonempty properties of the draft, and returns it. */
-async function create(url, draft) {
+function create(url, draft, file) {
   const body = Object.fromEntries(Object.entries(draft).filter(([, value]) => !isEmpty(value)))
   // The server creates nothing for an empty object.
-  if (!Object.keys(body).length) body.name = null
-  return (await request('POST', url, { body, secret: hasCredentials(body) })).entities[0]
+  if (!Object.keys(body).length && !file) body.name = null
+  return send('POST', url, body, file)
 }
 
 /** Sends the differences between before and draft, provided that base is the current version. */
-async function update(url, before, draft, base) {
+async function update(url, before, draft, base, file) {
   const names = changedProperties(before, draft)
-  if (!names.length) return base
+  if (!names.length && !file) return base
   // A null value removes the property.
   const body = Object.fromEntries(
     names.map((name) => [name, isEmpty(own(draft, name)) ? null : draft[name]]),
   )
   // The server replaces a user's proven address only on explicit request.
   if (base.type === 'user' && 'email' in body) body.proven ??= false
-  const headers = { 'If-Match': `"${base.metadata.etag}"` }
-  const options = { body, headers, secret: hasCredentials(body) }
-  return (await request('PUT', `${url}/${base.uuid}`, options)).entities[0]
+  const target = `${url}/${base.uuid}`
+  const { etag } = base.metadata
+  if (!file) return send('PUT', target, body, undefined, { 'If-Match': `"${etag}"` })
+  // An upload cannot have a precondition, so only changes before its start are detected.
+  if ((await request('GET', target)).entities[0].metadata.etag !== etag)
+    throw new ApiError(412, 'precondition_failed', 'The entity was modified.')
+  return send('PUT', target, body, file)
 }
 
 /**
@@ -68,6 +99,10 @@ export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) 
   const [conflicting, setConflicting] = useState()
   // The last successful write, which must not be repeated if only the upload has failed.
   const [written, setWritten] = useState()
+  const attached = latest[fileProperty]
+  const fileField = fileFieldOf(model.settings)
+  // A schema that describes the file must validate it together with the properties.
+  const inlineFile = fileField && file
 
   const write = async () => {
     // Uploading a file changes the ETag but no editable property, so it is not a conflict.
@@ -75,13 +110,13 @@ export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) 
     const base = conflicting ?? written?.stored ?? loaded
     try {
       return await (base.uuid
-        ? update(url, written?.draft ?? entity, draft, base)
-        : create(url, draft))
+        ? update(url, written?.draft ?? entity, draft, base, inlineFile)
+        : create(url, draft, inlineFile))
     } catch (e) {
       if (e.status === 412)
         return setConflicting((await request('GET', `${url}/${base.uuid}`)).entities[0])
       const names = Object.keys(draft).filter((name) => draft[name] !== undefined)
-      const attributed = attribute(e, [...names, ...model.fields.keys()])
+      const attributed = attribute(e, [...names, ...model.fields.keys(), fileProperty])
       if (!Object.keys(attributed).length) throw e
       setErrors(attributed)
     }
@@ -89,13 +124,15 @@ export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) 
   const [save, busy, error] = useAction(async () => {
     if (json.error) throw json.error
     const invalid = validate(draft, entity, model.fields)
+    const fileError = validateFile(file, attached, fileField)
+    if (fileError) invalid[fileProperty] = fileError
     setErrors(invalid)
     const stored = !Object.keys(invalid).length && (await write())
     if (!stored) return
     setWritten({ stored, draft })
     setConflicting()
     try {
-      if (file) await attachFile(`${url}/${stored.uuid}`, file)
+      if (file && !inlineFile) await attachFile(`${url}/${stored.uuid}`, file)
     } catch (e) {
       throw new ApiError(e.status, e.code, `The entity was saved, but not its file: ${e.message}`)
     } finally {
@@ -129,12 +166,13 @@ export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) 
     }
     on.edit()
   }
-  const chooseFile = (e) => {
-    setFile(e.target.files[0])
+  const chooseFile = (chosen) => {
+    focusPending.current = false
+    setFile(chosen)
+    setErrors(({ [fileProperty]: _, ...others }) => others)
     on.edit()
   }
   const showJSON = asJSON || !!json.error
-  const attached = latest['file-metadata']
   return html`<form class="entity-form" ref=${form} novalidate onSubmit=${submit}>
     ${!asJSON && json.error && html`<p class="notice">Correct the JSON to return to the form.</p>`}
     ${
@@ -150,8 +188,7 @@ export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) 
         closed=${model.settings.schema?.additionalProperties === false}
         ...${{ path, draft, errors, change }} />
     </div>
-    <${Field} label=${attached ? `Replace ${attached.filename ?? 'the file'}` : 'Attach a file'}
-      type="file" name="attachment" onChange=${chooseFile} />
+    <${FileInput} field=${fileField} attached=${attached} error=${errors[fileProperty]} choose=${chooseFile} />
     ${conflicting && html`<${Conflict} before=${entity} now=${conflicting} discard=${on.reload} />`}
     <${ErrorMessage} error=${error} />
     <p class="save"><button class="primary" disabled=${busy}>${busy ? 'Saving …' : 'Save'}</button></p>
