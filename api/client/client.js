@@ -335,7 +335,7 @@ function distance(location2, lat, lng) {
 }
 var property2 = String.raw`("(?:\\.|[^"\\])*"|[^\s,()]+)`;
 var pathOf = (name) => name.replace(/^"|"$|\\(.)/g, "$1").toLowerCase();
-function comparator(query) {
+function comparator(query, results = []) {
   const { body, syntax, order } = clausesOf(query);
   const within = new RegExp(
     String.raw`(?<!\bnot[\s(]+|[^\s(])${property2}\s+within\s+\S+\s+of\s+([^\s,]+)\s*,\s*([^\s)]+)`,
@@ -355,11 +355,14 @@ function comparator(query) {
       sign: /desc/i.test(direction) ? -1 : 1
     })
   ) : circles;
+  const isPlaceholder = (entity) => entity.metadata?.etag === "";
+  const isSequence = keys.length === 1 && results.every((e) => isPlaceholder(e) || Number.isInteger(valuesAt(e, keys[0].path)[0]));
   const cache = /* @__PURE__ */ new WeakMap();
   const valuesOf = (entity) => {
     const values = cache.get(entity) ?? keys.map(
       ({ path, center, sign }) => valuesAt(entity, path).map((value) => center ? distance(value, ...center) : value).filter((value) => typeof value !== "object").reduce((best, value) => compare(value, best, sign) < 0 ? value : best, void 0)
     );
+    if (isSequence && isPlaceholder(entity)) values[0] ?? (values[0] = 2 ** 52 + entity.created);
     cache.set(entity, values);
     return values;
   };
@@ -679,7 +682,8 @@ var Query = class _Query {
    * @internal
    */
   arrange(entities) {
-    return entities.sort(comparator(this.text) ?? (() => 0)).slice(0, splitLimit(this.text).limit);
+    const order = comparator(this.text, entities) ?? (() => 0);
+    return entities.sort(order).slice(0, splitLimit(this.text).limit);
   }
   /**
    * Reports whether an entity is among the results.

@@ -192,7 +192,8 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
    * @internal
    */
   arrange(entities: Entity<T>[]): Entity<T>[] {
-    return entities.sort(comparator(this.text) ?? (() => 0)).slice(0, splitLimit(this.text).limit)
+    const order = comparator(this.text, entities) ?? (() => 0)
+    return entities.sort(order).slice(0, splitLimit(this.text).limit)
   }
 
   /**

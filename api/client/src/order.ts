@@ -40,10 +40,13 @@ const pathOf = (name: string) => name.replace(/^"|"$|\\(.)/g, '$1').toLowerCase(
 
 /**
  * Returns a function that sorts the results of a query as the server does, or `undefined` for
- * an order that only the server can compute.
+ * an order that only the server can compute. Pass the `results` if they can contain placeholders.
  * @internal
  */
-export function comparator(query: string): ((a: Entity, b: Entity) => number) | undefined {
+export function comparator(
+  query: string,
+  results: Entity[] = [],
+): ((a: Entity, b: Entity) => number) | undefined {
   const { body, syntax, order } = clausesOf(query)
   const within = new RegExp(
     String.raw`(?<!\bnot[\s(]+|[^\s(])${property}\s+within\s+\S+\s+of\s+([^\s,]+)\s*,\s*([^\s)]+)`,
@@ -65,6 +68,12 @@ export function comparator(query: string): ((a: Entity, b: Entity) => number) | 
         }),
       )
     : circles
+  // A placeholder has no sequence number yet. If all stored entities have an integer in the only
+  // sort key, assume that the server will assign the next one.
+  const isPlaceholder = (entity: Entity) => entity.metadata?.etag === ''
+  const isSequence =
+    keys.length === 1 &&
+    results.every((e) => isPlaceholder(e) || Number.isInteger(valuesAt(e, keys[0]!.path)[0]))
   const cache = new WeakMap<Entity, (Scalar | undefined)[]>()
   const valuesOf = (entity: Entity) => {
     const values =
@@ -75,6 +84,7 @@ export function comparator(query: string): ((a: Entity, b: Entity) => number) | 
           .filter((value) => typeof value !== 'object')
           .reduce((best, value) => (compare(value, best, sign) < 0 ? value : best), undefined),
       )
+    if (isSequence && isPlaceholder(entity)) values[0] ??= 2 ** 52 + entity.created
     cache.set(entity, values)
     return values
   }

@@ -107,6 +107,22 @@ test('results and writes survive a cold start without a network', async (t) => {
   assert.equal(await device.read(), 'bread oats')
 })
 
+test('queued entities follow the stored ones in the order of a sequence', async (t) => {
+  await management.configure('acme', 'todo', 'posts', { sequences: { number: {} } })
+  const device = await launchSignedIn(t)
+  const { app, queue } = device
+  const posts = app.collection('posts')
+  for (const text of 'abc') await posts.create({ text })
+  const newest = watch(posts.find`order by number desc`.limit(3))
+  const all = watch(posts.find`order by number`)
+  await newest.shows('c b a')
+  await all.shows('a b c')
+  device.onWrite = lose
+  for (const text of 'de') await queue.create(posts, { text })
+  await newest.shows('e d c')
+  await all.shows('a b c d e')
+})
+
 test('queued entities keep their order while they are sent', async (t) => {
   const device = await launchSignedIn(t)
   const view = watch(device.todos.find`order by created`)

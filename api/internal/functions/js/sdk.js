@@ -203,7 +203,8 @@ var Query = class _Query {
    * @internal
    */
   arrange(entities) {
-    return entities.sort(comparator(this.text) ?? (() => 0)).slice(0, splitLimit(this.text).limit);
+    const order = comparator(this.text, entities) ?? (() => 0);
+    return entities.sort(order).slice(0, splitLimit(this.text).limit);
   }
   /**
    * Reports whether an entity is among the results.
