@@ -43,6 +43,10 @@ func Routes() []route.Route {
 			files.ReadFile, "application/json"),
 		fileRoute("client.d.ts", "Returns the TypeScript declarations of the client library.",
 			files.ReadFile, "application/typescript; charset=utf-8"),
+		fileRoute("offline.js", "Returns the offline support of the client library.",
+			files.ReadFile, "text/javascript; charset=utf-8"),
+		fileRoute("offline.js.map", "Returns the source map of the offline support.",
+			files.ReadFile, "application/json"),
 		fileRoute("client.tgz", "Returns the client library and its React hooks as an npm package.",
 			func(string) ([]byte, error) { return tarball() }, "application/gzip"),
 	}

@@ -346,6 +346,8 @@ func matrix(w *world) []accessRow {
 		{"GET", "/portal/lib/preact.js", nil, ignoresCredentials(yes)},
 		{"GET", "/client.js", nil, ignoresCredentials(yes)},
 		{"GET", "/client.js.map", nil, ignoresCredentials(yes)},
+		{"GET", "/offline.js", nil, ignoresCredentials(yes)},
+		{"GET", "/offline.js.map", nil, ignoresCredentials(yes)},
 		{"GET", "/client.tgz", nil, ignoresCredentials(yes)},
 		{"GET", "/client.d.ts", nil, ignoresCredentials(yes)},
 
