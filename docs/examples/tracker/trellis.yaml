@@ -2,6 +2,12 @@ version: 1
 access: owner
 autoCreateCollections: false
 
+environments:
+  local: { app: tracker }
+site:
+  dir: dist
+  build: npm run build
+
 auth:
   requireEmailConfirmation: true
 branding:

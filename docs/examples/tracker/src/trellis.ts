@@ -31,10 +31,16 @@ interface Collections {
   attachments: { team: string; issue: string }
 }
 
-export const app = new App<Collections>(
-  import.meta.env.VITE_TRELLIS_APP ?? 'http://localhost:8080/acme/tracker',
-  { nodes: import.meta.env.VITE_TRELLIS_NODES?.split(',') },
-)
+const {
+  TRELLIS_URL = 'http://localhost:8080',
+  TRELLIS_ORG = 'acme',
+  TRELLIS_APP = 'tracker',
+  VITE_TRELLIS_NODES,
+} = import.meta.env
+
+export const app = new App<Collections>(`${TRELLIS_URL}/${TRELLIS_ORG}/${TRELLIS_APP}`, {
+  nodes: VITE_TRELLIS_NODES?.split(','),
+})
 
 export const issues = app.collection('issues')
 export const comments = app.collection('comments')

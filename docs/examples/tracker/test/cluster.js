@@ -88,5 +88,5 @@ export async function startCluster(t) {
   }
   const waitForEmail = (address, subject) =>
     waitFor(`the email ${subject} to ${address}`, async () => (await emails(address, subject))[0])
-  return { dir, nodes, emails, waitForEmail }
+  return { nodes, emails, waitForEmail }
 }

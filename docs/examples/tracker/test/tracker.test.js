@@ -52,7 +52,7 @@ async function screenshot(page, name) {
 }
 
 /** Builds and deploys the tracker. The front end prefers the node that leads its partition. */
-async function deploy({ dir, nodes }) {
+async function deploy({ nodes }) {
   const urls = nodes.map(({ url }) => url)
   const management = new Management(urls[0], { nodes: urls.slice(1), retryTimeout: timeout })
   await management.createOrganization({
@@ -70,22 +70,20 @@ async function deploy({ dir, nodes }) {
     APP_URL: `https://${host}`,
   }
   const run = async (file, ...args) => (await promisify(execFile)(file, args, { env })).stdout
-  const trellis = (...args) => run(env.TRELLIS, ...args, '--org', 'acme', '--app', 'tracker')
-  await trellis('apply', 'trellis.yaml', '--create')
-  await trellis('deploy', 'functions')
-  await run('node_modules/.bin/tsc', '-p', 'functions')
+  const trellis = (...args) => run(env.TRELLIS, ...args)
 
   const leader = await waitFor('partitions that survive a failure', async () => {
-    const { partitions } = JSON.parse(await run(env.TRELLIS, 'cluster', 'status', '--json'))
+    const { partitions } = JSON.parse(await trellis('cluster', 'status', '--json'))
     if (partitions.some(({ survives }) => survives < 1)) return
     return nodes.find(({ name }) => partitions[1].leader?.startsWith(name))
   })
   const survivors = urls.filter((url) => url !== leader.url)
-  env.TRELLIS_URL = survivors[0]
-  env.VITE_TRELLIS_APP = `${leader.url}/acme/tracker`
+  env.TRELLIS_URL = leader.url
   env.VITE_TRELLIS_NODES = survivors.join()
-  await run('npm', 'run', 'build', '--', '--outDir', join(dir, 'dist'))
-  await trellis('deploy', join(dir, 'dist'), '--site', '--host', host)
+  await trellis('deploy')
+  await trellis('hosts', 'approve', host)
+  await run('node_modules/.bin/tsc', '-p', 'functions')
+  env.TRELLIS_URL = survivors[0]
   return { leader, survivors, management, trellis }
 }
 
