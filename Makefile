@@ -29,7 +29,7 @@ SHORT_BROWSER = TestBrowser$$ TestBrowserPortalSuggestsRelations TestBrowserSign
 	TestBrowserPortal$$ TestBrowserPortalAccess TestBrowserPortalBrowse TestBrowserPortalByKeyboard \
 	TestBrowserPortalCluster TestBrowserPortalDesignTracker TestBrowserPortalHostileData \
 	TestBrowserPortalAddsAdvisedIndex TestBrowserPortalManages TestClientInBrowser TestTodoPageAsSiteInBrowser \
-	TestBrowserDocs
+	TestBrowserDocs TestBrowserPortalFileAndLocation TestBrowserPortalListsReferrers
 # Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
 HEAVY = TestAmplification$$ TestLargeStoredData$$
 
@@ -50,6 +50,7 @@ JS_SOURCES = 'api/internal/{portal,docsite}/**/*.{js,ts}' 'api/client/{src,test}
 	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/starter/*/*.{js,ts}' 'bench/**/*.js' \
 	'api/internal/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
 	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}' \
+	'docs/examples/chat/{public/*.js,test/*.mjs,functions/index.ts}' \
 	'docs/examples/clients/{*.js,example.ts,functions/index.ts}'
 
 .PHONY: portal polyfills build release check format lint layers test slow e2e forwarded http2 race alerts alerts-faults \
@@ -176,8 +177,10 @@ test-client: api/client/node_modules lint-js test-server
 docs/examples/tracker/node_modules: docs/examples/tracker/package-lock.json
 	cd docs/examples/tracker && npm ci --ignore-scripts && touch node_modules
 
-# Deploys the example application to three nodes, and tests it in Chromium while a node is killed.
-test-example: docs/examples/tracker/node_modules test-server
+# Deploys the example applications to three nodes, and tests them in Chromium: the chat while it
+# moves to another partition, and the tracker while a node is killed.
+test-example: api/client/node_modules docs/examples/tracker/node_modules test-server
+	TRELLIS=$(TEST_SERVER) node --test docs/examples/chat/test/chat.test.mjs
 	cd docs/examples/tracker && TRELLIS=$(TEST_SERVER) npm test
 
 docs/examples/clients/node_modules: docs/examples/clients/package-lock.json

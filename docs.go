@@ -14,4 +14,5 @@ import "embed"
 //go:embed docs/install docs/monitoring docs/operations/runbooks
 //go:embed docs/examples/*.html docs/examples/*/README.md docs/examples/*/trellis.yaml
 //go:embed docs/examples/*/src docs/examples/tracker/functions/index.ts
+//go:embed docs/examples/chat/functions/index.ts docs/examples/chat/public/app.js
 var documentation embed.FS

@@ -22,46 +22,6 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-// TestChatInBrowsers opens docs/examples/chat.html in two browsers that are connected to different
-// nodes. Both browsers must display all messages, even after one of the nodes stops.
-func TestChatInBrowsers(t *testing.T) {
-	cluster := apitest.StartCluster(t)
-	org, err := cluster.NewOrganization()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var browsers [2]func(...chromedp.Action[chromedp.Void])
-	for i := range browsers {
-		at := func(n int) string { return cluster.Servers[(i+n)%3].URL }
-		browsers[i] = openExample(t, "chat.html", "http://localhost:8080", at(0), "http://localhost:8081", at(1), "http://localhost:8082", at(2), "/acme/sandbox", org.App)
-		browsers[i](chromedp.SetValue(chromedp.CSS(`[name="from"]`), []string{"ana", "bo"}[i]))
-	}
-	// waitForMessages waits until both browsers display exactly these messages.
-	waitForMessages := func(messages ...string) {
-		t.Helper()
-		for _, browser := range browsers {
-			browser(chromedp.WaitReady(chromedp.Search(`//ol[normalize-space(.)="` + strings.Join(messages, "") + `"]`)))
-		}
-	}
-	post := func(browser int, text string) {
-		t.Helper()
-		browsers[browser](chromedp.SetValue(chromedp.CSS(`[name="text"]`), text), chromedp.Click(chromedp.CSS("#say button")))
-	}
-	post(0, "hello")
-	waitForMessages("anahello")
-	post(1, "<i>hi</i>")
-	waitForMessages("anahello", "bo<i>hi</i>")
-
-	if err := cluster.Servers[0].Close(); err != nil {
-		t.Fatal(err)
-	}
-	cluster.Servers[0] = nil
-	post(1, "still there?")
-	waitForMessages("anahello", "bo<i>hi</i>", "bostill there?")
-	post(0, "yes")
-	waitForMessages("anahello", "bo<i>hi</i>", "bostill there?", "anayes")
-}
-
 // TestEventSourceInBrowser runs the EventSource client in docs/guides/realtime.md. It breaks the
 // client's connection and routes the reconnection to a different node. The client must resume the
 // stream where it left off, even if that node is initially at its stream limit.
