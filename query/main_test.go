@@ -8,5 +8,6 @@ import (
 
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
+	testscale.OmitSlowTests()
 	m.Run()
 }

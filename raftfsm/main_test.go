@@ -9,5 +9,6 @@ import (
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
 	testscale.ReduceRapidChecks()
+	testscale.OmitSlowTests()
 	m.Run()
 }
