@@ -46,7 +46,7 @@ type Config struct {
 
 	// LocalOnly protects a development server from the web pages that its user visits. The server
 	// then rejects host names other than local ones and those of sites, and management requests from
-	// origins that are neither local nor in Origins.
+	// other machines or from origins that are neither local nor in Origins.
 	LocalOnly bool
 
 	Version string // version reported by /status

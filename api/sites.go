@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/valyala/fasthttp"
@@ -75,10 +76,23 @@ func (s *Server) findTarget(fh *fasthttp.RequestCtx) (t target) {
 		t.err = fault.New(fault.NoReplica, "this node does not know the host name of the site; retry later")
 	case localOnly && t.host.Kind == sites.APIHost && wire.IsRebindable(string(fh.Host())):
 		t.err = fault.New(fault.ForbiddenOperation, "host name %.300q is not allowed on a loopback server; use localhost or an IP address, or set --base-url", string(fh.Host()))
+	case localOnly && t.host.Kind == sites.APIHost && isProxiedManagement(&fh.Request.Header):
+		t.err = fault.New(fault.ForbiddenOperation, "a loopback server does not accept management requests from other machines; behind a proxy or tunnel, set --base-url or --trusted-proxies")
 	case len(header) > 0 && !bytes.EqualFold(header, fh.Host()):
 		t.err = checkReplacedHost(s.ctx, t.parts.Sites, string(header), t.host, mayBeStale)
 	}
 	return t
+}
+
+// isProxiedManagement reports whether a proxy has passed on a management request from another
+// machine. Such a proxy can replace the Host header with a local name.
+func isProxiedManagement(h *fasthttp.RequestHeader) bool {
+	isRemote := func(p hop) bool { return p.addr.IsValid() && !p.addr.IsLoopback() }
+	if !slices.ContainsFunc(parseHops(h), isRemote) {
+		return false
+	}
+	_, segments := wire.Target(h)
+	return len(segments) > 0 && !isApplicationPath(segments)
 }
 
 // sentHost returns the Host header as the client sent it. If the request target is in absolute

@@ -152,14 +152,24 @@ func TestLoopbackServerRejectsForeignPages(t *testing.T) {
 	}
 	w.OK(apitest.Call{Path: "/acme/sandbox/items", Header: from("https://app.example")})
 	for referrer, want := range map[string]bool{"": false, "https://evil.example/": false, "http://localhost:5173/": true} {
-		a := w.Request(apitest.Call{
-			Path:   "/management/token?grant_type=password&username=acmeowner&callback=f&password=" + apitest.Password,
-			Header: map[string]string{"Sec-Fetch-Site": "cross-site", "Referer": referrer},
-		})
-		if strings.Contains(a.Text, "access_token") != want {
-			t.Errorf("JSONP from %q: %s", referrer, a.Text)
+		for _, site := range []string{"cross-site", ""} {
+			a := w.Request(apitest.Call{
+				Path:   "/management/token?grant_type=password&username=acmeowner&callback=f&password=" + apitest.Password,
+				Header: map[string]string{"Sec-Fetch-Site": site, "Referer": referrer, "User-Agent": "Mozilla/5.0"},
+			})
+			if strings.Contains(a.Text, "access_token") != want {
+				t.Errorf("JSONP from %q with Sec-Fetch-Site %q: %s", referrer, site, a.Text)
+			}
 		}
 	}
+
+	for _, proxied := range []map[string]string{{"X-Forwarded-For": "127.0.0.1, 203.0.113.1"}, {"Forwarded": "for=203.0.113.1"}} {
+		for _, path := range []string{"/management/orgs/acme", "//%6danagement/orgs/acme", "/system/cluster"} {
+			w.Rejected(forbidden, apitest.Call{Path: path, Token: acme.Owner, Header: proxied})
+		}
+		w.OK(apitest.Call{Path: "/acme/sandbox/items", Header: proxied})
+	}
+	w.OK(apitest.Call{Path: "/management/orgs/acme", Token: acme.Owner, Header: map[string]string{"X-Forwarded-For": "::1"}})
 
 	for host, want := range map[string]int{
 		"localhost:1": 200, "LOCALHOST.": 200, "api.localhost": 200, "10.0.2.2:8080": 200, "[::1]:8080": 200,

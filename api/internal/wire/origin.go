@@ -60,7 +60,7 @@ func (r *Request) isAllowedOrigin() bool {
 // except for cross-site JSONP, whose response the page can read.
 func (r *Request) HasForeignOrigin() bool {
 	origin := r.fh.Request.Header.Peek("Origin")
-	if len(origin) == 0 && r.callback != "" && r.Header("Sec-Fetch-Site") == "cross-site" {
+	if len(origin) == 0 && r.callback != "" && r.mayBeCrossSite() {
 		if origin = originOf(r.fh.Request.Header.Referer()); len(origin) == 0 {
 			return true
 		}
@@ -73,6 +73,13 @@ func (r *Request) HasForeignOrigin() bool {
 	}
 	u, err := url.Parse(string(origin))
 	return err != nil || !isLocalhost(u.Hostname()) && !net.ParseIP(u.Hostname()).IsLoopback()
+}
+
+// mayBeCrossSite reports whether a browser may have sent the request for another site. Browsers omit
+// Sec-Fetch-Site for an insecure URL such as http://0.0.0.0, which can still reach this machine.
+func (r *Request) mayBeCrossSite() bool {
+	site := r.Header("Sec-Fetch-Site")
+	return site == "cross-site" || site == "" && strings.HasPrefix(r.Header("User-Agent"), "Mozilla/")
 }
 
 // IsRebindable reports whether a Host header contains a name that is resolved by DNS. The owner of
