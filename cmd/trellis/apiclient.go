@@ -46,8 +46,11 @@ type apiClient struct {
 
 	project *project // the project that contains the working directory, or nil
 	env     string   // name of the selected environment
-	// untrustedURL is true for a remote URL that only the project file specifies. Credentials from
-	// environment variables are not sent to it, because the file may come from an attacker.
+	// projectErr is the reason why project is nil, if a project file exists.
+	projectErr error
+	// untrustedURL is true for a URL that only the project specifies, if the URL is remote or the
+	// project is shared. Credentials from environment variables are not sent to it, because the
+	// project may come from an attacker.
 	untrustedURL bool
 }
 
@@ -96,11 +99,11 @@ func (o *apiClient) configure(addFlags *pflag.FlagSet) error {
 	}
 	switch url := os.Getenv(envPrefix + "URL"); {
 	case addFlags.Changed("url"):
-	case o.env != localEnvironment:
+	case o.env == localEnvironment && url != "":
+		o.url = url
+	case target.URL != "":
 		o.url = target.URL
-		o.untrustedURL = !isLoopbackURL(o.url) && serverID(o.url) != serverID(url)
-	case cmp.Or(url, target.URL) != "":
-		o.url = cmp.Or(url, target.URL)
+		o.untrustedURL = (!isLoopbackURL(o.url) || o.project.isShared()) && serverID(o.url) != serverID(url)
 	default:
 		if o.url, err = localURL(cmp.Or(node["http-addr"], defaults.Addr), node["tls-cert"] != ""); err != nil {
 			return err
@@ -128,11 +131,13 @@ func (o *apiClient) selectEnvironment(flags *pflag.FlagSet) (target environment,
 	}
 	app := flags.Lookup("app")
 	hasApp := app != nil && app.Annotations[environmentAnnotation] != nil
+	hasURL := flags.Changed("url") || os.Getenv(envPrefix+"URL") != ""
 	switch o.project, err = findProject(); {
 	case o.project == nil && o.env != localEnvironment:
 		return target, fmt.Errorf("select environment %q: %w", o.env, cmp.Or(err, errNoProject))
-	case !hasApp && (flags.Changed("url") || errors.Is(err, os.ErrPermission)) && o.project == nil:
-		return target, nil // An operator's command does not need the project.
+	case o.project == nil && (!hasApp || flags.Changed("org")) && (hasURL || errors.Is(err, os.ErrPermission)):
+		o.projectErr = err // The file may be unrelated, so only a command that needs it fails.
+		return target, nil
 	case o.project == nil:
 		return target, err
 	}

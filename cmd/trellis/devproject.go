@@ -56,12 +56,12 @@ func (d *devCluster) runProject(cmd *cobra.Command, p *project) error {
 	if running := p.devServer(); running != nil && respondsOK(cmd.Context(), &http.Client{Timeout: requestTimeout}, running.URL+"/status") {
 		return fmt.Errorf(`"trellis dev" already runs this project at %s (process %d)`, running.URL, running.PID)
 	}
-	settings, err := nodeSettings("base-url", "domain", "trusted-proxies", "mail-spool")
+	settings, err := nodeSettings("base-url", "domain", "trusted-proxies", "metrics-addr", "mail-spool")
 	if err != nil {
 		return err
 	}
-	if settings["base-url"]+settings["domain"]+settings["trusted-proxies"] != "" {
-		return errors.New(`base-url, domain and trusted-proxies must not be set, because the administrator of this server has a well-known password; to expose a server, use "trellis serve" and "trellis deploy --watch"`)
+	if metrics := settings["metrics-addr"]; settings["base-url"]+settings["domain"]+settings["trusted-proxies"] != "" || metrics != "" && !server.IsLoopback(metrics) {
+		return errors.New(`base-url, domain, trusted-proxies and a non-loopback metrics-addr must not be set, because the administrator of this server has a well-known password; to expose a server, use "trellis serve" and "trellis deploy --watch"`)
 	}
 	if !cmd.Flags().Changed("data-dir") {
 		d.dataDir = p.path(devDir)

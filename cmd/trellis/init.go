@@ -18,8 +18,9 @@ import (
 //go:embed starter
 var starterFiles embed.FS
 
-// ignoredFiles lists the patterns that a project's .gitignore must have.
-var ignoredFiles = []string{devDir + "/", localSecretsFile, "node_modules/", "trellis.d.ts", "trellis-client.d.ts"}
+// ignoredFiles lists the patterns that a project's .gitignore must have. The last one is the
+// default data directory of "trellis serve".
+var ignoredFiles = []string{devDir + "/", localSecretsFile, "node_modules/", "trellis.d.ts", "trellis-client.d.ts", "trellis-data/"}
 
 func newInit() *cobra.Command {
 	return &cobra.Command{

@@ -101,6 +101,9 @@ func nodeSettings(keys ...string) (map[string]string, error) {
 		values[key] = os.Getenv(variableOf(key))
 		if node, ok := file[key]; ok && values[key] == "" && node.ShortTag() != "!!null" {
 			values[key] = node.Value
+			if list := []string{}; node.Decode(&list) == nil {
+				values[key] = strings.Join(list, ",")
+			}
 		}
 	}
 	return values, nil

@@ -19,6 +19,7 @@ import (
 // becomes the project file.
 func enterProject(t *testing.T, text string) {
 	t.Chdir(t.TempDir())
+	os.Chmod(".", 0o700) // The umask could make the project shared.
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	for _, key := range append([]string{"superuser-password"}, commandVariables...) {
 		t.Setenv(variableOf(key), "")

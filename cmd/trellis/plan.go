@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -67,7 +68,7 @@ func newDeployment(cmd *cobra.Command, c *functionsClient) *deployment {
 // addProject adds all parts of a project. If build is true, it runs the site's build command.
 func (d *deployment) addProject(p *project, build bool) (err error) {
 	if p == nil {
-		return errNoProject
+		return cmp.Or(d.projectErr, errNoProject)
 	}
 	local := d.env == localEnvironment
 	d.isProject, d.create, d.secrets, d.site = true, d.create || local, p.Secrets, p.siteDir()

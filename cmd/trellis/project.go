@@ -87,9 +87,12 @@ func parseProject(dir string, text []byte) (*project, error) {
 		return p, nil
 	}
 	root := document.Content[0]
-	for i := 0; i < len(root.Content); i += 2 {
-		// The keys of application settings have no hyphens.
-		if key := root.Content[i].Value; strings.Contains(key, "-") && serveSettings.Lookup(key) != nil {
+	// Only a project has a version. Skipping it because of one wrong key would hide the mistake.
+	hasVersion := slices.ContainsFunc(root.Content, func(n *yaml.Node) bool { return n.Value == "version" })
+	for i := 0; i+1 < len(root.Content); i += 2 {
+		// Both kinds of file have the key "functions", which is a Boolean for a server.
+		key := root.Content[i].Value
+		if !hasVersion && serveSettings.Lookup(key) != nil && (key != "functions" || root.Content[i+1].ShortTag() == "!!bool") {
 			return nil, fmt.Errorf("%s: %w", p.file(), errServerConfig)
 		}
 	}
@@ -192,6 +195,12 @@ func (p *project) environment(name string) (environment, error) {
 		return e, fmt.Errorf("unknown environment %q; the environments of %s are: %s", name, p.file(), escapeLine(strings.Join(slices.Sorted(maps.Keys(all)), ", ")))
 	}
 	return environment{e.URL, cmp.Or(e.Org, localOrg), cmp.Or(e.App, localApp)}, nil
+}
+
+// isShared reports whether another user of this machine could have created the project's files.
+func (p *project) isShared() bool {
+	info, err := os.Stat(p.dir)
+	return err != nil || isWritableByOthers(info)
 }
 
 // path returns the path of a file in the project.

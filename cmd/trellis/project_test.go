@@ -42,6 +42,37 @@ func TestEnvironmentsReplaceFlags(t *testing.T) {
 	expectCommand(t, "", "pull --env local", "!/orgs/acme/apps/demo/")
 }
 
+func TestUnrelatedFileIsNotAProject(t *testing.T) {
+	enterProject(t, "")
+	for text, want := range map[string]bool{"domain: a.example": false, "functions: false": false, "functions: src": true, "version: 1\nbase-url: a": true} {
+		saveFile(t, projectFileName, text)
+		if p, err := findProject(); err != nil || (p != nil) != want {
+			t.Errorf("%q: got %v, %v", text, p, err)
+		}
+	}
+	saveFile(t, projectFileName, "- hosts: all")
+	t.Setenv("TRELLIS_URL", "https://a.invalid")
+	expectCommand(t, "", "cluster status", "!missing credentials")
+	expectCommand(t, "", "pull --org a --app b", "!missing credentials")
+	expectCommand(t, "", "deploy --org a --app b", "!must be a mapping")
+}
+
+func TestSharedProjectReceivesNoCredentials(t *testing.T) {
+	enterProject(t, "environments: {local: {url: 'http://127.0.0.1:1'}}")
+	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", "secret")
+	os.Chmod(".", 0o777)
+	expectCommand(t, "", "cluster status", "!if you trust this server")
+}
+
+func TestDevRejectsExposingSettings(t *testing.T) {
+	enterProject(t, "version: 1")
+	t.Setenv("TRELLIS_CONFIG", "server.yaml")
+	for _, text := range []string{"base-url: https://a.example", "domain: [a.example]", "trusted-proxies: [127.0.0.1]", "metrics-addr: ':9090'"} {
+		saveFile(t, "server.yaml", text)
+		expectCommand(t, "", "dev --port 0", "!well-known password")
+	}
+}
+
 var invalidProjects = map[string]string{
 	"environments: [a]":                                       "must be a mapping",
 	"environments: {a: {url: 'https://a'}}":                   "must have the keys",

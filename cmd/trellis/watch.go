@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"os"
@@ -64,7 +65,7 @@ func fingerprintFiles(root string) string {
 func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*project) error, after func(*project, error)) error {
 	p := c.project
 	if p == nil {
-		return errNoProject
+		return cmp.Or(c.projectErr, errNoProject)
 	}
 	c.watch(cmd, func(d *deployment, files watchedFiles) error {
 		files.add(p.file(), p.path(".env.local"), p.path("functions"), p.path("package.json"))

@@ -1,0 +1,8 @@
+//go:build !unix
+
+package main
+
+import "io/fs"
+
+// isWritableByOthers returns false, because this platform has no Unix permissions.
+func isWritableByOthers(fs.FileInfo) bool { return false }
