@@ -164,7 +164,7 @@ func (c *functionsClient) followMigrations(ctx context.Context, stdout, stderr i
 		}
 		shown, bar.total = m.Name, m.Total
 		if bar.add(m.Processed - bar.done); !waitFor(ctx, delay) {
-			return fmt.Errorf("migration %s continues on the server: %w", m.Name, ctx.Err())
+			return fmt.Errorf("migration %s continues on the server: %w", m.Name, context.Cause(ctx))
 		}
 	}
 }

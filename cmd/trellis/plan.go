@@ -54,6 +54,7 @@ type deployment struct {
 	risky       bool // whether the plan must be confirmed
 	config      *configPlan
 	transition  []byte   // settings that apply while migrations run; nil if none are needed
+	deferred    []string // paths of the settings that have transitional values
 	migrations  []string // names of the unfinished migrations
 	bundle      bundleInfo
 	archive     *os.File
@@ -70,7 +71,7 @@ func (d *deployment) addProject(p *project, build bool) (err error) {
 	if p == nil {
 		return cmp.Or(d.projectErr, errNoProject)
 	}
-	local := d.env == localEnvironment
+	local := d.env == localEnvironment && isLoopbackURL(d.url) // TRELLIS_URL can name any server.
 	d.isProject, d.create, d.secrets, d.site = true, d.create || local, p.Secrets, p.siteDir()
 	if d.settings, err = p.settings(local); err == nil && p.functionsDir() != "" {
 		err = d.addFunctions(p.functionsDir())
@@ -114,6 +115,7 @@ func (d *deployment) diff(ctx context.Context) error {
 	}
 	if _, _, err = d.fetchConfig(ctx); d.create && hasStatus(err, http.StatusNotFound) {
 		d.report("+ application %s/%s", d.org, d.app)
+		d.warn("the server has not validated the project, because the application does not exist yet")
 		return errReported
 	} else if err != nil {
 		return err
@@ -195,8 +197,13 @@ func (d *deployment) plan(ctx context.Context) error {
 		d.reportFunctions()
 		err = d.planSite(ctx)
 	}
-	if d.isProject && hasStatus(err, http.StatusNotFound) {
+	switch {
+	case !hasStatus(err, http.StatusNotFound):
+	case d.isProject:
 		return errors.Join(err, errLegacyServer)
+	case d.settings == nil: // During an upgrade, the check can reach an older node than the lock did.
+		d.legacy, d.bundle.Changed = true, d.functions != nil
+		return nil
 	}
 	return err
 }

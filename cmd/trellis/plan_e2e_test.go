@@ -171,9 +171,47 @@ func TestProjectRenameWithTwoMigrations(t *testing.T) {
 	f.request(200, "POST", f.App+"/listings", `{"p0":7}`)
 	f.writeRename(1)
 	f.writeSchema("{required: [p0]}", "") // The stored entity is valid, but not after its migration.
-	f.expect(`1 of 1 entities would become invalid.*not confirmed`, "deploy")
+	f.expect(`even with --yes.*1 of 1 entities would become invalid.*not confirmed`, "deploy")
 	f.writeRename(2)
 	f.expect(`^[^!]*! collections.listings: writes are not validated[^!]*not confirmed`, "deploy")
 	f.expect(`Migration rename2 changed 1 .*ok$`, "deploy", "--yes")
 	f.expect(`ok$`, "diff")
+}
+
+func TestProjectRenameKeepsProtections(t *testing.T) {
+	f := newDeployFixture(t)
+	const (
+		closed   = "{additionalProperties: false, properties: {name: {}, title: {}, paid0: {}, paid1: {}, sku0: {}, sku1: {}}}"
+		settings = "    hidden: [cost0]\n    immutable: [paid0]\n    stamp: {by0: '${user}'}\n    unique: [[sku0]]\n    rules: {read: 'true', update: 'true', delete: paid0 = 0}"
+		declare  = "import { migration } from 'trellis'\nexport const %s = migration({ collection: 'listings' }, %s)"
+	)
+	f.writeSchema(closed, settings)
+	f.write("functions/first.ts", fmt.Sprintf(declare, "first", "() => {}"))
+	f.write("functions/index.ts", "export * from './first'")
+	f.expect(`ok$`, "deploy")
+	const user = `"00000000-0000-4000-8000-000000000001"`
+	f.request(200, "POST", f.App+"/listings", `[{"name":"a","cost0":7,"paid0":2,"sku0":"x","by0":`+user+`},{"sku0":"y"}]`)
+	f.writeSchema(closed, strings.ReplaceAll(settings, "0", "1"))
+	f.write("functions/rename.ts", fmt.Sprintf(declare, "rename", "(ctx, e) => Object.fromEntries(Object.entries(e).map(([k, v]) => [k.replace('0', '1'), v]))"))
+	f.write("functions/index.ts", "export * from './rename'\nexport * from './first'")
+	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == "PUT" && r.URL.Path == deployedApp+"/functions" {
+			http.Error(w, "interrupted", http.StatusBadGateway)
+			return
+		}
+		f.proxy.ServeHTTP(w, r)
+	})
+	f.expect(`^[^!]*rename is declared before first[^!]*! collections.listings: the new rules[^!]*interrupted`, "deploy", "--yes")
+	if a, err := f.Do("GET", f.App+"/listings/a", "", ""); err != nil || a.Status != 200 || strings.Contains(a.Body, "cost0") {
+		t.Errorf("guest read: got %v %s", err, a.Body)
+	}
+	for body, want := range map[string]int{`{"paid0":3}`: 401, `{"by0":"me"}`: 401, `{"title":"lamp"}`: 200} {
+		if a, err := f.Do("PUT", f.App+"/listings/a", "", body); err != nil || a.Status != want {
+			t.Errorf("guest update %s: got %v %s, want %d", body, err, a.Body, want)
+		}
+	}
+	f.intercept.Store(nil)
+	f.expect(`^[^!]*rename changed 2 of 2[^!]*ok$`, "deploy", "--yes")
+	f.expect(`ok$`, "diff")
+	f.request(400, "POST", f.App+"/listings", `{"sku1":"x"}`)
 }

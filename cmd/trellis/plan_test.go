@@ -145,3 +145,32 @@ func TestDeployToServerWithoutChecks(t *testing.T) {
 	f.expect(`\+ collections.listings.*ok$`, "apply", "trellis.yaml")
 	f.expect(`Release 1 .*ok$`, "deploy", "public", "--site")
 }
+
+func TestDeployOnePartDuringUpgradeOrWithoutSpace(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeSchema("{type: object}", "")
+	f.write("public/index.html", "home")
+	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/deploy-lock") {
+			http.Error(w, `{"error":"disk_full"}`, http.StatusServiceUnavailable)
+			return
+		}
+		r.URL.Path = strings.Replace(r.URL.Path, "/check", "/unknown", 1)
+		f.proxy.ServeHTTP(w, r)
+	})
+	f.expect(`without the deployment lock.*ok$`, "apply", "trellis.yaml", "--prune")
+	f.expect(`Release 1 .*ok$`, "deploy", "public", "--site")
+}
+
+func TestOnlyLoopbackServerIsLocal(t *testing.T) {
+	t.Chdir(t.TempDir())
+	f := &deployFixture{t: t}
+	f.writeSchema("{title: '${env:LOCAL_TITLE}'}", "")
+	f.write(localSecretsFile, "LOCAL_TITLE=draft")
+	for address, want := range map[string]bool{"http://localhost:8080": true, "https://api.example.org": false} {
+		d := newDeployment(nil, &functionsClient{apiClient: apiClient{url: address, env: localEnvironment}})
+		if err := d.addProject(&project{dir: "."}, false); d.create != want || (err == nil) != want {
+			t.Errorf("%s: got create = %t and error %v", address, d.create, err)
+		}
+	}
+}

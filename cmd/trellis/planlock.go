@@ -29,6 +29,12 @@ func isUnavailable(err error) bool {
 	return errors.As(err, new(*url.Error)) || errors.As(err, new(*requestError)) && isTransient(err)
 }
 
+// isOutOfSpace reports whether a full disk or a quota caused err.
+func isOutOfSpace(err error) bool {
+	rejected, ok := errors.AsType[*requestError](err)
+	return ok && (rejected.code == "disk_full" || rejected.code == "quota_exceeded")
+}
+
 // withLock calls f while it holds the application's deployment lock. It cancels the context of f if
 // the lock is lost. If the server has no locks, it sets d.legacy and calls f anyway.
 func (d *deployment) withLock(parent context.Context, f func(context.Context) error) error {
@@ -46,7 +52,12 @@ func (d *deployment) withLock(parent context.Context, f func(context.Context) er
 	}
 	if d.legacy = hasStatus(err, http.StatusNotFound); d.legacy {
 		return f(parent)
-	} else if err != nil {
+	}
+	if isOutOfSpace(err) { // The deployment may be the way to free space.
+		d.warn("continuing without the deployment lock: " + err.Error())
+		return f(parent)
+	}
+	if err != nil {
 		return err
 	}
 	var renewer sync.WaitGroup
@@ -56,7 +67,7 @@ func (d *deployment) withLock(parent context.Context, f func(context.Context) er
 	client := d.apiClient
 	renewer.Go(func() {
 		for waitFor(ctx, lockRenewInterval) {
-			if err := client.doWithTimeout(ctx, lockRenewInterval, http.MethodPut, path+"&renew=true", nil, nil); err != nil && !isTransient(err) {
+			if err := client.doWithTimeout(ctx, lockRenewInterval, http.MethodPut, path+"&renew=true", nil, nil); hasStatus(err, http.StatusConflict) {
 				cancel(fmt.Errorf("lost the deployment lock: %w", err))
 			}
 		}

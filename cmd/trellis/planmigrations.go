@@ -20,8 +20,11 @@ func collectionsOf(text []byte) (config map[string]any, collections map[string]m
 	config, collections = decodeObject(text), map[string]map[string]any{}
 	listed, _ := config["collections"].(map[string]any)
 	for name, settings := range listed {
+		if settings == nil {
+			listed[name] = map[string]any{}
+		}
 		if typ, err := schema.Of(name); err == nil {
-			collections[typ.Collection], _ = settings.(map[string]any)
+			collections[typ.Collection], _ = listed[name].(map[string]any)
 		}
 	}
 	return config, collections
@@ -35,6 +38,45 @@ func decodeObject(text []byte) (object map[string]any) {
 	return object
 }
 
+// propertiesIn returns the properties that some settings of a collection list, or have as keys.
+func propertiesIn(collection map[string]any, settings ...string) (names []string) {
+	for _, setting := range settings {
+		list, _ := collection[setting].([]any)
+		for _, name := range list {
+			names = append(names, fmt.Sprint(name))
+		}
+		object, _ := collection[setting].(map[string]any)
+		names = append(names, slices.Sorted(maps.Keys(object))...)
+	}
+	return names
+}
+
+// propertiesOnlyIn returns the properties that the given settings name in a, but not in b.
+func propertiesOnlyIn(a, b map[string]any, settings ...string) []string {
+	others := propertiesIn(b, settings...)
+	return slices.DeleteFunc(propertiesIn(a, settings...), func(name string) bool {
+		return slices.ContainsFunc(others, func(other string) bool { return strings.EqualFold(name, other) })
+	})
+}
+
+// schemaAllowing returns a collection's schema. If it is closed, it first adds the properties.
+func schemaAllowing(collection map[string]any, names []string) json.RawMessage {
+	root, _ := collection["schema"].(map[string]any)
+	if properties, ok := root["properties"].(map[string]any); ok && isClosed(root) {
+		for _, name := range names {
+			if properties[name] == nil {
+				properties[name] = true
+			}
+		}
+	}
+	return encodeValue(collection["schema"])
+}
+
+// isClosed reports whether a schema rejects the properties that it does not declare.
+func isClosed(s map[string]any) bool {
+	return s["additionalProperties"] == false || s["unevaluatedProperties"] == false
+}
+
 // planMigrations makes a dry run of a project's unfinished migrations. For their collections, the
 // results replace the stored entities in the count of invalid entities.
 func (d *deployment) planMigrations(ctx context.Context) error {
@@ -42,9 +84,11 @@ func (d *deployment) planMigrations(ctx context.Context) error {
 		return nil
 	}
 	_, collections := collectionsOf(d.settings.json)
+	_, stored := collectionsOf(d.config.stored)
 	schemas := map[string]json.RawMessage{}
 	for name, settings := range collections {
-		schemas[name] = encodeValue(settings["schema"])
+		// These settings exempt properties from validation, but the dry run uses their stored values.
+		schemas[name] = schemaAllowing(settings, propertiesOnlyIn(settings, stored[name], "hidden", "stamp", "defaults", "sequences"))
 	}
 	plan, err := d.dryRunMigrations(ctx, d.cmd.ErrOrStderr(), d.functions, schemas)
 	if err == nil {
@@ -67,6 +111,9 @@ func (d *deployment) planMigrations(ctx context.Context) error {
 	for _, c := range plan.Collections {
 		found := d.config.invalidatedIn(c.Collection)
 		found.Compared, found.Count, found.First = c.Processed, c.Invalid, c.Violations
+		if c.Invalid > 0 && c.Changed > 0 {
+			d.warn(fmt.Sprintf("even with --yes, the migration of %s stops at a changed entity that the schema rejects", c.Collection))
+		}
 	}
 	pending := map[string]int{}
 	for _, m := range plan.Migrations {
@@ -79,7 +126,30 @@ func (d *deployment) planMigrations(ctx context.Context) error {
 	}
 	// An editor can save a half-written migration, which would change the data irreversibly.
 	d.risky = d.risky || d.unattended
+	d.checkMigrationOrder()
 	return d.planTransition(ctx, pending)
+}
+
+// checkMigrationOrder warns if a new migration is declared before a finished one of its collection.
+func (d *deployment) checkMigrationOrder() {
+	unfinished := map[string]string{} // by collection
+	for _, f := range d.bundle.Functions {
+		if slices.Contains(d.migrations, f.Name) {
+			unfinished[f.Collection] = f.Name
+		} else if earlier := unfinished[f.Collection]; earlier != "" && f.Kind == "migration" {
+			d.warn(fmt.Sprintf("migration %s is declared before %s, which has already run, so other environments may run them in the opposite order", earlier, f.Name))
+			delete(unfinished, f.Collection)
+		}
+	}
+}
+
+// accepts reports whether the server considers a configuration valid.
+func (d *deployment) accepts(ctx context.Context, config map[string]any) (bool, error) {
+	err := d.exchange(ctx, requestTimeout, http.MethodPut, d.appPath("/config?dryRun=true"), config, nil)
+	if hasStatus(err, http.StatusBadRequest) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // planTransition sets d.transition, given the number of unfinished migrations of each collection.
@@ -87,10 +157,13 @@ func (d *deployment) planTransition(ctx context.Context, pending map[string]int)
 	config, collections := collectionsOf(d.settings.json)
 	_, stored := collectionsOf(d.config.stored)
 	for _, name := range slices.Sorted(maps.Keys(pending)) {
-		from, to := encodeValue(stored[name]["schema"]), encodeValue(collections[name]["schema"])
+		// Old entities keep the properties that the server no longer assigns.
+		from := schemaAllowing(stored[name], propertiesOnlyIn(stored[name], collections[name], "stamp", "defaults", "sequences"))
+		to := encodeValue(collections[name]["schema"])
 		if len(decodeObject(to)) == 0 || bytes.Equal(from, to) {
 			continue
 		}
+		d.deferred = append(d.deferred, "collections."+name+".schema")
 		if delete(collections[name], "schema"); len(decodeObject(from)) == 0 {
 			continue
 		}
@@ -99,11 +172,10 @@ func (d *deployment) planTransition(ctx context.Context, pending map[string]int)
 			reason = "the old and the new schema cannot be combined"
 			if combined := combineSchemas(decodeObject(from), decodeObject(to)); combined != nil {
 				collections[name]["schema"] = combined
-				err := d.exchange(ctx, requestTimeout, http.MethodPut, d.appPath("/config?dryRun=true"), config, nil)
-				if err == nil {
-					continue
-				} else if !hasStatus(err, http.StatusBadRequest) {
+				if ok, err := d.accepts(ctx, config); err != nil {
 					return err
+				} else if ok {
+					continue
 				}
 				delete(collections[name], "schema")
 			}
@@ -111,7 +183,42 @@ func (d *deployment) planTransition(ctx context.Context, pending map[string]int)
 		d.risky = true
 		d.report("! collections.%s: writes are not validated until the migrations finish, because %s", name, reason)
 	}
+	for _, name := range slices.Sorted(maps.Keys(pending)) {
+		if err := d.protectOldForm(ctx, config, name, stored[name], collections[name]); err != nil {
+			return err
+		}
+	}
 	d.transition = encodeValue(config)
+	return nil
+}
+
+// protectOldForm adds a collection's stored protections of properties to next, which is a part of
+// config or nil. Users could otherwise read or forge a value before the migration has moved it.
+func (d *deployment) protectOldForm(ctx context.Context, config map[string]any, name string, stored, next map[string]any) error {
+	if next == nil {
+		return nil
+	}
+	prefix := "collections." + name + "."
+	if slices.ContainsFunc(d.config.Changes, func(c configChange) bool { return strings.HasPrefix(c.Path, prefix+"rules.") }) {
+		d.risky = true
+		d.report("! collections.%s: the new rules also apply to entities that have not been migrated yet", name)
+	}
+	// A former stamp or sequence becomes read-only, so that new entities do not receive it.
+	for _, settings := range [][]string{{"hidden"}, {"readOnly", "stamp", "sequences"}, {"immutable"}} {
+		setting := settings[0]
+		for _, property := range slices.Compact(slices.Sorted(slices.Values(propertiesOnlyIn(stored, next, settings...)))) {
+			list, _ := next[setting].([]any)
+			next[setting] = append(list, property)
+			if ok, err := d.accepts(ctx, config); err != nil {
+				return err
+			} else if ok {
+				d.deferred = append(d.deferred, prefix+setting)
+				continue
+			}
+			next[setting], d.risky = list, true
+			d.report("! collections.%s: the protection of %s changes before the migrations run", name, property)
+		}
+	}
 	return nil
 }
 
@@ -139,7 +246,7 @@ func combineSchemas(old, next map[string]any) map[string]any {
 		added, _ := next["properties"].(map[string]any)
 		for _, branch := range branches {
 			branch, _ := branch.(map[string]any)
-			if own, _ := branch["properties"].(map[string]any); added != nil && (branch["additionalProperties"] == false || branch["unevaluatedProperties"] == false) {
+			if own, _ := branch["properties"].(map[string]any); added != nil && isClosed(branch) {
 				all := maps.Clone(added)
 				maps.Copy(all, own)
 				branch["properties"] = all
@@ -198,11 +305,8 @@ func (d *deployment) finishTransition(ctx context.Context) error {
 		return err
 	}
 	for _, change := range plan.Changes {
-		planned := slices.ContainsFunc(d.config.Changes, func(c configChange) bool {
-			collection, _, inSchema := strings.Cut(c.Path, ".schema")
-			return c.Path == change.Path || inSchema && strings.HasPrefix(change.Path, collection+".schema")
-		})
-		if !planned {
+		planned := slices.ContainsFunc(d.config.Changes, func(c configChange) bool { return c.Path == change.Path })
+		if !planned && !slices.ContainsFunc(d.deferred, func(path string) bool { return strings.HasPrefix(change.Path, path) }) {
 			return fmt.Errorf("%s was changed concurrently", change.Path)
 		}
 	}
