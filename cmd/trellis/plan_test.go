@@ -110,6 +110,14 @@ func TestInvalidatingSchemaNeedsConfirmation(t *testing.T) {
 	f.request(200, "PUT", f.App+"/listings/a", `{"title":"lamp"}`)
 }
 
+func TestCountKnowsStampsAndBuiltInIndexes(t *testing.T) {
+	f := newDeployFixture(t)
+	f.request(200, "POST", f.App+"/listings", `{"owner":"lee"}`)
+	f.request(200, "POST", f.App+"/users", `{"username":"lee"}`)
+	f.writeSchema("{additionalProperties: false}", "    stamp: {owner: '${user}'}\n  users: {fields: [city], search: [username], schema: {type: object}}")
+	f.expect(`^[^!]*ok$`, "deploy")
+}
+
 func TestDeploymentsDetectConcurrentChanges(t *testing.T) {
 	f := newDeployFixture(t)
 	f.writeSchema("{type: object}", "")
@@ -168,7 +176,8 @@ func TestOnlyLoopbackServerIsLocal(t *testing.T) {
 	f.writeSchema("{title: '${env:LOCAL_TITLE}'}", "")
 	f.write(localSecretsFile, "LOCAL_TITLE=draft")
 	for address, want := range map[string]bool{"http://localhost:8080": true, "https://api.example.org": false} {
-		d := newDeployment(nil, &functionsClient{apiClient: apiClient{url: address, env: localEnvironment}})
+		d := newDeployment(nil, new(functionsClient))
+		d.url, d.env = address, localEnvironment
 		if err := d.addProject(&project{dir: "."}, false); d.create != want || (err == nil) != want {
 			t.Errorf("%s: got create = %t and error %v", address, d.create, err)
 		}

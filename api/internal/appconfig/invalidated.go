@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/collections"
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -56,6 +57,11 @@ func (s *Service) countInvalidated(st *state, t *target, cursor string, res *Res
 			continue
 		}
 		err := st.req.Compute(memoryFactor*len(next.Schema), func() error {
+			stamp, err := rule.ParseStamp(next.Stamp)
+			if err != nil {
+				return err
+			}
+			next.Plan.Stamped = stamp.Folded()
 			return model.Complete(&work.Meter{Limit: command.DefaultBudget}, name, &next, t.teams.Roles)
 		})
 		if err != nil {

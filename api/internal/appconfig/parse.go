@@ -396,6 +396,9 @@ func settingsOf(change *command.CollectionChange) entity.Settings {
 	s.QueueIndex, s.IndexConsistency = *cmp.Or(op.QueueIndex, new(string)), *cmp.Or(op.IndexConsistency, new(string))
 	if f := op.Fields; f != nil {
 		s.Plan.All, s.Plan.None = f.All, f.None
+		for _, name := range f.Declared {
+			s.Plan.Declared = append(s.Plan.Declared, keys.Fold(name))
+		}
 		for _, name := range f.List[:min(len(f.List), entity.MaxFields+1)] { // The state machine rejects a longer list.
 			if name = keys.Fold(name); !slices.Contains(s.Plan.Fields, name) {
 				s.Plan.Fields = append(s.Plan.Fields, name)
