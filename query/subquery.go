@@ -152,7 +152,7 @@ func (r *Request) innerCollection(name string) (Collection, error) {
 // resolve returns the request's query with resolved subqueries. It checks the permission for an
 // inner collection and its hidden properties first, because other errors describe its settings.
 func (r *Request) resolve(v *storage.View, settings *entity.Settings) (*ql.Query, error) {
-	return model.ResolveQuery(r.Query, settings, func(name string) (*entity.Settings, error) {
+	q, err := model.ResolveQuery(r.Query, settings, func(name string) (*entity.Settings, error) {
 		if _, err := r.innerCollection(name); err != nil {
 			return nil, err
 		}
@@ -160,6 +160,21 @@ func (r *Request) resolve(v *storage.View, settings *entity.Settings) (*ql.Query
 	}, func(n *ql.Subquery, inner *entity.Settings) error {
 		return checkVisible(innerQuery(n), r.For.queryMask(inner, n.Collection == usersName))
 	})
+	if err != nil {
+		return nil, err
+	}
+	// Unlike the target of a reference, a collection that the client names may be misspelled.
+	for _, n := range ql.Subqueries(conditionOf(r.Query)) {
+		if n.Resolved || n.Collection == usersName || n.Collection == "groups" {
+			continue
+		}
+		if inner, err := rule.ViewSource(v, r.App).Settings(n.Collection); err != nil {
+			return nil, err
+		} else if inner == nil {
+			return nil, fault.New(fault.IllegalArgument, "subquery needs collection %.100q, which does not exist; check its name, or create it", n.Collection)
+		}
+	}
+	return q, nil
 }
 
 // queryMask is like [Viewer.Mask], but can restrict users and guests to public profiles.

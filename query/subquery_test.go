@@ -389,7 +389,7 @@ func TestSubqueryErrors(t *testing.T) {
 		{"room.n = 1", deny, fault.Unauthorized},
 		{"room in (select unkeyed from rooms)", deny, fault.Unauthorized},
 		{"room in (select unkeyed from rooms)", func(r *Request) { r.From.ID = 0 }, fault.IllegalArgument},
-		{"room not in (select uuid from missings)", allow, ""},
+		{"room not in (select uuid from missings)", allow, fault.IllegalArgument},
 		{"room.pin = 1", allow, fault.Unauthorized},
 		{"room.room.pin is null", allow, fault.Unauthorized},
 		{"room.pin = 1", func(r *Request) { r.For, r.Explain = Unrestricted, true }, ""},
