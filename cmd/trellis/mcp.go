@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -153,6 +154,10 @@ type queryResult struct {
 	Total    *int64            `json:"total,omitempty"`
 }
 
+// effectfulPath matches the lowercase paths at which a GET request runs an endpoint or changes an
+// account.
+var effectfulPath = regexp.MustCompile(`(?s)^/_functions/|^/user[^/]?/.+/((re)?activate|confirm)$`)
+
 func (a *mcpBridge) query(ctx context.Context, arguments json.RawMessage) (string, error) {
 	var q struct {
 		Path   string `json:"Path"`
@@ -184,6 +189,9 @@ func (a *mcpBridge) query(ctx context.Context, arguments json.RawMessage) (strin
 	path, err := escapePath(q.Path)
 	if err != nil {
 		return "", err
+	}
+	if plain, _ := url.PathUnescape(path); effectfulPath.MatchString(strings.ToLower(plain)) {
+		return "", errors.New("path must not name a function or an operation on an account")
 	}
 	var respBody queryResult
 	if err := a.request(ctx, http.MethodGet, path+"?"+values.Encode(), nil, &respBody); err != nil {

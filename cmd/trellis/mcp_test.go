@@ -84,6 +84,8 @@ func TestMCPTools(t *testing.T) {
 		{"query", object{"path": "../../management/me"}, true, nil},
 		{"query", object{"path": "../sandbox/items"}, true, []string{"invalid path segment"}},
 		{"query", object{"path": "%2e%2e/sandbox/items"}, true, []string{"invalid path segment"}},
+		{"query", object{"path": "/%5FFunctions/purge"}, true, []string{"must not name a function"}},
+		{"query", object{"path": "user/ann/reactİvate/"}, true, []string{"operation on an account"}},
 		{"query", object{"path": "items", "where": "x"}, true, []string{`"where"`}},
 		{"change", change(object{"method": "PUT", "path": "/items/milk", "add": object{"price": 1}, "if": "price > 100"}), true, []string{"precondition_failed", "does not hold"}},
 		{"change", change(object{"method": "DELETE", "path": "/items"}), true, nil},
