@@ -690,6 +690,7 @@ var Account = class {
     __publicField(this, "needsProbe", true);
     __publicField(this, "isRunning", false);
     __publicField(this, "isLoadQueued", false);
+    __publicField(this, "isAnonymous", false);
     __publicField(this, "backoff");
     __publicField(this, "lifetime", new AbortController());
     __publicField(this, "sender");
@@ -768,6 +769,20 @@ var Account = class {
     }
     if (current.anonymous && previous !== this.owner) await device.set("anonymous", this.owner);
     else if (!current.anonymous && previous) await device.remove("anonymous");
+  }
+  /** Handles a change of the session. The writes of an upgraded user can no longer be orphaned. */
+  onAuthChange() {
+    const { current } = this.app.session;
+    if (current && this.isAnonymous && !current.anonymous) {
+      const device = this.database("device");
+      const forget = async () => {
+        if (await device.get("anonymous") === this.owner) await device.remove("anonymous");
+        device.disconnect();
+      };
+      device.locked(forget).catch(this.onStorageError);
+    }
+    this.isAnonymous = !!current?.anonymous;
+    this.probe();
   }
   /** Reads the changes of other tabs. */
   reload() {
@@ -1080,7 +1095,7 @@ var OfflineQueue = class {
     app.session.transport.onReachable = (isReachable) => this.account?.setReachable(isReachable);
     for (const type of pageEvents) globalThis.addEventListener?.(type, this.onPageEvent);
     this.unwatch = app.onAuthChange(() => {
-      this.currentAccount()?.probe();
+      this.currentAccount()?.onAuthChange();
       if (!app.session.expired) for (const view of this.views.values()) view?.resume();
       this.publish();
     });

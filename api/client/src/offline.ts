@@ -91,7 +91,7 @@ export class OfflineQueue<F = any> {
     app.session.transport.onReachable = (isReachable) => this.account?.setReachable(isReachable)
     for (const type of pageEvents) globalThis.addEventListener?.(type, this.onPageEvent)
     this.unwatch = app.onAuthChange(() => {
-      this.currentAccount()?.probe()
+      this.currentAccount()?.onAuthChange()
       if (!app.session.expired) for (const view of this.views.values()) view?.resume()
       this.publish()
     })

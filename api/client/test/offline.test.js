@@ -483,6 +483,22 @@ for (const [ending, end] of Object.entries({
     assert.equal(queue.state.rejected.length, 1)
   })
 
+test("an upgraded user's writes are not reported to the next user", async (t) => {
+  await admin.request('PUT', '', { sign_in_settings: { anonymous: true } })
+  let device = launch(t)
+  await device.app.signInAnonymously()
+  device = restart(t, device, { isDown: true })
+  await device.queue.create(device.todos, { text: 'kept' })
+  await device.queue.account.ready
+  await device.app.session.upgrade({ uuid: device.app.user.uuid })
+  await device.app.session.save(undefined)
+  const { app, queue } = restart(t, device)
+  await app.signInAnonymously()
+  await queue.account.ready
+  await queue.flush()
+  assert.deepEqual(queue.state.rejected, [])
+})
+
 for (const [outcome, faults] of [
   ['rejected', []],
   ['unknown', [lose]],

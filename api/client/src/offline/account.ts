@@ -24,6 +24,7 @@ export class Account implements ViewContext {
   private needsProbe = true
   private isRunning = false
   private isLoadQueued = false
+  private isAnonymous = false
   private backoff: AbortController | undefined
   private readonly lifetime = new AbortController()
   private readonly sender: Sender
@@ -105,6 +106,21 @@ export class Account implements ViewContext {
     }
     if (current.anonymous && previous !== this.owner) await device.set('anonymous', this.owner)
     else if (!current.anonymous && previous) await device.remove('anonymous')
+  }
+
+  /** Handles a change of the session. The writes of an upgraded user can no longer be orphaned. */
+  onAuthChange(): void {
+    const { current } = this.app.session
+    if (current && this.isAnonymous && !current.anonymous) {
+      const device = this.database('device')
+      const forget = async () => {
+        if ((await device.get('anonymous')) === this.owner) await device.remove('anonymous')
+        device.disconnect()
+      }
+      device.locked(forget).catch(this.onStorageError)
+    }
+    this.isAnonymous = !!current?.anonymous
+    this.probe()
   }
 
   /** Reads the session, because another tab can change it before this tab receives an event. */
