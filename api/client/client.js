@@ -3241,7 +3241,8 @@ var App = class extends Client {
   async call(name, args = {}, options) {
     checkFunctionName(name);
     if (args instanceof Blob) throw new TypeError("Invalid arguments: JSON cannot hold Blob");
-    const message = { ...options, body: args, timeout: 33e4 };
+    const headers = { Accept: "application/json; trellis=call" };
+    const message = { ...options, headers, body: args, timeout: 33e4 };
     return (await this.send("POST", "/_functions/" + encodeURIComponent(name), message)).data;
   }
   live(name, args = {}, callback, onError) {

@@ -283,6 +283,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		Email: s.functionEmailSender(), Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
 		Cluster: data, Node: string(s.Node.ID()), Directory: s.Directory, Data: s.Data, Validator: s.validator, CallPeer: s.front.CallPeer, Log: cfg.Log, Metrics: reg,
 		ServeAction: s.ServeAction, Hold: proposer.Hold, Paused: s.Node.Paused, Protocol: s.Node.Protocol, LowMemory: cfg.API.LowMemory,
+		HasAdminMFAToken: s.Accounts.HasAdminMFAToken,
 	})
 	if err != nil {
 		return err

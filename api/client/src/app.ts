@@ -201,7 +201,8 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
   async call(name: string, args: unknown = {}, options?: RequestOptions): Promise<unknown> {
     checkFunctionName(name)
     if (args instanceof Blob) throw new TypeError('Invalid arguments: JSON cannot hold Blob')
-    const message = { ...options, body: args, timeout: 330_000 }
+    const headers = { Accept: 'application/json; trellis=call' } // An endpoint rejects this type.
+    const message = { ...options, headers, body: args, timeout: 330_000 }
     return (await this.send('POST', '/_functions/' + encodeURIComponent(name), message)).data
   }
 

@@ -110,6 +110,8 @@ test('hono routes a multipart request and responds with a stream', async () => {
   assert.equal(await response.text(), '7 é.txt text')
 })
 
+test('call rejects an endpoint', () => assert.rejects(app.call('api'), /is an endpoint/))
+
 test('a dynamic import of a Node.js module fails only when it runs', async () => {
   assert.match(await app.call('guarded'), /use a web API/)
 })

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -172,6 +173,21 @@ func CredentialState(a *directory.Account) string { return fmt.Sprintf("%x", a.R
 // NewPending returns the mfa_token with which a client can complete the given step.
 func (c *Call) NewPending(a *directory.Account, step SignInStep, to Destination) (string, error) {
 	return c.Accounts.SealChallenge(a.App, to.Purpose(), pendingLifetime, PendingSignIn{a.ID.String(), CredentialState(a), step, to.Link})
+}
+
+// HasAdminMFAToken reports whether text contains an unexpired mfa_token that the token endpoint has
+// issued to an administrator. Such a token has no recognizable format, so it must be decrypted.
+func (s *Accounts) HasAdminMFAToken(text string) bool {
+	const minLength = 100 // encoded size of a nonce, a tag and a UUID
+	for word := range auth.Words(text) {
+		if len(word) < minLength {
+			continue
+		}
+		if _, ok := s.UnsealChallenge(entity.Management, Destination{}.Purpose(), word, new(PendingSignIn)); ok {
+			return true
+		}
+	}
+	return false
 }
 
 // Pending is a sign-in that is waiting for its second step.

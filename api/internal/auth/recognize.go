@@ -3,6 +3,7 @@ package auth
 import (
 	"encoding/base64"
 	"encoding/binary"
+	"iter"
 	"regexp"
 	"strings"
 
@@ -20,15 +21,19 @@ var credentialWord = regexp.MustCompile(
 // does not belong to a user of app. It checks only formats, so the result does not reveal whether a
 // credential is valid.
 func HasForeignCredential(text string, app entity.AppID) bool {
-	isSeparator := func(c rune) bool {
-		return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_')
-	}
-	for word := range strings.FieldsFuncSeq(text, isSeparator) {
+	for word := range Words(text) {
 		if found := credentialWord.FindString(word); found != "" && !IsUserTokenOf(found, app) {
 			return true
 		}
 	}
 	return false
+}
+
+// Words iterates over the runs of base64url characters in text.
+func Words(text string) iter.Seq[string] {
+	return strings.FieldsFuncSeq(text, func(c rune) bool {
+		return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_')
+	})
 }
 
 // IsUserTokenOf reports whether text has the format of an access token or an email token of a user

@@ -22,6 +22,10 @@ const (
 	maxWarnings       = 8       // per request
 	binaryType        = "application/octet-stream"
 	siteHint          = "to send it, give the endpoint a path and call it on the host name of the application's site"
+
+	// callAccept is the Accept header of the SDK's app.call, which cannot read an endpoint's response.
+	// Unlike a new header, it passes proxies that have their own CORS settings.
+	callAccept = "application/json; trellis=call"
 )
 
 var (
@@ -62,6 +66,9 @@ func (s *Service) serveEndpoint(req *wire.Request, d *deployed, f *entity.Functi
 	admit := func(ctx context.Context, next *entity.Function) error { return s.authorize(ctx, req, f.Name, next) }
 	if err := s.checkCall(req, f, admit); err != nil {
 		return nil, err
+	}
+	if req.Header("Accept") == callAccept {
+		return nil, invalid("app.call can call only queries, mutations and actions; %s is an endpoint, so use fetch", f.Name)
 	}
 	call := &endpointCall{onSite: req.IsSite(), mayBeForged: req.MayBeForged(), userAgent: wire.UserAgentOf(req.Context())}
 	call.fromBrowser = req.Header("Sec-Fetch-Site") != "" || strings.HasPrefix(call.userAgent, "Mozilla/")

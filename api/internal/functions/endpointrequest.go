@@ -31,7 +31,7 @@ var (
 )
 
 // requestFilter removes the credentials that an application's code must not see from a request. It
-// never verifies a credential, so its decisions cannot be used to guess one.
+// never verifies a password or a key, so its decisions cannot be used to guess one.
 type requestFilter struct {
 	req     *wire.Request
 	s       *Service
@@ -81,11 +81,11 @@ func (f *requestFilter) form(body []byte) []byte {
 	searched := 0
 	return []byte(deleteItems(string(body), "&", func(field string) bool {
 		name, value, _ := strings.Cut(field[:min(len(field), maxFormSecret)], "=")
-		if name = wire.DecodeParam(name); name != "access_token" && name != "client_secret" {
+		if name = wire.DecodeParam(name); name != "access_token" && name != "client_secret" && name != "mfa_token" {
 			return false
 		}
 		if searched++; searched > maxFormFields && f.err == nil {
-			f.err = invalid("a form must have at most %d fields named access_token or client_secret", maxFormFields)
+			f.err = invalid("a form must have at most %d fields named access_token, client_secret or mfa_token", maxFormFields)
 		}
 		return f.err != nil || f.withholds("form field "+name, value)
 	}))
@@ -122,7 +122,7 @@ func (f *requestFilter) withholds(part, text string) bool {
 
 func (f *requestFilter) hasCredential(text string) bool {
 	app := f.req.App.Number
-	if auth.HasForeignCredential(text, app) || strings.Contains(strings.ToLower(text), "portal_key=") {
+	if auth.HasForeignCredential(text, app) || f.s.parts.HasAdminMFAToken(text) || strings.Contains(strings.ToLower(text), "portal_key=") {
 		return true
 	}
 	for _, match := range basicCredentials.FindAllStringSubmatch(text, -1) {

@@ -68,6 +68,8 @@ type Parts struct {
 	CallPeer func(ctx context.Context, node, path string, body []byte) ([]byte, error)
 	// Hold is [validation.Proposer.Hold].
 	Hold func(ctx context.Context, app entity.AppID, targets map[string][]string) error
+	// HasAdminMFAToken reports whether text contains the mfa_token of an administrator.
+	HasAdminMFAToken func(text string) bool
 	// Paused reports whether the cluster is a restored copy that must not contact other systems.
 	Paused func() bool
 	// Protocol returns the protocol version that the cluster uses.

@@ -8,8 +8,11 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // inPortal calls a function as the portal does, and does not follow redirects.
@@ -52,5 +55,22 @@ export const echo = endpoint((ctx, r) => new Response(JSON.stringify([r.url, [..
 	}
 	if a := s.endpoint("POST", "echo", "", "X-Trellis-Client", "192.0.2.1;"+s.Acme.AppID); a.Status != http.StatusUnauthorized {
 		t.Errorf("forged client: got %d %s", a.Status, a.Text)
+	}
+}
+
+func TestEndpointRejectsCallAndHidesMFAToken(t *testing.T) {
+	s := newShop(t, `export const echo = endpoint({allow: 'anyone'}, async (ctx, r) => Response.json([r.url, [...r.headers], await r.text()]))`)
+	if a := s.endpoint("POST", "echo", "{}", "Accept", "application/json; trellis=call"); a.Status != http.StatusBadRequest {
+		t.Errorf("app.call: got %d %s", a.Status, a.Text)
+	}
+	for app, want := range map[entity.AppID]int{entity.Management: 0, entity.FirstApp: 3} {
+		token, err := s.Accounts.SealChallenge(app, accounts.Destination{}.Purpose(), time.Hour, accounts.PendingSignIn{Account: s.Acme.AppID})
+		if err != nil {
+			t.Fatal(err)
+		}
+		a := s.endpoint("POST", "echo?t="+token, "mfa_token="+token, "X-Token", token, "Content-Type", "application/x-www-form-urlencoded")
+		if a.Status != http.StatusOK || strings.Count(a.Text, token) != want {
+			t.Errorf("application %d: got %d %s, want %d tokens", app, a.Status, a.Text, want)
+		}
 	}
 }
