@@ -155,6 +155,8 @@ func New(config Config, parts Parts) (*Service, error) {
 	outbound := egress.DefaultConfig()
 	outbound.AllowPrivate = config.AllowPrivate
 	stopping, stopActions := context.WithCancel(context.Background())
+	migrations := metrics.CounterVec(parts.Metrics, "trellis_functions_migrations_total", "Migrations that have stopped, by outcome: finished or failed.", "outcome")
+	migrations.WithLabelValues(stateFailed) // The alert needs a zero to detect the first failure.
 	return &Service{
 		egress: egress.NewClient(outbound, egress.ClientOptions{Guarded: true, Connections: 256}), stopping: stopping, stopActions: stopActions,
 		fetches: metrics.CounterVec(parts.Metrics, "trellis_functions_fetches_total", "Outbound requests of functions by outcome: ok, failed or blocked.", "outcome"),
@@ -171,7 +173,7 @@ func New(config Config, parts Parts) (*Service, error) {
 		durations:  metrics.Durations(parts.Metrics, "trellis_functions_run_duration_seconds", "Duration of function runs, including all attempts.", "kind"),
 		conflicts:  metrics.Counter(parts.Metrics, "trellis_functions_conflicts_total", "Attempts of mutations that failed validation."),
 		migrated:   metrics.Counter(parts.Metrics, "trellis_functions_migrated_entities_total", "Entities that the committed steps of migrations have processed."),
-		migrations: metrics.CounterVec(parts.Metrics, "trellis_functions_migrations_total", "Migrations that have stopped, by outcome: finished or failed.", "outcome"),
+		migrations: migrations,
 	}, nil
 }
 
