@@ -180,7 +180,11 @@ func (c *Config) Resolve(log *slog.Logger) (Config, error) {
 	c.logIneffectiveSettings(log)
 	c.logMemory(log)
 	if c.Webhooks.AllowLocalhost {
-		log.Warn("webhooks of every organization can reach services on this machine; use --webhooks-allow-localhost only for development")
+		report := log.Warn
+		if c.exposedBy() == "" { // All organizations belong to the developer.
+			report = log.Info
+		}
+		report("webhooks of every organization can reach services on this machine; use --webhooks-allow-localhost only for development")
 	}
 	r.Traces.Log = log
 	r.Node.Version, r.API.Version, r.Traces.Version = Version, Version, Version

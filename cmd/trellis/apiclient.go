@@ -52,6 +52,9 @@ type apiClient struct {
 	// project is shared. Credentials from environment variables are not sent to it, because the
 	// project may come from an attacker.
 	untrustedURL bool
+	// serverFlags and appFlags repeat the user's selection of a target in suggested commands. Each
+	// flag has a leading space. appFlags includes serverFlags.
+	serverFlags, appFlags string
 }
 
 const requestTimeout = 30 * time.Second
@@ -90,6 +93,7 @@ func (o *apiClient) configure(addFlags *pflag.FlagSet) error {
 		return errors.New("--superuser cannot be used while TRELLIS_TOKEN or TRELLIS_CLIENT_ID is set")
 	}
 	o.password = node["superuser-password"]
+	o.serverFlags, o.appFlags = formatFlags(addFlags, "env", "url"), formatFlags(addFlags, "env", "url", "org", "app")
 	target, err := o.selectEnvironment(addFlags)
 	if err != nil {
 		return err
@@ -118,6 +122,34 @@ func (o *apiClient) configure(addFlags *pflag.FlagSet) error {
 		return fmt.Errorf("invalid --url or TRELLIS_URL: %w", err)
 	}
 	return nil
+}
+
+// formatFlags returns those of the named flags that are set, each with a leading space.
+func formatFlags(flags *pflag.FlagSet, names ...string) string {
+	var text strings.Builder
+	for _, name := range names {
+		if flags.Changed(name) {
+			fmt.Fprintf(&text, " --%s %s", name, flags.Lookup(name).Value)
+		}
+	}
+	return text.String()
+}
+
+// isLocalProject reports whether the client addresses a project's server on this machine.
+func (o *apiClient) isLocalProject() bool {
+	return o.project != nil && o.env == localEnvironment && isLoopbackURL(o.url)
+}
+
+// targetHint names the application in path if the project has selected it, and is otherwise empty.
+func (o *apiClient) targetHint(path string) string {
+	if o.project == nil {
+		return ""
+	}
+	target, err := o.project.environment(o.env)
+	if name := target.Org + "/" + target.App; err == nil && strings.Contains(strings.Replace(path, "/apps/", "/", 1), "/"+name+"/") {
+		return fmt.Sprintf("; the target is %s of the environment %q, and --env selects another", name, o.env)
+	}
+	return ""
 }
 
 // environmentAnnotation marks the --org and --app flags that default to the selected environment.
@@ -208,7 +240,7 @@ func (o *apiClient) authorizeWithStoredToken(req *http.Request) error {
 		return fmt.Errorf("missing credentials for %s: if you trust this server, run %s, or set both TRELLIS_TOKEN and TRELLIS_URL=%[1]s", o.url, o.loginCommand())
 	case !o.allowTokenAuth:
 		return fmt.Errorf("missing credentials: set TRELLIS_SUPERUSER_PASSWORD (a generated password is stored in DATA-DIR/superuser-password), set TRELLIS_TOKEN to an access token of the superuser, or run %s", o.loginCommand())
-	case o.project != nil && o.env == localEnvironment && isLoopbackURL(o.url):
+	case o.isLocalProject():
 		return fmt.Errorf(`missing credentials: start "trellis dev", or run %s to use another server`, o.loginCommand())
 	}
 	return fmt.Errorf("missing credentials: run %s, or set TRELLIS_TOKEN, or TRELLIS_CLIENT_ID and TRELLIS_CLIENT_SECRET, or TRELLIS_SUPERUSER_PASSWORD", o.loginCommand())
@@ -248,6 +280,9 @@ func (o *apiClient) send(ctx context.Context, method, path string, body io.Reade
 	client := *http.DefaultClient
 	client.CheckRedirect = rejectRedirect
 	resp, err := client.Do(req)
+	if errors.Is(err, syscall.ECONNREFUSED) && o.isLocalProject() {
+		return nil, fmt.Errorf(`%w; start "trellis dev", or select another server with --env or --url`, err)
+	}
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return nil, fmt.Errorf("%w; check that the node is running, or set --url or TRELLIS_URL", err)
 	}
@@ -278,6 +313,9 @@ func (o *apiClient) send(ctx context.Context, method, path string, body io.Reade
 		respBody.Description += " (this command requires an API key that is valid and has full access)"
 	} else if resp.StatusCode == http.StatusUnauthorized && !o.anonymous && cmp.Or(o.userToken, o.credentialVariable()) == "" && strings.HasPrefix(req.Header.Get("Authorization"), "Bearer ") {
 		respBody.Description += " (to sign in again, run " + o.loginCommand() + ")"
+	}
+	if resp.StatusCode == http.StatusUnauthorized {
+		respBody.Description += o.targetHint(path)
 	}
 	code := respBody.Error
 	if respBody.Reason != "" {

@@ -38,7 +38,7 @@ cause first, because failed orders count toward the CA's rate limits.`,
 			if err := client.do(c.Context(), http.MethodPut, "/system/certificates/"+url.PathEscape(args[0])+"/retry", nil); err != nil {
 				return err
 			}
-			fmt.Fprintf(c.OutOrStdout(), "retrying the order for %s; \"trellis certificates list\" shows the result\n", args[0])
+			fmt.Fprintf(c.OutOrStdout(), "retrying the order for %s; \"trellis certificates list%s\" shows the result\n", args[0], client.serverFlags)
 			return nil
 		},
 	}

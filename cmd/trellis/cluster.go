@@ -98,8 +98,8 @@ func (o *clusterCommand) newStateCommand(use, short, long, method, suffix, doneF
 		fmt.Fprintf(c.OutOrStdout(), doneFormat+"\n", respBody.Node)
 		if len(respBody.Stuck) > 0 {
 			fmt.Fprintf(c.OutOrStdout(), `Cannot move the node's replicas of %d partitions: every other node already has a replica or cannot accept one.
-They remain on the node until a new node joins ("trellis serve --join"). To cancel the drain, run "trellis cluster activate".
-`, len(respBody.Stuck))
+They remain on the node until a new node joins ("trellis serve --join"). To cancel the drain, run "trellis cluster activate %s%s".
+`, len(respBody.Stuck), respBody.Node, o.serverFlags)
 		}
 		return nil
 	}}

@@ -83,7 +83,7 @@ cancel the move; "trellis cluster moves cancel" does.`,
 			}
 			if !noWait {
 				if err := o.awaitSwitch(c.Context(), c.ErrOrStderr(), &m); err != nil {
-					return fmt.Errorf(`stopped waiting for move %d, which continues (see "trellis cluster moves"): %w`, m.ID, err)
+					return fmt.Errorf(`stopped waiting for move %d, which continues (see "trellis cluster moves%s"): %w`, m.ID, o.serverFlags, err)
 				}
 			}
 			if m.State == entity.MoveAborted.String() {

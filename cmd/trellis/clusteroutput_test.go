@@ -52,7 +52,7 @@ func TestStatusReportsOutagesDiskFaultsAndZones(t *testing.T) {
 func TestResolveWarnsBeforeRejectingAMajority(t *testing.T) {
 	for _, majority := range []bool{false, true} {
 		var out strings.Builder
-		printResolution(&out, "3", []node.ReplicaDigest{{Sum: "a"}, {Sum: "b", Rejected: true}, {Sum: "c", Rejected: majority}}, false)
+		printResolution(&out, "3", "", []node.ReplicaDigest{{Sum: "a"}, {Sum: "b", Rejected: true}, {Sum: "c", Rejected: majority}}, false)
 		if got := out.String(); strings.Contains(got, "cluster repair 3") != majority || !strings.Contains(got, "Nothing was changed") {
 			t.Errorf("rejecting a majority is %v, but the output is %q", majority, got)
 		}

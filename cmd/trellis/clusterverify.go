@@ -39,20 +39,20 @@ from the one on the node --keep. Without --yes, only print what would happen.`,
 		if o.json {
 			return printJSON(c.OutOrStdout(), replicas)
 		}
-		printResolution(c.OutOrStdout(), args[0], replicas, *confirmed)
+		printResolution(c.OutOrStdout(), args[0], o.serverFlags, replicas, *confirmed)
 		return nil
 	}
 	return cmd
 }
 
-func printResolution(w io.Writer, partition string, replicas []node.ReplicaDigest, confirmed bool) {
+func printResolution(w io.Writer, partition, flags string, replicas []node.ReplicaDigest, confirmed bool) {
 	printDigests(w, replicas)
 	if !slices.ContainsFunc(replicas, func(d node.ReplicaDigest) bool { return d.Rejected }) {
 		fmt.Fprintln(w, "No responding replica differs.")
 		return
 	}
 	effect := "Rejected replicas stop, and data that only they have leaves the partition. Their states are saved unless they are corrupt."
-	remedy := fmt.Sprintf(`the partition is unavailable until you run "trellis cluster repair %s"`, partition)
+	remedy := fmt.Sprintf(`the partition is unavailable until you run "trellis cluster repair %s%s"`, partition, flags)
 	if partition == "0" {
 		effect, remedy = "The nodes of rejected replicas exit and must be replaced.", `the whole cluster is unavailable until you run "trellis recover"`
 	}

@@ -52,13 +52,24 @@ func parseConfigFile(name string, text []byte, lookup func(variable string) (str
 	var root yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	if err := decoder.Decode(&root); err != nil {
-		return nil, fmt.Errorf("%s: invalid configuration: %w", name, err)
+		return nil, explainYAMLError(name, text, err)
 	}
 	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s: file must contain exactly one YAML document", name)
 	}
 	f := &configFile{name: name, lookup: lookup}
 	return f, f.convert(root.Content[0], "", 0)
+}
+
+// unquotedVariable matches an unquoted value with a variable inside YAML's braces or brackets.
+var unquotedVariable = regexp.MustCompile(`(?m)^[^#\n]*[^$#][{\[,][^'"#\n]*?(\$\{[\w:.,]+\})`)
+
+// explainYAMLError wraps a syntax error in the text of the named file.
+func explainYAMLError(name string, text []byte, err error) error {
+	if m := unquotedVariable.FindSubmatch(text); m != nil && strings.Contains(err.Error(), "expected ','") {
+		err = fmt.Errorf("%w; inside { } or [ ], quote a value that contains a variable, as in '%s'", err, m[1])
+	}
+	return fmt.Errorf("%s: invalid configuration: %w", name, err)
 }
 
 func (f *configFile) errorAt(n *yaml.Node, format string, args ...any) error {

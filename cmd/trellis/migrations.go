@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -49,10 +48,11 @@ type migrationStatus struct {
 }
 
 // err returns an error if the migration has stopped, and therefore blocks later migrations.
-func (m *migrationStatus) err() error {
+// flags selects the application in a suggested command.
+func (m *migrationStatus) err(flags string) error {
 	switch {
 	case m.State == "canceled":
-		return fmt.Errorf(`migration %s is canceled; run "trellis migrations retry %[1]s", or remove it from the functions`, m.Name)
+		return fmt.Errorf(`migration %s is canceled; run "trellis migrations retry %[1]s%s", or remove it from the functions`, m.Name, flags)
 	case m.State != "failed":
 		return nil
 	case m.Entity == "":
@@ -89,7 +89,7 @@ func (c *functionsClient) printMigrations(cmd *cobra.Command, _ []string) error 
 		}
 	})
 	for _, m := range list {
-		if err := m.err(); err != nil {
+		if err := m.err(c.appFlags); err != nil {
 			fmt.Fprintln(cmd.OutOrStdout(), escapeLines(err.Error()))
 		}
 	}
@@ -155,7 +155,7 @@ func (c *functionsClient) followMigrations(ctx context.Context, stdout, stderr i
 			return nil
 		}
 		m := &list[at]
-		if err := m.err(); err != nil {
+		if err := m.err(c.appFlags); err != nil {
 			return err
 		}
 		if m.Name != shown || m.Processed < bar.done {
@@ -183,13 +183,13 @@ type migratedCollection struct {
 }
 
 // dryRunMigrations runs the unfinished migrations of b without writing, or the deployed ones if b
-// is nil. The results must satisfy the given schemas, or else the stored ones.
-func (c *functionsClient) dryRunMigrations(ctx context.Context, stderr io.Writer, b *bundle.Bundle, schemas map[string]json.RawMessage) (*migrationPlan, error) {
+// is nil. The results must satisfy the given settings, or else the stored ones.
+func (c *functionsClient) dryRunMigrations(ctx context.Context, stderr io.Writer, b *bundle.Bundle, collections map[string]map[string]any) (*migrationPlan, error) {
 	request := struct {
 		*bundle.Bundle
-		Schemas map[string]json.RawMessage `json:"schemas,omitempty"`
-		Cursor  string                     `json:"cursor,omitempty"`
-	}{Bundle: b, Schemas: schemas}
+		Collections map[string]map[string]any `json:"collections,omitempty"`
+		Cursor      string                    `json:"cursor,omitempty"`
+	}{Bundle: b, Collections: collections}
 	plan := new(migrationPlan)
 	var bar progress
 	defer bar.clear()
@@ -211,7 +211,7 @@ func (c *functionsClient) dryRunMigrations(ctx context.Context, stderr io.Writer
 		} else if page.Collection != "" {
 			plan.Collections = append(plan.Collections, page.migratedCollection)
 		}
-		if page.Cursor == "" || plan.err() != nil {
+		if page.Cursor == "" || plan.err(c.appFlags) != nil {
 			return plan, nil
 		}
 		bar.total = plan.entities()
@@ -231,9 +231,9 @@ func (p *migrationPlan) entities() (total uint64) {
 }
 
 // err returns an error if a handler has failed or a migration is canceled.
-func (p *migrationPlan) err() error {
+func (p *migrationPlan) err(flags string) error {
 	for _, m := range p.Migrations {
-		if err := m.err(); err != nil {
+		if err := m.err(flags); err != nil {
 			return fmt.Errorf("dry run: %w", err)
 		}
 	}
@@ -261,7 +261,7 @@ func (c *functionsClient) printDryRun(cmd *cobra.Command, args []string) (err er
 	if err != nil {
 		return err
 	}
-	if err := plan.err(); err != nil {
+	if err := plan.err(c.appFlags); err != nil {
 		return err
 	}
 	if plan.print(cmd.OutOrStdout()); len(plan.Migrations) == 0 {
@@ -275,7 +275,7 @@ func (c *functionsClient) printDryRun(cmd *cobra.Command, args []string) (err er
 		}
 	}
 	if invalid > 0 {
-		return fmt.Errorf(`%d entities would violate the stored schema; "trellis diff" uses the project's schema instead`, invalid)
+		return fmt.Errorf(`%d entities would violate the stored schema; "trellis diff%s" uses the project's schema instead`, invalid, c.appFlags)
 	}
 	return nil
 }

@@ -117,6 +117,8 @@ func (d *deployment) diff(ctx context.Context) error {
 		d.report("+ application %s/%s", d.org, d.app)
 		d.warn("the server has not validated the project, because the application does not exist yet")
 		return errReported
+	} else if hasStatus(err, http.StatusNotFound) && d.isProject {
+		return d.explainMissingApplication(err)
 	} else if err != nil {
 		return err
 	}
@@ -141,7 +143,11 @@ func (d *deployment) run(ctx context.Context) error {
 			return err
 		}
 		if d.risky && !d.confirmed() {
-			return fmt.Errorf("destructive changes were not confirmed, so nothing was changed; %s to apply them", d.confirmationHint())
+			hint := d.confirmationHint()
+			if d.config != nil && slices.ContainsFunc(d.config.Invalidated, func(e invalidatedEntities) bool { return e.Count > 0 }) {
+				hint = "convert the invalid entities with a data migration (see the guides at " + strings.TrimSuffix(d.url, "/") + "/docs), or " + hint
+			}
+			return fmt.Errorf("destructive changes were not confirmed, so nothing was changed; %s to apply the changes", hint)
 		}
 		err := d.execute(ctx)
 		if d.isProject && err != nil {
@@ -157,7 +163,7 @@ func (d *deployment) confirmed() bool { return d.yes || !d.unattended && confirm
 
 func (d *deployment) confirmationHint() string {
 	if d.unattended {
-		return `run "trellis deploy --yes"`
+		return `run "trellis deploy --yes` + d.appFlags + `"`
 	}
 	return "use --yes"
 }
@@ -167,7 +173,7 @@ func (d *deployment) ensureApplication(ctx context.Context) error {
 	if _, _, err := d.fetchConfig(ctx); !hasStatus(err, http.StatusNotFound) {
 		return err
 	} else if !d.create {
-		return fmt.Errorf("%w; check the organization and the application, or use --create to create the application", err)
+		return d.explainMissingApplication(err)
 	}
 	var config struct{ Access string }
 	if json.Unmarshal(d.settings.json, &config) != nil || config.Access == "" {
@@ -179,6 +185,17 @@ func (d *deployment) ensureApplication(ctx context.Context) error {
 	}
 	fmt.Fprintf(d.cmd.OutOrStdout(), "Created application %s/%s\n", d.org, d.app)
 	return nil
+}
+
+// explainMissingApplication adds the way to create the application to err.
+func (d *deployment) explainMissingApplication(err error) error {
+	remedy := "use --create"
+	if len(d.secrets) > 0 { // A deployment would create the application, and then fail without them.
+		remedy = fmt.Sprintf(`run "trellis secrets set %s --create%s"`, d.secrets[0], d.appFlags)
+	} else if d.isProject {
+		remedy = fmt.Sprintf(`run "trellis deploy --create%s"`, d.appFlags)
+	}
+	return fmt.Errorf("%w; check the name %s/%s, or %s to create the application", err, d.org, d.app, remedy)
 }
 
 var errLegacyServer = errors.New(`a project requires Trellis 0.3 or later on every node; until then, use "trellis apply FILE" and "trellis deploy DIR"`)
@@ -217,7 +234,11 @@ func (d *deployment) checkSecrets(ctx context.Context) error {
 		return err
 	}
 	if missing := slices.DeleteFunc(slices.Clone(d.secrets), func(name string) bool { return slices.Contains(stored, name) }); len(missing) > 0 {
-		return fmt.Errorf(`missing secrets: %s; set each with "trellis secrets set NAME --env %s"`, strings.Join(missing, ", "), d.env)
+		remedy := fmt.Sprintf(`set each as in "trellis secrets set %s%s < file"`, missing[0], d.appFlags)
+		if dev := d.project.devServer(); dev != nil && dev.URL == d.url {
+			remedy = fmt.Sprintf("add a line such as %s=value to %s", missing[0], localSecretsFile)
+		}
+		return fmt.Errorf("missing secrets: %s; %s", strings.Join(missing, ", "), remedy)
 	}
 	return nil
 }

@@ -157,11 +157,25 @@ func TestProjectRenameReportsLateWrites(t *testing.T) {
 		}
 		f.proxy.ServeHTTP(w, r)
 	})
-	f.expect(`Release 2 .*1 of 2 entities.*failed: .*migrations rerun`, "deploy")
+	f.expect(`Release 2 .*1 of 2 entities.*failed: .*migrations rerun rename1 --app sandbox"`, "deploy")
 	f.request(200, "PUT", f.App+"/listings/b", `{"title":"lamp"}`)
 	f.expect(`ok$`, "migrations", "rerun", "rename1")
 	f.expect(`^[^!]*ok$`, "deploy")
 	f.request(400, "POST", f.App+"/listings", `{"p0":7}`)
+}
+
+func TestMigrationDryRunUsesNewSettings(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeRename(0)
+	f.writeSchema("{type: object}", assignedProperties)
+	f.expect(`ok$`, "deploy")
+	f.request(200, "POST", f.App+"/listings", `{"owner":"ann","editor":"bob","cost":1,"p0":7}`)
+	f.writeRename(1)
+	const closed = "{additionalProperties: false, properties: {p1: {}}}"
+	f.writeSchema(closed, strings.Replace(assignedProperties, "owner", "editor", 1))
+	f.expect(`1 of 1 entities would.*properties 'owner' not allowed`, "diff")
+	f.writeSchema(closed, strings.Replace(assignedProperties, "owner", "editor: '${user}', owner", 1))
+	f.expect(`^[^!]*ok$`, "deploy")
 }
 
 func TestProjectRenameWithTwoMigrations(t *testing.T) {

@@ -102,7 +102,7 @@ func TestInvalidatingSchemaNeedsConfirmation(t *testing.T) {
 	const plan = `\.a: {} -> false.*\.b.const: null.*properties.title.maxLength: 9 -> 8\n.*required: \["price"\] -> \["amount"\]\n.*1 of 3 entities.*missing property 'amount'.*failed: `
 	f.expect(plan, "diff")
 	f.expect(plan, "diff", "trellis.yaml")
-	f.expect(plan+".*--yes", "deploy")
+	f.expect(plan+".*data migration.*--yes", "deploy")
 	f.expect(plan+".*--yes", "apply", "trellis.yaml")
 	const config = `{"version":1,"access":"open","collections":{"listings":{"schema":{"required":["amount"]}}}}`
 	f.request(409, "PUT", deployedApp+"/config", config)
@@ -116,6 +116,38 @@ func TestCountKnowsStampsAndBuiltInIndexes(t *testing.T) {
 	f.request(200, "POST", f.App+"/users", `{"username":"lee"}`)
 	f.writeSchema("{additionalProperties: false}", "    stamp: {owner: '${user}'}\n  users: {fields: [city], search: [username], schema: {type: object}}")
 	f.expect(`^[^!]*ok$`, "deploy")
+}
+
+// assignedProperties holds the settings that exempt properties from a closed schema.
+const assignedProperties = "    stamp: {owner: '${user}'}\n    defaults: {state: new}\n    sequences: {number: {}}\n    hidden: [cost]\n"
+
+func TestClosedSchemaIgnoresAssignedProperties(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeSchema("{type: object}", assignedProperties)
+	f.expect(`ok$`, "deploy")
+	f.request(200, "POST", f.App+"/listings", `{"owner":"ann","cost":1}`)
+	f.writeSchema("{additionalProperties: false}", assignedProperties)
+	f.expect(`^[^!]*ok$`, "deploy")
+	f.writeSchema("{additionalProperties: false}", strings.Replace(assignedProperties, "owner", "author", 1))
+	f.expect(`1 of 1 entities.*'owner' not allowed`, "diff")
+}
+
+func TestFirstDeploymentSuggestsNextSteps(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeSchema("{}", "    stamp: { owner: ${user} }")
+	expectCommand(t, "", "deploy", "!quote a value")
+	f.writeSchema("{}", "secrets: [A, B]\nsite: {dir: public}\nenvironments: {live: {url: '"+f.URL+"', org: acme, app: shop}}")
+	f.write("public/index.html", "home")
+	expectCommand(t, "", "deploy", "!the target is acme/demo")
+	expectCommand(t, "", "secrets list --url http://127.0.0.1:1", `!start "trellis dev"`)
+	t.Setenv("TRELLIS_URL", f.URL)
+	t.Setenv("TRELLIS_TOKEN", strings.TrimPrefix(f.Admin, "Bearer "))
+	expectCommand(t, "", "diff --env live", "!secrets set A --create --env live")
+	expectCommand(t, "a", "secrets set A --env live", "!use --create")
+	expectCommand(t, "a", "secrets set A --env live --create", "Created application acme/shop")
+	expectCommand(t, "", "deploy --env live", "!secrets set B --env live")
+	expectCommand(t, "b", "secrets set B --env live --create", "")
+	expectCommand(t, "", "deploy --env live", "is up to date")
 }
 
 func TestDeploymentsDetectConcurrentChanges(t *testing.T) {

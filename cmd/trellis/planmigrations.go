@@ -84,15 +84,9 @@ func (d *deployment) planMigrations(ctx context.Context) error {
 		return nil
 	}
 	_, collections := collectionsOf(d.settings.json)
-	_, stored := collectionsOf(d.config.stored)
-	schemas := map[string]json.RawMessage{}
-	for name, settings := range collections {
-		// These settings exempt properties from validation, but the dry run uses their stored values.
-		schemas[name] = schemaAllowing(settings, propertiesOnlyIn(settings, stored[name], "hidden", "stamp", "defaults", "sequences"))
-	}
-	plan, err := d.dryRunMigrations(ctx, d.cmd.ErrOrStderr(), d.functions, schemas)
+	plan, err := d.dryRunMigrations(ctx, d.cmd.ErrOrStderr(), d.functions, collections)
 	if err == nil {
-		err = plan.err()
+		err = plan.err(d.appFlags)
 	}
 	if err != nil {
 		return err
@@ -313,11 +307,26 @@ func (d *deployment) finishTransition(ctx context.Context) error {
 	for _, found := range plan.Invalidated {
 		if found.Count > d.config.invalidatedIn(found.Collection).Count {
 			d.reportInvalidated(found)
-			err = errors.New(`entities were written in the old form after their migration, so the schema still accepts both forms; update those clients, and run "trellis migrations rerun NAME"`)
+			err = errors.Join(err, d.explainLateWrites(found.Collection))
 		}
 	}
 	if err != nil {
 		return err
 	}
 	return d.applySettings(ctx, plan)
+}
+
+// explainLateWrites returns the error for entities that became invalid during the deployment.
+func (d *deployment) explainLateWrites(collection string) error {
+	var commands []string
+	for _, f := range d.bundle.Functions {
+		if f.Collection == collection && slices.Contains(d.migrations, f.Name) {
+			commands = append(commands, fmt.Sprintf(`"trellis migrations rerun %s%s"`, f.Name, d.appFlags))
+		}
+	}
+	remedy := "correct the entities"
+	if len(commands) > 0 {
+		remedy = "run " + strings.Join(commands, " and ")
+	}
+	return fmt.Errorf("the final schema of %s was not applied, because it rejects more entities than planned; if clients still write the old form, update them, and then %s", collection, remedy)
 }

@@ -81,7 +81,7 @@ func parseProject(dir string, text []byte) (*project, error) {
 	p := &project{dir: dir, Environments: map[string]environment{}}
 	var document yaml.Node
 	if err := yaml.Unmarshal(text, &document); err != nil {
-		return nil, fmt.Errorf("%s: invalid configuration: %w", p.file(), err)
+		return nil, explainYAMLError(p.file(), text, err)
 	}
 	if len(document.Content) == 0 {
 		return p, nil

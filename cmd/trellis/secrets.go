@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -27,6 +28,7 @@ the value from ctx.secrets.NAME.
   trellis secrets set STRIPE --org acme --app shop < file`,
 		Args: checkSecretName,
 	}
+	create := set.Flags().Bool("create", false, "create the project's application if it does not exist")
 	remove := &cobra.Command{Use: "delete NAME", Short: "Delete a secret", Args: checkSecretName}
 	list := &cobra.Command{Use: "list", Short: "List the names of the secrets", Args: cobra.NoArgs}
 	cmd := &cobra.Command{Use: "secrets", Short: "Manage the secrets of an application's functions"}
@@ -36,7 +38,7 @@ the value from ctx.secrets.NAME.
 			if err != nil {
 				return err
 			}
-			return c.manage(set.Context(), http.MethodPut, "/secrets/"+args[0], map[string]string{"value": value}, nil)
+			return c.setSecret(set, args[0], value, *create)
 		}),
 		newFunctionsCommand(remove, func(c *functionsClient, args []string) error {
 			return c.manage(remove.Context(), http.MethodDelete, "/secrets/"+args[0], nil, nil)
@@ -51,6 +53,27 @@ the value from ctx.secrets.NAME.
 		}),
 	)
 	return cmd
+}
+
+// setSecret stores a secret. If create is true, it first creates a missing application.
+func (c *functionsClient) setSecret(cmd *cobra.Command, name, value string, create bool) (err error) {
+	d := newDeployment(cmd, c)
+	if d.create = create; create {
+		if c.project == nil {
+			return fmt.Errorf("--create requires a project: %w", cmp.Or(c.projectErr, errNoProject))
+		}
+		if d.settings, err = c.project.settings(c.isLocalProject()); err != nil {
+			return err
+		}
+		if err := d.ensureApplication(cmd.Context()); err != nil {
+			return err
+		}
+	}
+	err = c.manage(cmd.Context(), http.MethodPut, "/secrets/"+name, map[string]string{"value": value}, nil)
+	if hasStatus(err, http.StatusNotFound) && c.project != nil && !create {
+		return d.explainMissingApplication(err)
+	}
+	return err
 }
 
 // checkSecretName requires one valid name. Its errors omit the arguments, which may contain the

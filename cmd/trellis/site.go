@@ -114,7 +114,7 @@ func (c *functionsClient) printActiveRelease(cmd *cobra.Command, number uint64) 
 // printSiteURLs prints the URL of each host name, with the scheme and port of the API's public URL.
 func (c *functionsClient) printSiteURLs(cmd *cobra.Command, site *siteState) {
 	if len(site.Hosts) == 0 {
-		fmt.Fprintf(cmd.OutOrStdout(), "The site has no host name yet. The superuser can approve one:\n  trellis hosts approve HOST --org %s --app %s\n", c.org, c.app)
+		fmt.Fprintf(cmd.OutOrStdout(), "The site has no host name yet. The superuser can approve one:\n  trellis hosts approve HOST%s\n", c.appFlags)
 	}
 	api, err := url.Parse(cmp.Or(site.BaseURL, c.url))
 	for _, host := range site.Hosts {

@@ -14,7 +14,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -28,10 +30,10 @@ const (
 )
 
 type dryRunRequest struct {
-	Code      string                     `json:"code,omitempty" doc:"bundle to run instead of the deployed one"`
-	SourceMap string                     `json:"sourceMap,omitempty"`
-	Schemas   map[string]json.RawMessage `json:"schemas,omitempty" doc:"schemas that replace the stored ones, by collection; null means none"`
-	Cursor    string                     `json:"cursor,omitempty" doc:"cursor of the previous page"`
+	Code        string                     `json:"code,omitempty" doc:"bundle to run instead of the deployed one"`
+	SourceMap   string                     `json:"sourceMap,omitempty"`
+	Collections map[string]json.RawMessage `json:"collections,omitempty" doc:"settings against which to validate the results instead of the stored ones, as in a configuration"`
+	Cursor      string                     `json:"cursor,omitempty" doc:"cursor of the previous page"`
 }
 
 // dryRunPage is the result of a dry run for consecutive entities of one collection.
@@ -75,7 +77,7 @@ func (s *Service) dryRun(c *route.Call) (*wire.Response, error) {
 	var in dryRunRequest
 	if body != nil {
 		if err := decode(body, &in); err != nil {
-			return nil, invalid("body must be an object with code, sourceMap, schemas or cursor: %.200s", err.Error())
+			return nil, invalid("body must be an object with code, sourceMap, collections or cursor: %.200s", err.Error())
 		}
 	}
 	if len(in.Code) > entity.MaxCode || len(in.SourceMap) > entity.MaxSourceMap {
@@ -131,15 +133,16 @@ func (s *Service) dryRunPage(ctx context.Context, app *wire.Application, d *depl
 	if page.Collection = collections[0]; page.Collection != from {
 		after = 0
 	}
-	schema, err := s.proposedSchema(ctx, page.Collection, in.Schemas)
+	proposed, err := s.proposedSettings(ctx, page.Collection, in.Collections)
 	if err != nil {
 		return nil, err
 	}
 	var violations []dryRunViolation
 	step := &migrationStep{chain: chains[page.Collection], after: after, limit: stepEntities}
 	step.inspect = func(ctx context.Context, settings *entity.Settings, results []entity.Entity) (err error) {
-		if schema != nil {
-			settings = model.WithSchema(&work.Meter{Limit: command.DefaultBudget}, page.Collection, *settings, *schema)
+		if proposed != nil {
+			proposed.Rules = settings.Rules // Rules declare the spelling of properties.
+			settings = proposed
 		}
 		violations, err = s.findViolations(ctx, page.Collection, settings, results)
 		return err
@@ -173,18 +176,39 @@ func (s *Service) dryRunPage(ctx context.Context, app *wire.Application, d *depl
 	return page, nil
 }
 
-// proposedSchema returns the schema that a request gives a collection, or nil if it gives none.
-func (s *Service) proposedSchema(ctx context.Context, collection string, schemas map[string]json.RawMessage) (*string, error) {
-	const maxSchemas = 10_000
-	if len(schemas) > maxSchemas {
-		return nil, invalid("schemas must name at most %d collections", maxSchemas)
+// proposedSettings returns the settings that a request gives a collection, or nil if it gives none.
+func (s *Service) proposedSettings(ctx context.Context, collection string, all map[string]json.RawMessage) (*entity.Settings, error) {
+	const maxCollections = 10_000
+	if len(all) > maxCollections {
+		return nil, invalid("collections must have at most %d entries", maxCollections)
 	}
-	for name, text := range schemas {
+	for name, text := range all {
 		if typ, err := s.parts.Data.Type(name); err == nil && typ.Collection == collection {
-			return s.parts.Validator.ParseSchema(ctx, typ, text)
+			return s.parseValidationSettings(ctx, typ, text)
 		}
 	}
 	return nil, nil
+}
+
+// parseValidationSettings parses a schema, and the settings that exempt properties from it.
+func (s *Service) parseValidationSettings(ctx context.Context, typ *schema.Type, text []byte) (*entity.Settings, error) {
+	var given *struct{ Schema, Stamp json.RawMessage }
+	if json.Unmarshal(text, &given) != nil || given == nil {
+		return nil, invalid("settings of collection %s must be an object", typ.Collection)
+	}
+	declared, _, modelErr := typ.ParseModel(text)
+	stamp, stampErr := typ.ParseStamp(given.Stamp)
+	proposed, err := s.parts.Validator.ParseSchema(ctx, typ, given.Schema)
+	if err := cmp.Or(err, modelErr, stampErr, model.ValidateLimits(typ.Collection, &declared)); err != nil {
+		return nil, err
+	}
+	settings := entity.Settings{Model: declared, Stamp: *cmp.Or(stamp, new(string))}
+	parsed, err := rule.ParseStamp(settings.Stamp)
+	if err != nil {
+		return nil, err
+	}
+	settings.Plan.Stamped = parsed.Folded()
+	return model.WithSchema(&work.Meter{Limit: command.DefaultBudget}, typ.Collection, settings, *cmp.Or(proposed, new(string))), nil
 }
 
 func (s *Service) findViolations(ctx context.Context, collection string, settings *entity.Settings, list []entity.Entity) (violations []dryRunViolation, err error) {

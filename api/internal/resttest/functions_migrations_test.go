@@ -169,8 +169,8 @@ func TestMigrationDryRun(t *testing.T) {
 	c := s.manage("POST", "/migrations/dry-run")
 	s.mentions(s.OK(c), `"state":"failed"`, "typo")
 	body := apitest.Object{
-		"code":    prelude + doubleCode + `export const add = migration({collection: 'cubes'}, (ctx, e) => { e.n++ }), idle = migration({collection: 'users'}, () => {})`,
-		"schemas": apitest.Object{"cubes": apitest.Object{"properties": apitest.Object{"n": apitest.Object{"const": 3}}}},
+		"code":        prelude + doubleCode + `export const add = migration({collection: 'cubes'}, (ctx, e) => { e.n++ }), idle = migration({collection: 'users'}, () => {})`,
+		"collections": apitest.Object{"cubes": apitest.Object{"schema": apitest.Object{"properties": apitest.Object{"n": apitest.Object{"const": 3}}}}},
 	}
 	c.Body = body
 	a := s.OK(c)
