@@ -517,6 +517,15 @@ declare interface SignedUrl {
 declare type New<T> = {
     [K in keyof T as K extends 'uuid' | 'type' | 'created' | 'modified' | 'metadata' | 'file-metadata' ? never : K]: Input<T[K]>;
 };
+/** The options of a create that is shown before the server has applied it. */
+declare interface PendingOptions<T> {
+    /** Values that the server will add, such as stamps and expansions. They are shown, but not sent. */
+    preview?: Partial<New<T>> & {
+        metadata?: {
+            expand: Properties;
+        };
+    };
+}
 /** A value to write. A `Date` can replace a string, because it is stored as one. */
 declare type Input<V> = V | (string extends V ? Date : never);
 /**
@@ -1071,12 +1080,12 @@ declare class Functions {
     migrations(options?: RequestOptions): Promise<Migration[]>;
     /**
      * Runs one page of the unfinished migrations without writing. `code` replaces the deployed
-     * functions, and `schemas` replaces the stored schemas of the named collections.
+     * functions, and `collections` replaces the settings against which the results are validated.
      */
     dryRunMigrations(request?: {
         code?: string;
         sourceMap?: string;
-        schemas?: Record<string, object | null>;
+        collections?: Record<string, object>;
         cursor?: string;
     }, options?: RequestOptions): Promise<MigrationDryRun>;
     /** Resumes a failed or canceled migration where it stopped. */
@@ -1536,7 +1545,7 @@ export { Management, type Admin, type ApplyOptions, type ApplyResult, type Colle
 export { ql, pattern, property, type Ql, type Pattern, type Value };
 export type { Client, Options, Redirect };
 export type { ClientCredentials, Store, TokenSource };
-export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, FileUrlOptions, Id, Input, LiveStatus, New, Page, PageOptions, Properties, Query, Ref, SignedUrl, SignOptions, };
+export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, FileUrlOptions, Id, Input, LiveStatus, New, Page, PendingOptions, PageOptions, Properties, Query, Ref, SignedUrl, SignOptions, };
 export type { Batch, BatchCondition, Increments, Result };
 export type { Invitation, Invitations, Member, Team, TeamProperties, TeamQuery, Teams, };
 export type { Site, SiteStatus };

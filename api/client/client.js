@@ -2900,7 +2900,7 @@ function reportError(subscription, listener, error) {
 // src/overlay.ts
 function applyWrites(results, writes) {
   let list = [...results];
-  for (const { kind, uuid, properties } of writes) {
+  for (const { kind, uuid, properties, preview } of writes) {
     if (kind === "remove") {
       list = list.filter((entity) => entity.uuid !== uuid);
       continue;
@@ -2911,8 +2911,8 @@ function applyWrites(results, writes) {
         (time, { created: created2 }) => created2 >= time ? created2 + 1 : time,
         queued
       );
-      const metadata = { etag: "", path: "", expand: {} };
-      list.unshift({ uuid, type: "", created, modified: created, metadata });
+      const metadata = { etag: "", path: "", expand: {}, ...preview?.metadata };
+      list.unshift({ ...preview, uuid, type: "", created, modified: created, metadata });
     }
     list = list.map((entity) => entity.uuid === uuid ? withChanges(entity, properties) : entity);
   }
@@ -3318,7 +3318,7 @@ var Functions = class {
   }
   /**
    * Runs one page of the unfinished migrations without writing. `code` replaces the deployed
-   * functions, and `schemas` replaces the stored schemas of the named collections.
+   * functions, and `collections` replaces the settings against which the results are validated.
    */
   async dryRunMigrations(request = {}, options) {
     return (await this.send("POST", "/migrations/dry-run", options, request)).data;

@@ -49,7 +49,7 @@ export interface OfflineState {
     /** The last storage error of background work. The next change of the queue clears it. */
     readonly error: Error | undefined;
 }
-import type { App, Batch, Changes, Condition, Entity, FunctionArgs, FunctionName, Id, New, Query } from './client.js';
+import type { App, Batch, Changes, Condition, Entity, FunctionArgs, FunctionName, Id, New, PendingOptions, Query } from './client.js';
 /**
  * Enables offline support for a client, and returns its write queue. Live queries that start
  * afterward deliver their stored results immediately, and include the queued writes.
@@ -79,7 +79,7 @@ export declare class OfflineQueue<F = any> {
      * Queues the creation of an entity, and returns a placeholder that has its final UUID. It appears
      * in the live queries that have the condition of `query`, or none. Requires `put` permission.
      */
-    create<T extends object>(query: Query<T>, properties: New<T>): Promise<Entity<T>>;
+    create<T extends object>(query: Query<T>, properties: New<T>, { preview }?: PendingOptions<T>): Promise<Entity<T>>;
     /** Queues `Collection.update` for the collection of `query`. */
     update<T extends object>(query: Query<T>, id: Id, changes: Changes<T>, { ifMatch }?: Condition): Promise<void>;
     /** Queues `Collection.upsert` for the collection of `query`. */

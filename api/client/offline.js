@@ -1116,12 +1116,12 @@ var OfflineQueue = class {
    * Queues the creation of an entity, and returns a placeholder that has its final UUID. It appears
    * in the live queries that have the condition of `query`, or none. Requires `put` permission.
    */
-  async create(query, properties) {
+  async create(query, properties, { preview } = {}) {
     const uuid = this.app.newUuid();
-    const collection = this.recordingCollection(query, "create");
+    const collection = this.recordingCollection(query, "create", preview);
     const body = collection.encode(properties, uuid);
     await collection.upsert(uuid, body);
-    return this.app.applyWrites([], [{ kind: "create", uuid, properties: body }])[0];
+    return this.app.applyWrites([], [{ kind: "create", uuid, properties: body, preview }])[0];
   }
   /** Queues `Collection.update` for the collection of `query`. */
   async update(query, id, changes, { ifMatch } = {}) {
@@ -1234,11 +1234,13 @@ var OfflineQueue = class {
     };
     return Object.create(this.app, { send: { value: send } });
   }
-  recordingCollection(query, kind) {
+  recordingCollection(query, kind, preview) {
     if (query.path.lastIndexOf("/") > 0 || query.app.url !== this.app.url)
       throw new TypeError(`${kind} requires a query of one of this application's collections`);
     const { condition } = clausesOf(query.text);
-    const app = this.recordingApp((path, body) => [effectOf(kind, path, body, condition)]);
+    const app = this.recordingApp((path, body) => [
+      { ...effectOf(kind, path, body, condition), preview }
+    ]);
     return collectionAt(app, query.path);
   }
   /** Callers must not await before this call, which determines the write's user and position. */

@@ -1,5 +1,5 @@
 // Generated from api/client/src by `make client`. Do not edit.
-import type { Aggregate, App, Changes, Client, Collection, Entity, FileMetadata, FunctionArgs, FunctionName, FunctionResult, LiveStatus, New, Query, SignOptions, TeamQuery } from './client.js';
+import type { Aggregate, App, Changes, Client, Collection, Entity, FileMetadata, FunctionArgs, FunctionName, FunctionResult, LiveStatus, New, PendingOptions, Query, SignOptions, TeamQuery } from './client.js';
 import type { Connection, OfflineQueue, OfflineState } from './offline.js';
 /** The result of `useUser`. */
 export interface UserState<U> {
@@ -27,7 +27,7 @@ export interface QueryState<Row> {
  */
 export interface Mutations<T extends object> {
     /** Creates an entity with a UUID that the client generates, which requires `put` permission. */
-    create(properties: New<T>): Promise<Entity<T>>;
+    create(properties: New<T>, options?: PendingOptions<T>): Promise<Entity<T>>;
     update(entity: {
         readonly uuid: string;
     }, changes: Changes<T>): Promise<Entity<T>>;

@@ -232,7 +232,7 @@ function useOptimistic(source, results, paging) {
     [results, pending]
   );
   const mutations = useMemo(() => {
-    async function start(kind, target, input) {
+    async function start(kind, target, input, preview) {
       const { uuid } = target;
       if (!source || source.query.path.lastIndexOf("/") > 0)
         throw new TypeError(`${kind} requires a query of a collection`);
@@ -241,12 +241,12 @@ function useOptimistic(source, results, paging) {
       const properties = collection.encode(input, target);
       if (app.queue) {
         const query = source.query;
-        if (kind === "create") return app.queue.create(query, properties);
+        if (kind === "create") return app.queue.create(query, properties, { preview });
         if (kind === "remove") return app.queue.delete(query, uuid);
         await app.queue.update(query, target, properties);
         return app.applyWrites([target], [{ kind, uuid, properties }])[0];
       }
-      const write = { source, kind, uuid, properties };
+      const write = { source, kind, uuid, properties, preview };
       const replace = (...next) => setWrites((list) => list.flatMap((old) => old.properties === properties ? next : old));
       const send = () => kind === "remove" ? collection.remove(uuid) : collection[kind === "create" ? "upsert" : "update"](uuid, properties);
       const sent = queues.get(uuid)?.then(send, send) ?? send();
@@ -265,7 +265,7 @@ function useOptimistic(source, results, paging) {
       }
     }
     return {
-      create: async (properties) => start("create", { uuid: source?.query.app.newUuid() ?? "" }, properties),
+      create: async (properties, options) => start("create", { uuid: source?.query.app.newUuid() ?? "" }, properties, options?.preview),
       update: async (entity, changes) => start("update", entity, changes),
       remove: async (entity) => start("remove", entity, {})
     };

@@ -80,6 +80,12 @@ export type New<T> = {
   ]: Input<T[K]>
 }
 
+/** The options of a create that is shown before the server has applied it. */
+export interface PendingOptions<T> {
+  /** Values that the server will add, such as stamps and expansions. They are shown, but not sent. */
+  preview?: Partial<New<T>> & { metadata?: { expand: Properties } }
+}
+
 /** A value to write. A `Date` can replace a string, because it is stored as one. */
 export type Input<V> = V | (string extends V ? Date : never)
 

@@ -185,13 +185,13 @@ export class Functions {
 
   /**
    * Runs one page of the unfinished migrations without writing. `code` replaces the deployed
-   * functions, and `schemas` replaces the stored schemas of the named collections.
+   * functions, and `collections` replaces the settings against which the results are validated.
    */
   async dryRunMigrations(
     request: {
       code?: string
       sourceMap?: string
-      schemas?: Record<string, object | null>
+      collections?: Record<string, object>
       cursor?: string
     } = {},
     options?: RequestOptions,

@@ -27,6 +27,7 @@ export type {
   LiveStatus,
   New,
   Page,
+  PendingOptions,
   PageOptions,
   Properties,
   Query,

@@ -11,6 +11,7 @@ import type {
   FunctionName,
   Id,
   New,
+  PendingOptions,
   Query,
 } from './index.js'
 import { encodeJson } from './json.js'
@@ -115,12 +116,16 @@ export class OfflineQueue<F = any> {
    * Queues the creation of an entity, and returns a placeholder that has its final UUID. It appears
    * in the live queries that have the condition of `query`, or none. Requires `put` permission.
    */
-  async create<T extends object>(query: Query<T>, properties: New<T>): Promise<Entity<T>> {
+  async create<T extends object>(
+    query: Query<T>,
+    properties: New<T>,
+    { preview }: PendingOptions<T> = {},
+  ): Promise<Entity<T>> {
     const uuid = this.app.newUuid()
-    const collection = this.recordingCollection(query, 'create')
+    const collection = this.recordingCollection(query, 'create', preview)
     const body = collection.encode(properties, uuid)
     await collection.upsert(uuid, body)
-    return this.app.applyWrites<T>([], [{ kind: 'create', uuid, properties: body }])[0]!
+    return this.app.applyWrites<T>([], [{ kind: 'create', uuid, properties: body, preview }])[0]!
   }
 
   /** Queues `Collection.update` for the collection of `query`. */
@@ -254,11 +259,17 @@ export class OfflineQueue<F = any> {
     return Object.create(this.app, { send: { value: send } })
   }
 
-  private recordingCollection(query: Query<any>, kind: QueuedEffect['kind']): Collection {
+  private recordingCollection(
+    query: Query<any>,
+    kind: QueuedEffect['kind'],
+    preview?: object,
+  ): Collection {
     if (query.path.lastIndexOf('/') > 0 || query.app.url !== this.app.url)
       throw new TypeError(`${kind} requires a query of one of this application's collections`)
     const { condition } = clausesOf(query.text)
-    const app = this.recordingApp((path, body) => [effectOf(kind, path, body, condition)])
+    const app = this.recordingApp((path, body) => [
+      { ...effectOf(kind, path, body, condition), preview },
+    ])
     return collectionAt(app, query.path)
   }
 

@@ -8,6 +8,7 @@ export interface Effect {
   kind: 'create' | 'update' | 'remove'
   uuid: string
   properties: object
+  preview?: { metadata?: object }
 }
 
 /**
@@ -16,7 +17,7 @@ export interface Effect {
  */
 export function applyWrites<T>(results: Entity<T>[], writes: Effect[]): Entity<T>[] {
   let list: Entity<any>[] = [...results]
-  for (const { kind, uuid, properties } of writes) {
+  for (const { kind, uuid, properties, preview } of writes) {
     if (kind === 'remove') {
       list = list.filter((entity) => entity.uuid !== uuid)
       continue
@@ -28,8 +29,8 @@ export function applyWrites<T>(results: Entity<T>[], writes: Effect[]): Entity<T
         (time, { created }) => (created >= time ? created + 1 : time),
         queued,
       )
-      const metadata = { etag: '', path: '', expand: {} }
-      list.unshift({ uuid, type: '', created, modified: created, metadata })
+      const metadata = { etag: '', path: '', expand: {}, ...preview?.metadata }
+      list.unshift({ ...preview, uuid, type: '', created, modified: created, metadata })
     }
     list = list.map((entity) => (entity.uuid === uuid ? withChanges(entity, properties) : entity))
   }

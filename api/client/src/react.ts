@@ -16,6 +16,7 @@ import type {
   LiveStatus,
   New,
   Page,
+  PendingOptions,
   Query,
   SignOptions,
   TeamQuery,
@@ -51,7 +52,7 @@ export interface QueryState<Row> {
  */
 export interface Mutations<T extends object> {
   /** Creates an entity with a UUID that the client generates, which requires `put` permission. */
-  create(properties: New<T>): Promise<Entity<T>>
+  create(properties: New<T>, options?: PendingOptions<T>): Promise<Entity<T>>
   update(entity: { readonly uuid: string }, changes: Changes<T>): Promise<Entity<T>>
   remove(entity: { readonly uuid: string }): Promise<void>
 }
@@ -438,6 +439,7 @@ function useOptimistic<T extends object>(
       kind: PendingWrite['kind'],
       target: { uuid: string },
       input: object,
+      preview?: object,
     ): Promise<any> {
       const { uuid } = target
       if (!source || source.query.path.lastIndexOf('/') > 0)
@@ -448,12 +450,12 @@ function useOptimistic<T extends object>(
       const properties = collection.encode(input, target)
       if (app.queue) {
         const query = source.query as Query<any>
-        if (kind === 'create') return app.queue.create(query, properties)
+        if (kind === 'create') return app.queue.create(query, properties, { preview })
         if (kind === 'remove') return app.queue.delete(query, uuid)
         await app.queue.update(query, target, properties)
         return app.applyWrites([target as Entity], [{ kind, uuid, properties }])[0]
       }
-      const write: PendingWrite = { source, kind, uuid, properties }
+      const write: PendingWrite = { source, kind, uuid, properties, preview }
       const replace = (...next: PendingWrite[]) =>
         setWrites((list) => list.flatMap((old) => (old.properties === properties ? next : old)))
       const send = (): Promise<Entity | undefined> =>
@@ -476,8 +478,8 @@ function useOptimistic<T extends object>(
       }
     }
     return {
-      create: async (properties) =>
-        start('create', { uuid: source?.query.app.newUuid() ?? '' }, properties),
+      create: async (properties, options) =>
+        start('create', { uuid: source?.query.app.newUuid() ?? '' }, properties, options?.preview),
       update: async (entity, changes) => start('update', entity, changes),
       remove: async (entity) => start('remove', entity, {}),
     }

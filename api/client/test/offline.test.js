@@ -107,6 +107,22 @@ test('results and writes survive a cold start without a network', async (t) => {
   assert.equal(await device.read(), 'bread oats')
 })
 
+test('a preview is stored and shown, but not sent', async (t) => {
+  let device = await launchSignedIn(t)
+  device.isDown = true
+  const preview = { text: 'preview', metadata: { expand: { owner: { username: 'me' } } } }
+  const draft = await device.queue.create(device.todos, { done: false }, { preview })
+  assert.equal(draft.metadata.expand.owner.username, 'me')
+
+  device = restart(t, device, { isDown: true })
+  const view = watch(device.todos)
+  await view.shows('preview?')
+  device.isDown = false
+  await device.queue.flush()
+  await view.shows('')
+  assert.equal((await device.todos.get(draft)).text, undefined)
+})
+
 test('queued entities follow the stored ones in the order of a sequence', async (t) => {
   await management.configure('acme', 'todo', 'posts', { sequences: { number: {} } })
   const device = await launchSignedIn(t)

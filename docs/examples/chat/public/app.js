@@ -120,7 +120,10 @@ onSubmit('account', (account, action) =>
   action === 'signUp' ? app.signUp(account) : app.signIn(account.username, account.password),
 )
 
-onSubmit('send', ({ text }) => queue.create(messagesIn(room.uuid), { room: room.uuid, text }))
+onSubmit('send', ({ text }) => {
+  const preview = { metadata: { expand: { author: app.user } } }
+  return queue.create(messagesIn(room.uuid), { room: room.uuid, text }, { preview })
+})
 
 onSubmit('newRoom', async ({ title }) => {
   const batch = app.batch()

@@ -64,9 +64,9 @@ export const roomLink = ({ uuid, title, unread }, isOpen) =>
 
 const timeFormat = new Intl.DateTimeFormat([], { dateStyle: 'medium', timeStyle: 'short' })
 
-/** Displays a message. Until the server has stored it, it has no number and no author. */
+/** Displays a message. Until the server has stored it, it has no number. */
 export function bubble({ number, text, created, metadata }, me) {
-  const author = number ? metadata.expand.author : me
+  const { author } = metadata.expand
   const time = number ? timeFormat.format(created) : 'Sending…'
   return element(
     'li',

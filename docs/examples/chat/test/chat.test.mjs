@@ -86,6 +86,8 @@ test('the rules reject hostile requests', async () => {
   assert.deepEqual(await outsider.blocks.all(), [])
   await assert.rejects(outsider.blocks.delete(block), NotFoundError)
   await denied(outsider.memberships.create({ room: decoy, member: member.uuid }))
+  for (const alias of [member.uuid.toUpperCase(), member.uuid.replaceAll('-', ''), 'member'])
+    await assert.rejects(outsider.memberships.create({ room: decoy, member: alias }))
 
   await owner.memberships.delete(membership)
   assert.deepEqual(await member.messages.all(), [])

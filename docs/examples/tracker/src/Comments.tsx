@@ -33,7 +33,11 @@ export function Comments({ issue }: { issue: string }) {
         </article>
       ))}
       <Alert error={error} />
-      <Form save={({ text }) => thread.create({ team: team.uuid, issue, author, text })}>
+      <Form
+        save={({ text }) =>
+          thread.create({ team: team.uuid, issue, text }, { preview: { author } })
+        }
+      >
         <textarea name="text" aria-label="Comment" placeholder="Write a comment" required />
         <div>
           <button className="primary">Comment</button>
