@@ -188,7 +188,7 @@ docs/examples/clients/node_modules: docs/examples/clients/package-lock.json
 
 # Generates Go and TypeScript clients from an application's OpenAPI document, and runs both.
 test-generated: docs/examples/clients/node_modules test-server
-	cd docs/examples/clients && TRELLIS=$(TEST_SERVER) node --test clients.test.js
+	cd docs/examples/clients && GOWORK=off TRELLIS=$(TEST_SERVER) node --test clients.test.js
 
 # Regenerates the reference pages for the CLI, the settings and the error codes.
 reference:
