@@ -113,8 +113,8 @@ http2:
 		$(call short_run,$(SHORT_TRANSPORT)) $(REST)
 
 # The race detector makes tests CPU-bound, so clusters time out if many tests run in parallel. It
-# needs cgo and compiles every package again, so the tag avoids compiling the C version of zstd.
-RACE_TEST = $(GO) test -race -tags pebblegozstd,slow -vet=off $(if $(SHORT),./node $(REST),$(RACE))
+# needs cgo and compiles every package again.
+RACE_TEST = $(GO) test -race -tags slow -vet=off $(if $(SHORT),./node $(REST),$(RACE))
 race:
 	$(RACE_TEST) -short -parallel 2 -timeout 40m $(call short_run,$(SHORT_RACE)) -skip $(call pattern,$(HEAVY))
 
@@ -188,7 +188,7 @@ docs/examples/clients/node_modules: docs/examples/clients/package-lock.json
 
 # Generates Go and TypeScript clients from an application's OpenAPI document, and runs both.
 test-generated: docs/examples/clients/node_modules test-server
-	cd docs/examples/clients && GOWORK=off TRELLIS=$(TEST_SERVER) node --test clients.test.js
+	cd docs/examples/clients && TRELLIS=$(TEST_SERVER) node --test clients.test.js
 
 # Regenerates the reference pages for the CLI, the settings and the error codes.
 reference:

@@ -43,6 +43,7 @@ jobs:
           - proxies
           - browser
           - client
+          - generated
           - example
           - package
           - soak
@@ -62,7 +63,7 @@ jobs:
           go-version: "1.26"
           check-latest: true
       - uses: actions/setup-node@v6
-        if: matrix.step == 'browser' || matrix.step == 'client' || matrix.step == 'example'
+        if: contains(fromJSON('["e2e", "browser", "client", "generated", "example"]'), matrix.step)
         with:
           node-version: "22"
       - name: Run ${{ matrix.step }}
