@@ -103,3 +103,11 @@ func (n *Node) StartMove(ctx context.Context, app entity.AppID, to entity.Partit
 	}
 	return uint32(out.Handled), err
 }
+
+// StoredReplica returns the number of the replica of partition p on the node's disk, or 0.
+func (n *Node) StoredReplica(p entity.Partition) (uint32, error) { return n.store.Replica(p) }
+
+// ServeHasReplica responds to a node that asks whether it must keep a replica.
+func (n *Node) ServeHasReplica(ctx context.Context, p entity.Partition, r entity.Replica) (bool, error) {
+	return n.serveHasReplica(ctx, rpc.Replica{Partition: p, Server: r.ServerID()})
+}

@@ -207,10 +207,17 @@ func initialServers(pl *entity.Placement) []raft.Server {
 
 // removeReplica closes and deletes a replica that is no longer in the placement table. It keeps the
 // replica running until the Raft group has also removed it, because the group may still need its
-// vote.
+// vote. A node that was removed from the cluster only closes the replica, which may have the last
+// copy of writes that a repair has lost.
 func (n *Node) removeReplica(ctx context.Context, pl *entity.Placement, number uint32) error {
 	p := pl.Partition
 	old := entity.Replica{Node: n.ID(), Number: number}
+	if slices.Contains(n.kept, p) {
+		return nil
+	}
+	if number < pl.Repair.Number && n.wasRemoved(n.ID()) {
+		return n.keepReplica(p, number) // A repair has replaced its group.
+	}
 	// If the replica is not running, the node must have restarted after the replica was removed
 	// from the placement table. Open the replica, because its Raft group may still need its vote.
 	if !n.removalFailed(p) {
@@ -220,6 +227,9 @@ func (n *Node) removeReplica(ctx context.Context, pl *entity.Placement, number u
 	}
 	if released, err := n.released(ctx, pl, old); err != nil || !released {
 		return err
+	}
+	if n.wasRemoved(n.ID()) {
+		return n.keepReplica(p, number)
 	}
 	if saved, err := n.ensureSaved(p, number); !saved {
 		return err
@@ -237,8 +247,15 @@ func (n *Node) ensureOpen(p entity.Partition, number uint32) (r *replica.Replica
 	return r, err
 }
 
-// dropReplica closes and deletes the local replica of partition p.
-func (n *Node) dropReplica(ctx context.Context, p entity.Partition, number uint32) error {
+// keepReplica closes the local replica of partition p permanently, and leaves its data on disk.
+func (n *Node) keepReplica(p entity.Partition, number uint32) error {
+	n.kept = append(n.kept, p)
+	n.log.Info("keeping the data of a replica on this removed node", "partition", p, "replica", number)
+	return n.closeReplica(p, number)
+}
+
+// closeReplica closes the local replica of partition p, if it is open.
+func (n *Node) closeReplica(p entity.Partition, number uint32) error {
 	if r := n.local(p); r != nil {
 		n.setHosted(p, nil)
 		// Notify clients that subscribe to changes, so that they reconnect to another node.
@@ -246,6 +263,14 @@ func (n *Node) dropReplica(ctx context.Context, p entity.Partition, number uint3
 		if err := r.Close(); err != nil {
 			return fmt.Errorf("close replica %d of partition %d: %w", number, p, err)
 		}
+	}
+	return nil
+}
+
+// dropReplica closes and deletes the local replica of partition p.
+func (n *Node) dropReplica(ctx context.Context, p entity.Partition, number uint32) error {
+	if err := n.closeReplica(p, number); err != nil {
+		return err
 	}
 	n.dropping = append(n.dropping, p)
 	if err := n.store.Drop(ctx, p); err != nil {

@@ -437,6 +437,7 @@ func (n *Node) keepRegistered(ctx context.Context) {
 		delay := 10 * registerRetryDelay
 		switch {
 		case n.wasRemoved(n.ID()):
+			n.log.Info("this node was removed; handing over its replicas before it stops")
 			n.awaitHandOver(ctx)
 			close(n.removed)
 			return

@@ -121,6 +121,8 @@ type Node struct {
 	// used only by manageLoop.
 	replacedFailed map[entity.Partition]time.Time
 	dropping       []entity.Partition // partitions whose local replica could not be deleted; used only by hostLoop
+	// kept lists the partitions that keepReplica has closed. Only syncReplicas uses it.
+	kept []entity.Partition
 
 	workCtx  context.Context // context for background goroutines
 	stopWork context.CancelFunc

@@ -208,7 +208,8 @@ func TestRepairKeepsTheWritesOfTheSurvivor(t *testing.T) {
 			t.Errorf("the second timeline starts at index %d", second.Index)
 		}
 
-		// The old majority must not come back.
+		// The old majority must not come back, but must keep its data.
+		var old []entity.Replica
 		for _, i := range hosts[:2] {
 			if err := c.launch(i, c.config(i, 5)); err != nil {
 				t.Fatal(err)
@@ -216,9 +217,40 @@ func TestRepairKeepsTheWritesOfTheSurvivor(t *testing.T) {
 		}
 		for _, i := range hosts[:2] {
 			<-c.nodes[i].Removed()
+			number, err := c.nodes[i].StoredReplica(1)
+			if number == 0 {
+				t.Fatalf("removed node %d has deleted its replica (error %v)", i+1, err)
+			}
+			old = append(old, entity.Replica{Node: c.nodes[i].ID(), Number: number})
 			c.stop(i)
 		}
 		c.wantRedundant(through, app, 2)
+		for _, r := range old {
+			if keep, err := c.nodes[c.leaderOf(1)].ServeHasReplica(t.Context(), 1, r); !keep {
+				t.Errorf("the leader allows the deletion of replica %v (error %v)", r, err)
+			}
+		}
+	})
+}
+
+func TestRemovedNodeKeepsItsReplicas(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 4, func(_ int, cfg *node.Config) { cfg.Partitions = 1 })
+		c.start(4, 0, 1, 2, 3)
+		app := c.app(0, "acme")
+		c.write(0, app, "before")
+		c.wantRedundant(0, app, 1)
+		hosts, others := c.hostsOf(1)
+		n := c.nodes[hosts[0]]
+		if err := c.nodes[others[0]].SetMemberState(t.Context(), n.ID(), entity.Removed, true); err != nil {
+			t.Fatal(err)
+		}
+		<-n.Removed()
+		waittest.Pass(2 * time.Second)
+		if number, err := n.StoredReplica(1); number == 0 {
+			t.Errorf("the node has deleted its replica (error %v)", err)
+		}
 	})
 }
 

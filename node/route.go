@@ -389,6 +389,12 @@ func (n *Node) serveHasReplica(ctx context.Context, req rpc.Replica) (bool, erro
 	if r == nil {
 		return false, fault.New(fault.NoQuorum, "this node is not the leader of partition %d", req.Partition)
 	}
+	// A node that does not know of its removal yet must not delete the writes that a repair lost.
+	if old, ok := entity.ParseServerID(req.Server); ok && n.wasRemoved(old.Node) {
+		if pl, err := n.placement(req.Partition); err != nil || old.Number < pl.Repair.Number {
+			return true, err
+		}
+	}
 	return r.HasServer(ctx, req.Server)
 }
 

@@ -129,8 +129,8 @@ func checkPartition(ctx context.Context, store *storage.Store, p entity.Partitio
 	if err != nil {
 		return 0, err
 	}
-	report("partition %d: replica %d, applied %d, log %d to %d, %d keys, %d applications, digest %x",
-		p, replica, applied, log.First, log.Last, digest.Keys, rep.Applications, digest.Sum[:8])
+	report("partition %d: replica %d, applied %d, log %d to %d, %d keys, %s, digest %x",
+		p, replica, applied, log.First, log.Last, digest.Keys, formatCount(rep.Applications, "application"), digest.Sum[:8])
 	for _, problem := range rep.Problems {
 		report("partition %d: %s", p, problem)
 	}

@@ -97,9 +97,9 @@ func (o *clusterCommand) newStateCommand(use, short, long, method, suffix, doneF
 		}
 		fmt.Fprintf(c.OutOrStdout(), doneFormat+"\n", respBody.Node)
 		if len(respBody.Stuck) > 0 {
-			fmt.Fprintf(c.OutOrStdout(), `Cannot move the node's replicas of %d partitions: every other node already has a replica or cannot accept one.
+			fmt.Fprintf(c.OutOrStdout(), `Cannot move the node's replicas of %s: every other node already has a replica or cannot accept one.
 They remain on the node until a new node joins ("trellis serve --join"). To cancel the drain, run "trellis cluster activate %s%s".
-`, len(respBody.Stuck), respBody.Node, o.serverFlags)
+`, formatCount(len(respBody.Stuck), "partition"), respBody.Node, o.serverFlags)
 		}
 		return nil
 	}}
@@ -145,7 +145,7 @@ command only reports differences, and requires that no client is writing.`,
 				}
 			}
 			if mismatches > 0 {
-				return fmt.Errorf("replicas of %d partitions differ or could not be compared", mismatches)
+				return fmt.Errorf("replicas of %s differ or could not be compared", formatCount(mismatches, "partition"))
 			}
 			return nil
 		},
@@ -220,7 +220,7 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 		fmt.Fprintf(w, "broken link: %s cannot reach %s\n", link.From, link.To)
 	}
 	if len(v.Partitions) > 0 && v.Partitions[0].Leader == "" {
-		fmt.Fprintln(w, "no quorum: the system partition has no leader, so the following tables may be out of date")
+		fmt.Fprintln(w, "no quorum: the system partition has no leader, so the following tables may be out of date; start the missing nodes, or see docs/operations/disaster-recovery.md")
 	}
 	fmt.Fprintln(w)
 }
@@ -263,21 +263,24 @@ func redundancy(list []server.PartitionView) string {
 			leaderless++
 		}
 	}
+	if leaderless == 1 {
+		return "no redundancy: 1 partition is unavailable until it elects a leader"
+	}
 	if leaderless > 0 {
 		return fmt.Sprintf("no redundancy: %d partitions are unavailable until they elect a leader", leaderless)
 	}
 	if atRisk > 0 {
-		return fmt.Sprintf("no redundancy: a single node failure could make %d partitions unavailable", atRisk)
+		return fmt.Sprintf("no redundancy: a single node failure could make %s unavailable", formatCount(atRisk, "partition"))
 	}
-	return fmt.Sprintf("node fault tolerance: every partition can survive %s", formatLosses(minTolerance))
+	return fmt.Sprintf("node fault tolerance: every partition can survive %s", formatCount(minTolerance, "node failure"))
 }
 
-// formatLosses formats a number of node failures, such as "1 node failure".
-func formatLosses(nodes int) string {
-	if nodes == 1 {
-		return "1 node failure"
+// formatCount formats a number with a regular noun, such as "1 partition" or "2 partitions".
+func formatCount[N int | int64 | uint64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d node failures", nodes)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // printTable prints a table with aligned columns. The rows callback supplies the contents by
@@ -317,7 +320,7 @@ func printPartitions(w io.Writer, v *server.ClusterView) {
 				if !r.Wanted {
 					note = "leaving"
 				}
-				add(p.Partition, r.Node, r.Role, r.Applied, r.Lag, formatLosses(p.Survives), formatBytes(p.Bytes), fmt.Sprintf("%.0f%%", 100*p.Apply), fmt.Sprintf("%.2f", p.Weight), note)
+				add(p.Partition, r.Node, r.Role, r.Applied, r.Lag, formatCount(p.Survives, "node failure"), formatBytes(p.Bytes), fmt.Sprintf("%.0f%%", 100*p.Apply), fmt.Sprintf("%.2f", p.Weight), note)
 			}
 		}
 	})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 func TestVerifyReportsDivergenceOnlyAtTheSameIndex(t *testing.T) {
@@ -56,5 +57,12 @@ func TestResolveWarnsBeforeRejectingAMajority(t *testing.T) {
 		if got := out.String(); strings.Contains(got, "cluster repair 3") != majority || !strings.Contains(got, "Nothing was changed") {
 			t.Errorf("rejecting a majority is %v, but the output is %q", majority, got)
 		}
+	}
+}
+
+func TestCorruptionAtStartupNamesTheRunbook(t *testing.T) {
+	err := explainCorruption(fault.New(fault.Corrupt, "bad block\n<corruption detail carrier>"))
+	if want := "bad block; see docs/operations/runbooks/corrupt-file.md"; !strings.HasSuffix(err.Error(), want) {
+		t.Errorf("got %q, want the suffix %q", err, want)
 	}
 }

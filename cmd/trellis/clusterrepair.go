@@ -43,6 +43,9 @@ affected applications and the data that can be lost, and changes nothing.`,
 		if o.json {
 			return printJSON(w, plan)
 		}
+		if *accept && len(plan.Obstacles) > 0 {
+			return fmt.Errorf("cannot repair partition %d: %s", plan.Partition, strings.Join(plan.Obstacles, "; "))
+		}
 		if printRepairPlan(w, &plan); !*accept {
 			printList(w, "The repair cannot start yet:", plan.Obstacles)
 			fmt.Fprintln(w, "Nothing was changed. The repair requires --accept-data-loss.")

@@ -156,7 +156,7 @@ func (c *transferClient) copyExport(r io.Reader, origin string, o server.ExportO
 	if o.Collection != "" && end.Collections == 0 {
 		return fmt.Errorf("application %s/%s has no collection %q", c.org, c.app, o.Collection)
 	}
-	_, err = fmt.Fprintf(stderr, "exported %s/%s: %d collections, %d entities, %d connections and memberships, %d file chunks, %d feed records, %d counter records, %s\n",
-		c.org, c.app, end.Collections, end.Entities, end.Edges, end.Chunks, end.Feeds, end.Counters, counted.throughput(startTime))
+	_, err = fmt.Fprintf(stderr, "exported %s/%s: %s, %d entities, %d connections and memberships, %d file chunks, %d feed records, %d counter records, %s\n",
+		c.org, c.app, formatCount(end.Collections, "collection"), end.Entities, end.Edges, end.Chunks, end.Feeds, end.Counters, counted.throughput(startTime))
 	return errors.Join(err, reportMissingFiles(stderr, end.Missing))
 }

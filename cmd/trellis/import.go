@@ -315,9 +315,13 @@ func (im *importCommand) send(ctx context.Context, from lineSource) error {
 			return err
 		}
 	}
-	im.printf("imported %d entities (%d already existed), %d connections and memberships, %d files (%d already existed), "+
+	verb, skipped := "imported", "already existed"
+	if im.replace {
+		verb, skipped = "imported or replaced", "unchanged"
+	}
+	im.printf("%s %d entities (%d %s), %d connections and memberships, %d files (%d already existed), "+
 		"%d feed activities and %d counter records; %d lines failed",
-		im.total.Imported, im.total.Existing, im.total.Linked, im.total.Attached, im.total.AlreadyAttached, im.total.Listed, im.total.Counted, im.total.Failed)
+		verb, im.total.Imported, im.total.Existing, skipped, im.total.Linked, im.total.Attached, im.total.AlreadyAttached, im.total.Listed, im.total.Counted, im.total.Failed)
 	if im.total.Failed > 0 {
 		return errReported
 	}

@@ -27,7 +27,7 @@ It is safe to repeat the command. Doing so also retries a move that has failed.`
 			if o.json {
 				return printJSON(c.OutOrStdout(), move)
 			}
-			fmt.Fprintf(c.OutOrStdout(), "moving files in %d partitions; GET /system/tasks lists a move-files task for each until it finishes\n", len(move.Tasks))
+			fmt.Fprintf(c.OutOrStdout(), "moving files in %s; GET /system/tasks lists a move-files task for each until it finishes\n", formatCount(len(move.Tasks), "partition"))
 			return nil
 		},
 	}

@@ -13,6 +13,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -75,6 +76,16 @@ func oversubscribeCPUs() {
 	}
 }
 
+// explainCorruption adds the runbook to an error that reports corrupt data, and removes the
+// placeholder line that Pebble appends. It returns other errors unchanged.
+func explainCorruption(err error) error {
+	if !fault.Is(err, fault.Corrupt) || strings.Contains(err.Error(), "/runbooks/") {
+		return err
+	}
+	text := strings.ReplaceAll(err.Error(), "\n<corruption detail carrier>", "")
+	return fmt.Errorf("%s; see docs/operations/runbooks/corrupt-file.md", text)
+}
+
 // serve runs a node until ctx is canceled. It writes the startup banner to out.
 func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 	log := cfg.logger(os.Stderr)
@@ -106,7 +117,7 @@ func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 		if ctx.Err() != nil {
 			return nil // The node was stopped while it was waiting for other nodes.
 		}
-		return err
+		return explainCorruption(err)
 	}
 	defer func() {
 		startShutdown()

@@ -29,12 +29,35 @@ func Clusters(ctx context.Context, s Store) ([]entity.ID, error) {
 		ids = append(ids, b.Cluster)
 	}
 	for _, name := range names {
-		if id, ok := entity.ParseID(strings.TrimPrefix(path.Base(name), logPrefix)); ok {
+		id, ok := entity.ParseID(strings.TrimPrefix(path.Base(name), logPrefix))
+		if !ok || slices.Contains(ids, id) {
+			continue
+		}
+		if found, err := hasFiles(ctx, s, name); err != nil {
+			return nil, fmt.Errorf("list archived logs: %w", err)
+		} else if found {
 			ids = append(ids, id)
 		}
 	}
 	slices.SortFunc(ids, func(a, b entity.ID) int { return slices.Compare(a[:], b[:]) })
 	return slices.Compact(ids), nil
+}
+
+// hasFiles reports whether name is a file, or a directory with a file at any depth.
+func hasFiles(ctx context.Context, s Store, name string) (bool, error) {
+	if !strings.HasSuffix(name, "/") {
+		return true, nil
+	}
+	children, err := s.List(ctx, name)
+	for _, child := range children {
+		if child == name {
+			continue // Some S3 tools store an object for each directory.
+		}
+		if found, err := hasFiles(ctx, s, child); found || err != nil {
+			return found, err
+		}
+	}
+	return false, err
 }
 
 // Archive reads the backups and archived logs of one cluster. It never writes to the store. It is

@@ -187,3 +187,16 @@ func TestSegmentIsNotWrittenToAnUnmountedDirectory(t *testing.T) {
 		t.Errorf("got error %v, want a missing directory", err)
 	}
 }
+
+func TestClustersWithoutFilesAreIgnored(t *testing.T) {
+	s := backup.Dir(t.TempDir())
+	name := func(id entity.ID) string { return "log-" + id.String() + "/1/timeline/file" }
+	used, empty := entity.ID{1}, entity.ID{2}
+	ctx := t.Context()
+	if err := errors.Join(s.Put(ctx, name(used), nil), s.Put(ctx, name(empty), nil), s.Remove(ctx, name(empty))); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := backup.Clusters(ctx, s); !slices.Equal(got, []entity.ID{used}) {
+		t.Errorf("got clusters %v (error %v), want only %v", got, err, used)
+	}
+}

@@ -113,7 +113,7 @@ func (r *Ring) Open(sealed []byte, context string) (plain []byte, stale bool, er
 	k := r.find([idSize]byte(sealed[1:]))
 	if k == nil {
 		return nil, false, fmt.Errorf("missing encryption key %x: set secret-key-file to a file that contains the key, "+
-			"or use the cluster-secret that was in use when the value was encrypted", sealed[1:1+idSize])
+			"or set cluster-secret or cluster-secret-secondary to the secret that was in use when the value was encrypted", sealed[1:1+idSize])
 	}
 	plain, err = k.aead.Open(nil, sealed[1+idSize:headerSize], sealed[headerSize:], []byte(context))
 	if err != nil {

@@ -43,7 +43,7 @@ func Check(ctx context.Context, binary, dataDir string) (CheckReport, error) {
 // parseDigests parses lines of the form "partition 3: replica 1, applied 17, …, digest 5e1f", in
 // which the replica is optional, and ignores all other lines.
 func parseDigests(out []byte) []Digest {
-	line := regexp.MustCompile(`(?m)^partition (\d+): (?:replica \d+, )?applied (\d+),.*?(?: (\d+) applications,)? digest ([0-9a-f]+)\b`)
+	line := regexp.MustCompile(`(?m)^partition (\d+): (?:replica \d+, )?applied (\d+),.*?(?: (\d+) applications?,)? digest ([0-9a-f]+)\b`)
 	var all []Digest
 	for _, m := range line.FindAllSubmatch(out, -1) {
 		p, errP := strconv.Atoi(string(m[1]))
