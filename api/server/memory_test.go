@@ -152,5 +152,7 @@ func TestDefaultConfigMatchesDeclarations(t *testing.T) {
 			}
 		}
 	}
-	compare(reflect.ValueOf(DefaultConfig("")), reflect.ValueOf(*parsed))
+	defaults := DefaultConfig("")
+	defaults.applyExposedDefaults() // Some defaults depend on the address instead of a tag.
+	compare(reflect.ValueOf(defaults), reflect.ValueOf(*parsed))
 }
