@@ -251,9 +251,6 @@ func (s *search) execute() (page *Page, err error) {
 	if s.run(); s.err == nil {
 		page, s.err = s.page()
 	}
-	if s.err == nil {
-		s.err = s.checkDistanceOrder(page)
-	}
 	if s.err != nil {
 		return nil, s.clientError()
 	}

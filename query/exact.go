@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -97,24 +96,6 @@ func CheckEvaluable(q *ql.Query, settings *entity.Settings, types PropertyTypes)
 			require(n.Property, 0) // A location has no value class.
 		}
 	})
-	return err
-}
-
-// checkDistanceOrder rejects a strict location query that sorts by "distance" although no match has
-// such a property. Entities without the property sort last, so the first row decides.
-func (s *search) checkDistanceOrder(page *Page) error {
-	q := s.req.Query
-	if s.order.near == nil || !s.order.explicit || !q.Exact || q.IndexedOnly || q.Order[0].Property != "distance" {
-		return nil
-	}
-	if s.after != nil || s.offset > 0 || len(page.Rows) == 0 || len(page.Rows[0].Entity.JSON) == 0 {
-		return nil
-	}
-	values, err := index.Values(nil, page.Rows[0].Entity.JSON, "distance")
-	if err == nil && len(values[0]) == 0 {
-		err = fault.New(fault.IllegalArgument, "no matching entity has a property named distance; to sort nearest first, write order by %.100s, "+
-			"or to sort by your own property, add the condition distance is not null", s.order.near.Property)
-	}
 	return err
 }
 

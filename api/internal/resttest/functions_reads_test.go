@@ -183,18 +183,10 @@ func TestSubqueriesNeedThePermissionToList(t *testing.T) {
 
 func TestMistakenNamesInQueriesAreRejected(t *testing.T) {
 	s := newBlog(t)
-	get := func(text, params string) apitest.Call {
-		return apitest.Call{Method: "GET", Path: shopPath + "/trails?ql=" + url.QueryEscape(text) + params, Token: s.admin}
+	get := func(text string) apitest.Call {
+		return apitest.Call{Method: "GET", Path: shopPath + "/trails?ql=" + url.QueryEscape(text), Token: s.admin}
 	}
-	const near = "location within 500 of 1,1 order by distance"
-	s.rest("POST", "/trails", `{"location":{"latitude":1,"longitude":1}}`)
-	s.OK(get(near, ""))
-	s.Rejected(illegal, get(near, "&strict=true"))
-	s.rest("POST", "/trails", `{"location":{"latitude":1,"longitude":1},"Distance":5}`)
-	s.OK(get(near, "&strict=true"))
-	s.OK(get(near+" desc", "&strict=true"))
-	s.OK(get(near, "&strict=true&offset=1"))
-
-	s.OK(get("a in (select uuid from writers) or a in (select uuid from groups)", ""))
-	s.Rejected(illegal, get("a not in (select uuid from writters)", ""))
+	s.rest("POST", "/trails", `{"a":1}`)
+	s.OK(get("a in (select uuid from writers) or a in (select uuid from groups)"))
+	s.Rejected(illegal, get("a not in (select uuid from writters)"))
 }
