@@ -156,7 +156,7 @@ type queryResult struct {
 
 // effectfulPath matches the lowercase paths at which a GET request runs an endpoint or changes an
 // account.
-var effectfulPath = regexp.MustCompile(`(?s)^/_functions/|^/user[^/]?/.+/((re)?activate|confirm)$`)
+var effectfulPath = regexp.MustCompile(`(?s)^/_functions/|^/user[^/]?/.+/((re)?activate|confirm|token)$`)
 
 func (a *mcpBridge) query(ctx context.Context, arguments json.RawMessage) (string, error) {
 	var q struct {
