@@ -196,7 +196,7 @@ func TestProjectRenameKeepsProtections(t *testing.T) {
 	f := newDeployFixture(t)
 	const (
 		closed   = "{additionalProperties: false, properties: {name: {}, title: {}, paid0: {}, paid1: {}, sku0: {}, sku1: {}}}"
-		settings = "    hidden: [cost0]\n    immutable: [paid0]\n    stamp: {by0: '${user}'}\n    unique: [[sku0]]\n    rules: {read: 'true', update: 'true', delete: paid0 = 0}"
+		settings = "    hidden: [cost0]\n    defaults: {cost0: 5}\n    immutable: [paid0]\n    stamp: {by0: '${user}'}\n    unique: [[sku0]]\n    rules: {read: 'true', update: 'true', delete: paid0 = 0}"
 		declare  = "import { migration } from 'trellis'\nexport const %s = migration({ collection: 'listings' }, %s)"
 	)
 	f.writeSchema(closed, settings)

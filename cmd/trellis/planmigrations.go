@@ -59,12 +59,14 @@ func propertiesOnlyIn(a, b map[string]any, settings ...string) []string {
 	})
 }
 
-// schemaAllowing returns a collection's schema. If it is closed, it first adds the properties.
+// schemaAllowing returns a collection's schema. If it is closed, it first adds the properties,
+// except hidden ones, which need no declaration and would lose their protection.
 func schemaAllowing(collection map[string]any, names []string) json.RawMessage {
 	root, _ := collection["schema"].(map[string]any)
 	if properties, ok := root["properties"].(map[string]any); ok && isClosed(root) {
+		hidden := propertiesIn(collection, "hidden")
 		for _, name := range names {
-			if properties[name] == nil {
+			if properties[name] == nil && !slices.ContainsFunc(hidden, func(h string) bool { return strings.EqualFold(h, name) }) {
 				properties[name] = true
 			}
 		}
