@@ -203,6 +203,11 @@ func TestImportedCopyDoesNotRepeatMigrations(t *testing.T) {
 	to.fails("409 conflict", "partly migrated", to.manage("POST", "/migrations/half/retry"))
 	to.cubesTotal(7)
 	to.mentions(load(old), "predates migration double")
+
+	// The original's unfinished migration cannot resume after an import either.
+	to = s
+	load(export())
+	s.fails("409 conflict", "partly migrated", s.manage("POST", "/migrations/half/retry"))
 }
 
 func TestMigrationsWaitForTheUpgrade(t *testing.T) {

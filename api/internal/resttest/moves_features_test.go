@@ -149,10 +149,31 @@ type gatedProposer struct {
 func (p gatedProposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	p.m.pass(ctx, "propose")
 	out, err := p.Proposer.Propose(ctx, app, cmd)
+	if commit, ok := cmd.Op.(command.Commit); ok && commit.Progress != nil {
+		p.m.pass(ctx, "migrate")
+	}
 	if p.m.pass(ctx, "respond") && cmd.Kind() == command.KindCommit {
 		return command.Outcome{}, fault.New(fault.Timeout, "the outcome was lost")
 	}
 	return out, err
+}
+
+func TestMigrationContinuesAfterAMove(t *testing.T) {
+	withMovingShop(t, func(t *testing.T, m *movingShop) {
+		m.createCubes(900)
+		release := m.hold("migrate")
+		m.deploy(evaluators + doubleCode)
+		status := func() apitest.Result { return m.OK(m.manage("GET", "/migrations")) }
+		m.until("the first step", func() bool { return fmt.Sprint(status().Get("data", 0, "processed")) != "0" })
+		m.moveTo("clean up")
+		if a := status(); a.Str("data", 0, "state") != "running" {
+			t.Fatalf("got %s after the move, want a running migration", a.Text)
+		}
+		release()
+		m.until("the migration finishes", func() bool { return status().Str("data", 0, "state") != "running" })
+		m.migrated("double finished 900/900")
+		m.cubesTotal(1800)
+	})
 }
 
 func TestRequestsSucceedDuringAMove(t *testing.T) {

@@ -103,19 +103,24 @@ func Import(store records.Store, app entity.AppID, exported []transfer.Migration
 		if err != nil {
 			return nil, err
 		}
-		if m.Finished == 0 || c.Count > 0 && !known {
+		if c.Count > 0 && !known {
 			m.Finished = 0
-			warnings = append(warnings, fmt.Sprintf("migration %s may have processed only some of the entities; rerun it or remove it from the functions", m.Name))
-		}
-		if known {
-			continue
 		}
 		err = Records.Update(store, app, m.Name, func(r *Record) error {
-			r.Value = Progress{Collection: m.Collection, Finished: m.Finished, CursorLost: m.Finished == 0}
+			if !known {
+				r.Value = Progress{Collection: m.Collection, Finished: m.Finished}
+			}
+			// The imported entities follow the cursor, so resuming would process them again.
+			if r.Value.Finished == 0 {
+				r.Value.CursorLost, m.Finished = true, 0
+			}
 			return nil
 		})
 		if err != nil {
 			return nil, err
+		}
+		if m.Finished == 0 {
+			warnings = append(warnings, fmt.Sprintf("migration %s may have processed only some of the entities; rerun it or remove it from the functions", m.Name))
 		}
 	}
 	return warnings, nil

@@ -72,6 +72,8 @@ type Checkpoint struct {
 	Owners  string `json:"owners,omitempty"`
 	Counter string `json:"counter,omitempty"`
 	Cleared bool   `json:"cleared,omitempty"`
+	// Migrations is the number of migrations that the first file lists.
+	Migrations int `json:"migrations,omitempty"`
 }
 
 // Write writes a complete export to w as a single file. It stops at the first read or write error.
@@ -165,6 +167,10 @@ func (e *exporter) application() error {
 			return err
 		}
 		e.w.Application(line)
+		e.at.Migrations = len(line.Migrations)
+	}
+	if err := e.checkMigrations(); err != nil {
+		return err
 	}
 	for i := range collections {
 		if e.at.Started {
@@ -201,6 +207,19 @@ func (e *exporter) application() error {
 		e.at.Parts, e.at.Key = i+1, nil
 	}
 	return nil
+}
+
+// checkMigrations fails if a migration that the first file does not list may have changed the
+// remaining entities, because an imported copy would migrate them again.
+func (e *exporter) checkMigrations() error {
+	if !e.at.Started || e.Only != "" || e.at.Edges {
+		return nil
+	}
+	list, err := history.Export(e.view, e.App)
+	if err == nil && len(list) != e.at.Migrations {
+		return fault.New(fault.PreconditionFailed, "a migration started during the export; export again after it has finished")
+	}
+	return err
 }
 
 // sections returns the functions that write the sections after the entities. The team roles belong

@@ -236,6 +236,14 @@ func TestSettingsOfFirstFileAreLimited(t *testing.T) {
 	}
 }
 
+func TestExportFailsIfItsMigrationsChange(t *testing.T) {
+	at := export.Checkpoint{Started: true, Migrations: 1}
+	_, _, err := export.WriteNext(t.Context(), populatedView(t), options(), at, transfer.NewWriter(&bytes.Buffer{}), 1<<20)
+	if !fault.Is(err, fault.PreconditionFailed) {
+		t.Errorf("got %v, want a failed precondition", err)
+	}
+}
+
 func TestListOfCollectionsIsLimited(t *testing.T) {
 	state := storagetest.Open(t, storagetest.NewDisk()).State()
 	machine, err := raftfsm.Open(raftfsm.Config{Partition: partition, State: state, DedupEntries: 100, Halt: func(err error) { t.Errorf("halted: %v", err) }})
