@@ -138,13 +138,9 @@ func (s *Service) dryRunPage(ctx context.Context, app *wire.Application, d *depl
 		return nil, err
 	}
 	var violations []dryRunViolation
-	step := &migrationStep{chain: chains[page.Collection], after: after, limit: stepEntities}
-	step.inspect = func(ctx context.Context, settings *entity.Settings, results []entity.Entity) (err error) {
-		if proposed != nil {
-			proposed.Rules = settings.Rules // Rules declare the spelling of properties.
-			settings = proposed
-		}
-		violations, err = s.findViolations(ctx, page.Collection, settings, results)
+	step := &migrationStep{chain: chains[page.Collection], after: after, limit: stepEntities, proposed: proposed}
+	step.inspect = func(ctx context.Context, settings *entity.Settings, paths *model.Paths, results []entity.Entity) (err error) {
+		violations, err = s.findViolations(ctx, settings, paths, results)
 		return err
 	}
 	for start := time.Now(); page.Processed == 0 || time.Since(start) < dryRunTime; {
@@ -211,8 +207,8 @@ func (s *Service) parseValidationSettings(ctx context.Context, typ *schema.Type,
 	return model.WithSchema(&work.Meter{Limit: command.DefaultBudget}, typ.Collection, settings, *cmp.Or(proposed, new(string))), nil
 }
 
-func (s *Service) findViolations(ctx context.Context, collection string, settings *entity.Settings, list []entity.Entity) (violations []dryRunViolation, err error) {
-	session, paths := s.parts.Validator.Start(ctx), model.CompilePaths(collection, settings)
+func (s *Service) findViolations(ctx context.Context, settings *entity.Settings, paths *model.Paths, list []entity.Entity) (violations []dryRunViolation, err error) {
+	session := s.parts.Validator.Start(ctx)
 	defer session.Close()
 	for i := range list {
 		if reason, err := session.ValidateStored(settings, paths, list[i].JSON); err != nil {

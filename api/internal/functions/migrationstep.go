@@ -8,10 +8,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/api/internal/functions/history"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/readset"
 	"github.com/trellisdb/trellis/storage"
@@ -40,7 +42,9 @@ type migrationStep struct {
 	after entity.Seq // the step starts after this entity
 	limit int        // maximum number of entities
 	// inspect is set only in a dry run. It receives the resulting entities at the end of an attempt.
-	inspect func(context.Context, *entity.Settings, []entity.Entity) error
+	inspect func(context.Context, *entity.Settings, *model.Paths, []entity.Entity) error
+	// proposed replaces the stored settings for inspect, unless it is nil.
+	proposed *entity.Settings
 
 	stepAttempt
 }
@@ -228,7 +232,15 @@ func opNextEntity(ctx context.Context, r *run, _ string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	ended := r.guest.Block(func() { err = s.inspect(ctx, settings, results) })
+	if s.proposed != nil {
+		s.proposed.Rules = settings.Rules // Rules declare the spelling of properties.
+		settings = s.proposed
+	}
+	paths, err := compiled.Paths(compiled.InSlot(r.guest.Charge), s.collection.Collection, settings)
+	if err != nil {
+		return "", err
+	}
+	ended := r.guest.Block(func() { err = s.inspect(ctx, settings, paths, results) })
 	return "null", cmp.Or(ended, err)
 }
 
