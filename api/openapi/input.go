@@ -42,9 +42,9 @@ func isTyped(schema object) bool {
 	return hasAny(schema, listKeywords, []string{"type", "enum", "const", "$ref"})
 }
 
-// removeIgnoredKeywords removes "default" and "readOnly" from a declared schema and its unconditional
-// parts. The server ignores both, but a generated client could send the default, and so overwrite
-// the stored value, or omit a required property.
+// removeIgnoredKeywords removes "default" and "readOnly" from a declared schema and its
+// unconditional parts. The server ignores both, but a generated client could send the default, and
+// so overwrite the stored value, or omit a required property.
 func removeIgnoredKeywords(value any) {
 	schema, _ := value.(object)
 	delete(schema, "default")

@@ -161,7 +161,7 @@ func (s *Service) addHold(ctx context.Context, h *holdRequest, read *command.Rea
 		if !found {
 			return err
 		}
-		names := append(h.Targets[read.Collection], read.ID.String())
+		names := slices.Concat(h.Targets[read.Collection], []string{read.ID.String()})
 		for _, property := range typ.Aliases {
 			if name, ok := jsontext.FindText(e.JSON, property); ok && len(name) <= maxName {
 				names = append(names, name)

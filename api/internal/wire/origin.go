@@ -75,8 +75,9 @@ func (r *Request) HasForeignOrigin() bool {
 	return err != nil || !isLocalhost(u.Hostname()) && !net.ParseIP(u.Hostname()).IsLoopback()
 }
 
-// mayBeCrossSite reports whether a browser may have sent the request for another site. Browsers omit
-// Sec-Fetch-Site for an insecure URL such as http://0.0.0.0, which can still reach this machine.
+// mayBeCrossSite reports whether a browser may have sent the request for another site. Browsers
+// omit Sec-Fetch-Site for an insecure URL such as http://0.0.0.0, which can still reach this
+// machine.
 func (r *Request) mayBeCrossSite() bool {
 	site := r.Header("Sec-Fetch-Site")
 	return site == "cross-site" || site == "" && strings.HasPrefix(r.Header("User-Agent"), "Mozilla/")
