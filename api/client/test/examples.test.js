@@ -23,7 +23,7 @@ test('the examples and generated types compile in strict mode', async (t) => {
   for (const file of ['client.js', 'client.d.ts'])
     copyFileSync(join(root, 'api/client', file), join(dir, file))
   const names = readdirSync(join(root, 'docs/examples')).filter((name) => name.endsWith('.html'))
-  assert.ok(names.length >= 2)
+  assert.ok(names.includes('todo.html'))
   for (const name of names) {
     const page = readFileSync(join(root, 'docs/examples', name), 'utf8')
     assert.ok(page.split('\n').length < 200, name)
