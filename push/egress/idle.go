@@ -3,6 +3,7 @@ package egress
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -153,6 +154,11 @@ func SendTracked(t *http.Transport, req *http.Request) (*http.Response, error) {
 		}
 	}}
 	resp, err := t.RoundTrip(req.WithContext(httptrace.WithClientTrace(context.WithValue(req.Context(), leaseKey{}, l), trace)))
+	if err == nil && resp.StatusCode == http.StatusSwitchingProtocols {
+		// The transport hands over the connection as the body, even if no upgrade was requested.
+		// Canceling the request would not interrupt a read from it.
+		err = errors.Join(errors.New("service switched protocols"), resp.Body.Close())
+	}
 	if err != nil {
 		l.release()
 		return nil, err

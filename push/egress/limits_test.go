@@ -55,3 +55,21 @@ func TestStalledHeadersAreLimited(t *testing.T) {
 		}
 	}
 }
+
+func TestProtocolSwitchIsRejected(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		conn, _, err := http.NewResponseController(w).Hijack()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer conn.Close()
+		_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n")
+	}))
+	defer s.Close()
+	c := NewClient(DefaultConfig(), ClientOptions{Connections: 1})
+	defer c.Close()
+	if _, err := c.Post(t.Context(), Request{URL: s.URL}); err == nil {
+		t.Error("the client read a body to which no timeout applies")
+	}
+}
