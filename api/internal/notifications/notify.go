@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -33,6 +34,16 @@ var serverManagedProperties = []string{
 	"expectedCount", "scheduled", "pathQuery", "restart", "priorityGiven",
 }
 
+// clientProperties lists the notification properties with which clients control delivery.
+var clientProperties = []string{"payloads", "canceled", "deliver", "expire", "filters", "priority", "useGraph", "debug", "saveReceipts"}
+
+// isAmbiguous reports whether encoding/json, which decodes stored notifications, and [keys.Fold]
+// disagree on whether key names a predefined property. An example is "ſtarted".
+func isAmbiguous(key string) bool {
+	differs := func(name string) bool { return strings.EqualFold(key, name) != keys.SameFold(key, name) }
+	return slices.ContainsFunc(serverManagedProperties, differs) || slices.ContainsFunc(clientProperties, differs)
+}
+
 // notificationInput holds the notification properties that a client supplied.
 type notificationInput struct {
 	doc      *document.Document // properties to store, with timestamps in milliseconds
@@ -51,6 +62,8 @@ func (c *call) parseInput(text []byte, p document.Purpose) (*notificationInput, 
 	for m := range jsontext.Members(text) {
 		key := m.Name()
 		switch name := keys.Fold(key); {
+		case isAmbiguous(key):
+			err = fault.New(fault.IllegalArgument, "property %.100q must be spelled with ASCII letters", key)
 		case name == "payloads":
 			a.payloads = m.Value
 		case name == "canceled" || name == "cancelled":
@@ -147,7 +160,7 @@ func parseTimestamp(name string, value []byte) (*int64, error) {
 		if f < secondsThreshold {
 			f *= 1000
 		}
-		if ms = int64(f); ms == 0 {
+		if ms = int64(f); ms <= 0 {
 			ms = 1 // A result of 0 means null, so round a time below 1 ms up to 1 ms.
 		}
 	}

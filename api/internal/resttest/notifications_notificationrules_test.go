@@ -68,6 +68,9 @@ func TestNotificationRules(t *testing.T) {
 		{"STARTED", `{"canceled":true,"note":1}`, forbidden},
 		{"STARTED", `{"canceled":true,"state":"x","started":1}`, "CANCELED"},
 		{"STARTED", `{}`, forbidden},
+		{"SCHEDULED", `{"\u017ftarted":"x"}`, "illegal_argument"},
+		{"SCHEDULED", `{"filter\u017f":{"n":1}}`, "illegal_argument"},
+		{"SCHEDULED", `{"payload\u017f":7}`, "illegal_argument"},
 		{"CREATED", `{"payloads":{"fake":{"a":1}},"priority":"high","note":1}`, "CREATED"},
 		{"SCHEDULED", `{"payloads":{"fake":7}}`, "illegal_argument"},
 		{"SCHEDULED", `{"payloads":{"nobody":"x"}}`, "illegal_argument"},
@@ -430,5 +433,13 @@ func TestBroadcasting(t *testing.T) {
 	// An unauthorized guest gets the same response whether or not the entity exists.
 	for _, path := range []string{"/" + vendorID + "/receipts", "/" + apitest.UUIDOf(t, admin.OK("GET", "/devices/d", "")) + "/receipts", "/receipts", "/notifications/x/queue"} {
 		guest.Fails("GET", path, "", 401, "unauthorized")
+	}
+}
+
+func TestNegativeExpirationTimeIsInThePast(t *testing.T) {
+	r := newPush(t)
+	id := apitest.UUIDOf(t, r.OK("POST", "/users/ana/notifications", `{"payloads":{"fake":"x"},"expire":-5}`))
+	if got := apitest.Names(r.OK("GET", "/notifications/"+id+"/queue", "")); got != "" {
+		t.Errorf("expired notification is pending for %s", got)
 	}
 }
