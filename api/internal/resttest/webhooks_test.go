@@ -360,6 +360,8 @@ func TestInvalidWebhooksAreRejected(t *testing.T) {
 	r := apitest.NewRest(t)
 	for _, tc := range []struct{ body, code string }{
 		{`{"collection":"todos"}`, "required_property_not_found"},
+		{`{"url":"","collection":"todos"}`, "required_property_not_found"},
+		{`{"url":"https://192.0.32.8/x","collection":""}`, "required_property_not_found"},
 		{`{"url":"https://127.0.0.1/x","collection":"todos"}`, "illegal_argument"},
 		{`{"url":"https://10.0.0.1/x","collection":"todos"}`, "illegal_argument"},
 		{`{"url":"https://[::1]/x","collection":"todos"}`, "illegal_argument"},
@@ -379,8 +381,15 @@ func TestInvalidWebhooksAreRejected(t *testing.T) {
 	if a, err := r.Do("GET", hooksOf(r), "", ""); err != nil || a.Status != 401 {
 		t.Errorf("guest request: got %v, %d %s; want 401", err, a.Status, a.Body)
 	}
-	for range 20 {
+	for range 19 {
 		adminRequest(r, "POST", hooksOf(r), `{"url":"https://192.0.32.8/x","collection":"todos","paused":true}`)
+	}
+	for attempt := range 2 { // A retry conflicts neither with its own name nor with the limit.
+		const last = `{"name":"last","url":"https://192.0.32.8/x","collection":"todos","paused":true}`
+		status, _, text := r.Exchange("POST", hooksOf(r), last, "Authorization", "Bearer "+r.Admin, "Idempotency-Key", "last")
+		if status != 200 || !strings.Contains(text, "whsec_") {
+			t.Errorf("attempt %d: got %d %s; want the secret", attempt, status, text)
+		}
 	}
 	if a, err := r.Do("POST", hooksOf(r), r.Admin, `{"url":"https://192.0.32.8/x","collection":"todos"}`); err != nil || a.Status != 429 {
 		t.Errorf("webhook over the limit: got %v, %d %s; want 429", err, a.Status, a.Body)

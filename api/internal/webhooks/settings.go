@@ -113,6 +113,13 @@ func (s *Service) List(ctx context.Context, app *wire.Application) ([]*Webhook, 
 	return list, err
 }
 
+// listOthers is like [Service.List], but omits one webhook, so that a retried request does not
+// conflict with the webhook that its first attempt created.
+func (s *Service) listOthers(ctx context.Context, app *wire.Application, id entity.ID) ([]*Webhook, error) {
+	all, err := s.List(ctx, app)
+	return slices.DeleteFunc(all, func(w *Webhook) bool { return w.UUID == id.String() }), err
+}
+
 func (s *Service) find(ctx context.Context, app *wire.Application, id string) (t entity.Task, h hook, err error) {
 	missing := fault.New(fault.EntityNotFound, "webhook not found in this application")
 	key, ok := entity.ParseID(id)
@@ -135,13 +142,13 @@ func (s *Service) find(ctx context.Context, app *wire.Application, id string) (t
 // Create creates a webhook and returns it with its secret. Unless c.Since is set, the webhook
 // delivers only changes made after this call. Create calls propose to submit the command.
 func (s *Service) Create(ctx context.Context, app *wire.Application, id entity.ID, c Change, propose func(command.Op) error) (*Webhook, error) {
-	if c.URL == nil {
+	if c.URL == nil || *c.URL == "" {
 		return nil, fault.New(fault.RequiredProperty, "webhook url is required")
 	}
-	if c.Collection == nil {
+	if c.Collection == nil || *c.Collection == "" {
 		return nil, fault.New(fault.RequiredProperty, "webhook collection is required")
 	}
-	all, err := s.List(ctx, app)
+	all, err := s.listOthers(ctx, app, id)
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +195,7 @@ func (s *Service) apply(ctx context.Context, app *wire.Application, id entity.ID
 		h.Paused = *c.Paused
 	}
 	if h.Name != before.Name && h.Name != "" {
-		all, err := s.List(ctx, app)
+		all, err := s.listOthers(ctx, app, id)
 		if err != nil {
 			return err
 		}
