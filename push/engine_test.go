@@ -760,3 +760,25 @@ func TestNotificationBeyondQuotaFailsAndIsCleared(t *testing.T) {
 		}
 	})
 }
+
+func TestNotificationPostponedWhileStartingWaits(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.notifier("droid", "fake")
+		w.devices("droid", "t0")
+		id := w.notify(`{"droid":"hello"}`, "")
+		w.dropResponse = func(cmd command.Command) bool {
+			if _, starts := cmd.Op.(command.ReviseEntity); starts {
+				w.dropResponse = nil
+				patch := fmt.Appendf(nil, `{"deliver":%d}`, time.Now().Add(3*time.Second).UnixMilli())
+				w.Apply(partition, command.Command{App: app, Op: command.UpdateEntity{Rules: notifications, Target: command.Target{ID: id}, Patch: patch}})
+			}
+			return false
+		}
+		s := &service{respond: succeed}
+		w.start(fake(s), nil)
+		<-time.After(2 * time.Second)
+		assertSentOnce(t, s, nil)
+		w.awaitFinished(id)
+		assertSentOnce(t, s, tokens(1))
+	})
+}

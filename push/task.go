@@ -149,12 +149,13 @@ func (s *stepper) startNotification() (Step, error) {
 		}
 	}
 	err = s.update(func(n *storedNotification, patch map[string]any) {
-		if n.facts.Started == 0 {
+		// If a client has rescheduled the notification in the meantime, the next step decides.
+		if n.facts.Started == 0 && n.facts.Deliver == f.Deliver {
 			n.facts.Started = s.now()
 			patch["started"] = n.facts.Started
 		}
 	})
-	if err != nil || s.notif == nil {
+	if err != nil || s.notif == nil || s.notif.facts.Started == 0 {
 		return s.nextStep(nil, 0), err
 	}
 	s.state.phase = phaseResolve
