@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -187,6 +188,35 @@ func TestForwardedOverTLS(t *testing.T) {
 		_ = ln.Close()
 		if err := <-done; err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+func TestProxiedManagementIsDetected(t *testing.T) {
+	const start = "/management/orgs HTTP/1.1\r\n"
+	for head, want := range map[string]bool{
+		"/management/orgs HTTP/1.0":            true,
+		"/portal/api/management/orgs HTTP/1.0": true,
+		"/acme/sandbox/items HTTP/1.0":         false,
+		"/status HTTP/1.0":                     false,
+
+		start + "Accept: */*":                      false,
+		start + "X-Real-IP: 127.0.0.1":             false,
+		start + "X-Real-IP: 203.0.113.1":           true,
+		start + "X-Forwarded-For: unknown":         true,
+		start + "X-Forwarded-Host: localhost:5173": false,
+		start + "X-Forwarded-Host: api.example":    true,
+		start + `Forwarded: for="[::1]:4711"`:      false,
+
+		start + `Forwarded: for=127.0.0.1;a=", for=203.0.113.1`:      true,
+		start + "X-Forwarded-For: ::1\r\nForwarded: for=203.0.113.1": true,
+	} {
+		var h fasthttp.RequestHeader
+		if err := h.Read(bufio.NewReader(strings.NewReader("GET " + head + "\r\nHost: 127.0.0.1\r\n\r\n"))); err != nil {
+			t.Fatal(err)
+		}
+		if got := isProxiedManagement(&h); got != want {
+			t.Errorf("%q: got %t, want %t", head, got, want)
 		}
 	}
 }

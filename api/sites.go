@@ -77,18 +77,30 @@ func (s *Server) findTarget(fh *fasthttp.RequestCtx) (t target) {
 	case localOnly && t.host.Kind == sites.APIHost && wire.IsRebindable(string(fh.Host())):
 		t.err = fault.New(fault.ForbiddenOperation, "host name %.300q is not allowed on a loopback server; use localhost or an IP address, or set --base-url", string(fh.Host()))
 	case localOnly && t.host.Kind == sites.APIHost && isProxiedManagement(&fh.Request.Header):
-		t.err = fault.New(fault.ForbiddenOperation, "a loopback server does not accept management requests from other machines; behind a proxy or tunnel, set --base-url or --trusted-proxies")
+		t.err = fault.New(fault.ForbiddenOperation, "a loopback server does not accept management requests from other machines or over HTTP/1.0; behind a proxy or tunnel, set --base-url or --trusted-proxies")
 	case len(header) > 0 && !bytes.EqualFold(header, fh.Host()):
 		t.err = checkReplacedHost(s.ctx, t.parts.Sites, string(header), t.host, mayBeStale)
 	}
 	return t
 }
 
-// isProxiedManagement reports whether a proxy has passed on a management request from another
+// mayBeRemote reports whether a request shows signs of a proxy whose client may be on another
+// machine. HTTP/1.0 is the only sign of an unconfigured nginx. Unlike [parseHops], it reads every
+// header and splits lists even within quotes, so that a client cannot hide what the proxy adds.
+func mayBeRemote(h *fasthttp.RequestHeader) bool {
+	isRemote := func(node string) bool { return !parseNode(node).IsLoopback() }
+	isRemoteElement := func(element string) bool { return !parseForwarded(element).addr.IsLoopback() }
+	return !h.IsHTTP11() || // HTTP/2 requests have been translated to HTTP/1.1.
+		slices.ContainsFunc(splitHeader(h, "X-Forwarded-For"), isRemote) ||
+		slices.ContainsFunc(splitHeader(h, "X-Real-Ip"), isRemote) ||
+		slices.ContainsFunc(splitHeader(h, "Forwarded"), isRemoteElement) ||
+		slices.ContainsFunc(splitHeader(h, "X-Forwarded-Host"), wire.IsRebindable)
+}
+
+// isProxiedManagement reports whether a proxy may have passed on a management request from another
 // machine. Such a proxy can replace the Host header with a local name.
 func isProxiedManagement(h *fasthttp.RequestHeader) bool {
-	isRemote := func(p hop) bool { return p.addr.IsValid() && !p.addr.IsLoopback() }
-	if !slices.ContainsFunc(parseHops(h), isRemote) {
+	if !mayBeRemote(h) {
 		return false
 	}
 	_, segments := wire.Target(h)
