@@ -99,14 +99,11 @@ func (s *Service) submit(c *route.Call, dryRun bool) (*wire.Response, error) {
 	case s.parts.Protocol() < 12 && (len(in.Code) > entity.MaxCode11 || len(in.SourceMap) > entity.MaxSourceMap11):
 		return nil, invalid("until all nodes are upgraded, code must be at most %d bytes long, and sourceMap at most %d", entity.MaxCode11, entity.MaxSourceMap11)
 	}
-	// A load can outlast the request timeout, and must not hold the slots of other requests.
-	release, err := c.Req.Park()
+	ctx, release, err := parkForLoad(c.Req)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	ctx, cancel := context.WithTimeout(ctx, deployTimeout)
-	defer cancel()
 	loaded, err := s.loadBundle(ctx, app, sandbox.Bundle{Code: in.Code, SourceMap: in.SourceMap})
 	if err != nil {
 		return nil, err
@@ -157,6 +154,17 @@ func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	return wire.Management("delete functions").Field("data", deploymentReference{Number: out.Handled}), nil
+}
+
+// parkForLoad prepares a request to load a bundle, which can outlast the request timeout and must
+// not hold the slots of other requests. The caller must call release.
+func parkForLoad(req *wire.Request) (_ context.Context, release func(), _ error) {
+	unpark, err := req.Park()
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithTimeout(req.Context(), deployTimeout)
+	return ctx, func() { cancel(); unpark() }, nil
 }
 
 // loadBundle validates a bundle, and returns it as an uncached deployment with the number 0. The

@@ -83,13 +83,11 @@ func (s *Service) dryRun(c *route.Call) (*wire.Response, error) {
 	if len(in.Code) > entity.MaxCode || len(in.SourceMap) > entity.MaxSourceMap {
 		return nil, invalid("code must be at most %d bytes long, and sourceMap at most %d", entity.MaxCode, entity.MaxSourceMap)
 	}
-	release, err := c.Req.Park()
+	ctx, release, err := parkForLoad(c.Req)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	ctx, cancel := context.WithTimeout(ctx, deployTimeout)
-	defer cancel()
 	var d *deployed
 	if in.Code == "" {
 		d, err = s.readDeployed(ctx, app)
