@@ -3,6 +3,8 @@ package api
 import (
 	"strings"
 	"testing"
+
+	"github.com/trellisdb/trellis/api/internal/wire"
 )
 
 // TestReservedWords checks how the server classifies a list of paths under an application: as a
@@ -39,6 +41,16 @@ func TestReservedWords(t *testing.T) {
 			if got != want {
 				t.Errorf("%s: got %s, want %s", request, got, want)
 			}
+		}
+	}
+}
+
+func TestCallsAreClassifiedAsTheyAreRouted(t *testing.T) {
+	reserved := featureTables().reserved
+	for _, word := range []string{"_functions", "_FUNCTIONS", "_funct\u0130ons", "_function\u017f"} {
+		path, _ := reserved.tablePath([]string{word, "f"}, "POST")
+		if got := wire.MayCallFunction([]string{"acme", "shop", word, "f"}); got != (path != nil) {
+			t.Errorf("%s: MayCallFunction returns %t, but the route is %q", word, got, path)
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/route"
@@ -16,16 +15,13 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-const (
-	pathWord = wire.FunctionsWord
-	maxBody  = 4 << 20 // largest arguments of any kind
-)
+const maxBody = 4 << 20 // largest arguments of any kind
 
 // PreferLeader returns a [wire.PreferLeaderError] if a path under an application calls a mutation
 // and the partition's leader is another node. Mutations conflict less on the leader, where they
 // share one set of contention queues.
 func (s *Service) PreferLeader(ctx context.Context, app *wire.Application, segments []string) error {
-	if len(segments) != 2 || !strings.EqualFold(segments[0], pathWord) {
+	if len(segments) != 2 || !wire.IsFunctionsWord(segments[0]) {
 		return nil
 	}
 	forward := s.checkLeader(ctx, app.Number, false)

@@ -23,9 +23,13 @@ const (
 // MayCallFunction reports whether a path may name a function. The result can be a false positive,
 // because the application has not been resolved yet.
 func MayCallFunction(segments []string) bool {
-	return len(segments) > 2 && slices.ContainsFunc(segments[1:len(segments)-1], func(s string) bool {
-		return len(s) == len(FunctionsWord) && strings.EqualFold(s, FunctionsWord)
-	})
+	return len(segments) > 2 && slices.ContainsFunc(segments[1:len(segments)-1], IsFunctionsWord)
+}
+
+// IsFunctionsWord reports whether the router treats a path segment as [FunctionsWord]. The router
+// converts segments to lowercase, which differs from case folding for letters such as U+0130.
+func IsFunctionsWord(segment string) bool {
+	return strings.HasPrefix(segment, "_") && strings.ToLower(segment) == FunctionsWord
 }
 
 // IsNested reports whether a function made the request, through ctx.app or ctx.client.
