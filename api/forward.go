@@ -252,7 +252,7 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	if req.Function && !errors.As(err, new(wire.PreferLeaderError)) {
 		req.AllowLong() // A node without a replica cannot determine whether the function is an action.
 	}
-	if isDeployment(req) {
+	if loadsBundle(req.Method(), req.Path()) {
 		req.AllowLong()
 	}
 	repeatable, bodyErr := req.Rewind(bulkBytes)
@@ -267,10 +267,18 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	return nil
 }
 
-// isDeployment reports whether req deploys functions.
-func isDeployment(req *wire.Request) bool {
-	path := strings.Split(strings.Trim(req.Path(), "/"), "/")
-	return req.Method() == "PUT" && len(path) == 6 && strings.EqualFold(path[0], "management") && strings.EqualFold(path[5], "functions")
+// loadsBundle reports whether a request deploys functions, checks them or runs their migrations
+// in a dry run.
+func loadsBundle(method, path string) bool {
+	parts := strings.SplitN(strings.Trim(path, "/"), "/", 6)
+	if len(parts) < 6 || parts[0] != "management" {
+		return false
+	}
+	switch method + " " + strings.ToLower(parts[5]) {
+	case "PUT functions", "POST functions/check", "POST functions/migrations/dry-run":
+		return true
+	}
+	return false
 }
 
 // outgoingRequest builds the request for one attempt to forward req, which must have been rewound.

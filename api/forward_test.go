@@ -179,3 +179,12 @@ func testStreamIsRelayed(t *testing.T, path string) {
 		t.Errorf("end of stream: remaining data %q, error %v, headers %v", rest, err, res.Header)
 	}
 }
+
+func TestChecksOfABundleGetTheTimeOfADeployment(t *testing.T) {
+	const path = "/management/orgs/acme/apps/shop/functions"
+	for suffix, method := range map[string]string{"": "PUT", "/check": "POST", "/migrations/dry-run": "POST"} {
+		if !loadsBundle(method, path+suffix) || loadsBundle("GET", path+suffix) {
+			t.Errorf("only %s must load a bundle at %s", method, path+suffix)
+		}
+	}
+}
