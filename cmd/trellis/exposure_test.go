@@ -185,3 +185,15 @@ func TestLoopbackServerRejectsForeignPages(t *testing.T) {
 		}
 	}
 }
+
+func TestDocumentationUsesThePathOfTheBaseURL(t *testing.T) {
+	s, err := startConfigured(t, t.TempDir(), "partitions: 1\nbase-url: https://api.example/v1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &apitest.World{T: t, Server: s}
+	page := w.Request(apitest.Call{Path: "/docs/api"}).Text
+	if !strings.Contains(page, `src="/v1/docs/web/main.js"`) || strings.Contains(page, `"/docs`) || strings.Contains(page, `"/portal`) {
+		t.Errorf("some links lack the prefix: %s", page)
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"html/template"
 	"io/fs"
+	neturl "net/url"
 	"path"
 	"strings"
 	"sync"
@@ -168,25 +169,40 @@ func (s *site) serve(req *wire.Request) (*wire.Response, error) {
 		if err != nil {
 			return nil, fmt.Errorf("render %s: %w", url, err)
 		}
-		return s.respond(200, "article", pagePolicy, p)
+		return s.respond(req, 200, "article", pagePolicy, p)
 	case url == apiURL || url == rootURL:
-		return s.respond(200, "reference", pagePolicy, &page{link: link{"API reference", apiURL}})
+		return s.respond(req, 200, "reference", pagePolicy, &page{link: link{"API reference", apiURL}})
 	case url == apiURL+"/viewer":
-		return s.respond(200, "viewer", viewerPolicy, nil)
+		return s.respond(req, 200, "viewer", viewerPolicy, nil)
 	case s.pages[urlOf(url[1:])] != nil: // Help texts and alerts refer to pages by their file names.
-		return wire.Redirect(urlOf(url[1:])), nil
+		return wire.Redirect(pathPrefix(req) + urlOf(url[1:])), nil
 	}
-	return s.respond(404, "missing", pagePolicy, &page{link: link{Title: "Page not found"}})
+	return s.respond(req, 404, "missing", pagePolicy, &page{link: link{Title: "Page not found"}})
+}
+
+// pathPrefix returns the escaped path of the base URL, under which a proxy serves the API.
+func pathPrefix(req *wire.Request) string {
+	base, err := neturl.Parse(req.BaseURL())
+	if err != nil {
+		return ""
+	}
+	return base.EscapedPath()
 }
 
 // respond wraps a page in the named layout, with a new nonce.
-func (s *site) respond(status int, layout, policy string, p *page) (*wire.Response, error) {
+func (s *site) respond(req *wire.Request, status int, layout, policy string, p *page) (*wire.Response, error) {
 	nonce := rand.Text()
 	var body bytes.Buffer
 	err := s.layout.ExecuteTemplate(&body, layout, map[string]any{"Site": s.Config, "Page": p, "Nonce": nonce})
 	if err != nil {
 		return nil, err
 	}
-	return wire.Raw(status, "text/html; charset=utf-8", body.Bytes()).Header("Content-Security-Policy", fmt.Sprintf(policy, nonce)).
+	content := body.Bytes()
+	if prefix := pathPrefix(req); prefix != "" {
+		// Quotes in text are escaped, so this matches only attributes and the import map.
+		content = bytes.ReplaceAll(content, []byte(`="/`), []byte(`="`+prefix+"/"))
+		content = bytes.ReplaceAll(content, []byte(`": "/`), []byte(`": "`+prefix+"/"))
+	}
+	return wire.Raw(status, "text/html; charset=utf-8", content).Header("Content-Security-Policy", fmt.Sprintf(policy, nonce)).
 		Header("Referrer-Policy", "no-referrer").Header("Cache-Control", "private, no-cache"), nil
 }

@@ -1,7 +1,7 @@
 // The page around the OpenAPI viewer. It fetches a document with the reader's credentials, and
 // passes only the document to the sandboxed frame.
 
-import { element, find, theme } from './ui.js'
+import { basePath, element, find, theme } from './ui.js'
 
 const form = find('main form')
 const status = find('main [role=status]')
@@ -16,7 +16,7 @@ async function fetchDocument(app, token, signal) {
   const path = (app && '/' + app.split('/').map(encodeURIComponent).join('/')) + '/openapi.json'
   if (app && !token && portal && session) return portal.request('GET', path, { as: 'blob', signal })
   const headers = token ? { Authorization: 'Bearer ' + token } : {}
-  const response = await fetch(path, { headers, signal })
+  const response = await fetch(basePath + path, { headers, signal })
   if (response.status === 401) throw new Error('enter a valid token, or sign in to the portal')
   if (!response.ok) throw new Error((await response.json()).error_description)
   return response.blob()
@@ -41,7 +41,7 @@ async function load() {
       title: 'API reference',
       sandbox: 'allow-scripts',
       allow: 'clipboard-write *',
-      src: '/docs/api/viewer',
+      src: basePath + '/docs/api/viewer',
     })
     const start = () => send({ spec, theme: theme(), section: location.hash.slice(1) })
     frame.addEventListener('load', start, { once: true })

@@ -1,6 +1,6 @@
 // The search dialog. It downloads and indexes the documentation when it is first opened.
 
-import { element, find } from './ui.js'
+import { basePath, element, find } from './ui.js'
 
 const dialog = find('dialog')
 const input = find('dialog input')
@@ -16,7 +16,7 @@ const termOf = (word) => (stopWords.has(word.toLowerCase()) ? null : stem(word.t
 async function buildIndex() {
   const [{ default: MiniSearch }, response] = await Promise.all([
     import('minisearch'),
-    fetch('/docs/search.json'),
+    fetch(basePath + '/docs/search.json'),
   ])
   if (!response.ok) throw new Error(`status ${response.status}`)
   const index = new MiniSearch({
@@ -59,7 +59,7 @@ function result({ id, group, page, title, text, terms }, position) {
   const start = text.lastIndexOf(' ', (phrase < 0 ? text.search(words) : phrase) - 40) + 1
   return element(
     'a',
-    { href: id, id: 'searchResult' + position, role: 'option', tabIndex: -1 },
+    { href: basePath + id, id: 'searchResult' + position, role: 'option', tabIndex: -1 },
     element('small', {}, title === page ? group : `${group} › ${page}`),
     element('b', {}, ...mark(title)),
     element('span', {}, start ? '… ' : '', ...mark(text.slice(start, start + 240))),
