@@ -9,7 +9,9 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
+	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -81,7 +83,11 @@ func matchRank(patterns []string, path string) (rank int) {
 // EndpointAt returns the name of the endpoint that serves a decoded, normalized path on the site of
 // an application, or "" if there is none.
 func (s *Service) EndpointAt(ctx context.Context, app *wire.Application, path string) (name string, _ error) {
-	d, err := s.readDeployed(ctx, app)
+	var m *entity.Manifest
+	err := cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) (err error) {
+		m, err = s.programs.manifest(v, app)
+		return err
+	})
 	if err != nil {
 		return "", err
 	}
@@ -89,8 +95,8 @@ func (s *Service) EndpointAt(ctx context.Context, app *wire.Application, path st
 		return "", nil
 	}
 	best := 0
-	for i := range d.manifest.Functions {
-		f := &d.manifest.Functions[i]
+	for i := range m.Functions {
+		f := &m.Functions[i]
 		if rank := matchRank(f.Paths, path); rank > best {
 			name, best = f.Name, rank
 		}

@@ -16,6 +16,8 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 func TestMaskingDoesNotCopySecretsForEachLine(t *testing.T) {
@@ -133,6 +135,31 @@ func TestManifestsLeaveMemoryForRuns(t *testing.T) {
 	}
 	if small.dropped {
 		t.Error("the deployment of another organization was dropped")
+	}
+}
+
+func TestSitesNeedNoMemoryForFunctions(t *testing.T) {
+	engine, err := sandbox.New(sandbox.Config{Memory: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer engine.Close()
+	state, app := storagetest.Open(t, storagetest.NewDisk()).State(), &wire.Application{Number: entity.FirstApp}
+	batch := state.NewBatch(1)
+	tables.Deployment.In(app.Number).Put(batch, entity.Deployment{Number: 1, Live: true})
+	tables.Manifest.In(app.Number).Put(batch, entity.Manifest{Functions: []entity.Function{{Name: "m", Kind: entity.FunctionMutation}}})
+	if err := batch.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	v, p := state.View(1), &programs{engine: engine, byApp: map[entity.AppID]*deployed{}}
+	defer v.Close()
+	for app.Organization = entity.NewID(); engine.Reserve(app.Organization, 64); {
+	}
+	if _, err := p.get(v, app); !fault.Is(err, fault.Overloaded) {
+		t.Fatalf("got %v, want a full pool", err)
+	}
+	if m, err := p.manifest(v, app); err != nil || m.Function("m") == nil {
+		t.Errorf("got manifest %v and error %v", m, err)
 	}
 }
 

@@ -101,6 +101,19 @@ func (p *programs) get(v *storage.View, app *wire.Application) (*deployed, error
 	return d, nil
 }
 
+// manifest returns the manifest in v, even if there is no memory to cache it, because the files of
+// a site must not depend on the memory for functions. The caller must not retain the result.
+func (p *programs) manifest(v *storage.View, app *wire.Application) (*entity.Manifest, error) {
+	d, err := p.get(v, app)
+	if errors.As(err, new(tenantOverload)) {
+		m, _, err := tables.Manifest.In(app.Number).Get(v)
+		return &m, err
+	} else if err != nil {
+		return nil, err
+	}
+	return &d.manifest, nil
+}
+
 // add caches a deployment whose size is reserved. If the cache is full, it drops deployments of the
 // organization that occupies the most. The caller must hold p.mu.
 func (p *programs) add(d *deployed) {
