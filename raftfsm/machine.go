@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -93,7 +94,10 @@ type Machine struct {
 
 	residences *txn.Residences // those of tx, which other goroutines must not access
 	restoring  atomic.Bool     // whether residences may be older than the state DB
-	observer   atomic.Pointer[func(*storage.Batch)]
+	observers  struct {
+		sync.Mutex
+		list []*func(*storage.Batch)
+	}
 
 	applied  progress
 	usage    struct{ work, rejected, deferred, throttled, overQuota, overAllowance atomic.Uint64 }
@@ -306,9 +310,7 @@ func (m *Machine) commit() error {
 	if err := m.tx.Batch.Commit(); err != nil {
 		return err
 	}
-	if observe := m.observer.Load(); observe != nil {
-		(*observe)(m.tx.Unmetered)
-	}
+	m.notifyObservers()
 	m.tx.Batch.Reset()
 	return nil
 }

@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/moves"
 	"github.com/trellisdb/trellis/storage"
@@ -23,11 +25,28 @@ func (m *Machine) ResidenceIn(v *storage.View, app entity.AppID) (r entity.Resid
 }
 
 // Observe calls f with each storage batch after it has been committed and before [Machine.Applied]
-// reflects it, until stop is called. It replaces any earlier observer, and does not report
-// [Machine.Restore]. f must return quickly and must not retain the batch.
+// reflects it, until stop is called. It does not report [Machine.Restore]. f must return quickly,
+// and must neither retain the batch nor call stop.
+//
+// Observers are independent, because a canceled attempt of a move can overlap the next one.
 func (m *Machine) Observe(f func(*storage.Batch)) (stop func()) {
-	m.observer.Store(&f)
-	return func() { m.observer.CompareAndSwap(&f, nil) }
+	o := &m.observers
+	o.Lock()
+	defer o.Unlock()
+	o.list = append(o.list, &f)
+	return func() {
+		o.Lock()
+		defer o.Unlock()
+		o.list = slices.DeleteFunc(o.list, func(other *func(*storage.Batch)) bool { return other == &f })
+	}
+}
+
+func (m *Machine) notifyObservers() {
+	m.observers.Lock()
+	defer m.observers.Unlock()
+	for _, observe := range m.observers.list {
+		(*observe)(m.tx.Unmetered)
+	}
 }
 
 // applyToCopy applies a command that manages an inactive copy of an application. Such a command is

@@ -142,3 +142,15 @@ func FuzzLoadKeys(f *testing.F) {
 		target.mustVerify()
 	})
 }
+
+func TestObserversAreIndependent(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	var running, stopped int
+	defer f.machine.Observe(func(*storage.Batch) { running++ })()
+	stop := f.machine.Observe(func(*storage.Batch) { stopped++ })
+	stop()
+	f.mustApply(entity.FirstApp, newItem(1, `{}`))
+	if running == 0 || stopped != 0 {
+		t.Errorf("the running observer got %d batches and the stopped one %d, want some and none", running, stopped)
+	}
+}
