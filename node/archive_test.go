@@ -19,8 +19,10 @@ import (
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/simtest"
+	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -453,6 +455,32 @@ func TestLowSpaceDropsTheLogOnlyIfTheArchiveIsStalled(t *testing.T) {
 		n.awaitArchived()
 		if all := n.archive(2); !n.DiskFull() || all[1].GapSince.IsZero() {
 			t.Errorf("disk full: %t, gap since %v; want a full disk and a gap", n.DiskFull(), all[1].GapSince)
+		}
+	})
+}
+
+// TestArchivingKeepsTheDueTime checks that an upload does not store the leader's clock in the task.
+// A later leader would archive nothing until its own clock has reached that time.
+func TestArchivingKeepsTheDueTime(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		n := startArchiving(t, nil)
+		read := func() entity.Task {
+			view, err := n.LocalView(1)
+			if err != nil {
+				t.Fatal(err)
+			}
+			task, _, err := tables.Tasks.Get(view, tasks.PeriodicTaskID(entity.TaskArchiveLog))
+			if err = errors.Join(err, view.Close()); err != nil {
+				t.Fatal(err)
+			}
+			return task
+		}
+		before := read()
+		n.write("a")
+		waittest.Until(t, "the upload is recorded", func() bool { return read().Step > before.Step })
+		if got := read().NotBefore; got != before.NotBefore {
+			t.Errorf("due time changed from %d to %d", before.NotBefore, got)
 		}
 	})
 }

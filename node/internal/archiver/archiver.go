@@ -193,7 +193,8 @@ func (a *Archiver) step(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 		return tasks.Step{Idle: true, NotBefore: p.due}, nil
 	}
 	body, err := json.Marshal(end)
-	return tasks.Step{Body: body, Done: end.Index}, err
+	// Keep the due time. If this node's clock is ahead, its current time would stop the next leader.
+	return tasks.Step{Body: body, Done: end.Index, NotBefore: time.UnixMilli(job.Task.NotBefore)}, err
 }
 
 // report stores, counts and logs the result of a step. It logs ever fewer of consecutive failures,
