@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -54,6 +55,10 @@ func (c *BackupConfig) schedule() (*backup.Schedule, error) {
 func (c *BackupConfig) OpenStore(location string) (backup.Store, error) {
 	path, remote := strings.CutPrefix(location, "s3://")
 	if !remote {
+		// Otherwise, backups for another service would silently be stored on the node's own disk.
+		if strings.Contains(location, "://") || strings.HasPrefix(location, "s3:") {
+			return nil, errors.New("must be a directory or s3://BUCKET/PREFIX; set the URL of an object store in backup-s3-endpoint")
+		}
 		return backup.Dir(location), nil
 	}
 	bucket, prefix, _ := strings.Cut(path, "/")
