@@ -89,7 +89,7 @@ func (s *Schedule) Run(ctx context.Context, cluster entity.ID, open func(context
 	if err := putJSON(ctx, s.Store, indexName(b.Name), &index); err != nil {
 		return b, errors.Join(headsErr, err)
 	}
-	return b, errors.Join(headsErr, s.prune(ctx, cluster))
+	return b, errors.Join(headsErr, s.prune(ctx, cluster, b.Name))
 }
 
 // Stored identifies a scheduled backup in a [Store].

@@ -96,3 +96,13 @@ func TestFailedBackupDoesNotPrune(t *testing.T) {
 		}
 	}
 }
+
+func TestNewBackupIsNeverPruned(t *testing.T) {
+	dir, cluster := backup.Dir(t.TempDir()), entity.NewID()
+	future := "trellis-" + cluster.String() + "-29990101T000000Z.tar"
+	put(t, dir, future, nil)
+	runBackup(t, dir, cluster, 1)
+	if got, err := backup.List(t.Context(), dir); err != nil || len(got) != 1 || got[0].Name == future {
+		t.Errorf("got backups %v and error %v, want only the new backup", got, err)
+	}
+}

@@ -18,11 +18,15 @@ import (
 const removeWorkers = 8
 
 // prune deletes the cluster's oldest backups until at most s.Keep remain, and then the parts of its
-// archived logs that precede the oldest remaining backup.
-func (s *Schedule) prune(ctx context.Context, cluster entity.ID) error {
+// archived logs that precede the oldest remaining backup. The backup named created counts as the
+// newest, even if a wrong clock has given other backups later names.
+func (s *Schedule) prune(ctx context.Context, cluster entity.ID, created string) error {
 	backups, err := listCluster(ctx, s.Store, cluster)
 	if err != nil || len(backups) == 0 {
 		return err
+	}
+	if i := slices.IndexFunc(backups, func(b Stored) bool { return b.Name == created }); i >= 0 {
+		backups = slices.Concat(backups[:i], backups[i+1:], backups[i:i+1])
 	}
 	for ; len(backups) > max(s.Keep, 1); backups = backups[1:] {
 		// Delete the index first, so that an index never refers to a missing backup.

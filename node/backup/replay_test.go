@@ -71,7 +71,7 @@ func (f *fakeArchive) open() *Archive {
 
 // prune applies the retention rules without deleting a backup.
 func (f *fakeArchive) prune() {
-	f.must((&Schedule{Store: f.Store, Keep: 100}).prune(f.t.Context(), f.Cluster))
+	f.must((&Schedule{Store: f.Store, Keep: 100}).prune(f.t.Context(), f.Cluster, ""))
 }
 
 // replay returns the index of the plan's base and the replayed indexes, or the error.
