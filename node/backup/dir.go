@@ -96,9 +96,9 @@ func (d Dir) writeFrom(name string, r io.Reader) error {
 	if strings.HasPrefix(name, backupPrefix) {
 		// Another cluster may be writing its own backup to the same directory.
 		cluster := name[:strings.LastIndexByte(name, '-')+1]
-		leftovers, err := filepath.Glob(d.path(cluster + "*" + PartialSuffix))
+		leftovers, err := fs.Glob(os.DirFS(string(d)), cluster+"*"+PartialSuffix)
 		for _, leftover := range leftovers {
-			err = errors.Join(err, os.Remove(leftover))
+			err = errors.Join(err, os.Remove(d.path(leftover)))
 		}
 		if err != nil {
 			return err

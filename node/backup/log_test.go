@@ -166,7 +166,7 @@ func TestBackupOfAnotherHistoryDoesNotPrune(t *testing.T) {
 }
 
 func TestBackupDeletesOnlyItsOwnPartialFiles(t *testing.T) {
-	dir, cluster := backup.Dir(t.TempDir()), entity.NewID()
+	dir, cluster := backup.Dir(t.TempDir()+"/[prod]"), entity.NewID() // The path is not a pattern.
 	partial := func(id entity.ID) string { return "trellis-" + id.String() + "-20200101T000000Z.tar.partial" }
 	own, foreign := partial(cluster), partial(entity.NewID())
 	put(t, dir, own, nil)
