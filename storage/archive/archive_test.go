@@ -200,3 +200,10 @@ func FuzzReader(f *testing.F) {
 		}
 	})
 }
+
+func TestClosedConnectionIsNotTheEndOfTheArchive(t *testing.T) {
+	w := archive.NewWriter(manifest, func(entity.Partition) (archive.Section, error) { return archive.Section{}, io.EOF })
+	if _, err := io.ReadAll(w); err == nil || errors.Is(err, io.EOF) {
+		t.Errorf("got error %v, want one that does not match io.EOF", err)
+	}
+}

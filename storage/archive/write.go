@@ -60,7 +60,10 @@ func (w *Writer) Read(p []byte) (int, error) {
 			continue
 		}
 		at := w.manifest.partitionAt(w.done)
-		if err := w.writeChunk(at); err != nil {
+		if err := w.writeChunk(at); errors.Is(err, io.EOF) {
+			// Do not wrap the error, because the caller would take it for the end of the archive.
+			w.err = fmt.Errorf("backup: write partition %d: %s", at, err.Error())
+		} else if err != nil {
 			w.err = fmt.Errorf("backup: write partition %d: %w", at, err)
 		}
 	}
