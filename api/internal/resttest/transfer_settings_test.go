@@ -83,3 +83,16 @@ func TestImportCannotOpenGroupsUsedByRules(t *testing.T) {
 		t.Errorf("any user may join the groups that the rules depend on: %s", got)
 	}
 }
+
+// TestOmittedProviderSecretsDoNotFailImport verifies that the application line does not fail,
+// because "trellis import" would then stop before it sends any data.
+func TestOmittedProviderSecretsDoNotFailImport(t *testing.T) {
+	t.Parallel()
+	w := newTestEnv(t)
+	const line = `{"kind":"application","access":"open","providers":{"github":{"type":"github","client_ids":["a"]},` +
+		`"apple":{"type":"apple","client_ids":["a"],"team_id":"t","key_id":"k"},"facebook":{"app_id":"1"}}}`
+	got := w.must("POST", "/management/orgs/acme/apps/shop/import?part=entities", w.Admin, line).Body
+	if !strings.Contains(got, `"failed":0`) || strings.Count(got, "configure the provider again") != 3 {
+		t.Errorf("got %s, want three warnings and no failed line", got)
+	}
+}

@@ -87,7 +87,9 @@ func (h *Handlers) keepsSettings(ctx context.Context, app entity.AppID, replace 
 func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	of := auth.Application{ID: app.ID}
 	o.hasData, o.keepsSettings = h.hasData(ctx, app.Number, o.replace), h.keepsSettings(ctx, app.Number, o.replace)
-	o.applySettings = func(a *transfer.Application) error { return h.apps.Carry(ctx, app.ID, a, o.export != nil) }
+	o.applySettings = func(a *transfer.Application, warn func(string)) error {
+		return h.apps.Carry(ctx, app.ID, a, o.export != nil, warn)
+	}
 	o.importMigrations = func(list []transfer.Migration) ([]string, error) {
 		return history.Import(records.Latest(ctx, h.cluster), app.Number, list)
 	}

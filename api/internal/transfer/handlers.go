@@ -57,8 +57,9 @@ type Settings interface {
 	Carried(ctx context.Context, app entity.ID, secrets bool) (transfer.Application, error)
 	// Carry applies imported settings to an application. Settings that are absent are removed if
 	// exact is true, and otherwise left unchanged. If a setting is invalid, Carry applies the rest
-	// and returns an IllegalArgument error.
-	Carry(ctx context.Context, app entity.ID, a *transfer.Application, exact bool) error
+	// and returns an IllegalArgument error. It calls warn for each identity provider that it skips
+	// because the export omits the secret.
+	Carry(ctx context.Context, app entity.ID, a *transfer.Application, exact bool, warn func(string)) error
 }
 
 // Config configures export limits and the object store that jobs use.

@@ -69,7 +69,7 @@ type options struct {
 	// "owner".
 	keepsSettings func() (keeps, owned bool, err error)
 	// applySettings applies the imported application settings.
-	applySettings func(*transfer.Application) error
+	applySettings func(a *transfer.Application, warn func(string)) error
 	// importMigrations records the data migrations that the exported entities have passed through.
 	importMigrations func([]transfer.Migration) (warnings []string, err error)
 	// checkRules and checkGrant return an error if the import would let users add themselves to a
@@ -314,7 +314,13 @@ func (p *planner) addAccess(b *batch, line *transfer.Line) error {
 	if err := p.addAppModel(b, line, seed); err != nil {
 		return err
 	}
-	return p.o.applySettings(line.Application)
+	return p.o.applySettings(line.Application, func(warning string) {
+		if p.o.batchSize != nil { // A background job does not store the warnings of its batches.
+			b.reject(line.Number, fault.New(fault.IllegalArgument, "%s", warning))
+		} else {
+			b.warnings = append(b.warnings, warning)
+		}
+	})
 }
 
 // rejectDetachedCredentials returns an error if e contains permissions or a password. These can be

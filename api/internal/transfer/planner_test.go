@@ -27,7 +27,7 @@ func batchesOf(t *testing.T, text string, source transfer.Source, part transfer.
 	t.Helper()
 	o := &options{part: part, now: 1_600_000_000_000, hasData: func(d *transfer.Data) (bool, error) { return d.Blob == (entity.ID{15: 1}), nil },
 		keepsSettings: func() (bool, bool, error) { return false, false, nil },
-		applySettings: func(*transfer.Application) error { return nil }, checkRules: func(*entity.RowRules) error { return nil },
+		applySettings: func(*transfer.Application, func(string)) error { return nil }, checkRules: func(*entity.RowRules) error { return nil },
 		importMigrations: func([]transfer.Migration) ([]string, error) { return nil, nil },
 		checkGrant:       func(string, []string) error { return nil }, closeRoles: func() error { return nil },
 		checkSchema: func(typ *schema.Type, text json.RawMessage) (*string, error) {

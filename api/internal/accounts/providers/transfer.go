@@ -80,8 +80,9 @@ func checkImportSize(a *transfer.Application) error {
 
 // Carry applies imported application settings. Settings that the import omits are removed if exact
 // is true, and otherwise left unchanged. A provider keeps the secrets that the import omits. Carry
-// applies all valid settings and returns an error that lists the invalid ones.
-func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Application, exact bool) error {
+// applies all valid settings and returns an error that lists the invalid ones. It calls warn
+// instead for a provider that it skips because a required secret is missing.
+func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Application, exact bool, warn func(string)) error {
 	if err := checkImportSize(a); err != nil {
 		return err
 	}
@@ -155,11 +156,14 @@ func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Applicat
 		maps.DeleteFunc(all, func(name string, _ json.RawMessage) bool { return exact && a.Providers[name] == nil })
 		for _, name := range slices.Sorted(maps.Keys(a.Providers)) {
 			settings, err := importedProvider(ctx, s.Accounts, name, a.Providers[name], all[name])
-			if err != nil {
+			switch {
+			case errors.Is(err, errSecretOmitted):
+				warn("identity provider " + name + " was not imported, because the export omits its secret; configure the provider again")
+			case err != nil:
 				errs = append(errs, err)
-				continue
+			default:
+				all[name] = settings
 			}
-			all[name] = settings
 		}
 		return nil
 	})
@@ -167,6 +171,18 @@ func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Applicat
 		return err
 	}
 	return errors.Join(errs...)
+}
+
+var errSecretOmitted = errors.New("export omits the secret of the identity provider")
+
+// lacksSecret reports whether a provider's settings omit a secret that the provider requires.
+func lacksSecret(name string, settings map[string]json.RawMessage) bool {
+	if settings["client_ids"] == nil {
+		return name == facebookName && settings["app_id"] != nil && settings["app_secret"] == nil
+	}
+	typ := stringList(settings["type"])
+	return slices.Contains(typ, ProviderGitHub) && settings["client_secret"] == nil ||
+		slices.Contains(typ, ProviderApple) && settings["private_key"] == nil
 }
 
 // importedProvider validates and returns the settings of an imported identity provider. If the
@@ -194,8 +210,8 @@ func importedProvider(ctx context.Context, s *accounts.Accounts, name string, se
 			sent[secret] = previous[secret]
 		}
 	}
-	if name == facebookName && sent["app_id"] != nil && sent["app_secret"] == nil {
-		return nil, fault.New(fault.IllegalArgument, "import file is missing app_secret for identity provider facebook; configure the provider again")
+	if lacksSecret(name, sent) {
+		return nil, errSecretOmitted
 	}
 	text := directory.Fields(sent).JSON()
 	p, err := ReadProvider(name, text)

@@ -14,7 +14,7 @@ import (
 
 func TestImportRejectsLongPropertyNames(t *testing.T) {
 	a := transfer.Application{Properties: map[string]json.RawMessage{strings.Repeat("<", maxImportedNames+1): []byte("null")}}
-	if err := (Settings{}).Carry(t.Context(), entity.NewID(), &a, false); !fault.Is(err, fault.EntityTooLarge) {
+	if err := (Settings{}).Carry(t.Context(), entity.NewID(), &a, false, nil); !fault.Is(err, fault.EntityTooLarge) {
 		t.Errorf("got %v, want entity_too_large", err)
 	}
 }
