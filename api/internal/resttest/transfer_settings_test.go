@@ -96,3 +96,15 @@ func TestOmittedProviderSecretsDoNotFailImport(t *testing.T) {
 		t.Errorf("got %s, want three warnings and no failed line", got)
 	}
 }
+
+func TestImportRecordsMigrationsDespiteInvalidSetting(t *testing.T) {
+	t.Parallel()
+	w := newTestEnv(t)
+	const line = `{"kind":"application","access":"open","rates":{"all":-1},"migrations":[{"name":"toCents","collection":"items","finished":5}]}`
+	if sum := w.load("shop", w.Admin, line, ""); sum.Failed != 1 {
+		t.Errorf("import: %s, want one failed line", sum)
+	}
+	if got := w.export("shop", w.Admin, ""); !strings.Contains(got, `"toCents"`) {
+		t.Errorf("the migration was not recorded:\n%s", got)
+	}
+}

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -253,12 +254,14 @@ func extendBatch[T any](b *batch, line uint64, size int, maxSize limit) (*T, err
 func (p *planner) add(b *batch, line *transfer.Line) error {
 	switch line.Kind {
 	case transfer.KindApplication:
-		if err := p.addAccess(b, line); err != nil {
-			return err
+		// An invalid setting does not stop the import, so the migrations must still be recorded.
+		settingsErr := p.addAccess(b, line)
+		if _, isLineErr := asLineError(settingsErr); settingsErr != nil && !isLineErr {
+			return settingsErr
 		}
 		warnings, err := p.o.importMigrations(line.Application.Migrations)
 		b.warnings = append(b.warnings, warnings...)
-		return err
+		return cmp.Or(err, settingsErr)
 	case transfer.KindCollection:
 		return p.addSettings(b, line)
 	case transfer.KindData:
