@@ -326,3 +326,16 @@ func TestSlowChunkIsStored(t *testing.T) {
 		w.put(job+"/data", io.MultiReader(strings.NewReader("n\n1\n"), late))
 	})
 }
+
+func TestImportPrefixExcludesSiblingDirectories(t *testing.T) {
+	t.Parallel()
+	w := newStoreEnv(t, 1<<20)
+	for _, key := range []string{"acme/shop/job.0.json", "acme/shop-staging/job.0.json"} {
+		w.put(key, `{"uuid":"10000000-0000-4000-8000-000000000001","type":"item"}`)
+	}
+	for _, prefix := range []string{"/acme/shop", "/acme/shop/job"} {
+		if _, files := w.runImport("shop", bucketName+prefix); len(files) != 1 || files[0]["fileName"] != "acme/shop/job.0.json" {
+			t.Errorf("import from %s read %v", prefix, files)
+		}
+	}
+}

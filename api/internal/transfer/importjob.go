@@ -155,6 +155,16 @@ const filesPerListStep = 500
 
 // listFiles lists the next files in the bucket and returns the command that adds them to the job.
 func listFiles(ctx context.Context, task *entity.Task, body *importTaskBody, host background.Host, bucket *objects.Bucket) (command.Op, error) {
+	// A prefix that names a directory, such as acme/shop, must not also match acme/shop-staging.
+	if dir := withTrailingSlash(body.Prefix); dir != body.Prefix && body.After == "" {
+		inside, err := bucket.List(ctx, dir, "", 1)
+		if err != nil {
+			return nil, err
+		}
+		if len(inside) > 0 {
+			body.Prefix = dir
+		}
+	}
 	found, err := bucket.List(ctx, body.Prefix, body.After, filesPerListStep)
 	if err != nil {
 		return nil, err
