@@ -39,7 +39,7 @@ func TestStrictRequestsEvaluateUnindexedProperties(t *testing.T) {
 			contains("GET", "/projects/p?expand=connections:has(x=1)", `"text":"Red fox"`)
 			contains("GET", "/issues/_changes?strict=true&ql=x=1", `"text":"Red fox"`)
 			contains("GET", "/issues/_changes?strict=true&limit=1&ql=order+by+x", `"text":"Red fox"`)
-			contains("GET", "/export?format=ndjson&collection=issues&ql=x=1", `"text":"Red fox"`)
+			contains("GET", "/export?format=json&collection=issues&ql=x=1", `"text":"Red fox"`)
 			if fields != `"all"` { // Usergrid clients rely on the property being missing.
 				contains("GET", "/issues?ql=x=1&total=true", `"total":0`)
 			}

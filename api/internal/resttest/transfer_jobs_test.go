@@ -339,3 +339,13 @@ func TestImportPrefixExcludesSiblingDirectories(t *testing.T) {
 		}
 	}
 }
+
+func TestTransfersRejectInapplicableOptions(t *testing.T) {
+	t.Parallel()
+	w := newTestEnv(t)
+	const imports = "/management/orgs/acme/apps/shop/imports"
+	w.fails(400, "json or csv", "GET", "/acme/shop/export?format=ndjson&collection=items&ql=x=1", "")
+	w.fails(400, "password hashes", "POST", imports+"?credentials=true", jobRequestBody(bucketName))
+	w.fails(400, "one collection", "POST", imports, `{"collection":"items","replace":true,"properties":{}}`)
+	w.fails(400, "new entities", "POST", imports, `{"collection":"items","format":"csv","size":1,"replace":true}`)
+}

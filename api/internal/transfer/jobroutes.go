@@ -118,8 +118,16 @@ func (h *Handlers) listJobFiles(c *route.Call, app entity.AppID, kind entity.Job
 // upload.
 func (h *Handlers) startImport(c *route.Call) (*wire.Response, error) {
 	return startJob(c, func(ctx context.Context, order JobRequest, body jsontext.Value, app *wire.Application) (JobStatus, error) {
-		if body.Get("properties") == nil && (body.Get("collection") != nil || body.Get("size") != nil) {
+		isUpload := body.Get("properties") == nil && (body.Get("collection") != nil || body.Get("size") != nil)
+		switch {
+		case c.Req.Query("credentials") == "true":
+			return JobStatus{}, fault.New(fault.IllegalArgument, `import jobs cannot import password hashes; use "trellis import --credentials"`)
+		case isUpload && isTrue(body, "replace"):
+			return JobStatus{}, fault.New(fault.IllegalArgument, "replace does not apply to an uploaded file, whose lines always become new entities")
+		case isUpload:
 			return h.StartFileImport(ctx, order, body, app)
+		case text(body, "collection") != "":
+			return JobStatus{}, fault.New(fault.IllegalArgument, "an import from an object store cannot be limited to one collection")
 		}
 		return h.StartImport(ctx, order, body, app)
 	})

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -48,7 +49,7 @@ func (h *Handlers) Routes() []route.Route {
 		Doc: "Imports files from an object store, in the background. If the body has `collection`, `format` (csv or json) and `size` " +
 			"instead of `properties`, the import waits for a file upload. For CSV, `encoding`, `separator` and `decimal` override the " +
 			"detected format, and `\"typed\": false` disables type inference.",
-		Params: credentialsParams{}, Request: importRequest{}, Response: entityList[JobStatus]{}, Example: storeBody,
+		Request: importRequest{}, Response: entityList[JobStatus]{}, Example: storeBody,
 	}, {
 		Pattern: "GET " + route.App + "/imports/{job}", Handle: h.showImport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
@@ -115,6 +116,9 @@ func (h *Handlers) exportApplication(c *route.Call) (*wire.Response, error) {
 		c.Req.Audit.Detail = withoutHashes
 		return h.ExportQuery(c.Req, c.Req.App, c.Req.Query("collection"), format)
 	case "", "zip", "ndjson":
+		if (&entities.Params{URLQuery: c.Req}).Text() != "" {
+			return nil, fault.New(fault.IllegalArgument, "a query requires the format json or csv; other exports always include all entities")
+		}
 	default:
 		return nil, fault.New(fault.IllegalArgument, "unknown export format %q; must be zip, ndjson, json or csv", fault.Ellipsize(string(format), 20))
 	}
