@@ -51,3 +51,10 @@ func TestFlatteningDoesNotEscapeHTML(t *testing.T) {
 		t.Errorf("got %q, %v", text, err)
 	}
 }
+
+func TestValidResetDoesNotHideInvalidBucket(t *testing.T) {
+	const line = `{"kind":"counter","name":"a","resets":1,"buckets":[["never",0,1,1]],"cleared":[["day",0,1]]}`
+	if _, err := parseLine([]byte(line)); !fault.Is(err, fault.IllegalArgument) {
+		t.Errorf("got %v, want illegal_argument", err)
+	}
+}

@@ -343,8 +343,8 @@ func (rec *record) counter() (*Line, error) {
 		clears bool
 	}{{rec.Buckets, false}, {rec.Cleared, true}} {
 		for _, row := range list.rows {
-			var cell entity.CounterCell
-			if cell, ok = parseCell(row, list.clears); !ok {
+			cell, valid := parseCell(row, list.clears)
+			if ok = ok && valid; !ok {
 				break
 			}
 			c.Cells = append(c.Cells, cell)
