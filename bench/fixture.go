@@ -129,8 +129,8 @@ var idempotentWrite = fixtureRequest{"app", "POST", "{app}/orders", `{"item":"la
 const idempotencyHeader = "Idempotency-Key: before-the-upgrade"
 
 // createFixture writes the fixture data and records the responses to fixtureReads. root is the
-// superuser's Authorization header. If complete is false, it omits fixtureWrites02.
-func createFixture(ctx context.Context, app client.Application, root string, complete bool) (*upgradeFixture, error) {
+// superuser's Authorization header. It omits the data that requires a later protocol.
+func createFixture(ctx context.Context, app client.Application, root string, protocol uint32) (*upgradeFixture, error) {
 	s := &upgradeFixture{app: app, reads: fixtureReads, callers: map[string]string{"root": root, "app": "Authorization: Bearer " + app.Token}}
 	if err := s.doAll(ctx, fixtureWrites); err != nil {
 		return nil, err
@@ -141,8 +141,13 @@ func createFixture(ctx context.Context, app client.Application, root string, com
 	if err := uploadFile(app.Target, app.Path("items", "lamp"), fileContent()); err != nil {
 		return nil, err
 	}
-	if complete {
+	if protocol >= 11 {
 		if err := s.addRelease02(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if protocol >= 12 {
+		if err := s.addRelease03(ctx); err != nil {
 			return nil, err
 		}
 	}

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/trellisdb/trellis/bench/internal/client"
+)
+
+// fixtureModule03 is the deployment of the application "closed". Its migration is not idempotent,
+// so that the fixture changes if it runs again.
+const fixtureModule03 = `import { migration, mutation } from 'trellis'
+export const countRuns = migration({ collection: 'plans' }, (ctx, plan) => ({ ...plan, runs: (plan.runs ?? 0) + 1 }))
+export const yearly = mutation({ cron: 'CRON_TZ=Europe/Paris @yearly' }, () => null)`
+
+// fixtureWrites03 extends fixtureWrites02 with the kinds of data that release 0.3 introduced.
+var fixtureWrites03 = []fixtureRequest{
+	{"app", "POST", "{app}/rooms", `[{"uuid":"00000000-0000-4000-8000-000000000001","open":true},{"uuid":"00000000-0000-4000-8000-000000000002"}]`},
+	{"root", "PUT", "{app}/posts/_settings", `{"references":{"room":{"collection":"rooms"}},"rules":{"read":"room.open = true"},
+		"schema":{"properties":{"replies":{"items":{"$ref":"#"}}}}}`},
+	{"app", "POST", "{app}/posts", `[{"room":"00000000-0000-4000-8000-000000000001","replies":[{}]},{"room":"00000000-0000-4000-8000-000000000002"}]`},
+}
+
+const fixtureMigrations = "/management/orgs/{org}/apps/closed/functions/migrations"
+
+// fixtureReads03 extends fixtureReads02 in the same way.
+var fixtureReads03 = []fixtureRequest{
+	{caller: "bob", path: "{app}/posts"},
+	{caller: "root", path: "{app}/posts/_settings"},
+	{caller: "eve", path: "/management/orgs/{org}/apps/closed/functions/calls"},
+	{caller: "eve", path: fixtureMigrations},
+}
+
+// addRelease03 writes the data that requires release 0.3, and adds the requests that read it.
+func (s *upgradeFixture) addRelease03(ctx context.Context) error {
+	module, err := json.Marshal(map[string]string{"code": fixtureModule03})
+	if err := errors.Join(err, s.doAll(ctx, fixtureWrites03),
+		s.do(ctx, fixtureRequest{"root", "PUT", "/management/orgs/{org}/apps/closed/functions", string(module)}, nil),
+	); err != nil {
+		return err
+	}
+	s.reads = slices.Concat(s.reads, fixtureReads03)
+	return client.Retry(ctx, time.Minute, func() error {
+		var list struct{ Data [1]client.Migration }
+		err := s.do(ctx, fixtureRequest{"root", "GET", fixtureMigrations, ""}, &list)
+		if err == nil && list.Data[0].State != "finished" {
+			err = fmt.Errorf("migration has not finished: %+v", list.Data[0])
+		}
+		return err
+	})
+}
