@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -88,4 +90,31 @@ func TestLocalhost(t *testing.T) {
 		}
 		s.Close()
 	}
+}
+
+func TestDeliveriesToOneHostDoNotWaitForEachOther(t *testing.T) {
+	const deliveries = MaxHooks + 1
+	var count atomic.Int32
+	allArrived := make(chan struct{})
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if count.Add(1) == deliveries {
+			close(allArrived)
+		}
+		select {
+		case <-allArrived:
+		case <-r.Context().Done():
+		}
+	}))
+	defer receiver.Close()
+	s := NewSender(Config{Timeout: time.Minute, AllowLocalhost: true})
+	defer s.Close()
+	var senders sync.WaitGroup
+	for range deliveries {
+		senders.Go(func() {
+			if err := s.Send(t.Context(), Message{URL: receiver.URL}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	senders.Wait()
 }
