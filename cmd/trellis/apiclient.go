@@ -343,8 +343,9 @@ func (o *apiClient) doWithTimeout(ctx context.Context, timeout time.Duration, me
 	var respBody any = &struct {
 		Data any `json:"data"`
 	}{data}
-	if page, ok := data.(*entityPage); ok { // Entities are not inside the "data" field.
-		respBody = page
+	switch data.(type) {
+	case *entityPage, *rawEntityPage: // Entities are not inside the "data" field.
+		respBody = data
 	}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(respBody); err != nil {
 		return fmt.Errorf("decode response from %s: %w", o.url, err)

@@ -89,6 +89,25 @@ func (f *deployFixture) expect(pattern string, args ...string) {
 	}
 }
 
+func TestDuplicatesStopADeploymentBeforeItsFirstChange(t *testing.T) {
+	f := newDeployFixture(t)
+	// The duplicates are on different pages. Entities without a scalar value are exempt.
+	f.request(200, "POST", f.App+"/listings", `[{"sku":"A1 ","size":1},{"sku":[1],"size":1},{"sku":[1],"size":1}]`)
+	f.request(200, "POST", f.App+"/listings", "["+strings.Repeat("{},", 998)+`{"name":"last","SKU":"a1","size":1.0}]`)
+	f.writeSchema("{}", "    unique: [[Sku, size]]\n  drafts:\n    unique: [[sku]]\n")
+	const failure = `failed: .*key \[sku, size\] of collection listings has duplicates`
+	f.expect(failure, "diff")
+	f.expect(failure, "deploy", "--yes")
+	if config := f.request(200, "GET", deployedApp+"/config", ""); strings.Contains(config, "drafts") {
+		t.Errorf("the rejected deployment changed the settings to %s", config)
+	}
+	f.request(200, "PUT", f.App+"/listings/last", `{"size":2}`)
+	f.expect(`for duplicates.*ok$`, "deploy")
+	if out := f.run(t.Context(), "diff"); strings.Contains(out, "duplicates") {
+		t.Errorf("an existing key was checked again: %s", out)
+	}
+}
+
 func TestInvalidatingSchemaNeedsConfirmation(t *testing.T) {
 	f := newDeployFixture(t)
 	f.request(200, "POST", f.App+"/listings", `[{"name":"a","price":1},{"price":2,"amount":2},{}]`)

@@ -128,7 +128,7 @@ func (d *deployment) planSettings(ctx context.Context) (err error) {
 			d.reportInvalidated(found)
 		}
 	}
-	return nil
+	return d.checkUniqueKeys(ctx)
 }
 
 func (d *deployment) reportInvalidated(found invalidatedEntities) {
