@@ -74,6 +74,9 @@ type Checkpoint struct {
 	Cleared bool   `json:"cleared,omitempty"`
 	// Migrations is the number of migrations that the first file lists.
 	Migrations int `json:"migrations,omitempty"`
+	// NextCollection exceeds the IDs of the collections that the first file lists. It is zero if an
+	// earlier release wrote the checkpoint.
+	NextCollection entity.CollectionID `json:"nextCollection,omitempty"`
 }
 
 // Write writes a complete export to w as a single file. It stops at the first read or write error.
@@ -183,6 +186,7 @@ func (e *exporter) application() error {
 			return fault.New(fault.IllegalArgument, "collection settings exceed %d bytes; use a streamed export instead", e.maxBytes+maxSettingsExcess)
 		}
 	}
+	collections = e.withoutNew(collections)
 	e.at.Started = true
 	for i := range collections {
 		c := &collections[i]
@@ -207,6 +211,19 @@ func (e *exporter) application() error {
 		e.at.Parts, e.at.Key = i+1, nil
 	}
 	return nil
+}
+
+// withoutNew removes the collections that were created after the first file, because their
+// entities would be exported without their rules.
+func (e *exporter) withoutNew(collections []storage.Collection) []storage.Collection {
+	if !e.at.Started {
+		e.at.NextCollection = 1
+		for id := range e.names {
+			e.at.NextCollection = max(e.at.NextCollection, id+1)
+		}
+	}
+	next := e.at.NextCollection
+	return slices.DeleteFunc(collections, func(c storage.Collection) bool { return next != 0 && c.ID >= next })
 }
 
 // checkMigrations fails if a migration that the first file does not list may have changed the

@@ -168,6 +168,7 @@ func TestFiles(t *testing.T) {
 	for _, most := range []int64{300, 1200, 1 << 20} {
 		var at export.Checkpoint
 		for n, done := 1, false; !done; n++ {
+			at.NextCollection = 0 // Release 0.2 does not store it.
 			kept, err := json.Marshal(at)
 			if err != nil {
 				t.Fatal(err)
@@ -259,5 +260,19 @@ func TestListOfCollectionsIsLimited(t *testing.T) {
 	defer view.Close()
 	if err := export.Write(t.Context(), view, options(), transfer.NewWriter(io.Discard)); !fault.Is(err, fault.QueryTooCostly) {
 		t.Errorf("got %v, want %s", err, fault.QueryTooCostly)
+	}
+}
+
+func TestCollectionCreatedDuringExportIsOmitted(t *testing.T) {
+	view := populatedView(t)
+	at, _, err := export.WriteNext(t.Context(), view, options(), export.Checkpoint{}, transfer.NewWriter(io.Discard), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	at.NextCollection-- // The activities were created last.
+	var b strings.Builder
+	_, _, err = export.WriteNext(t.Context(), view, options(), at, transfer.NewWriter(&b), 8<<20)
+	if got := b.String(); err != nil || strings.Contains(got, `"published"`) || !strings.Contains(got, `"ann"`) {
+		t.Errorf("got error %v, want users but no activities in:\n%s", err, abbreviate(got))
 	}
 }
