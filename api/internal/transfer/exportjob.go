@@ -29,6 +29,7 @@ type exportTaskBody struct {
 	Only        string       `json:"Only"`
 	Credentials bool         `json:"Credentials"`
 	NoData      bool         `json:"NoData"`
+	Connections bool         `json:"Connections,omitempty"`
 	// Apps lists the applications to export. The parent task lists all of the job's applications,
 	// and each child task lists exactly one.
 	Apps []App `json:"Apps"`
@@ -76,7 +77,7 @@ func (h *Handlers) createExportTasks(ctx context.Context, task *entity.Task, bod
 		app := &body.Apps[body.Next]
 		child := exportTaskBody{
 			Access: body.Access, Prefix: body.Prefix, Job: body.Job, Only: body.Only, Credentials: body.Credentials, NoData: body.NoData,
-			Apps: []App{*app}, File: uint32(body.Next),
+			Connections: body.Connections, Apps: []App{*app}, File: uint32(body.Next),
 		}
 		id := exportTaskID(body.Job, child.File)
 		sealed, err := h.sealBody(id, &child)
@@ -130,7 +131,7 @@ func (h *Handlers) writeFile(ctx context.Context, task *entity.Task, body *expor
 	w := transfer.NewWriter(&content)
 	var done bool
 	err = withTaskView(host, func(v *storage.View) (err error) {
-		o := h.exportOptions(app, ExportOptions{Collection: body.Only, Credentials: body.Credentials, NoData: body.NoData}, time.Now())
+		o := h.exportOptions(app, ExportOptions{Collection: body.Only, Connections: body.Connections, Credentials: body.Credentials, NoData: body.NoData}, time.Now())
 		body.At, done, err = export.WriteNext(ctx, v, o, body.At, w, int64(h.cfg.FileBytes))
 		return err
 	})

@@ -142,7 +142,7 @@ func (h *Handlers) StartExport(ctx context.Context, jobReq JobRequest, body json
 		Kind: entity.JobExport, Target: targetOf(&a, prefix), Organization: organization, Application: application,
 		Collection: o.Collection, Files: uint32(len(apps)),
 	}
-	task := exportTaskBody{Access: a, Prefix: prefix, Job: jobReq.ID, Only: o.Collection, Credentials: o.Credentials, NoData: o.NoData, Apps: apps}
+	task := exportTaskBody{Access: a, Prefix: prefix, Job: jobReq.ID, Only: o.Collection, Connections: o.Connections, Credentials: o.Credentials, NoData: o.NoData, Apps: apps}
 	return h.start(jobReq, entity.Management, command.PutJob{Job: job, Files: files, Task: &command.NewTask{Kind: entity.TaskExport}}, &task)
 }
 
