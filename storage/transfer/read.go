@@ -110,6 +110,10 @@ func (r *Reader) Next() (*Line, error) {
 		line, err = parseLine(raw)
 	}
 	if err != nil {
+		// The lines after an unsupported header could be misinterpreted.
+		if r.source == Trellis && detectSource(raw) == Trellis {
+			r.broken = true
+		}
 		var f *fault.Error
 		if errors.As(err, &f) {
 			err = &fault.Error{Code: f.Code, Message: linePrefix(r.s.number) + f.Message, Cause: f.Cause}

@@ -349,3 +349,11 @@ func TestTransfersRejectInapplicableOptions(t *testing.T) {
 	w.fails(400, "one collection", "POST", imports, `{"collection":"items","replace":true,"properties":{}}`)
 	w.fails(400, "new entities", "POST", imports, `{"collection":"items","format":"csv","size":1,"replace":true}`)
 }
+
+func TestImportRejectsUnsupportedVersion(t *testing.T) {
+	t.Parallel()
+	w := newTestEnv(t)
+	for _, part := range []string{"entities", "edges"} {
+		w.fails(400, "version 99", "POST", "/management/orgs/acme/apps/shop/import?part="+part, `{"kind":"header","format":"trellis-export","version":99}`)
+	}
+}
