@@ -184,7 +184,12 @@ type Request struct {
 	Header http.Header // request headers; Post may modify the map
 	Body   []byte
 	Limit  int // maximum size of the response body, in bytes; 0 means MaxResponseBytes
+	// IgnoreBody limits the wait for the response body to drainTimeout, and ignores errors in it.
+	IgnoreBody bool
 }
+
+// drainTimeout limits the wait for a body that is read only so that the connection can be reused.
+const drainTimeout = 250 * time.Millisecond
 
 // Post sends the request and reads the response body up to the size limit. An error may contain the
 // URL; use [Describe] to report it.
@@ -215,8 +220,11 @@ func (c *Client) Post(ctx context.Context, r Request) (Response, error) {
 	if limit == 0 {
 		limit = MaxResponseBytes
 	}
+	if r.IgnoreBody {
+		defer time.AfterFunc(drainTimeout, cancel).Stop()
+	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)))
-	if err != nil {
+	if err != nil && !r.IgnoreBody {
 		return Response{}, fmt.Errorf("read response: %w", err)
 	}
 	return Response{Status: resp.StatusCode, Header: resp.Header, Body: body}, nil

@@ -154,7 +154,7 @@ func (s *Sender) Send(ctx context.Context, m Message) error {
 	header.Set("webhook-signature", signature)
 	var connected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
-	resp, err := client.Post(ctx, egress.Request{URL: m.URL, Header: header, Body: m.Body, Limit: maxResponseBytes})
+	resp, err := client.Post(ctx, egress.Request{URL: m.URL, Header: header, Body: m.Body, Limit: maxResponseBytes, IgnoreBody: true})
 	switch {
 	case err != nil && connected.Load():
 		return noResponseError(egress.Describe(err))

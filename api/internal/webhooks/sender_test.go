@@ -92,6 +92,19 @@ func TestLocalhost(t *testing.T) {
 	}
 }
 
+func TestStalledResponseBodyIsIgnored(t *testing.T) {
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	}))
+	defer receiver.Close()
+	s := NewSender(Config{Timeout: time.Minute, AllowLocalhost: true})
+	defer s.Close()
+	if err := s.Send(t.Context(), Message{URL: receiver.URL}); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestDeliveriesToOneHostDoNotWaitForEachOther(t *testing.T) {
 	const deliveries = MaxHooks + 1
 	var count atomic.Int32
