@@ -36,7 +36,8 @@ func (s *Server) backUp(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 	}
 	step := job.Keep()
 	every := s.cfg.Backups.Interval
-	if last != nil {
+	// Ignore a start in the future, which a clock that was ahead has recorded.
+	if last != nil && last.Started <= job.Now.Add(backupPollInterval).UnixMilli() {
 		if due := time.UnixMilli(last.Started).Add(every); job.Now.Before(due) {
 			step.NotBefore = earlier(due, job.Now.Add(backupPollInterval))
 			return step, nil

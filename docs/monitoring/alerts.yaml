@@ -215,12 +215,12 @@ groups:
           action: Find the last error with GET /system/tasks, fix the cause, and retry the task. See docs/operations/troubleshooting.md#background-tasks.
 
       - alert: TrellisBackupTooOld
-        expr: time() - max by (job) (trellis_backup_last_timestamp_seconds) > 1.5 * max by (job) (trellis_backup_interval_seconds)
+        expr: abs(time() - max by (job) (trellis_backup_last_timestamp_seconds)) > 1.5 * max by (job) (trellis_backup_interval_seconds)
         for: 30m
         labels: {severity: page}
         annotations:
           summary: The last successful backup started {{ $value | humanizeDuration }} ago.
-          meaning: Scheduled backups are failing, or take longer than the backup interval.
+          meaning: Scheduled backups are failing, or take longer than the backup interval. The alert also fires if a wrong clock dated the last backup that far in the future; correct the clock and restart the leader of partition 0.
           action: Check the last error in the details of GET /status, or all errors in the log of the leader of partition 0. In the meantime, take a manual backup with `trellis backup --out FILE`. See docs/operations/backup.md#scheduled-backups.
 
       - alert: TrellisClusterPaused

@@ -53,3 +53,21 @@ func TestIdleTasks(t *testing.T) {
 		stop()
 	})
 }
+
+func TestPeriodicTaskInTheFarFutureIsRescheduled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		defer w.Close()
+		kind := ExpireTokens()
+		id := PeriodicTaskID(kind.Name)
+		w.do(appPartition, entity.NoApp, command.PutTask{Task: command.NewTask{
+			ID: id, Kind: kind.Name, Priority: entity.Idle, NotBefore: time.Now().AddDate(1, 0, 0).UnixMilli(),
+		}})
+		_, stop := w.run(pollRarely, kind)
+		defer stop()
+		waittest.Pass(time.Minute)
+		if task, _ := w.task(appPartition, id); task.NotBefore > time.Now().Add(maxPeriod).UnixMilli() {
+			t.Errorf("the task was not rescheduled: %+v", task)
+		}
+	})
+}

@@ -21,6 +21,10 @@ import (
 // lowMemoryWorkers replaces Config.Workers while memory is low.
 const lowMemoryWorkers = 2
 
+// maxPeriod exceeds the interval of every periodic task. A new leader reschedules a periodic task
+// that is due later, because a clock that was ahead must have set its due time.
+const maxPeriod = 25 * time.Hour
+
 // Runner runs the background tasks of the partitions led by a node.
 type Runner struct {
 	cfg     Config
@@ -483,7 +487,7 @@ func (r *Runner) ensurePeriodicTasks(l *partitionState, now time.Time, protocol 
 		if !k.isPeriodicIn(l.partition) || k.Protocol > protocol {
 			continue
 		}
-		known, err := r.taskExists(l.partition, PeriodicTaskID(k.Name))
+		task, known, err := r.lookUpTask(l.partition, PeriodicTaskID(k.Name))
 		if err == nil && !known {
 			_, err = r.host.ProposeIn(l.ctx, l.partition, command.Command{
 				Request: requestID("own", PeriodicTaskID(k.Name), now.UnixMilli(), uint64(l.partition)),
@@ -491,6 +495,12 @@ func (r *Runner) ensurePeriodicTasks(l *partitionState, now time.Time, protocol 
 				Op: command.PutTask{Task: command.NewTask{
 					ID: PeriodicTaskID(k.Name), Kind: k.Name, Priority: entity.Idle, NotBefore: now.Add(k.Delay).UnixMilli(),
 				}},
+			})
+		} else if err == nil && task.State == entity.TaskReady && task.NotBefore > now.Add(k.Delay+maxPeriod).UnixMilli() {
+			_, err = r.host.ProposeIn(l.ctx, l.partition, command.Command{
+				Request: requestID("reschedule", task.ID, now.UnixMilli(), uint64(l.partition)),
+				App:     entity.NoApp,
+				Op:      command.ScheduleTask{ID: task.ID, NotBefore: now.UnixMilli()},
 			})
 		}
 		if err != nil {
@@ -503,16 +513,16 @@ func (r *Runner) ensurePeriodicTasks(l *partitionState, now time.Time, protocol 
 	return true
 }
 
-func (r *Runner) taskExists(p entity.Partition, id entity.ID) (known bool, err error) {
+func (r *Runner) lookUpTask(p entity.Partition, id entity.ID) (task entity.Task, known bool, err error) {
 	view, err := r.host.View(p)
 	if err != nil {
-		return false, err
+		return task, false, err
 	}
-	_, known, err = tables.Tasks.Get(view, id)
+	task, known, err = tables.Tasks.Get(view, id)
 	if closed := view.Close(); err == nil {
 		err = closed
 	}
-	return known, err
+	return task, known, err
 }
 
 // PeriodicTaskID returns the ID of the periodic task of the given kind. See [Kind.EveryPartition]
