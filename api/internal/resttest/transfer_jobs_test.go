@@ -357,3 +357,14 @@ func TestImportRejectsUnsupportedVersion(t *testing.T) {
 		w.fails(400, "version 99", "POST", "/management/orgs/acme/apps/shop/import?part="+part, `{"kind":"header","format":"trellis-export","version":99}`)
 	}
 }
+
+func TestStoreExportOfCollectionIncludesConnections(t *testing.T) {
+	t.Parallel()
+	w := newStoreEnv(t, 1<<20)
+	w.in("shop", "POST", "/items", `[{"name":"a"},{"name":"b"}]`)
+	w.in("shop", "POST", "/items/a/likes/items/b", "")
+	w.runExport("/apps/shop/collection/items/export?connections=true", bucketName+"/one")
+	if got := fmt.Sprint(w.files("one/")); !strings.Contains(got, `"likes"`) {
+		t.Errorf("the export lacks the connection: %s", got)
+	}
+}
