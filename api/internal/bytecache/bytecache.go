@@ -14,7 +14,7 @@ type Cache[K comparable, V any] struct {
 
 	mu struct {
 		sync.Mutex
-		entries *simplelru.LRU[K, entry[V]]
+		entries simplelru.LRUCache[K, entry[V]]
 		bytes   int
 	}
 }

@@ -37,8 +37,16 @@ func principalWeight(p *auth.Principal) int {
 const idBytes = 16
 
 // cache stores a bounded number of values, each with the version at which it was read. A value is
-// valid only while that version is current.
-type cache[K comparable, V any] struct {
+// valid only while that version is current. It is an interface because every package that can reach
+// a generic type compiles its methods again; see decision 0159.
+type cache[K comparable, V any] interface {
+	get(k K) (value V, version uint64, ok bool)
+	put(k K, v V, version uint64)
+	putWeighted(k K, v V, version uint64, weight int)
+}
+
+// mapCache implements [cache].
+type mapCache[K comparable, V any] struct {
 	max int
 	mu  struct {
 		sync.RWMutex
@@ -53,14 +61,14 @@ type cached[V any] struct {
 	weight  int
 }
 
-func newCache[K comparable, V any](max int) *cache[K, V] {
-	c := &cache[K, V]{max: max}
+func newCache[K comparable, V any](max int) *mapCache[K, V] {
+	c := &mapCache[K, V]{max: max}
 	c.mu.entries = make(map[K]cached[V])
 	return c
 }
 
 // get returns the cached value for k and the version at which it was read.
-func (c *cache[K, V]) get(k K) (value V, version uint64, ok bool) {
+func (c *mapCache[K, V]) get(k K) (value V, version uint64, ok bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	e, ok := c.mu.entries[k]
@@ -71,11 +79,11 @@ func (c *cache[K, V]) get(k K) (value V, version uint64, ok bool) {
 // version before opening the view from which it reads the value. This order ensures that a
 // concurrent change can at worst invalidate the entry early, and never makes a stale entry appear
 // valid.
-func (c *cache[K, V]) put(k K, v V, version uint64) { c.putWeighted(k, v, version, 0) }
+func (c *mapCache[K, V]) put(k K, v V, version uint64) { c.putWeighted(k, v, version, 0) }
 
 // putWeighted is like put but for values that vary in size. It evicts random entries until the new
 // entry fits within both the count limit and the weight limit.
-func (c *cache[K, V]) putWeighted(k K, v V, version uint64, weight int) {
+func (c *mapCache[K, V]) putWeighted(k K, v V, version uint64, weight int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.weight += weight - c.mu.entries[k].weight

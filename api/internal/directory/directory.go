@@ -59,16 +59,16 @@ type Directory struct {
 	patching  *fairshare.Queue // ensures that only one update of each record is in progress on this node; see AdmitPatch
 	compiling *fairshare.Queue // limits how many large sets of permissions are compiled at a time
 
-	organizations *cache[string, *Organization]
-	applications  *cache[route, *Application]
-	numbers       *cache[entity.AppID, entity.ID]
-	tokens        *cache[[32]byte, session]
-	clients       *cache[[32]byte, *auth.Principal]
-	grantees      *cache[callerIn, granteeList]
-	grants        *cache[grantee, granteePermissions]
-	seeded        *cache[entity.AppID, struct{}]
-	warned        *cache[entity.AppID, struct{}]
-	usages        *cache[[32]byte, *tokenUsage]
+	organizations cache[string, *Organization]
+	applications  cache[route, *Application]
+	numbers       cache[entity.AppID, entity.ID]
+	tokens        cache[[32]byte, session]
+	clients       cache[[32]byte, *auth.Principal]
+	grantees      cache[callerIn, granteeList]
+	grants        cache[grantee, granteePermissions]
+	seeded        cache[entity.AppID, struct{}]
+	warned        cache[entity.AppID, struct{}]
+	usages        cache[[32]byte, *tokenUsage]
 
 	uses chan pendingUse // see [Directory.StartRecordingUses]
 }

@@ -125,10 +125,14 @@ func (t Type[T]) Update(store Store, app entity.AppID, key string, change func(*
 // Delete deletes a record, and reports whether it existed. From protocol 12, it also returns true
 // if an earlier attempt with the request's idempotency key has deleted the record.
 func (t Type[T]) Delete(store Store, app entity.AppID, key string) (existed bool, err error) {
+	return t.spec.delete(store, app, key, new(T))
+}
+
+func (s spec) delete(store Store, app entity.AppID, key string, value any) (existed bool, err error) {
 	out, err := swap(store, app, func() ([]command.RecordChange, error) {
-		r, err := t.Get(store, app, key)
-		existed = r.Exists()
-		return []command.RecordChange{r.Remove()}, err
+		h, err := s.get(store, app, key, value)
+		existed = h.Exists()
+		return []command.RecordChange{h.Remove()}, err
 	})
 	return existed || out.Handled > 0, err
 }
