@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/functions"
 	"github.com/trellisdb/trellis/api/internal/wire"
 )
 
@@ -46,9 +47,12 @@ func TestReservedWords(t *testing.T) {
 }
 
 func TestCallsAreClassifiedAsTheyAreRouted(t *testing.T) {
-	reserved := featureTables().reserved
+	routes, err := new(Server).newTables(&Parts{Routes: new(functions.Service).Routes()})
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, word := range []string{"_functions", "_FUNCTIONS", "_funct\u0130ons", "_function\u017f"} {
-		path, _ := reserved.tablePath([]string{word, "f"}, "POST")
+		path, _ := routes.reserved.tablePath([]string{word, "f"}, "POST")
 		if got := wire.MayCallFunction([]string{"acme", "shop", word, "f"}); got != (path != nil) {
 			t.Errorf("%s: MayCallFunction returns %t, but the route is %q", word, got, path)
 		}

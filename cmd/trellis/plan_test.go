@@ -102,7 +102,7 @@ func TestDuplicatesStopADeploymentBeforeItsFirstChange(t *testing.T) {
 		t.Errorf("the rejected deployment changed the settings to %s", config)
 	}
 	f.request(200, "PUT", f.App+"/listings/last", `{"size":2}`)
-	f.expect(`for duplicates.*ok$`, "deploy")
+	f.expect(`for duplicates.*ok$`, "deploy", "--yes")
 	if out := f.run(t.Context(), "diff"); strings.Contains(out, "duplicates") {
 		t.Errorf("an existing key was checked again: %s", out)
 	}
