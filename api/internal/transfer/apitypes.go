@@ -58,13 +58,17 @@ type exportParams struct {
 	Data bool `json:"data,omitempty" doc:"if false, omit the files of entities"`
 }
 
-type downloadParams struct {
+type appExportParams struct {
 	exportParams
+	Connections bool `json:"connections,omitempty" doc:"also export the connections of the collection, unless the format is json or csv"`
+}
+
+type downloadParams struct {
+	appExportParams
 	csvOptions
-	Collection  string `json:"collection,omitempty" doc:"export only this collection"`
-	Format      string `json:"format,omitempty" enum:"zip,ndjson,json,csv" doc:"json and csv contain only the entities of one collection"`
-	Connections bool   `json:"connections,omitempty" doc:"with zip or ndjson, also export the connections of the collection"`
-	QL          string `json:"ql,omitempty" doc:"with json or csv, the query that selects the entities"`
+	Collection string `json:"collection,omitempty" doc:"export only this collection"`
+	Format     string `json:"format,omitempty" enum:"zip,ndjson,json,csv" doc:"json and csv contain only the entities of one collection"`
+	QL         string `json:"ql,omitempty" doc:"with json or csv, the query that selects the entities"`
 }
 
 type importParams struct {

@@ -38,7 +38,7 @@ func (h *Handlers) Routes() []route.Route {
 		Pattern: "POST " + route.App + "/export", Aliases: []string{route.App + "/collection/{collection}/export"},
 		Handle: h.exportToStore, Needs: route.Registry, Allow: route.Members | route.APIKeys, Audit: "export.create",
 		Doc:    "Exports an application, or one collection, to an object store, in the background.",
-		Params: exportParams{}, Request: storeRequest{}, Response: startedExport{}, Status: 202, Example: storeBody,
+		Params: appExportParams{}, Request: storeRequest{}, Response: startedExport{}, Status: 202, Example: storeBody,
 	}, {
 		Pattern: "GET " + route.App + "/imports", Handle: h.listImports, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
@@ -126,7 +126,6 @@ func (h *Handlers) exportApplication(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.Connections = o.Collection != "" && c.Req.Query("connections") == "true"
 	return h.Export(c.Req, c.Req.App, o)
 }
 
@@ -141,7 +140,7 @@ func parseExportOptions(c *route.Call, collection string) (o ExportOptions, err 
 	if err != nil {
 		return o, err
 	}
-	o.Collection = t.Collection
+	o.Collection, o.Connections = t.Collection, c.Req.Query("connections") == "true"
 	return o, nil
 }
 
