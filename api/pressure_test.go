@@ -59,7 +59,13 @@ func TestLighterClientsAreShedOnlyIfPressureLasts(t *testing.T) {
 			ts.dialTCP(byte(1 + host))
 		}
 	}
-	waittest.Until(t, "all are accepted", func() bool { return ts.open.Used() == 410+lowMemoryConns })
+	waittest.Until(t, "all are accepted", func() bool {
+		listed := 0 // A connection takes its slot in ts.open before it is listed.
+		for range ts.sockets.open.Range {
+			listed++
+		}
+		return listed == 410+lowMemoryConns
+	})
 	tolerated, closed := float64(lightLoad), make([]uint64, 200)
 	for i := range closed {
 		tolerated, closed[i] = ts.sockets.shed(tolerated)
