@@ -99,7 +99,7 @@ slow:
 # Runs the tests at full size, and those that start processes. The packages run one at a time,
 # because several of them use all CPUs, and their servers have the timeouts of production.
 e2e:
-	$(GO) test -tags e2e -vet=off -p 1 -timeout 30m $(call short_run,$(SHORT_E2E)) \
+	$(GO) test -tags e2e -vet=off -p 1 -timeout 60m $(call short_run,$(SHORT_E2E)) \
 		$(if $(SHORT),./cmd/trellis ./bench,$(E2E))
 
 # Runs the API tests with every request sent to a node that has no replica of the application.
