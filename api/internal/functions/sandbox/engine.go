@@ -44,7 +44,8 @@ type Engine struct {
 	slots     *fairshare.Queue // rotates among organizations
 	instances atomic.Int64
 	closed    atomic.Bool
-	warnOnce  sync.Once
+	compiling sync.Once
+	compiled  chan struct{}  // closed once compileOnce no longer blocks
 	loads     sync.WaitGroup // goroutines that load programs, which start while mu is held
 
 	// mu guards the following fields, and the cached state of every program and organization.
@@ -69,6 +70,7 @@ func New(config Config) (*Engine, error) {
 		config.Log = slog.Default()
 	}
 	e := &Engine{config: config, pool: fairshare.NewPool(config.Memory), slots: fairshare.NewQueue(config.Slots, maxWaiters), orgs: map[entity.ID]*organization{}}
+	e.compiled = make(chan struct{})
 	if config.Metrics == nil {
 		return e, nil
 	}

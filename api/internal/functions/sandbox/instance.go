@@ -48,6 +48,33 @@ func compileOnce() (*compiledModule, error) {
 	return compilation.module, compilation.err
 }
 
+// awaitCompilation waits until compileOnce has finished, successfully or not. The compilation takes
+// seconds and cannot be interrupted, so it must not run on the goroutine of a request.
+func (e *Engine) awaitCompilation(ctx context.Context) error {
+	e.mu.Lock()
+	closed := e.closed.Load()
+	if !closed {
+		e.compiling.Do(func() { e.loads.Go(e.compile) })
+	}
+	e.mu.Unlock()
+	if closed {
+		return ErrClosed
+	}
+	select {
+	case <-e.compiled:
+		return nil
+	case <-ctx.Done():
+		return waitError(ctx)
+	}
+}
+
+func (e *Engine) compile() {
+	defer close(e.compiled)
+	if module, err := compileOnce(); err == nil && module.interpreted {
+		e.config.Log.Warn("executable memory is unavailable, so functions run about 50 times slower; remove MemoryDenyWriteExecute from the systemd unit")
+	}
+}
+
 func compileEngine() (c *compiledModule, err error) {
 	defer func() {
 		if p := recover(); p != nil {

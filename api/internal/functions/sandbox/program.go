@@ -225,14 +225,8 @@ func (p *Program) cachedImage() (*image, error) {
 
 // prepareLoad gives r an instance and the bundle.
 func (p *Program) prepareLoad(ctx context.Context, r *Run) error {
-	module, err := compileOnce()
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrInternal, err)
-	}
-	if module.interpreted {
-		p.engine.warnOnce.Do(func() {
-			p.engine.config.Log.Warn("executable memory is unavailable, so functions run about 50 times slower; remove MemoryDenyWriteExecute from the systemd unit")
-		})
+	if err := p.engine.awaitCompilation(ctx); err != nil {
+		return err
 	}
 	// Wait for memory first, so that a waiting load does not hold a bundle.
 	if err := r.instantiate(ctx, initialMemory); err != nil {

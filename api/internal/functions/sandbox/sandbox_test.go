@@ -88,6 +88,20 @@ func evaluate(p *Program, cpu time.Duration, code string) (string, error) {
 	return out.String(), err
 }
 
+func TestStartStopsWaitingForTheCompilation(t *testing.T) {
+	e := newEngine(t, 64<<20)
+	e.compiling.Do(func() {}) // The compilation never finishes.
+	p := e.NewProgram(Source{Library: testLibrary, Bundle: func(context.Context) (Bundle, error) {
+		return Bundle{}, errors.New("the load started before the compilation finished")
+	}})
+	defer p.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer cancel()
+	if _, err := p.Start(ctx, Options{}); !errors.Is(err, ErrOverloaded) {
+		t.Errorf("got %v, want %v", err, ErrOverloaded)
+	}
+}
+
 func TestEngineIsPinned(t *testing.T) {
 	if got := fmt.Sprintf("%x", sha256.Sum256(engineWasm)); got != "4dc2ff0d041a35fa89e2b08158c4fd4b625aafd134a297eb8da33a99f776ee21" {
 		t.Errorf("checksum is %s", got)
