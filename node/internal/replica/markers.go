@@ -22,7 +22,7 @@ const baseRetainedLogBytes = 1 << 30
 // the log. It does nothing if no entries have been applied since the last marker. The marker is
 // postponed while a follower is receiving a snapshot or catching up afterward, because truncation
 // would force the follower to fetch another snapshot. It is also postponed while a committed
-// membership change has not been applied.
+// membership change has not been applied, and during a leadership transfer.
 func (r *Replica) Mark() error { return r.snaps.Mark(r.markNow) }
 
 func (r *Replica) markNow() error {
@@ -46,7 +46,8 @@ func (r *Replica) markNow() error {
 	}
 	switch err := r.raft.Snapshot().Error(); {
 	case err == nil, errors.Is(err, raft.ErrNothingNewToSnapshot):
-	case strings.HasPrefix(err.Error(), "cannot take snapshot now"): // hashicorp/raft has no sentinel error for this.
+	case errors.Is(err, raft.ErrLeadershipTransferInProgress),
+		strings.HasPrefix(err.Error(), "cannot take snapshot now"): // hashicorp/raft has no sentinel error for this.
 		return nil
 	default:
 		return fmt.Errorf("partition %d: create snapshot marker at index %d: %w", r.cfg.Partition, index, err)
