@@ -110,7 +110,8 @@ func TestExportFromThePast(t *testing.T) {
 
 		// A copy of the store has no writer, so any change would come from the commands.
 		{command: `cp -r store copy 2> /dev/null; cluster=$(ls copy | sed -n 's/^log-//p')
-			mkdir copy/log-00000000-0000-1000-8000-000000000001; ls -lR --full-time copy > before.txt
+			other=copy/log-00000000-0000-1000-8000-000000000001; mkdir $other; touch $other/segment
+			ls -lR --full-time copy > before.txt
 			trellis backup list --from copy 2>&1 | head -n 1
 			trellis restore --from copy --cluster $cluster --at $at --data-dir restored 2>&1 | grep -c -e 'revocations' -e '^partition'
 			body --from copy --cluster $cluster --at $at --credentials | diff whole.txt -

@@ -65,7 +65,9 @@ func TestRoutesOnEveryNode(t *testing.T) {
 	}
 	for _, r := range tables {
 		pattern, data := strings.CutSuffix(r.Pattern, "/{path:*}")
-		data = data || strings.HasPrefix(pattern, "/client.") || strings.HasPrefix(pattern, "/portal")
+		for _, public := range []string{"/client.", "/offline.js", "/portal", "/docs"} {
+			data = data || strings.HasPrefix(pattern, public)
+		}
 		routes = append(routes, route{r.Method, rest.ReplaceAllString(known.Replace(pattern), unknownID), data}, route{r.Method, rest.ReplaceAllString(pattern, "nope"), data})
 	}
 	for _, path := range []string{"", "/items", "/items/nope", "/items/" + unknownID, "/users/lee/likes", "/roles/guest/permissions", "/counters", "/events", "/queues", "/status"} {
