@@ -88,7 +88,8 @@ func (t *socketTable) shed(tolerated float64) (next float64, closed uint64) {
 		next = max(next, loads[c.client]*3/4)
 	}
 	for key := range t.open.Range {
-		if c := key.(*socket); loads[c.client] > next && c.Close() == nil {
+		if c := key.(*socket); loads[c.client] > next {
+			_ = c.Close() // It fails if a canceled handshake closes the connection first.
 			closed++
 		}
 	}
