@@ -53,7 +53,7 @@ const (
 	UnexpectedEntityType    Code = "unexpected_entity_type"           // the entity has a different type than the request expects
 	EntityTooLarge          Code = "entity_too_large"                 // the entity exceeds a size limit
 	ForbiddenOperation      Code = "forbidden_service_operation"      // the operation is not allowed on this resource
-	CollectionNotFound      Code = "collection_not_found"             // the collection does not exist, and users may not create it
+	CollectionNotFound      Code = "collection_not_found"             // the collection does not exist, and the request cannot create it
 	InvalidReference        Code = "invalid_reference"                // the target of a reference is missing, unreadable or does not match
 	EntityReferenced        Code = "entity_referenced"                // another entity's reference prevents the deletion or change
 	LastAdmin               Code = "last_admin"                       // the request would leave a team without an admin

@@ -350,6 +350,22 @@ func TestTransfersRejectInapplicableOptions(t *testing.T) {
 	w.fails(400, "new entities", "POST", imports, `{"collection":"items","format":"csv","size":1,"replace":true}`)
 }
 
+func TestExportOfMissingCollectionFails(t *testing.T) {
+	t.Parallel()
+	w := newStoreEnv(t, 1<<20)
+	w.in("shop", "POST", "/items", `{"name":"a"}`)
+	w.in("shop", "DELETE", "/items/a", "")
+	for _, format := range []string{"zip", "ndjson"} {
+		path := "/acme/shop/export?format=" + format + "&collection="
+		w.fails(404, "collection imets not found", "GET", path+"imets", "")
+		w.must("GET", path+"items", w.Admin, "")   // It exists, but is empty.
+		w.must("GET", path+"folders", w.Admin, "") // It is built in.
+	}
+	if job := w.runExport("/apps/shop/collection/imets/export", bucketName+"/one"); job["state"] != "FAILED" {
+		t.Errorf("got job %v, want the state FAILED", job)
+	}
+}
+
 func TestImportRejectsUnsupportedVersion(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)

@@ -52,6 +52,10 @@ func (o ExportOptions) For(app App, at time.Time, settings Settings, objects exp
 func (h *Handlers) Export(req *wire.Request, app *wire.Application, o ExportOptions) (*wire.Response, error) {
 	return h.streamResponse(req, app, func(view *storage.View) (exportFile, error) {
 		options := h.exportOptions(App{app.Number, app.ID, app.OrganizationName + "/" + app.Name}, o, req.Time())
+		// Check before streaming starts, while an error can still have an HTTP status.
+		if err := options.Check(view); err != nil {
+			return exportFile{}, err
+		}
 		lines := func(ctx context.Context, w io.Writer) error {
 			return export.Write(ctx, view, options, transfer.NewWriter(w))
 		}

@@ -79,6 +79,22 @@ type Checkpoint struct {
 	NextCollection entity.CollectionID `json:"nextCollection,omitempty"`
 }
 
+// Check returns a CollectionNotFound error if o selects a collection that does not exist, because
+// a misspelled name would otherwise produce an empty export. Built-in collections always exist.
+func (o *Options) Check(v *storage.View) error {
+	if o.Only == "" {
+		return nil
+	}
+	if typ, err := schema.Of(o.Only); err != nil || typ.Default {
+		return err
+	}
+	c, exists, err := storage.ReadCollection(v, o.App, o.Only)
+	if err == nil && (!exists || c.Dropped) {
+		err = fault.New(fault.CollectionNotFound, "collection %s not found", o.Only)
+	}
+	return err
+}
+
 // Write writes a complete export to w as a single file. It stops at the first read or write error.
 func Write(ctx context.Context, v *storage.View, o Options, w *transfer.Writer) error {
 	_, _, err := WriteNext(ctx, v, o, Checkpoint{}, w, math.MaxInt64)
@@ -89,6 +105,9 @@ func Write(ctx context.Context, v *storage.View, o Options, w *transfer.Writer) 
 // file has reached approximately maxBytes. It returns the checkpoint for the next file and reports
 // whether the export is complete.
 func WriteNext(ctx context.Context, v *storage.View, o Options, at Checkpoint, w *transfer.Writer, maxBytes int64) (next Checkpoint, done bool, err error) {
+	if err := o.Check(v); err != nil {
+		return at, false, err
+	}
 	e := &exporter{ctx: ctx, view: v, Options: o, w: w, at: at, maxBytes: maxBytes}
 	if e.EdgeBatchSize == 0 {
 		e.EdgeBatchSize = 100_000
