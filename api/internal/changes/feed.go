@@ -448,7 +448,9 @@ func (f *feed) computeFingerprint(scopes []*query.Scope) (p fingerprint) {
 func (f *feed) computeSharingKey() fingerprint {
 	b := binary.AppendVarint(slices.Clone(f.fingerprint[:]), int64(bits.Len(uint(max(freeBytes, f.parsed+f.compiled)-1))))
 	for i, s := range f.scopes {
-		b = s.Basis().AppendKey(b)
+		// A rule that is true for a member leaves no trace in the fingerprint, but only a subscriber
+		// group that uses memberships is dissolved when they change.
+		b = strconv.AppendBool(s.Basis().AppendKey(b), s.UsesGroups())
 		for _, d := range s.Dependencies() {
 			b = d.Basis.AppendKey(b)
 		}

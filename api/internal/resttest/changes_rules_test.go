@@ -197,6 +197,35 @@ func TestRevokedAccessStopsDelivery(t *testing.T) {
 	}
 }
 
+// TestFormerMemberDoesNotShareAnAdministratorsStream uses a rule that is true for every entity, so
+// that a member and an administrator initially have the same result.
+func TestFormerMemberDoesNotShareAnAdministratorsStream(t *testing.T) {
+	_, admin := apitest.NewPrivateApp(t)
+	admin.OK("POST", "/users", `{"username":"ana","password":"ana-secret"}`)
+	admin.OK("POST", "/groups", `{"path":"moderators"}`)
+	admin.OK("POST", "/groups/moderators/users/ana", "")
+	admin.OK("POST", "/notes", `{"name":"first"}`)
+	admin.OK("PUT", "/notes/_settings", `{"rules":{"read":"${groups} = 'moderators'"}}`)
+	var member *stream
+	for _, r := range []*apitest.Rest{admin, admin.As(admin.Login(admin.App, "ana", "ana-secret"))} {
+		s := follow(r, "notes", "").stream()
+		defer func() { _ = s.body.Close() }()
+		for range 3 { // A stream joins a subscriber group once it has caught up.
+			admin.OK("POST", "/notes", `{}`)
+			s.readUntil(listResult(admin, "notes", ""))
+		}
+		member = s
+	}
+	admin.OK("DELETE", "/groups/moderators/users/ana", "")
+	before := len(member.rows)
+	admin.OK("POST", "/notes", `{"name":"secret"}`)
+	for len(member.rows) > 0 {
+		if !member.next() || len(member.rows) > before {
+			t.Fatalf("the former member has the result %v, want an empty one", member.rows)
+		}
+	}
+}
+
 // TestStreamsAreBounded verifies that the number of streams is limited and that streams close when
 // the server shuts down.
 func TestStreamsAreBounded(t *testing.T) {
