@@ -47,6 +47,7 @@ type endpointCall struct {
 	mayBeForged           bool // see [wire.Request.MayBeForged]
 	fromBrowser           bool
 	authorizationWithheld bool
+	otherWithheld         bool // whether the query, the form or a custom header had a credential
 	userAgent             string
 	warnings              []consoleLine // what was removed from the request and the response
 }
@@ -90,6 +91,10 @@ func (s *Service) serveEndpoint(req *wire.Request, d *deployed, f *entity.Functi
 	isOwnHeader := req.Principal.App == req.App.ID && !req.HasQuery("access_token") && !req.HasQuery("client_secret")
 	if err == nil && r.loop.redirects && call.authorizationWithheld && !isOwnHeader {
 		err = exceeded("an endpoint must not redirect a request whose Authorization header was withheld from it")
+	}
+	// A client also repeats its body and its other headers, and can send its URL as Referer.
+	if err == nil && r.loop.redirects && call.otherWithheld {
+		err = exceeded("an endpoint must not redirect a request whose credentials were withheld from it")
 	}
 	if err := r.finishRequest(req, result, err); err != nil {
 		return nil, err

@@ -116,6 +116,9 @@ func (f *requestFilter) withholds(part, text string) bool {
 	if decoded := wire.DecodeParam(text); !f.hasCredential(text) && (decoded == text || !f.hasCredential(decoded)) {
 		return false
 	}
+	if part != "cookie" && part != "header authorization" {
+		f.call.otherWithheld = true
+	}
 	f.call.warn("withheld a %.64s that has an administrator's username or credentials, or a token of another application", part)
 	return true
 }

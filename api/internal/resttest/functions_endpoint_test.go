@@ -36,7 +36,13 @@ func TestEndpointCannotUseAnAdministratorsCredentials(t *testing.T) {
 export const away = endpoint({allow: 'anyone'}, () => new Response(null, {status: 307, headers: {Location: '/portal/api/management/orgs/other/users'}}))
 export const echo = endpoint((ctx, r) => new Response(JSON.stringify([r.url, [...r.headers]])))`)
 	for _, token := range []string{s.Super, s.admin, s.Other.Owner} {
-		for _, a := range []apitest.Result{s.inPortal(token, "away"), s.endpoint("POST", "away", "", "Authorization", "Bearer "+token)} {
+		for _, a := range []apitest.Result{
+			s.inPortal(token, "away"),
+			s.endpoint("POST", "away", "", "Authorization", "Bearer "+token),
+			s.endpoint("POST", "away", "", "X-Token", token),
+			s.endpoint("POST", "away?token="+token, ""),
+			s.endpoint("POST", "away", "access_token="+token, "Content-Type", "application/x-www-form-urlencoded"),
+		} {
 			if a.Status != http.StatusInternalServerError || a.Header.Get("Location") != "" {
 				t.Errorf("got %d %v", a.Status, a.Header)
 			}
