@@ -426,6 +426,10 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 		c.Req.ResetDeadline()
 	}
 	all, err := c.WithCreation(c.Type, op.Change.Create, op)
+	// Storing the chunks can take long enough for another client to add a file.
+	if err == nil && change.Create == nil && !op.Blob.IsZero() {
+		err = c.authorizePost(change.Target, in)
+	}
 	var out command.Outcome
 	if err == nil {
 		out, err = c.Propose(all)

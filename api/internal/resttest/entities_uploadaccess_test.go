@@ -2,9 +2,14 @@ package resttest_test
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"net/http"
+	"strings"
+	"sync/atomic"
 	"testing"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
 // TestAuthorizationIgnoresEncoding verifies that an upload cannot make a change that is denied to a
@@ -75,5 +80,31 @@ func TestSlowUploadCannotReplaceFile(t *testing.T) {
 	})))
 	if err != nil || status != 401 {
 		t.Errorf("slow upload: got %d, %v, want 401", status, err)
+	}
+}
+
+// TestStoringUploadCannotReplaceFile is like TestSlowUploadCannotReplaceFile, but adds the file
+// while the server is storing the chunks of the upload.
+func TestStoringUploadCannotReplaceFile(t *testing.T) {
+	var interrupt atomic.Pointer[func()]
+	s := newGatedShop(t, 256<<20, evaluators, func(context.Context, command.Command) error {
+		if f := interrupt.Swap(nil); f != nil {
+			(*f)()
+		}
+		return nil
+	})
+	s.rest("POST", "/roles/guest/permissions", `{"permission":"post:/orders/**"}`)
+	s.rest("POST", "/orders", `{"name":"o"}`)
+	s.rest("PUT", "/orders/_settings", `{"rules":{"read":"true","update":"true"}}`)
+	upload := func(body string) int {
+		return s.raw("POST", shopPath+"/orders/o", body, "Content-Type", "application/octet-stream").Status
+	}
+	interrupt.Store(new(func() {
+		if status := upload("first"); status != 200 {
+			t.Errorf("first upload: got %d, want 200", status)
+		}
+	}))
+	if status := upload(strings.Repeat("x", 1<<20)); status != 401 {
+		t.Errorf("overtaken upload: got %d, want 401", status)
 	}
 }
