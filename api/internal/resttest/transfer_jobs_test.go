@@ -366,6 +366,21 @@ func TestExportOfMissingCollectionFails(t *testing.T) {
 	}
 }
 
+func TestImportJobReportsWarnings(t *testing.T) {
+	t.Parallel()
+	w := newStoreEnv(t, 1<<20)
+	w.in("shop", "POST", "/cubes", `{"n":1}`)
+	w.runExport("/apps/shop/export", bucketName+"/all")
+	const functions = "/management/orgs/acme/apps/sandbox/functions"
+	w.must("PUT", functions, w.Admin, fmt.Sprintf(`{"code":%q}`, prelude+doubleCode))
+	waittest.Until(t, "the migration has finished", func() bool {
+		return strings.Contains(w.must("GET", functions+"/migrations", w.Admin, "").Body, `"state":"finished"`)
+	})
+	if _, files := w.runImport("sandbox", bucketName+"/all"); !strings.Contains(fmt.Sprint(files), "predates migration double") {
+		t.Errorf("got files %v, want a warning about the migration", files)
+	}
+}
+
 func TestImportRejectsUnsupportedVersion(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)

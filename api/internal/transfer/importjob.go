@@ -54,6 +54,17 @@ type importTaskBody struct {
 	Restores bool             `json:"Restores,omitempty"`
 	// Incomplete is true once any file has failed.
 	Incomplete bool `json:"Incomplete,omitempty"`
+	// Warnings holds the warnings of the batches so far, one per line.
+	Warnings string `json:"Warnings,omitempty"`
+}
+
+// addWarnings adds the warnings that are new, up to the size of a job's message.
+func (body *importTaskBody) addWarnings(warnings []string) {
+	for _, warning := range warnings {
+		if !strings.Contains(body.Warnings, warning) {
+			body.Warnings = fault.Truncate(strings.TrimPrefix(body.Warnings+"\n"+warning, "\n"), entity.MaxJobText)
+		}
+	}
 }
 
 // lastPhase returns the final phase of the task. It is valid once all entities have been imported.
@@ -121,7 +132,7 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 		return s, err
 	case body.Phase == body.lastPhase() && f.State != entity.JobFailed:
 		if f.State = entity.JobFinished; body.File == body.Files-1 {
-			if f.Message, err = finalWarnings(host, task.App); err != nil {
+			if f.Message, err = body.finalWarnings(host, task.App); err != nil {
 				return s, err
 			}
 		}
@@ -134,13 +145,13 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 }
 
 // finalWarnings returns the message for the last file of a job, with one warning per line.
-func finalWarnings(host background.Host, app entity.AppID) (message string, err error) {
-	err = withTaskView(host, func(v *storage.View) error {
+func (body *importTaskBody) finalWarnings(host background.Host, app entity.AppID) (string, error) {
+	err := withTaskView(host, func(v *storage.View) error {
 		warnings, err := unresolvedWarnings(v, app)
-		message = fault.Truncate(strings.Join(warnings, "\n"), entity.MaxJobText)
+		body.addWarnings(warnings)
 		return err
 	})
-	return message, err
+	return body.Warnings, err
 }
 
 // startFile moves the task to the beginning of the given file.
@@ -247,6 +258,7 @@ func (h *Handlers) importFile(ctx context.Context, task *entity.Task, host backg
 		return false, err
 	}
 	body.Export, body.Restores = o.export, body.Restores || o.export != nil
+	body.addWarnings(b.warnings)
 	if b.end && b.op == nil && len(b.rejected) == 0 {
 		return true, nil
 	}

@@ -318,7 +318,7 @@ func (p *planner) addAccess(b *batch, line *transfer.Line) error {
 		return err
 	}
 	return p.o.applySettings(line.Application, func(warning string) {
-		if p.o.batchSize != nil { // A background job does not store the warnings of its batches.
+		if p.o.batchSize != nil { // A background job reports a skipped setting as a failed line.
 			b.reject(line.Number, fault.New(fault.IllegalArgument, "%s", warning))
 		} else {
 			b.warnings = append(b.warnings, warning)
