@@ -43,6 +43,9 @@ func (s *Service) migrate(ctx context.Context, app *wire.Application) (none comm
 	if len(unfinished) == 0 || isStopped(stateOf(&unfinished[0].Value, d.number)) {
 		return command.ChangeCall{Change: command.FinishCall}, nil
 	}
+	if err := s.rewindOvertaken(ctx, app.Number, unfinished[1:]); err != nil {
+		return none, err
+	}
 	record := unfinished[0]
 	p := &record.Value
 	p.Started, p.Failure = cmp.Or(p.Started, time.Now().UnixMilli()), history.Failure{}
@@ -55,14 +58,34 @@ func (s *Service) migrate(ctx context.Context, app *wire.Application) (none comm
 		return none, err
 	}
 	p.Failure = r.stepFailure()
-	change, err := record.Put()
-	if err == nil {
-		_, err = cluster.Do(ctx, s.parts.Cluster, command.Unrestricted(), app.Number, records.Change(change))
-	}
-	if err == nil {
+	if err = s.putProgress(ctx, app.Number, record); err == nil {
 		s.migrations.WithLabelValues(stateFailed).Inc()
 	}
 	return none, err
+}
+
+// rewindOvertaken returns the waiting migrations that have changed nothing to their first entity,
+// because they must see the results of the migration that has overtaken them.
+func (s *Service) rewindOvertaken(ctx context.Context, app entity.AppID, waiting []history.Record) error {
+	for _, record := range waiting {
+		p := &record.Value
+		if p.Cursor == 0 || p.HasEffect() {
+			continue
+		}
+		p.Cursor, p.Processed = 0, 0
+		if err := s.putProgress(ctx, app, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Service) putProgress(ctx context.Context, app entity.AppID, record history.Record) error {
+	change, err := record.Put()
+	if err == nil {
+		_, err = cluster.Do(ctx, s.parts.Cluster, command.Unrestricted(), app, records.Change(change))
+	}
+	return err
 }
 
 // commitStep attempts a step until it commits. The commit compares the revision of the migration's

@@ -96,6 +96,18 @@ export const hook = before('cubes', () => { throw new Rejection('no') }), trigge
 	}
 }
 
+func TestOvertakenMigrationStartsAgain(t *testing.T) {
+	s := newShop(t, evaluators)
+	s.createCubes(3)
+	const late = `export const late = migration({collection: 'cubes'}, (ctx, e) => {
+		if (e.m) e.n += e.m; else if (e.name == 'c2') throw new Error('no m') })`
+	s.deploy(evaluators + late)
+	s.migrated("late failed 0/2")
+	s.deploy(evaluators + `export const early = migration({collection: 'cubes'}, (ctx, e) => { e.m = 10 });` + late)
+	s.migrated("early finished 3/3, late finished 3/3")
+	s.cubesTotal(33)
+}
+
 func TestMigrationKeepsConcurrentWrites(t *testing.T) {
 	s := newSteppedShop(t, func(s *shop, step int64) error {
 		switch step {
