@@ -180,6 +180,7 @@ type migratedCollection struct {
 	Collection                  string
 	Processed, Changed, Invalid uint64
 	Violations                  []struct{ UUID, Reason string }
+	RemovesProperties           bool
 }
 
 // dryRunMigrations runs the unfinished migrations of b without writing, or the deployed ones if b
@@ -206,6 +207,7 @@ func (c *functionsClient) dryRunMigrations(ctx context.Context, stderr io.Writer
 		if n := len(plan.Collections); n > 0 && plan.Collections[n-1].Collection == page.Collection {
 			sum := &plan.Collections[n-1]
 			sum.Processed, sum.Changed, sum.Invalid = sum.Processed+page.Processed, sum.Changed+page.Changed, sum.Invalid+page.Invalid
+			sum.RemovesProperties = sum.RemovesProperties || page.RemovesProperties
 			sum.Violations = append(sum.Violations, page.Violations...)
 			sum.Violations = sum.Violations[:min(len(sum.Violations), shownMigrationViolations)]
 		} else if page.Collection != "" {

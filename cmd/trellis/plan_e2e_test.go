@@ -215,7 +215,7 @@ func TestProjectRenameKeepsProtections(t *testing.T) {
 		}
 		f.proxy.ServeHTTP(w, r)
 	})
-	f.expect(`^[^!]*rename is declared before first[^!]*! collections.listings: the new rules[^!]*interrupted`, "deploy", "--yes")
+	f.expect(`^[^!]*rename is declared before first[^!]*! collections.listings: the default of cost1[^!]*! collections.listings: the new rules[^!]*interrupted`, "deploy", "--yes")
 	if a, err := f.Do("GET", f.App+"/listings/a", "", ""); err != nil || a.Status != 200 || strings.Contains(a.Body, "cost0") {
 		t.Errorf("guest read: got %v %s", err, a.Body)
 	}
@@ -225,7 +225,7 @@ func TestProjectRenameKeepsProtections(t *testing.T) {
 		}
 	}
 	f.intercept.Store(nil)
-	f.expect(`^[^!]*rename changed 2 of 2[^!]*ok$`, "deploy", "--yes")
+	f.expect(`^[^!]*! collections.listings: the default of cost1[^!]*rename changed 2 of 2[^!]*ok$`, "deploy", "--yes")
 	f.expect(`ok$`, "diff")
 	f.request(400, "POST", f.App+"/listings", `{"sku1":"x"}`)
 }

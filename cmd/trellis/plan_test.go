@@ -108,6 +108,50 @@ func TestDuplicatesStopADeploymentBeforeItsFirstChange(t *testing.T) {
 	}
 }
 
+// writeRename adds a migration that renames price to amount, as in the guide.
+func (f *deployFixture) writeRename() {
+	f.write("functions/index.ts", `import { migration } from 'trellis'
+export const rename = migration({ collection: 'listings' }, (ctx, { price, ...rest }) => ({ amount: price, ...rest }))`)
+}
+
+func TestNewDefaultDoesNotReplaceARenamedValue(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeSchema("{required: [price]}", "    defaults: {price: 0}")
+	f.expect(`ok$`, "deploy")
+	f.request(200, "POST", f.App+"/listings", `{}`)
+	f.writeSchema("{required: [amount]}", "    defaults: {amount: 0}")
+	f.writeRename()
+	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == "PUT" && r.URL.Path == deployedApp+"/functions" { // The transition has started.
+			f.request(200, "POST", f.App+"/listings", `{"name":"old","price":900}`)
+		}
+		f.proxy.ServeHTTP(w, r)
+	})
+	f.expect(`the default of amount applies only after.*changed 2 of 2.*ok$`, "deploy", "--yes")
+	for name, want := range map[string]string{"old": `"amount":900`, "new": `"amount":0`} {
+		if got := f.request(200, "PUT", f.App+"/listings/"+name, `{}`); !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestSequenceCannotStartDuringAMigration(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeSchema("{}", "    sequences: {price: {}}")
+	f.expect(`ok$`, "deploy")
+	f.request(200, "POST", f.App+"/listings", `[{},{}]`)
+	f.writeRename()
+	f.writeSchema("{}", "    sequences: {amount: {}}")
+	f.expect(`failed: .*sequences.* deploy the migration first$`, "deploy", "--yes")
+	f.writeSchema("{}", "")
+	f.expect(`changed 2 of 2.*ok$`, "deploy", "--yes")
+	f.writeSchema("{}", "    sequences: {amount: {}}")
+	f.expect(`ok$`, "deploy")
+	if got := f.request(200, "POST", f.App+"/listings", `{}`); !strings.Contains(got, `"amount":3`) {
+		t.Errorf("got %s, want the number 3", got)
+	}
+}
+
 func TestInvalidatingSchemaNeedsConfirmation(t *testing.T) {
 	f := newDeployFixture(t)
 	f.request(200, "POST", f.App+"/listings", `[{"name":"a","price":1},{"price":2,"amount":2},{}]`)

@@ -105,6 +105,9 @@ func (d *deployment) planMigrations(ctx context.Context) error {
 	}
 	plan.print(d.cmd.OutOrStdout())
 	for _, c := range plan.Collections {
+		if err := d.checkSequences(c); err != nil {
+			return err
+		}
 		found := d.config.invalidatedIn(c.Collection)
 		found.Compared, found.Count, found.First = c.Processed, c.Invalid, c.Violations
 		if c.Invalid > 0 && c.Changed > 0 {
@@ -123,7 +126,18 @@ func (d *deployment) planMigrations(ctx context.Context) error {
 	// An editor can save a half-written migration, which would change the data irreversibly.
 	d.risky = d.risky || d.unattended
 	d.checkMigrationOrder()
-	return d.planTransition(ctx, pending)
+	return d.planTransition(ctx, pending, plan.Collections)
+}
+
+// checkSequences returns an error if a sequence would start while a migration changes its
+// collection. Its counter would ignore the numbers that the migration has not moved yet.
+func (d *deployment) checkSequences(c migratedCollection) error {
+	for _, change := range d.config.Changes {
+		if c.Changed > 0 && strings.HasPrefix(change.Path, "collections."+c.Collection+".sequences") && string(change.To) != "null" {
+			return fmt.Errorf("%s cannot change together with a migration of that collection, because new entities could receive numbers that are in use; deploy the migration first", change.Path)
+		}
+	}
+	return nil
 }
 
 // checkMigrationOrder warns if a new migration is declared before a finished one of its collection.
@@ -148,10 +162,16 @@ func (d *deployment) accepts(ctx context.Context, config map[string]any) (bool, 
 	return err == nil, err
 }
 
-// planTransition sets d.transition, given the number of unfinished migrations of each collection.
-func (d *deployment) planTransition(ctx context.Context, pending map[string]int) error {
+// planTransition sets d.transition, given the number of unfinished migrations of each collection
+// and the results of their dry run.
+func (d *deployment) planTransition(ctx context.Context, pending map[string]int, results []migratedCollection) error {
 	config, collections := collectionsOf(d.settings.json)
 	_, stored := collectionsOf(d.config.stored)
+	for _, c := range results {
+		if c.RemovesProperties {
+			d.deferDefaults(c.Collection, stored[c.Collection], collections[c.Collection])
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(pending)) {
 		// Old entities keep the properties that the server no longer assigns.
 		from := schemaAllowing(stored[name], propertiesOnlyIn(stored[name], collections[name], "stamp", "defaults", "sequences"))
@@ -186,6 +206,17 @@ func (d *deployment) planTransition(ctx context.Context, pending map[string]int)
 	}
 	d.transition = encodeValue(config)
 	return nil
+}
+
+// deferDefaults removes a collection's new defaults from next. An entity that an old client creates
+// would otherwise have both forms of a renamed property, and the migration could keep the default.
+func (d *deployment) deferDefaults(name string, stored, next map[string]any) {
+	defaults, _ := next["defaults"].(map[string]any)
+	for _, property := range propertiesOnlyIn(next, stored, "defaults") {
+		delete(defaults, property)
+		d.deferred, d.risky = append(d.deferred, "collections."+name+".defaults"), true
+		d.report("! collections.%s: the default of %s applies only after the migrations, because it could replace a renamed value", name, property)
+	}
 }
 
 // protectOldForm adds a collection's stored protections of properties to next, which is a part of

@@ -44,6 +44,7 @@ type dryRunPage struct {
 	Changed    int               `json:"changed"`
 	Invalid    int               `json:"invalid" doc:"number of entities that violate the schema after all migrations"`
 	Violations []dryRunViolation `json:"violations,omitempty" doc:"the first invalid entities"`
+	Removes    bool              `json:"removesProperties,omitempty" doc:"whether a migration removes a top-level property, as a rename does"`
 	Cursor     string            `json:"cursor,omitempty" doc:"absent in the last page"`
 }
 
@@ -158,6 +159,7 @@ func (s *Service) dryRunPage(ctx context.Context, app *wire.Application, d *depl
 		}
 		page.Processed, page.Changed, page.Invalid = page.Processed+step.done, page.Changed+step.changed, page.Invalid+len(violations)
 		page.Violations = append(page.Violations, violations...)[:min(page.Invalid, maxViolations)]
+		page.Removes = page.Removes || step.removes
 		cursor, isLast := step.cursor()
 		if step.after, step.limit = cursor, step.nextLimit(); isLast {
 			if len(collections) > 1 {

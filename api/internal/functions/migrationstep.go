@@ -61,6 +61,7 @@ type stepAttempt struct {
 	offered       *command.HookVersion // argument of the running handler, or nil
 	writes        int                  // writes before entities[done]
 	ended         bool
+	removes       bool // whether a handler has removed a property
 }
 
 // newStepRun returns a run of a step that starts with the migration f.
@@ -277,6 +278,9 @@ func opReplaceEntity(ctx context.Context, r *run, payload string) (string, error
 	defer r.guest.Release(parsing)
 	patch, err := validation.HookPatch(s.collection.Collection, s.offered, replacement)
 	if former := s.latest(&s.entities[s.done]); err == nil && patch != nil && former != nil {
+		for m := range jsontext.Members(patch) {
+			s.removes = s.removes || string(m.Value) == "null"
+		}
 		if err = checkBody(s.collection, patch, true); err == nil {
 			_, err = r.tx.patch(ctx, s.collection, former, patch)
 		}
