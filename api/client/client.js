@@ -1490,6 +1490,7 @@ var Session = class _Session {
   }
   /** Sends an authenticated request. */
   async send(method, path, message, isRetry = false) {
+    message = { ...message, idempotencyKey: message.idempotencyKey ?? randomHex() };
     const token = message.anonymous ? void 0 : await this.accessToken(method === "GET");
     const { uuid } = this;
     message.onToken?.(token);

@@ -1,5 +1,5 @@
 import { SignInError, SignedOutError, TrellisError } from './errors.js'
-import { reportCallbackError, type Message, type Transport } from './transport.js'
+import { randomHex, reportCallbackError, type Message, type Transport } from './transport.js'
 
 /**
  * Storage for the session. Its methods can be synchronous, like those of `localStorage`, or return
@@ -147,6 +147,8 @@ export class Session<U> {
 
   /** Sends an authenticated request. */
   async send(method: string, path: string, message: Message, isRetry = false): Promise<any> {
+    // An attempt may have taken effect before the token was rejected, so all attempts share a key.
+    message = { ...message, idempotencyKey: message.idempotencyKey ?? randomHex() }
     const token = message.anonymous ? undefined : await this.accessToken(method === 'GET')
     const { uuid } = this
     message.onToken?.(token)

@@ -116,6 +116,23 @@ test('client credentials obtain and replace tokens', async () => {
   assert.equal(await organization.app('acme', 'store').collection('orders').count(), 3)
 })
 
+test('a write is applied once if its token is replaced after a lost response', async () => {
+  const admin = await createApp('kiosk')
+  const { credentials } = await admin.request('GET', '/credentials')
+  let attempts = 0
+  const fetch = async (target, init) => {
+    const attempt = target.endsWith('/token') ? 0 : ++attempts
+    // Simulate a revocation before the retry.
+    if (attempt === 2) init.headers.Authorization += 'x'
+    const response = await globalThis.fetch(target, init)
+    if (attempt === 1) throw new TypeError('fetch failed')
+    return response
+  }
+  const clientCredentials = { id: credentials.client_id, secret: credentials.client_secret }
+  await new App(admin.url, { clientCredentials, fetch }).collection('orders').create({ total: 1 })
+  assert.deepEqual([attempts, await admin.collection('orders').count()], [3, 1])
+})
+
 test('a live query renews the token, and an idle session reports its end', async (t) => {
   const admin = await createApp('board')
   const user = { username: 'board', password: 'secret' }
