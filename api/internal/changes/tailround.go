@@ -64,7 +64,6 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		if err != nil {
 			return err
 		}
-		t.version = before
 		g, err := scanJournals(&t.worker, v, t.app, positionAfter(at).Change, t.sources, roundLimit, t.h.cfg.MaxRecords)
 		if errors.Is(err, errNoMemory) || errors.Is(err, errTooCostly) {
 			g = scanResult{truncated: true}
@@ -83,6 +82,11 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 			t.signal()
 		} else if g.truncated { // A single log entry has more changes than one journal scan may read.
 			stale, g.truncated = append(stale, t.indexed.groups...), false
+		}
+		// A truncated round can end before a change of memberships. A feed from before that change
+		// can then still join, so the next round must also treat the memberships as changed.
+		if !g.truncated {
+			t.version = before
 		}
 		list = append(t.advance(applied, seen, changeSets, stale, g.truncated), list...)
 		return nil
