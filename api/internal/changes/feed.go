@@ -454,9 +454,10 @@ func (f *feed) computeSharingKey() fingerprint {
 		for _, d := range s.Dependencies() {
 			b = d.Basis.AppendKey(b)
 		}
-		// The identity determines the permissions for expansions, and is an input of a function.
+		// The identity determines the permissions for expansions, and is an input of a function. So
+		// does the token, because each token loses a role with an inactivity limit separately.
 		if p := f.principal; f.queries[i].hasReadSet() {
-			b = fmt.Appendf(b, "%d %s %q %t %v", p.Kind, p.Identity().Key(), p.Username, p.AnonymousUser, f.viewer)
+			b = fmt.Appendf(b, "%d %s %q %q %t %v", p.Kind, p.Identity().Key(), p.Token, p.Username, p.AnonymousUser, f.viewer)
 		}
 	}
 	return sha256.Sum256(b)

@@ -232,6 +232,26 @@ func TestLongPollWithExpansions(t *testing.T) {
 	}
 }
 
+func TestIdleTokenDoesNotShareALiveFunction(t *testing.T) {
+	c := newLiveChat(t)
+	c.OK("POST", "/users", `{"username":"ana","password":"ana-secret"}`)
+	c.OK("POST", "/roles", `{"name":"staff","inactivity":3600000}`)
+	c.OK("POST", "/roles/staff/users/ana", "")
+	c.deploy(`export const staff = query({allow: ['staff']}, () => 1)`)
+	active, idle := c.Login(c.App, "ana", "ana-secret"), c.Login(c.App, "ana", "ana-secret")
+	touch := command.TouchToken{Hash: sha256.Sum256([]byte(idle)), Inactive: 7200000}
+	if _, err := cluster.Do(t.Context(), c.Node, command.Unrestricted(), entity.FirstApp, touch); err != nil {
+		t.Fatal(err)
+	}
+	const path = "/_changes?on=_functions/staff"
+	s := (&liveClient{r: c.As(active), path: path}).stream()
+	defer func() { _ = s.body.Close() }()
+	s.next()
+	if a := c.As(idle).Request("GET", path, ""); a.Status != 401 {
+		t.Errorf("idle token: got %d %s, want 401", a.Status, a.Body)
+	}
+}
+
 func TestLiveFunctions(t *testing.T) {
 	c := newLiveChat(t)
 	ana, bo := c.signUp("ana"), c.signUp("bo")
