@@ -163,8 +163,8 @@ func deleteEach(c *Call, hook Deleter, ids []entity.ID) ([]entity.Entity, error)
 			}
 			deleted, err = hook.Delete(c, command.Target{ID: id}, step)
 		}
-		if fault.Is(err, fault.ServiceResourceNotFound) || fault.Is(err, fault.Unauthorized) {
-			continue // The entity no longer matches, or a row-level rule denied the deletion.
+		if fault.Is(err, fault.ServiceResourceNotFound) || fault.Is(err, fault.Unauthorized) || fault.Is(err, fault.EntityReferenced) {
+			continue // The entity no longer matches, or a rule or a reference prevents the deletion.
 		}
 		if err != nil {
 			return nil, err

@@ -351,6 +351,16 @@ func TestUniqueKeyIsBuiltOnline(t *testing.T) {
 	app.CheckConsistency()
 }
 
+func TestDeleteByQuerySkipsReferencedGroups(t *testing.T) {
+	app := newModeledApp(apitest.NewRest(t), "shop", `{"version":1,"access":"owner","collections":{
+		"orders":{"references":{"team":{"collection":"groups"}}}}}`)
+	app.OK("POST", "/groups", `{"path":"a"}`)
+	app.OK("POST", "/orders", `{"team":"`+uuidOf(app.Rest, "POST", "/groups", `{"path":"b"}`)+`"}`)
+	if got := apitest.Field(app.OK("DELETE", "/groups?ql=select+*", ""), "path"); got != "a" {
+		t.Errorf("deleted the groups %q, want only the unreferenced one", got)
+	}
+}
+
 func TestReferencesRestrictAndCascade(t *testing.T) {
 	app := newModeledApp(apitest.NewRest(t), "shop", `{"version":1,"access":"owner","collections":{
 		"orders":{"references":{"customer":{"collection":"customers","match":["region"]}}},
