@@ -14,6 +14,7 @@ import (
 //   - The follow-up writes to a hooked collection, changes records or follows an invitation.
 //   - From protocol 12, the follow-up has already written, because it cannot be reverted by itself.
 //   - From protocol 12, the follow-up changes an account or sends an email.
+//   - From protocol 12, the follow-up adds an invalid membership, such as one above the group limit.
 func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 	if tx.Protocol >= 10 && txn.IsIrreversible(op.First) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "operation of type %T cannot be combined with other operations", op.First)
@@ -39,7 +40,7 @@ func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 		_, err := tx.Apply(then)
 		f, hooked := command.RejectionCause(err), tx.validation.hooks.checks > checks
 		essential := invites || hooked || changesRecords || f == functions.ErrQueueFull.Fault
-		if err != nil && (f == nil || tx.Protocol >= 10 && essential || tx.Protocol >= 12 && (tx.Batch.Writes() > writes || concernsAccount(then))) {
+		if err != nil && (f == nil || tx.Protocol >= 10 && essential || tx.Protocol >= 12 && (tx.Batch.Writes() > writes || concernsAccount(then) || isInvalidMembership(then, f))) {
 			return txn.Result{}, err
 		}
 		if tx.Meter.Exceeded {
@@ -50,6 +51,11 @@ func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 		return txn.Result{}, txn.ErrOverBudget
 	}
 	return res, nil
+}
+
+func isInvalidMembership(op command.Op, rejection *fault.Error) bool {
+	link, connects := op.(command.Connect)
+	return connects && link.Verb == entity.VerbGroups && rejection.Code == fault.IllegalArgument
 }
 
 func concernsAccount(op command.Op) bool {
