@@ -1,6 +1,7 @@
 package resttest_test
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
 	"net/url"
@@ -8,7 +9,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
@@ -240,7 +243,11 @@ func TestIdleTokenDoesNotShareALiveFunction(t *testing.T) {
 	c.deploy(`export const staff = query({allow: ['staff']}, () => 1)`)
 	active, idle := c.Login(c.App, "ana", "ana-secret"), c.Login(c.App, "ana", "ana-secret")
 	touch := command.TouchToken{Hash: sha256.Sum256([]byte(idle)), Inactive: 7200000}
-	if _, err := cluster.Do(t.Context(), c.Node, command.Unrestricted(), entity.FirstApp, touch); err != nil {
+	app, err := c.Directory.Application(t.Context(), "acme", "chat")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := cluster.Do(t.Context(), c.Node, command.Unrestricted(), app.Number, touch); err != nil {
 		t.Fatal(err)
 	}
 	const path = "/_changes?on=_functions/staff"
