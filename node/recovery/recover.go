@@ -268,6 +268,16 @@ func (r *Recovery) Run(ctx context.Context, recreate bool) error {
 	if err != nil {
 		return err
 	}
+	// A recreated partition can reuse the number of an empty replica that had been stopped.
+	for _, p := range r.Missing {
+		number, err := r.store.Replica(p)
+		if err == nil && number != 0 {
+			err = replica.StoreFailure(r.store, p, number, nil)
+		}
+		if err != nil {
+			return err
+		}
+	}
 	// Recover the system partition last, because its updated member and placement tables are taken
 	// as evidence that all other partitions have been recovered.
 	slices.Reverse(r.Replicas)

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
@@ -66,12 +67,14 @@ func TestMissingPartitionIsRecreated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(store.Drop(ctx, 2), store.Close()); err != nil {
+	// Partition 2 is left with an empty replica that a repair has stopped.
+	stopped := &replica.Failure{Cause: replica.CauseRepair}
+	if err := errors.Join(store.Drop(ctx, 2), store.Adopt(2, 1), replica.StoreFailure(store, 2, 1, stopped), store.Drop(ctx, 1), store.Close()); err != nil {
 		t.Fatal(err)
 	}
 
 	r := plan(t, dir)
-	if !slices.Equal(r.Missing, []entity.Partition{2}) || len(r.Replicas) != 2 {
+	if !slices.Equal(r.Missing, []entity.Partition{1, 2}) || len(r.Replicas) != 1 {
 		t.Errorf("missing %v, held %v", r.Missing, r.Replicas)
 	}
 	if err := r.Run(ctx, false); !fault.Is(err, fault.Conflict) {
