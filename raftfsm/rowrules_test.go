@@ -333,7 +333,7 @@ func TestGroupLimit(t *testing.T) {
 	note := func(id int) command.Op { return newOne("notes", id, `{"team":"`+idOf(1000).String()+`"}`) }
 	want("200 groups", "", 1, note(11))
 	want("another adds one more", fault.IllegalArgument, 2, join(1000+rule.MaxGroups))
-	want("another adds one more with an update", fault.IllegalArgument, 2, command.Together{First: note(13), Then: []command.Op{join(1000 + rule.MaxGroups)}})
+	want("another adds one more as a follow-up", fault.IllegalArgument, 2, command.Together{First: newOne("items", 13, `{}`), Then: []command.Op{join(1000 + rule.MaxGroups)}})
 	want("another repeats one", "", 2, join(1000))
 	want("the user joins one more group", "", 1, join(1000+rule.MaxGroups))
 	want("201 groups", fault.IllegalArgument, 1, note(12))

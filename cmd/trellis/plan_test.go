@@ -118,7 +118,7 @@ func TestNewDefaultDoesNotReplaceARenamedValue(t *testing.T) {
 	f := newDeployFixture(t)
 	f.writeSchema("{required: [price]}", "    defaults: {price: 0}")
 	f.expect(`ok$`, "deploy")
-	f.request(200, "POST", f.App+"/listings", `{}`)
+	f.request(200, "POST", f.App+"/listings", `{"name":"first"}`)
 	f.writeSchema("{required: [amount]}", "    defaults: {amount: 0}")
 	f.writeRename()
 	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
@@ -129,7 +129,7 @@ func TestNewDefaultDoesNotReplaceARenamedValue(t *testing.T) {
 	})
 	f.expect(`the default of amount applies only after.*changed 2 of 2.*ok$`, "deploy", "--yes")
 	for name, want := range map[string]string{"old": `"amount":900`, "new": `"amount":0`} {
-		if got := f.request(200, "PUT", f.App+"/listings/"+name, `{}`); !strings.Contains(got, want) {
+		if got := f.request(200, "PUT", f.App+"/listings/"+name, `{"seen":true}`); !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -147,7 +147,7 @@ func TestSequenceCannotStartDuringAMigration(t *testing.T) {
 	f.expect(`changed 2 of 2.*ok$`, "deploy", "--yes")
 	f.writeSchema("{}", "    sequences: {amount: {}}")
 	f.expect(`ok$`, "deploy")
-	if got := f.request(200, "POST", f.App+"/listings", `{}`); !strings.Contains(got, `"amount":3`) {
+	if got := f.request(200, "POST", f.App+"/listings", `{"name":"third"}`); !strings.Contains(got, `"amount":3`) {
 		t.Errorf("got %s, want the number 3", got)
 	}
 }

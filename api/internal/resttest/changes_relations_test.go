@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"net/url"
 	"strings"
 	"sync"
@@ -254,8 +255,18 @@ func TestIdleTokenDoesNotShareALiveFunction(t *testing.T) {
 	s := (&liveClient{r: c.As(active), path: path}).stream()
 	defer func() { _ = s.body.Close() }()
 	s.next()
-	if a := c.As(idle).Request("GET", path, ""); a.Status != 401 {
-		t.Errorf("idle token: got %d %s, want 401", a.Status, a.Body)
+	req, err := http.NewRequestWithContext(t.Context(), "GET", c.URL+c.App+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header = http.Header{"Accept": {"text/event-stream"}, "Authorization": {"Bearer " + idle}}
+	resp, err := c.Client.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusUnauthorized {
+		t.Errorf("idle token: got status %d, want 401", resp.StatusCode)
 	}
 }
 

@@ -204,6 +204,8 @@ func TestFormerMemberDoesNotShareAnAdministratorsStream(t *testing.T) {
 	admin.OK("POST", "/users", `{"username":"ana","password":"ana-secret"}`)
 	admin.OK("POST", "/groups", `{"path":"moderators"}`)
 	admin.OK("POST", "/groups/moderators/users/ana", "")
+	admin.OK("DELETE", "/roles/default/permissions?permission=get,put,post,delete:/**", "")
+	admin.OK("POST", "/roles/default/permissions", `{"permission":"get:/notes/**"}`)
 	admin.OK("POST", "/notes", `{"name":"first"}`)
 	admin.OK("PUT", "/notes/_settings", `{"rules":{"read":"${groups} = 'moderators'"}}`)
 	var member *stream
@@ -211,7 +213,7 @@ func TestFormerMemberDoesNotShareAnAdministratorsStream(t *testing.T) {
 		s := follow(r, "notes", "").stream()
 		defer func() { _ = s.body.Close() }()
 		for range 3 { // A stream joins a subscriber group once it has caught up.
-			admin.OK("POST", "/notes", `{}`)
+			admin.OK("POST", "/notes", `{"n":1}`)
 			s.readUntil(listResult(admin, "notes", ""))
 		}
 		member = s
