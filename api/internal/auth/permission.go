@@ -350,7 +350,7 @@ func segmentSteps(text string, own bool) int {
 // that directly follows the caller's name or "me".
 func matchPath(pat []segment, path []string, user self, own bool) bool {
 	needsLiteral := func(j int) bool {
-		return own && j > 0 && (strings.EqualFold(path[j-1], user.name) || strings.EqualFold(path[j-1], "me")) && confersPermissions(path[j])
+		return own && j > 0 && (keys.SameFold(path[j-1], user.name) || strings.EqualFold(path[j-1], "me")) && confersPermissions(path[j])
 	}
 	i, j := 0, 0
 	deep, taken := -1, 0

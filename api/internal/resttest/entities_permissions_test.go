@@ -408,3 +408,15 @@ func TestMembershipRequiresBothPaths(t *testing.T) {
 	s.ana.OK("DELETE", "/users/me/groups/chess/club", "")
 	s.ana.OK("DELETE", "/users/me/rolenames/reader", "")
 }
+
+// TestUsersCannotKeepAPermissionByRespellingTheirName uses U+0130, which names fold to "i" although
+// [strings.EqualFold] does not.
+func TestUsersCannotKeepAPermissionByRespellingTheirName(t *testing.T) {
+	s := newRestrictedApp(t)
+	s.admin.OK("PUT", "/users/ana", `{"username":"ivan"}`)
+	s.grant("get,put,post,delete:/users/${user}/**", "get:/devices/*")
+	for _, name := range []string{"ivan", "%C4%B0van"} {
+		s.ana.OK("GET", "/users/"+name, "")
+		s.ana.Fails("POST", "/users/"+name+"/permissions", `{"permission":"get:/devices/*"}`, 401, "unauthorized")
+	}
+}
