@@ -25,6 +25,7 @@ type relation struct {
 	target      *command.Target // the entity named in the path; nil if parameters select the entities
 	selectsMany bool            // whether the step selects multiple entities, using "all" or query parameters
 	selected    bool            // whether query parameters take the place of the segment that would name the target
+	unmatched   bool            // whether the next segment named no entity, and was therefore parsed as a verb
 	params      []entities.Param
 	indexes     bool // whether the request is for the names of the indexed properties
 	readOnly    bool // whether writes through this step are forbidden, as they are for "followers"
@@ -283,6 +284,7 @@ func parseEntity(c *entities.Call, v *storage.View, r relation, segments []strin
 			// the segment as a connection verb.
 			return r, nil, entities.NotFound()
 		}
+		r.unmatched = true
 		return r, segments, nil
 	}
 	r.target, r.width = &t, n

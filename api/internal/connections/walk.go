@@ -123,7 +123,8 @@ func follow(c *entities.Call, v *storage.View, owners []Owner, r *relation) ([]O
 		if err != nil {
 			return nil, err
 		}
-		if !may {
+		// Every sub-collection may be listed, but its targets are looked up in their whole collection.
+		if !may || r.unmatched && r.declared() && !c.Reader().MayList(r.typ) {
 			return nil, entities.NotFound()
 		}
 	}

@@ -215,3 +215,17 @@ func TestDisconnectIsIdempotent(t *testing.T) {
 		}
 	}
 }
+
+func TestSubcollectionsDoNotRevealNames(t *testing.T) {
+	s := newRestrictedApp(t)
+	s.grant("get:/users/${user}/**")
+	s.admin.OK("POST", "/groups", `{"path":"bosses"}`)
+	for path, existing := range map[string]string{
+		"/devices/all/users/%s/x": "bo@example.test", "/roles/%s/x": "admin", "/groups/%s/users": "bosses",
+	} {
+		for _, name := range []string{existing, "missing"} {
+			s.ana.Fails("GET", "/users/me"+fmt.Sprintf(path, name), "", 404, "service_resource_not_found")
+		}
+	}
+	s.ana.OK("GET", "/users/me/devices/all/likes", "")
+}
