@@ -260,7 +260,7 @@ func TestIdleTokenDoesNotShareALiveFunction(t *testing.T) {
 		t.Fatal(err)
 	}
 	req.Header = http.Header{"Accept": {"text/event-stream"}, "Authorization": {"Bearer " + idle}}
-	resp, err := c.Client.Do(req)
+	resp, err := c.RoundTrip(req)
 	if err != nil {
 		t.Fatal(err)
 	}
