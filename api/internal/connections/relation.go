@@ -279,11 +279,6 @@ func parseEntity(c *entities.Call, v *storage.View, r relation, segments []strin
 		return r, nil, err
 	}
 	if !found && n < len(segments) { // No entity has this name, so treat the segment as a connection verb.
-		if r.membership != nil && c.Req.Method() != "GET" {
-			// The segment may be a mistyped entity name, so reject the write instead of treating
-			// the segment as a connection verb.
-			return r, nil, entities.NotFound()
-		}
 		r.unmatched = true
 		return r, segments, nil
 	}

@@ -115,6 +115,11 @@ func ownerOf(col entity.CollectionID, e *entity.Entity, typ *schema.Type, path s
 
 // follow returns the entities selected by an intermediate path step.
 func follow(c *entities.Call, v *storage.View, owners []Owner, r *relation) ([]Owner, error) {
+	if r.unmatched && r.membership != nil && c.Req.Method() != "GET" {
+		// The segment may be a mistyped entity name, so reject the write instead of treating the
+		// segment as a connection verb.
+		return nil, entities.NotFound()
+	}
 	if r.target == nil && r.typ != nil {
 		// This step has a type but no entity name, because the segment after the type matched no
 		// entity and was parsed as a verb. A caller could use that behavior to find out which names

@@ -228,4 +228,13 @@ func TestSubcollectionsDoNotRevealNames(t *testing.T) {
 		}
 	}
 	s.ana.OK("GET", "/users/me/devices/all/likes", "")
+
+	s.grant("get,put,post,delete:/users/${user}/**")
+	users := "/users/me/devices/" + apitest.UUIDOf(t, s.admin.OK("POST", "/users/ana/devices", `{"name":"phone"}`)) + "/users/"
+	for _, method := range []string{"GET", "POST", "PUT", "DELETE"} {
+		existing, missing := s.ana.Request(method, users+"bo@example.test/x", ""), s.ana.Request(method, users+"missing/x", "")
+		if existing.Status != missing.Status {
+			t.Errorf("%s: got %d for an existing user, and %d for a missing one", method, existing.Status, missing.Status)
+		}
+	}
 }
