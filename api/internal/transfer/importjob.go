@@ -145,13 +145,13 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 }
 
 // finalWarnings returns the message for the last file of a job, with one warning per line.
-func (body *importTaskBody) finalWarnings(host background.Host, app entity.AppID) (string, error) {
-	err := withTaskView(host, func(v *storage.View) error {
+func (body *importTaskBody) finalWarnings(host background.Host, app entity.AppID) (message string, err error) {
+	err = withTaskView(host, func(v *storage.View) error {
 		warnings, err := unresolvedWarnings(v, app)
-		body.addWarnings(warnings)
+		message = fault.Truncate(strings.TrimSpace(strings.Join(append(warnings, body.Warnings), "\n")), entity.MaxJobText)
 		return err
 	})
-	return body.Warnings, err
+	return message, err
 }
 
 // startFile moves the task to the beginning of the given file.
@@ -259,6 +259,9 @@ func (h *Handlers) importFile(ctx context.Context, task *entity.Task, host backg
 	}
 	body.Export, body.Restores = o.export, body.Restores || o.export != nil
 	body.addWarnings(b.warnings)
+	for i := range b.lines { // A job cannot wait for the results of the items.
+		body.addWarnings(b.itemWarnings[i])
+	}
 	if b.end && b.op == nil && len(b.rejected) == 0 {
 		return true, nil
 	}
