@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
@@ -211,6 +212,7 @@ func (c *call) hiddenCounters(v *storage.View) (map[string]bool, error) {
 		if restricted {
 			hidden[command.CollectionCounter+"."+all[i].Name] = true
 			hidden[command.CollectionCounter], hidden[command.EntitiesCounter] = true, true
+			hidden["application"] = true // It includes the sum of the previous two.
 		}
 	}
 	return hidden, nil
@@ -234,7 +236,8 @@ func (c *call) resolveDimension(v *storage.View, text *string, id *entity.ID, ki
 			if err != nil {
 				return false, err
 			}
-			found, ok = e.ID, is
+			// A name must not reveal a user whom the caller may not read.
+			found, ok = e.ID, is && (kind != schema.User || c.Reader().May(auth.Get, typ, &e))
 		}
 	}
 	if !ok || found.IsZero() {

@@ -420,3 +420,13 @@ func TestUsersCannotKeepAPermissionByRespellingTheirName(t *testing.T) {
 		s.ana.Fails("POST", "/users/"+name+"/permissions", `{"permission":"get:/devices/*"}`, 401, "unauthorized")
 	}
 }
+
+func TestCountersResolveOnlyReadableUsers(t *testing.T) {
+	s := newRestrictedApp(t)
+	for permission, want := range map[string]bool{"get:/items": false, "get:/users/*": true} {
+		s.grant("get:/counters", permission)
+		if body := s.ana.OK("GET", "/counters?counter=x:bo@example.test", "").Body; strings.Contains(body, s.boID) != want {
+			t.Errorf("with %s: got %s, want the user's UUID: %t", permission, body, want)
+		}
+	}
+}

@@ -175,6 +175,9 @@ func TestHiddenRowsAppearMissing(t *testing.T) {
 	if text := b.ana.OK("GET", counted, "").Body; strings.Contains(text, `"value":`) || !strings.Contains(b.admin.OK("GET", counted, "").Body, `"value":2`) {
 		t.Errorf("ana reads a counter: %s", text)
 	}
+	if text := b.ana.OK("GET", "/counters?counter=application", "").Body; strings.Contains(text, `"value":`) {
+		t.Errorf("ana reads the sum of the entity counters: %s", text)
+	}
 
 	// Users can always read their own entity.
 	b.admin.OK("PUT", "/users/_settings", `{"rules":{"read":"false"}}`)
