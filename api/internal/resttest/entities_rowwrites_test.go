@@ -169,7 +169,10 @@ func TestUsersCannotPostAsOthers(t *testing.T) {
 	const post = `{"verb":"post","content":"x","actor":{"displayName":"x"}}`
 	for _, list := range []string{"activities", "feed"} {
 		s.bob.Fails("POST", "/users/ana/"+list, post, 401, "unauthorized")
-		s.ana.OK("POST", "/users/me/"+list, post)
+		entry := "/users/ana/" + list + "/" + apitest.UUIDOf(t, s.ana.OK("POST", "/users/me/"+list, post))
+		s.bob.Fails("DELETE", entry, "", 401, "unauthorized")
+		s.bob.Request("DELETE", "/users/ana/"+list+"?ql=select+*", "")
+		s.ana.OK("DELETE", entry, "")
 	}
 	s.bob.OK("POST", "/groups/chess/activities", post)
 }
