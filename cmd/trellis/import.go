@@ -142,7 +142,7 @@ func (im *importCommand) run(ctx context.Context, args []string) (err error) {
 				im.printf("skipped: %s", passwordsNeedFlag)
 			}
 		}
-		if err = im.send(ctx, e); err != nil && !errors.Is(err, errReported) {
+		if err = im.send(ctx, e); err != nil && !errors.Is(err, errReported) && !hasStatus(err, http.StatusNotFound) {
 			im.printf("note: collections may be locked for users until this import has been repeated successfully")
 		}
 		return err

@@ -215,7 +215,7 @@ func (d *deployment) deferDefaults(name string, stored, next map[string]any) {
 	for _, property := range propertiesOnlyIn(next, stored, "defaults") {
 		delete(defaults, property)
 		d.deferred, d.risky = append(d.deferred, "collections."+name+".defaults"), true
-		d.report("! collections.%s: the default of %s applies only after the migrations, because it could replace a renamed value", name, property)
+		d.report("! collections.%s: the default of %s applies only after the migrations; until then, clients or a hook must supply the value", name, property)
 	}
 }
 
