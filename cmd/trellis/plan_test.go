@@ -108,8 +108,8 @@ func TestDuplicatesStopADeploymentBeforeItsFirstChange(t *testing.T) {
 	}
 }
 
-// writeRename adds a migration that renames price to amount, as in the guide.
-func (f *deployFixture) writeRename() {
+// writeGuideMigration adds a migration that renames price to amount, as in the guide.
+func (f *deployFixture) writeGuideMigration() {
 	f.write("functions/index.ts", `import { migration } from 'trellis'
 export const rename = migration({ collection: 'listings' }, (ctx, { price, ...rest }) => ({ amount: price, ...rest }))`)
 }
@@ -120,7 +120,7 @@ func TestNewDefaultDoesNotReplaceARenamedValue(t *testing.T) {
 	f.expect(`ok$`, "deploy")
 	f.request(200, "POST", f.App+"/listings", `{"name":"first"}`)
 	f.writeSchema("{required: [amount]}", "    defaults: {amount: 0}")
-	f.writeRename()
+	f.writeGuideMigration()
 	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == "PUT" && r.URL.Path == deployedApp+"/functions" { // The transition has started.
 			f.request(200, "POST", f.App+"/listings", `{"name":"old","price":900}`)
@@ -140,7 +140,7 @@ func TestSequenceCannotStartDuringAMigration(t *testing.T) {
 	f.writeSchema("{}", "    sequences: {price: {}}")
 	f.expect(`ok$`, "deploy")
 	f.request(200, "POST", f.App+"/listings", `[{},{}]`)
-	f.writeRename()
+	f.writeGuideMigration()
 	f.writeSchema("{}", "    sequences: {amount: {}}")
 	f.expect(`failed: .*sequences.* deploy the migration first$`, "deploy", "--yes")
 	f.writeSchema("{}", "")
