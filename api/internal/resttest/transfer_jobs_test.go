@@ -357,7 +357,7 @@ func TestExportOfMissingCollectionFails(t *testing.T) {
 	w.in("shop", "DELETE", "/items/a", "")
 	for _, format := range []string{"zip", "ndjson"} {
 		path := "/acme/shop/export?format=" + format + "&collection="
-		w.fails(404, "collection imets not found", "GET", path+"imets", "")
+		w.fails(404, "has no collection", "GET", path+"imets", "")
 		w.must("GET", path+"items", w.Admin, "")   // It exists, but is empty.
 		w.must("GET", path+"folders", w.Admin, "") // It is built in.
 	}

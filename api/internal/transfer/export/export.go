@@ -90,7 +90,7 @@ func (o *Options) Check(v *storage.View) error {
 	}
 	c, exists, err := storage.ReadCollection(v, o.App, o.Only)
 	if err == nil && (!exists || c.Dropped) {
-		err = fault.New(fault.CollectionNotFound, "collection %s not found", o.Only)
+		err = fault.New(fault.CollectionNotFound, "application has no collection %q", o.Only)
 	}
 	return err
 }
