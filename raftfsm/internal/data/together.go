@@ -14,7 +14,7 @@ import (
 //   - The follow-up writes to a hooked collection, changes records or follows an invitation.
 //   - From protocol 12, the follow-up has already written, because it cannot be reverted by itself.
 //   - From protocol 12, the follow-up changes an account or sends an email.
-//   - From protocol 12, the follow-up adds an invalid membership, such as one above the group limit.
+//   - From protocol 12, the follow-up adds an invalid membership; see [checkGroupLimit].
 func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 	if tx.Protocol >= 10 && txn.IsIrreversible(op.First) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "operation of type %T cannot be combined with other operations", op.First)
