@@ -364,6 +364,9 @@ func (m *referenceModel) run(cmd *command.Command) (out modelOutcome, refs []mod
 		m.purged[cmd.App] = true
 		delete(m.idempotencyRecords, cmd.App)
 		maps.DeleteFunc(m.collections, func(at modelKey, _ *modelCollection) bool { return at.app == cmd.App })
+		if cmd.Protocol >= 12 {
+			maps.DeleteFunc(m.tasks, func(_ entity.ID, t *modelTask) bool { return t.app == cmd.App })
+		}
 	case command.PutTask:
 		if m.tasks[op.Task.ID] == nil {
 			if m.purged[cmd.App] {
