@@ -182,8 +182,9 @@ func (m *referenceModel) apply(index uint64, cmd *command.Command) modelOutcome 
 	return out
 }
 
-// retry returns the recorded outcome. Entities that have changed since then are reconstructed from
-// the command.
+// retry returns the recorded outcome. Before protocol 12, entities that have changed since then are
+// reconstructed from the command. From protocol 12, they are copies if the request has an
+// idempotency key, and are otherwise truncated.
 func (m *referenceModel) retry(s *modelSeen, cmd *command.Command) modelOutcome {
 	if s.app != cmd.App || s.kind != cmd.Kind() {
 		return modelOutcome{Code: fault.Conflict}
@@ -204,6 +205,10 @@ func (m *referenceModel) retry(s *modelSeen, cmd *command.Command) modelOutcome 
 		}
 		const seq, rev = 6, 8
 		switch {
+		case cmd.Protocol >= 12:
+			if cmd.Idempotent == nil && (e == nil || describe(e.header, nil) != header) {
+				out.Entities[i] = header
+			}
 		case e == nil || field(describe(e.header, nil), seq) != field(was, seq):
 			out.Entities[i] = show(replayedProps(cmd, ref.id, out.Created, nil))
 		case field(describe(e.header, nil), rev) == field(was, rev):
