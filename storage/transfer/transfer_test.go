@@ -370,7 +370,8 @@ func TestVersion1FilesAreReadable(t *testing.T) {
 // size. It measures allocated memory rather than time, so that the result does not depend on the
 // machine.
 func TestReadCostIsLinear(t *testing.T) {
-	size := testscale.Pick(500, 2000)
+	// Only lines above 128 KiB have their values counted, so both lengths must be on the same side.
+	size := testscale.Pick(500, 20_000)
 	head := `{"kind":"header","format":"trellis-export","version":2}` + "\n"
 	for _, unit := range []string{
 		"{}", "{\"a\":1}\n", ",", "[", `{"kind":"x"}`, `{"kind":"entity","data":{"a":"\\u0000"}}`, `{"kind":"feed","activities":["x","y"]}`,
