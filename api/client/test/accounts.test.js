@@ -10,7 +10,6 @@ import { start } from './server.js'
 
 const { App, Management } = client
 const spool = mkdtempSync(join(tmpdir(), 'trellis-mail-'))
-process.on('exit', () => rmSync(spool, { recursive: true }))
 const url = await start((url) => ({
   TRELLIS_MAIL_SPOOL: spool,
   TRELLIS_MAIL_FROM: 'noreply@example.org',
@@ -18,6 +17,8 @@ const url = await start((url) => ({
   TRELLIS_PUBLIC_REGISTRATION: 'true',
   TRELLIS_SUPERUSER_PASSWORD: 'a-long-superuser-password',
 }))
+// Exit handlers run in order, so the server is killed before its spool is removed.
+process.on('exit', () => rmSync(spool, { recursive: true, force: true, maxRetries: 10 }))
 const superuser = new Management(url)
 await superuser.signIn('superuser', 'a-long-superuser-password')
 const dana = { username: 'dana', name: 'Dana', email: 'dana@example.org', password: 's3same-open' }
