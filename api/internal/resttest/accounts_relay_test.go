@@ -81,7 +81,7 @@ func TestInvalidEmailIsCounted(t *testing.T) {
 	w := apitest.NewWorld(t)
 	w.OK(call{Method: "POST", Path: shopUsers, Token: w.Acme.Owner, Body: object{"username": "bo", "email": "bo@bo@example.org"}})
 	w.OK(call{Method: "POST", Path: shopUsers + "/resetpw", Body: object{"email": "bo"}})
-	if metrics, err := w.Metrics(); err != nil || !strings.Contains(metrics, `trellis_mail_rejected_total{limit="invalid"} 1`) {
-		t.Errorf("the skipped email was not counted (error %v)", err)
+	if got := w.Metric(t, `trellis_mail_rejected_total{limit="invalid"}`); got != 1 {
+		t.Errorf("counted %v skipped emails, want 1", got)
 	}
 }
