@@ -30,6 +30,7 @@ const (
 	frameHeaders      = 0x1
 	frameReset        = 0x3
 	frameGoAway       = 0x7
+	frameWindowUpdate = 0x8
 	frameContinuation = 0x9
 	flagEndStream     = 0x1
 	flagEndHeaders    = 0x4
@@ -57,6 +58,9 @@ type frameGuard struct {
 	aborted     <-chan struct{} // closed with the socket, to interrupt a wait for the backlog
 	closeOnce   sync.Once
 	earned      atomic.Int64 // credit that has not yet been added to the credit field
+	// sentBytes is the amount of sent data that has not yet paid for a WINDOW_UPDATE frame. Unlike
+	// the credit, it has no maximum, because a client can acknowledge many megabytes in a burst.
+	sentBytes atomic.Int64
 
 	// Only Read uses the remaining fields.
 	credit      int64
@@ -119,6 +123,7 @@ func (g *frameGuard) waitForBacklog() error {
 
 // Write implements io.Writer.
 func (g *frameGuard) Write(p []byte) (int, error) {
+	g.sentBytes.Add(int64(len(p)))
 	if err := g.writes.write(p, g.backlog.sent(p)); err != nil {
 		return 0, err
 	}
@@ -161,6 +166,11 @@ func (g *frameGuard) startFrame() bool {
 		}
 		if g.blockBytes += g.skip; !g.backlog.chargeBlock(g.blockBytes) {
 			return false
+		}
+	case frameWindowUpdate:
+		if cost == 1 && g.sentBytes.Load() >= creditBytes {
+			g.sentBytes.Add(-creditBytes)
+			return true
 		}
 	case frameData:
 		g.unchecked += g.skip
