@@ -1,10 +1,16 @@
 package changes
 
 import (
+	"context"
+	"errors"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/record"
 	"github.com/trellisdb/trellis/storage/storagetest"
 )
 
@@ -48,5 +54,55 @@ func TestLateWatchersAreCheckedBeforeTheyAdvance(t *testing.T) {
 		if tail.leave(f); err != nil || (len(list) == 1) != tc.woken || (f.waiter.from == position) != tc.woken {
 			t.Errorf("%s: %d deliveries, position %d, error %v", tc.name, len(list), f.waiter.from, err)
 		}
+	}
+}
+
+// changedCluster is a replica whose memberships have changed once. It implements the methods of a
+// [Cluster] that a tailer's round calls.
+type changedCluster struct {
+	Cluster
+	state *storage.State
+}
+
+func (changedCluster) Version(context.Context, entity.AppID) (entity.Version, error) {
+	return entity.Version{Principals: 1}, nil
+}
+
+func (changedCluster) WaitApplied(context.Context, entity.AppID, uint64) error { return nil }
+
+func (c changedCluster) StaleView(context.Context, entity.AppID) (*storage.View, time.Duration, error) {
+	return c.state.View(1), 0, nil
+}
+
+func TestFeedThatJoinsAfterATruncatedRoundRereadsItsGroups(t *testing.T) {
+	const position, firstChange, secondChange, applied = 5, 6, 7, 9
+	f, state := feedWithoutCluster(t), storagetest.Open(t, storagetest.NewDisk()).State()
+	b := state.NewBatch(1)
+	for _, index := range []uint64{firstChange, secondChange} {
+		b.Set(keys.AppendChange(nil, 1, f.app.Number, 1, keys.Change{Index: index}), record.Append(nil, &entity.JournalEntry{Seq: 1}))
+	}
+	b.SetApplied(applied)
+	if err := errors.Join(b.Commit(), b.Close()); err != nil {
+		t.Fatal(err)
+	}
+	f.h.Cluster, f.h.cfg.MaxRecords = changedCluster{state: state}, 1
+	tail := &tailer{h: f.h, app: f.app.Number, polled: 1, sources: []*source{{id: 1}}}
+	tail.worker = worker{ctx: t.Context(), queue: fairshare.NewQueue(1, 1), shared: true, memory: new(f.h.messages.Reserve(f.client, freeBytes))}
+	tail.mu.at, tail.mu.groups, tail.mu.unindexed = position, map[fingerprint]*subscriberGroup{}, map[*subscriberGroup]struct{}{}
+	if _, err := tail.round(t.Context()); err != nil || tail.mu.at != firstChange {
+		t.Fatalf("the first round ended at %d with error %v, want %d", tail.mu.at, err, firstChange)
+	}
+
+	// This feed read its user's groups before they changed.
+	f.at, f.waiter.inbox = positionAfter(firstChange), make(chan *message, 1)
+	if !tail.join(f, false) {
+		t.Fatal("the feed could not join")
+	}
+	f.waiter.subscriberGroup.usesGroups = true
+	if _, err := tail.round(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if len(f.waiter.inbox) == 0 || <-f.waiter.inbox != nil {
+		t.Error("the feed was not told to build its own message, so it keeps its former access")
 	}
 }
