@@ -69,7 +69,7 @@ func (f *requestFilter) describe() ([]byte, error) {
 		return nil, invalid(`the path of an endpoint must not have ".." segments`)
 	}
 	target := req.BaseURL() + "/" + strings.ReplaceAll(strings.TrimLeft(req.Path(), "/"), `\`, "%5C")
-	if query := deleteItems(req.RawQuery(), "&", func(pair string) bool { return f.withholds("query parameter", pair) }); query != "" {
+	if query := deleteItems(req.RawQuery(), "&", func(pair string) bool { return f.withholdsRepeatable("query parameter", pair) }); query != "" {
 		target += "?" + query
 	}
 	text, err := json.Marshal(map[string]any{"method": req.Verb(), "url": target, "headers": headers, "body": body})
@@ -87,7 +87,7 @@ func (f *requestFilter) form(body []byte) []byte {
 		if searched++; searched > maxFormFields && f.err == nil {
 			f.err = invalid("a form must have at most %d fields named access_token, client_secret or mfa_token", maxFormFields)
 		}
-		return f.err != nil || f.withholds("form field "+name, value)
+		return f.err != nil || f.withholdsRepeatable("form field "+name, value)
 	}))
 }
 
@@ -106,8 +106,18 @@ func (f *requestFilter) header(name, value string) (_ string, visible bool) {
 	case name == "cookie":
 		value = strings.TrimSpace(deleteItems(value, ";", func(cookie string) bool { return serverCookie.MatchString(cookie) || f.withholds("cookie", cookie) }))
 		return value, value != ""
+	case name == "authorization":
+		return value, !f.withholds("header authorization", value)
 	}
-	return value, !f.withholds("header "+name, value)
+	return value, !f.withholdsRepeatable("header "+name, value)
+}
+
+// withholdsRepeatable is like withholds for a part that a client can repeat when it follows a
+// redirect to any destination. The endpoint must then not redirect the request.
+func (f *requestFilter) withholdsRepeatable(part, text string) bool {
+	withheld := f.withholds(part, text)
+	f.call.otherWithheld = f.call.otherWithheld || withheld
+	return withheld
 }
 
 // withholds reports whether a part of the request, which may be percent-encoded, has a credential
@@ -115,9 +125,6 @@ func (f *requestFilter) header(name, value string) (_ string, visible bool) {
 func (f *requestFilter) withholds(part, text string) bool {
 	if decoded := wire.DecodeParam(text); !f.hasCredential(text) && (decoded == text || !f.hasCredential(decoded)) {
 		return false
-	}
-	if part != "cookie" && part != "header authorization" {
-		f.call.otherWithheld = true
 	}
 	f.call.warn("withheld a %.64s that has an administrator's username or credentials, or a token of another application", part)
 	return true
