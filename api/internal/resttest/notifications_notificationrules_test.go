@@ -443,3 +443,16 @@ func TestNegativeExpirationTimeIsInThePast(t *testing.T) {
 		t.Errorf("expired notification is pending for %s", got)
 	}
 }
+
+func TestNotificationsAreRejectedAtTheTaskLimit(t *testing.T) {
+	const scheduled, perRequest = `{"payloads":{"fake":"x"},"deliver":4000000000000}`, 100
+	guest := newNotificationClient(t)
+	r := guest.as(guest.Admin)
+	r.OK("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
+	r.OK("POST", "/users", `{"username":"ana"}`)
+	array := "[" + strings.Repeat(scheduled+",", perRequest-1) + scheduled + "]"
+	for range entity.MaxTasks/perRequest {
+		r.OK("POST", "/users/ana/notifications", array)
+	}
+	r.Fails("POST", "/users/ana/notifications", scheduled, 429, "too_many_requests")
+}

@@ -1,6 +1,8 @@
 package data
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/functions"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
@@ -14,6 +16,7 @@ import (
 //   - The follow-up writes to a hooked collection, changes records or follows an invitation.
 //   - From protocol 12, the follow-up has already written, because it cannot be reverted by itself.
 //   - From protocol 12, the follow-up changes an account or sends an email.
+//   - From protocol 12, the follow-up queues a notification that the command does not delete.
 //   - From protocol 12, the follow-up adds an invalid membership; see [checkGroupLimit].
 func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 	if tx.Protocol >= 10 && txn.IsIrreversible(op.First) {
@@ -40,7 +43,11 @@ func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 		_, err := tx.Apply(then)
 		f, hooked := command.RejectionCause(err), tx.validation.hooks.checks > checks
 		essential := invites || hooked || changesRecords || f == functions.ErrQueueFull.Fault
-		if err != nil && (f == nil || tx.Protocol >= 10 && essential || tx.Protocol >= 12 && (tx.Batch.Writes() > writes || concernsAccount(then) || isInvalidMembership(then, f))) {
+		if err != nil && (f == nil || tx.Protocol >= 10 && essential) {
+			return txn.Result{}, err
+		}
+		if err != nil && tx.Protocol >= 12 &&
+			(tx.Batch.Writes() > writes || concernsAccount(then) || isInvalidMembership(then, f) || queuesDelivery(op, then)) {
 			return txn.Result{}, err
 		}
 		if tx.Meter.Exceeded {
@@ -56,6 +63,16 @@ func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 func isInvalidMembership(op command.Op, rejection *fault.Error) bool {
 	link, connects := op.(command.Connect)
 	return connects && link.Verb == entity.VerbGroups && rejection.Code == fault.IllegalArgument
+}
+
+// queuesDelivery reports whether a follow-up of op creates the task that sends a notification. The
+// task of a deleted notification only removes its receipts, and must not prevent the deletion.
+func queuesDelivery(op *command.Together, then command.Op) bool {
+	put, isTask := then.(command.PutTask)
+	return isTask && put.Task.Kind == entity.TaskPush && !slices.ContainsFunc(op.Then, func(other command.Op) bool {
+		_, deletes := other.(command.DeleteEntities)
+		return deletes
+	})
 }
 
 func concernsAccount(op command.Op) bool {
