@@ -54,6 +54,8 @@ func readGrant(req *wire.Request) (grantRequest, error) {
 	return g, a.Err
 }
 
+func (g *grantRequest) wantsRenewal() bool { return g.renewable != "" && g.renewable != "false" }
+
 // serveManagementToken handles /management/token.
 func serveManagementToken(c *Call) (*wire.Response, error) {
 	g, err := readGrant(c.Req)
@@ -65,7 +67,7 @@ func serveManagementToken(c *Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if g.renewable != "" && g.renewable != "false" {
+	if g.wantsRenewal() {
 		if g.renewable != "true" || g.grant != "password" || g.ttl != "" {
 			return nil, BadRequest("renewable must be true or false, and requires the password grant without ttl")
 		}
@@ -226,6 +228,9 @@ func serveApplicationToken(c *Call) (*wire.Response, error) {
 	g, err := readGrant(c.Req)
 	if err != nil {
 		return nil, err
+	}
+	if g.wantsRenewal() {
+		return nil, BadRequest("renewable is available only to administrators, at /management/token")
 	}
 	if t, ok := c.Accounts.grantTypes[g.grant]; ok {
 		life, err := c.UserTokenLifetime(g.ttl)

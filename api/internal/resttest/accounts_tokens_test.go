@@ -616,3 +616,11 @@ func TestOnlyPasswordStartsRenewableSession(t *testing.T) {
 		}
 	}
 }
+
+func TestUsersCannotRequestRenewableSessions(t *testing.T) {
+	s := newRestrictedApp(t)
+	r := s.ana.Request("POST", "/token", `{"grant_type":"password","username":"ana","password":"unchecked","renewable":true}`)
+	if r.Status != 400 || !strings.Contains(r.Body, "renewable is available only to administrators") {
+		t.Errorf("got %d %s, want an error that names the parameter", r.Status, r.Body)
+	}
+}
