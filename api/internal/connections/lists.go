@@ -138,11 +138,20 @@ func selectListed(c *entities.Call, v *storage.View, o *Owner, r *relation, p *e
 
 // putListed applies the request body as a patch to the given activities.
 func putListed(c *entities.Call, o *Owner, r *relation, rows []query.Row) (*wire.Response, error) {
-	patch, _, err := c.ForType(r.typ).Patch(nil)
+	of := c.ForType(r.typ)
+	patch, _, err := of.Patch(nil)
 	if err != nil {
 		return nil, err
 	}
-	return patchTargets(c, o, r, rows, patch)
+	if r.target == nil {
+		return patchTargets(c, o, r, rows, patch)
+	}
+	// A bulk update would skip the activity if a rule denied the change.
+	out, err := of.Propose(command.UpdateEntity{Rules: r.typ.Rules(), Target: command.Target{ID: rows[0].Entity.ID}, Patch: patch})
+	if err != nil {
+		return nil, err
+	}
+	return respondWithTargets(c, o, r, out.Entities, repeated(r.typ.Collection, len(out.Entities)))
 }
 
 // patchTargets applies a patch to entities of the relation's type, and responds with them.

@@ -2,6 +2,7 @@ package resttest_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -175,6 +176,29 @@ func TestUsersCannotPostAsOthers(t *testing.T) {
 		s.ana.OK("DELETE", entry, "")
 	}
 	s.bob.OK("POST", "/groups/chess/activities", post)
+}
+
+func TestDeniedUpdateOfAListedActivityFails(t *testing.T) {
+	s := newRulesFixture(t, ownNotes)
+	s.admin.OK("PUT", "/activities/_settings", `{"rules":{"update":"draft = true"}}`)
+	for _, list := range []string{"/users/me/activities", "/users/me/feed"} {
+		entry := list + "/" + apitest.UUIDOf(t, s.ana.OK("POST", list, `{"verb":"post","draft":true,"actor":{"displayName":"x"}}`))
+		s.ana.Fails("PUT", entry, `{"draft":false}`, 401, "unauthorized")
+		if body := s.ana.OK("PUT", entry, `{"mood":"calm"}`).Body; !strings.Contains(body, `"mood":"calm"`) {
+			t.Errorf("PUT %s: got %s, want the updated activity", entry, body)
+		}
+	}
+}
+
+func TestGroupNameFollowsItsPathUnlessThePathIsProtected(t *testing.T) {
+	s := newRulesFixture(t, ownNotes)
+	s.admin.OK("PUT", "/groups/_settings", `{"immutable":["name"]}`)
+	s.admin.OK("POST", "/groups", `{"path":"staff","name":"staff"}`)
+	if body := s.ana.OK("PUT", "/groups/staff", `{"path":"crew"}`).Body; !strings.Contains(body, `"name":"crew"`) {
+		t.Errorf("got %s, want the name crew", body)
+	}
+	s.admin.OK("PUT", "/groups/_settings", `{"immutable":["name","path"]}`)
+	s.ana.Fails("PUT", "/groups/crew", `{"path":"other"}`, 401, "unauthorized")
 }
 
 // TestHiddenIDs verifies that a PUT to the UUID of an entity that the caller may not read returns
