@@ -128,8 +128,9 @@ func follow(c *entities.Call, v *storage.View, owners []Owner, r *relation) ([]O
 		if err != nil {
 			return nil, err
 		}
-		// Every sub-collection may be listed, but its targets are looked up in their whole collection.
-		if !may || r.unmatched && r.declared() && !c.Reader().MayList(r.typ) {
+		// A permission for the relation does not suffice, because names are looked up in the whole
+		// collection.
+		if !may || r.unmatched && !c.Reader().MayList(r.typ) {
 			return nil, entities.NotFound()
 		}
 	}

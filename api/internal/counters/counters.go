@@ -236,8 +236,8 @@ func (c *call) resolveDimension(v *storage.View, text *string, id *entity.ID, ki
 			if err != nil {
 				return false, err
 			}
-			// A name must not reveal a user whom the caller may not read.
-			found, ok = e.ID, is && (kind != schema.User || c.Reader().May(auth.Get, typ, &e))
+			// A name must not reveal an entity that the caller may not read.
+			found, ok = e.ID, is && c.Reader().May(auth.Get, typ, &e)
 		}
 	}
 	if !ok || found.IsZero() {

@@ -229,6 +229,12 @@ func TestSubcollectionsDoNotRevealNames(t *testing.T) {
 	}
 	s.ana.OK("GET", "/users/me/devices/all/likes", "")
 
+	s.grant("get:/users/${user}/likes/**")
+	for _, name := range []string{"bo@example.test", "missing"} {
+		s.ana.Fails("GET", "/users/me/likes/users/"+name+"/x", "", 404, "service_resource_not_found")
+	}
+	s.ana.OK("GET", "/users/me/likes/users/all/x", "")
+
 	s.grant("get,put,post,delete:/users/${user}/**")
 	users := "/users/me/devices/" + apitest.UUIDOf(t, s.admin.OK("POST", "/users/ana/devices", `{"name":"phone"}`)) + "/users/"
 	for _, method := range []string{"GET", "POST", "PUT", "DELETE"} {

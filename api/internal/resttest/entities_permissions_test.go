@@ -421,6 +421,17 @@ func TestUsersCannotKeepAPermissionByRespellingTheirName(t *testing.T) {
 	}
 }
 
+func TestCountersResolveOnlyReadableGroups(t *testing.T) {
+	s := newRestrictedApp(t)
+	id := apitest.UUIDOf(t, s.admin.OK("POST", "/groups", `{"path":"bosses"}`))
+	for permission, want := range map[string]bool{"get:/items": false, "get:/groups/*": true} {
+		s.grant("get:/counters", permission)
+		if body := s.ana.OK("GET", "/counters?counter=x::bosses", "").Body; strings.Contains(body, id) != want {
+			t.Errorf("with %s: got %s, want the group's UUID: %t", permission, body, want)
+		}
+	}
+}
+
 func TestCountersResolveOnlyReadableUsers(t *testing.T) {
 	s := newRestrictedApp(t)
 	for permission, want := range map[string]bool{"get:/items": false, "get:/users/*": true} {
