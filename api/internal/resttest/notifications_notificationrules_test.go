@@ -451,7 +451,7 @@ func TestNotificationsAreRejectedAtTheTaskLimit(t *testing.T) {
 	r.OK("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
 	r.OK("POST", "/users", `{"username":"ana"}`)
 	array := "[" + strings.Repeat(scheduled+",", perRequest-1) + scheduled + "]"
-	for range entity.MaxTasks/perRequest {
+	for range entity.MaxTasks / perRequest {
 		r.OK("POST", "/users/ana/notifications", array)
 	}
 	r.Fails("POST", "/users/ana/notifications", scheduled, 429, "too_many_requests")
