@@ -116,7 +116,7 @@ http2:
 # needs cgo and compiles every package again.
 RACE_TEST = $(GO) test -race -tags slow -vet=off $(if $(SHORT),./node $(REST),$(RACE))
 race:
-	$(RACE_TEST) -short -parallel 2 -timeout 40m $(call short_run,$(SHORT_RACE)) -skip $(call pattern,$(HEAVY))
+	$(RACE_TEST) -short -parallel 2 -timeout 90m $(call short_run,$(SHORT_RACE)) -skip $(call pattern,$(HEAVY))
 
 # Compiles those tests without running them.
 race-build:
