@@ -25,7 +25,7 @@ jobs:
     name: ${{ matrix.step }}
     runs-on: ubuntu-24.04
     # This exceeds the timeouts in the Makefile, so that a hung test prints its stacks.
-    timeout-minutes: 90
+    timeout-minutes: 120
     strategy:
       fail-fast: false
       matrix:
