@@ -122,6 +122,10 @@ type Parts struct {
 	// requests that need a quorum.
 	CheckForwarded func() error
 
+	// CheckClock, which may be nil, returns an error if this node's clock is wrong. The node would then
+	// accept expired credentials or reject valid ones, so it serves only diagnostics.
+	CheckClock func() error
+
 	// PreferLeader returns a [wire.PreferLeaderError] if a POST to the given path under an
 	// application should be forwarded to the partition's leader. The field may be nil.
 	PreferLeader func(ctx context.Context, app *wire.Application, segments []string) error
@@ -204,6 +208,11 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Response, error) {
 	}
 	if err := checkLocal(req, parts, e.neededApplication(req.Method(), segments)); err != nil {
 		return nil, err
+	}
+	if parts.CheckClock != nil && !diagnostic {
+		if err := parts.CheckClock(); err != nil {
+			return nil, err
+		}
 	}
 	if req.MayExceedParameters() { // Authentication may read the body, so set the size limit first.
 		matched, _ := parts.match(req.Context(), req.Method(), segments)

@@ -69,6 +69,13 @@ func (h archiveHost) View(p entity.Partition) *storage.View { return h.n.store.S
 // Snapshot implements [archiver.Host]. Unlike a backup, the snapshot may use half of the reserve,
 // because the deletions with which an operator frees space cannot be undone without a timeline.
 func (h archiveHost) Snapshot(ctx context.Context, r *replica.Replica) (io.ReadCloser, int64, error) {
+	// A new timeline supersedes all others, so a lease on the membership does not suffice.
+	if err := h.n.hosted(entity.System).AwaitWithin(ctx, h.n.cfg.ReadTimeout, time.Now()); err != nil {
+		return nil, 0, err
+	}
+	if err := h.n.checkBackgroundWork(); err != nil {
+		return nil, 0, err
+	}
 	if h.n.DiskFull() {
 		size, err := r.Size()
 		if err != nil {

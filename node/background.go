@@ -15,35 +15,39 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// taskHost adapts a Node to the [tasks.Host] interface.
+// taskHost adapts a Node to the [tasks.Host] interface. While the node is [Node.Suspended], it has
+// no partitions, and a step that is still running can neither read nor propose.
 type taskHost struct{ n *Node }
 
-// LedPartitions returns the partitions for which this node is the Raft leader.
-func (h taskHost) LedPartitions() (led []entity.Partition) {
-	for _, r := range h.n.running() {
-		if r.IsLeader() {
-			led = append(led, r.Partition())
-		}
+// LedPartitions returns the partitions whose tasks this node must run.
+func (h taskHost) LedPartitions() []entity.Partition {
+	if h.n.Suspended() {
+		return nil
 	}
-	return led
+	return h.n.LedPartitions()
 }
 
 // View returns a view of this node's replica of partition p.
 func (h taskHost) View(p entity.Partition) (*storage.View, error) {
-	r := h.n.hosted(p)
-	if r == nil {
-		return nil, replica.NotHere(p)
+	if err := h.n.checkBackgroundWork(); err != nil {
+		return nil, err
 	}
-	return h.n.taskView(r.View())
+	return h.n.LocalView(p)
 }
 
 // ProposeIn is like [Node.Propose], but takes a partition instead of an application.
 func (h taskHost) ProposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error) {
+	if err := h.n.checkBackgroundWork(); err != nil {
+		return command.Outcome{}, err
+	}
 	return h.n.proposeIn(ctx, p, cmd)
 }
 
 // Propose implements [tasks.Host] by delegating to [Node.Propose].
 func (h taskHost) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	if err := h.n.checkBackgroundWork(); err != nil {
+		return command.Outcome{}, err
+	}
 	return h.n.Propose(ctx, app, cmd)
 }
 
@@ -85,7 +89,14 @@ func readOrganizationID(system *storage.View, app entity.AppID) (owner entity.ID
 }
 
 // LedPartitions returns the partitions that this node currently believes it leads.
-func (n *Node) LedPartitions() []entity.Partition { return taskHost{n}.LedPartitions() }
+func (n *Node) LedPartitions() (led []entity.Partition) {
+	for _, r := range n.running() {
+		if r.IsLeader() {
+			led = append(led, r.Partition())
+		}
+	}
+	return led
+}
 
 // Organization returns the ID of the organization that owns app, or the zero ID if the local
 // replica of the system partition does not contain the application.
@@ -101,7 +112,13 @@ func (n *Node) Leads(p entity.Partition) bool {
 // LocalView returns a possibly stale view of this node's replica of partition p. It is intended for
 // background work that runs repeatedly. The caller must close the view promptly. LocalView returns
 // a NotHere error if the node has no replica of p.
-func (n *Node) LocalView(p entity.Partition) (*storage.View, error) { return taskHost{n}.View(p) }
+func (n *Node) LocalView(p entity.Partition) (*storage.View, error) {
+	r := n.hosted(p)
+	if r == nil {
+		return nil, replica.NotHere(p)
+	}
+	return n.taskView(r.View())
+}
 
 // RunTasks starts running background tasks of the given kinds in the partitions led by the node. It
 // is separate from [Start] because task handlers may depend on a started node. RunTasks must be
@@ -158,7 +175,7 @@ func (n *Node) LeaderlessTasks() (TaskList, error) {
 // can interpret.
 func (n *Node) readTasks(partitions []entity.Partition) (list TaskList, err error) {
 	for _, p := range partitions {
-		view, err := (taskHost{n}).View(p)
+		view, err := n.LocalView(p)
 		if err != nil {
 			continue // The replica was removed concurrently.
 		}

@@ -37,8 +37,9 @@ type cluster struct {
 	t        *testing.T
 	network  *simtest.Network
 	machines []*machine
-	nodes    []*node.Node // nil for nodes that are not running
-	kinds    []tasks.Kind // background tasks that the nodes run
+	nodes    []*node.Node             // nil for nodes that are not running
+	kinds    []tasks.Kind             // background tasks that the nodes run
+	kindsOf  func(i int) []tasks.Kind // if not nil, returns further tasks for node i
 	change   func(i int, cfg *node.Config)
 }
 
@@ -140,6 +141,9 @@ func (c *cluster) launch(i int, cfg node.Config) (err error) {
 	defer cancel()
 	if c.nodes[i], err = node.Start(ctx, cfg); err != nil {
 		return err
+	}
+	if c.kindsOf != nil {
+		return c.nodes[i].RunTasks(slices.Concat(c.kinds, c.kindsOf(i)))
 	}
 	return c.nodes[i].RunTasks(c.kinds)
 }

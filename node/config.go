@@ -92,6 +92,9 @@ type Config struct {
 	// MaxProtocol, if not zero, is the highest protocol version to which this node upgrades the
 	// cluster. Tests use it to simulate a rolling upgrade.
 	MaxProtocol uint32
+	// ClockOffset, if not nil, returns the error of the wall clock that the node compares with its
+	// peers and with its monotonic clock. Tests use it to simulate a wrong clock.
+	ClockOffset func() time.Duration
 	// BeforeCommand, if not nil, is called before a replica applies a command. Tests use it to inject
 	// a panic.
 	BeforeCommand func(*command.Command)

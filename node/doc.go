@@ -32,7 +32,7 @@
 // assigned to the node, and manage.go updates the placement table and the Raft configurations using
 // the pure functions of node/internal/placement. Gossip provides node addresses and liveness, but
 // is never authoritative. The code in background.go runs the tasks of the partitions led by the
-// node.
+// node, unless its membership or its clock is in doubt (suspension.go and clock.go).
 //
 // # Locking
 //

@@ -16,17 +16,17 @@ import (
 )
 
 // CheckLocal returns a NotHere error if another node should handle requests for app. That is the
-// case if this node has no replica of the application's partition, or if the replica is catching
-// up, is about to be moved or cannot reach its leader. In the last case, the error wraps
-// [entity.ErrLeaderUnreachable]. CheckLocal ignores other errors, because the next operation on the
-// application reports them.
+// case if this node has a wrong clock or no replica of the application's partition, or if the
+// replica is catching up, is about to be moved or cannot reach its leader. In the last case, the
+// error wraps [entity.ErrLeaderUnreachable]. CheckLocal ignores other errors, because the next
+// operation on the application reports them.
 func (n *Node) CheckLocal(app entity.AppID) error {
 	p, err := n.partitionOf(context.Background(), app)
 	if err != nil {
 		return nil
 	}
 	switch r := n.hosted(p); {
-	case r == nil || p != entity.System && n.unavailable(r):
+	case r == nil || p != entity.System && (n.unavailable(r) || n.CheckClock() != nil):
 		return forApplication(replica.NotHere(p), app)
 	case n.isCutOff(r):
 		return forApplication(replica.LeaderUnreachable(p), app)

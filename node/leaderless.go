@@ -27,10 +27,14 @@ func (l leaderlessTimes) of(p entity.Partition) (time.Duration, bool) {
 	return max(system, own), lacksSystem || lacksOwn
 }
 
-// leaderlessTimes returns the local replicas that know no leader.
+// leaderlessTimes returns the local replicas that know no leader. A node with a wrong clock reports
+// the system partition, so that no request is forwarded to it.
 func (n *Node) leaderlessTimes() leaderlessTimes {
 	if !n.opened.Load() {
 		return leaderlessTimes{entity.System: 0}
+	}
+	if n.CheckClock() != nil {
+		return leaderlessTimes{entity.System: leaderlessTimeout}
 	}
 	times := leaderlessTimes{}
 	for _, r := range n.localReplicas() {
@@ -80,8 +84,11 @@ func (n *Node) mayHaveLeader(pl *entity.Placement) bool {
 }
 
 // CheckForwarded returns a NotHere error if this node should decline forwarded requests because it
-// cannot reach the leader of the system partition.
+// cannot reach the leader of the system partition, or because its clock is wrong.
 func (n *Node) CheckForwarded() error {
+	if n.CheckClock() != nil {
+		return replica.NotHere(entity.System)
+	}
 	if d, _ := n.hosted(entity.System).Leaderless(); d >= leaderlessTimeout {
 		return replica.LeaderUnreachable(entity.System)
 	}

@@ -178,7 +178,7 @@ func (o peers) Alive(id entity.NodeID) bool { return o.n.alive(id) }
 func (o peers) IsWorseLeader(p entity.Partition, id entity.NodeID) bool {
 	stored, _ := o.n.peerCorrupt.Load(id)
 	corrupt, _ := stored.([]entity.Partition)
-	return slices.Contains(corrupt, p) || o.n.hasWorseLinks(id)
+	return slices.Contains(corrupt, p) || o.n.hasWorseLinks(id) || o.n.hasWrongClock(id)
 }
 
 // ReadIndex implements [replica.Peers].

@@ -58,6 +58,7 @@ type Node struct {
 	rebuilds    sync.Map // maps an entity.Partition to its running or failed *rebuild
 
 	placementCache    tableCache[[]entity.Placement]
+	memberCache       tableCache[[]entity.Member]
 	verificationCache tableCache[map[entity.Partition]entity.Verification]
 
 	protocol atomic.Uint32 // last known protocol version of the cluster; 0 if not yet known
@@ -93,6 +94,9 @@ type Node struct {
 	appCounter     appCounter
 	partitionCount atomic.Uint32                                  // number of application partitions that Cluster has last read
 	writeLoads     atomic.Pointer[map[entity.Partition]WriteLoad] // see [Report.WriteLoads]
+
+	clock         clockState
+	lastConfirmed atomic.Pointer[time.Time] // see isConfirmedMember
 
 	rollback   rollbackGuard
 	lastClaim  atomic.Pointer[time.Time] // see recordClaim
@@ -155,6 +159,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.replicas.Store(&[]*replica.Replica{})
 	n.leaving.Store(&[]entity.Partition{})
 	n.connectivity.Store(&connectivity{})
+	n.clock.peers.Store(&peerClocks{})
 	n.loads.Store(&Loads{})
 	n.writeLoads.Store(&map[entity.Partition]WriteLoad{})
 	n.weights.Store(&weights{})
@@ -187,7 +192,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.work.Go(func() { n.logSlowApplies(n.workCtx) })
 	n.work.Go(func() { n.watchSpace(n.workCtx) })
 	tc := cfg.Tasks
-	tc.Log, tc.Paused, tc.Protocol = cfg.Log, n.Paused, n.Protocol
+	tc.Log, tc.Paused, tc.Protocol, tc.ClockJump = cfg.Log, n.Paused, n.Protocol, n.ClockJump
 	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
 		err = n.loadShare()
 	}
@@ -208,7 +213,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.awaitClaims(ctx)
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
-	for _, job := range []func(context.Context){n.watchPeerSpace, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic, n.logOutages, n.verifyLoop, n.watchIntegrity, n.mover.Run} {
+	for _, job := range []func(context.Context){n.watchPeerSpace, n.watchSuspension, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic, n.logOutages, n.verifyLoop, n.watchIntegrity, n.mover.Run} {
 		n.work.Go(func() { job(n.workCtx) })
 	}
 	if n.archiver != nil {
@@ -606,7 +611,7 @@ func (n *Node) Close(ctx context.Context) error {
 		_ = forEachReplica(list, func(r *replica.Replica) error { r.TransferLeadership(drain); return nil })
 		n.stopping.Store(true)
 		errs := []error{forEachReplica(list, func(r *replica.Replica) error { return r.Drain(drain) })}
-		if n.archiver != nil {
+		if n.archiver != nil && !n.Suspended() {
 			n.archiver.Flush(context.WithoutCancel(ctx))
 		}
 		errs = append(errs, n.disconnect(ctx))

@@ -51,6 +51,9 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	if cmd.Time == 0 {
 		cmd.Time = time.Now().UnixMilli()
 	}
+	if err := n.CheckClock(); err != nil {
+		return command.Outcome{}, err
+	}
 	if n.cfg.WriteScheduler != nil {
 		cmd.Source = n.cfg.WriteScheduler.Source(ctx)
 	}
@@ -241,7 +244,10 @@ func (n *Node) services() rpc.Services {
 		Applications: func(_ context.Context, q rpc.Applications) (any, error) { return n.reportApplications(q) },
 		Space: func() any {
 			corrupt := slices.Collect(maps.Keys(n.store.Corrupt()))
-			return spaceResponse{n.DiskSpace(), n.leaderlessTimes(), n.ID(), n.store.Generations().Current(), n.responseDelays(), corrupt}
+			return spaceResponse{
+				DiskSpace: n.DiskSpace(), Leaderless: n.leaderlessTimes(), Node: n.ID(), Generation: n.store.Generations().Current(),
+				Delays: n.responseDelays(), Corrupt: corrupt, Time: n.wallClock(time.Now()).UnixMilli(),
+			}
 		},
 		Tasks:  func() (any, error) { return n.localTasks() },
 		Survey: func(ctx context.Context, q rpc.Survey) (any, error) { return n.serveSurvey(ctx, q) },

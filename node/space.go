@@ -182,6 +182,7 @@ func (n *Node) watchPeerSpace(ctx context.Context) {
 	}
 	n.everySpaceInterval(ctx, func() {
 		n.pollPeerSpace(ctx)
+		n.avoidWrongClock(ctx)
 		n.avoidBrokenLinks(ctx)
 		own := n.DiskSpace().minTier()
 		if own == command.TierOrdinary {
@@ -209,10 +210,12 @@ type spaceResponse struct {
 
 	Delays  responseDelays     `json:"delays"` // nil in release 0.2
 	Corrupt []entity.Partition `json:"corrupt,omitempty"`
+
+	Time int64 `json:"time,omitempty"` // wall clock, in Unix milliseconds; omitted before release 0.3.1
 }
 
-// pollPeerSpace updates n.fullPeers, n.peerSpace, n.peerLeaderless and n.connectivity. A live node
-// that does not respond keeps its previous disk space.
+// pollPeerSpace updates n.fullPeers, n.peerSpace, n.peerLeaderless, n.connectivity and n.clock. A
+// live node that does not respond keeps its previous disk space.
 func (n *Node) pollPeerSpace(ctx context.Context) {
 	members, _, err := n.readMembers()
 	if err != nil {
@@ -223,8 +226,14 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 	tiers := make([]command.Tier, len(members))
 	delays := make([]responseDelays, len(members))
 	var wg sync.WaitGroup
+	// Raft works without gossip, so the first comparison of clocks must not depend on it either.
+	pollsAll := !n.hasComparedClock() && n.hosted(entity.System).Current()
+	sent := time.Now()
 	for i, m := range members {
-		if m.State == entity.Removed || m.ID == n.ID() || !n.alive(m.ID) {
+		if m.State == entity.Removed {
+			n.forgetPeerClock(m.ID)
+		}
+		if m.State == entity.Removed || m.ID == n.ID() || !n.alive(m.ID) && !pollsAll {
 			n.peerSpace.Delete(m.ID)
 			n.peerLeaderless.Delete(m.ID)
 			continue
@@ -239,6 +248,7 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 				n.peerSpace.Store(m.ID, s.DiskSpace)
 				n.peerLeaderless.Store(m.ID, s.Leaderless)
 				n.store.Generations().Observe(s.Node, s.Generation)
+				n.recordPeerClock(m.ID, s.Time, sent)
 			} else {
 				n.peerLeaderless.Delete(m.ID)
 			}

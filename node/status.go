@@ -43,6 +43,7 @@ type Report struct {
 	BackingUp   bool                        `json:"backingUp,omitempty"` // whether the node is creating a backup
 	// WriteLoads describes the application partitions that the node led at its last measurement.
 	WriteLoads map[entity.Partition]WriteLoad `json:"writeLoads,omitempty"`
+	Clock      ClockStatus                    `json:"clock,omitzero"`
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -69,6 +70,7 @@ func (n *Node) Report() Report {
 		Corrupt:     n.store.Corrupt(),
 		SavedStates: n.savedStates(),
 		BackingUp:   n.backups.creating.Load(),
+		Clock:       n.clockStatus(),
 	}
 }
 
@@ -301,6 +303,9 @@ func (n *Node) Serving(context.Context) error {
 		return fault.New(fault.NoQuorum, "this node does not belong to a cluster yet")
 	}
 	if err := n.checkUnclaimed(); err != nil {
+		return err
+	}
+	if err := n.CheckClock(); err != nil {
 		return err
 	}
 	if err := n.checkStalls(); err != nil {

@@ -230,6 +230,8 @@ type NodeView struct {
 	// FreeBytes is the node's free disk space, including its reserve. It is nil if unknown.
 	FreeBytes *uint64 `json:"freeBytes,omitempty"`
 
+	ClockProblem string `json:"clockProblem,omitempty" doc:"set if the node's clock does not agree with a majority within a minute"`
+
 	DownSince   int64                `json:"downSince,omitempty" doc:"start of the node's current outage, in milliseconds since the Unix epoch"`
 	DiskFault   node.DiskFault       `json:"diskFault,omitempty" enum:"rolled_back,other_cluster" doc:"set if the node started from an old copy of its disk, or if two clusters have a member at its address"`
 	SavedStates []storage.SavedState `json:"savedStates,omitempty" doc:"states of deleted replicas that differed from others"`
@@ -319,7 +321,7 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 		if m.Report != nil {
 			nv.Ready, nv.CaughtUp = m.Report.Serving || m.Report.Ready, m.Report.Ready
 			nv.DiskFull, nv.Replicas = m.Report.DiskFull, len(m.Report.Partitions)
-			nv.SavedStates = m.Report.SavedStates
+			nv.SavedStates, nv.ClockProblem = m.Report.SavedStates, m.Report.Clock.Problem()
 			for _, to := range m.Report.Unreachable {
 				v.Unreachable = append(v.Unreachable, BrokenLink{From: nv.ID, To: string(to)})
 			}
@@ -425,8 +427,12 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 }
 
 // statusView is the node's section of the /status response. Unauthenticated clients see only
-// whether the node is ready.
+// whether the node is ready, and ClockProblem.
 type statusView struct {
+	// ClockProblem is set if the node's clock does not agree with a majority. It is public, because
+	// such a node cannot authenticate callers reliably.
+	ClockProblem string `json:"clockProblem,omitempty"`
+
 	ID         string                `json:"id,omitempty"`
 	Ready      bool                  `json:"ready"`             // whether the node can serve or forward requests
 	Missing    []string              `json:"missing,omitempty"` // IDs of the members that gossip reports as down
@@ -450,7 +456,9 @@ type partitionStatusView struct {
 }
 
 func (s *Server) status(details bool) any {
-	v := statusOf(s.Node.Report(), details)
+	report := s.Node.Report()
+	v := statusOf(report, details)
+	v.ClockProblem = report.Clock.Problem()
 	v.Ready = v.Ready && s.started.Load()
 	if details {
 		members, err := s.Node.Members()

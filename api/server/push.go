@@ -26,6 +26,17 @@ func (s *Server) startPush() (notifications.Push, error) {
 // pushHost adapts a node to [push.Host].
 type pushHost struct{ *node.Node }
 
+// LedPartitions implements [push.Host]. A suspended node must not deliver anything.
+func (h pushHost) LedPartitions() []entity.Partition {
+	if h.Suspended() {
+		return nil
+	}
+	return h.Node.LedPartitions()
+}
+
+// Leads implements [push.Host].
+func (h pushHost) Leads(p entity.Partition) bool { return h.Node.Leads(p) && !h.Suspended() }
+
 // View implements [push.Host]. It returns a view of the local replica, which may be stale. Stale
 // data is acceptable, because the push engine later rechecks the data that it reads from this view.
 func (h pushHost) View(p entity.Partition) (*storage.View, error) { return h.LocalView(p) }

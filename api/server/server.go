@@ -229,7 +229,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	s.stopUses = s.Directory.StartRecordingUses(cfg.Log.With("part", "directory"), reg)
-	s.AuditLog = audit.Start(s.Node, s.Directory, cfg.Log, reg)
+	s.AuditLog = audit.Start(s.Node, s.Directory, s.Node.MayExpire, cfg.Log, reg)
 	s.Sites = sites.New(cfg.sitesConfig(), sites.Parts{Cluster: s.Node, Directory: s.Directory, Assets: s.Assets, Metrics: reg})
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
 	scheduler := newQueryScheduler(cfg.API.Connections + cfg.API.Streams)
@@ -248,7 +248,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if s.Accounts, err = s.openAccounts(proposer, passwords, signing); err != nil {
 		return err
 	}
-	s.stopExpiry = anonymous.StartExpiring(s.Accounts, data)
+	s.stopExpiry = anonymous.StartExpiring(s.Accounts, data, s.Node.MayExpire)
 	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, providers.Settings{Accounts: s.Accounts}, queries, s.validator)
 	s.Recipients = notifications.NewRecipients(queries)
 	pushes, err := s.startPush()
@@ -283,7 +283,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		Email: s.functionEmailSender(), Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
 		Cluster: data, Node: string(s.Node.ID()), Directory: s.Directory, Data: s.Data, Validator: s.validator, CallPeer: s.front.CallPeer, Log: cfg.Log, Metrics: reg,
 		ServeAction: s.ServeAction, Hold: proposer.Hold, Paused: s.Node.Paused, Protocol: s.Node.Protocol, LowMemory: cfg.API.LowMemory,
-		HasAdminMFAToken: s.Accounts.HasAdminMFAToken,
+		HasAdminMFAToken: s.Accounts.HasAdminMFAToken, ClockJump: s.Node.ClockJump,
 	})
 	if err != nil {
 		return err
@@ -327,6 +327,9 @@ func (s *Server) start(ctx context.Context) (err error) {
 		case <-ctx.Done():
 		}
 	})
+	if err := s.Node.AwaitClockComparison(ctx); err != nil {
+		return err
+	}
 	if err := s.ensureSuperuser(ctx); err != nil {
 		return err
 	}
@@ -469,7 +472,7 @@ func (s *Server) installAPI(features []feature) error {
 	if peers != nil {
 		parts.ForwardTargets, parts.CheckLocal, parts.Dial, parts.Peers = s.Node.ForwardTargets, s.Node.CheckLocal, s.Node.DialAPI, s.Node.LivePeers
 		parts.CheckForwarded, parts.Call, parts.Protocol = s.Node.CheckForwarded, s.Node.CallAPI, s.Node.Protocol
-		parts.PartitionOf, parts.SyncRoutes = s.Node.FirstPartition, s.Node.SyncRoutes
+		parts.PartitionOf, parts.SyncRoutes, parts.CheckClock = s.Node.FirstPartition, s.Node.SyncRoutes, s.Node.CheckClock
 		parts.EnvelopeKey = envelopeKey(s.cfg.Node.Secret)
 		if secondary := s.cfg.Node.SecondarySecret; len(secondary) > 0 {
 			parts.SecondaryEnvelopeKey = new(envelopeKey(secondary))

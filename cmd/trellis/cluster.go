@@ -225,11 +225,14 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	fmt.Fprintln(w)
 }
 
-// printMembership prints the outages and disk faults of nodes, and whether a zone may fail.
+// printMembership prints the outages, clocks and disk faults of nodes, and whether a zone may fail.
 func printMembership(w io.Writer, v *server.ClusterView) {
 	for _, n := range v.Nodes {
 		if n.DownSince != 0 {
 			fmt.Fprintf(w, "outage: %s has been down for %v; after replace-after, its replicas are rebuilt on other nodes if possible\n", n.ID, since(n.DownSince))
+		}
+		if n.ClockProblem != "" {
+			fmt.Fprintf(w, "wrong clock: %s: %s\n", n.ID, n.ClockProblem)
 		}
 		switch n.DiskFault {
 		case node.RolledBack:

@@ -82,6 +82,7 @@ tests:
       - {series: 'trellis_cluster_member_up{job="trellis",instance="a",node="b"}', values: 0x60}
       - {series: 'trellis_cluster_link_up{job="trellis",instance="a",node="c"}', values: 0x60}
       - {series: 'trellis_cluster_member_up{job="trellis",instance="a",node="c"}', values: 1x60}
+      - {series: 'trellis_clock_disagrees{job="trellis",instance="a"}', values: 1x60}
       - {series: 'trellis_cluster_member_disk_fault{job="trellis",instance="a",node="b",fault="rolled_back"}', values: 1x60}
       - {series: 'trellis_cluster_member_disk_fault{job="trellis",instance="a",node="c",fault="rolled_back"}', values: 0x60}
       - {series: 'trellis_cluster_member_disk_fault{job="trellis",instance="a",node="c",fault="other_cluster"}', values: 1x60}
@@ -128,6 +129,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="TrellisNodeDown"}', value: 1}
           - {labels: '{alertname="TrellisLinkDown"}', value: 1}
+          - {labels: '{alertname="TrellisClockWrong"}', value: 1}
           - {labels: '{alertname="TrellisNodeRolledBack"}', value: 1}
           - {labels: '{alertname="TrellisNodeLostDisk"}', value: 2}
           - {labels: '{alertname="TrellisZoneAtRisk"}', value: 1}

@@ -22,6 +22,15 @@ groups:
           meaning: Both nodes are running, but they cannot replicate to each other. The cluster may not tolerate another failure.
           action: Run `trellis cluster status`, and check the firewalls and routes between the listed nodes; see docs/operations/troubleshooting.md#broken-links-between-nodes.
 
+      - alert: TrellisClockWrong
+        expr: trellis_clock_disagrees == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The clock of {{ $labels.instance }} does not agree with a majority of the nodes.
+          meaning: The node runs no background tasks. If no majority of the clocks agree, no node runs backups, webhooks or queued calls.
+          action: Run `trellis cluster status`, and synchronize the clocks; see docs/operations/troubleshooting.md#wrong-clocks.
+
       - alert: TrellisNodeRolledBack
         expr: max by (job, node) (trellis_cluster_member_disk_fault{fault="rolled_back"}) == 1
         labels: {severity: page}

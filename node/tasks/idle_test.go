@@ -66,7 +66,7 @@ func TestPeriodicTaskInTheFarFutureIsRescheduled(t *testing.T) {
 		_, stop := w.run(pollRarely, kind)
 		defer stop()
 		waittest.Pass(time.Minute)
-		if task, _ := w.task(appPartition, id); task.NotBefore > time.Now().Add(maxPeriod).UnixMilli() {
+		if task, _ := w.task(appPartition, id); task.NotBefore > time.Now().Add(defaultMaxDelay).UnixMilli() {
 			t.Errorf("the task was not rescheduled: %+v", task)
 		}
 	})

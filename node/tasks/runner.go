@@ -4,12 +4,14 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -21,10 +23,6 @@ import (
 // lowMemoryWorkers replaces Config.Workers while memory is low.
 const lowMemoryWorkers = 2
 
-// maxPeriod exceeds the interval of every periodic task. A new leader reschedules a periodic task
-// that is due later, because a clock that was ahead must have set its due time.
-const maxPeriod = 25 * time.Hour
-
 // Runner runs the background tasks of the partitions led by a node.
 type Runner struct {
 	cfg     Config
@@ -33,6 +31,8 @@ type Runner struct {
 	kinds   map[string]*Kind // registered task kinds by name; read-only once Run has started
 	wake    chan struct{}    // notifies the Run goroutine of a call to Wake or WakeTask
 	results chan stepResult
+
+	checkSchedules atomic.Bool // set by CheckSchedules
 
 	mu struct {
 		sync.Mutex
@@ -219,6 +219,7 @@ func (r *Runner) refreshPartitions(ctx context.Context, all bool) {
 	wokenTasks := r.mu.wokenTasks
 	r.mu.woken, r.mu.wokenTasks = map[entity.Partition]bool{}, map[taskKey]bool{}
 	r.mu.Unlock()
+	checkSchedules := r.checkSchedules.Swap(false)
 	led := map[entity.Partition]bool{}
 	for _, p := range r.host.LedPartitions() {
 		led[p] = true
@@ -231,7 +232,10 @@ func (r *Runner) refreshPartitions(ctx context.Context, all bool) {
 			l.ctx, l.stop = context.WithCancel(ctx)
 			r.partitions[p] = l
 		}
-		if woken[p] || all {
+		if checkSchedules {
+			l.ensured = 0
+		}
+		if woken[p] || all || checkSchedules {
 			l.needsScan = true
 			_ = r.stopObsoleteSteps(l) // The scan reports an unreadable partition, and the next poll retries.
 		}
@@ -411,7 +415,7 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 			delete(l.postponed, app)
 		}
 	}
-	paused := r.cfg.Paused()
+	paused, jumpedTo := r.cfg.Paused(), r.cfg.ClockJump()
 	for again := true; again && r.usableWorkers() > 0; {
 		again = false
 		overShare := false // whether an organization was skipped because it has reached its worker limit
@@ -427,7 +431,7 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 				return r.cfg.PerApp - l.apps[app]
 			},
 			func(q queuedTask) bool {
-				if paused && !runsWhilePaused(q.kind) {
+				if paused && !runsWhilePaused(q.kind) || waitsAfterJump(q, jumpedTo) {
 					return true
 				}
 				i, isIdle := l.idle[q.ID]
@@ -480,14 +484,14 @@ func (r *Runner) start(l *partitionState, q queuedTask, work func() bool) {
 	})
 }
 
-// ensurePeriodicTasks creates any periodic tasks that the partition is missing. It reports whether
-// it succeeded.
+// ensurePeriodicTasks creates any periodic tasks that the partition is missing, and recovers the
+// tasks that a wrong clock has delayed. It reports whether it succeeded.
 func (r *Runner) ensurePeriodicTasks(l *partitionState, now time.Time, protocol uint32) bool {
 	for _, k := range r.kinds {
 		if !k.isPeriodicIn(l.partition) || k.Protocol > protocol {
 			continue
 		}
-		task, known, err := r.lookUpTask(l.partition, PeriodicTaskID(k.Name))
+		known, err := r.hasTask(l.partition, PeriodicTaskID(k.Name))
 		if err == nil && !known {
 			_, err = r.host.ProposeIn(l.ctx, l.partition, command.Command{
 				Request: requestID("own", PeriodicTaskID(k.Name), now.UnixMilli(), uint64(l.partition)),
@@ -495,12 +499,6 @@ func (r *Runner) ensurePeriodicTasks(l *partitionState, now time.Time, protocol 
 				Op: command.PutTask{Task: command.NewTask{
 					ID: PeriodicTaskID(k.Name), Kind: k.Name, Priority: entity.Idle, NotBefore: now.Add(k.Delay).UnixMilli(),
 				}},
-			})
-		} else if err == nil && task.State == entity.TaskReady && task.NotBefore > now.Add(k.Delay+maxPeriod).UnixMilli() {
-			_, err = r.host.ProposeIn(l.ctx, l.partition, command.Command{
-				Request: requestID("reschedule", task.ID, now.UnixMilli(), uint64(l.partition)),
-				App:     entity.NoApp,
-				Op:      command.ScheduleTask{ID: task.ID, NotBefore: now.UnixMilli()},
 			})
 		}
 		if err != nil {
@@ -510,19 +508,19 @@ func (r *Runner) ensurePeriodicTasks(l *partitionState, now time.Time, protocol 
 			return false
 		}
 	}
+	if err := r.recoverSchedules(l, now); err != nil {
+		return r.postpone(l.ctx, l.partition, "check schedules", err)
+	}
 	return true
 }
 
-func (r *Runner) lookUpTask(p entity.Partition, id entity.ID) (task entity.Task, known bool, err error) {
+func (r *Runner) hasTask(p entity.Partition, id entity.ID) (bool, error) {
 	view, err := r.host.View(p)
 	if err != nil {
-		return task, false, err
+		return false, err
 	}
-	task, known, err = tables.Tasks.Get(view, id)
-	if closed := view.Close(); err == nil {
-		err = closed
-	}
-	return task, known, err
+	known, err := tables.Tasks.Has(view, id)
+	return known, errors.Join(err, view.Close())
 }
 
 // PeriodicTaskID returns the ID of the periodic task of the given kind. See [Kind.EveryPartition]

@@ -27,13 +27,14 @@ const diskFullDelay = 5 * time.Second
 // handler reports that the task has no work, step sets *idle to the time at which the task should
 // run again.
 func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle *time.Time) bool {
-	p := l.partition
+	// Read the clock first, so that the host and waitsAfterJump check this reading.
+	p, started := l.partition, time.Now()
 	t, purged, err := r.read(p, q.ID, q.App)
 	if err != nil {
 		return r.postpone(ctx, p, "read task", err)
 	}
-	if t == nil || t.State != entity.TaskReady || t.NotBefore > time.Now().UnixMilli() {
-		return true // The task has changed since it was picked from the queue.
+	if t == nil || t.State != entity.TaskReady || t.NotBefore > started.UnixMilli() || waitsAfterJump(q, r.cfg.ClockJump()) {
+		return true // The task or the clock has changed since the task was picked from the queue.
 	}
 	if purged {
 		return r.propose(ctx, p, t, "gone", command.CancelTask{ID: t.ID})
@@ -54,7 +55,7 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	release := func() { r.results <- stepResult{partitionState: l, id: q.ID, releaseOnly: true} }
 	s, err := r.runHandler(limited, kind.Run, &Job{
-		Task: *t, Partition: p, Now: time.Now(), Paused: r.cfg.Paused(),
+		Task: *t, Partition: p, Now: started, Paused: r.cfg.Paused(),
 		host: r.host, halvings: halvings, release: release,
 	})
 	cancel()

@@ -14,7 +14,8 @@ import (
 
 // Host is the interface through which the runner accesses its node.
 type Host interface {
-	// LedPartitions returns the partitions of which this node currently believes it is the leader.
+	// LedPartitions returns the partitions whose tasks this node must run, because it believes that it
+	// is their leader.
 	LedPartitions() []entity.Partition
 	// View returns a view of the locally applied state of partition p. The caller must close it.
 	View(p entity.Partition) (*storage.View, error)
@@ -43,6 +44,9 @@ type Kind struct {
 	// task.
 	OncePerCluster bool
 	Delay          time.Duration
+	// MaxDelay is the longest time by which the handler delays its next step. A task that is due
+	// later is rescheduled, because a wrong clock has set its due time. Zero means one hour.
+	MaxDelay time.Duration
 	// Protocol is the protocol version that introduced a periodic task. The task is not created
 	// until the cluster uses that version.
 	Protocol uint32
@@ -157,6 +161,9 @@ type Config struct {
 	// Paused reports whether the cluster is paused, in which case the runner skips every task that
 	// can affect another system. Once it has returned false, it must never return true.
 	Paused func() bool
+	// ClockJump returns the time to which the clock has recently jumped ahead, or the zero time. Tasks
+	// that expire data, or whose deadline the jump has skipped, wait while it is not zero.
+	ClockJump func() time.Time
 	// Protocol returns the protocol version that the cluster uses.
 	Protocol func() uint32
 	// LowMemory reports whether the heap is almost full, in which case only two workers are used.
@@ -175,6 +182,7 @@ func DefaultConfig() Config {
 		Poll:        5 * time.Second,
 		LowMemory:   func() bool { return false },
 		Paused:      func() bool { return false },
+		ClockJump:   func() time.Time { return time.Time{} },
 		Protocol:    func() uint32 { return entity.Protocol },
 	}
 }
@@ -195,8 +203,8 @@ func (c *Config) validate() error {
 		return fmt.Errorf("tasks: poll interval must be positive (got %v)", c.Poll)
 	case c.MaxBackoff < c.Backoff:
 		return fmt.Errorf("tasks: MaxBackoff (%v) must not be less than Backoff (%v)", c.MaxBackoff, c.Backoff)
-	case c.Paused == nil, c.Protocol == nil:
-		return fmt.Errorf("tasks: Config.Paused and Config.Protocol must not be nil")
+	case c.Paused == nil, c.ClockJump == nil, c.Protocol == nil:
+		return fmt.Errorf("tasks: Config.Paused, Config.ClockJump and Config.Protocol must not be nil")
 	case c.Log == nil:
 		return fmt.Errorf("tasks: Config.Log must not be nil")
 	}

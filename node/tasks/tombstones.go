@@ -114,7 +114,7 @@ const (
 // Each sweep also examines the tombstones that have not expired, and deletes those whose object is
 // in use. That happens when a node is rolled back to a copy of its data directory.
 func ExpireObjects(f *Files) Kind {
-	return Kind{Name: entity.TaskExpireObjects, Run: f.expire, Timeout: expireStepTimeout, EveryPartition: true}
+	return Kind{Name: entity.TaskExpireObjects, Run: f.expire, Timeout: expireStepTimeout, EveryPartition: true, MaxDelay: maxSweepInterval}
 }
 
 func (f *Files) expire(ctx context.Context, job *Job) (Step, error) {

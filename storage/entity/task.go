@@ -1,6 +1,10 @@
 package entity
 
-import "github.com/trellisdb/trellis/storage/record"
+import (
+	"time"
+
+	"github.com/trellisdb/trellis/storage/record"
+)
 
 // Task is the stored record of a background task in a partition. A task runs as a series of steps,
 // and the record holds its progress and the time of its next step.
@@ -35,6 +39,13 @@ const (
 // deletions. Emails have a separate limit of the same size. It is not configurable, because all
 // replicas must apply commands identically.
 const MaxTasks = 10_000
+
+// NeverDue is the due time of a task that waits until it is changed, such as a paused webhook. It
+// is a time in the year 9999, in Unix milliseconds.
+const NeverDue = 253_402_300_000_000
+
+// MaxClockSkew is the time by which a node's clock may differ from that of the majority.
+const MaxClockSkew = time.Minute
 
 // Task kinds. Some tasks are created as a side effect of commands, some exist in every partition,
 // and others are created by API requests.

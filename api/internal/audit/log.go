@@ -96,6 +96,8 @@ func (q *queue) add(e entry) (grew, dropped bool) {
 
 // Log records and reads audit events. It is safe for concurrent use.
 type Log struct {
+	mayExpire func() bool // reports whether the clock can be trusted to remove old events
+
 	cluster cluster.Node
 	dir     *directory.Directory
 	log     *slog.Logger
@@ -125,10 +127,10 @@ type Log struct {
 }
 
 // Start returns a running log. The caller must call [Log.Close] before it closes the node.
-func Start(node cluster.Node, dir *directory.Directory, log *slog.Logger, reg prometheus.Registerer) *Log {
+func Start(node cluster.Node, dir *directory.Directory, mayExpire func() bool, log *slog.Logger, reg prometheus.Registerer) *Log {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &Log{
-		cluster: node, dir: dir, log: log.With("part", "audit"), wake: make(chan struct{}, 1), stop: stop, done: make(chan struct{}),
+		cluster: node, dir: dir, mayExpire: mayExpire, log: log.With("part", "audit"), wake: make(chan struct{}, 1), stop: stop, done: make(chan struct{}),
 		dropped:  metrics.Counter(reg, "trellis_audit_events_dropped_total", "Audit events that were not stored because the queue was full."),
 		failures: metrics.Counter(reg, "trellis_audit_write_failures_total", "Failed attempts to store audit events."),
 	}
@@ -263,7 +265,7 @@ func (l *Log) store(ctx context.Context) error {
 				return err
 			}
 		}
-		op := command.RecordAuditEvents{Events: l.batch, ExpireBefore: expiryTime()}
+		op := command.RecordAuditEvents{Events: l.batch, ExpireBefore: l.expiryTime()}
 		if _, err := cluster.Run(ctx, l.cluster, command.Unrestricted(), command.Command{App: entity.Management, Request: l.request, Op: op}); err != nil {
 			return err
 		}
@@ -323,7 +325,14 @@ func (l *Log) copiesOf(ctx context.Context, queued *entry) (copies []entity.Audi
 	return copies, err
 }
 
-func expiryTime() int64 { return time.Now().Add(-Retention).UnixMilli() }
+// expiryTime returns the time before which events are removed, or 0 while the clock is in doubt.
+func (l *Log) expiryTime() int64 {
+	now := time.Now()
+	if !l.mayExpire() {
+		return 0
+	}
+	return now.Add(-Retention).UnixMilli()
+}
 
 // expire removes expired events. Commands that add events do the same, so this matters only in an
 // idle cluster.
@@ -336,10 +345,10 @@ func (l *Log) expire(ctx context.Context) error {
 				return false, nil
 			})
 		})
-		if err != nil || oldest.Count == 0 || oldest.Time >= expiryTime() {
+		if err != nil || oldest.Count == 0 || oldest.Time >= l.expiryTime() {
 			return err
 		}
-		if _, err := cluster.Do(ctx, l.cluster, command.Unrestricted(), entity.Management, command.RecordAuditEvents{ExpireBefore: expiryTime()}); err != nil {
+		if _, err := cluster.Do(ctx, l.cluster, command.Unrestricted(), entity.Management, command.RecordAuditEvents{ExpireBefore: l.expiryTime()}); err != nil {
 			return err
 		}
 	}

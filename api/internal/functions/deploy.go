@@ -237,7 +237,7 @@ func (s *Service) firstDue(ctx context.Context, app entity.AppID, m *entity.Mani
 			}
 			schedule, _, err := tables.Schedules.In(app).Get(v, f.Name)
 			if err == nil {
-				due[i], err = nextCron(f.Cron, max(time.Now().UnixMilli(), schedule.Previous))
+				due[i], err = nextScheduleTime(f.Cron, schedule.Previous)
 			}
 			if err != nil {
 				return err

@@ -51,7 +51,11 @@ func readCall(v *storage.View, app entity.AppID, id entity.ID) (c storedCall, fo
 // includes the next due time, skipping times that have already passed.
 func (c *storedCall) ref() (ref command.CallRef, err error) {
 	ref = command.CallRef{ID: c.ID, Revision: c.Revision}
-	if c.Cron != "" {
+	switch {
+	case c.Cron == "":
+	case c.Due < c.cronTime: // See findLateCronCalls.
+		ref.NextCron, err = nextScheduleTime(c.Cron, c.cronTime)
+	default:
 		ref.NextCron, err = nextCron(c.Cron, max(time.Now().UnixMilli(), c.cronTime))
 	}
 	return ref, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -188,11 +189,13 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 	if len(q.running) == maxAppCalls {
 		return maxQueueIdle, true, nil
 	}
+	now := time.Now() // The view and ClockJump check the clock, so it must be read first.
 	v, err := q.view()
 	if err != nil {
 		return 0, true, err
 	}
 	var due []entity.CallPosition
+	var late []command.ChangeCall
 	partition := v.Partition()
 	err = cluster.WithView(v, func(v *storage.View) error {
 		header, _, err := tables.Deployment.In(q.app).Get(v)
@@ -201,10 +204,14 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 		}
 		totals, _, err := tables.CallQueue.In(q.app).Get(v)
 		if wait, needed = maxQueueIdle, header.Live || totals.Calls > 0; err == nil && totals.Calls > 0 {
-			due, wait, err = q.scan(v, time.Now())
+			due, wait, err = q.scan(v, now)
+		}
+		if err == nil && q.lastFullScan.Equal(now) {
+			late, err = q.s.findLateCronCalls(v, q.app, now)
 		}
 		return err
 	})
+	q.recoverCronCalls(ctx, late)
 	if err != nil || len(due) == 0 {
 		return wait, needed, err
 	}
@@ -244,6 +251,9 @@ func (q *callQueue) scan(v *storage.View, now time.Time) (due []entity.CallPosit
 	from, wait := entity.CallPosition{Order: q.floor}, fullScanInterval-now.Sub(q.lastFullScan)
 	if wait <= 0 {
 		from, wait, q.lastFullScan = entity.CallPosition{}, maxQueueIdle, now
+	}
+	if to := q.s.parts.ClockJump(); !to.IsZero() {
+		from.Order = max(from.Order, uint64(to.UnixMilli()))
 	}
 	floor := uint64(now.Add(-fullScanInterval).UnixMilli())
 	for _, state := range []entity.CallState{entity.CallWaiting, entity.CallRetrying} {

@@ -72,6 +72,9 @@ type Parts struct {
 	HasAdminMFAToken func(text string) bool
 	// Paused reports whether the cluster is a restored copy that must not contact other systems.
 	Paused func() bool
+	// ClockJump returns the time to which the clock has recently jumped ahead, or the zero time. Calls
+	// that are due before that time must wait. The queues are woken when the result changes.
+	ClockJump func() time.Time
 	// Protocol returns the protocol version that the cluster uses.
 	Protocol func() uint32
 	// LowMemory reports whether the heap is almost full.

@@ -36,9 +36,8 @@ const (
 	// oldSecretGracePeriod is the period after a rotation during which messages are also signed
 	// with the previous secret.
 	oldSecretGracePeriod = 24 * time.Hour
-	// never is a time in the year 9999, in milliseconds since the Unix epoch. It is used as the
-	// next run time of a paused webhook.
-	never = 253_402_300_000_000
+	// never is the next run time of a paused webhook.
+	never = entity.NeverDue
 	// maxEditAttempts is the maximum number of attempts for an update that conflicts with
 	// concurrent changes.
 	maxEditAttempts = 20

@@ -21,9 +21,9 @@ const (
 	anonymousPage          = 256 // number of markers read at a time
 )
 
-// StartExpiring starts a goroutine that calls [Expire] every hour. The
-// returned function stops it and waits for it to exit.
-func StartExpiring(s *accounts.Accounts, data cluster.Proposer) (stop func()) {
+// StartExpiring starts a goroutine that calls [Expire] every hour, unless mayExpire reports that
+// the clock is in doubt. The returned function stops it and waits for it to exit.
+func StartExpiring(s *accounts.Accounts, data cluster.Proposer, mayExpire func() bool) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -32,6 +32,9 @@ func StartExpiring(s *accounts.Accounts, data cluster.Proposer) (stop func()) {
 			case <-ctx.Done():
 				return
 			case now := <-time.After(anonymousSweepInterval):
+				if !mayExpire() {
+					continue
+				}
 				if err := Expire(ctx, s, data, now); err != nil && ctx.Err() == nil {
 					s.Log.Warn("failed to expire anonymous users; retrying in an hour", "error", err)
 				}

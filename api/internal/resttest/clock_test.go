@@ -1,0 +1,91 @@
+package resttest_test
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+const fortyDays = 40 * 24 * time.Hour
+
+func TestNodeWithWrongClockOnlyForwardsRequests(t *testing.T) {
+	t.Parallel()
+	var offset atomic.Int64
+	c := apitest.StartCluster(t, func(cfg *server.Config) {
+		if cfg.Node.Name == "n1" {
+			cfg.Node.ClockOffset = func() time.Duration { return time.Duration(offset.Load()) }
+		}
+	})
+	org, err := c.NewOrganization()
+	if err != nil {
+		t.Fatal(err)
+	}
+	first := &apitest.Rest{T: t, Server: c.Servers[0]}
+	responds := func(status int, text, method, path, token, body string) bool {
+		a, _ := first.Do(method, path, token, body) // The 503 of /status is not an error envelope.
+		return a.Status == status && strings.Contains(a.Body, text)
+	}
+	super := superToken(first)
+	offset.Store(int64(fortyDays))
+	waittest.Until(t, "the status names the clock", func() bool { return responds(503, "ahead of the majority", "GET", "/status", "", "") })
+	if !responds(503, "ahead of the majority", "GET", "/management/me", org.Admin, "") {
+		t.Error("the node has checked a token with its own clock")
+	}
+	waittest.Until(t, "the cluster status names the clock", func() bool { return responds(200, "clockProblem", "GET", "/system/cluster", super, "") })
+	waittest.Until(t, "a write is forwarded", func() bool { return responds(200, "tea", "PUT", org.App+"/items/tea", org.Admin, `{}`) })
+	offset.Store(0)
+	waittest.Until(t, "the node is ready", func() bool { return responds(200, "", "GET", "/status", "", "") })
+}
+
+func TestScheduledCallWaitsAfterAClockJump(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		var offset atomic.Int64
+		s := newSimulatedShop(t, "", func(cfg *server.Config) {
+			cfg.Node.ClockOffset = func() time.Duration { return time.Duration(offset.Load()) }
+		})
+		s.OK(functionCall(s.user, "later", fmt.Sprintf(`{"name":"early","at":%d}`, time.Now().Add(20*time.Second).UnixMilli())))
+		offset.Store(int64(fortyDays))
+		waittest.Pass(time.Minute)
+		s.hasNotes(`[]`)
+		offset.Store(0)
+		waittest.Pass(5 * time.Second)
+		s.hasNotes(`["early"]`)
+	})
+}
+
+func TestCronJobRecoversFromAClockThatWasAhead(t *testing.T) {
+	t.Parallel()
+	job := func(cron string) string {
+		return `export const tick = mutation({ cron: '` + cron + `' }, async ctx => { await ctx.collection('ticks').create({}) })`
+	}
+	apitest.Simulate(t, func(t *testing.T) {
+		s := newSimulatedShop(t, job("* * * * *"), nil)
+		wantTicks := func(after time.Duration, want string) {
+			t.Helper()
+			waittest.Pass(after)
+			s.returns(want, s.eval("read", "return (await c('ticks').find`select *`.all()).length"))
+		}
+		waittest.Pass(time.Until(time.Now().Truncate(time.Minute).Add(30 * time.Second)))
+
+		// Complete the queued call as a leader of 0.3.0 did while its clock was ahead.
+		id, _ := entity.ParseID(s.queued("")[0].ID)
+		wrong := time.Now().Add(fortyDays)
+		op := command.ChangeCall{Change: command.FinishCall, Call: command.CallRef{ID: id, NextCron: wrong.Add(30 * time.Second).UnixMilli()}}
+		if _, err := cluster.Run(t.Context(), s.Node, command.Unrestricted(), command.Command{App: s.application().Number, Time: wrong.UnixMilli(), Op: op}); err != nil {
+			t.Fatal(err)
+		}
+		wantTicks(3*time.Minute, "3")
+		s.deploy(queueCode + job("*/2 * * * *"))
+		wantTicks(4*time.Minute, "5")
+	})
+}

@@ -1,0 +1,122 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/backoff"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// Leading a partition does not suffice to run its background work. Removed nodes can still elect
+// a leader in a Raft group that a repair has replaced, and the leader's clock can be wrong.
+
+// membershipLease is the time for which a confirmation of this node's membership is valid. A repair
+// waits equally long after a partition has lost its leader.
+const membershipLease = 15 * time.Second
+
+var (
+	errUnconfirmedMember = fault.New(fault.NoQuorum, "the system partition has not recently confirmed that this node is a member")
+	errUncomparedClock   = fault.New(fault.NoQuorum, "this node has not compared its clock with a quorum yet")
+)
+
+// isConfirmedMember reports whether this node was a member at some time within membershipLease, and
+// is not known to have been removed since.
+func (n *Node) isConfirmedMember() bool {
+	system := n.hosted(entity.System)
+	if system == nil {
+		return false
+	}
+	// Read the age first, so that the member table is at least that recent. The age is briefly
+	// unknown when a second node joins, so the last confirmation is stored.
+	now := time.Now()
+	if age := system.Age(); age >= 0 {
+		n.lastConfirmed.Store(new(now.Add(-age)))
+	}
+	confirmed := n.lastConfirmed.Load()
+	if confirmed == nil || now.Sub(*confirmed) > membershipLease {
+		return false
+	}
+	members, err := n.memberCache.get(n.store.State(), func(v *storage.View) ([]entity.Member, error) {
+		return tables.Values(v, tables.Members)
+	})
+	return err == nil && !isRemoved(members, n.ID())
+}
+
+// checkBackgroundWork returns a NoQuorum error if this node must not run tasks, archive logs or
+// deliver anything. It does not block. A caller must read the clock before the call, not afterward.
+func (n *Node) checkBackgroundWork() error {
+	if !n.isConfirmedMember() {
+		return errUnconfirmedMember
+	}
+	if !n.hasComparedClock() {
+		return errUncomparedClock
+	}
+	if problem := n.clockStatus().Problem(); problem != "" {
+		return fault.New(fault.NoQuorum, "%s", problem)
+	}
+	return nil
+}
+
+// Suspended reports whether this node must not do background work, because its membership is not
+// confirmed or its clock does not agree with a majority. It does not block.
+func (n *Node) Suspended() bool { return n.checkBackgroundWork() != nil }
+
+// MayExpire reports whether this node may delete data because of its age. A caller must read the
+// clock before the call, not afterward.
+func (n *Node) MayExpire() bool { return !n.Suspended() && n.ClockJump().IsZero() }
+
+// watchSuspension logs the changes of the suspension and of the clock, and wakes the background
+// work after each, until ctx is canceled.
+func (n *Node) watchSuspension(ctx context.Context) {
+	type state struct {
+		suspended, delayed bool
+		jumps              int
+	}
+	last := state{suspended: true}
+	var logged error // reason for the suspension, if it was logged
+	for {
+		if n.network != nil && !n.hasComparedClock() {
+			n.pollPeerSpace(ctx)
+		}
+		err := n.checkBackgroundWork()
+		to, jumps := n.detectJump()
+		now := state{err != nil, !to.IsZero(), jumps}
+		switch clock := n.clockStatus().Problem(); {
+		case err == nil && logged != nil:
+			logged = nil
+			n.log.Info("background tasks resumed")
+		case logged != nil:
+		case clock != "":
+			logged = err
+			n.log.Error("clock disagrees with other nodes; suspending background tasks", "error", clock)
+		case now.suspended && !last.suspended:
+			logged = err
+			n.log.Warn("suspending background tasks", "error", err)
+		}
+		if now.delayed && now.jumps != last.jumps {
+			n.log.Warn("clock jumped ahead, or the node was stopped or asleep; delaying expiry and scheduled work", "delay", jumpDelay)
+		}
+		if now != last {
+			last = now
+			n.wakeBackgroundWork()
+		}
+		delay := time.Second
+		if now.suspended {
+			delay = n.cfg.interval(joinPollInterval)
+		}
+		if !backoff.Sleep(ctx, delay) {
+			return
+		}
+	}
+}
+
+func (n *Node) wakeBackgroundWork() {
+	n.tasks.CheckSchedules()
+	if listener := n.callListener.Load(); listener != nil {
+		(*listener)(entity.NoApp)
+	}
+}
