@@ -12,7 +12,7 @@ type statusResponse[T any] struct {
 
 type healthParams struct {
 	IgnoreError bool `json:"ignore_error,omitempty" doc:"if false, return an error when the node cannot serve requests"`
-	CaughtUp    bool `json:"caught_up,omitempty" doc:"also return 503 while a replica of the node is not up to date"`
+	CaughtUp    bool `json:"caught_up,omitempty" doc:"also return 503 while a replica of the node is not up to date or does not vote yet"`
 }
 
 type queueInfo struct {

@@ -379,6 +379,7 @@ func TestGrowAndShrink(t *testing.T) {
 			}
 		}
 		waittest.Until(c.t, "every node votes in every partition", everywhere(9))
+		c.waitRedundant(1, 0, 1, 2)
 		for i := range 10 {
 			c.write(i%3, app, fmt.Sprint("grown", i))
 		}

@@ -50,7 +50,8 @@ func (h *applyHistory) add(s applySample) float64 {
 	return float64(s.total-oldest.total) / float64(max(minApplyWindow, s.at.Sub(oldest.at)))
 }
 
-// measureLoop keeps n.loads, n.weights, n.keys and n.zoneAtRisk up to date until ctx is canceled.
+// measureLoop keeps n.loads, n.weights, n.keys, n.zoneAtRisk and n.reportedVoters up to date until
+// ctx is canceled.
 func (n *Node) measureLoop(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.interval(measureInterval))
 	defer tick.Stop()
@@ -68,6 +69,7 @@ func (n *Node) measureLoop(ctx context.Context) {
 			n.zoneAtRisk.Store(len(zones) > 0)
 			n.weights.Store(&s.Weights)
 			n.keys.status.Store(&s.Reseal)
+			n.recordVoters(s.Members)
 		}
 	}
 }

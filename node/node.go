@@ -128,6 +128,8 @@ type Node struct {
 	// kept lists the partitions that keepReplica has closed. Only syncReplicas uses it.
 	kept []entity.Partition
 
+	reportedVoters atomic.Pointer[voterTable] // nil until the first collection of reports
+
 	workCtx  context.Context // context for background goroutines
 	stopWork context.CancelFunc
 	work     sync.WaitGroup

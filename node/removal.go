@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trellisdb/trellis/node/internal/placement"
+	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -31,6 +33,9 @@ func (n *Node) removeMember(ctx context.Context, id entity.NodeID, force bool) e
 			return err
 		}
 		if err := n.checkRemoval(members, id, force); err != nil {
+			return err
+		}
+		if err := n.checkMajorities(ctx, members, id); err != nil {
 			return err
 		}
 		out, err := n.proposeIn(ctx, entity.System, command.Command{
@@ -67,6 +72,83 @@ func (n *Node) checkRemoval(members []entity.Member, id entity.NodeID, force boo
 		}
 	}
 	return nil
+}
+
+// checkMajorities returns a Conflict error if a partition needs the member's vote for a working
+// majority. A member that is down can always be removed, because its votes are already lost.
+func (n *Node) checkMajorities(ctx context.Context, members []entity.Member, id entity.NodeID) error {
+	table, err := n.placements()
+	if err != nil || !n.alive(id) {
+		return err
+	}
+	reports := n.fetchReports(ctx, members)
+	leaders := reportedLeaders(reports)
+	var affected []entity.Partition
+	for i := range table {
+		if needsVote(&table[i], leaders[table[i].Partition], members, reports, id) {
+			affected = append(affected, table[i].Partition)
+		}
+	}
+	if len(affected) > 0 {
+		return fault.New(fault.Conflict, "cannot remove node %s because partitions %v would have no working majority without it; "+
+			"first start or remove the nodes that are down, wait for replicas to catch up, or drain this node", id, affected)
+	}
+	return nil
+}
+
+// needsVote reports whether a partition would lack a working majority without the given node. The
+// leader is nil if no node has reported one.
+func needsVote(pl *entity.Placement, leader *replica.Status, members []entity.Member, reports []Report, id entity.NodeID) bool {
+	voters := plannedVoters(pl)
+	if leader != nil {
+		voters = votersOf(leader.Servers)
+	}
+	// Gossip needs several seconds to detect a failure. A node that does not respond counts as
+	// running only if the partition has a leader, which may then depend on the node or run on it.
+	isRunning := leader != nil
+	working := 0
+	for i := range reports {
+		report := &reports[i]
+		for _, r := range report.Partitions {
+			if r.Partition != pl.Partition || r.Role == replica.RoleFailed {
+				continue
+			}
+			followed, _ := entity.ParseServerID(r.Leader)
+			isRunning = isRunning || report.Node == id || followed.Node == id
+			if report.Node != id && r.Ready && r.Role != replica.RoleNonvoter && !report.DiskFull && slices.Contains(voters, report.Node) {
+				working++
+			}
+		}
+	}
+	if !isRunning || !slices.Contains(voters, id) {
+		return false
+	}
+	// In a cluster of two nodes, the removed node hands over its vote before it exits. If another
+	// member exists, the group first waits for a new replica, which can outlast handOverTimeout.
+	if len(voters) == 2 && working == 1 {
+		return slices.ContainsFunc(members, func(m entity.Member) bool { return m.State != entity.Removed && !slices.Contains(voters, m.ID) })
+	}
+	return 2*working <= len(voters)
+}
+
+// plannedVoters returns the nodes that a placement lists as voters.
+func plannedVoters(pl *entity.Placement) (voters []entity.NodeID) {
+	for _, r := range pl.Replicas {
+		if r.Voter {
+			voters = append(voters, r.Node)
+		}
+	}
+	return voters
+}
+
+// votersOf returns the nodes that vote in a Raft configuration.
+func votersOf(servers []placement.Server) (voters []entity.NodeID) {
+	for _, s := range servers {
+		if r, ok := entity.ParseServerID(s.ID); ok && s.Voter {
+			voters = append(voters, r.Node)
+		}
+	}
+	return voters
 }
 
 // removalRequestID returns the request ID of the next removal. All releases must derive the same

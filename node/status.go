@@ -259,10 +259,10 @@ func (n *Node) FindMember(ctx context.Context, nameOrID string) (entity.Member, 
 }
 
 // SetMemberState drains a member, returns it to service or removes it permanently. A removal fails
-// with a Conflict error if no other member is active and alive. Unless force is set, it also fails
-// if the node still has a replica of an application partition. SetMemberState returns an
-// EntityNotFound error if the member does not exist, and may return any error that [Node.Propose]
-// returns.
+// with a Conflict error if no other member is active and alive, or if a partition would lose its
+// working majority. Unless force is set, it also fails if the node still has a replica of an
+// application partition. SetMemberState returns an EntityNotFound error if the member does not
+// exist, and may return any error that [Node.Propose] returns.
 func (n *Node) SetMemberState(ctx context.Context, id entity.NodeID, state entity.MemberState, force bool) error {
 	if state == entity.Removed {
 		return n.removeMember(ctx, id, force)
@@ -321,8 +321,9 @@ func (n *Node) Serving(context.Context) error {
 	return err
 }
 
-// Healthy returns nil if the node is serving and all of its replicas have caught up with their
-// leaders. Possible error codes are NoQuorum, Stopping and Corrupt.
+// Healthy returns nil if the node is serving, all of its replicas have caught up with their leaders
+// and have their planned votes, and the replacement of its former member, if any, is complete.
+// Possible error codes are NoQuorum, Stopping and Corrupt.
 func (n *Node) Healthy(ctx context.Context) error {
 	if err := n.Serving(ctx); err != nil {
 		return err
@@ -337,9 +338,14 @@ func (n *Node) Healthy(ctx context.Context) error {
 		return err
 	}
 	for _, pl := range table {
-		if _, wanted := pl.Replica(n.ID()); wanted && n.hosted(pl.Partition) == nil {
+		planned, wanted := pl.Replica(n.ID())
+		r := n.hosted(pl.Partition)
+		if wanted && r == nil {
 			return fault.New(fault.NoQuorum, "local replica of partition %d has failed or is not open yet", pl.Partition)
 		}
+		if planned.Voter && !r.IsVoter() {
+			return fault.New(fault.NoQuorum, "local replica of partition %d is not a voter yet", pl.Partition)
+		}
 	}
-	return nil
+	return n.checkReplacement(table)
 }

@@ -55,8 +55,8 @@ has only a replica of the system partition.`,
 		o.newStateCommand("activate", "Return a drained node to service", "Return a drained node to service, so that it can receive replicas again.",
 			http.MethodPut, "/activate", "node %s is active"),
 		o.newStateCommand("remove", "Permanently remove a node from the cluster", `Permanently remove a node from the cluster. A removed node can rejoin only as a
-new node, with an empty data directory. Another node must be active and alive,
-even with --force.`,
+new node, with an empty data directory. Even with --force, another node must be
+active and alive, and no partition may lose its working majority.`,
 			http.MethodDelete, "", "removed node %s"),
 	)
 	return c

@@ -1,0 +1,92 @@
+package node
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// voterTable holds the nodes that vote in each partition.
+type voterTable map[entity.Partition][]entity.NodeID
+
+// recordVoters updates n.reportedVoters from the leaders' reports. A partition without a leader
+// keeps its previous entry. Calls must not be concurrent.
+func (n *Node) recordVoters(members []MemberStatus) {
+	var reports []Report
+	for _, m := range members {
+		if m.Report != nil {
+			reports = append(reports, *m.Report)
+		}
+	}
+	table := voterTable{}
+	if previous := n.reportedVoters.Load(); previous != nil {
+		maps.Copy(table, *previous)
+	}
+	for p, leader := range reportedLeaders(reports) {
+		table[p] = votersOf(leader.Servers)
+	}
+	n.reportedVoters.Store(&table)
+}
+
+// knownVoters returns the voters of a partition according to the local replica, to its leader's
+// last report or, if it has had no leader, to its placement. It returns nil if the partition has no
+// local replica and this node has not collected any reports yet.
+func (n *Node) knownVoters(pl *entity.Placement) (voters []entity.NodeID) {
+	if r := n.hosted(pl.Partition); r != nil {
+		for _, s := range r.Servers() {
+			if other, ok := entity.ParseServerID(string(s.ID)); ok && s.Suffrage == raft.Voter {
+				voters = append(voters, other.Node)
+			}
+		}
+		return voters
+	}
+	reported := n.reportedVoters.Load()
+	if reported == nil {
+		return nil
+	}
+	if voters, ok := (*reported)[pl.Partition]; ok {
+		return voters
+	}
+	return plannedVoters(pl)
+}
+
+// checkReplacement returns a NoQuorum error if this node has taken over the name of a removed
+// member, and a partition still lacks a voter that the cluster can add.
+//
+// The node's own placements do not suffice, because the planner assigns only a few replicas at a
+// time, may drop the former member's replica first, and may choose another node. The check uses
+// only the current state of the cluster, so it also holds after a restart.
+func (n *Node) checkReplacement(table []entity.Placement) error {
+	members, _, err := n.readMembers()
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID != n.ID() && m.ID.Name() == n.ID().Name() }) {
+		return nil
+	}
+	replication, err := n.replication()
+	if err != nil {
+		return err
+	}
+	for i := range table {
+		pl := &table[i]
+		voters, wanted := n.knownVoters(pl), replication
+		if pl.Partition == entity.System {
+			wanted = len(plannedVoters(pl))
+		}
+		hasRemovedVoter := slices.ContainsFunc(voters, func(id entity.NodeID) bool { return isRemoved(members, id) })
+		hasCandidate := slices.ContainsFunc(members, func(m entity.Member) bool {
+			planned, _ := pl.Replica(m.ID)
+			isEligible := planned.Voter || pl.Partition != entity.System
+			return isEligible && m.State == entity.Active && n.alive(m.ID) && !slices.Contains(voters, m.ID)
+		})
+		if hasRemovedVoter || len(voters) < wanted && hasCandidate {
+			return fault.New(fault.NoQuorum, "this node replaces a former member, and partition %d has not regained all of its voters yet", pl.Partition)
+		}
+	}
+	return nil
+}
