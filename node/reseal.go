@@ -1,15 +1,21 @@
 package node
 
 import (
+	"cmp"
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/seal"
 )
 
@@ -34,6 +40,92 @@ type ResealStatus struct {
 type keyState struct {
 	report atomic.Pointer[KeyReport]
 	status atomic.Pointer[ResealStatus]
+	// missing holds the sorted IDs of the keys that the local replicas need but the node lacks.
+	missing atomic.Pointer[[]string]
+
+	resealer tasks.Resealer // set by [Node.ResealTask]
+}
+
+const (
+	// keyScanWait is the time for which a starting node waits for the scan of its stored secrets.
+	keyScanWait = 10 * time.Second
+	// keyScanInterval is the delay before the scan is repeated, if it failed or found a missing key.
+	keyScanInterval = 30 * time.Second
+)
+
+// VerifyKeys checks that the node has the keys of all secrets in its replicas. If a key is missing,
+// the node logs its ID, and [Node.Serving] fails until no stored value needs that key. The node
+// still handles requests, so that an operator can replace the values of a lost key.
+//
+// The check ends with the first scan that finds no missing key. Otherwise, one node that encrypts
+// with a wrong key would make all other nodes unready. A slow scan continues in the background.
+// VerifyKeys must be called at most once, after [Node.ResealTask] and before [Node.Close].
+func (n *Node) VerifyKeys(ctx context.Context) {
+	scanned := make(chan struct{})
+	n.work.Go(func() {
+		complete := n.scanKeys(n.workCtx)
+		close(scanned)
+		for !complete {
+			select {
+			case <-time.After(n.cfg.interval(keyScanInterval)):
+				complete = n.scanKeys(n.workCtx)
+			case <-n.workCtx.Done():
+				return
+			}
+		}
+	})
+	select {
+	case <-scanned:
+	case <-time.After(keyScanWait):
+	case <-ctx.Done():
+	}
+}
+
+// scanKeys updates n.keys.missing. It reports whether it read every running replica and found no
+// missing key. The system partition is first, because it has a secret of every application.
+func (n *Node) scanKeys(ctx context.Context) bool {
+	missing := map[string]error{}
+	var failure error
+	for _, r := range n.running() {
+		view, err := n.LocalView(r.Partition())
+		if err == nil {
+			err = errors.Join(n.keys.resealer.FindMissingKeys(ctx, view, missing), view.Close())
+		}
+		failure = cmp.Or(failure, err)
+		known := n.missingKeys()
+		for id, cause := range missing {
+			if !slices.Contains(known, id) {
+				n.log.Error("stored secrets need a missing encryption key; this node is not ready", "key", id, "error", cause,
+					"runbook", "docs/operations/runbooks/key-rotation-is-incomplete.md")
+				known = append(slices.Clone(known), id)
+				slices.Sort(known)
+			}
+		}
+		n.keys.missing.Store(&known)
+	}
+	if failure != nil {
+		if ctx.Err() == nil {
+			n.log.Warn("failed to check the keys of stored secrets; retrying", "error", failure)
+		}
+		return false
+	}
+	n.keys.missing.Store(new(slices.Sorted(maps.Keys(missing))))
+	return len(missing) == 0
+}
+
+func (n *Node) missingKeys() []string {
+	if ids := n.keys.missing.Load(); ids != nil {
+		return *ids
+	}
+	return nil
+}
+
+// checkKeys returns a NoQuorum error while [Node.VerifyKeys] finds that a key is missing.
+func (n *Node) checkKeys() error {
+	if ids := n.missingKeys(); len(ids) > 0 {
+		return fault.New(fault.NoQuorum, "%v", &seal.MissingKeyError{KeyID: strings.Join(ids, ", ")})
+	}
+	return nil
 }
 
 // ResealTask returns the task kind that re-encrypts stored secrets, and starts to report keyID as
@@ -44,6 +136,7 @@ func (n *Node) ResealTask(keyID string, r tasks.Resealer) tasks.Kind {
 		report.SecretID = ring.KeyID()
 	}
 	n.keys.report.Store(&report)
+	n.keys.resealer = r
 	return tasks.Reseal(r, func() string { return n.LastResealStatus().epoch })
 }
 

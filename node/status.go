@@ -308,6 +308,9 @@ func (n *Node) Serving(context.Context) error {
 	if err := n.CheckClock(); err != nil {
 		return err
 	}
+	if err := n.checkKeys(); err != nil {
+		return err
+	}
 	if err := n.checkStalls(); err != nil {
 		return err
 	}

@@ -336,6 +336,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err := s.management.Prepare(ctx); err != nil {
 		return err
 	}
+	s.Node.VerifyKeys(ctx) // The previous step has brought the registry of a joining node up to date.
 	if cfg.TestAccount.Enabled {
 		if err := s.management.SetUpTestAccount(ctx, cfg.TestAccount); err != nil {
 			return err

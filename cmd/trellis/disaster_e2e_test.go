@@ -347,9 +347,9 @@ func TestRestoredClusterCanGrow(t *testing.T) {
 	backup = filepath.Join(t.TempDir(), "backup")
 	mustRun(t, "backup", "--url", m4.url, "--out", backup)
 	dir = filepath.Join(t.TempDir(), "d")
-	mustRun(t, "restore", "--from", backup, "--data-dir", dir)
+	mustRun(t, "restore", "--from", backup, "--data-dir", dir, "--node-id", "last")
 	mustRun(t, "check", "--data-dir", dir)
-	last := startProcess(t, dir)
+	last := join(t, dir, "last", nodetest.FreeAddr(t), 1)
 	last.awaitServing()
 	s.verify(t, last.url, s.acknowledged())
 }

@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/trellisdb/trellis/node/nodetest"
 	"github.com/trellisdb/trellis/storage/objects"
 	"github.com/trellisdb/trellis/storage/objects/objectstest"
 	"github.com/trellisdb/trellis/storage/transfer"
@@ -111,11 +112,11 @@ func TestMoveFilesToObjectStore(t *testing.T) {
 		_, err := runCommand(t, "backup", "--url", nodes[0].url, "--out", backup)
 		return err == nil
 	})
-	if out := mustRun(t, "restore", "--from", backup, "--data-dir", dir); !strings.Contains(out, pausedNotice) {
+	if out := mustRun(t, "restore", "--from", backup, "--data-dir", dir, "--node-id", "restored"); !strings.Contains(out, pausedNotice) {
 		t.Errorf("restore does not mention the pause:\n%s", out)
 	}
 	mustRun(t, "check", "--data-dir", dir)
-	restored := startProcess(t, dir, env...)
+	restored := joinWithEnv(t, env, dir, "restored", nodetest.FreeAddr(t), 1)
 	restored.awaitServing()
 	for _, paused := range []bool{true, false} {
 		if out := mustRun(t, "cluster", "status", "--url", restored.url); strings.Contains(out, pausedNotice) != paused {

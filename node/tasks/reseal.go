@@ -2,6 +2,7 @@ package tasks
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/seal"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -109,12 +111,7 @@ func (r Resealer) advance(ctx context.Context, job *Job, state *resealState) (St
 	}
 	pass := &state.Pass
 	b := resealBatch{Resealer: r, view: view, now: job.Now.UnixMilli(), pass: pass}
-	if pass.InTasks {
-		pass.NextKey, err = b.scanTasks(pass.NextKey)
-	} else {
-		pass.NextKey, err = visitKeys(ctx, view, pass.NextKey, resealScanLimit, tables.Credentials.Schema, b.visit, tables.Records.Schema)
-	}
-	if err = errors.Join(err, view.Close()); err != nil {
+	if err := errors.Join(b.scan(ctx), view.Close()); err != nil {
 		return Step{}, err
 	}
 	step := job.Keep()
@@ -148,6 +145,21 @@ func (r Resealer) advance(ctx context.Context, job *Job, state *resealState) (St
 	return step, nil
 }
 
+// FindMissingKeys scans the partition of v for values that need a key that this node lacks. For
+// each such key that is not in missing yet, it adds an error that names one of the values, under
+// the key's ID. It changes no data.
+func (r Resealer) FindMissingKeys(ctx context.Context, v *storage.View, missing map[string]error) error {
+	pass := &resealPass{}
+	for {
+		b := resealBatch{Resealer: r, view: v, now: time.Now().UnixMilli(), pass: pass, missing: missing}
+		err := cmp.Or(b.scan(ctx), ctx.Err())
+		if err != nil || pass.NextKey == nil && pass.InTasks {
+			return err
+		}
+		pass.InTasks = pass.InTasks || pass.NextKey == nil
+	}
+}
+
 // resealBatch collects the commands of one step. Each replaces a value only if it is unchanged.
 type resealBatch struct {
 	Resealer
@@ -155,6 +167,17 @@ type resealBatch struct {
 	now      int64 // Unix milliseconds
 	pass     *resealPass
 	commands []command.Command
+	missing  map[string]error // if not nil, collects an error for each missing key, by key ID
+}
+
+// scan visits the next values of the pass, and advances its position.
+func (b *resealBatch) scan(ctx context.Context) (err error) {
+	if b.pass.InTasks {
+		b.pass.NextKey, err = b.scanTasks(b.pass.NextKey)
+	} else {
+		b.pass.NextKey, err = visitKeys(ctx, b.view, b.pass.NextKey, resealScanLimit, tables.Credentials.Schema, b.visit, tables.Records.Schema)
+	}
+	return err
 }
 
 func (b *resealBatch) add(app entity.AppID, op command.Op) {
@@ -166,6 +189,9 @@ func (b *resealBatch) add(app entity.AppID, op command.Op) {
 func (b *resealBatch) recordError(app entity.AppID, value string, err error) {
 	b.pass.FoundOld = true
 	b.pass.Error = fault.Truncate(fmt.Sprintf("cannot re-encrypt %s in application %d: %v", value, app, err), entity.MaxTaskError)
+	if key, ok := errors.AsType[*seal.MissingKeyError](err); ok && b.missing != nil && b.missing[key.KeyID] == nil {
+		b.missing[key.KeyID] = fmt.Errorf("cannot decrypt %s in application %d: %w", value, app, err)
+	}
 }
 
 func (b *resealBatch) visit(app entity.AppID, k, value []byte) (more bool, err error) {

@@ -99,10 +99,21 @@ func (r *Ring) Seal(plain []byte, nonce [NonceSize]byte, context string) []byte 
 	return k.aead.Seal(dst, nonce[:], plain, []byte(context))
 }
 
+// MissingKeyError reports that a value was sealed with a key that is not in the ring.
+type MissingKeyError struct {
+	KeyID string // in hexadecimal, as returned by [Ring.KeyID]
+}
+
+// Error names the key and the settings that provide keys.
+func (e *MissingKeyError) Error() string {
+	return "missing encryption key " + e.KeyID + ": set secret-key-file to a file that contains the key, " +
+		"or set cluster-secret or cluster-secret-secondary to the secret that was in use when the value was encrypted"
+}
+
 // Open decrypts a value produced by [Ring.Seal] and reports whether it was sealed with an older
 // key. Empty input decrypts to nil. Open returns a Corrupt error if the value was modified or the
-// context string differs from the one passed to Seal. If the key is not in the ring, the error has
-// no code and names the settings that provide keys.
+// context string differs from the one passed to Seal. If the key is not in the ring, it returns a
+// [MissingKeyError].
 func (r *Ring) Open(sealed []byte, context string) (plain []byte, stale bool, err error) {
 	if len(sealed) == 0 {
 		return nil, false, nil
@@ -112,8 +123,7 @@ func (r *Ring) Open(sealed []byte, context string) (plain []byte, stale bool, er
 	}
 	k := r.find([idSize]byte(sealed[1:]))
 	if k == nil {
-		return nil, false, fmt.Errorf("missing encryption key %x: set secret-key-file to a file that contains the key, "+
-			"or set cluster-secret or cluster-secret-secondary to the secret that was in use when the value was encrypted", sealed[1:1+idSize])
+		return nil, false, &MissingKeyError{KeyID: fmt.Sprintf("%x", sealed[1:1+idSize])}
 	}
 	plain, err = k.aead.Open(nil, sealed[1+idSize:headerSize], sealed[headerSize:], []byte(context))
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/seal"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -238,4 +239,56 @@ func TestWebhookSecretSurvivesRetryAndUpgrade(t *testing.T) {
 		}
 		s.Close()
 	}
+}
+
+func TestNodeWithoutItsKeyIsNotReady(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		const shop = "/management/orgs/acme/apps/shop"
+		dir := t.TempDir()
+		var w *apitest.World
+		// restart checks that the node names exactly the missing key, or is ready if that is empty.
+		restart := func(missing string, keys ...string) {
+			t.Helper()
+			if w != nil {
+				w.Close()
+			}
+			w = apitest.NewEmptyWorldWith(t, dir, apitest.Options{Simulated: true, Config: func(c *server.Config) {
+				c.Webhooks.AllowPrivate = true
+				for _, key := range keys {
+					c.Directory.Keys = append(c.Directory.Keys, []byte(key))
+				}
+			}})
+			want := 200
+			if missing != "" {
+				want = 503
+				ring, err := seal.NewRing([]byte(missing))
+				if err != nil {
+					t.Fatal(err)
+				}
+				if !strings.Contains(w.Log.String(), "missing encryption key "+ring.KeyID()) {
+					t.Errorf("log does not name the key %s: %s", ring.KeyID(), w.Log.String())
+				}
+			}
+			for _, path := range []string{"/status", "/status?caught_up=true", "/lb-status"} {
+				// The OpenAPI document does not describe the body of the 503 response, so Try also fails.
+				if got, err := w.Try(apitest.Call{Path: path}); got.Status != want {
+					t.Fatalf("with the keys %q, GET %s returned %d (error %v), want %d", keys, path, got.Status, err, want)
+				}
+			}
+		}
+		restart("", oldClusterSecret)
+		owner := w.NewOrg("acme").Owner
+		restart(oldClusterSecret)
+		restart(oldClusterSecret, newClusterSecret)
+		restart("", newClusterSecret, oldClusterSecret)
+
+		// Only a value in an application partition needs the new key.
+		hook := w.OK(apitest.Call{Method: "POST", Path: shop + "/webhooks", Token: owner, Body: `{"url":"https://10.9.9.9/","collection":"items","paused":true}`})
+		restart(newClusterSecret, oldClusterSecret)
+
+		// If the key is lost, the operator deletes the value.
+		w.OK(apitest.Call{Method: "DELETE", Path: shop + "/webhooks/" + hook.Str("data", "uuid"), Token: owner})
+		waittest.Until(t, "the node is ready", func() bool { return w.Node.Serving(t.Context()) == nil })
+	})
 }
