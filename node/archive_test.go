@@ -334,7 +334,7 @@ func TestBackupThatWasRolledBackIsNotABase(t *testing.T) {
 		}
 		base := func() string {
 			t.Helper()
-			archive, err := backup.OpenArchive(t.Context(), n.store, n.Cluster().ID)
+			archive, err := backup.OpenArchive(t.Context(), n.store, n.Cluster().ID, func(err error) { t.Error(err) })
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -185,7 +185,7 @@ func TestRestoreAtEachStepOfScalingOut(t *testing.T) {
 		capture("done", 2)
 		c.stop(0)
 
-		a, err := backup.OpenArchive(t.Context(), store, id)
+		a, err := backup.OpenArchive(t.Context(), store, id, func(err error) { t.Error(err) })
 		c.must(err)
 		if r, err := a.Ranges(t.Context()); err != nil || len(r) != 1 || r[0].From.After(points["one partition"].at) {
 			t.Errorf("got ranges %v and error %v, want one that starts before the new partition", r, err)
@@ -385,7 +385,7 @@ func TestExportFromIncompleteArchives(t *testing.T) {
 		})
 		id := c.nodes[0].Cluster().ID
 		open := func() *backup.Archive {
-			a, err := backup.OpenArchive(t.Context(), backup.Dir(dir), id)
+			a, err := backup.OpenArchive(t.Context(), backup.Dir(dir), id, func(err error) { t.Error(err) })
 			c.must(err)
 			return a
 		}

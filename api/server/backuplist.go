@@ -61,7 +61,9 @@ func (s *Server) readBackupStore(ctx context.Context, list *backupList) (err err
 			return err
 		}
 	}
-	archive, err := backup.OpenArchive(ctx, s.cfg.Backups.Store, s.Node.Cluster().ID)
+	archive, err := backup.OpenArchive(ctx, s.cfg.Backups.Store, s.Node.Cluster().ID, func(err error) {
+		s.log.Warn("ignoring malformed file in backup store", "error", err)
+	})
 	if err != nil {
 		return err
 	}

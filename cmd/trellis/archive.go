@@ -25,9 +25,6 @@ writes to it. The backup-s3-… and asset-s3-… settings and the keys are read 
 environment or from --config. A time is an RFC 3339 time, such as
 2027-01-05T09:41:07Z, or a duration before now, such as 10m.`
 
-// maxClockSkew is the time by which a node's clock may be ahead of the clock of this machine.
-const maxClockSkew = time.Minute
-
 // timeFlag is a flag whose value is a past RFC 3339 time or a duration before now.
 type timeFlag struct {
 	time.Time
@@ -44,7 +41,7 @@ func (f *timeFlag) Set(text string) error {
 	if err != nil || t.Year() < 1970 {
 		return errors.New("must be an RFC 3339 time with a time zone, such as 2027-01-05T09:41:07Z, or a duration before now, such as 10m")
 	}
-	if now := time.Now(); t.After(now.Add(maxClockSkew)) {
+	if now := time.Now(); t.After(now.Add(backup.MaxClockSkew)) {
 		return fmt.Errorf("must not be in the future; the time is now %s, so check the time zone", now.UTC().Format(time.RFC3339))
 	}
 	f.Time, f.relative = t, false
@@ -62,10 +59,45 @@ func (f *timeFlag) String() string {
 // Type implements [pflag.Value].
 func (*timeFlag) Type() string { return "time" }
 
+// lastEntryFlag is a repeatable flag whose values have the form PARTITION:INDEX.
+type lastEntryFlag map[entity.Partition]uint64
+
+// Set implements [pflag.Value].
+func (f *lastEntryFlag) Set(text string) error {
+	var p entity.Partition
+	var index uint64
+	_, err := fmt.Sscanf(text, "%d:%d", &p, &index)
+	if err != nil || fmt.Sprintf("%d:%d", p, index) != text {
+		return errors.New("must be a partition and a log index, such as 3:1207")
+	}
+	if _, repeated := (*f)[p]; repeated {
+		return fmt.Errorf("must be given only once for partition %d", p)
+	}
+	if *f == nil {
+		*f = lastEntryFlag{}
+	}
+	(*f)[p] = index
+	return nil
+}
+
+// String implements [pflag.Value].
+func (f *lastEntryFlag) String() string {
+	var values []string
+	for p, index := range *f {
+		values = append(values, fmt.Sprintf("%d:%d", p, index))
+	}
+	slices.Sort(values)
+	return strings.Join(values, ",")
+}
+
+// Type implements [pflag.Value].
+func (*lastEntryFlag) Type() string { return "P:INDEX" }
+
 // archiveSource holds the flags that select a store, a cluster in it and a time.
 type archiveSource struct {
 	from, cluster, config string
 	at                    timeFlag
+	lastEntries           lastEntryFlag
 }
 
 func (s *archiveSource) addFlags(cmd *cobra.Command, fromUsage string) {
@@ -76,6 +108,7 @@ func (s *archiveSource) addFlags(cmd *cobra.Command, fromUsage string) {
 
 func (s *archiveSource) addTimeFlag(cmd *cobra.Command) {
 	cmd.Flags().Var(&s.at, "at", "time to restore from the store (default: the end of the archive)")
+	cmd.Flags().Var(&s.lastEntries, "last-entry", "last log entry to restore in partition P, if a wrong clock has made the time ambiguous; repeatable")
 }
 
 // isFile reports whether --from names a backup file rather than a store.
@@ -95,6 +128,9 @@ func (s *archiveSource) isFile() (bool, error) {
 	if !s.at.IsZero() || s.cluster != "" {
 		return false, errors.New("--at and --cluster require --from to be a store, not a backup file")
 	}
+	if s.lastEntries != nil {
+		return false, errors.New("--last-entry requires --from to be a store, not a backup file")
+	}
 	return true, nil
 }
 
@@ -109,8 +145,8 @@ func (s *archiveSource) settings() (*server.Config, error) {
 	return cfg.Config, err
 }
 
-// open opens the archive of the selected cluster.
-func (s *archiveSource) open(ctx context.Context) (*backup.Archive, error) {
+// open opens the archive of the selected cluster, which prints its warnings to stderr.
+func (s *archiveSource) open(ctx context.Context, stderr io.Writer) (*backup.Archive, error) {
 	if isFile, err := s.isFile(); err != nil {
 		return nil, err
 	} else if isFile {
@@ -137,7 +173,17 @@ func (s *archiveSource) open(ctx context.Context) (*backup.Archive, error) {
 	case !slices.Contains(clusters, id):
 		return nil, s.chooseCluster(ctx, store, clusters)
 	}
-	return backup.OpenArchive(ctx, store, id)
+	archive, err := backup.OpenArchive(ctx, store, id, func(err error) { fmt.Fprintln(stderr, "warning:", err) })
+	if err != nil {
+		return nil, err
+	}
+	for p := range s.lastEntries {
+		if p > archive.Partitions {
+			return nil, fmt.Errorf("--last-entry must name a partition from 0 to %d (got %d)", archive.Partitions, p)
+		}
+	}
+	archive.LastEntries = s.lastEntries
+	return archive, nil
 }
 
 // chooseCluster returns an error that lists the valid values of --cluster.
@@ -193,9 +239,13 @@ func warnIfAfterEnd(w io.Writer, at time.Time, all []recovery.Loaded) {
 	}
 }
 
-// warnIfOverlapping warns about partitions that have more than one history for the requested time.
-func warnIfOverlapping(w io.Writer, all []recovery.Loaded) {
+// warnIfUncertain warns about partitions that have more than one history for the requested time, or
+// whose result may be affected by a wrong clock.
+func warnIfUncertain(w io.Writer, all []recovery.Loaded) {
 	for _, l := range all {
+		for _, warning := range l.Warnings {
+			fmt.Fprintf(w, "warning: partition %d: %s\n", l.Partition, warning)
+		}
 		if l.Overlapping != "" {
 			fmt.Fprintf(w, "warning: the timeline %s overlaps the restored one; if a clock was wrong or a copy of a node used this store, verify the result\n", l.Overlapping)
 		}

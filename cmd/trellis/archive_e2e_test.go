@@ -52,6 +52,10 @@ func TestExportFromThePast(t *testing.T) {
 		// An index from "backup log" causes no warning.
 		{command: `index=$(trellis backup log --from store --org acme --app shop --since $at | awk '$3 == "DropCollection" { print $1; exit }')
 			body --from store --before $index --credentials | diff whole.txt -; grep warning export.log; true`},
+		// The option --last-entry overrides the time in one partition.
+		{command: `p=$(grep -o '^partition [1-9]' export.log | cut -d ' ' -f 2)
+			body --from store --last-entry $p:$((index - 1)) --credentials | diff whole.txt -`},
+		{command: `fails --from store --last-entry 9:1`, want: "trellis: …--last-entry must name a partition from 0 to 2 (got 9)"},
 
 		{command: `TRELLIS_CLUSTER_SECRET= fails --from store`, want: "trellis: …secret-key-file or cluster-secret…"},
 		{command: `fails --from store --at $early`, want: "trellis: …application acme/shop did not exist at …"},
@@ -117,6 +121,12 @@ func TestExportFromThePast(t *testing.T) {
 			body --from copy --cluster $cluster --at $at --credentials | diff whole.txt -
 			ls -lR --full-time copy | diff before.txt -`,
 			want: "trellis: --cluster must be one of the clusters in copy:\n4"},
+
+		// A truncated index causes only a warning.
+		{command: `old=copy/trellis-$cluster-20200101T000000Z; touch $old.tar; echo '{"form' > $old.json
+			trellis backup list --from copy --cluster $cluster 2>&1 | grep -c -e '^warning: .*json is malformed' -e ^restorable
+			trellis restore --from copy --cluster $cluster --data-dir again 2>&1 | grep -c -e '^warning: .*json is malformed' -e ^Restored`,
+			want: "2\n2"},
 	}, url, dir, "PATH="+binDir+":"+os.Getenv("PATH"), "TRELLIS_URL="+url, password, secret)
 }
 

@@ -51,7 +51,7 @@ log segments, but only a restore verifies their contents.
 	}
 	source := newStoreCommand(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		archive, err := source.open(cmd.Context())
+		archive, err := source.open(cmd.Context(), cmd.ErrOrStderr())
 		if err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ func listArchive(ctx context.Context, archive *backup.Archive, out io.Writer) er
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(w, "cluster %s\n\nBACKUP\tSTARTED\tBYTES\n", archive.Cluster)
 	for _, b := range archive.Backups {
-		size := "unknown (no index; pass the file to --from)"
+		size := "unknown (no valid index; pass the file to --from)"
 		if b.Index != nil {
 			size = strconv.FormatInt(b.Index.Bytes, 10)
 		}
@@ -140,7 +140,7 @@ rejected, so it is not an audit log. The command needs no running node.
 		_ = cmd.MarkFlagRequired(flag) // cannot fail, because the flags are defined above
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		archive, err := source.open(cmd.Context())
+		archive, err := source.open(cmd.Context(), cmd.ErrOrStderr())
 		if err != nil {
 			return err
 		}

@@ -72,7 +72,7 @@ func (e *pastExport) addFlags(cmd *cobra.Command) {
 		case e.from != "":
 			return checkOfflineInput(cmd, args)
 		}
-		for _, name := range []string{"at", "before", "scratch", "cluster", "config"} {
+		for _, name := range []string{"at", "before", "last-entry", "scratch", "cluster", "config"} {
 			if flags.Changed(name) {
 				return fmt.Errorf("--%s requires --from", name)
 			}
@@ -216,7 +216,7 @@ func (e *pastExport) loadFile(ctx context.Context, scratch *recovery.Scratch, st
 
 // loadArchive restores the two partitions from a store and returns the time that they reflect.
 func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch, stderr io.Writer) (at time.Time, err error) {
-	archive, err := e.open(ctx)
+	archive, err := e.open(ctx, stderr)
 	if err != nil {
 		return at, err
 	}
@@ -225,6 +225,11 @@ func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 	if at = e.at.Time; e.before != 0 {
 		if plan, at, owners, err = e.planBefore(ctx, archive, stderr); err != nil {
 			return at, err
+		}
+	}
+	if plan != nil {
+		if _, ok := e.lastEntries[plan.Partition()]; ok {
+			return at, fmt.Errorf("--before and --last-entry cannot both be used for partition %d", plan.Partition())
 		}
 	}
 	system, err := loadAt(ctx, scratch, archive, entity.System, at)
@@ -264,7 +269,7 @@ func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 	printLoaded(stderr, &loaded)
 	both := []recovery.Loaded{system, loaded}
 	warnIfAfterEnd(stderr, e.at.Time, both[1:]) // The system partition is usually idle.
-	warnIfOverlapping(stderr, both)
+	warnIfUncertain(stderr, both)
 	if e.before == 0 && e.at.IsZero() {
 		at = lastTime(both)
 	}

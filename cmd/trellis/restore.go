@@ -120,7 +120,7 @@ func restore(ctx context.Context, from string, cfg recovery.Config, stdin io.Rea
 // restoreArchive creates a data directory from the backups and the archived log in a store.
 func restoreArchive(ctx context.Context, source *archiveSource, cfg recovery.Config, out, stderr io.Writer) error {
 	startTime := time.Now()
-	archive, err := source.open(ctx)
+	archive, err := source.open(ctx, stderr)
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func restoreArchive(ctx context.Context, source *archiveSource, cfg recovery.Con
 	fmt.Fprintf(out, "Restored %d partitions of cluster %s as of %s in %s\n",
 		len(all), archive.Cluster, backup.FormatTime(asOf), time.Since(startTime).Round(time.Millisecond))
 	warnIfAfterEnd(stderr, source.at.Time, all)
-	warnIfOverlapping(stderr, all)
+	warnIfUncertain(stderr, all)
 	fmt.Fprintf(stderr, "warning: revocations and password changes after %s are undone; repeat them before clients use this cluster\n", backup.FormatTime(asOf))
 	printRestored(out, &result, cfg.Storage.Dir)
 	return nil

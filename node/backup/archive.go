@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Clusters returns the IDs of the clusters that have backups or archived logs in a store.
@@ -67,7 +69,12 @@ type Archive struct {
 	Backups []Indexed // oldest first
 	// Partitions is the highest partition number that appears in the store.
 	Partitions entity.Partition
+	// LastEntries holds, for some partitions, the index of the last entry that [Archive.Plan]
+	// restores, regardless of its time.
+	LastEntries map[entity.Partition]uint64
 
+	warn   func(error)
+	now    time.Time // time at which the archive was opened
 	store  Store
 	listed map[entity.Partition]*contents
 }
@@ -75,19 +82,22 @@ type Archive struct {
 // Indexed is a scheduled backup together with its index.
 type Indexed struct {
 	Stored
-	Index *Index // nil if the backup has no index; such a backup can only be restored as a file
+	Index *Index // nil if the backup has no valid index; it can then only be restored as a file
 }
 
-// OpenArchive reads the list of a cluster's backups and partitions from a store.
-func OpenArchive(ctx context.Context, s Store, cluster entity.ID) (*Archive, error) {
-	a := &Archive{Cluster: cluster, store: s, listed: make(map[entity.Partition]*contents)}
+// OpenArchive reads the list of a cluster's backups and partitions from a store. It and the
+// archive's methods call warn once for each malformed metadata file that they ignore.
+func OpenArchive(ctx context.Context, s Store, cluster entity.ID, warn func(error)) (*Archive, error) {
+	a := &Archive{Cluster: cluster, warn: warn, now: time.Now(), store: s, listed: make(map[entity.Partition]*contents)}
 	backups, err := listCluster(ctx, s, cluster)
 	if err != nil {
 		return nil, err
 	}
 	for _, b := range backups {
 		index, err := readIndex(ctx, s, b.Name)
-		if err != nil {
+		if fault.Is(err, fault.Corrupt) {
+			warn(fmt.Errorf("%w; ignoring the backup %s, so a restore that needs it uses an older backup and lacks the later writes that are not in the archived log; to restore that backup, pass its file to --from", err, b.Name))
+		} else if err != nil {
 			return nil, err
 		}
 		a.Backups = append(a.Backups, Indexed{Stored: b, Index: index})
@@ -117,6 +127,7 @@ type span struct {
 	history  *history // timeline that continues the base; nil if there is none
 	until    time.Time
 	captured time.Time // if the base is a backup, the time by which all its partitions were captured
+	appended time.Time // see [Section.Appended]
 	// open reports that the span extends to the end of the archive. It is then also used for later
 	// times, because an idle partition writes no segments.
 	open    bool
@@ -126,6 +137,7 @@ type span struct {
 // contents describes the archive of one partition.
 type contents struct {
 	log       Log
+	now       time.Time // time at which the archive was opened
 	histories []history
 	spans     []span // ordered by the time of their bases
 	// absent is the time of the last backup that lacks the partition, if any. The partition had no
@@ -140,19 +152,22 @@ func (a *Archive) contents(ctx context.Context, p entity.Partition) (_ *contents
 	if c := a.listed[p]; c != nil {
 		return c, nil
 	}
-	c := &contents{log: Log{Store: a.store, Cluster: a.Cluster, Partition: p}}
+	c := &contents{log: Log{Store: a.store, Cluster: a.Cluster, Partition: p}, now: a.now}
 	if c.histories, err = c.log.histories(ctx); err != nil {
 		return nil, err
 	}
 	for i := range c.histories {
 		h := &c.histories[i]
+		if h.malformed != nil {
+			a.warn(fmt.Errorf("%w; ignoring the snapshot of that timeline, whose segments can only continue a backup", h.malformed))
+		}
 		if name := c.log.snapshotName(&h.Timeline); slices.Contains(h.others, name) {
 			c.spans = append(c.spans, span{base: Base{Name: name, Time: h.Started, Applied: h.Index, size: -1}, history: h})
 		}
 	}
 	for _, b := range a.Backups {
 		if s, ok := b.Index.section(p); ok {
-			one := span{base: Base{Name: b.Name, Time: s.Read, Applied: s.Applied, offset: s.Offset, size: s.Size}, captured: b.Index.captured()}
+			one := span{base: Base{Name: b.Name, Time: s.Read, Applied: s.Applied, offset: s.Offset, size: s.Size}, captured: b.Index.captured(), appended: s.Appended}
 			for i := range c.histories {
 				if ok, err := c.log.continues(ctx, &c.histories[i], s); err != nil {
 					return nil, err
@@ -229,13 +244,13 @@ func (c *contents) measure(ctx context.Context, s *span) error {
 
 // plan returns the plan for restoring a span to the given time, or to its end if the time is zero.
 func (c *contents) plan(s *span, at time.Time) *Plan {
-	p := &Plan{Base: s.base, log: c.log, history: s.history, at: at}
+	p := &Plan{Base: s.base, log: c.log, contents: c, history: s.history, at: at}
 	for i := 0; i < len(c.histories) && s.history != nil; i++ {
 		older, newer := s.history, &c.histories[i]
 		if newer.Name < older.Name {
 			older, newer = newer, older
 		}
-		if older != newer && len(newer.segments) > 0 && older.end.Time.After(newer.Started) && (at.IsZero() || !at.Before(newer.Started)) {
+		if older != newer && (len(newer.segments) > 0 || newer == s.history) && older.end.Time.After(newer.Started) && (at.IsZero() || !at.Before(newer.Started)) {
 			p.overlapping = c.log.timelineDir(c.histories[i].Name)
 		}
 	}
@@ -368,14 +383,20 @@ func (a *Archive) Plan(ctx context.Context, p entity.Partition, at time.Time) (_
 			preceding = s
 		}
 	}
+	chosen := cmp.Or(covering, open)
+	if last, ok := a.LastEntries[p]; ok {
+		var preferred *history
+		if chosen != nil {
+			preferred = chosen.history
+		}
+		return c.planThrough(last, preferred)
+	}
 	if started := c.started(); started.IsZero() || !at.IsZero() && at.Before(started) {
 		defer func() { err = beforeFirstBase{err} }()
 	}
 	switch {
-	case covering != nil:
-		return c.plan(covering, at), nil
-	case open != nil:
-		return c.plan(open, at), nil
+	case chosen != nil:
+		return c.checkedPlan(ctx, chosen, at)
 	case len(c.spans) == 0:
 		return nil, fmt.Errorf("the store has neither a snapshot nor an indexed backup of partition %d; to use a backup without an index, pass its file to --from", p)
 	case preceding == nil:
@@ -470,7 +491,7 @@ func (a *Archive) PlanBefore(ctx context.Context, p entity.Partition, index uint
 			if at.IsZero() {
 				at = s.base.Time
 			}
-			return &Plan{Base: s.base, Before: next, log: c.log, history: found}, at, nil
+			return &Plan{Base: s.base, Before: next, log: c.log, contents: c, history: found, end: index}, at, nil
 		}
 	}
 	return nil, at, fmt.Errorf("entry %d is before the oldest restorable time of partition %d", index, p)

@@ -62,7 +62,8 @@ func (x *Index) captured() (last time.Time) {
 func indexName(backup string) string { return strings.TrimSuffix(backup, backupSuffix) + ".json" }
 
 // readIndex returns the index of a backup. It returns nil if the backup has none, because release
-// 0.1.0 created it or the node crashed before it wrote the index.
+// 0.1.0 created it or the node crashed before it wrote the index. It returns a Corrupt error if the
+// index is malformed.
 func readIndex(ctx context.Context, s Store, backup string) (*Index, error) {
 	x := new(Index)
 	switch err := readJSON(ctx, s, indexName(backup), x, &x.Format); {
@@ -70,6 +71,8 @@ func readIndex(ctx context.Context, s Store, backup string) (*Index, error) {
 		return nil, nil
 	case err != nil:
 		return nil, err
+	case len(x.Partitions) == 0 || slices.ContainsFunc(x.Partitions, func(s Section) bool { return s.Read.IsZero() }):
+		return nil, fault.New(fault.Corrupt, "%s is malformed: the list of partitions is missing or incomplete", indexName(backup))
 	}
 	return x, nil
 }
@@ -110,11 +113,13 @@ type history struct {
 	end      End      // end of the last segment that is not corrupt
 	// unused reports that an earlier timeline was continued beyond this one. That happens if a
 	// deposed leader finishes creating a timeline that its successor never uses.
-	unused bool
+	unused    bool
+	malformed error // error of the metadata file, if it exists but cannot be decoded
 }
 
 // histories returns the partition's timelines and their files, oldest first. It includes timelines
 // that have segments but have lost their metadata, because their segments still continue a backup.
+// It also includes timelines with malformed metadata, because they were complete.
 func (l Log) histories(ctx context.Context) ([]history, error) {
 	names, err := l.timelineNames(ctx)
 	if err != nil {
@@ -124,7 +129,10 @@ func (l Log) histories(ctx context.Context) ([]history, error) {
 	for _, name := range names {
 		var h history
 		h.Timeline, err = l.timeline(ctx, name)
-		incomplete := errors.Is(err, fs.ErrNotExist)
+		if fault.Is(err, fault.Corrupt) {
+			h.Timeline, h.malformed = Timeline{Name: name}, err
+		}
+		incomplete := isUnreadable(err)
 		if err != nil && !incomplete {
 			return nil, err
 		}
@@ -132,7 +140,7 @@ func (l Log) histories(ctx context.Context) ([]history, error) {
 			return nil, err
 		}
 		if incomplete {
-			if len(h.segments) == 0 {
+			if len(h.segments) == 0 && h.malformed == nil {
 				continue
 			}
 			h.Started, _ = time.Parse(timelineFormat, name) // timelineNames has validated the name.

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // removeWorkers is the number of files that are deleted concurrently. A partition can write 8,640
@@ -19,14 +21,17 @@ const removeWorkers = 8
 
 // prune deletes the cluster's oldest backups until at most s.Keep remain, and then the parts of its
 // archived logs that precede the oldest remaining backup. The backup named created counts as the
-// newest, even if a wrong clock has given other backups later names.
+// newest. Backups to which a wrong clock has given later names count as the oldest.
+//
+// A malformed index is reported in the error. It postpones the pruning of the logs only while its
+// backup is the oldest, because the log that a backup needs includes the log of all later ones.
 func (s *Schedule) prune(ctx context.Context, cluster entity.ID, created string) error {
 	backups, err := listCluster(ctx, s.Store, cluster)
 	if err != nil || len(backups) == 0 {
 		return err
 	}
 	if i := slices.IndexFunc(backups, func(b Stored) bool { return b.Name == created }); i >= 0 {
-		backups = slices.Concat(backups[:i], backups[i+1:], backups[i:i+1])
+		backups = slices.Concat(backups[i+1:], backups[:i+1])
 	}
 	for ; len(backups) > max(s.Keep, 1); backups = backups[1:] {
 		// Delete the index first, so that an index never refers to a missing backup.
@@ -36,25 +41,41 @@ func (s *Schedule) prune(ctx context.Context, cluster entity.ID, created string)
 			}
 		}
 	}
-	index, err := readIndex(ctx, s.Store, backups[0].Name)
-	if err != nil {
-		return err
+	indexes := make([]*Index, len(backups))
+	var malformed error
+	for i, b := range backups {
+		indexes[i], err = readIndex(ctx, s.Store, b.Name)
+		if err != nil && (i == 0 || !fault.Is(err, fault.Corrupt)) {
+			return fmt.Errorf("keeping the archived log until the index is readable or its backup has expired: %w", err)
+		}
+		malformed = errors.Join(malformed, err)
 	}
 	logs, err := listLogs(ctx, s.Store, cluster)
 	for _, l := range logs {
-		section, _ := index.section(l.Partition)
-		err = errors.Join(err, l.prune(ctx, backups[0].Started, section))
+		sections := make([]Section, len(indexes))
+		for i, index := range indexes {
+			sections[i], _ = index.section(l.Partition)
+		}
+		err = errors.Join(err, l.prune(ctx, backups[0].Started, sections))
 	}
-	return err
+	return errors.Join(err, malformed)
 }
 
 // prune deletes the files that precede the oldest backup, which started at the given time. The
-// section is zero if the backup has no index. The partition's last segment is never deleted,
-// because a new leader compares it with its own log.
-func (l Log) prune(ctx context.Context, started time.Time, oldest Section) error {
+// sections belong to the retained backups, oldest first, and are zero for a backup without an index.
+// Because a wrong clock can reorder backups, prune keeps the log that follows any of them. The
+// partition's last segment is never deleted, because a new leader compares it with its own log.
+func (l Log) prune(ctx context.Context, started time.Time, sections []Section) error {
 	all, err := l.histories(ctx)
 	if err != nil || len(all) == 0 {
 		return err
+	}
+	oldest := sections[0]
+	first := oldest // the earliest position in the log at which a backup starts
+	for _, s := range sections {
+		if s.Timeline != "" && (first.Timeline == "" || cmp.Or(cmp.Compare(s.Timeline, first.Timeline), cmp.Compare(s.Applied, first.Applied)) < 0) {
+			first = s
+		}
 	}
 	var obsolete []string
 	for i := range all {
@@ -62,8 +83,9 @@ func (l Log) prune(ctx context.Context, started time.Time, oldest Section) error
 		switch continues, readErr := l.continues(ctx, h, oldest); {
 		case readErr != nil:
 			err = errors.Join(err, readErr)
-		case continues:
-			err = errors.Join(err, removeAll(ctx, l.Store, l.superseded(h, oldest.Applied)))
+		case continues && h.Name == first.Timeline:
+			err = errors.Join(err, removeAll(ctx, l.Store, l.superseded(h, first.Applied)))
+		case first.Timeline != "" && h.Name >= first.Timeline:
 		case h != head(all) && i < len(all)-1 && h.end.Time.Before(started):
 			obsolete = append(obsolete, h.Name)
 		}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"iter"
 	"maps"
+	"math"
 	"slices"
 	"sort"
 	"sync"
@@ -28,11 +29,14 @@ type Plan struct {
 	Base   Base
 	Before *raft.Log // if not nil, the replay stops at this entry
 
-	log     Log
-	history *history  // nil if no log continues the base
-	at      time.Time // if not zero, the replay stops at the first entry after this time
+	log      Log
+	contents *contents
+	history  *history  // nil if no log continues the base
+	at       time.Time // if not zero, the replay stops where the log passes this time
+	end      uint64    // if not zero, the index of the first entry to omit
 
-	overlapping string // see [Replayed.Overlapping]
+	overlapping string   // see [Replayed.Overlapping]
+	warnings    []string // see [Replayed.Warnings]
 }
 
 // Partition returns the partition that the plan restores.
@@ -52,6 +56,8 @@ type Replayed struct {
 	// Overlapping is the directory of another timeline that was written at the same time as the
 	// replayed one, if there is one. The time then does not identify a single history.
 	Overlapping string
+	// Warnings describe how a wrong clock may have made the result differ from the requested state.
+	Warnings []string
 }
 
 // errStop ends a scan early.
@@ -60,40 +66,97 @@ var errStop = errors.New("replay reached its target")
 // Replay passes the entries that follow the base to apply, in order and each exactly once. If a
 // segment that it needs is missing or corrupt, it returns an error with the segment's name and the
 // last time that can be restored.
+//
+// If the plan has a time, Replay also reads the rest of the archive, because later entries can have
+// earlier times. It returns [ErrAmbiguousTime] if the time does not identify one position.
 func (p *Plan) Replay(ctx context.Context, apply func([]*raft.Log) error) (Replayed, error) {
-	done := Replayed{Last: p.Base.Time, Exhausted: true, Overlapping: p.overlapping}
+	r := replay{Plan: p, apply: apply, valid: p.Base.Time}
+	r.done = Replayed{Last: p.Base.Time, Exhausted: true, Overlapping: p.overlapping, Warnings: slices.Clone(p.warnings)}
 	if p.history == nil {
-		return done, nil
+		return r.done, nil
 	}
-	valid := p.Base.Time
-	err := p.log.scan(ctx, p.history, p.Base.Applied+1, func(entries []*raft.Log) error {
-		n := slices.IndexFunc(entries, func(e *raft.Log) bool {
-			return !p.at.IsZero() && e.AppendedAt.After(p.at) || p.Before != nil && e.Index == p.Before.Index
-		})
+	if p.end == p.Base.Applied+1 {
+		r.done.Exhausted = false
+		return r.done, nil
+	}
+	if !p.at.IsZero() {
+		// Ignore an error, because the base's last entry is only needed for a warning.
+		last, _ := p.log.entry(ctx, p.history, p.Base.Applied)
+		if last != nil && !p.contents.isFuture(last.AppendedAt) {
+			r.step.previous = last.AppendedAt
+		}
+	}
+	next, err := r.applyUntil(ctx, p.end, p.at)
+	if err != nil || p.at.IsZero() {
+		return r.done, err
+	}
+	var end stop
+	if next != nil {
+		end, err = p.findStop(ctx, stop{index: next.Index, previous: r.done.Last, time: next.AppendedAt, earliest: next.AppendedAt})
+		if err == nil && end.index > next.Index {
+			_, err = r.applyUntil(ctx, end.index, time.Time{})
+			r.done.Exhausted = end.time.IsZero()
+		}
+		if err != nil {
+			return r.done, err
+		}
+	}
+	if r.step.size > maxSilentStep {
+		r.done.Warnings = append(r.done.Warnings, fmt.Sprintf("the clock went back by %v at entry %d; if it was behind afterward, the result may contain writes from after the requested time, which --last-entry can exclude",
+			r.step.size.Round(time.Second), r.step.index))
+	}
+	warnings, err := p.checkOmitted(ctx, end)
+	r.done.Warnings = append(r.done.Warnings, warnings...)
+	return r.done, err
+}
+
+// replay is the state of a call to [Plan.Replay].
+type replay struct {
+	*Plan
+	apply func([]*raft.Log) error
+	done  Replayed
+	valid time.Time // latest time that has been restored
+	step  clockStep
+}
+
+// applyUntil continues the replay up to, but excluding, the entry with the index end or the first
+// entry after the given time. Each limit applies only if it is not zero. If the time has ended the
+// replay, applyUntil returns the first entry after it.
+func (r *replay) applyUntil(ctx context.Context, end uint64, at time.Time) (next *raft.Log, err error) {
+	err = r.log.scan(ctx, r.history, r.Base.Applied+r.done.Entries+1, func(entries []*raft.Log) error {
+		n := slices.IndexFunc(entries, func(e *raft.Log) bool { return e.Index == end || !at.IsZero() && e.AppendedAt.After(at) })
 		if n >= 0 {
-			entries = entries[:n]
+			entries, next = entries[:n], entries[n]
 		}
 		for _, e := range entries {
-			if !e.AppendedAt.IsZero() {
-				done.Last, valid = e.AppendedAt, later(valid, e.AppendedAt)
+			if e.AppendedAt.IsZero() {
+				continue
+			}
+			r.done.Last = e.AppendedAt
+			if !r.contents.isFuture(e.AppendedAt) {
+				r.valid = later(r.valid, e.AppendedAt)
+				r.step.observe(e)
 			}
 		}
-		done.Entries += uint64(len(entries))
-		if err := apply(entries); err != nil || n < 0 {
+		r.done.Entries += uint64(len(entries))
+		if err := r.apply(entries); err != nil {
 			return err
 		}
-		return errStop
+		if n >= 0 || r.Base.Applied+r.done.Entries+1 == end {
+			return errStop
+		}
+		return nil
 	})
 	broken, isBroken := errors.AsType[*segmentError](err)
 	switch {
 	// The last valid time must be restorable, although the entry after it cannot be read.
-	case errors.Is(err, errStop), isBroken && p.at.Equal(valid):
-		done.Exhausted = false
-		return done, nil
+	case errors.Is(err, errStop), isBroken && at.Equal(r.valid):
+		r.done.Exhausted = false
+		return next, nil
 	case isBroken:
-		return done, brokenLog(broken, valid)
+		return nil, brokenLog(broken, r.valid)
 	}
-	return done, err
+	return nil, err
 }
 
 // segmentError reports a segment that is missing or corrupt.
@@ -225,11 +288,16 @@ func (a *Archive) EntriesSince(ctx context.Context, p entity.Partition, since ti
 			s, err := c.log.ReadSegment(ctx, h.Name, h.segments[k])
 			return err != nil || !s.latest().Before(since)
 		})
-		if first == len(h.segments) {
-			continue
+		next := uint64(math.MaxUint64)
+		if first < len(h.segments) {
+			next = h.segments[first].First
+		}
+		next, err := c.firstSince(ctx, h, since, next)
+		if err != nil {
+			return err
 		}
 		started := false
-		err := c.log.scan(ctx, h, h.segments[first].First, func(entries []*raft.Log) error {
+		err = c.log.scan(ctx, h, next, func(entries []*raft.Log) error {
 			for _, e := range entries {
 				if started = started || !e.AppendedAt.Before(since); !started {
 					continue

@@ -24,7 +24,8 @@ func second(n int) time.Time {
 type fakeArchive struct {
 	t *testing.T
 	Log
-	appended int // time of the last entry in the backups that are added
+	appended int      // time of the last entry in the backups that are added
+	warnings []string // warnings of the archive that was opened last
 }
 
 func newFakeArchive(t *testing.T) *fakeArchive {
@@ -64,8 +65,10 @@ func (f *fakeArchive) backup(started, read int, timeline string, applied uint64)
 }
 
 func (f *fakeArchive) open() *Archive {
-	a, err := OpenArchive(f.t.Context(), f.Store, f.Cluster)
+	f.warnings = nil
+	a, err := OpenArchive(f.t.Context(), f.Store, f.Cluster, func(err error) { f.warnings = append(f.warnings, err.Error()) })
 	f.must(err)
+	a.now = second(2 * 3600)
 	return a
 }
 
@@ -89,7 +92,8 @@ func (f *fakeArchive) replay(plan *Plan, err error) string {
 	if err != nil {
 		return err.Error()
 	}
-	return fmt.Sprintf("base %d %v exhausted=%v overlapping=%q", plan.Base.Applied, indexes, done.Exhausted, done.Overlapping)
+	return fmt.Sprintf("base %d %v exhausted=%v overlapping=%q warnings=%v",
+		plan.Base.Applied, indexes, done.Exhausted, done.Overlapping, slices.Concat(f.warnings, done.Warnings))
 }
 
 // want checks that the result of a restore to the given time contains all of the given strings.
@@ -110,7 +114,8 @@ func TestReplayStopsAtTheFirstLaterEntry(t *testing.T) {
 	f.backup(21, 35, timeline, 7)
 	f.want(9, "before the oldest", "nearest later valid time is 2027-01-05T00:00:10Z")
 	f.want(10, "base 1 [] exhausted=false")
-	f.want(13, "base 1 [2 3] ")
+	f.want(11, "base 1 [2 3] ")
+	f.want(13, "time is ambiguous")
 	f.want(15, "base 1 [2 3 4 5] ")
 	f.want(25, "base 1 [2 3 4 5 6] ") // The backup had started, but had not been read.
 	f.want(35, "base 7 [] exhausted=false")

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -60,6 +61,9 @@ func RestoreArchive(ctx context.Context, cfg Config, a *backup.Archive, at time.
 				return err
 			})
 			r.applied[p] = loaded.lastChange
+			if errors.Is(err, backup.ErrAmbiguousTime) {
+				err = errors.Join(err, findAmbiguous(ctx, plans, p))
+			}
 			return err
 		}
 		if err := add(entity.System); err != nil {
@@ -83,6 +87,21 @@ func RestoreArchive(ctx context.Context, cfg Config, a *backup.Archive, at time.
 		}
 		return err
 	})
+}
+
+// findAmbiguous returns the errors of all plans whose time is ambiguous, except that of the given
+// partition. A wrong clock usually affects several partitions, and each attempt can take long.
+func findAmbiguous(ctx context.Context, plans map[entity.Partition]*backup.Plan, except entity.Partition) (all error) {
+	for _, p := range slices.Sorted(maps.Keys(plans)) {
+		if p == except {
+			continue
+		}
+		_, err := plans[p].Replay(ctx, func([]*raft.Log) error { return nil })
+		if errors.Is(err, backup.ErrAmbiguousTime) {
+			all = errors.Join(all, err)
+		}
+	}
+	return all
 }
 
 // load restores a partition into a state that does not contain it yet. If observe is not nil,
@@ -232,7 +251,9 @@ func (s *Scratch) LoadArchivedApplication(ctx context.Context, app Application, 
 			if plan.Base.Time.After(system.Last) && plan.Base.Time.After(system.Base.Time) && !isCurrent {
 				return true
 			}
-			if err = findActivation(ctx, plan, app.Number); errors.Is(err, errActivated) {
+			// If the time is ambiguous, loading the partition reports that.
+			err = findActivation(ctx, plan, app.Number, warn)
+			if errors.Is(err, errActivated) || errors.Is(err, backup.ErrAmbiguousTime) {
 				return true
 			}
 		}
@@ -248,9 +269,9 @@ func (s *Scratch) LoadArchivedApplication(ctx context.Context, app Application, 
 var errActivated = errors.New("log activates a copy of the application")
 
 // findActivation reads the log of a plan without applying it, and returns errActivated if an entry
-// activates a copy of app.
-func findActivation(ctx context.Context, plan *backup.Plan, app entity.AppID) error {
-	_, err := plan.Replay(ctx, func(entries []*raft.Log) error {
+// activates a copy of app. Otherwise, it passes the warnings of the replay to warn.
+func findActivation(ctx context.Context, plan *backup.Plan, app entity.AppID, warn func(error)) error {
+	done, err := plan.Replay(ctx, func(entries []*raft.Log) error {
 		for _, e := range entries {
 			for _, op := range residenceChanges(e) {
 				if op.App == app && op.State == entity.ResidenceActive {
@@ -260,7 +281,13 @@ func findActivation(ctx context.Context, plan *backup.Plan, app entity.AppID) er
 		}
 		return nil
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	for _, warning := range done.Warnings {
+		warn(fmt.Errorf("partition %d, to which the application may have been moved: %s", plan.Partition(), warning))
+	}
+	return nil
 }
 
 // residenceChanges returns the [command.SetResidence] operations in a log entry.

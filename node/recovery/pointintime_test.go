@@ -3,7 +3,9 @@
 package recovery_test
 
 import (
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -33,12 +35,12 @@ func must(t *testing.T, err error) {
 }
 
 // archiveCommands starts a timeline after the first command, and archives each of the other
-// commands in its own segment. Entry i is appended i hours after start.
+// commands in its own segment. Entry i is appended i times 10 seconds after start.
 func archiveCommands(t *testing.T, l backup.Log, start time.Time, cmds ...command.Command) {
 	t.Helper()
 	store := storagetest.Open(t, storagetest.NewDisk())
 	entry := func(i int) []*raft.Log {
-		return []*raft.Log{{Index: uint64(i), Term: 1, AppendedAt: start.Add(time.Duration(i) * time.Hour), Data: commandtest.Entry(cmds[i-1])}}
+		return []*raft.Log{{Index: uint64(i), Term: 1, AppendedAt: start.Add(time.Duration(i) * 10 * time.Second), Data: commandtest.Entry(cmds[i-1])}}
 	}
 	r, err := raftfsm.OpenReplayer(store.State(), l.Partition)
 	must(t, err)
@@ -77,7 +79,7 @@ func newArchive(t *testing.T, start time.Time) (string, *backup.Archive) {
 	archiveCommands(t, backup.Log{Store: backup.Dir(dir), Cluster: cluster, Partition: 1}, start,
 		createItem(entity.FirstApp), createItem(entity.FirstApp), createItem(entity.FirstApp+1), createItem(entity.FirstApp),
 		command.Command{App: entity.FirstApp + 2, Op: command.PurgeApplication{}})
-	a, err := backup.OpenArchive(t.Context(), backup.Dir(dir), cluster)
+	a, err := backup.OpenArchive(t.Context(), backup.Dir(dir), cluster, func(err error) { t.Error(err) })
 	must(t, err)
 	return dir, a
 }
@@ -136,7 +138,7 @@ func TestRestoreFromCorruptSegmentLeavesNoDirectory(t *testing.T) {
 	segments, err := filepath.Glob(filepath.Join(store, "log-*", "1", "*", "*3.log"))
 	must(t, err)
 	must(t, os.Truncate(segments[0], 100))
-	dir, valid := filepath.Join(t.TempDir(), "restored"), start.Add(2*time.Hour)
+	dir, valid := filepath.Join(t.TempDir(), "restored"), start.Add(20*time.Second)
 	_, err = recovery.RestoreArchive(t.Context(), config(dir), a, time.Time{}, func(recovery.Loaded) {})
 	if err == nil || !strings.Contains(err.Error(), filepath.Base(segments[0])) || !strings.Contains(err.Error(), backup.FormatTime(valid)) {
 		t.Errorf("got error %v, want the segment's name and the last valid time", err)
@@ -167,8 +169,8 @@ func TestRestoreIntoMountedVolume(t *testing.T) {
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 || left[0].Name() != "lost+found" {
 		t.Fatalf("failed restore left %v; error %v", left, err)
 	}
-	must(t, restore(start.Add(2*time.Hour)))
-	if err := restore(start.Add(2 * time.Hour)); err == nil || !strings.Contains(err.Error(), "not empty") {
+	must(t, restore(start.Add(20*time.Second)))
+	if err := restore(start.Add(20 * time.Second)); err == nil || !strings.Contains(err.Error(), "not empty") {
 		t.Errorf("restore over a store: got error %v", err)
 	}
 	wantState(t, dir, [2]uint64{2, 0}, entity.FirstApp+1)
@@ -183,7 +185,7 @@ func TestRestorePointIgnoresEntriesThatAreArchivedLate(t *testing.T) {
 			{App: entity.Management, Op: command.InitCluster{Cluster: entity.Cluster{ID: cluster, Partitions: 2}}},
 		}, later...)...)
 		archiveCommands(t, backup.Log{Store: store, Cluster: cluster, Partition: 1}, start, command.Command{Op: command.TermStart{}})
-		a, err := backup.OpenArchive(t.Context(), store, cluster)
+		a, err := backup.OpenArchive(t.Context(), store, cluster, func(err error) { t.Error(err) })
 		must(t, err)
 		cfg := config(filepath.Join(t.TempDir(), "restored"))
 		cfg.Share = recovery.Share{Number: 1, Count: 2}
@@ -194,4 +196,40 @@ func TestRestorePointIgnoresEntriesThatAreArchivedLate(t *testing.T) {
 	if base, step, write := point(), point(command.Command{Op: command.StepTask{}}), point(createItem(entity.Management)); step != base || write == base {
 		t.Errorf("restore point %s became %s after a task step and %s after a write; only the write must change it", base, step, write)
 	}
+}
+
+func TestAmbiguousTimeNamesEveryPartition(t *testing.T) {
+	start := time.Now().Add(-24 * time.Hour)
+	dir, a := newArchive(t, start)
+	last := map[entity.Partition]uint64{}
+	for p := range entity.Partition(2) {
+		// Move the timeline's start before its entries, and add an entry from a clock that was behind.
+		l := backup.Log{Store: backup.Dir(dir), Cluster: a.Cluster, Partition: p}
+		timelines, err := l.Timelines(t.Context())
+		must(t, err)
+		timeline := timelines[0]
+		timeline.Started = start
+		text, err := json.Marshal(timeline)
+		must(t, err)
+		must(t, l.Store.Put(t.Context(), fmt.Sprintf("log-%s/%d/%s/timeline.json", a.Cluster, p, timeline.Name), text))
+		end, err := l.End(t.Context(), timeline.Name)
+		must(t, err)
+		_, err = l.Append(t.Context(), timeline.Name, &backup.Segment{Protocol: entity.Protocol, Entries: []*raft.Log{
+			{Index: end.Index + 1, Term: 1, Type: raft.LogNoop, AppendedAt: start},
+		}})
+		must(t, err)
+		last[p] = end.Index
+	}
+	at, target := start.Add(time.Second), filepath.Join(t.TempDir(), "data")
+	_, err := recovery.RestoreArchive(t.Context(), config(target), a, at, func(recovery.Loaded) {})
+	if !errors.Is(err, backup.ErrAmbiguousTime) || !strings.Contains(err.Error(), "--last-entry 0:1 ") || !strings.Contains(err.Error(), "--last-entry 1:1 ") {
+		t.Fatalf("got error %v, want the choices for both partitions", err)
+	}
+	a.LastEntries = last
+	_, err = recovery.RestoreArchive(t.Context(), config(target), a, at, func(l recovery.Loaded) {
+		if l.Applied != last[l.Partition] {
+			t.Errorf("partition %d is at index %d, want %d", l.Partition, l.Applied, last[l.Partition])
+		}
+	})
+	must(t, err)
 }

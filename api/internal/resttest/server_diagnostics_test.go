@@ -138,7 +138,7 @@ func TestBackupListReportsRestorableTimes(t *testing.T) {
 // planListedRange returns an error unless every partition can be restored to both ends of the first
 // range in a response of /system/backups.
 func planListedRange(t *testing.T, w *apitest.World, list apitest.Result) error {
-	archive, err := backup.OpenArchive(t.Context(), backup.Dir(list.Str("data", "store")), w.Node.Cluster().ID)
+	archive, err := backup.OpenArchive(t.Context(), backup.Dir(list.Str("data", "store")), w.Node.Cluster().ID, func(err error) { t.Error(err) })
 	if err != nil {
 		return err
 	}
