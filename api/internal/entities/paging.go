@@ -73,6 +73,10 @@ func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 	known, isGet := listParams, c.Req.Method() == "GET"
 	if !isGet {
 		known = slices.Concat(writeParams, c.forceParam())
+		err := c.rejectSplitQuery(p)
+		if err != nil {
+			return query.Request{}, err
+		}
 	}
 	strict, err := c.Req.Strict(known...)
 	if err != nil {

@@ -133,6 +133,10 @@ func (c *Call) RejectIgnoredParams(own []Param) error {
 	if slices.ContainsFunc(own, func(param Param) bool { return param.Name == "filter" }) && p.Has("filter") {
 		return fault.New(fault.IllegalArgument, "filter must not appear in both the path and the query string; nothing was changed")
 	}
+	err := c.rejectSplitQuery(&Params{Segment: own, URLQuery: c.Req})
+	if err != nil {
+		return err
+	}
 	var rest []Param
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(c.Req.QueryNames()))) {
 		if p.Neutral(name) {
@@ -145,6 +149,47 @@ func (c *Call) RejectIgnoredParams(own []Param) error {
 	return RejectIgnored(own, rest)
 }
 
+// rejectSplitQuery returns an IllegalArgument error if a write would run on only a part of its
+// condition, because an unencoded "&" has divided the condition into several parameters, or because
+// the request has a second query.
+func (c *Call) rejectSplitQuery(p *Params) error {
+	if !p.Selects() {
+		return nil
+	}
+	if p.URLQuery != nil {
+		const remedy = `encode "&" in a query as %26, or write "and" (nothing was changed)`
+		if strings.Contains(c.Req.RawQuery(), "&&") {
+			return fault.New(fault.IllegalArgument, `query string of a write must not contain "&&"; %s`, remedy)
+		}
+		for _, name := range c.Req.QueryNames() {
+			if p.HasQuery() && !p.Neutral(name) && !slices.Contains(selectionParams, name) && resemblesCondition(name, c.Req.Query(name)) {
+				return fault.New(fault.IllegalArgument, "unknown parameter %.100q appears to be a part of the query; %s", name, remedy)
+			}
+		}
+	}
+	return rejectConflict(p)
+}
+
+// resemblesCondition reports whether a parameter has the syntax of a query. Other unknown parameters
+// must be ignored, because Usergrid's clients send them.
+func resemblesCondition(name, value string) bool {
+	return strings.ContainsAny(name, " \t\r\n<>!()';&") || strings.HasPrefix(value, "'")
+}
+
+// rejectConflict returns an IllegalArgument error if p has two different queries.
+func rejectConflict(p *Params) error {
+	text := strings.TrimSpace(p.Text())
+	for _, name := range wire.QueryAliases {
+		for _, value := range p.All(name) {
+			value = strings.TrimSpace(value)
+			if value != "" && value != text {
+				return fault.New(fault.IllegalArgument, "parameter %s conflicts with another query in the request; nothing was changed", name)
+			}
+		}
+	}
+	return nil
+}
+
 // RejectIgnored checks the parameters that select the entities for a bulk write. The first argument
 // holds the parameters from the path, and the second holds those from the query string.
 // RejectIgnored returns an IllegalArgument error in two cases: the parameters contain conflicting
@@ -152,14 +197,9 @@ func (c *Call) RejectIgnoredParams(own []Param) error {
 // probably meant as a filter, so ignoring it would modify unintended entities.
 func RejectIgnored(own, rest []Param) error {
 	p := &Params{Segment: slices.Concat(own, rest)}
-	text := strings.TrimSpace(p.Text())
-	for _, param := range p.Segment {
-		if value := strings.TrimSpace(param.Value); value != "" && value != text && slices.Contains(wire.QueryAliases, param.Name) {
-			return fault.New(fault.IllegalArgument, "parameter %s conflicts with another query in the request; nothing was changed", param.Name)
-		}
-	}
-	if text != "" || strings.TrimSpace(p.First("filter")) != "" {
-		return nil
+	err := rejectConflict(p)
+	if err != nil || strings.TrimSpace(p.Text()+p.First("filter")) != "" {
+		return err
 	}
 	for _, param := range p.Segment {
 		name := param.Name

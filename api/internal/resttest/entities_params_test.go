@@ -54,3 +54,34 @@ func TestQueryStatementIsAliasOfQL(t *testing.T) {
 		}
 	}
 }
+
+func TestWriteRejectsSplitCondition(t *testing.T) {
+	r := newSharedRest(t).admin()
+	r.OK("POST", "/users", `{"username":"ana"}`)
+	r.OK("POST", "/users/ana/likes/cats", `{"name":"tom","a":"x","b":"2"}`)
+	r.OK("POST", "/users/ana/devices", `{"name":"phone","a":"x"}`)
+	r.OK("POST", "/notifiers", `{"name":"web","provider":"noop"}`)
+	for _, query := range []string{
+		"?ql=a='x'%20&&%20b='1'", "?ql=a='x'&&b=1", "?filter=a='x'&&b=1", "?q=a='x'&&limit=1", "?ql=a='x'&&", "?ql=a='x'+&+b=1", "?ql=a='x'&b='1'",
+		"?ql=a='x'&b%3E1", "?ql=a='x'&amp;filter=b=1", "?ql=a='x'&ql=b='1'", ";ql=a='x'?ql=b='1'", ";ql=a='x';b='1'", "?ql=a='x';b='1'",
+		"?ql=a='x'%20and%20b='1&2'", ";ql=a='x'%20and%20b='1?2'",
+	} {
+		for _, path := range []string{"/cats", "/cats/*", "/users/ana/likes", "/users/ana/likes/cats", "/users/ana/devices"} {
+			for _, method := range []string{"PUT", "DELETE"} {
+				if a := r.Request(method, path+query, `{"changed":true}`); a.Status != 400 {
+					t.Errorf("%s %s%s returned %d", method, path, query, a.Status)
+				}
+			}
+		}
+	}
+	r.Fails("POST", "/devices?ql=a='x'&&b=1", `{"payloads":{"web":"x"}}`, 400, "illegal_argument")
+	r.Fails("POST", "/cats;ql=a='x';ql=b='1'/likes/users/ana", "", 400, "illegal_argument")
+
+	r.WantProps(r.OK("GET", "/cats?ql=a='x'&&b=1", "").Entity(), `{"a":"x","b":"2","name":"tom"}`)
+	r.OK("PUT", "/cats/tom?x=1&&y=2", `{"n":1}`)
+	for _, query := range []string{"?ql=a='x'%20%26%26%20b='2'", ";ql=a='x'%20&&%20b='2'", "?&ql=a='x'&app-version=1.0&ids[]=1&", "?ql="} {
+		if got := apitest.Names(r.OK("PUT", "/cats"+query, `{"n":1}`)); got != "tom" {
+			t.Errorf("%s updated %q, want tom", query, got)
+		}
+	}
+}
