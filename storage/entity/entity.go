@@ -168,6 +168,9 @@ func (id ID) Time() (ms int64, ok bool) {
 	return 0, false
 }
 
+// Version returns the version of the UUID.
+func (id ID) Version() int { return int(uuid.UUID(id).Version()) }
+
 // Entity is a stored entity: a header maintained by the server, and the client's properties as
 // compact JSON. The JSON excludes the system properties (uuid, type, created, modified and
 // metadata), which are added when the entity is returned to a client.

@@ -6,7 +6,6 @@ import (
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -32,8 +31,8 @@ var (
 	_ entities.Orderer    = hooks{}
 )
 
-func (hooks) BeforeCreate(c *entities.Call, doc *document.Document, item *command.NewEntity) error {
-	return prepareNewActivity(doc, createdAt(c, item.ID), nil)
+func (hooks) BeforeCreate(_ *entities.Call, doc *document.Document, item *command.NewEntity) error {
+	return prepareNewActivity(doc, item.Created, nil)
 }
 
 func (hooks) BeforeUpdate(_ *entities.Call, doc *document.Document, _ *command.Target) error {
@@ -42,13 +41,4 @@ func (hooks) BeforeUpdate(_ *entities.Call, doc *document.Document, _ *command.T
 
 func (hooks) OrderQuery(c *entities.Call, v *storage.View, request *query.Request) error {
 	return orderByPublished(c, v, request)
-}
-
-// createdAt returns the timestamp embedded in a new entity's UUID, or the current time if the UUID
-// has no timestamp.
-func createdAt(c *entities.Call, id entity.ID) int64 {
-	if created, ok := id.Time(); ok {
-		return created
-	}
-	return c.Now()
 }

@@ -49,7 +49,7 @@ func postToOutbox(c *entities.Call, v *storage.View, p *entities.Posting) (func(
 			return nil, err
 		}
 		p.Items.BeforeCreate = func(doc *document.Document, item *command.NewEntity) error {
-			return prepareNewActivity(doc, createdAt(c, item.ID), &user)
+			return prepareNewActivity(doc, item.Created, &user)
 		}
 	}
 	return func() (*wire.Response, error) { return post(c, p, by) }, nil

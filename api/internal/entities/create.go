@@ -405,8 +405,17 @@ func (c *Call) NewEntity(doc *document.Document, id entity.ID) (command.NewEntit
 }
 
 // newEntityAt implements [Call.NewEntity]. For an upsert, t is the entity that may already exist.
+// If t has a UUID, the client chose it, and it must equal id.
 func (c *Call) newEntityAt(doc *document.Document, id entity.ID, t *command.Target) (command.NewEntity, error) {
 	item := command.NewEntity{ID: id}
+	item.Created, _ = id.Time()
+	item.Modified = item.Created
+	if t != nil && !t.ID.IsZero() {
+		err := c.SetTimes(&item, doc)
+		if err != nil {
+			return item, err
+		}
+	}
 	var err error
 	switch hook, ok := c.Kind.Hooks.(WriteHooks); {
 	case c.BeforeCreate != nil:
@@ -420,32 +429,35 @@ func (c *Call) newEntityAt(doc *document.Document, id entity.ID, t *command.Targ
 	if err := cmp.Or(doc.RequireAll(c.Type), c.CheckName(doc, t)); err != nil {
 		return item, err
 	}
-	item.Created, _ = id.Time()
-	item.Modified = item.Created
 	item.JSON, err = doc.JSON(document.ForCreate)
 	return item, err
 }
 
 // SetTimes sets the creation and modification times of a new entity whose UUID the client chose.
-// The times come from the body or, if absent, from the UUID. If the application's access mode is
-// "owner", callers other than administrators always get the current time.
+// Both are the current time, because the time in a UUID comes from the client's clock. The body can
+// supply the creation time and, unless the request is strict, the modification time. As in
+// Usergrid, a version 1 UUID supplies the default for both, again unless the request is strict.
+//
+// If the application's access mode is "owner", callers other than administrators always get the
+// current time.
 func (c *Call) SetTimes(item *command.NewEntity, doc *document.Document) error {
 	now := time.Now().UnixMilli()
+	item.Created, item.Modified = now, now
 	if !c.Req.Access.Everything() {
 		if owner, err := c.IsOwnerApplication(); err != nil || owner {
-			item.Created, item.Modified = now, now
 			return err
 		}
 	}
-	if ms, ok := item.ID.Time(); ok && ms >= 0 {
-		now = ms
+	if ms, ok := item.ID.Time(); ok && ms >= 0 && !c.strict && item.ID.Version() == 1 {
+		item.Created, item.Modified = ms, 0
 	}
-	created, ok := doc.Time("created")
-	if !ok {
-		created = now
+	if created, ok := doc.Time("created"); ok {
+		item.Created = created
 	}
-	modified, _ := doc.Time("modified")
-	item.Created, item.Modified = created, max(created, modified)
+	if modified, ok := doc.Time("modified"); ok && !c.strict {
+		item.Modified = modified
+	}
+	item.Modified = max(item.Created, item.Modified)
 	return nil
 }
 
@@ -467,17 +479,13 @@ func (c *Call) NewFromBody(text []byte, chosen entity.ID) (*command.NewEntity, e
 	if err != nil || (!doc.Sent() && chosen.IsZero()) {
 		return nil, err
 	}
+	var t *command.Target
 	if !chosen.IsZero() {
-		id = chosen
+		id, t = chosen, &command.Target{ID: chosen}
 	}
-	item, err := c.NewEntity(doc, id)
+	item, err := c.newEntityAt(doc, id, t)
 	if err != nil {
 		return nil, err
-	}
-	if !chosen.IsZero() {
-		if err := c.SetTimes(&item, doc); err != nil {
-			return nil, err
-		}
 	}
 	return &item, nil
 }

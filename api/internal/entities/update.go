@@ -123,11 +123,6 @@ func (c *Call) Upsert(t command.Target, text []byte) (*command.NewEntity, error)
 	if err != nil {
 		return nil, err
 	}
-	if !t.ID.IsZero() {
-		if err := c.SetTimes(&item, doc); err != nil {
-			return nil, err
-		}
-	}
 	return &item, nil
 }
 
