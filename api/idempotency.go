@@ -1,6 +1,8 @@
 package api
 
 import (
+	"errors"
+
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/route"
@@ -22,10 +24,11 @@ const maxRecordedMessage = 512
 // already have changed the data, or a delayed attempt may still take effect later.
 func (p *Parts) reconcileIdempotent(req *wire.Request, segments []string, resp *wire.Response, failure error) (*wire.Response, error) {
 	reused := fault.Is(failure, fault.KeyReused)
+	proposed := req.Proposed() && !errors.Is(failure, cluster.ErrNotProposed)
 	// If a request succeeds without proposing a command, assume that its route does not support
 	// idempotency keys, as is the case for sign-in. The exception is the application data route,
 	// which always supports them.
-	if !isDefinitive(failure) || req.Proposed() && !reused || failure == nil && req.Route != route.Data {
+	if !isDefinitive(failure) || proposed && !reused || failure == nil && req.Route != route.Data {
 		return resp, failure
 	}
 	key, ok, err := req.IdempotencyKey(0)

@@ -68,6 +68,9 @@ type pathNode struct {
 	names    []string
 	declared bool // whether a setting names this path itself, and not only paths below it
 	builtIn  bool // whether other spellings are corrected instead of rejected
+	// typed reports whether some branch of the schema restricts the type of the value, and
+	// allowsArray whether a branch has the type "array". Neither affects the outcome of commands.
+	typed, allowsArray bool
 }
 
 // Names of the sources that get special treatment.

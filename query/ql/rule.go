@@ -72,6 +72,8 @@ type ruleParser struct {
 	size        int // length of the rule text, in bytes
 	comparisons int
 	paths       []string // property paths as they are spelled
+	// spellings, if not nil, receives all property paths, including those of inner collections.
+	spellings map[Position]string
 }
 
 // ParseRule parses a row-level rule. A rule is a single condition without wildcard patterns,
@@ -87,6 +89,17 @@ func RulePaths(text string) []string {
 		_, _ = r.parse(text)
 	}
 	return r.paths
+}
+
+// RuleSpellings is like [ParseRule], but also returns the property path of each comparison and
+// subquery as the text spells it, by the node's position. The node is nil if the rule is invalid.
+func RuleSpellings(text string) (Node, map[Position]string) {
+	r := ruleParser{spellings: map[Position]string{}}
+	root, err := r.parse(text)
+	if err != nil {
+		return nil, nil
+	}
+	return root, r.spellings
 }
 
 func (r *ruleParser) parse(text string) (Node, error) {
@@ -137,8 +150,12 @@ func (p *parser) ruleTerm() (Node, error) {
 	return p.ruleComparison(property, first.at)
 }
 
-// addPath records a path for [RulePaths], unless it belongs to an inner collection.
+// addPath records a path for [RuleSpellings] and, unless it belongs to an inner collection, for
+// [RulePaths].
 func (p *parser) addPath(t token) {
+	if p.rule.spellings != nil {
+		p.rule.spellings[t.at] = t.text
+	}
 	if p.level == 0 {
 		p.rule.paths = append(p.rule.paths, t.text)
 	}

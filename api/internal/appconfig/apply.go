@@ -52,6 +52,10 @@ func (s *Service) Apply(req *wire.Request, app *directory.Application, text []by
 	if err := t.Auth.SignIn.Passkeys.CheckProtocol(protocol); err != nil {
 		return nil, at(err, "auth", "signIn")
 	}
+	err = t.reviewPaths(req, st)
+	if err != nil {
+		return nil, err
+	}
 	err = req.Compute(memoryFactor*(st.bytes+len(text)), func() error {
 		resolved, err := t.reviewRules(st, protocol)
 		if err == nil {

@@ -7,6 +7,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/trellisdb/trellis/api/internal/readbudget"
@@ -24,6 +25,10 @@ type Proposer interface {
 	// rejection. It fills in the command's request ID and time if they are zero.
 	Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error)
 }
+
+// ErrNotProposed is the cause of a rejection that a [Proposer] made without the state machine. An
+// earlier attempt of the same request may nevertheless have succeeded.
+var ErrNotProposed = errors.New("command was not proposed")
 
 // Viewer opens read-only views of application data.
 type Viewer interface {

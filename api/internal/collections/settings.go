@@ -79,7 +79,7 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 		}
 		if err == nil && warnings != nil {
 			var more []string
-			more, err = subqueryWarnings(c, v)
+			more, err = ruleWarnings(c, v)
 			resp.Field("warnings", append(warnings, more...))
 		}
 		if err == nil && validate {
@@ -97,14 +97,50 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 	return resp, err
 }
 
-// subqueryWarnings returns the [model.SubqueryWarnings] of the collection's stored settings.
-func subqueryWarnings(c *entities.Call, v *storage.View) ([]string, error) {
+// ruleWarnings returns the [model.SubqueryWarnings] of the collection's stored settings, and the
+// [model.PathWarnings] that concern its rules or its properties.
+func ruleWarnings(c *entities.Call, v *storage.View) ([]string, error) {
 	lookup := rule.ViewSource(v, c.Req.App.Number).Settings
 	s, err := lookup(c.Type.Collection)
 	if s == nil {
 		return nil, err
 	}
-	return model.SubqueryWarnings(c.Type.Collection, s, lookup)
+	name := c.Type.Collection
+	warnings, err := model.SubqueryWarnings(name, s, lookup)
+	if err != nil {
+		return nil, err
+	}
+	own, collections := model.RulePaths(name, s, nil), []string{name}
+	for _, p := range own {
+		if !slices.Contains(collections, p.Collection) {
+			collections = append(collections, p.Collection)
+		}
+	}
+	for _, collection := range collections {
+		settings, err := lookup(collection)
+		if err != nil {
+			return nil, err
+		}
+		if settings == nil {
+			continue
+		}
+		inner, err := model.InnerPaths(collection, settings, lookup)
+		if err != nil {
+			return nil, err
+		}
+		list := slices.Concat(inner, model.RulePaths(collection, settings, nil))
+		err = compiled.PathWarnings(c.Req, collection, settings, list, func(p *model.RulePath, warning string) {
+			// A new rule can also change the spelling that another collection's rule has declared.
+			concerned := collection == name || slices.ContainsFunc(own, p.SharesProperty)
+			if concerned && !slices.Contains(warnings, warning) {
+				warnings = append(warnings, warning)
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return warnings, nil
 }
 
 // parseSettingsUpdate parses and validates the body of a settings update, and returns the command

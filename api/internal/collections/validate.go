@@ -101,8 +101,15 @@ func (s *Scan) Validate(v *storage.View, collection string, settings, previous *
 	if err != nil || !exists {
 		return found, 0, err
 	}
+	var inner []model.RulePath
+	if previous == nil { // Otherwise the settings are not stored yet, so their dependents are unknown.
+		inner, err = compiled.InnerPaths(v, s.app, collection, settings)
+		if err != nil {
+			return found, 0, err
+		}
+	}
 	var previousPaths *model.Paths
-	paths, err := compiled.Paths(s.req, collection, settings)
+	paths, err := compiled.Paths(s.req, collection, settings, inner...)
 	if err == nil && previous != nil {
 		previousPaths, err = compiled.Paths(s.req, collection, previous)
 	}

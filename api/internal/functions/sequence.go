@@ -102,7 +102,12 @@ func (tx *transaction) writerOf(c *collection) (*revision.Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.writer, err = compiled.Writer(compiled.InSlot(tx.run.guest.Charge), tx.app, c.Collection, s); err != nil {
+	inner, err := compiled.InnerPaths(tx.view, tx.app, c.Collection, s)
+	if err != nil {
+		return nil, err
+	}
+	c.writer, err = compiled.Writer(compiled.InSlot(tx.run.guest.Charge), tx.app, c.Collection, s, inner...)
+	if err != nil {
 		return nil, err
 	}
 	c.writer.Strict = true

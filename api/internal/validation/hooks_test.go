@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/storagetest"
@@ -29,6 +30,7 @@ type hookedApp struct {
 
 	mu       sync.Mutex
 	machine  *raftfsm.Machine
+	state    *storage.State
 	attempts uint64
 	runs     int
 }
@@ -41,6 +43,10 @@ func (a machineOf) Propose(_ context.Context, _ entity.AppID, cmd command.Comman
 	a.attempts++
 	cmd.Time = int64(a.attempts)
 	return a.machine.Apply(&raft.Log{Index: a.attempts, Data: commandtest.Entry(cmd)}).([]command.Outcome)[0], nil
+}
+
+func (a machineOf) View(context.Context, entity.AppID) (*storage.View, error) {
+	return a.state.View(3), nil
 }
 
 func (a *hookedApp) NewSession(entity.AppID) HookSession { return a }
@@ -66,11 +72,12 @@ func (a *hookedApp) deploy() {
 }
 
 func newHookedApp(t *testing.T, hook func(v *command.HookVersion) (HookResult, error)) *hookedApp {
-	machine, err := raftfsm.Open(raftfsm.Config{Partition: 3, State: storagetest.Open(t, storagetest.NewDisk()).State(), Halt: func(err error) { t.Error(err) }})
+	state := storagetest.Open(t, storagetest.NewDisk()).State()
+	machine, err := raftfsm.Open(raftfsm.Config{Partition: 3, State: state, Halt: func(err error) { t.Error(err) }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &hookedApp{machine: machine, hook: hook}
+	a := &hookedApp{machine: machine, state: state, hook: hook}
 	a.Proposer = NewProposer(machineOf{a}, NewValidator(DefaultConfig(), nil), readbudget.NewPool(1<<30), peers(0))
 	a.SetHooks(a)
 	a.deploy()

@@ -1,0 +1,226 @@
+package resttest_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+)
+
+const (
+	draftRules = `"rules":{"create":"status = 'draft'","update":"status = 'draft' or review.ok = true"}`
+	twoStates  = `"status":["draft","published"]`
+)
+
+// newSignedIn returns clients for an administrator and for the user "ana" of a new open application.
+func newSignedIn(t *testing.T) (admin, ana *rest) {
+	admin = newSharedRest(t).admin()
+	admin.OK("POST", "/users", `{"username":"ana","password":"correct horse"}`)
+	return admin, admin.as(admin.Login(admin.App, "ana", "correct horse"))
+}
+
+// rejects checks that a request returns 400, and that the response contains each of the parts.
+func (r *rest) rejects(method, path, body string, parts ...string) {
+	r.Helper()
+	a := r.Fails(method, path, body, 400, "illegal_argument")
+	for _, part := range parts {
+		if a.Status == 400 && !strings.Contains(a.Body, part) {
+			r.Errorf("%s %s %s: response lacks %q: %s", method, path, body, part, a.Body)
+		}
+	}
+}
+
+func batchOf(operations ...string) string {
+	return `{"operations":[` + strings.Join(operations, ",") + `]}`
+}
+
+func TestArrayCannotSatisfyWriteRule(t *testing.T) {
+	admin, ana := newSignedIn(t)
+	admin.OK("PUT", "/posts/_settings", "{"+draftRules+"}")
+	ana.OK("POST", "/users/me/wrote/posts", `{"name":"p","status":"draft","tags":["a"],"review":{"notes":[1]}}`)
+	const body = "{" + twoStates + "}"
+	for _, caller := range []*rest{ana, ana.as("")} {
+		for _, request := range []string{
+			"POST /posts", "PUT /posts/p", "PUT /posts/new", "PUT /posts/9b2f9a53-5f4e-4f0e-9d6e-2f1f5e1c8f12", "PUT /posts?ql=name='p'",
+			"PUT /posts?ql=", "POST /users/ana/wrote/posts", "PUT /users/ana/wrote/posts/p", "PUT /users/ana/wrote?ql=name='p'",
+		} {
+			method, path, _ := strings.Cut(request, " ")
+			caller.rejects(method, path, body, `"property":"status"`, "create rule of collection posts", "schema")
+		}
+	}
+	for _, properties := range []string{
+		`"status":["draft"]`, `"status":[["published"],"draft"]`, `"status":[]`, `"STATUS":["draft","published"]`, `"st\u0061tus":["draft"]`,
+		`"review":[{"ok":true},{"ok":false}]`, `"review":{"ok":[true,false]}`, `"review.ok":[true,false]`, `"review":{"ok":true,"OK":false}`,
+	} {
+		ana.rejects("PUT", "/posts/p", "{"+properties+"}")
+	}
+	// A repeated name has only its last value.
+	ana.Fails("PUT", "/posts/p", `{"status":"published","review":{"ok":true,"\u006fk":false}}`, 401, "unauthorized")
+	ana.rejects("POST", "/_batch", batchOf(`{"method":"POST","path":"/posts","body":{"status":"draft"}}`,
+		`{"method":"PUT","path":"/posts/p","if":"name = 'p'","body":`+body+`}`), `"operation":1`)
+	admin.rejects("POST", "/posts/_rules/try", `{"as":"ana","method":"POST","body":`+body+`}`, "array")
+
+	const form = "--x\r\nContent-Disposition: form-data; name=%s\r\n\r\n%s\r\n--x\r\nContent-Disposition: form-data; name=file; filename=a.txt\r\n\r\nabc\r\n--x--\r\n"
+	for _, path := range []string{"/posts", "/posts/p"} {
+		status, _, text := ana.Exchange("POST", ana.App+path+"?strict=true", fmt.Sprintf(form, "properties", body), "Content-Type", "multipart/form-data; boundary=x")
+		if status != 400 || !strings.Contains(text, "must not be an array") {
+			t.Errorf("upload to %s returned %d %s", path, status, text)
+		}
+	}
+
+	a := ana.OK("POST", "/posts", `[`+body+`,{"name":"q","status":"draft"},{"status":"other"},`+body+`]`)
+	var skipped []string
+	list, _ := a.Fields["errors"].([]any)
+	for _, e := range list {
+		skipped = append(skipped, fmt.Sprint(e.(map[string]any)["index"], " ", e.(map[string]any)["error"]))
+	}
+	if got := strings.Join(skipped, ", "); apitest.Names(a) != "q" || got != "0 illegal_argument, 2 unauthorized, 3 illegal_argument" {
+		t.Errorf("array returned %s", a.Body)
+	}
+	ana.OK("POST", "/posts", "["+body+"]")
+	if a := admin.Query("/posts", "status = 'published'"); len(a.Entities()) > 0 {
+		t.Errorf("a user has published %s", a.Body)
+	}
+	admin.OK("POST", "/posts", body)
+}
+
+func TestArrayCannotSatisfyRuleOfBuiltInCollection(t *testing.T) {
+	admin, ana := newSignedIn(t)
+	for _, collection := range []string{"users", "groups", "devices", "activities"} {
+		admin.OK("PUT", "/"+collection+"/_settings", `{"rules":{"create":"status = 'draft'"}}`)
+	}
+	for _, request := range [][3]string{
+		{"POST", "/users", `"username":"bo","password":"correct horse"`}, {"PUT", "/users/me", `"age":1`}, {"POST", "/groups", `"path":"g"`},
+		{"POST", "/users/me/devices", `"name":"d"`}, {"POST", "/users/me/activities", `"verb":"post"`},
+	} {
+		ana.rejects(request[0], request[1], "{"+request[2]+","+twoStates+"}", "must not be an array")
+	}
+	ana.as("").rejects("POST", "/users", `{"username":"bo","email":"bo@example.org","password":"correct horse",`+twoStates+"}", "must not be an array")
+	a := ana.OK("POST", "/users/me/activities", `[{"verb":"post",`+twoStates+`}]`)
+	if len(a.Entities()) > 0 || !strings.Contains(a.Body, "must not be an array") {
+		t.Errorf("array of activities returned %s", a.Body)
+	}
+}
+
+func TestRulesAllowDeclaredArrays(t *testing.T) {
+	admin, ana := newSignedIn(t)
+	admin.OK("PUT", "/posts/_settings", `{"rules":{"create":"tags = 'a' or lines.n = 1 or members = ${user} or members = 'all'","delete":"kind = 'x'"},
+		"schema":{"$defs":{"list":{"type":["array","null"]}},"properties":{"tags":{"anyOf":[{"type":"string"},{"$ref":"#/$defs/list"}]},"lines":{"type":"array"}}}}`)
+	ana.OK("POST", "/posts", `{"tags":["a","b"],"lines":[{"n":1},{"n":2}],"members":["all","x"],"kind":["x","y"]}`)
+	ana.rejects("POST", "/posts", `{"lines":[{"n":1},{"n":[1,2]}]}`, `"property":"lines.n"`)
+	admin.OK("PUT", "/posts/_settings", `{"schema":null}`)
+	ana.rejects("POST", "/posts", `{"tags":["a"]}`)
+}
+
+func TestUnchangedArrayPassesRule(t *testing.T) {
+	admin, ana := newSignedIn(t)
+	const review = `"review":{"ok":[true],"by":"x"}`
+	admin.OK("POST", "/posts", `[{"name":"p",`+twoStates+`,`+review+`},{"name":"secret",`+twoStates+`},{"name":"q","status":"draft"}]`)
+	admin.OK("PUT", "/posts/_settings", `{"rules":{"read":"name = 'p' or name = 'q'","create":"status = 'draft'","update":"status = 'draft' or review.ok = true"}}`)
+	const body = `{"n":1,` + twoStates + `,"review":{"by":"x","ok":[true]}}`
+	for _, path := range []string{"/posts/p", "/posts/p?strict=true", "/posts?ql=name='p'"} {
+		ana.WantProps(ana.OK("PUT", path, body).Entity(), `{"n":1,"name":"p","review":{"by":"x","ok":[true]},`+twoStates+`}`)
+	}
+	put := `{"method":"PUT","path":"/posts/p","body":` + body + `}`
+	ana.OK("POST", "/_batch", batchOf(put, put))
+
+	ana.rejects("PUT", "/posts/p", `{"status":["draft","other"]}`)
+	ana.rejects("PUT", "/posts/p", `{"review":{"ok":[true],"by":"y"}}`)
+	ana.rejects("PUT", "/posts?ql=", "{"+twoStates+"}")
+	ana.rejects("PUT", "/posts/secret", "{"+twoStates+"}") // Any other response would reveal the value.
+	ana.rejects("POST", "/_batch", batchOf(`{"method":"PUT","path":"/posts/p","body":{"status":"draft"}}`, put))
+	ana.Fails("POST", "/_batch", batchOf(`{"method":"DELETE","path":"/posts/p"}`, put), 404, "service_resource_not_found")
+
+	// A retry returns the result of the first attempt, even if the array is no longer stored.
+	for range 2 {
+		for _, request := range [][3]string{{"PUT", "/posts/p", body}, {"POST", "/_batch", batchOf(put)}} {
+			status, _, text := ana.Exchange(request[0], ana.App+request[1], request[2], "Authorization", "Bearer "+ana.Token, "Idempotency-Key", "retry-"+request[0])
+			if status != 200 {
+				t.Errorf("%s with an idempotency key returned %d %s", request[0], status, text)
+			}
+		}
+		admin.OK("PUT", "/posts/p", `{"status":"draft"}`)
+	}
+}
+
+func TestSettingsWarnOfArraysThatRulesAccept(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.newApp("blog")
+	const create = `"rules":{"create":"author = ${user}"}`
+	for settings, want := range map[string]string{
+		create:                                 "author in posts",
+		`"rules":{"read":"status = 'public'"}`: "status in posts",
+		`"rules":{"update":"a = ${user} or a = 'x'"}`:                                                       "a in posts",
+		`"rules":{"delete":"room.open = true"},"references":{"room":{"collection":"rooms"}}`:                "open in rooms",
+		`"rules":{"delete":"a.b = 1"},"schema":{"properties":{"a":{"properties":{"b":{"type":"number"}}}}}`: "a in posts",
+
+		`"rules":{"read":"members = ${user}","create":"status = 'draft'","delete":"status = 'x' and created > 1"}`: "",
+		`"rules":{"read":"status = 'public'","create":"false","update":"false"}`:                                   "",
+		create + `,"stamp":{"author":"${user}"}`:                                                                   "",
+		create + `,"readOnly":["author"]`:                                                                          "",
+		create + `,"schema":{"properties":{"author":{"type":"string"}}}`:                                           "",
+		create + `,"schema":{"properties":{"author":{"type":"array"}}}`:                                            "",
+	} {
+		w.run("blog", `PUT /posts/_settings {"rules":null,"stamp":null,"schema":null,"readOnly":null,"references":null}`)
+		for _, request := range []string{
+			`PUT ~/config?dryRun=true {"version":1,"access":"open","collections":{"rooms":{},"posts":{` + settings + `}}}`,
+			"PUT /posts/_settings {" + settings + "}",
+		} {
+			a := w.send("blog", request)
+			if a.Status != 200 || strings.Contains(a.Body, "can store an array at "+want) != (want != "") {
+				t.Errorf("%s: got %s, want a warning about %q", request, a.Body, want)
+			}
+		}
+	}
+}
+
+func TestPathOfAnotherCollectionsRuleHasOneSpelling(t *testing.T) {
+	admin, ana := newSignedIn(t)
+	admin.OK("POST", "/rooms", `{"name":"old","Flags":{"isopen":true}}`)
+	admin.OK("PUT", "/seats/_settings", keyedSeats)
+	admin.OK("PUT", "/rooms/_settings", `{"references":{"org":{"collection":"orgs"}}}`)
+	admin.OK("PUT", "/posts/_settings", `{"stamp":{"owner":"${user}"},"references":{"room":{"collection":"rooms"}},"rules":{
+		"create":"owner.billing.plan = 'pro' or owner.billing.credits > 5",
+		"update":"room in (select room from seats where member = ${user} and grant.canEdit = true)",
+		"delete":"flags.ISOPEN = true or room.flags.isOpen = true or room.org.paidUp = true"}}`)
+	for _, request := range [][3]string{
+		{"PUT", "/users/me", `{"billing":{"PLAN":"pro"}}`}, {"PUT", "/users/me", `{"billing.plan":"pro"}`}, {"PUT", "/users/me", `{"Billing":{"plan":"pro"}}`},
+		{"PUT", "/users/me", `{"billing":{"PLAN":"pro","plan":"free"}}`}, {"PUT", "/users/me", `{"billing":{"plan":["pro"]}}`},
+		{"PUT", "/users/me", `{"billing":[{"plan":"pro"}]}`}, {"POST", "/users", `{"username":"bo","billing":{"PLAN":"pro"}}`},
+		{"POST", "/_batch", batchOf(`{"method":"PUT","path":"/users/me","add":{"billing.CREDITS":9}}`)},
+		{"POST", "/seats", `{"grant":{"canedit":true}}`}, {"POST", "/rooms", `{"flags":[{"ISOPEN":true}]}`}, {"POST", "/orgs", `{"paidup":true}`},
+	} {
+		ana.rejects(request[0], request[1], request[2], "rule of collection posts")
+	}
+	admin.rejects("PUT", "/users/ana", `{"billing":{"PLAN":"pro"}}`, `must be spelled \"plan\"`)
+	ana.Fails("POST", "/posts", `{"n":1}`, 401, "unauthorized")
+	if a := admin.OK("GET", "/rooms/_settings?unfit=true", ""); !strings.Contains(a.Body, "must be spelled") {
+		t.Errorf("stored spelling is not reported: %s", a.Body)
+	}
+
+	ana.OK("PUT", "/rooms/old", `{"Flags":{"isopen":true},"n":1}`)
+	ana.OK("POST", "/rooms", `{"flags":{"isOpen":true,"Other":1},"PAIDUP":true}`)
+	ana.OK("POST", "/_batch", batchOf(`{"method":"PUT","path":"/users/me","add":{"billing.credits":9}}`))
+	ana.OK("POST", "/posts", `{"n":1}`)
+	admin.OK("PUT", "/posts/_settings", `{"rules":{"create":"owner.billing.credits > 5"}}`)
+	ana.OK("PUT", "/users/me", `{"billing":{"PLAN":"pro"}}`)
+	a := admin.OK("PUT", "/notes/_settings", `{"stamp":{"owner":"${user}"},"rules":{"create":"owner.Billing.credits > 5"}}`)
+	if !strings.Contains(a.Body, "spells") {
+		t.Errorf("two spellings cause no warning: %s", a.Body)
+	}
+}
+
+func TestFunctionsCannotStoreAnotherSpellingOfRulePath(t *testing.T) {
+	s := newShop(t, `
+export const save = mutation((ctx, body) => ctx.collection('rooms').create(body))
+export const copy = before('rooms', ({ entity }) => ({ ...entity, ...entity.draft }))`)
+	s.rest("PUT", "/posts/_settings", `{"references":{"room":{"collection":"rooms"}},"rules":{"create":"room.billing.plan = 'pro'"}}`)
+	const other = `{"billing":{"PLAN":"pro"}}`
+	for _, call := range []apitest.Call{functionCall(s.admin, "save", other), shopRequest(s.admin, "POST", "/rooms", `{"draft":`+other+`}`)} {
+		if a := s.Request(call); !strings.Contains(a.Text, "must be spelled") {
+			t.Errorf("%s returned %s", call.Path, a.Text)
+		}
+	}
+	s.OK(functionCall(s.admin, "save", `{"draft":{"billing":{"plan":"pro"}}}`))
+}
