@@ -103,6 +103,26 @@ func TestArrayCannotSatisfyRuleOfBuiltInCollection(t *testing.T) {
 	}
 }
 
+func TestArrayCannotSatisfyRuleInUpgradeOrTeam(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	const rules = `{"rules":{"read":"true","create":"status = 'draft'"}}`
+	w.OK(call{Method: "PUT", Path: shopManagement + "/config", Token: w.Acme.Owner, Body: `{"version":1,"access":"owner","teams":{},"collections":{"groups":` + rules + `}}`})
+	setSignIn(w, object{"anonymous": true})
+	anonymous := w.OK(call{Method: "POST", Path: shopToken, Body: object{"grant_type": "anonymous"}}).Str("access_token")
+	w.OK(call{Method: "PUT", Path: shopUsers + "/_settings", Token: w.Acme.Owner, Body: rules})
+	team := w.OK(call{Method: "POST", Path: shopPath + "/_teams", Token: w.Acme.User, Body: `{"name":"a","status":"draft"}`}).Str("entities", 0, "uuid")
+	for _, c := range []call{
+		{Method: "POST", Path: shopUsers + "/me/_upgrade", Token: anonymous, Body: `{"email":"bo@example.org","password":"correct horse","profile":{` + twoStates + `}}`},
+		{Method: "POST", Path: shopPath + "/_teams", Token: w.Acme.User, Body: `{"name":"b",` + twoStates + `}`},
+		{Method: "PUT", Path: shopPath + "/_teams/" + team, Token: w.Acme.User, Body: `{` + twoStates + `}`},
+	} {
+		if a := w.Request(c); !strings.Contains(a.Text, "must not be an array") {
+			t.Errorf("%s %s returned %s", c.Method, c.Path, a.Text)
+		}
+	}
+}
+
 func TestRulesAllowDeclaredArrays(t *testing.T) {
 	admin, ana := newSignedIn(t)
 	admin.OK("PUT", "/posts/_settings", `{"rules":{"create":"tags = 'a' or lines.n = 1 or members = ${user} or members = 'all'","delete":"kind = 'x'"},

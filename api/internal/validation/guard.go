@@ -56,6 +56,7 @@ type guardCheck struct {
 	guards  map[string]*model.Guard // by collection
 	earlier []command.UpdateEntity  // checked updates of guarded collections
 
+	isUpload bool                // whether the command attaches a file
 	position int                 // 1-based position of the current operation in its batch, or 0
 	skipped  []command.ItemError // rejected items of a partial creation
 	kept     []int               // original index of each of its other items
@@ -127,6 +128,7 @@ func (c *guardCheck) check(op command.Op) (_ command.Op, err error) {
 		err = c.checkUpdate(&op)
 		return op, err
 	case command.AttachBlob:
+		c.isUpload = true
 		err = c.checkUpdate(&op.Change)
 		return op, err
 	case command.Connect:
@@ -381,7 +383,7 @@ func (c *guardCheck) reserve(n int) error {
 
 // guardFor returns the guard that must check an object, or nil if there is none.
 func (c *guardCheck) guardFor(collection string, object []byte) (*model.Guard, error) {
-	if len(object) == 0 || c.app == entity.Management {
+	if len(object) == 0 || c.app == entity.Management || c.isUpload && hasOnlyFile(object) {
 		return nil, nil
 	}
 	g, known := c.guards[collection]
@@ -402,14 +404,30 @@ func (c *guardCheck) guardFor(collection string, object []byte) (*model.Guard, e
 	return g, c.admit(len(object))
 }
 
+// hasOnlyFile reports whether the properties of an upload are only those that the server derives
+// from the file: its metadata and its text. Such an upload needs no view, so it can finish on a node
+// that has deleted its copy of the application after a move.
+func hasOnlyFile(object []byte) bool {
+	for m := range jsontext.Members(object) {
+		isText := m.IsExactly("file") && (jsontext.First(m.Value) == '"' || jsontext.IsEmpty(m.Value))
+		if !isText && !m.IsExactly(command.FileMetadata) {
+			return false
+		}
+	}
+	return true
+}
+
 // openView opens c.view without contacting other nodes in the usual case. Authorizing a user's
-// request has already brought the local replica up to date. For other writers, only the spelling is
-// checked, which does not justify a round trip to the leader.
+// request has already brought the local replica up to date, which also suffices after the request
+// has written or has stored a file. For other writers, only the spelling is checked, which does not
+// justify a round trip to the leader.
 func (c *guardCheck) openView() (err error) {
-	f := entity.FreshnessOf(c.ctx)
-	f.Stale = f.Wrote || !c.by.SubjectToRules
+	ctx := c.ctx
+	if entity.FreshnessOf(ctx).Wrote || c.isUpload || !c.by.SubjectToRules {
+		ctx = entity.WithFreshness(ctx, entity.Freshness{Stale: true})
+	}
 	// Other readers may be waiting for the CPU slot, so reads must not wait for memory.
-	c.view, err = c.p.inner.View(readbudget.NoWait(entity.WithFreshness(c.ctx, f)), c.app)
+	c.view, err = c.p.inner.View(readbudget.NoWait(ctx), c.app)
 	return err
 }
 
@@ -418,8 +436,9 @@ func (c *guardCheck) openView() (err error) {
 func (c *guardCheck) loadGuard(collection string) (*model.Guard, error) {
 	if c.view == nil {
 		err := c.openView()
-		if !c.by.SubjectToRules && fault.Is(err, fault.NoReplica) {
-			return nil, nil // The server also writes to applications that have no replica on this node.
+		// The server also writes to applications that have moved, or have no replica on this node.
+		if !c.by.SubjectToRules && (fault.Is(err, fault.NoReplica) || fault.Is(err, fault.NoQuorum)) {
+			return nil, nil
 		}
 		if err != nil {
 			return nil, err
