@@ -150,6 +150,8 @@ func TestUnchangedArrayPassesRule(t *testing.T) {
 	ana.rejects("PUT", "/posts?ql=", "{"+twoStates+"}")
 	ana.rejects("PUT", "/posts/secret", "{"+twoStates+"}") // Any other response would reveal the value.
 	ana.rejects("POST", "/_batch", batchOf(`{"method":"PUT","path":"/posts/p","body":{"status":"draft"}}`, put))
+	id := ana.OK("GET", "/posts/p", "").Entity()["uuid"].(string)
+	ana.rejects("POST", "/_batch", batchOf(`{"method":"PUT","path":"/posts/p","body":{"status":"draft"}}`, strings.Replace(put, "/posts/p", "/posts/"+id, 1)))
 	ana.Fails("POST", "/_batch", batchOf(`{"method":"DELETE","path":"/posts/p"}`, put), 404, "service_resource_not_found")
 
 	// A retry returns the result of the first attempt, even if the array is no longer stored.

@@ -307,7 +307,7 @@ func (c *guardCheck) isUnchanged(collection string, m jsontext.Member, targets [
 			return false, err
 		}
 		stored, found := jsontext.Find(e.JSON, m.Name())
-		if !found || stored.Name() != m.Name() || mask.For(e.ID).Hides(m.Folded()) || c.isWrittenEarlier(collection, &targets[i], e.ID, m) {
+		if !found || stored.Name() != m.Name() || mask.For(e.ID).Hides(m.Folded()) || c.isWrittenEarlier(collection, e.ID, m) {
 			return false, nil
 		}
 		same, err = c.equal(stored.Value, m.Value)
@@ -334,12 +334,11 @@ func (c *guardCheck) findReadable(viewer query.Viewer, collection string, id ent
 	return e, found, err
 }
 
-// isWrittenEarlier reports whether an earlier operation of the batch writes the property m of the
-// entity with the given target and UUID.
-func (c *guardCheck) isWrittenEarlier(collection string, t *command.Target, id entity.ID, m jsontext.Member) bool {
+// isWrittenEarlier reports whether an earlier operation of the batch may write the property m of
+// the entity with the given UUID. A target without a UUID may identify any entity.
+func (c *guardCheck) isWrittenEarlier(collection string, id entity.ID, m jsontext.Member) bool {
 	return slices.ContainsFunc(c.earlier, func(op command.UpdateEntity) bool {
-		sameName := len(t.Aliases) > 0 && slices.Equal(op.Target.Aliases, t.Aliases)
-		if op.Rules.Collection != collection || op.Target.ID != id && !sameName || len(op.Patch) == 0 {
+		if op.Rules.Collection != collection || op.Target.ID != id && !op.Target.ID.IsZero() || len(op.Patch) == 0 {
 			return false
 		}
 		if !c.meter.Charge(jsontext.SkipCost(op.Patch)) {
