@@ -41,7 +41,7 @@ func (f *timeFlag) Set(text string) error {
 	if err != nil || t.Year() < 1970 {
 		return errors.New("must be an RFC 3339 time with a time zone, such as 2027-01-05T09:41:07Z, or a duration before now, such as 10m")
 	}
-	if now := time.Now(); t.After(now.Add(backup.MaxClockSkew)) {
+	if now := time.Now(); t.After(now.Add(entity.MaxClockSkew)) {
 		return fmt.Errorf("must not be in the future; the time is now %s, so check the time zone", now.UTC().Format(time.RFC3339))
 	}
 	f.Time, f.relative = t, false

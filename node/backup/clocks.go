@@ -11,15 +11,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // The times in an archive come from the clocks of successive leaders, so they need not increase
 // with the log index. If the times go back, the archive does not reveal whether the earlier clock
 // was ahead or the later one was behind. The only certainty is that a time in the future is wrong.
-
-// MaxClockSkew is the time by which a node's clock may be ahead of the clock of this machine.
-const MaxClockSkew = time.Minute
 
 const (
 	// maxSilentStep is the amount by which the times in a log may go back without a warning.
@@ -32,7 +30,7 @@ const (
 var ErrAmbiguousTime = errors.New("time is ambiguous because a clock was wrong")
 
 // isFuture reports whether t had not been reached when the archive was opened.
-func (c *contents) isFuture(t time.Time) bool { return t.After(c.now.Add(MaxClockSkew)) }
+func (c *contents) isFuture(t time.Time) bool { return t.After(c.now.Add(entity.MaxClockSkew)) }
 
 // mayBeAfter reports whether the base of s may contain writes after the given time, although its
 // own time is earlier. That is the case if its last entry, or a base that it follows, is later.
