@@ -33,8 +33,10 @@ keep their IDs and timestamps.
 
 Entities are restored as they were stored, even if they violate a schema or a
 unique key. Existing entities, files and counters are left unchanged unless
---replace is set. With --replace, or if the application is empty, all settings,
-permissions and memberships also return to their exported state, and users cannot
+--replace is set. So are the settings of a collection that has entities or
+settings of its own; the command names the settings that it skips. With
+--replace, or when you copy an application into an empty one, the settings,
+permissions and memberships return to their exported state, and users cannot
 access the exported collections until the import has finished.
 
 Activities that are already in a feed are never removed. A line that cannot be
@@ -53,8 +55,8 @@ Use --from to import from another system:
 See docs/guides/migration.md for the data that is and is not imported. Before it sends
 any data, the command sets row-level rules that grant no more access than the
 source system did. If that would change the settings of a collection that already
-has entities, it stops without changing anything, unless --replace is set. It exits
-with status 1 if any data could not be imported.
+has entities or settings, it stops without changing anything, unless --replace is
+set. It exits with status 1 if any data could not be imported.
 
 ` + credentialsHelp,
 		Args: cobra.MinimumNArgs(1),

@@ -237,6 +237,8 @@ func TestImportExposesNoData(t *testing.T) {
 		}
 		w.OK(apitest.Call{Method: "PUT", Path: "/acme/existing/posts/_settings", Token: s.Admin, Body: apitest.Object{"stamp": apitest.Object{"by": "${user}"}}})
 		want("posts (stamp)", locked)
+		w.OK(apitest.Call{Method: "PUT", Path: "/acme/existing/drafts/_settings", Token: s.Admin, Body: apitest.Object{"rules": apitest.Object{"read": "false"}}})
+		want("drafts (", source("drafts", "draft", "''"))
 	})
 
 	t.Run("default role cannot be replaced", func(t *testing.T) {
@@ -331,7 +333,7 @@ func TestUsergridImportKeepsRepeatedNames(t *testing.T) {
 		creates, want := app != "configured", "0 lines failed"
 		if !creates {
 			want = "1 lines failed"
-			w.OK(apitest.Call{Method: "PUT", Path: "/acme/" + app + "/things/_settings", Token: s.Admin, Body: apitest.Object{"fields": "all"}})
+			w.OK(apitest.Call{Method: "PUT", Path: "/acme/" + app + "/things/_settings", Token: s.Admin, Body: apitest.Object{"rules": importer.Locked()}})
 		}
 		for attempt := range 2 {
 			out, err := execute(t, "import", "--url", s.URL, "--superuser", apitest.SuperuserName, "--org", "acme", "--app", app, "--from", "usergrid", dir)

@@ -37,7 +37,7 @@ func (im *importCommand) get(ctx context.Context, path string, got any) error {
 }
 
 // checkExisting returns an error if the import would change the settings of a collection that
-// already has entities, because that could expose them. It changes nothing.
+// has entities or settings of its own, because that could expose data. It changes nothing.
 func (im *importCommand) checkExisting(ctx context.Context, spool *importer.Spool) error {
 	var conflicts []string
 	for _, r := range spool.Restrictions() {
@@ -50,22 +50,32 @@ func (im *importCommand) checkExisting(ctx context.Context, spool *importer.Spoo
 		}
 	}
 	if len(conflicts) > 0 {
-		return fmt.Errorf("the import would change the settings of collections that already have entities: %s; "+
+		return fmt.Errorf("the import would change the settings of collections that already have settings or entities: %s; "+
 			"import into an empty application, or pass --replace to apply the imported settings to the existing entities as well", strings.Join(conflicts, ", "))
 	}
 	return nil
 }
 
-// changedSettings returns the names of the settings that r would change for existing entities.
+// changedSettings returns the names of the settings that r would change in a collection that is in
+// use.
 func (im *importCommand) changedSettings(ctx context.Context, spool *importer.Spool, r importer.Restriction) ([]string, error) {
 	collection := url.PathEscape(r.Collection)
 	var page entityPage
-	if err := im.get(ctx, collection+"?limit=1", &page); err != nil || len(page.Entities) == 0 {
+	if err := im.get(ctx, collection+"?limit=1", &page); err != nil {
 		return nil, err
 	}
-	var current importer.Settings
-	if err := im.get(ctx, collection+"/_settings", &current); err != nil {
+	var stored struct {
+		importer.Settings
+		LastUpdated int64 `json:"lastUpdated"`
+	}
+	if err := im.get(ctx, collection+"/_settings", &stored); err != nil {
 		return nil, err
+	}
+	current := stored.Settings
+	// Clearing the settings resets lastUpdated, but keeps the rules.
+	hasInitialRule := current.Rules.Read == "" || current.Rules.Read == "owner = ${user}"
+	if len(page.Entities) == 0 && stored.LastUpdated == 0 && hasInitialRule {
+		return nil, nil
 	}
 	// An interrupted import leaves a collection locked if its rules name groups.
 	if r.Rules.NamesGroups() && current.Rules == importer.Locked() {

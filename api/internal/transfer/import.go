@@ -27,7 +27,8 @@ const (
 //
 //   - part: "entities" or "edges". Lines that belong to the other part, and empty objects, are
 //     skipped. The part "edges" ends with the pass [transfer.Rules].
-//   - replace: if "true", entities in the file replace existing entities.
+//   - replace: if "true", entities in the file replace existing entities, and its settings replace
+//     those of collections that are in use.
 func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	req, app := c.Req, &c.App.Application
 	credentials, err := includeCredentials(c)

@@ -172,8 +172,10 @@ func (p *planner) fill() (*batch, error) {
 			p.startRestore(b, p.line.Header)
 		case err == nil && p.line.In(p.o.part):
 			err = p.add(b, p.line)
-			// The data of a restore must not be imported without the settings that protect it.
-			if f, isLineErr := asLineError(err); isLineErr && p.o.export != nil && p.line.Kind == transfer.KindCollection {
+			// The data of a restore must not be imported without the settings that protect it. Neither
+			// must foreign data whose valid settings cannot be applied; see skipSettings.
+			f, isLineErr := asLineError(err)
+			if isLineErr && p.line.Kind == transfer.KindCollection && (p.o.export != nil || f.Code == fault.PreconditionFailed) {
 				return nil, fault.New(fault.PreconditionFailed, "cannot restore the settings of collection %.100q: %s", p.line.Collection.Name, f.Message)
 			}
 		}
@@ -301,8 +303,12 @@ func (p *planner) add(b *batch, line *transfer.Line) error {
 func (p *planner) addAccess(b *batch, line *transfer.Line) error {
 	owner := line.Application.Access == transfer.AccessOwner
 	keeps, owned, err := p.o.keepsSettings()
-	if err != nil || keeps {
+	if err != nil {
 		return err
+	}
+	if keeps {
+		b.warnings = append(b.warnings, "the settings of the application (access mode, teams, properties, rate limits and sign-in providers) are not imported without replace, because it is in use")
+		return nil
 	}
 	var seed []command.Op
 	if owner != owned {
@@ -351,6 +357,8 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 		if done, err := p.restoreCollection(b, line, typ); done || err != nil {
 			return err
 		}
+	} else if skip, err := p.skipSettings(b, typ, line.Collection.Settings); skip || err != nil {
+		return err
 	}
 	var op command.Op = command.CreateEntities{Rules: typ.Rules()}
 	if s := line.Collection.Settings; s != nil {
@@ -469,6 +477,11 @@ func (p *planner) addEntity(b *batch, line *transfer.Line) error {
 	item, err := p.item(b, typ, line)
 	if err != nil {
 		return err
+	}
+	if typ.Grantee == schema.Role {
+		if skip, err := p.skipRole(b, &item); skip || err != nil {
+			return err
+		}
 	}
 	size := len(item.JSON)
 	for _, permission := range item.Permissions {

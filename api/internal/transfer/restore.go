@@ -38,8 +38,10 @@ import (
 // lockedBy returns the UpdatedBy of the collections that the restore of an export has locked. It
 // identifies the export, because the rules of another export may not protect the restored data.
 func lockedBy(export *transfer.Header) string {
-	return entity.RestoreLockPrefix + " of the export from " + time.UnixMilli(export.Exported).UTC().Format(time.RFC3339Nano)
+	return lockAuthorPrefix + time.UnixMilli(export.Exported).UTC().Format(time.RFC3339Nano)
 }
+
+const lockAuthorPrefix = entity.RestoreLockPrefix + " of the export from "
 
 const warnOldProtocol = "the export was validated like foreign data and its settings were merged, because an exact restore requires that all nodes are upgraded"
 
@@ -72,14 +74,17 @@ func (p *planner) startRestore(b *batch, header *transfer.Header) {
 }
 
 // restoreCollection adds a command that replaces all settings of a collection to b. It returns
-// false if the exported settings must instead be merged with the stored ones, because the
-// collection is in use and the import does not replace it.
+// false if the exported settings must instead be merged with the initial settings of a new
+// collection, because the application is in use and the import does not replace its settings.
 func (p *planner) restoreCollection(b *batch, line *transfer.Line, typ *schema.Type) (done bool, err error) {
 	if op, ok := b.op.(*command.Configure); b.op != nil && (!ok || !op.Restore || len(op.Collections) == 0) {
 		return false, errFull
 	}
 	stored, err := p.o.target.awaitSettings(typ.Collection, p.o.part == transfer.Entities)
 	if err != nil || p.o.part == transfer.Rules && stored.UpdatedBy != lockedBy(p.o.export) {
+		return true, err
+	}
+	if skip, err := p.skipSettings(b, typ, line.Collection.Settings); skip || err != nil {
 		return true, err
 	}
 	change, err := p.exportedSettings(typ, line.Collection.Settings)

@@ -201,8 +201,8 @@ function Import({ path }) {
     run(e.target)
   }}>
       <${Field} label="Export file (.ndjson or .ndjson.gz)"><input type="file" name="file" required accept=".ndjson,.gz" onChange=${() => setState()} /><//>
-      <p><label><input type="checkbox" name="replace" /> Overwrite existing entities (by default, they are left unchanged)</label></p>
-      <p class="quiet">An import can change access control even without overwriting: the file contains roles and rules, and its roles replace the application's default roles. If you overwrite, or the application is empty, users cannot access the imported collections until the import has finished, so keep this page open.</p>
+      <p><label><input type="checkbox" name="replace" /> Overwrite existing entities and settings (by default, they are left unchanged)</label></p>
+      <p class="quiet">Unless you overwrite, a collection that has entities or settings keeps its settings. An import can still change access control, because the file contains roles and memberships. If you overwrite, or copy into an empty application, users cannot access the imported collections until the import has finished, so keep this page open.</p>
       <${ErrorMessage} error=${error} />
       <p><button class="primary" disabled=${busy}>Import</button> ${busy && state?.total && html`<progress aria-label="Progress" value=${state.done} max=${state.total} />`}
         <span role="status">${state?.status ?? (state?.imported !== undefined && `${count(state.imported)} entities imported, ${count(state.existing)} already existed, ${count(state.linked)} connections${state.failed ? `, ${count(state.failed)} lines failed` : ''}${state.finished ? '.' : ' …'}`)}</span></p>

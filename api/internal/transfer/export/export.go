@@ -328,14 +328,21 @@ func (e *exporter) collection(c *storage.Collection) error {
 	if err != nil {
 		return err
 	}
-	if s.Declared || s.HasRules() || s.Schema != "" || needsModel(&s) { // Clearing the settings resets only Declared.
-		line.Settings = transfer.SettingsOf(&s)
-		if needsModel(&s) {
-			line.Settings.Model = transfer.MustMarshal(schema.FormatModel(&s.Model))
-		}
-	}
+	line.Settings = Settings(&s)
 	e.w.Collection(line)
 	return e.w.Err()
+}
+
+// Settings returns the exported form of a collection's settings, or nil if it has none.
+func Settings(s *entity.Settings) *transfer.Settings {
+	if !s.Declared && !s.HasRules() && s.Schema == "" && !needsModel(s) { // Clearing the settings resets only Declared.
+		return nil
+	}
+	exported := transfer.SettingsOf(s)
+	if needsModel(s) {
+		exported.Model = transfer.MustMarshal(schema.FormatModel(&s.Model))
+	}
+	return exported
 }
 
 // entities writes the entities of a collection, oldest first. It iterates backward because the

@@ -1,0 +1,157 @@
+package resttest_test
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// importReport imports a file without replacing, and returns the responses of both passes.
+func (w restoreEnv) importReport(app, file string) string {
+	w.Helper()
+	return w.send(app, "POST ~/import?part=entities "+file).Body + w.send(app, "POST ~/import?part=edges "+file).Body
+}
+
+func TestImportKeepsSettingsOfCollectionInUse(t *testing.T) {
+	const (
+		open    = `PUT /notes/_settings {"rules":{"read":"true"}}`
+		tighten = `PUT /notes/_settings {"rules":{"read":"false"},"hidden":["pin"]}`
+	)
+	env := newRestoreEnv(t)
+	env.run("shop", `POST /notes {"name":"old"}`, open)
+	other := env.export("shop", env.Admin, "")
+	for name, later := range map[string][]string{
+		"entities":         {tighten, `POST /notes {"name":"new"}`},
+		"empty-collection": {tighten, `POST /items {"name":"tea"}`},
+		"empty-app":        {tighten},
+		"cleared-settings": {`PUT /notes/_settings {"rules":{"read":"false"}}`, `DELETE /notes/_settings`},
+	} {
+		for _, source := range []string{"whole", "collection", "other", "foreign"} {
+			app := name + "-" + source
+			t.Run(app, func(t *testing.T) {
+				w := restoreEnv{&testEnv{Server: env.Server, T: t, super: env.super}}
+				w.newApp(app)
+				w.run(app, `POST /notes {"name":"old"}`, open)
+				file := map[string]string{
+					"whole": w.export(app, w.Admin, ""), "collection": w.export(app, w.Admin, "&collection=notes"),
+					"other": other, "foreign": withoutHeaderAndTrailer(other),
+				}[source]
+				w.run(app, append([]string{`DELETE /notes/old`}, later...)...)
+				w.awaitTasks(app)
+				want := w.send(app, "GET /notes/_settings").Fields["data"]
+				for range 2 {
+					if report := w.importReport(app, file); !strings.Contains(report, "collection notes") || !strings.Contains(report, "rules.read") {
+						t.Errorf("response does not name the skipped rule: %s", report)
+					}
+					if d := cmp.Diff(want, w.send(app, "GET /notes/_settings").Fields["data"]); d != "" {
+						t.Errorf("settings changed (-before +after):\n%s", d)
+					}
+				}
+				w.run(app, "GET /notes/old")
+			})
+		}
+	}
+	if report := env.importReport("shop", other); strings.Contains(report, "skipped") {
+		t.Errorf("unchanged settings were reported: %s", report)
+	}
+}
+
+func TestImportJobKeepsSettingsOfCollectionInUse(t *testing.T) {
+	t.Parallel()
+	store := newStoreEnv(t, 500)
+	w := restoreEnv{store.testEnv}
+	w.run("shop", `POST /notes [{"name":"a"},{"name":"b"}]`, `PUT /notes/_settings {"rules":{"read":"true"}}`)
+	store.runExport("/apps/shop/export", bucketName+"/daily")
+	w.run("shop", `DELETE /notes/a`, `PUT /notes/_settings {"rules":{"read":"false"}}`)
+	if _, files := store.runImport("shop", bucketName+"/daily"); !strings.Contains(fmt.Sprint(files), "rules.read") {
+		t.Errorf("job does not name the skipped rule: %v", files)
+	}
+	if got := w.send("shop", "GET /notes/_settings").Body; !strings.Contains(got, `"read":"false"`) {
+		t.Errorf("settings changed: %s", got)
+	}
+	w.run("shop", "GET /notes/a")
+}
+
+func TestOlderExportDoesNotUnlockCollection(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `POST /notes {"name":"a"}`, `PUT /notes/_settings {"rules":{"read":"true"}}`)
+	older := regexp.MustCompile(`"exported":\d+`).ReplaceAllString(w.snapshot("shop"), `"exported":1000`)
+	w.run("shop", `PUT /notes/_settings {"rules":{"read":"shared = true"}}`)
+	newer := w.snapshot("shop")
+	w.run("shop", "POST ~/import?part=entities&replace=true "+newer)
+	for _, step := range []struct{ file, want string }{{older, `"read":"false"`}, {newer, "shared = true"}} {
+		w.restore("shop", step.file, "")
+		if got := w.send("shop", "GET /notes/_settings").Body; !strings.Contains(got, step.want) {
+			t.Errorf("settings lack %s: %s", step.want, got)
+		}
+	}
+}
+
+// TestImportDoesNotAddProtectedDataToUnprotectedCollection covers a dropped collection that a
+// client's write has created again.
+func TestImportDoesNotAddProtectedDataToUnprotectedCollection(t *testing.T) {
+	w := newRestoreEnv(t)
+	const protect = `PUT /notes/_settings {"rules":{"read":"false"}}`
+	w.run("shop", `POST /notes {"name":"secret"}`, protect)
+	file := w.export("shop", w.Admin, "&collection=notes")
+	w.newApp("copy")
+	w.run("copy", `POST /notes {"name":"later"}`)
+	for _, lines := range []string{file, withoutHeaderAndTrailer(file)} {
+		if a := w.send("copy", "POST ~/import?part=entities "+lines); a.Status != 412 || !strings.Contains(a.Body, "rules.read") {
+			t.Errorf("got %d %s, want 412 with the name of the rule", a.Status, a.Body)
+		}
+	}
+	if a := w.send("copy", "GET /notes/secret"); a.Status != 404 {
+		t.Errorf("entity was imported without its rules: %s", a.Body)
+	}
+	w.run("copy", protect, "POST ~/import?part=entities "+file, "GET /notes/secret")
+}
+
+func TestImportDoesNotWidenPublicRoles(t *testing.T) {
+	const (
+		owner  = `PUT ~/access {"access":"owner"}`
+		revoke = `DELETE /roles/default/permissions?permission=get,put,post,delete:/**`
+		note   = `POST /notes {"name":"new"}`
+	)
+	env := newRestoreEnv(t)
+	env.run("shop", `POST /notes {"name":"old"}`)
+	other := env.export("shop", env.Admin, "")
+	for app, tc := range map[string]struct {
+		file  string // empty for the application's own export
+		later []string
+		want  string // text in the response
+	}{
+		"other-export":     {other, []string{owner, note}, "role default"},
+		"foreign-data":     {withoutHeaderAndTrailer(other), []string{revoke, note}, "role default"},
+		"deleted-role":     {"", []string{`DELETE /roles/guest`}, "role guest"},
+		"emptied-app":      {"", []string{owner, `DELETE /notes/mine`}, "settings of the application"},
+		"emptied-app-role": {"", []string{revoke, `DELETE /notes/mine`}, `"failed":0`},
+		"different-grants": {other, []string{`DELETE /roles/guest/permissions?permission=post:/users`, `POST /roles/guest/permissions {"permission":"get:/news"}`}, `"failed":1`},
+	} {
+		t.Run(app, func(t *testing.T) {
+			w := restoreEnv{&testEnv{Server: env.Server, T: t, super: env.super}}
+			w.newApp(app)
+			w.run(app, `POST /notes {"name":"mine"}`)
+			if tc.file == "" {
+				tc.file = w.export(app, w.Admin, "")
+			}
+			w.run(app, tc.later...)
+			access := func() (all []any) {
+				for _, path := range []string{"~/access", "/roles/guest/permissions", "/roles/default/permissions"} {
+					all = append(all, w.send(app, "GET "+path).Fields["data"])
+				}
+				return all
+			}
+			want := access()
+			if report := w.importReport(app, tc.file); !strings.Contains(report, tc.want) {
+				t.Errorf("response lacks %q: %s", tc.want, report)
+			}
+			if d := cmp.Diff(want, access()); d != "" {
+				t.Errorf("access changed (-before +after):\n%s", d)
+			}
+		})
+	}
+}
