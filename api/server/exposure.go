@@ -37,13 +37,10 @@ func (c *Config) exposedBy() string {
 
 // applyExposedDefaults replaces Usergrid's permissive defaults with stricter ones if the server is
 // reachable from other machines. It does not change settings that the operator has set explicitly.
-// A server that is not exposed trusts all organizations, because they belong to its developer.
 func (c *Config) applyExposedDefaults() {
 	if c.exposedBy() == "" {
-		for _, allowed := range []*[]string{&c.Functions.Organizations, &c.Accounts.TemplateOrganizations} {
-			if len(*allowed) == 0 {
-				*allowed = []string{"*"}
-			}
+		if len(c.Accounts.TemplateOrganizations) == 0 { // Functions can send any email anyway.
+			c.Accounts.TemplateOrganizations = c.Functions.Organizations
 		}
 		return
 	}

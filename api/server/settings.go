@@ -181,7 +181,7 @@ func (c *Config) Resolve(log *slog.Logger) (Config, error) {
 	c.logMemory(log)
 	if c.Webhooks.AllowLocalhost {
 		report := log.Warn
-		if c.exposedBy() == "" { // All organizations belong to the developer.
+		if c.exposedBy() == "" { // The setting is meant for such a server.
 			report = log.Info
 		}
 		report("webhooks of every organization can reach services on this machine; use --webhooks-allow-localhost only for development")
@@ -193,7 +193,8 @@ func (c *Config) Resolve(log *slog.Logger) (Config, error) {
 	r.Uploads.Dir = filepath.Join(c.Node.Storage.Dir, uploadsName)
 	r.Exposed = c.exposedBy() != ""
 	r.Accounts.Exposed = r.Exposed
-	r.Sites.Development, r.API.LocalOnly = !r.Exposed, !r.Exposed
+	r.Sites.Development, r.API.LocalOnly, r.Directory.Loopback = !r.Exposed, !r.Exposed, !r.Exposed
+	r.Management.ApprovedNames = slices.Concat(c.Functions.Organizations, c.Accounts.TemplateOrganizations)
 	for _, step := range []func() error{r.readKeys, r.resolveTLS, r.resolveHTTPS, r.resolveStores, r.resolvePush, r.resolveAccounts} {
 		if err := step(); err != nil {
 			return Config{}, err

@@ -6,7 +6,7 @@ import "testing"
 
 func TestExampleFunctionsInCluster(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, "TRELLIS_PARTITIONS=1")
+	c := newTestCluster(t, "TRELLIS_PARTITIONS=1", "TRELLIS_FUNCTIONS_ORGS=*")
 	var urls []string
 	for i := range 3 {
 		c.start(i)

@@ -20,7 +20,7 @@ import (
 
 func TestExampleFunctions(t *testing.T) {
 	t.Parallel()
-	exerciseExampleFunctions(t, startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_PARTITIONS=1"))
+	exerciseExampleFunctions(t, startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_PARTITIONS=1", "TRELLIS_FUNCTIONS_ORGS=*"))
 }
 
 // exerciseExampleFunctions deploys the example functions with the CLI and runs each of them. It

@@ -44,6 +44,7 @@ type devCluster struct {
 	out     io.Writer
 
 	localWebhooks bool
+	functionsOrgs []string
 	// standalone is true if the only node needs no cluster and gossip ports.
 	standalone bool
 	env        []string // defaults for the nodes' environment variables
@@ -60,11 +61,14 @@ func newDev() *cobra.Command {
 whenever you save a file. The command prints function logs and emails, reads
 secrets from .env.local, and stores data in .trellis. It never applies a
 destructive change. While it runs, other commands in the project need no login.
+Only the project's organization may run functions. The command generates the
+password of the administrator for each data directory, and prints it.
 
 Elsewhere, run a cluster on this machine, with one process per node. By default,
 data is stored in ./trellis-dev and the APIs listen on ports 8080, 8081 and so on.
 You can kill a node to test failover. All nodes stop when this command exits.
 The available memory, or GOMEMLIMIT if it is set, is divided among the nodes.
+To run functions, create an organization and then restart with --functions-orgs.
 
 The superuser password is read from TRELLIS_SUPERUSER_PASSWORD. If that variable
 is not set, a password is generated and saved to a file.`,
@@ -84,6 +88,7 @@ is not set, a password is generated and saved to a file.`,
 	c.Flags().IntVar(&d.port, "port", 8080, "API port of the first node; the other nodes use the following ports, and each node also uses its API port plus 1000 and plus 2000")
 	webhooks := serveSettings.Lookup("webhooks-allow-localhost")
 	c.Flags().BoolVar(&d.localWebhooks, webhooks.Key, false, webhooks.Help)
+	c.Flags().StringSliceVar(&d.functionsOrgs, "functions-orgs", nil, "names or UUIDs of the organizations that may run functions, in addition to that of the project")
 	return c
 }
 
@@ -232,11 +237,14 @@ func (d *devCluster) startNode(ctx context.Context, binary string, i int, secret
 	}
 	cmd := exec.CommandContext(ctx, binary, "serve", "--node-id", fmt.Sprintf("node-%d", i+1),
 		"--data-dir", filepath.Join(d.dataDir, fmt.Sprintf("node-%d", i+1)), "--http-addr", d.addr(0, i),
-		"--log-level", "warn", "--shutdown-delay", "0s", "--functions-orgs", "*", "--functions-allow-private")
+		"--log-level", "warn", "--shutdown-delay", "0s", "--functions-allow-private")
 	if d.standalone {
 		secret = ""
 	} else {
 		cmd.Args = append(cmd.Args, "--cluster-addr", d.addr(devClusterPortOffset, i), "--gossip-addr", d.addr(devGossipPortOffset, i), "--bootstrap-expect", strconv.Itoa(d.nodes))
+	}
+	if len(d.functionsOrgs) > 0 {
+		cmd.Args = append(cmd.Args, "--functions-orgs", strings.Join(d.functionsOrgs, ","))
 	}
 	if d.localWebhooks {
 		cmd.Args = append(cmd.Args, "--webhooks-allow-localhost")

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -29,9 +30,12 @@ const (
 	// appTypesFile is the file in a project that receives the generated types.
 	appTypesFile = "trellis-app.d.ts"
 
-	// The administrator of a development server is the one that the guides use.
-	devAdmin         = "dana"
-	devAdminPassword = "s3same-open"
+	// devPasswordFile is the file in the data directory that holds the password of devAdmin.
+	devPasswordFile = "admin-password"
+
+	// The administrator of a development server has the name that the guides use.
+	devAdmin      = "dana"
+	devAdminEmail = devAdmin + "@example.org"
 )
 
 // devServer returns the URL and a token of the project's running development server. It returns nil
@@ -61,7 +65,7 @@ func (d *devCluster) runProject(cmd *cobra.Command, p *project) error {
 		return err
 	}
 	if metrics := settings["metrics-addr"]; settings["base-url"]+settings["domain"]+settings["trusted-proxies"] != "" || metrics != "" && !server.IsLoopback(metrics) {
-		return errors.New(`base-url, domain, trusted-proxies and a non-loopback metrics-addr must not be set, because the administrator of this server has a well-known password; to expose a server, use "trellis serve" and "trellis deploy --watch"`)
+		return errors.New(`base-url, domain, trusted-proxies and a non-loopback metrics-addr must not be set, because this server lets functions and webhooks reach this machine; to expose a server, use "trellis serve" and "trellis deploy --watch"`)
 	}
 	if !cmd.Flags().Changed("data-dir") {
 		d.dataDir = p.path(devDir)
@@ -72,7 +76,18 @@ func (d *devCluster) runProject(cmd *cobra.Command, p *project) error {
 	} else if len(existing) > 0 && len(existing) != d.nodes {
 		return fmt.Errorf("--nodes must be %d for the data in %s; to start another cluster, add --data-dir %s", len(existing), d.dataDir, p.path(devDir, "cluster"))
 	}
-	s := &devSession{cmd: cmd, mailDir: p.path(devDir, "mail")}
+	target, err := p.environment(localEnvironment)
+	if err != nil {
+		return err
+	}
+	if strings.ContainsAny(target.Org, `*,"`) { // These characters have a meaning in --functions-orgs.
+		return fmt.Errorf("the organization of the local environment must not contain an asterisk, a comma or a quote (got %q)", target.Org)
+	}
+	d.functionsOrgs = append(d.functionsOrgs, target.Org)
+	s := &devSession{
+		cmd: cmd, mailDir: p.path(devDir, "mail"), projectOrg: target.Org,
+		passwordFile: filepath.Join(d.dataDir, devPasswordFile), isNew: len(existing) == 0,
+	}
 	if err := errors.Join(os.MkdirAll(s.mailDir, 0o700), os.WriteFile(p.path(devDir, ".gitignore"), []byte("*\n"), 0o600)); err != nil {
 		return err
 	}
@@ -91,6 +106,11 @@ type devSession struct {
 	cmd     *cobra.Command
 	mailDir string
 	secrets map[string]string // the secrets that this session has stored in the application
+
+	projectOrg   string // the project's organization when the nodes started, which may run functions
+	isNew        bool   // whether the nodes started without data
+	passwordFile string
+	password     string // the password of devAdmin
 }
 
 func (s *devSession) run(ctx context.Context, superuserPassword string) (err error) {
@@ -102,10 +122,8 @@ func (s *devSession) run(ctx context.Context, superuserPassword string) (err err
 	if s.userToken, err = s.signIn(ctx, defaults.Accounts.SuperuserName, superuserPassword, url.Values{"renewable": {"true"}}); err != nil {
 		return fmt.Errorf("sign in as the superuser: %w", err)
 	}
-	if err := s.ensureOrganization(localOrg, "/management/orgs", map[string]string{
-		"username": devAdmin, "name": "Dana Roe", "email": devAdmin + "@example.org", "password": devAdminPassword,
-	}); err != nil {
-		return err
+	if err := s.ensureAdmin(ctx); err != nil {
+		return fmt.Errorf("set up the administrator %s: %w", devAdmin, err)
 	}
 	path := s.project.path(devDir, devServerFile)
 	if err := (&credential{URL: s.url, Token: s.userToken, PID: os.Getpid()}).write(path); err != nil {
@@ -128,12 +146,46 @@ func (s *devSession) run(ctx context.Context, superuserPassword string) (err err
 	})
 }
 
-// ensureOrganization posts body to path to create the named organization, unless it exists.
-func (s *devSession) ensureOrganization(name, path string, body map[string]string) error {
+// ensureAdmin creates devAdmin with a generated password, or reads the password of an earlier run.
+// It writes the file last, so that an interrupted attempt is repeated.
+func (s *devSession) ensureAdmin(ctx context.Context) error {
+	stored, _ := os.ReadFile(s.passwordFile) // An unreadable password is replaced.
+	s.password = strings.TrimSpace(string(stored))
+	if s.password != "" && !s.isNew {
+		return nil
+	}
+	s.password = rand.Text()
+	exists, err := s.replacePassword(ctx)
+	if err == nil && !exists {
+		admin := map[string]string{"username": devAdmin, "name": "Dana Roe", "email": devAdminEmail, "password": s.password}
+		err = s.exchange(ctx, requestTimeout, http.MethodPost, "/management/users", admin, nil)
+	}
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(s.passwordFile, []byte(s.password+"\n"), 0o600)
+}
+
+// replacePassword sets the password of an existing devAdmin, which revokes the account's tokens, and
+// reports whether the account exists. Release 0.3.0 created it with a published password.
+func (s *devSession) replacePassword(ctx context.Context) (exists bool, err error) {
+	if s.isNew { // An account with this name would belong to another client.
+		return false, nil
+	}
+	for _, name := range []string{devAdmin, devAdminEmail} { // The developer may have changed one of them.
+		err := s.exchange(ctx, requestTimeout, http.MethodPut, "/management/users/"+name+"/password", map[string]string{"newpassword": s.password}, nil)
+		if !hasStatus(err, http.StatusNotFound) {
+			return true, err
+		}
+	}
+	return false, nil
+}
+
+// ensureOrganization creates the named organization for devAdmin, unless it exists.
+func (s *devSession) ensureOrganization(name string) error {
 	err := s.do(s.cmd.Context(), http.MethodGet, "/management/orgs/"+url.PathEscape(name), nil)
 	if hasStatus(err, http.StatusBadRequest) { // As in Usergrid, the status is not 404.
-		body["organization"] = name
-		err = s.exchange(s.cmd.Context(), requestTimeout, http.MethodPost, path, body, nil)
+		err = s.exchange(s.cmd.Context(), requestTimeout, http.MethodPost, "/management/users/"+devAdmin+"/orgs", map[string]string{"organization": name}, nil)
 	}
 	if err != nil {
 		return fmt.Errorf("create organization %s: %w", name, err)
@@ -147,10 +199,13 @@ func (s *devSession) prepare(p *project) error {
 	if err != nil {
 		return err
 	}
+	if target.Org != s.projectOrg {
+		return fmt.Errorf(`the organization of the local environment has changed from %s to %s; restart "trellis dev" to use it`, s.projectOrg, target.Org)
+	}
 	if target.Org != s.org || target.App != s.app {
 		s.org, s.app, s.secrets = target.Org, target.App, nil
 	}
-	if err := s.ensureOrganization(s.org, "/management/users/"+devAdmin+"/orgs", map[string]string{}); err != nil {
+	if err := s.ensureOrganization(s.org); err != nil {
 		return err
 	}
 	d := newDeployment(s.cmd, &s.functionsClient)
@@ -222,6 +277,6 @@ func (s *devSession) printReady(p *project) {
 		text += "  Site    " + strings.Replace(base, "//", "//"+s.app+"."+s.org+".", 1) + "/\n"
 	}
 	text += fmt.Sprintf("  API     %s/%s/%s\n  Guides  %[1]s/docs\n", base, s.org, s.app)
-	text += fmt.Sprintf("  Portal  %s%s#/%s/%s (username %s, password %s)\n", base, server.PortalPath, s.org, s.app, devAdmin, devAdminPassword)
+	text += fmt.Sprintf("  Portal  %s%s#/%s/%s (username %s, password %s)\n", base, server.PortalPath, s.org, s.app, devAdmin, s.password)
 	fmt.Fprintln(s.cmd.OutOrStdout(), text+"\nReady. Save a file to deploy it, or press Ctrl-C to stop.")
 }

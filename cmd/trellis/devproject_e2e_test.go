@@ -3,10 +3,12 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -101,9 +103,91 @@ export const erase = migration({ collection: 'notes' }, (ctx, note) => ({ ...not
 	await("trellis deploy --yes")
 	expectCommand(t, "", "pull", "required: [text]")
 	saveFile(t, projectFileName, settings+"environments: {local: {org: other, app: blog}}")
+	await(`restart "trellis dev"`)
+	if err := dev.stop(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	start()
 	await("other/blog is up to date")
 	expectCommand(t, "", "secrets list", "WORD")
 
 	enterProject(t, settings)
 	expectCommand(t, "", "dev --port "+port, "!trellis deploy --watch")
+}
+
+// TestDevTrustsOnlyItsProject starts with the accounts of a data directory of release 0.3.0, and
+// then with a new directory.
+func TestDevTrustsOnlyItsProject(t *testing.T) {
+	const published = "s3same-open"
+	enterProject(t, "")
+	expectCommand(t, "", "init", "Created")
+	var url string
+	send := func(method, path, token, body string, want int) string {
+		t.Helper()
+		req, _ := http.NewRequest(method, url+"/management"+path, strings.NewReader(body))
+		if token != "" {
+			req.Header.Set("Authorization", "Bearer "+token)
+		}
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		text, _ := io.ReadAll(resp.Body)
+		if resp.StatusCode != want {
+			t.Errorf("%s %s: got %d %s, want %d", method, path, resp.StatusCode, text, want)
+		}
+		_, token, _ = strings.Cut(string(text), `"access_token":"`)
+		token, _, _ = strings.Cut(token, `"`)
+		return token
+	}
+	register := func(org, user string) {
+		send("POST", "/orgs", "", fmt.Sprintf(`{"organization":%q,"username":%q,"email":"%[2]s@example.org","password":%q}`, org, user, published), 200)
+	}
+	signIn := func(user, password string, want int) string {
+		t.Helper()
+		return send("POST", "/token", "", fmt.Sprintf(`{"grant_type":"password","username":%q,"password":%q}`, user, password), want)
+	}
+	// runDev calls f while the command runs, and returns the password that the command printed.
+	runDev := func(f func()) string {
+		t.Helper()
+		port := devPort(t)
+		dev := &process{t: t, out: &syncBuffer{}, cmd: exec.Command(binary, "dev", "--port", port)}
+		dev.cmd.Stdout, dev.cmd.Stderr = dev.out, dev.out
+		if err := dev.cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		defer dev.stop(syscall.SIGTERM)
+		waittest.Until(t, "the project is deployed", func() bool { return strings.Contains(dev.out.String(), "Ready.") }, dev.out)
+		url = "http://127.0.0.1:" + port
+		_, password, _ := strings.Cut(dev.out.String(), "(username dana, password ")
+		password, _, _ = strings.Cut(password, ")")
+		signIn("dana", published, 400)
+		signIn("dana", password, 200)
+		expectCommand(t, "", "call hello", "Hello")
+		f()
+		return password
+	}
+
+	old := launch(t, filepath.Join(devDir, "node-1"), "TRELLIS_NODE_ID=node-1", "TRELLIS_PARTITIONS=1")
+	url = old.url
+	register("acme", "dana")
+	oldToken := signIn("dana", published, 200)
+	if err := old.stop(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	first := runDev(func() {
+		send("GET", "/orgs/acme", oldToken, "", 401)
+		register("evil", "eve")
+		send("PUT", "/orgs/evil/apps/sandbox/functions", signIn("eve", published, 200), `{"code":"export {}"}`, 403)
+	})
+	if runDev(func() {}) != first {
+		t.Error("a restart changed the password")
+	}
+	if err := os.RemoveAll(devDir); err != nil {
+		t.Fatal(err)
+	}
+	if runDev(func() {}) == first {
+		t.Error("a new data directory has the same password")
+	}
 }

@@ -109,7 +109,7 @@ func TestGuideExamples(t *testing.T) {
 		t.Run(pageName(page), func(t *testing.T) {
 			t.Parallel()
 			dir, password := t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD=correct-horse"
-			url := startServer(t, t.TempDir(), append(pageEnvironment(t, page, dir), password)...)
+			url := startServer(t, t.TempDir(), append(pageEnvironment(t, page, dir), password, "TRELLIS_FUNCTIONS_ORGS=*")...)
 			runSteps(t, append([]step{{command: guideSetup}}, parseSteps(t, page, "")...), url, dir,
 				"PATH="+binDir+":"+os.Getenv("PATH"), "TRELLIS_URL="+url, "XDG_CONFIG_HOME="+t.TempDir(), password)
 		})
@@ -130,7 +130,7 @@ func TestGuidesWithDev(t *testing.T) {
 	t.Run("dev", func(t *testing.T) { // The subtest lets -run select pages as in TestGuideExamples.
 		addr := nodetest.FreeAddr(t)
 		p := &guideProject{url: "http://" + addr, dir: t.TempDir(), env: readerEnvironment(t)}
-		setup := slices.DeleteFunc(p.steps(t, setupGuide), func(s step) bool { return strings.Contains(s.command, "trellis login") })
+		setup := slices.DeleteFunc(p.steps(t, setupGuide), func(s step) bool { return strings.Contains(s.command, "dana") })
 		runStepsAt(t, setup[:1], p.url, p.dir, p.env...)
 		_, port, _ := strings.Cut(addr, ":")
 		cmd := exec.Command(binary, "dev", "--port", port)
@@ -187,7 +187,13 @@ func newGuideProject(t *testing.T, page string) *guideProject {
 	p := &guideProject{url: url, dir: dir, env: append(readerEnvironment(t),
 		"TRELLIS_URL="+url, "SUPERUSER_PASSWORD="+strings.TrimSpace(string(password)))}
 	steps := []step{{command: "CODE=" + link.FindStringSubmatch(server.out.String())[1] + "\n" + setupLinkScript}}
-	runStepsAt(t, slices.Concat(steps, parseSteps(t, "README.md", "Quickstart"), p.steps(t, setupGuide)), url, dir, p.env...)
+	runStepsAt(t, append(steps, parseSteps(t, "README.md", "Quickstart")...), url, dir, p.env...)
+	if err := server.stop(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	addr := strings.TrimPrefix(server.url, "http://")
+	spawn(t, addr, serveCommand(pageEnvironment(t, page, dir), "--data-dir", data, "--http-addr", addr, "--functions-orgs", "acme")).awaitServing()
+	runStepsAt(t, p.steps(t, setupGuide), url, dir, p.env...)
 	return p
 }
 

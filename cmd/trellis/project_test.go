@@ -7,7 +7,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -69,7 +68,7 @@ func TestDevRejectsExposingSettings(t *testing.T) {
 	t.Setenv("TRELLIS_CONFIG", "server.yaml")
 	for _, text := range []string{"base-url: https://a.example", "domain: [a.example]", "trusted-proxies: [127.0.0.1]", "metrics-addr: ':9090'"} {
 		saveFile(t, "server.yaml", text)
-		expectCommand(t, "", "dev --port 0", "!well-known password")
+		expectCommand(t, "", "dev --port 0", "!must not be set")
 	}
 }
 
@@ -139,40 +138,86 @@ func TestInitNeverOverwrites(t *testing.T) {
 	expectCommand(t, "", "init", "!trellis.yaml already exists")
 }
 
-// TestFunctionsWorkAfterSetupLink follows the README in order, which makes acme the second
-// organization.
-func TestFunctionsWorkAfterSetupLink(t *testing.T) {
-	s, err := startConfigured(t, t.TempDir(), "partitions: 1")
-	if err != nil {
-		t.Fatal(err)
+// TestLoopbackServerTrustsOnlyApprovedOrganizations verifies that a client that can register, as it
+// can through an undetected proxy, can neither run functions nor set email templates.
+func TestLoopbackServerTrustsOnlyApprovedOrganizations(t *testing.T) {
+	var w *apitest.World
+	start := func(dir, file string) {
+		t.Helper()
+		if w != nil {
+			if err := w.Server.Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s, err := startConfigured(t, dir, "partitions: 1\n"+file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w = &apitest.World{T: t, Server: s}
 	}
-	w := &apitest.World{T: t, Server: s}
-	code, _ := s.SetupCode(t.Context())
-	setup := w.OK(apitest.Call{Method: "POST", Path: "/management/token", Body: apitest.Object{
-		"grant_type": "authorization_code", "client_id": "portal", "code": code, "code_verifier": code,
-	}}).Str("access_token")
-	w.OK(apitest.Call{Method: "POST", Path: "/management/orgs", Token: setup, Body: apitest.Object{
-		"organization": "my-org", "username": "me@example.org", "email": "me@example.org", "password": apitest.Password,
-	}})
-	runSteps(t, append(parseSteps(t, "README.md", "Quickstart"), parseSteps(t, "docs/tutorials/quickstart.md", "Store and query data")...), w.URL, ".")
-
-	enterProject(t, "")
-	t.Setenv("TRELLIS_URL", w.URL)
-	expectCommand(t, "", "init", "Created")
-	expectCommand(t, "s3same-open", "login --username dana", "Signed in")
-	expectCommand(t, "", "deploy", "acme/demo is up to date")
-	expectCommand(t, "", "deploy functions --org acme --app sandbox", "is active")
-	if got := w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/_functions/hello"}).Str("data"); got != "Hello, world!" {
-		t.Errorf("got %q", got)
+	registration := func(org, token string) apitest.Call {
+		owner := fmt.Sprintf("%x@example.org", org)
+		return apitest.Call{Method: "POST", Path: "/management/orgs", Token: token, Body: apitest.Object{
+			"organization": org, "username": owner, "email": owner, "password": apitest.Password,
+		}}
 	}
-}
-
-func TestOnlyLoopbackServersTrustAllOrganizations(t *testing.T) {
-	for file, want := range map[string][]string{"": {"*"}, "http-addr: ':8080'": nil, "functions-orgs: [a]\nmail-template-orgs: [a]": {"a"}} {
-		if cfg, err := configure(t, file); err != nil || !slices.Equal(cfg.Functions.Organizations, want) || !slices.Equal(cfg.Accounts.TemplateOrganizations, want) {
-			t.Errorf("%q: allowed organizations are not %q (error: %v)", file, want, err)
+	signIn := func(body apitest.Object) string {
+		return w.OK(apitest.Call{Method: "POST", Path: "/management/token", Body: body}).Str("access_token")
+	}
+	owner := func(org string) string {
+		return signIn(apitest.Object{"grant_type": "password", "username": fmt.Sprintf("%x@example.org", org), "password": apitest.Password})
+	}
+	want := func(org string, status int) {
+		t.Helper()
+		app, token := "/management/orgs/"+org+"/apps/sandbox", owner(org)
+		for setting, call := range map[string]apitest.Call{
+			"--functions-orgs": {Method: "PUT", Path: app + "/functions", Token: token, Body: apitest.Object{
+				"code": "import { query } from 'trellis'\nexport const one = query(() => 1)",
+			}},
+			"mail-template-orgs": {Method: "PUT", Path: app + "/branding", Token: token, Body: apitest.Object{
+				"templates": apitest.Object{"user-password-reset": apitest.Object{"subject": "Hello", "text": "${reset_url}"}},
+			}},
+		} {
+			if a := w.Request(call); a.Status != status || status == 403 && !strings.Contains(a.Text, setting) {
+				t.Errorf("PUT %s: got %d %s, want %d", call.Path, a.Status, a.Text, status)
+			}
 		}
 	}
+
+	dir := t.TempDir()
+	start(dir, "")
+	code, _ := w.SetupCode(t.Context())
+	setup := signIn(apitest.Object{"grant_type": "authorization_code", "client_id": "portal", "code": code, "code_verifier": code})
+	w.OK(registration("my-org", setup))
+	w.OK(registration("acme", ""))
+	w.OK(registration("tenant", setup))
+	want("my-org", 200)
+	want("acme", 403)
+	want("tenant", 403)
+
+	start(dir, "functions-orgs: [acme, kiosk]")
+	want("my-org", 200)
+	want("acme", 200)
+	for _, name := range []string{"kiosk", "KIOSK", "\u212Aiosk", "k\u0130osk"} {
+		w.Rejected("403 forbidden_service_operation", registration(name, ""))
+		w.Rejected("403 forbidden_service_operation", apitest.Call{
+			Method: "POST", Path: fmt.Sprintf("/management/users/%x@example.org/orgs", "tenant"), Token: owner("tenant"), Body: apitest.Object{"organization": name},
+		})
+	}
+	w.Request(apitest.Call{Method: "PUT", Path: "/management/orgs/tenant", Token: owner("tenant"), Body: apitest.Object{"name": "kiosk", "organization": "kiosk"}})
+	w.Request(apitest.Call{Method: "PUT", Path: "/tenant/sandbox", Token: owner("tenant"), Body: apitest.Object{"name": "kiosk/sandbox"}})
+	want("tenant", 403)
+	w.OK(registration("kiosk", setup))
+	want("kiosk", 200)
+
+	start(t.TempDir(), "")
+	first := registration("first", "")
+	first.Body.(apitest.Object)["properties"] = apitest.Object{"createdBySuperuser": true}
+	w.OK(first)
+	want("first", 403)
+}
+
+func TestExposedServerRequiresBaseURLForEmail(t *testing.T) {
 	if _, err := configure(t, "http-addr: ':8080'\nmail-spool: .\nmail-from: a@example.org"); err == nil {
 		t.Error("an exposed server spools emails without a base URL")
 	}

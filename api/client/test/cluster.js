@@ -25,6 +25,7 @@ export async function startCluster() {
   const env = {
     ...process.env,
     TRELLIS_PARTITIONS: '2',
+    TRELLIS_FUNCTIONS_ORGS: '*',
     TRELLIS_CLUSTER_SECRET: 'a secret that only the tests know',
     TRELLIS_SUPERUSER_PASSWORD: 'correct-horse',
   }

@@ -9,7 +9,7 @@ import { FunctionFailedError, NotAllowedError, NotFoundError, RejectedError } fr
 import { setUpOrganizationAt } from './organization.js'
 import { start } from './server.js'
 
-const url = await start(() => ({ TRELLIS_FUNCTIONS_ORGS: '*' }))
+const url = await start()
 const { org, management, connect } = await setUpOrganizationAt([url])
 const here = (path) => new URL(path, import.meta.url)
 

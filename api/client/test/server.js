@@ -25,7 +25,12 @@ export async function start(settings = () => ({})) {
   if (!process.env.TRELLIS) throw new Error('TRELLIS is not set: run make test-client')
   const dir = mkdtempSync(join(tmpdir(), 'trellis-client-'))
   const port = await freePort()
-  const env = { ...process.env, TRELLIS_PARTITIONS: '1', ...settings(`http://127.0.0.1:${port}`) }
+  const env = {
+    ...process.env,
+    TRELLIS_PARTITIONS: '1',
+    TRELLIS_FUNCTIONS_ORGS: '*',
+    ...settings(`http://127.0.0.1:${port}`),
+  }
   const child = spawn(
     process.env.TRELLIS,
     ['serve', '--data-dir', dir, '--http-addr', `127.0.0.1:${port}`, '--log-level', 'error'],

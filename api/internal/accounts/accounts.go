@@ -52,7 +52,7 @@ type Config struct {
 	Views     Views          `key:"views,noflag" help:"lists PAGE=URL pairs, each of which redirects a built-in web page to an external URL"`
 	Redirects redirect.Allow `key:"allow-redirects,noflag" help:"lists the URIs, hosts and schemes to which /management/authorize may redirect"`
 
-	TemplateOrganizations []string `key:"mail-template-orgs,noflag" help:"lists the names or UUIDs of the organizations that may set email templates, or * for all. On an exposed server, the default is the first organization, and otherwise all"`
+	TemplateOrganizations []string `key:"mail-template-orgs,noflag" help:"lists the names or UUIDs of the organizations that may set email templates, or * for all. On an exposed server, the default is the first organization. On a loopback server, it is functions-orgs, and the organization that was created with the setup link is also allowed"`
 
 	MaxTokenMillis int64 // default and maximum token lifetime, in milliseconds
 	// ChallengeJSONRequests requires a solved CAPTCHA in password reset requests that are sent as

@@ -3,14 +3,11 @@ package accounts
 import (
 	"context"
 	"encoding/json"
-	"slices"
-	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Branding holds the settings with which the emails to an application's users, and the hosted
@@ -35,13 +32,7 @@ func BrandingOf(app *directory.Application) (Branding, error) {
 // MayUseTemplates reports whether the operator lets the application's organization choose the
 // content of emails, which are sent from the operator's address.
 func (s *Accounts) MayUseTemplates(ctx context.Context, app *wire.Application) (bool, error) {
-	if len(s.Config.TemplateOrganizations) == 0 {
-		first, err := s.Directory.FirstOrganization(ctx)
-		return first == app.Organization, err
-	}
-	return slices.ContainsFunc(s.Config.TemplateOrganizations, func(org string) bool {
-		return org == "*" || keys.SameFold(org, app.OrganizationName) || strings.EqualFold(org, app.Organization.String())
-	}), nil
+	return s.Directory.IsApproved(ctx, s.Config.TemplateOrganizations, app)
 }
 
 // emailBranding returns the branding for an email that the request causes. It is zero for emails to

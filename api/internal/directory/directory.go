@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
@@ -33,6 +34,7 @@ type Cluster interface {
 type Config struct {
 	NewApplicationQuota int64 `key:"new-application-quota-mb" unit:"MiB" range:"0,1073741824" help:"storage quota of each new application, including sandboxes, in MiB; 0 means unlimited"`
 
+	Loopback     bool   // whether the server is not exposed; see [Directory.IsApproved]
 	TestUsername string // username of the administrator account that is reserved for testing; empty if there is none
 	CacheEntries int    // maximum number of entries in each cache; also limits their total size
 	// Warn, if not nil, reports that an application's default role grants unrestricted access to
@@ -69,6 +71,8 @@ type Directory struct {
 	seeded        cache[entity.AppID, struct{}]
 	warned        cache[entity.AppID, struct{}]
 	usages        cache[[32]byte, *tokenUsage]
+
+	first atomic.Pointer[organizationOrigin] // caches the result of firstOrganization
 
 	uses chan pendingUse // see [Directory.StartRecordingUses]
 }

@@ -278,21 +278,6 @@ func (d *Directory) Organizations(ctx context.Context, deleted bool, after entit
 	return d.scanOrganizations(ctx, after, limit, func(e *entity.Entity) bool { return isDeleted(e) == deleted })
 }
 
-// FirstOrganization returns the UUID of the first organization that the cluster created. It returns
-// zero if there is none or it has been purged, so that no other organization takes its place.
-func (d *Directory) FirstOrganization(ctx context.Context) (id entity.ID, err error) {
-	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
-		c, ok, err := storage.ReadCollectionID(v, entity.Management, organizationsName)
-		if err == nil && ok {
-			var first entity.Entity
-			first, _, err = storage.ReadEntity(v, entity.Management, c, 1)
-			id = first.ID
-		}
-		return wrapRead("read the first organization", err)
-	})
-	return id, err
-}
-
 // BaseURLHosts returns the hosts in the base URLs that organizations have in their settings.
 func (d *Directory) BaseURLHosts(ctx context.Context) (hosts []string, err error) {
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {

@@ -9,7 +9,6 @@ import (
 	"math"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,7 +24,6 @@ import (
 	"github.com/trellisdb/trellis/push/egress"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/metrics"
 	"github.com/trellisdb/trellis/storage/setting"
 )
@@ -34,7 +32,7 @@ import (
 type Config struct {
 	Enabled       bool     `key:"functions" default:"true" help:"allow the organizations in --functions-orgs to deploy and run functions"`
 	EmailsPerHour int      `key:"functions-emails-per-hour" default:"200" range:"1,1000000" help:"emails that the functions of one organization may send per hour, counted on each node; further emails wait in the queue"`
-	Organizations []string `key:"functions-orgs" help:"names or UUIDs of the organizations that may run functions, or * for all (default: the cluster's first organization on an exposed server, and otherwise all)"`
+	Organizations []string `key:"functions-orgs" help:"names or UUIDs of the organizations that may run functions, or * for all (default on an exposed server: the first organization); a loopback server also allows the organization that was created with the setup link"`
 	Memory        int64    `key:"functions-mb" unit:"MiB" range:"32,1048576" help:"memory for function runs, cached code and function logs, in MiB; one organization can use at most half; 0 derives the size from the available memory"`
 	AllowPrivate  bool     `key:"functions-allow-private" help:"allow functions to fetch from loopback and private addresses; unsafe unless all deployed code is trusted"`
 }
@@ -96,7 +94,6 @@ type Service struct {
 	logs      logs
 	queues    queues
 	runner    *runner
-	firstOrg  atomic.Pointer[entity.ID]
 
 	actionArgs  *fairshare.Pool  // bytes of arguments of the actions that requests have called
 	masking     *fairshare.Queue // limits how many log records are masked at a time
@@ -192,27 +189,10 @@ func (s *Service) checkEnabled(ctx context.Context, app *wire.Application) error
 	if !s.config.Enabled {
 		return fault.New(fault.FunctionsDisabled, "functions are disabled on this server by --functions=false")
 	}
-	for _, org := range s.config.Organizations {
-		if org == "*" || keys.SameFold(org, app.OrganizationName) || strings.EqualFold(org, app.Organization.String()) {
-			return nil
-		}
+	if approved, err := s.parts.Directory.IsApproved(ctx, s.config.Organizations, app); approved || err != nil {
+		return err
 	}
-	if len(s.config.Organizations) == 0 {
-		first := s.firstOrg.Load()
-		if first == nil {
-			id, err := s.parts.Directory.FirstOrganization(ctx)
-			if err != nil {
-				return err
-			}
-			if first = &id; !id.IsZero() {
-				s.firstOrg.Store(first)
-			}
-		}
-		if *first == app.Organization {
-			return nil
-		}
-	}
-	return fault.New(fault.FunctionsDisabled, "organization %s may not run functions; the operator must add it to --functions-orgs", app.OrganizationName)
+	return fault.New(fault.FunctionsDisabled, "organization %s may not run functions; the operator must add it to --functions-orgs and restart the server", app.OrganizationName)
 }
 
 func invalid(format string, args ...any) error {
