@@ -194,7 +194,6 @@ func (c *Config) Resolve(log *slog.Logger) (Config, error) {
 	r.Exposed = c.exposedBy() != ""
 	r.Accounts.Exposed = r.Exposed
 	r.Sites.Development, r.API.LocalOnly, r.Directory.Loopback = !r.Exposed, !r.Exposed, !r.Exposed
-	r.Management.ApprovedNames = slices.Concat(c.Functions.Organizations, c.Accounts.TemplateOrganizations)
 	for _, step := range []func() error{r.readKeys, r.resolveTLS, r.resolveHTTPS, r.resolveStores, r.resolvePush, r.resolveAccounts} {
 		if err := step(); err != nil {
 			return Config{}, err

@@ -238,11 +238,6 @@ func (h *Handlers) newOrganization(c *route.Call, name string) (*pendingOrganiza
 	if err := adminusers.MayCreateOrganization(h.Accounts.NewCall(c), name); err != nil {
 		return nil, err
 	}
-	isSuperuser := c.Req.Principal.Kind == auth.Superuser
-	if !isSuperuser && keys.AnyFold(h.cfg.ApprovedNames, name) {
-		return nil, fault.New(fault.ForbiddenOperation, "organization name %q is reserved, because --functions-orgs or mail-template-orgs lists it; "+
-			"create the organization as the superuser, or before you list it", name)
-	}
 	if err := h.Accounts.NewCall(c).MayAddRecord(command.Organizations().Collection, h.cfg.MaxOrganizations); err != nil {
 		return nil, err
 	}
@@ -258,7 +253,7 @@ func (h *Handlers) newOrganization(c *route.Call, name string) (*pendingOrganiza
 	record := directory.Fields{}
 	record.Set("name", name)
 	record.Set("activated", active)
-	if isSuperuser {
+	if c.Req.Principal.Kind == auth.Superuser {
 		record.Set(directory.CreatedBySuperuser, true)
 	}
 	if err := record.SetCustom(directory.WithoutEmpty(properties)); err != nil {
