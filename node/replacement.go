@@ -54,8 +54,8 @@ func (n *Node) knownVoters(pl *entity.Placement) (voters []entity.NodeID) {
 	return plannedVoters(pl)
 }
 
-// checkReplacement returns a NoQuorum error if this node has taken over the name of a removed
-// member, and a partition still lacks a voter that the cluster can add.
+// checkReplacement returns a NoQuorum error if this node has taken over the name or the address of
+// another member, and a partition still lacks a voter that the cluster can add.
 //
 // The node's own placements do not suffice, because the planner assigns only a few replicas at a
 // time, may drop the former member's replica first, and may choose another node. The check uses
@@ -65,7 +65,17 @@ func (n *Node) checkReplacement(table []entity.Placement) error {
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID != n.ID() && m.ID.Name() == n.ID().Name() }) {
+	var former []entity.NodeID
+	for _, m := range members {
+		if m.ID == n.ID() {
+			continue
+		}
+		address, err := n.addressOf(m.ID) // A standalone node has no address.
+		if m.ID.Name() == n.ID().Name() || err == nil && address == n.advertised.cluster {
+			former = append(former, m.ID)
+		}
+	}
+	if len(former) == 0 {
 		return nil
 	}
 	replication, err := n.replication()
@@ -77,6 +87,11 @@ func (n *Node) checkReplacement(table []entity.Placement) error {
 		voters, wanted := n.knownVoters(pl), replication
 		if pl.Partition == entity.System {
 			wanted = len(plannedVoters(pl))
+		}
+		for _, id := range former {
+			if slices.Contains(voters, id) && !isRemoved(members, id) {
+				return fault.New(fault.NoQuorum, `this node has the address of node %s, which still votes in partition %d; run "trellis cluster remove --force %[1]s"`, id, pl.Partition)
+			}
 		}
 		hasRemovedVoter := slices.ContainsFunc(voters, func(id entity.NodeID) bool { return isRemoved(members, id) })
 		hasCandidate := slices.ContainsFunc(members, func(m entity.Member) bool {
