@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -216,14 +214,7 @@ func (n *Node) avoidWrongClock(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, replica.ChangeTimeout)
 	defer cancel()
 	_ = forEachReplica(n.running(), func(r *replica.Replica) error {
-		targets := slices.DeleteFunc(slices.Clone(r.Servers()), func(s raft.Server) bool {
-			voter, _ := entity.ParseServerID(string(s.ID))
-			return s.Suffrage != raft.Voter || voter.Node == n.ID() || !n.mayServe(voter.Node, r.Partition()) || n.hasWrongClock(voter.Node)
-		})
-		if len(targets) > 0 {
-			// Choose randomly, so that a lagging voter does not make every attempt fail.
-			r.TransferLeadershipTo(ctx, targets[rand.N(len(targets))].ID)
-		}
+		r.TransferLeadershipAmong(ctx, func(id entity.NodeID) bool { return !n.hasWrongClock(id) })
 		return nil
 	})
 }
@@ -234,6 +225,19 @@ func (n *Node) avoidWrongClock(ctx context.Context) {
 func (n *Node) ClockJump() time.Time {
 	to, _ := n.detectJump()
 	return to
+}
+
+// ClockSetback returns the time by which this node's clock has recently jumped back, or 0. A grace
+// period must be extended by that time, because the jump may be an error that is soon corrected.
+func (n *Node) ClockSetback() time.Duration {
+	n.detectJump()
+	c := &n.clock.mu
+	c.Lock()
+	defer c.Unlock()
+	if c.jumps == 0 || time.Since(c.jumpedAt) >= jumpDelay || c.trusted.Sub(c.origin) <= entity.MaxClockSkew {
+		return 0
+	}
+	return c.trusted.Sub(c.origin)
 }
 
 // detectJump implements [Node.ClockJump]. It also returns the number of jumps in either direction.

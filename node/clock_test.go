@@ -274,3 +274,23 @@ func TestRemovedNodesDoNoBackgroundWork(t *testing.T) {
 		})
 	}
 }
+
+func TestLeadershipIsNotTransferredToADeadNode(t *testing.T) {
+	t.Parallel()
+	for offset := 1; offset <= 2; offset++ {
+		simtest.Run(t, func(t *testing.T) {
+			c := startClockCluster(t, 3, nil)
+			leader := c.leaderOf(1)
+			dead, survivor := (leader+offset)%3, (leader+3-offset)%3
+			c.machines[dead].host.Kill()
+			c.offsets[leader].Store(int64(fortyDays))
+			waittest.Pass(5 * time.Second)
+			if led := c.nodes[survivor].LedPartitions(); len(led) != 2 {
+				t.Errorf("the node with the correct clock leads only the partitions %v", led)
+			}
+			if slices.ContainsFunc(c.machines[leader].log.read(), func(line string) bool { return strings.Contains(line, "failed to transfer") }) {
+				t.Error("a transfer has failed")
+			}
+		})
+	}
+}

@@ -206,7 +206,7 @@ func (h *Handlers) purgeTime(c *route.Call) (int64, error) {
 	case err != nil:
 		return 0, err
 	case !immediately:
-		return c.Req.Time().Add(h.cfg.PurgeAfter).UnixMilli(), nil
+		return c.Req.Time().Add(h.Cluster.ClockSetback() + h.cfg.PurgeAfter).UnixMilli(), nil
 	case c.Req.Principal.Kind != auth.Superuser:
 		return 0, fault.New(fault.Unauthorized, "purge=true requires the superuser, because purged data cannot be restored")
 	}

@@ -18,6 +18,7 @@ import (
 type Cluster interface {
 	cluster.Node
 	ChoosePartition(sandbox bool) (entity.Partition, error) // selects the partition for a new application
+	ClockSetback() time.Duration                            // returns the size of a recent backward jump of the clock
 }
 
 // Config configures the management API.

@@ -89,3 +89,20 @@ func TestCronJobRecoversFromAClockThatWasAhead(t *testing.T) {
 		wantTicks(4*time.Minute, "5")
 	})
 }
+
+func TestGracePeriodIsExtendedWhileTheClockIsBehind(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		var offset atomic.Int64
+		s := shopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(cfg *server.Config) {
+			cfg.Management.PurgeAfter = 2 * time.Minute
+			cfg.Node.ClockOffset = func() time.Duration { return time.Duration(offset.Load()) }
+		}}))
+		id := s.application().ID
+		offset.Store(int64(-time.Hour))
+		s.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/acme/apps/shop?confirm_application_id=shop", Token: s.admin})
+		offset.Store(0)
+		waittest.Pass(3 * time.Minute) // The offset does not affect the stamp, so the period is longer.
+		s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/" + id.String(), Token: s.admin})
+	})
+}

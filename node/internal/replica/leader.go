@@ -177,6 +177,24 @@ func (r *Replica) TransferLeadershipTo(ctx context.Context, id raft.ServerID) {
 	r.transfer(ctx, func() raft.Future { return r.raft.LeadershipTransferToServer(id, raft.ServerAddress(id)) })
 }
 
+// TransferLeadershipAmong is like [Replica.TransferLeadership], but selects a voter on an eligible
+// node that has just reported that it is up to date. It does nothing if there is none, because a
+// transfer to any other voter blocks writes until it times out.
+func (r *Replica) TransferLeadershipAmong(ctx context.Context, isEligible func(entity.NodeID) bool) {
+	if !r.IsLeader() {
+		return
+	}
+	servers := serversOf(r.Servers())
+	health := r.fetchHealth(ctx, servers)
+	for _, s := range servers {
+		target, _ := entity.ParseServerID(s.ID)
+		if s.Voter && s.ID != string(r.id) && health[s.ID].CaughtUp && isEligible(target.Node) {
+			r.TransferLeadershipTo(ctx, raft.ServerID(s.ID))
+			return
+		}
+	}
+}
+
 func (r *Replica) transfer(ctx context.Context, start func() raft.Future) {
 	if !r.IsLeader() || r.Standalone() || r.IsSoleVoter() {
 		return
