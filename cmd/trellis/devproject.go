@@ -83,10 +83,19 @@ func (d *devCluster) runProject(cmd *cobra.Command, p *project) error {
 	if strings.ContainsAny(target.Org, `*,"`) { // These characters have a meaning in --functions-orgs.
 		return fmt.Errorf("the organization of the local environment must not contain an asterisk, a comma or a quote (got %q)", target.Org)
 	}
-	d.functionsOrgs = append(d.functionsOrgs, target.Org)
-	s := &devSession{
-		cmd: cmd, mailDir: p.path(devDir, "mail"), projectOrg: target.Org,
-		passwordFile: filepath.Join(d.dataDir, devPasswordFile), isNew: len(existing) == 0,
+	s := &devSession{cmd: cmd, mailDir: p.path(devDir, "mail"), projectOrg: target.Org, passwordFile: filepath.Join(d.dataDir, devPasswordFile)}
+	// An empty password file marks a data directory whose setup has not finished. Until then, any
+	// client could register the project's organization, so its name must not be approved. It may run
+	// functions anyway, because the superuser creates it as the first one.
+	if len(existing) == 0 {
+		if err := errors.Join(os.MkdirAll(d.dataDir, 0o700), os.WriteFile(s.passwordFile, nil, 0o600)); err != nil {
+			return err
+		}
+	}
+	info, err := os.Stat(s.passwordFile)
+	s.isNew = err == nil && info.Size() == 0
+	if !s.isNew {
+		d.functionsOrgs = append(d.functionsOrgs, target.Org)
 	}
 	if err := errors.Join(os.MkdirAll(s.mailDir, 0o700), os.WriteFile(p.path(devDir, ".gitignore"), []byte("*\n"), 0o600)); err != nil {
 		return err
@@ -108,7 +117,7 @@ type devSession struct {
 	secrets map[string]string // the secrets that this session has stored in the application
 
 	projectOrg   string // the project's organization when the nodes started, which may run functions
-	isNew        bool   // whether the nodes started without data
+	isNew        bool   // whether devAdmin and projectOrg have yet to be created
 	passwordFile string
 	password     string // the password of devAdmin
 }
@@ -147,11 +156,11 @@ func (s *devSession) run(ctx context.Context, superuserPassword string) (err err
 }
 
 // ensureAdmin creates devAdmin with a generated password, or reads the password of an earlier run.
-// It writes the file last, so that an interrupted attempt is repeated.
+// In a new data directory, it also creates the project's organization. It writes the file last.
 func (s *devSession) ensureAdmin(ctx context.Context) error {
 	stored, _ := os.ReadFile(s.passwordFile) // An unreadable password is replaced.
 	s.password = strings.TrimSpace(string(stored))
-	if s.password != "" && !s.isNew {
+	if s.password != "" {
 		return nil
 	}
 	s.password = rand.Text()
@@ -159,6 +168,12 @@ func (s *devSession) ensureAdmin(ctx context.Context) error {
 	if err == nil && !exists {
 		admin := map[string]string{"username": devAdmin, "name": "Dana Roe", "email": devAdminEmail, "password": s.password}
 		err = s.exchange(ctx, requestTimeout, http.MethodPost, "/management/users", admin, nil)
+	}
+	if err == nil && s.isNew {
+		err = s.createOrganization(s.projectOrg)
+	}
+	if s.isNew && hasStatus(err, http.StatusBadRequest) {
+		return fmt.Errorf("%w; if another client or an interrupted start has used the name, delete %s", err, filepath.Dir(s.passwordFile))
 	}
 	if err != nil {
 		return err
@@ -181,11 +196,15 @@ func (s *devSession) replacePassword(ctx context.Context) (exists bool, err erro
 	return false, nil
 }
 
+func (s *devSession) createOrganization(name string) error {
+	return s.exchange(s.cmd.Context(), requestTimeout, http.MethodPost, "/management/users/"+devAdmin+"/orgs", map[string]string{"organization": name}, nil)
+}
+
 // ensureOrganization creates the named organization for devAdmin, unless it exists.
 func (s *devSession) ensureOrganization(name string) error {
 	err := s.do(s.cmd.Context(), http.MethodGet, "/management/orgs/"+url.PathEscape(name), nil)
 	if hasStatus(err, http.StatusBadRequest) { // As in Usergrid, the status is not 404.
-		err = s.exchange(s.cmd.Context(), requestTimeout, http.MethodPost, "/management/users/"+devAdmin+"/orgs", map[string]string{"organization": name}, nil)
+		err = s.createOrganization(name)
 	}
 	if err != nil {
 		return fmt.Errorf("create organization %s: %w", name, err)

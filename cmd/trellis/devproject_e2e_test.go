@@ -3,6 +3,8 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -189,5 +192,26 @@ func TestDevTrustsOnlyItsProject(t *testing.T) {
 	}
 	if runDev(func() {}) == first {
 		t.Error("a new data directory has the same password")
+	}
+}
+
+// TestDevRejectsAnOrganizationThatAnotherClientHasRegistered starts with the state that results if
+// a client wins the race during the first start.
+func TestDevRejectsAnOrganizationThatAnotherClientHasRegistered(t *testing.T) {
+	enterProject(t, "")
+	expectCommand(t, "", "init", "Created")
+	first := launch(t, filepath.Join(devDir, "node-1"), "TRELLIS_NODE_ID=node-1", "TRELLIS_PARTITIONS=1")
+	resp, err := http.Post(first.url+"/management/orgs", "application/json", strings.NewReader(`{"organization":"acme","username":"eve","email":"eve@example.org","password":"s3same-open"}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(resp.Body.Close(), first.stop(syscall.SIGTERM), os.WriteFile(filepath.Join(devDir, devPasswordFile), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, binary, "dev", "--port", devPort(t)).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "another client") {
+		t.Errorf("got error %v and output %s", err, out)
 	}
 }
