@@ -65,7 +65,7 @@ func (p *planner) skipSettings(b *batch, typ *schema.Type, imported *transfer.Se
 	if !hasOwnSettings {
 		if missing := missingProtection(current, imported); len(missing) > 0 {
 			return false, fault.New(fault.PreconditionFailed, "collection %s has entities but lacks the settings that protect the imported ones (%s); "+
-				"save the settings that the collection should have and repeat the import, or import with replace", collection, strings.Join(missing, ", "))
+				"save the settings that the collection should have and repeat the import, or import with --replace (replace=true)", collection, strings.Join(missing, ", "))
 		}
 	}
 	if len(names) > 0 && (imported != nil || p.o.export != nil) { // Only an export implies absent settings.
@@ -181,7 +181,7 @@ func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err e
 	list := fault.Ellipsize(strings.Join(added, " "), 500)
 	if len(permissionsBeyond(held, item.Permissions)) > 0 {
 		return false, fault.New(fault.PreconditionFailed, "role %s would replace the existing role and grant %s; "+
-			"change the permissions of the existing role and repeat the import, or import with replace", name, list)
+			"change the permissions of the existing role and repeat the import, or import with --replace (replace=true)", name, list)
 	}
 	b.warnings = append(b.warnings, fmt.Sprintf("role %s was skipped without replace, because it would grant %s", name, list))
 	return true, nil

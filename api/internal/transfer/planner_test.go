@@ -27,7 +27,7 @@ func testID(n int) string { return fmt.Sprintf("10000000-0000-4000-8000-%012d", 
 // is built by a new planner that resumes from the previous checkpoint, as in the steps of a task.
 func batchesOf(t *testing.T, text string, source transfer.Source, part transfer.Part, resume bool) (all []string) {
 	t.Helper()
-	o := &options{part: part, now: 1_600_000_000_000, hasData: func(d *transfer.Data) (bool, error) { return d.Blob == (entity.ID{15: 1}), nil },
+	o := &options{part: part, replace: true, now: 1_600_000_000_000, hasData: func(d *transfer.Data) (bool, error) { return d.Blob == (entity.ID{15: 1}), nil },
 		keepsSettings: func() (bool, bool, error) { return false, false, nil },
 		applySettings: func(*transfer.Application, func(string)) error { return nil }, checkRules: func(*entity.RowRules) error { return nil },
 		importMigrations: func([]transfer.Migration) ([]string, error) { return nil, nil },
