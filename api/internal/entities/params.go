@@ -173,7 +173,7 @@ func (c *Call) rejectSplitQuery(p *Params) error {
 // resemblesCondition reports whether a parameter has the syntax of a query. Other unknown parameters
 // must be ignored, because Usergrid's clients send them.
 func resemblesCondition(name, value string) bool {
-	return strings.ContainsAny(name, " \t\r\n<>!()';&") || strings.HasPrefix(value, "'")
+	return strings.ContainsAny(name, " \t\r\n<>!()';&") || strings.HasPrefix(value, "'") || strings.HasPrefix(value, `"`)
 }
 
 // rejectConflict returns an IllegalArgument error if p has two different queries.
