@@ -180,7 +180,7 @@ func (g *Guard) checkObject(meter *work.Meter, n *guardNode, value []byte) error
 func (g *Guard) errArray(n *guardNode) error {
 	remedy := "send one value"
 	if mayHaveSchema(g.collection) {
-		remedy += `, or declare the property with "type": "array" in the schema of ` + g.collection
+		remedy += `, or, only if the rule should accept any matching element, declare "type": "array" in the schema of ` + g.collection
 	}
 	return fault.New(fault.IllegalArgument, "%.100s: must not be an array, because any one element could satisfy %s; %s", n.path, n.single, remedy).WithProperty(n.path)
 }

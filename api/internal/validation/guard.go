@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/readbudget"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/account"
@@ -327,7 +328,7 @@ func (c *guardCheck) findReadable(viewer query.Viewer, collection string, id ent
 	for i := 0; t.ID.IsZero() && i < len(t.Aliases) && !found && err == nil; i++ {
 		e, found, err = viewer.FindByName(v, c.app, id, t.Aliases[i].Property, t.Aliases[i].Value)
 	}
-	if err != nil || !found || collection == "users" && e.ID == c.by.User {
+	if err != nil || !found || e.ID == c.by.User && collection == schema.User.Type().Collection {
 		return e, found, err
 	}
 	found, err = viewer.Admit(v, c.app, &query.Row{Collection: id, Entity: e})
