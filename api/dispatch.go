@@ -122,8 +122,8 @@ type Parts struct {
 	// requests that need a quorum.
 	CheckForwarded func() error
 
-	// CheckClock, which may be nil, returns an error if this node's clock is wrong. The node would then
-	// accept expired credentials or reject valid ones, so it serves only diagnostics.
+	// CheckClock, which may be nil, returns an error if this node's clock is wrong. The node would
+	// then accept expired credentials or reject valid ones, so it serves only diagnostics.
 	CheckClock func() error
 
 	// PreferLeader returns a [wire.PreferLeaderError] if a POST to the given path under an

@@ -181,8 +181,8 @@ func (s *devSession) ensureAdmin(ctx context.Context) error {
 	return os.WriteFile(s.passwordFile, []byte(s.password+"\n"), 0o600)
 }
 
-// replacePassword sets the password of an existing devAdmin, which revokes the account's tokens, and
-// reports whether the account exists. Release 0.3.0 created it with a published password.
+// replacePassword sets the password of an existing devAdmin, which revokes the account's tokens,
+// and reports whether the account exists. Release 0.3.0 created it with a published password.
 func (s *devSession) replacePassword(ctx context.Context) (exists bool, err error) {
 	if s.isNew { // An account with this name would belong to another client.
 		return false, nil

@@ -62,9 +62,9 @@ func (s *Schedule) prune(ctx context.Context, cluster entity.ID, created string)
 }
 
 // prune deletes the files that precede the oldest backup, which started at the given time. The
-// sections belong to the retained backups, oldest first, and are zero for a backup without an index.
-// Because a wrong clock can reorder backups, prune keeps the log that follows any of them. The
-// partition's last segment is never deleted, because a new leader compares it with its own log.
+// sections belong to the retained backups, oldest first, and are zero for a backup without an
+// index. Because a wrong clock can reorder backups, prune keeps the log that follows any of them.
+// The partition's last segment is never deleted, because a new leader compares it with its own log.
 func (l Log) prune(ctx context.Context, started time.Time, sections []Section) error {
 	all, err := l.histories(ctx)
 	if err != nil || len(all) == 0 {

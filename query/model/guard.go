@@ -106,8 +106,8 @@ func (g *Guard) Check(meter *work.Meter, object []byte, byUser bool) error {
 }
 
 // CheckMember returns an IllegalArgument error if a top-level property is invalid, and
-// [work.ErrExceeded] if the meter reaches its limit. Arrays are invalid only if byUser is true, which
-// means that the writer is a user or a guest. A removal is always valid.
+// [work.ErrExceeded] if the meter reaches its limit. Arrays are invalid only if byUser is true,
+// which means that the writer is a user or a guest. A removal is always valid.
 func (g *Guard) CheckMember(meter *work.Meter, m jsontext.Member, byUser bool) error {
 	if g == nil || jsontext.IsEmpty(m.Value) {
 		return nil

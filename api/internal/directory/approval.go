@@ -18,9 +18,9 @@ const CreatedBySuperuser = "createdBySuperuser"
 // IsApproved reports whether the operator has approved an application's organization for a feature.
 // listed holds the names and UUIDs in the feature's setting, or "*" for all organizations.
 //
-// On an exposed server, the first organization is approved if listed is empty. On a loopback server,
-// the first organization is approved in addition to the listed ones, but only if the superuser has
-// created it, because any client can register there, even through a proxy.
+// On an exposed server, the first organization is approved if listed is empty. On a loopback
+// server, the first organization is approved in addition to the listed ones, but only if the
+// superuser has created it, because any client can register there, even through a proxy.
 func (d *Directory) IsApproved(ctx context.Context, listed []string, app *wire.Application) (bool, error) {
 	isListed := slices.ContainsFunc(listed, func(org string) bool {
 		return org == "*" || keys.SameFold(org, app.OrganizationName) || strings.EqualFold(org, app.Organization.String())
@@ -41,8 +41,8 @@ type organizationOrigin struct {
 	bySuperuser bool
 }
 
-// firstOrganization returns the first organization that the cluster created. It returns nil if there
-// is none, and may return nil if it has been purged. No other organization takes its place.
+// firstOrganization returns the first organization that the cluster created. It returns nil if
+// there is none, and may return nil if it has been purged. No other organization takes its place.
 func (d *Directory) firstOrganization(ctx context.Context) (*organizationOrigin, error) {
 	if first := d.first.Load(); first != nil {
 		return first, nil

@@ -170,8 +170,8 @@ func (c *Call) rejectSplitQuery(p *Params) error {
 	return rejectConflict(p)
 }
 
-// resemblesCondition reports whether a parameter has the syntax of a query. Other unknown parameters
-// must be ignored, because Usergrid's clients send them.
+// resemblesCondition reports whether a parameter has the syntax of a query. Other unknown
+// parameters must be ignored, because Usergrid's clients send them.
 func resemblesCondition(name, value string) bool {
 	return strings.ContainsAny(name, " \t\r\n<>!()';&") || strings.HasPrefix(value, "'") || strings.HasPrefix(value, `"`)
 }

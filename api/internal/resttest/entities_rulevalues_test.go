@@ -13,7 +13,8 @@ const (
 	twoStates  = `"status":["draft","published"]`
 )
 
-// newSignedIn returns clients for an administrator and for the user "ana" of a new open application.
+// newSignedIn returns clients for an administrator and for the user "ana" of a new open
+// application.
 func newSignedIn(t *testing.T) (admin, ana *rest) {
 	admin = newSharedRest(t).admin()
 	admin.OK("POST", "/users", `{"username":"ana","password":"correct horse"}`)

@@ -5,8 +5,8 @@
 // returns the content, and the Proposer validates it and retries. Every written entity therefore
 // conforms to the schema in effect when its command is applied.
 //
-// The Proposer also rejects the arrays and spellings that could bypass a row-level rule, because the
-// state machine of protocol 12 accepts them.
+// The Proposer also rejects the arrays and spellings that could bypass a row-level rule, because
+// the state machine of protocol 12 accepts them.
 //
 // The third-party jsonschema library compiles schemas and checks formats. This package evaluates
 // the compiled schemas itself, because evaluation must stop at the first error, account for work

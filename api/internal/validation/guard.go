@@ -405,8 +405,8 @@ func (c *guardCheck) guardFor(collection string, object []byte) (*model.Guard, e
 }
 
 // hasOnlyFile reports whether the properties of an upload are only those that the server derives
-// from the file: its metadata and its text. Such an upload needs no view, so it can finish on a node
-// that has deleted its copy of the application after a move.
+// from the file: its metadata and its text. Such an upload needs no view, so it can finish on a
+// node that has deleted its copy of the application after a move.
 func hasOnlyFile(object []byte) bool {
 	for m := range jsontext.Members(object) {
 		isText := m.IsExactly("file") && (jsontext.First(m.Value) == '"' || jsontext.IsEmpty(m.Value))

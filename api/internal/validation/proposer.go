@@ -70,8 +70,8 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 	return out, err
 }
 
-// proposeValidated makes the attempts of [Proposer.Propose]. The guards, by collection, apply to the
-// changes of hooks.
+// proposeValidated makes the attempts of [Proposer.Propose]. The guards, by collection, apply to
+// the changes of hooks.
 func (p *Proposer) proposeValidated(ctx context.Context, app entity.AppID, cmd command.Command, guards map[string]*model.Guard) (command.Outcome, error) {
 	op := cmd.Op
 	verdicts, err := p.validate(ctx, nil, p.newEntities(app, op))
