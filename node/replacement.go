@@ -70,8 +70,10 @@ func (n *Node) checkReplacement(table []entity.Placement) error {
 		if m.ID == n.ID() {
 			continue
 		}
-		address, err := n.addressOf(m.ID) // A standalone node has no address.
-		if m.ID.Name() == n.ID().Name() || err == nil && address == n.advertised.cluster {
+		// The address identifies only a node with a random name, because named nodes can exchange their
+		// addresses, as pods do. A standalone node has no address.
+		address, err := n.addressOf(m.ID)
+		if m.ID.Name() == n.ID().Name() || n.cfg.Name == "" && err == nil && address == n.advertised.cluster {
 			former = append(former, m.ID)
 		}
 	}
