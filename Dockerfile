@@ -7,7 +7,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG TARGETARCH
-ENV GOCACHE=/go/cache GOWORK=off
+ENV GOCACHE=/go/cache
 # Keep the flags in sync with .ci/release. A new volume inherits the owner of /var/lib/trellis.
 RUN --mount=type=cache,target=/go/cache \
     install -d -m 755 /rootfs /rootfs/var /rootfs/var/lib \

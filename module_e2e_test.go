@@ -33,9 +33,8 @@ func TestEmbeddingFromAnotherModule(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// A clone never downloads the C version of zstd, because go.work replaces it.
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-v", "-vet=off", "-tags", "pebblegozstd", ".")
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOPROXY=off", "GOWORK=off")
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-v", "-vet=off", ".")
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOPROXY=off")
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: ExampleStart") {
 		t.Fatalf("go test: %v\n%s", err, out)
 	}
