@@ -31,13 +31,11 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/leaktest"
-	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestMain(m *testing.M) {
 	waittest.RaiseParallelism()
-	testscale.OmitSlowTests()
 	leaktest.Exit(m.Run())
 }
 

@@ -25,7 +25,6 @@ func TestMain(m *testing.M) {
 	if err := initCompression(); err != nil {
 		panic(err)
 	}
-	testscale.OmitSlowTests()
 	leaktest.Exit(m.Run())
 }
 

@@ -8,6 +8,5 @@ import (
 
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
-	testscale.OmitSlowTests()
 	m.Run()
 }

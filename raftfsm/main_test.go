@@ -9,6 +9,5 @@ import (
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
 	testscale.ReduceRapidChecks()
-	testscale.OmitSlowTests()
 	m.Run()
 }

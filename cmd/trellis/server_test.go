@@ -43,7 +43,6 @@ func TestMain(m *testing.M) {
 		_ = flag.Set("test.parallel", "4") // cannot fail; a value given on the command line still takes precedence
 	}
 	testscale.ReduceGC()
-	testscale.OmitSlowTests()
 	code, err := runTests(m)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

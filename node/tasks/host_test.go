@@ -22,7 +22,6 @@ import (
 
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
-	testscale.OmitSlowTests()
 	leaktest.Exit(m.Run())
 }
 

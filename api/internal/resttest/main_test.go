@@ -17,6 +17,5 @@ import (
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
 	http.DefaultClient.Transport = apitest.WatchRequests(http.DefaultTransport, apitest.Stalls)
-	testscale.OmitSlowTests()
 	leaktest.Exit(m.Run())
 }

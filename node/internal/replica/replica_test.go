@@ -24,12 +24,10 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/leaktest"
 	"github.com/trellisdb/trellis/storage/storagetest"
-	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestMain(m *testing.M) {
-	testscale.OmitSlowTests()
 	leaktest.Exit(m.Run())
 }
 

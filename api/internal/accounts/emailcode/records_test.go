@@ -1,5 +1,3 @@
-//go:build slow || e2e
-
 package emailcode
 
 import (

@@ -14,11 +14,9 @@ import (
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/leaktest"
-	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 func TestMain(m *testing.M) {
-	testscale.OmitSlowTests()
 	leaktest.Exit(m.Run())
 }
 

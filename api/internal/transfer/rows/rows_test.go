@@ -1,5 +1,3 @@
-//go:build slow || e2e
-
 package rows_test
 
 import (
