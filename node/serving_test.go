@@ -3,9 +3,11 @@ package node_test
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/simtest"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -27,5 +29,65 @@ func TestLaggingReplicaForwardsRequests(t *testing.T) {
 			err := follower.CheckLocal(app)
 			return fault.Is(err, fault.NoReplica) && len(follower.ForwardTargets(err)) == 2 && follower.Serving(t.Context()) == nil
 		})
+	})
+}
+
+// TestLeaderlessPartitionDoesNotStopServing verifies that nodes keep serving when an application
+// partition loses its quorum. The test stops only two of five nodes, so the system partition keeps
+// its quorum.
+func TestLeaderlessPartitionDoesNotStopServing(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 5, func(_ int, cfg *node.Config) { cfg.Partitions = 1 })
+		c.start(5, 0, 1, 2, 3, 4)
+		app := c.app(0, "acme")
+		var with, without []int
+		for i, n := range c.nodes {
+			if slices.Contains(c.replicaNodes(0, 1), n.ID()) {
+				with = append(with, i)
+			} else {
+				without = append(without, i)
+			}
+		}
+		survivor, forwarder := c.nodes[with[2]], c.nodes[without[0]]
+		c.stop(with[0])
+		c.stop(with[1])
+
+		waittest.Until(t, "the survivor serves although a replica is not up to date", func() bool {
+			return survivor.Healthy(t.Context()) != nil && survivor.Serving(t.Context()) == nil
+		})
+		waittest.Until(t, "the survivor keeps the requests for a leaderless partition", func() bool { return survivor.CheckLocal(app) == nil })
+		waittest.Until(t, "nodes that are down are tried last", func() bool {
+			targets := forwarder.ForwardTargets(forwarder.CheckLocal(app))
+			return len(targets) == 3 && targets[0] == string(survivor.ID())
+		})
+	})
+}
+
+func TestSpareNodeTakesOverSystemVote(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 4, func(_ int, cfg *node.Config) { cfg.Partitions, cfg.ReplaceAfter = 1, time.Second })
+		c.start(4, 0, 1, 2, 3)
+		spare := -1
+		waittest.Until(t, "one node does not vote in the system partition", func() bool {
+			spare = slices.IndexFunc(c.nodes, func(n *node.Node) bool { return n.Partitions()[0].Role == "nonvoter" })
+			return spare >= 0
+		})
+		c.stop(c.leaderOf(entity.System))
+		waittest.Until(t, "the system partition tolerates another failure", func() bool {
+			return c.replica(spare, entity.System).Role != "nonvoter" && c.failureTolerance(spare, entity.System) == 1
+		})
+	})
+}
+
+func TestLossOfQuorumIsLogged(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, _ := startWithApp(t, 3, nil)
+		c.stop(1)
+		c.stop(2)
+		c.waitForLog(0, "node is unreachable")
+		c.waitForLog(0, "partitions have no reachable leader")
 	})
 }

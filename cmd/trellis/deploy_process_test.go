@@ -1,0 +1,17 @@
+package main
+
+import "testing"
+
+func TestExampleFunctionsInCluster(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, "TRELLIS_PARTITIONS=1", "TRELLIS_FUNCTIONS_ORGS=*")
+	var urls []string
+	for i := range 3 {
+		c.start(i)
+		urls = append(urls, c.running[i].url)
+	}
+	for i := range 3 {
+		c.waitReady(i)
+	}
+	exerciseExampleFunctions(t, urls...)
+}

@@ -1,0 +1,456 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/node/nodetest"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+// member is a node process of a test cluster, together with its gossip address.
+type member struct {
+	*process
+	dir, name, gossip string
+}
+
+// join starts a node that joins a cluster through the given gossip addresses. The nodes at those
+// addresses may be started later.
+func join(t *testing.T, dir, name, gossip string, expect int, others ...string) *member {
+	t.Helper()
+	return joinWithEnv(t, nil, dir, name, gossip, expect, others...)
+}
+
+// joinWithEnv is like join, but passes additional environment variables to the node.
+func joinWithEnv(t *testing.T, env []string, dir, name, gossip string, expect int, others ...string) *member {
+	t.Helper()
+	environment := []string{
+		"TRELLIS_CLUSTER_SECRET=" + testSecret, "TRELLIS_PARTITIONS=3", "TRELLIS_NODE_ID=" + name, "TRELLIS_CACHE_MB=16",
+		"TRELLIS_CLUSTER_ADDR=127.0.0.1:0", "TRELLIS_GOSSIP_ADDR=" + gossip, fmt.Sprintf("TRELLIS_BOOTSTRAP_EXPECT=%d", expect),
+	}
+	if len(others) > 0 {
+		environment = append(environment, "TRELLIS_JOIN="+strings.Join(others, ","))
+	}
+	return &member{startProcess(t, dir, append(environment, env...)...), dir, name, gossip}
+}
+
+// startThree starts a three-node cluster.
+func startThree(t *testing.T, env ...string) []*member {
+	t.Helper()
+	gossip := []string{nodetest.FreeAddr(t), nodetest.FreeAddr(t), nodetest.FreeAddr(t)}
+	list := make([]*member, 3)
+	for i := range list {
+		list[i] = joinWithEnv(t, env, filepath.Join(t.TempDir(), "d"), fmt.Sprintf("n%d", i+1), gossip[i], 3, gossip...)
+	}
+	for _, m := range list {
+		m.awaitServing()
+	}
+	return list
+}
+
+func (p *process) cluster() (v server.ClusterView, err error) {
+	req, err := http.NewRequest(http.MethodGet, p.url+"/system/cluster", nil)
+	if err != nil {
+		return v, err
+	}
+	req.SetBasicAuth("superuser", testPassword)
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return v, err
+	}
+	defer res.Body.Close()
+	var respBody struct{ Data *server.ClusterView }
+	respBody.Data = &v
+	return v, json.NewDecoder(res.Body).Decode(&respBody)
+}
+
+// replicated reports whether every partition has the given number of replicas and all of them are
+// up to date.
+func (p *process) replicated(replicas int) bool {
+	v, err := p.cluster()
+	if err != nil || len(v.Partitions) == 0 {
+		return false
+	}
+	for _, part := range v.Partitions {
+		n := 0
+		for _, r := range part.Replicas {
+			if (r.Role == "leader" || r.Role == "follower") && r.Lag == 0 && r.Wanted {
+				n++
+			}
+		}
+		if part.Leader == "" || n < replicas {
+			return false
+		}
+	}
+	return true
+}
+
+func (s *testApp) acknowledged() map[string]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.ids)
+}
+
+// verify checks that a cluster contains all acknowledged writes. Every entity must exist exactly
+// once with its original ID, names must still be unique, and the collection's entity count must be
+// correct. The access token of the organization's owner must also still be valid.
+func (s *testApp) verify(t *testing.T, base string, want map[string]string) {
+	t.Helper()
+	seen := map[string]string{}
+	for cursor := ""; ; {
+		status, page, next, err := call(http.DefaultClient, "GET", base+"/acme/sandbox/things?limit=1000&cursor="+url.QueryEscape(cursor), "")
+		if err != nil || status != 200 {
+			t.Fatalf("list: %d %v", status, err)
+		}
+		for _, e := range page {
+			name := fmt.Sprint(e["name"])
+			if _, twice := seen[name]; twice {
+				t.Errorf("%s is listed twice", name)
+			}
+			seen[name] = fmt.Sprint(e["uuid"])
+		}
+		if next == "" {
+			break
+		}
+		cursor = next
+	}
+	for name, id := range want {
+		if seen[name] != id {
+			t.Errorf("%s was acknowledged as %s and is %q", name, id, seen[name])
+		}
+	}
+	for name := range seen {
+		if status, _, _, err := call(http.DefaultClient, "POST", base+"/acme/sandbox/things", fmt.Sprintf(`{"name":%q}`, name)); status != 400 {
+			t.Errorf("duplicate name %s was accepted: %d %v", name, status, err)
+		}
+		break
+	}
+	request := func(path string) (int, string) {
+		req, err := http.NewRequest(http.MethodGet, base+path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header.Set("Authorization", "Bearer "+s.token)
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer res.Body.Close()
+		// Ignore the error, because the caller detects a truncated body when it checks the
+		// contents.
+		body, _ := io.ReadAll(res.Body)
+		return res.StatusCode, string(body)
+	}
+	if status, body := request("/management/orgs/acme"); status != 200 {
+		t.Errorf("the owner's token: %d %s", status, body)
+	}
+	if _, body := request("/acme/sandbox"); !strings.Contains(body, fmt.Sprintf(`"title":"Things","count":%d,`, len(seen))) {
+		t.Errorf("listed %d entities, but the collection count differs:\n%s", len(seen), body)
+	}
+}
+
+// TestBackupUnderLoad backs up a server during writes, restores the backup and verifies the data.
+// It then tests corrupt backups and interrupted restores.
+func TestBackupUnderLoad(t *testing.T) {
+	t.Parallel()
+	p := startProcess(t, filepath.Join(t.TempDir(), "d"))
+	p.awaitServing()
+	s := newTestApp(t, p.url, 200)
+	stop := make(chan struct{})
+	var load sync.WaitGroup
+	for w := range 4 {
+		load.Go(func() {
+			for i := 0; ; i++ {
+				select {
+				case <-stop:
+					return
+				default:
+					s.add(p.url, fmt.Sprintf("during-%d-%d", w, i))
+				}
+			}
+		})
+	}
+	waittest.Until(t, "writes are in progress", func() bool { return len(s.acknowledged()) > 230 })
+	want := s.acknowledged()
+	backup := filepath.Join(t.TempDir(), "backup")
+	mustRun(t, "backup", "--url", p.url, "--out", backup)
+	if out, err := runCommand(t, "backup", "--url", p.url, "--out", backup); err == nil {
+		t.Errorf("a backup was overwritten:\n%s", out)
+	}
+	again, err := exec.Command(binary, "backup", "--url", p.url, "--out", "-").Output()
+	if err == nil {
+		t.Errorf("%d bytes without a password", len(again))
+	}
+	close(stop)
+	load.Wait()
+
+	dir := filepath.Join(t.TempDir(), "restored")
+	mustRun(t, "restore", "--from", backup, "--data-dir", dir, "--node-id", "fresh")
+	whole := mustRun(t, "check", "--data-dir", dir)
+	if out, err := runCommand(t, "restore", "--from", backup, "--data-dir", dir); err == nil {
+		t.Errorf("restore accepted an existing directory:\n%s", out)
+	}
+	r := startProcess(t, dir)
+	r.awaitServing()
+	s.verify(t, r.url, want)
+	if !s.add(r.url, "after") {
+		t.Error("the restored server rejects writes")
+	}
+	if err := r.stop(syscall.SIGKILL); err == nil {
+		t.Error("the killed server exited cleanly")
+	}
+	mustRun(t, "check", "--data-dir", dir)
+
+	raw, err := os.ReadFile(backup)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Run("damaged", func(t *testing.T) { testCorruptBackups(t, raw) })
+	t.Run("interrupted", func(t *testing.T) { testInterruptedRestores(t, backup, raw, whole) })
+}
+
+// testCorruptBackups flips a byte or truncates the backup at offsets sampled throughout the file.
+// Each corruption must be detected, and a failed restore must not leave a directory behind.
+func testCorruptBackups(t *testing.T, raw []byte) {
+	if _, err := backup.Verify(context.Background(), bytes.NewReader(raw)); err != nil {
+		t.Fatal(err)
+	}
+	const samples = 200
+	for i := range samples {
+		at := i * (len(raw) - 1) / (samples - 1)
+		corrupt := bytes.Clone(raw)
+		corrupt[at] ^= 0x40
+		for what, b := range map[string][]byte{"flipped": corrupt, "cut": raw[:at]} {
+			if _, err := backup.Verify(context.Background(), bytes.NewReader(b)); err == nil {
+				t.Errorf("%s at %d was not detected", what, at)
+			}
+			if i%25 != 0 {
+				continue
+			}
+			dir := filepath.Join(t.TempDir(), "d")
+			if err := restore(context.Background(), "-", recoveryConfig(dir, "restore"), bytes.NewReader(b), io.Discard); err == nil {
+				t.Errorf("%s at %d: corrupt backup was restored", what, at)
+			}
+			if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
+				t.Errorf("%s at %d: failed restore left its directory behind: %v", what, at, err)
+			}
+		}
+	}
+}
+
+// digests returns the lines of a "trellis check" report that describe the application partitions.
+func digests(report string) string {
+	return strings.Join(regexp.MustCompile(`(?m)^partition [1-9].*$`).FindAllString(report, -1), "\n")
+}
+
+// testInterruptedRestores kills one restore halfway through and others at arbitrary times. Each
+// resulting data directory must either be complete or be rejected when it is opened.
+func testInterruptedRestores(t *testing.T, backup string, raw []byte, whole string) {
+	wantRejected := func(dir string) {
+		for _, arguments := range [][]string{{"check", "--data-dir", dir}, {"serve", "--data-dir", dir, "--http-addr", "127.0.0.1:0"}} {
+			if out, err := runCommand(t, arguments...); err == nil || !strings.Contains(out, "it contains an unfinished restore") {
+				t.Errorf("%s did not report the unfinished restore: %v\n%s", arguments[0], err, out)
+			}
+		}
+	}
+	dir := filepath.Join(t.TempDir(), "d")
+	cmd := exec.Command(binary, "restore", "--from", "-", "--data-dir", dir)
+	in, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, _ = in.Write(raw[:len(raw)/2]) // the write fails only if the restore process has failed, which the test detects later
+	waittest.Until(t, "the restore has started", func() bool {
+		_, err := os.Stat(filepath.Join(dir, "identity"))
+		return err == nil
+	})
+	_ = cmd.Process.Kill()
+	_ = cmd.Wait() // the process was killed
+	wantRejected(dir)
+
+	for range 4 {
+		dir := filepath.Join(t.TempDir(), "d")
+		cmd := exec.Command(binary, "restore", "--from", backup, "--data-dir", dir)
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(rand.N(300 * time.Millisecond))
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+		if _, err := os.Stat(filepath.Join(dir, "unfinished")); err == nil {
+			wantRejected(dir)
+			continue
+		}
+		if _, err := os.Stat(filepath.Join(dir, "identity")); err != nil {
+			continue // The restore was killed before it created the directory.
+		}
+		if got := mustRun(t, "check", "--data-dir", dir); digests(got) != digests(whole) {
+			t.Errorf("state after a killed restore:\n%s\nwant\n%s", got, whole)
+		}
+	}
+}
+
+// TestRestoredClusterCanGrow restores the backup of a three-node cluster to a single node, grows
+// that cluster to three nodes, and backs it up through a node that has no application replicas.
+func TestRestoredClusterCanGrow(t *testing.T) {
+	t.Parallel()
+	old := startThree(t)
+	s := newTestApp(t, old[1].url, 50)
+	backup := filepath.Join(t.TempDir(), "backup")
+	mustRun(t, "backup", "--url", old[2].url, "--out", backup)
+	for _, m := range old {
+		_ = m.stop(syscall.SIGKILL)
+	}
+	dir := filepath.Join(t.TempDir(), "d")
+	mustRun(t, "restore", "--from", backup, "--data-dir", dir, "--node-id", "m1")
+	mustRun(t, "check", "--data-dir", dir)
+	gossip := []string{nodetest.FreeAddr(t), nodetest.FreeAddr(t), nodetest.FreeAddr(t)}
+	grown := []*member{join(t, dir, "m1", gossip[0], 1)}
+	grown[0].awaitServing()
+	s.verify(t, grown[0].url, s.acknowledged())
+	for i := 1; i < 3; i++ {
+		grown = append(grown, join(t, filepath.Join(t.TempDir(), "d"), fmt.Sprintf("m%d", i+1), gossip[i], 1, gossip[0]))
+	}
+	for _, m := range grown {
+		m.awaitServing()
+	}
+	waittest.Until(t, "all partitions have three replicas", func() bool { return grown[0].replicated(3) })
+	s.verify(t, grown[2].url, s.acknowledged())
+
+	// Take the backup through a new node, which initially stores only the system partition.
+	m4 := join(t, filepath.Join(t.TempDir(), "d"), "m4", nodetest.FreeAddr(t), 1, gossip[0])
+	m4.awaitServing()
+	backup = filepath.Join(t.TempDir(), "backup")
+	mustRun(t, "backup", "--url", m4.url, "--out", backup)
+	dir = filepath.Join(t.TempDir(), "d")
+	mustRun(t, "restore", "--from", backup, "--data-dir", dir, "--node-id", "last")
+	mustRun(t, "check", "--data-dir", dir)
+	last := join(t, dir, "last", nodetest.FreeAddr(t), 1)
+	last.awaitServing()
+	s.verify(t, last.url, s.acknowledged())
+}
+
+// TestRecoverFromSingleSurvivor recovers a three-node cluster after two nodes are permanently lost.
+// Raft guarantees only that an acknowledged write is on two of the three nodes, so the test waits
+// for the third node to catch up before it stops the other two.
+func TestRecoverFromSingleSurvivor(t *testing.T) {
+	t.Parallel()
+	old := startThree(t)
+	s := newTestApp(t, old[1].url, 50)
+	waittest.Until(t, "n1 has caught up", func() bool { return old[0].replicated(3) })
+	before, _ := pollChanges(t, old[2].url, "")
+	if _, reset := pollChanges(t, old[1].url, before); reset {
+		t.Error("a change position from one node is invalid on another")
+	}
+	dir := old[0].dir
+	if out, err := runCommand(t, "recover", "--data-dir", dir); err == nil {
+		t.Errorf("a running node was recovered:\n%s", out)
+	}
+	for _, m := range old {
+		_ = m.stop(syscall.SIGKILL)
+	}
+	if err := os.RemoveAll(old[1].dir); err != nil {
+		t.Fatal(err)
+	}
+
+	plan := mustRun(t, "recover", "--data-dir", dir)
+	id := regexp.MustCompile(`n1~[0-9a-f]{8}`).FindString(plan)
+	if id == "" || !strings.Contains(plan, "Nothing was changed") || strings.Count(plan, "permanently removed") != 2 {
+		t.Fatalf("the plan:\n%s", plan)
+	}
+	if out, err := runCommand(t, "recover", "--data-dir", dir, "--accept-data-loss", "n1"); err == nil {
+		t.Errorf("recover accepted a partial node ID:\n%s", out)
+	}
+	copies := runInterruptedRecoveries(t, dir, id)
+	mustRun(t, "recover", "--data-dir", dir, "--accept-data-loss", id)
+	whole := mustRun(t, "check", "--data-dir", dir)
+	for _, other := range copies {
+		if digests(other) != digests(whole) {
+			t.Errorf("state after a killed and repeated recovery:\n%s\nwant\n%s", other, whole)
+		}
+	}
+	if out, err := runCommand(t, "recover", "--data-dir", dir, "--accept-data-loss", id); err == nil || !strings.Contains(out, "already a single-node cluster") {
+		t.Errorf("recovered twice: %v\n%s", err, out)
+	}
+
+	first := join(t, dir, "n1", old[0].gossip, 1)
+	first.awaitServing()
+	s.verify(t, first.url, s.acknowledged())
+	if _, reset := pollChanges(t, first.url, before); !reset {
+		t.Error("a change position from before the recovery is still accepted")
+	}
+	back := join(t, old[2].dir, "n3", nodetest.FreeAddr(t), 3, first.gossip)
+	for i := range 2 {
+		m := join(t, filepath.Join(t.TempDir(), "d"), fmt.Sprintf("n%d", i+2), nodetest.FreeAddr(t), 1, first.gossip)
+		m.awaitServing()
+	}
+	waittest.Until(t, "all partitions have three replicas", func() bool { return first.replicated(3) })
+	s.verify(t, first.url, s.acknowledged())
+	waittest.Until(t, "the old node n3 is rejected", func() bool { return strings.Contains(back.out.String(), "another cluster") })
+	if back.isServing() {
+		t.Error("node from the old cluster is serving requests")
+	}
+	v, err := first.cluster()
+	if err != nil {
+		t.Fatal(err)
+	}
+	states := map[string]int{}
+	for _, n := range v.Nodes {
+		states[n.State]++
+	}
+	if states["active"] != 3 || states["removed"] != 2 {
+		t.Errorf("nodes: %+v", v.Nodes)
+	}
+}
+
+// runInterruptedRecoveries makes several copies of the data directory dir. On each copy, it runs
+// "trellis recover", kills the command at a random time and then runs it again. It returns the
+// "trellis check" report of each copy.
+func runInterruptedRecoveries(t *testing.T, dir, id string) (reports []string) {
+	for range 3 {
+		other := filepath.Join(t.TempDir(), "d")
+		if err := os.CopyFS(other, os.DirFS(dir)); err != nil {
+			t.Fatal(err)
+		}
+		arguments := []string{"recover", "--data-dir", other, "--accept-data-loss", id}
+		cmd := exec.Command(binary, arguments...)
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(rand.N(400 * time.Millisecond))
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+		if _, err := os.Stat(filepath.Join(other, "unfinished")); err == nil {
+			if out, err := runCommand(t, "check", "--data-dir", other); err == nil {
+				t.Errorf("an incomplete recovery was treated as complete:\n%s", out)
+			}
+		}
+		if out, err := runCommand(t, arguments...); err != nil && !strings.Contains(out, "already a single-node cluster") {
+			t.Fatalf("run again: %v\n%s", err, out)
+		}
+		reports = append(reports, mustRun(t, "check", "--data-dir", other))
+	}
+	return reports
+}
