@@ -19,7 +19,7 @@ RUN --mount=type=cache,target=/go/cache \
        go build -trimpath -ldflags '-s -w -buildid=' -o /rootfs/trellis ./cmd/trellis
 
 FROM scratch
-# VERSION sets only the label. The binary reports the version in api/server/version.go.
+# VERSION sets only the label. The binary reports the version in internal/buildinfo/buildinfo.go.
 ARG VERSION=dev
 LABEL org.opencontainers.image.title="Trellis" \
       org.opencontainers.image.version="$VERSION" \

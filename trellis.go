@@ -25,10 +25,11 @@ import (
 	"sync"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/buildinfo"
 )
 
 // Version is the version of Trellis, such as "0.2.0".
-const Version = server.Version
+const Version = buildinfo.Version
 
 var (
 	// ErrRemoved reports that the node was removed from its cluster. The node can rejoin only with

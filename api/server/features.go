@@ -31,6 +31,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/roles"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/teams"
+	"github.com/trellisdb/trellis/internal/buildinfo"
 )
 
 // feature holds the routes and the kinds of background tasks that one package declares.
@@ -72,7 +73,7 @@ func (s *Server) features() []feature {
 		{routes: notifications.Routes()},
 		{routes: s.Data.Routes()},
 		{routes: s.diagnostics.routes()},
-		{routes: docsite.Routes(docsite.Config{Files: s.cfg.Docs, Version: Version, Portal: s.cfg.API.Portal})},
+		{routes: docsite.Routes(docsite.Config{Files: s.cfg.Docs, Version: buildinfo.Version, Portal: s.cfg.API.Portal})},
 		{routes: s.functions.Routes(), tasks: s.functions.Tasks()},
 		{routes: s.management.Routes()},
 		{routes: quotas.Routes()},

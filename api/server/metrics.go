@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/common/expfmt"
 
+	"github.com/trellisdb/trellis/internal/buildinfo"
 	"github.com/trellisdb/trellis/storage/metrics"
 )
 
@@ -40,7 +41,7 @@ func (s *Server) renderMetrics() (contentType string, body []byte) {
 
 // collect reports the metrics that belong to no single component.
 func (s *Server) collect(out metrics.Scrape) {
-	out.Gauge("trellis_build_info", "Always 1. The labels identify the running build.", 1, "version", s.cfg.API.Version, "commit", Commit(), "goversion", runtime.Version())
+	out.Gauge("trellis_build_info", "Always 1. The labels identify the running build.", 1, "version", s.cfg.API.Version, "commit", buildinfo.Commit(), "goversion", runtime.Version())
 	paused := 0.0
 	if s.Node.Paused() {
 		paused = 1

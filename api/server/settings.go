@@ -16,6 +16,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/internal/buildinfo"
 	"github.com/trellisdb/trellis/node/reload"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/seal"
@@ -187,7 +188,7 @@ func (c *Config) Resolve(log *slog.Logger) (Config, error) {
 		report("webhooks of every organization can reach services on this machine; use --webhooks-allow-localhost only for development")
 	}
 	r.Traces.Log = log
-	r.Node.Version, r.API.Version, r.Traces.Version = Version, Version, Version
+	r.Node.Version, r.API.Version, r.Traces.Version = buildinfo.Version, buildinfo.Version, buildinfo.Version
 	r.Traces.Node = cmp.Or(c.Node.Name, c.Addr)
 	r.Node.ClusterAdvertise = c.clusterAdvertise()
 	r.Uploads.Dir = filepath.Join(c.Node.Storage.Dir, uploadsName)

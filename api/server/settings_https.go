@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/certificates"
+	"github.com/trellisdb/trellis/internal/buildinfo"
 )
 
 // applyDomains normalizes and validates the settings of automatic certificates, and derives the
@@ -79,7 +80,7 @@ func (c *Config) resolveHTTPS() (err error) {
 		c.Log.Warn("--http-addr serves the API without TLS; do not expose it to the internet", "part", "serve", "address", c.Addr)
 	}
 	h.LocalAddr, c.Addr = c.Addr, h.Addr
-	h.UserAgent = "Trellis/" + Version
+	h.UserAgent = "Trellis/" + buildinfo.Version
 	h.Roots, err = readRoots("--acme-ca", h.CAFile)
 	return err
 }

@@ -18,18 +18,19 @@ const module = "github.com/trellisdb/trellis/"
 // of its nearest directory, so a new package needs no row. A name that ends in "/..." matches a
 // package and all of its subpackages.
 var layers = map[string][]string{
-	"cmd":        {".", "api/...", "node/...", "push/...", "raftfsm/...", "query/...", "index", "storage/..."},
-	".":          {"api/server"},
-	"api/server": {"api/...", "node/...", "push/...", "query/...", "raftfsm/command", "storage/..."},
+	"cmd":        {".", "api/...", "node/...", "push/...", "raftfsm/...", "query/...", "index", "storage/...", "internal/..."},
+	".":          {"api/server", "internal/..."},
+	"api/server": {"api/...", "node/...", "push/...", "query/...", "raftfsm/command", "storage/...", "internal/..."},
 	// Handlers reach the node and the push engine only through interfaces.
 	"api":  {"push/egress", "query/...", "index", "raftfsm/account/...", "raftfsm/command", "raftfsm/readset", "raftfsm/revision", "storage/..."},
 	"push": {"raftfsm/command", "storage/..."},
 	"node": {"raftfsm/...", "query/...", "storage/..."},
 	// The state machine must not use the query planner, because plans may change between releases.
-	"raftfsm": {"query/rule", "query/model", "query/ql", "index", "storage/..."},
-	"query":   {"index", "storage/..."},
-	"index":   {"storage/..."},
-	"storage": {},
+	"raftfsm":  {"query/rule", "query/model", "query/ql", "index", "storage/..."},
+	"query":    {"index", "storage/..."},
+	"index":    {"storage/..."},
+	"storage":  {},
+	"internal": {},
 	// The benchmark harness uses only HTTP and shares no code with the server that it measures.
 	"bench": {},
 	// The examples of generated clients are a separate module.

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	_ "golang.org/x/crypto/x509roots/fallback" // authorities for machines and images that have none
 
-	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/buildinfo"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -63,7 +63,7 @@ func newRoot() *cobra.Command {
 // fullVersion returns the release version together with the source commit, the newest supported
 // protocol version and the Go version.
 func fullVersion() string {
-	return fmt.Sprintf("%s (commit %s, protocol %d, %s)", server.Version, server.Commit(), entity.Protocol, runtime.Version())
+	return fmt.Sprintf("%s (commit %s, protocol %d, %s)", buildinfo.Version, buildinfo.Commit(), entity.Protocol, runtime.Version())
 }
 
 func newVersion() *cobra.Command {

@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/openapi"
-	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/buildinfo"
 )
 
 // maxToolResultBytes is the maximum size of a tool result. It is small because the entire result
@@ -102,7 +102,7 @@ const changeSchema = `{"type": "object", "required": ["operations"], "additional
 // server returns an MCP server that offers the read-only tools. If its argument is true, the server
 // also offers the tool that modifies data.
 func (a *mcpBridge) server(write bool) *mcp.Server {
-	s := mcp.NewServer(&mcp.Implementation{Name: "trellis", Version: server.Version}, &mcp.ServerOptions{Instructions: instructions, Capabilities: &mcp.ServerCapabilities{}})
+	s := mcp.NewServer(&mcp.Implementation{Name: "trellis", Version: buildinfo.Version}, &mcp.ServerOptions{Instructions: instructions, Capabilities: &mcp.ServerCapabilities{}})
 	add := func(name, help, schema string, hints *mcp.ToolAnnotations, run func(ctx context.Context, arguments json.RawMessage) (string, error)) {
 		closed := false
 		hints.OpenWorldHint = &closed

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/buildinfo"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
@@ -167,7 +167,7 @@ func printOrphans(out io.Writer, orphans []raftfsm.Orphan) {
 
 // recoveryConfig returns the configuration for an offline operation on a data directory.
 func recoveryConfig(dir, command string) recovery.Config {
-	cfg := recovery.Config{Storage: storage.DefaultConfig(dir), Version: server.Version}
+	cfg := recovery.Config{Storage: storage.DefaultConfig(dir), Version: buildinfo.Version}
 	cfg.Storage.Log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	cfg.Storage.Halt = func(err error) {
 		fmt.Fprintf(os.Stderr, "trellis: %s: %v\n", command, err)

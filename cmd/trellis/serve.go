@@ -20,6 +20,7 @@ import (
 
 	"github.com/trellisdb/trellis"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/buildinfo"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -178,7 +179,7 @@ func printBanner(ctx context.Context, out io.Writer, cfg serveConfig, s *trellis
 		dir = cfg.Node.Storage.Dir
 	}
 	url := s.URL()
-	text := fmt.Sprintf("Trellis %s is listening on %s (data directory: %s)\n", server.Version, url, dir)
+	text := fmt.Sprintf("Trellis %s is listening on %s (data directory: %s)\n", buildinfo.Version, url, dir)
 	publicURL := url
 	if len(cfg.HTTPS.Domains) > 0 {
 		publicURL = cfg.API.BaseURL

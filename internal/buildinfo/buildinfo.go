@@ -1,4 +1,5 @@
-package server
+// Package buildinfo reports the release and the commit of the running program.
+package buildinfo
 
 import "runtime/debug"
 
