@@ -1,4 +1,4 @@
-# The container image of Trellis: a static binary on an empty base. See docs/operations/install.md.
+# The container image of Trellis: static binaries on an empty base. See docs/operations/install.md.
 
 # The compiler runs on the build machine's platform and cross-compiles, so no emulation is needed.
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
@@ -16,7 +16,7 @@ RUN --mount=type=cache,target=/go/cache \
     && install -d -m 755 /rootfs/usr/share/doc/trellis \
     && .ci/licenses >/rootfs/usr/share/doc/trellis/LICENSES.txt \
     && CGO_ENABLED=0 GOOS=linux GOARCH="$TARGETARCH" \
-       go build -trimpath -ldflags '-s -w -buildid=' -o /rootfs/trellis ./cmd/trellis
+       go build -trimpath -ldflags '-s -w -buildid=' -o /rootfs/ ./cmd/trellis ./cmd/trellis-import
 
 FROM scratch
 # VERSION sets only the label. The binary reports the version in internal/buildinfo/buildinfo.go.

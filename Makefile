@@ -59,6 +59,7 @@ JS_SOURCES = 'api/internal/{portal,docsite}/**/*.{js,ts}' 'api/client/{src,test}
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
+	$(GO) build -trimpath -o trellis-import ./cmd/trellis-import
 
 # Builds the server for the checks that start it. Go links it again only if its source has changed.
 # Tests of the guides add its directory to PATH, so the file must be named trellis.

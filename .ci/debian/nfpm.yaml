@@ -21,6 +21,10 @@ contents:
     expand: true
     dst: /usr/bin/trellis
     file_info: {mode: 0o755}
+  - src: ${CONVERTER}
+    expand: true
+    dst: /usr/bin/trellis-import
+    file_info: {mode: 0o755}
   - src: docs/install/trellis.yaml
     dst: /etc/trellis/trellis.yaml
     type: config

@@ -11,8 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer/importertest"
 )
 
 // TestMigrationGuideCommands runs the commands in docs/guides/migration.md on an export from each
@@ -21,13 +19,13 @@ import (
 func TestMigrationGuideCommands(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	for name, from := range map[string]string{"usergrid-export": "internal/importer/usergrid/testdata/management", "parse-export": "internal/importer/parse/testdata/mongo", "parse-odd": "internal/importer/parse/testdata/odd"} {
+	for name, from := range map[string]string{"usergrid-export": "internal/usergrid/testdata/management", "parse-export": "../trellis-import/internal/parse/testdata/mongo", "parse-odd": "../trellis-import/internal/parse/testdata/odd"} {
 		if err := os.CopyFS(filepath.Join(dir, name), os.DirFS(from)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	importertest.PocketBase(t, filepath.Join(dir, "pb_data"), "internal/importer/pocketbase/testdata/data.sql")
-	importertest.PocketBase(t, filepath.Join(dir, "pb_odd"), "internal/importer/pocketbase/testdata/odd.sql")
+	createPocketBase(t, filepath.Join(dir, "pb_data"), "../trellis-import/internal/pocketbase/testdata/data.sql")
+	createPocketBase(t, filepath.Join(dir, "pb_odd"), "../trellis-import/internal/pocketbase/testdata/odd.sql")
 	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
 	request := func(method, path, body string) (int, string) {
 		t.Helper()

@@ -15,10 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer/parse"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer/pocketbase"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer/usergrid"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/usergrid"
 	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -51,6 +49,9 @@ Use --from to import from another system:
   usergrid     exports written by Apache Usergrid servers or tools
   pocketbase   a PocketBase data directory or backup
   parse        Parse classes from the dashboard, REST API, mongoexport or mongodump
+
+The last two require the program trellis-import of the same version, next to
+trellis or in PATH. To import a file that you wrote with that program, omit --from.
 
 See docs/guides/migration.md for the data that is and is not imported. Before it sends
 any data, the command sets row-level rules that grant no more access than the
@@ -126,7 +127,11 @@ func (im *importCommand) run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, files.Close()) }()
-	if im.from == "trellis" {
+	isConversion := im.from == "trellis" && slices.ContainsFunc(files.List, importer.IsConversion)
+	if isConversion && len(files.List) > 1 {
+		return errors.New("the output of trellis-import must be the only file of an import")
+	}
+	if im.from == "trellis" && !isConversion {
 		// Verify all files before sending any data, so that a corrupt file is not partially
 		// imported.
 		e, err := readExports(files.List)
@@ -159,13 +164,13 @@ func (im *importCommand) run(ctx context.Context, args []string) (err error) {
 		im.progress.add(lines)
 		return ctx.Err()
 	}
-	switch im.from {
-	case "usergrid":
+	switch {
+	case isConversion:
+		err = im.loadConversion(files.List[0], spool)
+	case im.from == "usergrid":
 		err = usergrid.Read(files.List, usergrid.Options{App: im.app, Salt: im.salt}, spool)
-	case "pocketbase":
-		err = pocketbase.Read(files.List, im.users, spool)
-	case "parse":
-		err = parse.Read(files.List, spool)
+	default:
+		err = im.convert(ctx, args, spool)
 	}
 	im.progress.clear()
 	if err != nil {

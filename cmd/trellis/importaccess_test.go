@@ -12,8 +12,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer/importertest"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
 )
 
 func writeFiles(t *testing.T, dir string, files map[string]string) {
@@ -58,6 +57,7 @@ func TestImportExposesNoData(t *testing.T) {
 	}
 
 	t.Run("PocketBase", func(t *testing.T) {
+		useConverter(t)
 		var archive, compressed bytes.Buffer
 		z, gz := zip.NewWriter(&archive), gzip.NewWriter(&compressed)
 		_, err := z.Create("data.db")
@@ -65,7 +65,7 @@ func TestImportExposesNoData(t *testing.T) {
 			t.Fatal(err)
 		}
 		dir := t.TempDir()
-		importertest.PocketBase(t, dir, "internal/importer/pocketbase/testdata/access.sql")
+		createPocketBase(t, dir, "../trellis-import/internal/pocketbase/testdata/access.sql")
 		uploads := map[string]string{"offer.docx": archive.String(), "log.gz": compressed.String(), "data.db": "an upload"}
 		writeFiles(t, filepath.Join(dir, "storage/d/d1"), uploads)
 		writeFiles(t, dir, map[string]string{"storage/d/d1/contract.pdf": "s3cret", "backups/old.zip": archive.String()})
@@ -127,6 +127,7 @@ func TestImportExposesNoData(t *testing.T) {
 	})
 
 	t.Run("Parse", func(t *testing.T) {
+		useConverter(t)
 		dir := t.TempDir()
 		const public = `"find":{"*":true},"get":{"*":true}`
 		writeFiles(t, dir, map[string]string{
@@ -153,6 +154,7 @@ func TestImportExposesNoData(t *testing.T) {
 	})
 
 	t.Run("Parse ACLs", func(t *testing.T) {
+		useConverter(t)
 		const hash = `"_hashed_password":"$2b$10$YllbNAPTwBtBwukGAWh2du3W7hwTb0x0A3cGcqAu/9lMmsXvfnDHq"`
 		dir := t.TempDir()
 		writeFiles(t, dir, map[string]string{
@@ -207,6 +209,7 @@ func TestImportExposesNoData(t *testing.T) {
 	})
 
 	t.Run("existing collections", func(t *testing.T) {
+		useConverter(t)
 		// source creates a PocketBase directory with one record, which has a file.
 		source := func(collection, id, rule string) string {
 			dir, scripts := t.TempDir(), t.TempDir()
@@ -214,7 +217,7 @@ func TestImportExposesNoData(t *testing.T) {
 				INSERT INTO _collections VALUES ('c', '%[1]s', %[3]s, %[3]s, '[{"name":"file","type":"file"},{"name":"Slug","type":"text","unique":true},
 					{"name":"parent","type":"relation","collectionId":"c","cascadeDelete":true}]');
 				CREATE TABLE %[1]s (id, file, Slug, parent); INSERT INTO %[1]s VALUES ('%[2]s', 'a.txt', '%[2]s', '');`, collection, id, rule)})
-			importertest.PocketBase(t, dir, filepath.Join(scripts, "data.sql"))
+			createPocketBase(t, dir, filepath.Join(scripts, "data.sql"))
 			writeFiles(t, dir, map[string]string{"storage/c/" + id + "/a.txt": id})
 			return dir
 		}
@@ -272,6 +275,7 @@ func TestImportExposesNoData(t *testing.T) {
 // TestImportKeepsValues verifies that values survive which the server changes or drops in an
 // ordinary write, and that the command fails for input that it does not understand.
 func TestImportKeepsValues(t *testing.T) {
+	useConverter(t)
 	s := apitest.Start(t)
 	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", apitest.SuperuserPassword)
 	w := &apitest.World{T: t, Server: s}

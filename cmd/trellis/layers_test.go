@@ -5,6 +5,7 @@ import (
 	"go/build"
 	"go/parser"
 	"go/token"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
@@ -18,9 +19,11 @@ const module = "github.com/trellisdb/trellis/"
 // of its nearest directory, so a new package needs no row. A name that ends in "/..." matches a
 // package and all of its subpackages.
 var layers = map[string][]string{
-	"cmd":        {".", "api/...", "node/...", "push/...", "raftfsm/...", "query/...", "index", "storage/...", "internal/..."},
-	".":          {"api/server", "internal/..."},
-	"api/server": {"api/...", "node/...", "push/...", "query/...", "raftfsm/command", "storage/...", "internal/..."},
+	"cmd/trellis-import": {"cmd/internal/...", "api/schema", "storage/...", "internal/..."},
+	"cmd/internal":       {"api/schema", "storage/...", "internal/..."},
+	"cmd/trellis":        {".", "cmd/internal/...", "api/...", "node/...", "push/...", "raftfsm/...", "query/...", "index", "storage/...", "internal/..."},
+	".":                  {"api/server", "internal/..."},
+	"api/server":         {"api/...", "node/...", "push/...", "query/...", "raftfsm/command", "storage/...", "internal/..."},
 	// Handlers reach the node and the push engine only through interfaces.
 	"api":  {"push/egress", "query/...", "index", "raftfsm/account/...", "raftfsm/command", "raftfsm/readset", "raftfsm/revision", "storage/..."},
 	"push": {"raftfsm/command", "storage/..."},
@@ -71,8 +74,9 @@ var libraryUsers = map[string][]string{
 	"github.com/yuin/goldmark":        {"api/internal/docsite"},
 	"golang.org/x/image":              {"api/internal/thumbnail"},
 	"github.com/gabriel-vasile":       {"api/internal/assets"},
-	"go.mongodb.org/mongo-driver":     {"cmd/trellis/internal/importer/parse"},
-	"modernc.org/sqlite":              {"cmd/trellis/internal/importer/pocketbase", "cmd/trellis/internal/importer/importertest"},
+	"go.mongodb.org/mongo-driver":     {"cmd/trellis-import/internal/parse"},
+	"modernc.org/sqlite":              {"cmd/trellis-import/internal/pocketbase"},
+	"github.com/ganigeorgiev/fexpr":   {"cmd/trellis-import/internal/pocketbase"},
 }
 
 // pkg describes a package in this module.
@@ -168,6 +172,24 @@ func TestLayers(t *testing.T) {
 	}
 }
 
+// TestLayersKeepConvertersOutOfServer verifies that neither trellis nor its test binary depends on
+// a library that only trellis-import needs, even through another library.
+func TestLayersKeepConvertersOutOfServer(t *testing.T) {
+	var stderr strings.Builder
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-test", ".")
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, &stderr)
+	}
+	forbidden := []string{module + "cmd/trellis-import/...", "modernc.org/...", "go.mongodb.org/...", "github.com/ganigeorgiev/fexpr/..."}
+	for _, name := range strings.Fields(string(out)) {
+		if matches(forbidden, name) {
+			t.Errorf("cmd/trellis or its tests depend on %s", name)
+		}
+	}
+}
+
 // TestLayersRejectForbiddenImports verifies that the import check used by TestLayers reports
 // forbidden imports.
 func TestLayersRejectForbiddenImports(t *testing.T) {
@@ -179,8 +201,11 @@ func TestLayersRejectForbiddenImports(t *testing.T) {
 		{name: "query", imports: []string{module + "raftfsm"}},
 		{name: "raftfsm", imports: []string{module + "query"}},
 		{name: "api", imports: []string{module + "node"}},
-		{name: "api/server", imports: []string{module + "cmd/trellis/internal/importer"}},
+		{name: "api/server", imports: []string{module + "cmd/internal/importer"}},
 		{name: "api/server", imports: []string{strings.TrimSuffix(module, "/")}},
+		{name: "cmd/trellis", imports: []string{module + "cmd/trellis-import/internal/parse"}},
+		{name: "cmd/trellis-import", imports: []string{module + "api/server"}},
+		{name: "cmd/internal/importer", imports: []string{"modernc.org/sqlite"}},
 		{name: "node", imports: []string{module + "api/internal/wire"}},
 		{name: "bench", imports: []string{module + "storage/entity"}},
 		{name: "storage", imports: []string{module + "storage/storagetest"}},

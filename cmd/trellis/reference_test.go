@@ -20,6 +20,7 @@ const generatedNotice = `<!-- Generated from the code by "make reference". Do no
 func TestCommandReferenceIsCurrent(t *testing.T) {
 	var page strings.Builder
 	fmt.Fprintf(&page, "# Command line\n\n%s\n\n`trellis COMMAND --help` prints the same text.\n", generatedNotice)
+	page.WriteString("\nThe separate program `trellis-import` is described in the [migration guide](../guides/migration.md#convert-without-importing).\n")
 	var describe func(*cobra.Command)
 	describe = func(c *cobra.Command) {
 		text := c.Long

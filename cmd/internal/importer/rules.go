@@ -70,10 +70,10 @@ type Settings struct {
 // Restriction holds the settings that protect a collection. They must be set before any data is
 // imported into it.
 type Restriction struct {
-	Collection string
-	Rules      Rules
-	Model      *schema.Model
-	Reasons    []string
+	Collection string        `json:"collection"`
+	Rules      Rules         `json:"rules"`
+	Model      *schema.Model `json:"model,omitempty"`
+	Reasons    []string      `json:"reasons,omitempty"`
 }
 
 // Settings returns the body of the request that updates the collection's settings. Properties that
@@ -232,10 +232,11 @@ func (s *Spool) OwnerModeReason() string {
 
 // IsRole reports whether the line creates a role.
 func IsRole(l *transfer.Line) bool {
-	if l.Kind != transfer.KindEntity {
-		return false
-	}
-	t, err := schema.Of(l.Entity.Collection)
+	return l.Kind == transfer.KindEntity && holdsRoles(l.Entity.Collection)
+}
+
+func holdsRoles(collection string) bool {
+	t, err := schema.Of(collection)
 	return err == nil && t.Grantee == schema.Role
 }
 

@@ -18,9 +18,9 @@ import (
 
 // Location identifies a position in the input of an import.
 type Location struct {
-	File string
-	Line uint64 // line number, or 0 if not applicable
-	Name string // record name, for input that has no lines
+	File string `json:"file"`
+	Line uint64 `json:"line,omitempty"` // line number, or 0 if not applicable
+	Name string `json:"name,omitempty"` // record name, for input that has no lines
 }
 
 // String formats the location for use in error messages.
@@ -49,7 +49,7 @@ type Rejection struct {
 // input order, because connections are listed newest first by default.
 type Spool struct {
 	// OnProgress, if not nil, is called periodically with the number of lines added since the
-	// previous call. If it returns an error, [Spool.Add] returns that error.
+	// previous call. If it returns an error, [Spool.Add] or [Spool.Load] returns that error.
 	OnProgress func(lines uint64) error
 	added      uint64 // lines added since the last OnProgress call
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/transfer"
 )

@@ -3,13 +3,15 @@
 package importertest
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -67,6 +69,38 @@ func Dump(t *testing.T, path string, read func([]importer.File, *importer.Spool)
 		fmt.Fprintln(&b, "owner mode:", reason)
 	}
 	return b.String()
+}
+
+// DumpConverted is like [Dump] for an importer that runs in trellis-import. It passes the result
+// through a conversion, and verifies that this preserves the settings of the collections.
+func DumpConverted(t *testing.T, path string, read func([]importer.File, *importer.Spool) error) string {
+	t.Helper()
+	settings := func(s *importer.Spool) string {
+		var all []map[string]any
+		for _, r := range s.Restrictions() {
+			all = append(all, r.Settings(&schema.Model{}))
+		}
+		return fmt.Sprintf("%s, %d passwords", transfer.MustMarshal(all), s.Passwords())
+	}
+	return Dump(t, path, func(files []importer.File, to *importer.Spool) error {
+		var conversion bytes.Buffer
+		var want string
+		err := importer.Convert(t.Context(), &conversion, "test", func(s *importer.Spool) error {
+			err := read(files, s)
+			want = settings(s)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if _, err := to.Load(&conversion); err != nil {
+			t.Fatal(err)
+		}
+		if got := settings(to); got != want {
+			t.Errorf("the conversion changed the settings:\n%s\nwant:\n%s", got, want)
+		}
+		return nil
+	})
 }
 
 func mustClose(t *testing.T, c io.Closer) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
 )
 
 // These properties hold an object's ACL in a form that row-level rules can evaluate.

@@ -16,7 +16,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 

@@ -15,16 +15,16 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"golang.org/x/text/encoding/unicode"
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer/importertest"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer/parse"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer/importertest"
+	"github.com/trellisdb/trellis/cmd/trellis-import/internal/parse"
 )
 
 // TestClasses reads the Parse exports in testdata and compares the converted lines with the
 // expected output.
 func TestClasses(t *testing.T) {
 	datadriven.RunTest(t, "testdata/classes", func(t *testing.T, d *datadriven.TestData) string {
-		return strings.ReplaceAll(importertest.Dump(t, filepath.Join("testdata", d.Cmd), parse.Read), "testdata/", "")
+		return strings.ReplaceAll(importertest.DumpConverted(t, filepath.Join("testdata", d.Cmd), parse.Read), "testdata/", "")
 	})
 }
 
@@ -78,7 +78,7 @@ func TestFormatsAreEquivalent(t *testing.T) {
 				`{"files_id":`+fileID+`,"n":0,"data":{"$binary":{"base64":"aGVs","subType":"00"}}}`),
 		},
 	} {
-		got := importertest.Dump(t, "parse_test.go", func(_ []importer.File, to *importer.Spool) error {
+		got := importertest.DumpConverted(t, "parse_test.go", func(_ []importer.File, to *importer.Spool) error {
 			var list []importer.File
 			for name, content := range files {
 				list = append(list, memoryFile(name, content))
@@ -96,7 +96,7 @@ func FuzzRead(f *testing.F) {
 	f.Add([]byte(`{"_id":"A","p":"geopoint","_metadata":{"class_permissions":{"get":{"role:r":true},"protectedFields":{"*":["p"]}}}}`),
 		[]byte(`{"results":[{"_id":"1","name":"r","p":[1,2],"_p_q":"A$1","_rperm":["role:r"],"owningId":"1","relatedId":"1"}]}`), toBSON(f, `{"_id":"1","d":{"$date":"2024-02-03T10:00:00Z"}}`))
 	f.Fuzz(func(t *testing.T, schema, objects, dump []byte) {
-		importertest.Dump(t, "parse_test.go", func(_ []importer.File, to *importer.Spool) error {
+		importertest.DumpConverted(t, "parse_test.go", func(_ []importer.File, to *importer.Spool) error {
 			files := []importer.File{memoryFile("_SCHEMA.json", schema), memoryFile("B.bson", dump)}
 			for _, name := range []string{"A", "_User", "_Role", "_Installation", "_Join:roles:_Role", "fs.files"} {
 				files = append(files, memoryFile(name+".json", objects))
@@ -110,7 +110,7 @@ func FuzzRead(f *testing.F) {
 // input never disappear silently.
 func TestMissingObjectsAreReported(t *testing.T) {
 	const gone = `{"__type":"Pointer","className":"Gone","objectId":"x"}`
-	got := importertest.Dump(t, "parse_test.go", func(_ []importer.File, to *importer.Spool) error {
+	got := importertest.DumpConverted(t, "parse_test.go", func(_ []importer.File, to *importer.Spool) error {
 		return parse.Read([]importer.File{
 			memoryFile("_SCHEMA.json", []byte(`{"_id":"Post"} {"_id":"Invoice"} {"_id":"Empty"} {"_id":"_Session"}`)),
 			memoryFile("Empty.json", nil),

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
 )
 
 // readSchema reads the column types and class-level permissions. It accepts the documents of the

@@ -8,7 +8,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/ganigeorgiev/fexpr"
 
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 

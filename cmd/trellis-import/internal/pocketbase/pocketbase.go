@@ -18,7 +18,7 @@ import (
 
 	_ "modernc.org/sqlite" // reads the database
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
 )
 
 // Read converts a PocketBase database and its files and adds the result to a spool. The records of

@@ -8,9 +8,10 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer/importertest"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer/pocketbase"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer/importertest"
+	"github.com/trellisdb/trellis/cmd/trellis-import/internal/pocketbase"
+	"github.com/trellisdb/trellis/cmd/trellis-import/internal/pocketbasetest"
 )
 
 // TestDataDirectory builds PocketBase data directories from the files in testdata, and compares the
@@ -22,8 +23,10 @@ func TestDataDirectory(t *testing.T) {
 			d.ScanArgs(t, "of", &statements)
 		}
 		dir := t.TempDir()
-		importertest.PocketBase(t, dir, "testdata/"+statements+".sql")
-		return strings.ReplaceAll(importertest.Dump(t, dir, func(files []importer.File, to *importer.Spool) error {
+		if err := pocketbasetest.Create(dir, "testdata/"+statements+".sql"); err != nil {
+			t.Fatal(err)
+		}
+		return strings.ReplaceAll(importertest.DumpConverted(t, dir, func(files []importer.File, to *importer.Spool) error {
 			return pocketbase.Read(files, strings.TrimSpace(d.Input), to)
 		}), dir, "pb_data")
 	})
@@ -42,8 +45,10 @@ func TestSignUpRequiresPasswordSignIn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		importertest.PocketBase(t, dir, statements)
-		got := importertest.Dump(t, dir, func(files []importer.File, to *importer.Spool) error { return pocketbase.Read(files, "", to) })
+		if err := pocketbasetest.Create(dir, statements); err != nil {
+			t.Fatal(err)
+		}
+		got := importertest.DumpConverted(t, dir, func(files []importer.File, to *importer.Spool) error { return pocketbase.Read(files, "", to) })
 		if strings.Contains(got, "create: true") != allowed || strings.Contains(got, "sign-up is disabled") == allowed {
 			t.Errorf("%s:\n%s", options, got)
 		}

@@ -1,35 +1,33 @@
-package importertest
+// Package pocketbasetest creates PocketBase data directories for tests.
+package pocketbasetest
 
 import (
 	"database/sql"
+	"errors"
 	"os"
 	"path/filepath"
-	"testing"
 
 	_ "modernc.org/sqlite" // registers the SQLite driver
 )
 
-// PocketBase creates a PocketBase data directory in dir by running the SQL statements in the given
+// Create creates a PocketBase data directory in dir by running the SQL statements in the given
 // file. It also creates an uploaded file for one of the records.
-func PocketBase(t *testing.T, dir, statements string) {
-	t.Helper()
+func Create(dir, statements string) error {
 	text, err := os.ReadFile(statements)
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	record := filepath.Join(dir, "storage", "pbc_1125843985", "postpostpost001")
 	if err := os.MkdirAll(record, 0o700); err != nil {
-		t.Fatal(err)
+		return err
 	}
 	if err := os.WriteFile(filepath.Join(record, "one_bfnfs21pyy.txt"), []byte("hello\n"), 0o600); err != nil {
-		t.Fatal(err)
+		return err
 	}
 	db, err := sql.Open("sqlite", filepath.Join(dir, "data.db"))
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
-	defer mustClose(t, db)
-	if _, err := db.Exec(string(text)); err != nil {
-		t.Fatal(err)
-	}
+	_, err = db.Exec(string(text))
+	return errors.Join(err, db.Close())
 }

@@ -21,7 +21,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"

@@ -9,9 +9,9 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer/importertest"
-	"github.com/trellisdb/trellis/cmd/trellis/internal/importer/usergrid"
+	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/cmd/internal/importer/importertest"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/usergrid"
 )
 
 // TestExportFormats reads the output of each Usergrid server and tool from testdata, and compares
