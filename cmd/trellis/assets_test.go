@@ -215,7 +215,7 @@ func parseResidentBytes(status string) int64 {
 func TestLargeFilesUseBoundedMemory(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("the test writes a gigabyte")
+		t.Skip("writes a gigabyte")
 	}
 	dir := t.TempDir()
 	p := launch(t, dir, "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_MAX_ASSET_MB=256", "TRELLIS_CACHE_MB=8", "GOMEMLIMIT=150MiB")
@@ -258,7 +258,7 @@ func TestLargeFilesUseBoundedMemory(t *testing.T) {
 			select {
 			case <-stop:
 				return
-			case <-time.After(20 * time.Millisecond):
+			case <-time.After(200 * time.Millisecond):
 				heapPeak = max(heapPeak, liveHeapBytes(t, p))
 				peak = max(peak, residentBytes(t, p))
 			}

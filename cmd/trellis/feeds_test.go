@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -26,7 +27,8 @@ func TestFanOutSurvivesLeaderKills(t *testing.T) {
 		return respBody
 	}
 	ok("org", "POST", "/management/orgs", `{"organization":"acme","username":"dana","email":"dana@example.org","password":"s3same"}`)
-	const fans, posts, each = 300, 6, 40
+	const fans, each = 300, 40
+	posts := testscale.Pick(1, 6)
 	users := []string{`{"username":"star"}`}
 	for i := range fans {
 		users = append(users, fmt.Sprintf(`{"username":"fan%d"}`, i))

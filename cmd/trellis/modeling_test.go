@@ -15,9 +15,10 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/storage/testscale"
 )
 
-var modelEntities = flag.Int("model.entities", 20_000, "number of entities that TestDataModelSurvivesLeaderKills indexes and deletes")
+var modelEntities = flag.Int("model.entities", testscale.Pick(5_000, 20_000), "number of entities that TestDataModelSurvivesLeaderKills indexes and deletes")
 
 // TestDataModelSurvivesLeaderKills kills the leader while it builds a unique key and while it runs
 // a cascade. Meanwhile, 64 clients create numbered entities through all nodes.

@@ -16,16 +16,17 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestLostDiskThenLostLeader wipes a node's disk while clients write, and restarts the node. As
 // soon as the cluster reports that a partition can tolerate another failure, the test kills that
-// partition's leader. The two remaining nodes must continue to serve requests. The scenario runs
-// twice, or 2*n times if the TEST_ROUNDS environment variable is set to n.
+// partition's leader. The two remaining nodes must continue to serve requests. The environment
+// variable TEST_ROUNDS multiplies the number of repetitions.
 func TestLostDiskThenLostLeader(t *testing.T) {
 	t.Parallel()
-	rounds := 2
+	rounds := testscale.Pick(1, 2)
 	if more, err := strconv.Atoi(os.Getenv("TEST_ROUNDS")); err == nil {
 		rounds *= more
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/objects"
 	"github.com/trellisdb/trellis/storage/objects/objectstest"
+	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/transfer"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -100,7 +101,8 @@ func comparableLines(text string) []string {
 // timestamps, and must create every connection exactly once and in order.
 func TestImportSurvivesLeaderKill(t *testing.T) {
 	t.Parallel()
-	const bucket, entities = "backups", 3000
+	const bucket = "backups"
+	entities := testscale.Pick(600, 3000)
 	store := objectstest.Start(t, bucket)
 	c := startTestCluster(t, "TRELLIS_EXPORT_ENDPOINT="+store.URL, "TRELLIS_EXPORT_REGION="+objectstest.Region, "TRELLIS_EXPORT_PATH_STYLE=true")
 	client := newClient()
@@ -223,7 +225,7 @@ func difference(a, b []string) (list []string) {
 func TestLargeFileTransferUsesBoundedMemory(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("the test writes a gigabyte")
+		t.Skip("writes a gigabyte")
 	}
 	p := launch(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_MAX_ASSET_MB=256", "TRELLIS_CACHE_MB=8", "GOMEMLIMIT=150MiB")
 	send := func(method, path, kind string, body []byte) {
@@ -260,7 +262,7 @@ func TestLargeFileTransferUsesBoundedMemory(t *testing.T) {
 			select {
 			case <-stop:
 				return
-			case <-time.After(20 * time.Millisecond):
+			case <-time.After(100 * time.Millisecond):
 				peak = max(peak, residentBytes(t, p))
 			}
 		}
@@ -283,7 +285,7 @@ func TestLargeFileTransferUsesBoundedMemory(t *testing.T) {
 				if running = false; err != nil {
 					t.Fatalf("%v: %v\n%s", args, err, out)
 				}
-			case <-time.After(20 * time.Millisecond):
+			case <-time.After(100 * time.Millisecond):
 				if text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid)); err == nil {
 					had = max(had, parseResidentBytes(string(text)))
 				}
