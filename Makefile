@@ -33,10 +33,10 @@ SHORT_BROWSER = TestBrowser$$ TestBrowserPortalSuggestsRelations TestBrowserSign
 # Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
 HEAVY = TestAmplification$$ TestLargeStoredData$$
 
-REST = ./api/internal/resttest
+REST = ./api/internal/resttest/...
 # Packages with their own goroutines or locks.
 RACE_API = accounts/throttle accounts/pages/challenge assets audit changes counters/requests \
-	directory fairshare functions/... resttest tracing transfer webhooks wire
+	directory fairshare functions/... resttest/... tracing transfer webhooks wire
 RACE_BENCH = client history load mesh workload
 RACE ?= . ./storage ./raftfsm/raftlog ./node/... ./api ./api/schema ./push/... \
 	$(addprefix ./api/internal/,$(RACE_API)) $(addprefix ./bench/internal/,$(RACE_BENCH))
@@ -140,7 +140,7 @@ proxies:
 # Requires Chromium or Chrome, and npm.
 browser: api/client/node_modules
 	$(GO) test -tags browser -vet=off -count 1 -timeout 45m $(if $(SHORT),$(call short_run,$(SHORT_BROWSER)),-run Browser) \
-		./api/internal/accounts/pages $(REST) $(if $(SHORT),,./cmd/trellis)
+		./api/internal/accounts/pages ./api/internal/resttest/browser $(if $(SHORT),,./cmd/trellis)
 
 # Rebuilds the committed JavaScript client that the server embeds. Requires Node.js and npm.
 client: api/client/node_modules

@@ -1,4 +1,4 @@
-// Tests how tabs share live queries, in a simulated browser. Package resttest uses Chromium.
+// Tests how tabs share live queries, in a simulated browser. resttest/browser uses Chromium.
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { FakeBrowser } from './fakebrowser.js'

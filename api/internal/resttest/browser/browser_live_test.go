@@ -1,6 +1,6 @@
 //go:build browser
 
-package resttest_test
+package browser_test
 
 import (
 	"fmt"
@@ -33,7 +33,7 @@ func TestEventSourceInBrowser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	doc, err := os.ReadFile("../../../docs/guides/realtime.md")
+	doc, err := os.ReadFile("../../../../docs/guides/realtime.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 //go:build browser
 
-package resttest_test
+package browser_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -66,13 +67,13 @@ func TestBrowserPortalAccess(t *testing.T) {
 
 	v.fill("[type=number][name=user]", "1")
 	v.do(chromedp.Click(chromedp.Search(`//h2[.="Rate limits"]/following::button[.="Save"]`)))
-	rateClient{admin}.waitUntilLimited("user", bo.Token)
+	resttest.RateClient{Rest: admin}.WaitUntilLimited("user", bo.Token)
 	waittest.Until(t, "the limit is removed", func() bool {
 		// Fill in the field on every attempt, because the page may still be loading and can
 		// overwrite the value.
 		v.fill("[type=number][name=user]", "0")
 		v.do(chromedp.Click(chromedp.Search(`//h2[.="Rate limits"]/following::button[.="Save"]`)))
-		_, header, _ := rateClient{admin}.get(bo.Token)
+		_, header, _ := resttest.RateClient{Rest: admin}.Get(bo.Token)
 		return header.Get("RateLimit-Policy") == ""
 	})
 

@@ -1,6 +1,6 @@
 //go:build browser
 
-package resttest_test
+package browser_test
 
 import (
 	"encoding/json"
@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -28,7 +29,7 @@ func TestBrowserPortalCluster(t *testing.T) {
 	}
 	(&apitest.Rest{T: t, Server: org, Token: org.Admin}).OK("POST", "/items", `{"name":"tea"}`)
 	first := &apitest.Rest{T: t, Server: cluster.Servers[0]}
-	super := superToken(first)
+	super := resttest.SuperToken(first)
 	// state returns a node's state as reported by the API.
 	state := func(name string) string {
 		t.Helper()
@@ -61,7 +62,7 @@ func TestBrowserPortalCluster(t *testing.T) {
 	v.see(`//h3[.="Scheduled backups are disabled"]`)
 	v.click("Download backup")
 	restored := restore(t, v.waitForDownload(dir+"/trellis-*.tar"))
-	if a, err := restored.Do("GET", org.App+"/items", superToken(&apitest.Rest{T: t, Server: restored}), ""); err != nil || !strings.Contains(a.Body, `"name":"tea"`) {
+	if a, err := restored.Do("GET", org.App+"/items", resttest.SuperToken(&apitest.Rest{T: t, Server: restored}), ""); err != nil || !strings.Contains(a.Body, `"name":"tea"`) {
 		t.Errorf("backup is missing the stored data: %v %s", err, a.Body)
 	}
 
@@ -106,7 +107,7 @@ func TestBrowserPortalCluster(t *testing.T) {
 }
 
 func TestBrowserPortalMoves(t *testing.T) {
-	w := apitest.NewWorldWith(t, apitest.Options{Config: suspendFirstMove})
+	w := apitest.NewWorldWith(t, apitest.Options{Config: resttest.SuspendFirstMove})
 	v := visit(t, w.URL)
 	v.signIn(apitest.SuperuserName, apitest.SuperuserPassword)
 	v.open("#cluster")
@@ -162,8 +163,8 @@ func restore(t *testing.T, file string) *apitest.Server {
 }
 
 func TestBrowserPortalClusterShowsFailedReplica(t *testing.T) {
-	w := apitest.NewWorldWith(t, apitest.Options{Config: panicOnPoisons})
-	w.Request(call{Method: "POST", Path: "/acme/sandbox/poisons", Body: object{"n": 1}})
+	w := apitest.NewWorldWith(t, apitest.Options{Config: resttest.PanicOnPoisons})
+	w.Request(apitest.Call{Method: "POST", Path: "/acme/sandbox/poisons", Body: apitest.Object{"n": 1}})
 	v := visit(t, w.URL)
 	v.signIn(apitest.SuperuserName, apitest.SuperuserPassword)
 	v.open("#cluster")

@@ -1,8 +1,10 @@
 //go:build browser
 
-package resttest_test
+package browser_test
 
-import "testing"
+import (
+	"testing"
+)
 
 // TestBrowserPortalHostileData opens entities whose names and values have a special meaning in
 // JavaScript or in a URL.

@@ -1,6 +1,6 @@
 //go:build browser
 
-package resttest_test
+package browser_test
 
 import (
 	"testing"

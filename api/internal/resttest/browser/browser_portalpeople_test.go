@@ -1,6 +1,6 @@
 //go:build browser
 
-package resttest_test
+package browser_test
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // TestBrowserPortalOtherPort opens a page from a second server that runs on the portal's host but
@@ -30,7 +31,7 @@ func TestBrowserPortalOtherPort(t *testing.T) {
 		t.Errorf("with the cookie %q as a token: %v %s", stolen, err, a.Body)
 	}
 	got := v.run(fmt.Sprintf(`Promise.all([{}, {mode: "no-cors"}, {headers: {"X-Portal-Key": %q}}].map(how =>
-		fetch(%q, {method: "POST", body: '{"name":"forged"}', credentials: "include", ...how}).then(answer => answer.status, () => 0)))`, portalKey, s.URL+"/portal/api"+s.App+"/items"))
+		fetch(%q, {method: "POST", body: '{"name":"forged"}', credentials: "include", ...how}).then(answer => answer.status, () => 0)))`, resttest.PortalKey, s.URL+"/portal/api"+s.App+"/items"))
 	if made := apitest.Names((&apitest.Rest{T: t, Server: s}).OK("GET", "/items", "")); got != "0,0,0" || made != "" {
 		t.Errorf("cross-origin page read statuses %s and created %q, want all requests blocked", got, made)
 	}

@@ -1,6 +1,6 @@
 //go:build browser
 
-package resttest_test
+package browser_test
 
 import (
 	"crypto/ecdsa"
@@ -21,6 +21,7 @@ import (
 	"github.com/pquerna/otp/totp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 const shopSettings = "/management/orgs/acme/apps/shop"
@@ -39,7 +40,7 @@ func TestBrowserAuthenticationSurvivesLeaderFailure(t *testing.T) {
 	}})
 	c.asOwner("POST", "/acme/shop/roles/guest/permissions", apitest.Object{"permission": "get:/auth/*"})
 	c.asOwner("PUT", shopSettings+"/branding", apitest.Object{"displayName": "Corner Shop", "returnUrl": c.frontEnd + "/welcome"})
-	c.asOwner("POST", shopSettings+"/sia-provider?provider_key=work", apitest.Object{"issuer": work.URL, "client_ids": work.client, "client_secret": work.secret, "button": "Work"})
+	c.asOwner("POST", shopSettings+"/sia-provider?provider_key=work", apitest.Object{"issuer": work.URL, "client_ids": work.ClientID, "client_secret": work.ClientSecret, "button": "Work"})
 	c.asOwner("POST", shopSettings+"/sia-provider?provider_key=apple", startPostingApple(t))
 
 	// A flow runs its steps before the failure, and returns a function that runs the remaining steps.
@@ -83,9 +84,9 @@ func TestBrowserAuthenticationSurvivesLeaderFailure(t *testing.T) {
 }
 
 // startConsentingProvider starts a provider that waits for the user to click Allow.
-func startConsentingProvider(t *testing.T) *fakeProvider {
+func startConsentingProvider(t *testing.T) *resttest.FakeProvider {
 	t.Helper()
-	provider := startFakeProvider(t)
+	provider := resttest.StartFakeProvider(t)
 	mux := http.NewServeMux()
 	mux.Handle("/", provider.Config.Handler)
 	mux.HandleFunc("GET /authorize", func(w http.ResponseWriter, _ *http.Request) {
@@ -107,7 +108,7 @@ func startPostingApple(t *testing.T) apitest.Object {
 	if err != nil {
 		t.Fatal(err)
 	}
-	apple := startFakeApple(t, key)
+	apple := resttest.StartFakeApple(t, key)
 	mux := http.NewServeMux()
 	mux.Handle("/", apple.Config.Handler)
 	mux.HandleFunc("GET /auth/authorize", func(w http.ResponseWriter, r *http.Request) {
@@ -296,13 +297,13 @@ func emailCodeFlow(p *tab) func() {
 }
 
 // allowAs approves the request on the provider's page as the user with the given address.
-func (p *tab) allowAs(provider *fakeProvider, email string) {
+func (p *tab) allowAs(provider *resttest.FakeProvider, email string) {
 	p.T.Helper()
-	provider.set(func() { provider.mu.claims = map[string]any{"sub": email, "email": email} })
+	provider.Set(func() { provider.Mu.Claims = map[string]any{"sub": email, "email": email} })
 	p.click("Allow")
 }
 
-func providerJoinFlow(p *tab, work *fakeProvider) func() {
+func providerJoinFlow(p *tab, work *resttest.FakeProvider) func() {
 	p.asOwner("PUT", "/acme/shop/users/"+p.addUser("shop", "joy"), apitest.Object{"proven": true})
 	p.openSignIn("shop")
 	p.click("Sign in with Work")
@@ -325,7 +326,7 @@ func providerJoinFlow(p *tab, work *fakeProvider) func() {
 	}
 }
 
-func linkFlow(p *tab, work *fakeProvider) func() {
+func linkFlow(p *tab, work *resttest.FakeProvider) func() {
 	p.eval("shop.signIn(%q, %q)", p.addUser("shop", "lin"), apitest.Password)
 	p.leave(`shop.providers.linkWithRedirect({ client: %q, provider: "work" })`, apitest.ClientID(p.Acme.App))
 	p.allowAs(work, "lin@work.example")

@@ -1,6 +1,6 @@
 //go:build browser
 
-package resttest_test
+package browser_test
 
 import (
 	"archive/tar"
@@ -13,14 +13,15 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/browsertest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // TestTodoPageAsSiteInBrowser deploys docs/examples/todo.html, which then calls the API on another
 // host name. It also verifies that a service worker does not survive the removal of the site.
 func TestTodoPageAsSiteInBrowser(t *testing.T) {
 	s := apitest.Start(t)
-	newTodo(t, s)
-	page, err := os.ReadFile("../../../docs/examples/todo.html")
+	resttest.NewTodo(t, s)
+	page, err := os.ReadFile("../../../../docs/examples/todo.html")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 //go:build browser
 
-package resttest_test
+package browser_test
 
 import (
 	"net/http"
@@ -97,7 +97,7 @@ func TestBrowserRemembersPassword(t *testing.T) {
 // to the server to sign in.
 func TestBrowserSignsIn(t *testing.T) {
 	s := apitest.Start(t)
-	text, err := os.ReadFile("../../../docs/guides/social-login.md")
+	text, err := os.ReadFile("../../../../docs/guides/social-login.md")
 	if err != nil {
 		t.Fatal(err)
 	}

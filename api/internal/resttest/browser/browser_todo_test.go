@@ -1,6 +1,6 @@
 //go:build browser
 
-package resttest_test
+package browser_test
 
 import (
 	"encoding/base64"
@@ -13,13 +13,14 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/browsertest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // openExample opens a page from docs/examples in a browser, as a local file. The addresses are
 // pairs of old and new strings to replace in the page first.
 func openExample(t *testing.T, name string, addresses ...string) (do func(...chromedp.Action[chromedp.Void])) {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join("../../../docs/examples", name))
+	page, err := os.ReadFile(filepath.Join("../../../../docs/examples", name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +52,7 @@ func TestTodoPageInBrowser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newTodo(t, org)
+	resttest.NewTodo(t, org)
 	open := func(node int) func(...chromedp.Action[chromedp.Void]) {
 		return openExample(t, "todo.html", "http://localhost:8080", cluster.Servers[node].URL, "/acme/todo'", "/org1/todo', { nodes: ['"+cluster.Servers[2].URL+"'] }")
 	}

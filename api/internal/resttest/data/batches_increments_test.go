@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 func increment(path, add string) string {
@@ -24,7 +25,7 @@ func TestIncrementsAreExactAndNested(t *testing.T) {
 		{`"s":{"a":null}`, `{"s.a.b":1,"s":{"x.org":2},"t.u":0.5}`, `{"s.a.b":1,"s.x.org":2,"t.u":0.5}`, `"s":{"a":{"b":1},"x.org":2},"t":{"u":0.5}`},
 		{`"s.a":1`, `{"s.a":1}`, `{"s.a":2}`, `"s.a":2`},
 	} {
-		path := "/items/" + uuidOf(r, "POST", "/items", `{"name":"i%d",%s}`, i, tc.stored)
+		path := "/items/" + resttest.UUIDOf(r, "POST", "/items", `{"name":"i%d",%s}`, i, tc.stored)
 		if got := mustRun(r, increment(path, tc.add)); !strings.Contains(got, `"added":`+tc.added) {
 			t.Errorf("%s + %s: got %s, want %s", tc.stored, tc.add, got, tc.added)
 		}
@@ -50,12 +51,12 @@ func TestIncrementsAreExactAndNested(t *testing.T) {
 }
 
 func TestNestedIncrementsRespectTheModel(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "posts", `{"version":1,"access":"owner","roles":{"default":["get,put,post,delete:/**"]},"collections":{
+	app := resttest.NewModeledApp(apitest.NewRest(t), "posts", `{"version":1,"access":"owner","roles":{"default":["get,put,post,delete:/**"]},"collections":{
 		"posts":{"rules":{"read":"true","create":"true","update":"not stats.views > 9","delete":"true"},
 			"hidden":["secret"],"readOnly":["credit"],"immutable":["origin"],"defaults":{"stats":{"likes":2,"views":0}},
 			"schema":{"properties":{"stats":{"properties":{"likes":{"maximum":5}}}}}}}}`)
-	ana := app.signUp("ana").Rest
-	path := "/posts/" + uuidOf(ana, "POST", "/posts", `{"origin":{"n":1}}`)
+	ana := app.SignUp("ana").Rest
+	path := "/posts/" + resttest.UUIDOf(ana, "POST", "/posts", `{"origin":{"n":1}}`)
 	for _, add := range []string{`{"secret.n":0}`, `{"Secret":{"n":1}}`, `{"credit.n":1}`, `{"credit":{"n":1}}`, `{"origin.n":1}`, `{"origin.n":1e-30}`, `{"stats.views":10}`} {
 		wantRejected(ana, increment(path, add), 401, "unauthorized", 0)
 	}

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"encoding/json"
@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // postWithKey sends a batch with the given Idempotency-Key header.
@@ -83,7 +84,7 @@ func TestOrderIsAtomic(t *testing.T) {
 	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		ana := setUpOrder(r)
 		me, milk, cart := ana.OK("GET", "/users/me", ""), r.OK("GET", "/items/milk", ""), r.OK("GET", "/carts/ana", "")
-		a := postWithKey(ana, "", fmt.Sprintf(order, etagOf(me)))
+		a := postWithKey(ana, "", fmt.Sprintf(order, resttest.ETagOf(me)))
 		orders := r.OK("GET", "/orders", "")
 		if a.Status != 200 || len(orders.Entities()) != 1 {
 			t.Fatalf("%d %s\n%s", a.Status, a.Body, orders.Body)
@@ -91,7 +92,7 @@ func TestOrderIsAtomic(t *testing.T) {
 		placed := orders.Entity()["uuid"]
 		want := fmt.Sprintf(`[{"result":"created","uuid":"%v","etag":"%s"},{"result":"changed","uuid":"%v","etag":"%s","added":{"stock":41}},`+
 			`{"result":"changed","uuid":"%v","etag":"%s"},{"result":"connected","uuid":"%[1]v"},{"result":"deleted","uuid":"%[7]v"}]`,
-			placed, etagOf(orders), milk.Entity()["uuid"], etagOf(r.OK("GET", "/items/milk", "")), me.Entity()["uuid"], etagOf(ana.OK("GET", "/users/me", "")), cart.Entity()["uuid"])
+			placed, resttest.ETagOf(orders), milk.Entity()["uuid"], resttest.ETagOf(r.OK("GET", "/items/milk", "")), me.Entity()["uuid"], resttest.ETagOf(ana.OK("GET", "/users/me", "")), cart.Entity()["uuid"])
 		if got := rawDataOf(r, a); got != want {
 			t.Errorf("got response\n%s\nwant\n%s", got, want)
 		}
@@ -107,12 +108,12 @@ func TestOrderIsAtomic(t *testing.T) {
 
 		r.OK("PUT", "/items/milk", `{"stock":0}`)
 		before := r.OK("GET", "/items/milk", "")
-		a = wantRejected(ana, fmt.Sprintf(order, etagOf(ana.OK("GET", "/users/me", ""))), 412, "precondition_failed", 1)
+		a = wantRejected(ana, fmt.Sprintf(order, resttest.ETagOf(ana.OK("GET", "/users/me", ""))), 412, "precondition_failed", 1)
 		if !strings.HasPrefix(a.Body, `{"error":"precondition_failed","operation":1,"timestamp":`) || a.Fields["exception"] != "org.apache.usergrid.persistence.exceptions.PreconditionFailedException" ||
 			a.Fields["error_description"] != "item milk: stock >= 1 does not hold" {
 			t.Errorf("unexpected error for an out-of-stock item: %s", a.Body)
 		}
-		if n := len(r.OK("GET", "/orders", "").Entities()); n != 1 || etagOf(r.OK("GET", "/items/milk", "")) != etagOf(before) {
+		if n := len(r.OK("GET", "/orders", "").Entities()); n != 1 || resttest.ETagOf(r.OK("GET", "/items/milk", "")) != resttest.ETagOf(before) {
 			t.Errorf("found %d orders after a rejected batch", n)
 		}
 	})
@@ -374,7 +375,7 @@ func TestConditionsDoNotLeakHiddenEntities(t *testing.T) {
 	admin.OK("POST", "/notes", `{"name":"first"}`)
 	admin.OK("PUT", "/notes/_settings", `{"rules":{"read":"owner = ${user} or shared = true","update":"owner = ${user}","delete":"owner = ${user}"},"stamp":{"owner":"${user}"}}`)
 	mustRun(ana, `{"method":"PUT","path":"/notes/hers","body":{"n":1}},{"method":"PUT","path":"/notes/shared","body":{"n":1,"shared":true}}`)
-	etag := etagOf(ana.OK("GET", "/notes/hers", ""))
+	etag := resttest.ETagOf(ana.OK("GET", "/notes/hers", ""))
 	for _, condition := range []string{`"if":"n = 1"`, `"if":"n = 2"`, `"ifMatch":"` + etag + `"`, `"ifMatch":"1.1"`, `"ifMatch":"*"`} {
 		for _, method := range []string{"GET", "PUT", "DELETE"} {
 			body, missing := "", "service_resource_not_found"

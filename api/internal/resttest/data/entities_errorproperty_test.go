@@ -1,20 +1,21 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 func TestErrorsNameTheirProperty(t *testing.T) {
-	s := newShop(t, actor+`
+	s := resttest.NewShop(t, resttest.Actor+`
 const reject = () => { throw new Rejection('empty', 'No text', {property: 'text'}) }
 export const hook = before('reviews', reject), refuse = mutation(reject)
 export const typed = query({args: {required: ['count']}}, () => 1)`)
-	s.rest("PUT", "/posts/_settings", `{"unique": [["blog", "slug"]], "schema": {"required": ["title"], "properties": {"title": {"type": "string"},
+	s.AsAdmin("PUT", "/posts/_settings", `{"unique": [["blog", "slug"]], "schema": {"required": ["title"], "properties": {"title": {"type": "string"},
 		"tags": {"items": {"type": "string"}}, "author": {"required": ["id"], "properties": {"id": {}}, "additionalProperties": false}}}}`)
-	s.rest("POST", "/posts", `{"name": "a", "title": "A", "blog": 1, "slug": 1}`)
+	s.AsAdmin("POST", "/posts", `{"name": "a", "title": "A", "blog": 1, "slug": 1}`)
 	keys := 0
 	check := func(want string, c apitest.Call, field ...any) {
 		t.Helper()
@@ -27,7 +28,7 @@ export const typed = query({args: {required: ['count']}}, () => 1)`)
 		}
 	}
 	request := func(method, path, body string) apitest.Call {
-		return apitest.Call{Method: method, Path: shopPath + path, Token: s.admin, Body: body}
+		return apitest.Call{Method: method, Path: resttest.ShopPath + path, Token: s.AdminToken, Body: body}
 	}
 	for _, c := range []struct{ want, collection, body string }{
 		{"name", "posts", `{"name": "a", "title": "B"}`},
@@ -46,16 +47,16 @@ export const typed = query({args: {required: ['count']}}, () => 1)`)
 		create := fmt.Sprintf("return ctx.collection(%q).create(%s)", c.collection, c.body)
 		check(c.want, request("POST", "/"+c.collection, c.body), "property")
 		check(c.want, request("POST", "/"+c.collection, "["+c.body+"]"), "errors", 0, "property")
-		check(c.want, s.eval("act", create+".catch(e => e.property)"), "data")
+		check(c.want, s.Eval("act", create+".catch(e => e.property)"), "data")
 		if c.collection != "users" {
 			check(c.want, request("POST", "/_batch", fmt.Sprintf(`{"operations": [{"method": "POST", "path": "/%s", "body": %s}]}`, c.collection, c.body)), "property")
-			check(c.want, s.eval("write", create), "property")
+			check(c.want, s.Eval("write", create), "property")
 		}
 	}
 	check("title", request("PUT", "/posts/a", `{"title": 1}`), "property")
 	check("title", request("PUT", "/posts?ql=blog=1", `{"title": 1}`), "property")
-	check("Tags", s.eval("write", `return c('posts').create({Tags: 1}).catch(e => e.property)`), "data")
-	check("text", s.eval("act", `await ctx.app.call('refuse')`), "property")
-	check("text", functionCall(s.admin, "refuse", "{}"), "property")
-	check("count", functionCall(s.admin, "typed", "{}"), "property")
+	check("Tags", s.Eval("write", `return c('posts').create({Tags: 1}).catch(e => e.property)`), "data")
+	check("text", s.Eval("act", `await ctx.app.call('refuse')`), "property")
+	check("text", resttest.FunctionCall(s.AdminToken, "refuse", "{}"), "property")
+	check("count", resttest.FunctionCall(s.AdminToken, "typed", "{}"), "property")
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -12,20 +12,20 @@ import (
 const secret = "s3cr3t"
 
 // writeOnly returns clients for an application whose guests may write everything but read nothing.
-func writeOnly(t *testing.T) (guest, admin *rest) {
-	guest, admin = newDefaultApp(t)
-	admin.grantGuests("post,put,delete:/**")
+func writeOnly(t *testing.T) (guest, admin *apitest.Rest) {
+	guest, admin = apitest.NewPrivateApp(t)
+	grantGuests(admin, "post,put,delete:/**")
 	return guest, admin
 }
 
-func (r *rest) grantGuests(permission string) {
+func grantGuests(r *apitest.Rest, permission string) {
 	r.Helper()
 	r.OK("POST", "/roles/guest/permissions", fmt.Sprintf(`{"permission":%q}`, permission))
 }
 
 // sendBlind sends a request, checks the response status, and verifies that the response does not
 // contain the secret.
-func (r *rest) sendBlind(want int, method, path, body string, headers ...string) apitest.Response {
+func sendBlind(r *apitest.Rest, want int, method, path, body string, headers ...string) apitest.Response {
 	r.Helper()
 	status, header, text := r.Exchange(method, r.App+path, body, headers...)
 	if status != want || strings.Contains(text, secret) {
@@ -82,23 +82,23 @@ func TestWriteResponsesContainNoStoredData(t *testing.T) {
 		{"PUT", "/tips/new", `{"n":1}`, `{"n":1,"name":"new"}`},
 		{"POST", "/tips/a/likes/cats", `{"name":"tom"}`, `{"name":"tom"}`},
 	} {
-		a := guest.sendBlind(200, tc.method, tc.path, tc.body)
+		a := sendBlind(guest, 200, tc.method, tc.path, tc.body)
 		if e := a.Entity(); e["uuid"] == nil || e["modified"] == nil || apitest.Props(e) != tc.want {
 			t.Errorf("%s %s %s: got %s, want the properties %s", tc.method, tc.path, tc.body, a.Body, tc.want)
 		}
 	}
-	if a := guest.sendBlind(200, "POST", "/users/ana/activities", `{"verb":"post"}`); a.Entity()["published"] == nil {
+	if a := sendBlind(guest, 200, "POST", "/users/ana/activities", `{"verb":"post"}`); a.Entity()["published"] == nil {
 		t.Errorf("a new activity must lack only its actor: %s", a.Body)
 	}
-	guest.sendBlind(200, "PUT", "/users/bo/rolenames", `{"name":"editor"}`)
+	sendBlind(guest, 200, "PUT", "/users/bo/rolenames", `{"name":"editor"}`)
 	const form = "--x\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\nabc\r\n--x--\r\n"
-	if a := guest.sendBlind(200, "PUT", "/tips/a", form, "Content-Type", "multipart/form-data; boundary=x"); a.Entity()["file-metadata"] == nil {
+	if a := sendBlind(guest, 200, "PUT", "/tips/a", form, "Content-Type", "multipart/form-data; boundary=x"); a.Entity()["file-metadata"] == nil {
 		t.Errorf("the response to an upload lacks file-metadata: %s", a.Body)
 	}
-	guest.sendBlind(200, "DELETE", "/tips/a/data", "")
-	guest.sendBlind(404, "PUT", "/tips/a", `{}`, "If-Match", `"1.1"`)
+	sendBlind(guest, 200, "DELETE", "/tips/a/data", "")
+	sendBlind(guest, 404, "PUT", "/tips/a", `{}`, "If-Match", `"1.1"`)
 
-	admin.grantGuests("get:/tips/a")
+	grantGuests(admin, "get:/tips/a")
 	if a := guest.OK("PUT", "/tips/"+tip, `{}`); a.Entity()["hidden"] != secret {
 		t.Errorf("with the get permission, the response must contain the whole entity: %s", a.Body)
 	}
@@ -138,12 +138,12 @@ func TestWriteByQueryRequiresGet(t *testing.T) {
 		{"DELETE", "/tips?ql=n=1", ""},
 	}
 	for _, r := range requests {
-		guest.sendBlind(401, r.method, r.path, r.body)
+		sendBlind(guest, 401, r.method, r.path, r.body)
 	}
-	guest.sendBlind(200, "POST", "/devices/*/notifications", notification)
-	admin.grantGuests("get:/**")
+	sendBlind(guest, 200, "POST", "/devices/*/notifications", notification)
+	grantGuests(admin, "get:/**")
 	for _, r := range requests {
-		guest.sendBlind(200, r.method, r.path, r.body)
+		sendBlind(guest, 200, r.method, r.path, r.body)
 	}
 }
 
@@ -159,7 +159,7 @@ func TestReplayedWriteContainsNoLaterChanges(t *testing.T) {
 		{"POST", "/users/ana/devices", `{"name":"phone","n":1}`, "/devices/phone"},
 	} {
 		send := func() map[string]any {
-			return guest.sendBlind(200, tc.method, tc.path, tc.body, "Idempotency-Key", fmt.Sprint("key-", i)).Entity()
+			return sendBlind(guest, 200, tc.method, tc.path, tc.body, "Idempotency-Key", fmt.Sprint("key-", i)).Entity()
 		}
 		first := send()
 		if again := send(); apitest.Props(again) != apitest.Props(first) {
@@ -176,25 +176,25 @@ func TestSumsAndSchemaErrorsRequireGet(t *testing.T) {
 	guest, admin := writeOnly(t)
 	admin.OK("POST", "/tips", `{"name":"a","n":40,"hidden":"`+secret+`"}`)
 	const add = `{"operations":[{"method":"PUT","path":"/tips/a","add":{"n":1}}]}`
-	if a := guest.sendBlind(200, "POST", "/_batch", add); strings.Contains(a.Body, "added") {
+	if a := sendBlind(guest, 200, "POST", "/_batch", add); strings.Contains(a.Body, "added") {
 		t.Errorf("the response contains the sum: %s", a.Body)
 	}
-	guest.sendBlind(404, "POST", "/_batch", `{"operations":[{"method":"PUT","path":"/tips/a","body":{},"if":"n > 5"}]}`)
+	sendBlind(guest, 404, "POST", "/_batch", `{"operations":[{"method":"PUT","path":"/tips/a","body":{},"if":"n > 5"}]}`)
 	admin.OK("PUT", "/tips/_settings", `{"rules":{"update":"n > 0"}}`)
-	guest.sendBlind(401, "POST", "/_batch", add)
+	sendBlind(guest, 401, "POST", "/_batch", add)
 	admin.OK("PUT", "/tips/_settings", `{"rules":{"update":"not stats.likes > 5"}}`)
 	for nested, status := range map[string]int{`{"Stats.likes":1}`: 401, `{"stats":{"LIKES":1}}`: 401, `{"stats":{"views":1}}`: 200} {
-		guest.sendBlind(status, "POST", "/_batch", strings.Replace(add, `{"n":1}`, nested, 1))
+		sendBlind(guest, status, "POST", "/_batch", strings.Replace(add, `{"n":1}`, nested, 1))
 	}
 
 	admin.OK("PUT", "/tips/_settings", `{"rules":null,"schema":{"properties":{"hidden":{"pattern":"^x"}}}}`)
-	guest.sendBlind(401, "POST", "/_batch", add)
-	guest.sendBlind(400, "PUT", "/tips/a", `{}`)
-	guest.sendBlind(400, "PUT", "/tips/a;limit=1", `{}`)
-	guest.sendBlind(400, "PUT", "/tips/a", "abc", "Content-Type", "application/octet-stream")
-	guest.sendBlind(400, "POST", "/_batch", `{"operations":[{"method":"PUT","path":"/tips/a","body":{"x":1}}]}`)
+	sendBlind(guest, 401, "POST", "/_batch", add)
+	sendBlind(guest, 400, "PUT", "/tips/a", `{}`)
+	sendBlind(guest, 400, "PUT", "/tips/a;limit=1", `{}`)
+	sendBlind(guest, 400, "PUT", "/tips/a", "abc", "Content-Type", "application/octet-stream")
+	sendBlind(guest, 400, "POST", "/_batch", `{"operations":[{"method":"PUT","path":"/tips/a","body":{"x":1}}]}`)
 
-	admin.grantGuests("get:/tips/a")
+	grantGuests(admin, "get:/tips/a")
 	if a := guest.Fails("PUT", "/tips/a", `{}`, 400, "illegal_argument"); !strings.Contains(a.Body, secret) {
 		t.Errorf("with the get permission, the error must have details: %s", a.Body)
 	}

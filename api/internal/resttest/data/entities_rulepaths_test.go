@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"net/url"
@@ -6,13 +6,12 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
 
 const (
 	postsByPath = `{"rules":{"create":"room.members = ${user}"},"references":{"room":{"collection":"rooms"}}}`
-	postsBySeat = `{"rules":{"create":"room in (select room from seats where member = ${user})"}}`
-	keyedSeats  = `{"unique":[["room","member"]]}`
 )
 
 // wantText sends a request, and checks the status and a part of the response.
@@ -24,9 +23,9 @@ func (w restoreEnv) wantText(app, request string, status int, text string) {
 }
 
 func TestRuleFollowsReference(t *testing.T) {
-	_, admin := newDefaultApp(t)
+	_, admin := apitest.NewPrivateApp(t)
 	id := apitest.UUIDOf(t, admin.OK("POST", "/users", `{"username":"ana","password":"correct horse"}`))
-	ana := admin.as(admin.Login(admin.App, "ana", "correct horse"))
+	ana := admin.As(admin.Login(admin.App, "ana", "correct horse"))
 	post := `{"room":"` + apitest.UUIDOf(t, admin.OK("POST", "/rooms", `{"name":"r","members":["`+id+`"]}`)) + `"}`
 	wantDryRun := func(settings, want string) {
 		t.Helper()
@@ -50,9 +49,9 @@ func TestRuleFollowsReference(t *testing.T) {
 
 func TestRuleSubqueriesAreAppliedAndRestored(t *testing.T) {
 	w := newRestoreEnv(t)
-	w.newApp("chat")
-	const start = `{"version":1,"access":"open","collections":{"notes":` + postsByPath + `,"posts":` + postsBySeat
-	const config = start + `,"seats":` + keyedSeats + `}}`
+	w.NewApp("chat")
+	const start = `{"version":1,"access":"open","collections":{"notes":` + postsByPath + `,"posts":` + resttest.PostsBySeat
+	const config = start + `,"seats":` + resttest.KeyedSeats + `}}`
 	w.wantText("chat", "PUT ~/config "+start+"}}", 400, "does not exist")
 	w.wantText("chat", "PUT ~/config "+config, 200, "seats, which has no create rule")
 	w.wantText("chat", "PUT ~/config "+config, 200, `"changes":[]`)
@@ -63,7 +62,7 @@ func TestRuleSubqueriesAreAppliedAndRestored(t *testing.T) {
 		w.run("chat", `PUT /posts/_settings {"rules":null}`, `PUT /seats/_settings {"unique":null}`)
 	})
 	// An import into an application with data merges the settings, one collection after another.
-	w.newApp("used")
+	w.NewApp("used")
 	w.run("used", `POST /things {}`)
 	w.restore("used", w.snapshot("chat"), "")
 	try := `POST /posts/_rules/try {"as":"ana","method":"POST","body":{"room":"` + id + `"}}`
@@ -71,16 +70,16 @@ func TestRuleSubqueriesAreAppliedAndRestored(t *testing.T) {
 		w.wantText(app, try, 200, `"allowed":true`)
 	}
 
-	w.newApp("partial")
+	w.NewApp("partial")
 	w.run("partial", `POST /users {"username":"ana"}`)
-	w.restore("partial", strings.Replace(w.export("chat", w.super, "&collection=posts"), "from seats", "from desks", 1), "")
+	w.restore("partial", strings.Replace(w.Export("chat", w.SuperToken, "&collection=posts"), "from seats", "from desks", 1), "")
 	w.wantText("partial", try, 409, "must save")
 	w.wantText("partial", `PUT ~/config?dryRun=true {"version":1,"access":"open"}`, 200, "cannot be evaluated")
 }
 
 func TestConditionsOfWritesRejectSubqueries(t *testing.T) {
 	w := newRestoreEnv(t)
-	w.newApp("chat")
+	w.NewApp("chat")
 	const stamp = `/_settings {"stamp":{"owner":"${user}"}}`
 	w.run("chat", "PUT /posts"+stamp, "PUT /devices"+stamp, `POST /rooms {"name":"r"}`, `POST /rooms/r/has/posts {"name":"p"}`,
 		`POST /notifiers {"name":"web","provider":"noop"}`)
@@ -102,10 +101,10 @@ func TestRuleSubqueriesRequireProtocol12(t *testing.T) {
 	t.Parallel()
 	s := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 11 }})
 	s.Admin = s.Acme.Owner
-	w := restoreEnv{&testEnv{Server: s.Server, T: t}}
+	w := restoreEnv{&resttest.TransferEnv{Server: s.Server, T: t}}
 	w.wantText("shop", "PUT /posts/_settings "+postsByPath, 501, "upgraded")
-	w.wantText("shop", "PUT /posts/_settings "+postsBySeat, 501, "upgraded")
-	w.wantText("shop", `POST ~/import?part=entities {"kind":"collection","name":"posts","settings":`+postsBySeat+"}", 200, "was locked")
+	w.wantText("shop", "PUT /posts/_settings "+resttest.PostsBySeat, 501, "upgraded")
+	w.wantText("shop", `POST ~/import?part=entities {"kind":"collection","name":"posts","settings":`+resttest.PostsBySeat+"}", 200, "was locked")
 	w.wantText("shop", "GET /posts/_settings", 200, `"create":"false"`)
 }
 
@@ -113,7 +112,7 @@ func TestUnresolvedReadRuleReturnsNoEntities(t *testing.T) {
 	w := newRestoreEnv(t)
 	w.run("sandbox", `POST /posts {"name":"p","a":1}`,
 		`POST ~/import?part=entities&replace=true {"kind":"collection","name":"posts","settings":{"stamp":{"by":"${user}"},"rules":{"read":"a = 1 and not by.b = 1"}}}`)
-	guest := restFor(t, w.Server, "")
+	guest := &apitest.Rest{T: t, Server: w.Server}
 	for _, path := range []string{"/posts", "/posts/p", "/posts?ql=select+count(*)"} {
 		guest.Fails("GET", path, "", 409, "conflict")
 	}
@@ -122,80 +121,31 @@ func TestUnresolvedReadRuleReturnsNoEntities(t *testing.T) {
 func TestImportWarnsOfUnresolvedRule(t *testing.T) {
 	w := newRestoreEnv(t)
 	const warning = "create rule of collection posts has a subquery or path that cannot be evaluated"
-	w.newApp("chat")
+	w.NewApp("chat")
 	w.run("chat", "PUT /posts/_settings "+postsByPath)
-	file := strings.Replace(w.export("chat", w.super, ""), "room.members = ${user}", "not room.archived = true", 1)
+	file := strings.Replace(w.Export("chat", w.SuperToken, ""), "room.members = ${user}", "not room.archived = true", 1)
 	w.run("chat", "POST ~/import?replace=true&part=entities "+file)
 	w.wantText("chat", "POST ~/import?replace=true&part=edges "+file, 200, warning)
-	w.wantText("sandbox", `POST ~/import?part=entities {"kind":"collection","name":"posts","settings":`+postsBySeat+"}", 200, warning)
+	w.wantText("sandbox", `POST ~/import?part=entities {"kind":"collection","name":"posts","settings":`+resttest.PostsBySeat+"}", 200, warning)
 }
 
 func TestWebhookPathIgnoresLaterReference(t *testing.T) {
-	to := newReceiver(t)
-	r := start(t, to)
-	h := to.create(r, `"collection":"todos","ql":"not author.country = 'NO'"`)
+	to := resttest.NewReceiver(t)
+	r := resttest.StartForReceiver(t, to)
+	h := to.Create(r, `"collection":"todos","ql":"not author.country = 'NO'"`)
 	author := apitest.UUIDOf(t, r.OK("POST", "/authors", `{"country":"NO"}`))
 	r.As(r.Admin).OK("PUT", "/todos/_settings", `{"references":{"author":{"collection":"authors"}}}`)
 	r.OK("POST", "/todos", `{"name":"milk","author":"`+author+`"}`)
-	to.waitForNames("milk")
-	adminRequest(r, "PUT", h.path, `{"since":"all"}`)
-}
-
-func TestPushTargetPathIgnoresLaterReference(t *testing.T) {
-	r := newNotificationClient(t)
-	admin := r.as(r.Admin)
-	admin.OK("POST", "/notifiers", `{"name":"web","provider":"noop"}`)
-	admin.OK("POST", "/devices", `[{"name":"in","maker":{"n":1}},{"name":"out"}]`)
-	id := apitest.UUIDOf(t, admin.OK("POST", "/devices;ql=maker.n=1/notifications", `{"payloads":{"web":"x"},"deliver":4000000000000}`))
-	admin.OK("PUT", "/devices/_settings", `{"stamp":{"maker":"${user}"}}`)
-	if got := strings.Join(admin.recipients(id, 10), " "); got != "in" {
-		t.Errorf("recipients are %q, want in", got)
-	}
-}
-
-func TestRevocationEndsDownloadsButNotSignedURLs(t *testing.T) {
-	guest, admin := newDefaultApp(t)
-	id := apitest.UUIDOf(t, admin.OK("POST", "/users", `{"username":"ana","password":"correct horse"}`))
-	ana := &assetClient{admin.As(admin.Login(admin.App, "ana", "correct horse"))}
-	admin.OK("PUT", "/seats/_settings", keyedSeats)
-	admin.OK("PUT", "/posts/_settings", strings.Replace(postsBySeat, "create", "read", 1))
-	admin.OK("POST", "/seats", `{"name":"s","room":"`+id+`","member":"`+id+`"}`)
-	admin.OK("POST", "/posts", `{"name":"p","room":"`+id+`"}`)
-	(&assetClient{admin.Rest}).upload("PUT", "/posts/p", photo(t, 8, 8))
-	before, signed := ana.get("/posts/p", "image/jpeg"), ana.sign("posts", "entity=p")[0]
-	admin.OK("DELETE", "/seats/s", "")
-	after, again := ana.get("/posts/p", "image/jpeg"), ana.sign("posts", "entity=p")[0]
-	if after.Status != 404 || again.Status != 404 {
-		t.Errorf("download returned %d and signing returned %d, want 404", after.Status, again.Status)
-	}
-	if a := (&assetClient{guest.Rest}).wantStatus(200, signed.Path); a.Body != before.Body {
-		t.Error("signed URL and download returned different files")
-	}
+	to.WaitForNames("milk")
+	resttest.AdminRequest(r, "PUT", h.Path, `{"since":"all"}`)
 }
 
 func TestBlindIncrementOfInnerEntityIsRejected(t *testing.T) {
-	guest, admin := newDefaultApp(t)
+	guest, admin := apitest.NewPrivateApp(t)
 	admin.OK("POST", "/roles/guest/permissions", `{"permission":"put:/rooms/*"}`)
 	admin.OK("POST", "/rooms", `{"name":"r","n":1}`)
 	batch := `{"operations":[` + increment("/rooms/r", `{"n":1}`) + `]}`
 	guest.OK("POST", "/_batch", batch)
 	admin.OK("PUT", "/posts/_settings", strings.Replace(postsByPath, "members = ${user}", "n > 5", 1))
 	guest.Fails("POST", "/_batch", batch, 401, "unauthorized")
-}
-
-func TestStreamLosesPostsOfDeletedAuthor(t *testing.T) {
-	c := newLiveChat(t)
-	ana, bo := c.signUp("ana"), c.signUp("bo")
-	c.OK("PUT", "/notes/_settings", `{"stamp":{"author":"${user}"},
-		"rules":{"create":"true","read":"a = 1 and author not in (select uuid from users where banned = ${user})"}}`)
-	note := "/notes/" + apitest.UUIDOf(t, bo.OK("POST", "/notes", `{"a":1}`))
-	ana.OK("GET", note, "")
-	s := &subscriber{r: ana.Rest, strict: true}
-	s.connect("notes:", "notes:limit 2")
-	s.await()
-	c.OK("DELETE", "/users/"+bo.id, "")
-	if a := ana.Request("GET", note, ""); a.Status != 404 {
-		t.Errorf("got status %d, want 404", a.Status)
-	}
-	s.await()
 }

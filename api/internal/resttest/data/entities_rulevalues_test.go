@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 const (
@@ -15,14 +16,16 @@ const (
 
 // newSignedIn returns clients for an administrator and for the user "ana" of a new open
 // application.
-func newSignedIn(t *testing.T) (admin, ana *rest) {
-	admin = newSharedRest(t).admin()
+func newSignedIn(t *testing.T) (admin, ana *apitest.Rest) {
+	guest := apitest.NewSharedRest(t)
+	admin = guest.As(guest.Admin)
 	admin.OK("POST", "/users", `{"username":"ana","password":"correct horse"}`)
-	return admin, admin.as(admin.Login(admin.App, "ana", "correct horse"))
+	return admin, admin.As(admin.Login(admin.App, "ana", "correct horse"))
 }
 
-// rejects checks that a request returns 400, and that the response contains each of the parts.
-func (r *rest) rejects(method, path, body string, parts ...string) {
+// wantRuleRejects checks that a request returns 400, and that the response contains each of the
+// parts.
+func wantRuleRejects(r *apitest.Rest, method, path, body string, parts ...string) {
 	r.Helper()
 	a := r.Fails(method, path, body, 400, "illegal_argument")
 	for _, part := range parts {
@@ -41,26 +44,26 @@ func TestArrayCannotSatisfyWriteRule(t *testing.T) {
 	admin.OK("PUT", "/posts/_settings", "{"+draftRules+"}")
 	ana.OK("POST", "/users/me/wrote/posts", `{"name":"p","status":"draft","tags":["a"],"review":{"notes":[1]}}`)
 	const body = "{" + twoStates + "}"
-	for _, caller := range []*rest{ana, ana.as("")} {
+	for _, caller := range []*apitest.Rest{ana, ana.As("")} {
 		for _, request := range []string{
 			"POST /posts", "PUT /posts/p", "PUT /posts/new", "PUT /posts/9b2f9a53-5f4e-4f0e-9d6e-2f1f5e1c8f12", "PUT /posts?ql=name='p'",
 			"PUT /posts?ql=", "POST /users/ana/wrote/posts", "PUT /users/ana/wrote/posts/p", "PUT /users/ana/wrote?ql=name='p'",
 		} {
 			method, path, _ := strings.Cut(request, " ")
-			caller.rejects(method, path, body, `"property":"status"`, "create rule of collection posts", "schema")
+			wantRuleRejects(caller, method, path, body, `"property":"status"`, "create rule of collection posts", "schema")
 		}
 	}
 	for _, properties := range []string{
 		`"status":["draft"]`, `"status":[["published"],"draft"]`, `"status":[]`, `"STATUS":["draft","published"]`, `"st\u0061tus":["draft"]`,
 		`"review":[{"ok":true},{"ok":false}]`, `"review":{"ok":[true,false]}`, `"review.ok":[true,false]`, `"review":{"ok":true,"OK":false}`,
 	} {
-		ana.rejects("PUT", "/posts/p", "{"+properties+"}")
+		wantRuleRejects(ana, "PUT", "/posts/p", "{"+properties+"}")
 	}
 	// A repeated name has only its last value.
 	ana.Fails("PUT", "/posts/p", `{"status":"published","review":{"ok":true,"\u006fk":false}}`, 401, "unauthorized")
-	ana.rejects("POST", "/_batch", batchOf(`{"method":"POST","path":"/posts","body":{"status":"draft"}}`,
+	wantRuleRejects(ana, "POST", "/_batch", batchOf(`{"method":"POST","path":"/posts","body":{"status":"draft"}}`,
 		`{"method":"PUT","path":"/posts/p","if":"name = 'p'","body":`+body+`}`), `"operation":1`)
-	admin.rejects("POST", "/posts/_rules/try", `{"as":"ana","method":"POST","body":`+body+`}`, "array")
+	wantRuleRejects(admin, "POST", "/posts/_rules/try", `{"as":"ana","method":"POST","body":`+body+`}`, "array")
 
 	const form = "--x\r\nContent-Disposition: form-data; name=%s\r\n\r\n%s\r\n--x\r\nContent-Disposition: form-data; name=file; filename=a.txt\r\n\r\nabc\r\n--x--\r\n"
 	for _, path := range []string{"/posts", "/posts/p"} {
@@ -95,9 +98,9 @@ func TestArrayCannotSatisfyRuleOfBuiltInCollection(t *testing.T) {
 		{"POST", "/users", `"username":"bo","password":"correct horse"`}, {"PUT", "/users/me", `"age":1`}, {"POST", "/groups", `"path":"g"`},
 		{"POST", "/users/me/devices", `"name":"d"`}, {"POST", "/users/me/activities", `"verb":"post"`},
 	} {
-		ana.rejects(request[0], request[1], "{"+request[2]+","+twoStates+"}", "must not be an array")
+		wantRuleRejects(ana, request[0], request[1], "{"+request[2]+","+twoStates+"}", "must not be an array")
 	}
-	ana.as("").rejects("POST", "/users", `{"username":"bo","email":"bo@example.org","password":"correct horse",`+twoStates+"}", "must not be an array")
+	wantRuleRejects(ana.As(""), "POST", "/users", `{"username":"bo","email":"bo@example.org","password":"correct horse",`+twoStates+"}", "must not be an array")
 	a := ana.OK("POST", "/users/me/activities", `[{"verb":"post",`+twoStates+`}]`)
 	if len(a.Entities()) > 0 || !strings.Contains(a.Body, "must not be an array") {
 		t.Errorf("array of activities returned %s", a.Body)
@@ -108,15 +111,15 @@ func TestArrayCannotSatisfyRuleInUpgradeOrTeam(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	const rules = `{"rules":{"read":"true","create":"status = 'draft'"}}`
-	w.OK(call{Method: "PUT", Path: shopManagement + "/config", Token: w.Acme.Owner, Body: `{"version":1,"access":"owner","teams":{},"collections":{"groups":` + rules + `}}`})
-	setSignIn(w, object{"anonymous": true})
-	anonymous := w.OK(call{Method: "POST", Path: shopToken, Body: object{"grant_type": "anonymous"}}).Str("access_token")
-	w.OK(call{Method: "PUT", Path: shopUsers + "/_settings", Token: w.Acme.Owner, Body: rules})
-	team := w.OK(call{Method: "POST", Path: shopPath + "/_teams", Token: w.Acme.User, Body: `{"name":"a","status":"draft"}`}).Str("entities", 0, "uuid")
-	for _, c := range []call{
-		{Method: "POST", Path: shopUsers + "/me/_upgrade", Token: anonymous, Body: `{"email":"bo@example.org","password":"correct horse","profile":{` + twoStates + `}}`},
-		{Method: "POST", Path: shopPath + "/_teams", Token: w.Acme.User, Body: `{"name":"b",` + twoStates + `}`},
-		{Method: "PUT", Path: shopPath + "/_teams/" + team, Token: w.Acme.User, Body: `{` + twoStates + `}`},
+	w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/config", Token: w.Acme.Owner, Body: `{"version":1,"access":"owner","teams":{},"collections":{"groups":` + rules + `}}`})
+	resttest.SetSignIn(w, apitest.Object{"anonymous": true})
+	anonymous := w.OK(apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "anonymous"}}).Str("access_token")
+	w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "/_settings", Token: w.Acme.Owner, Body: rules})
+	team := w.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + "/_teams", Token: w.Acme.User, Body: `{"name":"a","status":"draft"}`}).Str("entities", 0, "uuid")
+	for _, c := range []apitest.Call{
+		{Method: "POST", Path: resttest.ShopUsers + "/me/_upgrade", Token: anonymous, Body: `{"email":"bo@example.org","password":"correct horse","profile":{` + twoStates + `}}`},
+		{Method: "POST", Path: resttest.ShopPath + "/_teams", Token: w.Acme.User, Body: `{"name":"b",` + twoStates + `}`},
+		{Method: "PUT", Path: resttest.ShopPath + "/_teams/" + team, Token: w.Acme.User, Body: `{` + twoStates + `}`},
 	} {
 		if a := w.Request(c); !strings.Contains(a.Text, "must not be an array") {
 			t.Errorf("%s %s returned %s", c.Method, c.Path, a.Text)
@@ -129,9 +132,9 @@ func TestRulesAllowDeclaredArrays(t *testing.T) {
 	admin.OK("PUT", "/posts/_settings", `{"rules":{"create":"tags = 'a' or lines.n = 1 or members = ${user} or members = 'all'","delete":"kind = 'x'"},
 		"schema":{"$defs":{"list":{"type":["array","null"]}},"properties":{"tags":{"anyOf":[{"type":"string"},{"$ref":"#/$defs/list"}]},"lines":{"type":"array"}}}}`)
 	ana.OK("POST", "/posts", `{"tags":["a","b"],"lines":[{"n":1},{"n":2}],"members":["all","x"],"kind":["x","y"]}`)
-	ana.rejects("POST", "/posts", `{"lines":[{"n":1},{"n":[1,2]}]}`, `"property":"lines.n"`)
+	wantRuleRejects(ana, "POST", "/posts", `{"lines":[{"n":1},{"n":[1,2]}]}`, `"property":"lines.n"`)
 	admin.OK("PUT", "/posts/_settings", `{"schema":null}`)
-	ana.rejects("POST", "/posts", `{"tags":["a"]}`)
+	wantRuleRejects(ana, "POST", "/posts", `{"tags":["a"]}`)
 }
 
 func TestUnchangedArrayPassesRule(t *testing.T) {
@@ -146,13 +149,13 @@ func TestUnchangedArrayPassesRule(t *testing.T) {
 	put := `{"method":"PUT","path":"/posts/p","body":` + body + `}`
 	ana.OK("POST", "/_batch", batchOf(put, put))
 
-	ana.rejects("PUT", "/posts/p", `{"status":["draft","other"]}`)
-	ana.rejects("PUT", "/posts/p", `{"review":{"ok":[true],"by":"y"}}`)
-	ana.rejects("PUT", "/posts?ql=", "{"+twoStates+"}")
-	ana.rejects("PUT", "/posts/secret", "{"+twoStates+"}") // Any other response would reveal the value.
-	ana.rejects("POST", "/_batch", batchOf(`{"method":"PUT","path":"/posts/p","body":{"status":"draft"}}`, put))
+	wantRuleRejects(ana, "PUT", "/posts/p", `{"status":["draft","other"]}`)
+	wantRuleRejects(ana, "PUT", "/posts/p", `{"review":{"ok":[true],"by":"y"}}`)
+	wantRuleRejects(ana, "PUT", "/posts?ql=", "{"+twoStates+"}")
+	wantRuleRejects(ana, "PUT", "/posts/secret", "{"+twoStates+"}") // Any other response would reveal the value.
+	wantRuleRejects(ana, "POST", "/_batch", batchOf(`{"method":"PUT","path":"/posts/p","body":{"status":"draft"}}`, put))
 	id := ana.OK("GET", "/posts/p", "").Entity()["uuid"].(string)
-	ana.rejects("POST", "/_batch", batchOf(`{"method":"PUT","path":"/posts/p","body":{"status":"draft"}}`, strings.Replace(put, "/posts/p", "/posts/"+id, 1)))
+	wantRuleRejects(ana, "POST", "/_batch", batchOf(`{"method":"PUT","path":"/posts/p","body":{"status":"draft"}}`, strings.Replace(put, "/posts/p", "/posts/"+id, 1)))
 	ana.Fails("POST", "/_batch", batchOf(`{"method":"DELETE","path":"/posts/p"}`, put), 404, "service_resource_not_found")
 
 	// A retry returns the result of the first attempt, even if the array is no longer stored.
@@ -169,7 +172,7 @@ func TestUnchangedArrayPassesRule(t *testing.T) {
 
 func TestSettingsWarnOfArraysThatRulesAccept(t *testing.T) {
 	w := newRestoreEnv(t)
-	w.newApp("blog")
+	w.NewApp("blog")
 	const create = `"rules":{"create":"author = ${user}"}`
 	for settings, want := range map[string]string{
 		create:                                 "author in posts",
@@ -201,7 +204,7 @@ func TestSettingsWarnOfArraysThatRulesAccept(t *testing.T) {
 func TestPathOfAnotherCollectionsRuleHasOneSpelling(t *testing.T) {
 	admin, ana := newSignedIn(t)
 	admin.OK("POST", "/rooms", `{"name":"old","Flags":{"isopen":true}}`)
-	admin.OK("PUT", "/seats/_settings", keyedSeats)
+	admin.OK("PUT", "/seats/_settings", resttest.KeyedSeats)
 	admin.OK("PUT", "/rooms/_settings", `{"references":{"org":{"collection":"orgs"}}}`)
 	admin.OK("PUT", "/posts/_settings", `{"stamp":{"owner":"${user}"},"references":{"room":{"collection":"rooms"}},"rules":{
 		"create":"owner.billing.plan = 'pro' or owner.billing.credits > 5",
@@ -214,9 +217,9 @@ func TestPathOfAnotherCollectionsRuleHasOneSpelling(t *testing.T) {
 		{"POST", "/_batch", batchOf(`{"method":"PUT","path":"/users/me","add":{"billing.CREDITS":9}}`)},
 		{"POST", "/seats", `{"grant":{"canedit":true}}`}, {"POST", "/rooms", `{"flags":[{"ISOPEN":true}]}`}, {"POST", "/orgs", `{"paidup":true}`},
 	} {
-		ana.rejects(request[0], request[1], request[2], "rule of collection posts")
+		wantRuleRejects(ana, request[0], request[1], request[2], "rule of collection posts")
 	}
-	admin.rejects("PUT", "/users/ana", `{"billing":{"PLAN":"pro"}}`, `must be spelled \"plan\"`)
+	wantRuleRejects(admin, "PUT", "/users/ana", `{"billing":{"PLAN":"pro"}}`, `must be spelled \"plan\"`)
 	ana.Fails("POST", "/posts", `{"n":1}`, 401, "unauthorized")
 	if a := admin.OK("GET", "/rooms/_settings?unfit=true", ""); !strings.Contains(a.Body, "must be spelled") {
 		t.Errorf("stored spelling is not reported: %s", a.Body)
@@ -235,15 +238,15 @@ func TestPathOfAnotherCollectionsRuleHasOneSpelling(t *testing.T) {
 }
 
 func TestFunctionsCannotStoreAnotherSpellingOfRulePath(t *testing.T) {
-	s := newShop(t, `
+	s := resttest.NewShop(t, `
 export const save = mutation((ctx, body) => ctx.collection('rooms').create(body))
 export const copy = before('rooms', ({ entity }) => ({ ...entity, ...entity.draft }))`)
-	s.rest("PUT", "/posts/_settings", `{"references":{"room":{"collection":"rooms"}},"rules":{"create":"room.billing.plan = 'pro'"}}`)
+	s.AsAdmin("PUT", "/posts/_settings", `{"references":{"room":{"collection":"rooms"}},"rules":{"create":"room.billing.plan = 'pro'"}}`)
 	const other = `{"billing":{"PLAN":"pro"}}`
-	for _, call := range []apitest.Call{functionCall(s.admin, "save", other), shopRequest(s.admin, "POST", "/rooms", `{"draft":`+other+`}`)} {
+	for _, call := range []apitest.Call{resttest.FunctionCall(s.AdminToken, "save", other), resttest.ShopRequest(s.AdminToken, "POST", "/rooms", `{"draft":`+other+`}`)} {
 		if a := s.Request(call); !strings.Contains(a.Text, "must be spelled") {
 			t.Errorf("%s returned %s", call.Path, a.Text)
 		}
 	}
-	s.OK(functionCall(s.admin, "save", `{"draft":{"billing":{"plan":"pro"}}}`))
+	s.OK(resttest.FunctionCall(s.AdminToken, "save", `{"draft":{"billing":{"plan":"pro"}}}`))
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -6,11 +6,10 @@ import (
 	"net/url"
 	"runtime"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/teams"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -24,7 +23,7 @@ func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
 	for i := range 8 {
 		r.OK("POST", "/users", fmt.Sprintf(`{"username":"u%d","large":%q}`, i, large))
 		r.OK("POST", "/hubs", fmt.Sprintf(`{"name":"h%d"}`, i))
-		r.OK("POST", fmt.Sprintf("/hubs/h%d/has/parts", i), largeBody(len(large)))
+		r.OK("POST", fmt.Sprintf("/hubs/h%d/has/parts", i), resttest.LargeBody(len(large)))
 		r.OK("POST", fmt.Sprintf("/hubs/h%d/likes/users/u0", i), "")
 	}
 
@@ -46,7 +45,7 @@ func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
 
 	// Each page fits, but the collected data does not.
 	for i := range 8 {
-		r.OK("POST", fmt.Sprintf("/users/u%d/devices", i), largeBody(len(large)))
+		r.OK("POST", fmt.Sprintf("/users/u%d/devices", i), resttest.LargeBody(len(large)))
 	}
 	r.Fails("GET", "/users/*/devices/*/receipts", "", http.StatusServiceUnavailable, "overloaded")
 	for i := range 2 {
@@ -66,31 +65,10 @@ func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
 	r.Fails("GET", "/hubs/h0"+strings.Repeat(loop, 5)+"/owns;limit=1000/has", "", http.StatusServiceUnavailable, "overloaded")
 }
 
-func TestWriteByQueryPaysForEntitiesThatGrow(t *testing.T) {
-	t.Parallel()
-	var before atomic.Pointer[func()]
-	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
-		c.API.ResponsesBytes = 1 << 20
-		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return racingProposer{p, &before} }
-	}})
-	r := restFor(t, s, s.Admin)
-	for i := range 8 {
-		r.OK("POST", "/carts", fmt.Sprintf(`{"name":"c%d","phase":"open"}`, i))
-	}
-	before.Store(new(func() {
-		for i := range 8 {
-			r.Request("PUT", fmt.Sprint("/carts/c", i), largeBody(160<<10))
-		}
-	}))
-	if status, _ := r.keyed("key", "PUT", "/carts?ql=phase+contains+'op*'", `{"done":true}`); status != http.StatusServiceUnavailable {
-		t.Errorf("got status %d, want 503", status)
-	}
-}
-
 func TestExpandedAggregatePaysForItsGroups(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.API.ResponsesBytes = 1 << 20 }})
-	r := restFor(t, s, s.Admin)
+	r := &apitest.Rest{T: t, Server: s, Token: s.Admin}
 	numbers := []byte("0")
 	for i := range 70 {
 		numbers = fmt.Append(numbers, ",", i)
@@ -112,9 +90,9 @@ func TestBatchPathsAreLimited(t *testing.T) {
 }
 
 func TestDeniedUpdateDoesNotDecodeLargeProtectedValues(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "notes", `{"version":1,"access":"owner","teams":{},"collections":{"groups":{"readOnly":["p"]}}}`)
-	ana := app.signUp("ana")
-	team := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"a"}`)
+	app := resttest.NewModeledApp(apitest.NewRest(t), "notes", `{"version":1,"access":"owner","teams":{},"collections":{"groups":{"readOnly":["p"]}}}`)
+	ana := app.SignUp("ana")
+	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"a"}`)
 	app.OK("POST", "/users/ana/permissions", `{"permission":"get,put:/groups/**"}`)
 	for size, compared := range map[int]bool{1: true, 2 << 20: false} {
 		app.OK("PUT", "/groups/"+team, `{"p":["`+strings.Repeat("x", size)+`"]}`)
@@ -128,10 +106,10 @@ func TestDeniedUpdateDoesNotDecodeLargeProtectedValues(t *testing.T) {
 func TestLiveMemberListDropsTheTeam(t *testing.T) {
 	const size, number = 4 << 20, entity.FirstApp + 1 // The first application is the sandbox.
 	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
-	app := newModeledApp(r, "notes", `{"version":1,"access":"owner","teams":{}}`)
-	ana := app.signUp("ana")
-	user, _ := entity.ParseID(ana.id)
-	team := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"a"}`)
+	app := resttest.NewModeledApp(r, "notes", `{"version":1,"access":"owner","teams":{}}`)
+	ana := app.SignUp("ana")
+	user, _ := entity.ParseID(ana.ID)
+	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"a"}`)
 	app.OK("PUT", "/groups/"+team, `{"p":"`+strings.Repeat("x", size)+`"}`)
 	list, err := teams.ParseLiveList("_teams/" + team + "/members")
 	if err != nil {

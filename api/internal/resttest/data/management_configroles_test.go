@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"encoding/json"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 func TestConfigRoundTripKeepsGuestsLockedOut(t *testing.T) {
@@ -32,7 +33,7 @@ func TestConfigRoundTripKeepsGuestsLockedOut(t *testing.T) {
 }
 
 func TestEscapedRulesAreLimited(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "shop", "")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "shop", "")
 	app.OK("POST", "/roles/guest/permissions", `{"permission":"post:/**"}`)
 	file := app.Request("GET", "/export?format=ndjson", "").Body
 	app.OK("DELETE", "/roles/guest", "")
@@ -42,9 +43,9 @@ func TestEscapedRulesAreLimited(t *testing.T) {
 		app.OK("PUT", fmt.Sprintf("/c%ditems/_settings", i), rules)
 	}
 	// The padding leaves about 1.7 MiB for stored settings, which the rules exceed only as JSON.
-	app.manage("PUT", "/config?dryRun=true", `{"version":1`+strings.Repeat(" ", 1_000_000)+"}", http.StatusRequestEntityTooLarge)
+	app.Manage("PUT", "/config?dryRun=true", `{"version":1`+strings.Repeat(" ", 1_000_000)+"}", http.StatusRequestEntityTooLarge)
 
-	report := app.manage("POST", "/import?part=entities&replace=true", file, http.StatusOK).Body
+	report := app.Manage("POST", "/import?part=entities&replace=true", file, http.StatusOK).Body
 	if locked := strings.Count(report, "was locked"); locked != 90 || len(report) > 512<<10 {
 		t.Errorf("report of %d bytes lists %d locked collections: %.300s", len(report), locked, report)
 	}

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -10,21 +10,22 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 // TestUsersNeverExceedTheirTeamRoles sends random writes through every write route. After each
 // request, it compares the changes that an administrator sees with the caller's roles.
 func TestUsersNeverExceedTheirTeamRoles(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "tracker", trackerConfig)
-	users := []member{app.signUp("ana"), app.signUp("bo"), app.signUp("cy")}
+	app := resttest.NewModeledApp(apitest.NewRest(t), "tracker", trackerConfig)
+	users := []resttest.Member{app.SignUp("ana"), app.SignUp("bo"), app.SignUp("cy")}
 	random := rand.New(rand.NewPCG(1, 2))
 	pick := func(list []string) string { return list[random.IntN(len(list))] }
 	var teams, projects []string
 	teamOf := map[any]any{} // by project
 	for _, user := range users {
-		team := uuidOf(user.Rest, "POST", "/_teams", `{"name":"a"}`)
-		project := uuidOf(user.Rest, "POST", "/projects", `{"team":%q}`, team)
+		team := resttest.UUIDOf(user.Rest, "POST", "/_teams", `{"name":"a"}`)
+		project := resttest.UUIDOf(user.Rest, "POST", "/projects", `{"team":%q}`, team)
 		teams, projects, teamOf[project] = append(teams, team), append(projects, project), team
 	}
 	// state returns every issue by UUID, and every role by the UUIDs of the team and the user.
@@ -45,9 +46,9 @@ func TestUsersNeverExceedTheirTeamRoles(t *testing.T) {
 		user, other := users[random.IntN(len(users))], users[random.IntN(len(users))]
 		role, at := pick([]string{"admin", "member", "viewer"}), random.IntN(len(teams))
 		if step%8 == 0 {
-			app.join(teams[at], other, role)
+			joinTeam(app, teams[at], other, role)
 		}
-		path, members := pick(paths[max(0, len(paths)-5):]), "/_teams/"+teams[at]+"/members/"+other.id
+		path, members := pick(paths[max(0, len(paths)-5):]), "/_teams/"+teams[at]+"/members/"+other.ID
 		body := fmt.Sprintf(`{"team":%q,"project":%q,"title":"t%d"}`, teams[at], pick([]string{projects[at], projects[at], pick(projects)}), step)
 		patch := pick([]string{body, fmt.Sprintf(`{"title":"t%d"}`, step), `{"TEAM":"` + teams[at] + `"}`, `{"team":null}`, `{"project":""}`})
 		batch := func(method, path, body string) string {
@@ -64,8 +65,8 @@ func TestUsersNeverExceedTheirTeamRoles(t *testing.T) {
 		resp := user.Request(request[0], request[1], request[2])
 		after, rolesAfter := state()
 		require := func(change string, team any, allowed ...any) {
-			if changes[change]++; !slices.Contains(allowed, roles[[2]any{team, user.id}]) {
-				t.Fatalf("step %d: %v: %s by a user with the role %v: %s", step, request, change, roles[[2]any{team, user.id}], resp.Body)
+			if changes[change]++; !slices.Contains(allowed, roles[[2]any{team, user.ID}]) {
+				t.Fatalf("step %d: %v: %s by a user with the role %v: %s", step, request, change, roles[[2]any{team, user.ID}], resp.Body)
 			}
 		}
 		for id, e := range after {
@@ -85,7 +86,7 @@ func TestUsersNeverExceedTheirTeamRoles(t *testing.T) {
 			}
 		}
 		for key, old := range roles {
-			if left := key[1] == user.id && rolesAfter[key] == nil; rolesAfter[key] != old && !left {
+			if left := key[1] == user.ID && rolesAfter[key] == nil; rolesAfter[key] != old && !left {
 				require("role change", key[0], "admin")
 			}
 		}
@@ -93,7 +94,7 @@ func TestUsersNeverExceedTheirTeamRoles(t *testing.T) {
 			t.Fatalf("step %d: %v added a member without an invitation", step, request)
 		}
 		for _, e := range user.OK("GET", "/issues?limit=1000", "").Entities() {
-			if rolesAfter[[2]any{e["team"], user.id}] == nil {
+			if rolesAfter[[2]any{e["team"], user.ID}] == nil {
 				t.Fatalf("step %d: a non-member reads %v", step, e)
 			}
 		}
@@ -113,11 +114,11 @@ var volatile = regexp.MustCompile(`"(timestamp|duration|created|modified|etag|cu
 func TestResponsesDoNotDependOnInvisibleData(t *testing.T) {
 	r := apitest.NewRest(t)
 	transcript := func(name, secret string, foreignIssues int) (lines []string) {
-		app := newModeledApp(r, name, trackerConfig)
-		ana, bo := app.signUp("ana"), app.signUp("bo")
-		newTeam := func(owner member) (team, issue string) {
-			team = uuidOf(owner.Rest, "POST", "/_teams", `{"name":"Acme"}`)
-			return team, fmt.Sprintf(`{"team":%q,"project":%q,"title":"a"}`, team, uuidOf(owner.Rest, "POST", "/projects", `{"team":%q,"name":"Website"}`, team))
+		app := resttest.NewModeledApp(r, name, trackerConfig)
+		ana, bo := app.SignUp("ana"), app.SignUp("bo")
+		newTeam := func(owner resttest.Member) (team, issue string) {
+			team = resttest.UUIDOf(owner.Rest, "POST", "/_teams", `{"name":"Acme"}`)
+			return team, fmt.Sprintf(`{"team":%q,"project":%q,"title":"a"}`, team, resttest.UUIDOf(owner.Rest, "POST", "/projects", `{"team":%q,"name":"Website"}`, team))
 		}
 		foreignTeam, foreignIssue := newTeam(bo)
 		for i := range foreignIssues {
@@ -125,12 +126,12 @@ func TestResponsesDoNotDependOnInvisibleData(t *testing.T) {
 			bo.OK("POST", "/projects", fmt.Sprintf(`{"team":%q,"name":"p%d"}`, foreignTeam, i))
 		}
 		team, issue := newTeam(ana)
-		app.join(team, bo, "member")
-		path := "/issues/" + uuidOf(ana.Rest, "POST", "/issues", "%s", issue)
+		joinTeam(app, team, bo, "member")
+		path := "/issues/" + resttest.UUIDOf(ana.Rest, "POST", "/issues", "%s", issue)
 		app.OK("PUT", path, `{"spamScore":`+secret+`}`)
 		app.OK("PUT", "/groups/"+team, `{"billingId":`+secret+`}`)
-		app.OK("PUT", "/users/"+ana.id, `{"risk":`+secret+`}`)
-		app.OK("PUT", "/users/"+bo.id, `{"phone":`+secret+`,"risk":`+secret+`}`)
+		app.OK("PUT", "/users/"+ana.ID, `{"risk":`+secret+`}`)
+		app.OK("PUT", "/users/"+bo.ID, `{"phone":`+secret+`,"risk":`+secret+`}`)
 		app.OK("POST", "/roles/default/permissions", `{"permission":"get:/**"}`)
 		requests := [][3]string{
 			{"GET", path}, {"PUT", path, `{"title":"b"}`}, {"PUT", path, `{"spamScore":7}`}, {"PUT", path, `{"spamScore":null}`}, {"PUT", path, `{"title":7}`},
@@ -138,8 +139,8 @@ func TestResponsesDoNotDependOnInvisibleData(t *testing.T) {
 			{"POST", "/projects", `{"team":"` + team + `","name":"p0"}`}, {"POST", "/projects", `{"team":"` + foreignTeam + `","name":"p0"}`},
 			{"POST", "/_batch", `{"operations":[{"method":"GET","path":"` + path + `","if":"spamScore = 7"}]}`},
 			{"POST", "/_batch", `{"operations":[{"method":"PUT","path":"` + path + `","body":{"title":"d"}}]}`},
-			{"POST", "/users/me/likes" + path}, {"GET", "/users/me"}, {"GET", "/users/" + bo.id}, {"GET", "/groups/" + team},
-			{"GET", "/_teams"}, {"GET", "/_teams/" + team + "/members"}, {"PUT", "/_teams/" + team, `{"name":"b"}`}, {"PUT", "/_teams/" + team + "/members/" + bo.id, `{"role":"admin"}`},
+			{"POST", "/users/me/likes" + path}, {"GET", "/users/me"}, {"GET", "/users/" + bo.ID}, {"GET", "/groups/" + team},
+			{"GET", "/_teams"}, {"GET", "/_teams/" + team + "/members"}, {"PUT", "/_teams/" + team, `{"name":"b"}`}, {"PUT", "/_teams/" + team + "/members/" + bo.ID, `{"role":"admin"}`},
 		}
 		for _, list := range []string{"/issues", "/issues/_changes", "/users", "/users/me/likes", "/users/me/likes/issues", "/users/me/groups", "/groups/" + team + "/users"} {
 			for _, ql := range []string{"select *", "spamScore = 7", "not billingId = 7", "phone = 7", "order by risk", "select phone, spamScore"} {

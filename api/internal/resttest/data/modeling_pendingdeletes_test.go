@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -15,14 +16,14 @@ func TestDeletionKeepsItsDeleteAction(t *testing.T) {
 		return `{"version":1,"access":"owner","collections":{"projects":{},"issues":{"references":{"project":{"collection":"projects","onDelete":"` + onDelete + `"}}}}}`
 	}
 	r := apitest.NewRest(t)
-	file := newModeledApp(r, "source", config("cascade")).Request("GET", "/export?format=ndjson", "").Body
+	file := resttest.NewModeledApp(r, "source", config("cascade")).Request("GET", "/export?format=ndjson", "").Body
 	for name, change := range map[string]struct{ method, path, body string }{
 		"settings": {"PUT", "/acme/settings/issues/_settings", `{"references":{"project":{"collection":"projects","onDelete":"cascade"}}}`},
 		"config":   {"PUT", "/management/orgs/acme/apps/config/config?allowDestructive=true", config("cascade")},
 		"import":   {"POST", "/management/orgs/acme/apps/import/import?part=entities&replace=true", file},
 	} {
-		app := newModeledApp(r, name, config("clear"))
-		project := uuidOf(app.Rest, "POST", "/projects", `{"title":"p"}`)
+		app := resttest.NewModeledApp(r, name, config("clear"))
+		project := resttest.UUIDOf(app.Rest, "POST", "/projects", `{"title":"p"}`)
 		issue := `{"project":"` + project + `"}`
 		for range issues / 1000 {
 			app.OK("POST", "/issues", "["+strings.Repeat(issue+",", 999)+issue+"]")

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"encoding/json"
@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -37,105 +38,42 @@ const trackerConfig = `{
     "schema": {"type": "object", "required": ["title"], "properties": {"title": {"type": "string", "maxLength": 200}, "status": {"enum": ["open", "closed"]}}}}
 }}`
 
-// modeledApp is an application with the access mode "owner". The embedded client is its
-// administrator.
-type modeledApp struct {
-	*apitest.Rest
-	management string // path of the application in the management API
+func joinTeam(a *resttest.ModeledApp, team string, user resttest.Member, role string) {
+	a.OK("PUT", "/_teams/"+team+"/members/"+user.ID, `{"role":"`+role+`"}`)
 }
 
-// member is a signed-in user.
-type member struct {
-	*apitest.Rest
-	id, email string
-}
-
-func newModeledApp(r *apitest.Rest, name, config string) *modeledApp {
-	r.Helper()
-	org := strings.Split(r.App, "/")[1]
-	server := *r.Server
-	server.App = "/" + org + "/" + name
-	a := &modeledApp{&apitest.Rest{T: r.T, Server: &server, Token: r.Admin}, "/management/orgs/" + org + "/apps"}
-	a.manage("POST", "", `{"name":"`+name+`","access":"owner"}`, 200)
-	if a.management += "/" + name; config != "" {
-		a.manage("PUT", "/config", config, 200)
-	}
-	return a
-}
-
-func (a *modeledApp) manage(method, path, body string, status int) apitest.Response {
-	a.Helper()
-	resp, err := a.Do(method, a.management+path, a.Admin, body)
-	if err != nil || resp.Status != status {
-		a.Fatalf("%s %s: got status %d, want %d: %v %s", method, path, resp.Status, status, err, resp.Body)
-	}
-	return resp
-}
-
-func (a *modeledApp) signUp(name string) member {
-	a.Helper()
-	email := name + "@example.org"
-	id := uuidOf(a.As(""), "POST", "/users", `{"username":%q,"name":%q,"email":%q,"password":"s3same-pw"}`, name, name, email)
-	return member{a.As(a.Login(a.App, name, "s3same-pw")), id, email}
-}
-
-func (a *modeledApp) join(team string, user member, role string) {
-	a.OK("PUT", "/_teams/"+team+"/members/"+user.id, `{"role":"`+role+`"}`)
-}
-
-func (a *modeledApp) awaitStatus(collection, state string) {
-	a.Helper()
-	waittest.Until(a, collection+" is "+state, func() bool {
-		return strings.Contains(a.OK("GET", "/"+collection+"/_settings", "").Body, `"status":{"state":"`+state+`"`)
-	})
-}
-
-func (a *modeledApp) awaitCount(collection string, n int) {
+func awaitCount(a *resttest.ModeledApp, collection string, n int) {
 	a.Helper()
 	waittest.Until(a, fmt.Sprintf("%s has %d entities", collection, n), func() bool {
 		return len(a.OK("GET", "/"+collection+"?limit=1000", "").Entities()) == n
 	})
 }
 
-func uuidOf(r *apitest.Rest, method, path, format string, args ...any) string {
-	r.Helper()
-	return apitest.UUIDOf(r.T, r.OK(method, path, fmt.Sprintf(format, args...)))
-}
-
 func roleOf(e map[string]any) any { return e["metadata"].(map[string]any)["role"] }
-
-func rawData(t *testing.T, resp apitest.Response) string {
-	t.Helper()
-	var body struct{ Data json.RawMessage }
-	if err := json.Unmarshal([]byte(resp.Body), &body); err != nil {
-		t.Fatal(err)
-	}
-	return string(body.Data)
-}
 
 func TestIssueTrackerNeedsNoServerCode(t *testing.T) {
 	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
-		app := newModeledApp(r, "tracker", trackerConfig)
-		ana, bo, eve := app.signUp("ana"), app.signUp("bo"), app.signUp("eve")
+		app := resttest.NewModeledApp(r, "tracker", trackerConfig)
+		ana, bo, eve := app.SignUp("ana"), app.SignUp("bo"), app.SignUp("eve")
 		created := ana.OK("POST", "/_teams", `{"name":"Acme"}`).Entity()
 		team := created["uuid"].(string)
 		if roleOf(created) != "admin" || created["plan"] != "free" || created["path"] != "team-"+strings.ReplaceAll(team, "-", "") {
 			t.Errorf("new team is %v", created)
 		}
-		app.join(team, bo, "member")
-		project := uuidOf(ana.Rest, "POST", "/projects", `{"team":%q,"name":"Website"}`, team)
+		joinTeam(app, team, bo, "member")
+		project := resttest.UUIDOf(ana.Rest, "POST", "/projects", `{"team":%q,"name":"Website"}`, team)
 		ana.Fails("POST", "/projects", `{"team":"`+team+`","name":" WEBSITE"}`, 400, "duplicate_unique_property_exists")
 		bo.Fails("POST", "/projects", `{"team":"`+team+`","name":"Other"}`, 401, "unauthorized")
 
 		in := fmt.Sprintf(`"team":%q,"project":%q`, team, project)
-		issue := bo.OK("POST", "/issues", `{`+in+`,"title":"Login fails","assignee":"`+ana.id+`"}`).Entity()
-		if apitest.Number(issue["number"]) != 1 || issue["status"] != "open" || issue["author"] != bo.id {
+		issue := bo.OK("POST", "/issues", `{`+in+`,"title":"Login fails","assignee":"`+ana.ID+`"}`).Entity()
+		if apitest.Number(issue["number"]) != 1 || issue["status"] != "open" || issue["author"] != bo.ID {
 			t.Errorf("new issue is %v", issue)
 		}
 		path := "/issues/" + issue["uuid"].(string)
 		whole, _ := json.Marshal(issue)
 		bo.OK("PUT", path, string(whole))
-		bo.Fails("POST", "/issues", `{`+in+`,"title":"x","assignee":"`+eve.id+`"}`, 400, "invalid_reference")
+		bo.Fails("POST", "/issues", `{`+in+`,"title":"x","assignee":"`+eve.ID+`"}`, 400, "invalid_reference")
 		bo.Fails("POST", "/issues", `{`+in+`,"title":"x","number":7}`, 401, "unauthorized")
 		bo.Fails("POST", "/issues", `{`+in+`}`, 400, "illegal_argument")
 		if got := apitest.Field(bo.OK("POST", "/issues", `[{`+in+`,"title":"b"},{`+in+`},{`+in+`,"title":"c"}]`), "number"); got != "2 3" {
@@ -143,8 +81,8 @@ func TestIssueTrackerNeedsNoServerCode(t *testing.T) {
 		}
 
 		// A member is an admin of another team, but cannot move the issue there or delete it.
-		own := uuidOf(bo.Rest, "POST", "/_teams", `{"name":"Mine"}`)
-		ownProject := uuidOf(bo.Rest, "POST", "/projects", `{"team":%q,"name":"Website"}`, own)
+		own := resttest.UUIDOf(bo.Rest, "POST", "/_teams", `{"name":"Mine"}`)
+		ownProject := resttest.UUIDOf(bo.Rest, "POST", "/projects", `{"team":%q,"name":"Website"}`, own)
 		bo.Fails("DELETE", path, "", 401, "unauthorized")
 		bo.Fails("PUT", path, `{"team":"`+own+`"}`, 401, "unauthorized")
 		bo.Fails("PUT", "/issues?ql=select+*", `{"project":"`+ownProject+`"}`, 401, "unauthorized")
@@ -163,27 +101,27 @@ func TestIssueTrackerNeedsNoServerCode(t *testing.T) {
 		if second := bo.OK("GET", "/_teams?limit=1&cursor="+first.Cursor(), ""); apitest.Names(first)+apitest.Names(second) != "MineAcme" || second.Cursor() != "" {
 			t.Errorf("pages of teams are %s and %s", first.Body, second.Body)
 		}
-		ana.OK("PUT", "/_teams/"+team+"/members/"+bo.id, `{"role":"viewer"}`)
+		ana.OK("PUT", "/_teams/"+team+"/members/"+bo.ID, `{"role":"viewer"}`)
 		bo.Fails("PUT", path, `{"title":"y"}`, 401, "unauthorized")
 		bo.Fails("PUT", "/_teams/"+team+"/members/me", `{"role":"admin"}`, 401, "unauthorized")
 		ana.Fails("PUT", "/_teams/"+team, `{"plan":"enterprise"}`, 401, "unauthorized")
 		ana.Fails("DELETE", "/_teams/"+team+"/members/me", "", 409, "last_admin")
 
-		app.OK("DELETE", "/users/"+bo.id, "")
+		app.OK("DELETE", "/users/"+bo.ID, "")
 		waittest.Until(t, "the author is cleared", func() bool { return app.OK("GET", path, "").Entity()["author"] == nil })
 		ana.OK("DELETE", "/_teams/"+team, "")
-		app.awaitCount("issues", 0)
-		app.awaitCount("projects", 1)
+		awaitCount(app, "issues", 0)
+		awaitCount(app, "projects", 1)
 		r.CheckConsistency()
 	})
 }
 
 func TestTeamsAreSafeOnGroupRoutes(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "tracker", `{"version":1,"access":"owner","teams":{},"roles":{"default":["get,put,post,delete:/**"]}}`)
-	ana, eve := app.signUp("ana"), app.signUp("eve")
-	staff := uuidOf(app.Rest, "POST", "/groups", `{"path":"employees","name":"staff"}`)
-	team := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"staff"}`)
-	if got := uuidOf(app.Rest, "GET", "/groups/staff", ""); got != staff {
+	app := resttest.NewModeledApp(apitest.NewRest(t), "tracker", `{"version":1,"access":"owner","teams":{},"roles":{"default":["get,put,post,delete:/**"]}}`)
+	ana, eve := app.SignUp("ana"), app.SignUp("eve")
+	staff := resttest.UUIDOf(app.Rest, "POST", "/groups", `{"path":"employees","name":"staff"}`)
+	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"staff"}`)
+	if got := resttest.UUIDOf(app.Rest, "GET", "/groups/staff", ""); got != staff {
 		t.Errorf("the name staff resolves to %s, want the group %s", got, staff)
 	}
 	eve.Fails("POST", "/groups/"+team+"/users/me", "", 401, "unauthorized")
@@ -198,7 +136,7 @@ func TestTeamsAreSafeOnGroupRoutes(t *testing.T) {
 	ana.Fails("DELETE", "/users/me", "", 409, "last_admin")
 
 	// Of two admins who leave at the same time, one remains.
-	app.join(team, eve, "admin")
+	joinTeam(app, team, eve, "admin")
 	var wg sync.WaitGroup
 	wg.Go(func() { ana.Request("DELETE", "/_teams/"+team+"/members/me", "") })
 	wg.Go(func() { eve.Request("DELETE", "/users/me/groups/"+team, "") })
@@ -210,17 +148,17 @@ func TestTeamsAreSafeOnGroupRoutes(t *testing.T) {
 }
 
 func TestInvitationRequiresAddressAndProof(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "tracker", trackerConfig)
-	ana, bo, cy := app.signUp("ana"), app.signUp("bo"), app.signUp("cy")
-	team := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
-	invite := func(from, to member) (path, body string) {
-		resp := from.OK("POST", "/_teams/"+team+"/invitations", `{"email":"`+to.email+`","role":"admin"}`)
-		_, fragment, _ := strings.Cut(app.Emails.Take(t, "user-team-invitation", to.email).Link, "#")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "tracker", trackerConfig)
+	ana, bo, cy := app.SignUp("ana"), app.SignUp("bo"), app.SignUp("cy")
+	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
+	invite := func(from, to resttest.Member) (path, body string) {
+		resp := from.OK("POST", "/_teams/"+team+"/invitations", `{"email":"`+to.Email+`","role":"admin"}`)
+		_, fragment, _ := strings.Cut(app.Emails.Take(t, "user-team-invitation", to.Email).Link, "#")
 		link, err := url.ParseQuery(fragment)
 		if err != nil || link.Get("invitation") != apitest.UUIDOf(t, resp) || strings.Contains(resp.Body, link.Get("token")) {
 			t.Fatalf("link %q does not match the response %s", fragment, resp.Body)
 		}
-		if link.Get("teamName") != "Acme" || link.Get("inviterName")+"@example.org" != from.email {
+		if link.Get("teamName") != "Acme" || link.Get("inviterName")+"@example.org" != from.Email {
 			t.Errorf("link %q does not name the team and the inviter", fragment)
 		}
 		return "/_invitations/" + link.Get("invitation"), `{"token":"` + link.Get("token") + `"}`
@@ -238,7 +176,7 @@ func TestInvitationRequiresAddressAndProof(t *testing.T) {
 	bo.Fails("POST", path, token, 404, notFound)
 
 	path, token = invite(bo, cy)
-	ana.OK("DELETE", "/_teams/"+team+"/members/"+bo.id, "")
+	ana.OK("DELETE", "/_teams/"+team+"/members/"+bo.ID, "")
 	cy.Fails("POST", path, token, 404, notFound) // The sender is no longer an admin.
 	path, token = invite(ana, cy)
 	ana.OK("DELETE", "/_teams/"+team+"/invitations/"+filepath.Base(path), "")
@@ -248,26 +186,26 @@ func TestInvitationRequiresAddressAndProof(t *testing.T) {
 	cy.Fails("POST", path, token, 404, notFound)
 
 	path, _ = invite(ana, cy)
-	app.OK("PUT", "/users/"+cy.id, `{"proven":true}`)
+	app.OK("PUT", "/users/"+cy.ID, `{"proven":true}`)
 	if got := apitest.Field(cy.OK("GET", "/_invitations", ""), "teamName"); got != "Acme" {
 		t.Errorf("invited to %q, want Acme", got)
 	}
 	app.CheckConsistency()
 	cy.OK("POST", path, "")
-	ana.Fails("POST", "/_teams/"+team+"/invitations", `{"email":"`+cy.email+`"}`, 429, "too_many_requests")
+	ana.Fails("POST", "/_teams/"+team+"/invitations", `{"email":"`+cy.Email+`"}`, 429, "too_many_requests")
 	ana.Fails("POST", "/_teams/"+team+"/invitations", `{"email":"di@example.org","role":"boss"}`, 400, "illegal_argument")
 }
 
 func TestHiddenPropertiesNeverReachUsers(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "notes", `{"version":1,"access":"owner","roles":{"default":["get,put,post,delete:/**"]},"collections":{
+	app := resttest.NewModeledApp(apitest.NewRest(t), "notes", `{"version":1,"access":"owner","roles":{"default":["get,put,post,delete:/**"]},"collections":{
 		"users":{"public":["name"],"hidden":["risk"],"readOnly":["plan"]},
 		"notes":{"rules":{"read":"true","update":"true","delete":"true"},"hidden":["secret"],"readOnly":["flags"],"defaults":{"flags":{"a":1,"b":2}}}}}`)
-	ana, bo := app.signUp("ana"), app.signUp("bo")
+	ana, bo := app.SignUp("ana"), app.SignUp("bo")
 	app.OK("PUT", "/users/ana", `{"risk":"s3cr3t","plan":"pro"}`)
 	app.OK("PUT", "/users/bo", `{"phone":"s3cr3t"}`)
 	// Other spellings can be stored only before the property is declared.
 	app.OK("PUT", "/notes/_settings", `{"hidden":[]}`)
-	note := uuidOf(app.Rest, "POST", "/notes", `{"text":"a","Secret":"s3cr3t","secret.more":"s3cr3t"}`)
+	note := resttest.UUIDOf(app.Rest, "POST", "/notes", `{"text":"a","Secret":"s3cr3t","secret.more":"s3cr3t"}`)
 	app.OK("PUT", "/notes/_settings", `{"hidden":["secret"]}`)
 	position := ana.Request("GET", "/notes/_changes?since=now", "").Fields["position"]
 	app.OK("PUT", "/notes/"+note, `{"text":"b"}`)
@@ -275,11 +213,11 @@ func TestHiddenPropertiesNeverReachUsers(t *testing.T) {
 		{"GET", "/notes"}, {"GET", "/notes/" + note}, {"PUT", "/notes/" + note, `{"text":"c"}`}, {"PUT", "/notes?ql=select+*", `{"text":"d"}`},
 		{"POST", "/users/me/likes/notes/" + note}, {"GET", "/users/me/likes"}, {"GET", "/openapi.json"},
 		{"GET", "/notes/_changes"}, {"GET", fmt.Sprint("/notes/_changes?since=", position)}, {"GET", "/users/_changes"},
-		{"GET", "/users"}, {"GET", "/users/me"}, {"GET", "/users/" + bo.id}, {"PUT", "/users/me", `{"plan":"pro"}`},
+		{"GET", "/users"}, {"GET", "/users/me"}, {"GET", "/users/" + bo.ID}, {"PUT", "/users/me", `{"plan":"pro"}`},
 		{"POST", "/token", `{"grant_type":"password","username":"ana","password":"s3same-pw"}`},
 	} {
 		resp := ana.Request(request[0], request[1], request[2])
-		if resp.Status != 200 || strings.Contains(resp.Body, "s3cr3t") || strings.Contains(resp.Body, `"secret.more"`) || strings.Contains(resp.Body, bo.email) && request[1] != "/openapi.json" {
+		if resp.Status != 200 || strings.Contains(resp.Body, "s3cr3t") || strings.Contains(resp.Body, `"secret.more"`) || strings.Contains(resp.Body, bo.Email) && request[1] != "/openapi.json" {
 			t.Errorf("%v: %d %.500s", request, resp.Status, resp.Body)
 		}
 	}
@@ -295,18 +233,18 @@ func TestHiddenPropertiesNeverReachUsers(t *testing.T) {
 	}
 	ana.OK("POST", "/notes", `{"flags":{"b":2,"a":1.0}}`)
 	ana.Fails("GET", "/users/bo", "", 404, "service_resource_not_found")
-	if ana.OK("GET", "/users/me", "").Entity()["email"] != ana.email {
+	if ana.OK("GET", "/users/me", "").Entity()["email"] != ana.Email {
 		t.Error("a user cannot read their own email address")
 	}
 }
 
 func TestNamesAreUniquePerOwner(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "lists", "")
-	ana, bo := app.signUp("ana"), app.signUp("bo")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "lists", "")
+	ana, bo := app.SignUp("ana"), app.SignUp("bo")
 	ids := map[string]bool{}
 	for _, caller := range []*apitest.Rest{ana.Rest, bo.Rest, app.Rest} {
-		id := uuidOf(caller, "PUT", "/lists/Groceries", `{"items":1}`)
-		if ids[id] = true; uuidOf(caller, "PUT", "/lists/groceries", `{"items":2}`) != id || uuidOf(caller, "GET", "/lists/GROCERIES", "") != id {
+		id := resttest.UUIDOf(caller, "PUT", "/lists/Groceries", `{"items":1}`)
+		if ids[id] = true; resttest.UUIDOf(caller, "PUT", "/lists/groceries", `{"items":2}`) != id || resttest.UUIDOf(caller, "GET", "/lists/GROCERIES", "") != id {
 			t.Errorf("the name does not resolve to the caller's list %s", id)
 		}
 		caller.Fails("POST", "/lists", `{"name":"groceries"}`, 400, "duplicate_unique_property_exists")
@@ -325,18 +263,18 @@ func TestNamesAreUniquePerOwner(t *testing.T) {
 }
 
 func TestUniqueKeyIsBuiltOnline(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "shop", "")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "shop", "")
 	items := app.OK("POST", "/items", `[{"sku":"a"},{"sku":"A "},{"sku":1},{"sku":1.0},{"sku":"1"},{"other":1},{"other":2}]`).Entities()
 	app.OK("PUT", "/items/_settings", `{"unique":[["sku"]],"fields":"none","rules":{"read":"true"}}`)
-	app.awaitStatus("items", "duplicates")
+	app.AwaitStatus("items", "duplicates")
 	app.CheckConsistency()
 	app.Fails("POST", "/items", `{"sku":"a"}`, 400, "duplicate_unique_property_exists")
 	app.Fails("POST", "/items", `{"sku":["b"]}`, 400, "illegal_argument")
 	app.OK("PUT", "/items/"+items[0]["uuid"].(string), `{"price":1}`)
 	app.OK("PUT", "/items/"+items[1]["uuid"].(string), `{"sku":"b"}`)
-	app.awaitStatus("items", "duplicates")
+	app.AwaitStatus("items", "duplicates")
 	app.OK("DELETE", "/items/"+items[2]["uuid"].(string), "")
-	app.awaitStatus("items", "ready")
+	app.AwaitStatus("items", "ready")
 	app.OK("PUT", "/items/_settings", app.OK("GET", "/items/_settings", "").Body)
 
 	statuses := make([]int, 64)
@@ -352,22 +290,22 @@ func TestUniqueKeyIsBuiltOnline(t *testing.T) {
 }
 
 func TestDeleteByQuerySkipsReferencedGroups(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "shop", `{"version":1,"access":"owner","collections":{
+	app := resttest.NewModeledApp(apitest.NewRest(t), "shop", `{"version":1,"access":"owner","collections":{
 		"orders":{"references":{"team":{"collection":"groups"}}}}}`)
 	app.OK("POST", "/groups", `{"path":"a"}`)
-	app.OK("POST", "/orders", `{"team":"`+uuidOf(app.Rest, "POST", "/groups", `{"path":"b"}`)+`"}`)
+	app.OK("POST", "/orders", `{"team":"`+resttest.UUIDOf(app.Rest, "POST", "/groups", `{"path":"b"}`)+`"}`)
 	if got := apitest.Field(app.OK("DELETE", "/groups?ql=select+*", ""), "path"); got != "a" {
 		t.Errorf("deleted the groups %q, want only the unreferenced one", got)
 	}
 }
 
 func TestReferencesRestrictAndCascade(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "shop", `{"version":1,"access":"owner","collections":{
+	app := resttest.NewModeledApp(apitest.NewRest(t), "shop", `{"version":1,"access":"owner","collections":{
 		"orders":{"references":{"customer":{"collection":"customers","match":["region"]}}},
 		"nodes":{"references":{"parent":{"collection":"nodes","onDelete":"cascade"}}}}}`)
-	customer := uuidOf(app.Rest, "POST", "/customers", `{"region":"eu"}`)
+	customer := resttest.UUIDOf(app.Rest, "POST", "/customers", `{"region":"eu"}`)
 	app.OK("POST", "/customers", `{"region":"us"}`)
-	order := uuidOf(app.Rest, "POST", "/orders", `{"customer":%q,"region":"eu"}`, strings.ToUpper(customer))
+	order := resttest.UUIDOf(app.Rest, "POST", "/orders", `{"customer":%q,"region":"eu"}`, strings.ToUpper(customer))
 	for _, body := range []string{`{"customer":"x"}`, `{"customer":"` + order + `"}`, `{"region":"us"}`, `{"region":null}`} {
 		app.Fails("PUT", "/orders/"+order, body, 400, "invalid_reference")
 	}
@@ -381,12 +319,12 @@ func TestReferencesRestrictAndCascade(t *testing.T) {
 	if got := apitest.Field(app.OK("DELETE", byRegion+"&cursor="+skipped.Cursor(), ""), "region"); got != "us" {
 		t.Errorf("deleted the customers in %q, want only the unreferenced one", got)
 	}
-	app.manage("DELETE", "/collections/customers?confirm=customers", "", 409)
+	app.Manage("DELETE", "/collections/customers?confirm=customers", "", 409)
 	app.Fails("PUT", "/orders/_settings", `{"references":{"node":{"collection":"nodes"}}}`, 400, "illegal_argument")
 
 	// Delete a cycle that has more dependents than one step removes, while clients add more.
-	root := uuidOf(app.Rest, "POST", "/nodes", `{"a":1}`)
-	child := uuidOf(app.Rest, "POST", "/nodes", `{"parent":%q}`, root)
+	root := resttest.UUIDOf(app.Rest, "POST", "/nodes", `{"a":1}`)
+	child := resttest.UUIDOf(app.Rest, "POST", "/nodes", `{"parent":%q}`, root)
 	app.OK("PUT", "/nodes/"+root, `{"parent":"`+child+`"}`)
 	leaf := `{"parent":"` + child + `"}`
 	app.OK("POST", "/nodes", "["+strings.Repeat(leaf+",", 700)+leaf+"]")
@@ -397,16 +335,16 @@ func TestReferencesRestrictAndCascade(t *testing.T) {
 	})
 	app.OK("DELETE", "/nodes/"+root, "")
 	wg.Wait()
-	app.awaitCount("nodes", 0)
+	awaitCount(app, "nodes", 0)
 	app.CheckConsistency()
 }
 
 func TestSequencesAreGapless(t *testing.T) {
 	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
-		app := newModeledApp(r, "billing", "")
+		app := resttest.NewModeledApp(r, "billing", "")
 		app.OK("POST", "/invoices", `[{"number":5},{"number":"x"}]`)
 		app.OK("PUT", "/invoices/_settings", `{"sequences":{"number":{}},"schema":{"required":["total"]}}`)
-		app.awaitStatus("invoices", "ready")
+		app.AwaitStatus("invoices", "ready")
 		numbers := make([]int64, 32)
 		var wg sync.WaitGroup
 		for i := range numbers {
@@ -419,7 +357,7 @@ func TestSequencesAreGapless(t *testing.T) {
 		if slices.Sort(numbers); numbers[0] != 6 || numbers[31] != 37 || len(slices.Compact(numbers)) != 32 {
 			t.Errorf("numbers are %v, want 6 to 37", numbers)
 		}
-		app.OK("DELETE", "/invoices/"+uuidOf(app.Rest, "POST", "/invoices", `{"total":1,"number":100}`), "")
+		app.OK("DELETE", "/invoices/"+resttest.UUIDOf(app.Rest, "POST", "/invoices", `{"total":1,"number":100}`), "")
 		if got := apitest.Field(app.OK("POST", "/invoices", `{"total":1}`), "number"); got != "101" {
 			t.Errorf("number after deleting 100 is %s", got)
 		}
@@ -431,11 +369,11 @@ func TestConfigurationIsDeclarative(t *testing.T) {
 	config := strings.Replace(trackerConfig, `"collections": {`, `"auth": {"tokenTtl": 60000000, "redirectUris": ["https://app.example.org"]}, "rateLimits": {"all": 9000},
 		"roles": {"Editor": ["GET:/a"]}, "groups": ["staff"], "webhooks": {"closed": {"url": "https://192.0.32.8/hook", "collection": "issues", "paused": true}},
 		"collections": {"memo": {"rules": {"read": "${groups} = 'staff'"}, "hidden": ["a"], "fields": ["Title"]},`, 1)
-	app := newModeledApp(apitest.NewRest(t), "tracker", config)
+	app := resttest.NewModeledApp(apitest.NewRest(t), "tracker", config)
 	app.OK("POST", "/memos", `{"a":1}`)
-	pulled := app.manage("GET", "/config", "", 200)
-	for _, document := range []string{config, rawData(t, pulled)} {
-		if got := rawData(t, app.manage("PUT", "/config", document, 200)); got != `{"changes":[],"unmanaged":[],"warnings":[]}` {
+	pulled := app.Manage("GET", "/config", "", 200)
+	for _, document := range []string{config, resttest.RawData(t, pulled)} {
+		if got := resttest.RawData(t, app.Manage("PUT", "/config", document, 200)); got != `{"changes":[],"unmanaged":[],"warnings":[]}` {
 			t.Errorf("applying the same configuration again returns %s", got)
 		}
 	}
@@ -450,55 +388,55 @@ func TestConfigurationIsDeclarative(t *testing.T) {
 		strings.Replace(config, `"Editor": ["GET:/a"]`, `"default": ["get,post:/**"]`, 1):    "lets anyone join",
 		strings.Replace(config, `"required": ["title"]`, `"required": ["title", "type"]`, 1): "no entity can conform",
 	} {
-		if resp := app.manage("PUT", "/config?allowDestructive=true", body, 400); !strings.Contains(resp.Body, want) {
+		if resp := app.Manage("PUT", "/config?allowDestructive=true", body, 400); !strings.Contains(resp.Body, want) {
 			t.Errorf("error for %.60s lacks %q: %s", body, want, resp.Body)
 		}
 	}
 	exposing := strings.Replace(config, `"hidden": ["a"],`, "", 1)
-	if got := rawData(t, app.manage("PUT", "/config?dryRun=true", exposing, 200)); !strings.Contains(got, `{"path":"collections.memos.hidden","from":["a"],"to":null,"destructive":true}`) {
+	if got := resttest.RawData(t, app.Manage("PUT", "/config?dryRun=true", exposing, 200)); !strings.Contains(got, `{"path":"collections.memos.hidden","from":["a"],"to":null,"destructive":true}`) {
 		t.Errorf("dry run returns %s", got)
 	}
-	app.manage("PUT", "/config?dryrun=true", exposing, 400)
-	if resp := app.manage("PUT", "/config", exposing, 409); resp.Code() != "confirmation_required" {
+	app.Manage("PUT", "/config?dryrun=true", exposing, 400)
+	if resp := app.Manage("PUT", "/config", exposing, 409); resp.Code() != "confirmation_required" {
 		t.Errorf("destructive change returns %s", resp.Body)
 	}
-	if again := app.manage("GET", "/config", "", 200); rawData(t, again) != rawData(t, pulled) {
+	if again := app.Manage("GET", "/config", "", 200); resttest.RawData(t, again) != resttest.RawData(t, pulled) {
 		t.Errorf("rejected requests changed the configuration to %s", again.Body)
 	}
 	for _, want := range []int{200, 412} {
-		status, _, text := app.Exchange("PUT", app.management+"/config?allowDestructive=true", exposing, "Authorization", "Bearer "+app.Admin, "If-Match", pulled.Header.Get("ETag"))
+		status, _, text := app.Exchange("PUT", app.ManagementPath+"/config?allowDestructive=true", exposing, "Authorization", "Bearer "+app.Admin, "If-Match", pulled.Header.Get("ETag"))
 		if status != want || pulled.Header.Get("ETag") == "" {
 			t.Errorf("conditional request: got status %d, want %d: %s", status, want, text)
 		}
 	}
-	app.manage("DELETE", "/collections/issues?confirm=issues", "", 409) // A webhook names the collection.
+	app.Manage("DELETE", "/collections/issues?confirm=issues", "", 409) // A webhook names the collection.
 	const minimal = `{"version":1,"access":"owner"}`
-	if got := rawData(t, app.manage("PUT", "/config?dryRun=true", minimal, 200)); !strings.Contains(got, `"collections.users","roles.editor","webhooks.closed"]`) {
+	if got := resttest.RawData(t, app.Manage("PUT", "/config?dryRun=true", minimal, 200)); !strings.Contains(got, `"collections.users","roles.editor","webhooks.closed"]`) {
 		t.Errorf("unmanaged objects are missing from %s", got)
 	}
-	app.manage("PUT", "/config?prune=true&allowDestructive=true", minimal, 200)
-	if got := rawData(t, app.manage("GET", "/config", "", 200)); strings.Contains(got, "issues") || strings.Contains(got, "editor") || !strings.Contains(got, "billingId") {
+	app.Manage("PUT", "/config?prune=true&allowDestructive=true", minimal, 200)
+	if got := resttest.RawData(t, app.Manage("GET", "/config", "", 200)); strings.Contains(got, "issues") || strings.Contains(got, "editor") || !strings.Contains(got, "billingId") {
 		t.Errorf("configuration after pruning is %s", got)
 	}
-	app.awaitCount("memos", 0)
+	awaitCount(app, "memos", 0)
 	app.CheckConsistency()
 }
 
 func TestDroppedCollectionStartsAgain(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "shop", `{"version":1,"access":"owner","collections":{"items":{"rules":{"read":"true"},"sequences":{"n":{}},"unique":[["n"]]}}}`)
-	ana := app.signUp("ana")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "shop", `{"version":1,"access":"owner","collections":{"items":{"rules":{"read":"true"},"sequences":{"n":{}},"unique":[["n"]]}}}`)
+	ana := app.SignUp("ana")
 	app.OK("POST", "/items", "["+strings.Repeat(`{"a":1},`, 300)+`{"a":1}]`)
-	app.manage("DELETE", "/collections/items", "", 400)
-	app.manage("DELETE", "/collections/users?confirm=users", "", 400)
-	app.manage("DELETE", "/collections/items?confirm=items", "", 200)
+	app.Manage("DELETE", "/collections/items", "", 400)
+	app.Manage("DELETE", "/collections/users?confirm=users", "", 400)
+	app.Manage("DELETE", "/collections/items?confirm=items", "", 200)
 	if n := len(ana.OK("GET", "/items", "").Entities()); n != 0 {
 		t.Errorf("a user can read %d entities of a dropped collection", n)
 	}
 	waittest.Until(t, "the collection is gone", func() bool { return !strings.Contains(app.OK("GET", "", "").Body, `"items"`) })
-	app.manage("DELETE", "/collections/items?confirm=items", "", 404)
+	app.Manage("DELETE", "/collections/items?confirm=items", "", 404)
 	app.CheckConsistency()
-	ana.WantProps(ana.OK("POST", "/items", `{"name":"a"}`).Entity(), `{"name":"a","owner":"`+ana.id+`"}`)
-	if n := len(app.signUp("bo").OK("GET", "/items", "").Entities()); n != 0 {
+	ana.WantProps(ana.OK("POST", "/items", `{"name":"a"}`).Entity(), `{"name":"a","owner":"`+ana.ID+`"}`)
+	if n := len(app.SignUp("bo").OK("GET", "/items", "").Entities()); n != 0 {
 		t.Error("the new collection does not have the default rules")
 	}
 	var names []string
@@ -512,14 +450,14 @@ func TestDroppedCollectionStartsAgain(t *testing.T) {
 
 func TestExportKeepsTheDataModel(t *testing.T) {
 	r := apitest.NewRest(t)
-	from, to := newModeledApp(r, "tracker", trackerConfig), newModeledApp(r, "copy", "")
-	ana := from.signUp("ana")
-	team := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
-	issue := fmt.Sprintf(`{"team":%q,"project":%q,"title":"a"}`, team, uuidOf(ana.Rest, "POST", "/projects", `{"team":%q,"name":"Website"}`, team))
+	from, to := resttest.NewModeledApp(r, "tracker", trackerConfig), resttest.NewModeledApp(r, "copy", "")
+	ana := from.SignUp("ana")
+	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
+	issue := fmt.Sprintf(`{"team":%q,"project":%q,"title":"a"}`, team, resttest.UUIDOf(ana.Rest, "POST", "/projects", `{"team":%q,"name":"Website"}`, team))
 	ana.OK("POST", "/issues", issue)
-	ana.OK("DELETE", "/issues/"+uuidOf(ana.Rest, "POST", "/issues", "%s", issue), "")
-	to.load(from.Request("GET", "/export?format=ndjson", "").Body, "")
-	if got, want := rawData(t, to.manage("GET", "/config", "", 200)), rawData(t, from.manage("GET", "/config", "", 200)); got != want {
+	ana.OK("DELETE", "/issues/"+resttest.UUIDOf(ana.Rest, "POST", "/issues", "%s", issue), "")
+	loadModeled(to, from.Request("GET", "/export?format=ndjson", "").Body, "")
+	if got, want := resttest.RawData(t, to.Manage("GET", "/config", "", 200)), resttest.RawData(t, from.Manage("GET", "/config", "", 200)); got != want {
 		t.Errorf("imported configuration is\n%s\nwant\n%s", got, want)
 	}
 	if role := roleOf(to.OK("GET", "/_teams/"+team+"/members", "").Entity()); role != "admin" {
@@ -531,11 +469,11 @@ func TestExportKeepsTheDataModel(t *testing.T) {
 	r.CheckConsistency()
 }
 
-// load imports an export. The parameters, if any, must start with an ampersand.
-func (a *modeledApp) load(file, parameters string) {
+// loadModeled imports an export. The parameters, if any, must start with an ampersand.
+func loadModeled(a *resttest.ModeledApp, file, parameters string) {
 	a.Helper()
 	for _, part := range []string{"entities", "edges"} {
-		if resp := a.manage("POST", "/import?part="+part+parameters, file, 200); !strings.Contains(resp.Body, `"errors":[]`) {
+		if resp := a.Manage("POST", "/import?part="+part+parameters, file, 200); !strings.Contains(resp.Body, `"errors":[]`) {
 			a.Errorf("import of the %s failed: %s", part, resp.Body)
 		}
 	}
@@ -543,17 +481,17 @@ func (a *modeledApp) load(file, parameters string) {
 
 func TestImportedCollectionsKeepTheirNameSettings(t *testing.T) {
 	r := apitest.NewRest(t)
-	from := newModeledApp(r, "shop", `{"version":1,"access":"owner","collections":{
+	from := resttest.NewModeledApp(r, "shop", `{"version":1,"access":"owner","collections":{
 		"items":{"rules":{"read":"true"},"uniqueName":true},"people":{"uniqueName":false}}}`)
 	from.OK("POST", "/items", `{"name":"milk"}`)
 	from.OK("POST", "/people", `[{"name":"Kim"},{"name":"Kim"}]`)
 	file := from.Request("GET", "/export?format=ndjson", "").Body
 	for name, parameters := range map[string]string{"used": "", "replaced": "&replace=true"} {
-		to := newModeledApp(r, name, "")
+		to := resttest.NewModeledApp(r, name, "")
 		to.OK("PUT", "/orders/_settings", `{"references":{"item":{"collection":"items"}}}`)
 		to.OK("POST", "/orders", `{"a":1}`)
-		to.load(file, parameters)
-		to.signUp("ana").OK("GET", "/items/milk", "")
+		loadModeled(to, file, parameters)
+		to.SignUp("ana").OK("GET", "/items/milk", "")
 		if settings := to.OK("GET", "/items/_settings", "").Body; strings.Contains(settings, "${user}") {
 			t.Errorf("%s: the import added a stamp: %s", name, settings)
 		}
@@ -562,7 +500,7 @@ func TestImportedCollectionsKeepTheirNameSettings(t *testing.T) {
 
 func TestImportCompletesPendingCascades(t *testing.T) {
 	r := apitest.NewRest(t)
-	from := newModeledApp(r, "tree", `{"version":1,"access":"owner","collections":{
+	from := resttest.NewModeledApp(r, "tree", `{"version":1,"access":"owner","collections":{
 		"nodes":{"references":{"parent":{"collection":"nodes","onDelete":"cascade"}}}}}`)
 	const depth = 30 // Each level takes one step of the cascade.
 	var before, during string
@@ -570,19 +508,19 @@ func TestImportCompletesPendingCascades(t *testing.T) {
 		if attempt == 200 {
 			t.Fatal("every cascade finished before the export started")
 		}
-		root := uuidOf(from.Rest, "POST", "/nodes", `{"a":1}`)
+		root := resttest.UUIDOf(from.Rest, "POST", "/nodes", `{"a":1}`)
 		for i, parent := 1, root; i < depth; i++ {
-			parent = uuidOf(from.Rest, "POST", "/nodes", `{"parent":%q}`, parent)
+			parent = resttest.UUIDOf(from.Rest, "POST", "/nodes", `{"parent":%q}`, parent)
 		}
 		before = from.Request("GET", "/export?format=ndjson", "").Body
 		from.OK("DELETE", "/nodes/"+root, "")
 		during = from.Request("GET", "/export?format=ndjson", "").Body
 	}
-	to := newModeledApp(r, "copy", "")
+	to := resttest.NewModeledApp(r, "copy", "")
 	load := func(file string, want int) {
 		t.Helper()
-		to.load(file, "")
-		waittest.Until(t, "the cascade has finished", func() bool { return !strings.Contains(to.manage("GET", "/tasks", "", 200).Body, `"kind"`) })
+		loadModeled(to, file, "")
+		waittest.Until(t, "the cascade has finished", func() bool { return !strings.Contains(to.Manage("GET", "/tasks", "", 200).Body, `"kind"`) })
 		if got := len(to.OK("GET", "/nodes?limit=100", "").Entities()); got != want {
 			t.Errorf("got %d entities, want %d", got, want)
 		}
@@ -596,8 +534,8 @@ func TestImportCompletesPendingCascades(t *testing.T) {
 // The files in testdata/schemas are the unmodified output of the generators that they are named
 // after. All of them describe the same closed type.
 func TestGeneratedSchemasValidateAsIntended(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "todo", "")
-	ana := app.signUp("ana")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "todo", "")
+	ana := app.SignUp("ana")
 	for _, generator := range []string{"zod", "typebox", "pydantic"} {
 		schema, err := os.ReadFile(filepath.Join("testdata", "schemas", generator+".json"))
 		if err != nil {
@@ -606,7 +544,7 @@ func TestGeneratedSchemasValidateAsIntended(t *testing.T) {
 		path := "/" + generator + "-tasks"
 		app.OK("PUT", path+"/_settings", `{"defaults":{"source":"web"},"schema":`+string(schema)+`}`)
 		ana.OK("POST", path, `{"title":"a","note":null}`)
-		id := uuidOf(ana.Rest, "POST", path, `{"title":"a","note":"b","email":"ana@example.org","due":"2030-01-02T03:04:05Z","ref":%q,"count":2,"state":"done","tags":["x"]}`, ana.id)
+		id := resttest.UUIDOf(ana.Rest, "POST", path, `{"title":"a","note":"b","email":"ana@example.org","due":"2030-01-02T03:04:05Z","ref":%q,"count":2,"state":"done","tags":["x"]}`, ana.ID)
 		for _, patch := range []string{`{"title":null}`, `{"extra":1}`, `{"note":1}`, `{"email":"ana"}`, `{"due":"soon"}`, `{"ref":"x"}`, `{"count":1.5}`, `{"state":"x"}`, `{"tags":[1]}`} {
 			ana.Fails("PUT", path+"/"+id, patch, 400, "illegal_argument")
 		}
@@ -614,7 +552,7 @@ func TestGeneratedSchemasValidateAsIntended(t *testing.T) {
 }
 
 func TestUpdateByQuerySetsOrdinaryNames(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "names", `{"version":1,"access":"owner","collections":{"notes":{}}}`)
+	app := resttest.NewModeledApp(apitest.NewRest(t), "names", `{"version":1,"access":"owner","collections":{"notes":{}}}`)
 	app.OK("POST", "/notes", `[{"n":1},{"n":2}]`)
 	if got := apitest.Names(app.OK("PUT", "/notes?ql=select+*", `{"name":"draft"}`)); got != "draft draft" {
 		t.Errorf("got the names %q, want two drafts", got)
@@ -625,36 +563,36 @@ func TestUpdateByQuerySetsOrdinaryNames(t *testing.T) {
 
 func TestNestedIntegersAreComparedExactly(t *testing.T) {
 	const config = `{"version":1,"access":"open","collections":{"notes":{"immutable":["ids"],"defaults":{"ids":[{"a":1,"b":%d}]}}}}`
-	app := newModeledApp(apitest.NewRest(t), "integers", "")
-	app.manage("PUT", "/config?allowDestructive=true", fmt.Sprintf(config, int64(1<<53)), 200)
-	ana := app.signUp("ana")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "integers", "")
+	app.Manage("PUT", "/config?allowDestructive=true", fmt.Sprintf(config, int64(1<<53)), 200)
+	ana := app.SignUp("ana")
 	ana.OK("POST", "/notes", `{"name":"old"}`)
 	ana.OK("PUT", "/notes/old", `{"ids":[{"b":9007199254740992,"a":1.0}]}`)
 	ana.Fails("PUT", "/notes/old", `{"ids":[{"a":1,"b":9007199254740993}]}`, 401, "unauthorized")
-	app.manage("PUT", "/config", fmt.Sprintf(config, int64(1<<53+1)), 200)
+	app.Manage("PUT", "/config", fmt.Sprintf(config, int64(1<<53+1)), 200)
 	app.WantProps(app.OK("POST", "/notes", `{"n":1}`).Entity(), `{"ids":[{"a":1,"b":9007199254740993}],"n":1}`)
 }
 
 func TestConfigurationRejectsDuplicateNames(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "duplicates", "")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "duplicates", "")
 	for _, section := range []string{
 		`"collections":{"notes":{"hidden":["a"]},"notes":{}}`,
 		`"collections":{"notes":{"references":{"a":{"collection":"users","collection":"groups"}}}}`,
 		`"roles":{"editor":["get:/notes"],"editor":[]}`,
 	} {
-		if resp := app.manage("PUT", "/config", `{"version":1,"access":"owner",`+section+`}`, 400); !strings.Contains(resp.Body, "duplicate key") {
+		if resp := app.Manage("PUT", "/config", `{"version":1,"access":"owner",`+section+`}`, 400); !strings.Contains(resp.Body, "duplicate key") {
 			t.Errorf("%s: %s", section, resp.Body)
 		}
 	}
 }
 
 func TestOversizedConfigurationIsNotRetryable(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "oversized", "")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "oversized", "")
 	for i := range 36 {
 		app.OK("PUT", fmt.Sprintf("/c%ds/_settings", i), `{"schema":{"description":"`+strings.Repeat("x", 60<<10)+`"}}`)
 	}
-	app.manage("PUT", "/config", `{"version":1,`+strings.Repeat(" ", 1020<<10)+`"access":"owner"}`, 413)
-	app.manage("PUT", "/config", `{"version":1,"access":"owner"}`, 200)
+	app.Manage("PUT", "/config", `{"version":1,`+strings.Repeat(" ", 1020<<10)+`"access":"owner"}`, 413)
+	app.Manage("PUT", "/config", `{"version":1,"access":"owner"}`, 200)
 }
 
 func TestEventQueueExplainsHowToGetATotal(t *testing.T) {
@@ -679,9 +617,9 @@ func TestChangingSearchedTextKeepsCompositeEntries(t *testing.T) {
 }
 
 func TestRetryDoesNotRevealATeamToAFormerMember(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "retry", trackerConfig)
-	team, bo := uuidOf(app.Rest, "POST", "/_teams", `{"name":"Acme"}`), app.signUp("bo")
-	app.join(team, bo, "member")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "retry", trackerConfig)
+	team, bo := resttest.UUIDOf(app.Rest, "POST", "/_teams", `{"name":"Acme"}`), app.SignUp("bo")
+	joinTeam(app, team, bo, "member")
 	for range 2 {
 		status, _, body := bo.Exchange("DELETE", bo.App+"/users/me/groups?ql=select+*", "", "Authorization", "Bearer "+bo.Token, "Idempotency-Key", "leave")
 		if status != 200 || strings.Contains(body, "s3cr3t") {
@@ -692,8 +630,8 @@ func TestRetryDoesNotRevealATeamToAFormerMember(t *testing.T) {
 }
 
 func TestRetryDoesNotRevealAFormerMemberOfAGroup(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "retry", "")
-	bo := app.signUp("bo")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "retry", "")
+	bo := app.SignUp("bo")
 	app.OK("POST", "/groups", `{"path":"staff"}`)
 	for _, p := range []string{"post:/users", "get,post,put:/groups/staff/users/**", "post:/users/*/groups/staff", "put:/users/*"} {
 		app.OK("POST", "/users/bo/permissions", `{"permission":"`+p+`"}`)

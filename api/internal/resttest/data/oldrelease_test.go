@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"compress/gzip"
@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm/verify"
@@ -82,8 +83,8 @@ func TestBackupOfFirstReleaseIsRestored(t *testing.T) {
 	}
 	w := &apitest.World{T: t, Server: s}
 	w.Login("dana", apitest.Password)
-	w.OK(passwordGrant(s.App+"/token", "ann", apitest.Password, ""))
-	c := quotaClient{siteClient{Rest: &apitest.Rest{T: t, Server: s}}}
+	w.OK(resttest.PasswordGrant(s.App+"/token", "ann", apitest.Password, ""))
+	c := quotaClient{resttest.SiteClient{Rest: &apitest.Rest{T: t, Server: s}}}
 
 	// The release had no usage counters, and its applications must not get the quota of new ones.
 	waittest.Until(t, "the count is complete", func() bool { return c.get("", "counting") == false })
@@ -105,7 +106,7 @@ func TestBackupOfFirstReleaseIsRestored(t *testing.T) {
 func TestExportOfFirstReleaseIsImported(t *testing.T) {
 	c, export := openQuotaClient(t, nil), firstReleaseFile(t, "export.ndjson")
 	for _, part := range []string{"entities", "edges"} {
-		c.call("POST", sandboxManagement+"/import?part="+part, "application/x-ndjson", export, 200)
+		manageSite(c.SiteClient, "POST", sandboxManagement+"/import?part="+part, "application/x-ndjson", export, 200)
 	}
 	wantFirstReleaseData(c)
 }

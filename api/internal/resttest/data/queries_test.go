@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"encoding/json"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // runQuery runs a query without the limit parameter, which would override a limit in its text.
@@ -182,18 +183,18 @@ func at(value any, path ...any) string {
 }
 
 func TestExpandReturnsWhatTheCallerMayRead(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "tracker", strings.Replace(trackerConfig, `"projects": {`, `
+	app := resttest.NewModeledApp(apitest.NewRest(t), "tracker", strings.Replace(trackerConfig, `"projects": {`, `
 		"tags": {"rules": {"read": "public = true"}},
 		"comments": {"rules": {"read": "public = true", "create": "true"}, "stamp": {"author": "${user}"}, "hidden": ["score"]},
 		"projects": {`, 1))
-	ana, bo := app.signUp("ana"), app.signUp("bo")
-	team := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
-	app.join(team, bo, "member")
-	project := uuidOf(ana.Rest, "POST", "/projects", `{"team":%q,"name":"Website"}`, team)
-	open, private := uuidOf(app.Rest, "POST", "/tags", `{"name":"open","public":true}`), uuidOf(app.Rest, "POST", "/tags", `{"name":"s3cr3t"}`)
-	issue := uuidOf(bo.Rest, "POST", "/issues", `{"team":%q,"project":%q,"title":"a","labels":[%q,7,%q,%[2]q],"main":%[3]q}`, team, project, private, open)
+	ana, bo := app.SignUp("ana"), app.SignUp("bo")
+	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
+	joinTeam(app, team, bo, "member")
+	project := resttest.UUIDOf(ana.Rest, "POST", "/projects", `{"team":%q,"name":"Website"}`, team)
+	open, private := resttest.UUIDOf(app.Rest, "POST", "/tags", `{"name":"open","public":true}`), resttest.UUIDOf(app.Rest, "POST", "/tags", `{"name":"s3cr3t"}`)
+	issue := resttest.UUIDOf(bo.Rest, "POST", "/issues", `{"team":%q,"project":%q,"title":"a","labels":[%q,7,%q,%[2]q],"main":%[3]q}`, team, project, private, open)
 	app.OK("PUT", "/groups/"+team, `{"billingId":"s3cr3t"}`)
-	app.OK("PUT", "/users/"+bo.id, `{"phone":"s3cr3t","best":"`+open+`"}`)
+	app.OK("PUT", "/users/"+bo.ID, `{"phone":"s3cr3t","best":"`+open+`"}`)
 	for _, text := range []string{"first", "second", "third"} {
 		bo.OK("POST", "/comments", `{"issue":"`+issue+`","public":true,"text":"`+text+`"}`)
 	}
@@ -262,8 +263,8 @@ func TestInvalidQueriesDoNotRevealHiddenConnections(t *testing.T) {
 func TestExpandEndsThePageAtItsLimits(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
-		r := startWith(t, apitest.Options{Simulated: true})
-		large := uuidOf(r, "POST", "/files", `{"text":%q}`, strings.Repeat("-", 1<<20))
+		r := resttest.StartWith(t, apitest.Options{Simulated: true})
+		large := resttest.UUIDOf(r, "POST", "/files", `{"text":%q}`, strings.Repeat("-", 1<<20))
 		one := `{"file":"` + large + `"}`
 		r.OK("POST", "/links", "["+strings.Repeat(one+",", 19)+one+"]")
 		first := r.OK("GET", "/links?limit=1000&expand=file@files", "")
@@ -272,7 +273,7 @@ func TestExpandEndsThePageAtItsLimits(t *testing.T) {
 			t.Errorf("pages have %d and %d entities, want 15 and 5", len(first.Entities()), len(rest.Entities()))
 		}
 		// An entity that refers to itself 100 times expands to a million entities in three steps.
-		self := uuidOf(r, "POST", "/nodes", `{"a":1}`)
+		self := resttest.UUIDOf(r, "POST", "/nodes", `{"a":1}`)
 		r.OK("PUT", "/nodes/"+self, `{"next":[`+strings.Repeat(`"`+self+`",`, 150)+`0]}`)
 		r.Fails("GET", "/nodes?expand=next@nodes(select+a).next@nodes(select+a)", "", 400, "query_too_costly")
 		if got := at(r.OK("GET", "/nodes?expand=next@nodes", "").Entity(), "+", "next@nodes"); strings.Count(got, `"uuid"`) != 100 {

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage/objects"
@@ -18,7 +19,7 @@ import (
 )
 
 // quotaClient manages the quotas of a sandbox. Its Rest field sends requests as an administrator.
-type quotaClient struct{ siteClient }
+type quotaClient struct{ resttest.SiteClient }
 
 const (
 	sandboxManagement = "/management/orgs/acme/apps/sandbox"
@@ -34,7 +35,7 @@ func openQuotaClient(t *testing.T, config func(*server.Config)) quotaClient {
 // get returns a field of the response of a quota route.
 func (c quotaClient) get(suffix, field string) any {
 	c.Helper()
-	return c.call("GET", sandboxQuota+suffix, "", "", 200).Fields["data"].(map[string]any)[field]
+	return manageSite(c.SiteClient, "GET", sandboxQuota+suffix, "", "", 200).Fields["data"].(map[string]any)[field]
 }
 
 func (c quotaClient) used() int64 { c.Helper(); return apitest.Number(c.get("", "used")) }
@@ -42,7 +43,7 @@ func (c quotaClient) used() int64 { c.Helper(); return apitest.Number(c.get("", 
 // allow sets the application's quota to its usage plus free bytes.
 func (c quotaClient) allow(free int64) {
 	c.Helper()
-	c.call("PUT", sandboxQuota, "", fmt.Sprintf(`{"bytes":%d}`, c.used()+free), 200)
+	manageSite(c.SiteClient, "PUT", sandboxQuota, "", fmt.Sprintf(`{"bytes":%d}`, c.used()+free), 200)
 }
 
 func (c quotaClient) upload(token, path string, size, status int) {
@@ -71,8 +72,8 @@ func (c quotaClient) check() {
 
 func TestApplicationQuota(t *testing.T) {
 	c := openQuotaClient(t, func(c *server.Config) { c.Directory.NewApplicationQuota = 3_000_000 })
-	c.deploy(403, "index.html", strings.Repeat("x", 3_000_001)) // This is the application's first request.
-	c.call("POST", sandboxManagement+"/imports", "", `{"collection":"items","format":"csv","size":3000001}`, 403)
+	deploySite(c.SiteClient, 403, "index.html", strings.Repeat("x", 3_000_001)) // This is the application's first request.
+	manageSite(c.SiteClient, "POST", sandboxManagement+"/imports", "", `{"collection":"items","format":"csv","size":3000001}`, 403)
 	if got := fmt.Sprint(apitest.Number(c.get("", "bytes")), c.get("", "counting")); got != "3000000 false" {
 		t.Errorf("quota and counting of a new application: %s", got)
 	}
@@ -116,21 +117,21 @@ func TestApplicationQuota(t *testing.T) {
 		c.Fails(write[0], write[1], write[2], 403, "quota_exceeded")
 	}
 	c.Login(c.App, "ann", "s3same-open")
-	c.call("PUT", c.App+"/users/ann/password", "", `{"newpassword":"other-s3same"}`, 200)
-	c.call("PUT", c.App+"/users/ann/revoketokens", "", "", 200)
-	c.call("POST", c.App+"/users/bob/deactivate", "", "", 200)
+	manageSite(c.SiteClient, "PUT", c.App+"/users/ann/password", "", `{"newpassword":"other-s3same"}`, 200)
+	manageSite(c.SiteClient, "PUT", c.App+"/users/ann/revoketokens", "", "", 200)
+	manageSite(c.SiteClient, "POST", c.App+"/users/bob/deactivate", "", "", 200)
 	c.OK("PUT", "/users/eve", `{"disabled":true}`)
 	c.OK("POST", "/roles/guest/permissions", `{"permission":"get:/items"}`)
 	c.OK("PUT", "/items/_settings", `{"fields":["name"]}`)
-	c.call("PUT", sandboxManagement+"/access", "", `{"access":"owner"}`, 200)
+	manageSite(c.SiteClient, "PUT", sandboxManagement+"/access", "", `{"access":"owner"}`, 200)
 	waitForJob := func(path, body, upload, want string) {
-		job := path + "/" + apitest.UUIDOf(t, c.call("POST", path, "", body, 200))
+		job := path + "/" + apitest.UUIDOf(t, manageSite(c.SiteClient, "POST", path, "", body, 200))
 		if upload != "" {
-			c.call("PUT", job+"/data", "application/octet-stream", upload, 200)
+			manageSite(c.SiteClient, "PUT", job+"/data", "application/octet-stream", upload, 200)
 		}
 		var got string
 		waittest.Until(t, "the job has ended", func() bool {
-			got = c.call("GET", job, "", "", 200).Body
+			got = manageSite(c.SiteClient, "GET", job, "", "", 200).Body
 			return strings.Contains(got, "FINISHED") || strings.Contains(got, "FAILED")
 		}, &got)
 		if !strings.Contains(got, want) {
@@ -161,7 +162,7 @@ func TestUserQuota(t *testing.T) {
 	c.OK("POST", "/users", `[{"username":"ann","password":"s3same-open"},{"username":"bob","password":"s3same-open"}]`)
 	ann, bob := c.As(c.Login(c.App, "ann", "s3same-open")), c.As(c.Login(c.App, "bob", "s3same-open"))
 	ann.OK("POST", "/notes", `{"name":"earlier"}`)
-	c.call("PUT", sandboxQuota, "", `{"userBytes":2000}`, 200)
+	manageSite(c.SiteClient, "PUT", sandboxQuota, "", `{"userBytes":2000}`, 200)
 	wantUsed := func(user string, want int) {
 		t.Helper()
 		if got := apitest.Number(c.get("/users/"+user, "used")); got != int64(want) {
@@ -191,6 +192,6 @@ func TestUserQuota(t *testing.T) {
 		t.Errorf("deleted files use %d bytes", files)
 	}
 	ann.OK("POST", "/notes", large)
-	c.call("GET", sandboxQuota+"/users/nobody", "", "", http.StatusNotFound)
+	manageSite(c.SiteClient, "GET", sandboxQuota+"/users/nobody", "", "", http.StatusNotFound)
 	c.check()
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // TestIdempotencyKeyCannotBeReused verifies that a request is rejected and has no effect if the
@@ -41,7 +42,7 @@ func testIdempotencyKeyReuse(t *testing.T, r *apitest.Rest) {
 		if status != 200 {
 			t.Fatalf("%v: %d %s", first, status, text)
 		}
-		if again, other := as(r.Admin, key, first[0], first[1]+withToken(first[1]), first[2]); again != 200 || !slices.Equal(uuids.FindAllString(other, -1), uuids.FindAllString(text, -1)) {
+		if again, other := as(r.Admin, key, first[0], first[1]+withToken(first[1]), first[2]); again != 200 || !slices.Equal(resttest.UUIDPattern.FindAllString(other, -1), resttest.UUIDPattern.FindAllString(text, -1)) {
 			t.Errorf("%v again: %d %s\nfirst %s", first, again, other, text)
 		}
 		for k, other := range requests {
@@ -90,14 +91,14 @@ func TestInvalidIdempotencyKeysAreRejected(t *testing.T) {
 // IP address receives the original response.
 func TestGuestIdempotencyKeySurvivesAddressChange(t *testing.T) {
 	t.Parallel()
-	s := startBehindProxy(t)
+	s := resttest.StartBehindProxy(t)
 	r := &apitest.Rest{T: t, Server: s}
 	send := func(from, body string) string {
 		status, _, text := r.Exchange("POST", "/acme/sandbox/items", body, "X-Forwarded-For", from, "Idempotency-Key", "k")
 		if status != 200 {
 			t.Fatalf("from %s: %d %s", from, status, text)
 		}
-		return fmt.Sprint(uuids.FindAllString(text, -1))
+		return fmt.Sprint(resttest.UUIDPattern.FindAllString(text, -1))
 	}
 	first := send("192.0.2.1", `{"a":1}`)
 	if again := send("198.51.100.1", `{"a":1}`); again != first {

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -18,7 +19,7 @@ import (
 
 // keyedCall returns a request under the application whose idempotency key is its method and path.
 func keyedCall(token, method, path, body string) apitest.Call {
-	c := apitest.Call{Method: method, Path: shopPath + path, Token: token, Header: map[string]string{"Idempotency-Key": method + path}}
+	c := apitest.Call{Method: method, Path: resttest.ShopPath + path, Token: token, Header: map[string]string{"Idempotency-Key": method + path}}
 	if body != "" {
 		c.Body = body
 	}
@@ -54,17 +55,17 @@ func TestRetryReturnsOriginalResponse(t *testing.T) {
 
 func testRetryReturnsOriginalResponse(t *testing.T, name string) {
 	const code = `export const large = mutation(async ctx => (await ctx.collection('items').create({n: 1})).uuid.repeat(100));`
-	s := newShop(t, code)
-	token := map[string]string{"admin": s.admin, "user": s.user}[name]
+	s := resttest.NewShop(t, code)
+	token := map[string]string{"admin": s.AdminToken, "user": s.LeeToken}[name]
 	for _, collection := range []string{"/items", "/pairs", "/olds"} {
-		s.rest("POST", collection, `[{"name":"a","n":1},{"name":"b","n":1},{"name":"c","n":2},{"name":"d","n":3}]`)
+		s.AsAdmin("POST", collection, `[{"name":"a","n":1},{"name":"b","n":1},{"name":"c","n":2},{"name":"d","n":3}]`)
 	}
-	s.rest("POST", "/groups", `{"path":"club"}`)
-	s.rest("POST", "/users", `[{"username":"cy"},{"username":"di"}]`)
+	s.AsAdmin("POST", "/groups", `{"path":"club"}`)
+	s.AsAdmin("POST", "/users", `[{"username":"cy"},{"username":"di"}]`)
 	upload := keyedCall(token, "PUT", "/items/d", "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\nabc\r\n--b--\r\n")
 	upload.Type = "multipart/form-data; boundary=b"
 	conditional := keyedCall(token, "PUT", "/items/b", `{"state":"open"}`)
-	conditional.Header["If-Match"] = `"` + s.rest("GET", "/items/b", nil).Str("entities", 0, "metadata", "etag") + `"`
+	conditional.Header["If-Match"] = `"` + s.AsAdmin("GET", "/items/b", nil).Str("entities", 0, "metadata", "etag") + `"`
 	writes := []apitest.Call{
 		conditional, upload,
 		keyedCall(token, "DELETE", "/items/d/data", ""),
@@ -107,36 +108,36 @@ func testRetryReturnsOriginalResponse(t *testing.T, name string) {
 	}
 	retry("immediately")
 	for _, collection := range []string{"/items", "/pairs", "/users"} {
-		s.rest("PUT", collection+"?ql=select%20*", `{"state":"paid","receipt":7}`)
+		s.AsAdmin("PUT", collection+"?ql=select%20*", `{"state":"paid","receipt":7}`)
 	}
 	retry("after a change")
-	s.deploy(code + `export const no = before('items', () => { throw new Rejection('no') })`)
-	s.rest("PUT", "/pairs/_settings", `{"schema":{"required":["other"]}}`)
+	s.Deploy(code + `export const no = before('items', () => { throw new Rejection('no') })`)
+	s.AsAdmin("PUT", "/pairs/_settings", `{"schema":{"required":["other"]}}`)
 	retry("after a change of settings")
-	s.deploy(code)
+	s.Deploy(code)
 	for _, path := range []string{"/items?ql=select%20*&limit=100", "/pairs?ql=select%20*", "/users/cy", "/groups/club"} {
-		s.rest("DELETE", path, nil)
+		s.AsAdmin("DELETE", path, nil)
 	}
 	retry("after a deletion")
-	if left := s.rest("GET", "/items", nil); len(left.Each("entities", "uuid")) != 0 {
+	if left := s.AsAdmin("GET", "/items", nil); len(left.Each("entities", "uuid")) != 0 {
 		t.Errorf("a retry was applied again: %s", left.Text)
 	}
 }
 
 func TestRetryOfTeamWriteReturnsOriginalResponse(t *testing.T) {
-	s := newShop(t, evaluators)
-	s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: s.admin, Body: `{"version":1,"access":"owner","teams":{}}`})
-	create := keyedCall(s.user, "POST", "/_teams", `{"name":"crew"}`)
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: s.AdminToken, Body: `{"version":1,"access":"owner","teams":{}}`})
+	create := keyedCall(s.LeeToken, "POST", "/_teams", `{"name":"crew"}`)
 	team := "/_teams/" + s.OK(create).Str("entities", 0, "uuid")
 	writes := []apitest.Call{
-		create, keyedCall(s.user, "PUT", team, `{"name":"band"}`), keyedCall(s.user, "PUT", team+"/members/me", `{"role":"admin"}`),
+		create, keyedCall(s.LeeToken, "PUT", team, `{"name":"band"}`), keyedCall(s.LeeToken, "PUT", team+"/members/me", `{"role":"admin"}`),
 	}
 	var want []string
 	for _, w := range writes {
 		want = append(want, writeResult(t, s.OK(w)))
 	}
-	s.rest("PUT", "/users/lee", `{"name":"Lee"}`)
-	s.rest("DELETE", team, nil)
+	s.AsAdmin("PUT", "/users/lee", `{"name":"Lee"}`)
+	s.AsAdmin("DELETE", team, nil)
 	for i, w := range writes {
 		if got := writeResult(t, s.OK(w)); got != want[i] {
 			t.Errorf("%s %s: got %s, want %s", w.Method, w.Path, got, want[i])
@@ -156,18 +157,18 @@ func wantTruncated(t *testing.T, first, again apitest.Result) {
 }
 
 func TestRetryReportsMissingResult(t *testing.T) {
-	s := newShop(t, `export const large = mutation(async ctx => (await ctx.collection('logs').create({})).uuid.repeat(100))`)
-	huge := keyedCall(s.admin, "PUT", "/items/huge", `{"text":"`+strings.Repeat("x", 5<<10)+`"}`)
+	s := resttest.NewShop(t, `export const large = mutation(async ctx => (await ctx.collection('logs').create({})).uuid.repeat(100))`)
+	huge := keyedCall(s.AdminToken, "PUT", "/items/huge", `{"text":"`+strings.Repeat("x", 5<<10)+`"}`)
 	first := s.OK(huge)
 	if again := s.OK(huge); again.Str("entities", 0, "text") != first.Str("entities", 0, "text") {
 		t.Errorf("retry for an unchanged entity: got %.300s", again.Text)
 	}
-	s.rest("PUT", "/items/huge", `{"text":"short"}`)
+	s.AsAdmin("PUT", "/items/huge", `{"text":"short"}`)
 	wantTruncated(t, first, s.OK(huge))
 
-	s.rest("POST", "/groups", `{"path":"club"}`)
-	s.rest("POST", "/groups/club/users/lee", nil)
-	leave := keyedCall(s.admin, "DELETE", "/groups/club/users/lee", "")
+	s.AsAdmin("POST", "/groups", `{"path":"club"}`)
+	s.AsAdmin("POST", "/groups/club/users/lee", nil)
+	leave := keyedCall(s.AdminToken, "DELETE", "/groups/club/users/lee", "")
 	s.OK(leave)
 	if a := s.OK(leave); a.Get("truncated") != true || a.Get("entities", 0) != nil {
 		t.Errorf("retry of leaving a group: got %.600s", a.Text)
@@ -175,14 +176,14 @@ func TestRetryReportsMissingResult(t *testing.T) {
 
 	// Later responses displace the properties, but not the key.
 	s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/quota", Token: s.Super, Body: `{"bytes":1048576}`})
-	small, mutation := keyedCall(s.admin, "POST", "/notes", `{"n":1}`), keyedCall(s.admin, "POST", "/_functions/large", "")
+	small, mutation := keyedCall(s.AdminToken, "POST", "/notes", `{"n":1}`), keyedCall(s.AdminToken, "POST", "/_functions/large", "")
 	first = s.OK(small)
 	s.OK(mutation)
-	s.rest("DELETE", "/notes?ql=select%20*", nil)
+	s.AsAdmin("DELETE", "/notes?ql=select%20*", nil)
 	var last apitest.Call
 	for i := range 7 {
-		s.rest("PUT", "/items/huge", `{"text":"`+strings.Repeat("y", 200<<10)+`"}`)
-		last = keyedCall(s.admin, "DELETE", fmt.Sprint("/items/huge?attempt=", i), "")
+		s.AsAdmin("PUT", "/items/huge", `{"text":"`+strings.Repeat("y", 200<<10)+`"}`)
+		last = keyedCall(s.AdminToken, "DELETE", fmt.Sprint("/items/huge?attempt=", i), "")
 		s.OK(last)
 	}
 	wantTruncated(t, first, s.OK(small))
@@ -193,32 +194,32 @@ func TestRetryReportsMissingResult(t *testing.T) {
 		t.Errorf("retry of the newest write: got %.300s", a.Text)
 	}
 	for collection, want := range map[string]int{"/notes": 0, "/items": 0, "/logs": 1} {
-		if got := len(s.rest("GET", collection, nil).Each("entities", "uuid")); got != want {
+		if got := len(s.AsAdmin("GET", collection, nil).Each("entities", "uuid")); got != want {
 			t.Errorf("%s has %d entities, want %d", collection, got, want)
 		}
 	}
 }
 
 func TestRetryObeysCurrentAccess(t *testing.T) {
-	s := newShop(t, evaluators)
-	s.rest("POST", "/items", `[{"name":"a","n":1,"price":5},{"name":"b","n":1,"price":5},{"name":"c","n":2,"price":5}]`)
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.AsAdmin("POST", "/items", `[{"name":"a","n":1,"price":5},{"name":"b","n":1,"price":5},{"name":"c","n":2,"price":5}]`)
 	writes := []apitest.Call{
-		keyedCall(s.user, "PUT", "/items/a", `{"state":"open"}`),
-		keyedCall(s.user, "PUT", "/items?ql=n=1", `{"state":"open"}`),
-		keyedCall(s.user, "DELETE", "/items/c", ""),
+		keyedCall(s.LeeToken, "PUT", "/items/a", `{"state":"open"}`),
+		keyedCall(s.LeeToken, "PUT", "/items?ql=n=1", `{"state":"open"}`),
+		keyedCall(s.LeeToken, "DELETE", "/items/c", ""),
 	}
 	var first []apitest.Result
 	for _, w := range writes {
 		first = append(first, s.OK(w))
 	}
-	s.rest("PUT", "/items/a", `{"receipt":7}`)
-	s.rest("PUT", "/items/_settings", `{"hidden":["price"]}`)
+	s.AsAdmin("PUT", "/items/a", `{"receipt":7}`)
+	s.AsAdmin("PUT", "/items/_settings", `{"hidden":["price"]}`)
 	for _, w := range writes {
 		if a := s.OK(w); strings.Contains(a.Text, "price") || strings.Contains(a.Text, "receipt") || a.Get("entities", 0, "name") == nil {
 			t.Errorf("%s %s with a hidden property: got %s", w.Method, w.Path, a.Text)
 		}
 	}
-	s.rest("PUT", "/items/_settings", `{"rules":{"read":"n = 9"}}`)
+	s.AsAdmin("PUT", "/items/_settings", `{"rules":{"read":"n = 9"}}`)
 	for i, w := range writes {
 		wantTruncated(t, first[i], s.OK(w))
 	}
@@ -245,41 +246,41 @@ func (p resender) Propose(ctx context.Context, app entity.AppID, cmd command.Com
 func TestInternalRetryInventsNoVersion(t *testing.T) {
 	t.Parallel()
 	var between atomic.Pointer[func()]
-	s := shopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
+	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return resender{p, &between} }
 	}}))
-	s.rest("POST", "/items", `[{"name":"a","n":1},{"name":"b","n":1}]`)
+	s.AsAdmin("POST", "/items", `[{"name":"a","n":1},{"name":"b","n":1}]`)
 	for _, path := range []string{"/items/b", "/items?ql=n=1"} {
-		between.Store(new(func() { s.rest("PUT", "/items/b", `{"state":"paid","receipt":7}`) }))
-		a := s.rest("PUT", path, `{"state":"open"}`)
+		between.Store(new(func() { s.AsAdmin("PUT", "/items/b", `{"state":"paid","receipt":7}`) }))
+		a := s.AsAdmin("PUT", path, `{"state":"open"}`)
 		if strings.Contains(a.Text, "paid") || strings.Count(a.Text, `"truncated":true`) != 1 {
 			t.Errorf("PUT %s: got %s, want b truncated", path, a.Text)
 		}
 	}
 	between.Store(new(func() {}))
-	if a := s.rest("DELETE", "/items?ql=n=1", nil); strings.Count(a.Text, `"name"`) != 2 {
+	if a := s.AsAdmin("DELETE", "/items?ql=n=1", nil); strings.Count(a.Text, `"name"`) != 2 {
 		t.Errorf("DELETE: got %s, want both entities", a.Text)
 	}
 }
 
 // TestRetryOfUpsertWithEmail covers a command that has follow-ups only in its first attempt.
 func TestRetryOfUpsertWithEmail(t *testing.T) {
-	s := newShop(t, evaluators)
-	s.rest("PUT", "", `{"registration_requires_email_confirmation":true}`)
-	upsert := keyedCall(s.user, "PUT", "/users/eve", `{"email":"eve@example.test","password":"secret-of-eve"}`)
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.AsAdmin("PUT", "", `{"registration_requires_email_confirmation":true}`)
+	upsert := keyedCall(s.LeeToken, "PUT", "/users/eve", `{"email":"eve@example.test","password":"secret-of-eve"}`)
 	if first, again := writeResult(t, s.OK(upsert)), writeResult(t, s.OK(upsert)); first != again {
 		t.Errorf("got %s, want %s", again, first)
 	}
 }
 
 func TestRetryOfUploadSucceedsAfterDeletion(t *testing.T) {
-	s := newShop(t, evaluators)
-	raw := keyedCall(s.admin, "PUT", "/items/a", "abc")
+	s := resttest.NewShop(t, resttest.Evaluators)
+	raw := keyedCall(s.AdminToken, "PUT", "/items/a", "abc")
 	raw.Type = "image/png"
-	for _, upload := range []apitest.Call{raw, formWithFile(keyedCall(s.admin, "POST", "/items/a?strict=true", "{}"), "image/png")} {
-		s.rest("POST", "/items", `{"name":"a"}`)
+	for _, upload := range []apitest.Call{raw, formWithFile(keyedCall(s.AdminToken, "POST", "/items/a?strict=true", "{}"), "image/png")} {
+		s.AsAdmin("POST", "/items", `{"name":"a"}`)
 		s.OK(upload)
-		s.rest("DELETE", "/items/a", nil)
+		s.AsAdmin("DELETE", "/items/a", nil)
 		s.OK(upload)
 		upload.Header["Idempotency-Key"] += "2"
 		s.Rejected("404 service_resource_not_found", upload)

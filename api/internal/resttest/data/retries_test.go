@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"encoding/base64"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // retriedWrites lists write requests that succeed when sent in order. Each entry consists of a
@@ -148,7 +149,7 @@ func TestRetriedWritesReturnOriginalStatus(t *testing.T) {
 		if again != first {
 			t.Errorf("%s again: %d %.300s", write, again, other)
 		}
-		if method == "POST" && !slices.Equal(uuids.FindAllString(text, -1), uuids.FindAllString(other, -1)) {
+		if method == "POST" && !slices.Equal(resttest.UUIDPattern.FindAllString(text, -1), resttest.UUIDPattern.FindAllString(other, -1)) {
 			t.Errorf("%s: first %s\nthen %s", write, text, other)
 		}
 	}

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -10,20 +10,14 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/changes"
-	"github.com/trellisdb/trellis/api/internal/visible"
-	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/query"
-	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 // twinApp is one of two applications that differ only in data that is hidden from its readers.
 type twinApp struct {
-	*modeledApp
+	*resttest.ModeledApp
 	name    string
 	readers []*apitest.Rest   // a user, a guest and a limited API key, with the permission get:/**
 	ids     *strings.Replacer // replaces the placeholders for generated UUIDs in a path
@@ -36,21 +30,21 @@ func hiddenID(n int) string { return fmt.Sprintf("0a01000%d-5e11-11e7-8000-0242a
 // private properties, hidden files and additional credentials.
 func newTwinApp(r *apitest.Rest, name string, withSecrets bool) *twinApp {
 	const rules = `"rules": {"read": "open = true", "create": "true", "update": "true", "delete": "true"}`
-	app := newModeledApp(r, name, `{"version": 1, "access": "owner", "teams": {"roles": ["admin", "member"]}, "collections": {
+	app := resttest.NewModeledApp(r, name, `{"version": 1, "access": "owner", "teams": {"roles": ["admin", "member"]}, "collections": {
 		"users": {`+rules+`, "public": ["name", "username"], "hidden": ["secret"]},
 		"groups": {`+rules+`, "hidden": ["secret"]},
 		"notes": {`+rules+`, "hidden": ["secret"], "search": ["text"], "uniqueName": true},
 		"things": {"uniqueName": true, "rules": {"read": "true"}, "hidden": ["secret"]},
 		"memos": {`+rules+`}, "devices": {`+rules+`}, "activities": {`+rules+`}}}`)
-	ana, bo := app.signUp("ana"), app.signUp("bo")
-	team := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
-	app.join(team, bo, "member")
+	ana, bo := app.SignUp("ana"), app.SignUp("bo")
+	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
+	joinTeam(app, team, bo, "member")
 	app.OK("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
 	app.OK("POST", "/roles/default/permissions", `{"permission":"get:/**"}`)
 	app.OK("POST", "/roles/guest/permissions", `{"permission":"get:/**"}`)
-	key := app.manage("POST", "/keys", `{"name":"reader","permissions":["get:/**"]}`, 200).Fields["data"].(map[string]any)["key"].(string)
+	key := app.Manage("POST", "/keys", `{"name":"reader","permissions":["get:/**"]}`, 200).Fields["data"].(map[string]any)["key"].(string)
 
-	common := fmt.Sprintf(`"level":1,"text":"milk","location":{"latitude":1,"longitude":1},"refs":[%q,%q,%q,%q,%q]`, bo.id, team, hiddenID(0), hiddenID(1), hiddenID(2))
+	common := fmt.Sprintf(`"level":1,"text":"milk","location":{"latitude":1,"longitude":1},"refs":[%q,%q,%q,%q,%q]`, bo.ID, team, hiddenID(0), hiddenID(1), hiddenID(2))
 	link := func(note, user, group, device, properties string) {
 		for _, path := range []string{note, user, group, device} {
 			app.OK("POST", "/things/x/likes"+path, "")
@@ -90,7 +84,7 @@ func newTwinApp(r *apitest.Rest, name string, withSecrets bool) *twinApp {
 			}
 		}
 	}
-	return &twinApp{app, name, []*apitest.Rest{ana.Rest, app.As(""), app.As(key)}, strings.NewReplacer("{team}", team, "{member}", bo.id)}
+	return &twinApp{app, name, []*apitest.Rest{ana.Rest, app.As(""), app.As(key)}, strings.NewReplacer("{team}", team, "{member}", bo.ID)}
 }
 
 // generated matches the values, other than those of volatile, that differ between any two
@@ -191,78 +185,12 @@ func TestHiddenPropertiesDoNotEndMessages(t *testing.T) {
 	r := apitest.NewSharedRest(t)
 	admin := r.As(r.Admin)
 	admin.OK("PUT", "/notes/_settings", `{"hidden":["secret"]}`)
-	c := follow(r, "notes", "select *")
-	c.catchUp()
+	c := resttest.Follow(r, "notes", "select *")
+	c.CatchUp()
 	for range 3 {
 		admin.OK("POST", "/notes", `{"secret":"`+strings.Repeat("x", changes.MaxMessageBytes/2)+`"}`)
 	}
-	if m := c.poll(0); len(m.Changes) != 3 || m.More {
+	if m := c.Poll(0); len(m.Changes) != 3 || m.More {
 		t.Errorf("message has %d changes and more = %t, want all 3 changes", len(m.Changes), m.More)
 	}
-}
-
-// TestFilterChecksEntitiesFromStorage passes entities to a filter as a handler would that has
-// forgotten every check.
-func TestFilterChecksEntitiesFromStorage(t *testing.T) {
-	r := newNotificationClient(t)
-	r.as(r.Admin).OK("PUT", "/groups/_settings", `{"rules":{"read":"open = true"},"hidden":["secret"]}`)
-	open := &entity.Entity{ID: entity.NewID(), JSON: []byte(`{"open":true,"secret":7}`)}
-	closed := &entity.Entity{ID: entity.NewID(), JSON: []byte(`{"open":false,"secret":7}`)}
-	want := func(json string) func(visible.Entity, error) {
-		return func(e visible.Entity, err error) {
-			t.Helper()
-			if got := string(e.Content().JSON); err != nil || got != json || e.IsZero() != (json == "") {
-				t.Errorf("got %q and error %v, want %q", got, err, json)
-			}
-		}
-	}
-	r.withView(func(v *storage.View, app entity.AppID) error {
-		reader := visible.User(app, entity.NewID())
-		f, err := reader.Filter(v, schema.Group.Type())
-		if err != nil {
-			return err
-		}
-		want("")(f.Read(f.Row(open)))
-		want("{}")(f.Written(f.Row(open)))
-		want("")(f.Team(open))
-		profileOf, err := f.Members(open.ID)
-		if err != nil {
-			return err
-		}
-		want("")(profileOf(open))
-
-		permission, err := auth.ParsePermission("get:/groups/*")
-		if err != nil {
-			return err
-		}
-		*reader.Access = auth.Guest().Permissions([]*auth.Set{auth.NewSet([]*auth.Permission{permission})})
-		want(`{"open":true}`)(f.Read(f.Row(open)))
-		want("")(f.Read(f.Row(closed)))
-		want("")(f.Referenced(f.Row(closed)))
-		want("")(f.Read(&query.Row{Entity: *open})) // The row is not of the filter's collection.
-
-		// The rule is not evaluated again for the same viewer, but it is for any other.
-		for viewer, json := range map[query.Viewer]string{{User: reader.User}: `{"open":false}`, {}: ""} {
-			row := f.Row(open)
-			if _, err := viewer.Admit(v, app, row); err != nil {
-				return err
-			}
-			row.Entity = *closed
-			want(json)(f.Read(row))
-		}
-
-		outcome := &command.Outcome{Entities: []entity.Entity{*closed}}
-		reader.Writes.RecordOutcome(command.Disconnect{}, outcome)
-		want("")(f.Written(f.Row(closed)))
-		reader.Writes.RecordOutcome(command.UpdateEntity{}, outcome)
-		want(`{"open":false}`)(f.Written(f.Row(closed)))
-
-		scope, err := query.NewScope(v, app, query.Collection{ID: f.Row(open).Collection}, nil, query.Viewer{})
-		if err == nil {
-			want(`{"open":true}`)(visible.InScope(scope, f.Row(open)))
-			want("")(visible.InScope(scope, f.Row(closed)))
-			want("")(visible.InScope(&query.Scope{}, &query.Row{Entity: *open}))
-		}
-		return err
-	})
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"bufio"
@@ -10,29 +10,30 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // Each case fills the caches, revokes access in a different way, and reads again without waiting.
 func TestTeamRuleRevokesImmediately(t *testing.T) {
 	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
-		app := newModeledApp(r, "revocation", `{"version": 1, "access": "owner", "teams": {"roles": ["admin", "member", "viewer"]},
+		app := resttest.NewModeledApp(r, "revocation", `{"version": 1, "access": "owner", "teams": {"roles": ["admin", "member", "viewer"]},
 			"collections": {"notes": {"immutable": ["team"], "references": {"team": {"collection": "groups", "onDelete": "cascade"}},
 				"rules": {"read": "team = ${groups:admin,member}"}}}}`)
-		ana, bo := app.signUp("ana"), app.signUp("bo")
+		ana, bo := app.SignUp("ana"), app.SignUp("bo")
 		for _, tc := range []struct {
 			caller             *apitest.Rest
 			method, path, body string
 		}{
-			{bo.Rest, "DELETE", "/_teams/%s/members/" + bo.id, ""},
-			{ana.Rest, "PUT", "/_teams/%s/members/" + bo.id, `{"role":"viewer"}`},
+			{bo.Rest, "DELETE", "/_teams/%s/members/" + bo.ID, ""},
+			{ana.Rest, "PUT", "/_teams/%s/members/" + bo.ID, `{"role":"viewer"}`},
 			{app.Rest, "DELETE", "/groups/%s/users/bo", ""},
 			{app.Rest, "DELETE", "/users/bo/groups/%s", ""},
 			{ana.Rest, "DELETE", "/_teams/%s", ""},
 			{app.Rest, "DELETE", "/groups/%s", ""},
 			{app.Rest, "DELETE", "/users/bo%.0s", ""},
 		} {
-			team := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
-			note := uuidOf(app.Rest, "POST", "/notes", `{"team":%q}`, team)
+			team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
+			note := resttest.UUIDOf(app.Rest, "POST", "/notes", `{"team":%q}`, team)
 			expect := func(want int) {
 				for _, path := range slices.Repeat([]string{"/notes", "/notes/" + note}, 3) {
 					if got := bo.Request("GET", path, ""); len(got.Entities()) != want || got.Status >= 500 {
@@ -41,7 +42,7 @@ func TestTeamRuleRevokesImmediately(t *testing.T) {
 				}
 			}
 			expect(0)
-			app.join(team, bo, "member")
+			joinTeam(app, team, bo, "member")
 			expect(1)
 			tc.caller.OK(tc.method, fmt.Sprintf(tc.path, team), tc.body)
 			expect(0)
@@ -104,7 +105,7 @@ func BenchmarkTeamRule(b *testing.B) {
 				for i, request := range requests {
 					start := time.Now()
 					_, _ = io.WriteString(conn, request) // A failure shows up as a missing response.
-					if err := skipResponse(r); err != nil {
+					if err := resttest.SkipResponse(r); err != nil {
 						b.Fatal(err)
 					}
 					took[i] = append(took[i], time.Since(start))

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -15,7 +16,7 @@ import (
 // that the other lines are imported.
 func TestInvalidContentLinesAreRejected(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	const a, b, c = "10000000-0000-4000-8000-000000000001", "10000000-0000-4000-8000-000000000002", "10000000-0000-4000-8000-000000000003"
 	items := `{"kind":"entity","collection":"items","uuid":"` + a + `","created":1000,"data":{"name":"milk"}}` + "\n" +
 		`{"kind":"entity","collection":"users","uuid":"` + b + `","created":1000,"data":{"username":"ann"}}` + "\n"
@@ -49,7 +50,7 @@ func TestInvalidContentLinesAreRejected(t *testing.T) {
 		{`{"kind":"counter","name":"a","resets":1,"buckets":[["eon",0,1,1]]}`, "illegal_argument"},
 		{`{"kind":"counter","name":"a","user":"x","day":0,"minutes":[]}`, "illegal_argument"},
 	} {
-		sum := w.load("shop", w.Admin, items+"{}\n"+tc.line+"\n", "")
+		sum := w.Load("shop", w.Admin, items+"{}\n"+tc.line+"\n", "")
 		var codes []string
 		for _, e := range sum.Errors {
 			codes = append(codes, fmt.Sprintf("%d %s", e.Line, e.Error))
@@ -58,36 +59,36 @@ func TestInvalidContentLinesAreRejected(t *testing.T) {
 			t.Errorf("%.200s\n%s, want %s", tc.line, sum, want)
 		}
 	}
-	w.checkIntegrity()
+	checkIntegrity(w)
 	// Two entities cannot share the same blob.
-	w.must("DELETE", "/acme/shop/items/milk", w.Admin, "")
+	w.Must("DELETE", "/acme/shop/items/milk", w.Admin, "")
 	other := strings.Replace(strings.Replace(items, a, c, 1), "milk", "bread", 1)
-	if sum := w.load("shop", w.Admin, items+other+data(a, b, 2, 4, 0, "ab")+"\n"+data(c, b, 2, 4, 0, "ab"), ""); sum.Failed != 1 || sum.Errors[0].Error != "conflict" || sum.Attached != 1 {
+	if sum := w.Load("shop", w.Admin, items+other+data(a, b, 2, 4, 0, "ab")+"\n"+data(c, b, 2, 4, 0, "ab"), ""); sum.Failed != 1 || sum.Errors[0].Error != "conflict" || sum.Attached != 1 {
 		t.Errorf("blob shared by two entities: got %s, want one conflict", sum)
 	}
 	// Metadata values that are invalid in HTTP headers are dropped.
 	line := strings.Replace(data(c, c, 2, 4, 0, "ab"), `"bytes"`, `"metadata":{"content-type":"a/b\r\nX: y","etag":"\"e\"","last-modified":99999999999999,"more":1},"bytes"`, 1)
-	if sum := w.load("shop", w.Admin, line, ""); sum.Attached != 1 {
+	if sum := w.Load("shop", w.Admin, line, ""); sum.Attached != 1 {
 		t.Errorf("metadata: %s", sum)
 	}
-	e, _ := w.must("GET", "/acme/shop/items/bread", w.Admin, "").Entity()["file-metadata"].(map[string]any)
+	e, _ := w.Must("GET", "/acme/shop/items/bread", w.Admin, "").Entity()["file-metadata"].(map[string]any)
 	if len(e) != 3 || e["etag"] != `"e"` || fmt.Sprint(e["content-length"]) != "2" {
 		t.Errorf("metadata: %v", e)
 	}
-	w.checkIntegrity()
+	checkIntegrity(w)
 }
 
 // TestContentsRequireMembership verifies that only members of an application's organization can
 // export or import its contents.
 func TestContentsRequireMembership(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.fill("shop")
-	out := w.export("shop", w.Admin, "")
-	w.must("POST", "/management/orgs", "", `{"organization":"other","username":"eve","email":"eve@example.test","password":"eve-secret"}`)
-	eve, _ := w.must("POST", "/management/token", "", `{"grant_type":"password","username":"eve","password":"eve-secret"}`).Fields["access_token"].(string)
-	user, _ := w.must("POST", "/acme/shop/users", w.Admin, `{"username":"kim","password":"kim-secret"}`).Entity()["uuid"].(string)
-	kim, _ := w.must("POST", "/acme/shop/token", "", `{"grant_type":"password","username":"kim","password":"kim-secret"}`).Fields["access_token"].(string)
+	w := resttest.NewTransferEnv(t)
+	fillContents(w, "shop")
+	out := w.Export("shop", w.Admin, "")
+	w.Must("POST", "/management/orgs", "", `{"organization":"other","username":"eve","email":"eve@example.test","password":"eve-secret"}`)
+	eve, _ := w.Must("POST", "/management/token", "", `{"grant_type":"password","username":"eve","password":"eve-secret"}`).Fields["access_token"].(string)
+	user, _ := w.Must("POST", "/acme/shop/users", w.Admin, `{"username":"kim","password":"kim-secret"}`).Entity()["uuid"].(string)
+	kim, _ := w.Must("POST", "/acme/shop/token", "", `{"grant_type":"password","username":"kim","password":"kim-secret"}`).Fields["access_token"].(string)
 	if user == "" || kim == "" || eve == "" {
 		t.Fatal("sign-in failed")
 	}
@@ -95,8 +96,8 @@ func TestContentsRequireMembership(t *testing.T) {
 		for _, req := range [][3]string{
 			{"GET", "/acme/shop/export?format=ndjson", ""},
 			{"POST", "/management/orgs/acme/apps/shop/import?part=edges&replace=true", out},
-			{"POST", "/management/orgs/acme/apps/shop/export", jobRequestBody("b")},
-			{"POST", "/management/orgs/acme/apps/shop/imports", jobRequestBody("b")},
+			{"POST", "/management/orgs/acme/apps/shop/export", resttest.JobRequestBody("b")},
+			{"POST", "/management/orgs/acme/apps/shop/imports", resttest.JobRequestBody("b")},
 		} {
 			if a, err := w.Do(req[0], req[1], token, req[2]); err != nil || a.Status != 401 || a.Code() == "" {
 				t.Errorf("%s %s: %v %d %.200s", req[0], req[1], err, a.Status, a.Body)
@@ -115,11 +116,11 @@ func TestContentsRequireMembership(t *testing.T) {
 func TestCancelExport(t *testing.T) {
 	t.Parallel()
 	w := newStoreEnv(t, 1<<20)
-	w.newApp("other")
-	w.fill("shop")
+	w.NewApp("other")
+	fillContents(w.TransferEnv, "shop")
 	w.store.SetDown(true)
 	defer w.store.SetDown(false)
-	a, err := w.Do("POST", "/management/orgs/acme/apps/shop/export", w.Admin, jobRequestBody(bucketName))
+	a, err := w.Do("POST", "/management/orgs/acme/apps/shop/export", w.Admin, resttest.JobRequestBody(bucketName))
 	job, _ := a.Fields["Export Entity"].(string)
 	if err != nil || a.Status != 202 || job == "" {
 		t.Fatalf("export: %v %d %s", err, a.Status, a.Body)
@@ -128,11 +129,11 @@ func TestCancelExport(t *testing.T) {
 	if e := w.waitForJobEnd("/management/orgs/acme/export/" + job); e["state"] != "FAILED" {
 		t.Errorf("job: %v", e)
 	}
-	files := w.must("GET", "/management/orgs/acme/export/"+job+"/files", w.Admin, "").Entities()
+	files := w.Must("GET", "/management/orgs/acme/export/"+job+"/files", w.Admin, "").Entities()
 	if len(files) != 1 || files[0]["state"] != "FAILED" || files[0]["errorMessage"] != "cancelled" {
 		t.Errorf("files: %v", files)
 	}
-	a, err = w.Do("POST", "/management/orgs/acme/export", w.Admin, jobRequestBody(bucketName+"/all"))
+	a, err = w.Do("POST", "/management/orgs/acme/export", w.Admin, resttest.JobRequestBody(bucketName+"/all"))
 	if job, _ = a.Fields["Export Entity"].(string); err != nil || job == "" {
 		t.Fatalf("export: %v %d %s", err, a.Status, a.Body)
 	}
@@ -160,7 +161,7 @@ func (w *storeEnv) cancel(app, job string) {
 	w.Helper()
 	path := "/management/orgs/acme/apps/" + app + "/tasks"
 	waittest.Until(w, "job "+job+" has a task", func() bool {
-		list, _ := w.must("GET", path, w.Admin, "").Fields["data"].([]any)
+		list, _ := w.Must("GET", path, w.Admin, "").Fields["data"].([]any)
 		for _, one := range list {
 			task, _ := one.(map[string]any)
 			if task["kind"] != "export" {
@@ -169,7 +170,7 @@ func (w *storeEnv) cancel(app, job string) {
 			if task["cancellable"] != true {
 				w.Errorf("task: %v", task)
 			}
-			w.must("DELETE", fmt.Sprint(path, "/", task["uuid"]), w.Admin, "")
+			w.Must("DELETE", fmt.Sprint(path, "/", task["uuid"]), w.Admin, "")
 			return true
 		}
 		return false
@@ -180,14 +181,14 @@ func (w *storeEnv) cancel(app, job string) {
 // that other exports can run.
 func TestClientDisconnectDuringExport(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.fill("shop")
+	w := resttest.NewTransferEnv(t)
+	fillContents(w, "shop")
 	for range 2 * transfer.DefaultConfig().MaxExports {
 		if a, err := w.Do("HEAD", "/acme/shop/export", w.Admin, ""); err != nil || a.Status >= 500 && a.Status != 503 {
 			t.Errorf("HEAD: %v %d", err, a.Status)
 		}
 		ctx, cancel := context.WithCancel(w.Context())
-		w.abortExport(ctx, cancel)
+		abortExport(w, ctx, cancel)
 	}
 	waittest.Until(t, "others can export", func() bool {
 		a, err := w.Do("GET", "/acme/shop/export?format=ndjson", w.Admin, "")

@@ -1,12 +1,11 @@
-//go:build e2e
-
-package resttest_test
+package data_test
 
 import (
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
 
@@ -22,17 +21,17 @@ func TestThroughNodesWithoutReplica(t *testing.T) {
 	const app = "/management/orgs/org1/apps/sandbox"
 	for i, s := range cluster.Servers {
 		s.Admin = org.Admin
-		w := &testEnv{Server: s, T: t}
-		w.waitForJob(w.uploadImport(app, "items", "csv", table(200)))
-		out := w.startJob(app+"/exports", `{"collection":"items","format":"json"}`)
-		w.waitForJob(out)
-		stream := w.must("GET", org.App+"/export?format=json&collection=items", w.Admin, "")
-		if file := w.must("GET", out+"/data", w.Admin, "").Body; file != stream.Body || strings.Count(file, "\n") != 200*(i+1) {
+		w := &resttest.TransferEnv{Server: s, T: t}
+		waitForJob(w, uploadImport(w, app, "items", "csv", table(200)))
+		out := startJob(w, app+"/exports", `{"collection":"items","format":"json"}`)
+		waitForJob(w, out)
+		stream := w.Must("GET", org.App+"/export?format=json&collection=items", w.Admin, "")
+		if file := w.Must("GET", out+"/data", w.Admin, "").Body; file != stream.Body || strings.Count(file, "\n") != 200*(i+1) {
 			t.Errorf("node %d: %d and %d bytes", i, len(file), len(stream.Body))
 		}
 		if length := stream.Header.Get("Content-Length"); length != "" {
 			t.Errorf("node %d buffered all %s bytes instead of streaming them", i, length)
 		}
-		w.must("POST", app+"/import?part=entities", w.Admin, w.must("GET", org.App+"/export?format=ndjson", w.Admin, "").Body)
+		w.Must("POST", app+"/import?part=entities", w.Admin, w.Must("GET", org.App+"/export?format=ndjson", w.Admin, "").Body)
 	}
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"encoding/json"
@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -16,28 +17,26 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-const shopManagement = "/management/orgs/acme/apps/shop"
-
 // fileJob sends a request and returns the job in the response.
-func (w *testEnv) fileJob(method, path, body string) transfer.JobStatus {
+func fileJob(w *resttest.TransferEnv, method, path, body string) transfer.JobStatus {
 	w.Helper()
 	var resp struct{ Entities []transfer.JobStatus }
-	if err := json.Unmarshal([]byte(w.must(method, path, w.Admin, body).Body), &resp); err != nil {
+	if err := json.Unmarshal([]byte(w.Must(method, path, w.Admin, body).Body), &resp); err != nil {
 		w.Fatal(err)
 	}
 	return resp.Entities[0]
 }
 
 // startJob starts a job and returns its path.
-func (w *testEnv) startJob(jobs, body string) string {
+func startJob(w *resttest.TransferEnv, jobs, body string) string {
 	w.Helper()
-	return jobs + "/" + w.fileJob("POST", jobs, body).UUID
+	return jobs + "/" + fileJob(w, "POST", jobs, body).UUID
 }
 
-func (w *testEnv) waitForJob(path string) (job transfer.JobStatus) {
+func waitForJob(w *resttest.TransferEnv, path string) (job transfer.JobStatus) {
 	w.Helper()
 	waittest.Until(w.T, "the end of the job", func() bool {
-		job = w.fileJob("GET", path, "")
+		job = fileJob(w, "GET", path, "")
 		return job.State == "FINISHED" || job.State == "FAILED"
 	})
 	return job
@@ -45,19 +44,19 @@ func (w *testEnv) waitForJob(path string) (job transfer.JobStatus) {
 
 // uploadImport starts an import, uploads its file in chunks, and returns the path of the import. It
 // sends each chunk twice to simulate retries.
-func (w *testEnv) uploadImport(app, collection, format, text string) string {
+func uploadImport(w *resttest.TransferEnv, app, collection, format, text string) string {
 	w.Helper()
 	const chunk = 600_001
-	job := w.startJob(app+"/imports", fmt.Sprintf(`{"collection":%q,"format":%q,"size":%d}`, collection, format, len(text)))
+	job := startJob(w, app+"/imports", fmt.Sprintf(`{"collection":%q,"format":%q,"size":%d}`, collection, format, len(text)))
 	for at := 0; at < len(text); at += chunk {
 		end := min(at+chunk, len(text))
-		w.must("PUT", fmt.Sprint(job, "/data?offset=", at), w.Admin, text[at:end-1])
-		w.must("PUT", fmt.Sprint(job, "/data?offset=", at), w.Admin, text[at:end])
+		w.Must("PUT", fmt.Sprint(job, "/data?offset=", at), w.Admin, text[at:end-1])
+		w.Must("PUT", fmt.Sprint(job, "/data?offset=", at), w.Admin, text[at:end])
 	}
 	return job
 }
 
-func (w *testEnv) fails(status int, wantText, method, path, body string) {
+func wantFailure(w *resttest.TransferEnv, status int, wantText, method, path, body string) {
 	w.Helper()
 	if a, err := w.Do(method, path, w.Admin, body); err != nil || a.Status != status || !strings.Contains(a.Body, wantText) {
 		w.Errorf("%s %s %s: %v %d %.300s, want %d and %q", method, path, body, err, a.Status, a.Body, status, wantText)
@@ -77,15 +76,15 @@ func table(rows int) string {
 
 func TestExportWithSubquery(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	const maker = "01a2b3c4-5e11-41e7-8000-0242ac110002"
-	w.must("PUT", "/acme/shop/makers/"+maker, w.Admin, `{"country":"NO"}`)
-	w.must("PUT", "/acme/shop/skis/_settings", w.Admin, `{"references":{"maker":{"collection":"makers"}}}`)
-	w.must("POST", "/acme/shop/skis", w.Admin, `[{"name":"nordic","maker":"`+maker+`"},{"name":"other"}]`)
+	w.Must("PUT", "/acme/shop/makers/"+maker, w.Admin, `{"country":"NO"}`)
+	w.Must("PUT", "/acme/shop/skis/_settings", w.Admin, `{"references":{"maker":{"collection":"makers"}}}`)
+	w.Must("POST", "/acme/shop/skis", w.Admin, `[{"name":"nordic","maker":"`+maker+`"},{"name":"other"}]`)
 	for _, text := range []string{"maker.country = 'NO'", "maker in (select uuid from makers where country = 'NO')"} {
-		out := w.startJob(shopManagement+"/exports", `{"collection":"skis","format":"json","ql":"`+text+`"}`)
-		w.waitForJob(out)
-		for _, file := range []string{w.must("GET", out+"/data", w.Admin, "").Body, w.exportQuery("json", "skis", text)} {
+		out := startJob(w, resttest.ShopManagement+"/exports", `{"collection":"skis","format":"json","ql":"`+text+`"}`)
+		waitForJob(w, out)
+		for _, file := range []string{w.Must("GET", out+"/data", w.Admin, "").Body, exportQuery(w, "json", "skis", text)} {
 			if strings.Count(file, "\n") != 1 || !strings.Contains(file, "nordic") {
 				t.Errorf("%s: got %s", text, file)
 			}
@@ -97,21 +96,21 @@ func TestExportWithSubquery(t *testing.T) {
 // that need several steps.
 func TestFileRoundTrip(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	const all = 1200
-	in := w.uploadImport(shopManagement, "items", "csv", table(all)+"1;2;3\n")
-	job := w.waitForJob(in)
+	in := uploadImport(w, resttest.ShopManagement, "items", "csv", table(all)+"1;2;3\n")
+	job := waitForJob(w, in)
 	if job.State != "FINISHED" || job.File.Imported != all || job.File.Failed != 1 || job.Expires != 0 || job.Stored != 0 {
 		t.Fatalf("%+v %+v", job, job.Progress)
 	}
-	w.fails(200, fmt.Sprintf(`"line":%d`, 2*all+2), "GET", in+"/files/"+job.File.UUID+"/errors", "")
-	w.must("PUT", in+"/data", w.Admin, "late")
+	wantFailure(w, 200, fmt.Sprintf(`"line":%d`, 2*all+2), "GET", in+"/files/"+job.File.UUID+"/errors", "")
+	w.Must("PUT", in+"/data", w.Admin, "late")
 
 	for _, format := range []string{"csv", "json"} {
-		out := w.startJob(shopManagement+"/exports", `{"collection":"items","format":"`+format+`","ql":"n >= 100"}`)
-		job := w.waitForJob(out)
-		file := w.must("GET", out+"/data", w.Admin, "").Body
-		if file != w.exportQuery(format, "items", "n >= 100") || job.Query != "n >= 100" || job.File.Lines != all-100 || job.Stored != uint64(len(file)) {
+		out := startJob(w, resttest.ShopManagement+"/exports", `{"collection":"items","format":"`+format+`","ql":"n >= 100"}`)
+		job := waitForJob(w, out)
+		file := w.Must("GET", out+"/data", w.Admin, "").Body
+		if file != exportQuery(w, format, "items", "n >= 100") || job.Query != "n >= 100" || job.File.Lines != all-100 || job.Stored != uint64(len(file)) {
 			t.Fatalf("%+v %+v: %d bytes", job, job.Progress, len(file))
 		}
 		if hours := (job.Expires - job.Modified + 60_000) / 3600_000; hours != 24 {
@@ -125,25 +124,25 @@ func TestFileRoundTrip(t *testing.T) {
 		if a, err := w.Send(req); err != nil || a.Status != 206 || a.Body != file[70000:] {
 			t.Errorf("resumed download: error %v, status %d", err, a.Status)
 		}
-		if job := w.waitForJob(w.uploadImport(shopManagement, format+"s", format, file)); job.File.Imported != all-100 {
+		if job := waitForJob(w, uploadImport(w, resttest.ShopManagement, format+"s", format, file)); job.File.Imported != all-100 {
 			t.Errorf("%+v %+v", job, job.Progress)
 		}
-		if last := w.exportQuery("json", format+"s", "n = 1199"); strings.Count(last, `x\nü"}`) != 1 {
+		if last := exportQuery(w, "json", format+"s", "n = 1199"); strings.Count(last, `x\nü"}`) != 1 {
 			t.Errorf("after %s: %s", format, last)
 		}
-		w.must("DELETE", out, w.Admin, "")
-		w.fails(404, "job not found", "GET", out+"/data", "")
+		w.Must("DELETE", out, w.Admin, "")
+		wantFailure(w, 404, "job not found", "GET", out+"/data", "")
 	}
-	w.fails(200, `"count":0`, "GET", shopManagement+"/tasks", "")
+	wantFailure(w, 200, `"count":0`, "GET", resttest.ShopManagement+"/tasks", "")
 }
 
 // TestReservedColumnsAreRenamed verifies that columns named after server-managed properties are
 // imported under another name, unless the file was exported by a server.
 func TestReservedColumnsAreRenamed(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	const id = "01a2ae96-3987-7075-90ec-e3f11a51e148"
-	job := w.waitForJob(w.uploadImport(shopManagement, "items", "csv", "name,uuid,Type,created,modified,original_type\n"+
+	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "csv", "name,uuid,Type,created,modified,original_type\n"+
 		"shoe,"+id+",boot,2020-01-01\n"+
 		"exported,"+id+",item,1.79823E+12,1798230000000\n"+
 		"dated,"+id+",invoice,20240105,20240106\n"+
@@ -159,7 +158,7 @@ func TestReservedColumnsAreRenamed(t *testing.T) {
 		"shoe":       `"name":"shoe","original_uuid":"` + id + `","original_Type":"boot","original_created":"2020-01-01"}`,
 		"exported":   `"name":"exported"}`,
 	} {
-		if got := w.exportQuery("json", "items", "name = '"+name+"'"); !strings.Contains(got, want) {
+		if got := exportQuery(w, "json", "items", "name = '"+name+"'"); !strings.Contains(got, want) {
 			t.Errorf("%s is %s", name, got)
 		}
 	}
@@ -169,12 +168,12 @@ func TestReservedColumnsAreRenamed(t *testing.T) {
 // one column, so that the table can be imported again.
 func TestSpellingsShareAColumn(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.in("shop", "POST", "/items", `[{"Price":1},{"price":2},{"\u0070rice":3}]`)
-	out := w.startJob(shopManagement+"/exports", `{"collection":"items","format":"csv"}`)
-	w.waitForJob(out)
-	job := w.waitForJob(w.uploadImport(shopManagement, "copies", "csv", w.must("GET", out+"/data", w.Admin, "").Body))
-	if found := w.exportQuery("json", "copies", "price > 0"); strings.Count(found, "\n") != 3 {
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "POST", "/items", `[{"Price":1},{"price":2},{"\u0070rice":3}]`)
+	out := startJob(w, resttest.ShopManagement+"/exports", `{"collection":"items","format":"csv"}`)
+	waitForJob(w, out)
+	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "copies", "csv", w.Must("GET", out+"/data", w.Admin, "").Body))
+	if found := exportQuery(w, "json", "copies", "price > 0"); strings.Count(found, "\n") != 3 {
 		t.Errorf("%+v: %s", job, found)
 	}
 }
@@ -183,16 +182,16 @@ func TestSpellingsShareAColumn(t *testing.T) {
 // that earlier steps import, and that the schema overrides the inferred types.
 func TestColumnsHaveOneType(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.in("shop", "POST", "/items/_settings", `{"schema":{"$defs":{"code":{"type":["string","null"]}},"allOf":[{"properties":{
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "POST", "/items/_settings", `{"schema":{"$defs":{"code":{"type":["string","null"]}},"allOf":[{"properties":{
 		"area":{"$ref":"#/$defs/code"},"count":{"anyOf":[{"type":"integer"},{"type":"null"}]},"sold":{"type":"boolean"},"size":{"enum":["1","2"]}}}]}}`)
-	job := w.waitForJob(w.uploadImport(shopManagement, "items", "csv", "name;zip;price;AREA;count;sold;size;\n1,5;80331;1.234;89;007;1;2;Gr\xfc\xdfe\n"+
+	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "csv", "name;zip;price;AREA;count;sold;size;\n1,5;80331;1.234;89;007;1;2;Gr\xfc\xdfe\n"+
 		strings.Repeat(strings.Repeat(";", 1023)+"\n", 4200)+"b;01067;0,5\nc;;;;n/a\n"))
 	if job.File.Imported != 2 || job.File.Failed != 1 || len(job.File.Warnings) != 2 || job.File.Message != "" {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
 	const want = `"name":"1,5","zip":"80331","price":1234,"area":"89","count":7,"sold":true,"size":"2","column_8":"Grüße"}`
-	if got := w.exportQuery("json", "items", "zip = '80331'"); !strings.Contains(got, want) {
+	if got := exportQuery(w, "json", "items", "zip = '80331'"); !strings.Contains(got, want) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -200,32 +199,32 @@ func TestColumnsHaveOneType(t *testing.T) {
 // TestExportWithDecimalCommas verifies the CSV options of export and import jobs.
 func TestExportWithDecimalCommas(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.in("shop", "POST", "/items", `[{"zip":"80331","price":1.234,"any":1},{"zip":"ü","any":"1"}]`)
-	out := w.startJob(shopManagement+"/exports", `{"collection":"items","format":"csv","decimal":","}`)
-	w.waitForJob(out)
-	file := w.must("GET", out+"/data", w.Admin, "").Body
-	streamed := w.must("GET", "/acme/shop/export?collection=items&format=csv&decimal=,", w.Admin, "").Body
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "POST", "/items", `[{"zip":"80331","price":1.234,"any":1},{"zip":"ü","any":"1"}]`)
+	out := startJob(w, resttest.ShopManagement+"/exports", `{"collection":"items","format":"csv","decimal":","}`)
+	waitForJob(w, out)
+	file := w.Must("GET", out+"/data", w.Admin, "").Body
+	streamed := w.Must("GET", "/acme/shop/export?collection=items&format=csv&decimal=,", w.Admin, "").Body
 	if file != streamed || !strings.HasPrefix(file, "\ufeffuuid;type;created;modified;zip;price;any:mixed\n") || !strings.Contains(file, ";'80331;1,234;1\n") {
 		t.Errorf("exported %q, streamed %q", file, streamed)
 	}
-	in := w.startJob(shopManagement+"/imports", fmt.Sprintf(`{"collection":"copies","format":"csv","size":%d,"decimal":",","separator":";","encoding":"utf-8"}`, len(file)))
-	w.put(in+"/data", strings.NewReader(file))
-	job, got := w.waitForJob(in), w.exportQuery("json", "copies", "")
+	in := startJob(w, resttest.ShopManagement+"/imports", fmt.Sprintf(`{"collection":"copies","format":"csv","size":%d,"decimal":",","separator":";","encoding":"utf-8"}`, len(file)))
+	putBytes(w, in+"/data", strings.NewReader(file))
+	job, got := waitForJob(w, in), exportQuery(w, "json", "copies", "")
 	if len(job.File.Warnings) != 1 || !strings.Contains(got, `"zip":"80331","price":1.234,"any":1}`) || !strings.Contains(got, `"zip":"ü","any":"1"}`) {
 		t.Errorf("%+v: %s", job.File, got)
 	}
 	for _, option := range []string{`"encoding":"x"`, `"separator":",;"`, `"decimal":1`, `"decimal":";"`} {
-		w.fails(400, "illegal_argument", "POST", shopManagement+"/imports", `{"collection":"items","format":"csv","size":1,`+option+`}`)
+		wantFailure(w, 400, "illegal_argument", "POST", resttest.ShopManagement+"/imports", `{"collection":"items","format":"csv","size":1,`+option+`}`)
 	}
-	w.fails(400, "only to the format csv", "POST", shopManagement+"/exports", `{"collection":"items","format":"json","decimal":","}`)
+	wantFailure(w, 400, "only to the format csv", "POST", resttest.ShopManagement+"/exports", `{"collection":"items","format":"json","decimal":","}`)
 }
 
 // TestLossyRowsAreReported verifies that a row is skipped if the server would change its data.
 func TestLossyRowsAreReported(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	job := w.waitForJob(w.uploadImport(shopManagement, "devices", "json", `[{"a":1,"A":2},{"timestamp":0},{"badge":1.5},{"badge":"1.5"},{"badge":2,"timestamp":"0"}]`))
+	w := resttest.NewTransferEnv(t)
+	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "devices", "json", `[{"a":1,"A":2},{"timestamp":0},{"badge":1.5},{"badge":"1.5"},{"badge":2,"timestamp":"0"}]`))
 	if job.File.Imported != 3 || job.File.Failed != 2 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
@@ -235,8 +234,8 @@ func TestLossyRowsAreReported(t *testing.T) {
 // that a spreadsheet can produce.
 func TestEmptyLinesAreSkipped(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	job := w.waitForJob(w.uploadImport(shopManagement, "items", "csv", "n\r\n1\r\n"+strings.Repeat(",,,,,,,,,\r\n", testscale.Pick(20_000, 1<<20))+"2\r\n"))
+	w := resttest.NewTransferEnv(t)
+	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "csv", "n\r\n1\r\n"+strings.Repeat(",,,,,,,,,\r\n", testscale.Pick(20_000, 1<<20))+"2\r\n"))
 	if job.State != "FINISHED" || job.File.Imported != 2 || job.File.Failed != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
@@ -246,38 +245,38 @@ func TestEmptyLinesAreSkipped(t *testing.T) {
 // before a malformed part of the file are imported.
 func TestRowsAreValidated(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.in("shop", "POST", "/items/_settings", `{"schema":{"properties":{"price":{"type":"number"}}}}`)
-	job := w.waitForJob(w.uploadImport(shopManagement, "items", "json", `[{"name":"a"}, {"name":"A"}, {"price":"x"}, 7, {x}, {"price":1}, {"name":`))
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "POST", "/items/_settings", `{"schema":{"properties":{"price":{"type":"number"}}}}`)
+	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "json", `[{"name":"a"}, {"name":"A"}, {"price":"x"}, 7, {x}, {"price":1}, {"name":`))
 	if job.State != "FAILED" || !strings.Contains(job.Message, "element 7") || job.File.Imported != 2 || job.File.Failed != 4 || job.Stored != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
-	if job := w.waitForJob(w.uploadImport(shopManagement, "roles", "csv", "name\nguest\nnew")); job.File.Imported != 1 || job.File.Failed != 1 {
+	if job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "roles", "csv", "name\nguest\nnew")); job.File.Imported != 1 || job.File.Failed != 1 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
-	if job := w.waitForJob(w.uploadImport(shopManagement, "users", "csv", "username,password\nlee,\nkim,kims-secret")); job.File.Imported != 1 || job.File.Failed != 1 {
+	if job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "users", "csv", "username,password\nlee,\nkim,kims-secret")); job.File.Imported != 1 || job.File.Failed != 1 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
-	w.in("shop", "PUT", "/users/lee/password", `{"newpassword":"lees-secret"}`)
-	w.must("POST", "/acme/shop/token", "", `{"grant_type":"password","username":"lee","password":"lees-secret"}`)
+	envFor(w, "shop", "PUT", "/users/lee/password", `{"newpassword":"lees-secret"}`)
+	w.Must("POST", "/acme/shop/token", "", `{"grant_type":"password","username":"lee","password":"lees-secret"}`)
 }
 
 // TestTokensInAFileAreData verifies that access tokens in an uploaded file are never used to
 // authenticate the request, regardless of the content type.
 func TestTokensInAFileAreData(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	for format, text := range map[string]string{"json": `{"access_token":"x"}`, "csv": "link\nhttps://x.test/?a=1&access_token=x"} {
-		job := w.startJob(shopManagement+"/imports", fmt.Sprintf(`{"collection":"items","format":%q,"size":%d}`, format, len(text)))
-		w.put(job+"/data", strings.NewReader(text))
-		if job := w.waitForJob(job); job.File.Imported != 1 {
+		job := startJob(w, resttest.ShopManagement+"/imports", fmt.Sprintf(`{"collection":"items","format":%q,"size":%d}`, format, len(text)))
+		putBytes(w, job+"/data", strings.NewReader(text))
+		if job := waitForJob(w, job); job.File.Imported != 1 {
 			t.Errorf("%+v %+v", job, job.Progress)
 		}
 	}
 }
 
-// put sends a body with the content type that curl --data-binary uses.
-func (w *testEnv) put(path string, body io.Reader) {
+// putBytes sends a body with the content type that curl --data-binary uses.
+func putBytes(w *resttest.TransferEnv, path string, body io.Reader) {
 	w.Helper()
 	req, err := http.NewRequestWithContext(w.Context(), http.MethodPut, w.URL+path, body)
 	if err != nil {
@@ -292,29 +291,29 @@ func (w *testEnv) put(path string, body io.Reader) {
 
 func TestFileJobErrors(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	const announced = `{"collection":"items","format":"csv","size":10}`
-	w.fails(400, "size", "POST", shopManagement+"/imports", `{"collection":"items","format":"csv","size":-1}`)
-	w.fails(400, "format", "POST", shopManagement+"/imports", `{"collection":"items","size":1}`)
-	w.fails(400, "NUL", "POST", shopManagement+"/imports", `{"collection":"a\u0000","format":"csv","size":1}`)
-	w.fails(400, "post them", "POST", shopManagement+"/imports", `{"collection":"events","format":"csv","size":1}`)
-	w.fails(400, "collection", "POST", shopManagement+"/exports", `{"format":"csv"}`)
-	w.fails(400, "query_parse", "POST", shopManagement+"/exports", `{"collection":"items","format":"csv","ql":"a = = 1"}`)
+	wantFailure(w, 400, "size", "POST", resttest.ShopManagement+"/imports", `{"collection":"items","format":"csv","size":-1}`)
+	wantFailure(w, 400, "format", "POST", resttest.ShopManagement+"/imports", `{"collection":"items","size":1}`)
+	wantFailure(w, 400, "NUL", "POST", resttest.ShopManagement+"/imports", `{"collection":"a\u0000","format":"csv","size":1}`)
+	wantFailure(w, 400, "post them", "POST", resttest.ShopManagement+"/imports", `{"collection":"events","format":"csv","size":1}`)
+	wantFailure(w, 400, "collection", "POST", resttest.ShopManagement+"/exports", `{"format":"csv"}`)
+	wantFailure(w, 400, "query_parse", "POST", resttest.ShopManagement+"/exports", `{"collection":"items","format":"csv","ql":"a = = 1"}`)
 
-	job := w.startJob(shopManagement+"/imports", announced)
-	w.must("PUT", job+"/data", w.Admin, "n\n1\n")
-	w.fails(409, "resume the upload at offset 4", "PUT", job+"/data?offset=5", "x")
-	w.fails(400, "ends at offset 11", "PUT", job+"/data?offset=4", "1234567")
-	w.fails(404, "job not found", "PUT", strings.Replace(job, "shop", "sandbox", 1)+"/data", "x")
-	w.fails(404, "job not found", "GET", strings.Replace(job, "imports", "exports", 1)+"/data", "")
+	job := startJob(w, resttest.ShopManagement+"/imports", announced)
+	w.Must("PUT", job+"/data", w.Admin, "n\n1\n")
+	wantFailure(w, 409, "resume the upload at offset 4", "PUT", job+"/data?offset=5", "x")
+	wantFailure(w, 400, "ends at offset 11", "PUT", job+"/data?offset=4", "1234567")
+	wantFailure(w, 404, "job not found", "PUT", strings.Replace(job, "shop", "sandbox", 1)+"/data", "x")
+	wantFailure(w, 404, "job not found", "GET", strings.Replace(job, "imports", "exports", 1)+"/data", "")
 	var last string
 	for range 7 {
-		last = w.fileJob("POST", shopManagement+"/imports", announced).UUID
+		last = fileJob(w, "POST", resttest.ShopManagement+"/imports", announced).UUID
 	}
-	w.fails(400, "maximum 8", "POST", shopManagement+"/exports", `{"collection":"items","format":"csv"}`)
-	w.must("DELETE", strings.Replace(job, "imports", "tasks", 1), w.Admin, "")
-	w.fails(409, "cancelled", "PUT", job+"/data?offset=4", "x")
-	if job := w.waitForJob(w.startJob(shopManagement+"/exports", `{"collection":"items","format":"json"}`)); job.State != "FINISHED" || job.Stored != 0 {
+	wantFailure(w, 400, "maximum 8", "POST", resttest.ShopManagement+"/exports", `{"collection":"items","format":"csv"}`)
+	w.Must("DELETE", strings.Replace(job, "imports", "tasks", 1), w.Admin, "")
+	wantFailure(w, 409, "cancelled", "PUT", job+"/data?offset=4", "x")
+	if job := waitForJob(w, startJob(w, resttest.ShopManagement+"/exports", `{"collection":"items","format":"json"}`)); job.State != "FINISHED" || job.Stored != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
 
@@ -327,7 +326,7 @@ func TestFileJobErrors(t *testing.T) {
 	if _, err := w.Node.Propose(t.Context(), app.Number, command.Command{Op: command.ScheduleTask{ID: id}}); err != nil {
 		t.Fatal(err)
 	}
-	if job := w.waitForJob(shopManagement + "/imports/" + last); !strings.Contains(job.Message, "stopped after 0 of 10 bytes") || job.Expires != 0 {
+	if job := waitForJob(w, resttest.ShopManagement+"/imports/"+last); !strings.Contains(job.Message, "stopped after 0 of 10 bytes") || job.Expires != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
 }
@@ -336,10 +335,10 @@ func TestFileJobErrors(t *testing.T) {
 // its job as failed.
 func TestCancelAfterCompletion(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.must("POST", "/acme/shop/items", w.Admin, `{"n":1}`)
-	path := w.startJob(shopManagement+"/exports", `{"collection":"items","format":"csv"}`)
-	id, _ := entity.ParseID(w.waitForJob(path).UUID)
+	w := resttest.NewTransferEnv(t)
+	w.Must("POST", "/acme/shop/items", w.Admin, `{"n":1}`)
+	path := startJob(w, resttest.ShopManagement+"/exports", `{"collection":"items","format":"csv"}`)
+	id, _ := entity.ParseID(waitForJob(w, path).UUID)
 	app, err := w.Directory.Application(t.Context(), "acme", "shop")
 	if err != nil {
 		t.Fatal(err)
@@ -349,24 +348,24 @@ func TestCancelAfterCompletion(t *testing.T) {
 	if err := h.Cancel(t.Context(), &entity.Task{ID: id, App: app.Number, Kind: entity.TaskExportFile}); !fault.Is(err, fault.EntityNotFound) {
 		t.Errorf("cancel: %v", err)
 	}
-	if job := w.waitForJob(path); job.State != "FINISHED" {
+	if job := waitForJob(w, path); job.State != "FINISHED" {
 		t.Errorf("%+v", job)
 	}
-	w.must("GET", path+"/data", w.Admin, "")
+	w.Must("GET", path+"/data", w.Admin, "")
 }
 
 // TestNewPropertiesGetColumns verifies that an export includes all properties of entities that are
 // created while it runs.
 func TestNewPropertiesGetColumns(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.waitForJob(w.uploadImport(shopManagement, "items", "csv", table(2000)))
-	out := w.startJob(shopManagement+"/exports", `{"collection":"items","format":"csv"}`)
+	w := resttest.NewTransferEnv(t)
+	waitForJob(w, uploadImport(w, resttest.ShopManagement, "items", "csv", table(2000)))
+	out := startJob(w, resttest.ShopManagement+"/exports", `{"collection":"items","format":"csv"}`)
 	for i := range 30 {
-		w.in("shop", "POST", "/items", fmt.Sprintf(`{"n":%d,"new%d":"late"}`, 2000+i, i))
+		envFor(w, "shop", "POST", "/items", fmt.Sprintf(`{"n":%d,"new%d":"late"}`, 2000+i, i))
 	}
-	job := w.waitForJob(out)
-	if file := w.must("GET", out+"/data", w.Admin, "").Body; file != w.exportQuery("csv", "items", fmt.Sprint("n < ", job.File.Lines)) {
+	job := waitForJob(w, out)
+	if file := w.Must("GET", out+"/data", w.Admin, "").Body; file != exportQuery(w, "csv", "items", fmt.Sprint("n < ", job.File.Lines)) {
 		t.Errorf("%+v %+v: %.300s", job, job.Progress, file)
 	}
 }

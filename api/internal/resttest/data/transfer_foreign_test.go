@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -18,15 +18,15 @@ func TestUsergridEntitiesWithoutType(t *testing.T) {
 	if job, files := w.runImport("shop", bucketName+"/old/"); job["state"] != "FINISHED" || fmt.Sprint(files[0]["importedEntityCount"]) != "401" {
 		t.Fatalf("%v %v", job, files)
 	}
-	w.in("shop", "GET", "/things/t399", "")
-	w.in("shop", "GET", "/cats/tom", "")
+	envFor(w.TransferEnv, "shop", "GET", "/things/t399", "")
+	envFor(w.TransferEnv, "shop", "GET", "/cats/tom", "")
 }
 
 // TestNewCollectionKeepsEveryRow imports tables whose columns collide with the server's
 // conventions.
 func TestNewCollectionKeepsEveryRow(t *testing.T) {
 	w := newRestoreEnv(t)
-	w.must("POST", "/management/orgs/acme/apps", w.Admin, `{"name":"owned","access":"owner"}`)
+	w.Must("POST", "/management/orgs/acme/apps", w.Admin, `{"name":"owned","access":"owner"}`)
 	var late strings.Builder // The duplicate is not in the first batch.
 	for i := range 400 {
 		fmt.Fprintf(&late, "n%d\n", i)
@@ -51,7 +51,7 @@ func TestNewCollectionKeepsEveryRow(t *testing.T) {
 			{"csv", "File-Metadata.x,name\n2,a\n", 1, false, `"original_File-Metadata.x":2`},
 		} {
 			collection := fmt.Sprintf("table%ds", i)
-			job := w.waitForJob(w.uploadImport("/management/orgs/acme/apps/"+app, collection, tc.format, tc.text))
+			job := waitForJob(w.TransferEnv, uploadImport(w.TransferEnv, "/management/orgs/acme/apps/"+app, collection, tc.format, tc.text))
 			got := w.send(app, "GET /export?format=json&collection="+collection).Body
 			if job.File.Failed != 0 || strings.Count(got, "\n") != tc.rows || !strings.Contains(got, tc.want) {
 				t.Errorf("%s, table %d: %+v\n%.500s", app, i, job.File, got)
@@ -62,7 +62,7 @@ func TestNewCollectionKeepsEveryRow(t *testing.T) {
 		}
 		w.run(app, "GET /table4s/007")
 		// The settings of a collection that is in use are not changed.
-		if job := w.waitForJob(w.uploadImport("/management/orgs/acme/apps/"+app, "table4s", "csv", "name\n007\n")); job.File.Failed != 1 {
+		if job := waitForJob(w.TransferEnv, uploadImport(w.TransferEnv, "/management/orgs/acme/apps/"+app, "table4s", "csv", "name\n007\n")); job.File.Failed != 1 {
 			t.Errorf("%s: import into a used collection: %+v", app, job.File)
 		}
 	}

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // importReport imports a file without replacing, and returns the responses of both passes.
@@ -22,7 +24,7 @@ func TestImportKeepsSettingsOfCollectionInUse(t *testing.T) {
 	)
 	env := newRestoreEnv(t)
 	env.run("shop", `POST /notes {"name":"old"}`, open)
-	other := env.export("shop", env.Admin, "")
+	other := env.Export("shop", env.Admin, "")
 	for name, later := range map[string][]string{
 		"entities":         {tighten, `POST /notes {"name":"new"}`},
 		"empty-collection": {tighten, `POST /items {"name":"tea"}`},
@@ -32,12 +34,12 @@ func TestImportKeepsSettingsOfCollectionInUse(t *testing.T) {
 		for _, source := range []string{"whole", "collection", "other", "foreign"} {
 			app := name + "-" + source
 			t.Run(app, func(t *testing.T) {
-				w := restoreEnv{&testEnv{Server: env.Server, T: t, super: env.super}}
-				w.newApp(app)
+				w := restoreEnv{&resttest.TransferEnv{Server: env.Server, T: t, SuperToken: env.SuperToken}}
+				w.NewApp(app)
 				w.run(app, `POST /notes {"name":"old"}`, open)
 				file := map[string]string{
-					"whole": w.export(app, w.Admin, ""), "collection": w.export(app, w.Admin, "&collection=notes"),
-					"other": other, "foreign": withoutHeaderAndTrailer(other),
+					"whole": w.Export(app, w.Admin, ""), "collection": w.Export(app, w.Admin, "&collection=notes"),
+					"other": other, "foreign": resttest.WithoutHeaderAndTrailer(other),
 				}[source]
 				w.run(app, append([]string{`DELETE /notes/old`}, later...)...)
 				w.awaitTasks(app)
@@ -62,7 +64,7 @@ func TestImportKeepsSettingsOfCollectionInUse(t *testing.T) {
 func TestImportJobKeepsSettingsOfCollectionInUse(t *testing.T) {
 	t.Parallel()
 	store := newStoreEnv(t, 500)
-	w := restoreEnv{store.testEnv}
+	w := restoreEnv{store.TransferEnv}
 	w.run("shop", `POST /notes [{"name":"a"},{"name":"b"}]`, `PUT /notes/_settings {"rules":{"read":"true"}}`)
 	store.runExport("/apps/shop/export", bucketName+"/daily")
 	w.run("shop", `DELETE /notes/a`, `PUT /notes/_settings {"rules":{"read":"false"}}`)
@@ -96,10 +98,10 @@ func TestImportDoesNotAddProtectedDataToUnprotectedCollection(t *testing.T) {
 	w := newRestoreEnv(t)
 	const protect = `PUT /notes/_settings {"rules":{"read":"false"}}`
 	w.run("shop", `POST /notes {"name":"secret"}`, protect)
-	file := w.export("shop", w.Admin, "&collection=notes")
-	w.newApp("copy")
+	file := w.Export("shop", w.Admin, "&collection=notes")
+	w.NewApp("copy")
 	w.run("copy", `POST /notes {"name":"later"}`)
-	for _, lines := range []string{file, withoutHeaderAndTrailer(file)} {
+	for _, lines := range []string{file, resttest.WithoutHeaderAndTrailer(file)} {
 		if a := w.send("copy", "POST ~/import?part=entities "+lines); a.Status != 412 || !strings.Contains(a.Body, "rules.read") {
 			t.Errorf("got %d %s, want 412 with the name of the rule", a.Status, a.Body)
 		}
@@ -118,25 +120,25 @@ func TestImportDoesNotWidenPublicRoles(t *testing.T) {
 	)
 	env := newRestoreEnv(t)
 	env.run("shop", `POST /notes {"name":"old"}`)
-	other := env.export("shop", env.Admin, "")
+	other := env.Export("shop", env.Admin, "")
 	for app, tc := range map[string]struct {
 		file  string // empty for the application's own export
 		later []string
 		want  string // text in the response
 	}{
 		"other-export":     {other, []string{owner, note}, "role default"},
-		"foreign-data":     {withoutHeaderAndTrailer(other), []string{revoke, note}, "role default"},
+		"foreign-data":     {resttest.WithoutHeaderAndTrailer(other), []string{revoke, note}, "role default"},
 		"deleted-role":     {"", []string{`DELETE /roles/guest`}, "role guest"},
 		"emptied-app":      {"", []string{owner, `DELETE /notes/mine`}, "settings of the application"},
 		"emptied-app-role": {"", []string{revoke, `DELETE /notes/mine`}, `"failed":0`},
 		"different-grants": {other, []string{`DELETE /roles/guest/permissions?permission=post:/users`, `POST /roles/guest/permissions {"permission":"get:/news"}`}, `"failed":1`},
 	} {
 		t.Run(app, func(t *testing.T) {
-			w := restoreEnv{&testEnv{Server: env.Server, T: t, super: env.super}}
-			w.newApp(app)
+			w := restoreEnv{&resttest.TransferEnv{Server: env.Server, T: t, SuperToken: env.SuperToken}}
+			w.NewApp(app)
 			w.run(app, `POST /notes {"name":"mine"}`)
 			if tc.file == "" {
-				tc.file = w.export(app, w.Admin, "")
+				tc.file = w.Export(app, w.Admin, "")
 			}
 			w.run(app, tc.later...)
 			access := func() (all []any) {

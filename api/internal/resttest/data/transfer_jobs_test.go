@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/trellisdb/trellis/api"
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/objects"
@@ -25,7 +26,7 @@ const bucketName = "exports"
 
 // storeEnv is a test environment with an object store.
 type storeEnv struct {
-	*testEnv
+	*resttest.TransferEnv
 	store  *objectstest.Server
 	bucket *objects.Bucket
 }
@@ -50,15 +51,9 @@ func newStoreEnv(t *testing.T, slice int) *storeEnv {
 		t.Fatal(err)
 	}
 	t.Cleanup(bucket.Close)
-	w := &testEnv{Server: server, T: t}
-	w.newApp("shop")
-	return &storeEnv{testEnv: w, store: store, bucket: bucket}
-}
-
-// jobRequestBody returns the body of a request that starts a job on the given bucket.
-func jobRequestBody(bucket string) string {
-	return fmt.Sprintf(`{"properties":{"storage_provider":"s3","storage_info":{"bucket_location":%q,"s3_access_id":%q,"s3_key":%q}}}`,
-		bucket, objectstest.AccessKey, objectstest.SecretKey)
+	w := &resttest.TransferEnv{Server: server, T: t}
+	w.NewApp("shop")
+	return &storeEnv{TransferEnv: w, store: store, bucket: bucket}
 }
 
 // files returns the contents of the objects with the given key prefix, by key.
@@ -94,7 +89,7 @@ func (w *storeEnv) put(key, text string) {
 func (w *storeEnv) waitForJobEnd(path string) (job map[string]any) {
 	w.Helper()
 	waittest.Until(w, "job "+path+" has completed", func() bool {
-		job = w.must("GET", path, w.Admin, "").Entity()
+		job = w.Must("GET", path, w.Admin, "").Entity()
 		return job["state"] == "FINISHED" || job["state"] == "FAILED"
 	}, &job)
 	return job
@@ -103,7 +98,7 @@ func (w *storeEnv) waitForJobEnd(path string) (job map[string]any) {
 // runExport runs an export to completion and returns its job.
 func (w *storeEnv) runExport(path, target string) map[string]any {
 	w.Helper()
-	a, err := w.Do("POST", "/management/orgs/acme"+path, w.Admin, jobRequestBody(target))
+	a, err := w.Do("POST", "/management/orgs/acme"+path, w.Admin, resttest.JobRequestBody(target))
 	id, _ := a.Fields["Export Entity"].(string)
 	if err != nil || a.Status != 202 || id == "" {
 		w.Fatalf("export%s: %v %d %s", path, err, a.Status, a.Body)
@@ -115,9 +110,9 @@ func (w *storeEnv) runExport(path, target string) map[string]any {
 func (w *storeEnv) runImport(app, target string) (map[string]any, []map[string]any) {
 	w.Helper()
 	path := "/management/orgs/acme/apps/" + app + "/imports"
-	id, _ := w.must("POST", path, w.Admin, jobRequestBody(target)).Entity()["uuid"].(string)
+	id, _ := w.Must("POST", path, w.Admin, resttest.JobRequestBody(target)).Entity()["uuid"].(string)
 	job := w.waitForJobEnd(path + "/" + id)
-	return job, w.must("GET", path+"/"+id+"/files", w.Admin, "").Entities()
+	return job, w.Must("GET", path+"/"+id+"/files", w.Admin, "").Entities()
 }
 
 // TestStoreRoundTrip verifies that an application is unchanged after a multi-file export to an
@@ -125,11 +120,11 @@ func (w *storeEnv) runImport(app, target string) (map[string]any, []map[string]a
 func TestStoreRoundTrip(t *testing.T) {
 	t.Parallel()
 	w := newStoreEnv(t, 500)
-	w.populate("shop")
+	populate(w.TransferEnv, "shop")
 	for i := range 50 {
-		w.in("shop", "POST", "/items", fmt.Sprintf(`{"name":"n%d"}`, i))
+		envFor(w.TransferEnv, "shop", "POST", "/items", fmt.Sprintf(`{"name":"n%d"}`, i))
 	}
-	before := w.export("shop", w.Admin, "")
+	before := w.Export("shop", w.Admin, "")
 	if job := w.runExport("/apps/shop/export", bucketName+"/daily"); job["state"] != "FINISHED" || job["target"] != bucketName+"/daily" {
 		t.Fatalf("export: %v", job)
 	}
@@ -137,7 +132,7 @@ func TestStoreRoundTrip(t *testing.T) {
 	if len(files) < 10 {
 		t.Errorf("%d files", len(files))
 	}
-	w.newApp("copy")
+	w.NewApp("copy")
 	job, list := w.runImport("copy", bucketName+"/daily/")
 	if job["state"] != "FINISHED" || len(list) != len(files) {
 		t.Fatalf("import: %v, %d files", job, len(list))
@@ -147,12 +142,12 @@ func TestStoreRoundTrip(t *testing.T) {
 			t.Errorf("file: %v", f)
 		}
 	}
-	if d := cmp.Diff(strings.Split(withoutHeaderAndTrailer(before), "\n"), strings.Split(withoutHeaderAndTrailer(w.export("copy", w.Admin, "")), "\n")); d != "" {
+	if d := cmp.Diff(strings.Split(resttest.WithoutHeaderAndTrailer(before), "\n"), strings.Split(resttest.WithoutHeaderAndTrailer(w.Export("copy", w.Admin, "")), "\n")); d != "" {
 		t.Errorf("export of the copy (-want +got):\n%s", d)
 	}
 	// No response contains the object store credentials.
 	for _, path := range []string{"/management/orgs/acme/apps/copy/imports", "/management/orgs/acme/apps/copy/tasks", "/management/orgs/acme/tasks"} {
-		if a := w.must("GET", path, w.Admin, ""); strings.Contains(a.Body, objectstest.SecretKey) || strings.Contains(a.Body, objectstest.AccessKey) {
+		if a := w.Must("GET", path, w.Admin, ""); strings.Contains(a.Body, objectstest.SecretKey) || strings.Contains(a.Body, objectstest.AccessKey) {
 			t.Errorf("GET %s: %s", path, a.Body)
 		}
 	}
@@ -163,8 +158,8 @@ func TestStoreRoundTrip(t *testing.T) {
 func TestExportOrganization(t *testing.T) {
 	t.Parallel()
 	w := newStoreEnv(t, 1<<20)
-	w.populate("shop")
-	w.in("sandbox", "POST", "/items", `{"name":"sand"}`)
+	populate(w.TransferEnv, "shop")
+	envFor(w.TransferEnv, "sandbox", "POST", "/items", `{"name":"sand"}`)
 	if job := w.runExport("/export", bucketName+"/all"); job["state"] != "FINISHED" || job["files"] != json.Number("2") {
 		t.Fatalf("export: %v", job)
 	}
@@ -190,7 +185,7 @@ func TestJobCreationIsIdempotent(t *testing.T) {
 	for _, path := range []string{"/export", "/apps/shop/export", "/apps/shop/imports"} {
 		first := ""
 		for range 2 {
-			_, _, text := r.Exchange("POST", "/management/orgs/acme"+path, jobRequestBody(bucketName+"/again"),
+			_, _, text := r.Exchange("POST", "/management/orgs/acme"+path, resttest.JobRequestBody(bucketName+"/again"),
 				"Authorization", "Bearer "+w.Admin, "Content-Type", "application/json", "Idempotency-Key", "once"+path)
 			id := jobID.FindString(text)
 			if first == "" {
@@ -210,14 +205,14 @@ var jobID = regexp.MustCompile(`"(Export Entity|uuid)":"[0-9a-f-]{36}"`)
 func TestImportSkipsCorruptFiles(t *testing.T) {
 	t.Parallel()
 	w := newStoreEnv(t, 1<<20)
-	w.populate("shop")
-	whole := w.export("shop", w.Admin, "")
+	populate(w.TransferEnv, "shop")
+	whole := w.Export("shop", w.Admin, "")
 	w.put("in/a.json", whole[:len(whole)/2])
 	w.put("in/b.json", strings.Replace(whole, "milk", "silk", 1))
 	w.put("in/c.json", "hello")
 	w.put("in/d.ndjson", `{"uuid":"10000000-0000-4000-8000-000000000001","type":"item","name":"fine","created":5}`+"\n{\"uuid\":1}")
 	w.put("in/readme.txt", "no file of ours")
-	w.newApp("copy")
+	w.NewApp("copy")
 	job, files := w.runImport("copy", bucketName+"/in/")
 	if job["state"] != "FAILED" || len(files) != 4 {
 		t.Fatalf("import: %v %v", job, files)
@@ -228,13 +223,13 @@ func TestImportSkipsCorruptFiles(t *testing.T) {
 		}
 	}
 	path := fmt.Sprintf("/management/orgs/acme/apps/copy/imports/%s/files/%s", job["uuid"], files[3]["uuid"])
-	if f := w.must("GET", path, w.Admin, "").Entity(); f["importedEntityCount"] != json.Number("1") || f["failedLineCount"] != json.Number("1") {
+	if f := w.Must("GET", path, w.Admin, "").Entity(); f["importedEntityCount"] != json.Number("1") || f["failedLineCount"] != json.Number("1") {
 		t.Errorf("the file: %v", f)
 	}
-	if errs := w.must("GET", path+"/errors", w.Admin, "").Entities(); len(errs) != 1 || errs[0]["line"] != json.Number("2") || errs[0]["error"] != "illegal_argument" {
+	if errs := w.Must("GET", path+"/errors", w.Admin, "").Entities(); len(errs) != 1 || errs[0]["line"] != json.Number("2") || errs[0]["error"] != "illegal_argument" {
 		t.Errorf("errors: %v", errs)
 	}
-	if n := len(w.must("GET", "/acme/copy/items", w.Admin, "").Entities()); n != 1 {
+	if n := len(w.Must("GET", "/acme/copy/items", w.Admin, "").Entities()); n != 1 {
 		t.Errorf("%d entities", n)
 	}
 	if job, _ := w.runImport("copy", bucketName+"/nothing/"); job["state"] != "FAILED" || !strings.Contains(fmt.Sprint(job["errorMessage"]), "no file") {
@@ -247,7 +242,7 @@ func TestImportSkipsCorruptFiles(t *testing.T) {
 func TestJobRequests(t *testing.T) {
 	t.Parallel()
 	w := newStoreEnv(t, 1<<20)
-	whole := jobRequestBody(bucketName)
+	whole := resttest.JobRequestBody(bucketName)
 	for _, path := range []string{"/export", "/apps/shop/export", "/apps/shop/collection/items/export", "/apps/shop/imports"} {
 		for _, name := range []string{"properties", "storage_provider", "storage_info", "bucket_location", "s3_access_id", "s3_key"} {
 			a, err := w.Do("POST", "/management/orgs/acme"+path, w.Admin, strings.Replace(whole, `"`+name+`"`, `"other"`, 1))
@@ -268,8 +263,8 @@ func TestJobRequests(t *testing.T) {
 	}
 	// Only members of an organization can see its jobs.
 	done := w.runExport("/apps/shop/export", bucketName)
-	w.must("POST", "/management/orgs", "", `{"organization":"other","username":"eve","email":"eve@example.test","password":"eve-secret"}`)
-	eve, _ := w.must("POST", "/management/token", "", `{"grant_type":"password","username":"eve","password":"eve-secret"}`).Fields["access_token"].(string)
+	w.Must("POST", "/management/orgs", "", `{"organization":"other","username":"eve","email":"eve@example.test","password":"eve-secret"}`)
+	eve, _ := w.Must("POST", "/management/token", "", `{"grant_type":"password","username":"eve","password":"eve-secret"}`).Fields["access_token"].(string)
 	for _, path := range []string{"/management/orgs/acme/export/", "/management/orgs/other/export/"} {
 		if a, err := w.Do("GET", path+fmt.Sprint(done["uuid"]), eve, ""); err != nil || a.Status != 401 && a.Status != 404 {
 			t.Errorf("GET %s: %v %d", path, err, a.Status)
@@ -284,12 +279,12 @@ func TestCancelImport(t *testing.T) {
 	w.store.SetDown(true)
 	defer w.store.SetDown(false)
 	path := "/management/orgs/acme/apps/shop"
-	id, _ := w.must("POST", path+"/imports", w.Admin, jobRequestBody(bucketName)).Entity()["uuid"].(string)
-	task, _ := w.must("GET", path+"/tasks/"+id, w.Admin, "").Fields["data"].(map[string]any)
+	id, _ := w.Must("POST", path+"/imports", w.Admin, resttest.JobRequestBody(bucketName)).Entity()["uuid"].(string)
+	task, _ := w.Must("GET", path+"/tasks/"+id, w.Admin, "").Fields["data"].(map[string]any)
 	if task["kind"] != "import" || task["cancellable"] != true {
 		t.Errorf("task: %v", task)
 	}
-	w.must("DELETE", path+"/tasks/"+id, w.Admin, "")
+	w.Must("DELETE", path+"/tasks/"+id, w.Admin, "")
 	if job := w.waitForJobEnd(path + "/imports/" + id); job["state"] != "FAILED" || job["errorMessage"] != "cancelled" {
 		t.Errorf("job: %v", job)
 	}
@@ -298,7 +293,7 @@ func TestCancelImport(t *testing.T) {
 	}
 	// If an operator cancels the task directly, the job is reported as failed rather than running
 	// forever.
-	text, _ := w.must("POST", path+"/imports", w.Admin, jobRequestBody(bucketName)).Entity()["uuid"].(string)
+	text, _ := w.Must("POST", path+"/imports", w.Admin, resttest.JobRequestBody(bucketName)).Entity()["uuid"].(string)
 	other, ok := entity.ParseID(text)
 	if !ok {
 		t.Fatalf("import %q", text)
@@ -319,11 +314,11 @@ func TestSlowChunkIsStored(t *testing.T) {
 	apitest.Simulate(t, func(t *testing.T) {
 		timeout := api.DefaultConfig().RequestTimeout
 		s := apitest.StartWith(t, apitest.Options{Simulated: true})
-		w := &testEnv{Server: s, T: t}
-		job := w.startJob("/management/orgs/acme/apps/sandbox/imports", `{"collection":"items","format":"csv","size":4}`)
+		w := &resttest.TransferEnv{Server: s, T: t}
+		job := startJob(w, "/management/orgs/acme/apps/sandbox/imports", `{"collection":"items","format":"csv","size":4}`)
 		late, send := io.Pipe()
 		time.AfterFunc(timeout+timeout/4, func() { _ = send.Close() }) // Closing a pipe always returns nil.
-		w.put(job+"/data", io.MultiReader(strings.NewReader("n\n1\n"), late))
+		putBytes(w, job+"/data", io.MultiReader(strings.NewReader("n\n1\n"), late))
 	})
 }
 
@@ -342,24 +337,24 @@ func TestImportPrefixExcludesSiblingDirectories(t *testing.T) {
 
 func TestTransfersRejectInapplicableOptions(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	const imports = "/management/orgs/acme/apps/shop/imports"
-	w.fails(400, "json or csv", "GET", "/acme/shop/export?format=ndjson&collection=items&ql=x=1", "")
-	w.fails(400, "password hashes", "POST", imports+"?credentials=true", jobRequestBody(bucketName))
-	w.fails(400, "one collection", "POST", imports, `{"collection":"items","replace":true,"properties":{}}`)
-	w.fails(400, "new entities", "POST", imports, `{"collection":"items","format":"csv","size":1,"replace":true}`)
+	wantFailure(w, 400, "json or csv", "GET", "/acme/shop/export?format=ndjson&collection=items&ql=x=1", "")
+	wantFailure(w, 400, "password hashes", "POST", imports+"?credentials=true", resttest.JobRequestBody(bucketName))
+	wantFailure(w, 400, "one collection", "POST", imports, `{"collection":"items","replace":true,"properties":{}}`)
+	wantFailure(w, 400, "new entities", "POST", imports, `{"collection":"items","format":"csv","size":1,"replace":true}`)
 }
 
 func TestExportOfMissingCollectionFails(t *testing.T) {
 	t.Parallel()
 	w := newStoreEnv(t, 1<<20)
-	w.in("shop", "POST", "/items", `{"name":"a"}`)
-	w.in("shop", "DELETE", "/items/a", "")
+	envFor(w.TransferEnv, "shop", "POST", "/items", `{"name":"a"}`)
+	envFor(w.TransferEnv, "shop", "DELETE", "/items/a", "")
 	for _, format := range []string{"zip", "ndjson"} {
 		path := "/acme/shop/export?format=" + format + "&collection="
-		w.fails(404, "has no collection", "GET", path+"imets", "")
-		w.must("GET", path+"items", w.Admin, "")   // It exists, but is empty.
-		w.must("GET", path+"folders", w.Admin, "") // It is built in.
+		wantFailure(w.TransferEnv, 404, "has no collection", "GET", path+"imets", "")
+		w.Must("GET", path+"items", w.Admin, "")   // It exists, but is empty.
+		w.Must("GET", path+"folders", w.Admin, "") // It is built in.
 	}
 	if job := w.runExport("/apps/shop/collection/imets/export", bucketName+"/one"); job["state"] != "FAILED" {
 		t.Errorf("got job %v, want the state FAILED", job)
@@ -369,12 +364,12 @@ func TestExportOfMissingCollectionFails(t *testing.T) {
 func TestImportJobReportsWarnings(t *testing.T) {
 	t.Parallel()
 	w := newStoreEnv(t, 1<<20)
-	w.in("shop", "POST", "/cubes", `{"n":1}`)
+	envFor(w.TransferEnv, "shop", "POST", "/cubes", `{"n":1}`)
 	w.runExport("/apps/shop/export", bucketName+"/all")
 	const functions = "/management/orgs/acme/apps/sandbox/functions"
-	w.must("PUT", functions, w.Admin, fmt.Sprintf(`{"code":%q}`, prelude+doubleCode))
+	w.Must("PUT", functions, w.Admin, fmt.Sprintf(`{"code":%q}`, resttest.Prelude+resttest.DoubleCode))
 	waittest.Until(t, "the migration has finished", func() bool {
-		return strings.Contains(w.must("GET", functions+"/migrations", w.Admin, "").Body, `"state":"finished"`)
+		return strings.Contains(w.Must("GET", functions+"/migrations", w.Admin, "").Body, `"state":"finished"`)
 	})
 	if _, files := w.runImport("sandbox", bucketName+"/all"); !strings.Contains(fmt.Sprint(files), "predates migration double") {
 		t.Errorf("got files %v, want a warning about the migration", files)
@@ -383,17 +378,17 @@ func TestImportJobReportsWarnings(t *testing.T) {
 
 func TestImportRejectsUnsupportedVersion(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	for _, part := range []string{"entities", "edges"} {
-		w.fails(400, "version 99", "POST", "/management/orgs/acme/apps/shop/import?part="+part, `{"kind":"header","format":"trellis-export","version":99}`)
+		wantFailure(w, 400, "version 99", "POST", "/management/orgs/acme/apps/shop/import?part="+part, `{"kind":"header","format":"trellis-export","version":99}`)
 	}
 }
 
 func TestStoreExportOfCollectionIncludesConnections(t *testing.T) {
 	t.Parallel()
 	w := newStoreEnv(t, 1<<20)
-	w.in("shop", "POST", "/items", `[{"name":"a"},{"name":"b"}]`)
-	w.in("shop", "POST", "/items/a/likes/items/b", "")
+	envFor(w.TransferEnv, "shop", "POST", "/items", `[{"name":"a"},{"name":"b"}]`)
+	envFor(w.TransferEnv, "shop", "POST", "/items/a/likes/items/b", "")
 	w.runExport("/apps/shop/collection/items/export?connections=true", bucketName+"/one")
 	if got := fmt.Sprint(w.files("one/")); !strings.Contains(got, `"likes"`) {
 		t.Errorf("the export lacks the connection: %s", got)

@@ -1,6 +1,4 @@
-//go:build e2e
-
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -9,26 +7,27 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // TestAnyNumberOfVerbs verifies that there is no limit on the number of distinct connection verbs
 // in an application.
 func TestAnyNumberOfVerbs(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	one := w.must("POST", "/acme/shop/items", w.Admin, `{"name":"one"}`).Entity()["uuid"]
+	w := resttest.NewTransferEnv(t)
+	one := w.Must("POST", "/acme/shop/items", w.Admin, `{"name":"one"}`).Entity()["uuid"]
 	for part := range 2 {
 		var lines []string
 		for i := range 5100 {
 			lines = append(lines, fmt.Sprintf(`{"kind":"connection","verb":"v%d-%d","source":["items","%s"],"target":["items","%s"]}`, part, i, one, one))
 		}
-		if sum := w.load("shop", w.Admin, strings.Join(lines, "\n"), ""); sum.Linked != 5100 || sum.Failed > 0 {
+		if sum := w.Load("shop", w.Admin, strings.Join(lines, "\n"), ""); sum.Linked != 5100 || sum.Failed > 0 {
 			t.Errorf("%s", sum)
 		}
 	}
-	w.must("POST", "/acme/shop/items/one/another/items/one", w.Admin, "")
+	w.Must("POST", "/acme/shop/items/one/another/items/one", w.Admin, "")
 	for _, verb := range []string{"another", "v0-0", "v1-5099"} {
-		if n := len(w.must("GET", "/acme/shop/items/one/"+verb, w.Admin, "").Entities()); n != 1 {
+		if n := len(w.Must("GET", "/acme/shop/items/one/"+verb, w.Admin, "").Entities()); n != 1 {
 			t.Errorf("verb %s connects to %d entities", verb, n)
 		}
 	}
@@ -45,9 +44,9 @@ func TestFileQuotaUnderConcurrency(t *testing.T) {
 	}
 	const app = "/management/orgs/org1/apps/sandbox"
 	const imports, announced = app + "/imports", `{"collection":"items","format":"csv","size":10}`
-	w := &testEnv{Server: org, T: t}
+	w := &resttest.TransferEnv{Server: org, T: t}
 	for range 7 {
-		w.startJob(imports, announced)
+		startJob(w, imports, announced)
 	}
 	for range 10 {
 		var all sync.WaitGroup
@@ -61,12 +60,12 @@ func TestFileQuotaUnderConcurrency(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if files := strings.Count(w.must("GET", imports, w.Admin, "").Body, `"expires"`); files > 8 {
+		if files := strings.Count(w.Must("GET", imports, w.Admin, "").Body, `"expires"`); files > 8 {
 			t.Fatalf("%d files", files)
 		}
 		for _, a := range started {
 			if a.Status == 200 {
-				w.must("DELETE", fmt.Sprint(app, "/tasks/", a.Entity()["uuid"]), w.Admin, "")
+				w.Must("DELETE", fmt.Sprint(app, "/tasks/", a.Entity()["uuid"]), w.Admin, "")
 			}
 		}
 	}

@@ -1,6 +1,4 @@
-//go:build e2e
-
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -11,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/objects"
 	"github.com/trellisdb/trellis/storage/objects/objectstest"
@@ -38,34 +37,34 @@ func TestFilesInObjectStoreAreCopied(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	w := &testEnv{Server: server, T: t}
-	w.newApp("shop")
-	w.newApp("copy")
-	w.fill("shop")
-	before := w.contentResponses("shop")
-	out := w.export("shop", w.Admin, "")
+	w := &resttest.TransferEnv{Server: server, T: t}
+	w.NewApp("shop")
+	w.NewApp("copy")
+	fillContents(w, "shop")
+	before := contentResponses(w, "shop")
+	out := w.Export("shop", w.Admin, "")
 	lines := strings.SplitAfter(out, "\n")
-	w.load("copy", w.Admin, strings.Join(lines[:len(lines)*2/3], ""), "")
+	w.Load("copy", w.Admin, strings.Join(lines[:len(lines)*2/3], ""), "")
 	store.SetDown(true)
 	if a, err := w.Do("POST", "/management/orgs/acme/apps/copy/import?part=edges&replace=true", w.Admin, out); err != nil || a.Status == 200 && !strings.Contains(a.Body, `"attached":0`) {
 		t.Errorf("without the store: %v %d %s", err, a.Status, a.Body)
 	}
 	store.SetDown(false)
-	if sum := w.load("copy", w.Admin, out, ""); sum.Failed != 0 || sum.Attached+sum.Had != 7 {
+	if sum := w.Load("copy", w.Admin, out, ""); sum.Failed != 0 || sum.Attached+sum.Had != 7 {
 		t.Errorf("import: %s", sum)
 	}
-	if d := cmp.Diff(before, w.contentResponses("copy")); d != "" {
+	if d := cmp.Diff(before, contentResponses(w, "copy")); d != "" {
 		t.Errorf("the copy (-want +got):\n%s", d)
 	}
-	w.checkIntegrity()
-	if sum := w.load("copy", w.Admin, out, "&replace=true"); sum.Failed != 0 || sum.Had != 7 {
+	checkIntegrity(w)
+	if sum := w.Load("copy", w.Admin, out, "&replace=true"); sum.Failed != 0 || sum.Had != 7 {
 		t.Errorf("repeated import: %s", sum)
 	}
 	// Wait until the replaced files have been deleted from the object store, which leaves seven
 	// objects for each of the two applications.
 	waittest.Until(t, "the bucket has 14 objects", func() bool { return len(store.Keys(t, "data")) == 14 })
 	for _, app := range []string{"shop", "copy"} {
-		a := w.must("GET", "/management/orgs/acme/apps/"+app+"/tasks", w.Admin, "")
+		a := w.Must("GET", "/management/orgs/acme/apps/"+app+"/tasks", w.Admin, "")
 		if fmt.Sprint(a.Fields["count"]) != "0" {
 			t.Errorf("tasks of %s: %s", app, a.Body)
 		}
@@ -76,8 +75,8 @@ func TestExportJobReportsMissingFiles(t *testing.T) {
 	t.Parallel()
 	w := newStoreEnv(t, 1<<20)
 	w.Assets.WithObjects(assets.Bucket{Client: w.bucket}, true)
-	w.must("POST", "/acme/shop/items", w.Admin, `{"name":"a"}`)
-	w.upload("shop", "/items/a", "text/plain", []byte("contents"))
+	w.Must("POST", "/acme/shop/items", w.Admin, `{"name":"a"}`)
+	uploadFile(w.TransferEnv, "shop", "/items/a", "text/plain", []byte("contents"))
 	for key := range w.files("") {
 		if err := w.bucket.Delete(t.Context(), key); err != nil {
 			t.Fatal(err)

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"encoding/csv"
@@ -10,14 +10,15 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/api/internal/transfer/rows"
 )
 
 // exportQuery exports the result of a query on a collection and returns the file's content.
-func (w *testEnv) exportQuery(format, collection, ql string) string {
+func exportQuery(w *resttest.TransferEnv, format, collection, ql string) string {
 	w.Helper()
-	a := w.must("GET", "/acme/shop/export?format="+format+"&collection="+collection+"&ql="+url.QueryEscape(ql), w.Admin, "")
+	a := w.Must("GET", "/acme/shop/export?format="+format+"&collection="+collection+"&ql="+url.QueryEscape(ql), w.Admin, "")
 	how, params, err := mime.ParseMediaType(a.Header.Get("Content-Disposition"))
 	if name, _ := url.PathUnescape(collection); err != nil || how != "attachment" || !strings.HasPrefix(params["filename"], name+".") {
 		w.Errorf("%v, the file is called %s", err, a.Header.Get("Content-Disposition"))
@@ -28,24 +29,24 @@ func (w *testEnv) exportQuery(format, collection, ql string) string {
 // TestExportQuery exports a multi-page query result as JSON Lines and as CSV.
 func TestExportQuery(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	const all = 2500
 	for from := 0; from < all; from += 500 {
 		var list []string
 		for i := from; i < from+500; i++ {
 			list = append(list, fmt.Sprintf(`{"name":"n%04d","price":%d}`, i, i%10))
 		}
-		w.in("shop", "POST", "/items", "["+strings.Join(list, ",")+"]")
+		envFor(w, "shop", "POST", "/items", "["+strings.Join(list, ",")+"]")
 	}
-	w.in("shop", "POST", "/items", `{"name":"last","price":-1.50,"text":"=1+1","note":"'=2","said":"a \"b\",\nc","inner":{"a":[1,null]},"on":true}`)
+	envFor(w, "shop", "POST", "/items", `{"name":"last","price":-1.50,"text":"=1+1","note":"'=2","said":"a \"b\",\nc","inner":{"a":[1,null]},"on":true}`)
 
-	lines := strings.Split(strings.TrimSuffix(w.exportQuery("json", "items", ""), "\n"), "\n")
+	lines := strings.Split(strings.TrimSuffix(exportQuery(w, "json", "items", ""), "\n"), "\n")
 	if len(lines) != all+1 || !strings.Contains(lines[0], `"type":"item"`) || !strings.Contains(lines[0], `"name":"n0000","price":0}`) || !strings.Contains(lines[all], `"said":"a \"b\",\nc"`) {
 		t.Errorf("%d lines, from %s to %s", len(lines), lines[0], lines[len(lines)-1])
 	}
 	table := func(ql string) [][]string {
 		t.Helper()
-		rows, err := csv.NewReader(strings.NewReader(w.exportQuery("csv", "items", ql))).ReadAll()
+		rows, err := csv.NewReader(strings.NewReader(exportQuery(w, "csv", "items", ql))).ReadAll()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -70,7 +71,7 @@ func TestExportQuery(t *testing.T) {
 	if rows := table("price = 3 order by name desc"); len(rows) != all/10+1 || rows[1][4] != "n2493" || len(rows[0]) != 6 {
 		t.Errorf("%d rows, the first are %q", len(rows), rows[:2])
 	}
-	if a := w.must("GET", "/acme/shop/export?format=json&collection=items&q=price+%3D+3", w.Admin, ""); strings.Count(a.Body, "\n") != all/10 {
+	if a := w.Must("GET", "/acme/shop/export?format=json&collection=items&q=price+%3D+3", w.Admin, ""); strings.Count(a.Body, "\n") != all/10 {
 		t.Errorf("export with query parameter q: got %d lines", strings.Count(a.Body, "\n"))
 	}
 	if rows := table("price = 11"); len(rows) != 1 {
@@ -82,10 +83,10 @@ func TestExportQuery(t *testing.T) {
 // are harmless in files that administrators open.
 func TestExportQueryEscapesUntrustedNames(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	const name = `=a.hta%22%3B%20x%3D%22s`
-	w.in("shop", "POST", "/"+name, `{"=HYPERLINK(\"http://x.test\")":1,"@a":2}`)
-	rows, err := csv.NewReader(strings.NewReader(w.exportQuery("csv", name, ""))).ReadAll()
+	envFor(w, "shop", "POST", "/"+name, `{"=HYPERLINK(\"http://x.test\")":1,"@a":2}`)
+	rows, err := csv.NewReader(strings.NewReader(exportQuery(w, "csv", name, ""))).ReadAll()
 	if err != nil || len(rows) != 2 || rows[1][1][0] != '\'' || rows[0][4] != `'=HYPERLINK("http://x.test")` || rows[0][5] != "'@a" {
 		t.Errorf("%v %q", err, rows)
 	}
@@ -95,12 +96,12 @@ func TestExportQueryEscapesUntrustedNames(t *testing.T) {
 // truncated file.
 func TestExportQueryErrors(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	var names []string
 	for i := range rows.MaxColumns + 1 {
 		names = append(names, fmt.Sprintf(`"p%d":1`, i))
 	}
-	w.in("shop", "POST", "/wides", "{"+strings.Join(names, ",")+"}")
+	envFor(w, "shop", "POST", "/wides", "{"+strings.Join(names, ",")+"}")
 	for query, want := range map[string]string{
 		"format=csv":                                          "illegal_argument",
 		"format=xls&collection=items":                         "illegal_argument",
@@ -116,6 +117,6 @@ func TestExportQueryErrors(t *testing.T) {
 	// The number of concurrent exports is limited, so these exports would fail if the invalid ones
 	// above still counted toward the limit.
 	for range 2 * transfer.DefaultConfig().MaxExports {
-		w.exportQuery("json", "wides", "")
+		exportQuery(w, "json", "wides", "")
 	}
 }

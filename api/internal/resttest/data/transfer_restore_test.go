@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/testscale"
@@ -18,11 +19,11 @@ import (
 
 // restoreEnv is a test environment whose requests use the superuser's token, so that exports
 // include credentials.
-type restoreEnv struct{ *testEnv }
+type restoreEnv struct{ *resttest.TransferEnv }
 
 func newRestoreEnv(t *testing.T) restoreEnv {
 	t.Parallel()
-	return restoreEnv{newTestEnv(t)}
+	return restoreEnv{resttest.NewTransferEnv(t)}
 }
 
 // send sends a request of the form "METHOD PATH BODY" to an application. A path that starts with
@@ -31,7 +32,7 @@ func (w restoreEnv) send(app, request string) apitest.Response {
 	w.Helper()
 	parts := append(strings.SplitN(request, " ", 3), "")
 	if parts[0] == "FILE" {
-		w.upload(app, parts[1], "text/plain", []byte(parts[2]))
+		uploadFile(w.TransferEnv, app, parts[1], "text/plain", []byte(parts[2]))
 		return apitest.Response{Status: 200}
 	}
 	path := "/acme/" + app + parts[1]
@@ -65,12 +66,12 @@ func (w restoreEnv) awaitTasks(app string) {
 
 func (w restoreEnv) snapshot(app string) string {
 	w.Helper()
-	return w.export(app, w.super, "&credentials=true")
+	return w.Export(app, w.SuperToken, "&credentials=true")
 }
 
 func (w restoreEnv) restore(app, file, parameters string) {
 	w.Helper()
-	if sum := w.load(app, w.super, file, "&credentials=true"+parameters); sum.Failed > 0 {
+	if sum := w.Load(app, w.SuperToken, file, "&credentials=true"+parameters); sum.Failed > 0 {
 		w.Fatalf("restore of %s: %s\n%s", app, sum, file)
 	}
 }
@@ -78,7 +79,7 @@ func (w restoreEnv) restore(app, file, parameters string) {
 // contentOf returns the sorted lines of an export, without the entities that are marked as later
 // ones, their collections and the numbers of entities.
 func contentOf(file string) (lines []string) {
-	for line := range strings.Lines(withoutHeaderAndTrailer(file)) {
+	for line := range strings.Lines(resttest.WithoutHeaderAndTrailer(file)) {
 		if before, after, ok := strings.Cut(line, `,"entities":`); ok && strings.HasPrefix(line, `{"kind":"collection"`) {
 			line = before + strings.TrimLeft(after, "0123456789")
 		}
@@ -95,9 +96,9 @@ func contentOf(file string) (lines []string) {
 func (w restoreEnv) checkRestores(app string, change func()) {
 	w.Helper()
 	file := w.snapshot(app)
-	w.newApp(app + "-copy")
+	w.NewApp(app + "-copy")
 	w.restore(app+"-copy", file, "")
-	if d := cmp.Diff(strings.Split(withoutHeaderAndTrailer(file), "\n"), strings.Split(withoutHeaderAndTrailer(w.snapshot(app+"-copy")), "\n")); d != "" {
+	if d := cmp.Diff(strings.Split(resttest.WithoutHeaderAndTrailer(file), "\n"), strings.Split(resttest.WithoutHeaderAndTrailer(w.snapshot(app+"-copy")), "\n")); d != "" {
 		w.Errorf("export of the copy of %s (-want +got):\n%s", app, d)
 	}
 	change()
@@ -216,8 +217,8 @@ func TestRestoreIsExact(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := restoreEnv{&testEnv{Server: env.Server, T: t, super: env.super}}
-			w.newApp(name)
+			w := restoreEnv{&resttest.TransferEnv{Server: env.Server, T: t, SuperToken: env.SuperToken}}
+			w.NewApp(name)
 			w.run(name, tc.before...)
 			w.checkRestores(name, func() { w.run(name, tc.later...) })
 			for path, want := range tc.want {
@@ -254,7 +255,7 @@ func TestRandomStatesAreRestored(t *testing.T) {
 				))
 			}
 		}
-		w.newApp(app)
+		w.NewApp(app)
 		w.run(app, `POST /users [{"username":"ann"},{"username":"bob"}]`, `POST /groups {"path":"staff"}`, `POST /cats {"k":0}`, `POST /dogs {"k":0}`)
 		change(40, "")
 		w.awaitTasks(app)
@@ -265,16 +266,16 @@ func TestRandomStatesAreRestored(t *testing.T) {
 
 func TestRestoreUndoesTeamChanges(t *testing.T) {
 	r := apitest.NewRest(t)
-	app := newModeledApp(r, "tracker", trackerConfig)
-	ana, bo, cy := app.signUp("ana"), app.signUp("bo"), app.signUp("cy")
-	team := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
-	app.join(team, bo, "member")
+	app := resttest.NewModeledApp(r, "tracker", trackerConfig)
+	ana, bo, cy := app.SignUp("ana"), app.SignUp("bo"), app.SignUp("cy")
+	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
+	joinTeam(app, team, bo, "member")
 	for _, only := range []string{"", "&collection=users&connections=true", "&collection=groups&connections=true"} {
 		file := app.Request("GET", "/export?format=ndjson"+only, "").Body
-		app.join(team, bo, "admin")
-		app.join(team, ana, "viewer")
-		app.join(team, cy, "admin")
-		app.load(file, "&replace=true")
+		joinTeam(app, team, bo, "admin")
+		joinTeam(app, team, ana, "viewer")
+		joinTeam(app, team, cy, "admin")
+		loadModeled(app, file, "&replace=true")
 		roles := map[any]any{}
 		for _, e := range ana.OK("GET", "/_teams/"+team+"/members", "").Entities() {
 			roles[e["name"]] = roleOf(e)
@@ -285,7 +286,7 @@ func TestRestoreUndoesTeamChanges(t *testing.T) {
 		bo.Fails("POST", "/projects", `{"team":"`+team+`"}`, 401, "unauthorized")
 	}
 	// An export without connections says nothing about memberships.
-	app.load(app.Request("GET", "/export?format=ndjson&collection=users", "").Body, "&replace=true")
+	loadModeled(app, app.Request("GET", "/export?format=ndjson&collection=users", "").Body, "&replace=true")
 	bo.OK("GET", "/_teams/"+team, "")
 	r.CheckConsistency()
 }
@@ -306,7 +307,7 @@ func TestRestoreNeverExposesData(t *testing.T) {
 		header, rest, _ := strings.Cut(file, "\n")
 		for _, part := range []string{"entities", "edges"} {
 			for line := range strings.Lines(rest) {
-				w.must("POST", shopManagement+"/import?credentials=true&replace=true&part="+part, w.super, header+"\n"+line)
+				w.Must("POST", resttest.ShopManagement+"/import?credentials=true&replace=true&part="+part, w.SuperToken, header+"\n"+line)
 				for _, path := range []string{"/notes/secret", "/tickets/secret"} {
 					if a, err := w.Do("GET", "/acme/shop"+path, eve, ""); err != nil || a.Status == 200 {
 						t.Errorf("%s is exposed after the %s of %s: %v", path, part, line, err)
@@ -324,7 +325,7 @@ func TestInterruptedRestoreIsResumed(t *testing.T) {
 	w := newRestoreEnv(t)
 	w.run("shop", `POST /items {"name":"tea"}`, `PUT ~/access {"access":"owner"}`)
 	file := w.snapshot("shop")
-	w.newApp("copy")
+	w.NewApp("copy")
 	w.run("copy", "POST ~/import?part=entities "+file)
 	if got := w.send("copy", "GET /items/_settings").Body; !strings.Contains(got, `"read":"false"`) || !strings.Contains(got, "unfinished restore") {
 		t.Errorf("collection is not locked: %s", got)
@@ -338,7 +339,7 @@ func TestInterruptedRestoreIsResumed(t *testing.T) {
 func TestRestoreStopsWithoutSettings(t *testing.T) {
 	w := newRestoreEnv(t)
 	w.run("shop", `POST /items {"name":"tea"}`, `PUT /items/_settings {"rules":{"read":"false"}}`)
-	w.newApp("copy")
+	w.NewApp("copy")
 	if a := w.send("copy", "POST ~/import?part=entities "+strings.Replace(w.snapshot("shop"), `"read":"false"`, `"read":"("`, 1)); a.Status != 412 {
 		t.Errorf("got %d %s, want 412", a.Status, a.Body)
 	}
@@ -354,11 +355,11 @@ func TestOnlyExportsAreRestored(t *testing.T) {
 	w.run("shop", `POST /books {"name":"dune"}`, `PUT /books/_settings {"schema":{"required":["author"]}}`)
 	file := w.snapshot("shop")
 	w.run("shop", `DELETE /books/dune`)
-	if sum := w.load("shop", w.Admin, withoutHeaderAndTrailer(file), ""); sum.Failed != 1 {
+	if sum := w.Load("shop", w.Admin, resttest.WithoutHeaderAndTrailer(file), ""); sum.Failed != 1 {
 		t.Errorf("foreign data: %s", sum)
 	}
 	w.run("shop", `POST /books {"name":"dune","author":"x"}`)
-	if sum := w.load("shop", w.Admin, file, ""); sum.Failed != 1 || sum.Errors[0].Error != "duplicate_unique_property_exists" {
+	if sum := w.Load("shop", w.Admin, file, ""); sum.Failed != 1 || sum.Errors[0].Error != "duplicate_unique_property_exists" {
 		t.Errorf("restore of a taken name without replace: %s", sum)
 	}
 	if got := w.send("shop", "POST ~/import?part=entities&replace=true "+file).Body; !strings.Contains(got, "lost its name") {
@@ -369,16 +370,16 @@ func TestOnlyExportsAreRestored(t *testing.T) {
 func TestRestoreFromObjectStore(t *testing.T) {
 	t.Parallel()
 	store := newStoreEnv(t, 500)
-	w := restoreEnv{store.testEnv}
+	w := restoreEnv{store.TransferEnv}
 	w.run("shop", `POST /books [{"name":"dune"},{"name":"emma"}]`, `PUT /books/_settings {"schema":{"required":["author"]}}`, `POST /users {"username":"ann"}`)
-	file := w.export("shop", w.Admin, "")
+	file := w.Export("shop", w.Admin, "")
 	store.runExport("/apps/shop/export", bucketName+"/daily")
 	w.run("shop", `PUT /books/dune {"author":"x"}`, `PUT /books/_settings {"rules":{"read":"false"}}`, `POST /users/ann/roles/admin`)
-	job := w.startJob(shopManagement+"/imports", `{"replace":true,`+jobRequestBody(bucketName + "/daily/")[1:])
-	if got := w.waitForJob(job); got.State != "FINISHED" {
+	job := startJob(w.TransferEnv, resttest.ShopManagement+"/imports", `{"replace":true,`+resttest.JobRequestBody(bucketName + "/daily/")[1:])
+	if got := waitForJob(w.TransferEnv, job); got.State != "FINISHED" {
 		t.Fatalf("%+v", got)
 	}
-	if d := cmp.Diff(contentOf(file), contentOf(w.export("shop", w.Admin, ""))); d != "" {
+	if d := cmp.Diff(contentOf(file), contentOf(w.Export("shop", w.Admin, ""))); d != "" {
 		t.Errorf("export after the restore (-want +got):\n%s", d)
 	}
 }
@@ -403,12 +404,12 @@ func TestRestoreWaitsForClear(t *testing.T) {
 func TestLastExportDeterminesRules(t *testing.T) {
 	t.Parallel()
 	store := newStoreEnv(t, 1<<20)
-	w := restoreEnv{store.testEnv}
+	w := restoreEnv{store.TransferEnv}
 	w.run("shop", `POST /notes {"name":"public"}`)
-	store.put("daily/1.json", w.export("shop", w.Admin, ""))
+	store.put("daily/1.json", w.Export("shop", w.Admin, ""))
 	w.run("shop", `PUT /notes/_settings {"rules":{"read":"shared = true"}}`, `POST /notes {"name":"secret"}`)
-	store.put("daily/2.json", w.export("shop", w.Admin, ""))
-	job := w.waitForJob(w.startJob(shopManagement+"/imports", `{"replace":true,`+jobRequestBody(bucketName + "/daily/")[1:]))
+	store.put("daily/2.json", w.Export("shop", w.Admin, ""))
+	job := waitForJob(w.TransferEnv, startJob(w.TransferEnv, resttest.ShopManagement+"/imports", `{"replace":true,`+resttest.JobRequestBody(bucketName + "/daily/")[1:]))
 	if got := w.send("shop", "GET /notes/_settings").Body; job.State != "FINISHED" || !strings.Contains(got, "shared = true") {
 		t.Errorf("job is %s, and the settings are %s", job.State, got)
 	}
@@ -427,11 +428,11 @@ func TestOnlyItsExportUnlocksCollection(t *testing.T) {
 func TestExportWithCorruptFileIsNotRestored(t *testing.T) {
 	t.Parallel()
 	store := newStoreEnv(t, 500)
-	w := restoreEnv{store.testEnv}
+	w := restoreEnv{store.TransferEnv}
 	w.run("shop", `POST /notes [{"name":"a"},{"name":"b"},{"name":"c"}]`, `PUT /notes/_settings {"rules":{"read":"false"}}`,
 		`POST /users {"username":"ann"}`, `POST /users/ann/roles/admin`)
 	store.runExport("/apps/shop/export", bucketName+"/daily")
-	w.newApp("copy")
+	w.NewApp("copy")
 	for app, lost := range map[string]string{"copy": `"kind":"collection"`, "shop": `"kind":"membership"`} {
 		for key, text := range store.files("daily/") {
 			if strings.Contains(text, lost) {
@@ -439,9 +440,9 @@ func TestExportWithCorruptFileIsNotRestored(t *testing.T) {
 			}
 			store.put(app+"/"+key, text)
 		}
-		before := contentOf(w.export(app, w.Admin, ""))
-		job := w.waitForJob(w.startJob("/management/orgs/acme/apps/"+app+"/imports", `{"replace":true,`+jobRequestBody(bucketName + "/" + app + "/")[1:]))
-		if d := cmp.Diff(before, contentOf(w.export(app, w.Admin, ""))); job.State != "FAILED" || d != "" {
+		before := contentOf(w.Export(app, w.Admin, ""))
+		job := waitForJob(w.TransferEnv, startJob(w.TransferEnv, "/management/orgs/acme/apps/"+app+"/imports", `{"replace":true,`+resttest.JobRequestBody(bucketName + "/" + app + "/")[1:]))
+		if d := cmp.Diff(before, contentOf(w.Export(app, w.Admin, ""))); job.State != "FAILED" || d != "" {
 			t.Errorf("job is %s, and changed %s (-before +after):\n%s", job.State, app, d)
 		}
 	}
@@ -460,15 +461,15 @@ func TestRestoreReportsLaterCollectionsWithoutRules(t *testing.T) {
 }
 
 func TestRestoreReportsLaterTeams(t *testing.T) {
-	app := newModeledApp(apitest.NewRest(t), "tracker", trackerConfig)
-	ana := app.signUp("ana")
-	old := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"Old"}`)
-	bo := app.signUp("bo")
+	app := resttest.NewModeledApp(apitest.NewRest(t), "tracker", trackerConfig)
+	ana := app.SignUp("ana")
+	old := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Old"}`)
+	bo := app.SignUp("bo")
 	file := app.Request("GET", "/export?format=ndjson", "").Body
-	later := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"Later"}`)
-	app.join(later, bo, "member")
-	got := app.manage("POST", "/import?part=entities&replace=true", file, 200).Body
-	if !strings.Contains(got, later+" was created after") || !strings.Contains(got, "lost its admin "+ana.id) || strings.Contains(got, old) || strings.Contains(got, bo.id) {
+	later := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Later"}`)
+	joinTeam(app, later, bo, "member")
+	got := app.Manage("POST", "/import?part=entities&replace=true", file, 200).Body
+	if !strings.Contains(got, later+" was created after") || !strings.Contains(got, "lost its admin "+ana.ID) || strings.Contains(got, old) || strings.Contains(got, bo.ID) {
 		t.Errorf("response must report only the later team and its admin: %s", got)
 	}
 }
@@ -496,24 +497,24 @@ func TestRestoreKeepsRenamedEntitiesWithinMaximumSize(t *testing.T) {
 	w.run("shop", `POST /items {"name":"a"}`, `POST /groups {"path":"a"}`)
 	file := w.snapshot("shop")
 	w.run("shop", "DELETE /items/a", "DELETE /groups/a")
-	item, group := w.in("shop", "POST", "/items", `{"name":"a"}`), w.in("shop", "POST", "/groups", `{"path":"a"}`)
+	item, group := envFor(w.TransferEnv, "shop", "POST", "/items", `{"name":"a"}`), envFor(w.TransferEnv, "shop", "POST", "/groups", `{"path":"a"}`)
 	half := strings.Repeat("x", command.MaxEntity/2-20)
 	for _, path := range []string{"/items/a", "/groups/a"} {
-		w.in("shop", "PUT", path, `{"p":"`+half+`"}`)
-		w.in("shop", "PUT", path, `{"q":"`+half+`"}`)
+		envFor(w.TransferEnv, "shop", "PUT", path, `{"p":"`+half+`"}`)
+		envFor(w.TransferEnv, "shop", "PUT", path, `{"q":"`+half+`"}`)
 	}
 	got := w.send("shop", "POST ~/import?part=entities&replace=true "+file).Body
 	if !strings.Contains(got, item+" lost its name") || !strings.Contains(got, group+" has a conflicting path") || strings.Contains(got, group+" lost its name") {
 		t.Errorf("want a warning for the item and only an error for the group: %s", got)
 	}
-	w.newApp("copy")
+	w.NewApp("copy")
 	header, rest, _ := strings.Cut(w.snapshot("shop"), "\n")
 	for line := range strings.Lines(rest) {
-		if sum := w.load("copy", w.Admin, header+"\n"+line, ""); sum.Failed > 0 {
+		if sum := w.Load("copy", w.Admin, header+"\n"+line, ""); sum.Failed > 0 {
 			t.Errorf("restore of %.200s: %s", line, sum)
 		}
 	}
-	w.in("copy", "GET", "/items/"+item, "")
+	envFor(w.TransferEnv, "copy", "GET", "/items/"+item, "")
 }
 
 func TestRestoreReportsDuplicateOwnedNames(t *testing.T) {
@@ -538,7 +539,7 @@ func TestRestoreAllowsForLaterReferences(t *testing.T) {
 		w.run("shop", fmt.Sprintf("PUT /later%ds%s", i, refer))
 	}
 	w.restore("shop", file, "&replace=true")
-	w.newApp("copy")
+	w.NewApp("copy")
 	w.restore("copy", w.snapshot("shop"), "")
 	if a := w.send("shop", "PUT /others"+refer); a.Status != 400 {
 		t.Errorf("another reference: got %d %s, want 400", a.Status, a.Body)

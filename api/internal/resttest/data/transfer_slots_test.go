@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"io"
@@ -7,21 +7,22 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
 
 // TestStalledExportsDoNotBlockOtherOrganizations fills all slots with exports that are not read.
 func TestStalledExportsDoNotBlockOtherOrganizations(t *testing.T) {
 	t.Parallel()
-	w := &testEnv{T: t, Server: apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Transfer.MaxExports = 3 }})}
+	w := &resttest.TransferEnv{T: t, Server: apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Transfer.MaxExports = 3 }})}
 	for _, name := range []string{"second", "third"} {
-		w.must("POST", "/management/users/dana/orgs", w.Admin, `{"organization":"`+name+`"}`)
+		w.Must("POST", "/management/users/dana/orgs", w.Admin, `{"organization":"`+name+`"}`)
 	}
 	transport := apitest.NewTransport()
 	transport.DisableKeepAlives = true
 	for range 12 { // Each export is larger than the buffers of a connection.
 		for _, app := range []string{"/acme/sandbox", "/second/sandbox"} {
-			w.must("POST", app+"/items", w.Admin, `{"text":"`+strings.Repeat(" ", 1<<20)+`"}`)
+			w.Must("POST", app+"/items", w.Admin, `{"text":"`+strings.Repeat(" ", 1<<20)+`"}`)
 		}
 	}
 	var streams []io.Reader
@@ -38,7 +39,7 @@ func TestStalledExportsDoNotBlockOtherOrganizations(t *testing.T) {
 		defer resp.Body.Close()
 		streams = append(streams, resp.Body)
 	}
-	w.must("GET", "/third/sandbox/export?format=ndjson", w.Admin, "")
+	w.Must("GET", "/third/sandbox/export?format=ndjson", w.Admin, "")
 	for i, stream := range streams {
 		if n, err := io.Copy(io.Discard, stream); (err != nil) != (i == 1) {
 			t.Errorf("export %d ended after %d bytes with error %v; only export 1 must be aborted", i, n, err)

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"net/http"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/objects/objectstest"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -38,17 +39,17 @@ func TestSlowStore(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	w := &testEnv{Server: s, T: t}
-	w.newApp("shop")
-	w.in("shop", "POST", "/items", `{"name":"milk"}`)
+	w := &resttest.TransferEnv{Server: s, T: t}
+	w.NewApp("shop")
+	envFor(w, "shop", "POST", "/items", `{"name":"milk"}`)
 	for _, order := range []string{"export", "imports"} {
-		if a, err := w.Do("POST", "/management/orgs/acme/apps/shop/"+order, w.Admin, jobRequestBody(bucketName)); err != nil || a.Status >= 300 {
+		if a, err := w.Do("POST", "/management/orgs/acme/apps/shop/"+order, w.Admin, resttest.JobRequestBody(bucketName)); err != nil || a.Status >= 300 {
 			t.Fatalf("%s: %v %d %s", order, err, a.Status, a.Body)
 		}
 		<-requested
 	}
-	job, _ := w.must("POST", "/acme/shop/items/_clear", w.Admin, "").Fields["jobId"].(string)
+	job, _ := w.Must("POST", "/acme/shop/items/_clear", w.Admin, "").Fields["jobId"].(string)
 	waittest.Until(t, "the collection is cleared", func() bool {
-		return w.must("GET", "/acme/shop/items/_clear/"+job, w.Admin, "").Fields["status"] == "COMPLETE"
+		return w.Must("GET", "/acme/shop/items/_clear/"+job, w.Admin, "").Fields["status"] == "COMPLETE"
 	})
 }

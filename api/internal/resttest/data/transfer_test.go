@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"fmt"
@@ -9,72 +9,73 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
 // populate fills an application with every kind of exportable data.
-func (w *testEnv) populate(app string) {
+func populate(w *resttest.TransferEnv, app string) {
 	w.Helper()
-	ann := w.in(app, "POST", "/users", `{"username":"ann","email":"ann@example.test","password":"ann-secret","city":"Oslo","age":9223372036854775807}`)
-	bob := w.in(app, "POST", "/users", `{"username":"bob","name":"Bob \u2028 <b>","tags":["a",{"b":1.50}]}`)
-	w.in(app, "POST", "/items/_settings", `{"fields":["price","one.key"],"indexes":[["price","created desc"]],"queueIndex":"direct"}`)
-	milk := w.in(app, "POST", "/items", `{"name":"milk","price":3.25,"location":{"latitude":1.5,"longitude":-2}}`)
-	bread := w.in(app, "POST", "/items", `{"name":"bread","price":2}`)
-	w.in(app, "POST", "/empties", `{}`)
-	w.in(app, "POST", "/groups", `{"path":"staff/oslo","title":"Staff"}`)
-	w.must("DELETE", "/acme/"+app+"/roles/default/permissions?permission=get,put,post,delete:/**", w.Admin, "")
-	w.in(app, "PUT", "/items/_settings?replace_all=false", `{"rules":{"read":"price = 3 or ${groups} = 'staff/oslo'","delete":"false"},"stamp":{"owner":"${user}","open":true}}`)
-	w.in(app, "POST", "/roles", `{"name":"manager","title":"Manager"}`)
-	w.must("POST", "/acme/"+app+"/roles/manager/permissions", w.Admin, `{"permission":"get,put:/items/**"}`)
-	w.must("POST", "/acme/"+app+"/users/ann/permissions", w.Admin, `{"permission":"delete:/items/*"}`)
-	w.in(app, "POST", "/users/ann/roles/manager", "")
-	w.in(app, "POST", "/groups/staff/oslo/users/"+bob, "")
-	w.in(app, "POST", "/groups/staff/oslo/roles/manager", "")
-	w.in(app, "POST", "/users/bob/devices", `{"name":"phone"}`)
-	w.in(app, "POST", "/users/ann/likes/"+milk, "")
-	w.in(app, "POST", "/users/bob/likes/"+bread, "")
-	w.in(app, "POST", "/users/ann/likes/"+bread, "")
-	w.in(app, "POST", "/items/"+milk+"/madeby/"+milk, "")
-	w.in(app, "POST", "/users/ann/likes/"+milk, "")
-	w.in(app, "POST", "/users/"+ann+"/following/users/"+bob, "")
-	w.in(app, "DELETE", "/users/bob/likes/"+bread, "")
-	w.in(app, "POST", "/events", `{"timestamp":1500000000000,"category":"c","counters":{"a.b":2}}`)
+	ann := envFor(w, app, "POST", "/users", `{"username":"ann","email":"ann@example.test","password":"ann-secret","city":"Oslo","age":9223372036854775807}`)
+	bob := envFor(w, app, "POST", "/users", `{"username":"bob","name":"Bob \u2028 <b>","tags":["a",{"b":1.50}]}`)
+	envFor(w, app, "POST", "/items/_settings", `{"fields":["price","one.key"],"indexes":[["price","created desc"]],"queueIndex":"direct"}`)
+	milk := envFor(w, app, "POST", "/items", `{"name":"milk","price":3.25,"location":{"latitude":1.5,"longitude":-2}}`)
+	bread := envFor(w, app, "POST", "/items", `{"name":"bread","price":2}`)
+	envFor(w, app, "POST", "/empties", `{}`)
+	envFor(w, app, "POST", "/groups", `{"path":"staff/oslo","title":"Staff"}`)
+	w.Must("DELETE", "/acme/"+app+"/roles/default/permissions?permission=get,put,post,delete:/**", w.Admin, "")
+	envFor(w, app, "PUT", "/items/_settings?replace_all=false", `{"rules":{"read":"price = 3 or ${groups} = 'staff/oslo'","delete":"false"},"stamp":{"owner":"${user}","open":true}}`)
+	envFor(w, app, "POST", "/roles", `{"name":"manager","title":"Manager"}`)
+	w.Must("POST", "/acme/"+app+"/roles/manager/permissions", w.Admin, `{"permission":"get,put:/items/**"}`)
+	w.Must("POST", "/acme/"+app+"/users/ann/permissions", w.Admin, `{"permission":"delete:/items/*"}`)
+	envFor(w, app, "POST", "/users/ann/roles/manager", "")
+	envFor(w, app, "POST", "/groups/staff/oslo/users/"+bob, "")
+	envFor(w, app, "POST", "/groups/staff/oslo/roles/manager", "")
+	envFor(w, app, "POST", "/users/bob/devices", `{"name":"phone"}`)
+	envFor(w, app, "POST", "/users/ann/likes/"+milk, "")
+	envFor(w, app, "POST", "/users/bob/likes/"+bread, "")
+	envFor(w, app, "POST", "/users/ann/likes/"+bread, "")
+	envFor(w, app, "POST", "/items/"+milk+"/madeby/"+milk, "")
+	envFor(w, app, "POST", "/users/ann/likes/"+milk, "")
+	envFor(w, app, "POST", "/users/"+ann+"/following/users/"+bob, "")
+	envFor(w, app, "DELETE", "/users/bob/likes/"+bread, "")
+	envFor(w, app, "POST", "/events", `{"timestamp":1500000000000,"category":"c","counters":{"a.b":2}}`)
 }
 
 // TestRoundTrip verifies that importing an export into a new application produces an identical
 // export, and that repeating the import changes nothing.
 func TestRoundTrip(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.populate("shop")
-	out := w.export("shop", w.Admin, "")
+	w := resttest.NewTransferEnv(t)
+	populate(w, "shop")
+	out := w.Export("shop", w.Admin, "")
 	for _, secret := range []string{"\"password\"", "$2a$", "client_secret"} {
 		if strings.Contains(out, secret) {
 			t.Errorf("export contains %s", secret)
 		}
 	}
-	w.newApp("copy")
-	first := w.load("copy", w.Admin, out, "")
+	w.NewApp("copy")
+	first := w.Load("copy", w.Admin, out, "")
 	if first.Failed != 0 || first.Existing != 0 {
 		t.Errorf("first: %s", first)
 	}
-	back := w.export("copy", w.Admin, "")
-	if d := cmp.Diff(strings.Split(withoutHeaderAndTrailer(out), "\n"), strings.Split(withoutHeaderAndTrailer(back), "\n")); d != "" {
+	back := w.Export("copy", w.Admin, "")
+	if d := cmp.Diff(strings.Split(resttest.WithoutHeaderAndTrailer(out), "\n"), strings.Split(resttest.WithoutHeaderAndTrailer(back), "\n")); d != "" {
 		t.Errorf("export of the copy (-want +got):\n%s", d)
 	}
-	again := w.load("copy", w.Admin, out, "")
+	again := w.Load("copy", w.Admin, out, "")
 	if again.Failed != 0 || again.Imported != 0 || again.Existing != first.Imported || again.Linked != first.Linked {
 		t.Errorf("repeated import: %s; first import: %s", again, first)
 	}
-	if d := cmp.Diff(withoutHeaderAndTrailer(back), withoutHeaderAndTrailer(w.export("copy", w.Admin, ""))); d != "" {
+	if d := cmp.Diff(resttest.WithoutHeaderAndTrailer(back), resttest.WithoutHeaderAndTrailer(w.Export("copy", w.Admin, ""))); d != "" {
 		t.Errorf("after the second import:\n%s", d)
 	}
 	for path, want := range map[string]int{
 		"/items?ql=price > 2": 1, "/users/ann/likes": 2, "/users/ann/roles": 1, "/groups/staff/oslo/users": 1, "/users/bob/devices": 1,
 		"/users/bob/likes": 0, "/users/bob/followers": 1, "/roles": 4,
 	} {
-		if got := len(w.must("GET", "/acme/copy"+strings.ReplaceAll(path, " ", "%20"), w.Admin, "").Entities()); got != want {
+		if got := len(w.Must("GET", "/acme/copy"+strings.ReplaceAll(path, " ", "%20"), w.Admin, "").Entities()); got != want {
 			t.Errorf("GET %s: %d entities, want %d", path, got, want)
 		}
 	}
@@ -83,22 +84,22 @@ func TestRoundTrip(t *testing.T) {
 // TestZipStream verifies that an export can be downloaded as a zip archive.
 func TestZipStream(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.populate("shop")
-	a := w.must("GET", "/acme/shop/export", w.Admin, "")
+	w := resttest.NewTransferEnv(t)
+	populate(w, "shop")
+	a := w.Must("GET", "/acme/shop/export", w.Admin, "")
 	named := regexp.MustCompile(`^attachment; filename=acme_shop_\d+\.zip$`)
 	if !named.MatchString(a.Header.Get("Content-Disposition")) || a.Header.Get("Content-Type") != "application/zip" {
 		t.Errorf("headers: %v", a.Header)
 	}
-	if inside := unzip(t, []byte(a.Body)); withoutHeaderAndTrailer(inside) != withoutHeaderAndTrailer(w.export("shop", w.Admin, "")) {
+	if inside := unzip(t, []byte(a.Body)); resttest.WithoutHeaderAndTrailer(inside) != resttest.WithoutHeaderAndTrailer(w.Export("shop", w.Admin, "")) {
 		t.Errorf("in the zip file:\n%s", inside)
 	}
-	only := w.export("shop", w.Admin, "&collection=Item")
+	only := w.Export("shop", w.Admin, "&collection=Item")
 	if _, end, err := transfer.Verify(strings.NewReader(only)); err != nil || end.Collections != 1 || end.Entities != 2 || end.Edges != 0 {
 		t.Errorf("one collection: %+v, %v\n%s", end, err, only)
 	}
 	for i := range 10 { // Export repeatedly to verify that a finished export no longer counts toward the concurrency limit.
-		if a := w.must("GET", "/acme/shop/export", w.Admin, ""); len(a.Body) == 0 {
+		if a := w.Must("GET", "/acme/shop/export", w.Admin, ""); len(a.Body) == 0 {
 			t.Fatalf("export %d is empty", i)
 		}
 	}
@@ -108,9 +109,9 @@ func TestZipStream(t *testing.T) {
 // superuser's request.
 func TestTransferOfCredentials(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.populate("shop")
-	w.newApp("copy")
+	w := resttest.NewTransferEnv(t)
+	populate(w, "shop")
+	w.NewApp("copy")
 	for _, path := range []string{"/acme/shop/export?credentials=true", "/management/orgs/acme/apps/copy/import?part=entities&credentials=true"} {
 		method := "GET"
 		if strings.Contains(path, "import") {
@@ -120,7 +121,7 @@ func TestTransferOfCredentials(t *testing.T) {
 			t.Errorf("%s %s: %v %d %.200s", method, path, err, a.Status, a.Body)
 		}
 	}
-	out := w.export("shop", w.super, "&credentials=true")
+	out := w.Export("shop", w.SuperToken, "&credentials=true")
 	if !strings.Contains(out, `"credentials":[{"kind":"password","value":"$2a$`) {
 		t.Fatalf("no hash:\n%s", out)
 	}
@@ -131,9 +132,9 @@ func TestTransferOfCredentials(t *testing.T) {
 			t.Errorf("sign in: %v %d %s, want %d", err, a.Status, a.Body, want)
 		}
 	}
-	w.load("copy", w.Admin, out, "") // The organization's owner may import the file, but its password hashes are ignored.
+	w.Load("copy", w.Admin, out, "") // The organization's owner may import the file, but its password hashes are ignored.
 	signsIn(400)
-	if sum := w.load("copy", w.super, out, "&credentials=true&replace=true"); sum.Failed != 0 {
+	if sum := w.Load("copy", w.SuperToken, out, "&credentials=true&replace=true"); sum.Failed != 0 {
 		t.Errorf("with credentials: %s", sum)
 	}
 	signsIn(200)
@@ -143,7 +144,7 @@ func TestTransferOfCredentials(t *testing.T) {
 // imports the others.
 func TestImportReportsRejectedLines(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	const (
 		a, b, c = "10000000-0000-4000-8000-000000000001", "10000000-0000-4000-8000-000000000002", "10000000-0000-4000-8000-000000000003"
 		good    = `{"kind":"entity","collection":"items","uuid":"` + a + `","created":1000,"modified":2000,"data":{"name":"milk"}}`
@@ -164,7 +165,7 @@ func TestImportReportsRejectedLines(t *testing.T) {
 		{`{"kind":"membership","verb":"roles","source":["items","` + a + `"],"target":["items","` + a + `"]}`, "illegal_argument"},
 		{`{"kind":"membership","verb":"friends","source":["users","` + a + `"],"target":["users","` + a + `"]}`, "illegal_argument"},
 	} {
-		sum := w.load("shop", w.Admin, good+"\n"+tc.line+"\n"+good, "")
+		sum := w.Load("shop", w.Admin, good+"\n"+tc.line+"\n"+good, "")
 		var codes []string
 		for _, e := range sum.Errors {
 			codes = append(codes, fmt.Sprintf("%d %s", e.Line, e.Error))
@@ -174,24 +175,24 @@ func TestImportReportsRejectedLines(t *testing.T) {
 			t.Errorf("%s\n%s, want %s", tc.line, sum, want)
 		}
 	}
-	e := w.must("GET", "/acme/shop/items/milk", w.Admin, "").Entity()
+	e := w.Must("GET", "/acme/shop/items/milk", w.Admin, "").Entity()
 	if e["uuid"] != a || fmt.Sprintf("%s %s", e["created"], e["modified"]) != "1000 2000" {
 		t.Errorf("the entity: %v", e)
 	}
 	// An entity without a timestamp gets its creation time from its UUID.
-	w.load("shop", w.Admin, `{"kind":"entity","collection":"old","uuid":"0a1b2c32-ad85-11e4-8a6f-0242ac110002","data":{"name":"old"}}`, "")
-	if e := w.must("GET", "/acme/shop/old/old", w.Admin, "").Entity(); fmt.Sprint(e["created"]) != "1423174763976" {
+	w.Load("shop", w.Admin, `{"kind":"entity","collection":"old","uuid":"0a1b2c32-ad85-11e4-8a6f-0242ac110002","data":{"name":"old"}}`, "")
+	if e := w.Must("GET", "/acme/shop/old/old", w.Admin, "").Entity(); fmt.Sprint(e["created"]) != "1423174763976" {
 		t.Errorf("the entity without a time: %v", e)
 	}
-	if n := len(w.must("GET", "/acme/shop/items", w.Admin, "").Entities()); n != 1 {
+	if n := len(w.Must("GET", "/acme/shop/items", w.Admin, "").Entities()); n != 1 {
 		t.Errorf("%d entities", n)
 	}
-	w.load("shop", w.Admin, strings.Replace(good, "milk", "oat milk", 1), "")
-	if e := w.must("GET", "/acme/shop/items/milk", w.Admin, "").Entity(); e["name"] != "milk" {
+	w.Load("shop", w.Admin, strings.Replace(good, "milk", "oat milk", 1), "")
+	if e := w.Must("GET", "/acme/shop/items/milk", w.Admin, "").Entity(); e["name"] != "milk" {
 		t.Errorf("an import without replace changed %v", e)
 	}
-	w.load("shop", w.Admin, strings.Replace(strings.Replace(good, "milk", "oat milk", 1), `"created":1000`, `"created":500`, 1), "&replace=true")
-	e = w.must("GET", "/acme/shop/items/oat%20milk", w.Admin, "").Entity()
+	w.Load("shop", w.Admin, strings.Replace(strings.Replace(good, "milk", "oat milk", 1), `"created":1000`, `"created":500`, 1), "&replace=true")
+	e = w.Must("GET", "/acme/shop/items/oat%20milk", w.Admin, "").Entity()
 	if e["uuid"] != a || fmt.Sprintf("%s %s", e["created"], e["modified"]) != "500 2000" {
 		t.Errorf("after replacing: %v", e)
 	}
@@ -209,14 +210,14 @@ func TestImportReportsRejectedLines(t *testing.T) {
 // imported role with the same name is reported as an error.
 func TestAssignedRoleIsNotReplaced(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.in("shop", "POST", "/users", `{"username":"ann"}`)
-	w.in("shop", "POST", "/users/ann/roles/admin", "")
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "POST", "/users", `{"username":"ann"}`)
+	envFor(w, "shop", "POST", "/users/ann/roles/admin", "")
 	const line = `{"kind":"entity","collection":"roles","uuid":"10000000-0000-4000-8000-000000000001","created":1,"data":{"name":"admin"}}`
-	if sum := w.load("shop", w.Admin, line, ""); sum.Failed != 1 || sum.Errors[0].Error != "duplicate_unique_property_exists" {
+	if sum := w.Load("shop", w.Admin, line, ""); sum.Failed != 1 || sum.Errors[0].Error != "duplicate_unique_property_exists" {
 		t.Errorf("import over an assigned role: got %s, want a duplicate error", sum)
 	}
-	if sum := w.load("shop", w.Admin, strings.Replace(line, "admin", "guest", 1), ""); sum.Imported != 1 {
+	if sum := w.Load("shop", w.Admin, strings.Replace(line, "admin", "guest", 1), ""); sum.Imported != 1 {
 		t.Errorf("import over an unassigned role: got %s, want 1 imported", sum)
 	}
 }
@@ -225,38 +226,38 @@ func TestAssignedRoleIsNotReplaced(t *testing.T) {
 // and import.
 func TestRandomApplications(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	for seed := range testscale.Pick[uint64](2, 6) {
 		rng := rand.New(rand.NewPCG(seed, 7))
 		from, to := fmt.Sprintf("from%d", seed), fmt.Sprintf("to%d", seed)
-		w.newApp(from)
-		w.newApp(to)
+		w.NewApp(from)
+		w.NewApp(to)
 		var ids []string
 		for range 20 + rng.IntN(60) {
 			switch k := rng.IntN(10); {
 			case k < 5 || len(ids) < 2:
-				ids = append(ids, w.in(from, "POST", "/"+[]string{"items", "things", "cats"}[rng.IntN(3)], randomObject(rng, 3)))
+				ids = append(ids, envFor(w, from, "POST", "/"+[]string{"items", "things", "cats"}[rng.IntN(3)], randomObject(rng, 3)))
 			case k < 8:
 				s, o := ids[rng.IntN(len(ids))], ids[rng.IntN(len(ids))]
-				w.try("POST", "/acme/"+from+"/items/"+s+"/"+[]string{"likes", "Owns", "knows of"}[rng.IntN(2)]+"/"+o, "")
+				tryRequest(w, "POST", "/acme/"+from+"/items/"+s+"/"+[]string{"likes", "Owns", "knows of"}[rng.IntN(2)]+"/"+o, "")
 			case k == 8:
-				w.try("PUT", "/acme/"+from+"/items/"+ids[rng.IntN(len(ids))], randomObject(rng, 2))
+				tryRequest(w, "PUT", "/acme/"+from+"/items/"+ids[rng.IntN(len(ids))], randomObject(rng, 2))
 			default:
-				w.try("DELETE", "/acme/"+from+"/items/"+ids[rng.IntN(len(ids))], "")
+				tryRequest(w, "DELETE", "/acme/"+from+"/items/"+ids[rng.IntN(len(ids))], "")
 			}
 		}
-		out := w.export(from, w.Admin, "")
-		if sum := w.load(to, w.Admin, out, ""); sum.Failed != 0 {
+		out := w.Export(from, w.Admin, "")
+		if sum := w.Load(to, w.Admin, out, ""); sum.Failed != 0 {
 			t.Errorf("seed %d: %s", seed, sum)
 		}
-		if d := cmp.Diff(strings.Split(withoutHeaderAndTrailer(out), "\n"), strings.Split(withoutHeaderAndTrailer(w.export(to, w.Admin, "")), "\n")); d != "" {
+		if d := cmp.Diff(strings.Split(resttest.WithoutHeaderAndTrailer(out), "\n"), strings.Split(resttest.WithoutHeaderAndTrailer(w.Export(to, w.Admin, "")), "\n")); d != "" {
 			t.Errorf("seed %d: export of the copy (-want +got):\n%s", seed, d)
 		}
 	}
 }
 
-// try sends a request that is allowed to fail.
-func (w *testEnv) try(method, path, body string) {
+// tryRequest sends a request that is allowed to fail.
+func tryRequest(w *resttest.TransferEnv, method, path, body string) {
 	w.Helper()
 	if _, err := w.Do(method, path, w.Admin, body); err != nil {
 		w.Fatal(err)
@@ -280,14 +281,14 @@ func randomObject(rng *rand.Rand, depth int) string {
 // and never returned.
 func TestSecretsOfNotifiersAreNotImported(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
-	w.in("shop", "POST", "/notifiers", `{"name":"fake","provider":"noop","note":"kept"}`)
-	out := strings.Replace(w.export("shop", w.Admin, ""), `"note":"kept"`, `"note":"kept","ApiKey":"hush","p12Certificate":"hush"`, 1)
-	w.newApp("copy")
-	if sum := w.load("copy", w.Admin, out, ""); sum.Failed != 0 || !strings.Contains(out, "hush") {
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "POST", "/notifiers", `{"name":"fake","provider":"noop","note":"kept"}`)
+	out := strings.Replace(w.Export("shop", w.Admin, ""), `"note":"kept"`, `"note":"kept","ApiKey":"hush","p12Certificate":"hush"`, 1)
+	w.NewApp("copy")
+	if sum := w.Load("copy", w.Admin, out, ""); sum.Failed != 0 || !strings.Contains(out, "hush") {
 		t.Fatalf("%s", sum)
 	}
-	a := w.must("GET", "/acme/copy/notifiers", w.Admin, "")
+	a := w.Must("GET", "/acme/copy/notifiers", w.Admin, "")
 	if strings.Contains(a.Body, "hush") || !strings.Contains(a.Body, `"note":"kept"`) {
 		t.Errorf("imported %s", a.Body)
 	}
@@ -298,39 +299,39 @@ func TestSecretsOfNotifiersAreNotImported(t *testing.T) {
 // unless the import specifies replace=true.
 func TestAccessModeRoundTrip(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	access := func(app, set string) string {
 		t.Helper()
 		path := "/management/orgs/acme/apps/" + app + "/access"
 		if set != "" {
-			w.must("PUT", path, w.Admin, `{"access":"`+set+`"}`)
+			w.Must("PUT", path, w.Admin, `{"access":"`+set+`"}`)
 		}
-		data, _ := w.must("GET", path, w.Admin, "").Fields["data"].(map[string]any)
+		data, _ := w.Must("GET", path, w.Admin, "").Fields["data"].(map[string]any)
 		return fmt.Sprint(data["access"], data["open"])
 	}
 	access("shop", "owner")
-	w.in("shop", "POST", "/notes", `{"name":"milk"}`)
-	closed := w.export("shop", w.Admin, "")
+	envFor(w, "shop", "POST", "/notes", `{"name":"milk"}`)
+	closed := w.Export("shop", w.Admin, "")
 	if !strings.Contains(closed, `{"kind":"application","access":"owner"}`) {
 		t.Errorf("%.500s", closed)
 	}
-	w.newApp("copy")
-	if sum := w.load("copy", w.Admin, closed, ""); sum.Failed != 0 {
+	w.NewApp("copy")
+	if sum := w.Load("copy", w.Admin, closed, ""); sum.Failed != 0 {
 		t.Errorf("import: %s", sum)
 	}
 	if got := access("copy", ""); got != "owner[]" {
 		t.Errorf("the copy is %s", got)
 	}
-	w.in("copy", "POST", "/later", `{"name":"x"}`)
-	if a := w.must("GET", "/acme/copy/later/_settings", w.Admin, ""); !strings.Contains(a.Body, "owner = ${user}") {
+	envFor(w, "copy", "POST", "/later", `{"name":"x"}`)
+	if a := w.Must("GET", "/acme/copy/later/_settings", w.Admin, ""); !strings.Contains(a.Body, "owner = ${user}") {
 		t.Errorf("a later collection has no rules: %s", a.Body)
 	}
 	access("copy", "open")
-	w.load("copy", w.Admin, closed, "")
+	w.Load("copy", w.Admin, closed, "")
 	if got := access("copy", ""); got != "open[users]" {
 		t.Errorf("import changed the access mode of a non-empty application to %s", got)
 	}
-	w.load("copy", w.Admin, closed, "&replace=true")
+	w.Load("copy", w.Admin, closed, "&replace=true")
 	if got := access("copy", ""); got != "owner[]" {
 		t.Errorf("access mode after replace=true is %s, want owner[]", got)
 	}

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -16,40 +17,42 @@ import (
 // This file has examples of the rules that TestWritersAgree checks with random input.
 
 func TestHookCanRemoveADefaultInAMutation(t *testing.T) {
-	s := newShop(t, evaluators+`
+	s := resttest.NewShop(t, resttest.Evaluators+`
 export const check = before('items', ({ entity }) => (entity.draft ? { ...entity, status: null } : entity))
 export const log = after('items', (ctx, { entity }) => ctx.collection('logs').create({ status: entity.status ?? 'none' }))`)
-	s.rest("PUT", "/items/_settings", `{"defaults":{"status":"published"},"unique":[["status"]]}`)
-	s.rest("POST", "/items", `{"name":"first"}`)
-	s.OK(s.eval("write", `await c('items').create({ draft: true }); await c('items').upsert('a', { draft: true })`))
-	s.waitForQueue(0)
-	if got := strings.Join(s.rest("GET", "/logs?ql=order+by+status", nil).Each("entities", "status"), " "); got != "none none published" {
+	s.AsAdmin("PUT", "/items/_settings", `{"defaults":{"status":"published"},"unique":[["status"]]}`)
+	s.AsAdmin("POST", "/items", `{"name":"first"}`)
+	s.OK(s.Eval("write", `await c('items').create({ draft: true }); await c('items').upsert('a', { draft: true })`))
+	s.WaitForQueue(0)
+	if got := strings.Join(s.AsAdmin("GET", "/logs?ql=order+by+status", nil).Each("entities", "status"), " "); got != "none none published" {
 		t.Errorf("the trigger saw %q", got)
 	}
 }
 
 func TestDeniedWriteDoesNotRevealAHiddenName(t *testing.T) {
-	s := newShop(t, `export const check = before('items', ({ entity }) => { if (entity.bad) throw new Rejection('bad') })`)
-	s.rest("PUT", "/items/_settings", `{"rules":{"read":"shown = true","create":"not denied = true"},"readOnly":["rank"],"unique":[["code"]],
+	s := resttest.NewShop(t, `export const check = before('items', ({ entity }) => { if (entity.bad) throw new Rejection('bad') })`)
+	s.AsAdmin("PUT", "/items/_settings", `{"rules":{"read":"shown = true","create":"not denied = true"},"readOnly":["rank"],"unique":[["code"]],
 		"schema":{"properties":{"n":{"type":"number"}}},"references":{"parent":{"collection":"parents"}}}`)
-	s.rest("POST", "/items", `{"code":1,"shown":true}`)
-	s.rest("POST", "/parents", `{"name":"p"}`)
-	hidden := s.rest("POST", "/items", `{"name":"hidden"}`).Str("entities", 0, "uuid")
+	s.AsAdmin("POST", "/items", `{"code":1,"shown":true}`)
+	s.AsAdmin("POST", "/parents", `{"name":"p"}`)
+	hidden := s.AsAdmin("POST", "/items", `{"name":"hidden"}`).Str("entities", 0, "uuid")
 	const unused = "00000000-0000-7000-8000-000000000001"
 	for _, body := range []string{`{"denied":true}`, `{"bad":true}`, `{"rank":1}`, `{"n":"x"}`, `{"N":1}`, `{"code":1}`, `{"parent":"` + unused + `"}`} {
 		for kind, call := range map[string]func(name string) apitest.Call{
-			"plain":      func(name string) apitest.Call { return shopRequest(s.user, "PUT", "/items/"+name, body) },
-			"connection": func(name string) apitest.Call { return shopRequest(s.user, "PUT", "/parents/p/has/items/"+name, body) },
+			"plain": func(name string) apitest.Call { return resttest.ShopRequest(s.LeeToken, "PUT", "/items/"+name, body) },
+			"connection": func(name string) apitest.Call {
+				return resttest.ShopRequest(s.LeeToken, "PUT", "/parents/p/has/items/"+name, body)
+			},
 			"upload": func(name string) apitest.Call {
-				return formWithFile(shopRequest(s.user, "PUT", "/items/"+name+"?strict=true", body), "image/png")
+				return formWithFile(resttest.ShopRequest(s.LeeToken, "PUT", "/items/"+name+"?strict=true", body), "image/png")
 			},
 			"conditional": func(name string) apitest.Call {
-				c := shopRequest(s.user, "PUT", "/items/"+name, body)
+				c := resttest.ShopRequest(s.LeeToken, "PUT", "/items/"+name, body)
 				c.Header = map[string]string{"If-None-Match": "*"}
 				return c
 			},
 			"increment": func(name string) apitest.Call {
-				return shopRequest(s.user, "POST", "/_batch", `{"operations":[{"method":"PUT","path":"/items/`+name+`","add":{"k":1},"body":`+body+`}]}`)
+				return resttest.ShopRequest(s.LeeToken, "POST", "/_batch", `{"operations":[{"method":"PUT","path":"/items/`+name+`","add":{"k":1},"body":`+body+`}]}`)
 			},
 		} {
 			for _, names := range [][2]string{{"hidden", "unused"}, {hidden, unused}} {
@@ -60,7 +63,7 @@ func TestDeniedWriteDoesNotRevealAHiddenName(t *testing.T) {
 			}
 		}
 	}
-	s.Rejected("404 service_resource_not_found", shopRequest(s.user, "PUT", "/items/hidden", `{"n":1}`))
+	s.Rejected("404 service_resource_not_found", resttest.ShopRequest(s.LeeToken, "PUT", "/items/hidden", `{"n":1}`))
 }
 
 func TestSettingsMustAgreeOnSpellings(t *testing.T) {
@@ -93,19 +96,19 @@ func TestBuiltInNamesAreRespelled(t *testing.T) {
 }
 
 func TestFunctionsReadUndeclaredNamesAlike(t *testing.T) {
-	s := newShop(t, evaluators+`
+	s := resttest.NewShop(t, resttest.Evaluators+`
 export const check = before('items', ({ entity }) => ({ seenByHook: entity.approved, ...entity }))
 export const log = after('items', (ctx, { entity }) => ctx.collection('logs').create({ name: 'log', seen: entity.approved }))`)
-	s.rest("POST", "/items", `{"name":"a","Approved":true}`)
-	s.waitForQueue(0)
-	s.returns(`[true,true,true,true]`, s.eval("read",
+	s.AsAdmin("POST", "/items", `{"name":"a","Approved":true}`)
+	s.WaitForQueue(0)
+	s.Returns(`[true,true,true,true]`, s.Eval("read",
 		`const a = await c('items').get('a'); return [a.seenByHook, (await c('logs').get('log')).seen, a.approved, (await c('items').first()).approved]`))
-	s.returns(`1`, s.eval("write", `const a = await c('items').get('a'); return a.approved && (await c('items').update(a, { ...a, n: 1 })).n`))
-	s.fails("500 function_failed", "another spelling", s.eval("write", `await c('items').update('a', { approved: false })`))
-	s.rest("PUT", "/items/_settings", `{"readOnly":["approved"]}`)
-	s.fails("500 function_failed", "must be spelled", s.eval("write", `await c('items').update('a', { APPROVED: true })`))
-	s.OK(s.eval("write", `await c('items').update('a', { approved: true })`))
-	if a := s.rest("GET", "/items/a", nil); a.Get("entities", 0, "approved") != true {
+	s.Returns(`1`, s.Eval("write", `const a = await c('items').get('a'); return a.approved && (await c('items').update(a, { ...a, n: 1 })).n`))
+	s.Fails("500 function_failed", "another spelling", s.Eval("write", `await c('items').update('a', { approved: false })`))
+	s.AsAdmin("PUT", "/items/_settings", `{"readOnly":["approved"]}`)
+	s.Fails("500 function_failed", "must be spelled", s.Eval("write", `await c('items').update('a', { APPROVED: true })`))
+	s.OK(s.Eval("write", `await c('items').update('a', { approved: true })`))
+	if a := s.AsAdmin("GET", "/items/a", nil); a.Get("entities", 0, "approved") != true {
 		t.Errorf("the spelling was not repaired: %s", a.Text)
 	}
 }
@@ -151,21 +154,21 @@ func TestFailedWriteByQueryKeepsEarlierChanges(t *testing.T) {
 }
 
 func TestWriteByQueryKeepsChangesBeforeAProtectedProperty(t *testing.T) {
-	s := newShop(t, evaluators)
-	s.rest("PUT", "/items/_settings", `{"immutable":["kind"]}`)
-	s.rest("POST", "/items", `[{"name":"a","kind":1},{"name":"b","kind":2},{"name":"c","kind":1}]`)
-	s.Rejected("401 unauthorized", shopRequest(s.user, "PUT", "/items?ql=kind+gt+0+order+by+name", `{"kind":1,"done":true}`))
-	if got := s.rest("GET", "/items?ql=done=true", nil).Each("entities", "name"); !slices.Equal(got, []string{"a"}) {
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.AsAdmin("PUT", "/items/_settings", `{"immutable":["kind"]}`)
+	s.AsAdmin("POST", "/items", `[{"name":"a","kind":1},{"name":"b","kind":2},{"name":"c","kind":1}]`)
+	s.Rejected("401 unauthorized", resttest.ShopRequest(s.LeeToken, "PUT", "/items?ql=kind+gt+0+order+by+name", `{"kind":1,"done":true}`))
+	if got := s.AsAdmin("GET", "/items?ql=done=true", nil).Each("entities", "name"); !slices.Equal(got, []string{"a"}) {
 		t.Errorf("changed %q, want only a", got)
 	}
 }
 
 func TestStrictWriteCreatesAnEntityWithoutProperties(t *testing.T) {
-	s := newShop(t, evaluators)
-	s.rest("POST", "/items", `{}`)
-	s.rest("POST", "/items?strict=true", `{}`)
-	s.rest("POST", "/_batch?strict=true", `{"operations":[{"method":"POST","path":"/items","body":{}}]}`)
-	if got := s.rest("GET", "/items", nil).Each("entities", "uuid"); len(got) != 2 {
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.AsAdmin("POST", "/items", `{}`)
+	s.AsAdmin("POST", "/items?strict=true", `{}`)
+	s.AsAdmin("POST", "/_batch?strict=true", `{"operations":[{"method":"POST","path":"/items","body":{}}]}`)
+	if got := s.AsAdmin("GET", "/items", nil).Each("entities", "uuid"); len(got) != 2 {
 		t.Errorf("got %d entities, want 2", len(got))
 	}
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // This file expresses a [logicalWrite] through each writer of TestWritersAgree.
@@ -86,7 +87,7 @@ func (c *writerClient) request(call apitest.Call) apitest.Result {
 	} else if c.strict {
 		call.Path += "?strict=true"
 	}
-	if call.Path, call.Token = shopPath+call.Path, c.token; c.key {
+	if call.Path, call.Token = resttest.ShopPath+call.Path, c.token; c.key {
 		call.Header = map[string]string{"Idempotency-Key": fmt.Sprint(c.collection, c.keys.Add(1)), "If-Match": call.Header["If-Match"]}
 		if call.Header["If-Match"] == "" {
 			delete(call.Header, "If-Match")
@@ -140,7 +141,7 @@ func groupQuery(group string) string { return "select * where group = '" + group
 
 // namesIn returns the names of the entities in a group that the caller can see.
 func (c *writerClient) namesIn(group string) (names []string) {
-	a := c.try(apitest.Call{Path: shopPath + "/" + c.collection + "?strict=true&limit=1000&ql=" + url.QueryEscape(groupQuery(group)), Token: c.token})
+	a := c.try(apitest.Call{Path: resttest.ShopPath + "/" + c.collection + "?strict=true&limit=1000&ql=" + url.QueryEscape(groupQuery(group)), Token: c.token})
 	if a.Status != 200 {
 		c.T.Errorf("list group %s of %s: %s", group, c.collection, a.Text)
 	}
@@ -235,6 +236,6 @@ func (c *writerClient) inFunction(function string, w logicalWrite) string {
 	}
 	args, _ := json.Marshal(w)
 	args = bytes.Replace(args, []byte("{"), fmt.Appendf(nil, `{"collection":%q,`, c.collection), 1)
-	a := c.try(functionCall(c.admin, function, string(args)))
+	a := c.try(resttest.FunctionCall(c.AdminToken, function, string(args)))
 	return classOf(cmp.Or(a.Str("error"), a.Str("data")))
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"encoding/json"

@@ -1,4 +1,4 @@
-package resttest_test
+package data_test
 
 import (
 	"encoding/json"
@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -49,7 +50,7 @@ func TestWritersAgree(t *testing.T) {
 
 // writerTrial is one seed of TestWritersAgree.
 type writerTrial struct {
-	*shop
+	*resttest.Shop
 	writeGenerator
 	token   string // caller of all writes
 	strict  bool
@@ -64,9 +65,9 @@ type writerTrial struct {
 var raceCollections = []string{"befores", "afters", "races"}
 
 func newWriterTrial(t *testing.T, seed uint64) *writerTrial {
-	r := &writerTrial{shop: shopIn(apitest.NewWorld(t)), writeGenerator: writeGenerator{rand.New(rand.NewPCG(seed, 0))}}
+	r := &writerTrial{Shop: resttest.ShopIn(apitest.NewWorld(t)), writeGenerator: writeGenerator{rand.New(rand.NewPCG(seed, 0))}}
 	// Consecutive seeds cover the combinations of callers and hooks.
-	r.token, r.strict = [...]string{r.admin, r.user, r.admin, r.user}[seed%4], seed%4 == 0 || seed%4 == 3
+	r.token, r.strict = [...]string{r.AdminToken, r.LeeToken, r.AdminToken, r.LeeToken}[seed%4], seed%4 == 0 || seed%4 == 3
 	r.hook = writerHooks[(seed+1)%uint64(len(writerHooks))]
 	code, collections := writerFunctions, slices.Clone(raceCollections)
 	for _, kind := range writerKinds {
@@ -75,21 +76,21 @@ func newWriterTrial(t *testing.T, seed uint64) *writerTrial {
 			r.clients = append(r.clients, &writerClient{writerTrial: r, collection: kind.collection})
 		}
 	}
-	r.target = r.rest("POST", "/targets", `{"name":"t"}`).Str("entities", 0, "uuid")
-	r.rest("POST", "/parents", `{"name":"p"}`)
+	r.target = r.AsAdmin("POST", "/targets", `{"name":"t"}`).Str("entities", 0, "uuid")
+	r.AsAdmin("POST", "/parents", `{"name":"p"}`)
 	for _, c := range collections {
 		// These entities predate all settings.
-		r.rest("POST", "/"+c, `[{"name":"a","group":"g","kind":"b","Extra":0,"big":9007199254740993},
+		r.AsAdmin("POST", "/"+c, `[{"name":"a","group":"g","kind":"b","Extra":0,"big":9007199254740993},
 			{"name":"b","group":"g","code":"z","Status":"old","n":-3},{"name":"c","group":"g","code":"z","review.ok":true}]`)
 		if code += fmt.Sprintf("export const after_%s = after(%[1]q, log(%[1]q))\n", c); r.hook != "" {
 			code += fmt.Sprintf("export const before_%s = before(%[1]q, ({ entity, former }) => { %s })\n", c, r.hook)
 		}
 	}
-	r.deploy(code)
+	r.Deploy(code)
 	return r
 }
 
-func (r *writerTrial) usesFunctions() bool { return r.strict && r.token == r.admin }
+func (r *writerTrial) usesFunctions() bool { return r.strict && r.token == r.AdminToken }
 
 // try sends a request. Unlike Request, it may be called from any goroutine.
 func (r *writerTrial) try(call apitest.Call) apitest.Result {
@@ -102,7 +103,7 @@ func (r *writerTrial) try(call apitest.Call) apitest.Result {
 
 // trySettings changes settings, unless too many earlier changes are still being indexed.
 func (r *writerTrial) trySettings(collection string, body any) bool {
-	a := r.try(apitest.Call{Method: "PUT", Path: shopPath + "/" + collection + "/_settings", Token: r.admin, Body: body})
+	a := r.try(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/" + collection + "/_settings", Token: r.AdminToken, Body: body})
 	if a.Status != 200 && a.Status != 409 {
 		r.T.Errorf("change settings of %s to %s: %s", collection, body, a.Text)
 	}
@@ -115,7 +116,7 @@ func (r *writerTrial) configure(s drawnSettings, collections ...string) {
 		waittest.Until(r.T, "the settings are accepted", func() bool { return r.trySettings(c, s.fields) })
 	}
 	for _, c := range collections {
-		waittest.Until(r.T, "the constraints are built", func() bool { return !strings.Contains(r.rest("GET", "/"+c+"/_settings", nil).Text, "building") })
+		waittest.Until(r.T, "the constraints are built", func() bool { return !strings.Contains(r.AsAdmin("GET", "/"+c+"/_settings", nil).Text, "building") })
 	}
 }
 
@@ -149,7 +150,7 @@ func (r *writerTrial) agree(round int) {
 		return
 	}
 	s, writes := r.settings(false), r.writes(1000*round, testscale.Pick(16, 30), r.target, r.usesFunctions())
-	r.T.Logf("round %d: administrator %t, strict %t, hook %q, settings %s", round, r.token == r.admin, r.strict, r.hook, s.fields)
+	r.T.Logf("round %d: administrator %t, strict %t, hook %q, settings %s", round, r.token == r.AdminToken, r.strict, r.hook, s.fields)
 	var collections []string
 	var senders []func()
 	classes, missing := make([][]string, len(r.clients)), make([]bool, len(writes))
@@ -158,7 +159,7 @@ func (r *writerTrial) agree(round int) {
 		senders = append(senders, func() {
 			for k, w := range writes {
 				if i == 0 {
-					missing[k] = r.try(apitest.Call{Path: shopPath + "/singles/" + w.Name, Token: r.token}).Status != 200
+					missing[k] = r.try(apitest.Call{Path: resttest.ShopPath + "/singles/" + w.Name, Token: r.token}).Status != 200
 				}
 				class := r.send(i, c, w)
 				if classes[i] = append(classes[i], class); i == 0 && class == written {
@@ -172,7 +173,7 @@ func (r *writerTrial) agree(round int) {
 	during(func(i int) {
 		c := noise.pick(collections[1:]...)
 		r.trySettings(c, noise.indexes(r.strict))
-		r.try(apitest.Call{Method: "PUT", Path: shopPath + "/" + c + "/noise", Token: r.admin, Body: apitest.Object{"step": i}})
+		r.try(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/" + c + "/noise", Token: r.AdminToken, Body: apitest.Object{"step": i}})
 	}, senders...)
 
 	for k, w := range writes {
@@ -189,7 +190,7 @@ func (r *writerTrial) agree(round int) {
 	}
 	r.checkRetries()
 	r.checkFiles(s)
-	r.waitForQueue(0)
+	r.WaitForQueue(0)
 	for _, c := range collections[1:] {
 		r.requireEqual("entities of "+c, r.stored(c), r.stored("singles"))
 		r.requireEqual("triggers of "+c, r.triggers(c), r.triggers("singles"))
@@ -249,7 +250,7 @@ func (r *writerTrial) entitiesOf(a apitest.Result) []map[string]any {
 // stored returns the entities of a collection by name.
 func (r *writerTrial) stored(collection string) map[string]string {
 	all := map[string]string{}
-	for _, e := range r.entitiesOf(r.rest("GET", "/"+collection+"?limit=1000", nil)) {
+	for _, e := range r.entitiesOf(r.AsAdmin("GET", "/"+collection+"?limit=1000", nil)) {
 		name := fmt.Sprint(e["name"])
 		delete(e, "name")
 		all[name] = encodeSorted(e)
@@ -261,7 +262,7 @@ func (r *writerTrial) stored(collection string) map[string]string {
 // triggers returns the changes that the trigger of a collection has seen, by the entity's name.
 func (r *writerTrial) triggers(collection string) map[string]string {
 	changes := map[string][]string{}
-	for _, e := range r.entitiesOf(r.rest("GET", "/logs?limit=1000&ql=collection='"+collection+"'+and+not+subject='noise'", nil)) {
+	for _, e := range r.entitiesOf(r.AsAdmin("GET", "/logs?limit=1000&ql=collection='"+collection+"'+and+not+subject='noise'", nil)) {
 		name := fmt.Sprint(e["subject"])
 		changes[name] = append(changes[name], encodeSorted(decodeExactly[any](r.T, fmt.Sprint(e["change"]))))
 	}
@@ -277,7 +278,7 @@ func (r *writerTrial) checkStored(s drawnSettings, w logicalWrite) {
 	if w.Op != "create" && !strings.HasPrefix(w.Name, "unused") {
 		return
 	}
-	for _, e := range r.entitiesOf(r.try(apitest.Call{Path: shopPath + "/singles/" + w.Name, Token: r.admin})) {
+	for _, e := range r.entitiesOf(r.try(apitest.Call{Path: resttest.ShopPath + "/singles/" + w.Name, Token: r.AdminToken})) {
 		for _, path := range s.declared {
 			var flattened scalarCounter
 			flattened.path = keys.Fold(path)
@@ -338,7 +339,7 @@ func (r *writerTrial) checkRetries() {
 			}
 			again := r.try(first.call)
 			// A user's response reflects the user's current access.
-			if again.Status != 200 || r.token == r.admin && encodeSorted(r.entitiesOf(again)) != encodeSorted(r.entitiesOf(first.response)) {
+			if again.Status != 200 || r.token == r.AdminToken && encodeSorted(r.entitiesOf(again)) != encodeSorted(r.entitiesOf(first.response)) {
 				r.T.Errorf("retry of %s %s %v:\n got %s\nwant %s", first.call.Method, first.call.Path, first.call.Body, again.Text, first.response.Text)
 			}
 		}
@@ -349,7 +350,7 @@ func (r *writerTrial) checkRetries() {
 // checkFiles checks that the schema applies to the metadata of a file.
 func (r *writerTrial) checkFiles(s drawnSettings) {
 	if s.onlyPNG {
-		r.Rejected("400 illegal_argument", formWithFile(apitest.Call{Method: "PUT", Path: shopPath + "/uploads/noise?strict=true", Token: r.admin, Body: "{}"}, "application/pdf"))
+		r.Rejected("400 illegal_argument", formWithFile(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/uploads/noise?strict=true", Token: r.AdminToken, Body: "{}"}, "application/pdf"))
 	}
 }
 
@@ -388,7 +389,7 @@ func (r *writerTrial) race() {
 		})
 	}
 	during(func(i int) { r.trySettings("races", settings[i%2].fields) }, senders...)
-	r.waitForQueue(0)
+	r.WaitForQueue(0)
 	stored, triggers := r.stored("races"), r.triggers("races")
 	for i, kind := range r.kinds {
 		for k, class := range classes[i] {
@@ -405,8 +406,8 @@ func (r *writerTrial) race() {
 
 // transfers returns a client for exports and imports.
 func (r *writerTrial) transfers() restoreEnv {
-	r.Admin = r.admin
-	return restoreEnv{&testEnv{Server: r.Server, T: r.T, super: r.Login(apitest.SuperuserName, apitest.SuperuserPassword)}}
+	r.Admin = r.AdminToken
+	return restoreEnv{&resttest.TransferEnv{Server: r.Server, T: r.T, SuperToken: r.Login(apitest.SuperuserName, apitest.SuperuserPassword)}}
 }
 
 // checkRestore restores an export into a new application, and over the changes of a later round.
@@ -421,7 +422,7 @@ func (r *writerTrial) checkRestore(later func()) {
 	}
 	waitForIndexes()
 	file := env.snapshot("shop")
-	env.newApp("copy")
+	env.NewApp("copy")
 	env.restore("copy", file, "")
 	if d := cmp.Diff(contentOf(file), contentOf(env.snapshot("copy"))); d != "" {
 		r.T.Fatalf("export of the copy (-want +got):\n%s", d)
@@ -452,8 +453,8 @@ func (r *writerTrial) checkImport() {
 		if r.stored("posts")[fmt.Sprint("n", i/2)] != "" {
 			operations = fmt.Sprintf(`{"method":"DELETE","path":"/posts/n%d"},%s`, i/2, operations)
 		}
-		posted := r.try(shopRequest(r.admin, "POST", "/_batch", `{"operations":[`+operations+`]}`))
-		sum := env.load("shop", r.admin, `{"kind":"entity","collection":"imports","uuid":"`+id+`","created":1,"data":`+body+"}\n", "&replace=true")
+		posted := r.try(resttest.ShopRequest(r.AdminToken, "POST", "/_batch", `{"operations":[`+operations+`]}`))
+		sum := env.Load("shop", r.AdminToken, `{"kind":"entity","collection":"imports","uuid":"`+id+`","created":1,"data":`+body+"}\n", "&replace=true")
 		if (posted.Status == 200) != (sum.Failed == 0) {
 			r.T.Fatalf("%s with %s:\n import: %s\nrequest: %s", body, s.fields, sum, posted.Text)
 		}

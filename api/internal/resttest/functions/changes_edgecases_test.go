@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // TestResultSurvivesBulkChanges verifies that a subscriber's result matches the result of a list
@@ -17,8 +18,8 @@ func TestResultSurvivesBulkChanges(t *testing.T) {
 	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		admin := r.As(r.Admin)
 		r.OK("POST", "/things", `[{"name":"a","n":1},{"name":"b","n":2},{"name":"c","n":3}]`)
-		polls := follow(r, "things", "n > 1")
-		s := follow(r, "things", "n > 1").stream()
+		polls := resttest.Follow(r, "things", "n > 1")
+		s := streamOf(resttest.Follow(r, "things", "n > 1"))
 		defer func() { _ = s.body.Close() }()
 		for _, mutate := range []func(){
 			func() {},
@@ -38,8 +39,8 @@ func TestResultSurvivesBulkChanges(t *testing.T) {
 			mutate()
 			want := listResult(r, "things", "n > 1")
 			s.readUntil(want)
-			for !maps.Equal(polls.rows, want) {
-				polls.poll(10)
+			for !maps.Equal(polls.Rows, want) {
+				polls.Poll(10)
 			}
 		}
 	})
@@ -50,9 +51,9 @@ func TestResultSurvivesBulkChanges(t *testing.T) {
 func TestInvalidPositionsCauseReset(t *testing.T) {
 	r := apitest.NewRest(t)
 	r.OK("POST", "/things", `[{"name":"a","n":1},{"name":"b","n":2},{"name":"c","n":3}]`)
-	c := follow(r, "things", "")
-	c.catchUp()
-	good := c.position
+	c := resttest.Follow(r, "things", "")
+	c.CatchUp()
+	good := c.Position
 	for _, p := range []string{good + ".", good + ".x", "." + good, good[:len(good)-1], strings.ToUpper(good), good + good, "\x00", "now.now", " now", "💥", "null", "-1"} {
 		a := r.Request("GET", "/things/_changes?since="+url.QueryEscape(p), "")
 		if a.Status != 200 || !strings.Contains(a.Body, `"reset":true`) {
@@ -67,7 +68,7 @@ func TestAbsentCollections(t *testing.T) {
 	r := apitest.NewRest(t)
 	var streams []*stream
 	for _, collection := range []string{"first", "second", "third"} {
-		s := follow(r, collection, "").stream()
+		s := streamOf(resttest.Follow(r, collection, ""))
 		defer func() { _ = s.body.Close() }()
 		s.readUntil(map[string]string{})
 		streams = append(streams, s)

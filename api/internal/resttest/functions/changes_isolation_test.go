@@ -1,10 +1,11 @@
-package resttest_test
+package functions_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
 
@@ -19,8 +20,8 @@ func TestHiddenChangesDoNotEndMessages(t *testing.T) {
 	messages := func(collection string, hidden int) (sizes []string) {
 		path := "/" + collection
 		admin.OK("PUT", path+"/_settings", `{"rules":{"read":"open = true"}}`)
-		c := follow(r, collection, "not pin < 5")
-		c.catchUp()
+		c := resttest.Follow(r, collection, "not pin < 5")
+		c.CatchUp()
 		for i := range records {
 			for j := range hidden {
 				admin.OK("PUT", path+"/secret", fmt.Sprintf(`{"pin":%d,"text":"%s"}`, 10*i+j, strings.Repeat("x", 5000*j)))
@@ -32,11 +33,11 @@ func TestHiddenChangesDoNotEndMessages(t *testing.T) {
 			admin.OK("POST", path, `{"pin":7}`)
 		}
 		for more := true; more; {
-			m := c.poll(0)
+			m := c.Poll(0)
 			sizes, more = append(sizes, fmt.Sprint(len(m.Changes), m.More, m.Reset)), m.More
 		}
-		if len(c.rows) != records/2 {
-			t.Errorf("%s: the result has %d entities, want %d", collection, len(c.rows), records/2)
+		if len(c.Rows) != records/2 {
+			t.Errorf("%s: the result has %d entities, want %d", collection, len(c.Rows), records/2)
 		}
 		return sizes
 	}

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"bufio"

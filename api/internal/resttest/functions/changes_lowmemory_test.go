@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"io"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -17,7 +18,7 @@ func TestIdleStreamsCloseWhenMemoryIsLow(t *testing.T) {
 	var closed atomic.Int32
 	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.API.LowMemory, c.Changes.KeepAliveInterval = low.Load, time.Hour }})
 	for range 7 {
-		stream := openStream(w, w.Acme.AppToken)
+		stream := resttest.OpenStream(w, w.Acme.AppToken)
 		go func() {
 			if _, err := io.ReadAll(stream); err == nil {
 				closed.Add(1)
@@ -31,15 +32,15 @@ func TestIdleStreamsCloseWhenMemoryIsLow(t *testing.T) {
 func TestLowMemoryEndsLongPollsButNotWebhooks(t *testing.T) {
 	t.Parallel()
 	var low atomic.Bool
-	to := newReceiver(t)
+	to := resttest.NewReceiver(t)
 	r := &apitest.Rest{T: t, Server: apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
-		to.configure(c)
+		to.Configure(c)
 		c.API.LowMemory = low.Load
 	}})}
 	r.OK("POST", "/todos", `{"n":1}`)
 	const n = 6
 	for range n {
-		to.create(r, `"collection":"todos"`)
+		to.Create(r, `"collection":"todos"`)
 	}
 	path := r.App + "/todos/_changes?wait=60&since=now"
 	low.Store(true)
@@ -55,5 +56,5 @@ func TestLowMemoryEndsLongPollsButNotWebhooks(t *testing.T) {
 	}
 	waittest.Until(t, "four long polls remain", func() bool { return rejected.Load() == n-4 })
 	r.OK("POST", "/todos", `{"n":1}`)
-	waittest.Until(t, "the change is delivered", func() bool { return served.Load() == 4 && to.received.Load() >= n })
+	waittest.Until(t, "the change is delivered", func() bool { return served.Load() == 4 && to.Received.Load() >= n })
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"bufio"
@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -101,7 +102,7 @@ func (m *writeModel) result(at modelState, user int, condition filter) map[strin
 	for _, e := range at.things {
 		seen := thing{apitest.Number(e["n"]), fmt.Sprint(e["tag"]), e["owner"] == m.users[user], e["team"] == m.team && at.member[user]}
 		if condition.matches(seen) && rules[at.rule].matches(seen) {
-			rows[fmt.Sprint(0, e["uuid"])] = formatRow(e)
+			rows[fmt.Sprint(0, e["uuid"])] = resttest.FormatRow(e)
 		}
 	}
 	return rows
@@ -170,7 +171,7 @@ func (m *writeModel) write(kind int) {
 
 // observer is a client that records each complete result that it receives.
 type observer struct {
-	*liveClient
+	*resttest.LiveClient
 	user      int
 	condition filter
 	saw       []observation
@@ -188,18 +189,18 @@ type observation struct {
 // or ctx is canceled. Otherwise it polls until the result is complete.
 func (w *observer) visit(ctx context.Context, m *writeModel, bytes int64) {
 	from := int(m.done.Load())
-	note := func() { w.saw = append(w.saw, observation{maps.Clone(w.rows), from, int(m.done.Load()) + 1}) }
+	note := func() { w.saw = append(w.saw, observation{maps.Clone(w.Rows), from, int(m.done.Load()) + 1}) }
 	if bytes <= 0 {
-		w.catchUp()
+		w.CatchUp()
 		note()
 		return
 	}
-	s := w.stream()
+	s := streamOf(w.LiveClient)
 	defer s.body.Close()
 	defer context.AfterFunc(ctx, func() { s.body.Close() })()
 	s.in = bufio.NewReader(io.LimitReader(s.body, bytes))
-	for told := w.messageCount; s.next(); told = w.messageCount {
-		if w.complete && w.messageCount > told {
+	for told := w.MessageCount; s.next(); told = w.MessageCount {
+		if w.Complete && w.MessageCount > told {
 			note()
 		}
 	}
@@ -223,7 +224,7 @@ func randomChanges(r *apitest.Rest, clients int, seed uint64) {
 		})
 		for range clients / users {
 			c := conditions[m.rng.IntN(len(conditions))]
-			witnesses = append(witnesses, &observer{liveClient: follow(as, "things", c.text), user: user, condition: c})
+			witnesses = append(witnesses, &observer{LiveClient: resttest.Follow(as, "things", c.text), user: user, condition: c})
 		}
 	}
 	m.write(single)

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"crypto/sha256"
@@ -10,7 +10,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -19,53 +21,53 @@ import (
 
 // liveChat is an application in which only the members of a room can read its posts.
 type liveChat struct {
-	*modeledApp
+	*resttest.ModeledApp
 	rooms []string
 }
 
 func newLiveChat(t *testing.T) *liveChat {
 	t.Parallel()
 	r := startDirect(t, func(c *server.Config) { c.Functions.Organizations = []string{"*"} })
-	c := &liveChat{modeledApp: newModeledApp(r, "chat", "")}
+	c := &liveChat{ModeledApp: resttest.NewModeledApp(r, "chat", "")}
 	c.OK("PUT", "/rooms/_settings", `{"rules":{"read":"open = true"}}`)
 	c.OK("PUT", "/memberships/_settings", `{"unique":[["room","member"]],"rules":{"read":"listed = true"}}`)
-	c.awaitStatus("memberships", "ready")
+	c.AwaitStatus("memberships", "ready")
 	c.OK("PUT", "/posts/_settings", `{"references":{"room":{"collection":"rooms"}},
 		"rules":{"read":"room in (select room from memberships where member = ${user})"}}`)
-	c.awaitStatus("posts", "ready")
+	c.AwaitStatus("posts", "ready")
 	for i := range 3 {
-		c.rooms = append(c.rooms, uuidOf(c.Rest, "POST", "/rooms", `{"open":true,"n":%d}`, i))
+		c.rooms = append(c.rooms, resttest.UUIDOf(c.Rest, "POST", "/rooms", `{"open":true,"n":%d}`, i))
 	}
 	return c
 }
 
 // enter adds a user to a room, and returns the path of the membership.
 func (c *liveChat) enter(user string, room int) string {
-	return "/memberships/" + uuidOf(c.Rest, "POST", "/memberships", `{"room":%q,"member":%q}`, c.rooms[room], user)
+	return "/memberships/" + resttest.UUIDOf(c.Rest, "POST", "/memberships", `{"room":%q,"member":%q}`, c.rooms[room], user)
 }
 
 func (c *liveChat) post(room int) string {
-	return uuidOf(c.Rest, "POST", "/posts", `{"room":%q}`, c.rooms[room])
+	return resttest.UUIDOf(c.Rest, "POST", "/posts", `{"room":%q}`, c.rooms[room])
 }
 
 func (c *liveChat) deploy(code string) {
-	if err := compileEngine(); err != nil {
+	if err := resttest.CompileEngine(); err != nil {
 		c.Fatal(err)
 	}
-	c.manage("PUT", "/functions", fmt.Sprintf(`{"code":%q}`, prelude+js(code)), 200)
+	c.Manage("PUT", "/functions", fmt.Sprintf(`{"code":%q}`, resttest.Prelude+js(code)), 200)
 }
 
 func TestLiveRelationsMatchQueries(t *testing.T) {
 	c, random := newLiveChat(t), rand.New(rand.NewPCG(5, 6))
-	ana := c.signUp("ana")
-	listed := "room in (select room from memberships where member = '" + ana.id + "')"
+	ana := c.SignUp("ana")
+	listed := "room in (select room from memberships where member = '" + ana.ID + "')"
 	queries := []string{
 		"posts:", "posts:n > 1", "posts:room = '" + c.rooms[0] + "'", "posts:room.n > 0", "posts:not " + listed, "rooms:n > 0",
 		"posts:order by n limit 3", "posts:select count(*), sum(n)", "posts:" + listed + " limit 2", "posts:limit 4|room",
 		"rooms:limit 2|posts:room(select count(*))", "rooms:limit 3|posts:room(n > 0 limit 2).room",
 		"posts:location within 300000 of 1,1", "posts:location within 300000 of 2,1", "posts:location within 300000 of 0,0 limit 2",
 	}
-	clients := []*subscriber{{r: ana.Rest, strict: true}, {r: ana.Rest, strict: true}, {r: ana.Rest}, {r: c.Rest, strict: true}}
+	clients := []*resttest.Subscriber{{Client: ana.Rest, Strict: true}, {Client: ana.Rest, Strict: true}, {Client: ana.Rest}, {Client: c.Rest, Strict: true}}
 	var ids [8]entity.ID
 	for i := range ids {
 		ids[i] = entity.NewID()
@@ -78,11 +80,11 @@ func TestLiveRelationsMatchQueries(t *testing.T) {
 				on = append(on, queries[i])
 			}
 			for _, s := range clients {
-				s.connect(on...)
+				connectSubscriber(s, on...)
 			}
 		}
 		away := clients[random.IntN(len(clients))]
-		away.stop()
+		away.Stop()
 		for range 1 + random.IntN(3) {
 			room, n, flag := random.IntN(3), random.IntN(4), random.IntN(3) > 0
 			membership, post := fmt.Sprint("/memberships/", ids[room]), fmt.Sprint("/posts/", ids[3+random.IntN(5)])
@@ -92,7 +94,7 @@ func TestLiveRelationsMatchQueries(t *testing.T) {
 			case 1:
 				c.Request("DELETE", post, "")
 			case 2, 3:
-				c.OK("PUT", membership, fmt.Sprintf(`{"room":%q,"member":%q,"listed":%t}`, c.rooms[room], ana.id, flag))
+				c.OK("PUT", membership, fmt.Sprintf(`{"room":%q,"member":%q,"listed":%t}`, c.rooms[room], ana.ID, flag))
 			case 4, 5:
 				c.OK("PUT", "/rooms/"+c.rooms[room], fmt.Sprintf(`{"n":%d,"open":%t}`, n, flag))
 			default:
@@ -102,38 +104,38 @@ func TestLiveRelationsMatchQueries(t *testing.T) {
 		if step%20 == 19 {
 			c.OK("PUT", "/rooms/_settings", fmt.Sprintf(`{"rules":{"read":"open = %t"}}`, step%40 != 19))
 		}
-		away.connect(on...)
+		connectSubscriber(away, on...)
 		for _, s := range clients {
-			s.await()
+			awaitResults(s)
 		}
 	}
 }
 
 func TestOnlyRelevantInnerChangesReachAStream(t *testing.T) {
 	c := newLiveChat(t)
-	ana := c.signUp("ana")
-	membership, other := c.enter(ana.id, 0), entity.NewID().String()
+	ana := c.SignUp("ana")
+	membership, other := c.enter(ana.ID, 0), entity.NewID().String()
 	c.post(2) // The first entity changes the settings of its collection, which wakes all streams.
 	plain := "posts:room = '" + c.rooms[0] + "'"
 	hidden := "rooms:uuid in (select room from memberships where member = '" + other + "')"
-	s := &subscriber{r: ana.Rest, strict: true}
-	s.connect(plain, plain+" limit 5", hidden)
-	s.await()
+	s := &resttest.Subscriber{Client: ana.Rest, Strict: true}
+	connectSubscriber(s, plain, plain+" limit 5", hidden)
+	awaitResults(s)
 	before := c.Metric(t, "trellis_changes_wakeups_total")
 	c.enter(other, 0)
-	c.enter(ana.id, 1)
+	c.enter(ana.ID, 1)
 	c.post(1)
 	c.OK("PUT", membership, `{"muted":true}`)
 	c.post(0)
-	s.await()
+	awaitResults(s)
 	if got := c.Metric(t, "trellis_changes_wakeups_total") - before; got > 1 {
 		t.Errorf("the stream was woken %v times for one post", got)
 	}
 	c.OK("DELETE", membership, "")
-	s.await()
-	s.stop()
+	awaitResults(s)
+	s.Stop()
 	for on, want := range map[string]int{plain: 2, plain + " limit 5": 1, hidden: 1} {
-		if got := s.results[on].resets; got != want {
+		if got := s.Results[on].Resets; got != want {
 			t.Errorf("%s was reset %d times, want %d", on, got, want)
 		}
 	}
@@ -141,39 +143,39 @@ func TestOnlyRelevantInnerChangesReachAStream(t *testing.T) {
 
 func TestLiveSubqueryWithTooManyValuesForEqualities(t *testing.T) {
 	c := newLiveChat(t)
-	ana := c.signUp("ana")
+	ana := c.SignUp("ana")
 	memberships := make([]string, 210)
 	for i := range memberships {
-		memberships[i] = fmt.Sprintf(`{"room":"%s","member":%q}`, entity.NewID(), ana.id)
+		memberships[i] = fmt.Sprintf(`{"room":"%s","member":%q}`, entity.NewID(), ana.ID)
 	}
 	c.OK("POST", "/memberships", "["+strings.Join(memberships, ",")+"]")
-	s := &subscriber{r: ana.Rest, strict: true}
-	s.connect("posts:", "posts:limit 2", "posts:select count(*)")
+	s := &resttest.Subscriber{Client: ana.Rest, Strict: true}
+	connectSubscriber(s, "posts:", "posts:limit 2", "posts:select count(*)")
 	for room := range 2 {
-		membership := c.enter(ana.id, room)
-		s.await()
+		membership := c.enter(ana.ID, room)
+		awaitResults(s)
 		c.post(0)
 		c.post(1)
-		s.await()
+		awaitResults(s)
 		c.OK("DELETE", membership, "")
-		s.await()
+		awaitResults(s)
 	}
 }
 
 func TestRevocationPrecedesLaterEntities(t *testing.T) {
 	c := newLiveChat(t)
-	ana := c.signUp("ana")
-	membership := c.enter(ana.id, 0)
+	ana := c.SignUp("ana")
+	membership := c.enter(ana.ID, 0)
 	post := fmt.Sprintf(`{"room":%q}`, c.rooms[0])
 	c.OK("POST", "/posts", "["+strings.Repeat(post+",", 300)+post+"]")
-	var clients []*liveClient
+	var clients []*resttest.LiveClient
 	for _, path := range []string{"/posts/_changes?", "/posts/_changes?limit=2", "/_changes?on=posts&strict=true"} {
-		listing, complete := &liveClient{r: ana.Rest, path: path, rows: map[string]string{}}, &liveClient{r: ana.Rest, path: path, rows: map[string]string{}}
-		listing.poll(0)
-		complete.catchUp()
+		listing, complete := &resttest.LiveClient{Client: ana.Rest, Path: path, Rows: map[string]string{}}, &resttest.LiveClient{Client: ana.Rest, Path: path, Rows: map[string]string{}}
+		listing.Poll(0)
+		complete.CatchUp()
 		clients = append(clients, listing, complete)
 	}
-	s := follow(ana.Rest, "posts", "").stream()
+	s := streamOf(resttest.Follow(ana.Rest, "posts", ""))
 	defer s.body.Close()
 	s.readUntil(listResult(ana.Rest, "posts", ""))
 
@@ -186,7 +188,7 @@ func TestRevocationPrecedesLaterEntities(t *testing.T) {
 		}
 	}
 	for _, client := range clients {
-		check(client.path, ana.Request("GET", client.path+"&since="+url.QueryEscape(client.position), "").Body)
+		check(client.Path, ana.Request("GET", client.Path+"&since="+url.QueryEscape(client.Position), "").Body)
 	}
 	line, err := "", error(nil)
 	for err == nil && !strings.HasPrefix(line, "data:") {
@@ -197,7 +199,7 @@ func TestRevocationPrecedesLaterEntities(t *testing.T) {
 
 func TestLiveRelationsFollowPermissions(t *testing.T) {
 	c := newLiveChat(t)
-	ana, bo := c.signUp("ana"), c.signUp("bo")
+	ana, bo := c.SignUp("ana"), c.SignUp("bo")
 	c.OK("PUT", "/notes/_settings", `{"references":{"room":{"collection":"rooms"}},"rules":{"read":"true"}}`)
 	c.OK("POST", "/notes", `{"room":"`+c.rooms[0]+`"}`)
 	c.OK("DELETE", "/roles/default", "")
@@ -205,16 +207,16 @@ func TestLiveRelationsFollowPermissions(t *testing.T) {
 		c.OK("POST", "/users/"+user+"/permissions", `{"permission":"get:/notes/**"}`)
 	}
 	c.OK("POST", "/users/ana/permissions", `{"permission":"get:/rooms/**"}`)
-	clients := []*subscriber{{r: ana.Rest}, {r: bo.Rest}}
+	clients := []*resttest.Subscriber{{Client: ana.Rest}, {Client: bo.Rest}}
 	for _, s := range clients {
-		s.connect("notes:limit 1|room")
-		s.await()
+		connectSubscriber(s, "notes:limit 1|room")
+		awaitResults(s)
 	}
-	subquery := follow(ana.Rest, "notes", "room.n = 0").stream()
+	subquery := streamOf(resttest.Follow(ana.Rest, "notes", "room.n = 0"))
 	defer subquery.body.Close()
-	bo.Fails("GET", subquery.path, "", 401, "unauthorized")
+	bo.Fails("GET", subquery.Path, "", 401, "unauthorized")
 	c.OK("DELETE", "/users/ana/permissions?permission=get:/rooms/**", "")
-	clients[0].await()
+	awaitResults(clients[0])
 	for subquery.next() { // The server closes the stream.
 	}
 }
@@ -222,16 +224,16 @@ func TestLiveRelationsFollowPermissions(t *testing.T) {
 func TestLongPollWithExpansions(t *testing.T) {
 	c := newLiveChat(t)
 	c.post(0)
-	client := &liveClient{r: c.Rest, path: "/posts/_changes?limit=1&expand=room&strict=true"}
-	client.poll(0)
+	client := &resttest.LiveClient{Client: c.Rest, Path: "/posts/_changes?limit=1&expand=room&strict=true"}
+	client.Poll(0)
 	c.OK("PUT", "/rooms/"+c.rooms[1], `{"title":"other"}`)
-	if m := client.poll(1); m.Reset || len(m.Changes) > 0 {
+	if m := client.Poll(1); m.Reset || len(m.Changes) > 0 {
 		t.Errorf("got %+v after an unrelated change", m)
 	}
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	writer.Go(func() { c.Request("PUT", "/rooms/"+c.rooms[0], `{"title":"renamed"}`) })
-	if m := client.poll(60); !m.Reset || !strings.Contains(fmt.Sprint(m.Changes), "renamed") {
+	if m := client.Poll(60); !m.Reset || !strings.Contains(fmt.Sprint(m.Changes), "renamed") {
 		t.Errorf("got %+v after a change to the room", m)
 	}
 }
@@ -252,7 +254,7 @@ func TestIdleTokenDoesNotShareALiveFunction(t *testing.T) {
 		t.Fatal(err)
 	}
 	const path = "/_changes?on=_functions/staff"
-	s := (&liveClient{r: c.As(active), path: path}).stream()
+	s := streamOf((&resttest.LiveClient{Client: c.As(active), Path: path}))
 	defer func() { _ = s.body.Close() }()
 	s.next()
 	req, err := http.NewRequestWithContext(t.Context(), "GET", c.URL+c.App+path, nil)
@@ -272,22 +274,22 @@ func TestIdleTokenDoesNotShareALiveFunction(t *testing.T) {
 
 func TestLiveFunctions(t *testing.T) {
 	c := newLiveChat(t)
-	ana, bo := c.signUp("ana"), c.signUp("bo")
+	ana, bo := c.SignUp("ana"), c.SignUp("bo")
 	const code = `
 		export const count = query({allow: 'users'}, async (ctx, {room}) => [%d, ctx.user.username, await ctx.collection('posts').find~room = ${room}~.count()])
 		export const named = query({allow: 'users'}, async ctx => (await ctx.collection('flags').get('Motto'))?.text ?? null)
 		export const staff = query({allow: ['staff']}, () => 1), write = mutation({allow: 'users'}, () => 1)
 		export const broken = query({allow: 'users'}, () => { throw new Error('secret') })`
 	c.deploy(fmt.Sprintf(code, 1))
-	clients := []*subscriber{{r: ana.Rest, strict: true}, {r: bo.Rest, strict: true}}
+	clients := []*resttest.Subscriber{{Client: ana.Rest, Strict: true}, {Client: bo.Rest, Strict: true}}
 	await := func() {
 		t.Helper()
 		for _, s := range clients {
-			s.await()
+			awaitResults(s)
 		}
 	}
 	for _, s := range clients {
-		s.connect(`_functions/count:{"room":"`+c.rooms[0]+`"}`, "_functions/named", "rooms:")
+		connectSubscriber(s, `_functions/count:{"room":"`+c.rooms[0]+`"}`, "_functions/named", "rooms:")
 	}
 	await()
 	for _, flag := range []string{`{"name":"other"}`, `{"name":"motto","text":"a"}`} {
@@ -321,11 +323,28 @@ func TestLiveFunctions(t *testing.T) {
 		apply    func()
 	}{
 		{"staff", func() { c.OK("DELETE", "/roles/staff/users/ana", "") }},
-		{"named", func() { c.manage("DELETE", "/functions", "", 200) }},
+		{"named", func() { c.Manage("DELETE", "/functions", "", 200) }},
 	} {
-		s := (&liveClient{r: ana.Rest, path: "/_changes?on=_functions/" + revoke.function}).stream()
+		s := streamOf((&resttest.LiveClient{Client: ana.Rest, Path: "/_changes?on=_functions/" + revoke.function}))
 		for revoke.apply(); s.next(); { // The server closes the stream.
 		}
 		s.body.Close()
 	}
+}
+
+func TestStreamLosesPostsOfDeletedAuthor(t *testing.T) {
+	c := newLiveChat(t)
+	ana, bo := c.SignUp("ana"), c.SignUp("bo")
+	c.OK("PUT", "/notes/_settings", `{"stamp":{"author":"${user}"},
+		"rules":{"create":"true","read":"a = 1 and author not in (select uuid from users where banned = ${user})"}}`)
+	note := "/notes/" + apitest.UUIDOf(t, bo.OK("POST", "/notes", `{"a":1}`))
+	ana.OK("GET", note, "")
+	s := &resttest.Subscriber{Client: ana.Rest, Strict: true}
+	connectSubscriber(s, "notes:", "notes:limit 2")
+	awaitResults(s)
+	c.OK("DELETE", "/users/"+bo.ID, "")
+	if a := ana.Request("GET", note, ""); a.Status != 404 {
+		t.Errorf("got status %d, want 404", a.Status)
+	}
+	awaitResults(s)
 }

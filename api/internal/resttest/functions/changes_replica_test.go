@@ -1,6 +1,4 @@
-//go:build e2e
-
-package resttest_test
+package functions_test
 
 import (
 	"errors"
@@ -10,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -19,12 +18,12 @@ import (
 func TestReplicaMoves(t *testing.T) {
 	r := startSingleReplica(t)
 	r.OK("POST", "/notes", `[{"name":"a"},{"name":"b"}]`)
-	polling, s := follow(r, "notes", ""), follow(r, "notes", "").stream()
+	polling, s := resttest.Follow(r, "notes", ""), streamOf(resttest.Follow(r, "notes", ""))
 	defer func() { _ = s.body.Close() }()
-	polling.catchUp()
-	for !s.complete {
+	polling.CatchUp()
+	for !s.Complete {
 		if !s.next() { // Reconnect, because the stream can time out on a busy machine.
-			s = s.stream()
+			s = streamOf(s.LiveClient)
 		}
 	}
 	r.OK("DELETE", "/notes/a", "")
@@ -36,9 +35,9 @@ func TestReplicaMoves(t *testing.T) {
 	waittest.Until(t, "the replica has moved", func() bool { return r.Cluster.Servers[from].Node.CheckLocal(entity.FirstApp) != nil })
 	waittest.Until(t, "the stream ends", func() bool { return !s.next() })
 	waittest.Until(t, "a write is taken", func() bool { return r.Request("PUT", "/notes/c", `{"n":1}`).Status == 200 })
-	for _, c := range []*liveClient{polling, s.liveClient} {
-		if c.catchUp(); c.resets != 1 || len(c.rows) != 2 || !maps.Equal(c.rows, polling.rows) {
-			t.Errorf("%d resets, %v", c.resets, c.rows)
+	for _, c := range []*resttest.LiveClient{polling, s.LiveClient} {
+		if c.CatchUp(); c.Resets != 1 || len(c.Rows) != 2 || !maps.Equal(c.Rows, polling.Rows) {
+			t.Errorf("%d resets, %v", c.Resets, c.Rows)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"bufio"
@@ -15,71 +15,41 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-type resultChange struct {
-	On    int
-	Reset bool
-	Set   map[string]any
-	Index *int
-	Out   string
-	Rows  json.RawMessage
-}
-
-// liveResult is a client's copy of the result of one query.
-type liveResult struct {
-	entities []map[string]any
-	rows     string
-	resets   int
-}
-
-// format returns the result in a form that can be compared. Only a window has a defined order.
-func (r *liveResult) format(on string) string {
+// formatResult returns the result in a form that can be compared. Only a window has a defined
+// order.
+func formatResult(r *resttest.LiveResult, on string) string {
 	var lines []string
-	for _, e := range r.entities {
-		lines = append(lines, formatRow(e))
+	for _, e := range r.Entities {
+		lines = append(lines, resttest.FormatRow(e))
 	}
 	if !strings.Contains(on, "limit") {
 		slices.Sort(lines)
 	}
-	return r.rows + strings.Join(lines, "\n")
+	return r.Rows + strings.Join(lines, "\n")
 }
 
-// subscriber follows several queries on one stream, and can reconnect with other queries. A
-// query can end with "|" and its expansions.
-type subscriber struct {
-	r      *apitest.Rest
-	strict bool
-	// onMoment, if not nil, is called with the lock held whenever the results are consistent.
-	onMoment func(results map[string]*liveResult)
-	stop     func()
-
-	mu       sync.Mutex
-	results  map[string]*liveResult
-	position string
-	complete bool
-	connects int
-}
-
-func (s *subscriber) connect(on ...string) {
-	s.r.Helper()
-	if s.stop != nil {
-		s.stop()
+func connectSubscriber(s *resttest.Subscriber, on ...string) {
+	s.Client.Helper()
+	if s.Stop != nil {
+		s.Stop()
 	}
-	kept := map[string]*liveResult{}
+	kept := map[string]*resttest.LiveResult{}
 	for _, text := range on {
-		if kept[text] = s.results[text]; kept[text] == nil {
-			kept[text] = &liveResult{}
+		if kept[text] = s.Results[text]; kept[text] == nil {
+			kept[text] = &resttest.LiveResult{}
 		}
 	}
-	s.results, s.complete, s.connects = kept, false, s.connects+1
-	base := s.r.URL
-	if s.r.Cluster != nil {
-		base = s.r.Cluster.Servers[s.connects%3].URL
+	s.Results, s.Complete, s.Connects = kept, false, s.Connects+1
+	base := s.Client.URL
+	if s.Client.Cluster != nil {
+		base = s.Client.Cluster.Servers[s.Connects%3].URL
 	}
-	query := url.Values{"strict": {fmt.Sprint(s.strict)}, "since": {s.position}, "access_token": {s.r.Token}}
+	query := url.Values{"strict": {fmt.Sprint(s.Strict)}, "since": {s.Position}, "access_token": {s.Client.Token}}
 	for i, text := range on {
 		text, expand, expands := strings.Cut(text, "|")
 		if query.Add("on", text); expands {
@@ -87,85 +57,30 @@ func (s *subscriber) connect(on ...string) {
 		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	req, _ := http.NewRequestWithContext(ctx, "GET", base+s.r.App+"/_changes?"+query.Encode(), nil)
+	req, _ := http.NewRequestWithContext(ctx, "GET", base+s.Client.App+"/_changes?"+query.Encode(), nil)
 	req.Header.Set("Accept", "text/event-stream")
 	res, err := http.DefaultTransport.RoundTrip(req)
 	if err != nil {
-		s.r.Fatal(err)
+		s.Client.Fatal(err)
 	}
-	if res.StatusCode != 200 || (res.Header.Get("X-Trellis-Strict") == "true") != s.strict {
+	if res.StatusCode != 200 || (res.Header.Get("X-Trellis-Strict") == "true") != s.Strict {
 		body, _ := io.ReadAll(res.Body)
-		s.r.Fatalf("%v: %d %v %s", on, res.StatusCode, res.Header, body)
+		s.Client.Fatalf("%v: %d %v %s", on, res.StatusCode, res.Header, body)
 	}
 	var reading sync.WaitGroup
-	reading.Go(func() { s.read(bufio.NewReader(res.Body), on) })
-	s.stop = func() { cancel(); reading.Wait(); _ = res.Body.Close() }
-	apitest.Cleanup(s.r, s.stop)
+	reading.Go(func() { s.Read(bufio.NewReader(res.Body), on) })
+	s.Stop = func() { cancel(); reading.Wait(); _ = res.Body.Close() }
+	apitest.Cleanup(s.Client, s.Stop)
 }
 
-func (s *subscriber) read(in *bufio.Reader, on []string) {
-	for event := map[string]string{}; ; {
-		line, err := in.ReadString('\n')
-		if err != nil {
-			return
-		}
-		if name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ": "); name != "" {
-			event[name] = value
-			continue
-		}
-		s.mu.Lock()
-		if event["id"] != "" {
-			s.position = event["id"]
-		}
-		if event["data"] != "" {
-			s.apply(event["data"], on)
-		}
-		s.mu.Unlock()
-		clear(event)
-	}
-}
-
-func (s *subscriber) apply(data string, on []string) {
-	var m struct {
-		Reset, More bool
-		Changes     []resultChange
-	}
-	if err := json.Unmarshal([]byte(data), &m); err != nil {
-		s.r.Errorf("%v: %s", err, data)
-	}
-	for i := 0; m.Reset && i < len(on); i++ {
-		m.Changes = slices.Insert(m.Changes, 0, resultChange{On: i, Reset: true})
-	}
-	for _, c := range m.Changes {
-		r := s.results[on[c.On]]
-		if c.Reset {
-			*r = liveResult{resets: r.resets + 1}
-		} else if c.Rows != nil && r.rows == string(c.Rows) {
-			s.r.Errorf("unchanged rows were sent again: %s", data)
-		}
-		r.rows = string(c.Rows)
-		r.entities = slices.DeleteFunc(r.entities, func(e map[string]any) bool { return e["uuid"] == c.Out || e["uuid"] == c.Set["uuid"] })
-	}
-	for _, c := range m.Changes {
-		if r := s.results[on[c.On]]; c.Index != nil {
-			r.entities = slices.Insert(r.entities, *c.Index, c.Set)
-		} else if c.Set != nil {
-			r.entities = append(r.entities, c.Set)
-		}
-	}
-	if s.complete = !m.More; s.complete && s.onMoment != nil {
-		s.onMoment(s.results)
-	}
-}
-
-// await waits until every result equals that of an ordinary request.
-func (s *subscriber) await() {
-	s.r.Helper()
+// awaitResults waits until every result equals that of an ordinary request.
+func awaitResults(s *resttest.Subscriber) {
+	s.Client.Helper()
 	want := map[string]string{}
-	for on := range s.results {
+	for on := range s.Results {
 		collection, ql, _ := strings.Cut(on, ":")
 		if strings.HasPrefix(collection, "_functions/") {
-			want[on] = "[" + rawData(s.r.T, s.r.OK("POST", "/"+collection, ql)) + "]"
+			want[on] = "[" + resttest.RawData(s.Client.T, s.Client.OK("POST", "/"+collection, ql)) + "]"
 			continue
 		}
 		ql, expand, expands := strings.Cut(ql, "|")
@@ -175,29 +90,29 @@ func (s *subscriber) await() {
 		if !strings.Contains(ql, "limit") {
 			ql += " limit 1000"
 		}
-		resp := s.r.OK("GET", "/"+collection+"?ql="+url.QueryEscape(ql)+expand, "")
+		resp := s.Client.OK("GET", "/"+collection+"?ql="+url.QueryEscape(ql)+expand, "")
 		var body struct {
 			Entities []map[string]any
 			Rows     json.RawMessage
 		}
 		if err := json.Unmarshal([]byte(resp.Body), &body); err != nil {
-			s.r.Fatal(err)
+			s.Client.Fatal(err)
 		}
-		want[on] = (&liveResult{entities: body.Entities, rows: string(body.Rows)}).format(on)
+		want[on] = formatResult((&resttest.LiveResult{Entities: body.Entities, Rows: string(body.Rows)}), on)
 	}
 	var difference string
 	defer func() {
 		if difference != "" {
-			s.r.Log(difference)
+			s.Client.Log(difference)
 		}
 	}()
-	waittest.Until(s.r, "the live results are up to date", func() bool {
-		s.mu.Lock()
-		defer s.mu.Unlock()
+	waittest.Until(s.Client, "the live results are up to date", func() bool {
+		s.Mu.Lock()
+		defer s.Mu.Unlock()
 		difference = ""
-		for on, r := range s.results {
-			if got := r.format(on); got != want[on] || !s.complete {
-				difference = fmt.Sprintf("%s (complete: %t):\ngot\n%s\nwant\n%s", on, s.complete, got, want[on])
+		for on, r := range s.Results {
+			if got := formatResult(r, on); got != want[on] || !s.Complete {
+				difference = fmt.Sprintf("%s (complete: %t):\ngot\n%s\nwant\n%s", on, s.Complete, got, want[on])
 			}
 		}
 		return difference == ""
@@ -222,14 +137,14 @@ func TestWindowsAndAggregatesMatchQueries(t *testing.T) {
 			}
 			return on
 		}
-		clients := []*subscriber{{r: r, strict: true}, {r: r, strict: true}, {r: r}, {r: r}, {r: admin, strict: true}}
+		clients := []*resttest.Subscriber{{Client: r, Strict: true}, {Client: r, Strict: true}, {Client: r}, {Client: r}, {Client: admin, Strict: true}}
 		for step := range testscale.Pick(30, 400) {
 			if on := choose(); step%10 == 0 {
 				for _, c := range clients {
-					c.connect(on...)
+					connectSubscriber(c, on...)
 				}
 			} else if step%3 == 0 {
-				clients[random.IntN(len(clients))].connect(on...)
+				connectSubscriber(clients[random.IntN(len(clients))], on...)
 			}
 			for range 1 + random.IntN(4) {
 				path := fmt.Sprintf("/%s/t%d", pick("tasks", "tasks", "tasks", "laters"), random.IntN(10))
@@ -244,7 +159,7 @@ func TestWindowsAndAggregatesMatchQueries(t *testing.T) {
 				admin.OK("PUT", "/tasks/_settings", `{"rules":{"read":"`+pick("secret = false", "secret = true")+`"}}`)
 			}
 			for _, c := range clients {
-				c.await()
+				awaitResults(c)
 			}
 		}
 	})
@@ -263,16 +178,16 @@ func TestLiveResultsFollowBackgroundTasks(t *testing.T) {
 		}
 		return resp.Body
 	}
-	clients := []*subscriber{{r: r, strict: true}, {r: r}, {r: admin, strict: true}, {r: admin}}
+	clients := []*resttest.Subscriber{{Client: r, Strict: true}, {Client: r}, {Client: admin, Strict: true}, {Client: admin}}
 	for _, c := range clients {
-		c.connect("tasks:state = 'open' order by n desc limit 2", "tasks:search('al', title) limit 2", "tasks:list is null",
+		connectSubscriber(c, "tasks:state = 'open' order by n desc limit 2", "tasks:search('al', title) limit 2", "tasks:list is null",
 			"tasks:select list, count(*), sum(n) group by list", "tasks:select count(*) where search('beta', title)")
 	}
 	check := func() {
 		t.Helper()
 		waittest.Until(t, "the tasks have finished", func() bool { return !strings.Contains(send("GET", management+"/tasks"), `"kind"`) })
 		for _, c := range clients {
-			c.await()
+			awaitResults(c)
 		}
 	}
 	for _, onDelete := range []string{"cascade", "clear"} {
@@ -304,20 +219,20 @@ func TestLiveResultsShowOneMoment(t *testing.T) {
 	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		const sum, window, list = "accounts:select sum(balance)", "accounts:order by balance limit 4", "accounts:"
 		r.OK("POST", "/accounts", `[{"name":"a0","balance":100},{"name":"a1","balance":0},{"name":"a2","balance":0},{"name":"a3","balance":0}]`)
-		check := func(results map[string]*liveResult) {
-			if results[sum].rows != `[{"sum":100}]` || results[window].format("") != results[list].format("") {
-				t.Errorf("results disagree:\n%s\n%s\n%s", results[sum].rows, results[window].format(""), results[list].format(""))
+		check := func(results map[string]*resttest.LiveResult) {
+			if results[sum].Rows != `[{"sum":100}]` || formatResult(results[window], "") != formatResult(results[list], "") {
+				t.Errorf("results disagree:\n%s\n%s\n%s", results[sum].Rows, formatResult(results[window], ""), formatResult(results[list], ""))
 			}
 		}
-		clients := []*subscriber{{r: r, strict: true, onMoment: check}, {r: r, strict: true, onMoment: check}, {r: r, onMoment: check}}
+		clients := []*resttest.Subscriber{{Client: r, Strict: true, OnMoment: check}, {Client: r, Strict: true, OnMoment: check}, {Client: r, OnMoment: check}}
 		for i := range testscale.Pick(150, 1500) {
 			if i%50 < len(clients) {
-				clients[i%50].connect(sum, window, list)
+				connectSubscriber(clients[i%50], sum, window, list)
 			}
 			r.OK("POST", "/_batch", fmt.Sprintf(`{"operations":[{"method":"PUT","path":"/accounts/a%d","add":{"balance":-7}},{"method":"PUT","path":"/accounts/a%d","add":{"balance":7}}]}`, i%4, i*i%3))
 		}
 		for _, c := range clients {
-			c.await()
+			awaitResults(c)
 		}
 	})
 }
@@ -326,16 +241,16 @@ func TestAddingAQueryResendsNoOtherList(t *testing.T) {
 	r := apitest.NewRest(t)
 	r.OK("POST", "/notes", "["+strings.Repeat(`{"a":1},`, 600)+`{"a":2}]`)
 	r.OK("POST", "/others", `{"a":1}`)
-	s := &subscriber{r: r, strict: true}
-	s.connect("notes:a = 1", "notes:a = 2")
-	s.await()
-	s.stop()
+	s := &resttest.Subscriber{Client: r, Strict: true}
+	connectSubscriber(s, "notes:a = 1", "notes:a = 2")
+	awaitResults(s)
+	s.Stop()
 	r.OK("POST", "/notes", `{"a":1}`)
-	s.connect("others:", "notes:a = 1", "notes:a = 2 order by a")
-	s.await()
-	for on, result := range s.results {
-		if result.resets != 1 {
-			t.Errorf("%s was sent %d times", on, result.resets)
+	connectSubscriber(s, "others:", "notes:a = 1", "notes:a = 2 order by a")
+	awaitResults(s)
+	for on, result := range s.Results {
+		if result.Resets != 1 {
+			t.Errorf("%s was sent %d times", on, result.Resets)
 		}
 	}
 }
@@ -343,17 +258,17 @@ func TestAddingAQueryResendsNoOtherList(t *testing.T) {
 func TestPollingAWindowReturnsTheWholeResult(t *testing.T) {
 	r := apitest.NewRest(t)
 	r.OK("POST", "/chats", `[{"name":"a","room":1},{"name":"b","room":1},{"name":"c","room":1}]`)
-	c := &liveClient{r: r, path: "/chats/_changes?limit=2&ql=" + url.QueryEscape("room = 1 order by created desc")}
-	if m := c.poll(0); !m.Reset || m.More || len(m.Changes) != 2 || m.Changes[0].Set["name"] != "c" {
+	c := &resttest.LiveClient{Client: r, Path: "/chats/_changes?limit=2&ql=" + url.QueryEscape("room = 1 order by created desc")}
+	if m := c.Poll(0); !m.Reset || m.More || len(m.Changes) != 2 || m.Changes[0].Set["name"] != "c" {
 		t.Fatalf("first message is %+v", m)
 	}
 	r.OK("POST", "/chats", `{"name":"other","room":2}`)
-	if m := c.poll(0); m.Reset || len(m.Changes) != 0 {
+	if m := c.Poll(0); m.Reset || len(m.Changes) != 0 {
 		t.Errorf("message after an unrelated change is %+v", m)
 	}
 	var writing sync.WaitGroup
 	writing.Go(func() { r.Request("DELETE", "/chats/c", "") })
-	if m := c.poll(30); !m.Reset || len(m.Changes) != 2 || m.Changes[1].Set["name"] != "a" {
+	if m := c.Poll(30); !m.Reset || len(m.Changes) != 2 || m.Changes[1].Set["name"] != "a" {
 		t.Errorf("message after a deletion is %+v", m)
 	}
 	writing.Wait()

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"errors"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -56,8 +57,8 @@ func TestRejectedRequests(t *testing.T) {
 // its query.
 func TestSeveralQueries(t *testing.T) {
 	r := apitest.NewRest(t)
-	c := &liveClient{r: r, path: "/_changes?on=" + url.QueryEscape("todos:done = false") + "&on=chat&on=todos"}
-	s := c.stream()
+	c := &resttest.LiveClient{Client: r, Path: "/_changes?on=" + url.QueryEscape("todos:done = false") + "&on=chat&on=todos"}
+	s := streamOf(c)
 	defer func() { _ = s.body.Close() }()
 	r.OK("POST", "/todos", `[{"name":"milk","done":false},{"name":"bread","done":true}]`)
 	r.OK("POST", "/chat", `{"name":"hello"}`)
@@ -87,8 +88,8 @@ func TestResets(t *testing.T) {
 	}
 	r := open()
 	r.OK("POST", "/notes", `[{"name":"a","open":true},{"name":"b"}]`)
-	c := follow(r, "notes", "")
-	c.catchUp()
+	c := resttest.Follow(r, "notes", "")
+	c.CatchUp()
 	if err := r.Server.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -98,23 +99,23 @@ func TestResets(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	c.r = r
+	c.Client = r
 	r.OK("POST", "/notes", `{"name":"c","open":true}`)
-	if c.catchUp(); c.resets != 1 || len(c.rows) != 3 {
-		t.Errorf("after a restart: %d resets, %v", c.resets, c.rows)
+	if c.CatchUp(); c.Resets != 1 || len(c.Rows) != 3 {
+		t.Errorf("after a restart: %d resets, %v", c.Resets, c.Rows)
 	}
-	other := follow(r, "notes", "open = true")
-	other.position = c.position
-	if other.catchUp(); other.resets != 1 || len(other.rows) != 2 {
-		t.Errorf("position of another query: %d resets, %v", other.resets, other.rows)
+	other := resttest.Follow(r, "notes", "open = true")
+	other.Position = c.Position
+	if other.CatchUp(); other.Resets != 1 || len(other.Rows) != 2 {
+		t.Errorf("position of another query: %d resets, %v", other.Resets, other.Rows)
 	}
 	for i, rubbish := range []string{"x", "now.", strings.Repeat("A", 2000), "."} {
-		c.position = rubbish
-		if c.catchUp(); c.resets != 2+i || len(c.rows) != 3 {
-			t.Errorf("%.20s: %d resets, %v", rubbish, c.resets, c.rows)
+		c.Position = rubbish
+		if c.CatchUp(); c.Resets != 2+i || len(c.Rows) != 3 {
+			t.Errorf("%.20s: %d resets, %v", rubbish, c.Resets, c.Rows)
 		}
 	}
-	s := c.stream()
+	s := streamOf(c)
 	defer func() { _ = s.body.Close() }()
 	admin := r.As(r.Admin)
 	admin.OK("PUT", "/notes/_settings", `{"rules":{"read":"open = true"}}`)
@@ -132,8 +133,8 @@ func TestResets(t *testing.T) {
 func TestOldPositions(t *testing.T) {
 	r := apitest.NewRest(t)
 	r.OK("POST", "/notes", `[{"name":"a"},{"name":"b"}]`)
-	c := follow(r, "notes", "")
-	c.catchUp()
+	c := resttest.Follow(r, "notes", "")
+	c.CatchUp()
 	r.OK("DELETE", "/notes/a", "")
 	v, err := r.Node.View(t.Context(), entity.FirstApp)
 	if err != nil {
@@ -148,8 +149,8 @@ func TestOldPositions(t *testing.T) {
 	if _, err := cluster.Do(t.Context(), r.Node, command.Unrestricted(), entity.FirstApp, cut); err != nil {
 		t.Fatal(err)
 	}
-	if c.catchUp(); c.resets != 2 || len(c.rows) != 1 {
-		t.Errorf("%d resets, %v", c.resets, c.rows)
+	if c.CatchUp(); c.Resets != 2 || len(c.Rows) != 1 {
+		t.Errorf("%d resets, %v", c.Resets, c.Rows)
 	}
 }
 
@@ -167,19 +168,19 @@ func TestRevokedAccessStopsDelivery(t *testing.T) {
 	admin.OK("POST", "/notes", `{"name":"first","team":"`+team+`"}`)
 	admin.OK("PUT", "/notes/_settings", `{"rules":{"read":"team = ${groups}"}}`)
 	ana := admin.As(admin.Login(admin.App, "ana", "ana-secret"))
-	s := follow(ana, "notes", "").stream()
+	s := streamOf(resttest.Follow(ana, "notes", ""))
 	defer func() { _ = s.body.Close() }()
 	s.readUntil(listResult(ana, "notes", ""))
-	if len(s.rows) != 1 {
-		t.Fatalf("%v", s.rows)
+	if len(s.Rows) != 1 {
+		t.Fatalf("%v", s.Rows)
 	}
 	admin.OK("POST", "/notes", `{"name":"hidden","team":"other"}`)
 	admin.OK("PUT", "/notes/hidden", `{"n":1}`)
 	admin.OK("DELETE", "/notes/hidden", "")
 	admin.OK("POST", "/notes", `{"name":"second","team":"`+team+`"}`)
-	before := s.messageCount
-	if s.readUntil(listResult(ana, "notes", "")); s.messageCount > before+1 {
-		t.Errorf("got %d messages for one visible change, want at most 1", s.messageCount-before)
+	before := s.MessageCount
+	if s.readUntil(listResult(ana, "notes", "")); s.MessageCount > before+1 {
+		t.Errorf("got %d messages for one visible change, want at most 1", s.MessageCount-before)
 	}
 	admin.OK("DELETE", "/groups/team/users/ana", "")
 	admin.OK("POST", "/notes", `{"name":"third","team":"`+team+`"}`)
@@ -191,8 +192,8 @@ func TestRevokedAccessStopsDelivery(t *testing.T) {
 	}
 	admin.OK("POST", "/notes", `{"name":"fourth","team":"`+team+`"}`)
 	for s.next() {
-		if len(s.rows) > 3 {
-			t.Fatalf("received rows after the token was revoked: %v", s.rows)
+		if len(s.Rows) > 3 {
+			t.Fatalf("received rows after the token was revoked: %v", s.Rows)
 		}
 	}
 }
@@ -210,7 +211,7 @@ func TestFormerMemberDoesNotShareAnAdministratorsStream(t *testing.T) {
 	admin.OK("PUT", "/notes/_settings", `{"rules":{"read":"${groups} = 'moderators'"}}`)
 	var member *stream
 	for _, r := range []*apitest.Rest{admin, admin.As(admin.Login(admin.App, "ana", "ana-secret"))} {
-		s := follow(r, "notes", "").stream()
+		s := streamOf(resttest.Follow(r, "notes", ""))
 		defer func() { _ = s.body.Close() }()
 		for range 3 { // A stream joins a subscriber group once it has caught up.
 			admin.OK("POST", "/notes", `{"n":1}`)
@@ -219,11 +220,11 @@ func TestFormerMemberDoesNotShareAnAdministratorsStream(t *testing.T) {
 		member = s
 	}
 	admin.OK("DELETE", "/groups/moderators/users/ana", "")
-	before := len(member.rows)
+	before := len(member.Rows)
 	admin.OK("POST", "/notes", `{"name":"secret"}`)
-	for len(member.rows) > 0 {
-		if !member.next() || len(member.rows) > before {
-			t.Fatalf("the former member has the result %v, want an empty one", member.rows)
+	for len(member.Rows) > 0 {
+		if !member.next() || len(member.Rows) > before {
+			t.Fatalf("the former member has the result %v, want an empty one", member.Rows)
 		}
 	}
 }
@@ -237,18 +238,18 @@ func TestStreamsAreBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := &apitest.Rest{T: t, Server: s}
-	a, b := follow(r, "a", "").stream(), follow(r, "a", "").stream()
+	a, b := streamOf(resttest.Follow(r, "a", "")), streamOf(resttest.Follow(r, "a", ""))
 	defer func() { _, _ = a.body.Close(), b.body.Close() }()
 	if !a.next() || !b.next() {
 		t.Fatal("streams did not start")
 	}
 	// A third stream from the same IP address exceeds the per-address limit and must be rejected.
-	c := follow(r, "a", "").stream()
+	c := streamOf(resttest.Follow(r, "a", ""))
 	text, err := io.ReadAll(c.body)
 	if err != nil || string(text) != "retry: 5000\n: overloaded\n\n" {
 		t.Errorf("stream over the limit: got %q, %v; want an overload notice", text, err)
 	}
-	if a := r.Request("GET", "/a/_changes?wait=9&since="+url.QueryEscape(b.position), ""); a.Status != http.StatusServiceUnavailable {
+	if a := r.Request("GET", "/a/_changes?wait=9&since="+url.QueryEscape(b.Position), ""); a.Status != http.StatusServiceUnavailable {
 		t.Errorf("long poll over the limit: got %d %s, want 503", a.Status, a.Body)
 	}
 	if err := s.Close(); err != nil {
@@ -263,7 +264,7 @@ func TestStreamsAreBounded(t *testing.T) {
 // dominate their memory use.
 func TestIdleStreamsHaveNoGoroutines(t *testing.T) {
 	r := startConfigured(t, func(*server.Config) {})
-	s := follow(r, "notes", "").stream()
+	s := streamOf(resttest.Follow(r, "notes", ""))
 	defer func() { _ = s.body.Close() }()
 	stacks := make([]byte, 4<<20)
 	for range 2 {
@@ -280,8 +281,8 @@ func TestIdleStreamsHaveNoGoroutines(t *testing.T) {
 func TestRevokingAdministratorTokenClosesStream(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
-		r := startWith(t, apitest.Options{Simulated: true})
-		s := follow(r.As(r.Admin), "notes", "").stream()
+		r := resttest.StartWith(t, apitest.Options{Simulated: true})
+		s := streamOf(resttest.Follow(r.As(r.Admin), "notes", ""))
 		defer func() { _ = s.body.Close() }()
 		s.readUntil(map[string]string{})
 		if a, err := r.Do("POST", "/management/users/dana/revoketokens", r.Admin, ""); err != nil || a.Status != 200 {
@@ -304,7 +305,7 @@ func TestLargeBurstOfChanges(t *testing.T) {
 	var streams []*stream
 	queries := []string{"n < 700", "n >= 700", "n = 5", "tag = 'none'"}
 	for i := range 100 { // Open more streams than fit in one delivery batch.
-		s := follow(r, "things", queries[i%len(queries)]).stream()
+		s := streamOf(resttest.Follow(r, "things", queries[i%len(queries)]))
 		defer func() { _ = s.body.Close() }()
 		s.readUntil(map[string]string{})
 		streams = append(streams, s)

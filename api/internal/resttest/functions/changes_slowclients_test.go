@@ -1,6 +1,4 @@
-//go:build e2e
-
-package resttest_test
+package functions_test
 
 import (
 	"fmt"
@@ -14,6 +12,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -49,7 +48,7 @@ func TestUnreadMessagesAreBounded(t *testing.T) {
 			}
 
 			other.OK("PUT", "/things/b", `{"text":"`+strings.Repeat("y", 1<<20)+`"}`)
-			s := follow(other, "things", "").stream()
+			s := streamOf(resttest.Follow(other, "things", ""))
 			s.readUntil(listResult(other, "things", ""))
 			_ = s.body.Close()
 
@@ -82,7 +81,7 @@ func TestExpensiveLiveQueriesDoNotBlockOthers(t *testing.T) {
 	r := startDirect(t, func(c *server.Config) { c.API.RequestTimeout = 10 * time.Minute })
 	other := otherTenant(r)
 	r.OK("PUT", "/things/a", `{}`)
-	cheap := follow(r, "things", "n = 1").stream()
+	cheap := streamOf(resttest.Follow(r, "things", "n = 1"))
 	defer func() { _ = cheap.body.Close() }()
 	cheap.readUntil(map[string]string{})
 	for i := range clients {
@@ -95,7 +94,7 @@ func TestExpensiveLiveQueriesDoNotBlockOthers(t *testing.T) {
 	waittest.Until(t, "the streams evaluate their own conditions", func() bool { return metric(r, "changes_behind") >= clients })
 
 	other.OK("PUT", "/things/c", `{}`)
-	s := follow(other, "things", "").stream()
+	s := streamOf(resttest.Follow(other, "things", ""))
 	defer func() { _ = s.body.Close() }()
 	s.readUntil(listResult(other, "things", ""))
 	other.OK("PUT", "/things/d", `{}`)
@@ -111,7 +110,7 @@ func TestExpensiveLiveQueriesDoNotBlockOthers(t *testing.T) {
 // hold.
 func TestSlowClient(t *testing.T) {
 	r := apitest.NewRest(t)
-	slow, quick := follow(r, "things", "").stream(), follow(r, "things", "").stream()
+	slow, quick := streamOf(resttest.Follow(r, "things", "")), streamOf(resttest.Follow(r, "things", ""))
 	defer func() { _, _ = slow.body.Close(), quick.body.Close() }()
 	text := strings.Repeat("x", 500_000)
 	for n := range 24 {
@@ -123,14 +122,14 @@ func TestSlowClient(t *testing.T) {
 	r.OK("DELETE", "/things/a0", "")
 	want := listResult(r, "things", "")
 	quick.readUntil(want)
-	for !slow.complete || !maps.Equal(slow.rows, want) {
+	for !slow.Complete || !maps.Equal(slow.Rows, want) {
 		if !slow.next() { // On a slow machine, the server may have timed out and closed the stream.
 			_ = slow.body.Close()
-			slow = slow.stream()
+			slow = streamOf(slow.LiveClient)
 		}
 	}
-	if slow.messageCount >= quick.messageCount {
-		t.Errorf("slow client received %d messages, fast client received %d", slow.messageCount, quick.messageCount)
+	if slow.MessageCount >= quick.MessageCount {
+		t.Errorf("slow client received %d messages, fast client received %d", slow.MessageCount, quick.MessageCount)
 	}
 }
 
@@ -164,11 +163,11 @@ func TestLargeEntityInManyQueries(t *testing.T) {
 	const queries = 20
 	r := apitest.NewRest(t)
 	r.OK("PUT", "/things/a", `{}`)
-	c := &liveClient{r: r, path: "/_changes?" + strings.Repeat("on=things:n=1&", queries)}
-	c.catchUp()
+	c := &resttest.LiveClient{Client: r, Path: "/_changes?" + strings.Repeat("on=things:n=1&", queries)}
+	c.CatchUp()
 	r.OK("PUT", "/things/a", `{"n":1,"text":"`+strings.Repeat("x", 900_000)+`"}`)
-	for len(c.rows) < queries {
-		if m := c.poll(0); len(m.Changes) > 2 {
+	for len(c.Rows) < queries {
+		if m := c.Poll(0); len(m.Changes) > 2 {
 			t.Fatalf("a message has %d large entities", len(m.Changes))
 		}
 	}

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"bufio"
@@ -13,25 +13,21 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
 
 // startConfigured starts a server with a modified configuration for the duration of the test.
 func startConfigured(t *testing.T, edit func(*server.Config)) *apitest.Rest {
 	t.Helper()
-	return startWith(t, apitest.Options{Config: edit})
+	return resttest.StartWith(t, apitest.Options{Config: edit})
 }
 
 // startDirect is like [startConfigured], but the client connects directly to the node, so that the
 // test can inspect that node's resource use.
 func startDirect(t *testing.T, edit func(*server.Config)) *apitest.Rest {
 	t.Helper()
-	return startWith(t, apitest.Options{Direct: true, Config: edit})
-}
-
-func startWith(t *testing.T, opts apitest.Options) *apitest.Rest {
-	t.Helper()
-	return &apitest.Rest{T: t, Server: apitest.StartWith(t, opts)}
+	return resttest.StartWith(t, apitest.Options{Direct: true, Config: edit})
 }
 
 // startSingleReplica starts three nodes, only one of which has a replica of the application. The
@@ -46,115 +42,44 @@ func startSingleReplica(t *testing.T) *apitest.Rest {
 	return &apitest.Rest{T: t, Server: s}
 }
 
-// formatRow formats an entity as a string for comparing results.
-func formatRow(e map[string]any) string {
-	return fmt.Sprint(e["name"], apitest.Metadata(e), apitest.Props(e))
-}
-
-// message is a live query message as decoded by a client.
-type message struct {
-	Reset   bool `json:"reset"`
-	Changes []struct {
-		On  int            `json:"on"`
-		Set map[string]any `json:"set"`
-		Out string         `json:"out"`
-	} `json:"changes"`
-	More     bool   `json:"more"`
-	Position string `json:"position"`
-}
-
-// liveClient is a minimal live query client that maintains query results from the messages that it
-// receives.
-type liveClient struct {
-	r            *apitest.Rest
-	path         string // request path, including the query string
-	rows         map[string]string
-	position     string
-	resets       int
-	messageCount int  // number of messages received
-	complete     bool // true if the last message had "more": false
-}
-
-func (c *liveClient) apply(m *message) {
-	if m.Reset {
-		c.rows = map[string]string{}
-		c.resets++
-	}
-	for _, change := range m.Changes {
-		if change.Set == nil {
-			delete(c.rows, fmt.Sprint(change.On, change.Out))
-			continue
-		}
-		c.rows[fmt.Sprint(change.On, change.Set["uuid"])] = formatRow(change.Set)
-	}
-	c.complete = !m.More
-	c.messageCount++
-}
-
-// poll sends one request, which waits up to the given number of seconds for a change.
-func (c *liveClient) poll(wait int) *message {
-	c.r.Helper()
-	path := c.path + "&wait=" + fmt.Sprint(wait) + "&since=" + url.QueryEscape(c.position)
-	a := c.r.Request("GET", path, "")
-	// Retry while the server is temporarily unavailable.
-	for end := time.Now().Add(time.Minute); a.Status == http.StatusServiceUnavailable && time.Now().Before(end); {
-		a = c.r.Request("GET", path, "")
-	}
-	var m message
-	if err := json.Unmarshal([]byte(a.Body), &m); err != nil || a.Status != 200 || m.Position == "" {
-		c.r.Fatalf("%s: %d %s", c.path, a.Status, a.Body)
-	}
-	c.apply(&m)
-	c.position = m.Position
-	return &m
-}
-
-// catchUp polls until the client's result is a consistent snapshot.
-func (c *liveClient) catchUp() {
-	c.r.Helper()
-	for c.poll(0); !c.complete; {
-		c.poll(0)
-	}
-}
-
 // stream is an open stream of server-sent events.
 type stream struct {
-	*liveClient
+	*resttest.LiveClient
 	body io.ReadCloser
 	in   *bufio.Reader
 }
 
-func (c *liveClient) stream() *stream {
-	c.r.Helper()
-	at := c.r.URL
-	if c.r.Cluster != nil { // Connect to any node of the cluster.
-		at = c.r.Cluster.Servers[c.messageCount%len(c.r.Cluster.Servers)].URL
+func streamOf(c *resttest.LiveClient) *stream {
+	c.Client.Helper()
+	at := c.Client.URL
+	if c.Client.Cluster != nil { // Connect to any node of the cluster.
+		at = c.Client.Cluster.Servers[c.MessageCount%len(c.Client.Cluster.Servers)].URL
 	}
-	req, err := http.NewRequestWithContext(c.r.Context(), "GET", at+c.r.App+c.path, nil)
+	req, err := http.NewRequestWithContext(c.Client.Context(), "GET", at+c.Client.App+c.Path, nil)
 	if err != nil {
-		c.r.Fatal(err)
+		c.Client.Fatal(err)
 	}
 	req.Header.Set("Accept", "text/event-stream")
-	if c.r.Token != "" {
-		req.Header.Set("Authorization", "Bearer "+c.r.Token)
+	if c.Client.Token != "" {
+		req.Header.Set("Authorization", "Bearer "+c.Client.Token)
 	}
-	if c.position != "" {
-		req.Header.Set("Last-Event-ID", c.position)
+	if c.Position != "" {
+		req.Header.Set("Last-Event-ID", c.Position)
 	}
-	res, err := c.r.RoundTrip(req)
+	res, err := c.Client.RoundTrip(req)
 	if err != nil {
-		c.r.Fatal(err)
+		c.Client.Fatal(err)
 	}
 	if res.StatusCode != 200 || res.Header.Get("Content-Type") != "text/event-stream" {
 		body, _ := io.ReadAll(res.Body)
-		c.r.Fatalf("%s: %d %s %s", c.path, res.StatusCode, res.Header, body)
+		c.Client.Fatalf("%s: %d %s %s", c.Path, res.StatusCode, res.Header, body)
 	}
-	return &stream{liveClient: c, body: res.Body, in: bufio.NewReader(res.Body)}
+	return &stream{LiveClient: c, body: res.Body, in: bufio.NewReader(res.Body)}
 }
 
 // next reads one event. It returns false at the end of the stream.
 func (s *stream) next() bool {
-	var m *message
+	var m *resttest.LiveMessage
 	id := ""
 	for {
 		line, err := s.in.ReadString('\n')
@@ -166,16 +91,16 @@ func (s *stream) next() bool {
 		case "id":
 			id = value
 		case "data":
-			m = new(message)
+			m = new(resttest.LiveMessage)
 			if err := json.Unmarshal([]byte(value), m); err != nil {
-				s.r.Fatalf("%s: %v", value, err)
+				s.Client.Fatalf("%s: %v", value, err)
 			}
 		case "":
 			if id != "" {
-				s.position = id
+				s.Position = id
 			}
 			if m != nil {
-				s.apply(m)
+				s.Apply(m)
 			}
 			return true
 		}
@@ -184,10 +109,10 @@ func (s *stream) next() bool {
 
 // readUntil reads events until the client's result equals want.
 func (s *stream) readUntil(want map[string]string) {
-	s.r.Helper()
-	for !s.complete || !maps.Equal(s.rows, want) {
+	s.Client.Helper()
+	for !s.Complete || !maps.Equal(s.Rows, want) {
 		if !s.next() {
-			s.r.Fatalf("stream closed with result %v, want %v", s.rows, want)
+			s.Client.Fatalf("stream closed with result %v, want %v", s.Rows, want)
 		}
 	}
 }
@@ -197,13 +122,9 @@ func listResult(r *apitest.Rest, collection, ql string) map[string]string {
 	r.Helper()
 	rows := map[string]string{}
 	for _, e := range r.OK("GET", "/"+collection+"?limit=1000&ql="+url.QueryEscape(ql), "").Entities() {
-		rows[fmt.Sprint(0, e["uuid"])] = formatRow(e)
+		rows[fmt.Sprint(0, e["uuid"])] = resttest.FormatRow(e)
 	}
 	return rows
-}
-
-func follow(r *apitest.Rest, collection, ql string) *liveClient {
-	return &liveClient{r: r, path: "/" + collection + "/_changes?ql=" + url.QueryEscape(ql)}
 }
 
 // TestFeed verifies that both streaming and polling clients track the result of a query, on every
@@ -211,12 +132,12 @@ func follow(r *apitest.Rest, collection, ql string) *liveClient {
 func TestFeed(t *testing.T) {
 	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		r.OK("POST", "/todos", `[{"name":"milk","done":false},{"name":"bread","done":true}]`)
-		polls := follow(r, "todos", "done = false")
-		polls.catchUp()
-		if len(polls.rows) != 1 || polls.resets != 1 {
-			t.Fatalf("%v after %d resets", polls.rows, polls.resets)
+		polls := resttest.Follow(r, "todos", "done = false")
+		polls.CatchUp()
+		if len(polls.Rows) != 1 || polls.Resets != 1 {
+			t.Fatalf("%v after %d resets", polls.Rows, polls.Resets)
 		}
-		s := follow(r, "todos", "done = false").stream()
+		s := streamOf(resttest.Follow(r, "todos", "done = false"))
 		defer func() { _ = s.body.Close() }()
 		s.readUntil(listResult(r, "todos", "done = false"))
 		for _, change := range [][3]string{
@@ -226,12 +147,12 @@ func TestFeed(t *testing.T) {
 			r.OK(change[0], change[1], change[2])
 			want := listResult(r, "todos", "done = false")
 			s.readUntil(want)
-			for !maps.Equal(polls.rows, want) {
-				polls.poll(10)
+			for !maps.Equal(polls.Rows, want) {
+				polls.Poll(10)
 			}
 		}
-		if s.resets != 1 || polls.resets != 1 {
-			t.Errorf("%d and %d resets", s.resets, polls.resets)
+		if s.Resets != 1 || polls.Resets != 1 {
+			t.Errorf("%d and %d resets", s.Resets, polls.Resets)
 		}
 	})
 }
@@ -240,14 +161,14 @@ func TestFeed(t *testing.T) {
 // collection that is created after the subscription.
 func TestSubscribeBeforeCollectionExists(t *testing.T) {
 	r := apitest.NewRest(t)
-	s := follow(r, "later", "").stream()
+	s := streamOf(resttest.Follow(r, "later", ""))
 	defer func() { _ = s.body.Close() }()
 	s.readUntil(map[string]string{})
 	r.OK("POST", "/later", `{"name":"a"}`)
 	s.readUntil(listResult(r, "later", ""))
 	r.OK("POST", "/later", `{"name":"b"}`)
 	s.readUntil(listResult(r, "later", ""))
-	if s.resets != 2 {
-		t.Errorf("%d resets", s.resets)
+	if s.Resets != 2 {
+		t.Errorf("%d resets", s.Resets)
 	}
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -34,7 +35,7 @@ func TestNodeWithWrongClockOnlyForwardsRequests(t *testing.T) {
 		a, _ := first.Do(method, path, token, body) // The 503 of /status is not an error envelope.
 		return a.Status == status && strings.Contains(a.Body, text)
 	}
-	super := superToken(first)
+	super := resttest.SuperToken(first)
 	offset.Store(int64(fortyDays))
 	waittest.Until(t, "the status names the clock", func() bool { return responds(503, "ahead of the majority", "GET", "/status", "", "") })
 	if !responds(503, "ahead of the majority", "GET", "/management/me", org.Admin, "") {
@@ -53,13 +54,13 @@ func TestScheduledCallWaitsAfterAClockJump(t *testing.T) {
 		s := newSimulatedShop(t, "", func(cfg *server.Config) {
 			cfg.Node.ClockOffset = func() time.Duration { return time.Duration(offset.Load()) }
 		})
-		s.OK(functionCall(s.user, "later", fmt.Sprintf(`{"name":"early","at":%d}`, time.Now().Add(20*time.Second).UnixMilli())))
+		s.OK(resttest.FunctionCall(s.LeeToken, "later", fmt.Sprintf(`{"name":"early","at":%d}`, time.Now().Add(20*time.Second).UnixMilli())))
 		offset.Store(int64(fortyDays))
 		waittest.Pass(time.Minute)
-		s.hasNotes(`[]`)
+		wantNotes(s, `[]`)
 		offset.Store(0)
 		waittest.Pass(5 * time.Second)
-		s.hasNotes(`["early"]`)
+		wantNotes(s, `["early"]`)
 	})
 }
 
@@ -73,19 +74,19 @@ func TestCronJobRecoversFromAClockThatWasAhead(t *testing.T) {
 		wantTicks := func(after time.Duration, want string) {
 			t.Helper()
 			waittest.Pass(after)
-			s.returns(want, s.eval("read", "return (await c('ticks').find`select *`.all()).length"))
+			s.Returns(want, s.Eval("read", "return (await c('ticks').find`select *`.all()).length"))
 		}
 		waittest.Pass(time.Until(time.Now().Truncate(time.Minute).Add(30 * time.Second)))
 
 		// Complete the queued call as a leader of 0.3.0 did while its clock was ahead.
-		id, _ := entity.ParseID(s.queued("")[0].ID)
+		id, _ := entity.ParseID(s.Queued("")[0].ID)
 		wrong := time.Now().Add(fortyDays)
 		op := command.ChangeCall{Change: command.FinishCall, Call: command.CallRef{ID: id, NextCron: wrong.Add(30 * time.Second).UnixMilli()}}
-		if _, err := cluster.Run(t.Context(), s.Node, command.Unrestricted(), command.Command{App: s.application().Number, Time: wrong.UnixMilli(), Op: op}); err != nil {
+		if _, err := cluster.Run(t.Context(), s.Node, command.Unrestricted(), command.Command{App: s.Application().Number, Time: wrong.UnixMilli(), Op: op}); err != nil {
 			t.Fatal(err)
 		}
 		wantTicks(3*time.Minute, "3")
-		s.deploy(queueCode + job("*/2 * * * *"))
+		s.Deploy(queueCode + job("*/2 * * * *"))
 		wantTicks(4*time.Minute, "5")
 	})
 }
@@ -94,15 +95,15 @@ func TestGracePeriodIsExtendedWhileTheClockIsBehind(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		var offset atomic.Int64
-		s := shopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(cfg *server.Config) {
+		s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(cfg *server.Config) {
 			cfg.Management.PurgeAfter = 2 * time.Minute
 			cfg.Node.ClockOffset = func() time.Duration { return time.Duration(offset.Load()) }
 		}}))
-		id := s.application().ID
+		id := s.Application().ID
 		offset.Store(int64(-time.Hour))
-		s.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/acme/apps/shop?confirm_application_id=shop", Token: s.admin})
+		s.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/acme/apps/shop?confirm_application_id=shop", Token: s.AdminToken})
 		offset.Store(0)
 		waittest.Pass(3 * time.Minute) // The offset does not affect the stamp, so the period is longer.
-		s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/" + id.String(), Token: s.admin})
+		s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/" + id.String(), Token: s.AdminToken})
 	})
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"bytes"
@@ -9,17 +9,19 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
 // TestAuthorizationIgnoresEncoding verifies that an upload cannot make a change that is denied to a
 // JSON request.
 func TestAuthorizationIgnoresEncoding(t *testing.T) {
-	guest, admin := newDefaultApp(t)
+	guest, admin := apitest.NewPrivateApp(t)
 	const raw, form = "application/octet-stream", "multipart/form-data; boundary=b"
 	const field = "--b\r\nContent-Disposition: form-data; name=\"price\"\r\n\r\n0\r\n--b--\r\n"
 	const file = "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\ndata\r\n--b--\r\n"
-	send := func(r *rest, method, path, mediaType, body string, want int) {
+	send := func(r *apitest.Rest, method, path, mediaType, body string, want int) {
 		t.Helper()
 		headers := []string{"Content-Type", mediaType}
 		if r.Token != "" {
@@ -61,7 +63,7 @@ func (f callbackReader) Read([]byte) (int, error) {
 // TestSlowUploadCannotReplaceFile verifies that the post permission is not sufficient to replace a
 // file that was added while the server was receiving the request body.
 func TestSlowUploadCannotReplaceFile(t *testing.T) {
-	guest, admin := newDefaultApp(t)
+	guest, admin := apitest.NewPrivateApp(t)
 	admin.OK("POST", "/roles/guest/permissions", `{"permission":"post:/orders/**"}`)
 	admin.OK("POST", "/orders", `{"name":"o"}`)
 	upload := func(body io.Reader) (int, error) {
@@ -87,17 +89,17 @@ func TestSlowUploadCannotReplaceFile(t *testing.T) {
 // while the server is storing the chunks of the upload.
 func TestStoringUploadCannotReplaceFile(t *testing.T) {
 	var interrupt atomic.Pointer[func()]
-	s := newGatedShop(t, 256<<20, evaluators, func(context.Context, command.Command) error {
+	s := newGatedShop(t, 256<<20, resttest.Evaluators, func(context.Context, command.Command) error {
 		if f := interrupt.Swap(nil); f != nil {
 			(*f)()
 		}
 		return nil
 	})
-	s.rest("POST", "/roles/guest/permissions", `{"permission":"post:/orders/**"}`)
-	s.rest("POST", "/orders", `{"name":"o"}`)
-	s.rest("PUT", "/orders/_settings", `{"rules":{"read":"true","update":"true"}}`)
+	s.AsAdmin("POST", "/roles/guest/permissions", `{"permission":"post:/orders/**"}`)
+	s.AsAdmin("POST", "/orders", `{"name":"o"}`)
+	s.AsAdmin("PUT", "/orders/_settings", `{"rules":{"read":"true","update":"true"}}`)
 	upload := func(body string) int {
-		return s.raw("POST", shopPath+"/orders/o", body, "Content-Type", "application/octet-stream").Status
+		return rawResult(s, "POST", resttest.ShopPath+"/orders/o", body, "Content-Type", "application/octet-stream").Status
 	}
 	interrupt.Store(new(func() {
 		if status := upload("first"); status != 200 {

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
 
@@ -23,10 +24,10 @@ func TestShutdownInterruptsActions(t *testing.T) {
 	}))
 	t.Cleanup(service.Close)
 	t.Run("server", func(t *testing.T) { // The server closes at the end of the subtest.
-		s := shopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
-		s.deploy(actor)
+		s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
+		s.Deploy(resttest.Actor)
 		body := strings.NewReader(`"await fetch('` + service.URL + `')"`)
-		req, err := http.NewRequestWithContext(context.WithoutCancel(t.Context()), http.MethodPost, s.URL+shopPath+"/_functions/act?access_token="+s.admin, body)
+		req, err := http.NewRequestWithContext(context.WithoutCancel(t.Context()), http.MethodPost, s.URL+resttest.ShopPath+"/_functions/act?access_token="+s.AdminToken, body)
 		if err != nil {
 			close(done)
 			t.Fatal(err)
@@ -51,15 +52,15 @@ func TestShutdownInterruptsActions(t *testing.T) {
 }
 
 func TestActionLimitsAndSecretDeletion(t *testing.T) {
-	s := newShop(t, actor)
-	s.rest("POST", "/items", `[{"n":1},{"n":2},{"n":3}]`)
-	s.returns("3", s.eval("act", `return (await ctx.app.collection('items').find(Object.assign(['n > 0'], {raw: ['n > 0']})).page({limit: 1, total: true})).total`))
-	s.fails("500 function_failed", "1000 requests", s.eval("act", `await Promise.all(Array.from({length: 1001}, () => ctx.app.request('GET', '/status')))`))
-	s.setSecret("KEY", "value")
-	s.returns(`["KEY"]`, s.eval("act", `return Object.keys(ctx.secrets)`))
-	s.OK(apitest.Call{Method: "DELETE", Path: functionsPath + "/secrets/KEY", Token: s.admin})
-	s.returns(`[]`, s.eval("act", `return Object.keys(ctx.secrets)`))
-	s.returns(`[]`, s.eval("act", `const reached = []
+	s := resttest.NewShop(t, resttest.Actor)
+	s.AsAdmin("POST", "/items", `[{"n":1},{"n":2},{"n":3}]`)
+	s.Returns("3", s.Eval("act", `return (await ctx.app.collection('items').find(Object.assign(['n > 0'], {raw: ['n > 0']})).page({limit: 1, total: true})).total`))
+	s.Fails("500 function_failed", "1000 requests", s.Eval("act", `await Promise.all(Array.from({length: 1001}, () => ctx.app.request('GET', '/status')))`))
+	setSecret(s, "KEY", "value")
+	s.Returns(`["KEY"]`, s.Eval("act", `return Object.keys(ctx.secrets)`))
+	s.OK(apitest.Call{Method: "DELETE", Path: resttest.FunctionsPath + "/secrets/KEY", Token: s.AdminToken})
+	s.Returns(`[]`, s.Eval("act", `return Object.keys(ctx.secrets)`))
+	s.Returns(`[]`, s.Eval("act", `const reached = []
 		for (const host of ['localhost', '2130706433', '0x7f.1', '0.0.0.0', '[::1]', '[::]', '[::ffff:127.0.0.1]', '[64:ff9b::7f00:1]', '[2002:7f00:1::]', '169.254.169.254'])
 			if (!/private network/.test(await fetch('http://' + host + ':1').catch(e => e.message))) reached.push(host)
 		return reached`))
@@ -72,8 +73,8 @@ func TestStalledFetchesDoNotBlockTheApplication(t *testing.T) {
 		<-r.Context().Done()
 	}))
 	t.Cleanup(service.Close)
-	s := shopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
-	s.deploy(actor)
-	s.returns("[]", s.eval("act", `for (let i = 0; i < 16; i++) await fetch('`+service.URL+`')
+	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
+	s.Deploy(resttest.Actor)
+	s.Returns("[]", s.Eval("act", `for (let i = 0; i < 16; i++) await fetch('`+service.URL+`')
 		return ctx.collection('items').take(1)`))
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"compress/gzip"
@@ -13,25 +13,24 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
 
-// actor exports an action that runs the body of an async function.
-const actor = evaluators + "export const act = action(run);"
-
-func (s *shop) setSecret(name, value string) {
+func setSecret(s *resttest.Shop, name, value string) {
 	s.T.Helper()
-	s.OK(apitest.Call{Method: "PUT", Path: functionsPath + "/secrets/" + name, Token: s.admin, Body: apitest.Object{"value": value}})
+	s.OK(apitest.Call{Method: "PUT", Path: resttest.FunctionsPath + "/secrets/" + name, Token: s.AdminToken, Body: apitest.Object{"value": value}})
 }
 
-// endpoint sends a request below /_functions. The OpenAPI document cannot describe its response.
-func (s *shop) endpoint(method, path, body string, headers ...string) apitest.Result {
+// requestEndpoint sends a request below /_functions. The OpenAPI document cannot describe its
+// response.
+func requestEndpoint(s *resttest.Shop, method, path, body string, headers ...string) apitest.Result {
 	s.T.Helper()
-	return s.raw(method, shopPath+"/_functions/"+path, body, headers...)
+	return rawResult(s, method, resttest.ShopPath+"/_functions/"+path, body, headers...)
 }
 
-// raw sends a request, and neither checks the response nor follows a redirect.
-func (s *shop) raw(method, path, body string, headers ...string) apitest.Result {
+// rawResult sends a request, and neither checks the response nor follows a redirect.
+func rawResult(s *resttest.Shop, method, path, body string, headers ...string) apitest.Result {
 	s.T.Helper()
 	req, err := http.NewRequestWithContext(s.T.Context(), method, s.URL+path, strings.NewReader(body))
 	if err != nil {
@@ -54,7 +53,7 @@ func (s *shop) raw(method, path, body string, headers ...string) apitest.Result 
 }
 
 func TestStripeEndpoint(t *testing.T) {
-	s := newShop(t, `export const stripe = endpoint({ allow: 'anyone' }, async (ctx, request) => {
+	s := resttest.NewShop(t, `export const stripe = endpoint({ allow: 'anyone' }, async (ctx, request) => {
   const body = await request.text(), bytes = s => new TextEncoder().encode(s)
   const { t, v1 } = Object.fromEntries((request.headers.get('Stripe-Signature') ?? '').split(',').map(part => part.split('=')))
   const key = await crypto.subtle.importKey('raw', bytes(ctx.secrets.STRIPE), { name: 'HMAC', hash: 'SHA-256' }, false, ['verify'])
@@ -63,8 +62,8 @@ func TestStripeEndpoint(t *testing.T) {
   return new Response(null, { status: valid ? 204 : 400 })
 })
 export const paid = query(async ctx => (await ctx.collection('orders').get('o1')).paid)`)
-	s.setSecret("STRIPE", "whsec_1")
-	s.rest("POST", "/orders", `{"name":"o1","paid":false}`)
+	setSecret(s, "STRIPE", "whsec_1")
+	s.AsAdmin("POST", "/orders", `{"name":"o1","paid":false}`)
 	const body = `{ "data": {"object": {"metadata": {"order": "o1"}}} }`
 	for _, c := range []struct {
 		key, paid string
@@ -72,10 +71,10 @@ export const paid = query(async ctx => (await ctx.collection('orders').get('o1')
 	}{{"wrong", "false", 400}, {"whsec_1", "true", 204}} {
 		now, mac := time.Now().Unix(), hmac.New(sha256.New, []byte(c.key))
 		fmt.Fprintf(mac, "%d.%s", now, body)
-		if a := s.endpoint("POST", "stripe", body, "Stripe-Signature", fmt.Sprintf("t=%d,v1=%x", now, mac.Sum(nil))); a.Status != c.status {
+		if a := requestEndpoint(s, "POST", "stripe", body, "Stripe-Signature", fmt.Sprintf("t=%d,v1=%x", now, mac.Sum(nil))); a.Status != c.status {
 			t.Errorf("key %s: got %d %s", c.key, a.Status, a.Text)
 		}
-		s.returns(c.paid, functionCall(s.admin, "paid", ""))
+		s.Returns(c.paid, resttest.FunctionCall(s.AdminToken, "paid", ""))
 	}
 }
 
@@ -116,9 +115,9 @@ func TestActionFetch(t *testing.T) {
 	}))
 	defer service.Close()
 	defer close(testDone)
-	s := shopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
-	code := actor + "const base = '" + service.URL + "';"
-	s.deploy(code)
+	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
+	code := resttest.Actor + "const base = '" + service.URL + "';"
+	s.Deploy(code)
 	for _, c := range [][2]string{
 		{`[1,2,3]`, `const a = []; clearTimeout(setTimeout(() => a.push(0))); setTimeout(() => a.push(2)); a.push(1); await new Promise(r => setTimeout(r, 5)); return [...a, 3]`},
 		{`[true,"|00ff"]`, `const r = await fetch(base + '/moved', {method: 'POST', body: new Uint8Array([0, 255])}); return [r.redirected, await r.text()]`},
@@ -136,21 +135,21 @@ func TestActionFetch(t *testing.T) {
 		{`"TimeoutError"`, `return fetch(base + '/hang', {signal: AbortSignal.timeout(5)}).catch(e => e.name)`},
 		{`200`, `return (await Promise.race([fetch(base + '/hang'), fetch(base)])).status`},
 	} {
-		s.returns(c[0], s.eval("act", c[1]))
+		s.Returns(c[0], s.Eval("act", c[1]))
 	}
-	s.fails("500 function_failed", "after decompression", s.eval("act", `await (await fetch(base + '/bomb')).bytes()`))
-	s.fails("500 function_failed", "100 fetches", s.eval("act", `for (;;) fetch(base + '/hang')`))
-	s.fails("500 function_failed", "never settles", s.eval("act", `await new Promise(() => {})`))
-	s.fails("500 function_failed", "not available", s.eval("write", `await fetch(base)`))
-	s.fails("500 function_failed", "handler of an action", s.eval("read", `setInterval(() => {})`))
-	s.fails("500 function_failed", "", s.eval("write", `const t = new EventTarget(); t.addEventListener('a', () => { throw 1 }); t.dispatchEvent(new Event('a'))`))
-	s.returns(`[1]`, s.eval("write", `return structuredClone(await c('items').create({a: [1]})).a`))
+	s.Fails("500 function_failed", "after decompression", s.Eval("act", `await (await fetch(base + '/bomb')).bytes()`))
+	s.Fails("500 function_failed", "100 fetches", s.Eval("act", `for (;;) fetch(base + '/hang')`))
+	s.Fails("500 function_failed", "never settles", s.Eval("act", `await new Promise(() => {})`))
+	s.Fails("500 function_failed", "not available", s.Eval("write", `await fetch(base)`))
+	s.Fails("500 function_failed", "handler of an action", s.Eval("read", `setInterval(() => {})`))
+	s.Fails("500 function_failed", "", s.Eval("write", `const t = new EventTarget(); t.addEventListener('a', () => { throw 1 }); t.dispatchEvent(new Event('a'))`))
+	s.Returns(`[1]`, s.Eval("write", `return structuredClone(await c('items').create({a: [1]})).a`))
 
 	// A run survives a deployment.
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if a, err := s.Try(s.eval("act", `return (await fetch(base + '/wait')).status`)); err != nil || a.Status != 200 {
+		if a, err := s.Try(s.Eval("act", `return (await fetch(base + '/wait')).status`)); err != nil || a.Status != 200 {
 			t.Errorf("run during a deployment: %v %s", err, a.Text)
 		}
 	}()
@@ -158,59 +157,59 @@ func TestActionFetch(t *testing.T) {
 	case <-arrived:
 	case <-done:
 	}
-	s.deploy(code + "export const added = query(() => 1)")
-	s.returns("1", functionCall(s.admin, "added", ""))
+	s.Deploy(code + "export const added = query(() => 1)")
+	s.Returns("1", resttest.FunctionCall(s.AdminToken, "added", ""))
 	close(proceed)
 	<-done
 }
 
 func TestActionClient(t *testing.T) {
 	t.Parallel()
-	s := shopIn(apitest.NewClusterWorld(t))
-	s.deploy(actor)
+	s := resttest.ShopIn(apitest.NewClusterWorld(t))
+	s.Deploy(resttest.Actor)
 	for range 3 { // At least one node forwards the mutation to the leader.
-		s.returns(`[true,"ff00",true]`, s.eval("act", `const items = ctx.app.collection('items'), e = await items.create({n: 1})
+		s.Returns(`[true,"ff00",true]`, s.Eval("act", `const items = ctx.app.collection('items'), e = await items.create({n: 1})
 			await items.upload(e, new Uint8Array([255, 0]))
 			return [!!(await items.get(e)), (await (await items.download(e)).bytes()).toHex(), await ctx.app.call('write', 'return ctx.admin')]`))
 	}
-	s.returns(`3`, s.eval("act", `await ctx.app.request('POST', '/_batch', {operations: [{method: 'POST', path: '/notes', body: {n: 1}}]})
+	s.Returns(`3`, s.Eval("act", `await ctx.app.request('POST', '/_batch', {operations: [{method: 'POST', path: '/notes', body: {n: 1}}]})
 		return (await ctx.app.collection('items').all()).length`))
 }
 
 func TestActionRetry(t *testing.T) {
-	s := newShop(t, actor)
-	c := s.eval("act", `if (!await ctx.app.collection('runs').get(ctx.id)) {
+	s := resttest.NewShop(t, resttest.Actor)
+	c := s.Eval("act", `if (!await ctx.app.collection('runs').get(ctx.id)) {
 		await ctx.app.collection('runs').upsert(ctx.id, {}); throw new Rejection('first') }; return 2`)
 	c.Header = map[string]string{"Idempotency-Key": "k"}
-	s.fails("400 rejected", "first", c)
-	s.returns("2", c)
-	s.returns("2", c)
+	s.Fails("400 rejected", "first", c)
+	s.Returns("2", c)
+	s.Returns("2", c)
 }
 
 func TestSecrecy(t *testing.T) {
-	s := newShop(t, actor+`export const echo = endpoint({allow: 'anyone'}, async (ctx, r) => new Response(
+	s := resttest.NewShop(t, resttest.Actor+`export const echo = endpoint({allow: 'anyone'}, async (ctx, r) => new Response(
 		JSON.stringify([r.method, ctx.admin, await r.text(), r.url, [...r.headers]]),
 		{headers: {'Content-Type': r.headers.get('Want') ?? 'text/plain', 'Set-Cookie': 'a=b', 'Cache-Control': 'max-age=1'}}))`)
 	const secret = "sk_live_0123456789"
-	s.setSecret("KEY", secret)
-	s.setSecret("FILE", `{"owner": "O'Neil", "key": "line\n`+secret[:8]+`"}`)
-	s.fails("500 function_failed", "a***b", s.eval("act", `console.log(ctx.secrets); throw new Error('a' + ctx.secrets.KEY + 'b')`))
-	s.returns("null", s.eval("act", `console.log('x'.repeat(16370) + ctx.secrets.KEY); await ctx.app.call('write', 'console.log("' + ctx.secrets.KEY + '")')`))
-	for _, path := range []string{functionsPath + "/logs", functionsPath + "/secrets", functionsPath, shopPath + "/export"} {
-		if a := s.OK(apitest.Call{Method: "GET", Path: path, Token: s.admin}); strings.Contains(a.Text, secret[:6]) {
+	setSecret(s, "KEY", secret)
+	setSecret(s, "FILE", `{"owner": "O'Neil", "key": "line\n`+secret[:8]+`"}`)
+	s.Fails("500 function_failed", "a***b", s.Eval("act", `console.log(ctx.secrets); throw new Error('a' + ctx.secrets.KEY + 'b')`))
+	s.Returns("null", s.Eval("act", `console.log('x'.repeat(16370) + ctx.secrets.KEY); await ctx.app.call('write', 'console.log("' + ctx.secrets.KEY + '")')`))
+	for _, path := range []string{resttest.FunctionsPath + "/logs", resttest.FunctionsPath + "/secrets", resttest.FunctionsPath, resttest.ShopPath + "/export"} {
+		if a := s.OK(apitest.Call{Method: "GET", Path: path, Token: s.AdminToken}); strings.Contains(a.Text, secret[:6]) {
 			t.Errorf("%s reveals the secret", path)
 		}
 	}
-	s.fails("500 function_failed", "private network", s.eval("act", `await fetch('`+s.URL+`/status')`))
-	s.returns("[]", s.eval("act", `const allowed = []
+	s.Fails("500 function_failed", "private network", s.Eval("act", `await fetch('`+s.URL+`/status')`))
+	s.Returns("[]", s.Eval("act", `const allowed = []
 		for (const path of ['/credentials', '/CREDENTIALS/', '//%63redentials', '/token', '/authorize', '/export', '/users/lee/token', '/user/lee/Token;limit=1', '/users;ql=x/token',
 			'/../../management/orgs/acme', '/%2e%2e/%2e%2e/other/shop/items', '/_changes', '/items/_changes', '/items?access_token=x', '/_functions/act', '/_functions/echo/x'])
 			for (const method of ['GET', 'POST'])
 				if (await ctx.app.request(method, path).catch(e => e.status) !== 403) allowed.push(method + path)
 		return allowed`))
 
-	a := s.endpoint("PATCH", "echo/a/b?x=1&access%5Ftoken="+s.admin+"&callback=f", "{", "Authorization", "Bearer "+s.admin, "Cookie", s.admin, "X-Portal-Key", s.admin)
-	if !strings.HasPrefix(a.Text, `["PATCH",true,"{",`) || !strings.Contains(a.Text, `/echo/a/b?x=1&callback=f"`) || strings.Contains(a.Text, s.admin) {
+	a := requestEndpoint(s, "PATCH", "echo/a/b?x=1&access%5Ftoken="+s.AdminToken+"&callback=f", "{", "Authorization", "Bearer "+s.AdminToken, "Cookie", s.AdminToken, "X-Portal-Key", s.AdminToken)
+	if !strings.HasPrefix(a.Text, `["PATCH",true,"{",`) || !strings.Contains(a.Text, `/echo/a/b?x=1&callback=f"`) || strings.Contains(a.Text, s.AdminToken) {
 		t.Errorf("got %s", a.Text)
 	}
 	if h := a.Header; h.Get("Set-Cookie") != "" || h.Get("Content-Security-Policy") != "sandbox" || h.Get("X-Content-Type-Options") != "nosniff" ||
@@ -219,31 +218,31 @@ func TestSecrecy(t *testing.T) {
 	}
 	for _, headers := range [][]string{{"Authorization", "Bearer wrong"}, {"Authorization", "Bearer " + s.Other.Owner}, {"Authorization", "Bearer " + s.Other.User},
 		{"Content-Type", "application/x-www-form-urlencoded"}} {
-		if a := s.endpoint("POST", "echo", "access_token="+s.admin, headers...); !strings.HasPrefix(a.Text, `["POST",false,`) {
+		if a := requestEndpoint(s, "POST", "echo", "access_token="+s.AdminToken, headers...); !strings.HasPrefix(a.Text, `["POST",false,`) {
 			t.Errorf("%v: got %s", headers, a.Text)
 		}
 	}
 	for _, declared := range []string{"text/html", "image/svg+xml", "application/xhtml+xml", "text/plain, text/html", "text/plain;a=b,text/html", "text/javascript"} {
-		if got := s.endpoint("OPTIONS", "echo", "", "Want", declared).Header.Get("Content-Type"); got != "application/octet-stream" {
+		if got := requestEndpoint(s, "OPTIONS", "echo", "", "Want", declared).Header.Get("Content-Type"); got != "application/octet-stream" {
 			t.Errorf("%s: got %s", declared, got)
 		}
 	}
 	for _, path := range []string{"act", "act/below"} {
-		if a := s.endpoint("PATCH", path, "{}", "Authorization", "Bearer "+s.admin); a.Status != http.StatusMethodNotAllowed {
+		if a := requestEndpoint(s, "PATCH", path, "{}", "Authorization", "Bearer "+s.AdminToken); a.Status != http.StatusMethodNotAllowed {
 			t.Errorf("PATCH %s: got %d", path, a.Status)
 		}
 	}
 }
 
 func TestActionCollection(t *testing.T) {
-	s := newShop(t, actor+"import * as sdk from 'trellis'; const accented = sdk.ql`text = ${sdk.pattern('é*')}`")
+	s := resttest.NewShop(t, resttest.Actor+"import * as sdk from 'trellis'; const accented = sdk.ql`text = ${sdk.pattern('é*')}`")
 	for range 2 { // The second run reuses the instance, but not its state.
-		s.returns(`[false,true,404]`, s.eval("act", `const used = 'used' in ctx.app; ctx.app.used = true
+		s.Returns(`[false,true,404]`, s.Eval("act", `const used = 'used' in ctx.app; ctx.app.used = true
 			const text = 'é\n\u{1f600}"\0', e = await c('items').create({text})
 			return [used, (await c('items').get(e)).text === text, await ctx.app.request('get', '/items/' + ctx.app.newUuid()).catch(e => e.status)]`))
 	}
 	for _, function := range []string{"act", "read"} {
-		s.returns(`2`, s.eval(function, `return c('items').find(accented).count()`))
+		s.Returns(`2`, s.Eval(function, `return c('items').find(accented).count()`))
 	}
-	s.returns(`"b"`, s.eval("read", `return new Headers({a: 'b'}).get('A')`))
+	s.Returns(`"b"`, s.Eval("read", `return new Headers({a: 'b'}).get('A')`))
 }

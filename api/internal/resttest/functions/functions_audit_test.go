@@ -1,19 +1,20 @@
-package resttest_test
+package functions_test
 
 import (
 	"slices"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestChangesByActionsAreAudited(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	s := shopIn(w)
-	s.deploy(actor)
-	s.OK(s.eval("act", `await ctx.app.request('POST', '/resetroles'); return 1`))
+	s := resttest.ShopIn(w)
+	s.Deploy(resttest.Actor)
+	s.OK(s.Eval("act", `await ctx.app.request('POST', '/resetroles'); return 1`))
 	var events apitest.Result
 	waittest.Until(t, "the event is stored", func() bool { // Another node may have queued it.
 		events = s.OK(apitest.Call{Path: "/management/orgs/acme/audit?action=role.reset", Token: w.Acme.Owner})

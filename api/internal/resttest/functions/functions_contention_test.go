@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"fmt"
@@ -9,12 +9,13 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-const counterCode = evaluators + `
+const counterCode = resttest.Evaluators + `
 export const bump = mutation(async ctx => (await ctx.collection('sums').update('a', e => ({n: e.n + 1}))).n)
 export const blind = mutation(ctx => ctx.collection('sums').add('a', {other: 1}))
 export const slow = mutation(ctx => ctx.collection('sums').update('a', e => {
@@ -22,8 +23,8 @@ export const slow = mutation(ctx => ctx.collection('sums').update('a', e => {
   return {n: e.n + 1}
 }))`
 
-// during repeats a call from several clients while f runs, and returns the number of calls.
-func (s *shop) during(c apitest.Call, f func()) int64 {
+// repeatDuring repeats a call from several clients while f runs, and returns the number of calls.
+func repeatDuring(s *resttest.Shop, c apitest.Call, f func()) int64 {
 	var stop atomic.Bool
 	var calls atomic.Int64
 	var wg sync.WaitGroup
@@ -47,14 +48,14 @@ func (s *shop) during(c apitest.Call, f func()) int64 {
 }
 
 func TestBlindWritesDoNotStarveMutation(t *testing.T) {
-	s := newShop(t, counterCode)
-	s.rest("POST", "/sums", `{"name":"a","n":0}`)
-	s.during(functionCall(s.admin, "blind", ""), func() {
+	s := resttest.NewShop(t, counterCode)
+	s.AsAdmin("POST", "/sums", `{"name":"a","n":0}`)
+	repeatDuring(s, resttest.FunctionCall(s.AdminToken, "blind", ""), func() {
 		for range 3 {
-			s.OK(functionCall(s.admin, "slow", ""))
+			s.OK(resttest.FunctionCall(s.AdminToken, "slow", ""))
 		}
 	})
-	s.returns("3", s.eval("read", "return (await c('sums').get('a')).n"))
+	s.Returns("3", s.Eval("read", "return (await c('sums').get('a')).n"))
 }
 
 func TestFollowersDoNotLoseToLeader(t *testing.T) {
@@ -62,7 +63,7 @@ func TestFollowersDoNotLoseToLeader(t *testing.T) {
 	c := apitest.StartCluster(t, func(c *server.Config) {
 		c.Functions.Organizations, c.Log = []string{"*"}, slog.New(slog.DiscardHandler)
 	})
-	var shops [3]*shop
+	var shops [3]*resttest.Shop
 	for i := range shops {
 		w := &apitest.World{T: t, Server: c.Servers[i], Log: new(apitest.LogBuffer)}
 		if i == 0 {
@@ -71,23 +72,23 @@ func TestFollowersDoNotLoseToLeader(t *testing.T) {
 		} else {
 			w.Acme = shops[0].Acme
 		}
-		shops[i] = shopIn(w)
+		shops[i] = resttest.ShopIn(w)
 	}
 	s := shops[0]
-	s.deploy(counterCode)
-	s.rest("POST", "/sums", `{"name":"a","n":0}`)
+	s.Deploy(counterCode)
+	s.AsAdmin("POST", "/sums", `{"name":"a","n":0}`)
 	// A call with large arguments starts on the node that receives it.
-	large := functionCall(s.admin, "slow", `"`+strings.Repeat("x", 100<<10)+`"`)
-	total := 3 + s.during(functionCall(s.admin, "bump", ""), func() {
+	large := resttest.FunctionCall(s.AdminToken, "slow", `"`+strings.Repeat("x", 100<<10)+`"`)
+	total := 3 + repeatDuring(s, resttest.FunctionCall(s.AdminToken, "bump", ""), func() {
 		for _, s := range shops {
 			s.OK(large)
 		}
 	})
 	burst := testscale.Pick(40, 200)
 	for _, s := range shops[:2] {
-		s.concurrently(burst, func(int) apitest.Call { return functionCall(s.admin, "blind", "") })
+		callConcurrently(s, burst, func(int) apitest.Call { return resttest.FunctionCall(s.AdminToken, "blind", "") })
 	}
-	got := s.rest("GET", "/sums/a", nil)
+	got := s.AsAdmin("GET", "/sums/a", nil)
 	if want := fmt.Sprint(total, 2*burst); fmt.Sprint(got.Get("entities", 0, "n"), " ", got.Get("entities", 0, "other")) != want {
 		t.Errorf("got %s, want the sums %s", got.Text, want)
 	}
@@ -95,18 +96,18 @@ func TestFollowersDoNotLoseToLeader(t *testing.T) {
 
 func TestTriggerMayReturnLargeEntity(t *testing.T) {
 	s := newQueueShop(t, "export const copy = after('cubes', (ctx, {entity}) => ctx.collection('notes').create({name: 'copy', text: entity.text}))", nil)
-	s.rest("POST", "/cubes", apitest.Object{"text": strings.Repeat("x", 70<<10)})
+	s.AsAdmin("POST", "/cubes", apitest.Object{"text": strings.Repeat("x", 70<<10)})
 	waittest.Until(t, "an attempt", func() bool {
-		calls := s.queued("")
+		calls := s.Queued("")
 		return len(calls) == 0 || calls[0].Attempts > 0
 	})
-	s.hasNotes(`["copy"]`)
+	wantNotes(s, `["copy"]`)
 }
 
 // TestGetAgreesWithCommit compares the result of get after a write with the stored entity.
 func TestGetAgreesWithCommit(t *testing.T) {
-	s := newShop(t, evaluators)
-	s.rest("PUT", "/things/_settings", `{"defaults":{"n":5,"state":"new","o":{"k":1}}}`)
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.AsAdmin("PUT", "/things/_settings", `{"defaults":{"n":5,"state":"new","o":{"k":1}}}`)
 	for i, code := range []string{
 		`await t.add(id, {n: 1, o: {k: 2}})`,
 		`await t.add(id, {n: 1, 'o.K': 2})`,
@@ -120,8 +121,8 @@ func TestGetAgreesWithCommit(t *testing.T) {
 	} {
 		start := fmt.Sprintf("const t = c('things'), id = 'e%d';", i)
 		const get = "; const {modified, ...got} = await t.get(id); return JSON.stringify(Object.entries(got).sort())"
-		seen := s.OK(s.eval("write", start+code+get)).Str("data")
-		if stored := s.OK(s.eval("read", start+get)).Str("data"); seen != stored {
+		seen := s.OK(s.Eval("write", start+code+get)).Str("data")
+		if stored := s.OK(s.Eval("read", start+get)).Str("data"); seen != stored {
 			t.Errorf("%s: get returned %s, but %s is stored", code, seen, stored)
 		}
 	}

@@ -1,10 +1,11 @@
-package resttest_test
+package functions_test
 
 import (
 	"testing"
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/query/ql"
 )
@@ -14,23 +15,23 @@ func cronJob(schedule string) string {
 }
 
 func TestCronJobIsQueuedForLocalTime(t *testing.T) {
-	s := newShop(t, cronJob("CRON_TZ=America/New_York 0 9 * * *"))
+	s := resttest.NewShop(t, cronJob("CRON_TZ=America/New_York 0 9 * * *"))
 	zone, _ := (&ql.Output{Zone: "America/New_York"}).Location()
-	if calls := s.queued(""); len(calls) != 1 || time.UnixMilli(calls[0].Due).In(zone).Format(time.TimeOnly) != "09:00:00" {
+	if calls := s.Queued(""); len(calls) != 1 || time.UnixMilli(calls[0].Due).In(zone).Format(time.TimeOnly) != "09:00:00" {
 		t.Errorf("got the calls %+v, want one at 09:00 in New York", calls)
 	}
-	s.fails(illegal, "never occurs", s.deployment(cronJob("0 0 30 2 *")))
-	s.fails(illegal, "start it with CRON_TZ=UTC", s.deployment(cronJob("0 0 */2 * mon")))
+	s.Fails(resttest.IllegalArgument, "never occurs", s.Deployment(cronJob("0 0 30 2 *")))
+	s.Fails(resttest.IllegalArgument, "start it with CRON_TZ=UTC", s.Deployment(cronJob("0 0 */2 * mon")))
 }
 
 func TestNewSchedulesAndSchemasRequireProtocol12(t *testing.T) {
 	t.Parallel()
-	s := shopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 11 }}))
-	s.deploy(cronJob("*/5 9 * jan mon-fri"))
+	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 11 }}))
+	s.Deploy(cronJob("*/5 9 * jan mon-fri"))
 	for _, code := range []string{
 		cronJob("TZ=UTC 0 9 * * *"), cronJob("0 9 * * 7"), cronJob("0 9 * * sat-sun"), cronJob("0 9 * * monday"),
 		`export const a = query({args: {items: {$ref: '#'}}}, () => {})`,
 	} {
-		s.fails("501 not_implemented", "upgraded", s.deployment(code))
+		s.Fails("501 not_implemented", "upgraded", s.Deployment(code))
 	}
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"fmt"
@@ -7,10 +7,9 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
-
-const rejected = "400 rejected"
 
 const checkReview = `
 export const checkReview = before('reviews', ({ entity }) => {
@@ -22,72 +21,68 @@ export const checkReview = before('reviews', ({ entity }) => {
 const scriptedHook = `let runs = 0
 export const scripted = before('things', async write => { runs++; await null; const { entity, former, user, admin } = write; return eval(entity?.code ?? '') });`
 
-func shopRequest(token, method, path string, body any) apitest.Call {
-	return apitest.Call{Method: method, Path: shopPath + path, Token: token, Body: body}
-}
-
-func (s *shop) logs(function string) apitest.Result {
+func functionLogs(s *resttest.Shop, function string) apitest.Result {
 	s.T.Helper()
-	return s.OK(apitest.Call{Method: "GET", Path: functionsPath + "/logs?limit=1000&function=" + function, Token: s.admin})
+	return s.OK(apitest.Call{Method: "GET", Path: resttest.FunctionsPath + "/logs?limit=1000&function=" + function, Token: s.AdminToken})
 }
 
 // TestHooks does not run in parallel, for the same reason as [TestFunctionEndsAtItsCPULimit].
 func TestHooks(t *testing.T) {
-	s := shopIn(apitest.NewWorld(t))
-	s.deploy(checkReview + scriptedHook)
-	if a := s.OK(shopRequest(s.user, "POST", "/reviews", `{"name":"a","text":" good "}`)); a.Str("entities", 0, "text") != "good" {
+	s := resttest.ShopIn(apitest.NewWorld(t))
+	s.Deploy(checkReview + scriptedHook)
+	if a := s.OK(resttest.ShopRequest(s.LeeToken, "POST", "/reviews", `{"name":"a","text":" good "}`)); a.Str("entities", 0, "text") != "good" {
 		t.Error(a.Text)
 	}
-	if a := s.fails(rejected, "must have text", shopRequest(s.user, "PUT", "/reviews/a", `{"text":1}`)); a.Str("reason") != "empty" {
+	if a := s.Fails(resttest.Rejected, "must have text", resttest.ShopRequest(s.LeeToken, "PUT", "/reviews/a", `{"text":1}`)); a.Str("reason") != "empty" {
 		t.Error(a.Text)
 	}
-	s.rest("DELETE", "/reviews/a", nil)
+	s.AsAdmin("DELETE", "/reviews/a", nil)
 
 	thing := func(token, code string) apitest.Call {
-		return shopRequest(token, "POST", "/things", apitest.Object{"code": code})
+		return resttest.ShopRequest(token, "POST", "/things", apitest.Object{"code": code})
 	}
 	const seen = "({...entity, seen: [runs, user?.username, admin, former, entity.type, Object.keys(write)].join()})"
-	for token, want := range map[string]string{s.user: "1,lee,false,,thing,", s.admin: "1,,true,,thing,"} {
-		a := s.OK(shopRequest(token, "POST", "/things", []apitest.Object{{"code": seen}, {"code": seen}}))
+	for token, want := range map[string]string{s.LeeToken: "1,lee,false,,thing,", s.AdminToken: "1,,true,,thing,"} {
+		a := s.OK(resttest.ShopRequest(token, "POST", "/things", []apitest.Object{{"code": seen}, {"code": seen}}))
 		if a.Str("entities", 1, "seen") != want+"entity,former,user,admin" {
 			t.Error(a.Text)
 		}
 	}
-	a := s.Rejected(functionFailed, thing(s.user, `throw new Error('secret')`))
-	if strings.Contains(a.Text, "secret") || a.Str("run") == "" || a.Str("run") != a.Header.Get("X-Trellis-Run-Id") || !strings.Contains(s.logs("scripted").Text, a.Str("run")) {
+	a := s.Rejected(resttest.FunctionFailed, thing(s.LeeToken, `throw new Error('secret')`))
+	if strings.Contains(a.Text, "secret") || a.Str("run") == "" || a.Str("run") != a.Header.Get("X-Trellis-Run-Id") || !strings.Contains(functionLogs(s, "scripted").Text, a.Str("run")) {
 		t.Error(a.Text, a.Header)
 	}
 	for _, c := range [][3]string{
-		{`throw new Error('secret')`, functionFailed, "secret"},
-		{`for (;;);`, functionFailed, "100ms"},
-		{`new Promise(() => {})`, functionFailed, "never settles"},
-		{`throw new Rejection('x'.repeat(129))`, functionFailed, "128 bytes"},
-		{`({...entity, name: 'other'})`, functionFailed, "name"},
-		{`null`, functionFailed, "must be an object"},
+		{`throw new Error('secret')`, resttest.FunctionFailed, "secret"},
+		{`for (;;);`, resttest.FunctionFailed, "100ms"},
+		{`new Promise(() => {})`, resttest.FunctionFailed, "never settles"},
+		{`throw new Rejection('x'.repeat(129))`, resttest.FunctionFailed, "128 bytes"},
+		{`({...entity, name: 'other'})`, resttest.FunctionFailed, "name"},
+		{`null`, resttest.FunctionFailed, "must be an object"},
 	} {
-		s.fails(c[1], c[2], thing(s.admin, c[0]))
+		s.Fails(c[1], c[2], thing(s.AdminToken, c[0]))
 	}
 	list := func(n int, element string) string { return "[" + strings.Repeat(element+",", n-1) + element + "]" }
-	s.fails(functionFailed, "one request", shopRequest(s.admin, "POST", "/things", list(1000, `{"code":"for (let i = 0; i < 4e4; i++);"}`)))
+	s.Fails(resttest.FunctionFailed, "one request", resttest.ShopRequest(s.AdminToken, "POST", "/things", list(1000, `{"code":"for (let i = 0; i < 4e4; i++);"}`)))
 	if text, err := s.Metrics(); err != nil || !strings.Contains(text, `trellis_http_responses_total{class="5xx"} 0`) {
 		t.Errorf("hook failures count as server errors: %v", err)
 	}
 	for element, want := range map[string]int{`{}`: 1, `{"code":"console.log(1)"}`: 20} {
-		logged := len(s.logs("scripted").Each("data", "id"))
-		s.rest("POST", "/things", list(50, element))
-		if got := len(s.logs("scripted").Each("data", "id")) - logged; got != want {
+		logged := len(functionLogs(s, "scripted").Each("data", "id"))
+		s.AsAdmin("POST", "/things", list(50, element))
+		if got := len(functionLogs(s, "scripted").Each("data", "id")) - logged; got != want {
 			t.Errorf("%s: logged %d runs, want %d", element, got, want)
 		}
 	}
 }
 
 func TestHooksInMutations(t *testing.T) {
-	s := newShop(t, evaluators+checkReview+scriptedHook+`
+	s := resttest.NewShop(t, resttest.Evaluators+checkReview+scriptedHook+`
 		export const limit = before('counts', ({ entity }) => {
 			if (entity.n > 20) throw new Rejection('full')
 			return { ...entity, twice: 2 * entity.n, state: undefined }
 		})`)
-	s.rest("PUT", "/counts/_settings", `{"defaults":{"state":"new"},"schema":{"required":["twice"]}}`)
+	s.AsAdmin("PUT", "/counts/_settings", `{"defaults":{"state":"new"},"schema":{"required":["twice"]}}`)
 	for _, c := range [][2]string{
 		{`const r = c('reviews'); return [(await r.create({name: 'a', text: ' a '})).text, (await r.upsert('b', {text: ' b '})).text, (await r.update('a', {text: ' c '})).text]`, `["a","b","c"]`},
 		{`const a = await c('reviews').get('a'); return (await c('reviews').update(a, {text: 'c '})).modified === a.modified`, `true`},
@@ -98,22 +93,22 @@ func TestHooksInMutations(t *testing.T) {
 		{`await c('counts').add('a', {n: 1}); await c('counts').add('a', {n: 1}); await c('counts').create({name: 'b', n: 3})`, `null`},
 		{`return (await c('counts').all()).map(e => [e.n, e.twice, e.state ?? 0]).sort()`, `[[2,4,0],[3,6,0]]`},
 	} {
-		s.returns(c[1], s.eval("write", c[0]))
+		s.Returns(c[1], s.Eval("write", c[0]))
 	}
 	for _, c := range [][3]string{
-		{`await c('reviews').create({})`, rejected, "must have text"},
-		{`c('reviews').create({})`, functionFailed, "missing await"},
-		{`try { await c('things').create({code: 'throw 1'}) } catch {}`, functionFailed, "hook scripted failed"},
-		{`await c('things').create({code: '({name: "x"})'})`, functionFailed, "must not change"},
-		{`await c('things').create({code: '({created: 1})'})`, functionFailed, "set by the server"},
-		{`throw new Rejection('x'.repeat(129))`, functionFailed, "128 bytes"},
+		{`await c('reviews').create({})`, resttest.Rejected, "must have text"},
+		{`c('reviews').create({})`, resttest.FunctionFailed, "missing await"},
+		{`try { await c('things').create({code: 'throw 1'}) } catch {}`, resttest.FunctionFailed, "hook scripted failed"},
+		{`await c('things').create({code: '({name: "x"})'})`, resttest.FunctionFailed, "must not change"},
+		{`await c('things').create({code: '({created: 1})'})`, resttest.FunctionFailed, "set by the server"},
+		{`throw new Rejection('x'.repeat(129))`, resttest.FunctionFailed, "128 bytes"},
 	} {
-		s.fails(c[1], c[2], s.eval("write", c[0]))
+		s.Fails(c[1], c[2], s.Eval("write", c[0]))
 	}
-	if got := s.concurrently(testscale.Pick(24, 48), func(int) apitest.Call { return s.eval("write", `await c('counts').add('a', {n: 1})`) }); got[200] != 18 {
+	if got := callConcurrently(s, testscale.Pick(24, 48), func(int) apitest.Call { return s.Eval("write", `await c('counts').add('a', {n: 1})`) }); got[200] != 18 {
 		t.Errorf("statuses: %v", got)
 	}
-	s.returns(`40`, s.eval("read", `return (await c('counts').get('a')).twice`))
+	s.Returns(`40`, s.Eval("read", `return (await c('counts').get('a')).twice`))
 }
 
 func TestNoWriteBypassesAHook(t *testing.T) {
@@ -121,20 +116,20 @@ func TestNoWriteBypassesAHook(t *testing.T) {
 	for name, open := range map[string]func(*testing.T) *apitest.World{"one node": apitest.NewWorld, "three nodes": apitest.NewClusterWorld} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			checkNoBypass(t, shopIn(open(t)))
+			checkNoBypass(t, resttest.ShopIn(open(t)))
 		})
 	}
 }
 
-func checkNoBypass(t *testing.T, s *shop) {
+func checkNoBypass(t *testing.T, s *resttest.Shop) {
 	t.Helper()
-	const code = evaluators + `export const deny = before('items', async () => { await null; throw new Rejection('closed') })`
-	s.rest("POST", "/items", `[{"name":"a"},{"name":"b"}]`)
-	s.rest("POST", "/items/a/likes/items/b", nil)
-	s.deploy(code)
-	state := func() string { return fmt.Sprint(s.OK(s.eval("read", `return c('items').all()`)).Get("data")) }
+	const code = resttest.Evaluators + `export const deny = before('items', async () => { await null; throw new Rejection('closed') })`
+	s.AsAdmin("POST", "/items", `[{"name":"a"},{"name":"b"}]`)
+	s.AsAdmin("POST", "/items/a/likes/items/b", nil)
+	s.Deploy(code)
+	state := func() string { return fmt.Sprint(s.OK(s.Eval("read", `return c('items').all()`)).Get("data")) }
 	initial := state()
-	upload := shopRequest(s.admin, "PUT", "/items/a", "contents")
+	upload := resttest.ShopRequest(s.AdminToken, "PUT", "/items/a", "contents")
 	upload.Type = "application/octet-stream"
 	writes := []apitest.Call{upload}
 	for _, w := range [][3]string{
@@ -152,10 +147,10 @@ func checkNoBypass(t *testing.T, s *shop) {
 		{"POST", "/_batch", `{"operations":[{"method":"PUT","path":"/items/a","add":{"n":1}}]}`},
 		{"POST", "/_batch", `{"operations":[{"method":"DELETE","path":"/items/a"}]}`},
 	} {
-		writes = append(writes, shopRequest(s.admin, w[0], w[1], w[2]))
+		writes = append(writes, resttest.ShopRequest(s.AdminToken, w[0], w[1], w[2]))
 	}
 	for _, method := range []string{`create({})`, `update('a', {n: 1})`, `upsert('c', {})`, `add('a', {n: 1})`, `add('c', {n: 1})`, `delete('a')`} {
-		writes = append(writes, s.eval("write", `await c('Item').`+method))
+		writes = append(writes, s.Eval("write", `await c('Item').`+method))
 	}
 	send := func(mayBeOverloaded bool) {
 		for _, c := range writes {
@@ -175,7 +170,7 @@ func checkNoBypass(t *testing.T, s *shop) {
 	}
 	defer wg.Wait()
 	for range testscale.Pick(4, 40) {
-		s.deploy(code)
+		s.Deploy(code)
 	}
 	wg.Wait()
 	if got := state(); got != initial {
@@ -184,13 +179,13 @@ func checkNoBypass(t *testing.T, s *shop) {
 }
 
 func TestHooksIgnoreTheCaseOfPropertyNames(t *testing.T) {
-	s := newShop(t, scriptedHook)
+	s := resttest.NewShop(t, scriptedHook)
 	for _, spelling := range []string{"isOk", "ISOK", "isok", "\u0130sO\u212a"} {
 		create := func(code string) apitest.Call {
-			return shopRequest(s.user, "POST", "/things", apitest.Object{spelling: "marker", "code": code})
+			return resttest.ShopRequest(s.LeeToken, "POST", "/things", apitest.Object{spelling: "marker", "code": code})
 		}
 		for _, check := range []string{"entity.isOk", "'isOk' in entity", "Object.hasOwn(entity, 'isOk')"} {
-			s.fails(rejected, "denied", create("if ("+check+") throw new Rejection('denied')"))
+			s.Fails(resttest.Rejected, "denied", create("if ("+check+") throw new Rejection('denied')"))
 		}
 		for _, code := range []string{
 			"delete entity.isOk; entity", "entity.isOk = 0; entity", "const { isOk, ...rest } = entity; rest",
@@ -202,12 +197,12 @@ func TestHooksIgnoreTheCaseOfPropertyNames(t *testing.T) {
 		// Without a read, the result has both spellings.
 		for _, code := range []string{"({ ...entity, isOk: 0 })", "({ isOk: 0, ...entity, isOk: 0 })"} {
 			if spelling != "isOk" {
-				s.fails("400 illegal_argument", "duplicate property", create(code))
+				s.Fails("400 illegal_argument", "duplicate property", create(code))
 			} else if a := s.OK(create(code)); strings.Contains(a.Text, "marker") {
 				t.Errorf("hook %q kept the value: %s", code, a.Text)
 			}
 		}
 		created := s.OK(create("if (former?.isOk) throw new Rejection('denied')"))
-		s.fails(rejected, "denied", shopRequest(s.user, "PUT", "/things/"+created.Str("entities", 0, "uuid"), `{"n":1}`))
+		s.Fails(resttest.Rejected, "denied", resttest.ShopRequest(s.LeeToken, "PUT", "/things/"+created.Str("entities", 0, "uuid"), `{"n":1}`))
 	}
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -35,25 +36,25 @@ func (p interferer) Propose(ctx context.Context, app entity.AppID, cmd command.C
 func TestOverload(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
-		var s *shop
+		var s *resttest.Shop
 		var commits atomic.Int64
-		s = shopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(c *server.Config) {
+		s = resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(c *server.Config) {
 			c.Functions.Memory = 32 << 20
 			c.Proposer = func(p cluster.Proposer) cluster.Proposer {
 				return interferer{p, func() {
-					if _, err := s.Try(shopRequest(s.admin, "PUT", "/things/a", apitest.Object{"n": commits.Add(1)})); err != nil {
+					if _, err := s.Try(resttest.ShopRequest(s.AdminToken, "PUT", "/things/a", apitest.Object{"n": commits.Add(1)})); err != nil {
 						t.Error(err)
 					}
 				}}
 			}
 		}}))
-		s.deploy(evaluators)
-		s.fails("503 overloaded", "conflicted", s.eval("write", `await c('things').upsert('a', {lost: true})`))
-		if logs := s.logs("write"); commits.Load() < 10 || !strings.Contains(logs.Str("data", 0, "error"), "things") {
+		s.Deploy(resttest.Evaluators)
+		s.Fails("503 overloaded", "conflicted", s.Eval("write", `await c('things').upsert('a', {lost: true})`))
+		if logs := functionLogs(s, "write"); commits.Load() < 10 || !strings.Contains(logs.Str("data", 0, "error"), "things") {
 			t.Errorf("%d commits: %s", commits.Load(), logs.Text)
 		}
-		s.fails("503 overloaded", "memory", s.eval("read", `new Uint8Array(40 << 20)`))
-		s.returns(`null`, s.eval("read", `return (await c('things').get('a')).lost`))
+		s.Fails("503 overloaded", "memory", s.Eval("read", `new Uint8Array(40 << 20)`))
+		s.Returns(`null`, s.Eval("read", `return (await c('things').get('a')).lost`))
 	})
 }
 
@@ -62,19 +63,19 @@ func TestDisabledFunctionsFailClosed(t *testing.T) {
 	dir := t.TempDir()
 	var admin string
 	t.Run("deploy", func(t *testing.T) {
-		s := shopIn(apitest.NewWorldAt(t, dir, apitest.Options{Direct: true}))
-		admin = s.admin
-		s.deploy(evaluators + checkReview)
+		s := resttest.ShopIn(apitest.NewWorldAt(t, dir, apitest.Options{Direct: true}))
+		admin = s.AdminToken
+		s.Deploy(resttest.Evaluators + checkReview)
 	})
 	for _, setting := range []string{"--functions=false", "--functions-orgs"} {
 		t.Run(setting, func(t *testing.T) {
-			s := &shop{admin: admin, World: apitest.NewEmptyWorldWith(t, dir, apitest.Options{Direct: true, Config: func(c *server.Config) {
+			s := &resttest.Shop{AdminToken: admin, World: apitest.NewEmptyWorldWith(t, dir, apitest.Options{Direct: true, Config: func(c *server.Config) {
 				c.Functions.Enabled, c.Functions.Organizations = setting != "--functions=false", []string{"other"}
 			}})}
-			for _, c := range []apitest.Call{s.eval("read", ""), s.deployment(evaluators), shopRequest(admin, "POST", "/reviews", `{"text":"a"}`)} {
-				s.fails("403 functions_disabled", setting, c)
+			for _, c := range []apitest.Call{s.Eval("read", ""), s.Deployment(resttest.Evaluators), resttest.ShopRequest(admin, "POST", "/reviews", `{"text":"a"}`)} {
+				s.Fails("403 functions_disabled", setting, c)
 			}
-			if a := s.rest("GET", "/reviews", nil); len(a.Each("entities", "uuid")) > 0 {
+			if a := s.AsAdmin("GET", "/reviews", nil); len(a.Each("entities", "uuid")) > 0 {
 				t.Error(a.Text)
 			}
 		})
@@ -85,41 +86,41 @@ func TestReadAndLogLimits(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		s := newSimulatedShop(t, "", nil)
-		s.rest("POST", "/things", apitest.Object{"name": "large", "list": []string{strings.Repeat("x", 1<<20)}})
-		s.fails(functionFailed, "2000 entities", s.eval("read", `try { for (let i = 0; i < 2001; i++) await c('things').get('') } catch {}`))
-		s.fails(functionFailed, "8388608 bytes", s.eval("read", `try { for (let i = 0; i < 8; i++) await c('things').get('large') } catch {}`))
-		s.fails(functionFailed, "8388608 bytes", s.eval("read", `try { for (let i = 0; i < 8; i++) await c('things').all() } catch {}`))
+		s.AsAdmin("POST", "/things", apitest.Object{"name": "large", "list": []string{strings.Repeat("x", 1<<20)}})
+		s.Fails(resttest.FunctionFailed, "2000 entities", s.Eval("read", `try { for (let i = 0; i < 2001; i++) await c('things').get('') } catch {}`))
+		s.Fails(resttest.FunctionFailed, "8388608 bytes", s.Eval("read", `try { for (let i = 0; i < 8; i++) await c('things').get('large') } catch {}`))
+		s.Fails(resttest.FunctionFailed, "8388608 bytes", s.Eval("read", `try { for (let i = 0; i < 8; i++) await c('things').all() } catch {}`))
 		var last string
 		for range 80 {
-			last = s.OK(s.eval("write", `for (let i = 0; i < 20; i++) console.log('x'.repeat(1000))`)).Header.Get("X-Trellis-Run-Id")
+			last = s.OK(s.Eval("write", `for (let i = 0; i < 20; i++) console.log('x'.repeat(1000))`)).Header.Get("X-Trellis-Run-Id")
 		}
-		ids := s.logs("write").Each("data", "id")
-		if len(ids) < 32 || len(ids) > 64 || ids[len(ids)-1] != last || len(s.logs("read").Each("data", "id")) > 0 {
+		ids := functionLogs(s, "write").Each("data", "id")
+		if len(ids) < 32 || len(ids) > 64 || ids[len(ids)-1] != last || len(functionLogs(s, "read").Each("data", "id")) > 0 {
 			t.Errorf("the log has %d runs, want the newest 1 MiB", len(ids))
 		}
 	})
 }
 
 func TestSetMember(t *testing.T) {
-	s := newShop(t, evaluators)
-	s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: s.admin, Body: `{"version":1,"access":"owner","teams":{}}`})
-	team := s.OK(s.eval("write", `return (await ctx.teams.create({name: 'Crew'})).uuid`)).Str("data")
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: s.AdminToken, Body: `{"version":1,"access":"owner","teams":{}}`})
+	team := s.OK(s.Eval("write", `return (await ctx.teams.create({name: 'Crew'})).uuid`)).Str("data")
 	set := func(role string) apitest.Call {
-		return s.eval("write", `await ctx.teams.setMember('`+team+`', await c('users').get('lee'), '`+role+`')`)
+		return s.Eval("write", `await ctx.teams.setMember('`+team+`', await c('users').get('lee'), '`+role+`')`)
 	}
 	for _, role := range []string{"member", "admin"} {
 		s.OK(set(role))
-		if a := s.OK(shopRequest(s.user, "GET", "/_teams/"+team, nil)); a.Str("entities", 0, "metadata", "role") != role {
+		if a := s.OK(resttest.ShopRequest(s.LeeToken, "GET", "/_teams/"+team, nil)); a.Str("entities", 0, "metadata", "role") != role {
 			t.Error(a.Text)
 		}
 	}
-	s.Rejected(illegal, set("unknown"))
+	s.Rejected(resttest.IllegalArgument, set("unknown"))
 }
 
 // Replacing JSON.stringify lets guest code send any payload to a host operation.
 func TestHostilePayloads(t *testing.T) {
-	s := newShop(t, evaluators+checkReview)
-	s.rest("POST", "/things", `{"name":"a","n":1}`)
+	s := resttest.NewShop(t, resttest.Evaluators+checkReview)
+	s.AsAdmin("POST", "/things", `{"name":"a","n":1}`)
 	payloads := []string{``, `null`, `[]`, `{`, `{"limit":-1}`, `{"unknown":1}`, strings.Repeat("[", 20000)}
 	for _, collection := range []string{"things", "reviews", "users", "groups", "roles", "events", "_batch", "", "../a"} {
 		for _, id := range []string{"a", "", "me", "\x00/;", "00000000-0000-0000-0000-000000000000"} {
@@ -136,7 +137,7 @@ func TestHostilePayloads(t *testing.T) {
 		`t.get('a')`, `t.all()`, `t.connected('a', 'b').all()`, `t.create({})`, `t.update('a', {})`, `t.upsert('a', {})`, `t.delete('a')`, `t.add('a', {})`,
 		`t.connect('a', 'b', t.ref('a'))`, `t.disconnect('a', 'b', t.ref('a'))`, `ctx.teams.create({})`, `ctx.teams.setMember('a', 'b', 'c')`,
 	} {
-		s.fails(rejected, "done", s.eval("write", `const t = c('things'), real = JSON.stringify
+		s.Fails(resttest.Rejected, "done", s.Eval("write", `const t = c('things'), real = JSON.stringify
 			for (const payload of `+string(list)+`) {
 				JSON.stringify = (value, replacer) => replacer ? real(value, replacer) : payload
 				await `+op+`.catch(() => {})
@@ -144,7 +145,7 @@ func TestHostilePayloads(t *testing.T) {
 			JSON.stringify = real; throw new Rejection('done')`))
 	}
 	for _, end := range []string{`return 1`, `throw new Rejection('a')`} {
-		s.fails(functionFailed, "invalid call", s.eval("write", `JSON.stringify = () => '{'; `+end))
+		s.Fails(resttest.FunctionFailed, "invalid call", s.Eval("write", `JSON.stringify = () => '{'; `+end))
 	}
 }
 
@@ -165,10 +166,10 @@ var attacks = []string{
 // TestIsolation does not run in parallel with other tests, because its three nodes use every CPU.
 func TestIsolation(t *testing.T) {
 	const clients = 16
-	s := shopIn(apitest.NewClusterWorld(t))
-	s.deploy(evaluators)
+	s := resttest.ShopIn(apitest.NewClusterWorld(t))
+	s.Deploy(resttest.Evaluators)
 	s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/other/apps/shop/functions", Token: s.Other.Owner, Body: apitest.Object{
-		"code": prelude + `export const count = mutation(ctx => ctx.collection('counts').add('a', {n: 1}))`,
+		"code": resttest.Prelude + `export const count = mutation(ctx => ctx.collection('counts').add('a', {n: 1}))`,
 	}})
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -178,7 +179,7 @@ func TestIsolation(t *testing.T) {
 		wg.Go(func() {
 			defer running.Add(-1)
 			for i := client; i < testscale.Pick(clients, len(attacks)); i += clients {
-				a, err := s.Try(s.eval([]string{"write", "read"}[i/clients%2], attacks[i]))
+				a, err := s.Try(s.Eval([]string{"write", "read"}[i/clients%2], attacks[i]))
 				if err != nil || a.Str("error") != "function_failed" && a.Status != 503 { // The load can cause a leader change.
 					t.Errorf("%s: %v %s", attacks[i], err, a.Text)
 				}
@@ -200,13 +201,13 @@ func TestIsolation(t *testing.T) {
 			t.Errorf("the pool holds %s of %s bytes", match[1], match[2])
 		}
 	}
-	s.returns(`1`, s.eval("read", `return 1`))
+	s.Returns(`1`, s.Eval("read", `return 1`))
 }
 
 // TestFunctionEndsAtItsCPULimit does not run in parallel, because its request must get a second of
 // CPU time before it times out.
 func TestFunctionEndsAtItsCPULimit(t *testing.T) {
-	s := shopIn(apitest.NewWorld(t))
-	s.deploy(evaluators)
-	s.fails(functionFailed, "CPU", s.eval("read", `for (;;);`))
+	s := resttest.ShopIn(apitest.NewWorld(t))
+	s.Deploy(resttest.Evaluators)
+	s.Fails(resttest.FunctionFailed, "CPU", s.Eval("read", `for (;;);`))
 }

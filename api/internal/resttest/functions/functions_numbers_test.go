@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"fmt"
@@ -6,19 +6,20 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 func TestFunctionsKeepTheDigitsOfStoredNumbers(t *testing.T) {
-	s := newShop(t, scriptedHook+evaluators)
+	s := resttest.NewShop(t, scriptedHook+resttest.Evaluators)
 	// A and B round to the same float64.
 	expand := strings.NewReplacer("A", "1234567890123456789", "B", "1234567890123456790", "D", "0.12345678901234567890123").Replace
 	const stored = `"id":A,"ids":[A,B],"rows":[{"id":A,"n":1},{"id":B,"n":2}],"o":{"id":-A,"d":D},"one":[1.00000000000000000001]`
 	create := func(collection string) string {
-		return s.rest("POST", collection, expand("{"+stored+"}")).Str("entities", 0, "uuid")
+		return s.AsAdmin("POST", collection, expand("{"+stored+"}")).Str("entities", 0, "uuid")
 	}
 	check := func(change, path, want string) {
 		t.Helper()
-		if a := s.rest("GET", path, nil); !strings.Contains(a.Text, expand(want)) {
+		if a := s.AsAdmin("GET", path, nil); !strings.Contains(a.Text, expand(want)) {
 			t.Errorf("%s: got %s, want %s", change, a.Text, expand(want))
 		}
 	}
@@ -32,13 +33,13 @@ func TestFunctionsKeepTheDigitsOfStoredNumbers(t *testing.T) {
 		`rows: entity.rows.filter(r => r.n > 1).map(r => ({...r, n: 3}))`: `"rows":[{"id":B,"n":3}]`,
 	} {
 		path := "/things/" + create("/things")
-		s.rest("PUT", path, apitest.Object{"code": "({...entity, " + change + "})"})
+		s.AsAdmin("PUT", path, apitest.Object{"code": "({...entity, " + change + "})"})
 		check(change, path, want)
 	}
 
 	id := create("/items")
 	update := func(change string) apitest.Call {
-		return s.eval("write", fmt.Sprintf(`await c('items').update(%q, e => ({...e, %s}))`, id, change))
+		return s.Eval("write", fmt.Sprintf(`await c('items').update(%q, e => ({...e, %s}))`, id, change))
 	}
 	s.OK(update(`seen: true`))
 	if a := s.Request(update(`ids: e.ids.slice(1)`)); !strings.Contains(a.Text, "cannot distinguish") {

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -32,27 +33,27 @@ func (g gate) Propose(ctx context.Context, app entity.AppID, cmd command.Command
 	return g.Proposer.Propose(ctx, app, cmd)
 }
 
-func newGatedShop(t *testing.T, memory int64, code string, before func(context.Context, command.Command) error) *shop {
+func newGatedShop(t *testing.T, memory int64, code string, before func(context.Context, command.Command) error) *resttest.Shop {
 	t.Parallel()
-	s := shopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
+	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.Functions.Memory = memory
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return gate{p, before} }
 	}}))
-	s.deploy(code)
+	s.Deploy(code)
 	return s
 }
 
 func TestClusterOverloadIsNotAttributedToTheTenant(t *testing.T) {
-	s := newGatedShop(t, 32<<20, evaluators, func(_ context.Context, cmd command.Command) error {
+	s := newGatedShop(t, 32<<20, resttest.Evaluators, func(_ context.Context, cmd command.Command) error {
 		if _, ok := cmd.Op.(command.Commit); ok {
 			return fault.New(fault.Overloaded, "the write queue is full")
 		}
 		return nil
 	})
-	if a := s.fails("503 overloaded", "write queue", s.eval("write", `await c('things').create({})`)); a.Header.Get(wire.RunHeader) != "" {
+	if a := s.Fails("503 overloaded", "write queue", s.Eval("write", `await c('things').create({})`)); a.Header.Get(wire.RunHeader) != "" {
 		t.Error("the cluster's overload does not count as a server error")
 	}
-	if a := s.fails("503 overloaded", "memory", s.eval("read", `new Uint8Array(40 << 20)`)); a.Header.Get(wire.RunHeader) == "" {
+	if a := s.Fails("503 overloaded", "memory", s.Eval("read", `new Uint8Array(40 << 20)`)); a.Header.Get(wire.RunHeader) == "" {
 		t.Error("the tenant's overload counts as a server error")
 	}
 }
@@ -74,21 +75,21 @@ func TestWritesOfScheduledActionsAreCharged(t *testing.T) {
 	s := newQueueShop(t, "export const act = action(run);", func(c *server.Config) {
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return costlyWrites{p} }
 	})
-	s.OK(s.eval("write", `await ctx.schedule(act, "await ctx.app.collection('things').create({n: 1})")`))
-	s.waitForQueue(0)
-	s.OK(s.eval("write", `await ctx.schedule(note, {name: 'delayed'})`))
+	s.OK(s.Eval("write", `await ctx.schedule(act, "await ctx.app.collection('things').create({n: 1})")`))
+	s.WaitForQueue(0)
+	s.OK(s.Eval("write", `await ctx.schedule(note, {name: 'delayed'})`))
 	waittest.Until(t, "the next call is delayed", func() bool {
-		if len(s.queued("")) == 0 {
+		if len(s.Queued("")) == 0 {
 			t.Fatal("the write was not charged")
 		}
-		return s.metric("trellis_functions_queue_throttled_total") > 0
+		return shopMetric(s, "trellis_functions_queue_throttled_total") > 0
 	})
 }
 
 func TestActionsThatWaitForTheClusterHoldNoCPUSlot(t *testing.T) {
 	var waiting atomic.Int64
 	proceed := make(chan struct{})
-	s := newGatedShop(t, 4<<30, actor, func(_ context.Context, cmd command.Command) error {
+	s := newGatedShop(t, 4<<30, resttest.Actor, func(_ context.Context, cmd command.Command) error {
 		if _, ok := cmd.Op.(command.QueueCalls); ok {
 			waiting.Add(1)
 			<-proceed
@@ -100,57 +101,57 @@ func TestActionsThatWaitForTheClusterHoldNoCPUSlot(t *testing.T) {
 	defer close(proceed)
 	slots := max(1, fairshare.NumCPU/2)
 	for range slots {
-		wg.Go(func() { _, _ = s.Try(s.eval("act", `await ctx.schedule(write, '')`)) })
+		wg.Go(func() { _, _ = s.Try(s.Eval("act", `await ctx.schedule(write, '')`)) })
 	}
 	waittest.Until(t, "the actions to propose", func() bool { return waiting.Load() >= int64(slots) })
-	s.returns("1", s.eval("read", "return 1"))
+	s.Returns("1", s.Eval("read", "return 1"))
 }
 
 func TestActionArgumentsAreLimitedToAQuarterOfTheMemory(t *testing.T) {
-	s := newGatedShop(t, 24<<20, actor, func(context.Context, command.Command) error { return nil })
+	s := newGatedShop(t, 24<<20, resttest.Actor, func(context.Context, command.Command) error { return nil })
 	// The arguments are reserved twice, which the organization's share would allow.
-	s.fails("503 overloaded", "no memory left", s.eval("act", strings.Repeat(" ", 7<<19)))
-	s.returns("1", s.eval("act", "return 1"))
+	s.Fails("503 overloaded", "no memory left", s.Eval("act", strings.Repeat(" ", 7<<19)))
+	s.Returns("1", s.Eval("act", "return 1"))
 }
 
 func TestPaddingOfActionArgumentsIsCharged(t *testing.T) {
-	s := newGatedShop(t, 16<<20, actor, func(context.Context, command.Command) error { return nil })
-	call := s.eval("act", "return 1")
-	s.returns("1", call)
+	s := newGatedShop(t, 16<<20, resttest.Actor, func(context.Context, command.Command) error { return nil })
+	call := s.Eval("act", "return 1")
+	s.Returns("1", call)
 	call.Body = `"return 1"` + strings.Repeat(" ", 7<<19)
-	s.fails("503 overloaded", "no memory left", call)
+	s.Fails("503 overloaded", "no memory left", call)
 }
 
 func TestParsedWritesOfMutationsAreCharged(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		const gauge, writes = "trellis_functions_memory_bytes", 20
-		var s *shop
+		var s *resttest.Shop
 		var committing atomic.Int64
-		s = shopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(c *server.Config) {
+		s = resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(c *server.Config) {
 			c.Functions.Memory = 80 << 20
 			c.Proposer = func(p cluster.Proposer) cluster.Proposer {
 				return gate{p, func(_ context.Context, cmd command.Command) error {
 					if _, ok := cmd.Op.(command.Commit); !ok {
 						return nil
 					}
-					committing.Store(int64(s.metric(gauge)))
+					committing.Store(int64(shopMetric(s, gauge)))
 					return fault.New(fault.Overloaded, "the write queue is full")
 				}}
 			}
 		}}))
-		s.deploy(evaluators)
-		s.fails("503 overloaded", "write queue", s.eval("write", fmt.Sprintf(`let sums = {}
+		s.Deploy(resttest.Evaluators)
+		s.Fails("503 overloaded", "write queue", s.Eval("write", fmt.Sprintf(`let sums = {}
 			for (let i = 0; i < 100; i++) sums['n' + i] = 1
 			for (let i = 0; i < 15; i++) sums = {a: sums}
 			for (let i = 0; i < %d; i++) await c('things').add('a', sums)`, writes)))
 		// Each increment has 16 names, whose string headers alone take 256 bytes.
-		if got, want := committing.Load()-int64(s.metric(gauge)), int64(writes*100*256); got < want {
+		if got, want := committing.Load()-int64(shopMetric(s, gauge)), int64(writes*100*256); got < want {
 			t.Errorf("the increments reserved %d bytes during the commit, want at least %d", got, want)
 		}
 
 		// The body has less than 2 MB, but its 300,000 properties exceed the organization's share.
-		s.fails("503 overloaded", "memory", s.eval("write", `const part = {}
+		s.Fails("503 overloaded", "memory", s.Eval("write", `const part = {}
 			for (let i = 0; i < 10; i++) part[i] = 0
 			await c('things').create({list: Array(30000).fill(part)})`))
 	})

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
@@ -37,8 +38,8 @@ func TestContendedMutationsRunFewTimes(t *testing.T) {
 	}
 	for name, start := range map[string]func(*testing.T) *apitest.World{"node": apitest.NewWorld, "cluster": apitest.NewClusterWorld} {
 		t.Run(name, func(t *testing.T) {
-			s := shopIn(start(t))
-			s.deploy(code)
+			s := resttest.ShopIn(start(t))
+			s.Deploy(code)
 			callers := testscale.Pick(16, 64)
 			const callsEach = 3
 			for _, m := range contendedMutations {
@@ -47,7 +48,7 @@ func TestContendedMutationsRunFewTimes(t *testing.T) {
 				for caller := range callers {
 					wg.Go(func() {
 						for range callsEach {
-							if a, err := s.Try(functionCall(s.admin, m.name, fmt.Sprint(caller))); err != nil || a.Status != 200 {
+							if a, err := s.Try(resttest.FunctionCall(s.AdminToken, m.name, fmt.Sprint(caller))); err != nil || a.Status != 200 {
 								t.Errorf("%s: %v %s", m.name, err, a.Text)
 							}
 						}
@@ -56,7 +57,7 @@ func TestContendedMutationsRunFewTimes(t *testing.T) {
 				wg.Wait()
 				var runs []int
 				total := 0
-				for _, entry := range s.logs(m.name).Get("data").([]any) {
+				for _, entry := range functionLogs(s, m.name).Get("data").([]any) {
 					count := int(entry.(map[string]any)["attempts"].(float64))
 					runs, total = append(runs, count), total+count
 				}

@@ -1,9 +1,10 @@
-package resttest_test
+package functions_test
 
 import (
 	"fmt"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -18,18 +19,18 @@ export const firstAttempt = mutation(async (ctx, id) => {
   return !(await attempts.get('id-' + id)) && !!(await attempts.create({name: 'id-' + id}))
 })
 export const decline = action(() => { throw new Rejection('no') })`, nil)
-	s.OK(s.eval("write", "await ctx.schedule(flaky, {}); await ctx.schedule(decline, {})"))
-	s.waitForQueue(0)
-	s.hasNotes(`["done"]`)
-	s.returns("1", s.eval("read", "return (await c('attempts').find`select *`.all()).length"))
+	s.OK(s.Eval("write", "await ctx.schedule(flaky, {}); await ctx.schedule(decline, {})"))
+	s.WaitForQueue(0)
+	wantNotes(s, `["done"]`)
+	s.Returns("1", s.Eval("read", "return (await c('attempts').find`select *`.all()).length"))
 }
 
 func TestSlowActionDelaysNoOtherCall(t *testing.T) {
 	s := newQueueShop(t, "export const slow = action(() => new Promise(resolve => setTimeout(resolve, 280_000)))", nil)
-	s.OK(s.eval("write", "await ctx.schedule(slow, {})"))
+	s.OK(s.Eval("write", "await ctx.schedule(slow, {})"))
 	for i := range 3 {
-		s.OK(functionCall(s.user, "later", fmt.Sprintf(`{"name": "n%d"}`, i)))
+		s.OK(resttest.FunctionCall(s.LeeToken, "later", fmt.Sprintf(`{"name": "n%d"}`, i)))
 	}
-	waittest.Until(t, "only the action to remain", func() bool { return len(s.queued("")) == 1 })
-	s.hasNotes(`["n0","n1","n2"]`)
+	waittest.Until(t, "only the action to remain", func() bool { return len(s.Queued("")) == 1 })
+	wantNotes(s, `["n0","n1","n2"]`)
 }

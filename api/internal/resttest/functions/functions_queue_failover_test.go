@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -30,8 +31,8 @@ func TestQueuedCallsTakeEffectOnceWhileLeadersStop(t *testing.T) {
 	w := &apitest.World{T: t, Server: c.Servers[0], Log: new(apitest.LogBuffer)}
 	w.Super = w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
 	w.Acme = w.NewOrg("acme")
-	s := shopIn(w)
-	s.deploy(evaluators + `
+	s := resttest.ShopIn(w)
+	s.Deploy(resttest.Evaluators + `
 const add = (ctx, numbers) => ctx.collection('sums').add('total', numbers)
 export const scheduled = mutation(ctx => add(ctx, {scheduled: 1})), triggered = after('cubes', ctx => add(ctx, {triggered: 1}))
 export const produce = mutation(async ctx => {
@@ -39,8 +40,8 @@ export const produce = mutation(async ctx => {
   await sums.update('keyed', {n: n + 1})
   for (let i = 0; i < 10; i++) { await ctx.schedule(scheduled, {}); await ctx.collection('cubes').create({}) }
 })`)
-	s.rest("POST", "/sums", `[{"name": "total"}, {"name": "keyed", "n": 0}]`)
-	partition, dirs := s.application().Partition, slices.Sorted(maps.Keys(configs))
+	s.AsAdmin("POST", "/sums", `[{"name": "total"}, {"name": "keyed", "n": 0}]`)
+	partition, dirs := s.Application().Partition, slices.Sorted(maps.Keys(configs))
 	var urls [3]atomic.Value
 	for i := range urls {
 		urls[i].Store(c.Servers[i].URL)
@@ -54,8 +55,8 @@ export const produce = mutation(async ctx => {
 	for client := range clients {
 		wg.Go(func() {
 			for i, attempt := 0, client; i < each && t.Context().Err() == nil; attempt++ {
-				req, _ := http.NewRequestWithContext(t.Context(), "POST", fmt.Sprint(urls[attempt%3].Load(), shopPath, "/_functions/produce"), strings.NewReader("{}"))
-				req.Header.Set("Authorization", "Bearer "+s.admin)
+				req, _ := http.NewRequestWithContext(t.Context(), "POST", fmt.Sprint(urls[attempt%3].Load(), resttest.ShopPath, "/_functions/produce"), strings.NewReader("{}"))
+				req.Header.Set("Authorization", "Bearer "+s.AdminToken)
 				req.Header.Set("Idempotency-Key", fmt.Sprintf("client-%d-request-%d", client, i))
 				req.Close = true
 				if resp, err := http.DefaultClient.Do(req); err == nil {
@@ -85,9 +86,9 @@ export const produce = mutation(async ctx => {
 	}
 	wg.Wait()
 	waittest.Until(t, "the queue to drain", func() bool {
-		a, err := s.Try(s.manage("GET", "/calls?limit=1"))
+		a, err := s.Try(s.Manage("GET", "/calls?limit=1"))
 		return err == nil && a.Status == http.StatusOK && len(a.Each("data", "id")) == 0
 	})
 	n := clients * each
-	s.returns(fmt.Sprintf("[%d,%d,%d]", n, 10*n, 10*n), s.eval("read", "const all = await c('sums').get('total'); return [(await c('sums').get('keyed')).n, all.scheduled, all.triggered]"))
+	s.Returns(fmt.Sprintf("[%d,%d,%d]", n, 10*n, 10*n), s.Eval("read", "const all = await c('sums').get('total'); return [(await c('sums').get('keyed')).n, all.scheduled, all.triggered]"))
 }

@@ -1,8 +1,7 @@
-package resttest_test
+package functions_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -18,8 +17,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
-	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/email"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -31,85 +30,47 @@ import (
 )
 
 // queueCode defines functions that count and schedule. The evaluators can refer to all exports.
-const queueCode = evaluators + `
+const queueCode = resttest.Evaluators + `
 export const note = mutation({args: {type: 'object'}}, async (ctx, {name}) => { await ctx.collection('notes').create({name, user: ctx.user}) })
 export const later = mutation({allow: 'users'}, (ctx, {name, at}) => ctx.schedule(note, {name}, {at}));`
 
 // newQueueShop is like newShop, but retries calls quickly.
-func newQueueShop(t *testing.T, code string, edit func(*server.Config)) *shop {
+func newQueueShop(t *testing.T, code string, edit func(*server.Config)) *resttest.Shop {
 	t.Parallel()
-	s := shopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
+	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.Node.Tasks.MaxBackoff = c.Node.Tasks.Backoff
 		if edit != nil {
 			edit(c)
 		}
 	}}))
-	s.deploy(queueCode + code)
+	s.Deploy(queueCode + code)
 	return s
 }
 
 // newSimulatedShop is like newQueueShop, but for [apitest.Simulate].
-func newSimulatedShop(t *testing.T, code string, edit func(*server.Config)) *shop {
-	s := shopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: edit}))
-	s.deploy(queueCode + code)
+func newSimulatedShop(t *testing.T, code string, edit func(*server.Config)) *resttest.Shop {
+	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: edit}))
+	s.Deploy(queueCode + code)
 	return s
 }
 
-type queuedCall struct {
-	ID, Function, State, LastError string
-	Due                            int64
-	Attempts                       int
-}
-
-func (s *shop) manage(method, path string) apitest.Call {
-	return apitest.Call{Method: method, Path: functionsPath + path, Token: s.admin}
-}
-
-func (s *shop) queued(query string) []queuedCall {
+func wantNotes(s *resttest.Shop, want string) {
 	s.T.Helper()
-	var page struct{ Data []queuedCall }
-	if err := json.Unmarshal([]byte(s.OK(s.manage("GET", "/calls?"+query)).Text), &page); err != nil {
-		s.T.Fatal(err)
-	}
-	return page.Data
+	s.Returns(want, s.Eval("read", "return (await c('notes').find`select *`.all()).map(n => n.name).sort()"))
 }
 
-// waitForQueue waits until only the given number of calls remain, all failed, and returns them.
-func (s *shop) waitForQueue(failed int) (calls []queuedCall) {
-	s.T.Helper()
-	waittest.Until(s.T, "the queue to drain", func() bool {
-		calls = s.queued("")
-		return len(calls) == failed && (failed == 0 || calls[0].State == "failed")
-	}, &calls)
-	return calls
-}
-
-func (s *shop) hasNotes(want string) {
-	s.T.Helper()
-	s.returns(want, s.eval("read", "return (await c('notes').find`select *`.all()).map(n => n.name).sort()"))
-}
-
-func (s *shop) application() *directory.Application {
-	s.T.Helper()
-	app, err := s.Directory.Application(s.T.Context(), "acme", "shop")
-	if err != nil {
-		s.T.Fatal(err)
-	}
-	return app
-}
-
-// metric returns the sum of a metric's samples.
-func (s *shop) metric(name string) float64 { s.T.Helper(); return s.Metric(s.T, name) }
+// shopMetric returns the sum of a metric's samples.
+func shopMetric(s *resttest.Shop, name string) float64 { s.T.Helper(); return s.Metric(s.T, name) }
 
 func TestScheduleIsTransactionalAndValidated(t *testing.T) {
 	s := newQueueShop(t, "", nil)
 	const schedule = "await ctx.schedule(note, {name: 'lost'}); await ctx.sendEmail({to: 'a@example.org', subject: 's', text: 't'});"
-	s.Rejected("500 function_failed", s.eval("write", schedule+"throw new Error('no')"))
-	s.Rejected("400 rejected", s.eval("write", schedule+"throw new Rejection('no')"))
-	s.OK(functionCall(s.user, "later", `{"name": "kept"}`))
-	s.waitForQueue(0)
-	s.hasNotes(`["kept"]`)
-	s.returns(`"lee"`, s.eval("read", "return (await c('notes').get('kept')).user.username"))
+	s.Rejected("500 function_failed", s.Eval("write", schedule+"throw new Error('no')"))
+	s.Rejected("400 rejected", s.Eval("write", schedule+"throw new Rejection('no')"))
+	s.OK(resttest.FunctionCall(s.LeeToken, "later", `{"name": "kept"}`))
+	s.WaitForQueue(0)
+	wantNotes(s, `["kept"]`)
+	s.Returns(`"lee"`, s.Eval("read", "return (await c('notes').get('kept')).user.username"))
 	if slices.ContainsFunc(s.Emails.All(), func(e apitest.Email) bool { return e.To == "a@example.org" }) {
 		t.Error("a mutation that did not commit sent an email")
 	}
@@ -129,9 +90,9 @@ func TestScheduleIsTransactionalAndValidated(t *testing.T) {
 		mail + "text: ''})":                           "text, html or both",
 		mail + "html: 'x'.repeat(65536)})":            "65536",
 	} {
-		s.fails("500 function_failed", want, s.eval("write", "await ctx."+code))
+		s.Fails("500 function_failed", want, s.Eval("write", "await ctx."+code))
 	}
-	s.waitForQueue(0)
+	s.WaitForQueue(0)
 
 	// An operator cannot stop the queue by canceling its task.
 	for _, task := range s.OK(apitest.Call{Path: "/system/tasks", Token: s.Super}).Get("data", "tasks").([]any) {
@@ -145,35 +106,35 @@ func TestScheduleIsTransactionalAndValidated(t *testing.T) {
 
 func TestFailedCallsCanBeRetriedAndDeleted(t *testing.T) {
 	s := newQueueShop(t, `export const broken = mutation(() => { throw new Error('boom') }), decline = mutation(() => { throw new Rejection('no') })`, nil)
-	s.rest("POST", "/notes", `{"name": "taken"}`)
-	s.OK(s.eval("write", "await ctx.schedule(broken, {}); await ctx.schedule(decline, {}); await ctx.schedule(note, {name: 'taken'})"))
-	failed := s.waitForQueue(2)
-	slices.SortFunc(failed, func(a, b queuedCall) int { return strings.Compare(a.Function, b.Function) })
+	s.AsAdmin("POST", "/notes", `{"name": "taken"}`)
+	s.OK(s.Eval("write", "await ctx.schedule(broken, {}); await ctx.schedule(decline, {}); await ctx.schedule(note, {name: 'taken'})"))
+	failed := s.WaitForQueue(2)
+	slices.SortFunc(failed, func(a, b resttest.QueuedCall) int { return strings.Compare(a.Function, b.Function) })
 	if failed[0].Attempts != 12 || !strings.Contains(failed[0].LastError, "boom") || failed[1].Attempts != 12 || !strings.Contains(failed[1].LastError, "taken") {
 		t.Fatalf("got %+v", failed)
 	}
-	waittest.Until(t, "the rejected call is logged", func() bool { return len(s.logs("decline").Each("data", "id")) > 0 })
-	if got := s.OK(s.manage("GET", "/logs?function=decline")).Each("data", "outcome"); !slices.Equal(got, []string{"rejected"}) {
+	waittest.Until(t, "the rejected call is logged", func() bool { return len(functionLogs(s, "decline").Each("data", "id")) > 0 })
+	if got := s.OK(s.Manage("GET", "/logs?function=decline")).Each("data", "outcome"); !slices.Equal(got, []string{"rejected"}) {
 		t.Errorf("runs of a call that was rejected: %v", got)
 	}
-	first := s.OK(s.manage("GET", "/calls?limit=1"))
-	if second := s.OK(s.manage("GET", "/calls?limit=1&cursor="+first.Str("cursor"))); second.Get("cursor") != nil || slices.Equal(first.Each("data", "id"), second.Each("data", "id")) {
+	first := s.OK(s.Manage("GET", "/calls?limit=1"))
+	if second := s.OK(s.Manage("GET", "/calls?limit=1&cursor="+first.Str("cursor"))); second.Get("cursor") != nil || slices.Equal(first.Each("data", "id"), second.Each("data", "id")) {
 		t.Errorf("got pages %s and %s", first.Text, second.Text)
 	}
-	s.Rejected("400 illegal_argument", s.manage("GET", "/calls?state=done"))
-	s.Rejected("400 illegal_argument", s.manage("GET", "/calls?cursor=x"))
+	s.Rejected("400 illegal_argument", s.Manage("GET", "/calls?state=done"))
+	s.Rejected("400 illegal_argument", s.Manage("GET", "/calls?cursor=x"))
 
-	s.deploy(queueCode + "export const broken = query(() => 1)")
-	s.rest("DELETE", "/notes/taken", nil)
+	s.Deploy(queueCode + "export const broken = query(() => 1)")
+	s.AsAdmin("DELETE", "/notes/taken", nil)
 	for _, c := range failed {
-		s.OK(s.manage("POST", "/calls/"+c.ID+"/retry"))
+		s.OK(s.Manage("POST", "/calls/"+c.ID+"/retry"))
 	}
-	if c := s.waitForQueue(1)[0]; !strings.Contains(c.LastError, "no mutation or action named broken") {
+	if c := s.WaitForQueue(1)[0]; !strings.Contains(c.LastError, "no mutation or action named broken") {
 		t.Errorf("got %+v", c)
 	}
-	s.hasNotes(`["taken"]`)
-	s.OK(s.manage("DELETE", "/calls/"+failed[0].ID))
-	s.waitForQueue(0)
+	wantNotes(s, `["taken"]`)
+	s.OK(s.Manage("DELETE", "/calls/"+failed[0].ID))
+	s.WaitForQueue(0)
 }
 
 func TestTriggers(t *testing.T) {
@@ -181,20 +142,20 @@ func TestTriggers(t *testing.T) {
 export const loop = after('loops', (ctx, {entity}) => ctx.collection('loops').update(entity, {n: entity.n + 1}))
 export const watch = after('cubes', (ctx, {former, entity}) =>
   ctx.collection('notes').create({name: [former, entity].map(e => e ? e.truncated ?? e.type + e.n : 'none').join('-')}))`, nil)
-	s.rest("POST", "/cubes", `{"name": "a", "n": 1}`)
-	s.rest("PUT", "/cubes/a", `{"n": 2}`)
-	s.rest("PUT", "/cubes/a", apitest.Object{"big": strings.Repeat("x", 300<<10)})
-	s.rest("DELETE", "/cubes/a", nil)
-	s.rest("POST", "/cubes", `{"name": "b", "n": 3}`)
+	s.AsAdmin("POST", "/cubes", `{"name": "a", "n": 1}`)
+	s.AsAdmin("PUT", "/cubes/a", `{"n": 2}`)
+	s.AsAdmin("PUT", "/cubes/a", apitest.Object{"big": strings.Repeat("x", 300<<10)})
+	s.AsAdmin("DELETE", "/cubes/a", nil)
+	s.AsAdmin("POST", "/cubes", `{"name": "b", "n": 3}`)
 	line := `{"kind":"entity","collection":"cubes","uuid":"` + entity.NewID().String() + `","created":1000,"modified":2000,"data":{"name":"c","n":4}}`
-	job := fmt.Sprint("/cubes/_clear/", s.rest("POST", "/cubes/_clear", nil).Get("jobId"))
-	waittest.Until(t, "the collection to be cleared", func() bool { return s.rest("GET", job, nil).Str("status") == "COMPLETE" })
-	s.OK(apitest.Call{Method: "POST", Path: "/management/orgs/acme/apps/shop/import?part=entities", Token: s.admin, Type: "application/x-ndjson", Body: line})
-	s.rest("GET", "/cubes/c", nil)
-	s.rest("POST", "/loops", `{"name": "a", "n": 0}`)
-	s.waitForQueue(1)
-	s.hasNotes(`["cube1-cube2","cube2-true","none-cube1","none-cube3","true-none"]`)
-	s.returns("8", s.eval("read", "return (await c('loops').get('a')).n"))
+	job := fmt.Sprint("/cubes/_clear/", s.AsAdmin("POST", "/cubes/_clear", nil).Get("jobId"))
+	waittest.Until(t, "the collection to be cleared", func() bool { return s.AsAdmin("GET", job, nil).Str("status") == "COMPLETE" })
+	s.OK(apitest.Call{Method: "POST", Path: "/management/orgs/acme/apps/shop/import?part=entities", Token: s.AdminToken, Type: "application/x-ndjson", Body: line})
+	s.AsAdmin("GET", "/cubes/c", nil)
+	s.AsAdmin("POST", "/loops", `{"name": "a", "n": 0}`)
+	s.WaitForQueue(1)
+	wantNotes(s, `["cube1-cube2","cube2-true","none-cube1","none-cube3","true-none"]`)
+	s.Returns("8", s.Eval("read", "return (await c('loops').get('a')).n"))
 }
 
 func TestCronRunsOnceForMissedTimes(t *testing.T) {
@@ -204,10 +165,10 @@ export const dropCarts = mutation({ cron: '0 3 * * *' }, async ctx => {
   for (const cart of old) await carts.delete(cart)
   if (old.length === 200) await ctx.schedule(dropCarts, {})
 })`, nil)
-	s.OK(s.eval("write", "for (let i = 0; i < 210; i++) await c('carts').create({})"))
+	s.OK(s.Eval("write", "for (let i = 0; i < 210; i++) await c('carts').create({})"))
 	// Deploy the same code again, as if that had happened three days ago.
 	var op command.Deploy
-	app, start := s.application().Number, time.Now()
+	app, start := s.Application().Number, time.Now()
 	err := cluster.Read(t.Context(), s.Node, app, func(v *storage.View) (err error) {
 		if op.Manifest, _, err = tables.Manifest.In(app).Get(v); err == nil {
 			op.Code, _, err = tables.Code.In(app).Get(v)
@@ -223,26 +184,26 @@ export const dropCarts = mutation({ cron: '0 3 * * *' }, async ctx => {
 			op.FirstDue[i] = start.Add(-72 * time.Hour).UnixMilli()
 		}
 	}
-	s.OK(s.manage("DELETE", ""))
+	s.OK(s.Manage("DELETE", ""))
 	if _, err := cluster.Do(t.Context(), s.Node, command.Unrestricted(), app, op); err != nil {
 		t.Fatal(err)
 	}
-	var calls []queuedCall
+	var calls []resttest.QueuedCall
 	waittest.Until(t, "only the next cron call to remain", func() bool {
-		calls = s.queued("")
+		calls = s.Queued("")
 		return len(calls) == 1 && calls[0].Due > time.Now().UnixMilli()
 	})
-	s.returns("0", s.eval("read", "return (await c('carts').find`select *`.all()).length"))
+	s.Returns("0", s.Eval("read", "return (await c('carts').find`select *`.all()).length"))
 	const day = 86_400_000
 	due := calls[0].Due
 	if due%day != day/8 {
 		t.Errorf("the next call is due at %v", time.UnixMilli(due).UTC())
 	}
-	if runs := strings.Count(s.OK(s.manage("GET", "/logs")).Text, `"cron"`); runs > 1 && due-day < start.Add(-time.Minute).UnixMilli() {
+	if runs := strings.Count(s.OK(s.Manage("GET", "/logs")).Text, `"cron"`); runs > 1 && due-day < start.Add(-time.Minute).UnixMilli() {
 		t.Errorf("got %d cron runs, want 1", runs)
 	}
-	s.OK(s.manage("DELETE", "/calls/"+calls[0].ID))
-	if calls = s.queued(""); len(calls) != 1 || calls[0].Due < due+day {
+	s.OK(s.Manage("DELETE", "/calls/"+calls[0].ID))
+	if calls = s.Queued(""); len(calls) != 1 || calls[0].Due < due+day {
 		t.Errorf("after skipping %d: got %+v", due, calls)
 	}
 }
@@ -264,17 +225,17 @@ func TestEmailsAreSentUpToTheLimit(t *testing.T) {
 		}
 		c.EmailSender, c.Functions.EmailsPerHour = spool, 2
 	})
-	s.rest("POST", "/users", `{"username": "ana", "email": "ana@example.org"}`)
-	s.rest("POST", "/orders", `{"name": "o", "owner": "ana", "number": 7}`)
-	s.rest("PUT", "/orders/o", `{"paid": true}`)
-	s.waitForQueue(0)
-	s.OK(s.eval("write", "for (let i = 0; i < 3; i++) await ctx.sendEmail({to: 'b@example.org', subject: 'Hi', html: '<b>x</b>', replyTo: 'c@example.org'})"))
+	s.AsAdmin("POST", "/users", `{"username": "ana", "email": "ana@example.org"}`)
+	s.AsAdmin("POST", "/orders", `{"name": "o", "owner": "ana", "number": 7}`)
+	s.AsAdmin("PUT", "/orders/o", `{"paid": true}`)
+	s.WaitForQueue(0)
+	s.OK(s.Eval("write", "for (let i = 0; i < 3; i++) await ctx.sendEmail({to: 'b@example.org', subject: 'Hi', html: '<b>x</b>', replyTo: 'c@example.org'})"))
 	waittest.Until(t, "two emails to wait", func() bool {
-		calls := s.queued("")
+		calls := s.Queued("")
 		return len(calls) == 2 && calls[0].Function == "_email" && calls[0].Attempts == 0 && calls[0].Due > time.Now().UnixMilli() && calls[1].Due > calls[0].Due
 	})
-	s.OK(functionCall(s.user, "later", `{"name": "not blocked"}`))
-	waittest.Until(t, "the other call to run", func() bool { return len(s.queued("")) == 2 })
+	s.OK(resttest.FunctionCall(s.LeeToken, "later", `{"name": "not blocked"}`))
+	waittest.Until(t, "the other call to run", func() bool { return len(s.Queued("")) == 2 })
 	var all string
 	files, _ := filepath.Glob(filepath.Join(dir, "*.eml"))
 	for _, file := range files {
@@ -300,9 +261,9 @@ func (rejectingSender) Send(_ context.Context, m *email.Message) error {
 
 func TestPermanentlyRejectedEmailIsNotRetried(t *testing.T) {
 	s := newQueueShop(t, "", func(c *server.Config) { c.EmailSender = rejectingSender{} })
-	s.OK(s.eval("write", "for (const subject of ['permanent', 'temporary']) await ctx.sendEmail({to: 'b@example.org', subject, text: 'x'})"))
-	calls := s.waitForQueue(2)
-	slices.SortFunc(calls, func(a, b queuedCall) int { return a.Attempts - b.Attempts })
+	s.OK(s.Eval("write", "for (const subject of ['permanent', 'temporary']) await ctx.sendEmail({to: 'b@example.org', subject, text: 'x'})"))
+	calls := s.WaitForQueue(2)
+	slices.SortFunc(calls, func(a, b resttest.QueuedCall) int { return a.Attempts - b.Attempts })
 	if calls[0].Attempts != 1 || !strings.Contains(calls[0].LastError, "no such user") || calls[1].Attempts != 12 {
 		t.Errorf("got %+v", calls)
 	}
@@ -313,9 +274,9 @@ func TestEmailWithoutServerAppearsInFunctionLog(t *testing.T) {
 		templates, _ := email.NewTemplates(nil)
 		c.EmailSender = email.NewLog(slog.New(slog.DiscardHandler), templates)
 	})
-	s.OK(s.eval("write", "await ctx.sendEmail({to: 'b@example.org', subject: 'Hi', text: 'the body'})"))
-	s.waitForQueue(0)
-	if log := s.OK(s.manage("GET", "/logs?function=_email")).Text; !strings.Contains(log, "the body") || !strings.Contains(log, "b@example.org") {
+	s.OK(s.Eval("write", "await ctx.sendEmail({to: 'b@example.org', subject: 'Hi', text: 'the body'})"))
+	s.WaitForQueue(0)
+	if log := s.OK(s.Manage("GET", "/logs?function=_email")).Text; !strings.Contains(log, "the body") || !strings.Contains(log, "b@example.org") {
 		t.Errorf("got %s", log)
 	}
 }
@@ -327,12 +288,12 @@ func TestSelfSchedulingLoopIsThrottled(t *testing.T) {
 const wide = Object.fromEntries(Array.from({length: 200}, (_, i) => ['p' + i, 'a b c d e f g h']))
 export const loop = mutation(async ctx => { await ctx.collection('wides').create(wide); await ctx.schedule(loop, {}) })`, nil)
 		s.AuditLog.Wait(t.Context()) // Storing the audit events of the setup also counts as work.
-		start, before := time.Now(), s.metric("trellis_apply_work_units_total")
-		s.OK(functionCall(s.admin, "loop", "{}"))
-		waittest.Until(t, "the loop to run", func() bool { return s.metric("trellis_functions_queued_calls_total") >= testscale.Pick(60.0, 500) })
-		used := time.Duration(s.metric("trellis_apply_work_units_total") - before)
+		start, before := time.Now(), shopMetric(s, "trellis_apply_work_units_total")
+		s.OK(resttest.FunctionCall(s.AdminToken, "loop", "{}"))
+		waittest.Until(t, "the loop to run", func() bool { return shopMetric(s, "trellis_functions_queued_calls_total") >= testscale.Pick(60.0, 500) })
+		used := time.Duration(shopMetric(s, "trellis_apply_work_units_total") - before)
 		elapsed := time.Since(start)
-		t.Logf("used %v in %v; throttled %v times", used, elapsed, s.metric("trellis_functions_queue_throttled_total"))
+		t.Logf("used %v in %v; throttled %v times", used, elapsed, shopMetric(s, "trellis_functions_queue_throttled_total"))
 		// Only the throttle lets simulated time pass. The constant covers the burst and the last
 		// call.
 		if used > elapsed/4+250*time.Millisecond {
@@ -345,30 +306,30 @@ func TestCallOfDeletedUserWaitsForDeletedApplication(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		s := newSimulatedShop(t, "", nil)
-		s.OK(functionCall(s.user, "later", fmt.Sprintf(`{"name": "ran", "at": %d}`, time.Now().Add(time.Hour).UnixMilli())))
-		s.rest("DELETE", "/users/lee", nil)
-		id, _ := entity.ParseID(s.queued("")[0].ID)
-		app := s.application().Number
-		s.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/acme/apps/shop?confirm_application_identifier=shop", Token: s.admin})
+		s.OK(resttest.FunctionCall(s.LeeToken, "later", fmt.Sprintf(`{"name": "ran", "at": %d}`, time.Now().Add(time.Hour).UnixMilli())))
+		s.AsAdmin("DELETE", "/users/lee", nil)
+		id, _ := entity.ParseID(s.Queued("")[0].ID)
+		app := s.Application().Number
+		s.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/acme/apps/shop?confirm_application_identifier=shop", Token: s.AdminToken})
 		if _, err := cluster.Do(t.Context(), s.Node, command.Unrestricted(), app, command.ChangeCall{Call: command.CallRef{ID: id}, Change: command.PostponeCall}); err != nil {
 			t.Fatal(err)
 		}
 		for range 10 {
 			waittest.Pass(time.Second)
-			if n := s.metric("trellis_functions_queued_calls_total"); n != 0 {
+			if n := shopMetric(s, "trellis_functions_queued_calls_total"); n != 0 {
 				t.Fatalf("%v calls ran", n)
 			}
 		}
-		s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/" + s.Acme.AppID, Token: s.admin})
-		s.waitForQueue(0)
-		s.returns(`{"username":"","uuid":"`+s.Acme.UserID+`"}`, s.eval("read", "return (await c('notes').get('ran')).user"))
+		s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/" + s.Acme.AppID, Token: s.AdminToken})
+		s.WaitForQueue(0)
+		s.Returns(`{"username":"","uuid":"`+s.Acme.UserID+`"}`, s.Eval("read", "return (await c('notes').get('ran')).user"))
 	})
 }
 
 func TestQueueIsPausedAndSurvivesRestore(t *testing.T) {
 	s := newQueueShop(t, "export const gated = mutation(async ctx => { await ctx.collection('notes').create({name: 'ran'}) }); export const act = action(run);", nil)
-	s.OK(s.eval("write", "await ctx.schedule(gated, {}, {at: Date.now() + 3_600_000})"))
-	waiting, app := s.queued("")[0], s.application().Number
+	s.OK(s.Eval("write", "await ctx.schedule(gated, {}, {at: Date.now() + 3_600_000})"))
+	waiting, app := s.Queued("")[0], s.Application().Number
 	backup, err := s.Node.Backup(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -393,7 +354,7 @@ func TestQueueIsPausedAndSurvivesRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 20 {
-		if calls := s.queued(""); len(calls) != 1 || calls[0].Attempts != 0 {
+		if calls := s.Queued(""); len(calls) != 1 || calls[0].Attempts != 0 {
 			t.Fatalf("got %+v in a paused queue", calls)
 		}
 	}
@@ -402,16 +363,16 @@ func TestQueueIsPausedAndSurvivesRestore(t *testing.T) {
 	}
 	open(true)
 	for range 20 {
-		if calls := s.queued(""); len(calls) != 1 || calls[0].Attempts != 0 {
+		if calls := s.Queued(""); len(calls) != 1 || calls[0].Attempts != 0 {
 			t.Fatalf("got %+v in a restored cluster that has not been resumed", calls)
 		}
 	}
-	s.returns("true", s.eval("act", `return /paused/.test(await fetch('http://localhost:1').catch(e => e.message))`))
+	s.Returns("true", s.Eval("act", `return /paused/.test(await fetch('http://localhost:1').catch(e => e.message))`))
 	if err := s.Node.Resume(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.waitForQueue(0)
-	s.hasNotes(`["ran"]`)
+	s.WaitForQueue(0)
+	wantNotes(s, `["ran"]`)
 }
 
 // TestTriggerLatency reports the time from a write to the start of its trigger, at 100 writes
@@ -422,11 +383,11 @@ func TestTriggerLatency(t *testing.T) {
 	defer tick.Stop()
 	for range writes {
 		<-tick.C
-		s.rest("POST", "/cubes", `{"n": 1}`)
+		s.AsAdmin("POST", "/cubes", `{"n": 1}`)
 	}
-	s.waitForQueue(0)
+	s.WaitForQueue(0)
 	var delays []int
-	log := s.OK(s.manage("GET", "/logs?limit=1000")).Text
+	log := s.OK(s.Manage("GET", "/logs?limit=1000")).Text
 	for _, m := range regexp.MustCompile(`"text"\s*:\s*"(-?\d+)`).FindAllStringSubmatch(log, -1) {
 		delay, _ := strconv.Atoi(m[1])
 		delays = append(delays, delay)

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // blogFunctions complements the evaluators with an action and the query builders.
@@ -16,12 +17,12 @@ export const act = action(run), builders = [ql, pattern, property];`
 
 // newBlog returns a shop in which the writer ann has the posts p1 and p3, and bob has p2. Only ann
 // has a fan.
-func newBlog(t *testing.T) *shop {
-	s := newShop(t, evaluators+blogFunctions)
-	s.rest("POST", "/writers", `[{"name":"ann","Country":"NO"},{"name":"bob","Country":"SE"}]`)
-	s.rest("PUT", "/posts/_settings", `{"references":{"writer":{"collection":"writers"}}}`)
-	s.rest("PUT", "/fans/_settings", `{"unique":[["fan","writer"]]}`)
-	s.OK(s.eval("write", `const ann = await c('writers').get('ann'), bob = await c('writers').get('bob')
+func newBlog(t *testing.T) *resttest.Shop {
+	s := resttest.NewShop(t, resttest.Evaluators+blogFunctions)
+	s.AsAdmin("POST", "/writers", `[{"name":"ann","Country":"NO"},{"name":"bob","Country":"SE"}]`)
+	s.AsAdmin("PUT", "/posts/_settings", `{"references":{"writer":{"collection":"writers"}}}`)
+	s.AsAdmin("PUT", "/fans/_settings", `{"unique":[["fan","writer"]]}`)
+	s.OK(s.Eval("write", `const ann = await c('writers').get('ann'), bob = await c('writers').get('bob')
 		for (const n of [1, 2, 3]) await c('posts').create({name: 'p' + n, n, writer: (n % 2 ? ann : bob).uuid, location: {latitude: n / 100, longitude: 0}})
 		await c('fans').create({fan: 'lee', writer: ann.uuid})
 		await c('writers').connect(bob, 'likes', c('posts').ref('p1'))`))
@@ -54,10 +55,10 @@ func TestAllKindsOfFunctionsReadAlike(t *testing.T) {
 		for _, kind := range []string{"read", "write", "act"} {
 			// The write makes a mutation validate its reads.
 			code := `const result = await (async () => {` + start + js(c[0]) + `})(); if (ctx.teams) await c('logs').create({}); return result`
-			s.returns(c[1], s.eval(kind, code))
+			s.Returns(c[1], s.Eval(kind, code))
 		}
 	}
-	s.returns(`[false,["expand"],false,"NO",1,"p1","p2"]`, s.eval("read", start+js(`const e = await posts.expand('writer').first()
+	s.Returns(`[false,["expand"],false,"NO",1,"p1","p2"]`, s.Eval("read", start+js(`const e = await posts.expand('writer').first()
 		return ['metadata' in await posts.first(), Object.keys(e.metadata), 'metadata' in steps(e).writer, steps(e).writer.country,
 			await writers.connected('bob', 'likes').count(), names(steps(await writers.get('bob', {expand: ['connections:likes']}))['connections:likes'].entities),
 			names(await posts.find~direct p2, p1~.take(1))]`)))
@@ -65,7 +66,7 @@ func TestAllKindsOfFunctionsReadAlike(t *testing.T) {
 
 func TestMutationsCombineReadsAndWrites(t *testing.T) {
 	s := newBlog(t)
-	s.returns(`[9,false,8,"bob"]`, s.eval("write", js(`const posts = c('posts'), e = await posts.expand('writer').first()
+	s.Returns(`[9,false,8,"bob"]`, s.Eval("write", js(`const posts = c('posts'), e = await posts.expand('writer').first()
 		const part = await posts.find~select n where location within 5000 of 0,0~.first()
 		const copy = await posts.update(e, {...e, n: 9}), own = await posts.create({writer: (await c('writers').get('bob')).uuid})
 		return [copy.n, 'metadata' in copy, (await posts.update(part, {...part, n: 8})).n, (await posts.get(own, {expand: ['writer']})).metadata.expand.writer.name]`)))
@@ -88,45 +89,45 @@ func TestMutationsCombineReadsAndWrites(t *testing.T) {
 		{`c('lists').create({name: 'a', ids: Array(100).fill((await c('writers').first()).uuid)})
 		for (let i = 0; i < 20; i++) await c('lists').get('a', {expand: ['ids@writers']})`, "2000 entities"},
 	} {
-		s.fails(functionFailed, c[1], s.eval("write", "await "+js(c[0])))
+		s.Fails(resttest.FunctionFailed, c[1], s.Eval("write", "await "+js(c[0])))
 	}
 }
 
 func TestFunctionsIterateOverAllDirectResults(t *testing.T) {
 	s := newBlog(t)
-	s.OK(s.eval("write", `await c('tags').create(Array.from({length: 150}, (_, i) => ({name: 't' + i})))`))
+	s.OK(s.Eval("write", `await c('tags').create(Array.from({length: 150}, (_, i) => ({name: 't' + i})))`))
 	list := "t0"
 	for i := 1; i < 150; i++ {
 		list = fmt.Sprintf("%s, t%d", list, i)
 	}
-	s.returns(`[150,150,2,3]`, s.eval("read", js(`const q = c('tags').find~direct `+list+`~
+	s.Returns(`[150,150,2,3]`, s.Eval("read", js(`const q = c('tags').find~direct `+list+`~
 		let n = 0; for await (const e of q) n++
 		return [n, (await q.all()).length, (await q.take(2)).length, (await q.limit(3).all()).length]`)))
 }
 
 func TestCopyWithoutUUIDIgnoresDistance(t *testing.T) {
 	s := newBlog(t)
-	s.returns(`["p1",false]`, s.eval("write", js(`const {uuid, type, created, modified, ...rest} = await c('posts').find~location within 5000 of 0,0~.first()
+	s.Returns(`["p1",false]`, s.Eval("write", js(`const {uuid, type, created, modified, ...rest} = await c('posts').find~location within 5000 of 0,0~.first()
 		const copy = await c('drafts').create(rest)
 		return [copy.name, 'metadata' in copy]`)))
 }
 
 func TestGetWithExpandCountsItsEntityOnce(t *testing.T) {
 	s := newBlog(t)
-	s.rest("PUT", "/posts/p1", apitest.Object{"text": strings.Repeat("-", 1_000_000)})
+	s.AsAdmin("PUT", "/posts/p1", apitest.Object{"text": strings.Repeat("-", 1_000_000)})
 	// Eight reads of the post fit into the limit.
 	const failures = `for (let i = 0; i < %d; i++) await c('posts').get('p1', {expand: ['unknown']}).catch(() => {})
 		return (await c('posts').get('p1', {expand: ['writer']})).n`
-	s.returns(`1`, s.eval("read", fmt.Sprintf(failures, 7)))
-	s.fails(functionFailed, "can read at most", s.eval("read", fmt.Sprintf(failures, 8)))
+	s.Returns(`1`, s.Eval("read", fmt.Sprintf(failures, 7)))
+	s.Fails(resttest.FunctionFailed, "can read at most", s.Eval("read", fmt.Sprintf(failures, 8)))
 }
 
 func TestDatesCompareThroughReferences(t *testing.T) {
 	s := newBlog(t)
-	s.rest("PUT", "/writers/ann", `{"born":1000}`)
-	s.rest("PUT", "/writers/bob", `{"born":"1970-01-01T00:00:02.000Z"}`)
-	s.rest("POST", "/posts", `{"name":"anonymous"}`)
-	s.returns(`[1,2,3]`, s.eval("read", js(`const posts = c('posts'), at = n => new Date(1000 * n)
+	s.AsAdmin("PUT", "/writers/ann", `{"born":1000}`)
+	s.AsAdmin("PUT", "/writers/bob", `{"born":"1970-01-01T00:00:02.000Z"}`)
+	s.AsAdmin("POST", "/posts", `{"name":"anonymous"}`)
+	s.Returns(`[1,2,3]`, s.Eval("read", js(`const posts = c('posts'), at = n => new Date(1000 * n)
 		return Promise.all([posts.find~writer.born != ${at(1)}~, posts.find~writer.born != ${at(2)}~,
 			posts.find~writer.born > ${at(0)} and writer.born < ${at(3)}~].map(q => q.count()))`)))
 }
@@ -136,8 +137,8 @@ func TestDatesCompareThroughReferences(t *testing.T) {
 func TestNewReadsOfMutationsAreSerializable(t *testing.T) {
 	s := newBlog(t)
 	const n = 8
-	s.rest("PUT", "/shifts/_settings", `{"unique":[["slot"]]}`)
-	s.OK(s.eval("write", fmt.Sprintf(`for (let i = 0; i < %d; i++) await c('slots').create({name: 's' + i})`, n)))
+	s.AsAdmin("PUT", "/shifts/_settings", `{"unique":[["slot"]]}`)
+	s.OK(s.Eval("write", fmt.Sprintf(`for (let i = 0; i < %d; i++) await c('slots').create({name: 's' + i})`, n)))
 	for _, remaining := range []string{
 		`await c('shifts').count()`,
 		`(await c('shifts').page({limit: 1, total: true})).total`,
@@ -145,20 +146,20 @@ func TestNewReadsOfMutationsAreSerializable(t *testing.T) {
 		`(await c('slots').expand('shift@shifts').all()).filter(e => e.metadata.expand['shift@shifts']).length`,
 		`(await c('slots').find~uuid in (select slot from shifts)~.all()).length`,
 	} {
-		s.OK(s.eval("write", `for (const slot of await c('slots').all()) {
+		s.OK(s.Eval("write", `for (const slot of await c('slots').all()) {
 			const shift = await c('shifts').upsert(slot.name, {slot: slot.uuid, writer: (await c('writers').get('ann')).uuid})
 			await c('slots').update(slot, {shift: shift.uuid}) }`))
-		s.concurrently(n, func(i int) apitest.Call {
-			return s.eval("write", fmt.Sprintf(`if (%s > 2) await c('shifts').delete('s%d')`, js(remaining), i))
+		callConcurrently(s, n, func(i int) apitest.Call {
+			return s.Eval("write", fmt.Sprintf(`if (%s > 2) await c('shifts').delete('s%d')`, js(remaining), i))
 		})
-		s.returns(`2`, s.eval("read", `return c('shifts').count() /*`+remaining+`*/`))
+		s.Returns(`2`, s.Eval("read", `return c('shifts').count() /*`+remaining+`*/`))
 	}
 }
 
 func TestSubqueriesNeedThePermissionToList(t *testing.T) {
 	s := newBlog(t)
-	s.rest("POST", "/roles/guest/permissions", `{"permission":"get:/posts/**"}`)
-	s.rest("POST", "/roles/guest/permissions", `{"permission":"get:/writers/**"}`)
+	s.AsAdmin("POST", "/roles/guest/permissions", `{"permission":"get:/posts/**"}`)
+	s.AsAdmin("POST", "/roles/guest/permissions", `{"permission":"get:/writers/**"}`)
 	condition := url.PathEscape("writer in (select writer from fans where fan eq 'lee')")
 	paths := []string{
 		"/posts?ql=" + condition,
@@ -171,22 +172,22 @@ func TestSubqueriesNeedThePermissionToList(t *testing.T) {
 		"/writers?ql=n=0&expand=posts:writer(" + condition + ")",
 	}
 	for _, path := range paths {
-		s.Rejected(denied, apitest.Call{Method: "GET", Path: shopPath + path})
+		s.Rejected(resttest.Unauthorized, apitest.Call{Method: "GET", Path: resttest.ShopPath + path})
 	}
-	s.rest("POST", "/roles/guest/permissions", `{"permission":"get:/fans"}`)
+	s.AsAdmin("POST", "/roles/guest/permissions", `{"permission":"get:/fans"}`)
 	for _, path := range paths {
-		s.OK(apitest.Call{Method: "GET", Path: shopPath + path})
+		s.OK(apitest.Call{Method: "GET", Path: resttest.ShopPath + path})
 	}
-	s.Rejected(illegal, apitest.Call{Method: "DELETE", Path: shopPath + paths[0], Token: s.admin})
-	s.Rejected(illegal, apitest.Call{Method: "GET", Path: shopPath + "/fans?expand=post@posts(select%20writer.name)"})
+	s.Rejected(resttest.IllegalArgument, apitest.Call{Method: "DELETE", Path: resttest.ShopPath + paths[0], Token: s.AdminToken})
+	s.Rejected(resttest.IllegalArgument, apitest.Call{Method: "GET", Path: resttest.ShopPath + "/fans?expand=post@posts(select%20writer.name)"})
 }
 
 func TestMistakenNamesInQueriesAreRejected(t *testing.T) {
 	s := newBlog(t)
 	get := func(text string) apitest.Call {
-		return apitest.Call{Method: "GET", Path: shopPath + "/trails?ql=" + url.QueryEscape(text), Token: s.admin}
+		return apitest.Call{Method: "GET", Path: resttest.ShopPath + "/trails?ql=" + url.QueryEscape(text), Token: s.AdminToken}
 	}
-	s.rest("POST", "/trails", `{"a":1}`)
+	s.AsAdmin("POST", "/trails", `{"a":1}`)
 	s.OK(get("a in (select uuid from writers) or a in (select uuid from groups)"))
-	s.Rejected(illegal, get("a not in (select uuid from writters)"))
+	s.Rejected(resttest.IllegalArgument, get("a not in (select uuid from writters)"))
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"encoding/base64"
@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -25,11 +26,11 @@ export const closed = endpoint({path: '/closed'}, () => new Response(''))
 export const caller = query({allow: 'anyone'}, ctx => [ctx.user?.username ?? '', ctx.admin])
 `
 
-// site sends a request to the shop's host name, and checks the status and a part of the body.
-func (s *shop) site(status int, want, request, body string, headers ...string) apitest.Result {
+// shopSite sends a request to the shop's host name, and checks the status and a part of the body.
+func shopSite(s *resttest.Shop, status int, want, request, body string, headers ...string) apitest.Result {
 	s.T.Helper()
 	method, path, _ := strings.Cut(request, " ")
-	a := s.raw(method, path, body, append([]string{"Host", "shop.example.org"}, headers...)...)
+	a := rawResult(s, method, path, body, append([]string{"Host", "shop.example.org"}, headers...)...)
 	if a.Status != status || !strings.Contains(a.Text, want) {
 		s.T.Errorf("%s %.200s %.200q: got %d %.500s, want %d %.200s", request, body, headers, a.Status, a.Text, status, want)
 	}
@@ -42,7 +43,7 @@ func basicHeader(pair string) string {
 
 func TestEndpointsImplementExistingAPIs(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile("../../../docs/guides/functions-http.md")
+	guide, err := os.ReadFile("../../../../docs/guides/functions-http.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,12 +55,12 @@ func TestEndpointsImplementExistingAPIs(t *testing.T) {
 	for _, forward := range []bool{false, true} {
 		t.Run(fmt.Sprint("forward=", forward), func(t *testing.T) {
 			t.Parallel()
-			s := shopIn(apitest.NewWorldWith(t, apitest.Options{Forward: forward, Config: func(c *server.Config) {
+			s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Forward: forward, Config: func(c *server.Config) {
 				c.API.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 			}}))
-			s.deploy(code)
-			s.OK(call{Method: "PUT", Path: "/system/hosts/shop.example.org", Token: s.Super, Body: object{"application": "acme/shop"}})
-			s.OK(call{Method: "PUT", Path: "/system/hosts/other.example.org", Token: s.Super, Body: object{"application": "other/shop"}})
+			s.Deploy(code)
+			s.OK(apitest.Call{Method: "PUT", Path: "/system/hosts/shop.example.org", Token: s.Super, Body: apitest.Object{"application": "acme/shop"}})
+			s.OK(apitest.Call{Method: "PUT", Path: "/system/hosts/other.example.org", Token: s.Super, Body: apitest.Object{"application": "other/shop"}})
 			checkEndpointRouting(s)
 			checkEndpointHeaders(s)
 			checkEndpointCredentials(s)
@@ -71,185 +72,185 @@ func TestEndpointsImplementExistingAPIs(t *testing.T) {
 	}
 }
 
-func checkEndpointRouting(s *shop) {
-	s.rest("POST", "/stories", `{"title": "A & B"}`)
-	if a := s.site(200, "A &#38; B", "GET /feed.xml", ""); a.Header.Get("Content-Type") != "application/rss+xml" {
+func checkEndpointRouting(s *resttest.Shop) {
+	s.AsAdmin("POST", "/stories", `{"title": "A & B"}`)
+	if a := shopSite(s, 200, "A &#38; B", "GET /feed.xml", ""); a.Header.Get("Content-Type") != "application/rss+xml" {
 		s.T.Errorf("feed: got headers %v", a.Header)
 	}
-	s.site(200, "", "HEAD /feed.xml", "")
-	s.site(200, `://shop.example.org/api/echo/a%2Fb?callback=1&client_id=x"`, "PATCH /api/echo/a%2Fb?callback=1&client_id=x", "")
-	s.site(200, `"OPTIONS"`, "OPTIONS /caf%C3%A9", "", "Access-Control-Request-Method", "PUT")
+	shopSite(s, 200, "", "HEAD /feed.xml", "")
+	shopSite(s, 200, `://shop.example.org/api/echo/a%2Fb?callback=1&client_id=x"`, "PATCH /api/echo/a%2Fb?callback=1&client_id=x", "")
+	shopSite(s, 200, `"OPTIONS"`, "OPTIONS /caf%C3%A9", "", "Access-Control-Request-Method", "PUT")
 	large := strings.Repeat("x", 200<<10)
-	s.site(200, large, "PUT /api/echo", large)
-	s.site(401, "", "GET /closed", "")
-	for _, path := range []string{"/api/echo/file", "/api/echoes", "/.well-known/%41cme-challenge/a", "/feed.xml/", shopPath + "/_functions/echo"} {
-		s.site(404, "", "GET "+path, "")
+	shopSite(s, 200, large, "PUT /api/echo", large)
+	shopSite(s, 401, "", "GET /closed", "")
+	for _, path := range []string{"/api/echo/file", "/api/echoes", "/.well-known/%41cme-challenge/a", "/feed.xml/", resttest.ShopPath + "/_functions/echo"} {
+		shopSite(s, 404, "", "GET "+path, "")
 	}
-	for _, path := range []string{"/feed.xml", shopPath + "/_functions/feed"} {
-		s.site(404, "", "GET "+path, "", "Host", "other.example.org")
+	for _, path := range []string{"/feed.xml", resttest.ShopPath + "/_functions/feed"} {
+		shopSite(s, 404, "", "GET "+path, "", "Host", "other.example.org")
 	}
 	for path, want := range map[string]string{`'api'`: "slash", `'/a/:id'`: "no parameters", `['/a', '/a']`: "only one endpoint"} {
-		s.fails("400 illegal_argument", want, s.deployment(`export const a = endpoint({path: `+path+`}, () => {})`))
+		s.Fails("400 illegal_argument", want, s.Deployment(`export const a = endpoint({path: `+path+`}, () => {})`))
 	}
 }
 
-func checkEndpointsWithFiles(s *shop) {
-	archive := siteArchive(s.T, "index.html", "home", "café", "file", "api/echo/a", "file", "_headers", "/*\nX-Static: 1", "_redirects", "/reply / 302!\n/* / 200")
-	if a := s.raw("PUT", "/management/orgs/acme/apps/shop/site", archive, "Authorization", "Bearer "+s.admin); a.Status != 200 {
+func checkEndpointsWithFiles(s *resttest.Shop) {
+	archive := resttest.SiteArchive(s.T, "index.html", "home", "café", "file", "api/echo/a", "file", "_headers", "/*\nX-Static: 1", "_redirects", "/reply / 302!\n/* / 200")
+	if a := rawResult(s, "PUT", "/management/orgs/acme/apps/shop/site", archive, "Authorization", "Bearer "+s.AdminToken); a.Status != 200 {
 		s.T.Fatal(a.Text)
 	}
 	for _, path := range []string{"/api/echo/a", "/api//echo/a", "/cafe%CC%81", "/api/echo/file%2F"} {
-		if a := s.site(200, `"method"`, "GET "+path, ""); a.Header.Get("X-Static") != "" {
+		if a := shopSite(s, 200, `"method"`, "GET "+path, ""); a.Header.Get("X-Static") != "" {
 			s.T.Errorf("%s: got headers %v", path, a.Header)
 		}
 	}
-	s.site(200, "home", "GET /api%2Fecho/a", "")
-	s.site(405, "", "POST /management/token", "")
+	shopSite(s, 200, "home", "GET /api%2Fecho/a", "")
+	shopSite(s, 405, "", "POST /management/token", "")
 
 	// The worker of a previous owner of the host name must not survive.
-	s.site(200, "unregister", "GET /api/echo/sw.js", "", "Service-Worker", "script")
-	s.site(200, "unregister", "GET /closed", "", "Service-Worker", "script")
-	s.site(200, "<p>", "GET /reply", "", "Service-Worker", "script", "Want", `{"Content-Type": "application/javascript"}`)
+	shopSite(s, 200, "unregister", "GET /api/echo/sw.js", "", "Service-Worker", "script")
+	shopSite(s, 200, "unregister", "GET /closed", "", "Service-Worker", "script")
+	shopSite(s, 200, "<p>", "GET /reply", "", "Service-Worker", "script", "Want", `{"Content-Type": "application/javascript"}`)
 
 	// A router in the endpoint must see the path that selected the endpoint.
-	c := siteClient{Rest: &apitest.Rest{T: s.T, Server: s.Server}}
-	for _, r := range [][2]string{{`/api/echo/..\..\closed`, "shop.example.org"}, {"/api/echo", "shop.example.org:80/closed?"}, {shopPath + "/_functions/echo/../%2E./../../closed", "localhost"}} {
-		if a := c.exchange("GET "+r[0], []string{"Host: " + r[1]}); a.Status != 400 && !strings.Contains(a.Body, "/api/echo/..%5C") {
+	c := resttest.SiteClient{Rest: &apitest.Rest{T: s.T, Server: s.Server}}
+	for _, r := range [][2]string{{`/api/echo/..\..\closed`, "shop.example.org"}, {"/api/echo", "shop.example.org:80/closed?"}, {resttest.ShopPath + "/_functions/echo/../%2E./../../closed", "localhost"}} {
+		if a := c.SendRaw("GET "+r[0], []string{"Host: " + r[1]}); a.Status != 400 && !strings.Contains(a.Body, "/api/echo/..%5C") {
 			s.T.Errorf("%q: got %d %s", r, a.Status, a.Body)
 		}
 	}
 }
 
-func checkEndpointHeaders(s *shop) {
+func checkEndpointHeaders(s *resttest.Shop) {
 	const cookies = `g_state={"i_l":0}; a="b\054c"; d="e"`
-	s.site(200, fmt.Sprintf("%q", cookies), "GET /api/echo", "", "Cookie", cookies)
-	if h := s.endpoint("GET", "reply", "", "Want", `{"WWW-Authenticate": "Basic", "Cache-Control": "max-age=60"}`).Header; h.Get("Cache-Control") != "no-store" {
+	shopSite(s, 200, fmt.Sprintf("%q", cookies), "GET /api/echo", "", "Cookie", cookies)
+	if h := requestEndpoint(s, "GET", "reply", "", "Want", `{"WWW-Authenticate": "Basic", "Cache-Control": "max-age=60"}`).Header; h.Get("Cache-Control") != "no-store" {
 		s.T.Errorf("a shared cache can send a challenge to browsers: %v", h)
 	}
 	policy := strings.Repeat("a", 6<<10)
 	want := `[["Content-Type","text/html"],["Set-Cookie","a=1"],["Set-Cookie","a=2; Path=/b"],["Content-Length","1"],["WWW-Authenticate","Basic"],["Content-Security-Policy","` + policy + `"]]`
-	h := s.site(200, "<p>", "GET /reply", "", "Want", want, "Origin", "https://evil.example").Header
+	h := shopSite(s, 200, "<p>", "GET /reply", "", "Want", want, "Origin", "https://evil.example").Header
 	if h.Get("Content-Type") != "text/html" || len(h["Set-Cookie"]) != 2 || h.Get("Content-Security-Policy") != policy || h.Get("Access-Control-Allow-Origin") != "" {
 		s.T.Errorf("site: got headers %.100v", h)
 	}
-	h = s.endpoint("GET", "reply", "", "Want", want, "User-Agent", "Mozilla/5.0").Header
+	h = requestEndpoint(s, "GET", "reply", "", "Want", want, "User-Agent", "Mozilla/5.0").Header
 	if h.Get("Content-Type") != "application/octet-stream" || h.Get("Set-Cookie")+h.Get("WWW-Authenticate") != "" || h.Get("Content-Security-Policy") != "sandbox" {
 		s.T.Errorf("API: got headers %.100v", h)
 	}
-	s.site(500, "", "GET /reply", "", "Want", `{"Set-Cookie": "a=1; Domain=example.org"}`)
-	if log := s.OK(call{Path: functionsPath + "/logs", Token: s.admin}).Text; !strings.Contains(log, "omitted the response header") || !strings.Contains(log, "host-only") {
+	shopSite(s, 500, "", "GET /reply", "", "Want", `{"Set-Cookie": "a=1; Domain=example.org"}`)
+	if log := s.OK(apitest.Call{Path: resttest.FunctionsPath + "/logs", Token: s.AdminToken}).Text; !strings.Contains(log, "omitted the response header") || !strings.Contains(log, "host-only") {
 		s.T.Errorf("got log %s", log)
 	}
-	s.setSecret("INBOUND", "u:p")
-	if a := s.endpoint("POST", "inbound", "hi"); a.Status != 401 || a.Header.Get("WWW-Authenticate") == "" {
+	setSecret(s, "INBOUND", "u:p")
+	if a := requestEndpoint(s, "POST", "inbound", "hi"); a.Status != 401 || a.Header.Get("WWW-Authenticate") == "" {
 		s.T.Errorf("challenge: got %d %v", a.Status, a.Header)
 	}
-	if a := s.endpoint("POST", "inbound", "hi", "Authorization", basicHeader("u:p")); a.Status != 204 {
+	if a := requestEndpoint(s, "POST", "inbound", "hi", "Authorization", basicHeader("u:p")); a.Status != 204 {
 		s.T.Errorf("webhook: got %d %s", a.Status, a.Text)
 	}
 }
 
-func checkEndpointCredentials(s *shop) {
+func checkEndpointCredentials(s *resttest.Shop) {
 	check := func(visible bool, value, query, body string, headers ...string) {
 		s.T.Helper()
-		for _, a := range []apitest.Result{s.endpoint("POST", "echo?"+query, body, headers...), s.site(200, "", "POST /api/echo?"+query, body, headers...)} {
+		for _, a := range []apitest.Result{requestEndpoint(s, "POST", "echo?"+query, body, headers...), shopSite(s, 200, "", "POST /api/echo?"+query, body, headers...)} {
 			if a.Status != 200 || strings.Contains(a.Text, value) != visible {
 				s.T.Errorf("%q: got %d %s, want visible = %t", value, a.Status, a.Text, visible)
 			}
 		}
 	}
-	for _, value := range []string{"Bearer provider-secret", "Basic dTpw", basicHeader(":key"), "Token " + s.user, "Bearer " + s.user} {
+	for _, value := range []string{"Bearer provider-secret", "Basic dTpw", basicHeader(":key"), "Token " + s.LeeToken, "Bearer " + s.LeeToken} {
 		check(true, value, "", "", "Authorization", value)
 	}
 	superuser := apitest.SuperuserName + ":" + apitest.SuperuserPassword
-	for _, pair := range []string{superuser, "acmeowner:" + apitest.Password, "AcmeOwner:wrong", "other@example.org:x", s.Acme.Client, "x:" + s.admin, s.admin + ":"} {
+	for _, pair := range []string{superuser, "acmeowner:" + apitest.Password, "AcmeOwner:wrong", "other@example.org:x", s.Acme.Client, "x:" + s.AdminToken, s.AdminToken + ":"} {
 		check(false, basicHeader(pair), "", "", "Authorization", "Token x, "+basicHeader(pair))
 	}
-	s.site(200, `"admin":false`, "GET /api/echo", "", "Authorization", basicHeader(superuser))
+	shopSite(s, 200, `"admin":false`, "GET /api/echo", "", "Authorization", basicHeader(superuser))
 	_, secret, _ := strings.Cut(s.Acme.Client, ":")
-	for _, value := range []string{s.Super, s.admin, s.admin[:62], s.Acme.AppToken, s.Other.User, secret, "trellis_" + strings.Repeat("0", 88)} {
+	for _, value := range []string{s.Super, s.AdminToken, s.AdminToken[:62], s.Acme.AppToken, s.Other.User, secret, "trellis_" + strings.Repeat("0", 88)} {
 		check(false, value[1:], fmt.Sprintf("t=%%%x%s&u=%%zz%%20%s", value[0], value[1:], value), "client_secret="+value, "Content-Type", "application/x-www-form-urlencoded",
 			"Authorization", `Token token="`+value+`"`, "X-Api-Key", value, "Cookie", "a=Bearer%20"+value, "Referer", "https://a.example/?access_token="+value)
 	}
 	check(false, "sealed", "portal_key=sealed", "", "Cookie", "a=1; trellis-portal-0=sealed")
-	s.site(400, "", "GET /api/echo/"+s.admin, "")
-	check(false, s.admin, "", "access%5Ftoken="+s.admin, "Content-Type", "application/x-www-form-urlencoded", "Cookie", `a={"t":"`+s.admin+`"}`)
-	s.site(400, "at most", "POST /api/echo", strings.Repeat("access_token=a&", 17), "Content-Type", "application/x-www-form-urlencoded")
+	shopSite(s, 400, "", "GET /api/echo/"+s.AdminToken, "")
+	check(false, s.AdminToken, "", "access%5Ftoken="+s.AdminToken, "Content-Type", "application/x-www-form-urlencoded", "Cookie", `a={"t":"`+s.AdminToken+`"}`)
+	shopSite(s, 400, "at most", "POST /api/echo", strings.Repeat("access_token=a&", 17), "Content-Type", "application/x-www-form-urlencoded")
 	encoded := strings.TrimPrefix(basicHeader(superuser), "Basic ")
 	for _, scheme := range []string{"Basic \u00a0", "Basic Basic ", "Basic: "} {
 		check(false, encoded, "", "", "Authorization", scheme+encoded)
 	}
-	if a := s.endpoint("GET", "echo", "", "Authorization", "Basic dTpw", "Sec-Fetch-Site", "cross-site"); a.Status != 200 || strings.Contains(a.Text, "dTpw") {
+	if a := requestEndpoint(s, "GET", "echo", "", "Authorization", "Basic dTpw", "Sec-Fetch-Site", "cross-site"); a.Status != 200 || strings.Contains(a.Text, "dTpw") {
 		s.T.Errorf("password that a browser has cached for the API: got %d %s", a.Status, a.Text)
 	}
-	s.site(200, "dTpw", "GET /api/echo", "", "Authorization", "Basic dTpw", "Sec-Fetch-Site", "none")
-	if a := s.endpoint("GET", "away?access_token="+s.user, "", "Authorization", "Bearer "+s.Super); a.Status != 500 {
+	shopSite(s, 200, "dTpw", "GET /api/echo", "", "Authorization", "Basic dTpw", "Sec-Fetch-Site", "none")
+	if a := requestEndpoint(s, "GET", "away?access_token="+s.LeeToken, "", "Authorization", "Bearer "+s.Super); a.Status != 500 {
 		s.T.Errorf("redirect of an administrator: got %d", a.Status)
 	}
 	for pair, visible := range map[string]bool{"other@example.org:hook": true, superuser: false} {
-		s.setSecret("INBOUND", pair)
+		setSecret(s, "INBOUND", pair)
 		check(visible, basicHeader(pair), "", "", "Authorization", basicHeader(pair))
 		check(false, basicHeader(pair+"x"), "", "", "Authorization", basicHeader(pair+"x"))
 	}
 }
 
-func checkEndpointClient(s *shop) {
+func checkEndpointClient(s *resttest.Shop) {
 	for _, c := range [][2]string{
 		{`["",false]`, `ctx.client().call('caller')`},
-		{`["lee",false]`, `ctx.client('` + s.user + `').call('caller')`},
-		{"auth_bad_access_token", `ctx.client('` + s.admin + `').call('caller')`},
+		{`["lee",false]`, `ctx.client('` + s.LeeToken + `').call('caller')`},
+		{"auth_bad_access_token", `ctx.client('` + s.AdminToken + `').call('caller')`},
 		{"unauthorized", `ctx.client().users.upload('lee', new Uint8Array(1))`},
 		{"forbidden", `ctx.client().call('echo')`},
 		{"forbidden", `ctx.client().request('GET', '/_changes?on=posts')`},
 		{"invalid_grant", `ctx.client().signIn('acmeowner', '` + apitest.Password + `')`},
-		{"[null,null,null]", fmt.Sprintf(`Promise.all([%q, %q, null].map(ctx.authenticate))`, s.admin, s.Other.User)},
+		{"[null,null,null]", fmt.Sprintf(`Promise.all([%q, %q, null].map(ctx.authenticate))`, s.AdminToken, s.Other.User)},
 	} {
-		s.site(200, c[0], "POST /run", c[1])
+		shopSite(s, 200, c[0], "POST /run", c[1])
 	}
 }
 
-func checkCookieSession(s *shop) {
+func checkCookieSession(s *resttest.Shop) {
 	const form = "username=lee&password=pw4lee"
-	cookie, _, _ := strings.Cut(s.site(303, "", "POST /account", form, "Sec-Fetch-Site", "same-origin").Header.Get("Set-Cookie"), ";")
+	cookie, _, _ := strings.Cut(shopSite(s, 303, "", "POST /account", form, "Sec-Fetch-Site", "same-origin").Header.Get("Set-Cookie"), ";")
 	for _, forged := range [][2]string{{"Sec-Fetch-Site", "same-site"}, {"Origin", "https://other.example.org"}, {"Origin", "null"}} {
 		for _, body := range []string{form, "out="} {
-			if a := s.site(303, "", "POST /account", body, "Cookie", cookie, forged[0], forged[1]); a.Header.Get("Set-Cookie") != "" {
+			if a := shopSite(s, 303, "", "POST /account", body, "Cookie", cookie, forged[0], forged[1]); a.Header.Get("Set-Cookie") != "" {
 				s.T.Errorf("%v: a forged request set a cookie", forged)
 			}
 		}
 	}
-	s.site(200, "Hello, lee", "GET /account", "", "Cookie", "a=1; "+cookie, "Sec-Fetch-Site", "cross-site")
-	if a := s.endpoint("GET", "account", "", "Cookie", cookie); !strings.Contains(a.Text, "Sign in") {
+	shopSite(s, 200, "Hello, lee", "GET /account", "", "Cookie", "a=1; "+cookie, "Sec-Fetch-Site", "cross-site")
+	if a := requestEndpoint(s, "GET", "account", "", "Cookie", cookie); !strings.Contains(a.Text, "Sign in") {
 		s.T.Errorf("API: got %s", a.Text)
 	}
-	s.site(303, "", "POST /account", "out=", "Cookie", cookie, "X-Forwarded-For", "192.0.2.7")
+	shopSite(s, 303, "", "POST /account", "out=", "Cookie", cookie, "X-Forwarded-For", "192.0.2.7")
 	waittest.Until(s.T, "the audit log has the address of the sign-out", func() bool {
-		return strings.Contains(s.OK(call{Path: "/management/orgs/acme/audit?limit=100", Token: s.admin}).Text, "192.0.2.7")
+		return strings.Contains(s.OK(apitest.Call{Path: "/management/orgs/acme/audit?limit=100", Token: s.AdminToken}).Text, "192.0.2.7")
 	})
-	s.site(200, "Sign in", "GET /account", "", "Cookie", cookie)
+	shopSite(s, 200, "Sign in", "GET /account", "", "Cookie", cookie)
 }
 
-func checkTokenAPI(s *shop) {
+func checkTokenAPI(s *resttest.Shop) {
 	const kim, wrong = `{"user": {"username": "kim", "email": "kim@example.org", "password": "pw4kim"}}`, `{"user": {"email": "lee", "password": "wrong"}}`
 	var got struct {
 		User     struct{ Token string }
 		MFAToken string
 	}
-	_ = json.Unmarshal([]byte(s.site(200, "kim", "POST /api/users", kim, "User-Agent", "Conduit/1").Text), &got)
-	s.site(422, `"errors":{"email":`, "POST /api/users", strings.Replace(kim, "kim", "kim2", 1))
-	s.site(422, `"errors":{"username":`, "POST /api/users", strings.Replace(kim, "kim", "", 1))
-	s.site(422, `"errors":{"email":`, "POST /api/users/login", "{}")
-	s.site(200, "kim@example.org", "GET /api/user", "", "Authorization", "Token "+got.User.Token)
-	s.site(401, "", "GET /api/user", "")
-	if list := s.rest("GET", "/users/kim/_sessions", nil).Text; !strings.Contains(list, "Conduit/1") {
+	_ = json.Unmarshal([]byte(shopSite(s, 200, "kim", "POST /api/users", kim, "User-Agent", "Conduit/1").Text), &got)
+	shopSite(s, 422, `"errors":{"email":`, "POST /api/users", strings.Replace(kim, "kim", "kim2", 1))
+	shopSite(s, 422, `"errors":{"username":`, "POST /api/users", strings.Replace(kim, "kim", "", 1))
+	shopSite(s, 422, `"errors":{"email":`, "POST /api/users/login", "{}")
+	shopSite(s, 200, "kim@example.org", "GET /api/user", "", "Authorization", "Token "+got.User.Token)
+	shopSite(s, 401, "", "GET /api/user", "")
+	if list := s.AsAdmin("GET", "/users/kim/_sessions", nil).Text; !strings.Contains(list, "Conduit/1") {
 		s.T.Errorf("got sessions %s", list)
 	}
-	secret, _ := enroll(s.World, shopPath+"/users/me/_mfa", got.User.Token, "pw4kim")
-	_ = json.Unmarshal([]byte(s.site(403, "mfaToken", "POST /api/users/login", kim).Text), &got)
-	s.site(200, `"token"`, "POST /api/users/login", fmt.Sprintf(`{"user": {"mfaToken": %q, "code": %q}}`, got.MFAToken, oneTimeCode(s.T, secret, 1)))
+	secret, _ := resttest.Enroll(s.World, resttest.ShopPath+"/users/me/_mfa", got.User.Token, "pw4kim")
+	_ = json.Unmarshal([]byte(shopSite(s, 403, "mfaToken", "POST /api/users/login", kim).Text), &got)
+	shopSite(s, 200, `"token"`, "POST /api/users/login", fmt.Sprintf(`{"user": {"mfaToken": %q, "code": %q}}`, got.MFAToken, resttest.OneTimeCode(s.T, secret, 1)))
 
 	waittest.Until(s.T, "the guesser is throttled", func() bool {
-		return s.raw("POST", "/api/users/login", wrong, "Host", "shop.example.org", "X-Forwarded-For", "198.51.100.9").Status == 429
+		return rawResult(s, "POST", "/api/users/login", wrong, "Host", "shop.example.org", "X-Forwarded-For", "198.51.100.9").Status == 429
 	})
-	s.site(200, `"token"`, "POST /api/users/login", strings.Replace(wrong, "wrong", "pw4lee", 1), "X-Forwarded-For", "203.0.113.1")
+	shopSite(s, 200, `"token"`, "POST /api/users/login", strings.Replace(wrong, "wrong", "pw4lee", 1), "X-Forwarded-For", "203.0.113.1")
 }

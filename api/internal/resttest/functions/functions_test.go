@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"strconv"
@@ -6,14 +6,9 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
-)
-
-const (
-	functionFailed = "500 function_failed"
-	illegal        = "400 illegal_argument"
-	denied         = "401 unauthorized"
 )
 
 // js replaces each ~ with a backquote.
@@ -35,77 +30,77 @@ export const order = mutation({ allow: 'users', args }, async (ctx, { item, coun
 export const inStock = query({ allow: 'anyone' }, async ctx => (await ctx.collection('items').find~stock > 0~.take(100)).map(item => item.name));`)
 
 func TestCheckout(t *testing.T) {
-	s := newShop(t, checkout)
-	s.rest("POST", "/items", `{"name":"lamp","stock":10,"price":5}`)
-	s.returns(`["lamp"]`, functionCall("", "inStock", ""))
-	s.fails(illegal, "count", functionCall(s.user, "order", `{"item":"lamp","count":0}`))
-	s.fails(illegal, "object", functionCall(s.user, "order", `7`))
+	s := resttest.NewShop(t, checkout)
+	s.AsAdmin("POST", "/items", `{"name":"lamp","stock":10,"price":5}`)
+	s.Returns(`["lamp"]`, resttest.FunctionCall("", "inStock", ""))
+	s.Fails(resttest.IllegalArgument, "count", resttest.FunctionCall(s.LeeToken, "order", `{"item":"lamp","count":0}`))
+	s.Fails(resttest.IllegalArgument, "object", resttest.FunctionCall(s.LeeToken, "order", `7`))
 	keyed := func(key, args string) apitest.Call {
-		c := functionCall(s.user, "order", args)
+		c := resttest.FunctionCall(s.LeeToken, "order", args)
 		c.Header = map[string]string{"Idempotency-Key": key}
 		return c
 	}
 	first, tooMany := keyed("a", `{"item":"lamp","count":1}`), keyed("b", `{"item":"lamp","count":11}`)
 	id := s.OK(first).Str("data")
-	s.fails("400 rejected", "Not enough", tooMany)
-	if got := s.concurrently(12, func(int) apitest.Call { return functionCall(s.user, "order", `{"item":"lamp","count":1}`) }); got[200] != 2 || got[400] != 10 {
+	s.Fails("400 rejected", "Not enough", tooMany)
+	if got := callConcurrently(s, 12, func(int) apitest.Call { return resttest.FunctionCall(s.LeeToken, "order", `{"item":"lamp","count":1}`) }); got[200] != 2 || got[400] != 10 {
 		t.Errorf("statuses: %v", got)
 	}
-	s.deploy(evaluators)
-	s.returns(`"`+id+`"`, first)
-	if a := s.fails("400 rejected", "Not enough", tooMany); a.Str("reason") != "sold_out" {
+	s.Deploy(resttest.Evaluators)
+	s.Returns(`"`+id+`"`, first)
+	if a := s.Fails("400 rejected", "Not enough", tooMany); a.Str("reason") != "sold_out" {
 		t.Error(a.Text)
 	}
-	s.returns(`[7,[3,2,1]]`, s.eval("read", `return [(await c('items').get('lamp')).stock, (await c('orders').all()).map(o => o.number)]`))
+	s.Returns(`[7,[3,2,1]]`, s.Eval("read", `return [(await c('items').get('lamp')).stock, (await c('orders').all()).map(o => o.number)]`))
 }
 
 func TestFunctionAccess(t *testing.T) {
-	s := newShop(t, `const who = ctx => [ctx.user?.username ?? null, ctx.admin]
+	s := resttest.NewShop(t, `const who = ctx => [ctx.user?.username ?? null, ctx.admin]
 		export const hidden = query(who), open = query({allow: 'anyone'}, who), users = query({allow: 'users'}, who), staff = query({allow: ['staff']}, who)
 		export const broken = query({allow: 'anyone'}, () => { console.log('hello'); throw new Error('secret') })`)
-	s.returns(`[null,true]`, functionCall(s.admin, "hidden", ""))
-	s.returns(`[null,false]`, functionCall("", "open", ""))
-	s.returns(`["lee",false]`, functionCall(s.user, "users", ""))
-	for _, c := range []apitest.Call{functionCall(s.user, "hidden", ""), functionCall(s.user, "none", ""), functionCall("", "users", ""), functionCall(s.user, "staff", ""), functionCall(s.Other.User, "users", "")} {
-		s.Rejected(denied, c)
+	s.Returns(`[null,true]`, resttest.FunctionCall(s.AdminToken, "hidden", ""))
+	s.Returns(`[null,false]`, resttest.FunctionCall("", "open", ""))
+	s.Returns(`["lee",false]`, resttest.FunctionCall(s.LeeToken, "users", ""))
+	for _, c := range []apitest.Call{resttest.FunctionCall(s.LeeToken, "hidden", ""), resttest.FunctionCall(s.LeeToken, "none", ""), resttest.FunctionCall("", "users", ""), resttest.FunctionCall(s.LeeToken, "staff", ""), resttest.FunctionCall(s.Other.User, "users", "")} {
+		s.Rejected(resttest.Unauthorized, c)
 	}
-	s.Rejected("404 entity_not_found", functionCall(s.admin, "none", ""))
+	s.Rejected("404 entity_not_found", resttest.FunctionCall(s.AdminToken, "none", ""))
 	// The user has the permission /**, which must not be enough to obtain the role.
 	post := func(path, body string) apitest.Call {
-		return apitest.Call{Method: "POST", Path: "/acme/shop" + path, Token: s.user, Body: body}
+		return apitest.Call{Method: "POST", Path: "/acme/shop" + path, Token: s.LeeToken, Body: body}
 	}
-	s.Rejected(denied, post("/users/me/roles", `{"name":" Staff "}`))
+	s.Rejected(resttest.Unauthorized, post("/users/me/roles", `{"name":" Staff "}`))
 	s.OK(post("/users/me/roles", `{"name":"fans"}`))
-	s.rest("POST", "/roles", `{"name":"staff"}`)
-	s.rest("POST", "/groups", `{"path":"crew"}`)
-	s.rest("POST", "/groups/crew/roles/staff", nil)
+	s.AsAdmin("POST", "/roles", `{"name":"staff"}`)
+	s.AsAdmin("POST", "/groups", `{"path":"crew"}`)
+	s.AsAdmin("POST", "/groups/crew/roles/staff", nil)
 	for _, path := range []string{"/users/me/roles/staff", "/roles/staff/users/me", "/users/me/rolenames", "/roles/staff/users", "/groups/crew/users/me", "/groups/crew/roles/staff"} {
-		s.Rejected(denied, post(path, `{"name":"staff","username":"new"}`))
+		s.Rejected(resttest.Unauthorized, post(path, `{"name":"staff","username":"new"}`))
 	}
-	s.rest("POST", "/groups/crew/users/lee", nil)
-	s.OK(functionCall(s.user, "staff", ""))
+	s.AsAdmin("POST", "/groups/crew/users/lee", nil)
+	s.OK(resttest.FunctionCall(s.LeeToken, "staff", ""))
 
-	a := s.Rejected(functionFailed, functionCall(s.user, "broken", ""))
+	a := s.Rejected(resttest.FunctionFailed, resttest.FunctionCall(s.LeeToken, "broken", ""))
 	if strings.Contains(a.Text, "secret") || a.Str("run") == "" || a.Str("run") != a.Header.Get("X-Trellis-Run-Id") {
 		t.Error(a.Text)
 	}
-	logs := s.OK(apitest.Call{Method: "GET", Path: functionsPath + "/logs?function=broken", Token: s.admin})
+	logs := s.OK(apitest.Call{Method: "GET", Path: resttest.FunctionsPath + "/logs?function=broken", Token: s.AdminToken})
 	if logs.Str("data", 0, "id") != a.Str("run") || logs.Str("data", 0, "caller") != "user:lee" || logs.Str("data", 0, "console", 0, "text") != "hello" {
 		t.Error(logs.Text)
 	}
-	s.fails(functionFailed, "Error: secret\n", functionCall(s.admin, "broken", ""))
+	s.Fails(resttest.FunctionFailed, "Error: secret\n", resttest.FunctionCall(s.AdminToken, "broken", ""))
 	if text, err := s.Metrics(); err != nil || !strings.Contains(text, `trellis_http_responses_total{class="5xx"} 0`) {
 		t.Errorf("function failures count as server errors: %v", err)
 	}
-	s.rest("PUT", "/users/lee", `{"disabled":true}`)
-	if a := s.Request(functionCall(s.user, "users", "")); a.Status != 401 {
+	s.AsAdmin("PUT", "/users/lee", `{"disabled":true}`)
+	if a := s.Request(resttest.FunctionCall(s.LeeToken, "users", "")); a.Status != 401 {
 		t.Error(a.Text)
 	}
-	s.fails("403 functions_disabled", "--functions-orgs", apitest.Call{Method: "PUT", Path: "/management/orgs/" + s.Other.Name + "/apps/shop/functions", Token: s.Other.Owner, Body: `{}`})
+	s.Fails("403 functions_disabled", "--functions-orgs", apitest.Call{Method: "PUT", Path: "/management/orgs/" + s.Other.Name + "/apps/shop/functions", Token: s.Other.Owner, Body: `{}`})
 }
 
 func TestDeployment(t *testing.T) {
-	s := newShop(t, `export const n = 1, a = before('Review', () => {}), b = after('reviews', () => {}), c = action({cron: '0 3 * * *'}, () => {}), d = query(() => 1)`)
+	s := resttest.NewShop(t, `export const n = 1, a = before('Review', () => {}), b = after('reviews', () => {}), c = action({cron: '0 3 * * *'}, () => {}), d = query(() => 1)`)
 	for code, want := range map[string]string{
 		`export const a = (`:     "SyntaxError",
 		`export function a() {}`: "plain function",
@@ -116,26 +111,26 @@ func TestDeployment(t *testing.T) {
 		`export const a = before('roles', () => {})`:                             "cannot have a hook",
 		`export const a = after('item', () => {}), b = after('items', () => {})`: "only one",
 	} {
-		s.fails(illegal, want, s.deployment(code))
+		s.Fails(resttest.IllegalArgument, want, s.Deployment(code))
 	}
-	mapped := s.deployment("")
+	mapped := s.Deployment("")
 	mapped.Body = apitest.Object{"code": "throw new Error('early')", "sourceMap": `{"version":3,"sources":["index.ts"],"mappings":"AAIA"}`}
-	s.fails(illegal, "index.ts:5", mapped)
-	s.returns(`1`, functionCall(s.admin, "d", ""))
-	if a := s.OK(apitest.Call{Method: "GET", Path: functionsPath, Token: s.admin}); a.Str("data", "functions", 0, "collection") != "reviews" {
+	s.Fails(resttest.IllegalArgument, "index.ts:5", mapped)
+	s.Returns(`1`, resttest.FunctionCall(s.AdminToken, "d", ""))
+	if a := s.OK(apitest.Call{Method: "GET", Path: resttest.FunctionsPath, Token: s.AdminToken}); a.Str("data", "functions", 0, "collection") != "reviews" {
 		t.Error(a.Text)
 	}
-	s.OK(apitest.Call{Method: "DELETE", Path: functionsPath, Token: s.admin})
-	s.Rejected("404 entity_not_found", functionCall(s.admin, "d", ""))
+	s.OK(apitest.Call{Method: "DELETE", Path: resttest.FunctionsPath, Token: s.AdminToken})
+	s.Rejected("404 entity_not_found", resttest.FunctionCall(s.AdminToken, "d", ""))
 }
 
 func TestTransactions(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		s := newSimulatedShop(t, "", nil)
-		s.rest("PUT", "/notes/_settings", `{"defaults":{"state":"new"},"search":["text"],"schema":{"properties":{"n":{"type":"number"}}}}`)
-		s.rest("POST", "/groups", `{"path":"crew"}`)
-		s.rest("POST", "/groups/crew/users/lee", nil)
+		s.AsAdmin("PUT", "/notes/_settings", `{"defaults":{"state":"new"},"search":["text"],"schema":{"properties":{"n":{"type":"number"}}}}`)
+		s.AsAdmin("POST", "/groups", `{"path":"crew"}`)
+		s.AsAdmin("POST", "/groups/crew/users/lee", nil)
 		for _, c := range [][2]string{
 			{`const t = c('things'); await t.create({name: 'a', n: 1}); await t.add('a', {n: 0.1, s: {x: 2}}); await t.update('a', {name: 'b'})
 			const b = await t.get('B'); return [await t.get('a') ?? 0, b.n, b.s]`, `[0,1.1,{"x":2}]`},
@@ -148,55 +143,55 @@ func TestTransactions(t *testing.T) {
 			{`const u = await c('users').get('lee'), g = await c('users').connected(u, 'groups').all(); await c('users').update(u, {age: 3})
 			return [g[0].path, 'password' in u, await c('users').get('me') ?? 0]`, `["crew",false,0]`},
 		} {
-			s.returns(c[1], s.eval("write", c[0]))
+			s.Returns(c[1], s.Eval("write", c[0]))
 		}
 		const lost = `await c('things').create({name: 'lost'}); `
 		for _, c := range [][3]string{
 			{`await c('things').upsert('all', {n: 1})`, "500 function_failed", "is reserved"},
 			{`await c('things').create({name: 'me'})`, "400 duplicate_unique_property_exists", ""},
-			{`await c('notes').update('one', {n: 'text'})`, illegal, ""},
-			{`await c('things').all()`, functionFailed, "after writing"},
-			{`c('things').update('missing', {n: 1})`, functionFailed, "missing await"},
-			{`await c('things').create({n: NaN})`, functionFailed, "NaN"},
-			{`await c('users').update('lee', {password: 'x'})`, functionFailed, "password"},
-			{`await c('groups').create({path: 'x'})`, functionFailed, "built-in"},
-			{js(`await c('notes').find~select count(*)~.all()`), functionFailed, "Use aggregate"},
-			{`return 'x'.repeat(70000)`, functionFailed, "result"},
-			{`await new Promise(() => {})`, functionFailed, "never settles"},
-			{`JSON.stringify = () => '{"collection":"things","bodies":[7]}'; await c('things').delete('x')`, functionFailed, "not found"},
+			{`await c('notes').update('one', {n: 'text'})`, resttest.IllegalArgument, ""},
+			{`await c('things').all()`, resttest.FunctionFailed, "after writing"},
+			{`c('things').update('missing', {n: 1})`, resttest.FunctionFailed, "missing await"},
+			{`await c('things').create({n: NaN})`, resttest.FunctionFailed, "NaN"},
+			{`await c('users').update('lee', {password: 'x'})`, resttest.FunctionFailed, "password"},
+			{`await c('groups').create({path: 'x'})`, resttest.FunctionFailed, "built-in"},
+			{js(`await c('notes').find~select count(*)~.all()`), resttest.FunctionFailed, "Use aggregate"},
+			{`return 'x'.repeat(70000)`, resttest.FunctionFailed, "result"},
+			{`await new Promise(() => {})`, resttest.FunctionFailed, "never settles"},
+			{`JSON.stringify = () => '{"collection":"things","bodies":[7]}'; await c('things').delete('x')`, resttest.FunctionFailed, "not found"},
 			{`throw new Rejection('no')`, "400 rejected", "no"},
 		} {
-			s.fails(c[1], c[2], s.eval("write", lost+c[0]))
+			s.Fails(c[1], c[2], s.Eval("write", lost+c[0]))
 		}
-		s.fails(functionFailed, "500 writes", s.eval("write", lost+`try { for (;;) await c('things').create({}) } catch {}`))
-		s.fails(functionFailed, "not available in a query", s.eval("read", lost))
-		s.fails(functionFailed, "100 queries", s.eval("read", `for (;;) await c('things').first()`))
-		s.returns(`null`, s.eval("read", `return c('things').get('lost')`))
+		s.Fails(resttest.FunctionFailed, "500 writes", s.Eval("write", lost+`try { for (;;) await c('things').create({}) } catch {}`))
+		s.Fails(resttest.FunctionFailed, "not available in a query", s.Eval("read", lost))
+		s.Fails(resttest.FunctionFailed, "100 queries", s.Eval("read", `for (;;) await c('things').first()`))
+		s.Returns(`null`, s.Eval("read", `return c('things').get('lost')`))
 	})
 }
 
 func TestModeling(t *testing.T) {
-	s := newShop(t, evaluators)
-	s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: s.admin, Body: `{"version":1,"access":"owner","teams":{},"collections":{
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: s.AdminToken, Body: `{"version":1,"access":"owner","teams":{},"collections":{
 		"lists":{"uniqueName":false,"unique":[["owner","name"]]},
 		"tasks":{"references":{"list":{"collection":"lists"}},"sequences":{"n":{}},"unique":[["list","title"]]}}}`})
-	s.returns(`[true,false]`, s.eval("write", `const list = await c('lists').create({name: 'home'})
+	s.Returns(`[true,false]`, s.Eval("write", `const list = await c('lists').create({name: 'home'})
 		const task = await c('tasks').create({name: 't', title: 'a', list: list.uuid}); return [(await c('lists').get('home')).uuid === list.uuid, Object.keys(task).includes('n')]`))
-	s.returns(`1`, s.eval("write", `const task = await c('tasks').first(); await c('lists').update('home', {seen: true}); return task.n`))
-	s.Rejected("400 duplicate_unique_property_exists", s.eval("write", `await c('tasks').create({title: 'a', list: (await c('lists').get('home')).uuid})`))
-	s.Rejected("400 invalid_reference", s.eval("write", `await c('tasks').create({list: crypto.randomUUID()})`))
-	team := s.OK(s.eval("write", `return (await ctx.teams.create({name: 'Crew'}, {admin: await c('users').get('lee')})).uuid`)).Str("data")
-	if a := s.OK(apitest.Call{Method: "GET", Path: shopPath + "/_teams/" + team, Token: s.user}); a.Str("entities", 0, "metadata", "role") != "admin" {
+	s.Returns(`1`, s.Eval("write", `const task = await c('tasks').first(); await c('lists').update('home', {seen: true}); return task.n`))
+	s.Rejected("400 duplicate_unique_property_exists", s.Eval("write", `await c('tasks').create({title: 'a', list: (await c('lists').get('home')).uuid})`))
+	s.Rejected("400 invalid_reference", s.Eval("write", `await c('tasks').create({list: crypto.randomUUID()})`))
+	team := s.OK(s.Eval("write", `return (await ctx.teams.create({name: 'Crew'}, {admin: await c('users').get('lee')})).uuid`)).Str("data")
+	if a := s.OK(apitest.Call{Method: "GET", Path: resttest.ShopPath + "/_teams/" + team, Token: s.LeeToken}); a.Str("entities", 0, "metadata", "role") != "admin" {
 		t.Error(a.Text)
 	}
-	s.OK(s.eval("write", `await ctx.teams.removeMember('`+team+`', await c('users').get('lee'))`))
-	s.Rejected("404 service_resource_not_found", apitest.Call{Method: "GET", Path: shopPath + "/_teams/" + team, Token: s.user})
+	s.OK(s.Eval("write", `await ctx.teams.removeMember('`+team+`', await c('users').get('lee'))`))
+	s.Rejected("404 service_resource_not_found", apitest.Call{Method: "GET", Path: resttest.ShopPath + "/_teams/" + team, Token: s.LeeToken})
 }
 
 func TestContentionOnThreeNodes(t *testing.T) {
 	t.Parallel()
-	s := shopIn(apitest.NewClusterWorld(t))
-	s.deploy(evaluators + `
+	s := resttest.ShopIn(apitest.NewClusterWorld(t))
+	s.Deploy(resttest.Evaluators + `
 		export const bump = mutation(async (ctx, name) => { await ctx.collection(name).update('a', e => ({n: e.n + 1})) })
 		export const move = mutation(async (ctx, i) => {
 			await ctx.collection('accounts').update('a' + i % 4, e => ({n: e.n - 1}))
@@ -208,28 +203,28 @@ func TestContentionOnThreeNodes(t *testing.T) {
 			// After a leader change, a call that has committed can run again, and must not throw.
 			if (all.some(e => e.name === 'a' + i)) await ctx.collection('accounts').delete('a' + i)
 		})`)
-	s.rest("PUT", "/checks/_settings", `{"schema":{"properties":{"n":{"type":"integer"}}}}`)
+	s.AsAdmin("PUT", "/checks/_settings", `{"schema":{"properties":{"n":{"type":"integer"}}}}`)
 	clients, sourceMapBytes := testscale.Pick(16, 64), testscale.Pick(1<<10, 5<<20)
 	for _, name := range []string{"plains", "checks"} {
-		s.rest("POST", "/"+name, `{"name":"a","n":0}`)
-		s.concurrently(clients, func(int) apitest.Call { return functionCall(s.admin, "bump", `"`+name+`"`) })
-		s.returns(strconv.Itoa(clients), s.eval("read", `return (await c('`+name+`').get('a')).n`))
+		s.AsAdmin("POST", "/"+name, `{"name":"a","n":0}`)
+		callConcurrently(s, clients, func(int) apitest.Call { return resttest.FunctionCall(s.AdminToken, "bump", `"`+name+`"`) })
+		s.Returns(strconv.Itoa(clients), s.Eval("read", `return (await c('`+name+`').get('a')).n`))
 	}
-	s.OK(s.eval("write", `for (let i = 0; i < 4; i++) await c('accounts').upsert('a' + i, {n: 5})`))
-	s.concurrently(32, func(i int) apitest.Call { return functionCall(s.admin, "move", strconv.Itoa(i)) })
-	s.returns(`[5,5,5,5]`, s.eval("read", `return (await c('accounts').all()).map(e => e.n)`))
-	if got := s.concurrently(4, func(i int) apitest.Call { return functionCall(s.admin, "leave", strconv.Itoa(i)) }); got[200] != 3 {
+	s.OK(s.Eval("write", `for (let i = 0; i < 4; i++) await c('accounts').upsert('a' + i, {n: 5})`))
+	callConcurrently(s, 32, func(i int) apitest.Call { return resttest.FunctionCall(s.AdminToken, "move", strconv.Itoa(i)) })
+	s.Returns(`[5,5,5,5]`, s.Eval("read", `return (await c('accounts').all()).map(e => e.n)`))
+	if got := callConcurrently(s, 4, func(i int) apitest.Call { return resttest.FunctionCall(s.AdminToken, "leave", strconv.Itoa(i)) }); got[200] != 3 {
 		t.Errorf("write skew: %v", got)
 	}
-	large := s.deployment("")
-	large.Body = apitest.Object{"code": prelude + "export const one = query(() => 1) //" + strings.Repeat("x", 4<<20-200), "sourceMap": strings.Repeat(" ", sourceMapBytes)}
+	large := s.Deployment("")
+	large.Body = apitest.Object{"code": resttest.Prelude + "export const one = query(() => 1) //" + strings.Repeat("x", 4<<20-200), "sourceMap": strings.Repeat(" ", sourceMapBytes)}
 	s.OK(large)
 	for range 3 {
-		s.returns(`1`, functionCall(s.admin, "one", ""))
+		s.Returns(`1`, resttest.FunctionCall(s.AdminToken, "one", ""))
 	}
 	var logs apitest.Result
 	waittest.Until(t, "the log has all three runs", func() bool { // It omits nodes that seem to be down.
-		logs = s.logs("one")
+		logs = functionLogs(s, "one")
 		return len(logs.Each("data", "node")) == 3
 	}, &logs)
 }
@@ -239,10 +234,10 @@ func TestFunctionsSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	var admin string
 	t.Run("deploy", func(t *testing.T) {
-		s := shopIn(apitest.NewWorldAt(t, dir, apitest.Options{Direct: true}))
-		admin = s.admin
-		s.deploy(`export const one = query(() => 1)`)
+		s := resttest.ShopIn(apitest.NewWorldAt(t, dir, apitest.Options{Direct: true}))
+		admin = s.AdminToken
+		s.Deploy(`export const one = query(() => 1)`)
 	})
-	s := &shop{World: apitest.NewEmptyWorldWith(t, dir, apitest.Options{Direct: true})}
-	s.returns(`1`, functionCall(admin, "one", ""))
+	s := &resttest.Shop{World: apitest.NewEmptyWorldWith(t, dir, apitest.Options{Direct: true})}
+	s.Returns(`1`, resttest.FunctionCall(admin, "one", ""))
 }

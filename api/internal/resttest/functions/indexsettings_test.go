@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"net/url"
@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 func TestStrictRequestsEvaluateUnindexedProperties(t *testing.T) {
 	for _, fields := range []string{`"all"`, `["title"]`, `"none"`} {
 		t.Run(fields, func(t *testing.T) {
-			r := newSharedRest(t)
-			r = r.as(r.Admin)
+			r := apitest.NewSharedRest(t)
+			r = r.As(r.Admin)
 			project := r.OK("POST", "/projects", `{"name":"p"}`).Entity()["uuid"].(string)
 			r.OK("PUT", "/issues/_settings", `{"fields":`+fields+`,"references":{"project":{"collection":"projects"}}}`)
 			for _, issue := range []string{`"name":"a","x":2`, `"name":"b","x":1,"text":"Red fox"`, `"name":"c"`} {
@@ -52,8 +53,8 @@ func TestStrictRequestsEvaluateUnindexedProperties(t *testing.T) {
 }
 
 func TestOrdinaryTotalTreatsUnindexedPropertyAsMissing(t *testing.T) {
-	r := newSharedRest(t)
-	r.as(r.Admin).OK("PUT", "/issues/_settings", `{"fields":["title"]}`)
+	r := apitest.NewSharedRest(t)
+	r.As(r.Admin).OK("PUT", "/issues/_settings", `{"fields":["title"]}`)
 	r.OK("POST", "/issues", `[{"x":1},{"x":1}]`)
 	if a := r.OK("GET", "/issues?ql=not+x=1&limit=1&total=true", ""); apitest.Number(a.Fields["total"]) != 2 {
 		t.Errorf("got %s, want a total of 2", a.Body)
@@ -61,8 +62,8 @@ func TestOrdinaryTotalTreatsUnindexedPropertyAsMissing(t *testing.T) {
 }
 
 func TestStrictActivitiesAreOrderedWithoutIndexes(t *testing.T) {
-	r := newSharedRest(t)
-	r.as(r.Admin).OK("PUT", "/activities/_settings", `{"fields":"none"}`)
+	r := apitest.NewSharedRest(t)
+	r.As(r.Admin).OK("PUT", "/activities/_settings", `{"fields":"none"}`)
 	for _, published := range []string{"2", "3", "1"} {
 		r.OK("POST", "/activities", `{"verb":"post","actor":{"displayName":"a"},"published":`+published+`}`)
 	}
@@ -72,37 +73,21 @@ func TestStrictActivitiesAreOrderedWithoutIndexes(t *testing.T) {
 }
 
 func TestFunctionsEvaluateUnindexedProperties(t *testing.T) {
-	s := newShop(t, actor)
-	s.rest("PUT", "/items/_settings", `{"fields":"none"}`)
-	s.rest("POST", "/items", `[{"name":"a","x":1},{"name":"b","x":2}]`)
+	s := resttest.NewShop(t, resttest.Actor)
+	s.AsAdmin("PUT", "/items/_settings", `{"fields":"none"}`)
+	s.AsAdmin("POST", "/items", `[{"name":"a","x":1},{"name":"b","x":2}]`)
 	for _, function := range []string{"read", "write"} {
-		s.returns(`["b"]`, s.eval(function, js(`return (await c('items').find~not x = 1~.take(5)).map(e => e.name)`)))
+		s.Returns(`["b"]`, s.Eval(function, js(`return (await c('items').find~not x = 1~.take(5)).map(e => e.name)`)))
 	}
-	s.returns(`["b"]`, s.eval("act", js(`return (await ctx.app.collection('items').find~not x = 1~.all()).map(e => e.name)`)))
-	s.returns(`["b"]`, s.eval("act", `return (await ctx.app.request('GET', '/items?ql=x=2')).entities.map(e => e.name)`))
+	s.Returns(`["b"]`, s.Eval("act", js(`return (await ctx.app.collection('items').find~not x = 1~.all()).map(e => e.name)`)))
+	s.Returns(`["b"]`, s.Eval("act", `return (await ctx.app.request('GET', '/items?ql=x=2')).entities.map(e => e.name)`))
 }
 
 func TestWebhookEvaluatesUnindexedProperties(t *testing.T) {
-	to := newReceiver(t)
-	r := start(t, to)
-	to.create(r, `"collection":"todos","ql":"not done = true"`)
+	to := resttest.NewReceiver(t)
+	r := resttest.StartForReceiver(t, to)
+	to.Create(r, `"collection":"todos","ql":"not done = true"`)
 	r.As(r.Admin).OK("PUT", "/todos/_settings", `{"fields":["title"]}`)
 	r.OK("POST", "/todos", `[{"name":"milk","done":false},{"name":"bread","done":true}]`)
-	to.waitForNames("milk")
-}
-
-func TestScheduledNotificationKeepsItsRecipients(t *testing.T) {
-	r := newNotificationClient(t)
-	admin := r.as(r.Admin)
-	admin.OK("POST", "/notifiers", `{"name":"web","provider":"noop"}`)
-	admin.OK("POST", "/devices", `[{"name":"in"},{"name":"out","optout":true}]`)
-	const path, body = "/devices;ql=not%20optout=true/notifications", `{"payloads":{"web":"x"},"deliver":4000000000000}`
-	earlier := apitest.UUIDOf(t, admin.OK("POST", path, body))
-	admin.OK("PUT", "/devices/_settings", `{"fields":["model"]}`)
-	admin.Fails("POST", path, body, 400, "illegal_argument")
-	for _, id := range []string{earlier, apitest.UUIDOf(t, admin.OK("POST", path+"?strict=true", body))} {
-		if got := strings.Join(admin.recipients(id, 10), " "); got != "in" {
-			t.Errorf("recipients are %q, want only the device that has not opted out", got)
-		}
-	}
+	to.WaitForNames("milk")
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -73,7 +74,7 @@ func TestRequestsWithoutAQuorumTimeOut(t *testing.T) {
 		}
 		r := &apitest.Rest{T: t, Server: c.Servers[0]}
 		waittest.Until(t, "the node is healthy", func() bool { return r.Node.Healthy(t.Context()) == nil })
-		(&world{T: t, Server: r.Server}).NewOrg("acme")
+		(&apitest.World{T: t, Server: r.Server}).NewOrg("acme")
 		r.OK("POST", "/items", `{"name":"a"}`)
 		app, err := r.Directory.Application(t.Context(), "acme", "sandbox")
 		if err != nil {
@@ -149,12 +150,12 @@ func TestMutationEndsAtItsTimeLimit(t *testing.T) {
 				}}
 			}
 		})
-		s.OK(functionCall(s.user, "later", fmt.Sprintf(`{"name": "retried", "at": %d}`, time.Now().Add(time.Second).UnixMilli())))
+		s.OK(resttest.FunctionCall(s.LeeToken, "later", fmt.Sprintf(`{"name": "retried", "at": %d}`, time.Now().Add(time.Second).UnixMilli())))
 		hold.Store(true)
 		if took := <-ended; took != 15*time.Second {
 			t.Errorf("the mutation ended after %v, want 15s", took)
 		}
-		s.waitForQueue(0)
-		s.hasNotes(`["retried"]`)
+		s.WaitForQueue(0)
+		wantNotes(s, `["retried"]`)
 	})
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package functions_test
 
 import (
 	"bytes"
@@ -11,16 +11,17 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // newFilteredReceiver returns a receiver that handles only the requests that pass a filter.
-func newFilteredReceiver(t *testing.T, pass func(w http.ResponseWriter, req *http.Request) bool) *receiver {
-	r := &receiver{T: t, rows: map[string]any{}}
+func newFilteredReceiver(t *testing.T, pass func(w http.ResponseWriter, req *http.Request) bool) *resttest.Receiver {
+	r := &resttest.Receiver{T: t, Rows: map[string]any{}}
 	r.Server = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if pass(w, req) {
-			r.handle(w, req)
+			r.Handle(w, req)
 		}
 	}))
 	t.Cleanup(r.Close)
@@ -52,15 +53,15 @@ func TestMessagesShrinkToFitTheReceiver(t *testing.T) {
 				}
 				return req.ContentLength <= 10_000
 			})
-			r := start(t, to)
-			h := to.create(r, `"collection":"orders"`)
+			r := resttest.StartForReceiver(t, to)
+			h := to.Create(r, `"collection":"orders"`)
 			names := createOrders(r, "listed", 40) // The collection is new, so the result is listed.
-			to.waitForNames(names...)
-			h.change(`{}`) // Reset the size.
-			to.waitForNames(append(names, createOrders(r, "changed", 220)...)...)
-			h.change(`{}`)
+			to.WaitForNames(names...)
+			changeWebhook(h, `{}`) // Reset the size.
+			to.WaitForNames(append(names, createOrders(r, "changed", 220)...)...)
+			changeWebhook(h, `{}`)
 			r.As(r.Admin).OK("DELETE", "/orders?ql=select%20*&limit=1000", "")
-			to.waitForNames()
+			to.WaitForNames()
 		})
 	}
 }
@@ -75,22 +76,24 @@ func TestOversizedEntityIsReportedAndSizeRecovers(t *testing.T) {
 		}
 		return fits
 	})
-	r := start(t, to)
+	r := resttest.StartForReceiver(t, to)
 	r.OK("POST", "/orders", `{"name":"old"}`)
-	h := to.create(r, `"collection":"orders"`)
+	h := to.Create(r, `"collection":"orders"`)
 	large := apitest.UUIDOf(t, r.OK("POST", "/orders", fmt.Sprintf(`{"name":"large","text":%q}`, strings.Repeat("x", 21_000))))
 	r.OK("POST", "/orders", `{"name":"later"}`)
-	waittest.Until(t, "the error names the entity", func() bool { return strings.Contains(fmt.Sprint(h.waitForState("retrying")["lastError"]), large) })
+	waittest.Until(t, "the error names the entity", func() bool {
+		return strings.Contains(fmt.Sprint(waitForWebhookState(h, "retrying")["lastError"]), large)
+	})
 	r.OK("PUT", "/orders/large", `{"text":null}`)
-	to.waitForNames("large", "later")
+	to.WaitForNames("large", "later")
 
 	limit.Store(2_000)
 	names := append(createOrders(r, "a", 8), "large", "later")
-	to.waitForNames(names...)
-	reduced := fmt.Sprint(h.waitForState("active")["sizeLimit"])
+	to.WaitForNames(names...)
+	reduced := fmt.Sprint(waitForWebhookState(h, "active")["sizeLimit"])
 	limit.Store(1 << 30)
-	to.waitForNames(append(names, createOrders(r, "b", 100)...)...)
-	if grown := fmt.Sprint(h.waitForState("active")["sizeLimit"]); reduced == "<nil>" || grown == reduced {
+	to.WaitForNames(append(names, createOrders(r, "b", 100)...)...)
+	if grown := fmt.Sprint(waitForWebhookState(h, "active")["sizeLimit"]); reduced == "<nil>" || grown == reduced {
 		t.Errorf("sizeLimit changed from %s to %s, want it to grow", reduced, grown)
 	}
 }
@@ -104,11 +107,11 @@ func TestMaxChanges(t *testing.T) {
 		req.Body = io.NopCloser(bytes.NewReader(body))
 		return err == nil
 	})
-	r := start(t, to)
+	r := resttest.StartForReceiver(t, to)
 	names := createOrders(r, "listed", 5)
-	to.create(r, `"collection":"orders","since":"all","maxChanges":2`)
-	to.waitForNames(names...)
-	to.waitForNames(append(names, createOrders(r, "changed", 5)...)...)
+	to.Create(r, `"collection":"orders","since":"all","maxChanges":2`)
+	to.WaitForNames(names...)
+	to.WaitForNames(append(names, createOrders(r, "changed", 5)...)...)
 }
 
 func TestCustomHeadersAreSentOnlyToTheirReceiver(t *testing.T) {
@@ -120,10 +123,10 @@ func TestCustomHeadersAreSentOnlyToTheirReceiver(t *testing.T) {
 		}
 		return true
 	})
-	r := start(t, to)
-	h := to.create(r, `"name":"shop","collection":"orders","headers":{"authorization":"Bearer s3cret"}`)
+	r := resttest.StartForReceiver(t, to)
+	h := to.Create(r, `"name":"shop","collection":"orders","headers":{"authorization":"Bearer s3cret"}`)
 	r.OK("POST", "/orders", `{"name":"a"}`)
-	to.waitForNames("a")
+	to.WaitForNames("a")
 
 	expect := func(method, path, body string, status int, text string) {
 		t.Helper()
@@ -132,19 +135,19 @@ func TestCustomHeadersAreSentOnlyToTheirReceiver(t *testing.T) {
 			t.Errorf("%s %s %.200s: %v, %d %s; want status %d with %q and without the secret", method, path, body, err, a.Status, a.Body, status, text)
 		}
 	}
-	config := strings.TrimSuffix(hooksOf(r), "webhooks") + "config"
+	config := strings.TrimSuffix(resttest.WebhooksPath(r), "webhooks") + "config"
 	document := func(url, more string) string {
 		return fmt.Sprintf(`{"version":1,"access":"open","webhooks":{"shop":{"url":%q,"collection":"orders"%s}}}`, url, more)
 	}
-	expect("GET", hooksOf(r), "", 200, `"headerNames":["Authorization"]`)
+	expect("GET", resttest.WebhooksPath(r), "", 200, `"headerNames":["Authorization"]`)
 	for _, url := range []string{"https://192.0.32.8/hook", "https://127.0.0.1:1/hook", to.URL + "/v2", to.URL + "?to=other"} {
-		expect("PUT", h.path, fmt.Sprintf(`{"url":%q}`, url), 400, "another URL")
+		expect("PUT", h.Path, fmt.Sprintf(`{"url":%q}`, url), 400, "another URL")
 		expect("PUT", config+"?dryRun=true", document(url, ""), 400, "another URL")
 		expect("PUT", config, document(url, ""), 400, "another URL")
 	}
-	expect("PUT", h.path, fmt.Sprintf(`{"url":%q,"headers":{"Authorization":"Bearer s3cret"}}`, to.URL+"/v2"), 200, `"headerNames":["Authorization"]`)
-	expect("PUT", h.path, fmt.Sprintf(`{"url":%q}`, to.URL+"/v2"), 200, `"headerNames":["Authorization"]`)
-	expect("PUT", h.path, fmt.Sprintf(`{"url":%q}`, to.URL+"/V2"), 400, "another URL")
+	expect("PUT", h.Path, fmt.Sprintf(`{"url":%q,"headers":{"Authorization":"Bearer s3cret"}}`, to.URL+"/v2"), 200, `"headerNames":["Authorization"]`)
+	expect("PUT", h.Path, fmt.Sprintf(`{"url":%q}`, to.URL+"/v2"), 200, `"headerNames":["Authorization"]`)
+	expect("PUT", h.Path, fmt.Sprintf(`{"url":%q}`, to.URL+"/V2"), 400, "another URL")
 	expect("PUT", config, document(to.URL, `,"maxChanges":0`), 400, "maxChanges")
 	expect("PUT", config, document(to.URL, `,"headers":{"A":"s3cret"}`), 400, "headers")
 	expect("PUT", config, document(to.URL+"/v2", `,"maxChanges":5`), 200, "webhooks.shop.maxChanges")
@@ -156,21 +159,21 @@ func TestCustomHeadersAreSentOnlyToTheirReceiver(t *testing.T) {
 		`{"headers":{"A":"s3cret\r\nB: c"}}`, `{"headers":{"A\r\nB":"c"}}`, `{"headers":{"host":"a"}}`, `{"headers":{"WEBHOOK-ID":"a"}}`, `{"headers":{"a":"b","A":"c"}}`,
 		`{"headers":{"A":"` + strings.Repeat("x", 9000) + `"}}`,
 	} {
-		expect("PUT", h.path, body, 400, "illegal_argument")
+		expect("PUT", h.Path, body, 400, "illegal_argument")
 	}
 	r.OK("POST", "/orders", `{"name":"b"}`)
-	to.waitForNames("a", "b")
+	to.WaitForNames("a", "b")
 
 	// Wait until the delivery is committed, so that it is not repeated with the old headers.
 	position := ""
-	to.withLock(func() { position = to.positions[len(to.positions)-1] })
-	waittest.Until(t, "the delivery is committed", func() bool { return h.waitForState("active")["position"] == position })
-	h.change(`{"paused":true}`)
+	to.WithLock(func() { position = to.Positions[len(to.Positions)-1] })
+	waittest.Until(t, "the delivery is committed", func() bool { return waitForWebhookState(h, "active")["position"] == position })
+	changeWebhook(h, `{"paused":true}`)
 	r.OK("POST", "/orders", `{"name":"c"}`)
 	want.Store("")
-	h.change(`{"paused":false,"headers":null}`)
-	to.waitForNames("a", "b", "c")
-	a, err := r.Do("PUT", h.path, r.Admin, `{"paused":true,"url":"https://192.0.32.8/hook"}`)
+	changeWebhook(h, `{"paused":false,"headers":null}`)
+	to.WaitForNames("a", "b", "c")
+	a, err := r.Do("PUT", h.Path, r.Admin, `{"paused":true,"url":"https://192.0.32.8/hook"}`)
 	if err != nil || a.Status != 200 || strings.Contains(a.Body, "headerNames") {
 		t.Errorf("changing the URL after removing the headers: %v, %d %s", err, a.Status, a.Body)
 	}
@@ -189,7 +192,7 @@ func TestCustomHeadersSurviveKeyRotation(t *testing.T) {
 	dir, path := t.TempDir(), ""
 	withKeys := func(t *testing.T, simulated bool, use func(r *apitest.Rest), keys ...[]byte) {
 		s, err := apitest.OpenWith(dir, apitest.Options{Direct: true, Simulated: simulated, Config: func(cfg *server.Config) {
-			to.configure(cfg)
+			to.Configure(cfg)
 			cfg.Directory.Keys = keys
 		}})
 		if err != nil {
@@ -205,7 +208,7 @@ func TestCustomHeadersSurviveKeyRotation(t *testing.T) {
 	oldKey, newKey := bytes.Repeat([]byte("o"), 32), bytes.Repeat([]byte("n"), 32)
 	apitest.Simulate(t, func(t *testing.T) {
 		withKeys(t, true, func(r *apitest.Rest) {
-			path = to.create(r, `"collection":"orders","paused":true,"headers":{"X-Key":"s3cret"}`).path
+			path = to.Create(r, `"collection":"orders","paused":true,"headers":{"X-Key":"s3cret"}`).Path
 		}, oldKey)
 		withKeys(t, true, func(r *apitest.Rest) {
 			waittest.Until(t, "the secrets are resealed", func() bool { return r.Node.LastResealStatus().Resealed })
@@ -213,7 +216,7 @@ func TestCustomHeadersSurviveKeyRotation(t *testing.T) {
 	})
 	withKeys(t, false, func(r *apitest.Rest) {
 		r.OK("POST", "/orders", `{"name":"a"}`)
-		adminRequest(r, "PUT", path, `{"paused":false}`)
-		to.waitForNames("a")
+		resttest.AdminRequest(r, "PUT", path, `{"paused":false}`)
+		to.WaitForNames("a")
 	}, newKey)
 }

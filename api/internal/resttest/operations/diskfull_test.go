@@ -1,4 +1,4 @@
-package resttest_test
+package operations_test
 
 import (
 	"encoding/json"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/storagetest"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -80,7 +81,7 @@ func TestFullDiskAcceptsSignInsAndDeletes(t *testing.T) {
 	key := send(200, s.Admin, "POST", managed+"/keys", `{"name":"ci","fullAccess":true}`, "id")
 	bob := signIn(200, app, "bob", password, "access_token")
 	secret := send(200, bob, "POST", app+"/users/me/_mfa", fmt.Sprintf(`{"password":%q}`, password), "secret")
-	send(200, bob, "PUT", app+"/users/me/_mfa", fmt.Sprintf(`{"mfa_code":%q}`, oneTimeCode(t, secret, 0)), "")
+	send(200, bob, "PUT", app+"/users/me/_mfa", fmt.Sprintf(`{"mfa_code":%q}`, resttest.OneTimeCode(t, secret, 0)), "")
 	admin(200, "POST", app+"/roles", `{"name":"brief","inactivity":1}`)
 	admin(200, "POST", app+"/roles/brief/permissions", `{"permission":"get:/items"}`)
 	admin(200, "POST", app+"/roles/brief/users/cy", "")
@@ -96,7 +97,7 @@ func TestFullDiskAcceptsSignInsAndDeletes(t *testing.T) {
 	admin(503, "POST", app+"/users", `{"username":"dee"}`)
 	admin(503, "POST", app+"/_batch", `{"operations":[{"method":"DELETE","path":"/items/b"},{"method":"POST","path":"/items","body":{"n":1}}]}`)
 	challenge := signIn(403, app, "bob", password, "mfa_token")
-	send(200, "", "POST", app+"/token", fmt.Sprintf(`{"grant_type":"mfa","mfa_token":%q,"mfa_code":%q}`, challenge, oneTimeCode(t, secret, 1)), "")
+	send(200, "", "POST", app+"/token", fmt.Sprintf(`{"grant_type":"mfa","mfa_token":%q,"mfa_code":%q}`, challenge, resttest.OneTimeCode(t, secret, 1)), "")
 	ann := signIn(200, app, "ann", password, "access_token")
 	send(200, ann, "PUT", app+"/users/ann/password", fmt.Sprintf(`{"oldpassword":%q,"newpassword":"correct horse 2"}`, password), "")
 

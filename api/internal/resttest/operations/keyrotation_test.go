@@ -1,4 +1,4 @@
-package resttest_test
+package operations_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/email"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/seal"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -208,11 +209,11 @@ func TestWebhookSecretSurvivesRetryAndUpgrade(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	var names []string
-	var receivers []*receiver
+	var receivers []*resttest.Receiver
 	for _, protocol := range []uint32{11, 12} {
-		to := newReceiver(t)
+		to := resttest.NewReceiver(t)
 		s, err := apitest.OpenWith(dir, apitest.Options{Direct: true, Config: func(cfg *server.Config) {
-			to.configure(cfg)
+			to.Configure(cfg)
 			cfg.Node.MaxProtocol = protocol
 		}})
 		if err != nil {
@@ -222,7 +223,7 @@ func TestWebhookSecretSurvivesRetryAndUpgrade(t *testing.T) {
 		waittest.Until(t, "the protocol is in use", func() bool { return s.Node.Protocol() == protocol })
 		w, r, name := &apitest.World{T: t, Server: s}, &apitest.Rest{T: t, Server: s}, fmt.Sprint("p", protocol)
 		create := apitest.Call{
-			Method: "POST", Path: hooksOf(r), Token: s.Admin, Header: map[string]string{"Idempotency-Key": name},
+			Method: "POST", Path: resttest.WebhooksPath(r), Token: s.Admin, Header: map[string]string{"Idempotency-Key": name},
 			Body: apitest.Object{"url": to.URL, "collection": "items", "since": "all", "paused": true},
 		}
 		created := w.OK(create)
@@ -230,12 +231,12 @@ func TestWebhookSecretSurvivesRetryAndUpgrade(t *testing.T) {
 		if again := w.OK(create).Str("data", "secret"); again != secret {
 			t.Errorf("retry returned the secret %q, want %q", again, secret)
 		}
-		to.withLock(func() { to.secrets = append(to.secrets, secret) })
+		to.WithLock(func() { to.Secrets = append(to.Secrets, secret) })
 		names, receivers = append(names, name), append(receivers, to)
 		r.OK("POST", "/items", fmt.Sprintf(`{"name":%q}`, name))
-		adminRequest(r, "PUT", create.Path+"/"+created.Str("data", "uuid"), `{"paused":false}`)
+		resttest.AdminRequest(r, "PUT", create.Path+"/"+created.Str("data", "uuid"), `{"paused":false}`)
 		for _, to := range receivers {
-			to.waitForNames(names...)
+			to.WaitForNames(names...)
 		}
 		s.Close()
 	}

@@ -1,4 +1,4 @@
-package resttest_test
+package operations_test
 
 import (
 	"bufio"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -27,7 +28,7 @@ import (
 
 // movingShop is a simulated cluster of three nodes in which acme/shop moves between two partitions.
 type movingShop struct {
-	*shop
+	*resttest.Shop
 	nodes  []*apitest.World
 	number entity.AppID
 	gates  sync.Map // maps a step of a move, "propose" or "respond" to the channel that releases it
@@ -38,7 +39,7 @@ type movingShop struct {
 // withMovingShop runs test with the two partitions on different nodes, and on the same nodes.
 func withMovingShop(t *testing.T, test func(*testing.T, *movingShop)) {
 	t.Parallel()
-	if err := compileEngine(); err != nil {
+	if err := resttest.CompileEngine(); err != nil {
 		t.Fatal(err)
 	}
 	for _, replicas := range []int{1, 3} {
@@ -57,8 +58,8 @@ func withMovingShop(t *testing.T, test func(*testing.T, *movingShop)) {
 				}).Nodes
 				w := m.nodes[0]
 				w.Acme = w.NewOrg("acme")
-				m.shop = shopIn(w)
-				m.number = m.application().Number
+				m.Shop = resttest.ShopIn(w)
+				m.number = m.Application().Number
 				m.until("the partitions have different leaders", func() bool { return min(m.leader(1), m.leader(2)) >= 0 && m.leader(1) != m.leader(2) })
 				test(t, m)
 			})
@@ -124,7 +125,7 @@ func proposeMove(ctx context.Context, n *node.Node, app entity.AppID, to entity.
 func (m *movingShop) moveTo(step string) {
 	m.T.Helper()
 	m.step.Store("")
-	if err := proposeMove(m.T.Context(), m.Node, m.number, 3-m.application().Partition); err != nil {
+	if err := proposeMove(m.T.Context(), m.Node, m.number, 3-m.Application().Partition); err != nil {
 		m.T.Fatal(err)
 	}
 	m.until("the step "+step, func() bool { return m.step.Load() == step })
@@ -160,10 +161,10 @@ func (p gatedProposer) Propose(ctx context.Context, app entity.AppID, cmd comman
 
 func TestMigrationContinuesAfterAMove(t *testing.T) {
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
-		m.createCubes(900)
+		m.CreateCubes(900)
 		release := m.hold("migrate")
-		m.deploy(evaluators + doubleCode)
-		status := func() apitest.Result { return m.OK(m.manage("GET", "/migrations")) }
+		m.Deploy(resttest.Evaluators + resttest.DoubleCode)
+		status := func() apitest.Result { return m.OK(m.Manage("GET", "/migrations")) }
 		m.until("the first step", func() bool { return fmt.Sprint(status().Get("data", 0, "processed")) != "0" })
 		m.moveTo("clean up")
 		if a := status(); a.Str("data", 0, "state") != "running" {
@@ -171,39 +172,39 @@ func TestMigrationContinuesAfterAMove(t *testing.T) {
 		}
 		release()
 		m.until("the migration finishes", func() bool { return status().Str("data", 0, "state") != "running" })
-		m.migrated("double finished 900/900")
-		m.cubesTotal(1800)
+		m.Migrated("double finished 900/900")
+		m.WantCubesTotal(1800)
 	})
 }
 
 func TestRequestsSucceedDuringAMove(t *testing.T) {
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
-		m.OK(call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: m.admin, Body: `{"version":1,"access":"owner","teams":{}}`})
-		m.deploy(evaluators + `export const check = before('reviews', () => {})`)
-		m.rest("POST", "/sums", `{"name":"total"}`)
+		m.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: m.AdminToken, Body: `{"version":1,"access":"owner","teams":{}}`})
+		m.Deploy(resttest.Evaluators + `export const check = before('reviews', () => {})`)
+		m.AsAdmin("POST", "/sums", `{"name":"total"}`)
 		rounds := 0
 		for _, gate := range []string{"propose", "respond", "switch", "activate"} {
-			var calls [][]call
+			var calls [][]apitest.Call
 			for range m.nodes {
 				rounds++
 				name := fmt.Sprint("n", rounds)
-				m.OK(call{Method: "POST", Path: shopPath + "/docs", Token: m.user, Body: []object{{"name": name}, {"name": name + "x"}, {"name": name + "f"}}})
-				user := func(method, path string, body any) call {
-					return call{Method: method, Path: shopPath + path, Token: m.user, Body: body}
+				m.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + "/docs", Token: m.LeeToken, Body: []apitest.Object{{"name": name}, {"name": name + "x"}, {"name": name + "f"}}})
+				user := func(method, path string, body any) apitest.Call {
+					return apitest.Call{Method: method, Path: resttest.ShopPath + path, Token: m.LeeToken, Body: body}
 				}
 				keyed, upload := user("POST", "/items", `{"a":1}`), user("PUT", "/docs/"+name+"f", strings.Repeat("x", 100<<10))
 				keyed.Header, upload.Type = map[string]string{"Idempotency-Key": name}, "application/octet-stream"
-				calls = append(calls, []call{
-					keyed, upload, user("POST", "/items", `{"a":1}`), user("POST", "/items", object{"large": strings.Repeat("x", 100<<10)}),
+				calls = append(calls, []apitest.Call{
+					keyed, upload, user("POST", "/items", `{"a":1}`), user("POST", "/items", apitest.Object{"large": strings.Repeat("x", 100<<10)}),
 					user("POST", "/reviews", `{"a":1}`), user("PUT", "/docs/"+name, `{"a":1}`), user("DELETE", "/docs/"+name+"x", nil),
-					user("POST", "/users/me/likes/docs/"+name, nil), user("POST", "/_teams", object{"name": name}), user("PUT", "/users/me", object{name: 1}),
+					user("POST", "/users/me/likes/docs/"+name, nil), user("POST", "/_teams", apitest.Object{"name": name}), user("PUT", "/users/me", apitest.Object{name: 1}),
 					user("GET", "/docs?ql=a=1", nil), user("GET", "/docs/_changes", nil),
-					{Method: "POST", Path: shopPath + "/users", Body: object{"username": name, "password": "pw4" + name}},
-					{Method: "POST", Path: shopPath + "/token", Body: `{"grant_type":"password","username":"lee","password":"pw4lee"}`},
-					{Method: "POST", Path: shopPath + "/roles", Token: m.admin, Body: object{"name": name}},
-					{Method: "POST", Path: shopPath + "/roles/guest/permissions", Token: m.admin, Body: object{"permission": "get:/" + name}},
-					{Method: "PUT", Path: shopPath + "/" + name + "s/_settings", Token: m.admin, Body: `{"fields":"all"}`},
-					m.eval("write", `await c('sums').add('total', {n: 1})`),
+					{Method: "POST", Path: resttest.ShopPath + "/users", Body: apitest.Object{"username": name, "password": "pw4" + name}},
+					{Method: "POST", Path: resttest.ShopPath + "/token", Body: `{"grant_type":"password","username":"lee","password":"pw4lee"}`},
+					{Method: "POST", Path: resttest.ShopPath + "/roles", Token: m.AdminToken, Body: apitest.Object{"name": name}},
+					{Method: "POST", Path: resttest.ShopPath + "/roles/guest/permissions", Token: m.AdminToken, Body: apitest.Object{"permission": "get:/" + name}},
+					{Method: "PUT", Path: resttest.ShopPath + "/" + name + "s/_settings", Token: m.AdminToken, Body: `{"fields":"all"}`},
+					m.Eval("write", `await c('sums').add('total', {n: 1})`),
 				})
 			}
 			release, early := m.hold(gate), gate == "propose" || gate == "respond"
@@ -215,7 +216,7 @@ func TestRequestsSucceedDuringAMove(t *testing.T) {
 				for _, c := range calls[i] {
 					clients.Go(func() {
 						a, err := w.Try(c)
-						if gate == "respond" && c.Path == shopPath+"/token" && a.Str("error") == "no_quorum" {
+						if gate == "respond" && c.Path == resttest.ShopPath+"/token" && a.Str("error") == "no_quorum" {
 							a, err = w.Try(c) // A sign-in needs the latest account after its write.
 						}
 						if err != nil || a.Status != 200 {
@@ -232,9 +233,9 @@ func TestRequestsSucceedDuringAMove(t *testing.T) {
 			clients.Wait()
 			m.awaitState(entity.MoveDone)
 			m.OK(calls[1][0]) // The idempotency key is still known.
-			m.returns(fmt.Sprint(rounds), m.eval("read", `return (await c('sums').get('total')).n`))
+			m.Returns(fmt.Sprint(rounds), m.Eval("read", `return (await c('sums').get('total')).n`))
 			for collection, want := range map[string]int{"/items": 3 * rounds, "/reviews": rounds} {
-				if got := len(m.rest("GET", collection+"?limit=100", nil).Each("entities", "uuid")); got != want {
+				if got := len(m.AsAdmin("GET", collection+"?limit=100", nil).Each("entities", "uuid")); got != want {
 					t.Errorf("held at %q: %s has %d entities, want %d", gate, collection, got, want)
 				}
 			}
@@ -244,9 +245,9 @@ func TestRequestsSucceedDuringAMove(t *testing.T) {
 
 // open starts a GET request of an administrator.
 func (m *movingShop) open(ctx context.Context, w *apitest.World, path string, header http.Header) (*http.Response, error) {
-	req, _ := http.NewRequestWithContext(ctx, "GET", w.URL+shopPath+path, nil)
+	req, _ := http.NewRequestWithContext(ctx, "GET", w.URL+resttest.ShopPath+path, nil)
 	req.Header = header
-	req.Header.Set("Authorization", "Bearer "+m.admin)
+	req.Header.Set("Authorization", "Bearer "+m.AdminToken)
 	return w.RoundTrip(req)
 }
 
@@ -275,22 +276,22 @@ func (m *movingShop) follow(w *apitest.World, path string) (stop func() string) 
 
 func TestClientStateSurvivesMoves(t *testing.T) {
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
-		m.OK(call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: m.admin, Body: `{"version":1,"access":"owner","teams":{}}`})
+		m.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: m.AdminToken, Body: `{"version":1,"access":"owner","teams":{}}`})
 		for _, name := range []string{"a", "b", "c"} {
-			m.rest("POST", "/items", object{"name": name, "text": "word", "location": object{"latitude": 1, "longitude": 1}})
-			m.rest("POST", "/_teams", object{"name": name})
-			m.rest("POST", "/users/lee/likes/items/"+name, nil)
+			m.AsAdmin("POST", "/items", apitest.Object{"name": name, "text": "word", "location": apitest.Object{"latitude": 1, "longitude": 1}})
+			m.AsAdmin("POST", "/_teams", apitest.Object{"name": name})
+			m.AsAdmin("POST", "/users/lee/likes/items/"+name, nil)
 		}
 		pages := map[string]string{}
 		for _, path := range []string{
 			"/items?", "/_teams?", "/users/lee/likes?", "/items?ql=order+by+name+desc&", "/items?ql=text+contains+'word'&", "/items?ql=location+within+9+of+1,1&",
 		} {
-			next := path + "limit=1&cursor=" + url.QueryEscape(m.rest("GET", path+"limit=1", nil).Str("cursor"))
-			pages[next] = m.rest("GET", next, nil).Str("entities", 0, "uuid")
+			next := path + "limit=1&cursor=" + url.QueryEscape(m.AsAdmin("GET", path+"limit=1", nil).Str("cursor"))
+			pages[next] = m.AsAdmin("GET", next, nil).Str("entities", 0, "uuid")
 		}
 		const fileBytes = 4 << 20
-		m.OK(call{Method: "PUT", Path: shopPath + "/items/a", Token: m.admin, Type: "application/octet-stream", Body: strings.Repeat("x", fileBytes)})
-		m.rest("POST", "/notes", `{"a":1}`)
+		m.OK(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/items/a", Token: m.AdminToken, Type: "application/octet-stream", Body: strings.Repeat("x", fileBytes)})
+		m.AsAdmin("POST", "/notes", `{"a":1}`)
 		var streams []func() string
 		for _, w := range m.nodes {
 			streams = append(streams, m.follow(w, "/notes/_changes"), m.follow(w, "/notes/_changes?limit=2&ql=order+by+created+desc"))
@@ -298,21 +299,21 @@ func TestClientStateSurvivesMoves(t *testing.T) {
 		notes := 0
 		note := func() {
 			notes++
-			m.rest("POST", "/notes", object{"text": fmt.Sprint("note", notes)})
+			m.AsAdmin("POST", "/notes", apitest.Object{"text": fmt.Sprint("note", notes)})
 			time.Sleep(time.Second)
 		}
 		for _, end := range []entity.MoveState{entity.MoveAborted, entity.MoveDone, entity.MoveDone} {
 			token := m.UserToken("acme/shop", "lee", "pw4lee")
 			everywhere := func(want string) {
 				for _, w := range m.nodes {
-					if a := w.Request(call{Path: shopPath + "/users/me", Token: token}); !strings.HasPrefix(a.Error(), want) {
+					if a := w.Request(apitest.Call{Path: resttest.ShopPath + "/users/me", Token: token}); !strings.HasPrefix(a.Error(), want) {
 						t.Errorf("request with the token: got %s, want %s", a.Error(), want)
 					}
 				}
 			}
 			everywhere("200")
 			note()
-			download, err := m.open(t.Context(), m.nodes[m.leader(m.application().Partition)], "/items/a", http.Header{"Accept": {"application/octet-stream"}})
+			download, err := m.open(t.Context(), m.nodes[m.leader(m.Application().Partition)], "/items/a", http.Header{"Accept": {"application/octet-stream"}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -324,12 +325,12 @@ func TestClientStateSurvivesMoves(t *testing.T) {
 			}
 			download.Body.Close()
 			everywhere("200")
-			m.rest("PUT", "/users/lee/revoketokens", nil)
+			m.AsAdmin("PUT", "/users/lee/revoketokens", nil)
 			everywhere("401")
 			m.awaitState(end)
 			note()
 			for path, want := range pages {
-				if got := m.rest("GET", path, nil).Str("entities", 0, "uuid"); got != want {
+				if got := m.AsAdmin("GET", path, nil).Str("entities", 0, "uuid"); got != want {
 					t.Errorf("%s: got %q, want %q", path, got, want)
 				}
 			}
@@ -352,17 +353,17 @@ func TestClientStateSurvivesMoves(t *testing.T) {
 
 func TestBackgroundWorkFollowsMoves(t *testing.T) {
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
-		m.deploy(`
+		m.Deploy(`
 export const count = mutation(ctx => ctx.collection('sums').add('total', {calls: 1}))
 export const tick = mutation({cron: '* * * * *'}, ctx => ctx.collection('ticks').create({minute: Math.floor(Date.now() / 60000)}))
 export const plan = mutation(async ctx => { for (let i = 0; i < 10; i++) await ctx.schedule(count, {}, {at: Date.now() + 700 * i}) })`)
 		deployed := time.Now()
-		m.rest("POST", "/sums", `{"name":"total"}`)
-		m.rest("POST", "/notifiers", `{"name":"bell","provider":"noop"}`)
-		m.rest("POST", "/devices", `{"bell.notifier.id":"retry:2"}`)
+		m.AsAdmin("POST", "/sums", `{"name":"total"}`)
+		m.AsAdmin("POST", "/notifiers", `{"name":"bell","provider":"noop"}`)
+		m.AsAdmin("POST", "/devices", `{"bell.notifier.id":"retry:2"}`)
 		for i, end := range []entity.MoveState{entity.MoveAborted, entity.MoveDone, entity.MoveDone} {
-			notification := "/notifications/" + m.rest("POST", "/devices/*/notifications", `{"payloads":{"bell":"x"}}`).Str("entities", 0, "uuid")
-			m.OK(functionCall(m.admin, "plan", "{}"))
+			notification := "/notifications/" + m.AsAdmin("POST", "/devices/*/notifications", `{"payloads":{"bell":"x"}}`).Str("entities", 0, "uuid")
+			m.OK(resttest.FunctionCall(m.AdminToken, "plan", "{}"))
 			release := m.hold("switch")
 			m.moveTo("switch")
 			if time.Sleep(4 * time.Second); end == entity.MoveAborted {
@@ -370,11 +371,11 @@ export const plan = mutation(async ctx => { for (let i = 0; i < 10; i++) await c
 			}
 			release()
 			time.Sleep(4 * time.Second)
-			if got := m.rest("GET", "/sums/total", nil).Get("entities", 0, "calls"); got != float64(10*(i+1)) {
+			if got := m.AsAdmin("GET", "/sums/total", nil).Get("entities", 0, "calls"); got != float64(10*(i+1)) {
 				t.Errorf("after move %d, %v calls have run", i, got)
 			}
 			m.awaitState(end)
-			m.until("the notification is sent", func() bool { return m.rest("GET", notification, nil).Str("entities", 0, "state") == "FINISHED" })
+			m.until("the notification is sent", func() bool { return m.AsAdmin("GET", notification, nil).Str("entities", 0, "state") == "FINISHED" })
 			var sent, retried float64
 			for _, w := range m.nodes {
 				sent, retried = sent+w.Metric(t, "trellis_push_sent_total"), retried+w.Metric(t, "trellis_push_retries_total")
@@ -384,7 +385,7 @@ export const plan = mutation(async ctx => { for (let i = 0; i < 10; i++) await c
 			}
 		}
 		m.until("no cron call is running", func() bool { return time.Now().Second() > 1 && time.Now().Second() < 59 })
-		if got, want := len(m.rest("GET", "/ticks", nil).Each("entities", "uuid")), time.Now().Unix()/60-deployed.Unix()/60; int64(got) != want {
+		if got, want := len(m.AsAdmin("GET", "/ticks", nil).Each("entities", "uuid")), time.Now().Unix()/60-deployed.Unix()/60; int64(got) != want {
 			t.Errorf("the cron function has run %d times, want %d", got, want)
 		}
 	})
@@ -396,20 +397,20 @@ func TestApplicationIsDeletedDuringAMove(t *testing.T) {
 		for step, end := range map[string]entity.MoveState{"switch": entity.MoveAborted, "activate": entity.MoveDone} {
 			release := m.hold(step)
 			m.moveTo(step)
-			m.OK(call{Method: "DELETE", Path: apps + "shop?confirm_application_identifier=shop", Token: m.admin})
+			m.OK(apitest.Call{Method: "DELETE", Path: apps + "shop?confirm_application_identifier=shop", Token: m.AdminToken})
 			release()
 			m.awaitState(end)
-			m.OK(call{Method: "PUT", Path: apps + m.Acme.AppID, Token: m.admin})
+			m.OK(apitest.Call{Method: "PUT", Path: apps + m.Acme.AppID, Token: m.AdminToken})
 			for _, w := range m.nodes {
-				w.OK(call{Method: "PUT", Path: shopPath + "/users/me", Token: m.user, Body: `{"a":1}`})
+				w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/users/me", Token: m.LeeToken, Body: `{"a":1}`})
 			}
-			if got, want := m.application().Partition, m.Node.FirstPartition(t.Context(), m.number); got != want {
+			if got, want := m.Application().Partition, m.Node.FirstPartition(t.Context(), m.number); got != want {
 				t.Errorf("the restored record names partition %d, want %d", got, want)
 			}
 		}
 		release := m.hold("clean up")
 		m.moveTo("clean up")
-		m.OK(call{Method: "DELETE", Path: apps + "shop?confirm_application_identifier=shop&purge=true", Token: m.Login(apitest.SuperuserName, apitest.SuperuserPassword)})
+		m.OK(apitest.Call{Method: "DELETE", Path: apps + "shop?confirm_application_identifier=shop&purge=true", Token: m.Login(apitest.SuperuserName, apitest.SuperuserPassword)})
 		isPurged := func() bool {
 			list, _, err := m.Node.Applications(t.Context(), 0, 1)
 			return err == nil && !slices.ContainsFunc(list, func(a node.ApplicationLoad) bool { return a.Number == m.number })
@@ -424,17 +425,17 @@ func TestApplicationIsDeletedDuringAMove(t *testing.T) {
 
 // TestWebhookFollowsMoves is not simulated, because the receiver needs a real socket.
 func TestWebhookFollowsMoves(t *testing.T) {
-	receiver := newReceiver(t)
+	receiver := resttest.NewReceiver(t)
 	t.Parallel()
-	r := &apitest.Rest{T: t, Server: apitest.StartWith(t, apitest.Options{Direct: true, Config: receiver.configure})}
+	r := &apitest.Rest{T: t, Server: apitest.StartWith(t, apitest.Options{Direct: true, Config: receiver.Configure})}
 	r.OK("POST", "/items", `{"name":"old"}`)
-	receiver.create(r, `"collection":"items"`)
+	receiver.Create(r, `"collection":"items"`)
 	var before int
 	for i, name := range []string{"a", "b"} {
 		r.OK("POST", "/items", `{"name":"deleted"}`)
-		receiver.waitForNames([]string{"deleted", "a"}[:i+1]...)
+		receiver.WaitForNames([]string{"deleted", "a"}[:i+1]...)
 		if i == 0 {
-			receiver.withLock(func() { before = receiver.resets })
+			receiver.WithLock(func() { before = receiver.Resets })
 		}
 		app, err := r.Directory.Application(t.Context(), "acme", "sandbox")
 		if err == nil {
@@ -449,10 +450,10 @@ func TestWebhookFollowsMoves(t *testing.T) {
 		})
 		r.OK("DELETE", "/items/deleted", "")
 		r.OK("POST", "/items", `{"name":"`+name+`"}`)
-		receiver.waitForNames([]string{"a", "b"}[:i+1]...)
+		receiver.WaitForNames([]string{"a", "b"}[:i+1]...)
 	}
-	receiver.withLock(func() {
-		if receiver.resets != before {
+	receiver.WithLock(func() {
+		if receiver.Resets != before {
 			t.Error("the webhook was reset")
 		}
 	})

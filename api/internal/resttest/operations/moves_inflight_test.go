@@ -1,4 +1,4 @@
-package resttest_test
+package operations_test
 
 import (
 	"fmt"
@@ -13,18 +13,19 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // source returns the leader of the application's partition.
-func (m *movingShop) source() *apitest.World { return m.nodes[m.leader(m.application().Partition)] }
+func (m *movingShop) source() *apitest.World { return m.nodes[m.leader(m.Application().Partition)] }
 
 // startUpload sends a user's form with a file to the source, until finish is called.
 func (m *movingShop) startUpload(method, path string) (finish func() apitest.Response) {
 	body, sender := io.Pipe()
-	req, _ := http.NewRequestWithContext(m.T.Context(), method, m.source().URL+shopPath+path, body)
-	req.Header = http.Header{"Authorization": {"Bearer " + m.user}, "Content-Type": {"multipart/form-data; boundary=b"}}
+	req, _ := http.NewRequestWithContext(m.T.Context(), method, m.source().URL+resttest.ShopPath+path, body)
+	req.Header = http.Header{"Authorization": {"Bearer " + m.LeeToken}, "Content-Type": {"multipart/form-data; boundary=b"}}
 	var (
 		wg       sync.WaitGroup
 		response apitest.Response
@@ -50,21 +51,21 @@ func (m *movingShop) startUpload(method, path string) (finish func() apitest.Res
 
 func TestSlowTransfersDuringAMove(t *testing.T) {
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
-		m.OK(call{Method: "PUT", Path: shopManagement + "/config", Token: m.admin, Body: `{"version":1,"access":"owner"}`})
-		ids := m.OK(call{Method: "POST", Path: shopPath + "/orders", Token: m.user, Body: `[{"name":"contested"},{"name":"liked"},{"name":"late"},{"name":"large"}]`}).Each("entities", "uuid")
+		m.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/config", Token: m.AdminToken, Body: `{"version":1,"access":"owner"}`})
+		ids := m.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + "/orders", Token: m.LeeToken, Body: `[{"name":"contested"},{"name":"liked"},{"name":"late"},{"name":"large"}]`}).Each("entities", "uuid")
 		contestedPath, likedPath, latePath, largePath := "/orders/"+ids[0], "/orders/"+ids[1], "/orders/"+ids[2], "/orders/"+ids[3]
-		m.rest("POST", "/users/lee/likes"+likedPath, nil)
-		for _, permission := range m.rest("GET", "/roles/default/permissions", nil).Get("data").([]any) {
-			m.rest("DELETE", "/roles/default/permissions?permission="+url.QueryEscape(permission.(string)), nil)
+		m.AsAdmin("POST", "/users/lee/likes"+likedPath, nil)
+		for _, permission := range m.AsAdmin("GET", "/roles/default/permissions", nil).Get("data").([]any) {
+			m.AsAdmin("DELETE", "/roles/default/permissions?permission="+url.QueryEscape(permission.(string)), nil)
 		}
 		for _, permission := range []string{"get,post:/orders/**", "put:" + likedPath, "put:" + latePath} {
-			m.rest("POST", "/roles/default/permissions", object{"permission": permission})
+			m.AsAdmin("POST", "/roles/default/permissions", apitest.Object{"permission": permission})
 		}
 		const binary = "application/octet-stream"
-		large := string(randomBytes(1, 4<<20))
-		m.OK(call{Method: "PUT", Path: shopPath + largePath, Token: m.admin, Type: binary, Body: large})
-		m.OK(call{Method: "PUT", Path: shopManagement + "/site", Token: m.admin, Type: binary, Body: siteArchive(t, "index.html", "x", "a.png", large)})
-		m.OK(call{Method: "PUT", Path: "/system/hosts/shop.example.org", Basic: apitest.SuperuserName + ":" + apitest.SuperuserPassword, Body: `{"application":"acme/shop"}`})
+		large := string(resttest.RandomBytes(1, 4<<20))
+		m.OK(apitest.Call{Method: "PUT", Path: resttest.ShopPath + largePath, Token: m.AdminToken, Type: binary, Body: large})
+		m.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/site", Token: m.AdminToken, Type: binary, Body: resttest.SiteArchive(t, "index.html", "x", "a.png", large)})
+		m.OK(apitest.Call{Method: "PUT", Path: "/system/hosts/shop.example.org", Basic: apitest.SuperuserName + ":" + apitest.SuperuserPassword, Body: `{"application":"acme/shop"}`})
 
 		contested, liked, late := m.startUpload("POST", contestedPath), m.startUpload("PUT", likedPath), m.startUpload("PUT", latePath)
 		w := m.source()
@@ -87,18 +88,18 @@ func TestSlowTransfersDuringAMove(t *testing.T) {
 				t.Errorf("the %s download ended after %d bytes: %v", name, len(got), err)
 			}
 		}
-		m.OK(call{Method: "PUT", Path: shopPath + contestedPath, Token: m.admin, Type: binary, Body: "first"})
+		m.OK(apitest.Call{Method: "PUT", Path: resttest.ShopPath + contestedPath, Token: m.AdminToken, Type: binary, Body: "first"})
 		if a := contested(); a.Status != 401 && a.Code() != "no_quorum" {
 			t.Errorf("replacing a file with the post permission: %d %s", a.Status, a.Body)
 		}
-		if got := m.OK(call{Path: shopPath + contestedPath, Token: m.admin, Header: map[string]string{"Accept": binary}}).Text; got != "first" {
+		if got := m.OK(apitest.Call{Path: resttest.ShopPath + contestedPath, Token: m.AdminToken, Header: map[string]string{"Accept": binary}}).Text; got != "first" {
 			t.Error("the file was replaced")
 		}
 		if a := liked(); a.Status != 200 || a.Entity()["name"] != "liked" {
 			t.Errorf("upload to a connected entity: %d %s", a.Status, a.Body)
 		}
 		m.awaitState(entity.MoveDone)
-		hasLeft := w.Node.Residences(m.application().Partition) == nil
+		hasLeft := w.Node.Residences(m.Application().Partition) == nil
 		if a := late(); a.Status != 200 || strings.Contains(a.Body, `"truncated":true`) != hasLeft {
 			t.Errorf("upload that outlasts the cleanup: %d %s", a.Status, a.Body)
 		}
@@ -107,10 +108,10 @@ func TestSlowTransfersDuringAMove(t *testing.T) {
 
 func TestCodeIsRedeemedOnceDuringAMove(t *testing.T) {
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
-		m.rest("PUT", "", object{"redirect_uris": []string{callback}})
-		client := apitest.Form("client_id", apitest.ClientID(m.Acme.App), "redirect_uri", callback)
+		m.AsAdmin("PUT", "", apitest.Object{"redirect_uris": []string{resttest.CallbackURL}})
+		client := apitest.Form("client_id", apitest.ClientID(m.Acme.App), "redirect_uri", resttest.CallbackURL)
 		form := client + "&response_type=code&username=lee&password=pw4lee"
-		to, err := url.Parse(m.Request(call{Method: "POST", Path: shopPath + "/authorize", Type: formType, Body: form}).Header.Get("Location"))
+		to, err := url.Parse(m.Request(apitest.Call{Method: "POST", Path: resttest.ShopPath + "/authorize", Type: resttest.FormType, Body: form}).Header.Get("Location"))
 		if err != nil || !to.Query().Has("code") {
 			t.Fatalf("redirected to %v: %v", to, err)
 		}
@@ -118,7 +119,7 @@ func TestCodeIsRedeemedOnceDuringAMove(t *testing.T) {
 		w, release := m.source(), m.hold("respond")
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			if a, err := w.Try(call{Path: shopPath + "/token?" + client + "&" + query}); a.Status != 200 && a.Str("error") != "no_quorum" {
+			if a, err := w.Try(apitest.Call{Path: resttest.ShopPath + "/token?" + client + "&" + query}); a.Status != 200 && a.Str("error") != "no_quorum" {
 				t.Errorf("got %s, %v", a.Text, err)
 			}
 		})
@@ -138,7 +139,7 @@ func TestJobsContinueDuringAMove(t *testing.T) {
 			fmt.Fprintf(&file, "row%d\n", i)
 		}
 		admin := func(method, path string, body any) apitest.Result {
-			return m.OK(call{Method: method, Path: shopManagement + path, Token: m.admin, Body: body})
+			return m.OK(apitest.Call{Method: method, Path: resttest.ShopManagement + path, Token: m.AdminToken, Body: body})
 		}
 		state := func(job string) string { return admin("GET", job, nil).Str("entities", 0, "state") }
 		// across moves the application between two steps of a job, and waits for the job to finish.
@@ -158,9 +159,9 @@ func TestJobsContinueDuringAMove(t *testing.T) {
 			return job
 		}
 		across(func() string {
-			job := "/imports/" + admin("POST", "/imports", object{"collection": "items", "format": "csv", "size": file.Len()}).Str("entities", 0, "uuid")
+			job := "/imports/" + admin("POST", "/imports", apitest.Object{"collection": "items", "format": "csv", "size": file.Len()}).Str("entities", 0, "uuid")
 			admin("PUT", job+"/data", file.String())
-			m.until("the first rows", func() bool { return len(m.rest("GET", "/items", nil).Each("entities", "uuid")) > 0 })
+			m.until("the first rows", func() bool { return len(m.AsAdmin("GET", "/items", nil).Each("entities", "uuid")) > 0 })
 			return job
 		})
 		job := across(func() string {

@@ -1,4 +1,4 @@
-package resttest_test
+package operations_test
 
 import (
 	"errors"
@@ -8,15 +8,16 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestRestoredClusterSendsNothingUntilItIsResumed(t *testing.T) {
-	to := newReceiver(t)
-	original := start(t, to)
-	to.create(original, `"collection":"orders"`)
+	to := resttest.NewReceiver(t)
+	original := resttest.StartForReceiver(t, to)
+	to.Create(original, `"collection":"orders"`)
 	backup, err := original.Node.Backup(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -26,7 +27,7 @@ func TestRestoredClusterSendsNothingUntilItIsResumed(t *testing.T) {
 	if err = errors.Join(err, backup.Close(), original.Close()); err != nil {
 		t.Fatal(err)
 	}
-	s, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Direct: true, Config: to.configure})
+	s, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Direct: true, Config: to.Configure})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,19 +50,19 @@ func TestRestoredClusterSendsNothingUntilItIsResumed(t *testing.T) {
 	w.OK(apitest.Call{Method: "POST", Path: "/management/users/resetpw", Body: apitest.Object{"email": "dana@example.test"}})
 	// Internal tasks still run. When this one has finished, the runner has also seen the others.
 	r.OK("POST", "/things", `{}`)
-	adminRequest(r, "POST", r.App+"/things/_reindex", "")
+	resttest.AdminRequest(r, "POST", r.App+"/things/_reindex", "")
 	waittest.Until(t, "the collection has been reindexed and the email is queued", func() bool {
 		tasks := fmt.Sprint(w.OK(apitest.Call{Path: "/system/tasks", Token: super}).Get("data", "tasks"))
 		return !strings.Contains(tasks, "kind:reindex") && strings.Contains(tasks, "kind:mail")
 	})
-	to.withLock(func() {
-		if len(to.rows) > 0 || len(s.Emails.All()) > 0 {
-			t.Errorf("the paused cluster sent %v and %v", to.rows, s.Emails.All())
+	to.WithLock(func() {
+		if len(to.Rows) > 0 || len(s.Emails.All()) > 0 {
+			t.Errorf("the paused cluster sent %v and %v", to.Rows, s.Emails.All())
 		}
 	})
 
 	w.OK(apitest.Call{Method: "PUT", Path: "/system/cluster/resume", Token: super})
 	wantPaused(false, "0")
-	to.waitForNames("first")
+	to.WaitForNames("first")
 	waittest.Until(t, "the email has been sent", func() bool { return len(s.Emails.All()) > 0 })
 }

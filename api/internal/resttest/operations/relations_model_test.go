@@ -1,4 +1,4 @@
-package resttest_test
+package operations_test
 
 import (
 	"bufio"
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -80,7 +81,7 @@ type forum struct {
 	messages             []forumMessage       // newest first
 	serial               int
 	queries              []forumQuery
-	subscribers          [3]*subscriber
+	subscribers          [3]*resttest.Subscriber
 	subscriptions        []string
 	dead                 atomic.Int32    // position of the killed node, or -1
 	allowed              map[[2]int]bool // users and the messages that they could read at some time
@@ -146,7 +147,7 @@ func (*forum) describe(messages []map[string]any) string {
 func (f *forum) send(token, method, path string, body any, status int) (a apitest.Result) {
 	f.T.Helper()
 	f.serial++
-	c := call{Method: method, Path: shopPath + path, Token: token, Body: body}
+	c := apitest.Call{Method: method, Path: resttest.ShopPath + path, Token: token, Body: body}
 	if method != "GET" && !strings.Contains(path, "_functions") {
 		c.Header = map[string]string{"Idempotency-Key": fmt.Sprint("key-", f.serial)}
 	}
@@ -169,12 +170,12 @@ func (f *forum) alive(i int) int {
 }
 
 // toggle creates or deletes a link.
-func (f *forum) toggle(l forumLink, body object) {
+func (f *forum) toggle(l forumLink, body apitest.Object) {
 	if id := f.links[l]; id != "" {
-		f.send(f.admin, "DELETE", "/"+l.collection+"/"+id, nil, 200)
+		f.send(f.AdminToken, "DELETE", "/"+l.collection+"/"+id, nil, 200)
 		delete(f.links, l)
 	} else {
-		f.links[l] = f.send(f.admin, "POST", "/"+l.collection, body, 200).Str("entities", 0, "uuid")
+		f.links[l] = f.send(f.AdminToken, "POST", "/"+l.collection, body, 200).Str("entities", 0, "uuid")
 	}
 }
 
@@ -183,28 +184,28 @@ func (f *forum) change() {
 	a, b := f.random.IntN(3), f.random.IntN(3)
 	switch kind := f.random.IntN(12); {
 	case kind < 3:
-		f.toggle(forumLink{"memberships", a, b}, object{"room": f.rooms[a], "member": f.users[b]})
+		f.toggle(forumLink{"memberships", a, b}, apitest.Object{"room": f.rooms[a], "member": f.users[b]})
 	case kind == 3:
-		f.toggle(forumLink{"blocks", a % 2, b}, object{"blocker": f.users[a%2], "blocked": f.users[b]})
+		f.toggle(forumLink{"blocks", a % 2, b}, apitest.Object{"blocker": f.users[a%2], "blocked": f.users[b]})
 	case kind == 4:
-		f.toggle(forumLink{"follows", a / 2, b}, object{"follower": f.users[a/2], "followee": f.users[b]})
+		f.toggle(forumLink{"follows", a / 2, b}, apitest.Object{"follower": f.users[a/2], "followee": f.users[b]})
 	case kind == 5:
 		f.topics[a] = b
-		f.send(f.admin, "PUT", "/rooms/"+f.rooms[a], object{"topic": b}, 200)
+		f.send(f.AdminToken, "PUT", "/rooms/"+f.rooms[a], apitest.Object{"topic": b}, 200)
 	case kind == 6 && b < len(f.messages):
 		f.messages[b].room = a
-		f.send(f.admin, "PUT", "/messages/"+f.messages[b].id, object{"room": f.rooms[a]}, 200)
+		f.send(f.AdminToken, "PUT", "/messages/"+f.messages[b].id, apitest.Object{"room": f.rooms[a]}, 200)
 	case kind == 7 && b < len(f.messages):
-		f.send(f.admin, "DELETE", "/messages/"+f.messages[b].id, nil, 200)
+		f.send(f.AdminToken, "DELETE", "/messages/"+f.messages[b].id, nil, 200)
 		f.messages = slices.Delete(f.messages, b, b+1)
 	default:
 		m, token := forumMessage{n: f.serial, room: a, author: b}, f.tokens[b]
-		body := object{"n": m.n, "room": f.rooms[a], "author": f.users[b]}
+		body := apitest.Object{"n": m.n, "room": f.rooms[a], "author": f.users[b]}
 		if !f.has("memberships", a, b) {
 			f.send(token, "POST", "/messages", body, 401)
 		}
 		if !f.canRead(b, m) {
-			token = f.admin
+			token = f.AdminToken
 		}
 		m.id = f.send(token, "POST", "/messages", body, 200).Str("entities", 0, "uuid")
 		f.messages = slices.Insert(f.messages, 0, m)
@@ -230,13 +231,13 @@ func (f *forum) subscribe(user int) {
 			params.Add("on", fmt.Sprintf("_functions/asQuery:%q", q.text()))
 		}
 	}
-	s := &subscriber{r: &apitest.Rest{T: f.T}, results: map[string]*liveResult{}}
+	s := &resttest.Subscriber{Client: &apitest.Rest{T: f.T}, Results: map[string]*resttest.LiveResult{}}
 	for _, on := range params["on"] {
-		s.results[on] = &liveResult{}
+		s.Results[on] = &resttest.LiveResult{}
 	}
-	s.onMoment = func(results map[string]*liveResult) {
+	s.OnMoment = func(results map[string]*resttest.LiveResult) {
 		for _, r := range results {
-			for _, m := range r.entities {
+			for _, m := range r.Entities {
 				f.received.Store([2]int{user, int(m["n"].(float64))}, true)
 			}
 		}
@@ -246,9 +247,9 @@ func (f *forum) subscribe(user int) {
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		for i := user; ctx.Err() == nil; i++ {
-			params.Set("since", s.position)
+			params.Set("since", s.Position)
 			node := f.nodes[f.alive(i)]
-			req, _ := http.NewRequestWithContext(ctx, "GET", node.URL+shopPath+"/_changes?"+params.Encode(), nil)
+			req, _ := http.NewRequestWithContext(ctx, "GET", node.URL+resttest.ShopPath+"/_changes?"+params.Encode(), nil)
 			req.Header.Set("Accept", "text/event-stream")
 			if resp, err := node.RoundTrip(req); err == nil {
 				if resp.StatusCode != 200 && resp.StatusCode != 503 {
@@ -256,7 +257,7 @@ func (f *forum) subscribe(user int) {
 					f.T.Errorf("the subscription has status %d: %s", resp.StatusCode, body)
 					cancel()
 				}
-				s.read(bufio.NewReader(resp.Body), params["on"])
+				s.Read(bufio.NewReader(resp.Body), params["on"])
 				_ = resp.Body.Close()
 			}
 			time.Sleep(time.Second)
@@ -268,10 +269,10 @@ func (f *forum) subscribe(user int) {
 // liveDifference describes the first live result of a user that differs from the model.
 func (f *forum) liveDifference(user int) string {
 	s := f.subscribers[user]
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
 	for i, q := range f.queries {
-		list, rows := slices.Clone(s.results[f.subscriptions[2*i]].entities), s.results[f.subscriptions[2*i+1]].rows
+		list, rows := slices.Clone(s.Results[f.subscriptions[2*i]].Entities), s.Results[f.subscriptions[2*i+1]].Rows
 		want, wantRows := f.want(user, q, q.limit > 0), fmt.Sprintf("[%q]", f.want(forumAdmin, q, true))
 		if q.limit == 0 {
 			slices.SortFunc(list, func(a, b map[string]any) int { return int(b["n"].(float64) - a["n"].(float64)) })
@@ -305,7 +306,7 @@ func (f *forum) check() {
 		}
 	}
 	for _, name := range []string{"asQuery", "asMutation", "asAction"} {
-		got := f.send(f.admin, "POST", "/_functions/"+name, fmt.Sprintf("%q", q.text()), 200).Str("data")
+		got := f.send(f.AdminToken, "POST", "/_functions/"+name, fmt.Sprintf("%q", q.text()), 200).Str("data")
 		if want := f.want(forumAdmin, q, true); got != want {
 			f.T.Fatalf("%s, %s: got %q, want %q", name, q.text(), got, want)
 		}
@@ -331,7 +332,7 @@ func (f *forum) run(rounds int) {
 // while the application moves and its leader dies.
 func TestRelationsAgreeThroughFailures(t *testing.T) {
 	t.Parallel()
-	if err := compileEngine(); err != nil {
+	if err := resttest.CompileEngine(); err != nil {
 		t.Fatal(err)
 	}
 	for range *forumSeeds {
@@ -351,13 +352,13 @@ func testForum(t *testing.T, seed uint64) {
 		hosts.Store(c.Node.Name, c.Node.Sockets)
 	}).Nodes
 	f.nodes[0].Acme = f.nodes[0].NewOrg("acme")
-	f.shop = shopIn(f.nodes[0])
-	f.OK(call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: f.admin, Body: forumConfig})
-	f.deploy(forumFunctions)
+	f.Shop = resttest.ShopIn(f.nodes[0])
+	f.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: f.AdminToken, Body: forumConfig})
+	f.Deploy(forumFunctions)
 	for i, name := range []string{"ana", "ben", "cyd"} {
-		f.users[i] = f.send(f.admin, "POST", "/users", object{"username": name, "password": "pw4" + name}, 200).Str("entities", 0, "uuid")
-		f.tokens[i] = f.OK(call{Method: "POST", Path: shopPath + "/token", Body: object{"grant_type": "password", "username": name, "password": "pw4" + name}}).Str("access_token")
-		f.rooms[i] = f.send(f.admin, "POST", "/rooms", object{"topic": 0}, 200).Str("entities", 0, "uuid")
+		f.users[i] = f.send(f.AdminToken, "POST", "/users", apitest.Object{"username": name, "password": "pw4" + name}, 200).Str("entities", 0, "uuid")
+		f.tokens[i] = f.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + "/token", Body: apitest.Object{"grant_type": "password", "username": name, "password": "pw4" + name}}).Str("access_token")
+		f.rooms[i] = f.send(f.AdminToken, "POST", "/rooms", apitest.Object{"topic": 0}, 200).Str("entities", 0, "uuid")
 	}
 	f.defineQueries()
 	for user := range f.users {
@@ -365,11 +366,11 @@ func testForum(t *testing.T, seed uint64) {
 	}
 	f.run(15)
 
-	target := 3 - f.application().Partition
-	if err := proposeMove(t.Context(), f.Node, f.application().Number, target); err != nil {
+	target := 3 - f.Application().Partition
+	if err := proposeMove(t.Context(), f.Node, f.Application().Number, target); err != nil {
 		t.Fatal(err)
 	}
-	f.until("the application has moved", func() bool { f.run(1); return f.application().Partition == target })
+	f.until("the application has moved", func() bool { f.run(1); return f.Application().Partition == target })
 	f.run(5)
 	f.awaitState(entity.MoveDone)
 

@@ -1,31 +1,20 @@
-package resttest_test
+package operations_test
 
 import (
 	"testing"
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
-
-// panicOnPoisons configures one application partition, which panics at a create in "poisons".
-func panicOnPoisons(c *server.Config) {
-	c.Node.Partitions = 1
-	c.Node.BeforeCommand = func(cmd *command.Command) {
-		if op, ok := cmd.Op.(command.CreateEntities); ok && op.Rules.Collection == "poisons" {
-			panic("injected bug")
-		}
-	}
-}
 
 func TestRepairAfterAPanic(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
-		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: panicOnPoisons})
-		repair := func(suffix string) call {
-			return call{Method: "POST", Path: "/system/cluster/repair/" + suffix, Token: w.Super}
+		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: resttest.PanicOnPoisons})
+		repair := func(suffix string) apitest.Call {
+			return apitest.Call{Method: "POST", Path: "/system/cluster/repair/" + suffix, Token: w.Super}
 		}
 		w.Rejected("400 illegal_argument", repair("0"))
 		w.Rejected("400 illegal_argument", repair("one"))
@@ -33,18 +22,18 @@ func TestRepairAfterAPanic(t *testing.T) {
 		w.Rejected("404 entity_not_found", repair("2"))
 		w.Rejected("409 conflict", repair("1?acceptDataLoss=true"))
 
-		create := call{Method: "POST", Path: "/acme/sandbox/items", Body: object{"n": 1}, Header: map[string]string{"Idempotency-Key": "first-item"}}
+		create := apitest.Call{Method: "POST", Path: "/acme/sandbox/items", Body: apitest.Object{"n": 1}, Header: map[string]string{"Idempotency-Key": "first-item"}}
 		w.OK(create)
-		changes := call{Path: "/acme/sandbox/items/_changes"}
+		changes := apitest.Call{Path: "/acme/sandbox/items/_changes"}
 		changes.Path += "?since=" + w.OK(changes).Str("position")
-		w.OK(call{Method: "POST", Path: create.Path, Body: object{"n": 1}})
-		for _, c := range []call{{Method: "POST", Path: "/acme/sandbox/poisons", Body: object{"n": 1}}, {Path: create.Path}} {
+		w.OK(apitest.Call{Method: "POST", Path: create.Path, Body: apitest.Object{"n": 1}})
+		for _, c := range []apitest.Call{{Method: "POST", Path: "/acme/sandbox/poisons", Body: apitest.Object{"n": 1}}, {Path: create.Path}} {
 			if a := w.Request(c); a.Status != 503 {
 				t.Fatalf("%s: got %d %s, want 503", c.Path, a.Status, a.Text)
 			}
 		}
-		w.OK(call{Path: "/status"})
-		status := w.OK(call{Path: "/system/cluster", Token: w.Super})
+		w.OK(apitest.Call{Path: "/status"})
+		status := w.OK(apitest.Call{Path: "/system/cluster", Token: w.Super})
 		if status.Str("data", "partitions", 1, "replicas", 0, "failure", "application") != "acme/sandbox" ||
 			w.Metric(t, "trellis_partition_failed") != 1 || w.Metric(t, "trellis_replica_failures_total") != 1 {
 			t.Errorf("the status or the metrics do not report the failure: %s", status.Text)

@@ -1,7 +1,6 @@
-package resttest_test
+package operations_test
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -18,40 +18,33 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-// suspendFirstMove keeps move 1 in the state "copying" until it is canceled.
-func suspendFirstMove(c *server.Config) {
-	c.Node.BeforeMoveStep = func(ctx context.Context, m entity.Move, _ node.MoveStep) {
-		if m.ID == 1 {
-			<-ctx.Done()
-		}
-	}
-}
-
 func TestScaleOutRoutes(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
-		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: suspendFirstMove})
-		request := func(method, path string, body any) call {
-			return call{Method: method, Path: "/system/cluster/" + path, Token: w.Super, Body: body}
+		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: resttest.SuspendFirstMove})
+		request := func(method, path string, body any) apitest.Call {
+			return apitest.Call{Method: method, Path: "/system/cluster/" + path, Token: w.Super, Body: body}
 		}
-		move := func(app string, to any) call { return request("POST", "moves", object{"application": app, "to": to}) }
-		for _, body := range []object{{"partitions": 0}, {"partitions": 1}, {"partitions": 1025}, {"partitions": 3, "replicas": 3}} {
+		move := func(app string, to any) apitest.Call {
+			return request("POST", "moves", apitest.Object{"application": app, "to": to})
+		}
+		for _, body := range []apitest.Object{{"partitions": 0}, {"partitions": 1}, {"partitions": 1025}, {"partitions": 3, "replicas": 3}} {
 			w.Rejected("400 illegal_argument", request("PUT", "settings", body))
 		}
 		for range 2 {
-			w.OK(request("PUT", "settings", object{"partitions": 3}))
+			w.OK(request("PUT", "settings", apitest.Object{"partitions": 3}))
 		}
-		w.OK(call{Path: "/system/applications?partition=3", Token: w.Super})
+		w.OK(apitest.Call{Path: "/system/applications?partition=3", Token: w.Super})
 
 		for _, to := range []any{nil, 0, 4, 1.5, "3", node.NewPartition} {
 			w.Rejected("400 illegal_argument", move("acme/sandbox", to))
 		}
 		w.Rejected("400 illegal_argument", move("sandbox", 3))
 		w.Rejected("404 entity_not_found", move("acme/unknown", 3))
-		w.OK(call{Method: "DELETE", Path: "/management/orgs/other/apps/shop?confirm_application_identifier=shop", Token: w.Super})
+		w.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/other/apps/shop?confirm_application_identifier=shop", Token: w.Super})
 		w.Rejected("409 conflict", move("other/shop", "new"))
 
-		w.OK(call{Method: "POST", Path: "/acme/sandbox/items", Body: object{"name": "milk"}})
+		w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/items", Body: apitest.Object{"name": "milk"}})
 		if a := w.Request(move("acme/sandbox", 3)); a.Status != 202 || a.Str("data", "state") != "copying" {
 			t.Fatalf("got %d %s", a.Status, a.Text)
 		}
@@ -69,8 +62,8 @@ func TestScaleOutRoutes(t *testing.T) {
 		w.Request(move("acme/sandbox", "new"))
 		waittest.Until(t, "the move is done", func() bool { return w.OK(request("GET", "moves", nil)).Str("data", 1, "state") == "done" })
 		w.Rejected("409 conflict", request("DELETE", "moves/2", nil))
-		w.OK(call{Path: "/acme/sandbox/items/milk"})
-		if a := w.OK(call{Path: "/system/audit", Token: w.Super}); !strings.Contains(a.Text, "application=acme/sandbox move=2 from=1 to=4") {
+		w.OK(apitest.Call{Path: "/acme/sandbox/items/milk"})
+		if a := w.OK(apitest.Call{Path: "/system/audit", Token: w.Super}); !strings.Contains(a.Text, "application=acme/sandbox move=2 from=1 to=4") {
 			t.Errorf("the audit log lacks the move: %s", a.Text)
 		}
 	})
@@ -79,19 +72,19 @@ func TestScaleOutRoutes(t *testing.T) {
 func TestScaleOutRequestsAreIdempotent(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
-		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: suspendFirstMove})
-		keyed := func(key, method, path string, body any) call {
-			return call{Method: method, Path: "/system/cluster/" + path, Token: w.Super, Body: body, Header: map[string]string{"Idempotency-Key": "0123456789abcdef" + key}}
+		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: resttest.SuspendFirstMove})
+		keyed := func(key, method, path string, body any) apitest.Call {
+			return apitest.Call{Method: method, Path: "/system/cluster/" + path, Token: w.Super, Body: body, Header: map[string]string{"Idempotency-Key": "0123456789abcdef" + key}}
 		}
 		move := func(state string) {
 			t.Helper()
-			a := w.Request(keyed("move", "POST", "moves", object{"application": "other/shop", "to": "new"}))
+			a := w.Request(keyed("move", "POST", "moves", apitest.Object{"application": "other/shop", "to": "new"}))
 			if got := fmt.Sprint(a.Status, a.Get("data", "id"), w.Node.Cluster().Partitions); got != "202 1 4" || a.Str("data", "state") != state {
 				t.Fatalf("got status, move and partitions %s, want 202 1 4 in state %s: %s", got, state, a.Text)
 			}
 		}
 		for range 2 {
-			if a := w.OK(keyed("add", "PUT", "settings", object{"partitions": 3})); a.Get("data", "partitions") == nil {
+			if a := w.OK(keyed("add", "PUT", "settings", apitest.Object{"partitions": 3})); a.Get("data", "partitions") == nil {
 				t.Errorf("got %s", a.Text)
 			}
 			move("copying")
@@ -100,7 +93,7 @@ func TestScaleOutRequestsAreIdempotent(t *testing.T) {
 			w.OK(keyed("cancel", "DELETE", "moves/1", nil))
 		}
 		move("aborted")
-		w.OK(call{Method: "DELETE", Path: "/management/orgs/other/apps/shop?confirm_application_identifier=shop", Token: w.Super})
+		w.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/other/apps/shop?confirm_application_identifier=shop", Token: w.Super})
 		move("aborted")
 	})
 }
@@ -108,9 +101,9 @@ func TestScaleOutRequestsAreIdempotent(t *testing.T) {
 func TestScaleOutNeedsProtocol12(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 11 }})
-	for _, c := range []call{
-		{Method: "PUT", Path: "/system/cluster/settings", Token: w.Super, Body: object{"partitions": 3}},
-		{Method: "POST", Path: "/system/cluster/moves", Token: w.Super, Body: object{"application": "acme/shop", "to": "new"}},
+	for _, c := range []apitest.Call{
+		{Method: "PUT", Path: "/system/cluster/settings", Token: w.Super, Body: apitest.Object{"partitions": 3}},
+		{Method: "POST", Path: "/system/cluster/moves", Token: w.Super, Body: apitest.Object{"application": "acme/shop", "to": "new"}},
 		{Method: "DELETE", Path: "/system/cluster/moves/1", Token: w.Super},
 	} {
 		if a := w.Request(c); a.Status != 501 {
@@ -133,13 +126,13 @@ func TestSaturatedPartitionIsReported(t *testing.T) {
 			}
 		}})
 		for range 11 {
-			w.OK(call{Method: "POST", Path: "/other/sandbox/loads", Body: slices.Repeat([]object{{"a": 1, "b": "two"}}, 300)})
+			w.OK(apitest.Call{Method: "POST", Path: "/other/sandbox/loads", Body: slices.Repeat([]apitest.Object{{"a": 1, "b": "two"}}, 300)})
 			for range 2 {
-				w.OK(call{Method: "POST", Path: "/acme/sandbox/items", Body: object{"n": 1}})
+				w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/items", Body: apitest.Object{"n": 1}})
 				waittest.Pass(time.Second)
 			}
 		}
-		status := call{Path: "/system/cluster", Token: w.Super}
+		status := apitest.Call{Path: "/system/cluster", Token: w.Super}
 		if a := w.OK(status); a.Get("data", "partitions", 1, "saturated") != true || w.Metric(t, "trellis_partition_utilization") < 0.5 ||
 			a.Str("data", "partitions", 1, "heaviest", 0, "application") != "other/sandbox" {
 			t.Errorf("the status or the metrics omit the load: %s", a.Text)

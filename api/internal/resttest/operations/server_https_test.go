@@ -1,4 +1,4 @@
-package resttest_test
+package operations_test
 
 import (
 	"bufio"
@@ -19,13 +19,13 @@ import (
 
 	"github.com/trellisdb/trellis/api/acmetest"
 	"github.com/trellisdb/trellis/api/internal/certificates"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/nodetest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 const (
-	apiName       = "api.example.org"
 	httpsPassword = "correct horse"
 )
 
@@ -60,7 +60,7 @@ func (n *httpsNode) restart() {
 	n.stop()
 	settings, err := server.ParseSettings(map[string]any{
 		"data-dir": n.dir, "http-addr": "127.0.0.1:0", "partitions": 1, "superuser-password": httpsPassword, "functions": false,
-		"domain": "API.example.org", "https-addr": n.https, "redirect-addr": n.redirects, "base-url": "https://" + apiName,
+		"domain": "API.example.org", "https-addr": n.https, "redirect-addr": n.redirects, "base-url": "https://" + resttest.APIName,
 		"acme-directory": n.ca.Directory, "acme-ca": n.ca.CAFile, "acme-email": "ops@example.org",
 	})
 	if err != nil {
@@ -156,12 +156,12 @@ func TestCertificatesFollowApprovedNames(t *testing.T) {
 	t.Parallel()
 	const site, broken = "www.example.org", acmetest.UnresolvablePrefix + "example.org"
 	n := newHTTPSNode(t, acmetest.Options{})
-	first := n.awaitCertificate(apiName, nil)
+	first := n.awaitCertificate(resttest.APIName, nil)
 	orders := n.ca.Orders() // The first certificate needs several orders if a validation times out.
 	if n.ca.Served(n.https, site) != nil || n.ca.Orders() != orders {
 		t.Fatalf("a name that is not approved is served or was ordered (%d orders)", n.ca.Orders())
 	}
-	if link, err := n.SetupURL(t.Context()); err != nil || !strings.HasPrefix(link, "https://"+apiName+"/") {
+	if link, err := n.SetupURL(t.Context()); err != nil || !strings.HasPrefix(link, "https://"+resttest.APIName+"/") {
 		t.Errorf("setup link is %q, %v", link, err)
 	}
 
@@ -169,15 +169,15 @@ func TestCertificatesFollowApprovedNames(t *testing.T) {
 	n.approve(broken)
 	n.approve(site)
 	siteCert := n.awaitCertificate(site, nil)
-	if !first.Equal(n.ca.Served(n.https, apiName)) {
+	if !first.Equal(n.ca.Served(n.https, resttest.APIName)) {
 		t.Error("a valid certificate was replaced when another name was approved")
 	}
 	waittest.Until(t, "the failure is reported", func() bool { return strings.Contains(n.status(broken).LastError, "could not resolve") })
 	_, metrics := n.local("GET", "/metrics")
 	for _, want := range []string{
 		`trellis_certificate_expires_timestamp_seconds{name="` + broken + `",use="acme"} 0` + "\n",
-		fmt.Sprintf(`trellis_certificate_expires_timestamp_seconds{name="%s",use="acme"} %g`, apiName, float64(first.NotAfter.Unix())),
-		`trellis_certificate_order_failures{name="` + apiName + `"} 0`,
+		fmt.Sprintf(`trellis_certificate_expires_timestamp_seconds{name="%s",use="acme"} %g`, resttest.APIName, float64(first.NotAfter.Unix())),
+		`trellis_certificate_order_failures{name="` + resttest.APIName + `"} 0`,
 		`trellis_certificate_renewal_timestamp_seconds{name="` + site + `"}`,
 	} {
 		if !strings.Contains(metrics, want) {
@@ -186,13 +186,13 @@ func TestCertificatesFollowApprovedNames(t *testing.T) {
 	}
 
 	n.checkPlain("GET /a/b%20c?x=1", "API.example.org.:80", 308, "https://api.example.org/a/b%20c?x=1")
-	n.checkPlain("POST /management/token", apiName, 308, "https://api.example.org/management/token")
-	n.checkPlain("GET //evil.example/", apiName, 308, "https://api.example.org//evil.example/")
-	n.checkPlain("GET http://api.example.org/x", apiName, 308, "https://api.example.org/")
-	n.checkPlain("GET /status/../system/cluster", apiName, 308, "https://api.example.org/status/../system/cluster")
+	n.checkPlain("POST /management/token", resttest.APIName, 308, "https://api.example.org/management/token")
+	n.checkPlain("GET //evil.example/", resttest.APIName, 308, "https://api.example.org//evil.example/")
+	n.checkPlain("GET http://api.example.org/x", resttest.APIName, 308, "https://api.example.org/")
+	n.checkPlain("GET /status/../system/cluster", resttest.APIName, 308, "https://api.example.org/status/../system/cluster")
 	n.checkPlain("GET /status", site, 308, "https://www.example.org/status")
 	n.checkPlain("GET /", "evil.example", 404, "")
-	n.checkPlain("GET /.well-known/acme-challenge/unknown", apiName, 404, "")
+	n.checkPlain("GET /.well-known/acme-challenge/unknown", resttest.APIName, 404, "")
 	n.checkPlain("GET /status", "10.0.0.1", 200, "")
 
 	// A revoked name keeps its certificate, so that browsers receive the Clear-Site-Data header.
@@ -211,7 +211,7 @@ func TestCertificatesFollowApprovedNames(t *testing.T) {
 	// Certificates are served as soon as the node has restarted, and are reused after a new approval.
 	n.approve(site)
 	n.restart()
-	if !first.Equal(n.ca.Served(n.https, apiName)) || !siteCert.Equal(n.ca.Served(n.https, site)) {
+	if !first.Equal(n.ca.Served(n.https, resttest.APIName)) || !siteCert.Equal(n.ca.Served(n.https, site)) {
 		t.Error("the stored certificates are not served after a restart")
 	}
 }
@@ -229,11 +229,11 @@ func TestRateLimitIsRespectedAcrossRestarts(t *testing.T) {
 		fmt.Fprint(w, `{"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many orders"}`)
 		return true
 	}})
-	waittest.Until(t, "the order has failed", func() bool { return strings.HasPrefix(n.status(apiName).LastError, "rateLimited") })
+	waittest.Until(t, "the order has failed", func() bool { return strings.HasPrefix(n.status(resttest.APIName).LastError, "rateLimited") })
 	orders := n.ca.Orders()
-	n.checkPlain("GET /status", apiName, 200, "")
+	n.checkPlain("GET /status", resttest.APIName, 200, "")
 	n.restart()
-	s := n.status(apiName)
+	s := n.status(resttest.APIName)
 	if s.State != "missing" || s.LastError != "rateLimited: too many orders" || time.Until(time.UnixMilli(s.NextAttempt)) < 23*time.Hour || n.ca.Orders() != orders {
 		t.Fatalf("status after a restart is %+v, with %d orders", s, n.ca.Orders())
 	}
@@ -242,14 +242,14 @@ func TestRateLimitIsRespectedAcrossRestarts(t *testing.T) {
 	if status, body := n.local("PUT", "/system/certificates/other.example.org/retry"); status != http.StatusNotFound {
 		t.Errorf("retry of an unknown name: %d %s", status, body)
 	}
-	if status, body := n.local("PUT", "/system/certificates/"+apiName+"/retry"); status != http.StatusOK {
+	if status, body := n.local("PUT", "/system/certificates/"+resttest.APIName+"/retry"); status != http.StatusOK {
 		t.Fatalf("retry: %d %s", status, body)
 	}
-	n.awaitCertificate(apiName, nil)
-	if s := n.status(apiName); s.State != "valid" || s.Failures != 0 || s.LastError != "" {
+	n.awaitCertificate(resttest.APIName, nil)
+	if s := n.status(resttest.APIName); s.State != "valid" || s.Failures != 0 || s.LastError != "" {
 		t.Errorf("status after the retry is %+v", s)
 	}
-	if status, body := n.local("PUT", "/system/certificates/"+apiName+"/retry"); status != http.StatusConflict {
+	if status, body := n.local("PUT", "/system/certificates/"+resttest.APIName+"/retry"); status != http.StatusConflict {
 		t.Errorf("retry without a failure: %d %s", status, body)
 	}
 }
@@ -267,7 +267,7 @@ func TestRenewalFollowsTheSuggestedWindow(t *testing.T) {
 		return true
 	}})
 	waittest.Until(t, "the renewal is in the window", func() bool {
-		renews := time.UnixMilli(n.status(apiName).Renews)
+		renews := time.UnixMilli(n.status(resttest.APIName).Renews)
 		return !renews.Before(start) && !renews.After(end)
 	})
 }
@@ -295,7 +295,7 @@ func TestDomainSettings(t *testing.T) {
 		{"acme-email", "Ops <ops@example.org>", "--acme-email must"},
 		{"acme-ca", os.DevNull, "at least one certificate"},
 	} {
-		values := map[string]any{"domain": apiName}
+		values := map[string]any{"domain": resttest.APIName}
 		values[c[0]] = c[1]
 		s, err := server.ParseSettings(values)
 		if err == nil {
@@ -309,7 +309,7 @@ func TestDomainSettings(t *testing.T) {
 
 // FuzzCheckName verifies that an accepted name cannot change the meaning of a redirect's location.
 func FuzzCheckName(f *testing.F) {
-	for _, seed := range []string{apiName, "a.b@evil.example", "a..b", "a.b:80", "a.b/c", "-a.b"} {
+	for _, seed := range []string{resttest.APIName, "a.b@evil.example", "a..b", "a.b:80", "a.b/c", "-a.b"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, name string) {

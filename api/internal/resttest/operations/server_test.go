@@ -1,4 +1,4 @@
-package resttest_test
+package operations_test
 
 import (
 	"context"

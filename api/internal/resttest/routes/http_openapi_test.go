@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"os"
@@ -223,12 +223,12 @@ func TestHandlersReadDeclaredParameters(t *testing.T) {
 		"confirm_application_id", // Usergrid's other spelling
 	}
 	read := regexp.MustCompile(`(?:[rR]eq\.(?:Query|QueryAll|BoolQuery|Param|LookupParam|Millis)|\b(?:a|args)\.(?:Get|Exact))\("(\w+)"\)`)
-	files, err := filepath.Glob("../*/*.go")
+	files, err := filepath.Glob("../../*/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found %d source files: %v", len(files), err)
 	}
 	// The packages below accounts share the token endpoints, so they count as one feature.
-	nested, err := filepath.Glob("../accounts/*/*.go")
+	nested, err := filepath.Glob("../../accounts/*/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}

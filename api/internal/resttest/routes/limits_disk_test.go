@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -107,11 +108,11 @@ func TestRepeatedWritesStayNearQuota(t *testing.T) {
 
 func TestGuestLimit(t *testing.T) {
 	t.Parallel()
-	w := newTestEnv(t)
+	w := resttest.NewTransferEnv(t)
 	const config = "/management/orgs/acme/apps/shop/config"
 	guest := &apitest.Rest{T: t, Server: w.Server}
 	guest.OK("POST", "/devices", paddedObject(20_000)) // The sandbox has no limit.
-	w.must("PUT", config+"?allowDestructive=true", w.Admin, `{"version":1,"access":"owner"}`)
+	w.Must("PUT", config+"?allowDestructive=true", w.Admin, `{"version":1,"access":"owner"}`)
 	guest.App = "/acme/shop"
 	admin, device := guest.As(w.Admin), "/devices/"+entity.NewID().String()
 	tooLarge := func(method, path, body string) { t.Helper(); guest.Fails(method, path, body, 413, "entity_too_large") }
@@ -131,38 +132,38 @@ func TestGuestLimit(t *testing.T) {
 
 	admin.Fails("PUT", "/items/_settings", `{"guestBytes":1}`, 400, "illegal_argument")
 	admin.Fails("PUT", "/devices/_settings", `{"guestBytes":0}`, 400, "illegal_argument")
-	w.must("PUT", config+"?allowDestructive=true", w.Admin, `{"version":1,"access":"owner","collections":{"devices":{"guestBytes":50000}}}`)
+	w.Must("PUT", config+"?allowDestructive=true", w.Admin, `{"version":1,"access":"owner","collections":{"devices":{"guestBytes":50000}}}`)
 	guest.OK("POST", "/devices", paddedObject(20_000))
 	admin.OK("PUT", "/users/_settings", `{"schema":{"additionalProperties":false}}`)
-	w.newApp("copy")
-	w.load("copy", w.Admin, w.export("shop", w.Admin, ""), "")
-	if a := w.must("GET", "/management/orgs/acme/apps/copy/config", w.Admin, ""); !strings.Contains(a.Body, "50000") {
+	w.NewApp("copy")
+	w.Load("copy", w.Admin, w.Export("shop", w.Admin, ""), "")
+	if a := w.Must("GET", "/management/orgs/acme/apps/copy/config", w.Admin, ""); !strings.Contains(a.Body, "50000") {
 		t.Errorf("configuration after an import: %s", a.Body)
 	}
-	w.must("POST", "/acme/copy/users", "", `{"username":"ann"}`)
+	w.Must("POST", "/acme/copy/users", "", `{"username":"ann"}`)
 	admin.OK("PUT", "/devices/_settings", `{"guestBytes":null}`)
 	tooLarge("POST", "/devices", paddedObject(20_000))
 }
 
 func TestAnonymousUsersHaveTheGuestLimit(t *testing.T) {
 	t.Parallel()
-	f := newLinkFixture(t)
-	f.admin.OK("PUT", "", `{"sign_in_settings":{"anonymous":true}}`)
-	f.admin.OK("PUT", "/devices/_settings", `{"guestBytes":1000}`)
-	f.admin.OK("PUT", "/users/_settings", `{"guestBytes":1000}`)
-	f.admin.OK("POST", "/roles", `{"name":"anonymous"}`)
-	succeeds(f.admin, "POST", "/roles/anonymous/permissions", `{"permission":"get,put,post:/**"}`)
-	anonymous := f.As(field(succeeds(f.Rest, "POST", "/token", `{"grant_type":"anonymous"}`), "access_token"))
+	f := resttest.NewLinkFixture(t)
+	f.AdminClient.OK("PUT", "", `{"sign_in_settings":{"anonymous":true}}`)
+	f.AdminClient.OK("PUT", "/devices/_settings", `{"guestBytes":1000}`)
+	f.AdminClient.OK("PUT", "/users/_settings", `{"guestBytes":1000}`)
+	f.AdminClient.OK("POST", "/roles", `{"name":"anonymous"}`)
+	resttest.Succeeds(f.AdminClient, "POST", "/roles/anonymous/permissions", `{"permission":"get,put,post:/**"}`)
+	anonymous := f.As(resttest.Field(resttest.Succeeds(f.Rest, "POST", "/token", `{"grant_type":"anonymous"}`), "access_token"))
 	anonymous.OK("POST", "/devices", paddedObject(500))
 	anonymous.Fails("POST", "/devices", paddedObject(2000), 413, "entity_too_large")
 	anonymous.Fails("PUT", "/users/me", paddedObject(2000), 413, "entity_too_large")
-	registered := f.As(field(succeeds(f.Rest, "GET", f.path("ann", ""), ""), "access_token"))
+	registered := f.As(resttest.Field(resttest.Succeeds(f.Rest, "GET", f.SignInPath("ann", ""), ""), "access_token"))
 	registered.OK("POST", "/devices", paddedObject(2000))
 }
 
 func TestWebhookResetsAfterItsJournalIsCut(t *testing.T) {
-	to := newReceiver(t)
-	r := start(t, to)
+	to := resttest.NewReceiver(t)
+	r := resttest.StartForReceiver(t, to)
 	r.OK("POST", "/todos", `{"name":"large"}`)
 	org, name, _ := strings.Cut(r.App[1:], "/")
 	app, err := r.Directory.Application(t.Context(), org, name)
@@ -172,18 +173,18 @@ func TestWebhookResetsAfterItsJournalIsCut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	to.create(r, `"collection":"todos"`)
-	to.withLock(func() { // The receiver blocks while the lock is held.
+	to.Create(r, `"collection":"todos"`)
+	to.WithLock(func() { // The receiver blocks while the lock is held.
 		r.OK("POST", "/todos", `{"name":"milk"}`)
-		waittest.Until(t, "a message arrives", func() bool { return to.received.Load() > 0 })
+		waittest.Until(t, "a message arrives", func() bool { return to.Received.Load() > 0 })
 		r.OK("POST", "/todos", `{"name":"eggs"}`)
 		for i := range 12 {
 			r.OK("PUT", "/todos/large", paddedObject(200_000+i))
 		}
 	})
-	to.waitForNames("large", "milk", "eggs")
-	to.withLock(func() {
-		if to.resets == 0 {
+	to.WaitForNames("large", "milk", "eggs")
+	to.WithLock(func() {
+		if to.Resets == 0 {
 			t.Error("the webhook did not report a reset")
 		}
 	})

@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -17,19 +18,19 @@ import (
 func TestSmallInputsDoNotExpandWithoutLimit(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{})
-	post := func(path string, body any) call {
-		return call{Method: "POST", Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: body}
+	post := func(path string, body any) apitest.Call {
+		return apitest.Call{Method: "POST", Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: body}
 	}
 	target := "/devices;ql=a='" + strings.Repeat("%01", 3900) + "'/notifications"
-	notifications := slices.Repeat([]object{{"payloads": object{}}}, 1000)
+	notifications := slices.Repeat([]apitest.Object{{"payloads": apitest.Object{}}}, 1000)
 	w.OK(post(target, notifications[:1]))
 	if a := w.Rejected("413 request_too_large", post(target, notifications)); !strings.Contains(a.Text, "server would add") {
 		t.Error(a.Text)
 	}
 
 	deep := strings.Repeat("a/", 10_000) + "a"
-	w.OK(post("/groups", object{"path": deep}))
-	w.Rejected("400 illegal_argument", post("/groups/_rules/try", object{"as": "lee", "entity": deep}))
+	w.OK(post("/groups", apitest.Object{"path": deep}))
+	w.Rejected("400 illegal_argument", post("/groups/_rules/try", apitest.Object{"as": "lee", "entity": deep}))
 	if segments := auth.SplitPath(deep); len(segments) != auth.MaxPathSegments || strings.Join(segments, "/") != deep {
 		t.Errorf("a deep path has %d segments", len(segments))
 	}
@@ -39,12 +40,12 @@ func TestArraysAreLimitedBeforeDecoding(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{})
 	zeros := make([]int, 70_000) // Decoding would report the type of the elements instead.
-	for _, c := range []call{
-		{Method: "POST", Path: "/roles/guest/permissions", Body: object{"permissions": zeros}},
-		{Method: "PUT", Path: "/items/_settings", Body: object{"fields": zeros}},
-		{Method: "PUT", Path: "/items/_settings", Body: object{"indexes": zeros}},
-		{Method: "PUT", Body: object{"redirect_uris": zeros}},
-		{Method: "PUT", Body: object{"sign_in_settings": object{"trustedEmailIssuers": zeros}}},
+	for _, c := range []apitest.Call{
+		{Method: "POST", Path: "/roles/guest/permissions", Body: apitest.Object{"permissions": zeros}},
+		{Method: "PUT", Path: "/items/_settings", Body: apitest.Object{"fields": zeros}},
+		{Method: "PUT", Path: "/items/_settings", Body: apitest.Object{"indexes": zeros}},
+		{Method: "PUT", Body: apitest.Object{"redirect_uris": zeros}},
+		{Method: "PUT", Body: apitest.Object{"sign_in_settings": apitest.Object{"trustedEmailIssuers": zeros}}},
 	} {
 		c.Path, c.Token = "/acme/shop"+c.Path, w.Acme.Owner
 		if a := w.Rejected("400 illegal_argument", c); !strings.Contains(a.Text, "at most") {
@@ -56,13 +57,13 @@ func TestArraysAreLimitedBeforeDecoding(t *testing.T) {
 func TestResetOfRolesExceedsTheQuotaOnlySlightly(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{})
-	reset := call{Method: "POST", Path: "/acme/shop/resetroles", Token: w.Acme.Owner}
-	w.OK(call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: object{"name": "big", "text": strings.Repeat("x", 100<<10)}})
-	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/quota", Token: w.Super, Body: object{"bytes": 1}})
+	reset := apitest.Call{Method: "POST", Path: "/acme/shop/resetroles", Token: w.Acme.Owner}
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: apitest.Object{"name": "big", "text": strings.Repeat("x", 100<<10)}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/quota", Token: w.Super, Body: apitest.Object{"bytes": 1}})
 	w.OK(reset)
-	w.OK(call{Method: "DELETE", Path: "/acme/shop/roles/guest", Token: w.Acme.Owner})
+	w.OK(apitest.Call{Method: "DELETE", Path: "/acme/shop/roles/guest", Token: w.Acme.Owner})
 	w.Rejected("403 quota_exceeded", reset)
-	w.OK(call{Method: "DELETE", Path: "/acme/shop/notes/big", Token: w.Acme.Owner})
+	w.OK(apitest.Call{Method: "DELETE", Path: "/acme/shop/notes/big", Token: w.Acme.Owner})
 	w.OK(reset)
 }
 
@@ -74,7 +75,7 @@ func TestReimportsReplaceTheAddressRecord(t *testing.T) {
 		fmt.Fprintf(&lines, `{"kind":"entity","collection":"users","uuid":"%s","created":1,"modified":1,`+
 			`"data":{"username":"u","email":"u@example.org"},"credentials":[{"kind":"proven","value":"p%d@example.org"}]}`+"\n", id, i)
 	}
-	if sum := (&testEnv{Server: w.Server, T: t}).load("shop", w.Acme.Owner, lines.String(), "&replace=true"); sum.Failed != 0 {
+	if sum := (&resttest.TransferEnv{Server: w.Server, T: t}).Load("shop", w.Acme.Owner, lines.String(), "&replace=true"); sum.Failed != 0 {
 		t.Fatal(sum)
 	}
 	app, err := w.Directory.Application(t.Context(), "acme", "shop")

@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"encoding/json"
@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -43,11 +44,11 @@ func TestSpellingsOfANameDoNotFillTheCache(t *testing.T) {
 	if lookup("acme", "sandbox") != lookup("ACME", "SandBox") {
 		t.Error("names that differ in case have separate cache entries")
 	}
-	before := liveHeap()
+	before := resttest.LiveHeap()
 	for i := range 100 {
 		lookup("acme", "sandbox"+strings.Repeat(" ", i))
 	}
-	if grown := liveHeap() - before; grown > 64<<20 {
+	if grown := resttest.LiveHeap() - before; grown > 64<<20 {
 		t.Errorf("the heap grew by %d MiB", grown>>20)
 	}
 }
@@ -69,30 +70,19 @@ func TestLargeRecordsDoNotPreventSignInOrInvitations(t *testing.T) {
 	signIn := func(name, password string) string {
 		return fmt.Sprintf(`{"grant_type":"password","username":%q,"password":%q}`, name, password)
 	}
-	manage(r, 200, "POST", "/token", "", signIn(apitest.SuperuserName, apitest.SuperuserPassword), `"propertiesTruncated":true`)
-	manage(r, 200, "GET", "/orgs/acme/users", r.Admin, "", `"propertiesTruncated":true`)
+	resttest.Manage(r, 200, "POST", "/token", "", signIn(apitest.SuperuserName, apitest.SuperuserPassword), `"propertiesTruncated":true`)
+	resttest.Manage(r, 200, "GET", "/orgs/acme/users", r.Admin, "", `"propertiesTruncated":true`)
 
-	manage(r, 200, "POST", "/users", "", `{"username":"kim","email":"kim@example.org","password":"kim-secret"}`, "")
+	resttest.Manage(r, 200, "POST", "/users", "", `{"username":"kim","email":"kim@example.org","password":"kim-secret"}`, "")
 	var kim struct {
 		Token string `json:"access_token"`
 	}
-	if err := json.Unmarshal([]byte(manage(r, 200, "POST", "/token", "", signIn("kim", "kim-secret"), "")), &kim); err != nil {
+	if err := json.Unmarshal([]byte(resttest.Manage(r, 200, "POST", "/token", "", signIn("kim", "kim-secret"), "")), &kim); err != nil {
 		t.Fatal(err)
 	}
-	manage(r, 200, "PUT", "/orgs/acme/users/kim", r.Admin, "", "")
-	manage(r, 200, "GET", "/users/me/organizations?invited=true", kim.Token, "", `"acme"`)
-	manage(r, 200, "PUT", "/users/me/organizations/acme", kim.Token, "", "")
-}
-
-// manage sends a management request, checks that the response body contains the expected text, and
-// returns the body.
-func manage(r *apitest.Rest, status int, method, path, token, body, want string) string {
-	r.Helper()
-	a, err := r.Do(method, "/management"+path, token, body)
-	if err != nil || a.Status != status || !strings.Contains(a.Body, want) {
-		r.Fatalf("%s %s: %v, %d %.500s", method, path, err, a.Status, a.Body)
-	}
-	return a.Body
+	resttest.Manage(r, 200, "PUT", "/orgs/acme/users/kim", r.Admin, "", "")
+	resttest.Manage(r, 200, "GET", "/users/me/organizations?invited=true", kim.Token, "", `"acme"`)
+	resttest.Manage(r, 200, "PUT", "/users/me/organizations/acme", kim.Token, "", "")
 }
 
 func TestCustomPropertiesAreLimitedInTotal(t *testing.T) {
@@ -124,13 +114,13 @@ func TestCustomPropertiesAreLimitedInTotal(t *testing.T) {
 	}
 	enlarge(r, command.Organizations(), org.ID, "p:large", 400<<10)
 	enlarge(r, command.Organizations(), org.ID, "p:small", 10)
-	manage(r, 200, "PUT", "/orgs/acme", r.Admin, `{"properties":{"small":"x"}}`, "")
+	resttest.Manage(r, 200, "PUT", "/orgs/acme", r.Admin, `{"properties":{"small":"x"}}`, "")
 }
 
 func TestTruncatedMembershipsAreMarked(t *testing.T) {
 	t.Parallel()
 	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
-	profile := manage(r, 200, "GET", "/users/me", r.Admin, "", "")
+	profile := resttest.Manage(r, 200, "GET", "/users/me", r.Admin, "", "")
 	if strings.Contains(profile, "Truncated") {
 		t.Errorf("a complete profile is marked: %s", profile)
 	}
@@ -167,10 +157,10 @@ func TestTruncatedMembershipsAreMarked(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	manage(r, 200, "GET", "/users/me", r.Admin, "", `"listsTruncated":true`)
+	resttest.Manage(r, 200, "GET", "/users/me", r.Admin, "", `"listsTruncated":true`)
 
 	signIn := fmt.Sprintf(`{"grant_type":"password","username":%q,"password":%q}`, apitest.SuperuserName, apitest.SuperuserPassword)
-	manage(r, 200, "POST", "/token", "", signIn, `"organizationsTruncated":true`)
+	resttest.Manage(r, 200, "POST", "/token", "", signIn, `"organizationsTruncated":true`)
 	if list, more, err := r.Directory.Memberships(t.Context(), admins[1], directory.WithoutLists, n); err != nil || len(list) != n || !more {
 		t.Errorf("got %d organizations, more = %t, error %v; want %d and more", len(list), more, err, n)
 	}
@@ -184,15 +174,15 @@ func TestSignInReadsBoundedDataOfOrganizations(t *testing.T) {
 	const count = 16
 	for i := range count {
 		name := fmt.Sprint("large", i)
-		w.OK(call{Method: "POST", Path: "/management/users/me/orgs", Token: w.Acme.Owner, Body: object{"organization": name}})
+		w.OK(apitest.Call{Method: "POST", Path: "/management/users/me/orgs", Token: w.Acme.Owner, Body: apitest.Object{"organization": name}})
 		for _, property := range []string{"a", "b", "c", "d"} {
-			w.OK(call{Method: "PUT", Path: "/management/orgs/" + name, Token: w.Acme.Owner, Body: object{"properties": object{property: strings.Repeat("x", 50<<10)}}})
+			w.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/" + name, Token: w.Acme.Owner, Body: apitest.Object{"properties": apitest.Object{property: strings.Repeat("x", 50<<10)}}})
 		}
 	}
-	a := w.OK(passwordGrant("/management/token", "acmeowner", password, ""))
+	a := w.OK(resttest.PasswordGrant("/management/token", "acmeowner", apitest.Password, ""))
 	listed, _ := a.Get("user", "organizations").(map[string]any)
 	if len(listed) == 0 || len(listed) >= count || a.Get("user", "organizationsTruncated") != true {
 		t.Errorf("got %d of %d organizations; truncated: %v", len(listed), count, a.Get("user", "organizationsTruncated"))
 	}
-	w.OK(call{Path: fmt.Sprint("/management/orgs/large", count-1), Token: a.Str("access_token")})
+	w.OK(apitest.Call{Path: fmt.Sprint("/management/orgs/large", count-1), Token: a.Str("access_token")})
 }

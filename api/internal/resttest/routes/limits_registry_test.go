@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -110,15 +111,13 @@ func (rt *routeTest) enlargeEntities() {
 	} {
 		if id := rt.app[name]; id != "" && rt.app["large "+name] == "" {
 			rt.app["large "+name] = id
-			a := rt.send("super", exampleRequest{method: "PUT", path: rt.expand(route.InApp) + "/" + collection + "/" + id, body: largeBody(command.MaxEntity - 4096)})
+			a := rt.send("super", exampleRequest{method: "PUT", path: rt.expand(route.InApp) + "/" + collection + "/" + id, body: resttest.LargeBody(command.MaxEntity - 4096)})
 			if a.Status != http.StatusOK {
 				rt.t.Fatalf("failed to enlarge %s: %d %.200s", name, a.Status, a.Body)
 			}
 		}
 	}
 }
-
-func largeBody(size int) string { return `{"large":"` + strings.Repeat("-", size) + `"}` }
 
 // sendConcurrently discards the responses, and returns their distinct statuses in ascending order.
 func (rt *routeTest) sendConcurrently(all []*http.Request) []int {
@@ -175,7 +174,7 @@ func TestReadsAreCharged(t *testing.T) {
 	r.OK("POST", "/users", `{"username":"ana"}`)
 	const entities = 16
 	for i := range entities {
-		r.OK("PUT", fmt.Sprint("/groups/g", i), largeBody(size))
+		r.OK("PUT", fmt.Sprint("/groups/g", i), resttest.LargeBody(size))
 		r.OK("POST", fmt.Sprint("/users/ana/groups/g", i), "")
 	}
 	// A request can read more than the pool holds.
@@ -185,8 +184,8 @@ func TestReadsAreCharged(t *testing.T) {
 		}
 	}
 
-	r.OK("PUT", "/notes/free", largeBody(size))
-	r.OK("PUT", "/drafts/checked", largeBody(size))
+	r.OK("PUT", "/notes/free", resttest.LargeBody(size))
+	r.OK("PUT", "/drafts/checked", resttest.LargeBody(size))
 	r.OK("PUT", "/drafts/_settings", `{"schema":{"type":"object"}}`)
 	task := s.ReadMemory.ForTask()
 	if err := task.Wait(nil, 10*size); err != nil {
@@ -196,7 +195,7 @@ func TestReadsAreCharged(t *testing.T) {
 	r.OK("PUT", "/notes/free", `{"n":1}`)
 	r.Fails("PUT", "/drafts/checked", `{"n":1}`, http.StatusServiceUnavailable, "overloaded")
 	// A request with a large body holds a slot, so its reads fail instead of waiting.
-	r.Fails("PUT", "/notes?ql=n%3D1", largeBody(3*size), http.StatusServiceUnavailable, "overloaded")
+	r.Fails("PUT", "/notes?ql=n%3D1", resttest.LargeBody(3*size), http.StatusServiceUnavailable, "overloaded")
 	if err := task.Close(); err != nil {
 		t.Fatal(err)
 	}

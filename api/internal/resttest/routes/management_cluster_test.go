@@ -1,6 +1,4 @@
-//go:build e2e
-
-package resttest_test
+package routes_test
 
 import (
 	"fmt"

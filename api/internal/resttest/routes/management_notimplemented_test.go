@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"bytes"
@@ -19,18 +19,18 @@ import (
 // source code.
 func TestNotImplementedPageIsComplete(t *testing.T) {
 	t.Parallel()
-	root := os.DirFS("../../..")
+	root := os.DirFS("../../../..")
 	page, err := fs.ReadFile(root, "docs/reference/usergrid-compatibility.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	w := apitest.NewWorld(t)
-	w.OK(call{Method: "POST", Path: "/acme/shop/devices", Token: w.Super, Body: object{"name": "phone"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/devices", Token: w.Super, Body: apitest.Object{"name": "phone"}})
 	concrete := strings.NewReplacer("{org}", "acme", "{app}", "shop", "{user}", "lee").Replace(string(page))
 	for _, example := range regexp.MustCompile("`(GET|POST|PUT|DELETE) (/[^`]+)`").FindAllStringSubmatch(concrete, -1) {
-		request := call{Method: example[1], Path: example[2], Token: w.Super}
+		request := apitest.Call{Method: example[1], Path: example[2], Token: w.Super}
 		if request.Method != "GET" {
-			request.Body = object{"a": 1}
+			request.Body = apitest.Object{"a": 1}
 		}
 		w.Rejected(off, request)
 	}

@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -41,13 +42,6 @@ func (p *pausingProposer) pause() (resume func()) {
 	return func() { close(resumed) }
 }
 
-func liveHeap() int {
-	runtime.GC()
-	var stats runtime.MemStats
-	runtime.ReadMemStats(&stats)
-	return int(stats.HeapAlloc)
-}
-
 // This test is not parallel, because it measures the heap of the process.
 func TestWaitingSignInsDoNotHoldTheProfile(t *testing.T) {
 	apitest.Simulate(t, func(t *testing.T) {
@@ -71,7 +65,7 @@ func TestWaitingSignInsDoNotHoldTheProfile(t *testing.T) {
 				t.Errorf("the response has %d bytes of %s, want %d", got, property, profileBytes)
 			}
 			synctest.Wait()
-			before := liveHeap()
+			before := resttest.LiveHeap()
 			var clients sync.WaitGroup
 			resume := proposer.pause()
 			for i := range int32(requests) {
@@ -85,7 +79,7 @@ func TestWaitingSignInsDoNotHoldTheProfile(t *testing.T) {
 				waittest.Until(t, "the sign-in waits for its commit", func() bool { return proposer.waiting.Load() > i })
 			}
 			synctest.Wait()
-			if held := liveHeap() - before; held > requests*profileBytes/4 {
+			if held := resttest.LiveHeap() - before; held > requests*profileBytes/4 {
 				t.Errorf("%d sign-ins of a user with a large %s hold %d MiB", requests, property, held>>20)
 			}
 			resume()
@@ -111,7 +105,7 @@ func TestWaitingPinChangesDoNotHoldTheProfile(t *testing.T) {
 		w.OK(apitest.Call{Method: "PUT", Path: user, Token: token, Body: apitest.Object{"bio": strings.Repeat("-", profileBytes)}})
 		runtime.GC() // Pooled buffers survive one collection.
 		synctest.Wait()
-		before := liveHeap()
+		before := resttest.LiveHeap()
 		var clients sync.WaitGroup
 		resume := proposer.pause()
 		for i := range int32(requests) {
@@ -124,7 +118,7 @@ func TestWaitingPinChangesDoNotHoldTheProfile(t *testing.T) {
 			waittest.Until(t, "the request waits in its password check", func() bool { return proposer.waiting.Load() > i })
 		}
 		synctest.Wait()
-		if held := liveHeap() - before; held > requests*profileBytes/2 {
+		if held := resttest.LiveHeap() - before; held > requests*profileBytes/2 {
 			t.Errorf("%d PIN changes of a user with a large profile hold %d MiB", requests, held>>20)
 		}
 		resume()

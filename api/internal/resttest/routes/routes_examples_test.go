@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"archive/tar"
@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/nodetest"
@@ -116,7 +117,7 @@ func adjustSystemExamples() {
 	adjust("PUT /system/cluster/settings", routeExample{config: ownServer, repeatable: true})
 	adjust("POST /system/cluster/moves", routeExample{config: ownServer, changesServer: true, set: `"application": "{org}/{app}", "to": "new"`})
 	adjust("DELETE /system/cluster/moves/{id}", routeExample{path: "/system/cluster/moves/1", changesServer: true, before: running("POST /system/cluster/moves"),
-		config: func(_ *testing.T, c *server.Config) { suspendFirstMove(c) }})
+		config: func(_ *testing.T, c *server.Config) { resttest.SuspendFirstMove(c) }})
 	adjust("POST /system/cluster/resolve/{partition}", routeExample{path: "/system/cluster/resolve/1", query: "keep=kept", repeatable: true,
 		config: func(_ *testing.T, c *server.Config) { c.Node.Name = "kept" }})
 	adjust("GET,DELETE /system/cluster/saved/{name}", routeExample{path: "/system/cluster/saved/a.tar", changesServer: true, config: func(t *testing.T, c *server.Config) {
@@ -149,10 +150,10 @@ func adjustSystemExamples() {
 		c.Objects, c.NewObjects = assets.Bucket{Client: bucket}, true
 	}})
 	adjust("PUT /system/certificates/{domain}/retry", routeExample{
-		path: "/system/certificates/" + apiName + "/retry", changesServer: true,
+		path: "/system/certificates/" + resttest.APIName + "/retry", changesServer: true,
 		config: func(t *testing.T, c *server.Config) {
 			c.TLS, c.Log = nil, slog.New(slog.DiscardHandler)
-			c.HTTPS.Domains, c.HTTPS.Directory = []string{apiName}, "https://127.0.0.1:1"
+			c.HTTPS.Domains, c.HTTPS.Directory = []string{resttest.APIName}, "https://127.0.0.1:1"
 			c.HTTPS.LocalAddr, c.HTTPS.RedirectAddr, c.HTTPS.PollInterval = nodetest.FreeAddr(t), "127.0.0.1:0", 20*time.Millisecond
 		},
 		before: func(f *fixture) { f.await("/system/certificates", "127.0.0.1:1") },
@@ -164,7 +165,7 @@ func adjustSystemExamples() {
 		before: func(f *fixture) {
 			f.startInvalidTask(time.Now())
 			f.await(route.App+"/tasks/{task}", `"dead"`)
-			f.app["task"] = submatch(f.t, f.do("GET", "/system/tasks", "").Text, `"(\d+-`+f.app["task"]+`)"`)
+			f.app["task"] = resttest.Submatch(f.t, f.do("GET", "/system/tasks", "").Text, `"(\d+-`+f.app["task"]+`)"`)
 		},
 	}
 	adjust("PUT /system/tasks/{task}/retry", failedTask)
@@ -225,7 +226,7 @@ func adjustManagementExamples() {
 
 	const functions = route.InApp + "/_functions/"
 	deploy := func(f *fixture) {
-		f.do("PUT", app+"/functions", fmt.Sprintf(`{"code": %q}`, prelude+`
+		f.do("PUT", app+"/functions", fmt.Sprintf(`{"code": %q}`, resttest.Prelude+`
 			export const order = mutation({allow: 'users'}, (ctx, args) => args.count)
 			export const hook = endpoint({allow: 'anyone'}, async (ctx, r) => new Response('' + (await r.text()).length))
 			export const fail = mutation(() => { throw new Error('no') })
@@ -248,7 +249,7 @@ func adjustManagementExamples() {
 	for _, action := range []string{"retry", "cancel", "rerun"} {
 		adjust("POST "+app+"/functions/migrations/{migration}/"+action, routeExample{before: func(f *fixture) {
 			f.do("POST", route.InApp+"/gauges", `{"n": 1}`)
-			f.do("PUT", app+"/functions", fmt.Sprintf(`{"code": %q}`, prelude+`export const broken = migration({collection: 'gauges'}, () => 1)`))
+			f.do("PUT", app+"/functions", fmt.Sprintf(`{"code": %q}`, resttest.Prelude+`export const broken = migration({collection: 'gauges'}, () => 1)`))
 			f.await(app+"/functions/calls", `"data":[]`)
 			f.app["migration"] = "broken"
 		}})
@@ -257,7 +258,7 @@ func adjustManagementExamples() {
 
 func adjustJobExamples() {
 	const imports, exports = route.App + "/imports", route.App + "/exports"
-	body := jobRequestBody("backups/{unique}")
+	body := resttest.JobRequestBody("backups/{unique}")
 	for _, path := range []string{route.Org + "/export", route.App + "/export", imports} {
 		adjust("POST "+path, routeExample{set: body[1 : len(body)-1]})
 	}
@@ -361,7 +362,7 @@ func adjustTeamExamples() {
 
 // takeToken defines {token} as the token in an emailed link.
 func (f *fixture) takeToken(template, to string) {
-	f.app["token"] = submatch(f.t, f.Emails.Take(f.t, template, f.expand(to)).Link, `token=([^&]+)`)
+	f.app["token"] = resttest.Submatch(f.t, f.Emails.Take(f.t, template, f.expand(to)).Link, `token=([^&]+)`)
 }
 
 func adjustAccountExamples() {
@@ -382,7 +383,7 @@ func adjustAccountExamples() {
 	}
 	adjust("POST "+user+"/sendpin", routeExample{before: running("POST " + user + "/setpin")})
 	adjust("PUT "+user+"/credentials", routeExample{after: func(f *fixture, r *exampleRequest) {
-		r.body = f.json(object{"credentials": f.do("GET", r.path, "").Get("credentials")})
+		r.body = f.json(apitest.Object{"credentials": f.do("GET", r.path, "").Get("credentials")})
 	}})
 	adjust("POST "+user+"/_upgrade", routeExample{path: route.InApp + "/users/{anonID}/_upgrade", set: newAccount, before: func(f *fixture) {
 		f.app["anonID"] = f.doAs("anon", "GET", route.InApp+"/users/me", "").Str("entities", 0, "uuid")
@@ -431,7 +432,7 @@ func adjustRealmExamples(base, account, self, realm, address string) {
 	adjust("POST "+passkeys, routeExample{before: enable})
 	adjust("PUT "+passkeys, routeExample{set: `"credential": {credential}`, before: func(f *fixture) {
 		challenge := f.run("POST "+passkeys).Str("data", "publicKey", "challenge")
-		f.app["credential"] = f.json(newAuthenticator("localhost", localOrigin).create(challenge))
+		f.app["credential"] = f.json(resttest.NewAuthenticator("localhost", resttest.LocalOrigin).Create(challenge))
 	}})
 	register := func(f *fixture) { f.app["passkey"] = f.run("PUT "+passkeys).Str("data", "id") }
 	adjust("PUT "+passkeys+"/{passkey}", routeExample{before: register})
@@ -445,14 +446,14 @@ func (f *fixture) authorizeQuery() string {
 		owner = "{signInApp}"
 	}
 	return apitest.Form("response_type", "code", "client_id", f.do("GET", owner+"/credentials", "").Str("credentials", "client_id"),
-		"redirect_uri", landing, "code_challenge", auth.CodeChallenge(browserVerifier), "code_challenge_method", "S256")
+		"redirect_uri", resttest.LandingURL, "code_challenge", auth.CodeChallenge(resttest.BrowserVerifier), "code_challenge_method", "S256")
 }
 
 // startEnrollment defines {code} as the code that enables an account's second factor. It uses the
 // next time step, which is valid for at least a minute.
 func (f *fixture) startEnrollment(account, self string) {
 	secret := f.doAs(self, "POST", account+"/_mfa", `{"password": "`+examplePassword+`"}`).Str("data", "secret")
-	f.app["code"] = oneTimeCode(f.t, secret, 1)
+	f.app["code"] = resttest.OneTimeCode(f.t, secret, 1)
 }
 
 // enroll enables an account's second factor, and defines {code} as a recovery code.
@@ -466,11 +467,13 @@ func (f *fixture) enroll(account, self string) {
 // valid after its first use.
 func adjustLinkExamples() {
 	registration := func(r accounts.Registration) routeExample {
-		r.Operator = operator
+		r.Operator = resttest.OperatorEmail
 		return routeExample{
 			set: `"token": "{token}"`, repeatable: true,
 			config: func(_ *testing.T, c *server.Config) { c.Accounts.Registration = r },
-			before: func(f *fixture) { f.app["token"] = submatch(f.t, f.values[f.expand("link of {org}")], `token=([^&]+)`) },
+			before: func(f *fixture) {
+				f.app["token"] = resttest.Submatch(f.t, f.values[f.expand("link of {org}")], `token=([^&]+)`)
+			},
 		}
 	}
 	signUp := func(setting, template, to string) routeExample {
@@ -510,7 +513,7 @@ func adjustProviderExamples() {
 		start := f.doAs("guest", "GET", route.InApp+"/authorize?provider={provider}&"+f.authorizeQuery(), "")
 		r.cookie, _, _ = strings.Cut(start.Header.Get("Set-Cookie"), ";")
 		consent := httptest.NewRecorder()
-		f.provider.authorize(consent, httptest.NewRequest("GET", cmp.Or(start.Header.Get("Location"), "/"), nil))
+		f.provider.Authorize(consent, httptest.NewRequest("GET", cmp.Or(start.Header.Get("Location"), "/"), nil))
 		_, r.query, _ = strings.Cut(consent.Header().Get("Location"), "?")
 	}})
 }

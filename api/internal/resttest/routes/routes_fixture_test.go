@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"cmp"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts/idp"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -55,7 +56,7 @@ var callerKinds = []struct{ name, description string }{
 // concurrent use.
 type exampleServer struct {
 	*apitest.Server
-	provider *fakeProvider
+	provider *resttest.FakeProvider
 	routes   map[string]*route.Entry // by routeName
 	counter  int                     // source of unique names and client addresses
 
@@ -68,7 +69,7 @@ func routeName(e *route.Entry) string { return e.Method + " " + e.Path }
 
 func startExampleServer(t *testing.T, opts apitest.Options) *exampleServer {
 	s := &exampleServer{
-		provider: startFakeProvider(t), routes: map[string]*route.Entry{},
+		provider: resttest.StartFakeProvider(t), routes: map[string]*route.Entry{},
 		values: fixtureValues{}, sharedOrg: fixtureValues{}, sharedApp: fixtureValues{},
 	}
 	store := objectstest.Start(t, "backups")
@@ -76,13 +77,13 @@ func startExampleServer(t *testing.T, opts apitest.Options) *exampleServer {
 	cfg.AllowPrivate, cfg.HTTP.RootCAs, cfg.HTTP.Timeout = true, x509.NewCertPool(), time.Minute
 	cfg.HTTP.RootCAs.AddCert(s.provider.Certificate())
 	providers, err := idp.NewTenants(cfg)
-	if err = cmp.Or(err, compileEngine()); err != nil {
+	if err = cmp.Or(err, resttest.CompileEngine()); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(providers.Close)
 	localAddr := ""
 	s.Server = apitest.StartWith(t, apitest.Options{Empty: true, Direct: opts.Direct, Config: func(c *server.Config) {
-		allowRedirects(t, landing).Config(c)
+		resttest.AllowRedirects(t, resttest.LandingURL).Config(c)
 		c.IdentityProviders = server.NewIdentityProviders(providers, slog.New(slog.DiscardHandler))
 		c.Transfer.Endpoint, c.Transfer.Region, c.Transfer.PathStyle = store.URL, objectstest.Region, true
 		c.API.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
@@ -214,11 +215,11 @@ func (f *fixture) createInApplication(name string) string {
 		f.must(err)
 		return app.ID.String()
 	case "signInApp": // the application's path, with all ways to sign in enabled
-		f.do("PUT", route.InApp, `{"redirect_uris": ["`+landing+`"], "sign_in_settings":
-			{"anonymous": true, "emailCode": true, "passkeys": {"rpId": "localhost", "origins": ["`+localOrigin+`"]}}}`)
+		f.do("PUT", route.InApp, `{"redirect_uris": ["`+resttest.LandingURL+`"], "sign_in_settings":
+			{"anonymous": true, "emailCode": true, "passkeys": {"rpId": "localhost", "origins": ["`+resttest.LocalOrigin+`"]}}}`)
 		return f.expand(route.InApp)
 	case "who":
-		user := object{"username": "ann", "email": "{app}@example.com"}
+		user := apitest.Object{"username": "ann", "email": "{app}@example.com"}
 		if f.needsPassword() {
 			user["password"] = examplePassword
 		}
@@ -242,7 +243,7 @@ func (f *fixture) createInApplication(name string) string {
 	case "verb":
 		return "likes"
 	case "provider", "service":
-		f.do("POST", route.App+"/sia-provider?provider_key=id", `{"issuer": "{issuer}", "client_ids": "web", "button": "ID", "client_secret": "`+f.provider.secret+`"}`)
+		f.do("POST", route.App+"/sia-provider?provider_key=id", `{"issuer": "{issuer}", "client_ids": "web", "button": "ID", "client_secret": "`+f.provider.ClientSecret+`"}`)
 		f.do("POST", route.InApp+"/roles/guest/permissions", `{"permission": "get,post:/auth/id"}`)
 		return "id"
 	case "idToken":
@@ -307,9 +308,9 @@ func (f *fixture) registrationLink(name string) string {
 	case r.ConfirmOrganizations:
 		return f.Emails.Take(f.t, "organization-confirmation", name+"@example.com").Link
 	case r.ApproveAdmins:
-		return f.Emails.Take(f.t, "sysadmin-admin-activation", operator).Link
+		return f.Emails.Take(f.t, "sysadmin-admin-activation", resttest.OperatorEmail).Link
 	case r.ApproveOrganizations:
-		return f.Emails.Take(f.t, "sysadmin-organization-activation", operator).Link
+		return f.Emails.Take(f.t, "sysadmin-organization-activation", resttest.OperatorEmail).Link
 	}
 	return ""
 }
@@ -351,27 +352,27 @@ func (f *fixture) must(err error) {
 }
 
 // do sends a request as the superuser, and requires it to succeed.
-func (f *fixture) do(method, path, body string) response {
+func (f *fixture) do(method, path, body string) apitest.Result {
 	f.t.Helper()
 	return f.doAs("super", method, path, body)
 }
 
-func (f *fixture) doAs(caller, method, path, body string) response {
+func (f *fixture) doAs(caller, method, path, body string) apitest.Result {
 	f.t.Helper()
 	return f.mustSend(caller, exampleRequest{method: method, path: f.expand(path), body: f.expand(body)})
 }
 
-func (f *fixture) mustSend(caller string, r exampleRequest) response {
+func (f *fixture) mustSend(caller string, r exampleRequest) apitest.Result {
 	f.t.Helper()
 	a := f.send(caller, r)
 	if outcomeOf(a) != succeeded {
 		f.t.Fatalf("failed to prepare the example: %s %s as %s: %d %.400s", r.method, r.path, caller, a.Status, a.Body)
 	}
-	return response{Status: a.Status, Header: a.Header, Text: a.Body, JSON: apitest.NewResponse(a.Status, a.Header, []byte(a.Body)).Fields}
+	return apitest.Result{Status: a.Status, Header: a.Header, Text: a.Body, JSON: apitest.NewResponse(a.Status, a.Header, []byte(a.Body)).Fields}
 }
 
 // await repeats a GET request until its response contains text.
-func (f *fixture) await(path, text string) (a response) {
+func (f *fixture) await(path, text string) (a apitest.Result) {
 	f.t.Helper()
 	waittest.Until(f.t, path+" contains "+text, func() bool {
 		a = f.do("GET", path, "")

@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"flag"
@@ -14,13 +14,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 const (
 	accessFile = "testdata/access.golden"
-	accessHelp = "If this is intended, run\n\tgo test ./api/internal/resttest -run TestRouteExamples -rewrite\nand review the diff of " + accessFile
+	accessHelp = "If this is intended, run\n\tgo test ./api/internal/resttest/routes -run TestRouteExamples -rewrite\nand review the diff of " + accessFile
 )
 
 // accessMatrix holds the outcome for each of the callerKinds, by routeName.
@@ -212,7 +213,7 @@ func hasStableResponse(e *route.Entry) bool {
 // is closest to the route's path.
 func (rt *routeTest) visibleState() (state string) {
 	if rt.entry.InApp {
-		state = withoutHeaderAndTrailer(rt.do("GET", route.InApp+"/export?format=ndjson", "").Text)
+		state = resttest.WithoutHeaderAndTrailer(rt.do("GET", route.InApp+"/export?format=ndjson", "").Text)
 	}
 	for pattern, p := rt.entry.Path, rt.request.path; pattern != "/"; pattern, p = path.Dir(pattern), path.Dir(p) {
 		if e := rt.routes["GET "+pattern]; e != nil && !e.IsDataOperation() && hasStableResponse(e) {

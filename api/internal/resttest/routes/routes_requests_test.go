@@ -1,4 +1,4 @@
-package resttest_test
+package routes_test
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/testscale"
@@ -148,7 +149,7 @@ func requiredQuery(e *route.Entry) string {
 }
 
 // run sends the example of the named route as a caller that is allowed to.
-func (f *fixture) run(name string) response {
+func (f *fixture) run(name string) apitest.Result {
 	e, caller := f.routes[name], "super"
 	if e.InApp && e.Allow.Has(route.Users|route.Self) {
 		caller = "ann"
@@ -243,7 +244,7 @@ var bodyEncodings = []bodyEncoding{
 	{"chunked", true, func(r *exampleRequest) { r.chunked = true }},
 	{"gzip", true, encodeGzip},
 	{"JSON labeled as text", false, func(r *exampleRequest) { r.contentType = "text/plain" }},
-	{"JSON labeled as a form", false, func(r *exampleRequest) { r.contentType = formType }},
+	{"JSON labeled as a form", false, func(r *exampleRequest) { r.contentType = resttest.FormType }},
 	{"form", false, encodeURLForm},
 	{"form with the token", false, func(r *exampleRequest) { encodeURLForm(r); r.tokenInForm = true }},
 	{"multipart", false, encodeMultipart},
@@ -251,7 +252,7 @@ var bodyEncodings = []bodyEncoding{
 
 func encodeGzip(r *exampleRequest) { r.body, r.contentEncoding = string(gzipped(r.body)), "gzip" }
 
-func encodeURLForm(r *exampleRequest) { r.body, r.contentType = r.form().Encode(), formType }
+func encodeURLForm(r *exampleRequest) { r.body, r.contentType = r.form().Encode(), resttest.FormType }
 
 func encodeMultipart(r *exampleRequest) {
 	form, body := r.form(), ""

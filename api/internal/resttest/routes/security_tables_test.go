@@ -1,6 +1,8 @@
-package resttest_test
+package routes_test
 
-import "strings"
+import (
+	"strings"
+)
 
 var contentTypes = []string{
 	"application/json", "text/plain", "application/x-www-form-urlencoded", "multipart/form-data", "multipart/form-data; boundary=b",

@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"fmt"
@@ -6,19 +6,20 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 func TestSecondStepOfAdministratorIsAudited(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{Direct: true}) // A read includes only the queued events of its own node.
-	_, enabled := enroll(w, "/management/users/me/_mfa", w.Acme.Owner, password)
-	pending := w.Rejected("403 mfa_required", passwordGrant("/management/token", "acmeowner", password, "")).Str("mfa_token")
-	secondStep := func(code string) call {
-		return call{Method: "POST", Path: "/management/token", Body: object{"grant_type": "mfa", "mfa_token": pending, "mfa_code": code}}
+	_, enabled := resttest.Enroll(w, "/management/users/me/_mfa", w.Acme.Owner, apitest.Password)
+	pending := w.Rejected("403 mfa_required", resttest.PasswordGrant("/management/token", "acmeowner", apitest.Password, "")).Str("mfa_token")
+	secondStep := func(code string) apitest.Call {
+		return apitest.Call{Method: "POST", Path: "/management/token", Body: apitest.Object{"grant_type": "mfa", "mfa_token": pending, "mfa_code": code}}
 	}
 	w.Rejected("400 mfa_invalid_code", secondStep("aaaa-aaaa-aaaa-aaaa"))
 	w.OK(secondStep(enabled.Str("recovery_codes", 0)))
-	events := w.OK(call{Path: "/management/orgs/acme/audit?target=acmeowner&limit=4", Token: w.Super})
+	events := w.OK(apitest.Call{Path: "/management/orgs/acme/audit?target=acmeowner&limit=4", Token: w.Super})
 	var got []string
 	for i := range events.Each("data", "action") {
 		got = append(got, fmt.Sprint([]string{events.Str("data", i, "action"), events.Str("data", i, "detail"), events.Str("data", i, "result"), events.Str("data", i, "error")}))

@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"net/http"
@@ -40,18 +40,18 @@ func TestBranding(t *testing.T) {
 	}
 	reset := func(org, user string) apitest.Email {
 		t.Helper()
-		w.OK(call{Method: "POST", Path: "/" + org + "/sandbox/users", Body: object{"username": user, "email": user + "@example.test", "password": password}})
+		w.OK(apitest.Call{Method: "POST", Path: "/" + org + "/sandbox/users", Body: apitest.Object{"username": user, "email": user + "@example.test", "password": apitest.Password}})
 		if a := open("POST", "/"+org+"/sandbox/users/resetpw", `{"email":"`+user+`@example.test"}`); a.Status != 200 {
 			t.Fatalf("%d %s", a.Status, a.Body)
 		}
 		return w.Emails.Take(t, "user-password-reset", user+"@example.test")
 	}
-	templates := object{"user-password-reset": object{
+	templates := apitest.Object{"user-password-reset": apitest.Object{
 		"subject": "Reset your ${app_name} password", "text": "Open ${reset_url} and go to ${return_url}", "html": `<a href="${reset_url}">${app_name}</a>`,
 	}}
-	branding := object{"displayName": "Q&A", "returnUrl": "https://qa.example/home"}
+	branding := apitest.Object{"displayName": "Q&A", "returnUrl": "https://qa.example/home"}
 
-	w.OK(call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: branding})
+	w.OK(apitest.Call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: branding})
 	mail := reset("acme", "ann")
 	if mail.Subject != "[Q&A] Password Reset" || !strings.Contains(mail.HTML, "Q&amp;A") || !strings.HasSuffix(mail.Text, mail.Link) || !strings.HasPrefix(mail.Link, base+"/acme/") {
 		t.Errorf("email with a display name: %+v", mail)
@@ -66,13 +66,13 @@ func TestBranding(t *testing.T) {
 	}
 
 	// The configuration covers the branding, and applying it twice changes nothing.
-	document, _ := w.OK(call{Path: config, Token: w.Acme.Owner}).Get("data").(map[string]any)
+	document, _ := w.OK(apitest.Call{Path: config, Token: w.Acme.Owner}).Get("data").(map[string]any)
 	if stored, _ := document["branding"].(map[string]any); stored["displayName"] != "Q&A" {
 		t.Errorf("configuration: %v", document)
 	}
 	branding["templates"], document["branding"] = templates, branding
 	for _, want := range []bool{true, false} {
-		a := w.OK(call{Method: "PUT", Path: config, Token: w.Acme.Owner, Body: document})
+		a := w.OK(apitest.Call{Method: "PUT", Path: config, Token: w.Acme.Owner, Body: document})
 		if strings.Contains(a.Text, `"branding.templates.user-password-reset"`) != want {
 			t.Errorf("want a change: %t; got %s", want, a.Text)
 		}
@@ -86,35 +86,35 @@ func TestBranding(t *testing.T) {
 	}
 
 	// Guests of a sandbox may update the application entity, which must not expose the branding.
-	w.OK(call{Method: "PUT", Path: "/acme/sandbox", Body: object{"s:branding.name": "Bank", "displayName": "Bank"}})
-	if a := w.OK(call{Path: "/acme/sandbox"}); strings.Contains(a.Text, "qa.example") || strings.Contains(a.Text, "reset_url") {
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/sandbox", Body: apitest.Object{"s:branding.name": "Bank", "displayName": "Bank"}})
+	if a := w.OK(apitest.Call{Path: "/acme/sandbox"}); strings.Contains(a.Text, "qa.example") || strings.Contains(a.Text, "reset_url") {
 		t.Errorf("application entity: %s", a.Text)
 	}
-	for _, body := range []object{
+	for _, body := range []apitest.Object{
 		{"displayName": "a\r\nBcc: b"}, {"displayName": "https://evil.example"}, {"displayName": "a\u202eb"}, {"name": "x"},
 		{"returnUrl": "javascript:alert(1)"}, {"returnUrl": "http://qa.example"}, {"returnUrl": "https://qa.example@evil.example"},
-		{"templates": object{"admin-password-reset": object{"subject": "s", "text": "${reset_url}"}}},
-		{"templates": object{"user-pin": object{"subject": "s", "text": "no PIN"}}}, {"templates": object{"user-pin": nil}},
+		{"templates": apitest.Object{"admin-password-reset": apitest.Object{"subject": "s", "text": "${reset_url}"}}},
+		{"templates": apitest.Object{"user-pin": apitest.Object{"subject": "s", "text": "no PIN"}}}, {"templates": apitest.Object{"user-pin": nil}},
 	} {
-		if a := w.Request(call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: body}); a.Status != 400 {
+		if a := w.Request(apitest.Call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: body}); a.Status != 400 {
 			t.Errorf("%v: %d %s", body, a.Status, a.Text)
 		}
 	}
-	if a := w.OK(call{Path: path, Token: w.Acme.Owner}); a.Str("data", "displayName") != "Q&A" {
+	if a := w.OK(apitest.Call{Path: path, Token: w.Acme.Owner}); a.Str("data", "displayName") != "Q&A" {
 		t.Errorf("branding after rejected changes: %s", a.Text)
 	}
-	if a := w.Request(call{Method: "PUT", Path: "/management/orgs/other/apps/sandbox/branding", Token: other.Owner, Body: branding}); !strings.Contains(a.Str("error_description"), "mail-template-orgs") {
+	if a := w.Request(apitest.Call{Method: "PUT", Path: "/management/orgs/other/apps/sandbox/branding", Token: other.Owner, Body: branding}); !strings.Contains(a.Str("error_description"), "mail-template-orgs") {
 		t.Errorf("templates of an organization that is not listed: %d %s", a.Status, a.Text)
 	}
 
 	// A template of the maximum size fits in the application's record and in an email task.
-	largest := object{"subject": "s", "text": "${reset_url}" + strings.Repeat(`"`, 16<<10-13)}
-	w.OK(call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: object{"templates": object{"user-password-reset": largest}}})
+	largest := apitest.Object{"subject": "s", "text": "${reset_url}" + strings.Repeat(`"`, 16<<10-13)}
+	w.OK(apitest.Call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: apitest.Object{"templates": apitest.Object{"user-password-reset": largest}}})
 	if mail := reset("acme", "eve"); mail.Subject != "s" || mail.HTML != "" {
 		t.Errorf("email with the largest template has subject %q", mail.Subject)
 	}
 
-	w.OK(call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: object{}})
+	w.OK(apitest.Call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: apitest.Object{}})
 	if mail := reset("acme", "di"); mail.Subject != "Password Reset" {
 		t.Errorf("email after removing the branding: %+v", mail)
 	}

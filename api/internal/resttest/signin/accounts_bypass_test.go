@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
 
@@ -17,67 +18,69 @@ func TestProviderSignInFollowsRegistrationSettings(t *testing.T) {
 	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) {
 		c.Services = []accounts.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_", Check: facebook}}
 	}})
-	signIn := func(app, token string) call { return call{Path: app + "/auth/facebook?fb_access_token=" + token} }
-
-	w.OK(call{Method: "PUT", Path: "/acme/sandbox", Token: w.Acme.Owner, Body: object{"registration_requires_admin_approval": true}})
-	for range 2 {
-		w.Rejected(grant, signIn("/acme/sandbox", "of-ann"))
+	signIn := func(app, token string) apitest.Call {
+		return apitest.Call{Path: app + "/auth/facebook?fb_access_token=" + token}
 	}
-	w.OK(call{Path: pathOf(w, w.Emails.Take(t, "admin-user-activation", "acme@example.org").Link)})
+
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/sandbox", Token: w.Acme.Owner, Body: apitest.Object{"registration_requires_admin_approval": true}})
+	for range 2 {
+		w.Rejected(resttest.InvalidGrant, signIn("/acme/sandbox", "of-ann"))
+	}
+	w.OK(apitest.Call{Path: resttest.PathOf(w, w.Emails.Take(t, "admin-user-activation", "acme@example.org").Link)})
 	w.OK(signIn("/acme/sandbox", "of-ann"))
 
 	// A user who signs in through an identity provider can skip email confirmation only if the
 	// provider has verified the address.
-	w.OK(call{Method: "PUT", Path: "/other/sandbox", Token: w.Other.Owner, Body: object{"registration_requires_email_confirmation": true}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/other/sandbox", Token: w.Other.Owner, Body: apitest.Object{"registration_requires_email_confirmation": true}})
 	if a := w.OK(signIn("/other/sandbox", "of-ann")); a.Get("user", "confirmed") != true {
 		t.Error(a.Text)
 	}
-	w.Rejected(grant, signIn("/other/sandbox", "of-mallory"))
+	w.Rejected(resttest.InvalidGrant, signIn("/other/sandbox", "of-mallory"))
 }
 
 func TestEmailChangeClearsConfirmed(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	const app, lee = "/acme/shop", "/acme/shop/users/lee"
-	w.OK(call{Method: "POST", Path: app + "/groups", Token: w.Acme.Owner, Body: object{"path": "team"}})
-	w.OK(call{Method: "POST", Path: app + "/groups/team/users/lee", Token: w.Acme.Owner})
-	w.OK(call{Method: "POST", Path: app + "/items", Token: w.Acme.Owner, Body: object{"name": "saw"}})
-	w.OK(call{Method: "POST", Path: app + "/items/saw/owners/users/lee", Token: w.Acme.Owner})
-	confirmed := func() any { return w.OK(call{Path: lee, Token: w.Acme.Owner}).Get("entities", 0, "confirmed") }
+	w.OK(apitest.Call{Method: "POST", Path: app + "/groups", Token: w.Acme.Owner, Body: apitest.Object{"path": "team"}})
+	w.OK(apitest.Call{Method: "POST", Path: app + "/groups/team/users/lee", Token: w.Acme.Owner})
+	w.OK(apitest.Call{Method: "POST", Path: app + "/items", Token: w.Acme.Owner, Body: apitest.Object{"name": "saw"}})
+	w.OK(apitest.Call{Method: "POST", Path: app + "/items/saw/owners/users/lee", Token: w.Acme.Owner})
+	confirmed := func() any { return w.OK(apitest.Call{Path: lee, Token: w.Acme.Owner}).Get("entities", 0, "confirmed") }
 	n := 0
 	for _, token := range []string{w.Acme.User, w.Acme.Owner} {
 		for _, path := range []string{
 			"/users/lee", "/users?ql=username='lee'", "/_batch", "/groups/team/users/lee", "/groups/team/users?ql=username='lee'",
 			"/items/saw/owners/users/lee", "/items/saw/owners/users?ql=username='lee'",
 		} {
-			change := func(body object) {
+			change := func(body apitest.Object) {
 				if path == "/_batch" {
-					w.OK(call{Method: "POST", Path: app + path, Token: token, Body: object{"operations": []object{{"method": "PUT", "path": "/users/lee", "body": body}}}})
+					w.OK(apitest.Call{Method: "POST", Path: app + path, Token: token, Body: apitest.Object{"operations": []apitest.Object{{"method": "PUT", "path": "/users/lee", "body": body}}}})
 				} else {
-					w.OK(call{Method: "PUT", Path: app + path, Token: token, Body: body})
+					w.OK(apitest.Call{Method: "PUT", Path: app + path, Token: token, Body: body})
 				}
 			}
 			n++
 			email := fmt.Sprintf("lee%d@example.org", n)
 			// An administrator cannot replace a proven address by query.
 			proven := token != w.Acme.Owner || !strings.Contains(path, "?ql=")
-			w.OK(call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: object{"email": email, "proven": proven, "confirmed": true}})
-			if change(object{"email": strings.ToUpper(email)}); confirmed() != true {
+			w.OK(apitest.Call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: apitest.Object{"email": email, "proven": proven, "confirmed": true}})
+			if change(apitest.Object{"email": strings.ToUpper(email)}); confirmed() != true {
 				t.Errorf("%s: the same address is no longer confirmed", path)
 			}
-			if change(object{"EMAIL": "new-" + email, "proven": false}); confirmed() != false {
+			if change(apitest.Object{"EMAIL": "new-" + email, "proven": false}); confirmed() != false {
 				t.Errorf("%s: a new address is confirmed", path)
 			}
 		}
 	}
-	for _, body := range []object{{"email": nil, "proven": false}, {"email": "echo@example.org", "confirmed": true, "proven": false}} {
-		w.OK(call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: object{"email": "lee@example.org", "proven": true}})
-		if w.OK(call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: body}); confirmed() != false {
+	for _, body := range []apitest.Object{{"email": nil, "proven": false}, {"email": "echo@example.org", "confirmed": true, "proven": false}} {
+		w.OK(apitest.Call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: apitest.Object{"email": "lee@example.org", "proven": true}})
+		if w.OK(apitest.Call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: body}); confirmed() != false {
 			t.Errorf("still confirmed after %v", body)
 		}
 	}
-	w.OK(call{Path: lee + "/reactivate"})
-	w.OK(followLink(pathOf(w, w.Emails.Take(t, "user-address", "echo@example.org").Link), object{"password": "pw4lee"}))
+	w.OK(apitest.Call{Path: lee + "/reactivate"})
+	w.OK(followLink(resttest.PathOf(w, w.Emails.Take(t, "user-address", "echo@example.org").Link), apitest.Object{"password": "pw4lee"}))
 	if confirmed() != true {
 		t.Error("verified address is not marked as confirmed")
 	}
@@ -86,31 +89,31 @@ func TestEmailChangeClearsConfirmed(t *testing.T) {
 func TestConfirmationLinkIsForOneAddress(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	setShopProperties(w, object{"registration_requires_email_confirmation": true})
-	registerUser(w, "kim")
-	link := call{Path: pathOf(w, w.Emails.Take(t, "user-confirmation", "kim@example.org").Link)}
+	resttest.SetShopProperties(w, apitest.Object{"registration_requires_email_confirmation": true})
+	resttest.RegisterUser(w, "kim")
+	link := apitest.Call{Path: resttest.PathOf(w, w.Emails.Take(t, "user-confirmation", "kim@example.org").Link)}
 	w.OK(link)
-	token := w.OK(signInUser("kim")).Str("access_token")
-	w.OK(call{Method: "PUT", Path: "/acme/shop/users/me", Token: token, Body: object{"email": "victim@example.org"}})
-	w.Rejected(arg, link)
-	if a := w.OK(signInUser("kim")); a.Get("user", "confirmed") != false {
+	token := w.OK(resttest.SignInUser("kim")).Str("access_token")
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop/users/me", Token: token, Body: apitest.Object{"email": "victim@example.org"}})
+	w.Rejected(resttest.IllegalArgument, link)
+	if a := w.OK(resttest.SignInUser("kim")); a.Get("user", "confirmed") != false {
 		t.Error(a.Text)
 	}
 }
 
 func TestEmailChangeOfAdminClearsConfirmed(t *testing.T) {
 	t.Parallel()
-	w := newRegistrationWorld(t, func(r *accounts.Registration) { r.ConfirmAdmins = true })
-	register(w, "acme")
-	link := call{Path: pathOf(w, w.Emails.Take(t, "admin-confirmation", "acme@example.org").Link)}
+	w := resttest.NewRegistrationWorld(t, func(r *accounts.Registration) { r.ConfirmAdmins = true })
+	resttest.RegisterOrganization(w, "acme")
+	link := apitest.Call{Path: resttest.PathOf(w, w.Emails.Take(t, "admin-confirmation", "acme@example.org").Link)}
 	w.OK(link)
-	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/users/me", Token: w.Login("acmeowner", password), Body: object{"email": "new@example.org"}})
-	w.Rejected(arg, link)
-	if a := w.OK(signIn("acmeowner")); a.Get("user", "confirmed") != false {
+	w.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/users/me", Token: w.Login("acmeowner", apitest.Password), Body: apitest.Object{"email": "new@example.org"}})
+	w.Rejected(resttest.IllegalArgument, link)
+	if a := w.OK(resttest.SignInAdmin("acmeowner")); a.Get("user", "confirmed") != false {
 		t.Error(a.Text)
 	}
-	w.OK(followLink(pathOf(w, w.Emails.Take(t, "admin-address", "new@example.org").Link), object{"password": password}))
-	if a := w.OK(signIn("acmeowner")); a.Get("user", "confirmed") != true {
+	w.OK(followLink(resttest.PathOf(w, w.Emails.Take(t, "admin-address", "new@example.org").Link), apitest.Object{"password": apitest.Password}))
+	if a := w.OK(resttest.SignInAdmin("acmeowner")); a.Get("user", "confirmed") != true {
 		t.Error(a.Text)
 	}
 }
@@ -118,15 +121,15 @@ func TestEmailChangeOfAdminClearsConfirmed(t *testing.T) {
 func TestEmailChangeSendsItsLinkOrFails(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Accounts.MailLimits.PerApplication = 5 }})
-	change := func(n int) call {
-		return call{Method: "PUT", Path: "/acme/shop/users/me", Token: w.Acme.User, Body: object{"email": fmt.Sprintf("lee%d@example.org", n)}}
+	change := func(n int) apitest.Call {
+		return apitest.Call{Method: "PUT", Path: "/acme/shop/users/me", Token: w.Acme.User, Body: apitest.Object{"email": fmt.Sprintf("lee%d@example.org", n)}}
 	}
 	for n := range 5 {
 		w.OK(change(n))
 		w.Emails.Take(t, "user-address", fmt.Sprintf("lee%d@example.org", n))
 	}
 	w.Rejected(limited, change(5))
-	if a := w.OK(call{Path: "/acme/shop/users/me", Token: w.Acme.User}); a.Str("entities", 0, "email") != "lee4@example.org" {
+	if a := w.OK(apitest.Call{Path: "/acme/shop/users/me", Token: w.Acme.User}); a.Str("entities", 0, "email") != "lee4@example.org" {
 		t.Error(a.Text)
 	}
 }
@@ -136,36 +139,36 @@ func TestEmailChangeSendsItsLinkOrFails(t *testing.T) {
 func TestBatchOfManyEmailChanges(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	var operations []object
+	var operations []apitest.Object
 	for n := range 65 {
-		operations = append(operations, object{"method": "PUT", "path": "/users/lee", "body": object{"email": fmt.Sprintf("lee%d@example.org", n)}})
+		operations = append(operations, apitest.Object{"method": "PUT", "path": "/users/lee", "body": apitest.Object{"email": fmt.Sprintf("lee%d@example.org", n)}})
 	}
-	w.Rejected(arg, call{Method: "POST", Path: "/acme/shop/_batch", Token: w.Acme.Owner, Body: object{"operations": operations}})
-	w.OK(call{Method: "POST", Path: "/acme/shop/_batch", Token: w.Acme.Owner, Body: object{"operations": operations[1:]}})
+	w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "POST", Path: "/acme/shop/_batch", Token: w.Acme.Owner, Body: apitest.Object{"operations": operations}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/_batch", Token: w.Acme.Owner, Body: apitest.Object{"operations": operations[1:]}})
 }
 
 func TestNameProbingIsLimitedOnEveryRoute(t *testing.T) {
 	t.Parallel()
 	// Use a single node, because each node enforces the rate limit separately.
 	w := apitest.NewWorldWith(t, apitest.Options{Direct: true})
-	w.OK(call{Method: "POST", Path: "/acme/shop/users", Token: w.Acme.Owner, Body: object{"username": "ana"}})
-	probes := func(user, admin string) []call {
-		rename := object{"username": user}
-		return []call{
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/users", Token: w.Acme.Owner, Body: apitest.Object{"username": "ana"}})
+	probes := func(user, admin string) []apitest.Call {
+		rename := apitest.Object{"username": user}
+		return []apitest.Call{
 			{Method: "PUT", Path: "/acme/shop/users/me", Token: w.Acme.User, Body: rename},
 			{Method: "PUT", Path: "/acme/shop/users?ql=username='lee'", Token: w.Acme.User, Body: rename},
-			{Method: "POST", Path: "/acme/shop/_batch", Token: w.Acme.User, Body: object{"operations": []object{{"method": "PUT", "path": "/users/me", "body": rename}}}},
-			{Method: "PUT", Path: "/management/users/me", Token: w.Acme.Owner, Body: object{"username": admin}},
+			{Method: "POST", Path: "/acme/shop/_batch", Token: w.Acme.User, Body: apitest.Object{"operations": []apitest.Object{{"method": "PUT", "path": "/users/me", "body": rename}}}},
+			{Method: "PUT", Path: "/management/users/me", Token: w.Acme.Owner, Body: apitest.Object{"username": admin}},
 			{Path: "/management/orgs/acme/users/" + admin, Token: w.Acme.Owner},
 			{Method: "PUT", Path: "/management/orgs/acme/users/" + admin, Token: w.Acme.Owner},
 			{Method: "DELETE", Path: "/management/orgs/acme/users/" + admin, Token: w.Acme.Owner},
-			{Method: "POST", Path: "/management/orgs/acme/users", Token: w.Acme.Owner, Body: object{"email": admin}},
+			{Method: "POST", Path: "/management/orgs/acme/users", Token: w.Acme.Owner, Body: apitest.Object{"email": admin}},
 		}
 	}
 	// Each minute, a client may try at most 60 names that are already in use. Send requests until
 	// the server enforces this limit, so that the test does not depend on timing.
 	taken := probes("ana", "other@example.org")
-	for n := 0; w.Request(call{Path: "/management/orgs/acme/users/nobody", Token: w.Acme.Owner}).Error() != limited; n++ {
+	for n := 0; w.Request(apitest.Call{Path: "/management/orgs/acme/users/nobody", Token: w.Acme.Owner}).Error() != limited; n++ {
 		if n == 1000 {
 			t.Fatal("probing is not limited")
 		}
@@ -176,26 +179,26 @@ func TestNameProbingIsLimitedOnEveryRoute(t *testing.T) {
 	for _, probe := range append(taken, probes("free", "free@example.org")...) {
 		w.Rejected(limited, probe)
 	}
-	w.OK(call{Method: "PUT", Path: "/acme/shop/users/me", Token: w.Acme.User, Body: object{"username": "lee", "email": "lee@example.org", "city": "Oslo"}})
-	w.OK(call{Path: "/management/orgs/acme/users/acmeowner", Token: w.Acme.Owner})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop/users/me", Token: w.Acme.User, Body: apitest.Object{"username": "lee", "email": "lee@example.org", "city": "Oslo"}})
+	w.OK(apitest.Call{Path: "/management/orgs/acme/users/acmeowner", Token: w.Acme.Owner})
 }
 
 func TestActiveAdminCannotSkipApprovalOfOrganization(t *testing.T) {
 	t.Parallel()
-	w := newRegistrationWorld(t, func(r *accounts.Registration) { r.ApproveOrganizations = true })
-	w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "kim", "email": "kim@example.org", "password": password}})
-	kim := w.Login("kim", password)
-	w.OK(call{Method: "POST", Path: "/management/users/me/orgs", Token: kim, Body: object{"organization": "kims"}})
-	uses := []call{
-		{Method: "POST", Path: "/management/orgs/kims/apps", Token: kim, Body: object{"name": "shop"}},
+	w := resttest.NewRegistrationWorld(t, func(r *accounts.Registration) { r.ApproveOrganizations = true })
+	w.OK(apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{"username": "kim", "email": "kim@example.org", "password": apitest.Password}})
+	kim := w.Login("kim", apitest.Password)
+	w.OK(apitest.Call{Method: "POST", Path: "/management/users/me/orgs", Token: kim, Body: apitest.Object{"organization": "kims"}})
+	uses := []apitest.Call{
+		{Method: "POST", Path: "/management/orgs/kims/apps", Token: kim, Body: apitest.Object{"name": "shop"}},
 		{Path: "/management/orgs/kims/credentials", Token: kim},
-		{Method: "POST", Path: "/kims/sandbox/items", Body: object{"n": 1}},
+		{Method: "POST", Path: "/kims/sandbox/items", Body: apitest.Object{"n": 1}},
 	}
 	for _, use := range uses {
 		w.Rejected("403 forbidden_service_operation", use)
 	}
-	w.OK(call{Path: "/management/orgs/kims", Token: kim})
-	w.OK(call{Path: pathOf(w, w.Emails.Take(t, "sysadmin-organization-activation", operator).Link)})
+	w.OK(apitest.Call{Path: "/management/orgs/kims", Token: kim})
+	w.OK(apitest.Call{Path: resttest.PathOf(w, w.Emails.Take(t, "sysadmin-organization-activation", resttest.OperatorEmail).Link)})
 	for _, use := range uses {
 		w.OK(use)
 	}
@@ -203,12 +206,12 @@ func TestActiveAdminCannotSkipApprovalOfOrganization(t *testing.T) {
 
 func TestConfirmingOrganizationDoesNotApproveItsOwner(t *testing.T) {
 	t.Parallel()
-	w := newRegistrationWorld(t, func(r *accounts.Registration) { r.ConfirmOrganizations, r.ApproveAdmins = true, true })
-	register(w, "acme")
-	w.OK(call{Path: pathOf(w, w.Emails.Take(t, "organization-confirmation", "acme@example.org").Link)})
-	w.Rejected(grant, signIn("acmeowner"))
-	w.OK(call{Path: pathOf(w, w.Emails.Take(t, "sysadmin-admin-activation", operator).Link)})
-	w.OK(signIn("acmeowner"))
+	w := resttest.NewRegistrationWorld(t, func(r *accounts.Registration) { r.ConfirmOrganizations, r.ApproveAdmins = true, true })
+	resttest.RegisterOrganization(w, "acme")
+	w.OK(apitest.Call{Path: resttest.PathOf(w, w.Emails.Take(t, "organization-confirmation", "acme@example.org").Link)})
+	w.Rejected(resttest.InvalidGrant, resttest.SignInAdmin("acmeowner"))
+	w.OK(apitest.Call{Path: resttest.PathOf(w, w.Emails.Take(t, "sysadmin-admin-activation", resttest.OperatorEmail).Link)})
+	w.OK(resttest.SignInAdmin("acmeowner"))
 }
 
 func TestSignUpAndTokenSettingsRequireFullAccess(t *testing.T) {
@@ -216,13 +219,13 @@ func TestSignUpAndTokenSettingsRequireFullAccess(t *testing.T) {
 	w := apitest.NewWorld(t)
 	// Both the guests of a sandbox and the users of an open application have the permission /**.
 	for path, token := range map[string]string{"/acme/sandbox": "", "/acme/shop": w.Acme.User} {
-		w.OK(call{Method: "PUT", Path: path, Token: token, Body: object{"color": "red"}})
-		for name, value := range (object{
-			"accesstokenttl": 0, "AccessTokenTTL": nil, "redirect_uris": nil, "sign_in_settings": object{"anonymous": true},
+		w.OK(apitest.Call{Method: "PUT", Path: path, Token: token, Body: apitest.Object{"color": "red"}})
+		for name, value := range (apitest.Object{
+			"accesstokenttl": 0, "AccessTokenTTL": nil, "redirect_uris": nil, "sign_in_settings": apitest.Object{"anonymous": true},
 			"registration_requires_email_confirmation": false, "registration_requires_admin_approval": nil, "notify_admin_of_new_users": false,
 		}) {
-			w.Rejected("401 unauthorized", call{Method: "PUT", Path: path, Token: token, Body: object{name: value}})
-			w.OK(call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: object{name: value}})
+			w.Rejected("401 unauthorized", apitest.Call{Method: "PUT", Path: path, Token: token, Body: apitest.Object{name: value}})
+			w.OK(apitest.Call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: apitest.Object{name: value}})
 		}
 	}
 }

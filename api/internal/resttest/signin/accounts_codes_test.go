@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"encoding/json"
@@ -10,10 +10,10 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 const (
-	callback = "https://todo.example/callback"
 	verifier = "a-verifier-of-forty-three-characters-or-more-0"
 )
 
@@ -31,7 +31,7 @@ func newOAuthApp(r *apitest.Rest) *oauthApp {
 	s := &oauthApp{Rest: r}
 	organization := strings.Split(r.App, "/")[1]
 	admin := r.As(r.Admin)
-	admin.OK("PUT", "", `{"redirect_uris":["`+callback+`"]}`)
+	admin.OK("PUT", "", `{"redirect_uris":["`+resttest.CallbackURL+`"]}`)
 	admin.OK("POST", "/users", `{"username":"ana","password":"sunny-day-1"}`)
 	credentials := func(path string) clientCredentials {
 		a, err := r.Do("GET", path, r.Admin, "")
@@ -48,11 +48,11 @@ func newOAuthApp(r *apitest.Rest) *oauthApp {
 // code signs in the user ana on behalf of a client and returns the authorization code.
 func (s *oauthApp) code(client, challenge string) string {
 	s.Helper()
-	form := apitest.Form("response_type", "code", "client_id", client, "redirect_uri", callback, "username", "ana", "password", "sunny-day-1")
+	form := apitest.Form("response_type", "code", "client_id", client, "redirect_uri", resttest.CallbackURL, "username", "ana", "password", "sunny-day-1")
 	if challenge != "" {
 		form += "&" + apitest.Form("code_challenge", challenge, "code_challenge_method", "S256")
 	}
-	status, header, text := s.Exchange("POST", s.App+"/authorize", form, "Content-Type", formType)
+	status, header, text := s.Exchange("POST", s.App+"/authorize", form, "Content-Type", resttest.FormType)
 	to, err := url.Parse(header.Get("Location"))
 	if err != nil || status != 302 || to.Query().Get("code") == "" {
 		s.Fatalf("%d %v %s", status, header, text)
@@ -64,7 +64,7 @@ func (s *oauthApp) code(client, challenge string) string {
 // values are omitted.
 func (s *oauthApp) exchange(code string, pairs ...string) apitest.Response {
 	s.Helper()
-	body := map[string]string{"grant_type": "authorization_code", "code": code, "redirect_uri": callback}
+	body := map[string]string{"grant_type": "authorization_code", "code": code, "redirect_uri": resttest.CallbackURL}
 	for i := 0; i < len(pairs); i += 2 {
 		if body[pairs[i]] = pairs[i+1]; pairs[i+1] == "" {
 			delete(body, pairs[i])
@@ -109,9 +109,9 @@ func TestCodeWorksOnceAndForOneClient(t *testing.T) {
 		s.wantRejected("another secret", s.exchange(code, "client_id", s.own.ID, "client_secret", s.org.Secret))
 		s.wantRejected("no secret", s.exchange(code, "client_id", s.own.ID))
 		s.wantRejected("a verifier instead of the secret", s.exchange(code, "client_id", s.own.ID, "code_verifier", verifier))
-		s.wantRejected("another address", s.exchange(code, "client_id", s.own.ID, "client_secret", s.own.Secret, "redirect_uri", callback+"/"))
+		s.wantRejected("another address", s.exchange(code, "client_id", s.own.ID, "client_secret", s.own.Secret, "redirect_uri", resttest.CallbackURL+"/"))
 		s.wantRejected("no address", s.exchange(code, "client_id", s.own.ID, "client_secret", s.own.Secret, "redirect_uri", ""))
-		if a, err := s.Do("POST", "/management/token", "", `{"grant_type":"authorization_code","code":"`+code+`","redirect_uri":"`+callback+
+		if a, err := s.Do("POST", "/management/token", "", `{"grant_type":"authorization_code","code":"`+code+`","redirect_uri":"`+resttest.CallbackURL+
 			`","client_id":"`+s.own.ID+`","client_secret":"`+s.own.Secret+`"}`); err != nil || a.Code() != "invalid_grant" {
 			s.Errorf("for an admin user: %v %d %s", err, a.Status, a.Body)
 		}

@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"context"
@@ -6,8 +6,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -42,34 +44,34 @@ func TestWrongPINsLockOutOnlyStrangers(t *testing.T) {
 		}
 		return nil
 	}))
-	try := func(client int, who, pin string) call {
-		return fromClient(client, call{Method: "POST", Path: shopToken, Body: object{"grant_type": "pin", "username": who, "pin": pin}})
+	try := func(client int, who, pin string) apitest.Call {
+		return fromClient(client, apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "pin", "username": who, "pin": pin}})
 	}
-	set := call{Method: "POST", Path: shopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: object{"pin": "1234"}}
+	set := apitest.Call{Method: "POST", Path: resttest.ShopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: apitest.Object{"pin": "1234"}}
 	w.OK(set)
 	w.OK(try(1, "lee", "1234"))
 	for i := range 5 {
-		w.Rejected(grant, try(10+i, "lee", "0000"))
+		w.Rejected(resttest.InvalidGrant, try(10+i, "lee", "0000"))
 	}
-	if locked, unknown := w.Rejected(grant, try(2, "lee", "1234")), w.Rejected(grant, try(2, "nobody", "1234")); locked.Text != unknown.Text {
+	if locked, unknown := w.Rejected(resttest.InvalidGrant, try(2, "lee", "1234")), w.Rejected(resttest.InvalidGrant, try(2, "nobody", "1234")); locked.Text != unknown.Text {
 		t.Errorf("locked account: %s; unknown account: %s", locked.Text, unknown.Text)
 	}
 	w.OK(try(1, "lee", "1234"))
-	w.OK(fromClient(3, passwordGrant(shopToken, "lee", "pw4lee", "")))
+	w.OK(fromClient(3, resttest.PasswordGrant(resttest.ShopToken, "lee", "pw4lee", "")))
 	w.OK(try(3, "lee", "1234"))
-	w.Rejected(grant, try(2, "lee", "1234"))
+	w.Rejected(resttest.InvalidGrant, try(2, "lee", "1234"))
 	w.OK(set)
 	w.OK(try(2, "lee", "1234"))
 
 	full.Store(true)
-	for _, c := range []call{try(1, "lee", "1234"), try(1, "lee", "0000"), try(1, "nobody", "0000")} {
+	for _, c := range []apitest.Call{try(1, "lee", "1234"), try(1, "lee", "0000"), try(1, "nobody", "0000")} {
 		w.Rejected("503 disk_full", c)
 	}
 	full.Store(false)
 	for range 20 {
 		w.Request(try(4, "lee", "0000"))
 	}
-	w.OK(fromClient(5, passwordGrant(shopToken, "lee", "pw4lee", "")))
+	w.OK(fromClient(5, resttest.PasswordGrant(resttest.ShopToken, "lee", "pw4lee", "")))
 	w.OK(try(1, "lee", "1234"))
 }
 
@@ -86,7 +88,7 @@ func TestRejectedProfileDoesNotPreventSignIn(t *testing.T) {
 		return nil
 	}))
 	for range 2 {
-		w.OK(call{Path: "/acme/sandbox/auth/facebook?fb_access_token=of-ann"})
+		w.OK(apitest.Call{Path: "/acme/sandbox/auth/facebook?fb_access_token=of-ann"})
 	}
 	if !rejected.Load() {
 		t.Error("no sign-in tried to store the profile")
@@ -104,42 +106,42 @@ func TestRemovingFactorDuringEmailCodeDoesNotSkipClaim(t *testing.T) {
 		}
 		return nil
 	}))
-	setSignIn(w.world, object{"emailCode": true})
-	const lee, factor = "lee@example.org", shopUsers + "/me/_mfa"
-	_, squatter := enroll(w.world, factor, w.Acme.User, "pw4lee")
-	signIn := func() call {
-		token := w.OK(call{Method: "POST", Path: "/acme/shop/_emailcode", Body: object{"email": lee}}).Str("data", "email_token")
-		return call{Method: "POST", Path: shopToken, Body: object{"grant_type": "email_code", "email_token": token, "code": takeCode(w.world, "user-sign-in-code", lee)}}
+	resttest.SetSignIn(w.World, apitest.Object{"emailCode": true})
+	const lee, factor = "lee@example.org", resttest.ShopUsers + "/me/_mfa"
+	_, squatter := resttest.Enroll(w.World, factor, w.Acme.User, "pw4lee")
+	signIn := func() apitest.Call {
+		token := w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/_emailcode", Body: apitest.Object{"email": lee}}).Str("data", "email_token")
+		return apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "email_code", "email_token": token, "code": takeCode(w.World, "user-sign-in-code", lee)}}
 	}
 	removeFactor := func() {
-		a, err := w.Try(call{Method: "DELETE", Path: factor, Token: squatter.Str("access_token"), Body: object{"mfa_code": squatter.Str("recovery_codes", 0)}})
+		a, err := w.Try(apitest.Call{Method: "DELETE", Path: factor, Token: squatter.Str("access_token"), Body: apitest.Object{"mfa_code": squatter.Str("recovery_codes", 0)}})
 		if err != nil || a.Status != 200 {
 			t.Errorf("remove factor: %v, %v", a, err)
 		}
 	}
 	racing := signIn()
 	race.Store(&removeFactor)
-	w.Rejected(grant, racing)
+	w.Rejected(resttest.InvalidGrant, racing)
 	w.OK(signIn())
-	w.Rejected(grant, passwordGrant(shopToken, "lee", "pw4lee", ""))
+	w.Rejected(resttest.InvalidGrant, resttest.PasswordGrant(resttest.ShopToken, "lee", "pw4lee", ""))
 }
 
 func TestOneClientCannotLockPIN(t *testing.T) {
 	t.Parallel()
 	w := newProviderWorld(t, trustLoopbackProxy)
-	try := func(client int, pin string) call {
-		return fromClient(client, call{Method: "POST", Path: shopToken, Body: object{"grant_type": "pin", "username": "lee", "pin": pin}})
+	try := func(client int, pin string) apitest.Call {
+		return fromClient(client, apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "pin", "username": "lee", "pin": pin}})
 	}
-	w.OK(call{Method: "POST", Path: shopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: object{"pin": "1234"}})
+	w.OK(apitest.Call{Method: "POST", Path: resttest.ShopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: apitest.Object{"pin": "1234"}})
 	for range 8 {
-		w.Rejected(grant, try(1, "0000"))
+		w.Rejected(resttest.InvalidGrant, try(1, "0000"))
 	}
-	w.Rejected(grant, try(1, "1234"))
+	w.Rejected(resttest.InvalidGrant, try(1, "1234"))
 	w.OK(try(2, "1234"))
 }
 
 // fromSubnet sends c from the n-th /64 of one IPv6 site.
-func fromSubnet(n int, c call) call {
+func fromSubnet(n int, c apitest.Call) apitest.Call {
 	c.Header = map[string]string{"X-Forwarded-For": fmt.Sprintf("2001:db8:0:%x::1", n)}
 	return c
 }
@@ -147,12 +149,12 @@ func fromSubnet(n int, c call) call {
 func TestOneSiteCannotLockPIN(t *testing.T) {
 	t.Parallel()
 	w := newProviderWorld(t, trustLoopbackProxy)
-	w.OK(call{Method: "POST", Path: shopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: object{"pin": "1234"}})
+	w.OK(apitest.Call{Method: "POST", Path: resttest.ShopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: apitest.Object{"pin": "1234"}})
 	w.OK(fromSubnet(0, signInPin("lee", "1234")))
 	for i := range 8 {
-		w.Rejected(grant, fromSubnet(1+i, signInPin("lee", "0000")))
+		w.Rejected(resttest.InvalidGrant, fromSubnet(1+i, signInPin("lee", "0000")))
 	}
-	w.Rejected(grant, fromSubnet(100, signInPin("lee", "1234")))
+	w.Rejected(resttest.InvalidGrant, fromSubnet(100, signInPin("lee", "1234")))
 	w.OK(fromSubnet(0, signInPin("lee", "1234")))
 	w.OK(fromClient(1, signInPin("lee", "1234")))
 }
@@ -160,9 +162,9 @@ func TestOneSiteCannotLockPIN(t *testing.T) {
 func TestMailLimitCountsASiteAsOneClient(t *testing.T) {
 	t.Parallel()
 	w := newProviderWorld(t, trustLoopbackProxy, func(c *server.Config) { c.Accounts.MailLimits.PerClient = 4 })
-	setShopProperties(w.world, object{"registration_requires_email_confirmation": true})
-	signUp := func(name string) call {
-		return call{Method: "POST", Path: shopUsers, Body: object{"username": name, "email": name + "@example.org"}}
+	resttest.SetShopProperties(w.World, apitest.Object{"registration_requires_email_confirmation": true})
+	signUp := func(name string) apitest.Call {
+		return apitest.Call{Method: "POST", Path: resttest.ShopUsers, Body: apitest.Object{"username": name, "email": name + "@example.org"}}
 	}
 	w.OK(fromSubnet(1, signUp("ann")))
 	w.Rejected("429 too_many_requests", fromSubnet(2, signUp("bob")))
@@ -171,19 +173,19 @@ func TestMailLimitCountsASiteAsOneClient(t *testing.T) {
 
 func TestRecoveryEndsTrustForPINs(t *testing.T) {
 	t.Parallel()
-	for name, signIn := range map[string]call{"PIN": signInPin("lee", "1234"), "password": passwordGrant(shopToken, "lee", "pw4lee", "")} {
+	for name, signIn := range map[string]apitest.Call{"PIN": signInPin("lee", "1234"), "password": resttest.PasswordGrant(resttest.ShopToken, "lee", "pw4lee", "")} {
 		t.Run(name, func(t *testing.T) {
 			w := newProviderWorld(t, trustLoopbackProxy)
 			setPIN := func(pin string) {
-				w.OK(call{Method: "POST", Path: shopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: object{"pin": pin}})
+				w.OK(apitest.Call{Method: "POST", Path: resttest.ShopUsers + "/lee/setpin", Token: w.Acme.Owner, Body: apitest.Object{"pin": pin}})
 			}
 			setPIN("1234")
 			w.OK(fromClient(1, signIn))
-			w.OK(followLink(reset(w.world, shopUsers, "lee", resetEmail, "lee@example.org"), chosenPassword("pw4owner")))
+			w.OK(followLink(reset(w.World, resttest.ShopUsers, "lee", resttest.ResetEmail, "lee@example.org"), chosenPassword("pw4owner")))
 			setPIN("5678")
 			w.OK(fromClient(2, signInPin("lee", "5678")))
 			for range 6 {
-				w.Rejected(grant, fromClient(1, signInPin("lee", "0000")))
+				w.Rejected(resttest.InvalidGrant, fromClient(1, signInPin("lee", "0000")))
 			}
 			w.OK(fromClient(2, signInPin("lee", "5678")))
 		})

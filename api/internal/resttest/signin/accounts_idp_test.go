@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"crypto/tls"
@@ -8,121 +8,19 @@ import (
 	"html"
 	"io"
 	"log/slog"
-	"maps"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts/idp"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
-
-// fakeProvider is an OpenID Connect provider for browser sign-in tests that always authenticates
-// the user Ann. It has one registered client and redirects only to registered URIs.
-type fakeProvider struct {
-	*apitest.Issuer
-	client, secret string
-	mu             struct {
-		sync.Mutex
-		codes          map[string]url.Values // parameters of each authorization request, by code
-		metadata       map[string]any        // additional discovery metadata
-		claims         map[string]any        // additional ID token claims
-		callbackParams url.Values            // overrides the parameters of the redirect back to the client
-		token          http.HandlerFunc      // overrides the token endpoint
-	}
-}
-
-func startFakeProvider(t *testing.T) *fakeProvider {
-	t.Helper()
-	l := &fakeProvider{Issuer: apitest.StartIssuer(t), client: "web", secret: "s3same &+"}
-	l.mu.codes, l.mu.claims, l.mu.metadata = map[string]url.Values{}, map[string]any{}, map[string]any{}
-	usual := l.Config.Handler
-	mux := http.NewServeMux()
-	mux.Handle("/", usual)
-	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		doc := map[string]any{
-			"issuer": l.URL, "jwks_uri": l.URL + "/keys", "id_token_signing_alg_values_supported": []string{"ES256"},
-			"authorization_endpoint": l.URL + "/authorize?tenant=1", "token_endpoint": l.URL + "/token", "authorization_response_iss_parameter_supported": true,
-		}
-		maps.Copy(doc, l.mu.metadata)
-		_ = json.NewEncoder(w).Encode(doc)
-	})
-	mux.HandleFunc("/authorize", l.authorize)
-	mux.HandleFunc("/token", l.exchange)
-	mux.HandleFunc("/userinfo", func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Authorization") != "Bearer at" {
-			w.WriteHeader(http.StatusUnauthorized)
-			return
-		}
-		_, _ = io.WriteString(w, `{"sub":"Ann-1","name":"Ann","email":"ann@work.example","email_verified":true}`)
-	})
-	l.Config.Handler = mux
-	return l
-}
-
-func (l *fakeProvider) set(change func()) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	change()
-}
-
-func (l *fakeProvider) authorize(w http.ResponseWriter, r *http.Request) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	q := r.URL.Query()
-	if q.Get("tenant") != "1" || q.Get("response_type") != "code" || q.Get("client_id") != l.client || q.Get("scope") != "openid email profile" ||
-		q.Get("code_challenge_method") != "S256" || !auth.IsCodeChallenge(q.Get("code_challenge")) || q.Get("nonce") == "" || q.Get("state") == "" {
-		http.Error(w, "bad request "+r.URL.RawQuery, http.StatusBadRequest)
-		return
-	}
-	code := fmt.Sprint("code-", len(l.mu.codes))
-	l.mu.codes[code] = q
-	callbackParams := url.Values{"code": {code}, "state": {q.Get("state")}, "iss": {l.URL}}
-	maps.Copy(callbackParams, l.mu.callbackParams)
-	http.Redirect(w, r, q.Get("redirect_uri")+"?"+callbackParams.Encode(), http.StatusFound)
-}
-
-func (l *fakeProvider) exchange(w http.ResponseWriter, r *http.Request) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.mu.token != nil {
-		l.mu.token(w, r)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	fail := func(code string) {
-		w.WriteHeader(http.StatusBadRequest)
-		_ = json.NewEncoder(w).Encode(map[string]string{"error": code})
-	}
-	id, secret, _ := r.BasicAuth()
-	id, _ = url.QueryUnescape(id)
-	secret, _ = url.QueryUnescape(secret)
-	if l.mu.metadata["token_endpoint_auth_methods_supported"] != nil || l.secret == "" {
-		id, secret = r.PostFormValue("client_id"), r.PostFormValue("client_secret")
-	}
-	if id != l.client || secret != l.secret {
-		fail("invalid_client")
-		return
-	}
-	code := r.PostFormValue("code")
-	params := l.mu.codes[code]
-	if params == nil || params.Get("redirect_uri") != r.PostFormValue("redirect_uri") || params.Get("code_challenge") != auth.CodeChallenge(r.PostFormValue("code_verifier")) {
-		fail("invalid_grant")
-		return
-	}
-	l.mu.codes[code] = nil
-	claims := map[string]any{"nonce": params.Get("nonce"), "azp": l.client, "email": "ann@example.test", "email_verified": true}
-	maps.Copy(claims, l.mu.claims)
-	_ = json.NewEncoder(w).Encode(map[string]any{"access_token": "at", "token_type": "Bearer", "id_token": l.Sign(l.client, claims)})
-}
 
 // simulatedBrowser simulates a user's web browser.
 type simulatedBrowser struct {
@@ -190,16 +88,11 @@ func (p *simulatedBrowser) follow(address string) (to string) {
 	return to
 }
 
-const (
-	landing         = "https://todo.example/"
-	browserVerifier = "a verifier of the client that is long enough to be one"
-)
-
 // form returns the URL of the sign-in form, as a client application would build it.
 func (p *simulatedBrowser) form() string {
 	return p.URL + p.App + "/authorize?" + url.Values{
-		"response_type": {"code"}, "client_id": {p.clientID()}, "redirect_uri": {landing}, "state": {"s & t"},
-		"code_challenge": {auth.CodeChallenge(browserVerifier)}, "code_challenge_method": {"S256"},
+		"response_type": {"code"}, "client_id": {p.clientID()}, "redirect_uri": {resttest.LandingURL}, "state": {"s & t"},
+		"code_challenge": {auth.CodeChallenge(resttest.BrowserVerifier)}, "code_challenge_method": {"S256"},
 	}.Encode()
 }
 
@@ -223,11 +116,11 @@ func (p *simulatedBrowser) link(page, text string) string {
 func (p *simulatedBrowser) signedIn(at string) (username, email string) {
 	p.Helper()
 	u, err := url.Parse(at)
-	if err != nil || !strings.HasPrefix(at, landing) || u.Query().Get("state") != "s & t" {
+	if err != nil || !strings.HasPrefix(at, resttest.LandingURL) || u.Query().Get("state") != "s & t" {
 		p.Fatalf("unexpected redirect to %s", at)
 	}
 	a := p.Request("POST", "/token", fmt.Sprintf(`{"grant_type":"authorization_code","code":%q,"redirect_uri":%q,"client_id":%q,"code_verifier":%q}`,
-		u.Query().Get("code"), landing, p.clientID(), browserVerifier))
+		u.Query().Get("code"), resttest.LandingURL, p.clientID(), resttest.BrowserVerifier))
 	user, _ := a.Fields["user"].(map[string]any)
 	if a.Status != 200 {
 		p.Fatalf("%d %s", a.Status, a.Body)
@@ -240,7 +133,7 @@ func (p *simulatedBrowser) signedIn(at string) (username, email string) {
 // node-local state.
 func TestSignInWithProviderFromBrowser(t *testing.T) {
 	t.Parallel()
-	google, other := startFakeProvider(t), startFakeProvider(t)
+	google, other := resttest.StartFakeProvider(t), resttest.StartFakeProvider(t)
 	trusted := x509.NewCertPool()
 	trusted.AddCert(google.Certificate())
 	providers := func(c *server.Config) {
@@ -278,12 +171,12 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 		}
 		return a
 	}
-	admin.OK("PUT", "", fmt.Sprintf(`{"redirect_uris":[%q]}`, landing))
-	got := provider("google", map[string]any{"issuer": google.URL, "client_ids": []string{"web", "ios"}, "client_secret": google.secret, "button": "Google"})
+	admin.OK("PUT", "", fmt.Sprintf(`{"redirect_uris":[%q]}`, resttest.LandingURL))
+	got := provider("google", map[string]any{"issuer": google.URL, "client_ids": []string{"web", "ios"}, "client_secret": google.ClientSecret, "button": "Google"})
 	if want := r.URL + r.App + "/authorize/google"; !strings.Contains(got.Body, want) || strings.Contains(got.Body, "s3same") {
 		t.Errorf("want %s in %s", want, got.Body)
 	}
-	provider("other", map[string]any{"issuer": other.URL, "client_ids": "web", "client_secret": other.secret, "button": "The <Other>"})
+	provider("other", map[string]any{"issuer": other.URL, "client_ids": "web", "client_secret": other.ClientSecret, "button": "The <Other>"})
 	provider("phones", map[string]any{"issuer": google.URL, "client_ids": "ios"})
 
 	ann := newBrowser(r, trusted)
@@ -349,23 +242,23 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 
 	// ID tokens with invalid claims must not sign the user in.
 	for claim, value := range map[string]any{"nonce": "other", "azp": "ios", "aud": "ios", "iss": other.URL, "exp": 1} {
-		google.set(func() { google.mu.claims = map[string]any{claim: value} })
+		google.Set(func() { google.Mu.Claims = map[string]any{claim: value} })
 		wantRetryForm(ann, signInAtProvider(ann, "Sign in with Google"), "Google could not verify")
 	}
-	google.set(func() { google.mu.claims = map[string]any{"nonce": nil} })
+	google.Set(func() { google.Mu.Claims = map[string]any{"nonce": nil} })
 	wantRetryForm(ann, signInAtProvider(ann, "Sign in with Google"), "Google could not verify")
-	google.set(func() {
-		google.mu.claims = map[string]any{}
-		google.mu.token = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }
+	google.Set(func() {
+		google.Mu.Claims = map[string]any{}
+		google.Mu.Token = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }
 	})
 	wantRetryForm(ann, signInAtProvider(ann, "Sign in with Google"), "Google is unavailable")
-	google.set(func() {
-		google.mu.token, google.mu.callbackParams = nil, url.Values{"error": {"access_denied"}, "code": {""}}
+	google.Set(func() {
+		google.Mu.Token, google.Mu.CallbackParams = nil, url.Values{"error": {"access_denied"}, "code": {""}}
 	})
 	page := wantRetryForm(ann, signInAtProvider(ann, "Sign in with Google"), "You did not sign in with Google.")
-	google.set(func() { google.mu.callbackParams = url.Values{"error": {"server_error"}} })
+	google.Set(func() { google.Mu.CallbackParams = url.Values{"error": {"server_error"}} })
 	wantRetryForm(ann, signInAtProvider(ann, "Sign in with Google"), "Google is unavailable")
-	google.set(func() { google.mu.callbackParams = nil })
+	google.Set(func() { google.Mu.CallbackParams = nil })
 
 	// After a failed sign-in, the form must still allow signing in with a password or with another
 	// provider.
@@ -377,7 +270,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 	if !strings.Contains(page, `action="../authorize?"`) {
 		t.Errorf("form has the wrong action: %s", page)
 	}
-	if status, to, page := ann.visit(r.URL+r.App+"/authorize", filled); status != 302 || !strings.HasPrefix(to, landing) {
+	if status, to, page := ann.visit(r.URL+r.App+"/authorize", filled); status != 302 || !strings.HasPrefix(to, resttest.LandingURL) {
 		t.Errorf("%d %s %s", status, to, page)
 	}
 	there, err := url.Parse(r.URL + r.App + "/authorize/google")
@@ -399,18 +292,18 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 
 	// Test OAuth clients that have an incorrect secret, that have no secret, and that send the
 	// secret in the request body.
-	google.set(func() { google.secret = "new" })
+	google.Set(func() { google.ClientSecret = "new" })
 	wantRetryForm(ann, signInAtProvider(ann, "Sign in with Google"), "Google is unavailable or does not recognize this application")
-	google.set(func() { google.secret = "" })
+	google.Set(func() { google.ClientSecret = "" })
 	provider("google", map[string]any{"issuer": google.URL, "client_ids": "web", "button": "Google"})
 	ann.signedIn(ann.follow(signInAtProvider(ann, "Sign in with Google")))
-	posting := startFakeProvider(t)
-	posting.mu.metadata = map[string]any{
+	posting := resttest.StartFakeProvider(t)
+	posting.Mu.Metadata = map[string]any{
 		"token_endpoint_auth_methods_supported": []string{"client_secret_basic", "client_secret_post"}, "userinfo_endpoint": posting.URL + "/userinfo",
 	}
 	// Some providers return the email address only from the userinfo endpoint.
-	posting.mu.claims = map[string]any{"email": nil}
-	provider("google", map[string]any{"issuer": posting.URL, "client_ids": "web", "client_secret": posting.secret, "button": "Google"})
+	posting.Mu.Claims = map[string]any{"email": nil}
+	provider("google", map[string]any{"issuer": posting.URL, "client_ids": "web", "client_secret": posting.ClientSecret, "button": "Google"})
 	if _, email := ann.signedIn(ann.follow(signInAtProvider(ann, "Sign in with Google"))); email != "ann@work.example" {
 		t.Errorf("email = %s, want ann@work.example", email)
 	}

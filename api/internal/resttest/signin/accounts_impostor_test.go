@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"strings"
@@ -8,32 +8,32 @@ import (
 )
 
 // impostorToken creates a user with the given UUID in another tenant, and returns the user's token.
-func impostorToken(w *world, id string) string {
+func impostorToken(w *apitest.World, id string) string {
 	w.T.Helper()
 	path := "/other/shop/users/" + id
-	w.OK(call{Method: "PUT", Path: path, Token: w.Other.Owner, Body: object{"username": "impostor"}})
-	return w.OK(call{Path: path + "/token", Token: w.Other.Owner}).Str("access_token")
+	w.OK(apitest.Call{Method: "PUT", Path: path, Token: w.Other.Owner, Body: apitest.Object{"username": "impostor"}})
+	return w.OK(apitest.Call{Path: path + "/token", Token: w.Other.Owner}).Str("access_token")
 }
 
 func TestUserOfAnotherApplicationWithTheSameUUIDIsRejected(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	const me = "/acme/shop/users/me"
-	token := impostorToken(w, w.OK(call{Path: me, Token: w.Acme.User}).Str("entities", 0, "uuid"))
+	token := impostorToken(w, w.OK(apitest.Call{Path: me, Token: w.Acme.User}).Str("entities", 0, "uuid"))
 	for _, suffix := range []string{"", "?expand=uuid@users", "/_sessions", "/_mfa", "/_passkeys", "/_providers"} {
-		w.Rejected("401 unauthorized", call{Path: me + suffix, Token: token})
+		w.Rejected("401 unauthorized", apitest.Call{Path: me + suffix, Token: token})
 	}
-	probe := object{"method": "GET", "path": "/users/me", "if": "username = 'lee'"}
-	w.Rejected("401 unauthorized", call{Method: "POST", Path: "/acme/shop/_batch", Token: token, Body: object{"operations": []object{probe}}})
+	probe := apitest.Object{"method": "GET", "path": "/users/me", "if": "username = 'lee'"}
+	w.Rejected("401 unauthorized", apitest.Call{Method: "POST", Path: "/acme/shop/_batch", Token: token, Body: apitest.Object{"operations": []apitest.Object{probe}}})
 }
 
 func TestUserWithTheUUIDOfAnAdministratorIsAuditedAsAnOutsider(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{Direct: true}) // An audit log read includes only the queued events of its own node.
 	const admin = "/management/users/acmeowner"
-	token := impostorToken(w, w.OK(call{Path: admin, Token: w.Acme.Owner}).Str("data", "uuid"))
-	w.Rejected("400 illegal_argument", call{Method: "PUT", Path: admin + "/password", Token: token, Body: object{}})
-	if a := w.OK(call{Path: "/management/orgs/acme/audit?actor=impostor", Token: w.Acme.Owner}); a.Str("data", 0, "action") != "" {
+	token := impostorToken(w, w.OK(apitest.Call{Path: admin, Token: w.Acme.Owner}).Str("data", "uuid"))
+	w.Rejected("400 illegal_argument", apitest.Call{Method: "PUT", Path: admin + "/password", Token: token, Body: apitest.Object{}})
+	if a := w.OK(apitest.Call{Path: "/management/orgs/acme/audit?actor=impostor", Token: w.Acme.Owner}); a.Str("data", 0, "action") != "" {
 		t.Errorf("the invalid request of an outsider was recorded: %s", a.Text)
 	}
 }
@@ -41,7 +41,7 @@ func TestUserWithTheUUIDOfAnAdministratorIsAuditedAsAnOutsider(t *testing.T) {
 func TestUserOfAnotherApplicationDoesNotShareIdempotencyKeys(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	order := call{Method: "POST", Path: "/acme/shop/orders", Token: w.Acme.User, Body: object{"item": "milk"}, Header: map[string]string{"Idempotency-Key": "order-0123456789abcdef"}}
+	order := apitest.Call{Method: "POST", Path: "/acme/shop/orders", Token: w.Acme.User, Body: apitest.Object{"item": "milk"}, Header: map[string]string{"Idempotency-Key": "order-0123456789abcdef"}}
 	w.OK(order)
 	order.Token = impostorToken(w, w.Acme.UserID)
 	w.Rejected("401 unauthorized", order)
@@ -60,9 +60,9 @@ func TestUUIDOfAnotherCallerGrantsNothing(t *testing.T) {
 			"GET /acme/shop/users/_changes", "GET /acme/shop/_teams",
 		} {
 			method, path, _ := strings.Cut(request, " ")
-			w.Rejected("401 unauthorized", call{Method: method, Path: path, Token: token})
+			w.Rejected("401 unauthorized", apitest.Call{Method: method, Path: path, Token: token})
 		}
-		w.OK(call{Method: "DELETE", Path: "/other/shop/users/" + id, Token: w.Other.Owner})
+		w.OK(apitest.Call{Method: "DELETE", Path: "/other/shop/users/" + id, Token: w.Other.Owner})
 	}
 }
 
@@ -70,8 +70,8 @@ func TestAdministratorsAndClientsAreNotTheUserWithTheirUUID(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	for id, token := range map[string]string{w.Acme.OwnerID: w.Acme.Owner, w.Acme.ID: w.Acme.ClientToken, w.Acme.AppID: w.Acme.AppToken} {
-		w.OK(call{Method: "PUT", Path: "/acme/shop/users/" + id, Token: token, Body: object{"username": "twin-" + id}})
-		w.Rejected("404 service_resource_not_found", call{Path: "/acme/shop/users/me", Token: token})
-		w.Rejected("401 unauthorized", call{Method: "POST", Path: "/acme/shop/users/" + id + "/_mfa", Token: token, Body: object{}})
+		w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop/users/" + id, Token: token, Body: apitest.Object{"username": "twin-" + id}})
+		w.Rejected("404 service_resource_not_found", apitest.Call{Path: "/acme/shop/users/me", Token: token})
+		w.Rejected("401 unauthorized", apitest.Call{Method: "POST", Path: "/acme/shop/users/" + id + "/_mfa", Token: token, Body: apitest.Object{}})
 	}
 }

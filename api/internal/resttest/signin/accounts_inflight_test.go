@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/query"
@@ -59,8 +60,8 @@ func newInterruptedWorld(t *testing.T) interruptedWorld {
 }
 
 // overtakeWith completes c just before the next command that [interrupter] waits for.
-func (w interruptedWorld) overtakeWith(c call) <-chan response {
-	done := make(chan response, 1)
+func (w interruptedWorld) overtakeWith(c apitest.Call) <-chan apitest.Result {
+	done := make(chan apitest.Result, 1)
 	send := func() {
 		a, err := w.Try(c)
 		if err != nil || a.Status != 200 {
@@ -73,11 +74,11 @@ func (w interruptedWorld) overtakeWith(c call) <-chan response {
 }
 
 func (w interruptedWorld) addUser(name string) {
-	w.OK(call{Method: "POST", Path: shopUsers, Body: object{"username": name, "email": name + "@example.org", "password": password}})
+	w.OK(apitest.Call{Method: "POST", Path: resttest.ShopUsers, Body: apitest.Object{"username": name, "email": name + "@example.org", "password": apitest.Password}})
 }
 
-func (w interruptedWorld) passwordChange(user string) call {
-	return call{Method: "PUT", Path: shopUsers + "/" + user + "/password", Token: w.Acme.Owner, Body: object{"newpassword": "pw4victim"}}
+func (w interruptedWorld) passwordChange(user string) apitest.Call {
+	return apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "/" + user + "/password", Token: w.Acme.Owner, Body: apitest.Object{"newpassword": "pw4victim"}}
 }
 
 // TestOldPasswordInFlightYieldsNoCredential changes a password after a request has verified it.
@@ -86,54 +87,54 @@ func TestOldPasswordInFlightYieldsNoCredential(t *testing.T) {
 	w := newInterruptedWorld(t)
 	for _, test := range []struct {
 		user, want string
-		prepare    func(token string) call
+		prepare    func(token string) apitest.Call
 	}{
-		{"token", grant, func(string) call { return signInUser("user-token") }},
-		{"pin", "409 conflict", func(token string) call {
-			return call{Method: "POST", Path: shopUsers + "/me/setpin", Token: token, Body: object{"pin": "1234", "password": password}}
+		{"token", resttest.InvalidGrant, func(string) apitest.Call { return resttest.SignInUser("user-token") }},
+		{"pin", "409 conflict", func(token string) apitest.Call {
+			return apitest.Call{Method: "POST", Path: resttest.ShopUsers + "/me/setpin", Token: token, Body: apitest.Object{"pin": "1234", "password": apitest.Password}}
 		}},
-		{"passkey", "400 illegal_argument", func(token string) call {
-			return newAuthenticator("localhost", localOrigin).registration(w.world, myPasskeys, token, password)
+		{"passkey", "400 illegal_argument", func(token string) apitest.Call {
+			return passkeyRegistration(resttest.NewAuthenticator("localhost", resttest.LocalOrigin), w.World, resttest.MyPasskeys, token, apitest.Password)
 		}},
-		{"factor", "403 reauth_required", func(token string) call {
-			secret := w.OK(call{Method: "POST", Path: myFactor, Token: token, Body: object{"password": password}}).Str("data", "secret")
-			return call{Method: "PUT", Path: myFactor, Token: token, Body: object{"mfa_code": oneTimeCode(t, secret, 0)}}
+		{"factor", "403 reauth_required", func(token string) apitest.Call {
+			secret := w.OK(apitest.Call{Method: "POST", Path: resttest.MyFactor, Token: token, Body: apitest.Object{"password": apitest.Password}}).Str("data", "secret")
+			return apitest.Call{Method: "PUT", Path: resttest.MyFactor, Token: token, Body: apitest.Object{"mfa_code": resttest.OneTimeCode(t, secret, 0)}}
 		}},
-		{"link", "409 conflict", func(token string) call { return w.link(token, "thief", password) }},
-		{"address", "409 conflict", func(token string) call {
-			w.OK(call{Method: "PUT", Path: shopUsers + "/me", Token: token, Body: object{"email": "thief@example.org"}})
-			return followLink(pathOf(w.world, w.Emails.Take(t, "user-address", "thief@example.org").Link), object{"password": password})
+		{"link", "409 conflict", func(token string) apitest.Call { return w.link(token, "thief", apitest.Password) }},
+		{"address", "409 conflict", func(token string) apitest.Call {
+			w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "/me", Token: token, Body: apitest.Object{"email": "thief@example.org"}})
+			return followLink(resttest.PathOf(w.World, w.Emails.Take(t, "user-address", "thief@example.org").Link), apitest.Object{"password": apitest.Password})
 		}},
 	} {
 		user := "user-" + test.user
 		w.addUser(user)
-		request := test.prepare(w.OK(signInUser(user)).Str("access_token"))
+		request := test.prepare(w.OK(resttest.SignInUser(user)).Str("access_token"))
 		w.overtakeWith(w.passwordChange(user))
 		w.Rejected(test.want, request)
 	}
-	w.Rejected(grant, call{Method: "POST", Path: shopToken, Body: object{"grant_type": "pin", "username": "user-pin", "pin": "1234"}})
+	w.Rejected(resttest.InvalidGrant, apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "pin", "username": "user-pin", "pin": "1234"}})
 
-	w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "root2", "email": "root2@example.org", "password": password}})
-	w.overtakeWith(call{Method: "PUT", Path: "/management/users/root2/password", Body: object{"oldpassword": password, "newpassword": "pw4victim"}})
-	w.Rejected(grant, passwordGrant("/management/token", "root2", password, ""))
+	w.OK(apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{"username": "root2", "email": "root2@example.org", "password": apitest.Password}})
+	w.overtakeWith(apitest.Call{Method: "PUT", Path: "/management/users/root2/password", Body: apitest.Object{"oldpassword": apitest.Password, "newpassword": "pw4victim"}})
+	w.Rejected(resttest.InvalidGrant, resttest.PasswordGrant("/management/token", "root2", apitest.Password, ""))
 
-	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"redirect_uris": []string{callback}}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: apitest.Object{"redirect_uris": []string{resttest.CallbackURL}}})
 	w.addUser("user-code")
 	w.overtakeWith(w.passwordChange("user-code"))
 	id := apitest.ClientID(w.Acme.App)
-	form := apitest.Form("response_type", "code", "client_id", id, "redirect_uri", callback, "username", "user-code", "password", password)
-	to, err := url.Parse(w.Request(call{Method: "POST", Path: "/acme/shop/authorize", Type: formType, Body: form}).Header.Get("Location"))
+	form := apitest.Form("response_type", "code", "client_id", id, "redirect_uri", resttest.CallbackURL, "username", "user-code", "password", apitest.Password)
+	to, err := url.Parse(w.Request(apitest.Call{Method: "POST", Path: "/acme/shop/authorize", Type: resttest.FormType, Body: form}).Header.Get("Location"))
 	if err != nil || !to.Query().Has("code") {
 		t.Fatalf("redirect %v has no code: %v", to, err)
 	}
-	w.Rejected(grant, call{Method: "POST", Path: shopToken, Body: object{
-		"grant_type": "authorization_code", "code": to.Query().Get("code"), "redirect_uri": callback, "client_id": id, "client_secret": apitest.ClientSecret(w.Acme.App),
+	w.Rejected(resttest.InvalidGrant, apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{
+		"grant_type": "authorization_code", "code": to.Query().Get("code"), "redirect_uri": resttest.CallbackURL, "client_id": id, "client_secret": apitest.ClientSecret(w.Acme.App),
 	}})
 
 	old := apitest.SuperuserPassword
 	for _, path := range []string{"/management/me", "/management/users/me"} {
-		w.overtakeWith(call{Method: "PUT", Path: "/management/users/" + apitest.SuperuserName + "/password", Body: object{"oldpassword": old, "newpassword": old + "2"}})
-		w.Rejected(grant, call{Path: path, Basic: apitest.SuperuserName + ":" + old})
+		w.overtakeWith(apitest.Call{Method: "PUT", Path: "/management/users/" + apitest.SuperuserName + "/password", Body: apitest.Object{"oldpassword": old, "newpassword": old + "2"}})
+		w.Rejected(resttest.InvalidGrant, apitest.Call{Path: path, Basic: apitest.SuperuserName + ":" + old})
 		old += "2"
 	}
 }
@@ -143,13 +144,13 @@ func TestRevocationInFlightCoversNewerToken(t *testing.T) {
 	t.Parallel()
 	w := newInterruptedWorld(t)
 	w.addUser("ana")
-	own := w.OK(signInUser("ana")).Str("access_token")
-	for _, revocation := range []call{{Method: "POST", Path: shopUsers + "/me/revoketokens", Token: own}, w.passwordChange("ana")} {
-		signedIn := w.overtakeWith(signInUser("ana"))
+	own := w.OK(resttest.SignInUser("ana")).Str("access_token")
+	for _, revocation := range []apitest.Call{{Method: "POST", Path: resttest.ShopUsers + "/me/revoketokens", Token: own}, w.passwordChange("ana")} {
+		signedIn := w.overtakeWith(resttest.SignInUser("ana"))
 		if w.OK(revocation); len(signedIn) == 0 {
 			t.Fatal("the revocation was not interrupted")
 		}
-		w.Rejected(revoked, call{Path: shopUsers + "/me", Token: (<-signedIn).Str("access_token")})
+		w.Rejected(resttest.AuthInvalid, apitest.Call{Path: resttest.ShopUsers + "/me", Token: (<-signedIn).Str("access_token")})
 	}
 }
 
@@ -159,11 +160,11 @@ func TestResetInFlightFailsAfterAddressIsReplaced(t *testing.T) {
 	t.Parallel()
 	w := newInterruptedWorld(t)
 	w.addUser("ana")
-	w.OK(call{Method: "PUT", Path: shopUsers + "/me", Token: w.OK(signInUser("ana")).Str("access_token"), Body: object{"email": "thief@example.org"}})
-	verify := followLink(pathOf(w.world, w.Emails.Take(t, "user-address", "thief@example.org").Link), object{"password": password})
-	link := reset(w.world, shopUsers, "ana", "user-password-reset", "ana@example.org")
+	w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "/me", Token: w.OK(resttest.SignInUser("ana")).Str("access_token"), Body: apitest.Object{"email": "thief@example.org"}})
+	verify := followLink(resttest.PathOf(w.World, w.Emails.Take(t, "user-address", "thief@example.org").Link), apitest.Object{"password": apitest.Password})
+	link := reset(w.World, resttest.ShopUsers, "ana", "user-password-reset", "ana@example.org")
 	w.overtakeWith(verify)
-	w.Rejected(arg, followLink(link, chosenPassword("pw4victim")))
+	w.Rejected(resttest.IllegalArgument, followLink(link, chosenPassword("pw4victim")))
 	w.Emails.Take(t, signInNotice, "ana@example.org")
 }
 
@@ -173,21 +174,21 @@ func TestHashUpgradeIsNotAPasswordChange(t *testing.T) {
 	w := newProviderWorld(t)
 	importHash := func() (token string) {
 		const md5 = "YWYyMDRmZDlmY2MxZDk0MTViNGNlZjJiNzJmYzlkNmI" // hash of the password "pw4lee"
-		w.OK(call{Method: "PUT", Path: shopUsers + "/lee/credentials", Token: w.Super, Body: object{"credentials": object{"secret": md5, "cryptoChain": []string{"md5"}}}})
-		return w.OK(call{Path: shopUsers + "/lee/token", Token: w.Acme.Owner}).Str("access_token")
+		w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "/lee/credentials", Token: w.Super, Body: apitest.Object{"credentials": apitest.Object{"secret": md5, "cryptoChain": []string{"md5"}}}})
+		return w.OK(apitest.Call{Path: resttest.ShopUsers + "/lee/token", Token: w.Acme.Owner}).Str("access_token")
 	}
 	w.OK(w.link(importHash(), "lee", "pw4lee"))
-	w.OK(newAuthenticator("localhost", localOrigin).registration(w.world, myPasskeys, importHash(), "pw4lee"))
-	enroll(w.world, myFactor, importHash(), "pw4lee")
+	w.OK(passkeyRegistration(resttest.NewAuthenticator("localhost", resttest.LocalOrigin), w.World, resttest.MyPasskeys, importHash(), "pw4lee"))
+	resttest.Enroll(w.World, resttest.MyFactor, importHash(), "pw4lee")
 }
 
 func TestMemberRemovalCoversInvitationInFlight(t *testing.T) {
 	t.Parallel()
 	w := newInterruptedWorld(t)
-	w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "eve", "email": "eve@example.org", "password": password}})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{"username": "eve", "email": "eve@example.org", "password": apitest.Password}})
 	const member = "/management/orgs/acme/users/eve"
-	invite, remove := call{Method: "PUT", Path: member, Token: w.Acme.Owner}, call{Method: "DELETE", Path: member, Token: w.Acme.Owner}
-	accept := call{Method: "PUT", Path: "/management/users/eve/orgs/acme", Token: w.Login("eve", password)}
+	invite, remove := apitest.Call{Method: "PUT", Path: member, Token: w.Acme.Owner}, apitest.Call{Method: "DELETE", Path: member, Token: w.Acme.Owner}
+	accept := apitest.Call{Method: "PUT", Path: "/management/users/eve/orgs/acme", Token: w.Login("eve", apitest.Password)}
 
 	// The acceptance overtakes a repeated invitation, which therefore stays open.
 	w.OK(invite)
@@ -201,21 +202,21 @@ func TestMemberRemovalCoversInvitationInFlight(t *testing.T) {
 	w.OK(invite)
 	w.overtakeWith(accept)
 	w.OK(remove)
-	w.Rejected("401 unauthorized", call{Path: "/management/orgs/acme", Token: accept.Token})
+	w.Rejected("401 unauthorized", apitest.Call{Path: "/management/orgs/acme", Token: accept.Token})
 }
 
 func TestConfirmationInFlightDoesNotEndSuspension(t *testing.T) {
 	t.Parallel()
 	w := newInterruptedWorld(t)
-	setShopProperties(w.world, object{"registration_requires_email_confirmation": true})
+	resttest.SetShopProperties(w.World, apitest.Object{"registration_requires_email_confirmation": true})
 	for name, test := range map[string]struct {
-		update          object
+		update          apitest.Object
 		confirm, signIn string
-	}{"eve": {object{"activated": false}, arg, grant}, "kim": {object{"city": "Oslo"}, yes, yes}} {
+	}{"eve": {apitest.Object{"activated": false}, resttest.IllegalArgument, resttest.InvalidGrant}, "kim": {apitest.Object{"city": "Oslo"}, resttest.OK, resttest.OK}} {
 		w.addUser(name)
-		link := pathOf(w.world, w.Emails.Take(t, "user-confirmation", name+"@example.org").Link)
-		w.overtakeWith(call{Method: "PUT", Path: shopUsers + "/" + name, Token: w.Acme.Owner, Body: test.update})
-		if confirm, signIn := w.Request(call{Path: link}).Error(), w.Request(signInUser(name)).Error(); confirm != test.confirm || signIn != test.signIn {
+		link := resttest.PathOf(w.World, w.Emails.Take(t, "user-confirmation", name+"@example.org").Link)
+		w.overtakeWith(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "/" + name, Token: w.Acme.Owner, Body: test.update})
+		if confirm, signIn := w.Request(apitest.Call{Path: link}).Error(), w.Request(resttest.SignInUser(name)).Error(); confirm != test.confirm || signIn != test.signIn {
 			t.Errorf("%s: got %s and %s, want %s and %s", name, confirm, signIn, test.confirm, test.signIn)
 		}
 	}
@@ -224,11 +225,11 @@ func TestConfirmationInFlightDoesNotEndSuspension(t *testing.T) {
 func TestDeviceLinkedDuringClaimIsUnlinked(t *testing.T) {
 	t.Parallel()
 	w := newInterruptedWorld(t)
-	link := reset(w.world, shopUsers, "lee", "user-password-reset", "lee@example.org")
-	w.overtakeWith(call{Method: "POST", Path: shopUsers + "/me/devices", Token: w.Acme.User, Body: object{"name": "late"}})
-	w.OK(followLink(link, object{"password1": password, "password2": password}))
-	w.OK(call{Path: "/acme/shop/devices/late", Token: w.Acme.Owner})
-	if a := w.OK(call{Path: shopUsers + "/lee/devices", Token: w.Acme.Owner}); len(a.Each("entities", "uuid")) != 0 {
+	link := reset(w.World, resttest.ShopUsers, "lee", "user-password-reset", "lee@example.org")
+	w.overtakeWith(apitest.Call{Method: "POST", Path: resttest.ShopUsers + "/me/devices", Token: w.Acme.User, Body: apitest.Object{"name": "late"}})
+	w.OK(followLink(link, apitest.Object{"password1": apitest.Password, "password2": apitest.Password}))
+	w.OK(apitest.Call{Path: "/acme/shop/devices/late", Token: w.Acme.Owner})
+	if a := w.OK(apitest.Call{Path: resttest.ShopUsers + "/lee/devices", Token: w.Acme.Owner}); len(a.Each("entities", "uuid")) != 0 {
 		t.Errorf("device is still linked: %s", a.Text)
 	}
 }
@@ -238,24 +239,24 @@ func TestDeviceLinkedDuringClaimIsUnlinked(t *testing.T) {
 func TestRequestInFlightStaysAnonymous(t *testing.T) {
 	t.Parallel()
 	w := newInterruptedWorld(t)
-	setSignIn(w.world, object{"anonymous": true})
-	setShopProperties(w.world, object{"registration_requires_email_confirmation": true})
-	admin := func(method, path string, body object) {
-		w.OK(call{Method: method, Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: body})
+	resttest.SetSignIn(w.World, apitest.Object{"anonymous": true})
+	resttest.SetShopProperties(w.World, apitest.Object{"registration_requires_email_confirmation": true})
+	admin := func(method, path string, body apitest.Object) {
+		w.OK(apitest.Call{Method: method, Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: body})
 	}
-	admin("POST", "/roles", object{"name": "anonymous"})
-	admin("POST", "/roles/anonymous/permissions", object{"permission": "post:/notes"})
-	admin("POST", "/roles/default/permissions", object{"permission": "get:/notes"})
-	admin("POST", "/notes", object{"name": "n"})
-	admin("PUT", "/notes/_settings", object{"rules": object{"read": "${groups} = '$registered'"}})
-	token := w.OK(call{Method: "POST", Path: shopToken, Body: object{"grant_type": "anonymous"}}).Str("access_token")
+	admin("POST", "/roles", apitest.Object{"name": "anonymous"})
+	admin("POST", "/roles/anonymous/permissions", apitest.Object{"permission": "post:/notes"})
+	admin("POST", "/roles/default/permissions", apitest.Object{"permission": "get:/notes"})
+	admin("POST", "/notes", apitest.Object{"name": "n"})
+	admin("PUT", "/notes/_settings", apitest.Object{"rules": apitest.Object{"read": "${groups} = '$registered'"}})
+	token := w.OK(apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "anonymous"}}).Str("access_token")
 	principal, err := w.Directory.AuthenticateToken(t.Context(), token)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	w.overtakeWith(call{Method: "POST", Path: shopUsers + "/me/_upgrade", Token: token, Body: object{"email": anasAddress, "password": password}})
-	w.Rejected(revoked, call{Method: "POST", Path: "/acme/shop/notes", Token: token, Body: object{}})
+	w.overtakeWith(apitest.Call{Method: "POST", Path: resttest.ShopUsers + "/me/_upgrade", Token: token, Body: apitest.Object{"email": resttest.AnasAddress, "password": apitest.Password}})
+	w.Rejected(resttest.AuthInvalid, apitest.Call{Method: "POST", Path: "/acme/shop/notes", Token: token, Body: apitest.Object{}})
 
 	app, err := w.Directory.Application(t.Context(), "acme", "shop")
 	if err != nil {
@@ -284,6 +285,6 @@ func TestRequestInFlightStaysAnonymous(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	w.OK(call{Path: pathOf(w.world, w.Emails.Take(t, "user-confirmation", anasAddress).Link)})
-	w.OK(passwordGrant(shopToken, anasAddress, password, ""))
+	w.OK(apitest.Call{Path: resttest.PathOf(w.World, w.Emails.Take(t, "user-confirmation", resttest.AnasAddress).Link)})
+	w.OK(resttest.PasswordGrant(resttest.ShopToken, resttest.AnasAddress, apitest.Password, ""))
 }

@@ -1,139 +1,83 @@
-package resttest_test
+package signin_test
 
 import (
 	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/sha256"
-	"encoding/base64"
-	"encoding/binary"
 	"encoding/json"
-	"fmt"
 	"html"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
 
-const (
-	myPasskeys, shopOrigin, localOrigin = "/acme/shop/users/me/_passkeys", "https://shop.example", "http://localhost:8080"
-
-	userPresent, userVerified = 0x01, 0x05 // authenticator flags
-)
-
-var base64URL = base64.RawURLEncoding.EncodeToString
-
-// authenticator is a software authenticator with one discoverable credential.
-type authenticator struct {
-	id                 []byte
-	key                ed25519.PrivateKey
-	rp, origin, handle string
-	flags              byte
-	counter            uint32
-}
-
-func newAuthenticator(rp, origin string) *authenticator {
-	seed := sha256.Sum256([]byte(rand.Text()))
-	return &authenticator{id: []byte(rand.Text()), key: ed25519.NewKeyFromSeed(seed[:]), rp: rp, origin: origin, flags: userVerified}
-}
-
-func (a *authenticator) data(kind, challenge string, flags byte) (client, auth []byte) {
-	rp := sha256.Sum256([]byte(a.rp))
-	return fmt.Appendf(nil, `{"type":%q,"challenge":%q,"origin":%q}`, kind, challenge, a.origin), binary.BigEndian.AppendUint32(append(rp[:], a.flags|flags), a.counter)
-}
-
-func (a *authenticator) credential(response object) object {
-	return object{"id": base64URL(a.id), "rawId": base64URL(a.id), "type": "public-key", "response": response}
-}
-
-func (a *authenticator) create(challenge string) object {
-	client, auth := a.data("webauthn.create", challenge, 0x40)
-	auth = slices.Concat(auth, make([]byte, 17), []byte{byte(len(a.id))}, a.id, []byte("\xa4\x01\x01\x03\x27\x20\x06\x21\x58\x20"), a.key[32:])
-	attestation := slices.Concat([]byte("\xa3\x63fmt\x64none\x67attStmt\xa0\x68authData\x58"), []byte{byte(len(auth))}, auth)
-	return a.credential(object{"clientDataJSON": base64URL(client), "attestationObject": base64URL(attestation)})
-}
-
-func (a *authenticator) get(challenge string) object {
-	client, auth := a.data("webauthn.get", challenge, 0)
+func passkeyAssertion(a *resttest.Authenticator, challenge string) apitest.Object {
+	client, auth := a.Data("webauthn.get", challenge, 0)
 	sum := sha256.Sum256(client)
-	signature := ed25519.Sign(a.key, slices.Concat(auth, sum[:]))
-	return a.credential(object{"clientDataJSON": base64URL(client), "authenticatorData": base64URL(auth), "signature": base64URL(signature), "userHandle": a.handle})
+	signature := ed25519.Sign(a.Key, slices.Concat(auth, sum[:]))
+	return a.Credential(apitest.Object{"clientDataJSON": resttest.Base64URL(client), "authenticatorData": resttest.Base64URL(auth), "signature": resttest.Base64URL(signature), "userHandle": a.Handle})
 }
 
-// registration starts a registration and returns the request that completes it.
-func (a *authenticator) registration(w *apitest.World, path, token, pw string) call {
+// passkeyRegistration starts a registration and returns the request that completes it.
+func passkeyRegistration(a *resttest.Authenticator, w *apitest.World, path, token, pw string) apitest.Call {
 	w.T.Helper()
-	options := w.OK(call{Method: "POST", Path: path, Token: token, Body: object{"password": pw}})
-	a.handle = options.Str("data", "publicKey", "user", "id")
-	return call{Method: "PUT", Path: path, Token: token, Body: object{"credential": a.create(options.Str("data", "publicKey", "challenge"))}}
+	options := w.OK(apitest.Call{Method: "POST", Path: path, Token: token, Body: apitest.Object{"password": pw}})
+	a.Handle = options.Str("data", "publicKey", "user", "id")
+	return apitest.Call{Method: "PUT", Path: path, Token: token, Body: apitest.Object{"credential": a.Create(options.Str("data", "publicKey", "challenge"))}}
 }
 
-// grant obtains a challenge under base and returns the token request that answers it.
-func (a *authenticator) grant(w *apitest.World, base string) call {
+// passkeyGrant obtains a challenge under base and returns the token request that answers it.
+func passkeyGrant(a *resttest.Authenticator, w *apitest.World, base string) apitest.Call {
 	w.T.Helper()
-	challenge := w.OK(call{Method: "POST", Path: base + "/_passkeys"}).Str("data", "publicKey", "challenge")
-	return call{Method: "POST", Path: base + "/token", Body: object{"grant_type": "passkey", "credential": a.get(challenge)}}
-}
-
-func setSignIn(w *apitest.World, settings object) {
-	w.T.Helper()
-	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"sign_in_settings": settings, "redirect_uris": []string{"app.example"}}})
-}
-
-func submatch(t *testing.T, text, pattern string) string {
-	t.Helper()
-	m := regexp.MustCompile(pattern).FindStringSubmatch(text)
-	if m == nil {
-		t.Fatalf("no %s in %s", pattern, text)
-	}
-	return m[1]
+	challenge := w.OK(apitest.Call{Method: "POST", Path: base + "/_passkeys"}).Str("data", "publicKey", "challenge")
+	return apitest.Call{Method: "POST", Path: base + "/token", Body: apitest.Object{"grant_type": "passkey", "credential": passkeyAssertion(a, challenge)}}
 }
 
 func TestPasskeys(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	w.Rejected("403 forbidden_service_operation", call{Method: "POST", Path: "/acme/shop/_passkeys"})
-	foreign := object{"passkeys": object{"rpId": "shop.example", "origins": []string{"http://evil.example"}}}
-	w.Rejected("400 illegal_argument", call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"sign_in_settings": foreign}})
-	setSignIn(w, object{"passkeys": object{"rpId": "shop.example", "origins": []string{shopOrigin}}})
-	w.Rejected("403 reauth_required", call{Method: "POST", Path: myPasskeys, Token: w.Acme.User, Body: object{}})
-	key := newAuthenticator("shop.example", shopOrigin)
-	add := key.registration(w, myPasskeys, w.Acme.User, "pw4lee")
+	w.Rejected("403 forbidden_service_operation", apitest.Call{Method: "POST", Path: "/acme/shop/_passkeys"})
+	foreign := apitest.Object{"passkeys": apitest.Object{"rpId": "shop.example", "origins": []string{"http://evil.example"}}}
+	w.Rejected("400 illegal_argument", apitest.Call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: apitest.Object{"sign_in_settings": foreign}})
+	resttest.SetSignIn(w, apitest.Object{"passkeys": apitest.Object{"rpId": "shop.example", "origins": []string{resttest.ShopOrigin}}})
+	w.Rejected("403 reauth_required", apitest.Call{Method: "POST", Path: resttest.MyPasskeys, Token: w.Acme.User, Body: apitest.Object{}})
+	key := resttest.NewAuthenticator("shop.example", resttest.ShopOrigin)
+	add := passkeyRegistration(key, w, resttest.MyPasskeys, w.Acme.User, "pw4lee")
 	id := w.OK(add).Str("data", "id")
 	w.Rejected("400 illegal_argument", add)
 	w.Emails.Take(t, "user-passkey-changed", "lee@example.org")
-	w.OK(call{Method: "PUT", Path: myPasskeys + "/" + id, Token: w.Acme.User, Body: object{"name": "Laptop"}})
-	if a := w.OK(call{Path: myPasskeys, Token: w.Acme.User}); a.Str("data", 0, "name") != "Laptop" {
+	w.OK(apitest.Call{Method: "PUT", Path: resttest.MyPasskeys + "/" + id, Token: w.Acme.User, Body: apitest.Object{"name": "Laptop"}})
+	if a := w.OK(apitest.Call{Path: resttest.MyPasskeys, Token: w.Acme.User}); a.Str("data", 0, "name") != "Laptop" {
 		t.Error(a.Text)
 	}
-	if got := countStatuses(w, 4, key.grant(w, "/acme/shop")); got[200] != 1 {
+	if got := countStatuses(w, 4, passkeyGrant(key, w, "/acme/shop")); got[200] != 1 {
 		t.Errorf("concurrent uses of one challenge: %v", got)
 	}
-	key.counter = 5
-	w.Usable(w.OK(key.grant(w, "/acme/shop")).Str("access_token"), "/acme/shop/users/me")
-	key.counter++
-	for _, corrupt := range []func(*authenticator){
-		func(a *authenticator) { a.counter-- },
-		func(a *authenticator) { a.flags = userPresent },
-		func(a *authenticator) { a.origin = "https://other.shop.example" },
-		func(a *authenticator) { a.rp = "example" },
-		func(a *authenticator) { a.handle = "AAAA" },
-		func(a *authenticator) { a.key = newAuthenticator("", "").key },
+	key.Counter = 5
+	w.Usable(w.OK(passkeyGrant(key, w, "/acme/shop")).Str("access_token"), "/acme/shop/users/me")
+	key.Counter++
+	for _, corrupt := range []func(*resttest.Authenticator){
+		func(a *resttest.Authenticator) { a.Counter-- },
+		func(a *resttest.Authenticator) { a.Flags = resttest.UserPresent },
+		func(a *resttest.Authenticator) { a.Origin = "https://other.shop.example" },
+		func(a *resttest.Authenticator) { a.RelyingParty = "example" },
+		func(a *resttest.Authenticator) { a.Handle = "AAAA" },
+		func(a *resttest.Authenticator) { a.Key = resttest.NewAuthenticator("", "").Key },
 	} {
 		other := *key
 		corrupt(&other)
-		w.Rejected("400 invalid_grant", other.grant(w, "/acme/shop"))
+		w.Rejected("400 invalid_grant", passkeyGrant(&other, w, "/acme/shop"))
 	}
 
-	w.OK(key.grant(w, "/acme/shop"))
-	_, enabled := enroll(w, myFactor, w.Acme.User, "pw4lee")
-	w.Rejected("403 mfa_required", call{Method: "DELETE", Path: myPasskeys + "/" + id, Token: enabled.Str("access_token")})
-	w.OK(call{Method: "DELETE", Path: "/acme/shop/users/lee/_passkeys/" + id, Token: w.Acme.Owner})
-	key.counter++
-	w.Rejected("400 invalid_grant", key.grant(w, "/acme/shop"))
+	w.OK(passkeyGrant(key, w, "/acme/shop"))
+	_, enabled := resttest.Enroll(w, resttest.MyFactor, w.Acme.User, "pw4lee")
+	w.Rejected("403 mfa_required", apitest.Call{Method: "DELETE", Path: resttest.MyPasskeys + "/" + id, Token: enabled.Str("access_token")})
+	w.OK(apitest.Call{Method: "DELETE", Path: "/acme/shop/users/lee/_passkeys/" + id, Token: w.Acme.Owner})
+	key.Counter++
+	w.Rejected("400 invalid_grant", passkeyGrant(key, w, "/acme/shop"))
 	if apitest.Forwarding() { // The metrics are those of the forwarding node.
 		return
 	}
@@ -146,46 +90,46 @@ func TestPasskeys(t *testing.T) {
 func TestPasskeysAreConfinedToTheirTenant(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	setSignIn(w, object{"passkeys": object{}})
-	user, admin := newAuthenticator("localhost", localOrigin), newAuthenticator("localhost", localOrigin)
-	w.OK(user.registration(w, myPasskeys, w.Acme.User, "pw4lee"))
-	w.OK(admin.registration(w, "/management/users/me/_passkeys", w.Acme.Owner, apitest.Password))
-	w.OK(admin.grant(w, "/management"))
-	w.OK(user.grant(w, "/acme/shop"))
-	w.Rejected("400 invalid_grant", user.grant(w, "/management"))
-	w.Rejected("400 invalid_grant", admin.grant(w, "/acme/shop"))
-	relayed := admin.grant(w, "/acme/shop")
+	resttest.SetSignIn(w, apitest.Object{"passkeys": apitest.Object{}})
+	user, admin := resttest.NewAuthenticator("localhost", resttest.LocalOrigin), resttest.NewAuthenticator("localhost", resttest.LocalOrigin)
+	w.OK(passkeyRegistration(user, w, resttest.MyPasskeys, w.Acme.User, "pw4lee"))
+	w.OK(passkeyRegistration(admin, w, "/management/users/me/_passkeys", w.Acme.Owner, apitest.Password))
+	w.OK(passkeyGrant(admin, w, "/management"))
+	w.OK(passkeyGrant(user, w, "/acme/shop"))
+	w.Rejected("400 invalid_grant", passkeyGrant(user, w, "/management"))
+	w.Rejected("400 invalid_grant", passkeyGrant(admin, w, "/acme/shop"))
+	relayed := passkeyGrant(admin, w, "/acme/shop")
 	relayed.Path = "/management/token"
 	w.Rejected("400 invalid_grant", relayed)
 
 	// A password reset revokes passkeys.
-	w.OK(call{Method: "POST", Path: "/acme/shop/users/resetpw", Body: object{"email": "lee@example.org"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/users/resetpw", Body: apitest.Object{"email": "lee@example.org"}})
 	_, token, _ := strings.Cut(w.Emails.Take(t, "user-password-reset", "lee@example.org").Link, "token=")
-	w.OK(call{Method: "POST", Path: "/acme/shop/users/lee/resetpw", Body: object{"token": token, "password1": "new-pw4lee", "password2": "new-pw4lee"}})
-	w.Rejected("400 invalid_grant", user.grant(w, "/acme/shop"))
-	w.OK(newAuthenticator("localhost", localOrigin).registration(w, myPasskeys, w.UserToken("/acme/shop", "lee", "new-pw4lee"), "new-pw4lee"))
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/users/lee/resetpw", Body: apitest.Object{"token": token, "password1": "new-pw4lee", "password2": "new-pw4lee"}})
+	w.Rejected("400 invalid_grant", passkeyGrant(user, w, "/acme/shop"))
+	w.OK(passkeyRegistration(resttest.NewAuthenticator("localhost", resttest.LocalOrigin), w, resttest.MyPasskeys, w.UserToken("/acme/shop", "lee", "new-pw4lee"), "new-pw4lee"))
 }
 
 func takeCode(w *apitest.World, key, to string) string {
 	w.T.Helper()
-	return submatch(w.T, w.Emails.Take(w.T, key, to).Text, `code is (\w+)`)
+	return resttest.Submatch(w.T, w.Emails.Take(w.T, key, to).Text, `code is (\w+)`)
 }
 
 func TestEmailCode(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	request := func(address string) call {
-		return call{Method: "POST", Path: "/acme/shop/_emailcode", Body: object{"email": address}}
+	request := func(address string) apitest.Call {
+		return apitest.Call{Method: "POST", Path: "/acme/shop/_emailcode", Body: apitest.Object{"email": address}}
 	}
 	start := func(address string) string { return w.OK(request(address)).Str("data", "email_token") }
-	grant := func(token, code string) call {
-		return call{Method: "POST", Path: shopToken, Body: object{"grant_type": "email_code", "email_token": token, "code": code}}
+	grant := func(token, code string) apitest.Call {
+		return apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "email_code", "email_token": token, "code": code}}
 	}
 	const lee = "lee@example.org"
 	w.Rejected("403 forbidden_service_operation", request(lee))
-	setSignIn(w, object{"emailCode": true, "passkeys": object{}})
-	key := newAuthenticator("localhost", localOrigin)
-	w.OK(key.registration(w, myPasskeys, w.Acme.User, "pw4lee"))
+	resttest.SetSignIn(w, apitest.Object{"emailCode": true, "passkeys": apitest.Object{}})
+	key := resttest.NewAuthenticator("localhost", resttest.LocalOrigin)
+	w.OK(passkeyRegistration(key, w, resttest.MyPasskeys, w.Acme.User, "pw4lee"))
 	token, unknown := start(lee), start("bob@example.org")
 	code := takeCode(w, "user-sign-in-code", lee)
 	a, b := w.Rejected("400 invalid_grant", grant(token, "0")), w.Rejected("400 invalid_grant", grant(unknown, code))
@@ -196,9 +140,9 @@ func TestEmailCode(t *testing.T) {
 	// The first sign-in takes the unverified account from the person who registered it.
 	w.Usable(w.OK(grant(token, code)).Str("access_token"), "/acme/shop/users/me")
 	w.Rejected("400 invalid_grant", grant(token, code))
-	w.Rejected("401 auth_invalid", call{Path: "/acme/shop/users/me", Token: w.Acme.User})
-	w.Rejected("400 invalid_grant", passwordGrant(shopToken, "lee", "pw4lee", ""))
-	w.Rejected("400 invalid_grant", key.grant(w, "/acme/shop"))
+	w.Rejected("401 auth_invalid", apitest.Call{Path: "/acme/shop/users/me", Token: w.Acme.User})
+	w.Rejected("400 invalid_grant", resttest.PasswordGrant(resttest.ShopToken, "lee", "pw4lee", ""))
+	w.Rejected("400 invalid_grant", passkeyGrant(key, w, "/acme/shop"))
 
 	// Wrong guesses disable short codes, but the owner still gets in.
 	token = start(lee)
@@ -216,26 +160,26 @@ func TestEmailCode(t *testing.T) {
 func TestEmailCodeRequiresSecondFactor(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	address := w.OK(call{Path: "/management/users/me", Token: w.Acme.Owner}).Str("data", "email")
-	enroll(w, "/management/users/me/_mfa", w.Acme.Owner, apitest.Password)
-	token := w.OK(call{Method: "POST", Path: "/management/_emailcode", Body: object{"email": address}}).Str("data", "email_token")
-	w.Rejected("403 mfa_required", call{Method: "POST", Path: "/management/token", Body: object{"grant_type": "email_code", "email_token": token, "code": takeCode(w, "admin-sign-in-code", address)}})
+	address := w.OK(apitest.Call{Path: "/management/users/me", Token: w.Acme.Owner}).Str("data", "email")
+	resttest.Enroll(w, "/management/users/me/_mfa", w.Acme.Owner, apitest.Password)
+	token := w.OK(apitest.Call{Method: "POST", Path: "/management/_emailcode", Body: apitest.Object{"email": address}}).Str("data", "email_token")
+	w.Rejected("403 mfa_required", apitest.Call{Method: "POST", Path: "/management/token", Body: apitest.Object{"grant_type": "email_code", "email_token": token, "code": takeCode(w, "admin-sign-in-code", address)}})
 }
 
 func TestPasswordlessOnHostedPage(t *testing.T) {
 	t.Parallel()
-	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.API.BaseURL = shopOrigin }})
-	setSignIn(w, object{"emailCode": true, "passkeys": object{}})
+	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.API.BaseURL = resttest.ShopOrigin }})
+	resttest.SetSignIn(w, apitest.Object{"emailCode": true, "passkeys": apitest.Object{}})
 	params := apitest.Form("client_id", apitest.ClientID(w.Acme.App), "redirect_uri", "https://app.example/cb")
 	post := func(status int, pairs ...string) string {
 		t.Helper()
-		a := w.Request(call{Method: "POST", Path: "/acme/shop/authorize", Type: formType, Body: params + "&" + apitest.Form(pairs...)})
+		a := w.Request(apitest.Call{Method: "POST", Path: "/acme/shop/authorize", Type: resttest.FormType, Body: params + "&" + apitest.Form(pairs...)})
 		if a.Status != status || status == 302 && !strings.Contains(a.Header.Get("Location"), "code=") {
 			t.Fatalf("%d %s", a.Status, a.Text)
 		}
 		return html.UnescapeString(a.Text)
 	}
-	text := func(credential object) string {
+	text := func(credential apitest.Object) string {
 		b, err := json.Marshal(credential)
 		if err != nil {
 			t.Fatal(err)
@@ -243,14 +187,14 @@ func TestPasswordlessOnHostedPage(t *testing.T) {
 		return string(b)
 	}
 	const challenge = `"challenge":"(.+?)"`
-	token := submatch(t, post(200, "username", "lee@example.org", "send_code", "true"), `name="email_token" value="(.+?)"`)
+	token := resttest.Submatch(t, post(200, "username", "lee@example.org", "send_code", "true"), `name="email_token" value="(.+?)"`)
 	post(200, "email_token", token, "code", "0")
 	form := post(200, "email_token", token, "code", takeCode(w, "user-sign-in-code", "lee@example.org"), "add_passkey", "true")
-	key := newAuthenticator("shop.example", shopOrigin)
-	key.handle, token = submatch(t, form, `"user":.+?"id":"(.+?)"`), submatch(t, form, challenge)
-	post(302, "passkey_token", token, "credential", text(key.create(token)))
+	key := resttest.NewAuthenticator("shop.example", resttest.ShopOrigin)
+	key.Handle, token = resttest.Submatch(t, form, `"user":.+?"id":"(.+?)"`), resttest.Submatch(t, form, challenge)
+	post(302, "passkey_token", token, "credential", text(key.Create(token)))
 	form = post(200, "passkey_token", token)
-	assertion := text(key.get(submatch(t, form, challenge)))
+	assertion := text(passkeyAssertion(key, resttest.Submatch(t, form, challenge)))
 	post(302, "credential", assertion)
 	post(200, "credential", assertion)
 }

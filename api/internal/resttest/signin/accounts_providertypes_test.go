@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"crypto/ecdsa"
@@ -9,7 +9,6 @@ import (
 	"encoding/pem"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -18,52 +17,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/go-jose/go-jose/v4"
-	"github.com/go-jose/go-jose/v4/jwt"
-
-	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/accounts/idp"
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
-
-// typedFixture is a server that trusts one fake provider.
-type typedFixture struct {
-	*apitest.Rest
-	trusted *x509.CertPool
-}
-
-func newTypedFixture(t *testing.T, provider *httptest.Server, allowPrivate bool) *typedFixture {
-	t.Helper()
-	cfg := idp.DefaultTenantsConfig()
-	cfg.AllowPrivate, cfg.HTTP.RootCAs, cfg.HTTP.Timeout = allowPrivate, x509.NewCertPool(), 12*cfg.HTTP.Timeout
-	cfg.HTTP.RootCAs.AddCert(provider.Certificate())
-	all, err := idp.NewTenants(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(all.Close)
-	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
-		c.IdentityProviders = server.NewIdentityProviders(all, slog.New(slog.DiscardHandler))
-	}})
-	f := &typedFixture{&apitest.Rest{T: t, Server: s}, cfg.HTTP.RootCAs}
-	f.As(f.Admin).OK("PUT", "", fmt.Sprintf(`{"redirect_uris":[%q]}`, landing))
-	return f
-}
-
-// manage sends a request to the management API of the application and checks its status.
-func (f *typedFixture) manage(method, path string, body any, status int) string {
-	f.Helper()
-	var text []byte
-	if body != nil {
-		text, _ = json.Marshal(body)
-	}
-	a, err := f.Do(method, "/management/orgs"+strings.Replace(f.App, "/sandbox", "/apps/sandbox", 1)+path, f.Admin, string(text))
-	if err != nil || a.Status != status {
-		f.Fatalf("%s %s: %v %d %s", method, path, err, a.Status, a.Body)
-	}
-	return a.Body
-}
 
 // startFakeGitHub starts a GitHub Enterprise server with the OAuth application "ours". The token
 // "foreign" belongs to another application, and the owner of "unverified" has not verified their
@@ -116,13 +72,13 @@ func TestSignInWithGitHub(t *testing.T) {
 	github := startFakeGitHub(t)
 	const path = "/sia-provider?provider_key=github"
 	settings := map[string]any{"type": "github", "base_url": github.URL, "client_ids": "ours", "client_secret": "s3same", "button": "GitHub"}
-	if got := newTypedFixture(t, github, false).manage("POST", path, settings, 400); !strings.Contains(got, "private network") {
+	if got := resttest.NewProviderFixture(t, github, false).Manage("POST", path, settings, 400); !strings.Contains(got, "private network") {
 		t.Errorf("base URL on a private network: %s", got)
 	}
-	f := newTypedFixture(t, github, true)
-	f.manage("POST", path, settings, 200)
+	f := resttest.NewProviderFixture(t, github, true)
+	f.Manage("POST", path, settings, 200)
 
-	ann := newBrowser(f.Rest, f.trusted)
+	ann := newBrowser(f.Rest, f.Trusted)
 	callback := ann.follow(ann.follow(ann.form() + "&provider=github"))
 	name, email := ann.signedIn(ann.follow(callback))
 	if !strings.HasPrefix(name, "github_") || !strings.HasSuffix(name, "_583231") || email != "ann@example.test" {
@@ -147,40 +103,10 @@ func TestSignInWithGitHub(t *testing.T) {
 
 	// A configuration must not redirect the stored secret to another host.
 	moved := map[string]any{"type": "github", "base_url": "https://evil.example", "client_ids": "ours"}
-	got := f.manage("PUT", "/config", map[string]any{"version": 1, "access": "open", "auth": map[string]any{"providers": map[string]any{"github": moved}}}, 400)
+	got := f.Manage("PUT", "/config", map[string]any{"version": 1, "access": "open", "auth": map[string]any{"providers": map[string]any{"github": moved}}}, 400)
 	if !strings.Contains(got, "stored secret") {
 		t.Errorf("changed base URL: %s", got)
 	}
-}
-
-// startFakeApple starts an issuer that accepts client secrets signed with key. To keep the fake
-// stateless, an authorization code is the nonce of its request.
-func startFakeApple(t *testing.T, key *ecdsa.PrivateKey) *apitest.Issuer {
-	t.Helper()
-	apple := apitest.StartIssuer(t)
-	mux := http.NewServeMux()
-	mux.Handle("/", apple.Config.Handler)
-	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(map[string]any{
-			"issuer": apple.URL, "jwks_uri": apple.URL + "/keys", "id_token_signing_alg_values_supported": []string{"ES256"},
-			"authorization_endpoint": apple.URL + "/auth/authorize", "token_endpoint": apple.URL + "/auth/token", "token_endpoint_auth_methods_supported": []string{"client_secret_post"},
-		})
-	})
-	mux.HandleFunc("POST /auth/token", func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		var claims jwt.Claims
-		secret, err := jwt.ParseSigned(r.PostFormValue("client_secret"), []jose.SignatureAlgorithm{jose.ES256})
-		if err != nil || secret.Claims(key.Public(), &claims) != nil || secret.Headers[0].KeyID != "KEY" || claims.Expiry == nil ||
-			claims.Validate(jwt.Expected{Issuer: "TEAM", Subject: "web", AnyAudience: jwt.Audience{apple.URL}}) != nil {
-			w.WriteHeader(http.StatusBadRequest)
-			_, _ = io.WriteString(w, `{"error":"invalid_client"}`)
-			return
-		}
-		token := apple.Sign("web", map[string]any{"nonce": r.PostFormValue("code"), "name": nil, "email": "ann@relay.example", "email_verified": "true"})
-		_ = json.NewEncoder(w).Encode(map[string]any{"access_token": "at", "token_type": "Bearer", "id_token": token})
-	})
-	apple.Config.Handler = mux
-	return apple
 }
 
 func TestSignInWithApple(t *testing.T) {
@@ -193,13 +119,13 @@ func TestSignInWithApple(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	apple := startFakeApple(t, key)
-	f := newTypedFixture(t, apple.Server, true)
+	apple := resttest.StartFakeApple(t, key)
+	f := resttest.NewProviderFixture(t, apple.Server, true)
 	const path = "/sia-provider?provider_key=apple"
 	settings := map[string]any{"type": "apple", "issuer": apple.URL, "client_ids": "web", "team_id": "TEAM", "key_id": "KEY", "private_key": "x", "button": "Apple"}
-	f.manage("POST", path, settings, 400)
+	f.Manage("POST", path, settings, 400)
 	settings["private_key"] = string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
-	shown := f.manage("POST", path, settings, 200) + f.manage("GET", "/config", nil, 200)
+	shown := f.Manage("POST", path, settings, 200) + f.Manage("GET", "/config", nil, 200)
 	if strings.Contains(shown, "PRIVATE KEY") {
 		t.Errorf("private key is returned: %s", shown)
 	}
@@ -227,7 +153,7 @@ func TestSignInWithApple(t *testing.T) {
 		}
 		return a.Header.Get("Location")
 	}
-	ann, mallory := newBrowser(f.Rest, f.trusted), newBrowser(f.Rest, f.trusted)
+	ann, mallory := newBrowser(f.Rest, f.Trusted), newBrowser(f.Rest, f.Trusted)
 	own, forged := start(ann), start(mallory)
 	if status, to, _ := ann.visit(post(forged), nil); status != 400 || to != "" {
 		t.Errorf("callback of another browser: %d %s", status, to)

@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"bufio"
@@ -13,12 +13,9 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
-
-// portalKey is the hex-encoded key that encrypts the session cookie in tests. The real portal
-// generates a random key.
-const portalKey = "0000000000000000000000000000000000000000000000000000000000000000"
 
 // portalTab sends requests to /portal/api as the portal does, and stores the session cookie.
 type portalTab struct {
@@ -36,7 +33,7 @@ func (p *portalTab) send(method, path, body string, headers ...string) *http.Res
 		p.Fatal(err)
 	}
 	req.Close = true
-	req.Header = http.Header{"X-Portal-Key": {portalKey}, "Origin": {p.url}, "Content-Type": {"application/json"}}
+	req.Header = http.Header{"X-Portal-Key": {resttest.PortalKey}, "Origin": {p.url}, "Content-Type": {"application/json"}}
 	if p.cookie != nil {
 		req.AddCookie(p.cookie)
 	}
@@ -154,18 +151,18 @@ func TestSessionRequiresCookieAndKey(t *testing.T) {
 	p.want(400, "GET", org+"?callback=f", "", "X-Trellis-Consistency", "none")
 	p.want(403, "GET", org, "", "Accept", "application/javascript")
 	p.want(403, "GET", org+"?access_token="+s.Admin, "")
-	p.want(403, "POST", "/management/token?portal_key="+portalKey, asDana, "X-Portal-Key", "")
+	p.want(403, "POST", "/management/token?portal_key="+resttest.PortalKey, asDana, "X-Portal-Key", "")
 	p.want(401, "GET", "/system/cluster", "")
 	p.want(200, "GET", org, "", "Cookie", p.cookie.Name+"=of-another-port; "+p.cookie.Name+"="+p.cookie.Value)
 	forged := portalCipher(t).Seal(nil, nil, []byte(s.Admin+"\r\n"), nil)
 	p.want(401, "GET", org, "", "Cookie", p.cookie.Name+"="+base64.RawURLEncoding.EncodeToString(forged))
 
 	external := &apitest.Rest{T: t, Server: s}
-	if status, _, text := external.Exchange("GET", org, "", "X-Portal-Key", portalKey, "Cookie", p.cookie.Name+"="+p.cookie.Value); status != 401 {
+	if status, _, text := external.Exchange("GET", org, "", "X-Portal-Key", resttest.PortalKey, "Cookie", p.cookie.Name+"="+p.cookie.Value); status != 401 {
 		t.Errorf("outside of the portal: %d %s", status, text)
 	}
 
-	if a, err := s.Do("PUT", org+"/ratelimits", superToken(external), `{"user":1000}`); err != nil || a.Status != 200 {
+	if a, err := s.Do("PUT", org+"/ratelimits", resttest.SuperToken(external), `{"user":1000}`); err != nil || a.Status != 200 {
 		t.Fatalf("%v %s", err, a.Body)
 	}
 	if h := p.send("GET", s.App+"/items", "").Header; !strings.Contains(h.Get("RateLimit-Policy"), "q=1000") {
@@ -220,7 +217,7 @@ func TestSessionOnEveryNode(t *testing.T) {
 				t.Fatalf("node %d: stream closed unexpectedly: %v", i+1, stream.Err())
 			}
 		}
-		if file := p.want(200, "GET", org.App+"/export?portal_key="+portalKey+"&collection=items&format=csv", "", "X-Portal-Key", ""); !strings.Contains(file, name) {
+		if file := p.want(200, "GET", org.App+"/export?portal_key="+resttest.PortalKey+"&collection=items&format=csv", "", "X-Portal-Key", ""); !strings.Contains(file, name) {
 			t.Errorf("node %d exports %s", i+1, file)
 		}
 		if me := p.want(200, "GET", "/management/me", ""); strings.Contains(me, p.token()) {

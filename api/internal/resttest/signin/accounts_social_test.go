@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"context"
@@ -39,7 +39,9 @@ func TestSignInWithIdentityProvider(t *testing.T) {
 	w.Super = w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
 	w.Acme = w.NewOrg("acme")
 	const path = "/acme/sandbox/auth/facebook"
-	by := func(token string) response { return w.Request(call{Path: path + "?fb_access_token=" + token}) }
+	by := func(token string) apitest.Result {
+		return w.Request(apitest.Call{Path: path + "?fb_access_token=" + token})
+	}
 
 	ann := by("of-ann")
 	if ann.Status != 200 || len(ann.Str("access_token")) != 63 || ann.Str("user", "username") != "fb_100" || ann.Str("user", "email") != "ann@example.test" ||
@@ -47,7 +49,7 @@ func TestSignInWithIdentityProvider(t *testing.T) {
 		t.Fatalf("%d %s", ann.Status, ann.Text)
 	}
 	w.Usable(ann.Str("access_token"), "/acme/sandbox/users/me")
-	again := w.Request(call{Method: "POST", Path: path, Type: "application/x-www-form-urlencoded", Body: "fb_access_token=of-ann&ttl=5000"})
+	again := w.Request(apitest.Call{Method: "POST", Path: path, Type: "application/x-www-form-urlencoded", Body: "fb_access_token=of-ann&ttl=5000"})
 	if again.Status != 200 || again.Str("user", "uuid") != ann.Str("user", "uuid") || again.Get("expires_in") != 5.0 {
 		t.Errorf("second sign-in: %d %s", again.Status, again.Text)
 	}
@@ -56,13 +58,13 @@ func TestSignInWithIdentityProvider(t *testing.T) {
 	}
 	// An attacker registers the username that the server would assign to a Facebook user. That
 	// user's sign-in must neither fail nor use the attacker's account.
-	w.OK(call{Method: "POST", Path: "/acme/sandbox/users", Body: object{"username": "fb_300", "password": "pw4mallory", "facebook": object{"id": "300"}}})
-	w.OK(call{Method: "PUT", Path: "/acme/sandbox/users/fb_300", Body: object{"facebook": object{"id": "300"}}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/users", Body: apitest.Object{"username": "fb_300", "password": "pw4mallory", "facebook": apitest.Object{"id": "300"}}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/sandbox/users/fb_300", Body: apitest.Object{"facebook": apitest.Object{"id": "300"}}})
 	if a := by("of-mallory"); a.Status != 200 || !strings.HasPrefix(a.Str("user", "username"), "user-") {
 		t.Errorf("sign-in when another user has the generated username: got %d %s, want a new user", a.Status, a.Text)
 	}
-	w.OK(call{Path: path + "?fb_access_token=of-disabled"})
-	w.OK(call{Method: "PUT", Path: "/acme/sandbox/users/fb_500", Token: w.Acme.Owner, Body: object{"disabled": true}})
+	w.OK(apitest.Call{Path: path + "?fb_access_token=of-disabled"})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/sandbox/users/fb_500", Token: w.Acme.Owner, Body: apitest.Object{"disabled": true}})
 	for token, want := range map[string]string{
 		"":            `{"error":"invalid_request","error_description":"missing access token"}`,
 		"rubbish":     `{"error":"invalid_request","error_description":"invalid access token"}`,
@@ -74,15 +76,15 @@ func TestSignInWithIdentityProvider(t *testing.T) {
 			t.Errorf("%q: %d %s", token, a.Status, a.Text)
 		}
 	}
-	if a := w.Request(call{Path: "/acme/sandbox/auth/foursquare?fq_access_token=x"}); a.Status != 400 || a.Str("error") != "invalid_request" || !strings.Contains(a.Str("error_description"), "foursquare is not configured") {
+	if a := w.Request(apitest.Call{Path: "/acme/sandbox/auth/foursquare?fq_access_token=x"}); a.Status != 400 || a.Str("error") != "invalid_request" || !strings.Contains(a.Str("error_description"), "foursquare is not configured") {
 		t.Errorf("a service that is not configured: %d %s", a.Status, a.Text)
 	}
 	if a := by("of-ann&ttl=derp"); a.Status != 400 || a.Str("error") != "illegal_argument" {
 		t.Errorf("%d %s", a.Status, a.Text)
 	}
 
-	w.OK(call{Method: "PUT", Path: "/acme/sandbox/users/fb_100", Token: w.Acme.Owner, Body: object{"facebook": object{"id": "100"}}})
-	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/apps/sandbox/quota", Token: w.Super, Body: object{"bytes": 1}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/sandbox/users/fb_100", Token: w.Acme.Owner, Body: apitest.Object{"facebook": apitest.Object{"id": "100"}}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/sandbox/quota", Token: w.Super, Body: apitest.Object{"bytes": 1}})
 	if a := by("of-ann"); a.Status != 200 || len(a.Get("user", "facebook").(map[string]any)) != 1 {
 		t.Errorf("a sign-in above the quota must succeed and keep the old profile: %d %s", a.Status, a.Text)
 	}
@@ -114,26 +116,26 @@ func TestPerApplicationFacebookSettings(t *testing.T) {
 	}})
 	w.Super = w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
 	w.Acme = w.NewOrg("acme")
-	by := func(token string) response {
-		return w.Request(call{Path: "/acme/sandbox/auth/facebook?fb_access_token=" + token})
+	by := func(token string) apitest.Result {
+		return w.Request(apitest.Call{Path: "/acme/sandbox/auth/facebook?fb_access_token=" + token})
 	}
 	const provider = "/management/orgs/acme/apps/sandbox/sia-provider?provider_key=facebook"
 
 	// These settings are in Usergrid's format and have no Facebook app ID, so the server-wide
 	// provider still applies.
-	w.OK(call{Method: "POST", Path: provider, Token: w.Acme.Owner, Body: object{"api_url": "https://graph.facebook.com/me"}})
+	w.OK(apitest.Call{Method: "POST", Path: provider, Token: w.Acme.Owner, Body: apitest.Object{"api_url": "https://graph.facebook.com/me"}})
 	ann := by("of-ann")
 	if ann.Status != 200 || by("own-of-ann").Status != 400 {
 		t.Fatalf("server-wide provider: %d %s", ann.Status, ann.Text)
 	}
-	w.OK(call{Method: "POST", Path: provider, Token: w.Acme.Owner, Body: object{"app_id": "4711", "app_secret": "s3same"}})
+	w.OK(apitest.Call{Method: "POST", Path: provider, Token: w.Acme.Owner, Body: apitest.Object{"app_id": "4711", "app_secret": "s3same"}})
 	if a := by("own-of-ann"); a.Status != 200 || a.Str("user", "uuid") != ann.Str("user", "uuid") {
 		t.Errorf("application's provider: %d %s", a.Status, a.Text)
 	}
 	// After the user is renamed, the Facebook sign-in still finds the same account, even if another
 	// user takes the old username.
-	w.OK(call{Method: "PUT", Path: "/acme/sandbox/users/" + ann.Str("user", "uuid"), Token: w.Acme.Owner, Body: object{"username": "ann"}})
-	w.OK(call{Method: "POST", Path: "/acme/sandbox/users", Body: object{"username": ann.Str("user", "username"), "password": "pw4mallory"}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/sandbox/users/" + ann.Str("user", "uuid"), Token: w.Acme.Owner, Body: apitest.Object{"username": "ann"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/users", Body: apitest.Object{"username": ann.Str("user", "username"), "password": "pw4mallory"}})
 	if a := by("own-of-ann"); a.Status != 200 || a.Str("user", "uuid") != ann.Str("user", "uuid") || a.Str("user", "username") != "ann" {
 		t.Errorf("under another username: %d %s", a.Status, a.Text)
 	}

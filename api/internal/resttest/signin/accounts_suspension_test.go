@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"net/url"
@@ -6,38 +6,39 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 func TestOnlyAdministratorEndsSuspension(t *testing.T) {
 	t.Parallel()
 	w := newProviderWorld(t)
-	off := object{"activated": false}
-	for name, suspend := range map[string]call{
-		"put":   {Method: "PUT", Path: shopUsers + "/put", Body: off},
-		"blank": {Method: "PUT", Path: shopUsers + "/blank", Body: object{"activated": nil, "deactivated": nil}},
-		"text":  {Method: "PUT", Path: shopUsers + "/text", Body: object{"ACTIVATED": "false"}},
-		"query": {Method: "PUT", Path: shopUsers + "?ql=" + url.QueryEscape("username = 'query'"), Body: off},
-		"batch": {Method: "POST", Path: "/acme/shop/_batch", Body: object{"operations": []object{{"method": "PUT", "path": "/users/batch", "body": off}}}},
+	off := apitest.Object{"activated": false}
+	for name, suspend := range map[string]apitest.Call{
+		"put":   {Method: "PUT", Path: resttest.ShopUsers + "/put", Body: off},
+		"blank": {Method: "PUT", Path: resttest.ShopUsers + "/blank", Body: apitest.Object{"activated": nil, "deactivated": nil}},
+		"text":  {Method: "PUT", Path: resttest.ShopUsers + "/text", Body: apitest.Object{"ACTIVATED": "false"}},
+		"query": {Method: "PUT", Path: resttest.ShopUsers + "?ql=" + url.QueryEscape("username = 'query'"), Body: off},
+		"batch": {Method: "POST", Path: "/acme/shop/_batch", Body: apitest.Object{"operations": []apitest.Object{{"method": "PUT", "path": "/users/batch", "body": off}}}},
 	} {
-		user, address := shopUsers+"/"+name, name+"@example.org"
-		setShopProperties(w.world, object{"registration_requires_email_confirmation": true})
-		registerUser(w.world, name)
+		user, address := resttest.ShopUsers+"/"+name, name+"@example.org"
+		resttest.SetShopProperties(w.World, apitest.Object{"registration_requires_email_confirmation": true})
+		resttest.RegisterUser(w.World, name)
 		link := w.Emails.Take(t, "user-confirmation", address).Link
-		activate := call{Method: "PUT", Path: user, Token: w.Acme.Owner, Body: object{"activated": true}}
+		activate := apitest.Call{Method: "PUT", Path: user, Token: w.Acme.Owner, Body: apitest.Object{"activated": true}}
 		w.OK(activate)
-		code := emailCodeGrant(w.world, address)
+		code := emailCodeGrant(w.World, address)
 		suspend.Token = w.Acme.Owner
 		w.OK(suspend)
-		w.Rejected(arg, call{Path: pathOf(w.world, link)})
-		w.Rejected(arg, followLink(strings.TrimPrefix(link, w.URL), object{"password": password}))
-		w.Rejected(grant, code)
-		resetPassword(w.world, address, password)
+		w.Rejected(resttest.IllegalArgument, apitest.Call{Path: resttest.PathOf(w.World, link)})
+		w.Rejected(resttest.IllegalArgument, followLink(strings.TrimPrefix(link, w.URL), apitest.Object{"password": apitest.Password}))
+		w.Rejected(resttest.InvalidGrant, code)
+		resetPassword(w.World, address, apitest.Password)
 		w.Rejected("400 account_exists", w.provider(name, address)) // The reset has proven nothing.
-		setShopProperties(w.world, object{"registration_requires_email_confirmation": false})
-		w.OK(call{Path: user + "/reactivate"})
-		w.Rejected(grant, signInUser(name))
+		resttest.SetShopProperties(w.World, apitest.Object{"registration_requires_email_confirmation": false})
+		w.OK(apitest.Call{Path: user + "/reactivate"})
+		w.Rejected(resttest.InvalidGrant, resttest.SignInUser(name))
 		w.OK(activate)
-		w.OK(signInUser(name))
+		w.OK(resttest.SignInUser(name))
 	}
 }
 
@@ -46,40 +47,40 @@ func TestSuspensionWithoutDeactivationTime(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	suspend := func(name string) {
-		for _, body := range []object{{"activated": false}, {"deactivated": nil}} {
-			w.OK(call{Method: "PUT", Path: shopUsers + "/" + name, Token: w.Acme.Owner, Body: body})
+		for _, body := range []apitest.Object{{"activated": false}, {"deactivated": nil}} {
+			w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "/" + name, Token: w.Acme.Owner, Body: body})
 		}
 	}
 	suspend("lee")
-	w.OK(call{Path: shopUsers + "/lee/reactivate"})
-	w.Rejected(grant, passwordGrant(shopToken, "lee", "pw4lee", ""))
+	w.OK(apitest.Call{Path: resttest.ShopUsers + "/lee/reactivate"})
+	w.Rejected(resttest.InvalidGrant, resttest.PasswordGrant(resttest.ShopToken, "lee", "pw4lee", ""))
 
-	setShopProperties(w, object{"registration_requires_email_confirmation": true})
-	registerUser(w, "kim")
-	confirm := call{Path: pathOf(w, w.Emails.Take(t, "user-confirmation", "kim@example.org").Link)}
+	resttest.SetShopProperties(w, apitest.Object{"registration_requires_email_confirmation": true})
+	resttest.RegisterUser(w, "kim")
+	confirm := apitest.Call{Path: resttest.PathOf(w, w.Emails.Take(t, "user-confirmation", "kim@example.org").Link)}
 	w.OK(confirm)
 	suspend("kim")
-	w.Rejected(arg, confirm)
-	w.Rejected(grant, signInUser("kim"))
+	w.Rejected(resttest.IllegalArgument, confirm)
+	w.Rejected(resttest.InvalidGrant, resttest.SignInUser("kim"))
 }
 
 func TestSuspensionOfPendingUser(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	setShopProperties(w, object{"registration_requires_email_confirmation": true})
-	confirm := func(name string) call {
-		return call{Path: pathOf(w, w.Emails.Take(t, "user-confirmation", name+"@example.org").Link)}
+	resttest.SetShopProperties(w, apitest.Object{"registration_requires_email_confirmation": true})
+	confirm := func(name string) apitest.Call {
+		return apitest.Call{Path: resttest.PathOf(w, w.Emails.Take(t, "user-confirmation", name+"@example.org").Link)}
 	}
-	registerUser(w, "eve")
-	w.OK(call{Method: "PUT", Path: shopUsers + "/eve", Token: w.Acme.Owner, Body: object{"activated": false}})
-	w.Rejected(arg, confirm("eve"))
+	resttest.RegisterUser(w, "eve")
+	w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "/eve", Token: w.Acme.Owner, Body: apitest.Object{"activated": false}})
+	w.Rejected(resttest.IllegalArgument, confirm("eve"))
 
 	// Neither sending back the stored entity nor creating a confirmed user is a suspension.
-	w.OK(call{Method: "PUT", Path: shopUsers + "/kim", Token: w.Acme.Owner, Body: registerUser(w, "kim").Get("entities", 0)})
-	w.OK(call{Method: "POST", Path: shopUsers, Token: w.Acme.Owner, Body: object{"username": "bo", "email": "bo@example.org", "password": password, "confirmed": true}})
+	w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "/kim", Token: w.Acme.Owner, Body: resttest.RegisterUser(w, "kim").Get("entities", 0)})
+	w.OK(apitest.Call{Method: "POST", Path: resttest.ShopUsers, Token: w.Acme.Owner, Body: apitest.Object{"username": "bo", "email": "bo@example.org", "password": apitest.Password, "confirmed": true}})
 	for _, name := range []string{"kim", "bo"} {
 		w.OK(confirm(name))
-		w.OK(signInUser(name))
+		w.OK(resttest.SignInUser(name))
 	}
 }
 
@@ -87,7 +88,7 @@ func TestUnsupportedSuspensionIsRejected(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	for _, path := range []string{"/management/users/acmeowner", "/management/orgs/acme/users/acmeowner", "/management/orgs/acme"} {
-		w.Rejected(arg, call{Method: "PUT", Path: path, Token: w.Super, Body: object{"activated": false}})
-		w.OK(call{Method: "PUT", Path: path, Token: w.Super, Body: object{"activated": true}})
+		w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "PUT", Path: path, Token: w.Super, Body: apitest.Object{"activated": false}})
+		w.OK(apitest.Call{Method: "PUT", Path: path, Token: w.Super, Body: apitest.Object{"activated": true}})
 	}
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"encoding/json"

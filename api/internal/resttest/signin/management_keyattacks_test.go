@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"io"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -16,17 +17,17 @@ import (
 func TestIdleStreamsCloseOnRevocation(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Changes.KeepAliveInterval = time.Hour }})
-	w.OK(call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: object{"n": 1}})
-	key, id := createKey(w, orgKeys, object{"permissions": []string{"get:/notes"}})
-	survivor := openStream(w, w.Acme.AppToken)
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: apitest.Object{"n": 1}})
+	key, id := createKey(w, orgKeys, apitest.Object{"permissions": []string{"get:/notes"}})
+	survivor := resttest.OpenStream(w, w.Acme.AppToken)
 	for token, path := range map[string]string{key: orgKeys + "/" + id, w.Acme.User: "/acme/shop/users/lee/_sessions/others"} {
-		stream := openStream(w, token)
-		w.OK(call{Method: "DELETE", Path: path, Token: w.Acme.Owner})
+		stream := resttest.OpenStream(w, token)
+		w.OK(apitest.Call{Method: "DELETE", Path: path, Token: w.Acme.Owner})
 		if _, err := io.ReadAll(stream); err != nil {
 			t.Errorf("stream after DELETE %s: %v", path, err)
 		}
 	}
-	w.OK(call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: object{"text": "delivered"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: apitest.Object{"text": "delivered"}})
 	for seen, b := "", make([]byte, 4096); !strings.Contains(seen, "delivered"); {
 		n, err := survivor.Read(b)
 		if seen += string(b[:n]); err != nil {
@@ -40,33 +41,33 @@ func TestIdleStreamsCloseOnRevocation(t *testing.T) {
 func TestLimitedKeyWithEveryPermission(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	key, _ := createKey(w, shopKeys, object{"permissions": []string{"get,post,put,delete:/**"}, "roles": []string{"admin", "default"}})
-	w.OK(call{Method: "POST", Path: "/acme/shop/groups", Token: w.Acme.Owner, Body: object{"path": "staff"}})
-	w.OK(call{Method: "POST", Path: "/acme/shop/things/_settings", Token: w.Acme.Owner, Body: object{"rules": object{"read": "public = true"}}})
-	batch := func(method, path string, body any) call {
-		op := object{"method": method, "path": path}
+	key, _ := createKey(w, shopKeys, apitest.Object{"permissions": []string{"get,post,put,delete:/**"}, "roles": []string{"admin", "default"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/groups", Token: w.Acme.Owner, Body: apitest.Object{"path": "staff"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/things/_settings", Token: w.Acme.Owner, Body: apitest.Object{"rules": apitest.Object{"read": "public = true"}}})
+	batch := func(method, path string, body any) apitest.Call {
+		op := apitest.Object{"method": method, "path": path}
 		if body != nil {
 			op["body"] = body
 		}
-		return call{Method: "POST", Path: "/_batch", Body: object{"operations": []object{op}}}
+		return apitest.Call{Method: "POST", Path: "/_batch", Body: apitest.Object{"operations": []apitest.Object{op}}}
 	}
-	for _, c := range []call{
-		{Method: "PUT", Body: object{"registration_requires_admin_approval": false}},
-		{Method: "PUT", Body: object{"accesstokenttl": 0}},
-		{Method: "POST", Path: "/things/_settings", Body: object{"rules": nil}},
+	for _, c := range []apitest.Call{
+		{Method: "PUT", Body: apitest.Object{"registration_requires_admin_approval": false}},
+		{Method: "PUT", Body: apitest.Object{"accesstokenttl": 0}},
+		{Method: "POST", Path: "/things/_settings", Body: apitest.Object{"rules": nil}},
 		{Method: "POST", Path: "/things/_clear"},
 		{Method: "POST", Path: "/resetroles"},
 		{Path: "/export"},
 		{Path: "/users/lee/_sessions"},
-		{Method: "POST", Path: "/_teams", Body: object{"name": "mine"}},
+		{Method: "POST", Path: "/_teams", Body: apitest.Object{"name": "mine"}},
 		{Method: "POST", Path: "/groups/staff/users/lee"},
-		{Method: "POST", Path: "/groups/staff/users", Body: object{"username": "eve", "password": "pw4eve"}},
-		{Method: "POST", Path: "/users/lee/likes/users", Body: object{"username": "eve", "password": "pw4eve"}},
-		{Method: "POST", Path: "/users/lee/permissions", Body: object{"permission": "get:/things"}},
-		{Method: "POST", Path: "/users/lee/setpin", Body: object{"pin": "1234"}},
-		{Method: "PUT", Path: "/users?ql=select+*", Body: object{"email": "eve@example.org"}},
+		{Method: "POST", Path: "/groups/staff/users", Body: apitest.Object{"username": "eve", "password": "pw4eve"}},
+		{Method: "POST", Path: "/users/lee/likes/users", Body: apitest.Object{"username": "eve", "password": "pw4eve"}},
+		{Method: "POST", Path: "/users/lee/permissions", Body: apitest.Object{"permission": "get:/things"}},
+		{Method: "POST", Path: "/users/lee/setpin", Body: apitest.Object{"pin": "1234"}},
+		{Method: "PUT", Path: "/users?ql=select+*", Body: apitest.Object{"email": "eve@example.org"}},
 		{Method: "DELETE", Path: "/users/lee/_mfa"},
-		batch("PUT", "/users/lee", object{"email": "eve@example.org"}),
+		batch("PUT", "/users/lee", apitest.Object{"email": "eve@example.org"}),
 		batch("POST", "/users/lee/roles/roles/admin", nil),
 		batch("POST", "/users/lee/groups/groups/staff", nil),
 	} {
@@ -75,12 +76,12 @@ func TestLimitedKeyWithEveryPermission(t *testing.T) {
 			t.Errorf("%s %s %v: %d %.200s", c.Method, c.Path, c.Body, a.Status, a.Text)
 		}
 	}
-	w.Request(call{Method: "POST", Path: "/acme/shop/roles", Token: key, Body: object{"name": "mine", "permissions": []string{"get:/things"}}})
-	if a := w.OK(call{Path: "/acme/shop/roles/mine/permissions", Token: w.Acme.Owner}); a.Get("data", 0) != nil {
+	w.Request(apitest.Call{Method: "POST", Path: "/acme/shop/roles", Token: key, Body: apitest.Object{"name": "mine", "permissions": []string{"get:/things"}}})
+	if a := w.OK(apitest.Call{Path: "/acme/shop/roles/mine/permissions", Token: w.Acme.Owner}); a.Get("data", 0) != nil {
 		t.Errorf("permissions of a role that the key created: %s", a.Text)
 	}
 	// The default role also has every path permission.
-	w.Rejected(no, call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.User, Body: object{"Sign_In_Settings": nil}})
+	w.Rejected(resttest.Unauthorized, apitest.Call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.User, Body: apitest.Object{"Sign_In_Settings": nil}})
 }
 
 func TestLimitedKeyCannotReadProtectedData(t *testing.T) {
@@ -89,21 +90,21 @@ func TestLimitedKeyCannotReadProtectedData(t *testing.T) {
 	const secret = "s3cret"
 	admin := func(path string, body any) {
 		t.Helper()
-		w.OK(call{Method: "POST", Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: body})
+		w.OK(apitest.Call{Method: "POST", Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: body})
 	}
-	admin("/things/_settings", object{"rules": object{"read": "public = true"}, "hidden": []string{"cost"}})
-	admin("/things", []object{{"name": "shown", "public": true, "cost": secret, "other": "private", "vault": "main"}, {"name": "private", "text": secret}})
-	admin("/vaults", object{"name": "main", "text": secret})
+	admin("/things/_settings", apitest.Object{"rules": apitest.Object{"read": "public = true"}, "hidden": []string{"cost"}})
+	admin("/things", []apitest.Object{{"name": "shown", "public": true, "cost": secret, "other": "private", "vault": "main"}, {"name": "private", "text": secret}})
+	admin("/vaults", apitest.Object{"name": "main", "text": secret})
 	binary := map[string]string{"Accept": "application/octet-stream"}
 	for _, path := range []string{"/things/private", "/vaults/main"} {
-		file := call{Method: "PUT", Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: secret, Header: map[string]string{"Content-Type": "application/octet-stream"}}
+		file := apitest.Call{Method: "PUT", Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: secret, Header: map[string]string{"Content-Type": "application/octet-stream"}}
 		w.OK(file)
-		if a := w.OK(call{Path: file.Path, Token: w.Acme.Owner, Header: binary}); a.Text != secret {
+		if a := w.OK(apitest.Call{Path: file.Path, Token: w.Acme.Owner, Header: binary}); a.Text != secret {
 			t.Fatalf("file of %s: %s", path, a.Text)
 		}
 	}
-	key, _ := createKey(w, shopKeys, object{"permissions": []string{"get:/things", "get:/things/*"}})
-	for _, c := range []call{
+	key, _ := createKey(w, shopKeys, apitest.Object{"permissions": []string{"get:/things", "get:/things/*"}})
+	for _, c := range []apitest.Call{
 		{Path: "/things"},
 		{Path: "/things/shown"},
 		{Path: "/things/_changes"},
@@ -115,12 +116,12 @@ func TestLimitedKeyCannotReadProtectedData(t *testing.T) {
 			t.Errorf("%s as an administrator: %.500s", c.Path, a.Text)
 		}
 		c.Token = key
-		if a := w.Request(c); strings.Contains(a.Text, secret) || a.Status != 200 && a.Error() != no {
+		if a := w.Request(c); strings.Contains(a.Text, secret) || a.Status != 200 && a.Error() != resttest.Unauthorized {
 			t.Errorf("%s: %.500s", c.Path, a.Text)
 		}
 	}
 	for _, path := range []string{"/things/private", "/vaults/main"} {
-		if a := w.Request(call{Path: "/acme/shop" + path, Token: key, Header: binary}); a.Status == 200 {
+		if a := w.Request(apitest.Call{Path: "/acme/shop" + path, Token: key, Header: binary}); a.Status == 200 {
 			t.Errorf("downloaded the file of %s", path)
 		}
 	}
@@ -131,11 +132,11 @@ func TestLimitedKeyCannotReadProtectedData(t *testing.T) {
 func TestKeysCannotEvictAuditEventsOfAdministrators(t *testing.T) {
 	t.Parallel()
 	w := newAuditWorld(t)
-	key, _ := createKey(w, orgKeys, object{"fullAccess": true})
+	key, _ := createKey(w, orgKeys, apitest.Object{"fullAccess": true})
 	for _, token := range []string{key, w.Acme.AppToken, w.Acme.Owner} {
-		w.OK(call{Method: "POST", Path: "/acme/shop/resetroles", Token: token})
-		w.OK(call{Method: "DELETE", Path: "/acme/shop/things?ql=select+*", Token: token})
-		w.Request(call{Path: "/acme/shop/credentials", Token: token})
+		w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/resetroles", Token: token})
+		w.OK(apitest.Call{Method: "DELETE", Path: "/acme/shop/things?ql=select+*", Token: token})
+		w.Request(apitest.Call{Path: "/acme/shop/credentials", Token: token})
 	}
 	auditEvents(w, acmeAudit) // Reading the log stores the queued events.
 	v, err := w.Node.View(t.Context(), entity.Management)
@@ -165,18 +166,20 @@ func TestApplyDoesNotMoveProviderSecrets(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	const app = "/management/orgs/acme/apps/shop"
-	provider := func(issuer, client string) object { return object{"issuer": issuer, "client_ids": []string{client}} }
-	apply := func(corporate, public object) call {
-		providers := object{"corporate": corporate, "public": public}
-		return call{Method: "PUT", Path: app + "/config", Token: w.Acme.Owner, Body: object{"version": 1, "access": "open", "auth": object{"providers": providers}}}
+	provider := func(issuer, client string) apitest.Object {
+		return apitest.Object{"issuer": issuer, "client_ids": []string{client}}
+	}
+	apply := func(corporate, public apitest.Object) apitest.Call {
+		providers := apitest.Object{"corporate": corporate, "public": public}
+		return apitest.Call{Method: "PUT", Path: app + "/config", Token: w.Acme.Owner, Body: apitest.Object{"version": 1, "access": "open", "auth": apitest.Object{"providers": providers}}}
 	}
 	const first, second = "https://accounts.google.com", "https://login.example.com"
 	stored := provider(first, "a")
 	stored["client_secret"] = "hush-hush"
-	w.OK(call{Method: "POST", Path: app + "/sia-provider?provider_key=corporate", Token: w.Acme.Owner, Body: stored})
+	w.OK(apitest.Call{Method: "POST", Path: app + "/sia-provider?provider_key=corporate", Token: w.Acme.Owner, Body: stored})
 	w.OK(apply(provider(first, "b"), provider(first, "a")))
 	w.OK(apply(provider(first, "b"), provider(second, "a")))
-	if a := w.Rejected(arg, apply(provider(second, "b"), provider(second, "a"))); !strings.Contains(a.Text, "stored secret") {
+	if a := w.Rejected(resttest.IllegalArgument, apply(provider(second, "b"), provider(second, "a"))); !strings.Contains(a.Text, "stored secret") {
 		t.Errorf("changed issuer: %s", a.Text)
 	}
 }

@@ -1,11 +1,9 @@
-package resttest_test
+package signin_test
 
 import (
-	"bufio"
 	"context"
 	"crypto/rand"
 	"io"
-	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -14,18 +12,14 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// clientOf returns the credentials in a response as "id:secret".
-func clientOf(a response) string {
-	return a.Str("credentials", "client_id") + ":" + a.Str("credentials", "client_secret")
-}
-
 // propose applies an operation directly to the management application, bypassing the API.
-func propose(w *world, op command.Op) {
+func propose(w *apitest.World, op command.Op) {
 	w.T.Helper()
 	if _, err := cluster.Do(context.Background(), w.Node, command.Unrestricted(), entity.Management, op); err != nil {
 		w.T.Fatal(err)
@@ -34,7 +28,7 @@ func propose(w *world, op command.Op) {
 
 // legacyToken stores an OAuth client's access token in the format of version 0.1.0, and returns the
 // token.
-func legacyToken(w *world, kind entity.PrincipalKind, client string, created time.Time) string {
+func legacyToken(w *apitest.World, kind entity.PrincipalKind, client string, created time.Time) string {
 	w.T.Helper()
 	var entropy [auth.TokenEntropy]byte
 	rand.Read(entropy[:])
@@ -44,33 +38,11 @@ func legacyToken(w *world, kind entity.PrincipalKind, client string, created tim
 	return text
 }
 
-// openStream starts a live query and waits for its first message.
-func openStream(w *world, token string) io.Reader {
-	w.T.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	w.T.Cleanup(cancel)
-	req, _ := http.NewRequestWithContext(ctx, "GET", w.URL+"/acme/shop/notes/_changes?access_token="+token, nil)
-	req.Header.Set("Accept", "text/event-stream")
-	req.Close = true
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil || resp.StatusCode != 200 {
-		w.T.Fatalf("open stream: %v, %v", resp, err)
-	}
-	w.T.Cleanup(func() { resp.Body.Close() })
-	stream := bufio.NewReader(resp.Body)
-	for line := ""; line != "\n"; {
-		if line, err = stream.ReadString('\n'); err != nil {
-			w.T.Fatal(err)
-		}
-	}
-	return stream
-}
-
 func TestRotationRevokesTokensAndStreams(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewClusterWorld(t)
 	const me = "/acme/shop/users/lee"
-	w.OK(call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: object{"n": 1}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: apitest.Object{"n": 1}})
 	for _, tc := range []struct {
 		path, id, token, unaffected string
 		kind                        entity.PrincipalKind
@@ -78,31 +50,31 @@ func TestRotationRevokesTokensAndStreams(t *testing.T) {
 		{"/acme/shop/credentials", w.Acme.AppID, w.Acme.AppToken, w.Acme.ClientToken, entity.PrincipalAppClient},
 		{"/management/orgs/acme/credentials", w.Acme.ID, w.Acme.ClientToken, w.Acme.Owner, entity.PrincipalOrgClient},
 	} {
-		derived := w.OK(call{Path: me + "/token", Token: tc.token}).Str("access_token")
+		derived := w.OK(apitest.Call{Path: me + "/token", Token: tc.token}).Str("access_token")
 		// Use a creation time in the future to simulate a token issued by a node whose clock runs
 		// ahead.
 		legacy := legacyToken(w, tc.kind, tc.id, time.Now().Add(time.Hour))
 		tokens := map[string]string{
 			"client": tc.token, "derived": derived, "legacy": legacy,
-			"renewed":             w.OK(call{Method: "POST", Path: "/acme/shop/token", Token: derived, Body: object{}}).Str("access_token"),
-			"derived from legacy": w.OK(call{Path: me + "/token", Token: legacy}).Str("access_token"),
+			"renewed":             w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/token", Token: derived, Body: apitest.Object{}}).Str("access_token"),
+			"derived from legacy": w.OK(apitest.Call{Path: me + "/token", Token: legacy}).Str("access_token"),
 		}
 		var streams []io.Reader
 		for _, token := range tokens {
 			for range 3 { // Fill the cache on every node.
 				w.Usable(token, me)
 			}
-			streams = append(streams, openStream(w, token))
+			streams = append(streams, resttest.OpenStream(w, token))
 		}
-		fresh := clientOf(w.OK(call{Method: "POST", Path: tc.path, Token: tc.token}))
+		fresh := resttest.ClientOf(w.OK(apitest.Call{Method: "POST", Path: tc.path, Token: tc.token}))
 		for name, token := range tokens {
 			for range 3 {
-				if a := w.Request(call{Path: me, Token: token}); a.Error() != revoked {
+				if a := w.Request(apitest.Call{Path: me, Token: token}); a.Error() != resttest.AuthInvalid {
 					t.Fatalf("%s: %s token after the rotation: %s", tc.path, name, a.Error())
 				}
 			}
 		}
-		w.OK(call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: object{"text": "after " + tc.id}})
+		w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: apitest.Object{"text": "after " + tc.id}})
 		for _, stream := range streams {
 			if rest, err := io.ReadAll(stream); err != nil || strings.Contains(string(rest), "after "+tc.id) {
 				t.Errorf("%s: stream after the rotation: %q, %v", tc.path, rest, err)
@@ -136,7 +108,7 @@ func TestRotationByEarlierReleaseRevokesTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.Rejected(revoked, call{Path: "/management/orgs/acme", Token: token})
+	w.Rejected(resttest.AuthInvalid, apitest.Call{Path: "/management/orgs/acme", Token: token})
 	// Rewriting the same secret, as happens during re-encryption, keeps existing tokens valid.
 	w.Usable(w.Acme.ClientToken, "/management/orgs/acme")
 }
@@ -149,12 +121,12 @@ func TestRotationWinsRaces(t *testing.T) {
 	const path = "/acme/shop/credentials"
 	client := w.Acme.App
 	for range 10 {
-		requests := []call{
-			{Method: "POST", Path: "/acme/shop/token", Basic: client, Body: object{"grant_type": "client_credentials"}},
+		requests := []apitest.Call{
+			{Method: "POST", Path: "/acme/shop/token", Basic: client, Body: apitest.Object{"grant_type": "client_credentials"}},
 			{Path: "/acme/shop/users/lee/token", Basic: client},
 			{Path: path, Basic: client},
 		}
-		last := make([]response, len(requests))
+		last := make([]apitest.Result, len(requests))
 		stop := make(chan struct{})
 		var racers sync.WaitGroup
 		for i, request := range requests {
@@ -172,14 +144,14 @@ func TestRotationWinsRaces(t *testing.T) {
 				}
 			})
 		}
-		rotated := w.Request(call{Method: "POST", Path: path, Token: w.Acme.Owner})
+		rotated := w.Request(apitest.Call{Method: "POST", Path: path, Token: w.Acme.Owner})
 		close(stop)
 		racers.Wait()
-		if client = clientOf(rotated); rotated.Status != 200 || clientOf(last[2]) == client {
+		if client = resttest.ClientOf(rotated); rotated.Status != 200 || resttest.ClientOf(last[2]) == client {
 			t.Fatalf("the rotation failed, or the old secret read the new one: %s", rotated.Text)
 		}
 		for _, a := range last[:2] {
-			w.Rejected(revoked, call{Path: "/acme/shop/users/lee", Token: a.Str("access_token")})
+			w.Rejected(resttest.AuthInvalid, apitest.Call{Path: "/acme/shop/users/lee", Token: a.Str("access_token")})
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package signin_test
 
 import (
 	"slices"
@@ -8,25 +8,26 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const mySessions = "/acme/shop/users/me/_sessions"
 
-func signInWith(w *world, agent string) string {
+func signInWith(w *apitest.World, agent string) string {
 	w.T.Helper()
-	return w.OK(call{
+	return w.OK(apitest.Call{
 		Method: "POST", Path: "/acme/shop/token", Header: map[string]string{"User-Agent": agent},
-		Body: object{"grant_type": "password", "username": "lee", "password": "pw4lee"},
+		Body: apitest.Object{"grant_type": "password", "username": "lee", "password": "pw4lee"},
 	}).Str("access_token")
 }
 
 // sessionsOf returns the number of sessions in a list, and the ID and user agent of the current
 // one.
-func sessionsOf(w *world, path, token string) (count int, id, agent string) {
+func sessionsOf(w *apitest.World, path, token string) (count int, id, agent string) {
 	w.T.Helper()
-	a := w.OK(call{Path: path, Token: token})
+	a := w.OK(apitest.Call{Path: path, Token: token})
 	count = len(a.Each("data", "id"))
 	for i := range count {
 		if a.Get("data", i, "current") == true {
@@ -46,36 +47,36 @@ func TestUserSessions(t *testing.T) {
 		}
 	}
 	phone, laptop := signInWith(w, "phone"), signInWith(w, strings.Repeat("x", 1000))
-	refreshed := w.OK(call{Path: "/acme/shop/token", Token: phone}).Str("access_token")
+	refreshed := w.OK(apitest.Call{Path: "/acme/shop/token", Token: phone}).Str("access_token")
 	_, phoneID, _ := sessionsOf(w, mySessions, phone)
 	if count, id, agent := sessionsOf(w, mySessions, refreshed); count != 3 || id != phoneID || agent != "phone" {
 		t.Errorf("after a refresh: %d sessions, current %s (%s), want 3 and %s", count, id, agent, phoneID)
 	}
-	first := w.OK(call{Path: mySessions + "?limit=2", Token: phone})
-	second := w.OK(call{Path: mySessions + "?limit=2&cursor=" + first.Str("cursor"), Token: phone})
+	first := w.OK(apitest.Call{Path: mySessions + "?limit=2", Token: phone})
+	second := w.OK(apitest.Call{Path: mySessions + "?limit=2&cursor=" + first.Str("cursor"), Token: phone})
 	ids := append(first.Each("data", "id"), second.Each("data", "id")...)
 	if slices.Sort(ids); len(ids) != 3 || len(slices.Compact(ids)) != 3 || second.Get("cursor") != nil {
 		t.Errorf("pages: %s %s", first.Text, second.Text)
 	}
 
 	// The default role has every path permission.
-	w.OK(call{Method: "POST", Path: "/acme/shop/users", Body: object{"username": "eve", "password": "pw4eve"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/users", Body: apitest.Object{"username": "eve", "password": "pw4eve"}})
 	eve := w.UserToken("acme/shop", "eve", "pw4eve")
-	w.Rejected(no, call{Path: "/acme/shop/users/lee/_sessions", Token: eve})
-	w.Rejected(no, call{Path: "/acme/shop/users/nobody/_sessions", Token: eve})
-	w.Rejected(no, call{Method: "DELETE", Path: "/acme/shop/users/lee/_sessions/others", Token: eve})
-	w.Rejected(notFound, call{Method: "DELETE", Path: mySessions + "/" + phoneID, Token: eve})
+	w.Rejected(resttest.Unauthorized, apitest.Call{Path: "/acme/shop/users/lee/_sessions", Token: eve})
+	w.Rejected(resttest.Unauthorized, apitest.Call{Path: "/acme/shop/users/nobody/_sessions", Token: eve})
+	w.Rejected(resttest.Unauthorized, apitest.Call{Method: "DELETE", Path: "/acme/shop/users/lee/_sessions/others", Token: eve})
+	w.Rejected(resttest.EntityNotFound, apitest.Call{Method: "DELETE", Path: mySessions + "/" + phoneID, Token: eve})
 
 	awaitEnd := watchNotes(w, refreshed)
-	w.OK(call{Method: "DELETE", Path: mySessions + "/" + phoneID, Token: laptop})
+	w.OK(apitest.Call{Method: "DELETE", Path: mySessions + "/" + phoneID, Token: laptop})
 	awaitEnd()
-	w.Rejected(revoked, call{Path: mySessions, Token: phone})
-	w.Rejected(revoked, call{Path: mySessions, Token: refreshed})
+	w.Rejected(resttest.AuthInvalid, apitest.Call{Path: mySessions, Token: phone})
+	w.Rejected(resttest.AuthInvalid, apitest.Call{Path: mySessions, Token: refreshed})
 	wantCount(2)
 
 	awaitEnd = watchNotes(w, w.Acme.User)
-	refreshed = w.OK(call{Path: "/acme/shop/token", Token: laptop}).Str("access_token")
-	w.OK(call{Method: "DELETE", Path: mySessions + "/others", Token: refreshed})
+	refreshed = w.OK(apitest.Call{Path: "/acme/shop/token", Token: laptop}).Str("access_token")
+	w.OK(apitest.Call{Method: "DELETE", Path: mySessions + "/others", Token: refreshed})
 	awaitEnd()
 	w.Usable(laptop, mySessions)
 	w.Usable(eve, mySessions)
@@ -83,16 +84,16 @@ func TestUserSessions(t *testing.T) {
 	wantCount(2)
 
 	// A password change keeps only the token that made it.
-	w.OK(call{Method: "PUT", Path: "/acme/shop/users/me/password", Token: refreshed, Body: object{"oldpassword": "pw4lee", "newpassword": "pw4lee"}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop/users/me/password", Token: refreshed, Body: apitest.Object{"oldpassword": "pw4lee", "newpassword": "pw4lee"}})
 	wantCount(1)
 	w.Usable(refreshed, mySessions)
 
-	w.OK(call{Method: "DELETE", Path: "/acme/shop/users/lee/_sessions/others", Token: w.Acme.AppToken})
-	w.Rejected(revoked, call{Path: mySessions, Token: refreshed})
+	w.OK(apitest.Call{Method: "DELETE", Path: "/acme/shop/users/lee/_sessions/others", Token: w.Acme.AppToken})
+	w.Rejected(resttest.AuthInvalid, apitest.Call{Path: mySessions, Token: refreshed})
 	wantCount(0)
 
 	signInWith(w, "last")
-	w.OK(call{Method: "DELETE", Path: "/acme/shop/users/lee", Token: w.Acme.Owner})
+	w.OK(apitest.Call{Method: "DELETE", Path: "/acme/shop/users/lee", Token: w.Acme.Owner})
 	app, err := w.Directory.Application(t.Context(), "acme", "shop")
 	if err != nil {
 		t.Fatal(err)
@@ -118,15 +119,15 @@ func TestSessionsFromBeforeTheUpgrade(t *testing.T) {
 	if count != 2 || id == "" {
 		t.Errorf("got %d sessions and the current session %q", count, id)
 	}
-	w.OK(call{Method: "DELETE", Path: path + "/others", Token: used})
+	w.OK(apitest.Call{Method: "DELETE", Path: path + "/others", Token: used})
 
 	// Neither a delayed record of a use nor a concurrent revocation makes a session valid again.
 	applyOp(w, entity.Management, command.RecordUses{Uses: []command.Use{{Hash: dormantToken.Hash}}})
 	if out := applyOp(w, entity.Management, command.RevokeSessions{Account: owner, Others: true, Keep: dormantToken.Hash}); out.Fault == nil {
 		t.Error("a revoked session revoked the others")
 	}
-	w.Rejected(revoked, call{Path: path, Token: dormant})
-	w.Rejected(revoked, call{Path: path, Token: w.Acme.Owner})
+	w.Rejected(resttest.AuthInvalid, apitest.Call{Path: path, Token: dormant})
+	w.Rejected(resttest.AuthInvalid, apitest.Call{Path: path, Token: w.Acme.Owner})
 	if count, after, _ := sessionsOf(w, path, used); count != 1 || after != id {
 		t.Errorf("got %d sessions and the current session %q, want 1 and %q", count, after, id)
 	}

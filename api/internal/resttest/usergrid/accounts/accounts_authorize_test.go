@@ -1,4 +1,4 @@
-package resttest_test
+package accounts_test
 
 import (
 	"html"
@@ -12,37 +12,28 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/redirect"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
 
-// allowRedirects returns options that allow the given redirect URIs at /management/authorize.
-func allowRedirects(t *testing.T, entries ...string) apitest.Options {
-	t.Helper()
-	allow, err := redirect.ParseAllow(entries)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return apitest.Options{Config: func(c *server.Config) { c.Accounts.Redirects = allow }}
-}
-
 func TestAuthorize(t *testing.T) {
 	t.Parallel()
-	w := apitest.NewWorldWith(t, allowRedirects(t, "app.example", "myapp:"))
-	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"redirect_uris": []string{"app.example", "myapp:"}}})
+	w := apitest.NewWorldWith(t, resttest.AllowRedirects(t, "app.example", "myapp:"))
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: apitest.Object{"redirect_uris": []string{"app.example", "myapp:"}}})
 	const target = "https://app.example/cb?x=1"
 	for _, tc := range []struct{ path, client, username, password, me string }{
-		{"/management/authorize", w.Acme.Client, "acmeowner", password, "/management/users/me"},
+		{"/management/authorize", w.Acme.Client, "acmeowner", apitest.Password, "/management/users/me"},
 		{"/acme/shop/authorize", w.Acme.App, "lee", "pw4lee", "/acme/shop/users/me"},
 		{"/" + w.Acme.ID + "/" + w.Acme.AppID + "/authorize", w.Acme.Client, "lee@example.org", "pw4lee", "/acme/shop/users/me"},
 	} {
 		id := apitest.ClientID(tc.client)
 		params := apitest.Form("response_type", "code", "client_id", id, "redirect_uri", target, "scope", "all", "state", `a"b c<`)
-		form := w.OK(call{Path: tc.path + "?" + params})
+		form := w.OK(apitest.Call{Path: tc.path + "?" + params})
 		if !strings.Contains(form.Text, "<title>Sign In</title>") || !strings.Contains(form.Text, `value="a&#34;b c&lt;"`) || !strings.Contains(form.Text, `type="password"`) {
 			t.Error(form.Text)
 		}
-		post := func(pairs ...string) response {
-			return w.Request(call{Method: "POST", Path: tc.path, Type: formType, Body: params + "&" + apitest.Form(pairs...)})
+		post := func(pairs ...string) apitest.Result {
+			return w.Request(apitest.Call{Method: "POST", Path: tc.path, Type: resttest.FormType, Body: params + "&" + apitest.Form(pairs...)})
 		}
 		bad := post("username", tc.username, "password", "wrong")
 		if bad.Status != 200 || !strings.Contains(bad.Text, "Username or password do not match") || !strings.Contains(bad.Text, `value="a&#34;b c&lt;"`) || strings.Contains(bad.Text, "wrong") {
@@ -54,12 +45,12 @@ func TestAuthorize(t *testing.T) {
 			t.Fatalf("%d %v %s", good.Status, good.Header, good.Text)
 		}
 		code := to.Query().Get("code")
-		if a := w.Request(call{Path: tc.me, Token: code}); a.Status != 401 {
+		if a := w.Request(apitest.Call{Path: tc.me, Token: code}); a.Status != 401 {
 			t.Errorf("the code is an access token: %s", a.Text)
 		}
 		token := strings.TrimSuffix(tc.path, "authorize") + "token"
-		exchange := object{"grant_type": "authorization_code", "code": code, "redirect_uri": target, "client_id": id, "client_secret": apitest.ClientSecret(tc.client)}
-		a := w.OK(call{Method: "POST", Path: token, Body: exchange})
+		exchange := apitest.Object{"grant_type": "authorization_code", "code": code, "redirect_uri": target, "client_id": id, "client_secret": apitest.ClientSecret(tc.client)}
+		a := w.OK(apitest.Call{Method: "POST", Path: token, Body: exchange})
 		if a.Str("access_token") == "" || a.Str("user", "uuid") == "" || a.Get("expires_in").(float64) != 604800 {
 			t.Error(a.Text)
 		}
@@ -69,7 +60,7 @@ func TestAuthorize(t *testing.T) {
 		}
 		for _, no := range []string{"", "x", w.Acme.AppToken, w.Acme.User, a.Str("access_token")} {
 			exchange["code"] = no
-			w.Rejected(grant, call{Method: "POST", Path: token, Body: exchange})
+			w.Rejected(resttest.InvalidGrant, apitest.Call{Method: "POST", Path: token, Body: exchange})
 		}
 		if a := post("cancel", "true"); a.Status != 302 || a.Header.Get("Location") != target+"&error=access_denied&state=a%22b%20c%3C" {
 			t.Errorf("%d %v", a.Status, a.Header)
@@ -77,7 +68,7 @@ func TestAuthorize(t *testing.T) {
 		for _, more := range []string{"response_type=token", "response_type=id_token", "code_challenge=x&code_challenge_method=S256", "code_challenge=" + strings.Repeat("A", 43), "code_challenge_method=plain"} {
 			for _, method := range []string{"GET", "POST"} {
 				params := apitest.Form("client_id", id, "redirect_uri", target, "username", tc.username, "password", tc.password)
-				if a := w.Request(call{Method: method, Path: tc.path + "?" + params + "&" + more}); a.Status != 400 || a.Header.Get("Location") != "" {
+				if a := w.Request(apitest.Call{Method: method, Path: tc.path + "?" + params + "&" + more}); a.Status != 400 || a.Header.Get("Location") != "" {
 					t.Errorf("%s %s: %d %v", method, more, a.Status, a.Header)
 				}
 			}
@@ -108,24 +99,24 @@ func TestAuthorizeRejections(t *testing.T) {
 	const target = "https://app.example/cb"
 	for _, client := range []string{"", "x", apitest.ClientID(w.Other.App), apitest.ClientID(w.Other.Client), strings.Repeat("x", 26)} {
 		for _, method := range []string{"GET", "POST"} {
-			a := w.Request(call{Method: method, Path: "/acme/shop/authorize?" + apitest.Form("client_id", client, "redirect_uri", target, "username", "lee", "password", "pw4lee")})
+			a := w.Request(apitest.Call{Method: method, Path: "/acme/shop/authorize?" + apitest.Form("client_id", client, "redirect_uri", target, "username", "lee", "password", "pw4lee")})
 			if a.Status != 400 || !strings.Contains(a.Text, "Unable to authenticate (OAuth). Invalid client_id") || !strings.HasPrefix(a.Header.Get("Content-Type"), "text/html") {
 				t.Errorf("%q: %d %s", client, a.Status, a.Text)
 			}
 		}
 	}
 	params := apitest.Form("client_id", apitest.ClientID(w.Acme.App), "redirect_uri", target, "username", "lee", "password", "pw4lee")
-	post := func() response {
-		return w.Request(call{Method: "POST", Path: "/acme/shop/authorize", Type: formType, Body: params})
+	post := func() apitest.Result {
+		return w.Request(apitest.Call{Method: "POST", Path: "/acme/shop/authorize", Type: resttest.FormType, Body: params})
 	}
 	if a := post(); a.Status != 400 || !strings.Contains(a.Text, target) {
 		t.Errorf("application without redirect URIs: got %d %s, want 400", a.Status, a.Text)
 	}
-	w.OK(call{Method: "PUT", Path: "/acme/shop/users/lee", Token: w.Acme.Owner, Body: object{"activated": false}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop/users/lee", Token: w.Acme.Owner, Body: apitest.Object{"activated": false}})
 	if a := post(); !strings.Contains(a.Text, "user not activated") {
 		t.Error(a.Text)
 	}
-	w.OK(call{Method: "PUT", Path: "/acme/shop/users/lee", Token: w.Acme.Owner, Body: object{"activated": true, "disabled": true}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop/users/lee", Token: w.Acme.Owner, Body: apitest.Object{"activated": true, "disabled": true}})
 	if a := post(); !strings.Contains(a.Text, "user disabled") {
 		t.Error(a.Text)
 	}
@@ -135,10 +126,10 @@ func TestAuthorizeRejections(t *testing.T) {
 // without a valid token and cookie.
 func TestBrowserFormsRequireCSRFToken(t *testing.T) {
 	t.Parallel()
-	w := apitest.NewWorldWith(t, allowRedirects(t, "app.example"))
-	params := apitest.Form("client_id", "x", "redirect_uri", "https://app.example/cb", "username", "acmeowner", "password", password)
-	post := func(header map[string]string, more string) response {
-		return w.Request(call{Method: "POST", Path: "/management/authorize", Type: formType, Body: params + more, Header: header})
+	w := apitest.NewWorldWith(t, resttest.AllowRedirects(t, "app.example"))
+	params := apitest.Form("client_id", "x", "redirect_uri", "https://app.example/cb", "username", "acmeowner", "password", apitest.Password)
+	post := func(header map[string]string, more string) apitest.Result {
+		return w.Request(apitest.Call{Method: "POST", Path: "/management/authorize", Type: resttest.FormType, Body: params + more, Header: header})
 	}
 	if a := post(map[string]string{"Sec-Fetch-Site": "cross-site", "Origin": "https://evil.example"}, ""); a.Status != 200 || a.Header.Get("Location") != "" {
 		t.Errorf("%d %v", a.Status, a.Header)
@@ -147,7 +138,7 @@ func TestBrowserFormsRequireCSRFToken(t *testing.T) {
 	if a := post(same, ""); a.Status != 200 {
 		t.Errorf("%d %v", a.Status, a.Header)
 	}
-	form := w.OK(call{Path: "/management/authorize?" + params})
+	form := w.OK(apitest.Call{Path: "/management/authorize?" + params})
 	cookie, _, _ := strings.Cut(form.Header.Get("Set-Cookie"), ";")
 	token := regexp.MustCompile(`name="` + pages.FormField + `" value="([^"]+)"`).FindStringSubmatch(form.Text)
 	if len(token) != 2 || cookie == "" {
@@ -176,10 +167,10 @@ func TestRedirectsAndViews(t *testing.T) {
 		m.RevealAccounts, c.Management.DeleteUnconfirmed, m.PublicRegistration = true, true, false
 	}})
 	w.Super = w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
-	w.Rejected(arg, call{Method: "POST", Path: "/management/orgs", Body: object{"organization": "acme", "email": "a@example.org", "password": password}})
-	w.OK(call{Method: "POST", Path: "/management/orgs", Token: w.Super, Body: object{"organization": "acme", "username": "dana", "email": "a@example.org", "password": password}})
-	sign := func(target string) response {
-		return w.Request(call{Method: "POST", Path: "/management/authorize", Type: formType, Body: apitest.Form("redirect_uri", target, "username", "dana", "password", password)})
+	w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "POST", Path: "/management/orgs", Body: apitest.Object{"organization": "acme", "email": "a@example.org", "password": apitest.Password}})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/orgs", Token: w.Super, Body: apitest.Object{"organization": "acme", "username": "dana", "email": "a@example.org", "password": apitest.Password}})
+	sign := func(target string) apitest.Result {
+		return w.Request(apitest.Call{Method: "POST", Path: "/management/authorize", Type: resttest.FormType, Body: apitest.Form("redirect_uri", target, "username", "dana", "password", apitest.Password)})
 	}
 	if a := sign("https://app.example/x"); a.Status != 302 {
 		t.Errorf("%d %s", a.Status, a.Text)
@@ -188,16 +179,16 @@ func TestRedirectsAndViews(t *testing.T) {
 		t.Errorf("%d %s", a.Status, a.Text)
 	}
 	for path, want := range map[string]string{"/management/users/resetpw": "https://portal.example/reset", "/management/authorize": "https://portal.example/login"} {
-		if a := w.Request(call{Path: path}); a.Status != 302 || a.Header.Get("Location") != want {
+		if a := w.Request(apitest.Call{Path: path}); a.Status != 302 || a.Header.Get("Location") != want {
 			t.Errorf("%s: %d %v", path, a.Status, a.Header)
 		}
 	}
-	if a := w.Rejected(arg, call{Method: "POST", Path: "/management/users/resetpw", Body: object{"email": "nobody"}}); !strings.Contains(a.Text, "We don't recognize that email") {
+	if a := w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "POST", Path: "/management/users/resetpw", Body: apitest.Object{"email": "nobody"}}); !strings.Contains(a.Text, "We don't recognize that email") {
 		t.Error(a.Text)
 	}
-	dana := w.Login("dana", password)
-	w.Rejected(arg, call{Method: "DELETE", Path: "/management/orgs/acme/apps/sandbox?confirm_application_id=x", Token: dana})
-	w.OK(call{Method: "DELETE", Path: "/management/orgs/acme/apps/sandbox", Token: dana})
+	dana := w.Login("dana", apitest.Password)
+	w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "DELETE", Path: "/management/orgs/acme/apps/sandbox?confirm_application_id=x", Token: dana})
+	w.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/acme/apps/sandbox", Token: dana})
 }
 
 // TestChallenge verifies that the CAPTCHA is required for HTML forms, and for JSON requests if so
@@ -210,18 +201,18 @@ func TestChallenge(t *testing.T) {
 	}
 	for _, programs := range []bool{false, true} {
 		w := apitest.NewEmptyWorldWith(t, t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.Challenge, c.Accounts.ChallengeJSONRequests = arithmetic, programs }})
-		w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "kim", "email": "kim@example.org", "password": password}})
-		form := w.OK(call{Path: "/management/users/resetpw"})
+		w.OK(apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{"username": "kim", "email": "kim@example.org", "password": apitest.Password}})
+		form := w.OK(apitest.Call{Path: "/management/users/resetpw"})
 		if !strings.Contains(form.Text, challenge.ChallengeField) {
 			t.Fatal(form.Text)
 		}
-		wrong := w.OK(call{Method: "POST", Path: "/management/users/resetpw", Type: formType, Body: "email=kim", Header: map[string]string{"Accept": "text/html"}})
+		wrong := w.OK(apitest.Call{Method: "POST", Path: "/management/users/resetpw", Type: resttest.FormType, Body: "email=kim", Header: map[string]string{"Accept": "text/html"}})
 		if !strings.Contains(wrong.Text, "Incorrect Captcha") {
 			t.Error(wrong.Text)
 		}
-		json := call{Method: "POST", Path: "/management/users/resetpw", Body: object{"email": "kim"}}
+		json := apitest.Call{Method: "POST", Path: "/management/users/resetpw", Body: apitest.Object{"email": "kim"}}
 		if programs {
-			w.Rejected(arg, json)
+			w.Rejected(resttest.IllegalArgument, json)
 		} else {
 			w.OK(json)
 			w.Emails.Take(t, "admin-password-reset", "kim@example.org")

@@ -1,4 +1,4 @@
-package resttest_test
+package accounts_test
 
 import (
 	"encoding/base64"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
 
@@ -36,7 +37,7 @@ func TestCachedBasicAuthIsIgnoredCrossOrigin(t *testing.T) {
 
 func TestCachedBasicAuthIsIgnoredCrossOriginInCluster(t *testing.T) {
 	t.Parallel()
-	s := newClusterOrganization(t)
+	s := resttest.NewClusterOrganization(t)
 	for range 3 { // Requests go to the three nodes in turn, so repeat them to reach every node.
 		checkCachedCredentials(t, s, false)
 	}

@@ -1,4 +1,4 @@
-package resttest_test
+package accounts_test
 
 import (
 	"strings"
@@ -6,13 +6,14 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // newWorldWithSuperuser starts a server whose superuser has the given name.
-func newWorldWithSuperuser(t *testing.T, dir, name string) *world {
+func newWorldWithSuperuser(t *testing.T, dir, name string) *apitest.World {
 	t.Helper()
 	return apitest.NewEmptyWorld(t, dir, func(c *accounts.Config) { c.SuperuserName = name })
 }
@@ -25,25 +26,25 @@ func TestSuperuserNamedLikeEmailAddress(t *testing.T) {
 	const name = "ops@example.com"
 	dir := t.TempDir()
 	w := newWorldWithSuperuser(t, dir, name)
-	register := func(username, email string) call {
-		return call{Method: "POST", Path: "/management/users", Body: object{"username": username, "email": email, "password": password}}
+	register := func(username, email string) apitest.Call {
+		return apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{"username": username, "email": email, "password": apitest.Password}}
 	}
 	w.Rejected("400 duplicate_unique_property_exists", register("eve", name))
 	w.Rejected("400 duplicate_unique_property_exists", register("OPS@example.com", "eve@example.com"))
 	w.OK(register("eve", "eve@example.com"))
-	eve := w.Login("eve", password)
-	w.Rejected("400 duplicate_unique_property_exists", call{Method: "PUT", Path: "/management/users/eve", Token: eve, Body: object{"email": name}})
+	eve := w.Login("eve", apitest.Password)
+	w.Rejected("400 duplicate_unique_property_exists", apitest.Call{Method: "PUT", Path: "/management/users/eve", Token: eve, Body: apitest.Object{"email": name}})
 
-	all := func(basic string) call { return call{Path: "/management/orgs", Basic: basic} }
+	all := func(basic string) apitest.Call { return apitest.Call{Path: "/management/orgs", Basic: basic} }
 	w.OK(all(name + ":" + apitest.SuperuserPassword))
-	w.Rejected("401 unauthorized", all(name+":"+password))
-	w.Rejected("401 auth_invalid_credentials", all("eve:"+password))
-	w.OK(call{Path: "/management/orgs", Token: w.Login(name, apitest.SuperuserPassword)})
-	w.Rejected("401 unauthorized", call{Path: "/management/orgs", Token: eve})
+	w.Rejected("401 unauthorized", all(name+":"+apitest.Password))
+	w.Rejected("401 auth_invalid_credentials", all("eve:"+apitest.Password))
+	w.OK(apitest.Call{Path: "/management/orgs", Token: w.Login(name, apitest.SuperuserPassword)})
+	w.Rejected("401 unauthorized", apitest.Call{Path: "/management/orgs", Token: eve})
 
 	// The superuser's password cannot be reset by email.
-	w.OK(call{Method: "POST", Path: "/management/users/resetpw", Body: object{"email": name}})
-	w.OK(call{Method: "POST", Path: "/management/users/resetpw", Body: object{"email": "eve@example.com"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/users/resetpw", Body: apitest.Object{"email": name}})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/users/resetpw", Body: apitest.Object{"email": "eve@example.com"}})
 	w.Emails.Take(t, "admin-password-reset", "eve@example.com")
 	for _, m := range w.Emails.All() {
 		if m.To == name {
@@ -57,19 +58,19 @@ func TestRenamedSuperuser(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	w := newWorldWithSuperuser(t, dir, "chief")
-	w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "eve", "email": "eve@example.com", "password": password}})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{"username": "eve", "email": "eve@example.com", "password": apitest.Password}})
 	token := w.Login("chief", apitest.SuperuserPassword)
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
 
 	w = newWorldWithSuperuser(t, dir, "captain")
-	w.OK(call{Path: "/management/orgs", Token: token})
-	w.OK(call{Path: "/management/orgs", Basic: "captain:" + apitest.SuperuserPassword})
-	w.Rejected("401 auth_invalid_credentials", call{Path: "/management/orgs", Basic: "chief:" + apitest.SuperuserPassword})
+	w.OK(apitest.Call{Path: "/management/orgs", Token: token})
+	w.OK(apitest.Call{Path: "/management/orgs", Basic: "captain:" + apitest.SuperuserPassword})
+	w.Rejected("401 auth_invalid_credentials", apitest.Call{Path: "/management/orgs", Basic: "chief:" + apitest.SuperuserPassword})
 	// The previous name becomes available and grants no privileges.
-	w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "chief", "email": "chief@example.com", "password": password}})
-	w.Rejected("401 unauthorized", call{Path: "/management/orgs", Token: w.Login("chief", password)})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{"username": "chief", "email": "chief@example.com", "password": apitest.Password}})
+	w.Rejected("401 unauthorized", apitest.Call{Path: "/management/orgs", Token: w.Login("chief", apitest.Password)})
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -98,22 +99,22 @@ func TestNoPublicRegistration(t *testing.T) {
 	}
 	closed := apitest.NewEmptyWorldWith(t, dir, apitest.Options{Config: func(c *server.Config) { c.Accounts.PublicRegistration = false }})
 	w.Server = closed.Server
-	eve := object{"username": "eve", "email": "eve@example.com", "password": password, "organization": "evil"}
+	eve := apitest.Object{"username": "eve", "email": "eve@example.com", "password": apitest.Password, "organization": "evil"}
 	for _, by := range []string{"", w.Acme.Owner, w.Acme.ClientToken, w.Acme.User} {
-		w.Rejected(arg, call{Method: "POST", Path: "/management/orgs", Token: by, Body: eve})
-		w.Rejected(arg, call{Method: "POST", Path: "/management/users", Token: by, Body: eve})
+		w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "POST", Path: "/management/orgs", Token: by, Body: eve})
+		w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "POST", Path: "/management/users", Token: by, Body: eve})
 	}
-	w.Rejected(arg, call{Method: "POST", Path: "/management/users/acmeowner/orgs", Token: w.Acme.Owner, Body: object{"organization": "evil"}})
+	w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "POST", Path: "/management/users/acmeowner/orgs", Token: w.Acme.Owner, Body: apitest.Object{"organization": "evil"}})
 	// With public registration disabled, an organization's members can still add admin users to it,
 	// and the superuser can still create organizations.
-	w.OK(call{Method: "POST", Path: "/management/orgs/acme/users", Token: w.Acme.Owner, Body: eve})
-	w.OK(call{Method: "POST", Path: "/management/users/acmeowner/orgs", Token: w.Super, Body: object{"organization": "more"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/orgs/acme/users", Token: w.Acme.Owner, Body: eve})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/users/acmeowner/orgs", Token: w.Super, Body: apitest.Object{"organization": "more"}})
 }
 
 func TestSuperuserPasswordSettingAppliesOnlyWhenChanged(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	var w *world
+	var w *apitest.World
 	restart := func(setting, wantPassword, wantLog string) {
 		t.Helper()
 		if w != nil {
@@ -122,19 +123,19 @@ func TestSuperuserPasswordSettingAppliesOnlyWhenChanged(t *testing.T) {
 			}
 		}
 		w = apitest.NewEmptyWorldWith(t, dir, apitest.Options{Config: func(c *server.Config) { c.SuperuserPassword = setting }})
-		w.OK(call{Method: "PUT", Path: "/system/superuser/setup", Basic: apitest.SuperuserName + ":" + wantPassword})
+		w.OK(apitest.Call{Method: "PUT", Path: "/system/superuser/setup", Basic: apitest.SuperuserName + ":" + wantPassword})
 		w.Login(apitest.SuperuserName, wantPassword)
 		if !strings.Contains(w.Log.String(), wantLog) {
 			t.Errorf("setting %q: the log lacks %q", setting, wantLog)
 		}
 	}
 	restart("leaked", "leaked", "")
-	w.OK(call{Method: "PUT", Path: "/management/users/root/password", Body: object{"oldpassword": "leaked", "newpassword": "by-api"}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/management/users/root/password", Body: apitest.Object{"oldpassword": "leaked", "newpassword": "by-api"}})
 	restart("leaked", "by-api", "setting not applied")
 
 	token := w.Login(apitest.SuperuserName, "by-api")
 	restart("rotated", "rotated", "setting changed")
-	w.Rejected(revoked, call{Path: "/management/orgs", Token: token})
+	w.Rejected(resttest.AuthInvalid, apitest.Call{Path: "/management/orgs", Token: token})
 	restart("leaked", "rotated", "setting not applied") // Simulate a node with an outdated configuration.
 
 	// Simulate data written by release 0.1.0, which did not record previous values of the

@@ -1,4 +1,4 @@
-package resttest_test
+package accounts_test
 
 import (
 	"fmt"
@@ -6,88 +6,70 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
-
-// setShopProperties updates the properties of the shop application.
-func setShopProperties(w *world, properties object) {
-	w.T.Helper()
-	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: properties})
-}
-
-func registerUser(w *world, name string) response {
-	w.T.Helper()
-	a := w.OK(call{Method: "POST", Path: "/acme/shop/users", Body: object{"username": name, "name": name, "email": name + "@example.org", "password": password}})
-	if a.Get("entities", 0, "activated") != false {
-		w.T.Error(a.Text)
-	}
-	return a
-}
-
-func signInUser(name string) call {
-	return call{Method: "POST", Path: "/acme/shop/token", Body: object{"grant_type": "password", "username": name, "password": password}}
-}
 
 // TestConfirmationOfUsers verifies that users must confirm their email address before signing in if
 // the application requires it.
 func TestConfirmationOfUsers(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	setShopProperties(w, object{"registration_requires_email_confirmation": true})
-	made := registerUser(w, "kim")
+	resttest.SetShopProperties(w, apitest.Object{"registration_requires_email_confirmation": true})
+	made := resttest.RegisterUser(w, "kim")
 	id := made.Str("entities", 0, "uuid")
 	m := w.Emails.Take(t, "user-confirmation", "kim@example.org")
 	if !strings.HasPrefix(m.Link, w.URL+"/acme/shop/users/"+id+"/_confirm?token=ZW0t") {
 		t.Errorf("%+v", m)
 	}
-	w.Rejected(grant, signInUser("kim"))
-	token := tokenIn(m)
-	w.Rejected("401 auth_invalid", call{Path: "/acme/shop/users/me", Token: token})
+	w.Rejected(resttest.InvalidGrant, resttest.SignInUser("kim"))
+	token := resttest.TokenIn(m)
+	w.Rejected("401 auth_invalid", apitest.Call{Path: "/acme/shop/users/me", Token: token})
 	for _, path := range []string{
 		"/acme/shop/users/lee/confirm?token=" + token, "/acme/shop/users/kim/activate?token=" + token, "/other/shop/users/lee/confirm?token=" + token,
 		"/acme/shop/users/kim/confirm?token=" + token[:50] + "xx",
 	} {
-		w.Rejected(arg, call{Path: path})
+		w.Rejected(resttest.IllegalArgument, apitest.Call{Path: path})
 	}
-	w.Rejected(arg, call{Path: "/acme/shop/users/nobody/confirm?token=" + token})
-	w.Rejected(missing, call{Path: "/acme/shop/users/nobody/confirm?token=" + token, Token: w.Acme.Owner})
+	w.Rejected(resttest.IllegalArgument, apitest.Call{Path: "/acme/shop/users/nobody/confirm?token=" + token})
+	w.Rejected(resttest.ResourceNotFound, apitest.Call{Path: "/acme/shop/users/nobody/confirm?token=" + token, Token: w.Acme.Owner})
 	for range 2 {
-		if a := w.OK(call{Path: pathOf(w, m.Link)}); a.Str("action") != "confirm user" {
+		if a := w.OK(apitest.Call{Path: resttest.PathOf(w, m.Link)}); a.Str("action") != "confirm user" {
 			t.Error(a.Text)
 		}
 	}
 	if m := w.Emails.Take(t, "user-activated", "kim@example.org"); m.Link != "" {
 		t.Errorf("%+v", m)
 	}
-	kim := w.OK(signInUser("kim")).Str("access_token")
-	if a := w.OK(call{Path: "/acme/shop/users/me", Token: kim}); a.Get("entities", 0, "confirmed") != true || a.Get("entities", 0, "activated") != true {
+	kim := w.OK(resttest.SignInUser("kim")).Str("access_token")
+	if a := w.OK(apitest.Call{Path: "/acme/shop/users/me", Token: kim}); a.Get("entities", 0, "confirmed") != true || a.Get("entities", 0, "activated") != true {
 		t.Error(a.Text)
 	}
 	// A confirmation link does not reactivate a deactivated user.
-	w.OK(call{Method: "POST", Path: "/acme/shop/users/kim/deactivate", Token: w.Acme.Owner})
-	w.Rejected(arg, call{Path: pathOf(w, m.Link)})
-	w.OK(call{Path: "/acme/shop/users/kim/reactivate"})
-	w.Rejected(grant, signInUser("kim"))
-	w.OK(call{Method: "PUT", Path: "/acme/shop/users/kim", Token: w.Acme.Owner, Body: object{"activated": true}})
-	w.OK(signInUser("kim"))
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/users/kim/deactivate", Token: w.Acme.Owner})
+	w.Rejected(resttest.IllegalArgument, apitest.Call{Path: resttest.PathOf(w, m.Link)})
+	w.OK(apitest.Call{Path: "/acme/shop/users/kim/reactivate"})
+	w.Rejected(resttest.InvalidGrant, resttest.SignInUser("kim"))
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop/users/kim", Token: w.Acme.Owner, Body: apitest.Object{"activated": true}})
+	w.OK(resttest.SignInUser("kim"))
 
 	// The confirmation email is sent regardless of how the user is created, and can be requested
 	// again.
-	w.OK(call{Method: "POST", Path: "/acme/shop/users", Token: w.Acme.Owner, Body: []object{
-		{"username": "a", "email": "a@example.org", "password": password}, {"username": "a", "email": "twice@example.org"}, {"username": "b", "email": "b@example.org"}}})
-	w.OK(call{Method: "PUT", Path: "/acme/shop/users/c", Token: w.Acme.Owner, Body: object{"email": "c@example.org"}})
-	w.OK(call{Method: "PUT", Path: "/acme/shop/users/c", Token: w.Acme.Owner, Body: object{"city": "Oslo"}})
-	w.OK(call{Method: "POST", Path: "/acme/shop/groups", Token: w.Acme.Owner, Body: object{"path": "g"}})
-	w.OK(call{Method: "POST", Path: "/acme/shop/groups/g/users", Token: w.Acme.Owner, Body: object{"username": "d", "email": "d@example.org"}})
-	w.OK(call{Method: "POST", Path: "/acme/shop/users", Token: w.Acme.Owner, Body: object{"username": "nomail"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/users", Token: w.Acme.Owner, Body: []apitest.Object{
+		{"username": "a", "email": "a@example.org", "password": apitest.Password}, {"username": "a", "email": "twice@example.org"}, {"username": "b", "email": "b@example.org"}}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop/users/c", Token: w.Acme.Owner, Body: apitest.Object{"email": "c@example.org"}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop/users/c", Token: w.Acme.Owner, Body: apitest.Object{"city": "Oslo"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/groups", Token: w.Acme.Owner, Body: apitest.Object{"path": "g"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/groups/g/users", Token: w.Acme.Owner, Body: apitest.Object{"username": "d", "email": "d@example.org"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/users", Token: w.Acme.Owner, Body: apitest.Object{"username": "nomail"}})
 	for _, name := range []string{"a", "b", "c", "d"} {
 		w.Emails.Take(t, "user-confirmation", name+"@example.org")
 	}
-	w.OK(call{Path: "/acme/shop/users/a/reactivate"})
+	w.OK(apitest.Call{Path: "/acme/shop/users/a/reactivate"})
 	again := w.Emails.Take(t, "user-confirmation", "a@example.org")
-	w.OK(call{Path: pathOf(w, again.Link), Header: map[string]string{"Accept": "text/html"}})
+	w.OK(apitest.Call{Path: resttest.PathOf(w, again.Link), Header: map[string]string{"Accept": "text/html"}})
 	w.Emails.Take(t, "user-activated", "a@example.org")
-	w.OK(signInUser("a"))
-	w.Rejected("400 duplicate_unique_property_exists", call{Method: "POST", Path: "/acme/shop/users", Body: object{"username": "a", "email": "more@example.org"}})
+	w.OK(resttest.SignInUser("a"))
+	w.Rejected("400 duplicate_unique_property_exists", apitest.Call{Method: "POST", Path: "/acme/shop/users", Body: apitest.Object{"username": "a", "email": "more@example.org"}})
 	for _, m := range w.Emails.All() {
 		t.Errorf("unexpected email: %+v", m)
 	}
@@ -96,31 +78,31 @@ func TestConfirmationOfUsers(t *testing.T) {
 func TestApprovalOfUsers(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/users/otherowner", Token: w.Super})
-	setShopProperties(w, object{"registration_requires_admin_approval": true, "registration_requires_email_confirmation": true, "notify_admin_of_new_users": true})
-	registerUser(w, "kim")
+	w.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/users/otherowner", Token: w.Super})
+	resttest.SetShopProperties(w, apitest.Object{"registration_requires_admin_approval": true, "registration_requires_email_confirmation": true, "notify_admin_of_new_users": true})
+	resttest.RegisterUser(w, "kim")
 	confirm := w.Emails.Take(t, "user-confirmation", "kim@example.org")
-	a := w.OK(call{Path: pathOf(w, confirm.Link)})
+	a := w.OK(apitest.Call{Path: resttest.PathOf(w, confirm.Link)})
 	if a.Str("status") != "confirmed_awaiting_activation" {
 		t.Error(a.Text)
 	}
 	w.Emails.Take(t, "user-confirmed", "kim@example.org")
-	w.Rejected(grant, signInUser("kim"))
+	w.Rejected(resttest.InvalidGrant, resttest.SignInUser("kim"))
 	activate := w.Emails.Take(t, "admin-user-activation", "acme@example.org")
 	w.Emails.Take(t, "admin-user-activation", "other@example.org")
 	if !strings.Contains(activate.Subject, "kim@example.org") {
 		t.Errorf("%+v", activate)
 	}
-	if a := w.OK(call{Path: pathOf(w, activate.Link)}); a.Str("action") != "activate user" {
+	if a := w.OK(apitest.Call{Path: resttest.PathOf(w, activate.Link)}); a.Str("action") != "activate user" {
 		t.Error(a.Text)
 	}
 	w.Emails.Take(t, "user-activated", "kim@example.org")
 	w.Emails.Take(t, "admin-user-activated", "acme@example.org")
-	w.OK(signInUser("kim"))
-	setShopProperties(w, object{"registration_requires_email_confirmation": false})
-	registerUser(w, "pat")
-	w.OK(call{Path: pathOf(w, w.Emails.Take(t, "admin-user-activation", "acme@example.org").Link)})
-	w.OK(signInUser("pat"))
+	w.OK(resttest.SignInUser("kim"))
+	resttest.SetShopProperties(w, apitest.Object{"registration_requires_email_confirmation": false})
+	resttest.RegisterUser(w, "pat")
+	w.OK(apitest.Call{Path: resttest.PathOf(w, w.Emails.Take(t, "admin-user-activation", "acme@example.org").Link)})
+	w.OK(resttest.SignInUser("pat"))
 }
 
 // TestForgottenPasswordOfUser verifies the password reset flow for application users.
@@ -128,26 +110,26 @@ func TestForgottenPasswordOfUser(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	html := map[string]string{"Accept": "text/html"}
-	form := w.OK(call{Path: "/acme/shop/users/resetpw"})
+	form := w.OK(apitest.Call{Path: "/acme/shop/users/resetpw"})
 	if !strings.Contains(form.Text, `name="email"`) {
 		t.Error(form.Text)
 	}
 	for _, who := range []string{"lee@example.org", "nobody"} {
-		if a := w.OK(call{Method: "POST", Path: "/acme/shop/users/resetpw", Type: formType, Body: apitest.Form("email", who), Header: html}); !strings.Contains(a.Text, "instructions") {
+		if a := w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/users/resetpw", Type: resttest.FormType, Body: apitest.Form("email", who), Header: html}); !strings.Contains(a.Text, "instructions") {
 			t.Error(a.Text)
 		}
 	}
 	m := w.Emails.Take(t, "user-password-reset", "lee@example.org")
-	path, _, _ := strings.Cut(pathOf(w, m.Link), "?")
+	path, _, _ := strings.Cut(resttest.PathOf(w, m.Link), "?")
 	if path != "/acme/shop/users/"+w.Acme.UserID+"/resetpw" {
 		t.Errorf("%+v", m)
 	}
-	if a := w.OK(call{Path: pathOf(w, m.Link)}); !strings.Contains(a.Text, `name="password1"`) {
+	if a := w.OK(apitest.Call{Path: resttest.PathOf(w, m.Link)}); !strings.Contains(a.Text, `name="password1"`) {
 		t.Error(a.Text)
 	}
 	// The password reset token is not valid for a user with the same name in another organization.
-	w.Rejected(arg, call{Method: "POST", Path: "/other/shop/users/lee/resetpw", Body: object{"token": tokenIn(m), "password1": "next-one", "password2": "next-one"}})
-	set := call{Method: "POST", Path: path, Type: formType, Body: apitest.Form("token", tokenIn(m), "password1", "next-one", "password2", "next-one"), Header: html}
+	w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "POST", Path: "/other/shop/users/lee/resetpw", Body: apitest.Object{"token": resttest.TokenIn(m), "password1": "next-one", "password2": "next-one"}})
+	set := apitest.Call{Method: "POST", Path: path, Type: resttest.FormType, Body: apitest.Form("token", resttest.TokenIn(m), "password1", "next-one", "password2", "next-one"), Header: html}
 	if a := w.OK(set); !strings.Contains(a.Text, "password set") {
 		t.Error(a.Text)
 	}
@@ -156,25 +138,25 @@ func TestForgottenPasswordOfUser(t *testing.T) {
 	}
 	w.UserToken("acme/shop", "lee", "next-one")
 	w.UserToken("other/shop", "lee", "pw4lee")
-	w.Rejected(revoked, call{Path: "/acme/shop/users/me", Token: w.Acme.User})
+	w.Rejected(resttest.AuthInvalid, apitest.Call{Path: "/acme/shop/users/me", Token: w.Acme.User})
 }
 
 // TestSignInWithPin verifies the pin grant.
 func TestSignInWithPin(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	sign := func(who, pin string) call {
-		return call{Method: "POST", Path: "/acme/shop/token", Body: object{"grant_type": "pin", "username": who, "pin": pin}}
+	sign := func(who, pin string) apitest.Call {
+		return apitest.Call{Method: "POST", Path: "/acme/shop/token", Body: apitest.Object{"grant_type": "pin", "username": who, "pin": pin}}
 	}
-	w.Rejected(grant, sign("lee", ""))
-	w.Rejected(grant, sign("lee", "1234"))
-	w.OK(call{Method: "POST", Path: "/acme/shop/users/lee/setpin", Token: w.Acme.Owner, Body: object{"pin": "1234"}})
+	w.Rejected(resttest.InvalidGrant, sign("lee", ""))
+	w.Rejected(resttest.InvalidGrant, sign("lee", "1234"))
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/users/lee/setpin", Token: w.Acme.Owner, Body: apitest.Object{"pin": "1234"}})
 	a := w.OK(sign("LEE@example.org", "1234"))
 	w.Usable(a.Str("access_token"), "/acme/shop/users/me")
 	for i := range 60 {
 		if a := w.Request(sign("lee", fmt.Sprint(i))); a.Status == 429 {
 			return
-		} else if a.Error() != grant {
+		} else if a.Error() != resttest.InvalidGrant {
 			t.Fatal(a.Text)
 		}
 	}
@@ -185,9 +167,9 @@ func TestSignInWithPin(t *testing.T) {
 func TestAudit(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	w.OK(call{Method: "POST", Path: "/management/orgs/acme/apps", Token: w.Acme.Owner, Body: object{"name": "noted"}, Header: map[string]string{"X-Request-Id": "req-1"}})
-	w.Rejected("409 application_already_exists", call{Method: "POST", Path: "/management/orgs/acme/apps", Token: w.Acme.Owner, Body: object{"name": "noted"}, Header: map[string]string{"X-Request-Id": "req-2"}})
-	w.OK(call{Path: "/management/orgs/acme/apps", Token: w.Acme.Owner, Header: map[string]string{"X-Request-Id": "req-3"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/orgs/acme/apps", Token: w.Acme.Owner, Body: apitest.Object{"name": "noted"}, Header: map[string]string{"X-Request-Id": "req-1"}})
+	w.Rejected("409 application_already_exists", apitest.Call{Method: "POST", Path: "/management/orgs/acme/apps", Token: w.Acme.Owner, Body: apitest.Object{"name": "noted"}, Header: map[string]string{"X-Request-Id": "req-2"}})
+	w.OK(apitest.Call{Path: "/management/orgs/acme/apps", Token: w.Acme.Owner, Header: map[string]string{"X-Request-Id": "req-3"}})
 	var lines []string
 	for line := range strings.Lines(w.Log.String()) {
 		if strings.Contains(line, "audit event") && strings.Contains(line, "request=req-") && strings.Contains(line, "result=success") {

@@ -1,4 +1,4 @@
-package resttest_test
+package accounts_test
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/management"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
@@ -24,23 +25,23 @@ func TestDeleteAndRestoreOrganization(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	owner := w.Acme.Owner
-	w.OK(call{Method: "DELETE", Path: "/management/orgs/acme/apps/sandbox?confirm_application_identifier=sandbox", Token: owner})
-	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/users/otherowner", Token: owner})
-	w.Rejected(arg, call{Method: "DELETE", Path: "/management/orgs/acme?confirm_organization_identifier=other", Token: owner})
-	w.Rejected(no, call{Method: "DELETE", Path: deleteAcme, Token: w.Other.Owner})
-	w.OK(call{Method: "DELETE", Path: deleteAcme, Token: owner})
+	w.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/acme/apps/sandbox?confirm_application_identifier=sandbox", Token: owner})
+	w.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/users/otherowner", Token: owner})
+	w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "DELETE", Path: "/management/orgs/acme?confirm_organization_identifier=other", Token: owner})
+	w.Rejected(resttest.Unauthorized, apitest.Call{Method: "DELETE", Path: deleteAcme, Token: w.Other.Owner})
+	w.OK(apitest.Call{Method: "DELETE", Path: deleteAcme, Token: owner})
 
-	w.Rejected(no, call{Path: "/management/orgs/acme", Token: owner})
+	w.Rejected(resttest.Unauthorized, apitest.Call{Path: "/management/orgs/acme", Token: owner})
 	for _, path := range []string{"/acme/shop/users", "/" + w.Acme.AppID + "/users"} {
-		w.Rejected("404 organization_application_not_found", call{Path: path, Token: w.Super})
+		w.Rejected("404 organization_application_not_found", apitest.Call{Path: path, Token: w.Super})
 	}
 	for _, token := range []string{w.Acme.ClientToken, w.Acme.AppToken, w.Acme.User} {
-		w.Rejected("401 auth_bad_access_token", call{Method: "POST", Path: restoreAcme, Token: token})
+		w.Rejected("401 auth_bad_access_token", apitest.Call{Method: "POST", Path: restoreAcme, Token: token})
 	}
 	for _, client := range []string{w.Acme.Client, w.Acme.App} {
-		w.Rejected("401 auth_invalid_credentials", call{Path: "/management/token?grant_type=client_credentials", Basic: client})
+		w.Rejected("401 auth_invalid_credentials", apitest.Call{Path: "/management/token?grant_type=client_credentials", Basic: client})
 	}
-	for _, list := range []call{
+	for _, list := range []apitest.Call{
 		{Path: "/management/orgs", Token: w.Super}, {Path: "/apps", Token: w.Super}, {Path: "/management/me", Token: w.Super},
 		{Path: "/management/me", Token: owner}, {Path: "/management/users/me/orgs", Token: owner},
 		{Path: "/management/users/me/orgs?invited=true", Token: w.Other.Owner}, {Path: "/management/users/me/orgs?deleted=true", Token: w.Other.Owner},
@@ -49,44 +50,44 @@ func TestDeleteAndRestoreOrganization(t *testing.T) {
 			t.Errorf("%s lists the deleted organization: %s", list.Path, a.Text)
 		}
 	}
-	for _, list := range []call{{Path: "/management/orgs?deleted=true&limit=1", Token: w.Super}, {Path: "/management/users/me/orgs?deleted=true", Token: owner}} {
+	for _, list := range []apitest.Call{{Path: "/management/orgs?deleted=true&limit=1", Token: w.Super}, {Path: "/management/users/me/orgs?deleted=true", Token: owner}} {
 		if a := w.OK(list); !strings.Contains(a.Text, w.Acme.ID) || strings.Contains(a.Text, w.Other.ID) {
 			t.Errorf("%s: %s", list.Path, a.Text)
 		}
 	}
-	w.Rejected("400 duplicate_unique_property_exists", call{Method: "POST", Path: "/management/users/me/orgs", Token: w.Other.Owner, Body: object{"organization": "acme"}})
+	w.Rejected("400 duplicate_unique_property_exists", apitest.Call{Method: "POST", Path: "/management/users/me/orgs", Token: w.Other.Owner, Body: apitest.Object{"organization": "acme"}})
 
-	w.Rejected(no, call{Method: "POST", Path: restoreAcme, Token: w.Other.Owner})
-	w.OK(call{Method: "POST", Path: restoreAcme, Token: owner})
+	w.Rejected(resttest.Unauthorized, apitest.Call{Method: "POST", Path: restoreAcme, Token: w.Other.Owner})
+	w.OK(apitest.Call{Method: "POST", Path: restoreAcme, Token: owner})
 	for _, token := range []string{owner, w.Acme.AppToken, w.Acme.User} {
 		w.Usable(token, "/acme/shop/users/lee")
 	}
-	w.Rejected(revoked, call{Path: "/management/orgs/acme", Token: w.Acme.ClientToken})
+	w.Rejected(resttest.AuthInvalid, apitest.Call{Path: "/management/orgs/acme", Token: w.Acme.ClientToken})
 	// The sandbox application was deleted separately, so restoring the organization does not
 	// restore it.
-	w.Rejected("404 organization_application_not_found", call{Path: "/acme/sandbox/items"})
-	if a := w.OK(call{Path: "/system/tasks", Token: w.Super}); strings.Contains(a.Text, entity.TaskPurgeOrganization) {
+	w.Rejected("404 organization_application_not_found", apitest.Call{Path: "/acme/sandbox/items"})
+	if a := w.OK(apitest.Call{Path: "/system/tasks", Token: w.Super}); strings.Contains(a.Text, entity.TaskPurgeOrganization) {
 		t.Errorf("the purge is still scheduled: %s", a.Text)
 	}
 
 	// If the superuser deletes the organization with a restore password, members need that password
 	// to restore it.
-	w.OK(call{Method: "DELETE", Path: deleteAcme + "&restore_password=sesame", Token: w.Super})
-	w.Rejected(arg, call{Method: "POST", Path: restoreAcme, Token: owner})
-	w.OK(call{Method: "POST", Path: "/management/orgs/" + w.Acme.ID + "/restore?restore_password=sesame", Token: owner})
+	w.OK(apitest.Call{Method: "DELETE", Path: deleteAcme + "&restore_password=sesame", Token: w.Super})
+	w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "POST", Path: restoreAcme, Token: owner})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/orgs/" + w.Acme.ID + "/restore?restore_password=sesame", Token: owner})
 }
 
 func TestPurgeOrganization(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Management.PurgeAfter = 0 }})
 	ctx := context.Background()
-	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/users/otherowner", Token: w.Acme.Owner})
-	w.OK(call{Method: "DELETE", Path: deleteAcme, Token: w.Acme.ClientToken})
-	if a := w.Request(call{Method: "POST", Path: restoreAcme, Token: w.Super}); a.Status == 200 {
+	w.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/users/otherowner", Token: w.Acme.Owner})
+	w.OK(apitest.Call{Method: "DELETE", Path: deleteAcme, Token: w.Acme.ClientToken})
+	if a := w.Request(apitest.Call{Method: "POST", Path: restoreAcme, Token: w.Super}); a.Status == 200 {
 		t.Fatal("restored after the grace period")
 	}
 	waittest.Until(t, "the purge has finished", func() bool {
-		return !strings.Contains(w.OK(call{Path: "/system/tasks", Token: w.Super}).Text, "purge-")
+		return !strings.Contains(w.OK(apitest.Call{Path: "/system/tasks", Token: w.Super}).Text, "purge-")
 	})
 	v, err := w.Node.View(ctx, entity.Management)
 	if err != nil {
@@ -106,15 +107,15 @@ func TestPurgeOrganization(t *testing.T) {
 
 	// The name can be reused, and former members and clients have no access to the new
 	// organization.
-	w.OK(call{Method: "POST", Path: "/management/users/me/orgs", Token: w.Other.Owner, Body: object{"organization": "acme"}})
-	w.Rejected(no, call{Path: "/management/orgs/acme", Token: w.Acme.Owner})
-	w.Rejected("401 auth_bad_access_token", call{Path: "/management/orgs/acme", Token: w.Acme.ClientToken})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/users/me/orgs", Token: w.Other.Owner, Body: apitest.Object{"organization": "acme"}})
+	w.Rejected(resttest.Unauthorized, apitest.Call{Path: "/management/orgs/acme", Token: w.Acme.Owner})
+	w.Rejected("401 auth_bad_access_token", apitest.Call{Path: "/management/orgs/acme", Token: w.Acme.ClientToken})
 }
 
 func TestServerStartsAfterTestAccountIsDeleted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	account := management.TestAccount{Enabled: true, Organization: "acme", Application: "shop", Username: "test", Name: "Test", Email: "test@example.org", Password: password}
+	account := management.TestAccount{Enabled: true, Organization: "acme", Application: "shop", Username: "test", Name: "Test", Email: "test@example.org", Password: apitest.Password}
 	for _, name := range []string{"delete and purge", "recreate and delete", "skip"} {
 		t.Run(name, func(t *testing.T) {
 			w := apitest.NewEmptyWorldWith(t, dir, apitest.Options{Config: func(c *server.Config) {
@@ -122,16 +123,16 @@ func TestServerStartsAfterTestAccountIsDeleted(t *testing.T) {
 					c.Management.PurgeAfter = 0
 				}
 			}})
-			token := w.Login("test", password)
+			token := w.Login("test", apitest.Password)
 			if name != "skip" {
-				w.OK(call{Method: "DELETE", Path: deleteAcme, Token: token})
+				w.OK(apitest.Call{Method: "DELETE", Path: deleteAcme, Token: token})
 			}
 			if name == "delete and purge" {
 				super := apitest.SuperuserName + ":" + apitest.SuperuserPassword
 				waittest.Until(t, "the purge has finished", func() bool {
-					return !strings.Contains(w.OK(call{Path: "/system/tasks", Basic: super}).Text, "purge-")
+					return !strings.Contains(w.OK(apitest.Call{Path: "/system/tasks", Basic: super}).Text, "purge-")
 				})
-			} else if a := w.OK(call{Path: "/management/users/me/orgs?deleted=true", Token: token}); a.Get("data", "acme") == nil {
+			} else if a := w.OK(apitest.Call{Path: "/management/users/me/orgs?deleted=true", Token: token}); a.Get("data", "acme") == nil {
 				t.Error(a.Text)
 			}
 		})

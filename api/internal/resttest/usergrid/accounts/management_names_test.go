@@ -1,4 +1,4 @@
-package resttest_test
+package accounts_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // volatileFields matches the response fields whose values change each time a request is repeated.
@@ -19,29 +20,29 @@ func TestResponsesDoNotRevealNames(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	html := map[string]string{"Accept": "text/html"}
-	wrong := object{"oldpassword": "x", "newpassword": "next-one"}
-	bad := object{"token": "ZW0t" + strings.Repeat("A", 48), "password1": "next-one", "password2": "next-one"}
+	wrong := apitest.Object{"oldpassword": "x", "newpassword": "next-one"}
+	bad := apitest.Object{"token": "ZW0t" + strings.Repeat("A", 48), "password1": "next-one", "password2": "next-one"}
 	for _, r := range []struct {
 		method, path string
 		body         any
 		want         string
 	}{
-		{"GET", "/management/users/%s", nil, no}, {"PUT", "/management/users/%s", object{"name": "x"}, no},
-		{"GET", "/management/users/%s/feed", nil, no}, {"GET", "/management/users/%s/orgs", nil, no}, {"POST", "/management/users/%s/orgs", object{}, no},
-		{"PUT", "/management/users/%s/orgs/acme", nil, no}, {"PUT", "/management/users/%s/revoketokens", nil, no},
-		{"PUT", "/management/users/%s/revoketoken?token=x", nil, no},
-		{"GET", "/management/orgs/acme/users/%s", nil, no}, {"GET", "/management/orgs/acme/users/%s/feed", nil, no},
-		{"GET", "/management/users/%s/resetpw", nil, yes}, {"GET", "/management/users/%s/reactivate", nil, yes},
-		{"GET", "/management/orgs/acme/users/%s/resetpw", nil, yes}, {"GET", "/management/orgs/acme/users/%s/reactivate", nil, yes},
-		{"POST", "/management/users/%s/resetpw", object{}, yes}, {"POST", "/management/users/%s/resetpw", bad, arg},
-		{"GET", "/management/users/%s/confirm?token=x", nil, arg}, {"GET", "/management/users/%s/activate?token=x", nil, arg},
+		{"GET", "/management/users/%s", nil, resttest.Unauthorized}, {"PUT", "/management/users/%s", apitest.Object{"name": "x"}, resttest.Unauthorized},
+		{"GET", "/management/users/%s/feed", nil, resttest.Unauthorized}, {"GET", "/management/users/%s/orgs", nil, resttest.Unauthorized}, {"POST", "/management/users/%s/orgs", apitest.Object{}, resttest.Unauthorized},
+		{"PUT", "/management/users/%s/orgs/acme", nil, resttest.Unauthorized}, {"PUT", "/management/users/%s/revoketokens", nil, resttest.Unauthorized},
+		{"PUT", "/management/users/%s/revoketoken?token=x", nil, resttest.Unauthorized},
+		{"GET", "/management/orgs/acme/users/%s", nil, resttest.Unauthorized}, {"GET", "/management/orgs/acme/users/%s/feed", nil, resttest.Unauthorized},
+		{"GET", "/management/users/%s/resetpw", nil, resttest.OK}, {"GET", "/management/users/%s/reactivate", nil, resttest.OK},
+		{"GET", "/management/orgs/acme/users/%s/resetpw", nil, resttest.OK}, {"GET", "/management/orgs/acme/users/%s/reactivate", nil, resttest.OK},
+		{"POST", "/management/users/%s/resetpw", apitest.Object{}, resttest.OK}, {"POST", "/management/users/%s/resetpw", bad, resttest.IllegalArgument},
+		{"GET", "/management/users/%s/confirm?token=x", nil, resttest.IllegalArgument}, {"GET", "/management/users/%s/activate?token=x", nil, resttest.IllegalArgument},
 		{"PUT", "/management/users/%s/password", wrong, "400 auth_invalid_username_or_password"},
 		{"PUT", "/management/orgs/acme/users/%s/password", wrong, "400 auth_invalid_username_or_password"},
 	} {
 		for _, token := range []string{"", w.Other.Owner} {
 			for _, header := range []map[string]string{nil, html} {
 				send := func(name string) apitest.Result {
-					return w.Request(call{Method: r.method, Path: fmt.Sprintf(r.path, name), Token: token, Body: r.body, Header: header})
+					return w.Request(apitest.Call{Method: r.method, Path: fmt.Sprintf(r.path, name), Token: token, Body: r.body, Header: header})
 				}
 				wantSameResponse(t, r.method+" "+r.path, r.want, header == nil, send("acmeowner"), send("nobody"))
 			}
@@ -49,7 +50,7 @@ func TestResponsesDoNotRevealNames(t *testing.T) {
 	}
 	for _, path := range []string{"", "/apps", "/apps/shop", "/users", "/users/acmeowner", "/feed", "/credentials", "/config", "/tasks", "/reactivate", "/confirm?token=x", "/users/resetpw"} {
 		send := func(name string) apitest.Result {
-			return w.Request(call{Path: "/management/orgs/" + name + path, Token: w.Other.Owner})
+			return w.Request(apitest.Call{Path: "/management/orgs/" + name + path, Token: w.Other.Owner})
 		}
 		wantSameResponse(t, "organization "+path, "", false, send("acme"), send("nobody"))
 	}
@@ -58,11 +59,11 @@ func TestResponsesDoNotRevealNames(t *testing.T) {
 		body         any
 		want         string
 	}{
-		{"GET", "/resetpw", nil, yes}, {"GET", "/reactivate", nil, yes}, {"POST", "/resetpw", object{}, yes}, {"POST", "/resetpw", bad, arg},
+		{"GET", "/resetpw", nil, resttest.OK}, {"GET", "/reactivate", nil, resttest.OK}, {"POST", "/resetpw", apitest.Object{}, resttest.OK}, {"POST", "/resetpw", bad, resttest.IllegalArgument},
 		{"PUT", "/password", wrong, "400 auth_invalid_username_or_password"},
 	} {
 		send := func(name string) apitest.Result {
-			return w.Request(call{Method: r.method, Path: "/acme/shop/users/" + name + r.path, Body: r.body})
+			return w.Request(apitest.Call{Method: r.method, Path: "/acme/shop/users/" + name + r.path, Body: r.body})
 		}
 		wantSameResponse(t, "app user "+r.path, r.want, true, send("lee"), send("nobody"))
 	}
@@ -85,10 +86,10 @@ func TestAccountsRevealed(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewEmptyWorld(t, t.TempDir(), func(c *accounts.Config) { c.RevealAccounts = true })
 	w.Acme = w.NewOrg("acme")
-	if a := w.OK(call{Path: "/management/users/acmeowner/resetpw"}); !strings.Contains(a.Text, "<strong>") {
+	if a := w.OK(apitest.Call{Path: "/management/users/acmeowner/resetpw"}); !strings.Contains(a.Text, "<strong>") {
 		t.Error(a.Text)
 	}
-	w.Rejected(unknown, call{Path: "/management/users/nobody/resetpw"})
-	w.Rejected(missing, call{Path: "/acme/shop/users/nobody/resetpw"})
-	w.Rejected(no, call{Path: "/management/users/nobody"})
+	w.Rejected(resttest.ManagementError, apitest.Call{Path: "/management/users/nobody/resetpw"})
+	w.Rejected(resttest.ResourceNotFound, apitest.Call{Path: "/acme/shop/users/nobody/resetpw"})
+	w.Rejected(resttest.Unauthorized, apitest.Call{Path: "/management/users/nobody"})
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package accounts_test
 
 import (
 	"encoding/json"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -20,49 +21,49 @@ func TestCreateOrganization(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewEmptyWorld(t, t.TempDir(), nil)
 	form := func(name string) string {
-		return apitest.Form("organization", name, "username", name, "email", name+"@example.org", "password", password)
+		return apitest.Form("organization", name, "username", name, "email", name+"@example.org", "password", apitest.Password)
 	}
 	const formType = "application/x-www-form-urlencoded"
 	for _, c := range []struct {
 		name string
-		call call
+		call apitest.Call
 	}{
-		{"Json", call{Body: object{"organization": "Json", "username": "Json", "name": "J <b>", "email": "json@example.org", "password": password,
-			"company": "Acme", "nested": object{"password": "x", "y": 1}, "properties": object{"plan": "gold", "passwordHistorySize": "3"}, "oldpassword": "y"}}},
-		{"form", call{Body: form("form"), Type: formType}},
-		{"curl", call{Body: `{"organization":"curl","username":"curl","email":"curl@example.org","password":"` + password + `"}`, Type: formType}},
-		{"mixed", call{Path: "?organization=mixed&email=mixed@example.org", Body: "username=mixed&password=" + password, Type: formType}},
+		{"Json", apitest.Call{Body: apitest.Object{"organization": "Json", "username": "Json", "name": "J <b>", "email": "json@example.org", "password": apitest.Password,
+			"company": "Acme", "nested": apitest.Object{"password": "x", "y": 1}, "properties": apitest.Object{"plan": "gold", "passwordHistorySize": "3"}, "oldpassword": "y"}}},
+		{"form", apitest.Call{Body: form("form"), Type: formType}},
+		{"curl", apitest.Call{Body: `{"organization":"curl","username":"curl","email":"curl@example.org","password":"` + apitest.Password + `"}`, Type: formType}},
+		{"mixed", apitest.Call{Path: "?organization=mixed&email=mixed@example.org", Body: "username=mixed&password=" + apitest.Password, Type: formType}},
 	} {
 		c.call.Method, c.call.Path = "POST", "/management/orgs"+c.call.Path
 		a := w.OK(c.call)
 		if a.Str("action") != "new organization" || a.Str("status") != "ok" || a.Str("data", "organization", "name") != c.name {
 			t.Errorf("%s: %s", c.name, a.Text)
 		}
-		owner, _ := a.Get("data", "owner").(object)
+		owner, _ := a.Get("data", "owner").(apitest.Object)
 		if owner["username"] != c.name || owner["activated"] != true || owner["adminUser"] != true || owner["applicationId"] != entity.ManagementID.String() {
 			t.Errorf("%s: owner %v", c.name, owner)
 		}
 		if strings.Contains(strings.ToLower(a.Text), "password\"") {
 			t.Errorf("%s: response contains a password: %s", c.name, a.Text)
 		}
-		token := w.Login(c.name, password)
-		org := w.OK(call{Path: "/management/orgs/" + strings.ToUpper(c.name), Token: token})
-		apps, _ := org.Get("organization", "applications").(object)
+		token := w.Login(c.name, apitest.Password)
+		org := w.OK(apitest.Call{Path: "/management/orgs/" + strings.ToUpper(c.name), Token: token})
+		apps, _ := org.Get("organization", "applications").(apitest.Object)
 		if _, ok := apps[strings.ToLower(c.name)+"/sandbox"]; !ok || len(apps) != 1 || org.Get("action") != nil {
 			t.Errorf("%s: %s", c.name, org.Text)
 		}
-		if _, ok := org.Get("organization", "users", c.name).(object); !ok {
+		if _, ok := org.Get("organization", "users", c.name).(apitest.Object); !ok {
 			t.Errorf("%s: %s", c.name, org.Text)
 		}
 	}
-	token := w.Login("Json", password)
-	org := w.OK(call{Path: "/management/orgs/json", Token: token})
+	token := w.Login("Json", apitest.Password)
+	org := w.OK(apitest.Call{Path: "/management/orgs/json", Token: token})
 	if org.Str("organization", "properties", "plan") != "gold" || org.Get("organization", "passwordHistorySize") != 3.0 {
 		t.Error(org.Text)
 	}
-	me := w.OK(call{Path: "/management/users/json", Token: token})
-	properties, _ := me.Get("data", "properties").(object)
-	nested, _ := properties["nested"].(object)
+	me := w.OK(apitest.Call{Path: "/management/users/json", Token: token})
+	properties, _ := me.Get("data", "properties").(apitest.Object)
+	nested, _ := properties["nested"].(apitest.Object)
 	if len(properties) != 2 || properties["company"] != "Acme" || len(nested) != 1 {
 		t.Errorf("properties of the owner: %s", me.Text)
 	}
@@ -71,53 +72,53 @@ func TestCreateOrganization(t *testing.T) {
 		t.Error(me.Text)
 	}
 
-	full := object{"organization": "x", "username": "x", "email": "x@example.org", "password": password}
+	full := apitest.Object{"organization": "x", "username": "x", "email": "x@example.org", "password": apitest.Password}
 	for _, tc := range []struct {
-		change object
+		change apitest.Object
 		want   string
 	}{
-		{object{"organization": nil}, "400 illegal_argument"}, {object{"organization": "  "}, "400 illegal_argument"}, {object{"email": nil}, "400 illegal_argument"},
-		{object{"organization": "System"}, "400 illegal_argument"}, {object{"organization": "a/b"}, "400 illegal_argument"},
-		{object{"organization": "1f0c9a52-5c31-11ee-8c99-0242ac120002"}, "400 illegal_argument"}, {object{"organization": strings.Repeat("x", 300)}, "400 illegal_argument"},
-		{object{"username": "Me"}, "400 illegal_argument"}, {object{"username": "resetpw"}, "400 illegal_argument"},
-		{object{"username": "1f0c9a52-5c31-11ee-8c99-0242ac120002"}, "400 illegal_argument"},
-		{object{"password": "abc"}, "400 error_password_policy_violation"}, {object{"properties": 7}, "400 json_mapping"},
-		{object{"username": apitest.SuperuserName}, "400 duplicate_unique_property_exists"},
+		{apitest.Object{"organization": nil}, "400 illegal_argument"}, {apitest.Object{"organization": "  "}, "400 illegal_argument"}, {apitest.Object{"email": nil}, "400 illegal_argument"},
+		{apitest.Object{"organization": "System"}, "400 illegal_argument"}, {apitest.Object{"organization": "a/b"}, "400 illegal_argument"},
+		{apitest.Object{"organization": "1f0c9a52-5c31-11ee-8c99-0242ac120002"}, "400 illegal_argument"}, {apitest.Object{"organization": strings.Repeat("x", 300)}, "400 illegal_argument"},
+		{apitest.Object{"username": "Me"}, "400 illegal_argument"}, {apitest.Object{"username": "resetpw"}, "400 illegal_argument"},
+		{apitest.Object{"username": "1f0c9a52-5c31-11ee-8c99-0242ac120002"}, "400 illegal_argument"},
+		{apitest.Object{"password": "abc"}, "400 error_password_policy_violation"}, {apitest.Object{"properties": 7}, "400 json_mapping"},
+		{apitest.Object{"username": apitest.SuperuserName}, "400 duplicate_unique_property_exists"},
 	} {
-		body := object{}
+		body := apitest.Object{}
 		for k, v := range full {
 			body[k] = v
 		}
 		for k, v := range tc.change {
 			body[k] = v
 		}
-		w.Rejected(tc.want, call{Method: "POST", Path: "/management/orgs", Body: body})
+		w.Rejected(tc.want, apitest.Call{Method: "POST", Path: "/management/orgs", Body: body})
 	}
-	w.Rejected("400 illegal_argument", call{Method: "POST", Path: "/management/orgs?" + form("query"), Type: formType})
-	w.Rejected("400 illegal_argument", call{Method: "POST", Path: "/management/orgs?" + form("query"), Type: "application/json"})
-	w.Rejected("400 json_mapping", call{Method: "POST", Path: "/management/orgs?" + form("query"), Body: "[]"})
-	w.Rejected("400 json_parse", call{Method: "POST", Path: "/management/orgs", Body: "{"})
-	w.OK(call{Method: "POST", Path: "/management/orgs", Body: full}) // None of the rejected requests left any state behind.
+	w.Rejected("400 illegal_argument", apitest.Call{Method: "POST", Path: "/management/orgs?" + form("query"), Type: formType})
+	w.Rejected("400 illegal_argument", apitest.Call{Method: "POST", Path: "/management/orgs?" + form("query"), Type: "application/json"})
+	w.Rejected("400 json_mapping", apitest.Call{Method: "POST", Path: "/management/orgs?" + form("query"), Body: "[]"})
+	w.Rejected("400 json_parse", apitest.Call{Method: "POST", Path: "/management/orgs", Body: "{"})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/orgs", Body: full}) // None of the rejected requests left any state behind.
 }
 
 func TestDuplicateNameLeavesNoPartialState(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	for _, body := range []object{
-		{"organization": "ACME", "username": "n1", "email": "n1@example.org", "password": password},
-		{"organization": "n2", "username": "AcmeOwner", "email": "n2@example.org", "password": password},
-		{"organization": "n3", "username": "n3", "email": "ACME@example.org", "password": password},
+	for _, body := range []apitest.Object{
+		{"organization": "ACME", "username": "n1", "email": "n1@example.org", "password": apitest.Password},
+		{"organization": "n2", "username": "AcmeOwner", "email": "n2@example.org", "password": apitest.Password},
+		{"organization": "n3", "username": "n3", "email": "ACME@example.org", "password": apitest.Password},
 	} {
-		a := w.Rejected("400 duplicate_unique_property_exists", call{Method: "POST", Path: "/management/orgs", Body: body})
+		a := w.Rejected("400 duplicate_unique_property_exists", apitest.Call{Method: "POST", Path: "/management/orgs", Body: body})
 		if !strings.Contains(a.Str("exception"), "DuplicateUniquePropertyExistsException") {
 			t.Error(a.Text)
 		}
 	}
 	for _, n := range []string{"n1", "n2", "n3"} {
-		w.Rejected("400 invalid_grant", call{Method: "POST", Path: "/management/token",
-			Body: object{"grant_type": "password", "username": n + "@example.org", "password": password}})
-		w.Rejected("400 management", call{Path: "/management/orgs/" + n, Token: w.Super})
-		w.OK(call{Method: "POST", Path: "/management/orgs", Body: object{"organization": n, "username": n, "email": n + "@example.org", "password": password}})
+		w.Rejected("400 invalid_grant", apitest.Call{Method: "POST", Path: "/management/token",
+			Body: apitest.Object{"grant_type": "password", "username": n + "@example.org", "password": apitest.Password}})
+		w.Rejected("400 management", apitest.Call{Path: "/management/orgs/" + n, Token: w.Super})
+		w.OK(apitest.Call{Method: "POST", Path: "/management/orgs", Body: apitest.Object{"organization": n, "username": n, "email": n + "@example.org", "password": apitest.Password}})
 	}
 }
 
@@ -130,8 +131,8 @@ func TestConcurrentOrganizationCreationHasOneWinner(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range results {
 		wg.Go(func() {
-			a, err := w.Try(call{Method: "POST", Path: "/management/orgs", Body: object{
-				"organization": []string{"race", "RACE", "Race"}[i%3], "username": fmt.Sprint("u", i), "email": fmt.Sprintf("u%d@example.org", i), "password": password}})
+			a, err := w.Try(apitest.Call{Method: "POST", Path: "/management/orgs", Body: apitest.Object{
+				"organization": []string{"race", "RACE", "Race"}[i%3], "username": fmt.Sprint("u", i), "email": fmt.Sprintf("u%d@example.org", i), "password": apitest.Password}})
 			if results[i] = a.Error(); err != nil {
 				results[i] = err.Error()
 			}
@@ -142,7 +143,7 @@ func TestConcurrentOrganizationCreationHasOneWinner(t *testing.T) {
 	if results[0] != "200" || results[1] != "400 duplicate_unique_property_exists" || results[15] != results[1] {
 		t.Errorf("%v", results)
 	}
-	if all := w.OK(call{Path: "/management/orgs", Basic: apitest.SuperuserName + ":" + apitest.SuperuserPassword}); all.Get("count") != 1.0 {
+	if all := w.OK(apitest.Call{Path: "/management/orgs", Basic: apitest.SuperuserName + ":" + apitest.SuperuserPassword}); all.Get("count") != 1.0 {
 		t.Error(all.Text)
 	}
 }
@@ -152,14 +153,14 @@ func TestConcurrentOrganizationCreationHasOneWinner(t *testing.T) {
 func TestRetriedCreationIsIdempotent(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewEmptyWorld(t, t.TempDir(), nil)
-	c := call{Method: "POST", Path: "/management/orgs", Header: map[string]string{"Idempotency-Key": "k1"},
-		Body: object{"organization": "once", "username": "once", "email": "once@example.org", "password": password}}
+	c := apitest.Call{Method: "POST", Path: "/management/orgs", Header: map[string]string{"Idempotency-Key": "k1"},
+		Body: apitest.Object{"organization": "once", "username": "once", "email": "once@example.org", "password": apitest.Password}}
 	first, second := w.OK(c), w.OK(c)
 	if a, b := first.Str("data", "organization", "uuid"), second.Str("data", "organization", "uuid"); a != b || a == "" {
 		t.Errorf("organization UUID is %s, but the retry returned %s", a, b)
 	}
-	token := w.Login("once", password)
-	c = call{Method: "POST", Path: "/management/orgs/once/credentials", Token: token, Header: map[string]string{"Idempotency-Key": "k2"}}
+	token := w.Login("once", apitest.Password)
+	c = apitest.Call{Method: "POST", Path: "/management/orgs/once/credentials", Token: token, Header: map[string]string{"Idempotency-Key": "k2"}}
 	if a, b := w.OK(c).Str("credentials", "client_secret"), w.OK(c).Str("credentials", "client_secret"); a != b || a == "" {
 		t.Error("retry returned a different or empty client secret")
 	}
@@ -171,20 +172,20 @@ func TestListOrganizations(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	for i := range 5 {
-		w.OK(call{Method: "POST", Path: "/management/orgs", Body: object{
-			"organization": fmt.Sprint("org", i), "email": fmt.Sprintf("o%d@example.org", i), "password": password}})
+		w.OK(apitest.Call{Method: "POST", Path: "/management/orgs", Body: apitest.Object{
+			"organization": fmt.Sprint("org", i), "email": fmt.Sprintf("o%d@example.org", i), "password": apitest.Password}})
 	}
 	var names []string
 	path := "/management/orgs?limit=3"
 	for range 10 {
-		a := w.OK(call{Path: path, Token: w.Super})
+		a := w.OK(apitest.Call{Path: path, Token: w.Super})
 		list, _ := a.Get("organizations").([]any)
 		if a.Get("count") != float64(len(list)) {
 			t.Error(a.Text)
 		}
 		for i := range list {
 			names = append(names, a.Str("organizations", i, "name"))
-			if apps, _ := a.Get("organizations", i, "applications").(object); len(apps) == 0 {
+			if apps, _ := a.Get("organizations", i, "applications").(apitest.Object); len(apps) == 0 {
 				t.Error(a.Text)
 			}
 		}
@@ -197,10 +198,10 @@ func TestListOrganizations(t *testing.T) {
 	if got := strings.Join(names, " "); got != "org4 org3 org2 org1 org0 other acme" {
 		t.Errorf("listed %s", got)
 	}
-	w.Rejected("400 illegal_argument", call{Path: "/management/orgs?cursor=!", Token: w.Super})
-	w.OK(call{Path: "/management/orgs?limit=x", Token: w.Super})
-	all := w.OK(call{Path: "/apps", Token: w.Super})
-	if apps, _ := all.Get("applications").(object); len(apps) != 9 || apps["acme/shop"] != w.Acme.AppID {
+	w.Rejected("400 illegal_argument", apitest.Call{Path: "/management/orgs?cursor=!", Token: w.Super})
+	w.OK(apitest.Call{Path: "/management/orgs?limit=x", Token: w.Super})
+	all := w.OK(apitest.Call{Path: "/apps", Token: w.Super})
+	if apps, _ := all.Get("applications").(apitest.Object); len(apps) != 9 || apps["acme/shop"] != w.Acme.AppID {
 		t.Error(all.Text)
 	}
 }
@@ -215,20 +216,20 @@ func TestOrganizationCredentials(t *testing.T) {
 		{"/management/orgs/acme/apps/shop/credentials", w.Acme.App, "get application client credentials", "generate application client credentials", auth.ClientID(auth.OwnerApplication, appID)},
 		{"/acme/shop/credentials", "", "get application keys", "generate application keys", auth.ClientID(auth.OwnerApplication, appID)},
 	} {
-		a := w.OK(call{Path: tc.path, Token: w.Acme.Owner})
+		a := w.OK(apitest.Call{Path: tc.path, Token: w.Acme.Owner})
 		before := a.Str("credentials", "client_id") + ":" + a.Str("credentials", "client_secret")
 		if a.Str("action") != tc.get || apitest.ClientID(before) != tc.id || (tc.before != "" && tc.before != before) {
 			t.Errorf("%s: %s", tc.path, a.Text)
 		}
 		old := w.TokenOf("/acme/shop/token", before)
-		a = w.OK(call{Method: "POST", Path: tc.path, Token: w.Acme.Owner})
+		a = w.OK(apitest.Call{Method: "POST", Path: tc.path, Token: w.Acme.Owner})
 		after := a.Str("credentials", "client_id") + ":" + a.Str("credentials", "client_secret")
 		if a.Str("action") != tc.generate || apitest.ClientID(after) != tc.id || before == after || len(apitest.ClientSecret(after)) != 31 {
 			t.Errorf("%s: %s", tc.path, a.Text)
 		}
-		w.Rejected("401 auth_invalid_credentials", call{Path: "/acme/shop/users", Basic: before})
-		w.OK(call{Path: "/acme/shop/users", Basic: after})
-		w.Rejected(revoked, call{Path: "/acme/shop/users", Token: old})
+		w.Rejected("401 auth_invalid_credentials", apitest.Call{Path: "/acme/shop/users", Basic: before})
+		w.OK(apitest.Call{Path: "/acme/shop/users", Basic: after})
+		w.Rejected(resttest.AuthInvalid, apitest.Call{Path: "/acme/shop/users", Token: old})
 	}
 }
 
@@ -238,8 +239,8 @@ func TestApplications(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	apps := "/management/orgs/acme/apps"
-	post := func(name any) call {
-		return call{Method: "POST", Path: apps, Token: w.Acme.Owner, Body: object{"name": name}}
+	post := func(name any) apitest.Call {
+		return apitest.Call{Method: "POST", Path: apps, Token: w.Acme.Owner, Body: apitest.Object{"name": name}}
 	}
 	made := w.OK(post("acme/Second"))
 	second := made.Str("data", "acme/second")
@@ -247,21 +248,21 @@ func TestApplications(t *testing.T) {
 		made.Str("action") != "new application for organization" || made.Get("entities", 0, "metadata", "collections", "users", "count") != 0.0 {
 		t.Error(made.Text)
 	}
-	got := w.OK(call{Path: apps + "/SECOND?x=1&access_token=" + w.Acme.Owner})
+	got := w.OK(apitest.Call{Path: apps + "/SECOND?x=1&access_token=" + w.Acme.Owner})
 	if got.Str("application") != second || got.Str("applicationName") != "second" || got.Str("organization") != "acme" ||
 		!strings.HasSuffix(got.Str("uri"), "/acme/second") || got.Str("params", "x", 0) != "1" || strings.Contains(got.Text, w.Acme.Owner) {
 		t.Error(got.Text)
 	}
-	if list := w.OK(call{Path: apps, Token: w.Acme.Owner}); list.Str("data", "acme/second") != second || list.Str("data", "acme/sandbox") == "" {
+	if list := w.OK(apitest.Call{Path: apps, Token: w.Acme.Owner}); list.Str("data", "acme/second") != second || list.Str("data", "acme/sandbox") == "" {
 		t.Error(list.Text)
 	}
 	// The data API and the management API return the same application entity, with up-to-date
 	// collection counts.
-	w.OK(call{Method: "PUT", Path: "/acme/second", Token: w.Acme.Owner, Body: object{"accesstokenttl": 5000, "color": "red"}})
-	w.OK(call{Method: "POST", Path: "/acme/second/users", Token: w.Acme.Owner, Body: object{"username": "kim", "password": "pw4kim"}})
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/second", Token: w.Acme.Owner, Body: apitest.Object{"accesstokenttl": 5000, "color": "red"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/second/users", Token: w.Acme.Owner, Body: apitest.Object{"username": "kim", "password": "pw4kim"}})
 	kim := w.UserToken("acme/second", "kim", "pw4kim")
 	w.Usable(kim, "/acme/second/users/me")
-	root, managed := w.OK(call{Path: "/acme/second", Token: w.Acme.Owner}), w.OK(call{Path: apps + "/second", Token: w.Acme.Owner})
+	root, managed := w.OK(apitest.Call{Path: "/acme/second", Token: w.Acme.Owner}), w.OK(apitest.Call{Path: apps + "/second", Token: w.Acme.Owner})
 	if diff := cmp.Diff(root.Get("entities"), managed.Get("entities")); diff != "" {
 		t.Errorf("-application +management:\n%s", diff)
 	}
@@ -273,8 +274,8 @@ func TestApplications(t *testing.T) {
 	for _, name := range []any{nil, "", " ", "a b", "x/y", "other/x", "acme/", "ünï", "a", "apps", "1f0c9a52-5c31-11ee-8c99-0242ac120002", strings.Repeat("x", 300)} {
 		w.Rejected("400 illegal_argument", post(name))
 	}
-	remove := func(path string) call {
-		return call{Method: "DELETE", Path: apps + path, Token: w.Acme.Owner}
+	remove := func(path string) apitest.Call {
+		return apitest.Call{Method: "DELETE", Path: apps + path, Token: w.Acme.Owner}
 	}
 	w.Rejected("400 illegal_argument", remove("/second"))
 	w.Rejected("400 illegal_argument", remove("/second?confirm_application_identifier=shop"))
@@ -284,16 +285,16 @@ func TestApplications(t *testing.T) {
 		t.Error(deleted.Text)
 	}
 	w.Rejected("404 entity_not_found", remove("/second?confirm_application_identifier=second"))
-	w.Rejected("404 entity_not_found", call{Path: apps + "/second", Token: w.Acme.Owner})
-	w.Rejected("404 organization_application_not_found", call{Path: "/acme/second/users", Token: w.Acme.Owner})
-	w.Rejected("404 organization_application_not_found", call{Path: "/" + second + "/users", Token: w.Acme.Owner})
+	w.Rejected("404 entity_not_found", apitest.Call{Path: apps + "/second", Token: w.Acme.Owner})
+	w.Rejected("404 organization_application_not_found", apitest.Call{Path: "/acme/second/users", Token: w.Acme.Owner})
+	w.Rejected("404 organization_application_not_found", apitest.Call{Path: "/" + second + "/users", Token: w.Acme.Owner})
 	// Tokens of the deleted application's users are invalid.
-	w.Rejected("401 auth_bad_access_token", call{Path: "/acme/second/users", Token: kim})
-	w.Rejected("401 auth_bad_access_token", call{Path: "/acme/shop/users", Token: kim})
-	if list := w.OK(call{Path: apps, Token: w.Acme.Owner}); list.Get("data", "acme/second") != nil {
+	w.Rejected("401 auth_bad_access_token", apitest.Call{Path: "/acme/second/users", Token: kim})
+	w.Rejected("401 auth_bad_access_token", apitest.Call{Path: "/acme/shop/users", Token: kim})
+	if list := w.OK(apitest.Call{Path: apps, Token: w.Acme.Owner}); list.Get("data", "acme/second") != nil {
 		t.Error(list.Text)
 	}
-	if list := w.OK(call{Path: apps + "?deleted=true", Token: w.Acme.Owner}); list.Str("data", "acme/second") != second {
+	if list := w.OK(apitest.Call{Path: apps + "?deleted=true", Token: w.Acme.Owner}); list.Str("data", "acme/second") != second {
 		t.Error(list.Text)
 	}
 	again := w.OK(post("second")).Str("data", "acme/second")
@@ -303,46 +304,46 @@ func TestApplications(t *testing.T) {
 	w.Rejected("409 conflict", remove("/"+again+"?confirm_application_id="+again))
 	w.OK(remove("/" + w.Acme.AppID + "?confirm_application_id=" + w.Acme.AppID))
 	// Deleting the application invalidates the token of its OAuth client.
-	w.Rejected("401 auth_bad_access_token", call{Path: "/acme/second/users", Token: w.Acme.AppToken})
+	w.Rejected("401 auth_bad_access_token", apitest.Call{Path: "/acme/second/users", Token: w.Acme.AppToken})
 }
 
 // TestAdminUsers tests administrator accounts and their JSON representations.
 func TestAdminUsers(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	made := w.OK(call{Method: "POST", Path: "/management/users", Body: object{
+	made := w.OK(apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{
 		"username": "kim", "email": "kim@example.org", "password": "pw4kim", "city": "Oslo", "activated": false, "disabled": true}})
 	if made.Str("action") != "create user" || made.Str("data", "user", "username") != "kim" || made.Get("data", "user", "activated") != true ||
 		made.Get("data", "user", "disabled") != false || made.Str("data", "user", "properties", "city") != "Oslo" || made.Str("data", "user", "name") != "kim@example.org" {
 		t.Error(made.Text)
 	}
 	kim := w.Login("kim", "pw4kim")
-	got := w.OK(call{Path: "/management/users/kim@example.org", Token: kim})
+	got := w.OK(apitest.Call{Path: "/management/users/kim@example.org", Token: kim})
 	if got.Str("data", "token") != kim || got.Get("data", "organizations") == nil {
 		t.Error(got.Text)
 	}
-	w.OK(call{Method: "POST", Path: "/management/users", Body: apitest.Form("email", "pat@example.org", "password", "pw4pat"), Type: "application/x-www-form-urlencoded"})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Form("email", "pat@example.org", "password", "pw4pat"), Type: "application/x-www-form-urlencoded"})
 	w.Login("pat@example.org", "pw4pat")
-	w.Rejected("400 illegal_argument", call{Method: "POST", Path: "/management/users", Body: object{"username": "x"}})
-	w.Rejected("400 duplicate_unique_property_exists", call{Method: "POST", Path: "/management/users", Body: object{"username": "x", "email": "KIM@example.org"}})
-	w.Rejected("400 error_password_policy_violation", call{Method: "POST", Path: "/management/users", Body: object{"email": "x@example.org", "password": "abc"}})
+	w.Rejected("400 illegal_argument", apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{"username": "x"}})
+	w.Rejected("400 duplicate_unique_property_exists", apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{"username": "x", "email": "KIM@example.org"}})
+	w.Rejected("400 error_password_policy_violation", apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{"email": "x@example.org", "password": "abc"}})
 
-	owner := w.OK(call{Path: "/management/users/me", Token: w.Acme.Owner})
+	owner := w.OK(apitest.Call{Path: "/management/users/me", Token: w.Acme.Owner})
 	if owner.Str("data", "token") != w.Acme.Owner || owner.Str("data", "organizations", "acme", "applications", "acme/shop") != w.Acme.AppID ||
 		owner.Str("data", "organizations", "acme", "users", "acmeowner", "uuid") != w.Acme.OwnerID {
 		t.Error(owner.Text)
 	}
-	shallow := w.OK(call{Path: "/management/users/me?shallow=true", Token: w.Acme.Owner})
+	shallow := w.OK(apitest.Call{Path: "/management/users/me?shallow=true", Token: w.Acme.Owner})
 	if shallow.Str("data", "organizations", "acme", "uuid") != w.Acme.ID || shallow.Get("data", "organizations", "acme", "users") != nil {
 		t.Error(shallow.Text)
 	}
-	bySuper := w.OK(call{Path: "/management/users/acmeowner", Basic: apitest.SuperuserName + ":" + apitest.SuperuserPassword})
+	bySuper := w.OK(apitest.Call{Path: "/management/users/acmeowner", Basic: apitest.SuperuserName + ":" + apitest.SuperuserPassword})
 	w.Usable(bySuper.Str("data", "token"), "/management/orgs/acme")
-	byClient := w.OK(call{Path: "/management/orgs/acme/users/acmeowner", Token: w.Acme.ClientToken})
+	byClient := w.OK(apitest.Call{Path: "/management/orgs/acme/users/acmeowner", Token: w.Acme.ClientToken})
 	if byClient.Get("data", "token") != nil || byClient.Str("data", "organizations", "acme", "uuid") != w.Acme.ID {
 		t.Error(byClient.Text)
 	}
-	members := w.OK(call{Path: "/management/orgs/acme/users", Token: w.Acme.ClientToken})
+	members := w.OK(apitest.Call{Path: "/management/orgs/acme/users", Token: w.Acme.ClientToken})
 	if list, _ := members.Get("data").([]any); len(list) != 1 || members.Str("data", 0, "email") != "acme@example.org" {
 		t.Error(members.Text)
 	}
@@ -352,41 +353,41 @@ func TestAdminUsers(t *testing.T) {
 func TestPasswords(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	change := func(body object, token string) call {
-		return call{Method: "PUT", Path: "/management/users/acmeowner/password", Body: body, Token: token}
+	change := func(body apitest.Object, token string) apitest.Call {
+		return apitest.Call{Method: "PUT", Path: "/management/users/acmeowner/password", Body: body, Token: token}
 	}
-	w.Rejected("400 auth_invalid_username_or_password", change(object{"oldpassword": "wrong", "newpassword": "next-one"}, ""))
-	w.Rejected("400 illegal_argument", change(object{"newpassword": "next-one"}, w.Acme.Owner))
-	w.Rejected("400 error_password_policy_violation", change(object{"oldpassword": password, "newpassword": "abc"}, ""))
-	before := w.OK(call{Path: "/management/me", Token: w.Acme.Owner}).Get("passwordChanged").(float64)
-	if a := w.OK(change(object{"oldpassword": password, "newpassword": "next-one"}, w.Acme.Owner)); a.Str("action") != "set user password" {
+	w.Rejected("400 auth_invalid_username_or_password", change(apitest.Object{"oldpassword": "wrong", "newpassword": "next-one"}, ""))
+	w.Rejected("400 illegal_argument", change(apitest.Object{"newpassword": "next-one"}, w.Acme.Owner))
+	w.Rejected("400 error_password_policy_violation", change(apitest.Object{"oldpassword": apitest.Password, "newpassword": "abc"}, ""))
+	before := w.OK(apitest.Call{Path: "/management/me", Token: w.Acme.Owner}).Get("passwordChanged").(float64)
+	if a := w.OK(change(apitest.Object{"oldpassword": apitest.Password, "newpassword": "next-one"}, w.Acme.Owner)); a.Str("action") != "set user password" {
 		t.Error(a.Text)
 	}
 	w.Login("acmeowner", "next-one")
-	after := w.OK(call{Path: "/management/me", Token: w.Acme.Owner}).Get("passwordChanged").(float64) // The token remains valid.
+	after := w.OK(apitest.Call{Path: "/management/me", Token: w.Acme.Owner}).Get("passwordChanged").(float64) // The token remains valid.
 	if after <= before {
 		t.Errorf("passwordChanged %f, then %f", before, after)
 	}
-	w.OK(change(object{"newpassword": "third-one"}, w.Super))
-	w.OK(change(object{"password": "third-one", "newpassword": strings.Repeat("long", 40)}, ""))
+	w.OK(change(apitest.Object{"newpassword": "third-one"}, w.Super))
+	w.OK(change(apitest.Object{"password": "third-one", "newpassword": strings.Repeat("long", 40)}, ""))
 	w.Login("acmeowner", strings.Repeat("long", 40))
-	w.Rejected("400 invalid_grant", call{Method: "POST", Path: "/management/token",
-		Body: object{"grant_type": "password", "username": "acmeowner", "password": strings.Repeat("long", 39) + "lon!"}})
+	w.Rejected("400 invalid_grant", apitest.Call{Method: "POST", Path: "/management/token",
+		Body: apitest.Object{"grant_type": "password", "username": "acmeowner", "password": strings.Repeat("long", 39) + "lon!"}})
 
 	earlier := w.Login("acmeowner", strings.Repeat("long", 40))
-	w.OK(call{Method: "POST", Path: "/management/orgs", Token: w.Super, Body: object{"organization": "second", "email": "acme@example.org"}})
+	w.OK(apitest.Call{Method: "POST", Path: "/management/orgs", Token: w.Super, Body: apitest.Object{"organization": "second", "email": "acme@example.org"}})
 	token := w.Login("acmeowner", strings.Repeat("long", 40))
-	me := w.OK(call{Path: "/management/users/me", Token: token})
+	me := w.OK(apitest.Call{Path: "/management/users/me", Token: token})
 	if me.Get("data", "organizations", "second") == nil || me.Get("data", "organizations", "acme") == nil {
 		t.Error(me.Text)
 	}
 	w.Usable(earlier, "/management/orgs/second") // Tokens issued earlier also grant access to the new organization.
-	w.Rejected("400 illegal_argument", call{Method: "POST", Path: "/management/orgs", Token: w.Super, Body: object{"organization": "third", "email": "nobody@example.org"}})
+	w.Rejected("400 illegal_argument", apitest.Call{Method: "POST", Path: "/management/orgs", Token: w.Super, Body: apitest.Object{"organization": "third", "email": "nobody@example.org"}})
 
 	user := "/acme/shop/users/lee/password"
-	w.Rejected("400 auth_invalid_username_or_password", call{Method: "PUT", Path: user, Body: object{"oldpassword": "x", "newpassword": "pw4lee2"}})
-	w.OK(call{Method: "PUT", Path: user, Body: object{"oldpassword": "pw4lee", "newpassword": "pw4lee2"}})
-	w.OK(call{Method: "PUT", Path: user, Body: object{"newpassword": "pw4lee3"}, Token: w.Acme.AppToken})
+	w.Rejected("400 auth_invalid_username_or_password", apitest.Call{Method: "PUT", Path: user, Body: apitest.Object{"oldpassword": "x", "newpassword": "pw4lee2"}})
+	w.OK(apitest.Call{Method: "PUT", Path: user, Body: apitest.Object{"oldpassword": "pw4lee", "newpassword": "pw4lee2"}})
+	w.OK(apitest.Call{Method: "PUT", Path: user, Body: apitest.Object{"newpassword": "pw4lee3"}, Token: w.Acme.AppToken})
 	w.UserToken("acme/shop", "lee", "pw4lee3")
 }
 
@@ -395,15 +396,15 @@ func TestPasswords(t *testing.T) {
 func TestSecretsStaySecret(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
-	a := w.OK(call{Path: "/acme/shop/users?access_token=" + w.Acme.Owner + "&client_id=q1&client_secret=q2&password=q3&token=q4&Username=q5&limit=1"})
-	params, _ := a.Get("params").(object)
+	a := w.OK(apitest.Call{Path: "/acme/shop/users?access_token=" + w.Acme.Owner + "&client_id=q1&client_secret=q2&password=q3&token=q4&Username=q5&limit=1"})
+	params, _ := a.Get("params").(apitest.Object)
 	if text, _ := json.Marshal(params); string(text) != `{"limit":["1"]}` {
 		t.Errorf("params %s", text)
 	}
-	w.Request(call{Path: "/acme/shop/users", Token: "YWMt-not-a-token"})
-	w.Request(call{Path: "/management/token?" + apitest.Form("grant_type", "password", "username", "acmeowner", "password", "wrong-secret")})
+	w.Request(apitest.Call{Path: "/acme/shop/users", Token: "YWMt-not-a-token"})
+	w.Request(apitest.Call{Path: "/management/token?" + apitest.Form("grant_type", "password", "username", "acmeowner", "password", "wrong-secret")})
 	log := w.Log.String()
-	for _, s := range []string{password, "pw4lee", "wrong-secret", apitest.SuperuserPassword, "YWMt", w.Acme.Owner, w.Acme.User, apitest.ClientSecret(w.Acme.Client), apitest.ClientSecret(w.Acme.App), "$2a$"} {
+	for _, s := range []string{apitest.Password, "pw4lee", "wrong-secret", apitest.SuperuserPassword, "YWMt", w.Acme.Owner, w.Acme.User, apitest.ClientSecret(w.Acme.Client), apitest.ClientSecret(w.Acme.App), "$2a$"} {
 		if strings.Contains(log, s) {
 			t.Errorf("the log repeats %q", s)
 		}
@@ -429,6 +430,6 @@ func TestOrganizationsSurviveRestart(t *testing.T) {
 	w.Usable(w.Acme.User, "/acme/shop/users/me")
 	w.Usable(w.Acme.AppToken, "/acme/shop/users")
 	w.UserToken("acme/shop", "lee", "pw4lee")
-	w.OK(call{Path: "/acme/shop/users", Basic: w.Acme.Client})
+	w.OK(apitest.Call{Path: "/acme/shop/users", Basic: w.Acme.Client})
 	w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package entities_test
 
 import (
 	"bufio"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -123,7 +124,7 @@ func TestUploadsAreNotHeldInMemory(t *testing.T) {
 		chunk := jpeg(1 << 20)
 		waittest.Pass(time.Second)
 		runtime.GC() // Pooled buffers survive one collection.
-		before := liveHeap()
+		before := resttest.LiveHeap()
 		conn := r.dial(fmt.Sprintf("PUT %s/items/a HTTP/1.1\r\nHost: x\r\nContent-Type: image/jpeg\r\nContent-Length: %d\r\n\r\n", r.App, size))
 		for left := size - 1; left > 0; left -= len(chunk) {
 			if _, err := conn.Write(chunk[:min(left, len(chunk))]); err != nil {
@@ -131,7 +132,7 @@ func TestUploadsAreNotHeldInMemory(t *testing.T) {
 			}
 		}
 		waittest.Pass(time.Second)
-		if held, spooled := liveHeap()-before, r.Assets.Spool().Used(); held > 2<<20 || spooled < size-1<<20 {
+		if held, spooled := resttest.LiveHeap()-before, r.Assets.Spool().Used(); held > 2<<20 || spooled < size-1<<20 {
 			t.Errorf("the upload holds %d bytes of memory and %d bytes of the spool", held, spooled)
 		}
 		runtime.KeepAlive(chunk)

@@ -1,4 +1,4 @@
-package resttest_test
+package entities_test
 
 import (
 	"bytes"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/objects"
 	"github.com/trellisdb/trellis/storage/objects/objectstest"
@@ -334,4 +335,24 @@ func TestThumbnailOfFileThatIsBeingReplaced(t *testing.T) {
 		beforeRead <- replace
 	}
 	r.wantStatus(503, path)
+}
+
+func TestRevocationEndsDownloadsButNotSignedURLs(t *testing.T) {
+	guest, admin := newDefaultApp(t)
+	id := apitest.UUIDOf(t, admin.OK("POST", "/users", `{"username":"ana","password":"correct horse"}`))
+	ana := &assetClient{admin.As(admin.Login(admin.App, "ana", "correct horse"))}
+	admin.OK("PUT", "/seats/_settings", resttest.KeyedSeats)
+	admin.OK("PUT", "/posts/_settings", strings.Replace(resttest.PostsBySeat, "create", "read", 1))
+	admin.OK("POST", "/seats", `{"name":"s","room":"`+id+`","member":"`+id+`"}`)
+	admin.OK("POST", "/posts", `{"name":"p","room":"`+id+`"}`)
+	(&assetClient{admin.Rest}).upload("PUT", "/posts/p", photo(t, 8, 8))
+	before, signed := ana.get("/posts/p", "image/jpeg"), ana.sign("posts", "entity=p")[0]
+	admin.OK("DELETE", "/seats/s", "")
+	after, again := ana.get("/posts/p", "image/jpeg"), ana.sign("posts", "entity=p")[0]
+	if after.Status != 404 || again.Status != 404 {
+		t.Errorf("download returned %d and signing returned %d, want 404", after.Status, again.Status)
+	}
+	if a := (&assetClient{guest.Rest}).wantStatus(200, signed.Path); a.Body != before.Body {
+		t.Error("signed URL and download returned different files")
+	}
 }

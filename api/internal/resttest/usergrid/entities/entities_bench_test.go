@@ -1,14 +1,12 @@
-package resttest_test
+package entities_test
 
 import (
 	"bufio"
 	"fmt"
 	"io"
 	"net"
-	"net/textproto"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -17,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 func openServer(tb testing.TB, dir string) *apitest.Server {
@@ -56,39 +55,12 @@ func BenchmarkRead(b *testing.B) {
 				if _, err := conn.Write(request); err != nil {
 					b.Fatal(err)
 				}
-				if err := skipResponse(r); err != nil {
+				if err := resttest.SkipResponse(r); err != nil {
 					b.Fatal(err)
 				}
 			}
 		})
 	}
-}
-
-func skipResponse(r *bufio.Reader) error {
-	line, err := r.ReadSlice('\n')
-	if err != nil {
-		return err
-	}
-	if !strings.HasPrefix(string(line), "HTTP/1.1 200") {
-		return fmt.Errorf("status %q", line)
-	}
-	size := 0
-	for {
-		line, err := r.ReadSlice('\n')
-		if err != nil {
-			return err
-		}
-		if len(line) <= 2 {
-			break
-		}
-		if name, value, _ := strings.Cut(string(line), ":"); textproto.CanonicalMIMEHeaderKey(name) == "Content-Length" {
-			if size, err = strconv.Atoi(strings.TrimSpace(value)); err != nil {
-				return err
-			}
-		}
-	}
-	_, err = io.CopyN(io.Discard, r, int64(size))
-	return err
 }
 
 // BenchmarkPermissions measures the cost of loading and checking permissions for a caller with up
@@ -194,7 +166,7 @@ func BenchmarkCounters(b *testing.B) {
 						b.Error(err)
 						return
 					}
-					if err := skipResponse(r); err != nil {
+					if err := resttest.SkipResponse(r); err != nil {
 						b.Error(err)
 						return
 					}
@@ -250,7 +222,7 @@ func BenchmarkRules(b *testing.B) {
 					if _, err := io.WriteString(conn, text); err != nil {
 						b.Fatal(err)
 					}
-					if err := skipResponse(r); err != nil {
+					if err := resttest.SkipResponse(r); err != nil {
 						b.Fatal(err)
 					}
 					took[i] = append(took[i], time.Since(begin))

@@ -1,4 +1,4 @@
-package resttest_test
+package entities_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 // sendWithHeader sends a request with one additional header.
@@ -21,33 +22,27 @@ func (r *rest) sendWithHeader(method, path, body, name, value string) apitest.Re
 	return apitest.NewResponse(status, header, []byte(text))
 }
 
-func etagOf(a apitest.Response) string {
-	meta, _ := a.Entity()["metadata"].(map[string]any)
-	etag, _ := meta["etag"].(string)
-	return etag
-}
-
 // TestVersions verifies that every response includes the versions of its entities, and that
 // single-entity responses also have an ETag header.
 func TestVersions(t *testing.T) {
 	r := newSharedRest(t)
 	created := r.OK("POST", "/items", `{"name":"milk"}`)
 	r.OK("POST", "/users", `{"username":"ana"}`)
-	first := etagOf(created)
+	first := resttest.ETagOf(created)
 	for path, one := range map[string]bool{"/items/milk": true, "/items": false, "/items?ql=name='milk'": false, "/users/ana": true} {
 		a := r.OK("GET", path, "")
-		header, etag := a.Header.Get("ETag"), etagOf(a)
+		header, etag := a.Header.Get("ETag"), resttest.ETagOf(a)
 		if etag == "" || one && header != `"`+etag+`"` || !one && header != "" || !strings.HasPrefix(a.Header.Get("Access-Control-Expose-Headers"), "ETag,") {
 			t.Errorf("%s: %v %s", path, a.Header, a.Body)
 		}
 	}
 	changed := r.OK("PUT", "/items/milk", `{"price":1}`)
-	second := etagOf(changed)
+	second := resttest.ETagOf(changed)
 	if created.Header.Get("ETag") != `"`+first+`"` || changed.Header.Get("ETag") != `"`+second+`"` || first == second {
 		t.Errorf("ETag is %s (headers %v) before the update and %s (headers %v) after it", first, created.Header, second, changed.Header)
 	}
 	r.OK("POST", "/users/ana/likes/items/milk", "")
-	if now := etagOf(r.OK("GET", "/items/milk", "")); now != second {
+	if now := resttest.ETagOf(r.OK("GET", "/items/milk", "")); now != second {
 		t.Errorf("creating a connection changed the ETag: got %s, want %s", now, second)
 	}
 	// A GET ignores If-Match and If-None-Match, because an entity's metadata can change without a
@@ -94,8 +89,8 @@ func TestConditions(t *testing.T) {
 	} {
 		for condition, want := range map[string]string{"old": tc.want.old, "current": tc.want.current, "*": tc.want.any, "none": tc.want.none} {
 			r.Request("DELETE", "/items/none", "")
-			old := etagOf(r.OK("PUT", "/items/milk", `{"n":0}`))
-			current := etagOf(r.OK("PUT", "/items/milk", `{"n":0}`))
+			old := resttest.ETagOf(r.OK("PUT", "/items/milk", `{"n":0}`))
+			current := resttest.ETagOf(r.OK("PUT", "/items/milk", `{"n":0}`))
 			name, value := "If-Match", map[string]string{"old": old, "current": `"x", W/"` + current + `"`, "*": "*"}[condition]
 			if condition == "none" {
 				name, value = "If-None-Match", "*"
@@ -107,7 +102,7 @@ func TestConditions(t *testing.T) {
 			if want == "" {
 				continue
 			}
-			if now := r.OK("GET", "/items/milk", ""); etagOf(now) != current {
+			if now := r.OK("GET", "/items/milk", ""); resttest.ETagOf(now) != current {
 				t.Errorf("%s %s, %s: %s: request was rejected but changed the entity: %s", tc.method, tc.path, name, value, now.Body)
 			}
 		}
@@ -121,7 +116,7 @@ func TestConditions(t *testing.T) {
 		t.Errorf("conditional PUT of a file unexpectedly succeeded: %s", a.Body)
 	}
 	a := r.sendWithHeader("PUT", "/items/other", `{"n":1}`, "If-Match", `"1.1"`)
-	if text := fmt.Sprint(a.Fields["error_description"]); text != "item other is at version "+etagOf(r.OK("GET", "/items/other", "")) {
+	if text := fmt.Sprint(a.Fields["error_description"]); text != "item other is at version "+resttest.ETagOf(r.OK("GET", "/items/other", "")) {
 		t.Errorf("unexpected error message: %s", text)
 	}
 	if _, _, text := r.Exchange("PUT", r.App+"/items/other", "\x89PNG", "If-Match", "*", "Content-Type", "image/png"); !strings.Contains(text, illegal) {
@@ -162,7 +157,7 @@ func TestNoLostUpdates(t *testing.T) {
 func TestConditionsRequireReadAccess(t *testing.T) {
 	guest, admin := newDefaultApp(t)
 	admin.OK("POST", "/roles/guest/permissions", `{"permission":"put:/notes/*"}`)
-	etag := etagOf(admin.OK("POST", "/notes", `{"name":"one"}`))
+	etag := resttest.ETagOf(admin.OK("POST", "/notes", `{"name":"one"}`))
 	for _, version := range []string{etag, "1.1", "*"} {
 		for _, note := range []string{"one", "none"} {
 			if a := guest.sendWithHeader("PUT", "/notes/"+note, `{"n":1}`, "If-Match", version); a.Status != 404 || a.Code() != deleted {

@@ -1,4 +1,4 @@
-package resttest_test
+package entities_test
 
 import (
 	"fmt"
@@ -439,5 +439,13 @@ func TestCountersResolveOnlyReadableUsers(t *testing.T) {
 		if body := s.ana.OK("GET", "/counters?counter=x:bo@example.test", "").Body; strings.Contains(body, s.boID) != want {
 			t.Errorf("with %s: got %s, want the user's UUID: %t", permission, body, want)
 		}
+	}
+}
+
+func TestUsersCannotRequestRenewableSessions(t *testing.T) {
+	s := newRestrictedApp(t)
+	r := s.ana.Request("POST", "/token", `{"grant_type":"password","username":"ana","password":"unchecked","renewable":true}`)
+	if r.Status != 400 || !strings.Contains(r.Body, "renewable is available only to administrators") {
+		t.Errorf("got %d %s, want an error that names the parameter", r.Status, r.Body)
 	}
 }

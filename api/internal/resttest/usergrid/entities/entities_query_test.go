@@ -1,4 +1,4 @@
-package resttest_test
+package entities_test
 
 import (
 	"encoding/json"
@@ -25,7 +25,7 @@ func (r *rest) try(method, path, body string) (apitest.Response, error) {
 
 func TestWorkedExamples(t *testing.T) {
 	r := books(t)
-	apitest.WorkedExamples(t, "../../../query/testdata/examples", r.try)
+	apitest.WorkedExamples(t, "../../../../../query/testdata/examples", r.try)
 }
 
 // TestProjectionOverREST checks the projections in the query language examples.

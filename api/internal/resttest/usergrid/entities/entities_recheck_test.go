@@ -1,8 +1,9 @@
-package resttest_test
+package entities_test
 
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -172,5 +175,26 @@ func TestWriteByQuerySkipsDeniedEntities(t *testing.T) {
 	before.Store(&count)
 	if status, got := ana.keyed("k", "DELETE", "/notes?limit=1000&ql=n+gt+0", ""); status != 200 || got != "ab" || commands.Load() > 3 {
 		t.Errorf("status %d, deleted %q with %d commands", status, got, commands.Load())
+	}
+}
+
+func TestWriteByQueryPaysForEntitiesThatGrow(t *testing.T) {
+	t.Parallel()
+	var before atomic.Pointer[func()]
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
+		c.API.ResponsesBytes = 1 << 20
+		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return racingProposer{p, &before} }
+	}})
+	r := restFor(t, s, s.Admin)
+	for i := range 8 {
+		r.OK("POST", "/carts", fmt.Sprintf(`{"name":"c%d","phase":"open"}`, i))
+	}
+	before.Store(new(func() {
+		for i := range 8 {
+			r.Request("PUT", fmt.Sprint("/carts/c", i), resttest.LargeBody(160<<10))
+		}
+	}))
+	if status, _ := r.keyed("key", "PUT", "/carts?ql=phase+contains+'op*'", `{"done":true}`); status != http.StatusServiceUnavailable {
+		t.Errorf("got status %d, want 503", status)
 	}
 }

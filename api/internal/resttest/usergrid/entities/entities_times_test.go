@@ -1,4 +1,4 @@
-package resttest_test
+package entities_test
 
 import (
 	"fmt"

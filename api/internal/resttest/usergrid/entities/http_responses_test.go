@@ -1,4 +1,4 @@
-package resttest_test
+package entities_test
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
@@ -29,7 +30,7 @@ func TestGoldenResponses(t *testing.T) {
 	t.Parallel()
 	servers := map[string]*apitest.Server{"alone": apitest.Start(t)}
 	if !testing.Short() {
-		servers["cluster"] = newClusterOrganization(t)
+		servers["cluster"] = resttest.NewClusterOrganization(t)
 	}
 	datadriven.Walk(t, "testdata/responses", func(t *testing.T, path string) {
 		for _, name := range []string{"alone", "cluster"} {
@@ -43,18 +44,6 @@ func TestGoldenResponses(t *testing.T) {
 			})
 		}
 	})
-}
-
-// newClusterOrganization returns an organization in a new cluster that is closed when the test
-// ends.
-func newClusterOrganization(t *testing.T) *apitest.Server {
-	t.Helper()
-	cluster := apitest.StartCluster(t)
-	s, err := cluster.NewOrganization()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
 }
 
 // conversation holds the state for running one test file against a server.
@@ -150,7 +139,6 @@ func (c *conversation) token(t *testing.T, d *datadriven.TestData) string {
 }
 
 var (
-	uuids      = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)
 	secrets    = regexp.MustCompile(`YXA6[\w-]+`)
 	timestamps = regexp.MustCompile(`\b1[789][0-9]{11}\b`)
 	etags      = regexp.MustCompile(`"etag":"[0-9a-z]+\.[0-9a-z]+"`) // matches entity ETags but not file ETags
@@ -198,7 +186,7 @@ func (c *conversation) format(a apitest.Response) string {
 			b.WriteByte('\n')
 		}
 	}
-	text := uuids.ReplaceAllStringFunc(b.String(), func(id string) string { return c.name("uuid", id) })
+	text := resttest.UUIDPattern.ReplaceAllStringFunc(b.String(), func(id string) string { return c.name("uuid", id) })
 	text = secrets.ReplaceAllString(text, "KEY")
 	text = etags.ReplaceAllString(text, `"etag":"ETAG"`)
 	text = cursors.ReplaceAllStringFunc(text, func(s string) string {

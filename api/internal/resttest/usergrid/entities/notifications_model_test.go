@@ -1,4 +1,4 @@
-package resttest_test
+package entities_test
 
 import (
 	"encoding/json"
@@ -9,6 +9,11 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/visible"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -216,4 +221,98 @@ func (r *notificationClient) devicesFromCorruptPosition(target []byte) (devices 
 		return nil
 	})
 	return devices, next, err
+}
+
+func TestPushTargetPathIgnoresLaterReference(t *testing.T) {
+	r := newNotificationClient(t)
+	admin := r.as(r.Admin)
+	admin.OK("POST", "/notifiers", `{"name":"web","provider":"noop"}`)
+	admin.OK("POST", "/devices", `[{"name":"in","maker":{"n":1}},{"name":"out"}]`)
+	id := apitest.UUIDOf(t, admin.OK("POST", "/devices;ql=maker.n=1/notifications", `{"payloads":{"web":"x"},"deliver":4000000000000}`))
+	admin.OK("PUT", "/devices/_settings", `{"stamp":{"maker":"${user}"}}`)
+	if got := strings.Join(admin.recipients(id, 10), " "); got != "in" {
+		t.Errorf("recipients are %q, want in", got)
+	}
+}
+
+func TestScheduledNotificationKeepsItsRecipients(t *testing.T) {
+	r := newNotificationClient(t)
+	admin := r.as(r.Admin)
+	admin.OK("POST", "/notifiers", `{"name":"web","provider":"noop"}`)
+	admin.OK("POST", "/devices", `[{"name":"in"},{"name":"out","optout":true}]`)
+	const path, body = "/devices;ql=not%20optout=true/notifications", `{"payloads":{"web":"x"},"deliver":4000000000000}`
+	earlier := apitest.UUIDOf(t, admin.OK("POST", path, body))
+	admin.OK("PUT", "/devices/_settings", `{"fields":["model"]}`)
+	admin.Fails("POST", path, body, 400, "illegal_argument")
+	for _, id := range []string{earlier, apitest.UUIDOf(t, admin.OK("POST", path+"?strict=true", body))} {
+		if got := strings.Join(admin.recipients(id, 10), " "); got != "in" {
+			t.Errorf("recipients are %q, want only the device that has not opted out", got)
+		}
+	}
+}
+
+// TestFilterChecksEntitiesFromStorage passes entities to a filter as a handler would that has
+// forgotten every check.
+func TestFilterChecksEntitiesFromStorage(t *testing.T) {
+	r := newNotificationClient(t)
+	r.as(r.Admin).OK("PUT", "/groups/_settings", `{"rules":{"read":"open = true"},"hidden":["secret"]}`)
+	open := &entity.Entity{ID: entity.NewID(), JSON: []byte(`{"open":true,"secret":7}`)}
+	closed := &entity.Entity{ID: entity.NewID(), JSON: []byte(`{"open":false,"secret":7}`)}
+	want := func(json string) func(visible.Entity, error) {
+		return func(e visible.Entity, err error) {
+			t.Helper()
+			if got := string(e.Content().JSON); err != nil || got != json || e.IsZero() != (json == "") {
+				t.Errorf("got %q and error %v, want %q", got, err, json)
+			}
+		}
+	}
+	r.withView(func(v *storage.View, app entity.AppID) error {
+		reader := visible.User(app, entity.NewID())
+		f, err := reader.Filter(v, schema.Group.Type())
+		if err != nil {
+			return err
+		}
+		want("")(f.Read(f.Row(open)))
+		want("{}")(f.Written(f.Row(open)))
+		want("")(f.Team(open))
+		profileOf, err := f.Members(open.ID)
+		if err != nil {
+			return err
+		}
+		want("")(profileOf(open))
+
+		permission, err := auth.ParsePermission("get:/groups/*")
+		if err != nil {
+			return err
+		}
+		*reader.Access = auth.Guest().Permissions([]*auth.Set{auth.NewSet([]*auth.Permission{permission})})
+		want(`{"open":true}`)(f.Read(f.Row(open)))
+		want("")(f.Read(f.Row(closed)))
+		want("")(f.Referenced(f.Row(closed)))
+		want("")(f.Read(&query.Row{Entity: *open})) // The row is not of the filter's collection.
+
+		// The rule is not evaluated again for the same viewer, but it is for any other.
+		for viewer, json := range map[query.Viewer]string{{User: reader.User}: `{"open":false}`, {}: ""} {
+			row := f.Row(open)
+			if _, err := viewer.Admit(v, app, row); err != nil {
+				return err
+			}
+			row.Entity = *closed
+			want(json)(f.Read(row))
+		}
+
+		outcome := &command.Outcome{Entities: []entity.Entity{*closed}}
+		reader.Writes.RecordOutcome(command.Disconnect{}, outcome)
+		want("")(f.Written(f.Row(closed)))
+		reader.Writes.RecordOutcome(command.UpdateEntity{}, outcome)
+		want(`{"open":false}`)(f.Written(f.Row(closed)))
+
+		scope, err := query.NewScope(v, app, query.Collection{ID: f.Row(open).Collection}, nil, query.Viewer{})
+		if err == nil {
+			want(`{"open":true}`)(visible.InScope(scope, f.Row(open)))
+			want("")(visible.InScope(scope, f.Row(closed)))
+			want("")(visible.InScope(&query.Scope{}, &query.Row{Entity: *open}))
+		}
+		return err
+	})
 }

@@ -1,4 +1,4 @@
-package resttest_test
+package entities_test
 
 import (
 	"fmt"
@@ -223,14 +223,14 @@ func (p notifierSizeCheck) HasToken(notifier, value []byte) bool {
 func TestTokenChecksDoNotParseWholeNotifier(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.CheckPush = notifierSizeCheck{t: t} }})
-	post := func(path string, body object) string {
-		return w.OK(call{Method: "POST", Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: body}).Str("entities", 0, "uuid")
+	post := func(path string, body apitest.Object) string {
+		return w.OK(apitest.Call{Method: "POST", Path: "/acme/shop" + path, Token: w.Acme.Owner, Body: body}).Str("entities", 0, "uuid")
 	}
-	post("/notifiers", object{"name": "n", "provider": "noop", "padding": strings.Repeat("x", 1000)})
-	device := post("/devices", object{"n.notifier.id": "token"})
-	id := post("/devices/*/notifications", object{"payloads": object{"n": "x"}, "deliver": time.Now().Add(time.Hour).UnixMilli()})
+	post("/notifiers", apitest.Object{"name": "n", "provider": "noop", "padding": strings.Repeat("x", 1000)})
+	device := post("/devices", apitest.Object{"n.notifier.id": "token"})
+	id := post("/devices/*/notifications", apitest.Object{"payloads": apitest.Object{"n": "x"}, "deliver": time.Now().Add(time.Hour).UnixMilli()})
 	for _, path := range []string{"/notifications/" + id + "/queue", "/devices/" + device + "/notifiers"} {
-		if a := w.OK(call{Path: "/acme/shop" + path, Token: w.Acme.Owner}); len(a.Each("entities", "uuid")) != 1 {
+		if a := w.OK(apitest.Call{Path: "/acme/shop" + path, Token: w.Acme.Owner}); len(a.Each("entities", "uuid")) != 1 {
 			t.Errorf("%s: got %s, want one entity", path, a.Text)
 		}
 	}

@@ -1,4 +1,4 @@
-package resttest_test
+package entities_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/push"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -385,10 +386,10 @@ func TestNotificationsPauseWhileDeleted(t *testing.T) {
 			{"/orgs/acme/apps/sandbox?confirm_application_identifier=sandbox", "PUT", app},
 		} {
 			id := w.notify("/devices/*", `{"fake":"x"}`, fmt.Sprintf(`,"deliver":%d`, time.Now().Add(5*time.Second).UnixMilli()))
-			manage(r, 200, "DELETE", c.deletion, w.Admin, "", "")
+			resttest.Manage(r, 200, "DELETE", c.deletion, w.Admin, "", "")
 			waittest.Pass(20 * time.Second)
 			restored := time.Now().UnixMilli()
-			manage(r, 200, c.method, c.restoration, w.Admin, "", "")
+			resttest.Manage(r, 200, c.method, c.restoration, w.Admin, "", "")
 			waittest.Pass(time.Minute)
 			if started := apitest.Number(w.wantEnd(id, "FINISHED 7 0 7")["started"]); started < restored {
 				t.Errorf("DELETE %s: sending started %d ms before the restoration", c.deletion, restored-started)

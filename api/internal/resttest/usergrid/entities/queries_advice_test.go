@@ -1,4 +1,4 @@
-package resttest_test
+package entities_test
 
 import (
 	"fmt"
@@ -25,27 +25,27 @@ func TestFollowingAdviceMakesQueriesCheap(t *testing.T) {
 		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true})
 		admin := func(method, path string, body any) apitest.Result {
 			t.Helper()
-			return w.OK(call{Method: method, Path: path, Token: w.Acme.Owner, Body: body})
+			return w.OK(apitest.Call{Method: method, Path: path, Token: w.Acme.Owner, Body: body})
 		}
 		configure := func(indexes, search any) {
-			admin("PUT", advisedIssues+"/_settings", object{"indexes": indexes, "search": search})
+			admin("PUT", advisedIssues+"/_settings", apitest.Object{"indexes": indexes, "search": search})
 			waittest.Until(t, "the indexes are ready", func() bool { return !strings.Contains(admin("GET", advisedIssues+"/_settings", nil).Text, "building") })
 		}
-		admin("PUT", "/management/orgs/acme/apps/sandbox/access", object{"access": "owner"})
-		admin("POST", "/acme/sandbox/users", object{"username": "ann", "password": "s3same-open"})
-		team := admin("POST", "/acme/sandbox/groups", object{"path": "red"}).Str("entities", 0, "uuid")
+		admin("PUT", "/management/orgs/acme/apps/sandbox/access", apitest.Object{"access": "owner"})
+		admin("POST", "/acme/sandbox/users", apitest.Object{"username": "ann", "password": "s3same-open"})
+		team := admin("POST", "/acme/sandbox/groups", apitest.Object{"path": "red"}).Str("entities", 0, "uuid")
 		admin("POST", "/acme/sandbox/groups/red/users/ann", nil)
-		admin("PUT", advisedIssues+"/_settings", object{"rules": object{"read": "team = ${groups}"}})
+		admin("PUT", advisedIssues+"/_settings", apitest.Object{"rules": apitest.Object{"read": "team = ${groups}"}})
 		user := w.UserToken("/acme/sandbox", "ann", "s3same-open")
 		const readable = 2000
 		for batch := range 2 * readable / 200 {
-			var issues []object
+			var issues []apitest.Object
 			for i := batch * 200; len(issues) < 200; i++ {
 				title := "bug"
 				if i%51 == 0 { // A search loads all matches in its first property.
 					title = "crash"
 				}
-				issue := object{"team": team, "number": i, "due": 1, "day": batch, "priority": i % 3, "status": i % 5, "title": title, "text": "crash"}
+				issue := apitest.Object{"team": team, "number": i, "due": 1, "day": batch, "priority": i % 3, "status": i % 5, "title": title, "text": "crash"}
 				if i%2 == 1 { // These hidden issues make the indexes of single properties ineffective.
 					issue["team"], issue["number"] = "other", i+2*readable
 					delete(issue, "due")
@@ -72,7 +72,7 @@ func TestFollowingAdviceMakesQueriesCheap(t *testing.T) {
 			run := func() (result string, keys float64) {
 				const metric = "trellis_query_keys_examined_total"
 				before := w.Metric(t, metric)
-				a := w.OK(call{Path: path, Token: user})
+				a := w.OK(apitest.Call{Path: path, Token: user})
 				return fmt.Sprint(a.Each("entities", "uuid"), a.Get("rows"), a.Get("total")), w.Metric(t, metric) - before
 			}
 			configure(nil, nil)
@@ -112,21 +112,21 @@ func TestAdviceCoversAllNodes(t *testing.T) {
 		first := c.Nodes[0]
 		owner, other := first.NewOrg("acme").Owner, first.NewOrg("other").Owner
 		for range 6 {
-			first.OK(call{Method: "POST", Path: advisedIssues, Token: owner, Body: "[" + strings.Repeat(`{"a":1,"b":2},`, 249) + "{}]"})
+			first.OK(apitest.Call{Method: "POST", Path: advisedIssues, Token: owner, Body: "[" + strings.Repeat(`{"a":1,"b":2},`, 249) + "{}]"})
 		}
 		for i, w := range c.Nodes {
-			a := w.OK(call{Path: advisedIssues + "?explain=true&ql=" + url.QueryEscape(fmt.Sprintf("not c = 'secret%d' order by a, b", i))})
+			a := w.OK(apitest.Call{Path: advisedIssues + "?explain=true&ql=" + url.QueryEscape(fmt.Sprintf("not c = 'secret%d' order by a, b", i))})
 			if a.Get("plan") == nil || a.Get("plan", "advice") != nil {
 				t.Errorf("a guest got the plan %v, want one without advice", a.Get("plan"))
 			}
 		}
 		for _, w := range c.Nodes {
-			a := w.OK(call{Path: advicePath, Token: owner})
+			a := w.OK(apitest.Call{Path: advicePath, Token: owner})
 			if a.Get("data", 0, "runs") != 4.0 || !strings.Contains(a.Text, `"indexes":[["a","b"]]`) || strings.Contains(a.Text, "secret") {
 				t.Errorf("got %s, want four runs, an index and no values", a.Text)
 			}
 		}
-		if a := first.OK(call{Path: "/management/orgs/other/apps/sandbox/advice", Token: other}); len(a.Each("data", "query")) > 0 {
+		if a := first.OK(apitest.Call{Path: "/management/orgs/other/apps/sandbox/advice", Token: other}); len(a.Each("data", "query")) > 0 {
 			t.Errorf("another application lists %s", a.Text)
 		}
 	})

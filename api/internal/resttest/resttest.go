@@ -1,0 +1,35 @@
+// Package resttest provides the fixtures that several packages of REST tests share. Those tests use
+// a whole server through its REST API, and are in the packages below this one:
+//
+//   - usergrid/entities: the Usergrid API of an application, including push notifications
+//   - usergrid/accounts: Usergrid's accounts, tokens and management API
+//   - signin: further sign-in methods, sessions, API keys and the audit log
+//   - functions: functions, live queries and webhooks
+//   - data: schemas, teams, batches, retries, quotas, sites, exports and imports
+//   - routes: access, OpenAPI and resource limits, for every route
+//   - operations: metrics, HTTPS, key rotation, repairs and moves between nodes
+//   - browser: the portal and other pages, in Chromium
+//
+// There are only a few packages because each test binary that contains the server takes seconds to
+// link. Within a package, file names start with the feature that they test. Keep a helper next to
+// its tests until a second package needs it. Package [apitest] starts the servers.
+package resttest
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/storage/leaktest"
+	"github.com/trellisdb/trellis/storage/testscale"
+)
+
+// Main runs the tests of a package, checks for leaked goroutines and exits. Call it from TestMain.
+//
+// It does not raise the number of parallel tests. Most of them are CPU-bound, and the servers have
+// the production timeouts, which expire if too many requests share a CPU.
+func Main(m *testing.M) {
+	testscale.ReduceGC()
+	http.DefaultClient.Transport = apitest.WatchRequests(http.DefaultTransport, apitest.Stalls)
+	leaktest.Exit(m.Run())
+}
