@@ -22,7 +22,7 @@ type SiteClient struct {
 	Requests *atomic.Int64 // selects the next node of a cluster
 }
 
-// SiteArchive reRequests an archive of a site. Its arguments are pairs of a file name and the file's
+// SiteArchive returns an archive of a site. Its arguments are pairs of a file name and the file's
 // contents.
 func SiteArchive(t *testing.T, files ...string) string {
 	t.Helper()

@@ -86,6 +86,9 @@ func TestSchemaIsEnforcedOnAllWritePaths(t *testing.T) {
 // different property. The last request waits for about 100 consecutive proposals, so the test does
 // not share the process with tests that compile or run JavaScript.
 func TestContendedWritesWithSchema(t *testing.T) {
+	if testing.Short() {
+		t.Skip("updates one entity from 48 clients on three nodes")
+	}
 	const clients, writes = 48, 2
 	s, err := apitest.StartCluster(t).NewOrganization()
 	if err != nil {

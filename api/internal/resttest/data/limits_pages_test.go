@@ -16,6 +16,9 @@ import (
 )
 
 func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
+	if testing.Short() {
+		t.Skip("reads large pages until the memory for responses is exhausted")
+	}
 	t.Parallel()
 	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.API.ResponsesBytes = 1 << 20 }})
 	r := (&apitest.Rest{T: t, Server: s}).As(s.Admin)

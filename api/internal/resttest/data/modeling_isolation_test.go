@@ -17,6 +17,9 @@ import (
 // TestUsersNeverExceedTheirTeamRoles sends random writes through every write route. After each
 // request, it compares the changes that an administrator sees with the caller's roles.
 func TestUsersNeverExceedTheirTeamRoles(t *testing.T) {
+	if testing.Short() {
+		t.Skip("checks the state after each of at least 250 random writes")
+	}
 	app := resttest.NewModeledApp(apitest.NewRest(t), "tracker", trackerConfig)
 	users := []resttest.Member{app.SignUp("ana"), app.SignUp("bo"), app.SignUp("cy")}
 	random := rand.New(rand.NewPCG(1, 2))

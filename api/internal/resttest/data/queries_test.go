@@ -261,6 +261,9 @@ func TestInvalidQueriesDoNotRevealHiddenConnections(t *testing.T) {
 }
 
 func TestExpandEndsThePageAtItsLimits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("expands references until responses reach their limits")
+	}
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		r := resttest.StartWith(t, apitest.Options{Simulated: true})

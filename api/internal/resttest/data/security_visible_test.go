@@ -156,6 +156,9 @@ func twinReads(r *apitest.Rest) (paths []string) {
 }
 
 func TestReadsDoNotDependOnHiddenData(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compares many kinds of reads in two applications")
+	}
 	r := apitest.NewRest(t)
 	plain, secret := newTwinApp(r, "alpha", false), newTwinApp(r, "omega", true)
 	successes, differences := 0, 0

@@ -12,6 +12,9 @@ import (
 // TestThroughNodesWithoutReplica verifies that imports and exports work through a node that has no
 // replica of the application. Such a node must forward each request before reading its body.
 func TestThroughNodesWithoutReplica(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs imports and exports through each of three nodes")
+	}
 	t.Parallel()
 	cluster := apitest.StartCluster(t, func(c *server.Config) { c.Node.Replication = 1 })
 	org, err := cluster.NewOrganization()

@@ -175,6 +175,9 @@ func checkIntegrity(w *resttest.TransferEnv) {
 // import. Repeating the import, with or without replace=true, must not change any data or double
 // any counter.
 func TestContentsRoundTrip(t *testing.T) {
+	if testing.Short() {
+		t.Skip("exports files, feeds and counters, and imports them repeatedly")
+	}
 	t.Parallel()
 	w := resttest.NewTransferEnv(t)
 	populate(w, "shop")

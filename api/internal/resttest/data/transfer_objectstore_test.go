@@ -19,6 +19,9 @@ import (
 // TestFilesInObjectStoreAreCopied verifies that an export and import give the destination
 // application its own copy of each object, and that staged chunks are removed afterward.
 func TestFilesInObjectStoreAreCopied(t *testing.T) {
+	if testing.Short() {
+		t.Skip("imports attached files into an object store repeatedly")
+	}
 	t.Parallel()
 	store := objectstest.Start(t, "data")
 	bucket, err := objects.Open(store.Config("data"))

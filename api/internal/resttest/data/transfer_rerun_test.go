@@ -14,6 +14,9 @@ import (
 // TestContentsRoundTripThroughObjectStore verifies that attached files, feeds and counters survive
 // an export and import, regardless of where the export is split into files.
 func TestContentsRoundTripThroughObjectStore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs two export jobs and two import jobs with attached files")
+	}
 	t.Parallel()
 	w := newStoreEnv(t, 4000)
 	populate(w.TransferEnv, "shop")
@@ -62,6 +65,9 @@ func TestContentsRoundTripThroughObjectStore(t *testing.T) {
 // TestInterruptedImportCanBeRerun verifies that rerunning an import that was interrupted after any
 // line produces the correct result.
 func TestInterruptedImportCanBeRerun(t *testing.T) {
+	if testing.Short() {
+		t.Skip("repeats partial imports with attached files")
+	}
 	t.Parallel()
 	w := resttest.NewTransferEnv(t)
 	fillContents(w, "shop")

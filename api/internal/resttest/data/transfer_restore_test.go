@@ -493,6 +493,9 @@ func TestRestoreLockSurvivesSettingsChanges(t *testing.T) {
 }
 
 func TestRestoreKeepsRenamedEntitiesWithinMaximumSize(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restores entities of the maximum size")
+	}
 	w := newRestoreEnv(t)
 	w.run("shop", `POST /items {"name":"a"}`, `POST /groups {"path":"a"}`)
 	file := w.snapshot("shop")

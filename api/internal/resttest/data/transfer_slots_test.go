@@ -13,6 +13,9 @@ import (
 
 // TestStalledExportsDoNotBlockOtherOrganizations fills all slots with exports that are not read.
 func TestStalledExportsDoNotBlockOtherOrganizations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 24 entities of 1 MiB")
+	}
 	t.Parallel()
 	w := &resttest.TransferEnv{T: t, Server: apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Transfer.MaxExports = 3 }})}
 	for _, name := range []string{"second", "third"} {

@@ -34,6 +34,9 @@ var (
 // stored entities and triggers must be equal, also while other clients write and change settings.
 // Further checks find the defects that all writers could share.
 func TestWritersAgree(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends random writes through every kind of writer")
+	}
 	t.Parallel()
 	seeds, end := testscale.Pick[uint64](2, 40), time.Now().Add(*writersDuration)
 	for i := uint64(0); (i < seeds || time.Now().Before(end)) && !t.Failed(); i++ {

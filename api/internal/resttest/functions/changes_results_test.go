@@ -122,6 +122,9 @@ func awaitResults(s *resttest.Subscriber) {
 // TestWindowsAndAggregatesMatchQueries applies random changes while clients reconnect with changing
 // sets of queries. Several clients have the same queries, so that they share results.
 func TestWindowsAndAggregatesMatchQueries(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compares live queries with queries after random changes, on one node and on three")
+	}
 	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		admin := r.As(r.Admin)
 		random := rand.New(rand.NewPCG(3, 4))
@@ -216,6 +219,9 @@ func TestLiveResultsFollowBackgroundTasks(t *testing.T) {
 // TestLiveResultsShowOneMoment transfers amounts between accounts while subscribers check that a
 // sum, a window and a list always agree.
 func TestLiveResultsShowOneMoment(t *testing.T) {
+	if testing.Short() {
+		t.Skip("streams at least 150 transfers, on one node and on three")
+	}
 	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		const sum, window, list = "accounts:select sum(balance)", "accounts:order by balance limit 4", "accounts:"
 		r.OK("POST", "/accounts", `[{"name":"a0","balance":100},{"name":"a1","balance":0},{"name":"a2","balance":0},{"name":"a3","balance":0}]`)

@@ -18,6 +18,9 @@ import (
 )
 
 func TestUnreadMessagesAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends an entity of 4.9 MB to 30 stalled clients")
+	}
 	t.Parallel()
 	const clients, pool = 10, 56 << 20
 	for _, kind := range []string{"first message", "later message", "single request"} {
@@ -76,6 +79,9 @@ func TestUnreadMessagesAreBounded(t *testing.T) {
 }
 
 func TestExpensiveLiveQueriesDoNotBlockOthers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("evaluates expensive conditions against an entity of 4.9 MB")
+	}
 	t.Parallel()
 	const clients = 8
 	r := startDirect(t, func(c *server.Config) { c.API.RequestTimeout = 10 * time.Minute })
@@ -109,6 +115,9 @@ func TestExpensiveLiveQueriesDoNotBlockOthers(t *testing.T) {
 // and eventually has the correct result. The test writes far more data than the socket buffers can
 // hold.
 func TestSlowClient(t *testing.T) {
+	if testing.Short() {
+		t.Skip("streams 24 entities of 500 KB to two clients")
+	}
 	r := apitest.NewRest(t)
 	slow, quick := streamOf(resttest.Follow(r, "things", "")), streamOf(resttest.Follow(r, "things", ""))
 	defer func() { _, _ = slow.body.Close(), quick.body.Close() }()

@@ -79,6 +79,9 @@ export const paid = query(async ctx => (await ctx.collection('orders').get('o1')
 }
 
 func TestActionFetch(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many actions that use timers and send HTTP requests")
+	}
 	t.Parallel()
 	arrived, proceed, testDone := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -164,6 +167,9 @@ func TestActionFetch(t *testing.T) {
 }
 
 func TestActionClient(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs actions on its own cluster of three nodes")
+	}
 	t.Parallel()
 	s := resttest.ShopIn(apitest.NewClusterWorld(t))
 	s.Deploy(resttest.Actor)

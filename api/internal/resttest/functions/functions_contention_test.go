@@ -59,6 +59,9 @@ func TestBlindWritesDoNotStarveMutation(t *testing.T) {
 }
 
 func TestFollowersDoNotLoseToLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends bursts of function calls to three nodes")
+	}
 	t.Parallel()
 	c := apitest.StartCluster(t, func(c *server.Config) {
 		c.Functions.Organizations, c.Log = []string{"*"}, slog.New(slog.DiscardHandler)

@@ -165,6 +165,9 @@ var attacks = []string{
 
 // TestIsolation does not run in parallel with other tests, because its three nodes use every CPU.
 func TestIsolation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs hostile functions from 16 clients on three nodes")
+	}
 	const clients = 16
 	s := resttest.ShopIn(apitest.NewClusterWorld(t))
 	s.Deploy(resttest.Evaluators)

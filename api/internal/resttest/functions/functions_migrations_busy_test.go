@@ -9,6 +9,9 @@ import (
 )
 
 func TestBusyEntityDoesNotStarveMigration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("delays each step of a migration while clients write")
+	}
 	// The delay lets the clients write between every read of the migration and its commit.
 	s := newSteppedShop(t, func(*resttest.Shop, int64) error { time.Sleep(50 * time.Millisecond); return nil })
 	s.CreateCubes(3)

@@ -123,6 +123,9 @@ func TestPaddingOfActionArgumentsIsCharged(t *testing.T) {
 }
 
 func TestParsedWritesOfMutationsAreCharged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs mutations that exhaust their memory")
+	}
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		const gauge, writes = "trellis_functions_memory_bytes", 20

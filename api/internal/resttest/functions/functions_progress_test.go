@@ -31,6 +31,9 @@ var contendedMutations = []struct {
 // TestContendedMutationsRunFewTimes verifies that a call that has conflicted is not overtaken
 // repeatedly, whichever way it has read the data and whichever node has received it.
 func TestContendedMutationsRunFewTimes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs contended mutations on one node and on three")
+	}
 	t.Parallel()
 	code := `const bump = async (t, name) => t.upsert(name, {n: ((await t.get(name))?.n ?? 0) + 1});`
 	for _, m := range contendedMutations {

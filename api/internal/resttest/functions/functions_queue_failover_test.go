@@ -19,6 +19,9 @@ import (
 )
 
 func TestQueuedCallsTakeEffectOnceWhileLeadersStop(t *testing.T) {
+	if testing.Short() {
+		t.Skip("stops the leaders of a cluster that runs functions")
+	}
 	t.Parallel()
 	var mu sync.Mutex
 	configs := map[string]server.Config{}

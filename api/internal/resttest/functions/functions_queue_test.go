@@ -34,7 +34,7 @@ const queueCode = resttest.Evaluators + `
 export const note = mutation({args: {type: 'object'}}, async (ctx, {name}) => { await ctx.collection('notes').create({name, user: ctx.user}) })
 export const later = mutation({allow: 'users'}, (ctx, {name, at}) => ctx.schedule(note, {name}, {at}));`
 
-// newQueueShop is like newShop, but retries calls quickly.
+// newQueueShop is like [resttest.NewShop], but retries calls quickly.
 func newQueueShop(t *testing.T, code string, edit func(*server.Config)) *resttest.Shop {
 	t.Parallel()
 	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
@@ -282,6 +282,9 @@ func TestEmailWithoutServerAppearsInFunctionLog(t *testing.T) {
 }
 
 func TestSelfSchedulingLoopIsThrottled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a loop of mutations that write entities with 200 properties")
+	}
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		s := newSimulatedShop(t, `

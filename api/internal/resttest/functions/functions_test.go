@@ -189,6 +189,9 @@ func TestModeling(t *testing.T) {
 }
 
 func TestContentionOnThreeNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs contended mutations from at least 16 clients on three nodes")
+	}
 	t.Parallel()
 	s := resttest.ShopIn(apitest.NewClusterWorld(t))
 	s.Deploy(resttest.Evaluators + `

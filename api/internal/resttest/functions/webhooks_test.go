@@ -91,6 +91,9 @@ func TestSlowReceiver(t *testing.T) {
 // receivers occupies at most half of the delivery slots, and that its messages are eventually
 // delivered.
 func TestSlowReceiversDoNotBlockOtherOrganizations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("creates 140 webhooks")
+	}
 	const slots, apps, ofApp = 128, 7, 20
 	other := resttest.NewReceiver(t)
 	r := resttest.StartForReceiver(t, other)

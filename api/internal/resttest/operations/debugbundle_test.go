@@ -47,6 +47,9 @@ func debugBundle(w *apitest.World, call apitest.Call) map[string]string {
 }
 
 func TestDebugBundleRevealsNothingAndNeedsNoQuorum(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts three nodes and collects debug bundles")
+	}
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		secrets := withSecrets(t, oldClusterSecret, newClusterSecret)

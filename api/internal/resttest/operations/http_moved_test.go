@@ -16,6 +16,9 @@ import (
 // TestRevokedPermissionStaysRevokedWhenAReplicaReturns moves a replica away from a node that has
 // cached a permission, revokes the permission, and moves the replica back.
 func TestRevokedPermissionStaysRevokedWhenAReplicaReturns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("moves a replica three times")
+	}
 	t.Parallel()
 	cluster := apitest.StartCluster(t, func(c *server.Config) {
 		c.Node.Replication, c.Node.MarkerLogBytes, c.Node.TrailingEntries = 1, 1, 1

@@ -63,6 +63,9 @@ func waitForStatus(w *apitest.World, text string) {
 
 // TestClusterSecretIsRotatedUnderLoad uses four nodes, so that one of them must forward requests.
 func TestClusterSecretIsRotatedUnderLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts four nodes repeatedly under load")
+	}
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		c := apitest.StartSimulatedCluster(t, 4, withSecrets(t, oldClusterSecret, ""))
@@ -155,6 +158,9 @@ func TestClusterSecretIsRotatedUnderLoad(t *testing.T) {
 }
 
 func TestResealedDetectsABrieflyUsedKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts servers repeatedly with different keys")
+	}
 	t.Parallel()
 	const shop = "/management/orgs/acme/apps/shop"
 	for want, call := range map[string]apitest.Call{

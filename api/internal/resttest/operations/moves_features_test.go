@@ -160,6 +160,9 @@ func (p gatedProposer) Propose(ctx context.Context, app entity.AppID, cmd comman
 }
 
 func TestMigrationContinuesAfterAMove(t *testing.T) {
+	if testing.Short() {
+		t.Skip("migrates 900 entities during a move")
+	}
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
 		m.CreateCubes(900)
 		release := m.hold("migrate")
@@ -178,6 +181,9 @@ func TestMigrationContinuesAfterAMove(t *testing.T) {
 }
 
 func TestRequestsSucceedDuringAMove(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends many kinds of requests at each step of a move")
+	}
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
 		m.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: m.AdminToken, Body: `{"version":1,"access":"owner","teams":{}}`})
 		m.Deploy(resttest.Evaluators + `export const check = before('reviews', () => {})`)
@@ -275,6 +281,9 @@ func (m *movingShop) follow(w *apitest.World, path string) (stop func() string) 
 }
 
 func TestClientStateSurvivesMoves(t *testing.T) {
+	if testing.Short() {
+		t.Skip("moves an application with a 4 MiB file between nodes")
+	}
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
 		m.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: m.AdminToken, Body: `{"version":1,"access":"owner","teams":{}}`})
 		for _, name := range []string{"a", "b", "c"} {
@@ -352,6 +361,9 @@ func TestClientStateSurvivesMoves(t *testing.T) {
 }
 
 func TestBackgroundWorkFollowsMoves(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts three moves of an application that runs functions")
+	}
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
 		m.Deploy(`
 export const count = mutation(ctx => ctx.collection('sums').add('total', {calls: 1}))
@@ -392,6 +404,9 @@ export const plan = mutation(async ctx => { for (let i = 0; i < 10; i++) await c
 }
 
 func TestApplicationIsDeletedDuringAMove(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster and deletes an application during two moves")
+	}
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
 		const apps = "/management/orgs/acme/apps/"
 		for step, end := range map[string]entity.MoveState{"switch": entity.MoveAborted, "activate": entity.MoveDone} {
@@ -425,6 +440,9 @@ func TestApplicationIsDeletedDuringAMove(t *testing.T) {
 
 // TestWebhookFollowsMoves is not simulated, because the receiver needs a real socket.
 func TestWebhookFollowsMoves(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time for moves between nodes")
+	}
 	receiver := resttest.NewReceiver(t)
 	t.Parallel()
 	r := &apitest.Rest{T: t, Server: apitest.StartWith(t, apitest.Options{Direct: true, Config: receiver.Configure})}

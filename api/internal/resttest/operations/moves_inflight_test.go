@@ -50,6 +50,9 @@ func (m *movingShop) startUpload(method, path string) (finish func() apitest.Res
 }
 
 func TestSlowTransfersDuringAMove(t *testing.T) {
+	if testing.Short() {
+		t.Skip("moves an application between nodes during uploads and downloads")
+	}
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
 		m.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/config", Token: m.AdminToken, Body: `{"version":1,"access":"owner"}`})
 		ids := m.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + "/orders", Token: m.LeeToken, Body: `[{"name":"contested"},{"name":"liked"},{"name":"late"},{"name":"large"}]`}).Each("entities", "uuid")
@@ -131,6 +134,9 @@ func TestCodeIsRedeemedOnceDuringAMove(t *testing.T) {
 }
 
 func TestJobsContinueDuringAMove(t *testing.T) {
+	if testing.Short() {
+		t.Skip("moves an application during jobs on 1,200 rows")
+	}
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
 		const rows = 1200
 		var file strings.Builder

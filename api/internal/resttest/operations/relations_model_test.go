@@ -331,6 +331,9 @@ func (f *forum) run(rounds int) {
 // TestRelationsAgreeThroughFailures compares REST, streams and all kinds of functions with a model,
 // while the application moves and its leader dies.
 func TestRelationsAgreeThroughFailures(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a random history through a move and a leader failure")
+	}
 	t.Parallel()
 	if err := resttest.CompileEngine(); err != nil {
 		t.Fatal(err)

@@ -113,7 +113,7 @@ func TestPoolsAreDocumented(t *testing.T) {
 	for _, m := range regexp.MustCompile(`(?m)^trellis_pool_size\{pool="(\w+)"\} [1-9]`).FindAllStringSubmatch(text, -1) {
 		exported = append(exported, m[1])
 	}
-	page := strings.Join(readLines(t, "../../../docs/operations/monitoring.md"), "\n")
+	page := strings.Join(readLines(t, "../../../../docs/operations/monitoring.md"), "\n")
 	_, table, _ := strings.Cut(page, "| Pool | Resource |")
 	table, _, _ = strings.Cut(table, "\n\n")
 	for _, m := range regexp.MustCompile("`(\\w+)`").FindAllStringSubmatch(table, -1) {

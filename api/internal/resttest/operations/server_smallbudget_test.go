@@ -20,6 +20,9 @@ import (
 )
 
 func TestLargestOperationsSucceedWithASmallBudget(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends requests and reads responses of the maximum size")
+	}
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Simulated: true, Config: func(c *server.Config) {

@@ -109,6 +109,9 @@ const (
 //
 // It measures the whole process, so it must not run in parallel with other tests.
 func TestAmplification(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends inflated requests to every route")
+	}
 	size := *amplificationScale * 40 << 10
 	w := &victim{size: size, budget: 24 * size, statuses: map[int]int{}}
 	opts := apitest.Options{Direct: true, Config: func(c *server.Config) {

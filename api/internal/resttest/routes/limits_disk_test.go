@@ -44,6 +44,9 @@ func (f *fixture) partitionSize(app entity.AppID) (size int) {
 func paddedObject(size int) string { return `{"pad":"` + strings.Repeat("x", size) + `"}` }
 
 func TestUncountedWritesStayNearQuota(t *testing.T) {
+	if testing.Short() {
+		t.Skip("repeats writes against a quota of 8 MiB")
+	}
 	t.Parallel()
 	const quota = 8 << 20
 	s := startExampleServer(t, apitest.Options{Direct: true})
@@ -80,6 +83,9 @@ func TestUncountedWritesStayNearQuota(t *testing.T) {
 // large and journaled. The partition must grow by at most three times the quota, which a route that
 // keeps a copy of the user exceeds. Without the build tag e2e, it tests a sample of the routes.
 func TestRepeatedWritesStayNearQuota(t *testing.T) {
+	if testing.Short() {
+		t.Skip("repeats writes to many routes as a large user")
+	}
 	t.Parallel()
 	const quota = 1 << 20
 	golden := readAccessMatrix(t)

@@ -13,6 +13,9 @@ import (
 // even if it is rejected. The test sends a large patch that makes a forbidden change to the
 // entities' owner, which the server detects only after merging the patch into an entity.
 func TestRejectedUpdateByQueryIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("applies a patch with 100,000 properties to 1,000 entities")
+	}
 	guest, admin := apitest.NewPrivateApp(t)
 	admin.OK("PUT", "/notes/_settings", `{"stamp":{"owner":"${user}"}}`)
 	admin.OK("POST", "/users", `{"username":"mallory","password":"secret-password"}`)
@@ -29,6 +32,9 @@ func TestRejectedUpdateByQueryIsBounded(t *testing.T) {
 // must be split into several commands. Each test entity has so many index entries that indexing it
 // reaches the limit on the work that one command may do.
 func TestExpensiveWritesAreCompleted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes entities whose indexing reaches the work limit of a command")
+	}
 	const n = 3
 	_, admin := apitest.NewPrivateApp(t)
 	wantCount := func(what string, a apitest.Response) {

@@ -16,6 +16,9 @@ import (
 // TestOneClientCannotExhaustResources verifies that other clients are still served while an
 // unauthenticated client consumes as much as it can of each limited resource on a node.
 func TestOneClientCannotExhaustResources(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends 12 bodies of 16 MiB and writes 40 entities of 1 MiB")
+	}
 	const connections = 40
 	g := newGreedyClient(t, func(c *server.Config) { c.API.Connections = connections })
 	if a, err := g.s.Do("POST", g.s.App+"/users", "", `{"username":"ana","password":"ana-secret"}`); err != nil || a.Status != http.StatusOK {

@@ -27,6 +27,9 @@ import (
 //
 // It measures the whole process, so it must not run in parallel with other tests.
 func TestLargeStoredData(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends 48 concurrent requests for entities of the maximum size")
+	}
 	const (
 		requests = 48 // One copy for each request takes 228 MiB.
 		maxHeap  = 160 << 20

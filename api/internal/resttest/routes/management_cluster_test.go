@@ -9,18 +9,26 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/testscale"
 )
 
-// TestAccessOnThreeNodes verifies that the access matrix is the same on every node.
+// TestAccessOnThreeNodes verifies that the access matrix is the same on every node. Without
+// the build tag e2e, it checks a sample of the rows.
 func TestAccessOnThreeNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("checks the access matrix on three nodes")
+	}
 	t.Parallel()
 	w := apitest.NewClusterWorld(t)
-	testMatrix(t, w, callers(w))
+	testMatrix(t, w, callers(w), testscale.Pick(4, 1))
 }
 
 // TestEveryNodeManagesEveryApplication uses a five-node cluster to verify that a node can manage an
 // application without hosting one of its replicas.
 func TestEveryNodeManagesEveryApplication(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends a request for each management route to each of three nodes")
+	}
 	t.Parallel()
 	cluster := apitest.StartCluster(t, func(c *server.Config) { c.Node.Replication = 1 })
 	org, err := cluster.NewOrganization()

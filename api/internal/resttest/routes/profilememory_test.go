@@ -44,6 +44,9 @@ func (p *pausingProposer) pause() (resume func()) {
 
 // This test is not parallel, because it measures the heap of the process.
 func TestWaitingSignInsDoNotHoldTheProfile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("measures the heap during 16 sign-ins of users with large profiles")
+	}
 	apitest.Simulate(t, func(t *testing.T) {
 		const requests = 16
 		profileBytes := testscale.Pick(1_200_000, 4_900_000)

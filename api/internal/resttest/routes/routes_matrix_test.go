@@ -88,12 +88,17 @@ func choose(n int, names ...string) int {
 }
 
 // TestRouteExamples sends the example of every route as every kind of caller. The example must
-// succeed for at least one of them, and the outcomes must match the golden file.
+// succeed for at least one of them, and the outcomes must match the golden file. With -short,
+// it tests a sample of the routes.
 func TestRouteExamples(t *testing.T) {
 	t.Parallel()
 	routes, golden := allRoutes(t), readAccessMatrix(t)
 	rewrite := flag.Lookup("rewrite").Value.String() == "true"
-	forEachRoute(t, routes, apitest.Options{}, func(rt *routeTest) {
+	selected := routes
+	if testing.Short() && !rewrite {
+		selected = slices.DeleteFunc(slices.Clone(routes), func(e *route.Entry) bool { return !sampled(8, routeName(e)) })
+	}
+	forEachRoute(t, selected, apitest.Options{}, func(rt *routeTest) {
 		name, row := routeName(rt.entry), rt.outcomes()
 		if rewrite {
 			golden[name] = row

@@ -132,6 +132,9 @@ func (p *simulatedBrowser) signedIn(at string) (username, email string) {
 // In a three-node cluster, each request goes to a different node, so the flow cannot depend on
 // node-local state.
 func TestSignInWithProviderFromBrowser(t *testing.T) {
+	if testing.Short() {
+		t.Skip("follows many sign-in flows on its own cluster of three nodes")
+	}
 	t.Parallel()
 	google, other := resttest.StartFakeProvider(t), resttest.StartFakeProvider(t)
 	trusted := x509.NewCertPool()

@@ -225,6 +225,9 @@ func TestCodeInBodyIsNotStored(t *testing.T) {
 // TestExpensiveProfileBlocksNeitherReleaseNorSuspension uses a profile whose update needs more than
 // the work budget of a command.
 func TestExpensiveProfileBlocksNeitherReleaseNorSuspension(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes a profile with 80,000 values")
+	}
 	t.Parallel()
 	w := newProviderWorld(t)
 	squatter := w.OK(apitest.Call{Method: "POST", Path: resttest.ShopUsers, Body: apitest.Object{"username": resttest.AnasAddress, "password": apitest.Password}}).Str("entities", 0, "uuid")

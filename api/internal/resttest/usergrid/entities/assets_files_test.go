@@ -484,7 +484,12 @@ func assetData(t *testing.T, r *assetClient) {
 
 // TestOversizedUploadKeepsExistingFile verifies that an upload over the size limit is reported to
 // the client and leaves the existing file intact.
-func TestOversizedUploadKeepsExistingFile(t *testing.T) { runAssetTest(t, tooLarge) }
+func TestOversizedUploadKeepsExistingFile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("uploads files that exceed the size limit")
+	}
+	runAssetTest(t, tooLarge)
+}
 
 func tooLarge(t *testing.T, r *assetClient) {
 	limit := assets.MinFileBytes

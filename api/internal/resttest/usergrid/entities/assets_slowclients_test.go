@@ -34,6 +34,9 @@ func readSlowly(conn net.Conn, duration time.Duration) int64 {
 // size. A client that reads steadily receives the whole file even if the download takes longer than
 // the timeout. The test does not run in parallel because it measures the heap.
 func TestSlowClientsAreDisconnected(t *testing.T) {
+	if testing.Short() {
+		t.Skip("transfers files of 16 MiB with slow clients")
+	}
 	apitest.Simulate(t, func(t *testing.T) {
 		const limit, clients, size = 45 * time.Second, 10, 16 << 20 // The limit is the longer timeout.
 		r := newClientWithOptions(t, apitest.Options{Simulated: true, Config: func(c *server.Config) {

@@ -157,7 +157,12 @@ func testInvalidEventsAreRejected(t *testing.T, r *counterClient) {
 	r.OK("POST", "/events", fmt.Sprintf(`{"timestamp":1,"category":"%s","counters":{"%s":1,%s}}`, strings.Repeat("c", 256), deep[2:], strings.Join(many[:63], ",")))
 }
 
-func TestPostEventArray(t *testing.T) { runCounterTest(t, testPostEventArray) }
+func TestPostEventArray(t *testing.T) {
+	if testing.Short() {
+		t.Skip("posts arrays of events that exceed one log entry, on one node and on three")
+	}
+	runCounterTest(t, testPostEventArray)
+}
 
 func testPostEventArray(t *testing.T, r *counterClient) {
 	r.Token = r.Admin

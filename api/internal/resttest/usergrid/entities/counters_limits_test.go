@@ -15,6 +15,9 @@ import (
 // TestCounterNamesArePaginated verifies that the number of counters per application is unlimited
 // and that their names are listed in pages.
 func TestCounterNamesArePaginated(t *testing.T) {
+	if testing.Short() {
+		t.Skip("creates 24,000 counters")
+	}
 	r := newCounterClient(t)
 	var events []string
 	for i := range 400 {
@@ -51,6 +54,9 @@ func TestCounterNamesArePaginated(t *testing.T) {
 // TestOversizedCounterQueryIsRejected verifies that an overly expensive query is rejected with an
 // error that explains how to narrow it.
 func TestOversizedCounterQueryIsRejected(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes more than 100,000 counter values")
+	}
 	r := newCounterClient(t)
 	r.Token = r.Admin
 	const values, perCommand = 100_001, 9000

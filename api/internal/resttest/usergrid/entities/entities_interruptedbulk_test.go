@@ -14,6 +14,9 @@ import (
 // TestInterruptedWrites verifies that an interrupted bulk write that is retried with the same
 // idempotency key modifies exactly the originally selected entities, once each.
 func TestInterruptedWrites(t *testing.T) {
+	if testing.Short() {
+		t.Skip("interrupts and retries bulk writes of 3,000 entities")
+	}
 	r := newRestWithProposer(t, func(p cluster.Proposer) cluster.Proposer {
 		return &interruptingProposer{Proposer: p, met: map[command.RequestID]bool{}}
 	})

@@ -8,6 +8,9 @@ import (
 
 // TestLargePage requests more data than fits in one response.
 func TestLargePage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes nine entities of 2.4 MB")
+	}
 	r := newRest(t)
 	body := strings.Repeat("x", 2_400_000)
 	for i := range 9 {

@@ -18,6 +18,9 @@ import (
 // through the indexes and large values by scanning, and that the indexes stay consistent after each
 // write.
 func TestLargeValues(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes entities with up to 120,000 values")
+	}
 	r := newRest(t)
 	rng := rand.NewChaCha8([32]byte{1})
 	picture := make([]byte, 1_000_000)

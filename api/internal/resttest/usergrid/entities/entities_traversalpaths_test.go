@@ -19,10 +19,7 @@ func TestConnectionsDoNotBypassPermissions(t *testing.T) {
 	for i := range hops {
 		steps[i] = strings.ReplaceAll(hops[i], "{bo}", b.boID)
 	}
-	part := 40
-	if testing.Short() {
-		part = 200
-	}
+	part := testscale.Pick(200, 40)
 	var short, long []string
 	for i, first := range steps {
 		short = append(short, "/things/x"+first)

@@ -445,6 +445,9 @@ func TestNegativeExpirationTimeIsInThePast(t *testing.T) {
 }
 
 func TestNotificationsAreRejectedAtTheTaskLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("schedules as many notifications as an application can have tasks")
+	}
 	const scheduled, perRequest = `{"payloads":{"fake":"x"},"deliver":4000000000000}`, 100
 	guest := newNotificationClient(t)
 	r := guest.as(guest.Admin)

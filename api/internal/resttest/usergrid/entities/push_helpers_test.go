@@ -99,6 +99,9 @@ func (w *pushWorld) application(t *testing.T, name string) *pushWorld {
 // subtests do not interfere because they use distinct device names. The other push tests each
 // need their own server.
 func TestPush(t *testing.T) {
+	if testing.Short() {
+		t.Skip("checks every response code of the push services and broadcasts to 4,000 devices")
+	}
 	w := newPushWorld(t, pushOptions{})
 	for _, c := range []struct {
 		name  string

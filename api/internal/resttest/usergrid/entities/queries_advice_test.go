@@ -20,6 +20,9 @@ const (
 // TestFollowingAdviceMakesQueriesCheap runs each query as the member of a team, applies only the
 // advice for that query, and runs it again.
 func TestFollowingAdviceMakesQueriesCheap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 4,000 entities and builds indexes for them")
+	}
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
 		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true})

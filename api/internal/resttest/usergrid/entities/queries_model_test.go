@@ -164,6 +164,9 @@ func rowsOf(t *testing.T, resp apitest.Response) string {
 // TestQueriesMatchNaiveEvaluation compares pages, totals and aggregates of random queries with a
 // naive evaluation, for an administrator and for a caller who is subject to a rule.
 func TestQueriesMatchNaiveEvaluation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compares random queries with a model under several index settings")
+	}
 	t.Parallel()
 	const indexes = `,"search":["title"],"indexes":[["team","state desc"],["team","tags","n"],["state","tags"]]`
 	for name, variant := range map[string]struct {
