@@ -3,6 +3,7 @@ package entities_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,7 +28,9 @@ func TestCounterNamesArePaginated(t *testing.T) {
 		}
 		events = append(events, `{"timestamp":0,"counters":{`+strings.Join(names, ",")+`}}`)
 	}
-	r.OK("POST", "/events", "["+strings.Join(events, ",")+"]")
+	for batch := range slices.Chunk(events, 25) { // One request could time out on a busy machine.
+		r.OK("POST", "/events", "["+strings.Join(batch, ",")+"]")
+	}
 	r.OK("POST", "/events", `{"timestamp":0,"counters":{"new":1}}`)
 	seen := map[any]bool{}
 	a := r.OK("GET", "/counters", "")
