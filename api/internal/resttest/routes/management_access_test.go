@@ -503,7 +503,7 @@ func TestAccess(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	callers, before := callers(w), routes(w)
-	testMatrix(t, w, callers, 1)
+	testMatrix(t, w, callers)
 	for r, n := range routes(w) {
 		// Skip this check if requests are forwarded, because forwarded requests are missing from
 		// the per-route metrics.
@@ -516,17 +516,13 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// testMatrix checks every nth row of the access matrix.
-func testMatrix(t *testing.T, w *apitest.World, callers []caller, n int) {
+func testMatrix(t *testing.T, w *apitest.World, callers []caller) {
 	over := w.OK(apitest.Call{Method: "POST", Path: "/management/token", Body: apitest.Object{"grant_type": "password", "username": "acmeowner", "password": apitest.Password, "ttl": 1}}).Str("access_token")
 	waittest.Until(t, "the token expires", func() bool { return w.Request(apitest.Call{Path: "/management/me", Token: over}).Status == 401 })
 	forged := []byte(w.Acme.Owner)
 	forged[50] ^= 1 // Corrupt the signature while keeping it valid base64.
 	invalidCredentials := []caller{{"401 expired_token", over}, {"401 auth_bad_access_token", string(forged)}, {"401 auth_bad_access_token", "BADTOKEN"}}
-	for row, r := range matrix(w) {
-		if row%n != 0 {
-			continue
-		}
+	for _, r := range matrix(w) {
 		for i, c := range callers {
 			a := w.Request(apitest.Call{Method: r.method, Path: r.path, Token: c.token, Body: r.body})
 			if a.Error() != r.want[i] {

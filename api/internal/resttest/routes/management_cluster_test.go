@@ -9,18 +9,16 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/testscale"
 )
 
-// TestAccessOnThreeNodes verifies that the access matrix is the same on every node. Without
-// the build tag e2e, it checks a sample of the rows.
+// TestAccessOnThreeNodes verifies that the access matrix is the same on every node.
 func TestAccessOnThreeNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("checks the access matrix on three nodes")
 	}
 	t.Parallel()
 	w := apitest.NewClusterWorld(t)
-	testMatrix(t, w, callers(w), testscale.Pick(4, 1))
+	testMatrix(t, w, callers(w))
 }
 
 // TestEveryNodeManagesEveryApplication uses a five-node cluster to verify that a node can manage an
