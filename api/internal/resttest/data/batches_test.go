@@ -315,6 +315,9 @@ func TestBatchLimits(t *testing.T) {
 // standalone request, and that a single unauthorized operation causes the whole batch to be
 // rejected.
 func TestBatchPermissions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compares batches with single requests for each permission and operation")
+	}
 	guest, admin := apitest.NewPrivateApp(t)
 	admin.OK("POST", "/users", `{"username":"ana","password":"sunny-day-1"}`)
 	ana := admin.As(guest.Login("/acme/shop", "ana", "sunny-day-1"))

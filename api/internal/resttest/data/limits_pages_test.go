@@ -107,6 +107,9 @@ func TestDeniedUpdateDoesNotDecodeLargeProtectedValues(t *testing.T) {
 
 // TestLiveMemberListDropsTheTeam is not parallel, because it measures the heap.
 func TestLiveMemberListDropsTheTeam(t *testing.T) {
+	if testing.Short() {
+		t.Skip("measures the heap while 16 clients follow a team of 4 MiB")
+	}
 	const size, number = 4 << 20, entity.FirstApp + 1 // The first application is the sandbox.
 	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
 	app := resttest.NewModeledApp(r, "notes", `{"version":1,"access":"owner","teams":{}}`)

@@ -587,6 +587,9 @@ func TestConfigurationRejectsDuplicateNames(t *testing.T) {
 }
 
 func TestOversizedConfigurationIsNotRetryable(t *testing.T) {
+	if testing.Short() {
+		t.Skip("stores 36 schemas of 60 KiB")
+	}
 	app := resttest.NewModeledApp(apitest.NewRest(t), "oversized", "")
 	for i := range 36 {
 		app.OK("PUT", fmt.Sprintf("/c%ds/_settings", i), `{"schema":{"description":"`+strings.Repeat("x", 60<<10)+`"}}`)

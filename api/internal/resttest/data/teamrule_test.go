@@ -15,6 +15,9 @@ import (
 
 // Each case fills the caches, revokes access in a different way, and reads again without waiting.
 func TestTeamRuleRevokesImmediately(t *testing.T) {
+	if testing.Short() {
+		t.Skip("revokes access in every way, on one node and on three")
+	}
 	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		app := resttest.NewModeledApp(r, "revocation", `{"version": 1, "access": "owner", "teams": {"roles": ["admin", "member", "viewer"]},
 			"collections": {"notes": {"immutable": ["team"], "references": {"team": {"collection": "groups", "onDelete": "cascade"}},

@@ -58,6 +58,9 @@ func (c *liveChat) deploy(code string) {
 }
 
 func TestLiveRelationsMatchQueries(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compares live queries with queries after at least 48 random steps")
+	}
 	c, random := newLiveChat(t), rand.New(rand.NewPCG(5, 6))
 	ana := c.SignUp("ana")
 	listed := "room in (select room from memberships where member = '" + ana.ID + "')"

@@ -112,6 +112,9 @@ func TestHooksInMutations(t *testing.T) {
 }
 
 func TestNoWriteBypassesAHook(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries every kind of write, on one node and on three")
+	}
 	t.Parallel()
 	for name, open := range map[string]func(*testing.T) *apitest.World{"one node": apitest.NewWorld, "three nodes": apitest.NewClusterWorld} {
 		t.Run(name, func(t *testing.T) {

@@ -42,6 +42,9 @@ func basicHeader(pair string) string {
 }
 
 func TestEndpointsImplementExistingAPIs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs the endpoints of a guide with and without forwarding")
+	}
 	t.Parallel()
 	guide, err := os.ReadFile("../../../../docs/guides/functions-http.md")
 	if err != nil {

@@ -110,6 +110,9 @@ func TestSlowTransfersDuringAMove(t *testing.T) {
 }
 
 func TestCodeIsRedeemedOnceDuringAMove(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster and moves an application between nodes")
+	}
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
 		m.AsAdmin("PUT", "", apitest.Object{"redirect_uris": []string{resttest.CallbackURL}})
 		client := apitest.Form("client_id", apitest.ClientID(m.Acme.App), "redirect_uri", resttest.CallbackURL)

@@ -36,6 +36,9 @@ func TestCachedBasicAuthIsIgnoredCrossOrigin(t *testing.T) {
 }
 
 func TestCachedBasicAuthIsIgnoredCrossOriginInCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts its own cluster of three nodes")
+	}
 	t.Parallel()
 	s := resttest.NewClusterOrganization(t)
 	for range 3 { // Requests go to the three nodes in turn, so repeat them to reach every node.

@@ -83,6 +83,9 @@ func links(v any, found []string) []string {
 // read rule hides. The test collects the paths to try from the responses that an administrator
 // receives, so new endpoints are covered automatically.
 func TestHiddenRowsAreUnreachable(t *testing.T) {
+	if testing.Short() {
+		t.Skip("crawls up to 600 paths")
+	}
 	b := newHiddenRowsFixture(t)
 	for at := 0; at < len(b.paths) && len(b.paths) < 600; at++ {
 		for _, e := range b.admin.Request("GET", b.paths[at], "").Entities() {
