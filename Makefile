@@ -10,15 +10,10 @@ SHORT ?=
 space := $() $()
 # $(call pattern,PREFIXES) is a regular expression for the -run and -skip flags.
 pattern = '^($(subst $(space),|,$(strip $(1))))'
-# $(call short_run,PREFIXES) restricts the short form to the given tests. The full form also sets
-# -run, so that it includes the slow tests.
-short_run = -run $(if $(SHORT),$(call pattern,$(1)),.)
+# $(call short_run,PREFIXES) restricts the short form to the given tests.
+short_run = $(if $(SHORT),-run $(call pattern,$(1)))
 
-SHORT_E2E = TestClusterSurvivesLeaderKills TestAcknowledgedWritesSurviveKill TestBackupUnderLoad \
-	TestProjectRename TestProjectIsValidated TestProjectIsDeployedOnSave \
-	TestCountersAreExactAcrossFailover TestWebhookSurvivesLeaderKill TestRecoverFromSingleSurvivor \
-	TestPermissionChangesApplyOnEveryNode TestTLSForTheAPIAndBetweenNodes TestSoakPasses \
-	TestSoakDetects TestDevProject TestFailoverMeasuresDowntime TestRunComparesClusterWithSingleNode TestGuideExamples
+SHORT_E2E = TestGuideExamples
 SHORT_TRANSPORT = TestGoldenResponses TestAccess$$ TestForward TestRandomChanges TestRawUploads \
 	TestUploadAndDownload TestRangesAndConditions TestInterruptedUpload TestZipStream \
 	TestFileRoundTrip TestIdempotency TestRetryReplays TestRateLimits$$ TestRotationRevokes \
@@ -53,7 +48,7 @@ JS_SOURCES = 'api/internal/{portal,docsite}/**/*.{js,ts}' 'api/client/{src,test}
 	'docs/examples/chat/{public/*.js,test/*.mjs,functions/index.ts}' \
 	'docs/examples/clients/{*.js,example.ts,functions/index.ts}'
 
-.PHONY: portal polyfills build release check format lint layers test slow e2e forwarded http2 race alerts alerts-faults \
+.PHONY: portal polyfills build release check format lint layers test test-short e2e forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
 	campaign cost upgrade proxies test-example test-generated race-build test-server
 
@@ -87,37 +82,30 @@ layers:
 test:
 	$(GO) test ./...
 
-# Runs the tests that the default suite omits: the packages whose tests need the slow tag, and the
-# tests that each testdata/slow.txt names. It has no short form.
-SLOW_PACKAGES = $(sort $(dir $(shell grep -rl '^//go:build slow' --include='*_test.go' .)))
-SLOW_LISTS = $(shell find . -name node_modules -prune -o -path '*/testdata/slow.txt' -print)
-slow:
-	@status=0; $(GO) test -tags slow -vet=off $(SLOW_PACKAGES) || status=1; \
-	for list in $(SLOW_LISTS); do \
-		$(GO) test -vet=off -timeout 30m -run "^($$(paste -sd '|' $$list))\$$" $${list%/testdata/*} || status=1; \
-	done; exit $$status
+test-short:
+	$(GO) test -short ./...
 
-# Runs the tests at full size, and those that start processes. The packages run one at a time,
-# because several of them use all CPUs, and their servers have the timeouts of production.
+# Runs the tests at full size, and those that need curl, openssl or Node.js. The packages run one at
+# a time, because several of them use all CPUs, and their servers have the timeouts of production.
 e2e:
 	$(GO) test -tags e2e -vet=off -p 1 -timeout 60m $(call short_run,$(SHORT_E2E)) \
-		$(if $(SHORT),./cmd/trellis ./bench,$(E2E))
+		$(if $(SHORT),./cmd/trellis,$(E2E))
 
 # Runs the API tests with every request sent to a node that has no replica of the application.
 forwarded:
-	APITEST_FORWARDING=1 $(GO) test -vet=off -short -count 1 -timeout 30m \
+	APITEST_FORWARDING=1 $(GO) test -vet=off -count 1 -timeout 30m \
 		$(call short_run,$(SHORT_TRANSPORT)) -skip $(call pattern,$(HEAVY)) $(REST)
 
 # Runs the API tests over TLS and HTTP/2.
 http2:
-	APITEST_HTTP2=1 $(GO) test -vet=off -short -count 1 -timeout 30m \
+	APITEST_HTTP2=1 $(GO) test -vet=off -count 1 -timeout 30m \
 		$(call short_run,$(SHORT_TRANSPORT)) $(REST)
 
 # The race detector makes tests CPU-bound, so clusters time out if many tests run in parallel. It
 # needs cgo and compiles every package again.
-RACE_TEST = $(GO) test -race -tags slow -vet=off $(if $(SHORT),./node $(REST),$(RACE))
+RACE_TEST = $(GO) test -race -vet=off $(if $(SHORT),./node $(REST),$(RACE))
 race:
-	$(RACE_TEST) -short -parallel 2 -timeout 90m $(call short_run,$(SHORT_RACE)) -skip $(call pattern,$(HEAVY))
+	$(RACE_TEST) -p 1 -parallel 2 -timeout 90m $(call short_run,$(SHORT_RACE)) -skip $(call pattern,$(HEAVY))
 
 # Compiles those tests without running them.
 race-build:
@@ -131,7 +119,7 @@ alerts:
 # Triggers each alert with a real fault, in about 15 minutes. Requires prometheus and the privileges
 # of "bench soak --netns --disks".
 alerts-faults:
-	$(GO) test -tags alerts,slow -run TestAlerts -count 1 -timeout 1h -v ./bench
+	$(GO) test -tags alerts -run TestAlerts -count 1 -timeout 1h -v ./bench
 
 # Tests the proxy configurations in docs/install. Requires nginx and caddy.
 proxies:

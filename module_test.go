@@ -11,6 +11,9 @@ import (
 
 // TestEmbeddingFromAnotherModule runs the package's examples in a module that imports Trellis.
 func TestEmbeddingFromAnotherModule(t *testing.T) {
+	if testing.Short() {
+		t.Skip("links the server in another module")
+	}
 	root, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)

@@ -24,6 +24,9 @@ func expectDetection(t *testing.T, fault fake.Fault, want string, command func(d
 }
 
 func TestCorruptResponsesAreDetected(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a workload against server processes")
+	}
 	expectDetection(t, fake.IgnoreCorruption, "returned corrupt data", func(d time.Duration) []string {
 		return []string{"damage", "--trials", "6", "--clients", "4", "--write", d.String(), "--seed", "1"}
 	})

@@ -8,6 +8,9 @@ import (
 // TestFeatureWorkloadsReturnCorrectResults builds the real server, because the fake one has none of
 // the features. The command fails if any response is wrong.
 func TestFeatureWorkloadsReturnCorrectResults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds the server")
+	}
 	t.Chdir("..")
 	var out strings.Builder
 	c := root()

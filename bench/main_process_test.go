@@ -109,6 +109,9 @@ func bench(t *testing.T, fault fake.Fault, args ...string) (string, error) {
 }
 
 func TestRunMeasuresEveryWorkloadAndItsLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a workload against server processes")
+	}
 	file := filepath.Join(t.TempDir(), "report.json")
 	levels := []string{"1", "4"}
 	out, err := bench(t, fake.None, "run", "--connections", strings.Join(levels, ","), "--operations", "100", "--warm-up", "5ms",
@@ -152,6 +155,9 @@ func TestRunMeasuresEveryWorkloadAndItsLimit(t *testing.T) {
 // for some queries, and the command must accept it for those. For the other queries, the command
 // must report a wrong response.
 func TestQueryMeasuresShapesAndDetectsWrongResponses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a workload against server processes")
+	}
 	file := filepath.Join(t.TempDir(), "report.json")
 	duration := 20 * time.Millisecond
 	query := func(shapes string) (string, error) {
@@ -194,6 +200,9 @@ func TestQueryMeasuresShapesAndDetectsWrongResponses(t *testing.T) {
 }
 
 func TestRunComparesClusterWithSingleNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a workload against server processes")
+	}
 	file := filepath.Join(t.TempDir(), "report.json")
 	out, err := bench(t, fake.NoStaleReads, "run", "--nodes", "3", "--connections", "2", "--operations", "40", "--warm-up", "0s",
 		"--entities", "60", "--page", "20", "--workloads", "get-id,create", "--json", file)
@@ -293,6 +302,9 @@ func cacheCities(t *testing.T, cities int) {
 }
 
 func TestPaginationReturnsEveryCityOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a workload against server processes")
+	}
 	cacheCities(t, 2110)
 	wantErrors := map[fake.Fault]string{fake.None: "", fake.SkipEntities: "cities are missing", fake.RepeatEntities: "returned twice", fake.WrongCount: "reported count"}
 	for fault, want := range wantErrors {

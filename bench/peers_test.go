@@ -12,6 +12,9 @@ import (
 // TestPeersReturnCorrectResultsAndReuseData includes PostgreSQL if Debian's package is installed.
 // The command fails if any response is wrong.
 func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds the server")
+	}
 	t.Chdir("..")
 	dir, err := os.MkdirTemp("", "peers") // The user postgres cannot enter t.TempDir().
 	if err != nil {

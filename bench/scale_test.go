@@ -39,6 +39,9 @@ func TestScaleRecoversIDsAfterALostResponse(t *testing.T) {
 }
 
 func TestScaleMeasuresTheSizeReachedAtTheTimeLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a workload against server processes")
+	}
 	file := filepath.Join(t.TempDir(), "scale")
 	_, err := bench(t, fake.None, "scale", "--time-limit", "1ns", "--loaders", "2", "--connections", "2",
 		"--duration", "50ms", "--warm-up", "0", "--settle", "20ms", "--json", file+".json", "--svg", file+".svg")

@@ -66,6 +66,9 @@ func TestRemainingCopyIsDetected(t *testing.T) {
 }
 
 func TestSoakPassesOnCorrectServer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a workload against server processes")
+	}
 	out, err := bench(t, fake.None, "soak", "--single", "--nodes", "1", "--schedules", "2", "--duration", "400ms", "--seed", "3", "--faults", "kill-all,kill-all-twice,pause-leader,rolling-restart")
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -82,6 +85,9 @@ func TestSoakPassesOnCorrectServer(t *testing.T) {
 // the linearizability checker are tested in bench/internal/history, with a fixed number of
 // requests.
 func TestSoakDetectsViolations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a workload against server processes")
+	}
 	for fault, want := range map[fake.Fault]string{fake.WrongCount: "a scan found", fake.FailCheck: "check of node 0 failed"} {
 		out, err := bench(t, fault, "soak", "--single", "--nodes", "1", "--schedules", "2", "--duration", "150ms", "--seed", "3", "--faults", "pause-leader", "--clients", "2")
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "reproduce with --seed 3 --first 0") || strings.Contains(err.Error(), "schedule 1") {
@@ -91,6 +97,9 @@ func TestSoakDetectsViolations(t *testing.T) {
 }
 
 func TestSoakContinuesAfterFailure(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a workload against server processes")
+	}
 	_, err := bench(t, fake.FailCheck, "soak", "--single", "--nodes", "1", "--schedules", "2", "--duration", "100ms", "--faults", "pause-leader", "--keep-going", "--clients", "1")
 	if err == nil || !strings.Contains(err.Error(), "schedule 0") || !strings.Contains(err.Error(), "schedule 1") {
 		t.Errorf("error %v", err)

@@ -18,6 +18,9 @@ import (
 // TestNewNodeReceivesHeavyReplica adds a node to a cluster in which only the last two of four
 // partitions store data. Balancing replica counts would move the empty partitions first.
 func TestNewNodeReceivesHeavyReplica(t *testing.T) {
+	if testing.Short() {
+		t.Skip("fills two partitions and rebalances them")
+	}
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		c := newCluster(t, 4, func(_ int, cfg *node.Config) {

@@ -62,6 +62,9 @@ func TestPartialFailures(t *testing.T) {
 // TestTwoBrokenLinks breaks pairs of links among five nodes, which TestPartialFailures rarely does.
 // Each pair separates a replica of the application partition from a leader that it needs.
 func TestTwoBrokenLinks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("breaks many pairs of links among five nodes")
+	}
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		c := startCampaign(t, rand.New(rand.NewPCG(rand.Uint64(), 0)), 5)

@@ -221,6 +221,9 @@ func TestTasksRecoverFromAClockThatWasAhead(t *testing.T) {
 // TestRemovedNodesDoNoBackgroundWork lets the old majority of a repaired partition elect a leader
 // while it cannot learn of its removal.
 func TestRemovedNodesDoNoBackgroundWork(t *testing.T) {
+	if testing.Short() {
+		t.Skip("repairs a partition and runs its old majority")
+	}
 	t.Parallel()
 	for _, restart := range []bool{true, false} {
 		simtest.Run(t, func(t *testing.T) {

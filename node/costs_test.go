@@ -63,6 +63,9 @@ func (c *cluster) messageRates() (rates []int, total int) {
 }
 
 func TestIdlePartitionsSendFewMessages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("measures the traffic of two clusters")
+	}
 	t.Parallel()
 	const few, many = 3, 9
 	totals := map[int]int{}
@@ -77,6 +80,9 @@ func TestIdlePartitionsSendFewMessages(t *testing.T) {
 
 // TestMessagesPerNode measures the traffic of an idle cluster for docs/limits.md.
 func TestMessagesPerNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("measures the traffic of idle clusters")
+	}
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		c := startIdle(t, *idleNodes, *idlePartitions, latency)
@@ -121,6 +127,9 @@ func TestStaleReadsKeepAnIdleReplicaFresh(t *testing.T) {
 
 // TestNetworkLatency measures requests and failovers on a slow network for docs/limits.md.
 func TestNetworkLatency(t *testing.T) {
+	if testing.Short() {
+		t.Skip("measures failovers on slow networks")
+	}
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		c := startIdle(t, 3, 8, *roundTrip/2)

@@ -138,6 +138,9 @@ func (c *cluster) addFillers(app entity.AppID, n int) (ids []entity.ID) {
 // TestMoveSurvivesFaults moves an application back and forth under a recorded workload, and injects
 // a fault into the leader of a random partition at each step.
 func TestMoveSurvivesFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("injects a fault at each step of a move")
+	}
 	t.Parallel()
 	for i := range max(1, *moveClusters) {
 		seed := *faultSeed
@@ -265,6 +268,9 @@ func TestMoveIsAbortedBeforeAFollowersDiskIsFull(t *testing.T) {
 }
 
 func TestCopyWaitsForASlowFollower(t *testing.T) {
+	if testing.Short() {
+		t.Skip("moves an application to a slow follower")
+	}
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		var slow, applied atomic.Int64

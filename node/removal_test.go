@@ -123,6 +123,9 @@ func TestRemovalWithoutForceKeepsTheSystemMajority(t *testing.T) {
 // TestReplacementIsHealthyOnlyAsAVoter replaces the disks one at a time, as soon as the previous
 // node is healthy.
 func TestReplacementIsHealthyOnlyAsAVoter(t *testing.T) {
+	if testing.Short() {
+		t.Skip("replaces every disk of a cluster")
+	}
 	t.Parallel()
 	for _, size := range []int{3, 4} {
 		simtest.Run(t, func(t *testing.T) {

@@ -178,6 +178,9 @@ func (c *cluster) destroy(which ...int) (remove func(through int)) {
 }
 
 func TestRepairKeepsTheWritesOfTheSurvivor(t *testing.T) {
+	if testing.Short() {
+		t.Skip("repairs a partition of five nodes")
+	}
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		store := backup.Dir(t.TempDir())

@@ -130,6 +130,9 @@ func (c *cluster) wantOnlyCopy(app entity.AppID, home entity.Partition, entities
 }
 
 func TestRestoreAtEachStepOfScalingOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restores the cluster at each step of a move")
+	}
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		store, reached, resume := backup.Dir(t.TempDir()), make(chan node.MoveStep), make(chan struct{})
@@ -290,6 +293,9 @@ func TestBackupFailsIfACleanupOvertakesIt(t *testing.T) {
 }
 
 func TestRestoreOntoSeveralMachines(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restores a cluster onto five machines")
+	}
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		const shares, spare = 5, 5

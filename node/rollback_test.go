@@ -194,6 +194,9 @@ func growFromFirst(t *testing.T) (*cluster, entity.AppID) {
 }
 
 func TestFirstNodeWithLostDiskIsNotReady(t *testing.T) {
+	if testing.Short() {
+		t.Skip("grows a cluster and replaces a disk")
+	}
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		c, app := growFromFirst(t)

@@ -126,6 +126,9 @@ func TestVerifyOnlyReportsInProtocol11(t *testing.T) {
 }
 
 func TestVerificationScheduleSurvivesRestarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts a cluster repeatedly")
+	}
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		c, _ := startWithApp(t, 3, func(_ int, cfg *node.Config) { cfg.VerifyEvery = 20 * time.Second })
@@ -182,6 +185,9 @@ func TestChangedLeaderIsSavedAndReplaced(t *testing.T) {
 }
 
 func TestCopyOfChangedLeaderDoesNotOutvoteCorrectReplica(t *testing.T) {
+	if testing.Short() {
+		t.Skip("repairs a replica from a snapshot")
+	}
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		c, app := startWithApp(t, 3, func(_ int, cfg *node.Config) {

@@ -34,7 +34,7 @@ jobs:
           - lint
           - vuln
           - test
-          - slow
+          - short
           - e2e
           - forwarded
           - http2

@@ -89,6 +89,9 @@ func (c *testCluster) waitForUpload(client *http.Client, i int, done <-chan stru
 // complete new file or the complete old file. A node that rejoins with an empty disk must receive
 // the files, and "trellis check" must pass on all nodes.
 func TestFilesAreReplicatedToEveryNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills the leader of a cluster of processes")
+	}
 	t.Parallel()
 	c := startTestCluster(t)
 	client := newClient()

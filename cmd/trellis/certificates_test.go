@@ -62,6 +62,9 @@ func (c *httpsCluster) kill(i int) []int {
 }
 
 func TestCertificateIsRenewedAfterLeaderFailure(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills the leader of a cluster of processes")
+	}
 	t.Parallel()
 	c := newHTTPSCluster(t, acmetest.Options{Lifetime: 15 * time.Second})
 	c.awaitCertificate(nil, 0, 1, 2)
@@ -78,6 +81,9 @@ func TestCertificateIsRenewedAfterLeaderFailure(t *testing.T) {
 // TestInterruptedOrderIsTakenOver kills the ordering node during validation. It then verifies that
 // a node serves the certificates of the API and a site after a crash, without a quorum.
 func TestInterruptedOrderIsTakenOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills the leader of a cluster of processes")
+	}
 	t.Parallel()
 	validating, resume := make(chan struct{}), make(chan struct{})
 	started, release := sync.OnceFunc(func() { close(validating) }), sync.OnceFunc(func() { close(resume) })

@@ -83,6 +83,9 @@ func (c *testCluster) awaitOutput(i int, subcommand, text string, n int) {
 // clients write through all nodes. Every write must take effect exactly once, and all replicas must
 // converge.
 func TestClusterSurvivesLeaderKills(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills the leader of a cluster of processes")
+	}
 	t.Parallel()
 	c := newTestCluster(t)
 	for _, i := range []int{1, 0, 2} {

@@ -34,6 +34,9 @@ func (c *testCluster) counter(i int, name string) int64 {
 // immediately report a total that counts each increment exactly once. The test also verifies that a
 // node persists its request counts when it shuts down.
 func TestCountersAreExactAcrossFailover(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills the leader of a cluster of processes")
+	}
 	t.Parallel()
 	c := startTestCluster(t)
 	client := newClient()

@@ -3,6 +3,9 @@ package main
 import "testing"
 
 func TestExampleFunctionsInCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	t.Parallel()
 	c := newTestCluster(t, "TRELLIS_PARTITIONS=1", "TRELLIS_FUNCTIONS_ORGS=*")
 	var urls []string

@@ -19,6 +19,9 @@ import (
 )
 
 func TestExampleFunctions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("deploys functions to a server process")
+	}
 	t.Parallel()
 	exerciseExampleFunctions(t, startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_PARTITIONS=1", "TRELLIS_FUNCTIONS_ORGS=*"))
 }

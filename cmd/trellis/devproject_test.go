@@ -19,6 +19,9 @@ import (
 
 // TestDevProject edits a new project while "trellis dev" runs, and then restarts the command.
 func TestDevProject(t *testing.T) {
+	if testing.Short() {
+		t.Skip("deploys functions to a server process")
+	}
 	enterProject(t, "")
 	expectCommand(t, "", "init", "Created")
 	port := devPort(t)
@@ -119,6 +122,9 @@ export const erase = migration({ collection: 'notes' }, (ctx, note) => ({ ...not
 // TestDevTrustsOnlyItsProject starts with the accounts of a data directory of release 0.3.0, and
 // then with a new directory.
 func TestDevTrustsOnlyItsProject(t *testing.T) {
+	if testing.Short() {
+		t.Skip("deploys functions to a server process")
+	}
 	const published = "s3same-open"
 	enterProject(t, "")
 	expectCommand(t, "", "init", "Created")

@@ -171,6 +171,9 @@ func (s *testApp) verify(t *testing.T, base string, want map[string]string) {
 // TestBackupUnderLoad backs up a server during writes, restores the backup and verifies the data.
 // It then tests corrupt backups and interrupted restores.
 func TestBackupUnderLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restores backups and restarts the server")
+	}
 	t.Parallel()
 	p := startProcess(t, filepath.Join(t.TempDir(), "d"))
 	p.awaitServing()
@@ -315,6 +318,9 @@ func testInterruptedRestores(t *testing.T, backup string, raw []byte, whole stri
 // TestRestoredClusterCanGrow restores the backup of a three-node cluster to a single node, grows
 // that cluster to three nodes, and backs it up through a node that has no application replicas.
 func TestRestoredClusterCanGrow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	t.Parallel()
 	old := startThree(t)
 	s := newTestApp(t, old[1].url, 50)
@@ -356,6 +362,9 @@ func TestRestoredClusterCanGrow(t *testing.T) {
 // Raft guarantees only that an acknowledged write is on two of the three nodes, so the test waits
 // for the third node to catch up before it stops the other two.
 func TestRecoverFromSingleSurvivor(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	t.Parallel()
 	old := startThree(t)
 	s := newTestApp(t, old[1].url, 50)

@@ -134,6 +134,9 @@ func pollChanges(t *testing.T, server, since string) (position string, reset boo
 // reused for different contents afterward, even if the entity is updated the same number of times.
 // Change journal positions obtained before the restore must also be invalid.
 func TestVersionsAfterRestore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restores backups and restarts the server")
+	}
 	t.Parallel()
 	put := func(url, body, version string) (status int, etag string) {
 		t.Helper()

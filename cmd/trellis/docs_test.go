@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -80,12 +79,15 @@ func exportedNames(t *testing.T, root string) map[string]bool {
 	return names
 }
 
-// TestTestsInDocumentsExist verifies that every test that a document cites as evidence exists.
+// TestTestsInDocumentsExist verifies that every test that a document cites as evidence exists, and
+// that "go test -short" runs the tests of the guarantees.
 func TestTestsInDocumentsExist(t *testing.T) {
 	for _, name := range []string{"security.md", "explanation/security-model.md", "contributing/guarantees.md"} {
 		t.Run(name, func(t *testing.T) { checkNamedTests(t, name) })
 	}
 }
+
+var skipsIfShort = regexp.MustCompile(`testing\.Short\(\) \{\s*t\.Skip`)
 
 func checkNamedTests(t *testing.T, document string) {
 	t.Helper()
@@ -103,11 +105,19 @@ func checkNamedTests(t *testing.T, document string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !slices.ContainsFunc(files, func(file string) bool {
-			source, err := os.ReadFile(file)
-			return err == nil && strings.Contains(string(source), "\nfunc "+m[2]+"(t *testing.T)")
-		}) {
+		var source, body string
+		for _, file := range files {
+			source = readRepositoryFile(t, filepath.Join(m[1], filepath.Base(file)))
+			if _, rest, found := strings.Cut(source, "\nfunc "+m[2]+"(t *testing.T)"); found {
+				body, _, _ = strings.Cut(rest, "\n}\n")
+				break
+			}
+		}
+		switch {
+		case body == "":
 			t.Errorf("there is no %s in %s", m[2], m[1])
+		case document == "contributing/guarantees.md" && (strings.HasPrefix(source, "//go:build") || skipsIfShort.MatchString(body)):
+			t.Errorf("%s in %s checks a guarantee, so it must run with -short", m[2], m[1])
 		}
 	}
 }

@@ -15,6 +15,9 @@ import (
 // repeatedly. Every node must eventually return each activity exactly once and in order in every
 // feed.
 func TestFanOutSurvivesLeaderKills(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills the leader of a cluster of processes")
+	}
 	t.Parallel()
 	c := startTestCluster(t)
 	client := newClient()

@@ -43,6 +43,9 @@ func fileRequest(method, url string, body []byte) (int, []byte, error) {
 // TestMoveFilesToObjectStore runs the commands of docs/operations/s3.md. It moves files during
 // downloads while a node is killed, exports with a missing object, and resumes a restored copy.
 func TestMoveFilesToObjectStore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	t.Parallel()
 	store := objectstest.Start(t, "files")
 	env := []string{

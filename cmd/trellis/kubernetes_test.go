@@ -162,6 +162,9 @@ func (s *simulatedPods) wantNodes(c manifestContainer) {
 
 // TestKubernetesManifests follows docs/operations/containers.md with local processes.
 func TestKubernetesManifests(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	t.Parallel()
 	node, ip := readContainer(t, "kubernetes.yaml"), "::1"
 	if ln, err := net.Listen("tcp", "[::1]:0"); err != nil {

@@ -84,7 +84,6 @@ type pkg struct {
 	name    string // import path relative to the module
 	dir     string
 	imports []string // packages imported by non-test files; imports in tests are not checked
-	tests   []string // test files that need no build tag
 }
 
 func packages(t *testing.T) []pkg {
@@ -104,7 +103,7 @@ func packages(t *testing.T) []pkg {
 		if err != nil {
 			t.Fatal(err)
 		}
-		all = append(all, pkg{name: name, dir: p.Dir, imports: p.Imports, tests: slices.Concat(p.TestGoFiles, p.XTestGoFiles)})
+		all = append(all, pkg{name: name, dir: p.Dir, imports: p.Imports})
 	}
 	if len(all) < 5 {
 		t.Fatalf("found only %d packages", len(all))

@@ -13,6 +13,9 @@ import (
 // its shutdown delay, and that a node without a quorum still serves diagnostics. It stops the nodes
 // of a cluster one at a time, and then restarts only the last node.
 func TestShutdownDelayAndDiagnosticsWithoutQuorum(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	t.Parallel()
 	nodes := startThree(t, "TRELLIS_SHUTDOWN_DELAY=10m")
 	s := newTestApp(t, nodes[2].url, 1)
@@ -115,6 +118,9 @@ func TestShutdownDelayAndDiagnosticsWithoutQuorum(t *testing.T) {
 }
 
 func TestNodeRemovedWhileDownExitsCleanly(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	t.Parallel()
 	nodes := startThree(t)
 	if err := nodes[2].stop(syscall.SIGTERM); err != nil {

@@ -23,6 +23,9 @@ var modelEntities = flag.Int("model.entities", testscale.Pick(5_000, 20_000), "n
 // TestDataModelSurvivesLeaderKills kills the leader while it builds a unique key and while it runs
 // a cascade. Meanwhile, 64 clients create numbered entities through all nodes.
 func TestDataModelSurvivesLeaderKills(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills the leader of a cluster of processes")
+	}
 	c := startTestCluster(t)
 	client := newClient()
 	defer client.CloseIdleConnections()

@@ -18,6 +18,9 @@ const overloadRunbook = "docs/operations/runbooks/tenant-overloads-the-cluster.m
 // TestOverloadRunbook runs the commands of the runbook while one of two tenants sends many writes,
 // and checks their effect on both tenants.
 func TestOverloadRunbook(t *testing.T) {
+	if testing.Short() {
+		t.Skip("overloads a server")
+	}
 	t.Parallel()
 	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_PARTITIONS=2")
 	// measurement matches the parts of the sample tables that differ between runs.

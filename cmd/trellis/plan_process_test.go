@@ -69,6 +69,9 @@ func TestProjectIsDeployedOnSave(t *testing.T) {
 var countedEntities = flag.Int("counted", 110_000, "number of entities in TestInvalidatedCountIsExact")
 
 func TestInvalidatedCountIsExact(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes and validates thousands of entities")
+	}
 	f := newDeployFixture(t)
 	const more = "    fields: none\n  offers: {schema: %s}"
 	f.writeSchema("{type: object}", fmt.Sprintf(more, "null"))
@@ -100,6 +103,9 @@ func (f *deployFixture) writeRename(n int) {
 // TestProjectRenameSurvivesInterruptions interrupts a deployment before and after each of its
 // requests. An update must succeed at each of those points.
 func TestProjectRenameSurvivesInterruptions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("interrupts a deployment at each of its requests")
+	}
 	f := newDeployFixture(t)
 	f.writeRename(0)
 	f.expect(`ok$`, "deploy")

@@ -334,6 +334,9 @@ func (c *archivedCluster) tombstones(p *process) []string {
 // time before the mistake. The data must return and outlive the tombstones of its old objects, and
 // the later writes must be unchanged.
 func TestClearIsUndoneFromTheArchive(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restores backups and restarts the server")
+	}
 	forEachSetup(t, []archiveSetup{{1, true}, {3, false}}, func(t *testing.T, setup archiveSetup) {
 		// By default, each setup stores files in the same kind of place as its archive.
 		if !setup.s3 || os.Getenv(allStoresVariable) != "" {
@@ -435,6 +438,9 @@ func (e *outwardEffects) emails() (n int) {
 // TestLostClusterIsRestoredPaused kills all nodes during writes and restores the store. The result
 // must contain a prefix of the writes, and must have no outward effects until it is resumed.
 func TestLostClusterIsRestoredPaused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	forEachSetup(t, []archiveSetup{{1, false}, {3, true}}, func(t *testing.T, setup archiveSetup) {
 		effects := startOutwardEffects(t)
 		// Without the pause, the restored node would delete objects immediately.
@@ -522,6 +528,9 @@ func (c *archivedCluster) killDuringWrites() (acknowledged []time.Time) {
 // TestRolledBackNodeKeepsBothHistories replaces a node's data directory with an older copy, so that
 // the node reuses log indexes. Each history must be restorable by its time.
 func TestRolledBackNodeKeepsBothHistories(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restores backups and restarts the server")
+	}
 	forEachSetup(t, []archiveSetup{{1, false}}, func(t *testing.T, setup archiveSetup) {
 		c := startArchivedCluster(t, setup)
 		c.nodes[0].putNote("shared")

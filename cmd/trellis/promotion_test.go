@@ -25,6 +25,9 @@ import (
 // partition's leader. The two remaining nodes must continue to serve requests. The environment
 // variable TEST_ROUNDS multiplies the number of repetitions.
 func TestLostDiskThenLostLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills the leader of a cluster of processes")
+	}
 	t.Parallel()
 	rounds := testscale.Pick(1, 2)
 	if more, err := strconv.Atoi(os.Getenv("TEST_ROUNDS")); err == nil {

@@ -35,6 +35,9 @@ func (c *testCluster) notification(client *http.Client, first int, uuid string) 
 // to many devices. The notification must finish and reach every device, and the statistics and
 // receipts must count each device once.
 func TestBroadcastSurvivesLeaderKills(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills the leader of a cluster of processes")
+	}
 	t.Parallel()
 	c := startTestCluster(t)
 	client := newClient()
@@ -103,6 +106,9 @@ func TestBroadcastSurvivesLeaderKills(t *testing.T) {
 // TestPushThroughAFollower creates and sends notifications through a follower of the application's
 // partition, and reads the results through every node.
 func TestPushThroughAFollower(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	t.Parallel()
 	c := startTestCluster(t)
 	client := newClient()

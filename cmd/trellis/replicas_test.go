@@ -20,6 +20,9 @@ import (
 // that shared a partition, and finally returns to three replicas. It also checks that the request
 // rates of an application include the requests to all nodes.
 func TestFiveReplicasTolerateTwoFailures(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	t.Parallel()
 	var dirs, api, peer, gossip [5]string
 	var running [5]*process

@@ -11,6 +11,9 @@ import (
 // TestPermissionChangesApplyOnEveryNode verifies that an acknowledged change to roles, permissions
 // or memberships applies to the next request on any node.
 func TestPermissionChangesApplyOnEveryNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	t.Parallel()
 	c := startTestCluster(t)
 	c.createOrganization(http.DefaultClient)

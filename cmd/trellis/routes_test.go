@@ -25,6 +25,9 @@ var edgeCasePaths = []string{
 // TestRoutesOnEveryNode sends a request for every path to every node of a cluster, as each kind of
 // caller. It verifies that no request causes a panic or an unknown error.
 func TestRoutesOnEveryNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster of processes")
+	}
 	t.Parallel()
 	c := startTestCluster(t)
 	c.createOrganization(http.DefaultClient)

@@ -100,6 +100,9 @@ func comparableLines(text string) []string {
 // one from an object store. Each import must still create every entity with its original ID and
 // timestamps, and must create every connection exactly once and in order.
 func TestImportSurvivesLeaderKill(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills the leader of a cluster of processes")
+	}
 	t.Parallel()
 	const bucket = "backups"
 	entities := testscale.Pick(600, 3000)

@@ -58,8 +58,14 @@ var bubbleLabel = regexp.MustCompile(`synctest bubble \d+`)
 type bubble struct{ label atomic.Value }
 
 func (b *bubble) stacks() []string {
-	buf := make([]byte, 32<<20)
-	all := strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n")
+	// Start with a small buffer, because other tests in the process may be measuring the heap.
+	buf := make([]byte, 256<<10)
+	n := runtime.Stack(buf, true)
+	for n == len(buf) {
+		buf = make([]byte, 2*len(buf))
+		n = runtime.Stack(buf, true)
+	}
+	all := strings.Split(string(buf[:n]), "\n\n")
 	return slices.DeleteFunc(all, func(stack string) bool {
 		header, _, _ := strings.Cut(stack, "\n")
 		return bubbleLabel.FindString(header) != b.label.Load()

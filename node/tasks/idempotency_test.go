@@ -50,6 +50,9 @@ func TestExpiredResponsesAreDeleted(t *testing.T) {
 }
 
 func TestExpiredDetailsAreDeleted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates hours of background tasks")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		w := newFakeHost(t, appPartition)
 		id, started := entity.ID{1}, time.Now().Add(-23*time.Hour).UnixMilli()

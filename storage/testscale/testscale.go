@@ -1,6 +1,6 @@
 // Package testscale selects the size of randomized and data-heavy tests.
 //
-// "go test ./..." runs such tests with a few seeds and little data. With the build tag e2e, which
+// "go test" runs such tests with a few seeds and little data. With the build tag e2e, which
 // "make e2e" and ".ci/run full" set, the same tests run at full size.
 package testscale
 

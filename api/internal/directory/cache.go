@@ -38,7 +38,7 @@ const idBytes = 16
 
 // cache stores a bounded number of values, each with the version at which it was read. A value is
 // valid only while that version is current. It is an interface because every package that can reach
-// a generic type compiles its methods again; see decision 0159.
+// a generic type compiles its methods again.
 type cache[K comparable, V any] interface {
 	get(k K) (value V, version uint64, ok bool)
 	put(k K, v V, version uint64)

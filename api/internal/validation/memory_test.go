@@ -20,6 +20,9 @@ func liveHeap() int {
 }
 
 func TestCompiledSchemasRetainAtMostTheirCharge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("measures the heap for each of many large schemas")
+	}
 	repeat := strings.Repeat
 	all := func(n int, item string) string { return `"allOf":[` + list(n, item) + `]` }
 	named := func(name string) string { return `"properties":{"` + name + `":{` + all(100, `{}`) + `}}` }

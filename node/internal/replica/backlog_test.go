@@ -88,6 +88,9 @@ func TestUnacceptedOutcomeIsDropped(t *testing.T) {
 }
 
 func TestReplayLoadsALimitedPartOfTheLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes a log that exceeds the replay limit")
+	}
 	simtest.Run(t, func(t *testing.T) {
 		g := newGroup(t, 2)
 		r := g.replicas[g.leader()]

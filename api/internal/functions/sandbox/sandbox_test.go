@@ -154,6 +154,9 @@ func TestGlobals(t *testing.T) {
 }
 
 func TestAttacksAreStopped(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs each attack until it reaches a limit")
+	}
 	p := evaluator(t, newEngine(t, 512<<20), 1)
 	for want, attacks := range map[error][]string{
 		ErrCPU: {

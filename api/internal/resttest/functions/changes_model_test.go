@@ -29,9 +29,6 @@ import (
 func TestRandomChanges(t *testing.T) {
 	t.Parallel()
 	clients := testscale.Pick(20, 200)
-	if testing.Short() {
-		clients = 20
-	}
 	t.Run("replicas everywhere", func(t *testing.T) { randomChanges(apitest.NewClusterRest(t), clients, 1) })
 	t.Run("one replica", func(t *testing.T) { randomChanges(startSingleReplica(t), clients, 2) })
 	t.Run("little memory", func(t *testing.T) { // Low memory limits cause messages to be truncated, dropped and delayed.

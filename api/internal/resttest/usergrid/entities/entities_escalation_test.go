@@ -24,9 +24,6 @@ func TestRandomGrantsDoNotEscalatePrivileges(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	pick := func(list []string) string { return list[rng.IntN(len(list))] }
 	rounds := testscale.Pick(20, 120)
-	if testing.Short() {
-		rounds = 20
-	}
 	given := 0
 	for range rounds {
 		s.reset(map[string][]string{"/roles/boss": {"get,put:/items/**", "get:/users/${user}/feed"}, "/roles/clerk": {"get:/items"}, "/groups/staff": {"post:/films"}})
