@@ -61,7 +61,9 @@ func TestClientAddress(t *testing.T) {
 			// Simulate a header that the client forged and the proxy passed through.
 			req.Header.Set("Forwarded", "for=192.0.2.201")
 		}
-		req.Header.Set(clientHeader, "192.0.2.200") // This header is trusted only between nodes.
+		// An envelope is trusted only between nodes.
+		forged := envelope{address: netip.MustParseAddr("192.0.2.200")}
+		req.Header.Set(envelopeHeader, forged.sign(stubParts().EnvelopeKey, []byte(req.Method), []byte(req.URL.RequestURI())))
 		res, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
@@ -175,7 +177,6 @@ func TestForwardedOverTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		req.Close = true
-		req.Header.Set(secureHeader, "true")
 		req.Header.Set(envelopeHeader, (&envelope{secure: true}).sign(stubParts().EnvelopeKey, []byte("GET"), []byte(req.URL.Path)))
 		res, err := http.DefaultClient.Do(req)
 		if err != nil {

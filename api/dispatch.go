@@ -74,10 +74,6 @@ type Parts struct {
 	EnvelopeKey auth.Key
 	// SecondaryEnvelopeKey, if not nil, is also accepted, so that the key can be rotated.
 	SecondaryEnvelopeKey *auth.Key
-	// Protocol returns the cluster's protocol version. If the field is nil, the newest is assumed.
-	Protocol func() uint32
-	// ActionKey authenticates the forwarded requests of actions before protocol 12.
-	ActionKey auth.Key
 
 	// Sites, which may be nil, handles all requests for the host names of static sites.
 	Sites *sites.Service
@@ -129,8 +125,7 @@ type Parts struct {
 	// PreferLeader returns a [wire.PreferLeaderError] if a POST to the given path under an
 	// application should be forwarded to the partition's leader. The field may be nil.
 	PreferLeader func(ctx context.Context, app *wire.Application, segments []string) error
-	// Call, which is nil on a standalone node, runs [Server.ServeCall] on another node. It returns
-	// [errors.ErrUnsupported] if that node is too old.
+	// Call, which is nil on a standalone node, runs [Server.ServeCall] on another node.
 	Call func(ctx context.Context, node, path string, body []byte) ([]byte, error)
 	// PeerCalls holds the handlers for [Server.CallPeer], by path.
 	PeerCalls map[string]func(body []byte) ([]byte, error)

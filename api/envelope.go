@@ -98,9 +98,6 @@ func (p *Parts) admitForwarded(h *fasthttp.RequestHeader) (envelope, error) {
 	if !ok && p.SecondaryEnvelopeKey != nil {
 		e, ok = parseEnvelope(*p.SecondaryEnvelopeKey, h)
 	}
-	if !ok && p.mayHaveOldPeers() {
-		e, ok = parseOldHeaders(p.ActionKey, h)
-	}
 	if !ok {
 		return envelope{}, fault.New(fault.BadRequest, "forwarded request has a missing or invalid envelope")
 	}

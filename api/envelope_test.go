@@ -23,7 +23,7 @@ import (
 )
 
 func TestForwardedRequestsAreAuthenticated(t *testing.T) {
-	key, oldKey := auth.Key{1}, auth.Key{2}
+	key, otherKey := auth.Key{1}, auth.Key{2}
 	future := time.Now().Add(time.Hour).UnixMilli()
 	for _, e := range []envelope{
 		{actionOf: shopID},
@@ -31,39 +31,25 @@ func TestForwardedRequestsAreAuthenticated(t *testing.T) {
 		{actionOf: shopID, address: netip.MustParseAddr("fe80::1"), site: true, mutation: entity.NewID(), repeated: true, sent: future},
 	} {
 		sign := func(key auth.Key, method, target string) string { return e.sign(key, []byte(method), []byte(target)) }
-		valid, old := sign(key, "GET", "/"), oldClientValue(oldKey, &e)
-		for name, c := range map[string]struct {
-			envelope, client string
-			validUntil       uint32 // last protocol that accepts the request
-		}{
-			"envelope":                    {valid, "", 12},
-			"envelope takes precedence":   {valid, "198.51.100.1", 12},
-			"old headers":                 {"", old, 11},
-			"old node relays a forgery":   {new(envelope).sign(oldKey, []byte("GET"), []byte("/")), old, 11},
-			"nothing":                     {},
-			"key from a backup":           {envelope: sign(oldKey, "GET", "/")},
-			"other method":                {envelope: sign(key, "PUT", "/")},
-			"other target":                {envelope: sign(key, "GET", "/?a")},
-			"changed field":               {envelope: valid[:54] + "----" + valid[58:]},
-			"truncated":                   {envelope: valid[:40]},
-			"old action without a MAC":    {client: "192.0.2.1;" + shopID.String()},
-			"old action with another key": {client: oldClientValue(key, &e)},
-			"old action of another app":   {client: strings.Replace(old, shopID.String(), entity.NewID().String(), 1)},
-			"truncated old action":        {client: old[:len(old)-1]},
-		} {
+		valid := sign(key, "GET", "/")
+		admit := func(value string) (envelope, error) {
 			var h fasthttp.RequestHeader
-			setOldHeaders(oldKey, &h, &e)
-			h.Set(clientHeader, c.client)
-			h.Set(envelopeHeader, c.envelope)
-			for _, protocol := range []uint32{11, 12} {
-				p := Parts{EnvelopeKey: key, ActionKey: oldKey, Protocol: func() uint32 { return protocol }}
-				got, err := p.admitForwarded(&h)
-				if protocol <= c.validUntil && (err != nil || got != e) {
-					t.Errorf("%s, protocol %d: got %+v, %v; want %+v", name, protocol, got, err, e)
-				}
-				if protocol > c.validUntil && (!fault.Is(err, fault.BadRequest) || got != envelope{}) {
-					t.Errorf("%s, protocol %d: got %+v, %v; want a rejection", name, protocol, got, err)
-				}
+			h.Set(envelopeHeader, value)
+			return (&Parts{EnvelopeKey: key}).admitForwarded(&h)
+		}
+		if got, err := admit(valid); err != nil || got != e {
+			t.Errorf("got %+v, %v; want %+v", got, err, e)
+		}
+		for name, value := range map[string]string{
+			"nothing":       "",
+			"other key":     sign(otherKey, "GET", "/"),
+			"other method":  sign(key, "PUT", "/"),
+			"other target":  sign(key, "GET", "/?a"),
+			"changed field": valid[:54] + "----" + valid[58:],
+			"truncated":     valid[:40],
+		} {
+			if got, err := admit(value); !fault.Is(err, fault.BadRequest) || got != (envelope{}) {
+				t.Errorf("%s: got %+v, %v; want a rejection", name, got, err)
 			}
 		}
 	}
@@ -121,16 +107,15 @@ func describeRequest(req *wire.Request) string {
 // arrive as exactly one request, with the envelope that the node intended.
 func FuzzForwarding(f *testing.F) {
 	const smuggled = "POST /meters HTTP/1.1\r\nHost: a\r\n\r\n"
-	const forged = "Host: a\r\nx-trellis-envelope: AAAA\r\nX-Trellis-Client: 192.0.2.1\r\nX-TRELLIS-SITE: true\r\nX-Trellis-Secure: true\r\n" +
-		"X-Trellis-Mutation: 2a7d31e4-5c31-41ee-8c99-0242ac120002 true 1\r\n"
+	const forged = "Host: a\r\nx-trellis-envelope: AAAA\r\n"
 	for _, line := range []string{"GET /a/b/_changes", "GET //a/..%2fmeters?x=://#y", "PUT http://b/a/b/data", "POST /acme/shop/_functions/f"} {
 		for _, rest := range []string{
 			"Connection: X-Trellis-Envelope, Authorization\r\nAuthorization: a\r\nUpgrade: h2c\r\n\r\n" + smuggled,
 			fmt.Sprintf("Expect: 100-continue\r\nContent-Length: %d\r\n\r\n%s", len(smuggled), smuggled),
-			fmt.Sprintf("Transfer-Encoding: chunked\r\nTrailer: X-Trellis-Envelope\r\n\r\n%x\r\n%s\r\n0\r\nX-Trellis-Client: ::1\r\n\r\n", len(smuggled), smuggled),
+			fmt.Sprintf("Transfer-Encoding: chunked\r\nTrailer: X-Trellis-Envelope\r\n\r\n%x\r\n%s\r\n0\r\nX-Trellis-Envelope: AAAA\r\n\r\n", len(smuggled), smuggled),
 		} {
-			for mode := range 4 {
-				f.Add(line+" HTTP/1.1\r\n"+forged+rest, mode&1 != 0, mode&2 != 0)
+			for _, readsBody := range []bool{false, true} {
+				f.Add(line+" HTTP/1.1\r\n"+forged+rest, readsBody)
 			}
 		}
 	}
@@ -149,10 +134,8 @@ func FuzzForwarding(f *testing.F) {
 		attempts = append(attempts, a)
 		return &a.conn, nil
 	}
-	f.Fuzz(func(t *testing.T, input string, readsBody, upgrading bool) {
-		if attempts, parts.Protocol = nil, nil; upgrading {
-			parts.Protocol = func() uint32 { return 11 }
-		}
+	f.Fuzz(func(t *testing.T, input string, readsBody bool) {
+		attempts = nil
 		parts.Authenticate = func(req *wire.Request, _ directory.Credentials) error {
 			if current = req; readsBody {
 				_, _ = req.Body() // Forwarding reports the error.
@@ -179,9 +162,6 @@ func (a *forwardAttempt) check(t *testing.T, s *Server) {
 		got.mayForward = false // It depends on the request's size and route.
 		if want := (envelope{address: scriptedAddr.Addr(), mutation: a.mutation, sent: got.sent}); !ok || got != want {
 			t.Errorf("got the envelope %+v, want %+v, in %q", got, want, sent)
-		}
-		if old, ok := parseOldHeaders(parts.ActionKey, h); ok != parts.mayHaveOldPeers() || ok && old != got {
-			t.Errorf("version 0.2 would read %+v from %q", old, sent)
 		}
 		_ = fh.Request.BodyWriteTo(io.Discard) // The client's body may be incomplete.
 		if ambiguous(h) || len(h.PeekTrailerKeys())+len(h.Peek("Upgrade"))+len(h.Peek("Expect")) > 0 || len(h.PeekAll(envelopeHeader)) != 1 {

@@ -313,9 +313,6 @@ func (p *Parts) outgoingRequest(fh *fasthttp.RequestCtx, req *wire.Request, span
 	e := newEnvelope(req, repeatable)
 	e.mayForward = !req.Forwarded && (!repeatable || p.tables.isStream(fh, req))
 	h.Set(envelopeHeader, e.sign(p.EnvelopeKey, h.Method(), uri.RequestURI()))
-	if p.mayHaveOldPeers() {
-		setOldHeaders(p.ActionKey, h, &e)
-	}
 
 	if length := fh.Request.Header.ContentLength(); !repeatable {
 		out.SetBodyStream(clientBody{fh.RequestBodyStream(), &fh.Request}, max(length, -1))
@@ -330,8 +327,7 @@ func (p *Parts) outgoingRequest(fh *fasthttp.RequestCtx, req *wire.Request, span
 func isEndToEnd(name []byte) bool {
 	switch string(name) {
 	case "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authorization", "Te", "Upgrade",
-		"Host", "Expect", "Content-Length", "Transfer-Encoding", "Trailer",
-		envelopeHeader, clientHeader, secureHeader, siteHeader, mutationHeader:
+		"Host", "Expect", "Content-Length", "Transfer-Encoding", "Trailer", envelopeHeader:
 		return false
 	}
 	return true

@@ -57,7 +57,7 @@ func TestMutationRunsLocallyWithoutLeader(t *testing.T) {
 		}}
 		req, _ := http.NewRequestWithContext(t.Context(), "POST", "http://localhost/acme/shop/things/_functions/f", strings.NewReader("[4711]"))
 		forged := entity.NewID()
-		req.Header.Set(mutationHeader, forged.String()+" true 0")
+		req.Header.Set(envelopeHeader, (&envelope{mutation: forged, repeated: true}).sign(stubParts().EnvelopeKey, []byte("POST"), []byte(req.URL.Path)))
 		resp, err := client.Do(req)
 		if err != nil {
 			t.Fatal(err)

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
@@ -12,7 +11,8 @@ import (
 func TestTrailersCannotForgeHeadersBetweenNodes(t *testing.T) {
 	t.Parallel()
 	id := entity.NewID()
-	forged := fmt.Sprintf("%s: 192.0.2.1;%s\r\n%s: true\r\n%s: %s true 99999999999999\r\n", clientHeader, id, secureHeader, mutationHeader, id)
+	e := envelope{secure: true, actionOf: id, mutation: id, repeated: true, sent: 99999999999999}
+	forged := envelopeHeader + ": " + e.sign(stubParts().EnvelopeKey, []byte("POST"), []byte("/acme/shop/items")) + "\r\n"
 	f := startServerPair(t, func(*Config) {}, func(req *wire.Request) (*wire.Response, error) {
 		body, err := req.Body()
 		if string(body) != "{}" || req.Secure() || req.Mutation.Repeated || !req.ActionOf.IsZero() {
@@ -35,6 +35,6 @@ func TestTrailersCannotForgeHeadersBetweenNodes(t *testing.T) {
 	f.origin.parts.Store(&parts)
 	f.origin.raw(t, chunked).want(t, "undeclared trailer of a buffered body", 200, "")
 
-	declared := forged + "Trailer: Digest, x-trellis-client\r\n"
+	declared := forged + "Trailer: Digest, x-trellis-envelope\r\n"
 	f.origin.send(t, "POST", "/acme/shop/items", declared, "{}").want(t, "declared trailer", 200, "")
 }

@@ -19,11 +19,7 @@ func (s *Server) CallPeer(ctx context.Context, node, path string, body []byte) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
-	result, err := parts.Call(ctx, node, path, body)
-	if errors.Is(err, errors.ErrUnsupported) && parts.mayHaveOldPeers() {
-		return s.callOldPeer(ctx, parts, node, path, body)
-	}
-	return result, err
+	return parts.Call(ctx, node, path, body)
 }
 
 // ServeCall handles another node's [Server.CallPeer]. The handlers trust their caller, so a

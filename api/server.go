@@ -241,8 +241,6 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 			// These headers may have selected the site, and a script may have sent them.
 			fh.Response.Header.Add("Vary", "X-Forwarded-Host, Forwarded")
 		}
-	case session == nil && s.serveOldPeerCall(fh, &t):
-		return
 	case fh.IsOptions() && isPreflight(&fh.Request.Header):
 		wire.Preflight(fh)
 	default:

@@ -33,7 +33,7 @@ type upgradeFixture struct {
 type fixtureRequest struct{ caller, method, path, body string }
 
 // fixtureWrites lists the requests that create the fixture. They are sent before the upgrade, so
-// the latest release must support all of them. See fixtureWrites02 for the features of 0.2.
+// the latest release must support all of them. fixture02.go and fixture03.go add more data.
 var fixtureWrites = []fixtureRequest{
 	{"root", "PUT", "{app}/items/_settings", `{"indexes":[["kind","price desc"]],"schema":{"type":"object","properties":{"price":{"type":"number"}}}}`},
 	{"root", "PUT", "{app}/notes/_settings", `{"rules":{"read":"owner = ${user} or shared = true","update":"owner = ${user}"},"stamp":{"owner":"${user}"}}`},
@@ -129,8 +129,8 @@ var idempotentWrite = fixtureRequest{"app", "POST", "{app}/orders", `{"item":"la
 const idempotencyHeader = "Idempotency-Key: before-the-upgrade"
 
 // createFixture writes the fixture data and records the responses to fixtureReads. root is the
-// superuser's Authorization header. It omits the data that requires a later protocol.
-func createFixture(ctx context.Context, app client.Application, root string, protocol uint32) (*upgradeFixture, error) {
+// superuser's Authorization header.
+func createFixture(ctx context.Context, app client.Application, root string) (*upgradeFixture, error) {
 	s := &upgradeFixture{app: app, reads: fixtureReads, callers: map[string]string{"root": root, "app": "Authorization: Bearer " + app.Token}}
 	if err := s.doAll(ctx, fixtureWrites); err != nil {
 		return nil, err
@@ -141,15 +141,11 @@ func createFixture(ctx context.Context, app client.Application, root string, pro
 	if err := uploadFile(app.Target, app.Path("items", "lamp"), fileContent()); err != nil {
 		return nil, err
 	}
-	if protocol >= 11 {
-		if err := s.addRelease02(ctx); err != nil {
-			return nil, err
-		}
+	if err := s.addRelease02(ctx); err != nil {
+		return nil, err
 	}
-	if protocol >= 12 {
-		if err := s.addRelease03(ctx); err != nil {
-			return nil, err
-		}
+	if err := s.addRelease03(ctx); err != nil {
+		return nil, err
 	}
 	var page client.Page
 	var at struct{ Position string }

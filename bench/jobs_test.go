@@ -59,7 +59,7 @@ func testSurvivalJobs(t *testing.T, d driver) {
 func testUpgradeFixture(t *testing.T, d driver) {
 	app := d.application(0)
 	// Omit the calls of functions, which have a deadline.
-	f, err := createFixture(t.Context(), app, client.Basic(d.superuser, d.password), 10)
+	f, err := createFixture(t.Context(), app, client.Basic(d.superuser, d.password))
 	must(t, err)
 	must(t, f.compare(t.Context(), app.Addr))
 	must(t, f.do(t.Context(), fixtureRequest{"app", "PUT", "{app}/items/lamp", `{"changed":true}`}, nil))

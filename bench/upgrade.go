@@ -58,7 +58,7 @@ func (u *upgrader) run(ctx context.Context) error {
 	last := len(u.apps) - 1 // Reserve the last application for the fixture data, so that the load clients do not modify it.
 	home := u.application(last)
 	u.apps = u.apps[:last]
-	if u.fixture, err = createFixture(ctx, home, client.Basic(u.superuser, u.password), oldProtocol); err != nil {
+	if u.fixture, err = createFixture(ctx, home, client.Basic(u.superuser, u.password)); err != nil {
 		return fmt.Errorf("create fixture on the older version: %w", err)
 	}
 	addr := u.cluster.Addr(0)

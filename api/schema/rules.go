@@ -65,31 +65,14 @@ func (t *Type) ParseRules(text json.RawMessage, group GroupFinder) (*entity.RowR
 }
 
 // CheckPaths returns an IllegalArgument error if a change to the stored settings of a collection
-// would spell a path in two ways. Before protocol 12, it returns a NotImplemented error for a rule
-// with a subquery or a path through a reference. A defect that the stored settings already have is
-// accepted, so that the other settings remain editable.
-func CheckPaths(protocol uint32, collection string, stored entity.Settings, change *command.CollectionChange) error {
+// would spell a path in two ways. A defect that the stored settings already have is accepted, so
+// that the other settings remain editable.
+func CheckPaths(collection string, stored entity.Settings, change *command.CollectionChange) error {
 	next := stored
 	change.ApplyTo(&next.Model)
 	next.Stamp = *cmp.Or(change.Settings.Stamp, &stored.Stamp)
 	next.Schema = *cmp.Or(change.Settings.Schema, &stored.Schema)
 	next.Rules = *cmp.Or(change.Settings.Rules, &stored.Rules)
-	for i, row := range next.Rules {
-		if row.Tree == "" || protocol >= 12 {
-			continue
-		}
-		r, err := rule.Decode(row.Tree)
-		if err != nil {
-			return err
-		}
-		followsNewly := func(path string) bool {
-			existed := row.Tree == stored.Rules[i].Tree && model.FollowedReference(&stored, path) != ""
-			return model.FollowedReference(&next, path) != "" && !existed
-		}
-		if len(r.Subqueries()) > 0 || slices.ContainsFunc(r.Properties(), followsNewly) {
-			return fault.New(fault.NotImplemented, "%s rule can have a subquery or a path through a reference only after all nodes are upgraded", entity.RuleNames[i])
-		}
-	}
 	conflicts := model.CompilePaths(collection, &next).Conflicts
 	if len(conflicts) == 0 {
 		return nil

@@ -43,7 +43,7 @@ type feature struct {
 // features lists every feature of the server. It is called once, after the node and the shared
 // services have started.
 func (s *Server) features() []feature {
-	config := appconfig.Service{Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Webhooks: s.webhooks, Schemas: s.validator, Protocol: s.Node.Protocol}
+	config := appconfig.Service{Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Webhooks: s.webhooks, Schemas: s.validator}
 	return []feature{
 		{routes: s.Accounts.Routes()},
 		{routes: activation.Routes(s.Accounts)},

@@ -208,7 +208,6 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	s.validator = validation.NewValidator(cfg.Validation, reg)
-	s.validator.UseProtocol(s.Node.Protocol)
 	s.validator.GiveWayTo(cfg.API.Urgent)
 	proposer := validation.NewProposer(s.Node, s.validator, s.ReadMemory, s.Node.LivePeers)
 	data := dataNode{s.Node, proposer}
@@ -271,7 +270,6 @@ func (s *Server) start(ctx context.Context) (err error) {
 	})
 	s.Data = entities.New(entities.Parts{
 		Cluster:      data,
-		Protocol:     s.Node.Protocol,
 		Engine:       queries,
 		Blobs:        files,
 		Connections:  &connections.Handler{Dictionary: roleHandlers.Dictionary},
@@ -282,7 +280,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.functions, err = functions.New(cfg.Functions, functions.Parts{
 		Email: s.functionEmailSender(), Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
 		Cluster: data, Node: string(s.Node.ID()), Directory: s.Directory, Data: s.Data, Validator: s.validator, CallPeer: s.front.CallPeer, Log: cfg.Log, Metrics: reg,
-		ServeAction: s.ServeAction, Hold: proposer.Hold, Paused: s.Node.Paused, Protocol: s.Node.Protocol, LowMemory: cfg.API.LowMemory,
+		ServeAction: s.ServeAction, Hold: proposer.Hold, Paused: s.Node.Paused, LowMemory: cfg.API.LowMemory,
 		HasAdminMFAToken: s.Accounts.HasAdminMFAToken, ClockJump: s.Node.ClockJump,
 	})
 	if err != nil {
@@ -295,7 +293,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	})
 	s.sender = webhooks.NewSender(cfg.Webhooks)
 	s.webhooks = webhooks.New(webhooks.Parts{
-		Cluster: s.Node, Directory: s.Directory, Feeds: s.changes, Sender: s.sender, Protocol: s.Node.Protocol,
+		Cluster: s.Node, Directory: s.Directory, Feeds: s.changes, Sender: s.sender,
 		Key: s.Node.Cluster().Key, Keep: cfg.Changes.Retention, LowMemory: cfg.API.LowMemory,
 		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff, Metrics: reg,
 	})
@@ -428,7 +426,7 @@ func (s *Server) openAccounts(proposer cluster.Proposer, passwords *password.Che
 		proposer = s.cfg.AccountProposer(proposer)
 	}
 	return accounts.New(s.cfg.Accounts, accounts.Parts{
-		Cluster: dataNode{s.Node, proposer}, Protocol: s.Node.Protocol, Key: s.Node.Cluster().Key, SigningKeys: signing,
+		Cluster: dataNode{s.Node, proposer}, Key: s.Node.Cluster().Key, SigningKeys: signing,
 		Directory: s.Directory, Passwords: passwords, Mailer: mailer{s.Directory}, Pages: site,
 		Services: s.cfg.Services, IdentityProviders: s.cfg.IdentityProviders, Log: s.cfg.Log, Metrics: s.registry,
 		BaseURL: s.cfg.API.BaseURL, AuditMFAReset: s.AuditLog.RecordSuperuserMFAReset,
@@ -443,7 +441,6 @@ func (s *Server) installAPI(features []feature) error {
 	metrics.OnScrape(s.registry, s.collect)
 	resolver := s.Accounts.Resolver()
 	parts := api.Parts{
-		ActionKey:    auth.DeriveKey(s.Node.Cluster().Key, "forwarded action"),
 		Authenticate: resolver.Authenticate,
 		Resolve:      resolver.Resolve,
 		ResolveID:    resolver.ResolveID,
@@ -472,7 +469,7 @@ func (s *Server) installAPI(features []feature) error {
 	peers := s.Node.ForwardListener()
 	if peers != nil {
 		parts.ForwardTargets, parts.CheckLocal, parts.Dial, parts.Peers = s.Node.ForwardTargets, s.Node.CheckLocal, s.Node.DialAPI, s.Node.LivePeers
-		parts.CheckForwarded, parts.Call, parts.Protocol = s.Node.CheckForwarded, s.Node.CallAPI, s.Node.Protocol
+		parts.CheckForwarded, parts.Call = s.Node.CheckForwarded, s.Node.CallAPI
 		parts.PartitionOf, parts.SyncRoutes, parts.CheckClock = s.Node.FirstPartition, s.Node.SyncRoutes, s.Node.CheckClock
 		parts.EnvelopeKey = envelopeKey(s.cfg.Node.Secret)
 		if secondary := s.cfg.Node.SecondarySecret; len(secondary) > 0 {

@@ -114,8 +114,7 @@ func (o *clusterCommand) verify() *cobra.Command {
 		Use: "verify", Short: "Compare the state hashes of all replicas",
 		Long: `Compare the state hashes of all replicas, one partition at a time. Each replica
 reads its entire state to compute the hash. A replica that differs from a
-majority is stopped, saved and replaced. Until all nodes support protocol 12, the
-command only reports differences, and requires that no client is writing.`,
+majority is stopped, saved and replaced.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var all server.ClusterView

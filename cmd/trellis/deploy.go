@@ -130,10 +130,7 @@ func (d *deployment) checkFunctions(ctx context.Context) error {
 	if d.functions == nil {
 		return nil
 	}
-	if d.warn(d.functions.Warnings...); d.legacy {
-		d.bundle.Changed = true
-		return nil
-	}
+	d.warn(d.functions.Warnings...)
 	return d.uploadFunctions(ctx, http.MethodPost, "/check")
 }
 

@@ -49,7 +49,6 @@ type deployment struct {
 	hosts     []string // host names to approve for the site
 
 	// The remaining fields hold the plan.
-	legacy      bool // the server is older than 0.3, so it can check only settings
 	differs     bool
 	risky       bool // whether the plan must be confirmed
 	config      *configPlan
@@ -198,14 +197,9 @@ func (d *deployment) explainMissingApplication(err error) error {
 	return fmt.Errorf("%w; check the name %s/%s, or %s to create the application", err, d.org, d.app, remedy)
 }
 
-var errLegacyServer = errors.New(`a project requires Trellis 0.3 or later on every node; until then, use "trellis apply FILE" and "trellis deploy DIR"`)
-
 // plan validates all parts and prints their differences. It changes nothing. Each check requires
 // the same permission as the corresponding change.
 func (d *deployment) plan(ctx context.Context) error {
-	if d.legacy && d.isProject {
-		return errLegacyServer
-	}
 	err := errors.Join(d.checkSecrets(ctx), d.checkFunctions(ctx))
 	if err == nil && d.settings != nil {
 		err = d.planSettings(ctx)
@@ -213,14 +207,6 @@ func (d *deployment) plan(ctx context.Context) error {
 	if err == nil {
 		d.reportFunctions()
 		err = d.planSite(ctx)
-	}
-	switch {
-	case !hasStatus(err, http.StatusNotFound):
-	case d.isProject:
-		return errors.Join(err, errLegacyServer)
-	case d.settings == nil: // During an upgrade, the check can reach an older node than the lock did.
-		d.legacy, d.bundle.Changed = true, d.functions != nil
-		return nil
 	}
 	return err
 }

@@ -36,7 +36,7 @@ func isOutOfSpace(err error) bool {
 }
 
 // withLock calls f while it holds the application's deployment lock. It cancels the context of f if
-// the lock is lost. If the server has no locks, it sets d.legacy and calls f anyway.
+// the lock is lost.
 func (d *deployment) withLock(parent context.Context, f func(context.Context) error) error {
 	path := d.appPath("/deploy-lock?id=" + rand.Text())
 	defer func() {
@@ -49,9 +49,6 @@ func (d *deployment) withLock(parent context.Context, f func(context.Context) er
 	}
 	for start := time.Now(); hasStatus(err, http.StatusConflict) && time.Since(start) < lockWait && waitFor(parent, lockPollInterval); {
 		err = d.do(parent, http.MethodPut, path, nil)
-	}
-	if d.legacy = hasStatus(err, http.StatusNotFound); d.legacy {
-		return f(parent)
 	}
 	if isOutOfSpace(err) { // The deployment may be the way to free space.
 		d.warn("continuing without the deployment lock: " + err.Error())

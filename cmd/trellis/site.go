@@ -64,7 +64,8 @@ func (d *deployment) uploadSite(ctx context.Context, method, suffix string) (sit
 }
 
 func (d *deployment) planSite(ctx context.Context) error {
-	if d.siteChanged = d.site != ""; d.site == "" || d.legacy {
+	d.siteChanged = d.site != ""
+	if d.site == "" {
 		return nil
 	}
 	site, err := d.uploadSite(ctx, http.MethodPost, "/check")
@@ -91,9 +92,7 @@ func (d *deployment) deploySite(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if d.release = site.Active; d.legacy {
-			d.warn(site.Warnings...)
-		}
+		d.release = site.Active
 	} else if d.site == "" || d.isProject {
 		return nil
 	}

@@ -168,7 +168,6 @@ const (
 // Parts holds the dependencies of [Accounts]. All fields are required unless noted otherwise.
 type Parts struct {
 	Cluster           cluster.Node     // must validate schemas and run hooks
-	Protocol          func() uint32    // returns the protocol version of the cluster
 	Key               [32]byte         // cluster master key
 	SigningKeys       auth.SigningKeys // keys for sign-in challenges and emailed codes
 	Directory         *directory.Directory
@@ -231,7 +230,6 @@ type Accounts struct {
 	Log           *slog.Logger
 	BaseURL       string
 
-	protocol      func() uint32
 	tokenKey      auth.Key
 	challengeKeys auth.SigningKeys
 	mailLimiter   *mailLimiter
@@ -274,7 +272,7 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 		mailLimiter:  newMailLimiter(maxBuckets, p.Metrics),
 		mailer:       p.Mailer, pages: p.Pages, Services: p.Services, Providers: p.IdentityProviders, Log: p.Log.With("part", "accounts"),
 		challengeKeys: p.SigningKeys.Derive("sign-in challenge"), CodeKeys: p.SigningKeys.Derive("emailed code"),
-		protocol: p.Protocol, BaseURL: p.BaseURL, signIns: newSignInCounter(p.Metrics),
+		BaseURL: p.BaseURL, signIns: newSignInCounter(p.Metrics),
 	}, nil
 }
 
@@ -288,6 +286,3 @@ func (s *Accounts) Do(ctx context.Context, app entity.AppID, op command.Op) (com
 func ForExport(node cluster.Node, dir *directory.Directory) *Accounts {
 	return &Accounts{Cluster: node, Directory: dir}
 }
-
-// Protocol returns the protocol version of the cluster.
-func (s *Accounts) Protocol() uint32 { return s.protocol() }

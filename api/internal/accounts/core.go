@@ -32,9 +32,8 @@ type Change struct {
 	// Entity returns the command that writes the entity of a sign-up, given the new state.
 	Entity func(next *account.State) (command.Op, error)
 
-	Next    account.State  // set by prepare
-	revoked account.Access // set by prepare
-	by      command.Caller // set by prepare
+	Next account.State  // set by prepare
+	by   command.Caller // set by prepare
 }
 
 // NewChange starts a change of account a, which must be as it was read before the evidence was
@@ -133,8 +132,6 @@ func (ch *Change) Prepare() (_ []command.Op, err error) {
 		e.Profile, e.Revision = current.Profile, current.Revision
 		e.Profile.Username, e.Profile.Email = names.Username, names.Email
 	}
-	// Under protocol 11, restoring the previous address would fail the release if that name is taken.
-	current.AddressTaken = op.Event.Kind == account.Release && c.Accounts.protocol() < 12
 	next, effects, err := account.Step(current.State, op.Policy, op.Event)
 	if errors.Is(err, account.ErrStale) {
 		return nil, ErrStaleEvidence
@@ -146,7 +143,7 @@ func (ch *Change) Prepare() (_ []command.Op, err error) {
 			return nil, err
 		}
 	}
-	ch.Next, ch.revoked = next, account.Revoked(effects)
+	ch.Next = next
 	if ch.Entity != nil {
 		write, err := ch.Entity(&next)
 		if err != nil {
@@ -157,9 +154,7 @@ func (ch *Change) Prepare() (_ []command.Op, err error) {
 	if op.Emails = ch.Compose(effects, t); ch.Err != nil {
 		return nil, ch.Err
 	}
-	if op.Ops = ch.Ops; c.Accounts.protocol() < 12 {
-		return ch.translate(&current)
-	}
+	op.Ops = ch.Ops
 	if ch.Event.Kind == account.SignUp { // Rules and hooks see a guest, as they do for POST /users.
 		ch.by = command.Caller{SubjectToRules: true}
 	}
@@ -201,11 +196,10 @@ func (ch *Change) Compose(effects []account.Effect, t SignUpRules) (emails []acc
 }
 
 func (ch *Change) noticeTemplate() string {
-	switch access := ch.Event.Access; {
-	case access == account.Passkey:
+	switch ch.Event.Access {
+	case account.Passkey:
 		return "passkey-changed"
-	// A node of the previous release may send the email, and lacks the general template.
-	case access == account.Factor, access == account.RecoveryCodes, ch.Call.Accounts.protocol() < 12:
+	case account.Factor, account.RecoveryCodes:
 		return "mfa-changed"
 	}
 	return "sign-in-changed"
@@ -223,7 +217,6 @@ func (ch *Change) Commit(others ...*Change) (err error) {
 		}
 	}()
 	var ops []command.Op
-	legacy := c.Accounts.protocol() < 12
 	for _, one := range all {
 		more, err := one.Prepare()
 		if err != nil {
@@ -238,9 +231,7 @@ func (ch *Change) Commit(others ...*Change) (err error) {
 	} else {
 		out, err = cluster.Run(ctx, c.Accounts.Cluster, by, cmd)
 	}
-	if mayHaveApplied = out.Fault == nil; err == nil && legacy && ch.revoked&account.Devices != 0 {
-		err = c.Accounts.unlinkDevices(ctx, a)
-	}
+	mayHaveApplied = out.Fault == nil
 	return err
 }
 
@@ -291,9 +282,6 @@ func (ch *Change) Create(release *Change) (*directory.Account, error) {
 // account has changed since a was read.
 func (s *Accounts) startSession(ctx context.Context, a *directory.Account, hash [32]byte, put command.Op) error {
 	ops := []command.Op{put, RecordSession(ctx, hash)}
-	if s.protocol() < 12 {
-		return s.startSession11(ctx, a, hash, ops)
-	}
 	e := account.Event{Kind: account.SignIn, Revision: a.Revision()}
 	_, err := s.Do(ctx, a.App, command.ChangeAccount{Rules: RealmOf(a.App).Rules, ID: a.ID, Event: e, Ops: ops})
 	return err

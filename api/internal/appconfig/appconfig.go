@@ -41,7 +41,6 @@ type Service struct {
 	Accounts  *accounts.Accounts
 	Webhooks  *webhooks.Service
 	Schemas   *validation.Validator
-	Protocol  func() uint32 // returns the cluster's protocol version
 }
 
 // Document is the configuration of an application. It contains no secrets and no times.

@@ -48,16 +48,13 @@ func (s *Service) Apply(req *wire.Request, app *directory.Application, text []by
 	if err != nil {
 		return nil, err
 	}
-	res, protocol := &Result{Unmanaged: t.keepUnmanaged(st, o.Prune)}, s.Protocol()
-	if err := t.Auth.SignIn.Passkeys.CheckProtocol(protocol); err != nil {
-		return nil, at(err, "auth", "signIn")
-	}
+	res := &Result{Unmanaged: t.keepUnmanaged(st, o.Prune)}
 	err = t.reviewPaths(req, st)
 	if err != nil {
 		return nil, err
 	}
 	err = req.Compute(memoryFactor*(st.bytes+len(text)), func() error {
-		resolved, err := t.reviewRules(st, protocol)
+		resolved, err := t.reviewRules(st)
 		if err == nil {
 			res.Changes, err = t.diff(st)
 		}
@@ -67,7 +64,7 @@ func (s *Service) Apply(req *wire.Request, app *directory.Application, text []by
 	if err != nil {
 		return nil, err
 	}
-	op, err := t.command(req, st, protocol, o.By)
+	op, err := t.command(req, st, o.By)
 	if err != nil {
 		return nil, err
 	}
@@ -178,7 +175,7 @@ func (t *target) enablesNameKeys(st *state) bool {
 
 // command returns the command that changes the application's partition, or nil if nothing changes
 // there.
-func (t *target) command(req *wire.Request, st *state, protocol uint32, by string) (*command.Configure, error) {
+func (t *target) command(req *wire.Request, st *state, by string) (*command.Configure, error) {
 	app := st.app.Application.Application
 	app.Owned = t.Access == accessOwner
 	if err := t.checkJoinable(st, app); err != nil {
@@ -193,7 +190,7 @@ func (t *target) command(req *wire.Request, st *state, protocol uint32, by strin
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.changes)) {
 		if change := t.changes[name]; !equal(t.Collections[name], st.Collections[name]) || slices.Contains(t.unresolved, name) {
-			if err := compiled.CheckChange(req, protocol, name, st.settings[name], change); err != nil {
+			if err := compiled.CheckChange(req, name, st.settings[name], change); err != nil {
 				return nil, at(err, "collections", name)
 			}
 			change.Settings.By = by

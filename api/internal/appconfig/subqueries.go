@@ -60,7 +60,7 @@ func (t *target) reviewPaths(b compiled.Budget, st *state) error {
 // reviewRules adds the warnings about subqueries to t. It also finds the stored rules that have
 // never been resolved. If the document repeats such a rule, reviewRules returns a change for it and
 // marks its collection to be saved.
-func (t *target) reviewRules(st *state, protocol uint32) (changes []Change, err error) {
+func (t *target) reviewRules(st *state) (changes []Change, err error) {
 	next := t.nextSettings(st)
 	for _, name := range slices.Sorted(maps.Keys(next)) {
 		warnings, err := model.SubqueryWarnings(name, next[name], func(name string) (*entity.Settings, error) { return next[name], nil })
@@ -83,7 +83,7 @@ func (t *target) reviewRules(st *state, protocol uint32) (changes []Change, err 
 				continue
 			}
 			warnings = append(warnings, fmt.Sprintf("the stored %s rule %s until the collection is saved again", entity.RuleNames[i], problem))
-			if t.changes[name] != nil && protocol >= 12 {
+			if t.changes[name] != nil {
 				t.unresolved = append(t.unresolved, name)
 				changes = append(changes, Change{Path: "collections." + name + ".rules." + entity.RuleNames[i], From: row.Text, To: expanded.String()})
 			}

@@ -15,13 +15,11 @@ func TestDiffReportsPathThatDoesNotFollowItsReference(t *testing.T) {
 	}
 	s := entity.Settings{Stamp: `{"owner":"${user}"}`, Rules: entity.RowRules{{Text: text, Tree: r.Tree()}}}
 	same := &command.CollectionChange{Settings: command.PutSettings{Rules: &s.Rules, Stamp: &s.Stamp, Schema: &s.Schema}}
-	for protocol, want := range map[uint32]int{11: 0, 12: 1} {
-		next := &target{changes: map[string]*command.CollectionChange{"posts": same}}
-		next.Collections = map[string]*Collection{"posts": {}}
-		changes, err := next.reviewRules(&state{settings: map[string]entity.Settings{"posts": s}}, protocol)
-		if err != nil || len(changes) != want || len(next.unresolved) != want {
-			t.Errorf("protocol %d: got changes %v and error %v, want %d changes", protocol, changes, err, want)
-		}
+	next := &target{changes: map[string]*command.CollectionChange{"posts": same}}
+	next.Collections = map[string]*Collection{"posts": {}}
+	changes, err := next.reviewRules(&state{settings: map[string]entity.Settings{"posts": s}})
+	if err != nil || len(changes) != 1 || len(next.unresolved) != 1 {
+		t.Errorf("got changes %v and error %v, want one change", changes, err)
 	}
 }
 

@@ -131,7 +131,7 @@ func (h *Handlers) updateApplication(c *entities.Call) error {
 		case keys.AnyFold(directory.SignInKeys(), name) && !jsontext.IsEmpty(m.Value):
 			return fault.New(fault.IllegalArgument, `%s must be inside %s, as in {%[2]q: {%[1]q: ...}}`, name, directory.SignInProperty)
 		}
-		if m.Value, err = directory.CheckSetting(name, m.Value, c.Protocol()); err != nil {
+		if m.Value, err = directory.CheckSetting(name, m.Value); err != nil {
 			return err
 		}
 		value := document.AppendValue(nil, m.Value, name)

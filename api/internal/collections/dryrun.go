@@ -148,7 +148,7 @@ func (t *dryRun) loadSettings(c *entities.Call) (err error) {
 	if err != nil || t.draft == nil {
 		return err
 	}
-	if err := compiled.CheckChange(c.Req, c.Protocol(), c.Type.Collection, t.settings, t.draft); err != nil {
+	if err := compiled.CheckChange(c.Req, c.Type.Collection, t.settings, t.draft); err != nil {
 		return err
 	}
 	var former model.RuleUses
@@ -183,7 +183,7 @@ func (t *dryRun) resolveDraft(c *entities.Call, former *model.RuleUses) error {
 		return stored.Settings(name)
 	}
 	for i, row := range t.settings.Rules {
-		if row.Tree == "" || c.Protocol() < 12 {
+		if row.Tree == "" {
 			continue
 		}
 		r, err := rule.Decode(row.Tree)

@@ -151,7 +151,7 @@ const maxModelDots = 16 << 10
 
 // CheckChange calls [schema.CheckPaths] within a budget. It also returns an IllegalArgument error
 // if the new model is too large to compile.
-func CheckChange(b Budget, protocol uint32, collection string, stored entity.Settings, change *command.CollectionChange) error {
+func CheckChange(b Budget, collection string, stored entity.Settings, change *command.CollectionChange) error {
 	text, err := json.Marshal(&change.Model)
 	if err != nil {
 		return err
@@ -159,5 +159,5 @@ func CheckChange(b Budget, protocol uint32, collection string, stored entity.Set
 	if bytes.Count(text, []byte{'.'}) > maxModelDots {
 		return fault.New(fault.IllegalArgument, "data modeling settings must name top-level properties")
 	}
-	return run(b, func() (*model.Paths, error) { return nil, schema.CheckPaths(protocol, collection, stored, change) })
+	return run(b, func() (*model.Paths, error) { return nil, schema.CheckPaths(collection, stored, change) })
 }

@@ -49,7 +49,7 @@ func TestPathsAreReservedInTheSlot(t *testing.T) {
 func TestDeepModelIsNotCompiled(t *testing.T) {
 	change := &command.CollectionChange{Changed: command.ModelHidden}
 	change.Model.Hidden = []string{strings.Repeat("a.", maxModelDots+1)}
-	if err := CheckChange(new(fullBudget), entity.Protocol, "items", entity.Settings{}, change); !fault.Is(err, fault.IllegalArgument) {
+	if err := CheckChange(new(fullBudget), "items", entity.Settings{}, change); !fault.Is(err, fault.IllegalArgument) {
 		t.Errorf("got %v, want an IllegalArgument error", err)
 	}
 }

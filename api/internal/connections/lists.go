@@ -87,7 +87,7 @@ func changeList(c *entities.Call, v *storage.View, o *Owner, r *relation) (func(
 		}
 		return func() (*wire.Response, error) { return putListed(c, o, r, rows) }, nil
 	}
-	if c.HasQueryCondition() && c.CanUnlistConditionally() {
+	if c.HasQueryCondition() {
 		return func() (*wire.Response, error) { return unlistMatching(c, o, r, rows) }, nil
 	}
 	return func() (*wire.Response, error) { return unlist(c, o, r, entities.IDsOf(rows)) }, nil

@@ -75,15 +75,6 @@ func (p *PasskeySettings) isOwnOrigin(origin string) bool {
 	return err == nil && origin == u.Scheme+"://"+u.Host && p.Covers(u.Hostname()) && (u.Scheme == "https" || u.Scheme == "http" && u.Hostname() == "localhost")
 }
 
-// CheckProtocol returns a NotImplemented error if a node of the given protocol would consider the
-// settings invalid, and therefore disable passkeys. The receiver may be nil.
-func (p *PasskeySettings) CheckProtocol(protocol uint32) error {
-	if p != nil && protocol < 12 && slices.ContainsFunc(p.Origins, func(origin string) bool { return !p.isOwnOrigin(origin) }) {
-		return fault.New(fault.NotImplemented, "passkey origins must be within the domain of rpId until all nodes are upgraded")
-	}
-	return nil
-}
-
 // IsSameAndroidApp reports whether two origins name the same Android signing certificate.
 func IsSameAndroidApp(a, b string) bool {
 	fingerprint := androidFingerprint(a)

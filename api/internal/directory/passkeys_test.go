@@ -3,8 +3,6 @@ package directory
 import (
 	"strings"
 	"testing"
-
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 func TestPasskeyOriginsAreAcceptedOrExplained(t *testing.T) {
@@ -24,10 +22,6 @@ func TestPasskeyOriginsAreAcceptedOrExplained(t *testing.T) {
 		p := &PasskeySettings{RPID: "shop.example", Origins: []string{origin}}
 		if err := p.validate(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", origin, err, want)
-		}
-		_, err := CheckSetting(SignInProperty, []byte(`{"passkeys":{"rpId":"shop.example","origins":["`+origin+`"]}}`), 11)
-		if want == "" && fault.Is(err, fault.NotImplemented) == strings.Contains(origin, "www") || p.CheckProtocol(12) != nil {
-			t.Errorf("%s: got %v during an upgrade", origin, err)
 		}
 	}
 }

@@ -23,9 +23,8 @@ func ApplicationSettings() []string {
 }
 
 // CheckSetting validates an application property and returns the value to store. It returns an
-// IllegalArgument error if the value is invalid or if name looks like a misspelled setting, and a
-// NotImplemented error if the value requires a later protocol.
-func CheckSetting(name string, value []byte, protocol uint32) ([]byte, error) {
+// IllegalArgument error if the value is invalid or if name looks like a misspelled setting.
+func CheckSetting(name string, value []byte) ([]byte, error) {
 	if jsontext.IsEmpty(value) {
 		return value, nil
 	}
@@ -37,10 +36,7 @@ func CheckSetting(name string, value []byte, protocol uint32) ([]byte, error) {
 		}
 		return strconv.AppendInt(nil, n, 10), nil
 	case keys.SameFold(name, SignInProperty):
-		s, err := ParseSignInSettings(value)
-		if err == nil {
-			err = s.Passkeys.CheckProtocol(protocol)
-		}
+		_, err := ParseSignInSettings(value)
 		return value, err
 	case keys.SameFold(name, RedirectURIs):
 		_, err := ParseRedirects(value)

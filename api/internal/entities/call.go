@@ -75,9 +75,6 @@ func (c *Call) QueryEngine() *query.Engine { return c.h.parts.Engine }
 
 // requestState is the state shared by all Calls that belong to one request.
 type requestState struct {
-	// mayReconstruct reports whether the last command may have had a protocol before 12, whose
-	// replayed outcome can contain properties from a later version.
-	mayReconstruct bool
 	// strict reports whether the request has strict=true or comes from a function. The writes of such
 	// a request never merge two spellings of a property.
 	strict bool
@@ -109,9 +106,6 @@ func (c *Call) AfterSuccess(limit int, step func(i int) error) {
 		c.afterSuccess = append(c.afterSuccess, func() error { return step(i) })
 	}
 }
-
-// Protocol returns the cluster's protocol version.
-func (c *Call) Protocol() uint32 { return c.h.parts.Protocol() }
 
 // NotImplemented returns the error for an unsupported operation on the named resource.
 func NotImplemented(resourceName string) error {

@@ -47,7 +47,6 @@ type Connections interface {
 // Parts contains the dependencies of [Handlers] and the handlers that other packages implement.
 type Parts struct {
 	Cluster     Cluster
-	Protocol    func() uint32 // returns the cluster's protocol version
 	Engine      *query.Engine
 	Blobs       Blobs
 	Connections Connections

@@ -170,14 +170,13 @@ func (c *Call) ProposeStep(op command.Op, step Step) (command.Outcome, error) {
 	if err != nil {
 		return command.Outcome{}, err
 	}
-	c.mayReconstruct = c.h.parts.Protocol() < 12
 	out, err := c.ProposeIn(c.Req.App.Number, caller(c), op, step)
 	switch {
 	case out.Fault != nil:
 		err = redactError(c, err)
 	case err == nil && !c.ReadsEverything():
 		c.writes.RecordOutcome(op, &out)
-		err = recordCreated(c, op, &out)
+		recordCreated(c, op, &out)
 	}
 	return out, err
 }

@@ -32,9 +32,6 @@ func errContended() error {
 // HasQueryCondition reports whether the request has selected entities for a write by a condition.
 func (c *Call) HasQueryCondition() bool { return c.selected.condition != nil }
 
-// CanUnlistConditionally reports whether [Change.Edge] may be a [command.Unlist].
-func (c *Call) CanUnlistConditionally() bool { return c.h.parts.Protocol() >= 12 }
-
 // Recheck returns [NotFound] if the request is a write by query, and the entity with the given ID
 // does not satisfy the query's condition in v. The caller must make its write conditional on the
 // entity's version in v.
@@ -178,8 +175,7 @@ func (w *conditionalWriter) propose(step Step) error {
 		switch {
 		case !w.c.HasQueryCondition():
 		// A frequently updated entity might never keep its version for long enough, so let the
-		// state machine evaluate the condition. Before protocol 12, a batch does not return the
-		// entities that it deletes, so their versions must be known.
+		// state machine evaluate the condition. A batch of deletions compares versions instead.
 		case w.equivalent != "" && (n == 1 || !ch.deletes()):
 			when.If = w.equivalent
 		default:
@@ -189,7 +185,7 @@ func (w *conditionalWriter) propose(step Step) error {
 	}
 	op := ops[0]
 	if len(ops) > 1 {
-		op = command.Batch{Ops: ops, Returning: w.c.h.parts.Protocol() >= 12}
+		op = command.Batch{Ops: ops, Returning: true}
 	}
 	out, err := w.c.ProposeStep(op, step)
 	switch {
@@ -385,8 +381,9 @@ func (w *conditionalWriter) collect(out *command.Outcome, replayed bool) error {
 	})
 }
 
-// writtenVersion returns the entity of a change that resulted in the given version, for a batch
-// before protocol 12. The entity is truncated if that version is no longer available.
+// writtenVersion returns the entity of a change that resulted in the given version, for a saved
+// outcome that lacks the entity, as those of batches in release 0.2 do. The entity is truncated if
+// that version is no longer available.
 func (w *conditionalWriter) writtenVersion(v *storage.View, ch *Change, version entity.ETag) (entity.Entity, error) {
 	if ch.deletes() && ch.matched || !ch.deletes() && ch.Entity.ETag() == version {
 		return ch.Entity, nil

@@ -7,8 +7,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
@@ -30,86 +28,29 @@ func (c *Call) Echo(name string, value []byte) {
 	c.sentPatch.SetAs(name, value)
 }
 
-// recordCreated records the entities that a successful command has created.
-func recordCreated(c *Call, op command.Op, out *command.Outcome) error {
+// recordCreated records the entities that a successful command has created, so that the
+// response may include all of their properties. This is safe even on a retry, because the saved
+// outcome contains the data that the caller sent, not the entity's current state.
+func recordCreated(c *Call, op command.Op, out *command.Outcome) {
 	if len(out.Entities) == 0 {
-		return nil
+		return
 	}
 	switch op := command.Main(op).(type) {
 	case command.AttachBlob:
-		return recordCreated(c, op.Change, out)
+		recordCreated(c, op.Change, out)
 	case command.CreateEvents:
-		return recordCreated(c, op.Create, out)
+		recordCreated(c, op.Create, out)
 	case command.Post:
-		return recordCreated(c, op.Create, out)
-	case command.UpdateEntity:
-		return recordUpserted(c, &op.Rules, op.Create, out)
-	case command.Connect:
-		return recordUpserted(c, &op.Rules, op.Create, out)
-	case command.CountEvent:
-		return recordUpserted(c, &op.Rules, op.Create, out)
+		recordCreated(c, op.Create, out)
+	case command.UpdateEntity, command.Connect, command.CountEvent:
+		if out.Created {
+			c.writes.RecordCreated(out.Entities[0].ID)
+		}
 	case command.CreateEntities:
-		return recordItems(c, &op, out)
-	}
-	return nil
-}
-
-// recordUpserted records the entity that an upsert command created, if any, so that the response
-// may include it. If an earlier attempt of the request created the entity, out.Created is true but
-// the create argument is nil.
-func recordUpserted(c *Call, rules *command.Rules, create *command.NewEntity, out *command.Outcome) error {
-	switch {
-	case !out.Created:
-		return nil
-	case create == nil:
-		return recordReplayed(c, rules.Collection, &out.Entities[0])
-	}
-	// Let the response include all properties of the new entity. This is safe even on a retry,
-	// because the saved result of the first attempt contains the data that the caller sent, not the
-	// entity's current state.
-	c.writes.RecordCreated(out.Entities[0].ID)
-	return nil
-}
-
-// recordItems records the entities that were created from the items of a command.
-func recordItems(c *Call, op *command.CreateEntities, out *command.Outcome) error {
-	rejected := make(map[int]bool, len(out.Errors))
-	for _, e := range out.Errors {
-		rejected[e.Index] = true
-	}
-	rest := out.Entities
-	for i := 0; i < len(op.Items) && len(rest) > 0; i++ {
-		if rejected[i] {
-			continue
-		}
-		item, e := &op.Items[i], &rest[0]
-		if rest = rest[1:]; item.ID == e.ID {
-			c.writes.RecordCreated(e.ID)
-		} else if err := recordReplayed(c, op.Rules.Collection, e); err != nil { // Each attempt generates new UUIDs, so a different UUID means that an earlier attempt of the request created the entity.
-			return err
+		for i := range out.Entities {
+			c.writes.RecordCreated(out.Entities[i].ID)
 		}
 	}
-	return nil
-}
-
-// recordReplayed records an entity that an earlier attempt of the request created. Before protocol
-// 12, the outcome is reliable only if the entity has not changed since, so it is otherwise
-// truncated.
-func recordReplayed(c *Call, collection string, e *entity.Entity) error {
-	if c.writes.RecordCreated(e.ID); !c.mayReconstruct {
-		return nil
-	}
-	return c.ReadLatest(func(v *storage.View) error {
-		col, _, err := storage.ReadCollectionID(v, c.Req.App.Number, collection)
-		if err != nil {
-			return err
-		}
-		current, found, err := storage.ReadEntityByID(v.Transient(), c.Req.App.Number, col, e.ID)
-		if !found || current.Rev != e.Rev {
-			e.Truncate()
-		}
-		return err
-	})
 }
 
 // AuthorizeQuery returns an Unauthorized error if the request is a write and the caller may not

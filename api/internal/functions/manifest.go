@@ -176,9 +176,6 @@ func (s *Service) checkCron(text string) error {
 	if _, ok := schedule.Next(time.Now()); !ok {
 		return invalid("cron %q never occurs; check its days and months", text)
 	}
-	if schedule.Extended && s.parts.Protocol() < 12 {
-		return fault.New(fault.NotImplemented, "cron %q is supported only after all nodes are upgraded", text)
-	}
 	return nil
 }
 

@@ -211,9 +211,6 @@ func (s *Service) checkMigrations(ctx context.Context, app entity.AppID, next *e
 	if !next.HasMigrations() {
 		return nil
 	}
-	if s.parts.Protocol() < 12 {
-		return invalid("migrations are supported only after all nodes are upgraded")
-	}
 	return cluster.Read(ctx, s.parts.Cluster, app, func(v *storage.View) error {
 		current, _, err := tables.Manifest.In(app).Get(v)
 		if err != nil {

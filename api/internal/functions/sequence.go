@@ -85,9 +85,9 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 		change.Patch, change.Create = difference(former.JSON, next.JSON), nil
 		w.ops[0] = change
 	default:
-		if w.ops, err = tx.finalCreation(c, &change, next); err != nil {
-			return nil, err
-		}
+		item := *change.Create
+		item.JSON = next.JSON
+		w.ops[0] = command.CreateEntities{Rules: change.Rules, Items: []command.NewEntity{item}}
 	}
 	return w, nil
 }
@@ -150,23 +150,6 @@ func nextVersion(w *revision.Writer, op command.Op, former *version) (*version, 
 	}
 	next.JSON = change.Create.JSON
 	return next, w.Create(&next.Entity)
-}
-
-// finalCreation makes change create the result of a hook, and returns the operations to commit.
-func (tx *transaction) finalCreation(c *collection, change *command.UpdateEntity, next *version) ([]command.Op, error) {
-	item := *change.Create
-	item.JSON, change.Patch, change.Create = next.JSON, nil, &item
-	ops := []command.Op{command.CreateEntities{Rules: change.Rules, Items: []command.NewEntity{item}}}
-	if tx.run.s.parts.Protocol() >= 12 {
-		return ops, nil
-	}
-	// Protocol 11 restores the defaults that the hook has removed, so remove them again.
-	stored, err := c.writer.Model.WithDefaults(nil, next.JSON)
-	if err == nil && len(stored) > len(next.JSON) {
-		change.Patch = difference(stored, next.JSON)
-		ops = append(ops, command.UpdateEntity{Rules: change.Rules, Target: command.Target{ID: item.ID}, Patch: change.Patch})
-	}
-	return ops, err
 }
 
 // difference returns the patch that turns one object into another.

@@ -83,8 +83,6 @@ func (h *Handlers) pruneActivities(c *route.Call, org entity.ID) error {
 		switch _, err := cluster.Do(c.Req.Context(), h.Cluster, command.Unrestricted(), entity.Management, op); {
 		case err == nil:
 			pruned++
-		case fault.Is(err, fault.ForbiddenOperation): // Protocol 11 cannot delete activities.
-			return nil
 		case !fault.Is(err, fault.ServiceResourceNotFound): // Another request may have deleted it.
 			return err
 		}

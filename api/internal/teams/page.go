@@ -48,16 +48,10 @@ func (c *call) writePage(v *storage.View, resp *wire.Response, lower, upper []by
 		}
 	}
 	limit := entities.LimitOf(c.Req.Query("limit"), defaultLimit)
-	// The binding omits the partition, so that a cursor survives a move. That of version 0.2 does not.
-	binding, other, prefix := fmt.Appendf(nil, "teams in %x", lower[4:]), fmt.Appendf(nil, "teams %x", lower), len(lower)
-	if c.Protocol() < 12 {
-		binding, other = other, binding
-	}
+	// The binding omits the partition, so that a cursor survives a move.
+	binding, prefix := fmt.Appendf(nil, "teams in %x", lower[4:]), len(lower)
 	if text := c.Req.Query("cursor"); text != "" {
 		position, err := c.QueryEngine().DecodeCursor(binding, text)
-		if err != nil {
-			position, err = c.QueryEngine().DecodeCursor(other, text)
-		}
 		if err != nil {
 			return err
 		}

@@ -25,8 +25,6 @@ type Cluster interface {
 	// LongView returns a storage view of app that is intended for a long-running scan of the whole
 	// application.
 	LongView(ctx context.Context, app entity.AppID) (*storage.View, error)
-	// Protocol returns the protocol version that the cluster uses.
-	Protocol() uint32
 }
 
 // Directory provides the role and secret operations that the handlers use.

@@ -1,12 +1,9 @@
 package transfer
 
 import (
-	"cmp"
 	"reflect"
-	"slices"
 
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -88,24 +85,6 @@ func (p *planner) addCollectionModel(b *batch, line *transfer.Line, typ *schema.
 		op.Collections = append(op.Collections, change)
 	}
 	return err == nil, err
-}
-
-// lockIfUnsupported replaces rules that use other collections with rules that deny everything, if
-// the cluster cannot evaluate them yet. Skipping the settings would leave the data unprotected.
-func (p *planner) lockIfUnsupported(b *batch, typ *schema.Type, put *command.PutSettings, s *transfer.Settings) {
-	if put.Rules == nil {
-		return
-	}
-	next := entity.Settings{Stamp: *cmp.Or(put.Stamp, new(string))}
-	next.Model, _, _ = typ.ParseModel(s.Model) // addCollectionModel reports the error.
-	usesOthers := slices.ContainsFunc(put.Rules[:], func(row entity.RowRule) bool {
-		r, err := rule.Decode(row.Tree)
-		return err == nil && len(model.ExpandRule(r, &next).Subqueries()) > 0
-	})
-	if usesOthers && p.o.target.h.cluster.Protocol() < 12 {
-		put.Rules = lockedRules()
-		b.warnings = append(b.warnings, "collection "+typ.Collection+" was locked, because its rules use other collections; save them after all nodes are upgraded")
-	}
 }
 
 // unresolvedWarnings returns a warning for each rule of an application that cannot be evaluated.

@@ -169,7 +169,7 @@ func (p *planner) fill() (*batch, error) {
 			if p.o.incomplete {
 				return nil, fault.New(fault.IllegalArgument, "cannot restore an export while another file under the prefix is corrupt or missing; repair or remove that file")
 			}
-			p.startRestore(b, p.line.Header)
+			p.startRestore(p.line.Header)
 		case err == nil && p.line.In(p.o.part):
 			err = p.add(b, p.line)
 			// The data of a restore must not be imported without the settings that protect it. Neither
@@ -377,7 +377,6 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 		if err != nil {
 			return err
 		}
-		p.lockIfUnsupported(b, typ, &put, s)
 		if done, err := p.addCollectionModel(b, line, typ, put); done || err != nil {
 			return err
 		}

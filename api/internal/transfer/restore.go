@@ -43,8 +43,6 @@ func lockedBy(export *transfer.Header) string {
 
 const lockAuthorPrefix = entity.RestoreLockPrefix + " of the export from "
 
-const warnOldProtocol = "the export was validated like foreign data and its settings were merged, because an exact restore requires that all nodes are upgraded"
-
 func lockedRules() *entity.RowRules {
 	never := rule.Never()
 	return &entity.RowRules{never, never, never, never}
@@ -61,11 +59,7 @@ func (p *planner) endsRules(line *transfer.Line) bool {
 }
 
 // startRestore treats the lines that follow a header as stored state.
-func (p *planner) startRestore(b *batch, header *transfer.Header) {
-	if p.o.target.h.cluster.Protocol() < 12 {
-		b.warnings = append(b.warnings, warnOldProtocol)
-		return
-	}
+func (p *planner) startRestore(header *transfer.Header) {
 	// Copy only bounded fields, because a task stores the header.
 	p.o.export = &transfer.Header{
 		UUID: fault.Truncate(header.UUID, 36), Only: fault.Truncate(header.Only, 256), Exported: header.Exported,

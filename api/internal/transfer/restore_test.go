@@ -3,7 +3,6 @@ package transfer
 import (
 	"bytes"
 	"encoding/json"
-	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/schema"
@@ -12,29 +11,6 @@ import (
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
-
-// clusterAt is a cluster that only reports its protocol.
-type clusterAt struct {
-	Cluster
-	protocol uint32
-}
-
-func (c clusterAt) Protocol() uint32 { return c.protocol }
-
-func TestRestoreRequiresProtocol12(t *testing.T) {
-	text := `{"kind":"header","format":"trellis-export","version":2}{"kind":"entity","collection":"items","uuid":"` + testID(1) + `","data":{}}`
-	for _, protocol := range []uint32{11, 12} {
-		o := &options{part: transfer.Entities, now: 1, target: &restoreTarget{h: &Handlers{cluster: clusterAt{protocol: protocol}}}}
-		b, err := (&planner{r: transfer.NewReader(strings.NewReader(text)), o: o}).next()
-		if err != nil {
-			t.Fatal(err)
-		}
-		cmd := command.Command{Op: b.operation(command.JobNote{})}
-		if cmd.MinProtocol() != protocol || (len(b.warnings) > 0) != (protocol == 11) {
-			t.Errorf("protocol %d: got command %+v and warnings %q", protocol, cmd.Op, b.warnings)
-		}
-	}
-}
 
 // FuzzRestoredEntity verifies that a restored entity has no secrets or system properties, and that
 // restoring it again does not change it.

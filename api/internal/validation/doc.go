@@ -6,7 +6,7 @@
 // conforms to the schema in effect when its command is applied.
 //
 // The Proposer also rejects the arrays and spellings that could bypass a row-level rule, because
-// the state machine of protocol 12 accepts them.
+// the state machine accepts them.
 //
 // The third-party jsonschema library compiles schemas and checks formats. This package evaluates
 // the compiled schemas itself, because evaluation must stop at the first error, account for work

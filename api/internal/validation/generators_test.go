@@ -3,8 +3,6 @@ package validation
 import (
 	"strings"
 	"testing"
-
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 func TestUnionReportsTheErrorOfTheSelectedBranch(t *testing.T) {
@@ -35,10 +33,6 @@ func TestTypesCanBeUsedManyTimes(t *testing.T) {
 		v := NewValidator(DefaultConfig(), nil)
 		if got := validate(t, v, c.schema, c.valid); got != "" || validate(t, v, c.schema, c.invalid) == "" {
 			t.Errorf("%s must be valid (got %q), and %s invalid", c.valid, got, c.invalid)
-		}
-		v.UseProtocol(func() uint32 { return 11 })
-		if err := declare(v, c.schema); !fault.Is(err, fault.NotImplemented) {
-			t.Errorf("%.100s under protocol 11: got %v", c.schema, err)
 		}
 	}
 }

@@ -28,14 +28,10 @@ type patternCompiler struct {
 	patterns     map[string]*pattern
 	instructions int
 	memory       int // estimated bytes that the compiled expressions retain
-
-	old   oldPatterns
-	isNew bool // whether release 0.2 would reject the expressions
 }
 
 // compile implements [jsonschema.RegexpEngine].
 func (p *patternCompiler) compile(text string) (jsonschema.Regexp, error) {
-	p.isNew = p.isNew || !p.old.accepts(p.session, text)
 	if known := p.patterns[text]; known != nil {
 		return known, nil
 	}

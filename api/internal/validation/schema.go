@@ -53,7 +53,7 @@ type compiled struct {
 	paths    *model.Paths
 
 	largestPatterns                          [2]*pattern
-	recursive, hasNewSyntax                  bool
+	recursive                                bool
 	usesScratch, usesFormat, usesRegexFormat bool
 }
 
@@ -243,7 +243,6 @@ func (s *Session) compile(d *document) *compiled {
 	if errors.As(err, &duplicate) && s.charge(d.compileSteps()) {
 		replaceCopies(d.root)
 		c.root, err = compileAt(nestedIDsURL)
-		c.hasNewSyntax = true
 	}
 	if errors.As(err, &duplicate) {
 		err = fmt.Errorf("%w; give each type its own $id, or declare it once and refer to it with $ref", err)
@@ -258,7 +257,7 @@ func (s *Session) compile(d *document) *compiled {
 		return invalidSchema(firstCause(err))
 	}
 	c.paths = model.SchemaPaths(d.text)
-	c.largestPatterns, c.hasNewSyntax = patterns.largest(), c.hasNewSyntax || patterns.isNew
+	c.largestPatterns = patterns.largest()
 	c.memory += d.retained() + patterns.memory + model.BytesPerStep*c.paths.Size
 	c.root = c.makeNullableOptional(c.root, map[*jsonschema.Schema]*jsonschema.Schema{})
 	return c

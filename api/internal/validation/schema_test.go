@@ -491,17 +491,3 @@ func TestRecursiveSchemasApplyAtEveryDepth(t *testing.T) {
 		}
 	}
 }
-
-func TestNewSchemaFeaturesWaitForTheUpgrade(t *testing.T) {
-	v := NewValidator(DefaultConfig(), nil)
-	for text, isNew := range map[string]bool{
-		`{"items":{"$ref":"#"}}`: true, `{"pattern":"(?=a)"}`: true, `{"pattern":"a{1,600}"}`: true, `{"pattern":"(?i)a{400}"}`: false,
-	} {
-		for _, protocol := range []uint32{11, 12} {
-			v.UseProtocol(func() uint32 { return protocol })
-			if err := declare(v, text); (err != nil) != (isNew && protocol == 11) || err != nil && !fault.Is(err, fault.NotImplemented) {
-				t.Errorf("%s under protocol %d: got %v", text, protocol, err)
-			}
-		}
-	}
-}

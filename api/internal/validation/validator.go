@@ -97,7 +97,6 @@ type Validator struct {
 
 	schemas   *bytecache.Cache[string, *compiled] // keyed by the schema's JSON
 	lowMemory func() bool
-	protocol  func() uint32 // may be nil
 }
 
 // GiveWayTo registers a function that reports whether the node has higher-priority work to do. Long
@@ -444,9 +443,6 @@ func (v *Validator) ParseSchema(ctx context.Context, t *schema.Type, text json.R
 	}
 	if c.problem != "" {
 		return nil, fault.New(fault.IllegalArgument, "invalid schema: %s", c.problem)
-	}
-	if err := v.checkProtocol(c); err != nil {
-		return nil, err
 	}
 	return &compact, nil
 }

@@ -60,9 +60,6 @@ func (s *Service) deliver(ctx context.Context, t *entity.Task, host background.H
 	}
 	now := time.Now()
 	if h.stopped() {
-		if s.dueTime(&h, 0) != never {
-			return background.Step{Idle: true, NotBefore: now.Add(time.Hour)}, nil
-		}
 		return h.step(t, time.UnixMilli(never))
 	}
 	app, err := s.Directory.ApplicationByID(ctx, h.Application)
@@ -139,7 +136,7 @@ func (s *Service) recordFailure(h *hook, err error) time.Time {
 	h.LastError = fault.Truncate(err.Error(), entity.MaxTaskError)
 	h.Abandoned = statusOf(err) == http.StatusGone || now.Sub(time.UnixMilli(h.FailingSince)) > maxFailureDuration
 	delay := backoff.Delay(s.Backoff, s.MaxBackoff, h.Failures-1)
-	return time.UnixMilli(s.dueTime(h, now.Add(delay*3/4+rand.N(delay/2+1)).UnixMilli()))
+	return time.UnixMilli(h.dueTime(now.Add(delay*3/4 + rand.N(delay/2+1)).UnixMilli()))
 }
 
 // messageID returns the ID of a webhook message. A retry with the same content has the same ID. A

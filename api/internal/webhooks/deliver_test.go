@@ -32,13 +32,22 @@ func taskOf(h *hook) *entity.Task {
 	return &entity.Task{Body: body}
 }
 
-func TestStoppedWebhookWithHeadersStaysDueBeforeProtocol12(t *testing.T) {
-	for protocol, due := range map[uint32]bool{11: true, 12: false} {
-		s := New(Parts{Protocol: func() uint32 { return protocol }})
-		step, err := s.deliver(t.Context(), taskOf(&hook{Paused: true, Headers: []byte("sealed")}), nil)
-		if err != nil || step.Idle != due || (step.NotBefore.UnixMilli() != never) != due {
-			t.Errorf("protocol %d: got step %+v and error %v", protocol, step, err)
-		}
+func TestStoppedWebhookIsNeverDue(t *testing.T) {
+	step, err := New(Parts{}).deliver(t.Context(), taskOf(&hook{Paused: true, Headers: []byte("sealed")}), nil)
+	if err != nil || step.Idle || step.NotBefore.UnixMilli() != never {
+		t.Errorf("got step %+v and error %v", step, err)
+	}
+}
+
+// Release 0.2 stored no secrets, and receivers still verify messages with the derived ones.
+func TestSecretWithoutStoredValueIsDerived(t *testing.T) {
+	dir, err := directory.New(directory.Config{CacheEntries: 1}, [32]byte{}, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "whsec_Xa1Vnewra7tZW2vz2NAVAEN3rHvtk31/mRQvtClq3+E="
+	if got, err := New(Parts{Directory: dir, Key: [32]byte{1}}).secret(entity.ID{2}, 1, nil); err != nil || got != want {
+		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }
 

@@ -34,7 +34,7 @@ type hook struct {
 
 	Secret          uint64 `json:"secret"`                // version number of the current secret, starting at 1
 	OldSecretExpiry int64  `json:"formerUntil,omitempty"` // time until which messages are also signed with the previous secret
-	// SealedSecret and SealedOldSecret are nil for a secret from before protocol 12, which is derived
+	// SealedSecret and SealedOldSecret are nil for a secret from release 0.2 or earlier, which is derived
 	// from the master key and its version number.
 	SealedSecret    []byte `json:"sealedSecret,omitempty"`
 	SealedOldSecret []byte `json:"sealedOldSecret,omitempty"`
@@ -57,10 +57,9 @@ func decodeHook(t *entity.Task) (h hook, err error) {
 func (h *hook) stopped() bool { return h.Paused || h.Abandoned }
 
 // dueTime returns the time of the next step, given the time at which a running webhook would take
-// it. Before protocol 12, a stopped webhook with headers stays due, because release 0.2 re-encrypts
-// them only in a step.
-func (s *Service) dueTime(h *hook, running int64) int64 {
-	if h.stopped() && (h.Headers == nil || s.Protocol() >= 12) {
+// it.
+func (h *hook) dueTime(running int64) int64 {
+	if h.stopped() {
 		return never
 	}
 	return running

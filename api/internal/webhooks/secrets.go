@@ -27,9 +27,6 @@ func (s *Service) rotateSecret(id entity.ID, h *hook) (err error) {
 		h.SealedOldSecret, h.OldSecretExpiry = h.SealedSecret, time.Now().Add(oldSecretGracePeriod).UnixMilli()
 	}
 	h.Secret++
-	if s.Protocol() < 12 && h.SealedSecret == nil {
-		return nil // Nodes of release 0.2 can only derive secrets.
-	}
 	var key [32]byte
 	_, _ = rand.Read(key[:]) // rand.Read never returns an error.
 	h.SealedSecret, err = s.Directory.Seal(id, sealedSecret, key[:])

@@ -56,7 +56,6 @@ type Parts struct {
 	Feeds      *changes.Handlers
 	Sender     *Sender
 	Key        [32]byte      // cluster master key
-	Protocol   func() uint32 // returns the cluster's protocol version
 	Keep       time.Duration // retention period of the change feed
 	Backoff    time.Duration // initial retry delay, which doubles after each failure
 	MaxBackoff time.Duration
@@ -165,7 +164,7 @@ func (s *Service) Create(ctx context.Context, app *wire.Application, id entity.I
 	if t.Body, err = json.Marshal(h); err != nil {
 		return nil, err
 	}
-	t.NotBefore = s.dueTime(&h, 0)
+	t.NotBefore = h.dueTime(0)
 	if err := propose(command.PutTask{Task: command.NewTask{ID: id, Kind: entity.TaskWebhook, Priority: entity.Normal, NotBefore: t.NotBefore, Body: t.Body}}); err != nil {
 		return nil, err
 	}
@@ -297,7 +296,7 @@ func (s *Service) edit(ctx context.Context, app *wire.Application, id string, pr
 		if err != nil {
 			return nil, err
 		}
-		err = propose(command.StepTask{ID: t.ID, Revision: t.Revision, Done: t.Done, NotBefore: s.dueTime(&h, due), Body: body})
+		err = propose(command.StepTask{ID: t.ID, Revision: t.Revision, Done: t.Done, NotBefore: h.dueTime(due), Body: body})
 		if err == nil {
 			return newWebhook(&t, &h), nil
 		}

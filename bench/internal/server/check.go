@@ -49,7 +49,7 @@ func parseDigests(out []byte) []Digest {
 		p, errP := strconv.Atoi(string(m[1]))
 		applied, errA := strconv.ParseUint(string(m[2]), 10, 64)
 		if errP == nil && errA == nil {
-			apps, _ := strconv.Atoi(string(m[3])) // Release 0.2 does not print the number.
+			apps, _ := strconv.Atoi(string(m[3])) // The number is optional.
 			all = append(all, Digest{Partition: p, Applied: applied, Sum: string(m[4]), Applications: apps})
 		}
 	}

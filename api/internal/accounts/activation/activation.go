@@ -134,9 +134,6 @@ func followLink(c *accounts.Call, l *linkPage, purpose entity.TokenPurpose) (res
 	l.subject, l.view = pages.User, accounts.RealmOf(c.AppNumber()).Pages+l.view
 	err = records.Retry(func() (err error) {
 		resp, err = followLinkOnce(c, l, purpose)
-		if fault.Is(err, fault.PreconditionFailed) { // Protocol 11 compares the version of the entity.
-			return accounts.ErrStaleEvidence
-		}
 		return err
 	})
 	return resp, err

@@ -113,7 +113,7 @@ func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Applicat
 		if directory.IsServerProperty(name) {
 			continue
 		}
-		value, err := directory.CheckSetting(name, a.Properties[name], s.Accounts.Protocol())
+		value, err := directory.CheckSetting(name, a.Properties[name])
 		if err != nil {
 			errs = append(errs, err)
 			continue

@@ -45,7 +45,7 @@ func serveListSessions(c *accounts.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	ctx, p := c.Req.Context(), c.Req.Principal
-	if own && p.SessionUnrecorded { // The session started before protocol 11.
+	if own && p.SessionUnrecorded { // Release 0.1 stored no records of sessions.
 		if _, err := c.Accounts.Do(ctx, a.App, accounts.RecordSession(ctx, sha256.Sum256([]byte(p.Token)))); err != nil {
 			return nil, err
 		}

@@ -49,12 +49,11 @@ var nicknames = map[string]string{
 
 // Schedule is a parsed schedule.
 type Schedule struct {
-	// Extended is set if the schedule has syntax that release 0.2 rejects.
-	Extended bool
 	// Ambiguous is set if release 0.2 accepts the schedule, but combines its day fields differently
 	// than Linux does. It then keeps the meaning of 0.2, because that release may have stored it.
 	Ambiguous bool
 
+	extended  bool                // whether the schedule has syntax that release 0.2 rejects
 	values    [len(fields)]uint64 // bit set for each field
 	fixed     bool                // whether neither the minute nor the hour is a wildcard
 	eitherDay bool                // whether a date must match only one of the two day fields
@@ -67,7 +66,7 @@ func Parse(text string) (*Schedule, error) {
 	if len(text) > maxLength {
 		return nil, fmt.Errorf("must be at most %d bytes long", maxLength)
 	}
-	s := &Schedule{zone: time.UTC, Extended: strings.ContainsAny(text, "=@"), seed: crc32.ChecksumIEEE([]byte(text))}
+	s := &Schedule{zone: time.UTC, extended: strings.ContainsAny(text, "=@"), seed: crc32.ChecksumIEEE([]byte(text))}
 	variable, rest, hasZone := strings.Cut(text, "=")
 	words := strings.Fields(text)
 	if hasZone {
@@ -105,7 +104,7 @@ func Parse(text string) (*Schedule, error) {
 	// Like Vixie cron, examine only the first character, so that */2 is also a wildcard.
 	isWildcard := func(i int) bool { return words[i][0] == '*' || words[i][0] == '?' }
 	s.fixed, s.eitherDay = !isWildcard(minute) && !isWildcard(hour), !isWildcard(day) && !isWildcard(weekday)
-	if !s.Extended && s.eitherDay == hasPlainWildcard {
+	if !s.extended && s.eitherDay == hasPlainWildcard {
 		s.Ambiguous, s.eitherDay = true, !hasPlainWildcard
 	}
 	return s, nil
@@ -133,7 +132,7 @@ func (s *Schedule) addRange(i int, item string) error {
 	first, last, isRange := strings.Cut(bounds, "-")
 	isRandom := strings.Contains(first, "~")
 	if isRandom {
-		s.Extended = true
+		s.extended = true
 		first, last, isRange = strings.Cut(bounds, "~")
 		first, last = cmp.Or(first, strconv.Itoa(low)), cmp.Or(last, strconv.Itoa(high))
 	}
@@ -148,7 +147,7 @@ func (s *Schedule) addRange(i int, item string) error {
 		}
 	}
 	if i == weekday && low > 0 && high == 0 { // as in fri-sun
-		high, s.Extended = 7, true
+		high, s.extended = 7, true
 	}
 	if low > high {
 		return fmt.Errorf("range %s must be ascending; write %d-%d,%d-%d", bounds, low, fields[i].max, fields[i].min, high)
@@ -169,13 +168,13 @@ func (s *Schedule) addRange(i int, item string) error {
 func (s *Schedule) value(i int, text string) (int, error) {
 	f := &fields[i]
 	if n := slices.IndexFunc(f.names, func(name string) bool { return len(text) >= 3 && strings.HasPrefix(name, text) }); n >= 0 {
-		s.Extended = s.Extended || len(text) > 3
+		s.extended = s.extended || len(text) > 3
 		return f.min + n, nil
 	}
 	n, err := strconv.Atoi(text)
 	switch {
 	case err == nil && n >= f.min && n <= f.max:
-		s.Extended = s.Extended || i == weekday && n == 7
+		s.extended = s.extended || i == weekday && n == 7
 		return n, nil
 	case err != nil && i >= day && strings.ContainsAny(text, "lw#"):
 		return 0, fmt.Errorf("invalid value %q; instead of L, W or #, schedule all candidate days and check the date in the function", text)

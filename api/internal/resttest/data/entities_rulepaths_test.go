@@ -7,7 +7,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/server"
 )
 
 const (
@@ -95,17 +94,6 @@ func TestConditionsOfWritesRejectSubqueries(t *testing.T) {
 			w.wantText("chat", request, 400, "subquer")
 		}
 	}
-}
-
-func TestRuleSubqueriesRequireProtocol12(t *testing.T) {
-	t.Parallel()
-	s := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 11 }})
-	s.Admin = s.Acme.Owner
-	w := restoreEnv{&resttest.TransferEnv{Server: s.Server, T: t}}
-	w.wantText("shop", "PUT /posts/_settings "+postsByPath, 501, "upgraded")
-	w.wantText("shop", "PUT /posts/_settings "+resttest.PostsBySeat, 501, "upgraded")
-	w.wantText("shop", `POST ~/import?part=entities {"kind":"collection","name":"posts","settings":`+resttest.PostsBySeat+"}", 200, "was locked")
-	w.wantText("shop", "GET /posts/_settings", 200, `"create":"false"`)
 }
 
 func TestUnresolvedReadRuleReturnsNoEntities(t *testing.T) {

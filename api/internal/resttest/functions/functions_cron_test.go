@@ -4,9 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/query/ql"
 )
 
@@ -22,16 +20,4 @@ func TestCronJobIsQueuedForLocalTime(t *testing.T) {
 	}
 	s.Fails(resttest.IllegalArgument, "never occurs", s.Deployment(cronJob("0 0 30 2 *")))
 	s.Fails(resttest.IllegalArgument, "start it with CRON_TZ=UTC", s.Deployment(cronJob("0 0 */2 * mon")))
-}
-
-func TestNewSchedulesAndSchemasRequireProtocol12(t *testing.T) {
-	t.Parallel()
-	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 11 }}))
-	s.Deploy(cronJob("*/5 9 * jan mon-fri"))
-	for _, code := range []string{
-		cronJob("TZ=UTC 0 9 * * *"), cronJob("0 9 * * 7"), cronJob("0 9 * * sat-sun"), cronJob("0 9 * * monday"),
-		`export const a = query({args: {items: {$ref: '#'}}}, () => {})`,
-	} {
-		s.Fails("501 not_implemented", "upgraded", s.Deployment(code))
-	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -188,10 +187,4 @@ func TestImportedCopyDoesNotRepeatMigrations(t *testing.T) {
 	to = s
 	load(export())
 	s.Fails("409 conflict", "partly migrated", s.Manage("POST", "/migrations/half/retry"))
-}
-
-func TestMigrationsWaitForTheUpgrade(t *testing.T) {
-	t.Parallel()
-	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 11 }}))
-	s.Fails("400 illegal_argument", "all nodes are upgraded", s.Deployment(resttest.DoubleCode))
 }

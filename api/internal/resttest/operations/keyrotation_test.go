@@ -209,25 +209,20 @@ func TestResealedDetectsABrieflyUsedKey(t *testing.T) {
 	}
 }
 
-// TestWebhookSecretSurvivesRetryAndUpgrade creates a webhook with a derived secret, and one with a
-// random secret after the upgrade.
-func TestWebhookSecretSurvivesRetryAndUpgrade(t *testing.T) {
+// TestWebhookSecretSurvivesRetryAndRestart creates one webhook before a restart, and one after it.
+func TestWebhookSecretSurvivesRetryAndRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	var names []string
 	var receivers []*resttest.Receiver
-	for _, protocol := range []uint32{11, 12} {
+	for _, name := range []string{"before", "after"} {
 		to := resttest.NewReceiver(t)
-		s, err := apitest.OpenWith(dir, apitest.Options{Direct: true, Config: func(cfg *server.Config) {
-			to.Configure(cfg)
-			cfg.Node.MaxProtocol = protocol
-		}})
+		s, err := apitest.OpenWith(dir, apitest.Options{Direct: true, Config: to.Configure})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		waittest.Until(t, "the protocol is in use", func() bool { return s.Node.Protocol() == protocol })
-		w, r, name := &apitest.World{T: t, Server: s}, &apitest.Rest{T: t, Server: s}, fmt.Sprint("p", protocol)
+		w, r := &apitest.World{T: t, Server: s}, &apitest.Rest{T: t, Server: s}
 		create := apitest.Call{
 			Method: "POST", Path: resttest.WebhooksPath(r), Token: s.Admin, Header: map[string]string{"Idempotency-Key": name},
 			Body: apitest.Object{"url": to.URL, "collection": "items", "since": "all", "paused": true},

@@ -98,20 +98,6 @@ func TestScaleOutRequestsAreIdempotent(t *testing.T) {
 	})
 }
 
-func TestScaleOutNeedsProtocol12(t *testing.T) {
-	t.Parallel()
-	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 11 }})
-	for _, c := range []apitest.Call{
-		{Method: "PUT", Path: "/system/cluster/settings", Token: w.Super, Body: apitest.Object{"partitions": 3}},
-		{Method: "POST", Path: "/system/cluster/moves", Token: w.Super, Body: apitest.Object{"application": "acme/shop", "to": "new"}},
-		{Method: "DELETE", Path: "/system/cluster/moves/1", Token: w.Super},
-	} {
-		if a := w.Request(c); a.Status != 501 {
-			t.Errorf("%s: got %d %s, want 501", c.Path, a.Status, a.Text)
-		}
-	}
-}
-
 // TestSaturatedPartitionIsReported sends bulk writes whose apply time alone is below the threshold.
 // The neighbor sends more requests, but causes less work.
 func TestSaturatedPartitionIsReported(t *testing.T) {

@@ -75,7 +75,6 @@ func TestDiagnosticsCoverAllNodes(t *testing.T) {
 	t.Parallel()
 	c := apitest.StartCluster(t, func(c *server.Config) {
 		c.Query.SlowAfter = time.Nanosecond
-		c.Node.MaxProtocol = 11 // The routes must work before a rolling upgrade has finished.
 	})
 	org, err := c.NewOrganization()
 	if err != nil {

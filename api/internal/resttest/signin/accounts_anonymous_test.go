@@ -6,7 +6,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -95,10 +94,9 @@ func TestUpgradeChecksProfileLikeSignUp(t *testing.T) {
 
 func TestUpgradeNeverDropsProfile(t *testing.T) {
 	t.Parallel()
-	w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = 11 })
+	w := newProviderWorld(t)
 	resttest.SetSignIn(w.World, apitest.Object{"anonymous": true})
 	token := w.OK(apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "anonymous"}}).Str("access_token")
-	w.Rejected("501 not_implemented", resttest.UpgradeWithProfile(token, apitest.Object{"age": 30}))
 	form := func(field string) apitest.Call {
 		body := "email=ana@example.org&password=pw4ana&" + field
 		return apitest.Call{Method: "POST", Path: resttest.ShopUsers + "/me/_upgrade", Token: token, Body: body, Type: "application/x-www-form-urlencoded"}

@@ -10,7 +10,6 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
@@ -148,24 +147,22 @@ func TestReplacedMailboxCannotResetPassword(t *testing.T) {
 
 func TestResetRemovesProviderOfPasswordThief(t *testing.T) {
 	t.Parallel()
-	for protocol, notice := range map[uint32]string{11: "user-mfa-changed", 12: signInNotice} {
-		w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
-		const address = "ana@example.org"
-		id, _ := w.join("ana", address)
-		resetPassword(w.World, address, apitest.Password)
-		stolen := w.OK(resttest.SignInUser("ana")).Str("access_token")
-		w.OK(w.link(stolen, "thief", apitest.Password))
-		w.Emails.Take(t, notice, address)
-		form := chosenPassword(apitest.Password)
-		form["keep_credentials"] = true
-		w.OK(followLink(reset(w.World, resttest.ShopUsers, "ana", "user-password-reset", address), form))
-		w.Rejected(resttest.AuthInvalid, apitest.Call{Path: myAccount, Token: stolen})
-		if w.OK(w.provider("thief", "")).Str("user", "uuid") != id {
-			t.Error("the provider was not kept")
-		}
-		resetPassword(w.World, address, "pw4victim")
-		w.wantLockedOut(id, w.provider("thief", ""))
+	w := newProviderWorld(t)
+	const address = "ana@example.org"
+	id, _ := w.join("ana", address)
+	resetPassword(w.World, address, apitest.Password)
+	stolen := w.OK(resttest.SignInUser("ana")).Str("access_token")
+	w.OK(w.link(stolen, "thief", apitest.Password))
+	w.Emails.Take(t, signInNotice, address)
+	form := chosenPassword(apitest.Password)
+	form["keep_credentials"] = true
+	w.OK(followLink(reset(w.World, resttest.ShopUsers, "ana", "user-password-reset", address), form))
+	w.Rejected(resttest.AuthInvalid, apitest.Call{Path: myAccount, Token: stolen})
+	if w.OK(w.provider("thief", "")).Str("user", "uuid") != id {
+		t.Error("the provider was not kept")
 	}
+	resetPassword(w.World, address, "pw4victim")
+	w.wantLockedOut(id, w.provider("thief", ""))
 }
 
 func TestSecondFactorProtectsNamesAndDeletion(t *testing.T) {
@@ -218,16 +215,14 @@ func TestOtherEmailsDoNotSuppressSecurityNotice(t *testing.T) {
 
 func TestEverySignUpObeysCreateRule(t *testing.T) {
 	t.Parallel()
-	for protocol, denied := range map[uint32]string{11: resttest.Forbidden, 12: resttest.Unauthorized} {
-		w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
-		anonymous := apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "anonymous"}}
-		token := w.OK(anonymous).Str("access_token")
-		w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "/_settings", Token: w.Acme.Owner, Body: apitest.Object{"rules": apitest.Object{"create": "email = 'ana@example.org'"}}})
-		w.Rejected(denied, w.provider("eve", "eve@example.org"))
-		w.Rejected(denied, anonymous)
-		w.Rejected(resttest.Forbidden, w.link(token, "eve", ""))
-		w.OK(w.provider("ana", "ana@example.org"))
-	}
+	w := newProviderWorld(t)
+	anonymous := apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "anonymous"}}
+	token := w.OK(anonymous).Str("access_token")
+	w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "/_settings", Token: w.Acme.Owner, Body: apitest.Object{"rules": apitest.Object{"create": "email = 'ana@example.org'"}}})
+	w.Rejected(resttest.Unauthorized, w.provider("eve", "eve@example.org"))
+	w.Rejected(resttest.Unauthorized, anonymous)
+	w.Rejected(resttest.Forbidden, w.link(token, "eve", ""))
+	w.OK(w.provider("ana", "ana@example.org"))
 }
 
 func TestDeviceLinkInFlightDoesNotSurviveClaim(t *testing.T) {

@@ -108,7 +108,7 @@ func TestReleaseLinkOutlivesItsAccount(t *testing.T) {
 
 func TestAssignedUserReleasesChosenName(t *testing.T) {
 	t.Parallel()
-	w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = 11 })
+	w := newProviderWorld(t)
 	w.OK(apitest.Call{Method: "POST", Path: resttest.ShopUsers, Token: w.Acme.Owner, Body: apitest.Object{"username": "eve", "password": apitest.Password}})
 	w.OK(editAccount(w.OK(resttest.SignInUser("eve")).Str("access_token"), apitest.Object{"username": resttest.AnasAddress}))
 	w.OK(followLink(reset(w.World, resttest.ShopUsers, resttest.AnasAddress, "user-address", resttest.AnasAddress), apitest.Object{"stranger": true}))
@@ -128,24 +128,22 @@ func TestOtherClientCannotRepeatRelease(t *testing.T) {
 
 func TestStolenTokenDoesNotLockSignInCodes(t *testing.T) {
 	t.Parallel()
-	for _, protocol := range []uint32{11, 12} {
-		w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
-		secret, enabled := resttest.Enroll(w.World, resttest.MyFactor, w.Acme.User, "pw4lee")
-		guess := apitest.Call{Method: "DELETE", Path: resttest.MyFactor + "?mfa_code=wrong", Token: enabled.Str("access_token")}
-		if got := countStatuses(w.World, 4, guess); got[400] != 4 {
-			t.Errorf("guesses: %v", got)
-		}
-		// The owner's sign-in allows no further guesses.
-		owner := w.OK(resttest.PasswordGrant(resttest.ShopToken, "lee", "pw4lee", enabled.Str("recovery_codes", 0))).Str("access_token")
-		if got := countStatuses(w.World, 4, guess); got[400] != 1 || got[401]+got[429] != 3 {
-			t.Errorf("guesses at the limit: %v", got)
-		}
-		if got := w.Request(guess).Status; got != 401 {
-			t.Errorf("session was not revoked: status %d", got)
-		}
-		w.OK(apitest.Call{Method: "GET", Path: resttest.ShopUsers + "/me", Token: owner})
-		w.OK(resttest.PasswordGrant(resttest.ShopToken, "lee", "pw4lee", resttest.OneTimeCode(t, secret, 1)))
+	w := newProviderWorld(t)
+	secret, enabled := resttest.Enroll(w.World, resttest.MyFactor, w.Acme.User, "pw4lee")
+	guess := apitest.Call{Method: "DELETE", Path: resttest.MyFactor + "?mfa_code=wrong", Token: enabled.Str("access_token")}
+	if got := countStatuses(w.World, 4, guess); got[400] != 4 {
+		t.Errorf("guesses: %v", got)
 	}
+	// The owner's sign-in allows no further guesses.
+	owner := w.OK(resttest.PasswordGrant(resttest.ShopToken, "lee", "pw4lee", enabled.Str("recovery_codes", 0))).Str("access_token")
+	if got := countStatuses(w.World, 4, guess); got[400] != 1 || got[401]+got[429] != 3 {
+		t.Errorf("guesses at the limit: %v", got)
+	}
+	if got := w.Request(guess).Status; got != 401 {
+		t.Errorf("session was not revoked: status %d", got)
+	}
+	w.OK(apitest.Call{Method: "GET", Path: resttest.ShopUsers + "/me", Token: owner})
+	w.OK(resttest.PasswordGrant(resttest.ShopToken, "lee", "pw4lee", resttest.OneTimeCode(t, secret, 1)))
 }
 
 // TestUsersCannotHaveUniqueKeys pins a restriction without which a stranger could make a recovery
@@ -168,24 +166,22 @@ func TestEarlierDecoyDoesNotHideAccount(t *testing.T) {
 
 func TestRenameReleaseAndDeletionAreReported(t *testing.T) {
 	t.Parallel()
-	for protocol, notice := range map[uint32]string{11: "user-mfa-changed", 12: signInNotice} {
-		w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
-		const taken = "bo@example.org"
-		id, token := w.join("ana", resttest.AnasAddress)
-		w.OK(w.adminEdit(id, apitest.Object{"proven": true}))
-		w.OK(editAccount(token, apitest.Object{"username": taken}))
-		w.Emails.Take(t, notice, resttest.AnasAddress)
-		w.OK(followLink(reset(w.World, resttest.ShopUsers, taken, "user-address", taken), apitest.Object{"stranger": true}))
-		w.Emails.Take(t, notice, resttest.AnasAddress)
-		w.OK(apitest.Call{Method: "DELETE", Path: resttest.ShopUsers + "/" + id, Token: w.Acme.User})
-		w.Emails.Take(t, notice, resttest.AnasAddress)
+	w := newProviderWorld(t)
+	const taken = "bo@example.org"
+	id, token := w.join("ana", resttest.AnasAddress)
+	w.OK(w.adminEdit(id, apitest.Object{"proven": true}))
+	w.OK(editAccount(token, apitest.Object{"username": taken}))
+	w.Emails.Take(t, signInNotice, resttest.AnasAddress)
+	w.OK(followLink(reset(w.World, resttest.ShopUsers, taken, "user-address", taken), apitest.Object{"stranger": true}))
+	w.Emails.Take(t, signInNotice, resttest.AnasAddress)
+	w.OK(apitest.Call{Method: "DELETE", Path: resttest.ShopUsers + "/" + id, Token: w.Acme.User})
+	w.Emails.Take(t, signInNotice, resttest.AnasAddress)
 
-		// A query cannot carry the notice, but Usergrid clients may use it.
-		id, token = w.join("cy", "cy@example.org")
-		w.OK(w.adminEdit(id, apitest.Object{"proven": true}))
-		w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "?ql=username%3D'cy'", Token: token, Body: apitest.Object{"username": "di", "email": "di@example.org"}})
-		w.OK(apitest.Call{Method: "DELETE", Path: resttest.ShopUsers + "?ql=username%3D'di'", Token: token})
-	}
+	// A query cannot carry the notice, but Usergrid clients may use it.
+	id, token = w.join("cy", "cy@example.org")
+	w.OK(w.adminEdit(id, apitest.Object{"proven": true}))
+	w.OK(apitest.Call{Method: "PUT", Path: resttest.ShopUsers + "?ql=username%3D'cy'", Token: token, Body: apitest.Object{"username": "di", "email": "di@example.org"}})
+	w.OK(apitest.Call{Method: "DELETE", Path: resttest.ShopUsers + "?ql=username%3D'di'", Token: token})
 }
 
 func TestRejectedDeletionsDoNotUseUpNotices(t *testing.T) {
@@ -256,18 +252,16 @@ func TestApprovalRequestsDoNotBlockSignUps(t *testing.T) {
 
 func TestSessionAloneCannotSuspendAProvenAccount(t *testing.T) {
 	t.Parallel()
-	for _, protocol := range []uint32{11, 12} {
-		w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
-		id, token := w.join("ana", resttest.AnasAddress)
-		w.OK(w.adminEdit(id, apitest.Object{"proven": true}))
-		for _, body := range []apitest.Object{{}, {"password": "wrong"}} {
-			if a := w.Request(apitest.Call{Method: "POST", Path: myAccount + "/deactivate", Token: token, Body: body}); !strings.Contains(a.Error(), "reauth") {
-				t.Errorf("deactivation with %v: got %s", body, a.Error())
-			}
+	w := newProviderWorld(t)
+	id, token := w.join("ana", resttest.AnasAddress)
+	w.OK(w.adminEdit(id, apitest.Object{"proven": true}))
+	for _, body := range []apitest.Object{{}, {"password": "wrong"}} {
+		if a := w.Request(apitest.Call{Method: "POST", Path: myAccount + "/deactivate", Token: token, Body: body}); !strings.Contains(a.Error(), "reauth") {
+			t.Errorf("deactivation with %v: got %s", body, a.Error())
 		}
-		w.OK(apitest.Call{Method: "POST", Path: myAccount + "/deactivate", Token: token, Body: apitest.Object{"password": apitest.Password}})
-		w.Rejected("400 invalid_grant", resttest.PasswordGrant(resttest.ShopToken, "ana", apitest.Password, ""))
 	}
+	w.OK(apitest.Call{Method: "POST", Path: myAccount + "/deactivate", Token: token, Body: apitest.Object{"password": apitest.Password}})
+	w.Rejected("400 invalid_grant", resttest.PasswordGrant(resttest.ShopToken, "ana", apitest.Password, ""))
 }
 
 func TestPasswordAloneDoesNotAddAMemberWithASecondFactor(t *testing.T) {

@@ -251,7 +251,7 @@ func TestListOfCollectionsIsLimited(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range 8000 { // Protocol 12 rejects the collections beyond the limit.
+	for i := range 8000 { // The state machine rejects the collections beyond the limit.
 		op := command.CreateEntities{Rules: command.Rules{Collection: fmt.Sprintf("c%01000ds", i), Type: "c"}}
 		entry := commandtest.EntryAt(11, command.Command{App: app, Time: 1000, Request: command.RequestID{1, byte(i), byte(i >> 8)}, Op: op})
 		machine.Apply(&raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogCommand, Data: entry})

@@ -6,10 +6,10 @@ import (
 	"unicode/utf8"
 )
 
-// GoParseSteps estimates the work of [syntax.Parse]. Two constructs cost far more than their length
+// goParseSteps estimates the work of [syntax.Parse]. Two constructs cost far more than their length
 // suggests: a Unicode class copies a table, and a case-insensitive range is folded one character at
 // a time.
-func GoParseSteps(text string) int {
+func goParseSteps(text string) int {
 	steps := 100*len(text) + 20_000*(strings.Count(text, `\p`)+strings.Count(text, `\P`))
 	foldsCase := false
 	for rest, ok := text, true; ok && !foldsCase; {

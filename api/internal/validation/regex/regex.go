@@ -68,7 +68,7 @@ func Parse(text string, meter Meter) (*Syntax, error) {
 	if err == nil && !parsed.prefersGo {
 		return parsed, nil
 	}
-	if steps := GoParseSteps(text); steps > MaxParseSteps || !meter(steps) {
+	if steps := goParseSteps(text); steps > MaxParseSteps || !meter(steps) {
 		return nil, ErrTooComplex
 	}
 	if re, goErr := syntax.Parse(text, syntax.Perl); goErr == nil {
