@@ -538,13 +538,6 @@ var Transport = class {
         if (response.ok && as !== "file" && /html/.test(type)) {
           controller?.abort();
           error = unexpected("returned a web page");
-        } else if (response.ok && message.needsStrict && !response.headers.get("X-Trellis-Strict")) {
-          controller?.abort();
-          error = new UnavailableError(
-            "not_implemented",
-            `${this.nodes[node]} must be upgraded`,
-            503
-          );
         } else if (response.ok) {
           this.onReachable?.(true);
           if (as) clearTimeout(timer);
@@ -741,7 +734,6 @@ var Query = class _Query {
     const { body, limit: most } = splitLimit(this.text);
     const limit = Math.min(options.limit ?? most ?? 20, most ?? Infinity);
     if (!(limit > 0)) throw new TypeError(`Invalid limit ${limit}: must be a positive number`);
-    const collates = /collate/i.test(body) && /\scollate\b/i.test(clausesOf(body).syntax);
     const page = { entities: [], cursor: options.cursor, total: void 0 };
     do {
       const total = options.total && page.total === void 0 ? "true" : void 0;
@@ -753,8 +745,7 @@ var Query = class _Query {
           ...query,
           limit: Math.min(Math.ceil(limit) - page.entities.length, 1e3),
           cursor: page.cursor
-        },
-        needsStrict: !!(total || offset || query.expand) || collates
+        }
       });
       if (response.rows) throw new TypeError("Use aggregate instead of find for this query");
       page.entities.push(...response.entities);
@@ -828,10 +819,9 @@ var Collection = class extends Query {
    * Use the UUID to read another user's entity. For `expand`, see `Query.expand`.
    */
   async get(id, { signal, expand = [] } = {}) {
-    const needsStrict = expand.length > 0;
-    const query = needsStrict ? { expand: String(expand), strict: "true" } : {};
+    const query = expand.length > 0 ? { expand: String(expand), strict: "true" } : {};
     try {
-      return (await this.app.send("GET", this.entityPath(id), { signal, query, needsStrict })).entities[0];
+      return (await this.app.send("GET", this.entityPath(id), { signal, query })).entities[0];
     } catch (error) {
       if (error instanceof NotFoundError && ["entity_not_found", "service_resource_not_found"].includes(error.code))
         return void 0;
@@ -955,7 +945,7 @@ var Collection = class extends Query {
    * stores neither.
    */
   async createWithFile(properties, file, options = {}) {
-    const message = { ...options, ...fileForm(file, entityBody(properties)), needsStrict: true };
+    const message = { ...options, ...fileForm(file, entityBody(properties)) };
     return (await this.app.send("POST", this.path + "?strict=true", message)).entities[0];
   }
   /** Uploads an entity's file, replacing any previous file. Creates the entity if necessary. */
@@ -2775,7 +2765,6 @@ var Feed = class _Feed {
           query: { since: position.since },
           as: "stream",
           onToken: this.checkToken,
-          needsStrict: subscriptions.some((sub) => sub.list),
           signal: connection.signal,
           headers: { Accept: "text/event-stream" }
         }

@@ -271,7 +271,6 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
     const { body, limit: most } = splitLimit(this.text)
     const limit = Math.min(options.limit ?? most ?? 20, most ?? Infinity)
     if (!(limit > 0)) throw new TypeError(`Invalid limit ${limit}: must be a positive number`)
-    const collates = /collate/i.test(body) && /\scollate\b/i.test(clausesOf(body).syntax)
     const page: Page<T> = { entities: [], cursor: options.cursor, total: undefined }
     do {
       const total = options.total && page.total === undefined ? 'true' : undefined
@@ -284,7 +283,6 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
           limit: Math.min(Math.ceil(limit) - page.entities.length, 1000),
           cursor: page.cursor,
         },
-        needsStrict: !!(total || offset || query.expand) || collates,
       })
       if (response.rows) throw new TypeError('Use aggregate instead of find for this query')
       page.entities.push(...response.entities)
@@ -392,11 +390,9 @@ export class Collection<T extends object = Properties> extends Query<T> {
     id: Id,
     { signal, expand = [] }: RequestOptions & { expand?: readonly (string | Ql)[] } = {},
   ): Promise<Entity<T> | undefined> {
-    const needsStrict = expand.length > 0
-    const query = needsStrict ? { expand: String(expand), strict: 'true' } : {}
+    const query = expand.length > 0 ? { expand: String(expand), strict: 'true' } : {}
     try {
-      return (await this.app.send('GET', this.entityPath(id), { signal, query, needsStrict }))
-        .entities[0]
+      return (await this.app.send('GET', this.entityPath(id), { signal, query })).entities[0]
     } catch (error) {
       if (
         error instanceof NotFoundError &&
@@ -566,7 +562,7 @@ export class Collection<T extends object = Properties> extends Query<T> {
     file: Blob | Uint8Array,
     options: RequestOptions & { onProgress?: (progress: Progress) => void } = {},
   ): Promise<Entity<T>> {
-    const message = { ...options, ...fileForm(file, entityBody(properties)), needsStrict: true }
+    const message = { ...options, ...fileForm(file, entityBody(properties)) }
     return (await this.app.send('POST', this.path + '?strict=true', message)).entities[0]
   }
 

@@ -439,7 +439,6 @@ export class Feed implements QuerySource {
           query: { since: position.since },
           as: 'stream',
           onToken: this.checkToken,
-          needsStrict: subscriptions.some((sub) => sub.list),
           signal: connection.signal,
           headers: { Accept: 'text/event-stream' },
         },

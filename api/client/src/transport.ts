@@ -51,8 +51,6 @@ export interface Message extends RequestOptions {
   onFailure?: (error: TrellisError) => void
   /** Omits the access token. */
   anonymous?: boolean
-  /** Marks a request whose parameters a node of version 0.1 would silently ignore. */
-  needsStrict?: boolean
 }
 
 /** The time to wait for a response before failing over to the next node, in milliseconds. */
@@ -168,17 +166,6 @@ export class Transport {
         if (response.ok && as !== 'file' && /html/.test(type)) {
           controller?.abort()
           error = unexpected('returned a web page')
-        } else if (
-          response.ok &&
-          message.needsStrict &&
-          !response.headers.get('X-Trellis-Strict')
-        ) {
-          controller?.abort() // Try another node, because the response may be the wrong page.
-          error = new UnavailableError(
-            'not_implemented',
-            `${this.nodes[node]} must be upgraded`,
-            503,
-          )
         } else if (response.ok) {
           this.onReachable?.(true)
           if (as) clearTimeout(timer)

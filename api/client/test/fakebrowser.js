@@ -223,6 +223,6 @@ export class FakeBrowser {
     this.streams.add(stream)
     stream.send([...this.entities.values()], true)
     const readable = new ReadableStream({ start: (controller) => (body = controller) })
-    return new Response(readable, { headers: { 'X-Trellis-Strict': 'true' } })
+    return new Response(readable)
   }
 }

@@ -39,7 +39,7 @@ var appHeaders = []string{"accept", "content-type", "idempotency-key", "if-match
 
 // clientHeaders lists the headers that the SDK reads from a JSON response. The others are not worth
 // the cost of decoding them in the guest.
-var clientHeaders = []string{"Content-Type", "Retry-After", "X-Trellis-Strict"}
+var clientHeaders = []string{"Content-Type", "Retry-After"}
 
 // connectionHeaders lists the request headers that only the HTTP client may set.
 var connectionHeaders = []string{"connection", "expect", "host", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}

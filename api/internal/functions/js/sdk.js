@@ -262,7 +262,6 @@ var Query = class _Query {
     const { body, limit: most } = splitLimit(this.text);
     const limit = Math.min(options.limit ?? most ?? 20, most ?? Infinity);
     if (!(limit > 0)) throw new TypeError(`Invalid limit ${limit}: must be a positive number`);
-    const collates = /collate/i.test(body) && /\scollate\b/i.test(clausesOf(body).syntax);
     const page = { entities: [], cursor: options.cursor, total: void 0 };
     do {
       const total = options.total && page.total === void 0 ? "true" : void 0;
@@ -274,8 +273,7 @@ var Query = class _Query {
           ...query,
           limit: Math.min(Math.ceil(limit) - page.entities.length, 1e3),
           cursor: page.cursor
-        },
-        needsStrict: !!(total || offset || query.expand) || collates
+        }
       });
       if (response.rows) throw new TypeError("Use aggregate instead of find for this query");
       page.entities.push(...response.entities);
