@@ -235,21 +235,7 @@ func TestDeploymentsDetectConcurrentChanges(t *testing.T) {
 	f.request(200, "PUT", lock, "")
 }
 
-func TestDeployToServerWithoutChecks(t *testing.T) {
-	f := newDeployFixture(t)
-	f.writeSchema("{type: object}", "site: {dir: public}")
-	f.write("public/index.html", "home")
-	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
-		r.URL.Path = strings.NewReplacer("/check", "/unknown", "/deploy-lock", "/unknown").Replace(r.URL.Path)
-		f.proxy.ServeHTTP(w, r)
-	})
-	f.expect(`failed: .*requires Trellis 0.3`, "diff")
-	f.expect(`failed: .*requires Trellis 0.3`, "deploy")
-	f.expect(`\+ collections.listings.*ok$`, "apply", "trellis.yaml")
-	f.expect(`Release 1 .*ok$`, "deploy", "public", "--site")
-}
-
-func TestDeployOnePartDuringUpgradeOrWithoutSpace(t *testing.T) {
+func TestDeployOnePartWithoutSpace(t *testing.T) {
 	f := newDeployFixture(t)
 	f.writeSchema("{type: object}", "")
 	f.write("public/index.html", "home")
@@ -258,7 +244,6 @@ func TestDeployOnePartDuringUpgradeOrWithoutSpace(t *testing.T) {
 			http.Error(w, `{"error":"disk_full"}`, http.StatusServiceUnavailable)
 			return
 		}
-		r.URL.Path = strings.Replace(r.URL.Path, "/check", "/unknown", 1)
 		f.proxy.ServeHTTP(w, r)
 	})
 	f.expect(`without the deployment lock.*ok$`, "apply", "trellis.yaml", "--prune")

@@ -106,8 +106,7 @@ func (s spec) scan(v *storage.View, app entity.AppID, page Page, visit func(*Hea
 //
 // It returns an IllegalArgument error if the record or its key is too large or the type's limit is
 // reached, and a ServiceResourceNotFound error if the owner does not exist. If a client repeats a
-// request with its idempotency key, change is called again, but its result is not stored. Before
-// protocol 12, the conflicts are also repeated, so a TooManyRequests error requires a new key.
+// request with its idempotency key, change is called again, but its result is not stored.
 func (t Type[T]) Update(store Store, app entity.AppID, key string, change func(*Record[T]) error) error {
 	_, err := swap(store, app, func() ([]command.RecordChange, error) {
 		r, err := t.Get(store, app, key)
@@ -122,8 +121,8 @@ func (t Type[T]) Update(store Store, app entity.AppID, key string, change func(*
 	return err
 }
 
-// Delete deletes a record, and reports whether it existed. From protocol 12, it also returns true
-// if an earlier attempt with the request's idempotency key has deleted the record.
+// Delete deletes a record, and reports whether it existed. It also returns true if an earlier
+// attempt with the request's idempotency key has deleted the record.
 func (t Type[T]) Delete(store Store, app entity.AppID, key string) (existed bool, err error) {
 	return t.spec.delete(store, app, key, new(T))
 }
