@@ -123,6 +123,9 @@ func (s *Set) addConstraints(c *Collection, plan *entity.IndexPlan, e *entity.En
 				s.invalidKey = k
 			}
 		case entity.SearchConstraint:
+			if !k.AllScripts {
+				return ErrOldSearch
+			}
 			add := s.addSearch
 			if c.Changes != nil && !c.Changes.affects([]byte(k.Properties[0])) {
 				add = s.skipSearch

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"fmt"
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/storage/entity"
@@ -8,11 +9,20 @@ import (
 	"github.com/trellisdb/trellis/storage/work"
 )
 
+// ErrOldSearch reports a search index without [entity.Constraint.AllScripts], whose entries this
+// release cannot compute. It halts the state machine, because the replica would otherwise diverge.
+var ErrOldSearch = fmt.Errorf("%w: a search index still has the words of Trellis 0.2; run Trellis 0.3 until the "+
+	"collection is reindexed (GET /{collection}/_reindex shows the progress, and POST restarts a canceled reindex) "+
+	"or completely dropped or moved, stop the node with SIGTERM, and upgrade it again", entity.ErrOldData)
+
 // Prices of a character that is not ASCII, per byte before and after normalization.
 const (
 	priceOriginalByte   = 150
 	priceNormalizedByte = 20
 )
+
+// priceSearchByte is the upper bound of [searchCost] per byte.
+const priceSearchByte = 400
 
 // searchCost returns the cost of calling [SearchWords] and collecting the terms.
 func searchCost(folded string) (cost work.Units) {
@@ -39,11 +49,10 @@ const (
 
 // searchCollector collects the distinct search words of one property. It implements [Visitor].
 type searchCollector struct {
-	path       string
-	allScripts bool // see [entity.Constraint.AllScripts]
-	meter      *work.Meter
-	words      map[string]struct{}
-	bytes      int
+	path  string
+	meter *work.Meter
+	words map[string]struct{}
+	bytes int
 	// exceeded is set if a string was skipped for lack of budget. A failed charge costs nothing, so
 	// later, smaller charges can still succeed.
 	exceeded bool
@@ -59,10 +68,6 @@ func (c *searchCollector) Scalar(path []byte, v *entity.Value) {
 		return
 	}
 	if c.bytes += len(v.String); c.overflows() {
-		return
-	}
-	if !c.allScripts {
-		c.collect11(v.String)
 		return
 	}
 	if c.exceeded = !c.meter.Charge(priceToken + searchCost(v.String)); c.exceeded {
@@ -89,22 +94,6 @@ func (c *searchCollector) add(term []byte) {
 	}
 }
 
-// collect11 collects the terms for an index of protocol 11: words, and the characters of runs.
-func (c *searchCollector) collect11(text string) {
-	if c.exceeded = !c.meter.Charge(priceToken + searchCost11(text)); c.exceeded {
-		return
-	}
-	for word, isRun := range SearchWords11(text) {
-		if !isRun {
-			c.words[string(word)] = struct{}{}
-			continue
-		}
-		for _, r := range string(word) {
-			c.words[string(r)] = struct{}{}
-		}
-	}
-}
-
 // Point implements [Visitor].
 func (*searchCollector) Point([]byte, float64, float64) {}
 
@@ -112,7 +101,7 @@ func (*searchCollector) Point([]byte, float64, float64) {}
 // An entity with too much text instead gets one entry for the empty word, and every search
 // evaluates it.
 func (s *Set) addSearch(c *Collection, k *entity.Constraint, e *entity.Entity) error {
-	found := searchCollector{path: k.Properties[0], allScripts: k.AllScripts, meter: c.Meter, words: map[string]struct{}{}}
+	found := searchCollector{path: k.Properties[0], meter: c.Meter, words: map[string]struct{}{}}
 	if err := FlattenPaths(e.JSON, k.Properties, &found, c.Meter); err != nil {
 		return err
 	}

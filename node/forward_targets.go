@@ -135,7 +135,7 @@ type APIHandler func(path string, body []byte) ([]byte, error)
 func (n *Node) HandleAPICalls(handle APIHandler) { n.apiHandler.Store(&handle) }
 
 // CallAPI runs another node's [APIHandler], over a connection that never carries a client's
-// request. It returns [errors.ErrUnsupported] if that node does not support protocol 12.
+// request.
 func (n *Node) CallAPI(ctx context.Context, node, path string, body []byte) ([]byte, error) {
 	k, err := n.links.to(entity.NodeID(node))
 	if err != nil {

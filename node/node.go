@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/tasks"
+	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -180,6 +181,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	if err := store.CheckQuarantine(); err != nil {
 		return nil, errors.Join(err, store.Close())
+	}
+	if err := raftfsm.CheckStore(store); err != nil {
+		return nil, errors.Join(fmt.Errorf("open data directory: %w", err), store.Close())
 	}
 	n.store = store
 	if cfg.Archive != nil {
@@ -549,7 +553,7 @@ func (n *Node) scheduleMarkers(ctx context.Context) {
 			// Other nodes propose commands of the previous protocol until they learn of the new one.
 			if current := n.Protocol(); current != protocol {
 				protocol, protocolSince = current, now
-			} else if protocol > entity.OldestProtocol && now.Sub(protocolSince) >= n.cfg.MarkerMaxAge {
+			} else if now.Sub(protocolSince) >= n.cfg.MarkerMaxAge {
 				n.discardOldEntries(protocol)
 			}
 		}

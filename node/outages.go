@@ -51,7 +51,7 @@ func (n *Node) recordOutages(ctx context.Context, members []entity.Member, repor
 			}
 			op.Since = n.seenDown[m.ID].start.UnixMilli()
 		}
-		if (op.Since == 0) != (m.DownSince == 0) && n.Protocol() >= 12 {
+		if (op.Since == 0) != (m.DownSince == 0) {
 			err = errors.Join(err, n.proposeSystem(ctx, op))
 		}
 	}

@@ -57,12 +57,8 @@ func (n *Node) PlanPartitions(ctx context.Context, total uint32) (command.Op, er
 	return command.AddPartitions{Placements: placement.Extend(members, s.Placements, total, s.Replication)}, nil
 }
 
-// statusForScaling returns an up-to-date status, if the cluster can add partitions and move
-// applications.
+// statusForScaling returns an up-to-date status for adding partitions or moving applications.
 func (n *Node) statusForScaling(ctx context.Context) (ClusterStatus, error) {
-	if n.Protocol() < 12 {
-		return ClusterStatus{}, fault.New(fault.NotImplemented, "new partitions and moves are not supported until all nodes are upgraded")
-	}
 	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
 		return ClusterStatus{}, err
 	}

@@ -55,9 +55,6 @@ func (n *Node) Repair(ctx context.Context, p entity.Partition, opts RepairOption
 	if p == entity.System {
 		return RepairPlan{}, fault.New(fault.IllegalArgument, `the system partition cannot be repaired; use "trellis recover" or restore a backup`)
 	}
-	if n.Protocol() < 12 {
-		return RepairPlan{}, fault.New(fault.NotImplemented, "repair is not supported until all nodes are upgraded or removed")
-	}
 	pl, err := n.currentPlacement(ctx, p)
 	if err != nil {
 		return RepairPlan{}, err

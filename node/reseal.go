@@ -202,9 +202,6 @@ func keyEpoch(members []entity.Member, reports []Report) (epoch, reason string) 
 
 // resealStatus reports whether every partition has completed a pass in the current key epoch.
 func (n *Node) resealStatus(members []entity.Member, reports []Report) (s ResealStatus) {
-	if n.Protocol() < 12 {
-		return ResealStatus{Pending: "the cluster has not been upgraded to protocol 12"}
-	}
 	if s.epoch, s.Pending = keyEpoch(members, reports); s.epoch == "" {
 		return s
 	}

@@ -72,9 +72,7 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 		}
 		defer leave()
 	}
-	out, err := n.propose(ctx, p, data)
-	out.Reword()
-	return out, err
+	return n.propose(ctx, p, data)
 }
 
 // propose sends an encoded command to the leader of partition p and retries until a leader
@@ -83,8 +81,8 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 // An Overloaded, DiskFull or Stopping error means that the command was not applied. After a
 // NoQuorum or Timeout error, the command may or may not have been applied.
 func (n *Node) propose(ctx context.Context, p entity.Partition, data []byte) (command.Outcome, error) {
-	retries := 0                 // number of retries since the last leader change
-	shared := n.Protocol() >= 12 // see [rpc.Proposal.Shared]
+	retries := 0   // number of retries since the last leader change
+	shared := true // see [rpc.Proposal.Shared]
 	for attempt := 0; ; attempt++ {
 		if attempt > 0 {
 			n.counters.retried.Inc()

@@ -140,10 +140,7 @@ func (a *shareAssembly) offer(peers []gossip.Peer) (*rpc.Share, error) {
 		return nil, nil
 	}
 	for _, p := range peers {
-		switch {
-		case p.Protocol < 12: // The node would ignore the share.
-			return nil, fmt.Errorf("share %s of a restore cannot join node %s, which runs an older release", a.local.Share, p.ID)
-		case p.Cluster != peers[0].Cluster:
+		if p.Cluster != peers[0].Cluster {
 			return nil, fmt.Errorf("nodes %s and %s belong to different clusters; join must name only restored nodes, and only one node may have share 1/%d", peers[0].ID, p.ID, a.local.Count)
 		}
 	}

@@ -12,7 +12,6 @@ type comparison struct {
 	before   entity.Verification // the partition's record when the comparison started
 	replicas []entity.Replica
 	digests  []ReplicaDigest // in the order of replicas
-	exact    bool            // whether a Checksum command chose the log index
 }
 
 // sumOf returns the hash that a node has returned, or "".

@@ -47,13 +47,12 @@ type ReplicaDigest struct {
 
 // Verify compares the state hashes of all replicas of partition p at one log index, and reports
 // whether they are equal. It records the result, which stops the replicas that a majority outvotes.
-// Before protocol 12, it records nothing, and the indexes differ if there are concurrent writes.
 //
 // Each replica reads its entire state, so ctx should allow for [VerifyTimeout]. Verify returns an
 // EntityNotFound error if the partition does not exist, and the errors of [Node.Propose].
 func (n *Node) Verify(ctx context.Context, p entity.Partition) (digests []ReplicaDigest, agree bool, err error) {
 	c, err := n.compare(ctx, p)
-	if err == nil && c.exact {
+	if err == nil {
 		err = n.recordVerification(ctx, c, "")
 	}
 	if err != nil {
@@ -70,8 +69,6 @@ func (n *Node) Resolve(ctx context.Context, p entity.Partition, keep entity.Node
 	switch {
 	case err != nil:
 		return nil, err
-	case !c.exact:
-		return nil, fault.New(fault.NotImplemented, "operation not supported until all nodes are upgraded")
 	case c.sumOf(keep) == "":
 		return nil, fault.New(fault.Conflict, "node %s has no working replica of partition %d", keep, p)
 	case !confirmed:
@@ -94,15 +91,9 @@ func (n *Node) compare(ctx context.Context, p entity.Partition) (*comparison, er
 	if len(pl.Replicas) == 0 {
 		return nil, fault.New(fault.EntityNotFound, "partition %d does not exist", p)
 	}
-	c := &comparison{before: before, replicas: pl.Replicas, digests: make([]ReplicaDigest, len(pl.Replicas)), exact: n.Protocol() >= 12}
-	q := rpc.Digest{Partition: p}
-	if c.exact {
-		q.Checksum = entity.NewID()
-		_, err = n.proposeIn(ctx, p, command.Command{Op: command.Checksum{ID: q.Checksum}})
-	} else if r := n.hosted(p); r != nil {
-		err = r.AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now())
-		q.MinIndex = r.Machine().Applied()
-	}
+	c := &comparison{before: before, replicas: pl.Replicas, digests: make([]ReplicaDigest, len(pl.Replicas))}
+	q := rpc.Digest{Partition: p, Checksum: entity.NewID()}
+	_, err = n.proposeIn(ctx, p, command.Command{Op: command.Checksum{ID: q.Checksum}})
 	if err != nil {
 		return nil, err
 	}
@@ -123,11 +114,8 @@ func (n *Node) compare(ctx context.Context, p entity.Partition) (*comparison, er
 
 // awaitDigest polls a replica until it returns its hash.
 func (n *Node) awaitDigest(ctx context.Context, r entity.Replica, q rpc.Digest) (ReplicaDigest, error) {
-	if q.Checksum.IsZero() {
-		return n.fetchDigest(ctx, rpc.DigestTimeout, r.Node, q)
-	}
 	for failures := 0; ctx.Err() == nil; {
-		d, err := n.fetchDigest(ctx, rpcTimeout, r.Node, q)
+		d, err := n.fetchDigest(ctx, r.Node, q)
 		transient := fault.Is(err, fault.NoQuorum) || fault.Is(err, fault.Uncaught)
 		if err == nil && d.Sum == "" {
 			failures = 0
@@ -138,8 +126,8 @@ func (n *Node) awaitDigest(ctx context.Context, r entity.Replica, q rpc.Digest) 
 	return ReplicaDigest{}, ctx.Err()
 }
 
-func (n *Node) fetchDigest(ctx context.Context, timeout time.Duration, from entity.NodeID, q rpc.Digest) (d ReplicaDigest, err error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func (n *Node) fetchDigest(ctx context.Context, from entity.NodeID, q rpc.Digest) (d ReplicaDigest, err error) {
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	if from == n.ID() {
 		return n.serveDigest(ctx, q)
@@ -231,7 +219,7 @@ func (n *Node) verifyLoop(ctx context.Context) {
 
 func (n *Node) verifyDue(ctx context.Context) error {
 	system := n.hosted(entity.System)
-	if !system.IsLeader() || n.Protocol() < 12 {
+	if !system.IsLeader() {
 		return nil
 	}
 	s, err := n.ClusterStatus(ctx)

@@ -155,11 +155,6 @@ func (e *Engine) retry(ctx context.Context, v *storage.View, req *Request) (page
 		page, needed, err = e.attempt(ctx, v, req, reserved)
 		return needed, err
 	})
-	if errors.Is(err, errScanAbandoned) {
-		indexed := *req
-		indexed.oldSearch = useOldIndex
-		return e.retry(ctx, v, &indexed)
-	}
 	return page, err
 }
 
@@ -203,9 +198,7 @@ func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, res
 		if closed := s.close(); err == nil && closed != nil {
 			page, err = nil, closed
 		}
-		if s.req.oldSearch == scanInstead && fault.Is(err, fault.QueryTooCostly) {
-			err = errScanAbandoned
-		} else if !errors.Is(err, errNoMemory) {
+		if !errors.Is(err, errNoMemory) {
 			e.counts.count(s, errors.Is(s.err, errTooCostly))
 			e.logSlow(s)
 			e.recordInefficient(s)
@@ -247,7 +240,6 @@ func (s *search) execute() (page *Page, err error) {
 	if s.isRestricted() {
 		s.meter.restrict(s.started.Add(s.cfg.MaxTime))
 	}
-	s.prepareOldSearch()
 	if s.run(); s.err == nil {
 		page, s.err = s.page()
 	}

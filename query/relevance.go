@@ -36,7 +36,7 @@ func (p *planner) searchTiers() (tiers []*term) {
 		return nil
 	}
 	t := p.l.searches[0]
-	if len(t.words) == 0 || t.words[len(t.words)-1].isRun || p.c.oldSearchWords(p.s.order.search, t.words) != nil {
+	if len(t.words) == 0 || t.words[len(t.words)-1].isRun {
 		return nil
 	}
 	last := t.words[len(t.words)-1]

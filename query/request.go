@@ -57,10 +57,6 @@ type Request struct {
 	// Spent is the number of keys that earlier queries of the same HTTP request have examined. They
 	// count toward [Config.MaxKeys].
 	Spent int
-	// IsNested marks a query of a function or an expansion, which shares a small budget with others.
-	IsNested bool
-
-	oldSearch oldSearchMode
 }
 
 // Collection describes a collection to be queried. A collection with ID 0 has no entities.

@@ -48,17 +48,16 @@ type Basis struct {
 	mask       string // identifies the hidden and public properties
 	locked     bool   // result of [rule.IsLocked]
 	stamp      string // a ${user} stamp makes a property a reference
-	upgrading  bool   // result of [IsUpgradingSearch]
 }
 
 // BasisOf returns the [Basis] for the given collection settings.
 func BasisOf(settings *entity.Settings) Basis {
-	return Basis{settings.Plan.Generation, settings.Rules[entity.RuleRead].Tree, model.MaskOf(settings, entity.ID{}).Key(), rule.IsLocked(settings), settings.Stamp, IsUpgradingSearch(settings)}
+	return Basis{settings.Plan.Generation, settings.Rules[entity.RuleRead].Tree, model.MaskOf(settings, entity.ID{}).Key(), rule.IsLocked(settings), settings.Stamp}
 }
 
 // AppendKey appends bytes that are equal for two values only if the values are equal.
 func (b Basis) AppendKey(dst []byte) []byte {
-	for _, n := range []int{int(b.generation), len(b.rule), len(b.mask), bit(b.locked) + 2*bit(b.upgrading), len(b.stamp)} {
+	for _, n := range []int{int(b.generation), len(b.rule), len(b.mask), bit(b.locked), len(b.stamp)} {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
 	return append(append(append(dst, b.rule...), b.mask...), b.stamp...)
@@ -102,10 +101,6 @@ func newScope(v *storage.View, req *Request) (*Scope, *ql.Query, error) {
 	}
 	if s.condition != nil {
 		s.fingerprint = append(s.fingerprint, ql.Format(s.condition)...)
-		// An old search index can lack matches, so subscribers must start over after its rebuild.
-		if search, _ := q.Search(); search != nil && s.basis.upgrading {
-			s.fingerprint = append(s.fingerprint, " upgrading"...)
-		}
 	}
 	if s.plan.All != settings.Plan.All { // The same condition could also be evaluated on indexed properties only.
 		s.fingerprint = append(s.fingerprint, 2)

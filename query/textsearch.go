@@ -243,15 +243,6 @@ func (t *searchTest) evaluate() bool {
 // index.
 func (c *catalog) search(n *ql.Search) *term {
 	words := searchWordsOf(n)
-	t := c.searchWords(n, words, (*searchIndex).word)
-	if old := c.oldSearchWords(n, words); old != nil && t.kind == allOf {
-		return &term{kind: anyOf, parts: []*term{t, c.searchWords(n, old, (*searchIndex).oldWord)}}
-	}
-	return t
-}
-
-// searchWords returns the term that finds each word in one of the searched properties.
-func (c *catalog) searchWords(n *ql.Search, words []searchWord, find func(*searchIndex, searchWord) *term) *term {
 	if len(words) == 0 {
 		return constant(false)
 	}
@@ -268,7 +259,7 @@ func (c *catalog) searchWords(n *ql.Search, words []searchWord, find func(*searc
 		tooLarge := x.lookup("", true)
 		hasTooLarge := c.s.meter.restricted || c.s.estimate(tooLarge.leaf.run) > 0
 		for i, word := range words {
-			if all.parts[i].parts = append(all.parts[i].parts, find(&x, word)); hasTooLarge {
+			if all.parts[i].parts = append(all.parts[i].parts, x.word(word)); hasTooLarge {
 				all.parts[i].parts = append(all.parts[i].parts, tooLarge)
 			}
 		}
@@ -280,18 +271,18 @@ func (c *catalog) searchWords(n *ql.Search, words []searchWord, find func(*searc
 type searchIndex struct {
 	name   string
 	prefix []byte
-	isOld  bool // whether entries can have the words of protocol 11
 }
 
-// searchIndex returns the search index of a property, or false if it has no complete one.
+// searchIndex returns the search index of a property, or false if it has no complete one. An old
+// index, which a node of release 0.3 can send in a snapshot or a move, may lack matches.
 func (c *catalog) searchIndex(property string) (searchIndex, bool) {
 	at := slices.IndexFunc(c.settings.Plan.Constraints, func(k entity.Constraint) bool {
 		return k.Kind == entity.SearchConstraint && k.Properties[0] == property
 	})
-	if at < 0 || c.s.req.oldSearch == scanInstead || c.settings.Building(c.settings.Plan.Constraints[at].Number) {
+	if at < 0 || c.settings.HasOldSearch() || c.settings.Building(c.settings.Plan.Constraints[at].Number) {
 		return searchIndex{}, false
 	}
-	return searchIndex{property + " search", keys.AppendSearch(nil, c.s.view.Partition(), c.s.req.App, c.c, c.settings.Plan.Constraints[at].Number), c.settings.HasOldSearch()}, true
+	return searchIndex{property + " search", keys.AppendSearch(nil, c.s.view.Partition(), c.s.req.App, c.c, c.settings.Plan.Constraints[at].Number)}, true
 }
 
 func (x *searchIndex) lookup(word string, inexact bool) *term {
@@ -330,7 +321,7 @@ func (x *searchIndex) run(text []byte) *term {
 
 // spelling returns the term that finds the entries that equal text, or that start with it.
 func (x *searchIndex) spelling(text []byte, isPrefix bool) *term {
-	inexact := x.isOld || text[0] >= utf8.RuneSelf // An n-gram does not prove a match.
+	inexact := text[0] >= utf8.RuneSelf // An n-gram does not prove a match.
 	if !isPrefix {
 		return x.lookup(string(text), inexact)
 	}

@@ -12,7 +12,7 @@
 //   - Retries are safe. A command whose request ID is in the deduplication window returns the
 //     recorded outcome. The window is measured in log entries, not in time. Outcomes of requests
 //     with an idempotency key are kept until a command removes them.
-//   - A command with invalid input is rejected and changes nothing. From protocol 12, the apply
+//   - A command with invalid input is rejected and changes nothing. The apply
 //     loop reverts the writes of a rejected command. A disk error or an unknown command halts the
 //     node, because a replica that missed a write must not serve requests.
 //

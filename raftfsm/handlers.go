@@ -209,27 +209,7 @@ func (m *Machine) dispatch(op command.Op) (txn.Result, error) {
 		return txn.Result{}, fmt.Errorf("unsupported operation type %T", op)
 	}
 	tx.StartOperation()
-	if tx.Protocol < 12 && hadOwnSavepoint(tx.Protocol, op) {
-		return tx.Atomically(func() (txn.Result, error) { return h.apply(tx, op) })
-	}
 	return h.apply(tx, op)
-}
-
-// hadOwnSavepoint reports whether a protocol before 12 reverts a rejected operation. The handlers
-// of other operations validate before they write. The list must not change.
-func hadOwnSavepoint(protocol uint32, op command.Op) bool {
-	switch op := op.(type) {
-	case command.Batch, command.Deliver, command.Configure, command.ChangeRecords,
-		command.Deploy, command.Commit, command.QueueCalls, command.ChangeCall, command.SetSecret,
-		command.DeploySite, command.RollBackSite, command.RemoveSite,
-		command.CreateTeam, command.SetTeamMember, command.InviteToTeam, command.RedeemTeamInvitation:
-		return true
-	case command.UpdateEntities, command.SeedRoles, command.Together:
-		return protocol >= 10
-	case command.StepTask:
-		return protocol >= 10 && command.MayStop(op.Effect)
-	}
-	return false
 }
 
 // checkScope rejects a command that belongs to another partition, or that names no application
@@ -265,7 +245,6 @@ func forgetAnswers(tx *txn.Tx, op *command.ForgetAnswers) (txn.Result, error) {
 	if !tx.IsActive(op.App) {
 		return txn.Result{}, nil
 	}
-	// Only protocol 12 creates details, so this changes nothing in a state of an earlier release.
 	if err := dedup.ExpireDetails(tx.Unmetered, op.App, op.Before, tx.Time); err != nil {
 		return txn.Result{}, err
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -326,6 +325,9 @@ func (m *Machine) halt(entries int, err error) []any {
 func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 	m.window.Advance(entry.Index)
 	cmds, err := m.decoder.Decode(m.cmds[:0], entry.Data)
+	if hasOldCommand(cmds) {
+		return nil, errOldCommand
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -349,9 +351,8 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 		if m.isFull() {
 			m.admitLarge()
 		}
-		if used += m.tx.Meter.Used; m.tx.Protocol >= 10 {
-			outcomes[i].Work = m.tx.Meter.Used
-		}
+		used += m.tx.Meter.Used
+		outcomes[i].Work = m.tx.Meter.Used
 		if outcomes[i].Fault == txn.ErrOverBudget.Fault {
 			m.usage.rejected.Add(1)
 		}
@@ -437,7 +438,7 @@ func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempoten
 		return res.Outcome, err
 	}
 	// The proposer repeats a compare-and-swap with the same request ID until it succeeds.
-	if m.tx.Protocol >= 12 && cmd.Kind() == command.KindChangeRecords && res.Fault != nil && res.Fault.Code == fault.Conflict {
+	if cmd.Kind() == command.KindChangeRecords && res.Fault != nil && res.Fault.Code == fault.Conflict {
 		res.Conflict = &command.Conflict{Cause: command.ConflictRead}
 		return res.Outcome, nil
 	}
@@ -458,7 +459,7 @@ func (m *Machine) applyCommand(cmd *command.Command) (txn.Result, error) {
 	case !cmd.Throttled:
 	case cmd.Kind().Throttleable():
 		tx.Meter.Ceiling, tx.Slice = command.ThrottledWork(cmd.Budget), sliceOf(cmd)
-	case tx.Protocol >= 12 && !txn.IsIrreversible(cmd.Op):
+	case !txn.IsIrreversible(cmd.Op):
 		// The slice stays unchanged, because a task step that stopped early would be rejected.
 		tx.Meter.Ceiling = command.ThrottledWork(cmd.Budget)
 	}
@@ -502,17 +503,7 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 		}
 		return res, err
 	}
-	// Before protocol 12, a command has a savepoint only if a quota, throttling or the verdict of a
-	// hook can reject it after its first write. See also hadOwnSavepoint.
-	reverts := tx.Protocol >= 12 || hasQuota || tx.Meter.Ceiling != 0
-	if !reverts && tx.Protocol >= 10 && command.KindOf(op).AllowedForUsers() {
-		d, err := tx.Deployment(tx.App)
-		if err != nil {
-			return txn.Result{}, err
-		}
-		reverts = slices.ContainsFunc(d.Bindings, func(b entity.Binding) bool { return b.Kind == entity.FunctionBefore })
-	}
-	if reverts && reversible {
+	if reversible {
 		return tx.Atomically(run)
 	}
 	return run()

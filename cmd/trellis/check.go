@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/node/recovery"
+	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
@@ -57,6 +58,9 @@ func check(ctx context.Context, dir string, out io.Writer) (err error) {
 		return fmt.Errorf("check: open storage: %w", err)
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
+	if err := raftfsm.CheckStore(store); err != nil {
+		return fmt.Errorf("check: %w", err)
+	}
 
 	view := store.State().View(entity.System)
 	cluster, found, err := tables.Cluster.Get(view)

@@ -195,7 +195,8 @@ func (l Log) scan(ctx context.Context, h *history, next uint64, visit func([]*ra
 		case read.err != nil:
 			return read.err
 		}
-		if err := entity.CheckProtocol(s.Protocol); err != nil {
+		// The state machine checks each command, because an older segment may have no old commands.
+		if err := entity.CheckProtocol(max(s.Protocol, entity.OldestProtocol)); err != nil {
 			return fmt.Errorf("segment %s: %w", l.segmentName(h.Name, r), err)
 		}
 		if index, differs := s.conflict(hashes); differs {

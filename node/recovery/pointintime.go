@@ -148,7 +148,10 @@ func load(ctx context.Context, state *storage.State, plan *backup.Plan, observe 
 		return r.Apply(entries)
 	})
 	done.Applied = r.Applied()
-	return done, err
+	if err == nil {
+		err = raftfsm.CheckSearchIndexes(state, done.Partition)
+	}
+	return done, explainOldData(err)
 }
 
 // Scratch is a temporary state into which single partitions are restored in order to read them. No
@@ -207,7 +210,7 @@ func (s *Scratch) LoadBackup(ctx context.Context, file io.Reader, p entity.Parti
 			if _, err := section.Peek(1); errors.Is(err, io.EOF) {
 				return in.Manifest, errOmitted
 			}
-			if err = s.State().Restore(ctx, p, section); err != nil || p != entity.System {
+			if err = restoreSection(ctx, s.State(), p, section); err != nil || p != entity.System {
 				return in.Manifest, err
 			}
 		}

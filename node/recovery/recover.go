@@ -75,6 +75,9 @@ func PlanRecovery(ctx context.Context, cfg Config) (_ *Recovery, err error) {
 			err = errors.Join(err, r.Close())
 		}
 	}()
+	if err := raftfsm.CheckStore(store); err != nil {
+		return nil, err
+	}
 	if _, r.Resumes, err = store.Unfinished(); err != nil {
 		return nil, err
 	}

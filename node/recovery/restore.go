@@ -38,9 +38,13 @@ const (
 	workRecover = "recover"
 )
 
-// oldestBackupProtocol is the protocol version of release 0.1.0. Unlike a data directory, a backup
-// contains no commands, so restoring it requires only the readers of its stored data.
-const oldestBackupProtocol = 9
+// explainOldData adds the remedy for a backup to an error that wraps [entity.ErrOldData].
+func explainOldData(err error) error {
+	if !errors.Is(err, entity.ErrOldData) {
+		return err
+	}
+	return fmt.Errorf("backup requires Trellis 0.3; restore or export it with that release, and upgrade the restored cluster afterward: %w", err)
+}
 
 // Config specifies the data directory and version of the restored or recovered node.
 type Config struct {
@@ -76,13 +80,21 @@ func Restore(ctx context.Context, cfg Config, backup io.Reader) (Restored, error
 				return validateBackup(r.store, in.Manifest)
 			}
 			if err == nil {
-				err = r.add(ctx, p, func(state *storage.State) error { return state.Restore(ctx, p, in) })
+				err = r.add(ctx, p, func(state *storage.State) error { return restoreSection(ctx, state, p, in) })
 			}
 			if err != nil {
 				return err
 			}
 		}
 	})
+}
+
+// restoreSection restores partition p from its section of a backup file.
+func restoreSection(ctx context.Context, state *storage.State, p entity.Partition, section io.Reader) error {
+	if err := state.Restore(ctx, p, section); err != nil {
+		return err
+	}
+	return explainOldData(raftfsm.CheckSearchIndexes(state, p))
 }
 
 // restorer is a restore in progress.
@@ -202,7 +214,9 @@ func validateSystem(store *storage.Store, id string) (entity.Partition, error) {
 	case err != nil:
 	case !found || cluster.ID.String() != id:
 		err = fault.New(fault.Corrupt, "backup manifest and system partition belong to different clusters")
-	case protocol < oldestBackupProtocol || protocol > entity.Protocol:
+	case protocol < entity.OldestProtocol:
+		err = explainOldData(fmt.Errorf("%w: backup has protocol %d, but the minimum is %d", entity.ErrOldData, protocol, entity.OldestProtocol))
+	default:
 		err = entity.CheckProtocol(protocol)
 	}
 	return entity.Partition(cluster.Partitions), err

@@ -60,7 +60,7 @@ type resealPass struct {
 
 func decodeResealState(body []byte) (s resealState) {
 	if json.Unmarshal(body, &s) != nil {
-		return resealState{} // Before protocol 12, the body was only the position of the scan.
+		return resealState{} // Release 0.2 stored only the position of the scan.
 	}
 	return s
 }

@@ -115,19 +115,6 @@ func (s *Stamp) Apply(object []byte, c *Caller) ([]byte, error) {
 	return object, nil
 }
 
-// Respell returns the compact JSON of a new entity with the stamp's spelling of each stamped
-// property. Otherwise, a user could hide the stamp "pending" from case-sensitive code, such as a
-// function, by sending the same value as "PENDING".
-func (s *Stamp) Respell(object []byte) []byte {
-	for i := range s.properties {
-		p := &s.properties[i]
-		if m, found := jsontext.Find(object, p.folded); found && !m.IsExactly(p.name) {
-			object = setProperty(object, p.name, m.Value)
-		}
-	}
-	return object
-}
-
 // ValidateUpdate returns an Unauthorized error if an update changes any of the stamp's properties.
 // It compares the new version of the entity with the stored version, not with the values in the
 // stamp. Both arguments must be compact JSON.

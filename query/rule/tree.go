@@ -17,7 +17,7 @@ const (
 	kindCaller
 	kindCompare
 	kindRoles
-	kindSubquery // requires protocol 12
+	kindSubquery
 )
 
 // maxDepth is the maximum nesting depth of an encoded tree. A rule within the length limit cannot

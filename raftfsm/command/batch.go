@@ -45,7 +45,7 @@ type When struct {
 	// the same properties.
 	Add []Addend
 	// Exact selects decimal arithmetic and nested properties for Add. It makes the operation a
-	// [KindWhenExact]. From protocol 12, it only selects the encoding; see [When.AsExact].
+	// [KindWhenExact]. It only selects the encoding; see [When.AsExact].
 	Exact bool
 	Op    Op
 }
@@ -55,8 +55,7 @@ const MaxAddendDepth = 16
 
 // Addend is an increment for a property. A missing property counts as 0.
 //
-// Unless When.Exact is set, Property names a top-level property and By is the increment. Integers
-// are added exactly as long as the sum stays within ±2⁵³; all other sums use float64 arithmetic.
+// Unless When.Exact is set, By is the increment; see [When.AsExact].
 //
 // If When.Exact is set, Amount is the increment and the sum is exact. Dots in Property separate the
 // names of nested properties, unless the entity has a top-level property with that whole name.
@@ -78,7 +77,7 @@ func (o *When) IsCheckOnly() bool {
 	return ok && len(change.Patch) == 0 && change.Create == nil && len(o.Add) == 0
 }
 
-// AsExact returns the operation with its increments converted to exact ones. From protocol 12, the
+// AsExact returns the operation with its increments converted to exact ones. The
 // state machine applies every When in this form.
 func (o When) AsExact() When {
 	if o.Exact || len(o.Add) == 0 {

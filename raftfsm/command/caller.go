@@ -23,6 +23,7 @@ const subjectToRulesBit = 1 << 7
 const extendedKind Kind = 0
 
 // firstEncodedProtocol is the first protocol version that commands record in their header.
+// Some commands of a supported cluster have no version; see [Command.IsSupported].
 const firstEncodedProtocol = 12
 
 // prefix encodes or decodes the first fields of a command: the optional protocol version and work
@@ -69,7 +70,6 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 	} else {
 		first = next
 	}
-	c.unversioned = !versioned
 	if c.Reading() {
 		kind, cmd.By.SubjectToRules = Kind(first&^subjectToRulesBit), first&subjectToRulesBit != 0
 	}

@@ -107,8 +107,7 @@ func KindOf(op Op) Kind { return op.kind() }
 // codec encodes and decodes commands.
 type codec struct {
 	record.Codec
-	unversioned bool             // whether the current command predates protocol 12
-	known       map[string]Rules // cache of decoded rules, keyed by their encoding
+	known map[string]Rules // cache of decoded rules, keyed by their encoding
 }
 
 // command encodes or decodes a command and returns its kind. The layout is:

@@ -30,25 +30,23 @@ type Command struct {
 	// to the version that the cluster uses. Nodes learn of a new version at different times, so a
 	// command can follow one of a newer version in the log.
 	//
-	// Versions before 12 are not encoded, so Protocol is zero after decoding such a command. A
-	// command of version 12 or later must have a budget.
+	// Protocol is zero if the header has no version; see [Command.IsSupported]. A command with a
+	// version must have a budget.
 	Protocol uint32
 	// Budget is the maximum amount of work that applying the command may take; see [DefaultBudget].
-	// Zero means no limit, and the command is then applied exactly as it was in protocol version 9,
-	// which predates budgets.
+	// Zero means no limit.
 	Budget work.Units
 	// Throttled lowers the work limit of a metered command to the amount returned by
 	// [ThrottledWork]; see [Throttle].
 	Throttled bool
 	// Strict rejects a patch that spells a stored property differently, instead of merging the two
-	// spellings. It is not encoded before protocol 12.
+	// spellings.
 	Strict bool
-	// Session, if not zero, is the hash of the caller's access token. From protocol 12, the command is
+	// Session, if not zero, is the hash of the caller's access token. The command is
 	// rejected if that token has been revoked since the request was authenticated.
 	Session [32]byte
 	// Source, if not zero, identifies the network from which the client sent the request. Leaders use
-	// it to schedule commands fairly; it does not affect the outcome. It is not encoded before
-	// protocol 12.
+	// it to schedule commands fairly; it does not affect the outcome.
 	Source uint32
 	// FirstPartition, if not zero, is the partition in which an earlier try with the same request ID
 	// may have been applied. The proposer starts there, even after a move. It is never encoded.
@@ -493,14 +491,30 @@ func (o SetProtocol) fields(c *codec) Op {
 	return o
 }
 
+// IsSupported reports whether this release has the rules of the command's protocol.
+//
+// A command without a version is supported only if a cluster of protocol 12 can contain it, and if
+// the current rules give it the same effect and cost. A TermStart never has a version. Release 0.3
+// also omits the version until a starting node has read the cluster's protocol, and in that time
+// the node only creates the cluster, registers members and places replicas.
+func (c *Command) IsSupported() bool {
+	if c.Protocol != 0 {
+		return c.Protocol >= entity.OldestProtocol
+	}
+	switch op := c.Op.(type) {
+	case TermStart, InitCluster, PutMember, SetMemberState, SetPlacements:
+		return true
+	case SetProtocol:
+		return op.Version >= entity.OldestProtocol
+	}
+	return false
+}
+
 // MinProtocol returns the oldest supported protocol version that has all of the command's
 // operations.
 func (c *Command) MinProtocol() (version uint32) {
 	for op := range All(c.Op) {
 		version = max(version, op.kind().Protocol())
-		if hasSettingsOf12(op) || isCommitOf12(op) {
-			version = max(version, 12)
-		}
 	}
 	return version
 }
@@ -574,7 +588,7 @@ type Outcome struct {
 	Throttled bool
 	// Function is the result of the function whose [Commit] was applied.
 	Function *FunctionResult
-	// Conflict is set if a Commit failed validation or, from protocol 12, if a [ChangeRecords] with
+	// Conflict is set if a Commit failed validation or if a [ChangeRecords] with
 	// an idempotency key found another revision. The outcome is not recorded.
 	Conflict *Conflict
 

@@ -3,7 +3,6 @@ package command
 import (
 	"cmp"
 	"crypto/sha256"
-	"slices"
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
@@ -39,7 +38,7 @@ type Commit struct {
 	Cause     entity.Cause // caller of the function; replaced by the call's cause if Completes is set
 	Calls     []NewCall
 	Completes *CallRef
-	// Progress, if not nil, makes the commit a step of a migration (protocol 12). The commit then also
+	// Progress, if not nil, makes the commit a step of a migration. The commit then also
 	// changes this record, queues no triggers, and queues [entity.MigrationsCall]. A modified record
 	// is a [ConflictCall].
 	Progress *RecordChange
@@ -55,11 +54,7 @@ func (o Commit) fields(c *codec) Op {
 	for i := range record.List(&c.Codec, &o.Ops, 2) {
 		c.nestedOp(&o.Ops[i], func(k Kind) bool { return k.MayBatch() || k == KindCreateTeam || k == KindSetTeamMember })
 	}
-	if c.unversioned {
-		o.Result.Property = ""
-	}
 	o.Result.fields(&c.Codec)
-	c.Check(!c.unversioned || o.Result.Property == "")
 	o.Cause.Fields(&c.Codec)
 	c.newCalls(&o.Calls)
 	completes, migrates := o.Completes != nil, o.Progress != nil
@@ -104,7 +99,7 @@ const (
 	ReadEdges                        // The edges of Source with Verb and Direction have Count and Newest.
 	ReadQuery                        // No entity of the collection has started to match Condition.
 	ReadSettings                     // The collection's settings have the fingerprint State.
-	ReadMatches                      // No version of a changed entity matches Condition (protocol 12).
+	ReadMatches                      // No version of a changed entity matches Condition.
 )
 
 // Read is an observation that must still be true when a [Commit] is applied. Package readset
@@ -153,12 +148,6 @@ func (r *Read) fields(c *codec) {
 	default:
 		c.Check(false)
 	}
-}
-
-// isCommitOf12 reports whether op is a [Commit] that protocol 11 cannot decode.
-func isCommitOf12(op Op) bool {
-	commit, ok := op.(Commit)
-	return ok && (commit.Progress != nil || slices.ContainsFunc(commit.Reads, func(r Read) bool { return r.Kind == ReadMatches }))
 }
 
 // Fingerprint returns a hash of a collection's settings and of the given additional bytes, and the

@@ -198,15 +198,15 @@ type spec struct {
 var specs = [...]spec{
 	KindTermStart: {op: TermStart{}, scope: ScopeAnyPartition, tier: TierAlways},
 
-	KindChecksum:        {op: Checksum{}, since: 12, scope: ScopeAnyPartition, tier: TierRecovery},
-	KindPutVerification: {op: PutVerification{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
+	KindChecksum:        {op: Checksum{}, scope: ScopeAnyPartition, tier: TierRecovery},
+	KindPutVerification: {op: PutVerification{}, scope: ScopeRegistry, tier: TierRecovery},
 
-	KindSetMove:      {op: SetMove{}, since: 12, scope: ScopeRegistry, tier: tierByContent},
-	KindSetResidence: {op: SetResidence{}, since: 12, scope: ScopeAnyPartition, tier: tierByContent},
-	KindLoadKeys:     {op: LoadKeys{}, since: 12, scope: ScopeConnections, tier: TierOrdinary},
+	KindSetMove:      {op: SetMove{}, scope: ScopeRegistry, tier: tierByContent},
+	KindSetResidence: {op: SetResidence{}, scope: ScopeAnyPartition, tier: tierByContent},
+	KindLoadKeys:     {op: LoadKeys{}, scope: ScopeConnections, tier: TierOrdinary},
 
-	KindAddPartitions:  {op: AddPartitions{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
-	KindOpenPartitions: {op: OpenPartitions{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
+	KindAddPartitions:  {op: AddPartitions{}, scope: ScopeRegistry, tier: TierRecovery},
+	KindOpenPartitions: {op: OpenPartitions{}, scope: ScopeRegistry, tier: TierRecovery},
 
 	// Deletes, and the task steps that complete them.
 	KindDeleteEntity:        {op: DeleteEntity{}, scope: ScopeApplications, tier: TierRecovery, role: effect | byUsers | batched},
@@ -218,8 +218,8 @@ var specs = [...]spec{
 	KindDropBlob:            {op: DropBlob{}, scope: ScopeFiles, tier: TierRecovery, role: effect | followUp},
 	KindMarkBlobForDeletion: {op: MarkBlobForDeletion{}, scope: ScopeFiles, tier: TierRecovery, role: effect},
 	KindDropEdges:           {op: DropEdges{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
-	KindUnlinkDevices:       {op: UnlinkDevices{}, since: 12, scope: ScopeConnections, tier: TierRecovery, role: effect},
-	KindDropMemberships:     {op: DropMemberships{}, since: 12, scope: ScopeConnections, tier: TierRecovery},
+	KindUnlinkDevices:       {op: UnlinkDevices{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
+	KindDropMemberships:     {op: DropMemberships{}, scope: ScopeConnections, tier: TierRecovery},
 	KindDropJobs:            {op: DropJobs{}, scope: ScopeApplications, tier: TierRecovery, role: effect | followUp},
 	KindClearStep:           {op: ClearStep{}, scope: ScopeApplications, tier: TierRecovery, role: effect},
 	KindFinishDrop:          {op: FinishDrop{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
@@ -260,7 +260,7 @@ var specs = [...]spec{
 	KindInitCluster:    {op: InitCluster{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
 	KindPutMember:      {op: PutMember{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
 	KindSetMemberState: {op: SetMemberState{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
-	KindSetMemberDown:  {op: SetMemberDown{}, since: 12, scope: ScopeRegistry, tier: TierRecovery},
+	KindSetMemberDown:  {op: SetMemberDown{}, scope: ScopeRegistry, tier: TierRecovery},
 	KindSetPlacements:  {op: SetPlacements{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
 	KindSetProtocol:    {op: SetProtocol{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
 	KindSetReplication: {op: SetReplication{}, scope: ScopeRegistry, tier: TierRecovery},
@@ -272,7 +272,7 @@ var specs = [...]spec{
 	KindRetryTask:    {op: RetryTask{}, scope: ScopeOwnTasks, tier: TierRecovery},
 	KindScheduleTask: {op: ScheduleTask{}, scope: ScopeOwnTasks, tier: TierRecovery, role: followUp | byUsers},
 
-	KindReplaceTaskBody: {op: ReplaceTaskBody{}, since: 12, scope: ScopeOwnTasks, tier: TierRecovery},
+	KindReplaceTaskBody: {op: ReplaceTaskBody{}, scope: ScopeOwnTasks, tier: TierRecovery},
 	KindChangeCall:      {op: ChangeCall{}, scope: ScopeConnections, tier: TierRecovery},
 
 	// Small records of existing accounts.
@@ -290,11 +290,11 @@ var specs = [...]spec{
 	KindWhenExact:       {op: When{Exact: true}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers | batched},
 	KindTogether:        {op: Together{}, scope: ScopeApplications, tier: tierByContent, role: effect | byUsers},
 	KindBatch:           {op: Batch{}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers},
-	KindReturningBatch:  {op: Batch{Returning: true}, since: 12, scope: ScopeConnections, tier: tierByContent, role: byUsers},
+	KindReturningBatch:  {op: Batch{Returning: true}, scope: ScopeConnections, tier: tierByContent, role: byUsers},
 	KindCommit:          {op: Commit{}, scope: ScopeConnections, tier: tierByContent},
 	KindConfigure:       {op: Configure{}, scope: ScopeConnections, tier: tierByContent, role: effect},
-	KindRestoreSettings: {op: Configure{Restore: true}, since: 12, scope: ScopeConnections, tier: tierByContent, role: effect},
-	KindChangeAccount:   {op: ChangeAccount{}, since: 12, scope: ScopeApplications, tier: tierByContent, role: effect | followUp | byUsers},
+	KindRestoreSettings: {op: Configure{Restore: true}, scope: ScopeConnections, tier: tierByContent, role: effect},
+	KindChangeAccount:   {op: ChangeAccount{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp | byUsers},
 	KindStepTask:        {op: StepTask{}, scope: ScopeOwnTasks, tier: tierByContent},
 
 	// Operations that can either add or delete data.
@@ -329,7 +329,7 @@ var specs = [...]spec{
 	KindAppendBlob:           {op: AppendBlob{}, scope: ScopeFiles, tier: TierOrdinary, role: effect},
 	KindAttachBlob:           {op: AttachBlob{}, scope: ScopeFiles, tier: TierOrdinary, role: effect | byUsers},
 	KindImportEntities:       {op: ImportEntities{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
-	KindRestoreEntities:      {op: ImportEntities{Restore: true}, since: 12, scope: ScopeConnections, tier: TierOrdinary, role: effect},
+	KindRestoreEntities:      {op: ImportEntities{Restore: true}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindImportEdges:          {op: ImportEdges{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindImportFeeds:          {op: ImportFeeds{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
 	KindImportCounters:       {op: ImportCounters{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
@@ -376,8 +376,7 @@ func (k Kind) MayLead() bool { return k.MayBeEffect() && k != KindTogether }
 // kind k. The state machine rejects all other kinds for such callers.
 func (k Kind) AllowedForUsers() bool { return k.spec().role&byUsers != 0 }
 
-// Throttleable reports whether application users can cause commands of kind k. Before protocol 12,
-// [Command.Throttled] limits only these kinds.
+// Throttleable reports whether application users can cause commands of kind k.
 func (k Kind) Throttleable() bool {
 	return k.AllowedForUsers() || k == KindCommit || k == KindQueueCalls
 }

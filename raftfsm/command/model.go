@@ -1,9 +1,6 @@
 package command
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
 )
@@ -132,36 +129,10 @@ func (o Configure) fields(c *codec) Op {
 	return o
 }
 
-// modelFields encodes or decodes a set of fields. A command of protocol 11 omits ModelGuestBytes,
-// which it could only reset; see [Command.MinProtocol].
+// modelFields encodes or decodes a set of fields.
 func (c *codec) modelFields(fields *ModelFields) {
-	known := AllModelFields
-	if c.unversioned {
-		known &^= ModelGuestBytes
-		if !c.Reading() {
-			fields = new(*fields &^ ModelGuestBytes)
-		}
-	}
 	c.Uvarint32((*uint32)(fields))
-	c.Check(*fields <= known)
-}
-
-// hasSettingsOf12 reports whether an operation of an older kind contains a setting that protocol 12
-// introduced: a guest limit, a schema or hook for users, or a rule with [entity.RegisteredGroup].
-func hasSettingsOf12(op Op) bool {
-	switch op := op.(type) {
-	case Configure:
-		return slices.ContainsFunc(op.Collections, func(c CollectionChange) bool { return c.Model.GuestBytes > 0 || hasSettingsOf12(c.Settings) })
-	case PutSettings:
-		isNew := func(r entity.RowRule) bool { return strings.Contains(r.Text, entity.RegisteredGroup.String()) }
-		return op.Collection == "users" && op.Schema != nil && *op.Schema != "" || op.Rules != nil && slices.ContainsFunc(op.Rules[:], isNew)
-	case Deploy:
-		if op.Manifest.HasPaths() || op.Manifest.HasMigrations() {
-			return true
-		}
-		return slices.ContainsFunc(op.Manifest.Functions, func(f entity.Function) bool { return f.Kind == entity.FunctionBefore && f.Collection == "users" })
-	}
-	return false
+	c.Check(*fields <= AllModelFields)
 }
 
 // FinishDrop removes the settings of a collection that is being dropped. It is the last step of an

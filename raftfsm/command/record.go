@@ -12,8 +12,8 @@ import (
 const recordVersion = 1
 
 // Record is a command's outcome as it is stored for detecting and responding to retries of the
-// command. From protocol 12, it omits everything that can be large; see [Record.Reduce]. Earlier
-// records omit only the entity JSON that can be read from the partition's state.
+// command. It omits everything that can be large; see [Record.Reduce]. The records of release 0.2
+// omit only the entity JSON that can be read from the partition's state.
 type Record struct {
 	App  entity.AppID // application of the command
 	Kind Kind         // kind of the command

@@ -8,7 +8,7 @@ import (
 // MaxRecordChanges is the maximum number of named records that one operation can name.
 const MaxRecordChanges = 256
 
-// ChangeRecords changes named records atomically, with compare-and-swap. From protocol 12,
+// ChangeRecords changes named records atomically, with compare-and-swap.
 // Outcome.Handled is the number of changes whose record existed.
 //
 // It is rejected with Conflict if a record does not have the expected revision, with

@@ -2,7 +2,6 @@ package command
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -29,10 +28,9 @@ func RejectProperty(property string, code fault.Code, format string, args ...any
 	return Rejection{Fault: fault.Replicated(code, format, args...).WithProperty(property)}
 }
 
-// errorProperty encodes or decodes a [fault.Error.Property] if isError is true. Commands before
-// protocol 12 omit it.
+// errorProperty encodes or decodes a [fault.Error.Property] if isError is true.
 func (c *codec) errorProperty(property *string, isError bool) {
-	if isError && !c.unversioned {
+	if isError {
 		c.Text(property)
 	}
 }
@@ -58,19 +56,6 @@ func RejectionCause(err error) *fault.Error {
 func RejectedOutcome(err error) (Outcome, bool) {
 	r, rejected := errors.AsType[Rejection](err)
 	return Outcome{Fault: r.Fault, Handled: r.Operation}, rejected
-}
-
-// Reword converts the outcome's error messages from the wording that is stored in the replicated
-// state to the wording of the current release; see [fault.Reword]. It does not modify memory that o
-// shares with other outcomes.
-func (o *Outcome) Reword() {
-	if f := o.Fault; f != nil {
-		o.Fault = &fault.Error{Code: f.Code, Message: fault.Reword(f.Message), Cause: f.Cause, Reason: f.Reason, Property: f.Property}
-	}
-	o.Errors = slices.Clone(o.Errors)
-	for i := range o.Errors {
-		o.Errors[i].Message = fault.Reword(o.Errors[i].Message)
-	}
 }
 
 // Excerpt truncates a client-supplied value for use in an error message.

@@ -101,8 +101,8 @@ func (o ClearSettings) fields(c *codec) Op {
 // older index plan and were modified at or after the time in the Updated field. The command is
 // rejected with ServiceResourceNotFound if the collection does not exist.
 //
-// Since protocol 12, a zero Task instead upgrades the collection's search indexes of protocol 11,
-// and has no effect if there are none.
+// Release 0.3 proposes a zero Task to upgrade old search indexes. Such a command has no effect if
+// there are none, and otherwise halts the state machine.
 type Reindex struct {
 	Collection string
 	Task       entity.ID

@@ -40,7 +40,7 @@ func (w *Writer) resetConfirmed(stored, patch, patched []byte) ([]byte, error) {
 	if w.App == entity.Management {
 		accounts = command.Admins().Collection
 	}
-	if w.Protocol < 10 || w.Collection != accounts {
+	if w.Collection != accounts {
 		return patched, nil
 	}
 	// Searching the patch for "email" is not charged to the work budget, because it is cheap

@@ -56,16 +56,15 @@ const (
 // Writer computes the versions that one caller writes to one collection. It is not safe for
 // concurrent use.
 type Writer struct {
-	Host     Host
-	Protocol uint32      // version whose rules apply
-	Meter    *work.Meter // must not be nil
-	Merger   *jsontext.Merger
+	Host   Host
+	Meter  *work.Meter // must not be nil
+	Merger *jsontext.Merger
 
 	App        entity.AppID
 	Collection string
 	Settings   *entity.Settings
 	Model      *model.Model // compiled from Settings
-	Paths      *model.Paths // compiled from Settings; unused before protocol 12
+	Paths      *model.Paths // compiled from Settings
 
 	By     command.Caller
 	Source Source
@@ -77,11 +76,11 @@ type Writer struct {
 	Upgrade bool
 }
 
-// New returns a Writer that applies the current protocol within the budget of one command. It is
+// New returns a Writer that works within the budget of one command. It is
 // for callers outside the state machine.
 func New(host Host, app entity.AppID, collection string, s *entity.Settings) *Writer {
 	return &Writer{
-		Host: host, Protocol: entity.Protocol, Meter: &work.Meter{Limit: command.DefaultBudget}, Merger: &jsontext.Merger{Bounded: true},
+		Host: host, Meter: &work.Meter{Limit: command.DefaultBudget}, Merger: &jsontext.Merger{Bounded: true},
 		App: app, Collection: collection, Settings: s, Model: model.Compile(s), Paths: model.CompilePaths(collection, s),
 	}
 }
@@ -217,7 +216,7 @@ func (w *Writer) ApplyHookPatch(next *entity.Entity, patch []byte, isUpdate bool
 
 // checkSpelling applies [model.Paths.Check] to new properties.
 func (w *Writer) checkSpelling(properties []byte) ([]byte, error) {
-	if w.Protocol < 12 || w.Source == Final {
+	if w.Source == Final {
 		return properties, nil
 	}
 	properties, err := w.Paths.Check(w.Meter, properties)
@@ -228,9 +227,6 @@ func (w *Writer) checkSpelling(properties []byte) ([]byte, error) {
 // the stored one, so that a patch repairs a property that predates its declaration.
 func (w *Writer) respell(strict bool) func(jsontext.Member) (bool, error) {
 	return func(m jsontext.Member) (bool, error) {
-		if w.Protocol < 12 {
-			return false, nil
-		}
 		spelling, declared := w.Paths.Spelling(m.Name())
 		if strict && !declared {
 			return false, fault.Replicated(fault.IllegalArgument,
@@ -253,9 +249,6 @@ func (w *Writer) applyStamp(e *entity.Entity) error {
 	}
 	if e.JSON, err = stamp.Apply(e.JSON, &rule.Caller{User: w.By.User}); err != nil {
 		return Denial{rejection(err), "stamp"}
-	}
-	if w.Protocol < 12 && w.Settings.Modeled { // Later protocols have rejected other spellings.
-		e.JSON = stamp.Respell(e.JSON)
 	}
 	return CheckSize(e.JSON)
 }

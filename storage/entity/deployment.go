@@ -13,8 +13,6 @@ const (
 	MaxFunctionName = 128
 	MaxCode         = 4 << 20
 	MaxSourceMap    = 5 << 20
-	MaxCode11       = 1 << 20   // replaces MaxCode before protocol 12
-	MaxSourceMap11  = 3 << 20   // replaces MaxSourceMap before protocol 12
 	MaxManifest     = 512 << 10 // maximum size of an encoded [Manifest]
 	MaxSecrets      = 100
 	MaxSecretName   = 128
@@ -33,7 +31,7 @@ const (
 	FunctionEndpoint
 	FunctionBefore
 	FunctionAfter
-	FunctionMigration // requires protocol 12
+	FunctionMigration
 )
 
 // Allow specifies who, in addition to administrators, may call a function.
@@ -80,12 +78,12 @@ func (m *Manifest) Fields(c *record.Codec) {
 	c.Check(version == 1 || version == 2 && m.HasPaths())
 }
 
-// HasPaths reports whether any function has paths, which requires protocol 12.
+// HasPaths reports whether any function has paths.
 func (m *Manifest) HasPaths() bool {
 	return slices.ContainsFunc(m.Functions, func(f Function) bool { return len(f.Paths) > 0 })
 }
 
-// HasMigrations reports whether any function is a migration, which requires protocol 12.
+// HasMigrations reports whether any function is a migration.
 func (m *Manifest) HasMigrations() bool {
 	return slices.ContainsFunc(m.Functions, func(f Function) bool { return f.Kind == FunctionMigration })
 }

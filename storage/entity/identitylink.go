@@ -19,7 +19,7 @@ const MaxLinks = 20
 // UnlinkedIdentity replaces the value of [CredentialIdentity] when that identity is unlinked.
 const UnlinkedIdentity = "-"
 
-// ImportedRecord is a credential kind that occurs only in import commands, from protocol 11.
+// ImportedRecord is a credential kind that occurs only in import commands.
 // The value is the name of a sign-in record, a zero byte and the record's value.
 const ImportedRecord byte = 255
 
@@ -27,8 +27,8 @@ const ImportedRecord byte = 255
 // has this ID, and its members are exactly the anonymous users.
 var AnonymousGroup = ID{6: 0x80, 8: 0x80, 15: 0xa0}
 
-// RegisteredGroup is the ID of the built-in group that row-level rules call '$registered'. From
-// protocol 12, its members are exactly the users who are not anonymous.
+// RegisteredGroup is the ID of the built-in group that row-level rules call '$registered'. Its
+// members are exactly the users who are not anonymous.
 var RegisteredGroup = ID{6: 0x80, 8: 0x80, 15: 0xa1}
 
 // IdentityLink is the JSON value of the sign-in record that links an external identity to a user.

@@ -101,7 +101,7 @@ type Member struct {
 	Protocol    uint32      `json:"Protocol"`    // newest protocol version that the node supports
 	Joined      int64       `json:"Joined"`      // time when the node joined, in Unix milliseconds
 	// DownSince is the start of the member's current outage, in Unix milliseconds. It is 0 if the
-	// member is up, and before protocol 12.
+	// member is up.
 	DownSince int64 `json:"-"`
 }
 
@@ -160,8 +160,8 @@ func (m *Member) Fields(c *record.Codec) {
 
 // Fields encodes or decodes the placement: a version byte; Formed (1 byte); and Partition, Version,
 // Next and the number of replicas as uvarints. Each replica follows as Number (uvarint), Voter (1
-// byte) and the length-prefixed Node. The placement of a repaired partition needs protocol 12. It
-// has version 2, and the fields of Repair follow the version as uvarints.
+// byte) and the length-prefixed Node. The placement of a repaired partition has version 2,
+// and the fields of Repair follow the version as uvarints.
 func (p *Placement) Fields(c *record.Codec) {
 	version := byte(1)
 	if p.Repair.Number != 0 {

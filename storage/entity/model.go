@@ -103,8 +103,8 @@ type Constraint struct {
 	// NameKey marks the key on "owner" and "name" that resolves names in paths. Unlike other keys,
 	// it also covers entities without an owner.
 	NameKey bool
-	// AllScripts marks a search index that has the words of protocol 12 (decision 0153). An index
-	// keeps its number when it is upgraded, so that the entries of unchanged words stay in place.
+	// AllScripts marks a search index that has the current words (decision 0153). Release 0.2
+	// created indexes without the mark, which only release 0.3 can rebuild.
 	AllScripts bool
 }
 
@@ -155,7 +155,7 @@ func (s *Settings) Building(number uint32) bool {
 	return false
 }
 
-// HasOldSearch reports whether the plan has a search index with the words of protocol 11.
+// HasOldSearch reports whether the plan has a search index without [Constraint.AllScripts].
 func (p *IndexPlan) HasOldSearch() bool {
 	return slices.ContainsFunc(p.Constraints, func(k Constraint) bool { return k.Kind == SearchConstraint && !k.AllScripts })
 }
@@ -165,7 +165,7 @@ func (s *Settings) HasOldSearch() bool {
 	return s.Plan.HasOldSearch() || slices.ContainsFunc(s.Older, func(p IndexPlan) bool { return p.HasOldSearch() })
 }
 
-// TaskUpgradeSearch is the kind of the periodic task that starts the rebuild of old search indexes.
+// TaskUpgradeSearch is the kind of a periodic task that only release 0.3 creates.
 const TaskUpgradeSearch = "upgrade-search"
 
 // UseNameKey makes names unique per owner instead of per collection. It must be called only on the
@@ -216,7 +216,7 @@ func (m *Model) Fields(c *record.Codec) {
 	}
 }
 
-// modelFields encodes or decodes the part of the settings that protocol 11 introduced: a flags byte
+// modelFields encodes or decodes the optional model section of the settings: a flags byte
 // (Modeled, Dropping), the model, Unvalidated and Referrers.
 func (s *Settings) modelFields(c *record.Codec) {
 	c.Flags(&s.Modeled, &s.Dropping)

@@ -1,6 +1,10 @@
 package entity
 
-import "github.com/trellisdb/trellis/storage/fault"
+import (
+	"errors"
+
+	"github.com/trellisdb/trellis/storage/fault"
+)
 
 // Supported protocol versions. A protocol version determines the format of log commands, of the
 // data that those commands write, and of the messages between nodes. A cluster uses the newest
@@ -11,8 +15,11 @@ const (
 	Protocol = 12
 	// OldestProtocol is the oldest protocol version that this binary supports. A node can run only
 	// in a cluster whose other members all support at least this version.
-	OldestProtocol = 11
+	OldestProtocol = 12
 )
+
+// ErrOldData is wrapped by the errors for data that an earlier release must upgrade first.
+var ErrOldData = errors.New("data is too old for this version of Trellis")
 
 // CheckProtocol returns a Conflict error if this binary does not support the protocol version that
 // a cluster uses. Version 0, which means that the cluster has not chosen a version yet, is always
@@ -23,8 +30,13 @@ func CheckProtocol(used uint32) error {
 		return fault.New(fault.Conflict, "cluster uses protocol %d, but this version of Trellis supports at most %d; upgrade this node",
 			used, Protocol)
 	case used != 0 && used < OldestProtocol:
-		return fault.New(fault.Conflict, "cluster uses protocol %d, but this version of Trellis requires at least %d; upgrade all nodes to Trellis 0.2 first",
-			used, OldestProtocol)
+		releases := "0.3"
+		if used < 11 {
+			releases = "0.2 and then to 0.3"
+		}
+		return fault.New(fault.Conflict, "cluster uses protocol %d, but this version of Trellis requires at least %d; "+
+			`upgrade all nodes to Trellis %s first, and wait until "trellis cluster status" shows protocol %[2]d`,
+			used, OldestProtocol, releases)
 	}
 	return nil
 }

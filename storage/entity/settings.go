@@ -41,7 +41,7 @@ type Settings struct {
 	Referrers   []Referrer // references that target this collection
 	Dropping    bool       // whether a task is deleting the collection
 	// Dependents lists the collections whose rules have subqueries on this collection, sorted by
-	// name. It requires protocol 12.
+	// name.
 	Dependents []Dependent
 
 	// The remaining fields are only reported to clients and do not affect behavior.
@@ -134,7 +134,7 @@ type IndexPlan struct {
 	Constraints  []Constraint
 	OrdinaryName bool // if true, no entries are written for unique properties
 	// MarksRepeats reports whether an index entry is marked if the entity has its number more than
-	// once. Sums can be computed only from such indexes. It requires protocol 11.
+	// once. Sums can be computed only from such indexes.
 	MarksRepeats bool
 }
 

@@ -11,6 +11,7 @@ package fault
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -118,8 +119,6 @@ type Error struct {
 	Reason  string // code that a function chose for its rejection; set only if Code is Rejected
 	// Property is the dotted path of the duplicate or invalid property, or empty.
 	Property string
-	// OldMessage, if not empty, is the wording of Message that protocols before 12 store.
-	OldMessage string
 }
 
 // Error returns the code, message and cause, formatted for logging.
@@ -145,6 +144,21 @@ func (e *Error) WithProperty(path string) *Error {
 // New returns an error with the given code and formatted message.
 func New(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
+}
+
+// Replicated is like [New], for an error that the state machine produces while it applies a
+// command. An argument of type *Error is formatted as its message.
+//
+// The messages of such errors are stored, for example in idempotency records, and replicas that run
+// different releases must store identical bytes. Rewording one requires a new protocol version.
+func Replicated(code Code, format string, args ...any) *Error {
+	values := slices.Clone(args)
+	for i, arg := range args {
+		if inner, ok := arg.(*Error); ok {
+			values[i] = inner.Message
+		}
+	}
+	return New(code, format, values...)
 }
 
 // Wrap returns an error with the given code and formatted message that wraps cause.

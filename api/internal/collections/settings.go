@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -394,7 +393,7 @@ func statusOf(v *storage.View, app entity.AppID, col entity.CollectionID, s *ent
 	if len(s.Plan.Constraints) == 0 || s.Dropping {
 		return nil, nil
 	}
-	if query.IsUpgradingSearch(s) || slices.ContainsFunc(s.Plan.Constraints, func(k entity.Constraint) bool { return s.Building(k.Number) }) {
+	if slices.ContainsFunc(s.Plan.Constraints, func(k entity.Constraint) bool { return s.Building(k.Number) }) {
 		return &constraintStatus{State: "building"}, nil
 	}
 	for _, k := range s.Plan.Constraints {

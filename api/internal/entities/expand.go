@@ -335,7 +335,7 @@ func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type,
 		return nil, err
 	}
 	var tooLarge error
-	queryReq := &query.Request{App: x.c.Req.App.Number, Query: step.query, Limit: step.limit + 1, MaxGroups: MaxGroups, Spent: x.keys, IsNested: true}
+	queryReq := &query.Request{App: x.c.Req.App.Number, Query: step.query, Limit: step.limit + 1, MaxGroups: MaxGroups, Spent: x.keys}
 	queryReq.HasCapacity = func(entities, bytes int) bool {
 		if entities <= step.limit { // The last entity only shows that there are more.
 			tooLarge = x.fits(entities, bytes)

@@ -96,8 +96,6 @@ func (s *Service) submit(c *route.Call, dryRun bool) (*wire.Response, error) {
 		return nil, invalid("code must be 1 to %d bytes long (got %d)", entity.MaxCode, len(in.Code))
 	case len(in.SourceMap) > entity.MaxSourceMap:
 		return nil, invalid("sourceMap must be at most %d bytes long (got %d)", entity.MaxSourceMap, len(in.SourceMap))
-	case s.parts.Protocol() < 12 && (len(in.Code) > entity.MaxCode11 || len(in.SourceMap) > entity.MaxSourceMap11):
-		return nil, invalid("until all nodes are upgraded, code must be at most %d bytes long, and sourceMap at most %d", entity.MaxCode11, entity.MaxSourceMap11)
 	}
 	ctx, release, err := parkForLoad(c.Req)
 	if err != nil {

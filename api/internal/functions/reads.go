@@ -133,7 +133,7 @@ func (tx *transaction) fetch(call *entities.Call, read *entities.Read, expand st
 		}
 		return read.Reserve(0) == nil
 	}
-	req.Spent, req.IsNested, read.Bare, read.Count = tx.keysExamined, true, true, tx.countRead
+	req.Spent, read.Bare, read.Count = tx.keysExamined, true, tx.countRead
 	if expand != "" {
 		read.Expand = []string{expand}
 		read.Count = func(size int) error { return cmp.Or(tx.countRead(size), tx.run.guest.Check()) }

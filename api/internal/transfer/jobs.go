@@ -314,7 +314,7 @@ func (h *Handlers) File(ctx context.Context, app entity.AppID, organization enti
 		status = fileStatusOf(j, &f)
 		list, err := tables.Values(v, tables.JobErrors.In(app).Of(tables.JobFile{Job: j.ID, Number: number}))
 		for _, e := range list {
-			errs = append(errs, transfer.LineError{Line: e.Line, Error: string(e.Code), Description: fault.Reword(e.Message)})
+			errs = append(errs, transfer.LineError{Line: e.Line, Error: string(e.Code), Description: e.Message})
 		}
 		slices.SortStableFunc(errs, func(a, b transfer.LineError) int { return cmp.Compare(a.Line, b.Line) })
 		return err

@@ -118,8 +118,8 @@ func predates(e *raft.Log, protocol uint32) bool {
 	if e.Type != raft.LogCommand {
 		return false
 	}
-	cmds, _ := command.DecodeEntry(e.Data) // The state machine has decoded the entry before.
-	return slices.ContainsFunc(cmds, func(c command.Command) bool {
+	cmds, err := command.DecodeEntry(e.Data) // Only an entry that an earlier release applied can fail.
+	return err != nil || slices.ContainsFunc(cmds, func(c command.Command) bool {
 		return c.Protocol < protocol && c.Kind() != command.KindTermStart
 	})
 }

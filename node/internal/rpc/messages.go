@@ -12,7 +12,7 @@ import (
 type Proposal struct {
 	// Shared reports that other clients wait for the same call or for its completion. The leader
 	// then returns a throttled outcome instead of delaying an expensive command for long. The value
-	// must be the same for all proposals of a call, and false before protocol 12.
+	// must be the same for all proposals of a call.
 	Shared    bool
 	Partition entity.Partition
 	Data      []byte // the command, encoded by command.AppendCommand

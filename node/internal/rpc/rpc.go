@@ -61,7 +61,7 @@ type Bootstrap struct {
 type Digest struct {
 	Partition entity.Partition `json:"Partition"`
 	MinIndex  uint64           `json:"Least"`
-	// Checksum, from protocol 12, replaces MinIndex with the ID of a committed Checksum command. The
+	// Checksum replaces MinIndex with the ID of a committed Checksum command. The
 	// response is empty while the replica is still hashing.
 	Checksum entity.ID `json:"Checksum,omitzero"`
 }
@@ -78,7 +78,7 @@ type Survey struct {
 type Applications struct {
 	Partition entity.Partition `json:"partition"` // 0 means all partitions
 	Minutes   int              `json:"minutes"`   // period for which requests are counted
-	// SizeOf, if not zero, requests only the size of that application. It requires protocol 12.
+	// SizeOf, if not zero, requests only the size of that application.
 	SizeOf entity.AppID `json:"sizeOf,omitempty"`
 }
 
@@ -479,8 +479,7 @@ func (c *Client) Space(ctx context.Context, result any) error {
 	return c.callJSON(ctx, pathSpace, struct{}{}, result)
 }
 
-// API sends a call to the remote node's API server and returns the result. It returns
-// [errors.ErrUnsupported] if the node does not support protocol 12.
+// API sends a call to the remote node's API server and returns the result.
 func (c *Client) API(ctx context.Context, call APICall) (result []byte, err error) {
 	err = c.callJSON(ctx, pathAPI, call, &result)
 	return result, err

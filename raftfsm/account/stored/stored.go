@@ -84,7 +84,7 @@ func ProfileOf(app entity.AppID, properties []byte) account.Profile {
 }
 
 // Revision returns the revision of the account with the given sequence number and password. It is
-// derived instead of stored, so that imports and commands of earlier protocols also change it.
+// derived instead of stored, so that imports also change it.
 func Revision(seq entity.Seq, password *entity.Credential) account.Revision {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s", seq, password.Value))
 	revocation := sha256.Sum256(fmt.Append(nil, password.RevokedBefore))

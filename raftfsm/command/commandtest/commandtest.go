@@ -1,7 +1,7 @@
 // Package commandtest builds commands as a cluster proposes them.
 //
-// The state machine selects its rules from the header of each command, so a literal without a
-// protocol and a budget runs the rules of release 0.1.0. A fixture that bypasses the node must
+// The state machine selects its rules from the header of each command, and halts at a literal
+// without a protocol. A fixture that bypasses the node must
 // therefore pass its commands through this package.
 package commandtest
 
@@ -28,17 +28,15 @@ func EntryAt(protocol uint32, cmds ...command.Command) []byte {
 // At returns cmd as a cluster with the given protocol proposes it. It sets the protocol, sets the
 // budget unless cmd has one, and replaces operations that the protocol has superseded.
 func At(protocol uint32, cmd command.Command) command.Command {
-	if cmd.Protocol = protocol; protocol >= 10 {
-		cmd.Budget = cmp.Or(cmd.Budget, command.DefaultBudget)
-	}
-	if protocol >= 11 && cmd.App >= entity.FirstApp {
+	cmd.Protocol, cmd.Budget = protocol, cmp.Or(cmd.Budget, command.DefaultBudget)
+	if cmd.App >= entity.FirstApp {
 		cmd.Op = modeled(cmd.Op)
 	}
 	return cmd
 }
 
-// modeled returns the operation that the REST API proposes instead of op since protocol 11:
-// settings are changed with Configure, and increments are exact.
+// modeled returns the operation that the REST API proposes instead of op: settings are
+// changed with Configure, and increments are exact.
 func modeled(op command.Op) command.Op {
 	switch op := op.(type) {
 	case command.PutSettings:
@@ -66,8 +64,8 @@ func allModeled(ops []command.Op) []command.Op {
 	return ops
 }
 
-// NewApplication returns the first command of every application since protocol 11,
-// which enables the counting of its usage.
+// NewApplication returns the first command of every application, which enables the
+// counting of its usage.
 func NewApplication(app entity.AppID) command.Command {
 	return command.Command{App: app, Op: command.SetQuota{Initial: true}}
 }

@@ -34,9 +34,6 @@ const (
 type Catalog struct {
 	// OnName, if not nil, receives each new collection, property or verb name.
 	OnName func(app entity.AppID, owner entity.CollectionID, name string, number uint32)
-	// PrunesBitmaps reports whether the current command deletes the presence bitmaps that it empties.
-	PrunesBitmaps bool
-	ChargesSize   bool // whether the current command pays for the size of the settings that it uses
 
 	state *storage.State
 	batch *storage.Batch
@@ -100,7 +97,7 @@ func (cat *Catalog) Read(app entity.AppID, collection string) (*Collection, erro
 	if closed := view.Close(); err == nil {
 		err = closed
 	}
-	if cat.bytes > maxBytes { // Before protocol 12, the size of settings does not count as work.
+	if cat.bytes > maxBytes {
 		cat.meter.MarkLarge()
 	}
 	return found, err

@@ -71,9 +71,8 @@ func (c *Collection) cost() work.Units {
 // whether or not they were cached.
 func (c *Collection) ChargeLoad() {
 	if c.catalog.firstUse(&c.paid) {
-		if c.Meter.Add(c.cost()); c.catalog.ChargesSize {
-			c.Meter.Add(work.Of(c.SettingsSize(), priceSizeByte))
-		}
+		c.Meter.Add(c.cost())
+		c.Meter.Add(work.Of(c.SettingsSize(), priceSizeByte))
 	}
 }
 

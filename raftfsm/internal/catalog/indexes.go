@@ -37,7 +37,7 @@ func (p *property) note(c *Collection, seq entity.Seq, has bool) {
 		p.present, p.block = new(storage.Presence), seq
 	}
 	p.present.Set(seq, has)
-	p.prune = !has && c.catalog.PrunesBitmaps
+	p.prune = !has
 }
 
 // merge writes the pending bitmap changes to the batch.

@@ -26,7 +26,7 @@ func (c *Collection) resizeList(sign int64) error {
 // and the application's list of collections exceeds [entity.MaxCollectionListBytes].
 //
 // The size is first measured and stored when there are enough collections to reach the limit. The
-// caller must run in a savepoint and require protocol 12.
+// caller must run in a savepoint.
 func (cat *Catalog) OverfillsList(app entity.AppID) (bool, error) {
 	if cat.extended != cat.command {
 		return false, nil

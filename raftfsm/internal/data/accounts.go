@@ -43,9 +43,9 @@ func CheckSession(tx *Tx) error {
 // holdsAccounts reports whether the writes to a collection are subject to [account.Step].
 func holdsAccounts(tx *Tx, c *catalog.Collection) bool {
 	if c.App == entity.Management {
-		return tx.Protocol >= 12 && c.Name == command.Admins().Collection
+		return c.Name == command.Admins().Collection
 	}
-	return tx.Protocol >= 12 && c.Name == users
+	return c.Name == users
 }
 
 // ChangeAccount applies a [command.ChangeAccount].

@@ -124,9 +124,6 @@ func checkCollectionLimit(tx *Tx, c *catalog.Collection, pending uint64) error {
 // CheckCollectionList rejects a command that has created so many collections that the application
 // could soon no longer be listed or exported. It must be called at the end of every command.
 func CheckCollectionList(tx *Tx) error {
-	if tx.Protocol < 12 {
-		return nil
-	}
 	full, err := tx.Catalog.OverfillsList(tx.App)
 	if err == nil && full {
 		return command.Reject(fault.IllegalArgument, "application's collections must take at most %d bytes, counting %d bytes plus the name for each; drop a collection first",

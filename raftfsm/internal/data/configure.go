@@ -21,7 +21,7 @@ import (
 const priceDeclaration = work.Microsecond
 
 // appModel returns an application's data modeling settings. The read is not metered, because
-// commands of earlier protocols call it too, and their cost must not change.
+// released protocols fix the price of the commands that call it.
 func appModel(tx *Tx) (entity.AppModel, error) {
 	a, _, err := tables.AppModel.In(tx.App).Get(tx.Unmetered)
 	return a, err
@@ -157,7 +157,7 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 			continue
 		}
 		next.Composites++
-		k.Number, k.AllScripts = next.Composites, k.Kind == entity.SearchConstraint && tx.Protocol >= 12
+		k.Number, k.AllScripts = next.Composites, k.Kind == entity.SearchConstraint
 	}
 	slices.SortStableFunc(next.Plan.Constraints, func(a, b entity.Constraint) int { return cmp.Compare(a.Number, b.Number) })
 	a, err := appModel(tx)

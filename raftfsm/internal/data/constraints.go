@@ -294,31 +294,6 @@ func planCounter(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity, s 
 	return err
 }
 
-// withAssigned adds the default values and sequence numbers to the JSON of a created entity, for
-// replaying an outcome. The numbers are copied from current, the entity's stored properties.
-func withAssigned(tx *Tx, collection string, json, current []byte) ([]byte, error) {
-	c := tx.Catalog.Cached(tx.App, collection) // txn.Tx.Peek would change the cost of earlier protocols.
-	if c == nil {
-		var err error
-		if c, err = tx.Catalog.Read(tx.App, collection); err != nil {
-			return nil, err
-		}
-	}
-	if !c.Live() || c.Settings.Model.Defaults == "" && len(c.Settings.Model.Sequences) == 0 {
-		return json, nil
-	}
-	tx.Meter.Add(work.Of(len(json)+len(current), 3*txn.PriceFindByte))
-	json, err := c.Model().WithDefaults(nil, json)
-	for _, s := range c.Model().Sequences {
-		sent, _ := index.Values(nil, json, s.Property) // Without a meter, Values cannot fail.
-		stored, _ := index.Values(nil, current, s.Property)
-		if sent[0] == nil && stored[0] != nil {
-			json = model.With(json, s.Name, stored[0])
-		}
-	}
-	return json, err
-}
-
 // ImportModel applies a [command.ImportModel].
 func ImportModel(tx *Tx, op *command.ImportModel) (txn.Result, error) {
 	if len(op.Items) > command.MaxMany {

@@ -119,7 +119,6 @@ func addConnection(tx *Tx, op *command.Connect, feeds bool) (txn.Result, error) 
 		}
 	}
 	touchMemberships(tx, verb.name)
-	// Before protocol 12, the command can no longer be rejected beyond this point.
 	if !known {
 		tx.Catalog.RegisterVerb(tx.App, verb.name, verb.id)
 	}

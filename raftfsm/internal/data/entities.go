@@ -66,7 +66,6 @@ func createEntities(tx *Tx, op *command.CreateEntities, extraCost func(i int) wo
 		return createEach(tx, c, op, validated, extraCost)
 	}
 	if len(op.Items) > 1 && len(c.Settings.Plan.Constraints) > 0 {
-		// Before protocol 12, the command may not have a savepoint yet.
 		return tx.Atomically(func() (txn.Result, error) { return createAll(tx, c, op, extraCost) })
 	}
 	var claimed map[string]int // maps each unique key seen so far to the index of the draft that uses it
@@ -147,13 +146,13 @@ func createEach(tx *Tx, c *catalog.Collection, op *command.CreateEntities, n int
 func addCopy(tx *Tx, res *txn.Result, c *catalog.Collection, e entity.Entity) {
 	maskEntity(tx, c, &e)
 	res.Add(c, e)
-	requireCopy(tx, res, len(res.Entities)-1)
+	res.Copied = true
 }
 
 // checkNew validates item and fills d with the entity to be created. It rejects the command if the
 // item cannot be created.
 func checkNew(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, item *command.NewEntity, seq entity.Seq) error {
-	if err := checkIDUnused(tx, c, rules, item.ID); tx.Protocol >= 12 && isNotFound(err) {
+	if err := checkIDUnused(tx, c, rules, item.ID); isNotFound(err) {
 		return rejectHidden(tx, c, rules, item, nil)
 	} else if err != nil {
 		return err
@@ -439,7 +438,7 @@ func checkIDUnused(tx *Tx, c *catalog.Collection, rules *command.Rules, id entit
 
 // UpdateEntity applies a [command.UpdateEntity].
 func UpdateEntity(tx *Tx, op *command.UpdateEntity) (res txn.Result, err error) {
-	if tx.Protocol < 12 || op.Rules.Collection != users || tx.caller.subjectToRules || len(op.Patch) == 0 || !model.HasOnlyAccountState(op.Patch, false) {
+	if op.Rules.Collection != users || tx.caller.subjectToRules || len(op.Patch) == 0 || !model.HasOnlyAccountState(op.Patch, false) {
 		return updateEntity(tx, op)
 	}
 	// A user must not be able to prevent a suspension by storing an expensive profile.
@@ -461,7 +460,7 @@ func updateEntity(tx *Tx, op *command.UpdateEntity) (txn.Result, error) {
 	d := draftAt(tx, 0)
 	if err = checkUpdate(tx, c, &old); err == nil {
 		err = draftUpdate(tx, d, c, &op.Rules, &old, op.Patch)
-	} else if tx.Protocol >= 12 && isNotFound(err) && op.Create != nil { // See isUpsertTarget.
+	} else if isNotFound(err) && op.Create != nil { // See isUpsertTarget.
 		old.JSON = bytes.Clone(old.JSON) // Checking references overwrites the buffer of Find.
 		err = rejectHidden(tx, c, &op.Rules, op.Create, &old)
 	}
@@ -544,7 +543,7 @@ func rebuild(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error 
 // buildBothVersions builds the index entries of d, and those of old in tx.before. If possible, both
 // sets lack the entries of unchanged properties (decision 0140).
 func buildBothVersions(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error {
-	if tx.Protocol >= 12 && old.Generation == d.entity.Generation {
+	if old.Generation == d.entity.Generation {
 		used, uses, changes := tx.Meter.Used, c.Uses(), new(index.Changes)
 		if done, err := buildChanges(tx, d, c, old, changes); done || err != nil {
 			return err
@@ -606,7 +605,7 @@ func replace(tx *Tx, c *catalog.Collection, old *entity.Entity, d *draft) error 
 // upsert creates the entity when an update does not find its target.
 func upsert(tx *Tx, op *command.UpdateEntity, c *catalog.Collection) (txn.Result, error) {
 	// checkNew reports an ID that a hidden entity has.
-	if err := checkIDUnused(tx, c, &op.Rules, op.Target.ID); err != nil && (tx.Protocol < 12 || !isNotFound(err) || op.Create == nil || op.Create.ID != op.Target.ID) {
+	if err := checkIDUnused(tx, c, &op.Rules, op.Target.ID); err != nil && (!isNotFound(err) || op.Create == nil || op.Create.ID != op.Target.ID) {
 		return txn.Result{}, err
 	}
 	if op.Create == nil {
@@ -629,7 +628,7 @@ func upsert(tx *Tx, op *command.UpdateEntity, c *catalog.Collection) (txn.Result
 // DeleteEntity applies a [command.DeleteEntity].
 func DeleteEntity(tx *Tx, op *command.DeleteEntity) (txn.Result, error) {
 	// Activities are the only management entities to which no other record refers.
-	if tx.App == entity.Management && (tx.Protocol < 12 || op.Collection != "activities") {
+	if tx.App == entity.Management && op.Collection != "activities" {
 		return txn.Result{}, command.Reject(fault.ForbiddenOperation, "entities of the management application cannot be deleted directly")
 	}
 	c, e, found, err := LookUp(tx, op.Collection, nil, &op.Target)

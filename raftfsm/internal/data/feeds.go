@@ -310,7 +310,7 @@ func Unlist(tx *Tx, op *command.Unlist) (txn.Result, error) {
 		err = checkRead(tx, owner.collection, &owner.Entity)
 	}
 	// Like posting, removing an entry from another user's list counts as an update of that user.
-	if err == nil && tx.Protocol >= 12 && owner.collection.Name == users && owner.ID != tx.caller.identity.User {
+	if err == nil && owner.collection.Name == users && owner.ID != tx.caller.identity.User {
 		err = checkUpdate(tx, owner.collection, &owner.Entity)
 	}
 	if err != nil {

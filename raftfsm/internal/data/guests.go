@@ -42,5 +42,5 @@ func checkGuestSize(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 
 // mayLimitGuest reports whether [checkGuestSize] can reject the caller's writes to a collection.
 func mayLimitGuest(tx *Tx, collection string) bool {
-	return tx.Protocol >= 12 && tx.By.SubjectToRules && entity.HasGuestLimit(collection)
+	return tx.By.SubjectToRules && entity.HasGuestLimit(collection)
 }

@@ -75,9 +75,7 @@ func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) (patc
 		return nil, err
 	}
 	h := &tx.validation.hooks
-	if h.checks++; tx.Protocol < 10 { // The rules of protocol 9 can neither bound nor revert the work.
-		return nil, command.Reject(fault.IllegalArgument, "command must have a work budget to write to collection %s, which has a hook", c.Name)
-	}
+	h.checks++
 	v := command.NewHookVersion(former, next)
 	if operation, written := h.writers[v.ID]; written && operation != h.operation {
 		return nil, command.Reject(fault.IllegalArgument, "request must not write the same entity twice, because collection %s has a hook", c.Name)
@@ -174,7 +172,7 @@ func deferUnhooked(tx *Tx, written int, rejection *error) error {
 }
 
 // recordReplaced arranges for the deduplication record to store a copy of each entity that a hook
-// replaced, because a retry before protocol 12 could not reconstruct it; see [addCopy].
+// replaced; see [addCopy].
 func recordReplaced(tx *Tx, res *txn.Result) {
 	if len(tx.validation.hooks.replaced) == 0 {
 		return
@@ -183,7 +181,8 @@ func recordReplaced(tx *Tx, res *txn.Result) {
 		e := &res.Entities[i]
 		if r, ok := tx.validation.hooks.replaced[e.ID]; ok && res.Where[i] != 0 {
 			tx.Meter.Add(jsontext.SkipCost(e.JSON) + work.Of(len(e.JSON), txn.PriceWriteByte))
-			if requireCopy(tx, res, i); r.mask != nil {
+			res.Copied = true
+			if r.mask != nil {
 				r.mask.Apply(e)
 			}
 		}

@@ -22,7 +22,7 @@ func ImportData(tx *Tx, op *command.ImportData) (txn.Result, error) {
 	var res txn.Result
 	switch f := command.RejectionCause(err); {
 	case f != nil:
-		res.Errors = []command.ItemError{{Code: f.Code, Message: f.ForProtocol(tx.Protocol).Message}}
+		res.Errors = []command.ItemError{{Code: f.Code, Message: f.Message}}
 	case err != nil:
 		return txn.Result{}, err
 	case taken:

@@ -76,7 +76,7 @@ func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities
 
 // checkAddedRecords returns a rejection if a user cannot have n more records.
 func checkAddedRecords(tx *Tx, user entity.ID, n int) error {
-	if tx.Protocol < 12 || n == 0 {
+	if n == 0 {
 		return nil
 	}
 	count, err := tables.OwnedRecords.In(tx.App).Of(user).Count(tx.Batch)

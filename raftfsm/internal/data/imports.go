@@ -171,13 +171,8 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 	}
 	old.JSON = bytes.Clone(old.JSON) // Copy the JSON because the next call to Find overwrites its buffer.
 	var imported []byte
-	var err error
 	replacement := entity.Entity{ID: item.ID, JSON: item.JSON}
-	if tx.Protocol < 12 {
-		err = checkSchema(tx, c, item.JSON)
-	} else {
-		err = completeNew(tx, c, &replacement)
-	}
+	err := completeNew(tx, c, &replacement)
 	if err != nil {
 		return false, err
 	}

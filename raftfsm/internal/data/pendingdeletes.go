@@ -19,9 +19,6 @@ import (
 // checkDeleteActions rejects new settings for a collection if they add or remove a reference, or
 // change its delete action, while a deletion is pending in the collection that it targets.
 func checkDeleteActions(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
-	if tx.Protocol < 12 {
-		return nil
-	}
 	before, after := c.Model().References, model.Compile(next).References
 	var targets []string
 	for _, r := range slices.Concat(before, after) {

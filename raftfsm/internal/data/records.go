@@ -12,17 +12,16 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// recordOwners returns the collections whose entities can own named records in a protocol. A
+// recordOwners returns the collections whose entities can own named records. A
 // deleted application keeps its records until it is purged, because it can be restored.
-func recordOwners(app entity.AppID, protocol uint32) []string {
+func recordOwners(app entity.AppID) []string {
 	if app != entity.Management {
 		return []string{users}
 	}
-	owners := []string{command.Admins().Collection, command.Organizations().Collection}
-	if protocol < 12 {
-		return owners
+	return []string{
+		command.Admins().Collection, command.Organizations().Collection,
+		command.Applications().Collection, command.DeletedApplications().Collection,
 	}
-	return append(owners, command.Applications().Collection, command.DeletedApplications().Collection)
 }
 
 // ChangeRecords applies a [command.ChangeRecords].
@@ -36,7 +35,7 @@ func ChangeRecords(tx *Tx, op *command.ChangeRecords) (txn.Result, error) {
 		if err := changeRecord(tx, change); err != nil {
 			return txn.Result{}, err
 		}
-		if tx.Protocol >= 12 && !change.Expect.IsZero() {
+		if !change.Expect.IsZero() {
 			res.Handled++
 		}
 	}
@@ -94,7 +93,7 @@ func changeRecord(tx *Tx, change *command.RecordChange) error {
 // checkRecordOwner returns a rejection unless owner exists and can have another named record.
 func checkRecordOwner(tx *Tx, owner entity.ID, seq entity.Seq) error {
 	exists := false
-	for _, name := range recordOwners(tx.App, tx.Protocol) {
+	for _, name := range recordOwners(tx.App) {
 		_, e, found, err := LookUp(tx, name, nil, &command.Target{ID: owner})
 		if err != nil {
 			return err
@@ -124,8 +123,7 @@ func deleteRecord(tx *Tx, owner entity.ID, name string) {
 // removeRecords removes the named records of a deleted entity. The scan bypasses the meter,
 // because the price of deleting an entity without such records is fixed by released protocols.
 func removeRecords(tx *Tx, c *catalog.Collection, owner entity.ID) error {
-	// A command of an earlier protocol can follow one that has given an application a record.
-	if !slices.Contains(recordOwners(c.App, 12), c.Name) {
+	if !slices.Contains(recordOwners(c.App), c.Name) {
 		return nil
 	}
 	var names []string

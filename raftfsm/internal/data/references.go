@@ -360,7 +360,7 @@ func Cascade(tx *Tx, op *command.Cascade) (txn.Result, error) {
 	tx.cascading = true
 	defer func() { tx.cascading, tx.Meter.Limit = false, limit }()
 	for i := range op.Parts {
-		if progressed && tx.Protocol >= 10 && tx.Meter.Used >= tx.Slice {
+		if progressed && tx.Meter.Used >= tx.Slice {
 			break
 		}
 		part := &op.Parts[i]
@@ -405,10 +405,10 @@ func cascadePart(tx *Tx, part *command.CascadePart, progressed bool) error {
 	for _, seq := range part.Seqs {
 		// The first dependent has no work limit, so that the task always makes progress. Deleting it
 		// costs about as much as writing it did. If an update is too expensive, the task fails.
-		firstUpdate := !progressed && tx.Protocol >= 12 && r.OnDelete != entity.Cascade
+		firstUpdate := !progressed && r.OnDelete != entity.Cascade
 		if tx.Meter.Limit = 0; firstUpdate {
 			tx.Meter.Limit = tx.RewriteLimit()
-		} else if progressed && tx.Protocol >= 10 {
+		} else if progressed {
 			if tx.Meter.Limit = tx.Slice; tx.Meter.Used >= tx.Slice {
 				break
 			}

@@ -29,7 +29,7 @@ const maxRestoredReferrers = 2 * entity.MaxReferrers
 // keepRestoreLock copies the lock of an unfinished restore to a collection's next settings, so that
 // the restore still unlocks the collection. A change of the rules releases the lock.
 func keepRestoreLock(tx *Tx, c *catalog.Collection, next *entity.Settings) {
-	if tx.Protocol < 12 || tx.restoring || !strings.HasPrefix(c.Settings.UpdatedBy, entity.RestoreLockPrefix) {
+	if tx.restoring || !strings.HasPrefix(c.Settings.UpdatedBy, entity.RestoreLockPrefix) {
 		return
 	}
 	for i := range next.Rules {

@@ -13,12 +13,9 @@ import (
 var errOtherRequest = fault.Replicated(fault.Conflict, "request ID was already used for a different request")
 
 // RecordOutcome returns the record from which [ReplayOutcome] responds to retries of a command.
-// From protocol 12, it stores the large parts of the outcome separately; see design decision 0123.
+// It stores the large parts of the outcome separately; see design decision 0123.
 func RecordOutcome(tx *Tx, cmd *command.Command, res *txn.Result) (rec command.Record, err error) {
 	rec = command.Record{App: cmd.App, Kind: cmd.Kind(), Outcome: res.Outcome, Collections: res.Where}
-	if tx.Protocol < 12 {
-		return rec, nil
-	}
 	rec.Kind = command.KindOf(withoutFollowUps(cmd.Op))
 	details := rec.Reduce()
 	if rec.Kind == command.KindStepTask { // Tasks do not use the details.
@@ -40,13 +37,6 @@ func withoutFollowUps(op command.Op) command.Op {
 		return all.First
 	}
 	return op
-}
-
-// requireCopy arranges for a copy of entity i to be recorded even without an idempotency key.
-func requireCopy(tx *Tx, res *txn.Result, i int) {
-	if res.Copied = true; tx.Protocol < 12 {
-		res.Where[i] = 0 // The record itself holds the copy.
-	}
 }
 
 // copyEntities returns the properties of the entities in res that fit into the limits of one
@@ -76,9 +66,6 @@ func copyEntities(tx *Tx, res *txn.Result) ([][]byte, error) {
 // ReplayOutcome returns the recorded outcome of a command that is being retried. Each entity has
 // the version that the original command returned, or is [entity.Entity.Truncated].
 func ReplayOutcome(tx *Tx, cmd *command.Command, rec *command.Record) (command.Outcome, error) {
-	if tx.Protocol < 12 {
-		return reconstructOutcome(tx, cmd.Op, rec)
-	}
 	if rec.App != tx.App || rec.Kind != cmd.Kind() && rec.Kind != command.KindOf(withoutFollowUps(cmd.Op)) {
 		return command.Outcome{Fault: errOtherRequest}, nil
 	}

@@ -96,7 +96,7 @@ func readGroups(tx *Tx) error {
 	if err != nil {
 		return err
 	}
-	tx.caller.identity.Registered = !anonymous && tx.Protocol >= 12
+	tx.caller.identity.Registered = !anonymous
 	if anonymous {
 		tx.caller.identity.Groups = []entity.ID{entity.AnonymousGroup}
 	}
@@ -135,9 +135,6 @@ func readGroups(tx *Tx) error {
 		if ok {
 			tx.caller.identity.Groups = append(tx.caller.identity.Groups, e.ID)
 		}
-	}
-	if tx.Protocol < 12 { // An ordinary group can have this ID.
-		tx.caller.identity.Registered = slices.Contains(tx.caller.identity.Groups, entity.RegisteredGroup)
 	}
 	tx.caller.groupsLoaded = true
 	return nil
@@ -302,10 +299,10 @@ func canRead(tx *Tx, p *locatedEntity) (bool, error) {
 }
 
 // isUpsertTarget reports whether a write that may create an entity applies to the stored entity e
-// instead. From protocol 12, such a write treats a hidden entity as missing. It then fails in the
+// instead. Such a write treats a hidden entity as missing. It then fails in the
 // same way as for an unused name, so a caller who may not create the entity learns nothing.
 func isUpsertTarget(tx *Tx, c *catalog.Collection, e *entity.Entity, create *command.NewEntity) (bool, error) {
-	if tx.Protocol < 12 || create == nil {
+	if create == nil {
 		return true, nil
 	}
 	err := checkRead(tx, c, e)

@@ -16,7 +16,7 @@ import (
 )
 
 // This file ensures that the properties used by a collection's read rule are indexed (decision
-// 0075). The requirement applies only to commands that have a work budget.
+// 0075).
 //
 // An entity that is too large is only partially indexed. IndexPlan.Required lists the properties
 // that must be indexed even in such an entity. As long as a collection has no partially indexed
@@ -48,9 +48,6 @@ type draftIndexing struct {
 func buildEntries(tx *Tx, d *draft, c *catalog.Collection) error {
 	plan := &c.Settings.Plan
 	d.draftIndexing = draftIndexing{}
-	if tx.Protocol < 10 {
-		return buildError(d.entries.Build(c.Layout(), plan, &d.entity))
-	}
 	var err error
 	if d.required, err = c.ReadRuleProperties(); err != nil {
 		return err
@@ -95,9 +92,6 @@ func checkRuleIndexed(tx *Tx, d *draft, c *catalog.Collection) error {
 // is set, it adds the rule's properties to the plans. If the current plan is outdated, it marks the
 // plan to be replaced after the command. It must be called for every entity that is written.
 func trackRuleIndexes(tx *Tx, d *draft, c *catalog.Collection) {
-	if tx.Protocol < 10 {
-		return
-	}
 	if d.amendsPlan {
 		c.AmendPlans(d.required)
 	}
@@ -122,7 +116,7 @@ func planOutdated(c *catalog.Collection, required []string) bool {
 // false if the collection already has the maximum number of plans, so that the reindex can still
 // run and retire the old ones.
 func reindexNeedsPlan(tx *Tx, c *catalog.Collection) (bool, error) {
-	if tx.Protocol < 10 || c.Count == 0 || len(c.Settings.Older) >= entity.MaxPlans {
+	if c.Count == 0 || len(c.Settings.Older) >= entity.MaxPlans {
 		return false, nil
 	}
 	required, err := c.ReadRuleProperties()
@@ -168,9 +162,6 @@ func replanTaskID(c *catalog.Collection) entity.ID {
 func planRuleIndexes(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 	plan := &next.Plan
 	plan.Required = c.Settings.Plan.Required
-	if tx.Protocol < 10 {
-		return nil
-	}
 	var read *rule.Rule
 	if tree := next.Rules[entity.RuleRead].Tree; tree != "" {
 		var err error

@@ -79,15 +79,13 @@ func checkSchema(tx *Tx, c *catalog.Collection, json []byte) error {
 	case known:
 		return command.RejectProperty(result.Property, fault.IllegalArgument, "%s", result.Violation)
 	}
-	if tx.Protocol >= 10 {
-		// The outcome includes a copy of the schema for each unvalidated entity, so count the
-		// schema toward the outcome's size limit.
-		tx.validation.bytes += len(schema)
-	}
-	if tx.validation.bytes += len(json); tx.validation.bytes <= command.MaxManyBytes || len(tx.validation.unvalidated) == 0 {
+	// The outcome includes a copy of the schema for each unvalidated entity, so count the schema
+	// toward the outcome's size limit.
+	tx.validation.bytes += len(schema) + len(json)
+	if tx.validation.bytes <= command.MaxManyBytes || len(tx.validation.unvalidated) == 0 {
 		tx.validation.unvalidated = append(tx.validation.unvalidated, command.Unvalidated{Collection: c.Name, Schema: schema, JSON: bytes.Clone(json)})
 	}
-	if !tx.validation.speculate || !hasRulesOf11(tx, &c.Settings) {
+	if !tx.validation.speculate {
 		return errUnvalidated
 	}
 	if tx.validation.speculated == nil {

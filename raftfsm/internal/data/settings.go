@@ -77,7 +77,7 @@ func nextSettings(tx *Tx, c *catalog.Collection, op *command.PutSettings, allowR
 		}
 		*text.to = *text.from
 	}
-	if err := setRules(&next, op.Rules, op.Stamp, allowRoles, tx.Protocol >= 12); err != nil {
+	if err := setRules(&next, op.Rules, op.Stamp, allowRoles, true); err != nil {
 		return next, err
 	}
 	if s := op.Schema; s != nil {
@@ -128,7 +128,7 @@ func ClearSettings(tx *Tx, op *command.ClearSettings) (txn.Result, error) {
 // keeps the current value. It always verifies that the indexes support the read rule, because the
 // index settings may have changed.
 // New rules may use team roles only if allowRoles is set, and subqueries only if allowSubqueries is
-// set, because replicas that run an earlier protocol reject such rules.
+// set.
 func setRules(next *entity.Settings, rules *entity.RowRules, stamp *string, allowRoles, allowSubqueries bool) error {
 	if rules != nil {
 		next.Rules = *rules
@@ -231,11 +231,11 @@ func applySettings(tx *Tx, c *catalog.Collection, next entity.Settings, task ent
 		current -= o.Count
 	}
 	// The marks alone do not justify a reindex.
-	next.Plan.MarksRepeats = c.Settings.Plan.MarksRepeats || hasRulesOf11(tx, &next) && (changes || current == 0)
+	next.Plan.MarksRepeats = c.Settings.Plan.MarksRepeats || changes || current == 0
 	older := c.Older
 	if changes {
 		if current > 0 {
-			if len(next.Older) >= entity.MaxPlans || tx.Protocol >= 12 && len(next.Older) > 0 && c.SettingsSize() > maxReplannedBytes {
+			if len(next.Older) >= entity.MaxPlans || len(next.Older) > 0 && c.SettingsSize() > maxReplannedBytes {
 				return command.Reject(fault.Conflict, "%d earlier settings changes are still being indexed; retry later", len(next.Older))
 			}
 			next.Older = append(slices.Clip(next.Older), c.Settings.Plan)
@@ -272,7 +272,7 @@ func samePlan(a, b *entity.IndexPlan) bool {
 		}
 		return !slices.ContainsFunc(a.Fields, missing) && !slices.ContainsFunc(a.Declared, missing)
 	}
-	if a.OrdinaryName != b.OrdinaryName || !slices.EqualFunc(a.Constraints, b.Constraints, func(x, y entity.Constraint) bool { return x.Number == y.Number && x.AllScripts == y.AllScripts }) {
+	if a.OrdinaryName != b.OrdinaryName || !slices.EqualFunc(a.Constraints, b.Constraints, func(x, y entity.Constraint) bool { return x.Number == y.Number }) {
 		return false
 	}
 	return a.None == b.None && a.All == b.All && slices.Equal(a.Stamped, b.Stamped) && slices.Equal(a.Required, b.Required) &&
@@ -326,8 +326,11 @@ func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if tx.Protocol >= 12 && op.Task.IsZero() {
-		return txn.Result{}, upgradeSearch(tx, c)
+	if op.Task.IsZero() {
+		if c.Settings.Plan.HasOldSearch() && !c.Settings.Dropping {
+			return txn.Result{}, index.ErrOldSearch
+		}
+		return txn.Result{}, nil
 	}
 	if replan, err := reindexNeedsPlan(tx, c); err != nil {
 		return txn.Result{}, err
@@ -347,22 +350,6 @@ func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
 	next.Reindexed, next.Job = tx.Time, op.Task
 	c.SetSettings(next, c.Older)
 	return txn.Result{}, tx.PutTask(t)
-}
-
-// upgradeSearch starts rebuilding a collection's search indexes of protocol 11.
-func upgradeSearch(tx *Tx, c *catalog.Collection) error {
-	next := c.Settings
-	if next.Dropping || !next.Plan.HasOldSearch() {
-		return nil
-	}
-	if err := tx.Charge(settingsCost(&command.PutSettings{}, &next)); err != nil {
-		return err
-	}
-	next.Plan.Constraints = slices.Clone(next.Plan.Constraints)
-	for i, k := range next.Plan.Constraints {
-		next.Plan.Constraints[i].AllScripts = k.Kind == entity.SearchConstraint
-	}
-	return applySettings(tx, c, next, replanTaskID(c))
 }
 
 func checkSeqCount(seqs []entity.Seq) error {
@@ -406,9 +393,6 @@ func ReindexStep(tx *Tx, op *command.ReindexStep) (txn.Result, error) {
 	c, err := Open(tx, op.Collection, nil)
 	if err != nil {
 		return txn.Result{}, err
-	}
-	if tx.Protocol >= 12 && c.Settings.HasOldSearch() {
-		tx.Notify(c.ID) // Live searches start over after the last step.
 	}
 	return eachEntity(tx, c, op.Seqs, func(i int, e *entity.Entity) error {
 		if e.Generation == c.Settings.Plan.Generation {

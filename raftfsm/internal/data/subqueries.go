@@ -61,7 +61,7 @@ func (tx *Tx) probe(c *rule.Caller, s *rule.Subquery, value entity.ID) (bool, er
 // subquery may follow, which would grant access to the entities that still refer to it. These
 // callers cannot choose the UUID of a user or group.
 func checkNoOrphans(tx *Tx, c *catalog.Collection, id entity.ID) error {
-	if len(c.Settings.Referrers) == 0 || tx.Protocol < 12 || !tx.caller.subjectToRules || entity.IsBuiltIn(c.Name) {
+	if len(c.Settings.Referrers) == 0 || !tx.caller.subjectToRules || entity.IsBuiltIn(c.Name) {
 		return nil
 	}
 	return eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
@@ -88,9 +88,6 @@ type savedRules struct {
 // expandRules converts the paths through references in new settings to unresolved subqueries, so
 // that the index plan covers the right properties. [resolveSaved] must follow.
 func expandRules(tx *Tx, next *entity.Settings) error {
-	if tx.Protocol < 12 {
-		return nil
-	}
 	return eachRule(&next.Rules, func(i int, r *rule.Rule) error {
 		if expanded := model.ExpandRule(r, next); expanded != r {
 			next.Rules[i].Tree = expanded.Tree()
@@ -119,9 +116,6 @@ func eachRule(rules *entity.RowRules, visit func(which int, r *rule.Rule) error)
 // resolveSaved resolves the rules of the changed collections, and then those of their dependents.
 // It must run after all settings of the operation have been stored.
 func resolveSaved(tx *Tx, list ...savedRules) error {
-	if tx.Protocol < 12 {
-		return nil
-	}
 	done := make(map[string]bool, len(list))
 	for _, saved := range list {
 		// An import stores its collections in several commands, so an inner collection may follow.

@@ -19,8 +19,8 @@ import (
 // A team is a group with a team record, which counts its admins. A membership is the usual edge
 // from a user to the group, plus a role record unless the role is entity.TeamMember.
 //
-// Commands of earlier protocols call some functions in this file. Those functions bypass the work
-// meter until they have found a team, so that the cost of such commands does not change.
+// Commands on groups and users call some functions in this file. Those functions bypass the work
+// meter until they have found a team, because released protocols fix the price of such commands.
 
 // maxInvitationURL is the maximum length of [entity.TeamSettings.InvitationURL], in bytes.
 const maxInvitationURL = 2048
@@ -313,7 +313,7 @@ func setRole(tx *Tx, user *locatedEntity, team entity.ID, role string) error {
 		return err
 	}
 	roles := tables.TeamRoles.In(tx.App).Of(user.end())
-	if tx.Protocol >= 12 && current == entity.TeamMember {
+	if current == entity.TeamMember {
 		if n, err := roles.Count(tx.Batch); err != nil {
 			return err
 		} else if n >= maxUserRoles {

@@ -14,12 +14,12 @@ import (
 // but in the following cases the whole command is rejected instead:
 //   - The operations exceed the budget, or a follow-up finds the call queue full.
 //   - The follow-up writes to a hooked collection, changes records or follows an invitation.
-//   - From protocol 12, the follow-up has already written, because it cannot be reverted by itself.
-//   - From protocol 12, the follow-up changes an account or sends an email.
-//   - From protocol 12, the follow-up queues a notification that the command does not delete.
-//   - From protocol 12, the follow-up adds an invalid membership; see [checkGroupLimit].
+//   - The follow-up has already written, because it cannot be reverted by itself.
+//   - The follow-up changes an account or sends an email.
+//   - The follow-up queues a notification that the command does not delete.
+//   - The follow-up adds an invalid membership; see [checkGroupLimit].
 func Together(tx *Tx, op *command.Together) (txn.Result, error) {
-	if tx.Protocol >= 10 && txn.IsIrreversible(op.First) {
+	if txn.IsIrreversible(op.First) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "operation of type %T cannot be combined with other operations", op.First)
 	}
 	if tx.caller.subjectToRules {
@@ -43,11 +43,10 @@ func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 		_, err := tx.Apply(then)
 		f, hooked := command.RejectionCause(err), tx.validation.hooks.checks > checks
 		essential := invites || hooked || changesRecords || f == functions.ErrQueueFull.Fault
-		if err != nil && (f == nil || tx.Protocol >= 10 && essential) {
+		if err != nil && (f == nil || essential) {
 			return txn.Result{}, err
 		}
-		if err != nil && tx.Protocol >= 12 &&
-			(tx.Batch.Writes() > writes || concernsAccount(then) || isInvalidMembership(then, f) || queuesDelivery(op, then)) {
+		if err != nil && (tx.Batch.Writes() > writes || concernsAccount(then) || isInvalidMembership(then, f) || queuesDelivery(op, then)) {
 			return txn.Result{}, err
 		}
 		if tx.Meter.Exceeded {

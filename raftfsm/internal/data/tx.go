@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/revision"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
@@ -59,7 +58,7 @@ func (tx *Tx) Begin(cmd *command.Command) {
 		Tx: tx.Tx, buffers: tx.buffers, accounts: accountEvidence{op: cmd.Op, session: cmd.Session},
 		caller: callerOf(cmd.By), validation: validationOf(cmd), strict: cmd.Strict, noTriggers: skipsTriggers(cmd.Op),
 	}
-	tx.merger.Bounded = tx.Protocol >= 12
+	tx.merger.Bounded = true
 }
 
 // EndEntry drops all references to the log entry and to the data that its commands have loaded. It
@@ -80,17 +79,10 @@ func (tx *Tx) EndEntry() {
 	}
 }
 
-// checkBudget stops a loop whose reads have exhausted the budget. Earlier protocols read on.
+// checkBudget stops a loop whose reads have exhausted the budget.
 func checkBudget(tx *Tx) error {
-	if tx.Protocol < 12 {
-		return nil
-	}
 	return tx.Charge(0)
 }
-
-// hasRulesOf11 reports whether the corrections of protocol 11 apply to a collection. A command of
-// that protocol does not record its version, but only such commands could have set s.Modeled.
-func hasRulesOf11(tx *Tx, s *entity.Settings) bool { return tx.Protocol >= 12 || s.Modeled }
 
 // StartOperation must be called before each of the command's operations, including nested ones.
 func (tx *Tx) StartOperation() { tx.validation.hooks.operation++ }
@@ -106,7 +98,6 @@ func (tx *Tx) Finish(res txn.Result, err error) (txn.Result, error) {
 	if !ok {
 		return txn.Result{}, err
 	}
-	rejected.Fault = rejected.Fault.ForProtocol(tx.Protocol)
 	if isUnvalidated(err) {
 		rejected.Unvalidated, rejected.Unhooked = tx.validation.unvalidated, tx.validation.hooks.missing
 	}

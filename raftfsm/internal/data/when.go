@@ -2,10 +2,7 @@ package data
 
 import (
 	"bytes"
-	"encoding/json"
-	"math"
 	"slices"
-	"strconv"
 
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -13,16 +10,12 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
 // When applies a [command.When].
 func When(tx *Tx, op *command.When) (txn.Result, error) {
-	if tx.Protocol >= 12 {
-		*op = op.AsExact()
-	}
+	*op = op.AsExact()
 	change, changes := op.Op.(command.UpdateEntity)
 	deletion, _ := op.Op.(command.DeleteEntity)
 	if !changes {
@@ -65,7 +58,7 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 		res.Sums = added
-		// Record a copy, because a retry before protocol 12 could not reconstruct the sums.
+		// Record a copy, because a retry must return the sums even if the entity has changed.
 		updated := res.Entities[0]
 		res.Entities, res.Where = res.Entities[:0], res.Where[:0]
 		addCopy(tx, &res, c, updated)
@@ -124,88 +117,12 @@ func applyAddends(tx *Tx, c *catalog.Collection, change *command.UpdateEntity, o
 	if err != nil {
 		return nil, err
 	}
-	var patch []byte
-	if op.Exact {
-		sums, patch, err = w.Sums(now, op.Add, found)
-	} else {
-		sums, patch, err = floatSums(tx, now, op.Add)
-	}
+	sums, patch, err := w.Sums(now, op.Add, found)
 	if err == nil {
 		*change, err = w.WithSums(*change, patch, found)
 	}
 	return sums, txn.OverBudget(err)
 }
-
-// floatSums is like [revision.Writer.Sums] for the increments of protocol 10, which use float64
-// arithmetic and apply only to top-level properties.
-func floatSums(tx *Tx, now []byte, add []command.Addend) (sums []string, patch []byte, err error) {
-	cost, err := tx.Measure(now)
-	if err != nil {
-		return nil, nil, err
-	}
-	if err := tx.Charge(cost.Scan + work.Of(len(add), cost.Compare+txn.PriceSet)); err != nil {
-		return nil, nil, err
-	}
-	names := make([]string, len(add))
-	for i := range add {
-		tx.Meter.Add(work.Of(len(add[i].Property), txn.PriceUniqueByte))
-		names[i] = keys.Fold(add[i].Property)
-	}
-	former := make([]jsontext.Member, len(add))
-	for member := range jsontext.Members(now) { // Scan the entity only once, because it can be large.
-		for i := range add {
-			if member.Is(names[i]) {
-				former[i] = member
-			}
-		}
-	}
-	sums = make([]string, len(add))
-	var b jsontext.Builder
-	for i := range add {
-		a := &add[i]
-		if err := tx.Charge(work.Of(len(former[i].Value), txn.PriceUniqueByte)); err != nil {
-			return nil, nil, err
-		}
-		if sums[i], err = sumOf(&former[i], a); err != nil {
-			return nil, nil, err
-		}
-		name, err := json.Marshal(a.Property)
-		if err != nil {
-			return nil, nil, command.RejectWith(err)
-		}
-		b.Key(name).Raw([]byte(sums[i]))
-	}
-	return sums, b.Finish(), nil
-}
-
-// sumOf adds the increment a to a property's value and returns the sum as JSON. A missing property
-// is passed as the zero Member and counts as 0.
-func sumOf(member *jsontext.Member, a *command.Addend) (string, error) {
-	var now entity.Number
-	if len(member.Value) > 0 && !jsontext.IsEmpty(member.Value) {
-		ok := false
-		if now, ok = entity.ParseNumber(string(member.Value)); !ok {
-			return "", command.RejectProperty(a.Property, fault.PropertyTypeConversion, "cannot increment property %s: its value is not a number", command.Excerpt(a.Property))
-		}
-	}
-	x, xIsInt := now.Int()
-	y, yIsInt := a.By.Int()
-	if sum := x + y; xIsInt && yIsInt && (sum > x) == (y > 0) && sum >= -maxExactInteger && sum <= maxExactInteger {
-		return strconv.FormatInt(sum, 10), nil
-	}
-	sum := now.Nearest() + a.By.Nearest()
-	if math.IsInf(sum, 0) {
-		return "", command.RejectProperty(a.Property, fault.PropertyTypeConversion, "cannot increment property %s: the result is out of range", command.Excerpt(a.Property))
-	}
-	format := byte('f')
-	if size := math.Abs(sum); size != 0 && (size < 1e-6 || size >= 1e21) {
-		format = 'e'
-	}
-	return strconv.FormatFloat(sum, format, -1, 64), nil
-}
-
-// maxExactInteger is 2⁵³, the limit up to which every JSON client represents integers exactly.
-const maxExactInteger = 1 << 53
 
 // ReviseEntity applies a [command.ReviseEntity].
 func ReviseEntity(tx *Tx, op *command.ReviseEntity) (txn.Result, error) {

@@ -25,7 +25,7 @@ type writerHost struct {
 func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 	tx.host = writerHost{tx, c}
 	tx.writer = revision.Writer{
-		Host: &tx.host, Protocol: tx.Protocol, Meter: &tx.Meter, Merger: &tx.merger,
+		Host: &tx.host, Meter: &tx.Meter, Merger: &tx.merger,
 		App: c.App, Collection: c.Name, Settings: &c.Settings, Model: c.Model(), By: tx.By, Strict: tx.strict,
 	}
 	w := &tx.writer
@@ -33,9 +33,6 @@ func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 		w.Source = revision.Final
 	} else if tx.indexing.importing {
 		w.Source = revision.Imported
-	}
-	if tx.Protocol < 12 {
-		return w, nil
 	}
 	w.Paths = c.Paths()
 	if !tx.validation.hooks.skip {

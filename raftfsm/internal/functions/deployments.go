@@ -24,7 +24,7 @@ func Deploy(tx *txn.Tx, op *command.Deploy) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	manifest := record.Append(nil, &op.Manifest)
-	bindings, err := checkDeployment(tx.Protocol, op, len(manifest))
+	bindings, err := checkDeployment(op, len(manifest))
 	if err := cmp.Or(err, tx.Afford(work.Of(len(manifest)+len(op.Code)+len(op.SourceMap), txn.PriceWriteByte))); err != nil {
 		return txn.Result{}, err
 	}
@@ -64,15 +64,11 @@ func setOrDelete(tx *txn.Tx, key, value []byte) {
 }
 
 // checkDeployment rejects an invalid deployment, and returns its hooks and triggers.
-func checkDeployment(protocol uint32, op *command.Deploy, manifestSize int) (bindings []entity.Binding, err error) {
+func checkDeployment(op *command.Deploy, manifestSize int) (bindings []entity.Binding, err error) {
 	functions := op.Manifest.Functions
-	maxCode, maxSourceMap := entity.MaxCode, entity.MaxSourceMap
-	if protocol < 12 {
-		maxCode, maxSourceMap = entity.MaxCode11, entity.MaxSourceMap11
-	}
 	switch {
-	case len(op.Code) > maxCode || len(op.SourceMap) > maxSourceMap || manifestSize > entity.MaxManifest:
-		return nil, command.Reject(fault.RequestTooLarge, "deployment must have at most %d bytes of code, %d of source map and %d of function options", maxCode, maxSourceMap, entity.MaxManifest)
+	case len(op.Code) > entity.MaxCode || len(op.SourceMap) > entity.MaxSourceMap || manifestSize > entity.MaxManifest:
+		return nil, command.Reject(fault.RequestTooLarge, "deployment must have at most %d bytes of code, %d of source map and %d of function options", entity.MaxCode, entity.MaxSourceMap, entity.MaxManifest)
 	case len(functions) > entity.MaxFunctions:
 		return nil, command.Reject(fault.IllegalArgument, "deployment must have at most %d functions (got %d)", entity.MaxFunctions, len(functions))
 	case len(op.Code) == 0 && len(functions)+len(op.SourceMap) > 0:
@@ -83,7 +79,7 @@ func checkDeployment(protocol uint32, op *command.Deploy, manifestSize int) (bin
 	for i := range functions {
 		f := &functions[i]
 		bound, problem := f.Kind == entity.FunctionBefore || f.Kind == entity.FunctionAfter, ""
-		migrates := f.Kind == entity.FunctionMigration && protocol >= 12
+		migrates := f.Kind == entity.FunctionMigration
 		switch {
 		case f.Name == "" || len(f.Name) > entity.MaxFunctionName || op.Manifest.Function(f.Name) != f:
 			problem = "must have a unique name of 1 to 128 bytes"

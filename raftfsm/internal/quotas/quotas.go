@@ -86,7 +86,7 @@ func countRecords(tx *txn.Tx, app entity.AppID, u *entity.Usage, limit uint32) e
 		}
 		var err error
 		scanned := tx.Batch.Scan(lower, upper, func(key, value []byte) bool {
-			if counted == limit || counted > 0 && tx.Protocol >= 10 && tx.Meter.Used >= tx.Slice {
+			if counted == limit || counted > 0 && tx.Meter.Used >= tx.Slice {
 				u.Cursor = string(key[keys.AppPrefixLen:])
 				return false
 			}

@@ -22,9 +22,6 @@ func PurgeApplication(tx *data.Tx, _ *command.PurgeApplication) (txn.Result, err
 	tx.Batch.DeleteRange(tables.Journals.Of(tx.App).Range(tx.Partition))
 	tables.Purged.Put(tx.Batch, tx.App, struct{}{})
 	tx.TouchPrincipals()
-	if tx.Protocol < 12 {
-		return txn.Result{}, nil
-	}
 	return txn.Result{}, tx.RemoveTasks()
 }
 

@@ -15,9 +15,8 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// Commands of released protocols also maintain session records and API keys. They look for those
-// through Tx.Unmetered, so their cost and effect are unchanged as long as no
-// command of protocol 11 has stored one.
+// Commands on tokens and accounts also maintain session records and API keys. They look for those
+// through Tx.Unmetered, because released protocols fix the price of such commands.
 
 // maxRemovedSessions is the maximum number of session records that are deleted at a time for one
 // account. Any others are invalid, and are deleted when their tokens expire.

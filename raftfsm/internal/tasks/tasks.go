@@ -49,11 +49,6 @@ func Put(tx *txn.Tx, op *command.PutTask) (txn.Result, error) {
 	if err := tx.CheckNotPurged(tx.App); err != nil {
 		return txn.Result{}, err
 	}
-	if tx.Protocol < 12 {
-		if err := tx.CheckTaskLimit(); err != nil {
-			return txn.Result{}, err
-		}
-	}
 	return txn.Result{}, tx.PutTask(&t)
 }
 
@@ -99,7 +94,7 @@ func Step(tx *txn.Tx, op *command.StepTask) (txn.Result, error) {
 // operation is rejected if it cannot process all of its items within the work limit. The task
 // runner then retries the step with fewer items.
 func runEffect(tx *txn.Tx, effect command.Op) (txn.Result, error) {
-	tx.MayStop = tx.Protocol >= 10 && command.MayStop(effect)
+	tx.MayStop = command.MayStop(effect)
 	res, err := tx.Apply(effect)
 	if err == nil && tx.MayStop && res.Remaining > 0 {
 		err = txn.ErrOverBudget

@@ -189,9 +189,7 @@ func (tx *Tx) Waive(run func() error) error {
 // the limit does not fail the command.
 func (tx *Tx) Opportunistically(run func() error) error {
 	limit, exceeded := tx.Meter.Limit, tx.Meter.Exceeded
-	if tx.Protocol >= 10 {
-		tx.Meter.Limit = tx.Meter.Used + (tx.Budget-tx.Meter.Used)/2
-	}
+	tx.Meter.Limit = tx.Meter.Used + (tx.Budget-tx.Meter.Used)/2
 	err := run()
 	tx.Meter.Limit, tx.Meter.Exceeded = limit, exceeded
 	return err

@@ -122,7 +122,7 @@ func (tx *Tx) Peek(name string) (c *catalog.Collection, err error) {
 		c, err = tx.Catalog.Read(tx.App, name)
 	}
 	// The settings of a dropped collection depend on whether it is cached, so they are not charged.
-	if err == nil && tx.Protocol >= 12 && c.Live() {
+	if err == nil && c.Live() {
 		c.ChargeLoad()
 	}
 	return c, err

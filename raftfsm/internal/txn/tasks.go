@@ -48,7 +48,7 @@ func (n *TaskCount) add(isEmail bool, change int) {
 	}
 }
 
-// PutTask writes a task, replacing any task with the same ID. Since protocol 12, it rejects a new
+// PutTask writes a task, replacing any task with the same ID. It rejects a new
 // task if the application has too many.
 //
 // Only PutTask and RemoveTask modify tasks, and both check whether the task is already stored
@@ -57,7 +57,7 @@ func (n *TaskCount) add(isEmail bool, change int) {
 func (tx *Tx) PutTask(t *entity.Task) error {
 	replaced, err := tx.removeTask(t.ID)
 	switch {
-	case err != nil, replaced, tx.Protocol < 12, slices.Contains(unlimitedTasks, t.Kind):
+	case err != nil, replaced, slices.Contains(unlimitedTasks, t.Kind):
 	case t.Kind == entity.TaskEmail:
 		err = tx.admitEmail(t.Priority)
 	default:
@@ -133,9 +133,7 @@ func (tx *Tx) CheckTaskLimit() error {
 		return err
 	}
 	n, limit := count.Others, entity.MaxTasks
-	if tx.Protocol < 12 {
-		n += count.Emails
-	} else if tx.ceiling() != usage.AdminCeiling {
+	if tx.ceiling() != usage.AdminCeiling {
 		limit -= reservedTasks
 	}
 	if n >= limit || tx.Ledger.ExceedsCeiling(tx.App, tables.TaskBytes, tx.ceiling()) {

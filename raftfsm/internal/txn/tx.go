@@ -29,11 +29,12 @@ type Tx struct {
 	App  entity.AppID
 	By   command.Caller
 	Time int64 // time at which the command was proposed, in milliseconds since the epoch
-	// Protocol is the protocol version whose rules apply to the command. The headers of versions 10
-	// and 11 are identical, so it is 10 for both.
+	// Protocol is the protocol version whose rules apply to the command.
 	Protocol uint32
+	// Unversioned reports that the header has no version; see [command.Command.IsSupported].
+	Unversioned bool
 
-	Budget work.Units // zero before protocol 10, whose work is counted but not limited
+	Budget work.Units // limit on the work; zero only for a TermStart
 	Meter  work.Meter // work performed so far
 	// Slice is the amount of work at which an operation on many items may stop and leave its
 	// remaining items for a later command.
@@ -73,21 +74,17 @@ func New(state *storage.State, p entity.Partition, apply func(command.Op) (Resul
 
 // Begin starts the transaction of a decoded command.
 func (tx *Tx) Begin(cmd *command.Command) {
-	protocol := max(cmd.Protocol, 10)
-	if cmd.Budget == 0 {
-		protocol = 9
-	}
+	protocol := max(cmd.Protocol, entity.OldestProtocol)
 	isTaskStep := cmd.Kind() == command.KindStepTask
 	byAdmin := !cmd.By.SubjectToRules && !isTaskStep
 	*tx = Tx{
 		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol, isTaskStep: isTaskStep,
 		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget}, Slice: command.Slice(cmd.Budget),
-		MayStop: protocol >= 10 && command.MayStop(cmd.Op),
-		Calls:   CallContext{Cause: entity.Cause{User: cmd.By.User, Admin: byAdmin}},
+		Unversioned: cmd.Protocol == 0,
+		MayStop:     command.MayStop(cmd.Op),
+		Calls:       CallContext{Cause: entity.Cause{User: cmd.By.User, Admin: byAdmin}},
 	}
 	tx.Catalog.StartCommand()
-	tx.Ledger.HasAllowances = protocol >= 12
-	tx.Catalog.PrunesBitmaps, tx.Catalog.ChargesSize = protocol >= 12, protocol >= 12
 }
 
 // ceiling returns the share of each allowance that the command may fill. It depends on the cause

@@ -48,9 +48,6 @@ const (
 // Quota returns the storage quota to which an application's allowances are scaled, or 0 if there is
 // none.
 func (l *Ledger) Quota(app entity.AppID) int64 {
-	if !l.HasAllowances {
-		return 0
-	}
 	u, _ := l.Get(app)
 	return u.Quota
 }

@@ -36,8 +36,6 @@ const maxWaived = 64 << 10
 // The methods that report a change return no error. After a storage failure they have no effect,
 // and [Ledger.Err] returns the failure.
 type Ledger struct {
-	// HasAllowances reports whether the protocol of the current command scales limits to quotas.
-	HasAllowances bool
 	// AccountCeiling is the current command's ceiling for [tables.AccountBytes]. It depends on the
 	// purpose of the command, because the server changes accounts on behalf of all callers.
 	AccountCeiling Ceiling
@@ -153,7 +151,7 @@ func (l *Ledger) StartCommand(app entity.AppID) (enforced bool) {
 	l.growth, l.userGrowth = 0, nil
 	clear(l.charged[:])
 	clear(l.required[:])
-	l.AccountCeiling, l.overdrawn = AdminCeiling, l.HasAllowances && !l.Fits(app, -maxWaived)
+	l.AccountCeiling, l.overdrawn = AdminCeiling, !l.Fits(app, -maxWaived)
 	u := l.record(app)
 	return u != nil && u.Enforced()
 }
