@@ -74,7 +74,7 @@ func compareWithFullBuild(t *testing.T, r *rand.Rand, before, after string) bool
 	plan := entity.IndexPlan{Generation: 1, All: r.IntN(4) > 0, Fields: []string{"a", "a.b", "c"}, MarksRepeats: true}
 	plan.Composites = []entity.Composite{{Number: 9, Keys: []entity.CompositeKey{{Property: "c"}, {Property: "a.b"}}}}[:r.IntN(2)]
 	for i, path := range []string{"a", "a.b", "a.lat"}[:r.IntN(4)] {
-		plan.Constraints = append(plan.Constraints, entity.Constraint{Number: uint32(i + 1), Kind: entity.SearchConstraint, AllScripts: i%2 == 0, Properties: []string{path}})
+		plan.Constraints = append(plan.Constraints, entity.Constraint{Number: uint32(i + 1), Kind: entity.SearchConstraint, AllScripts: true, Properties: []string{path}})
 	}
 	amended := plan
 	amended.Required = []string{"a"}[:r.IntN(2)]

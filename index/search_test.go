@@ -15,11 +15,8 @@ import (
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-// The tables are part of the on-disk format, so they must never change.
+// The table is part of the on-disk format, so it must never change.
 func TestSearchTableIsPinned(t *testing.T) {
-	if got := fmt.Sprintf("%x", sha256.Sum256([]byte(searchTableText11))); got != "e7bea44b81b51f09bb62c9d91e1aaf900379427d2b5753be4af00d870bf9ae28" {
-		t.Errorf("SHA-256 of searchtable11.txt is %s", got)
-	}
 	if got := fmt.Sprintf("%x", sha256.Sum256([]byte(searchTableText))); got != "8c511cc9ea994f3eeab711bdf341b8cf90ff11c5a2b1a87b30f2837f6cc63b71" {
 		t.Errorf("SHA-256 of searchtable.txt is %s", got)
 	}
@@ -30,26 +27,6 @@ func searchWords(text string) (words []string) {
 		words = append(words, string(word.Text))
 	}
 	return words
-}
-
-func TestSearchWordsOfProtocol11(t *testing.T) {
-	for text, want := range map[string]string{
-		"E-Mail l'été snake_case":        "e mail l ete snake case",
-		"ẞÆŒØŁĐıς İ ℌ ½ ＡＢ":              "ssaeoeoldiσ i h 1 2 ab",
-		"か\u3099 が ｶﾞ":                   "が が ガ",
-		"\u1112\u1161\u11ab 한":           "한 한",
-		"abc東京1":                         "abc 東京 1",
-		"हिन्दी":                         "हिन्दी",
-		strings.Repeat("é", 63) + "жa b": strings.Repeat("e", 63) + " b",
-	} {
-		var words []string
-		for word := range SearchWords11(keys.Fold(text)) {
-			words = append(words, string(word))
-		}
-		if got := strings.Join(words, " "); got != want {
-			t.Errorf("words of %q are %q, want %q", text, got, want)
-		}
-	}
 }
 
 func TestLongRunsKeepEverySubstring(t *testing.T) {
@@ -77,11 +54,6 @@ func FuzzSearchWords(f *testing.F) {
 		for word := range SearchWords(keys.Fold(text)) {
 			if match, _ := FindInRun(word.Text, word.Text, false); word.IsRun && match != ExactMatch {
 				t.Errorf("run %q does not match itself", word.Text)
-			}
-		}
-		for word, isRun := range SearchWords11(keys.Fold(text)) {
-			if len(word) == 0 || !isRun && len(word) > keys.MaxWord || slices.Contains(word, 0) {
-				t.Errorf("%q has the word %q", text, word)
 			}
 		}
 	})
@@ -120,7 +92,7 @@ func TestOneAccentDoesNotMultiplyTheSearchCost(t *testing.T) {
 }
 
 func searchTerms(text string) []string {
-	c := searchCollector{allScripts: true, words: map[string]struct{}{}}
+	c := searchCollector{words: map[string]struct{}{}}
 	c.Scalar(nil, &entity.Value{String: keys.Fold(text)})
 	return slices.Sorted(maps.Keys(c.words))
 }
@@ -163,16 +135,14 @@ func TestExpansionIsChargedWithinTheBound(t *testing.T) {
 
 func BenchmarkSearchTerms(b *testing.B) {
 	for _, text := range []string{"the quick brown fox, ", "déjà l'été à zürich ", "للكتاب ", "ובהבית ", "괜찮습니다", "イヤホン", "हिन्दी ", "ﷺ", "㌖"} {
-		for _, allScripts := range []bool{false, true} {
-			b.Run(fmt.Sprint(text, allScripts), func(b *testing.B) {
-				var meter work.Meter
-				value := entity.Value{String: strings.Repeat(text, 20)}
-				for b.Loop() {
-					c := searchCollector{allScripts: allScripts, meter: &meter, words: map[string]struct{}{}}
-					c.Scalar(nil, &value)
-				}
-				b.ReportMetric(float64(meter.Used)/float64(b.N), "units/op")
-			})
-		}
+		b.Run(text, func(b *testing.B) {
+			var meter work.Meter
+			value := entity.Value{String: strings.Repeat(text, 20)}
+			for b.Loop() {
+				c := searchCollector{meter: &meter, words: map[string]struct{}{}}
+				c.Scalar(nil, &value)
+			}
+			b.ReportMetric(float64(meter.Used)/float64(b.N), "units/op")
+		})
 	}
 }

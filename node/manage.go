@@ -183,7 +183,7 @@ func (n *Node) setPlacements(ctx context.Context, list []entity.Placement) error
 // upgradeProtocol raises the cluster's protocol version to the highest version that all members
 // support.
 func (n *Node) upgradeProtocol(ctx context.Context, members []entity.Member, now uint32) error {
-	all := cmp.Or(n.cfg.MaxProtocol, entity.Protocol)
+	all := max(cmp.Or(n.cfg.MaxProtocol, entity.Protocol), entity.OldestProtocol)
 	for _, m := range members {
 		if m.State != entity.Removed {
 			all = min(all, m.Protocol)

@@ -9,24 +9,33 @@ import (
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/internal/gossip"
 	"github.com/trellisdb/trellis/node/simtest"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
+// proposeOld appends a command without a protocol version to the log of partition 1.
+func proposeOld(t *testing.T, leader *node.Node) {
+	t.Helper()
+	entry := command.AppendEntry(nil, []command.Command{{Op: command.PutMember{Member: entity.Member{State: entity.Active}}}})
+	if err := leader.Raft(1).Apply(entry, 0).Error(); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestOldEntriesAreDiscardedAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
-		protocol := uint32(entity.OldestProtocol)
-		c, app := startWithApp(t, 3, func(_ int, cfg *node.Config) { cfg.MaxProtocol, cfg.MarkerMaxAge = protocol, 2*time.Second })
+		c, app := startWithApp(t, 3, func(_ int, cfg *node.Config) { cfg.MarkerMaxAge = 2 * time.Second })
+		waittest.Pass(5 * time.Second) // A node discards old entries only once per start.
 		c.stop(2)
 		c.write(0, app, "missed")
-		c.write(0, app, "last")
+		proposeOld(t, c.nodes[c.leaderOf(1)])
 		last := c.nodes[c.leaderOf(1)].Raft(1).LastIndex()
 		waittest.Pass(5 * time.Second)
 		if c.nodes[0].FirstLogIndex(1) > 1 {
-			t.Fatal("the trailing entries were discarded before the upgrade")
+			t.Fatal("the trailing entries were discarded before the restart")
 		}
-		protocol = entity.Protocol
 		c.stop(0)
 		c.stop(1)
 		c.start(3, 0, 1)
@@ -42,9 +51,11 @@ func TestOldEntriesAreDiscardedAfterAnUpgrade(t *testing.T) {
 func TestOldEntriesAreDiscardedOnlyOnceArchived(t *testing.T) {
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
-		n := startArchiving(t, func(cfg *node.Config) { cfg.MaxProtocol, cfg.TrailingEntries = entity.OldestProtocol, 64 })
+		n := startArchiving(t, func(cfg *node.Config) { cfg.TrailingEntries = 64 })
+		waittest.Pass(5 * time.Second) // A node discards old entries only once per start.
 		n.store.down.Store(true)
 		n.write("a", "b", "c")
+		proposeOld(t, n.Node)
 		last := n.Raft(1).LastIndex()
 		stop(t, n.Node)
 
@@ -71,7 +82,7 @@ func TestNodeDoesNotJoinAnUnsupportedVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer old.Close(t.Context())
-		if err := c.launch(1, c.config(1, 1)); !strings.Contains(fmt.Sprint(err), "to Trellis 0.2 first") {
+		if err := c.launch(1, c.config(1, 1)); !strings.Contains(fmt.Sprint(err), "to Trellis 0.3 first") {
 			t.Errorf("got %v, want an error that names the intermediate version", err)
 		}
 	})

@@ -112,19 +112,6 @@ func TestVerifyAgreesDuringWrites(t *testing.T) {
 	})
 }
 
-func TestVerifyOnlyReportsInProtocol11(t *testing.T) {
-	t.Parallel()
-	simtest.Run(t, func(t *testing.T) {
-		c, _ := startWithApp(t, 3, func(_ int, cfg *node.Config) { cfg.MaxProtocol, cfg.VerifyEvery = 11, time.Second })
-		c.verifyReplicas(0, 0, 1)
-		c.plantValue(1, 1, 1)
-		waittest.Pass(2 * time.Second)
-		if _, agree, err := c.nodes[0].Verify(t.Context(), 1); agree || err != nil || c.verification(0, 1).Version != 0 {
-			t.Errorf("got agreement %v, error %v and record %+v", agree, err, c.verification(0, 1))
-		}
-	})
-}
-
 func TestVerificationScheduleSurvivesRestarts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("restarts a cluster repeatedly")

@@ -61,7 +61,10 @@ func searchPlan(allScripts bool) entity.IndexPlan {
 // notesNamed returns a collection of entities with the given names, which searchOwner may read.
 func notesNamed(t *testing.T, plan entity.IndexPlan, names ...string) *testCollection {
 	k := newFixture(t).notesWithRule("owner = ${user}")
-	k.settings.Plan.Constraints, k.w.engine.cfg.MaxTime = plan.Constraints, 24*time.Hour
+	k.w.engine.cfg.MaxTime = 24 * time.Hour
+	if !plan.HasOldSearch() { // An old index stays empty, so queries must not use it.
+		k.settings.Plan.Constraints = plan.Constraints
+	}
 	k.w.commit(func(b *storage.Batch) {
 		k.putSettings(b)
 		for i, name := range names {
@@ -69,6 +72,8 @@ func notesNamed(t *testing.T, plan entity.IndexPlan, names ...string) *testColle
 			k.add(b, entity.ID{3, byte(i >> 8), byte(i)}, 1, 1, fmt.Sprintf(`{"owner":%q,"name":%s}`, searchOwner.User, quoted))
 		}
 	})
+	k.settings.Plan.Constraints = plan.Constraints
+	k.w.commit(k.putSettings)
 	return k
 }
 
@@ -120,25 +125,6 @@ func TestExactSpellingsRankFirst(t *testing.T) {
 			t.Errorf("got %q, want %q", got, names)
 		}
 	}
-}
-
-func TestScanInsteadOfOldIndexIsBounded(t *testing.T) {
-	k := notesNamed(t, searchPlan(false), append(slices.Repeat([]string{"ж"}, 600), "чай")...)
-	check := func(isNested, wantScan bool) {
-		t.Helper()
-		v := k.w.state.View(testPartition)
-		defer v.Close()
-		req := Request{App: testApp, From: k.source(), For: Unrestricted, Query: mustParse(t, "search('чай', name)"), Limit: 10, IsNested: isNested}
-		page, err := k.w.engine.Run(t.Context(), v, &req)
-		if k.w.must(err); len(page.Rows) != 1 || page.Examined >= 600 != wantScan {
-			t.Errorf("got %d entities after %d keys", len(page.Rows), page.Examined)
-		}
-	}
-	k.w.engine.cfg.MaxKeys = 100_000
-	check(false, true)
-	check(true, false)
-	k.w.engine.cfg.MaxTime = -time.Hour
-	check(false, false)
 }
 
 func TestIndexFindsRunsAcrossSpaces(t *testing.T) {

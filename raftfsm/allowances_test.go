@@ -110,19 +110,6 @@ func TestAllowances(t *testing.T) {
 	}
 }
 
-func TestNewSettingsNeedProtocol12(t *testing.T) {
-	for i, op := range []command.Op{
-		command.Configure{Collections: []command.CollectionChange{{Model: entity.Model{GuestBytes: 1}}}},
-		command.Configure{Collections: []command.CollectionChange{{Settings: command.PutSettings{Collection: "users", Schema: new("{}")}}}},
-		command.PutSettings{Rules: &entity.RowRules{{Text: "${groups} = '" + entity.RegisteredGroup.String() + "'"}}},
-		deployOf(entity.Function{Name: "f", Kind: entity.FunctionBefore, Collection: "users"}),
-	} {
-		if got := (&command.Command{Op: op}).MinProtocol(); got != 12 {
-			t.Errorf("operation %d needs protocol %d, want 12", i, got)
-		}
-	}
-}
-
 func TestLongOutcomesLeaveTheWindow(t *testing.T) {
 	f := newUsageFixture(t)
 	f.ok(command.SetQuota{Bytes: new(int64(1 << 20))})

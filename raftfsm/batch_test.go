@@ -31,7 +31,7 @@ func TestRejectedBatchesHaveNoEffect(t *testing.T) {
 	undone := 0
 	for seed := range uint64(max(3, *manyLogs/8)) {
 		rng := rand.New(rand.NewPCG(seed, 35))
-		log := randomLog(rng, protocolOf(seed), 20+rng.IntN(60), testWindow)
+		log := randomLog(rng, 20+rng.IntN(60), testWindow)
 		with := make([]*raft.Log, len(log))
 		positions := map[uint64][]int{} // positions of the original commands within each entry
 		for i, entry := range log {
@@ -52,7 +52,7 @@ func TestRejectedBatchesHaveNoEffect(t *testing.T) {
 				positions[entry.Index] = append(positions[entry.Index], len(all))
 				all = append(all, cmd)
 			}
-			with[i] = entryAt(protocolOf(seed), entry.Index, append(all, failingBatch(rng, cmds[0].Time))...)
+			with[i] = entryOf(entry.Index, append(all, failingBatch(rng, cmds[0].Time))...)
 		}
 		plain, other, cut := newReplica(t), newReplica(t), newReplica(t)
 		want, all, ignored := map[uint64][]command.Outcome{}, map[uint64][]command.Outcome{}, map[uint64][]command.Outcome{}
@@ -139,30 +139,6 @@ func TestOneOfTwoWritersSucceeds(t *testing.T) {
 	}
 	wantFault(t, f.run(command.When{If: "rubbish", Op: create}), fault.IllegalArgument, "malformed condition")
 	f.mustVerify()
-}
-
-// TestSums verifies that integer sums are exact within the range that JSON clients represent
-// exactly.
-func TestSums(t *testing.T) {
-	f := newFixtureAt(t, 10, testPartition, 0)
-	for i, tc := range []struct{ stored, by, sum string }{
-		{`1`, "-1", "0"}, {`null`, "2", "2"}, {`0.1`, "0.2", "0.30000000000000004"}, {`1.5`, "0.5", "2"}, {`-0.5`, "0.5", "0"},
-		{`9007199254740991`, "1", "9007199254740992"}, {`9007199254740992`, "1", "9007199254740992"}, {`9007199254740993`, "-1", "9007199254740992"},
-		{`9223372036854775807`, "9223372036854775807", "18446744073709552000"}, {`-9223372036854775808`, "0", "-9223372036854776000"},
-		{`1e300`, "1", "1e+300"}, {`1e-7`, "0", "1e-07"}, {`1e20`, "0", "100000000000000000000"},
-		{`1.7976931348623157e308`, "1.7976931348623157e308", ""}, {`"5"`, "1", ""}, {`[1]`, "1", ""}, {`true`, "1", ""},
-	} {
-		by, _ := entity.ParseNumber(tc.by)
-		f.must(newItem(i+1, `{"Stock":`+tc.stored+`}`))
-		add := command.When{Add: []command.Addend{{Property: "stock", By: by}}, Op: patchOf(idOf(i+1), []byte(`{}`))}
-		out, got := f.run(command.Batch{Ops: []command.Op{add}}), ""
-		if out.Fault == nil {
-			got = out.Steps[0].Added[0]
-		}
-		if rejected := out.Fault; got != tc.sum || (rejected != nil) != (tc.sum == "") || rejected != nil && rejected.Code != fault.PropertyTypeConversion {
-			t.Errorf("%s + %s is %q, %v; want %q", tc.stored, tc.by, got, rejected, tc.sum)
-		}
-	}
 }
 
 // TestBatchReportsItsSteps verifies the per-operation results of a batch, and that a retry returns

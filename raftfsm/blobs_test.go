@@ -277,7 +277,7 @@ func TestVerifyFindsLostData(t *testing.T) {
 func TestBlobsAgainstAModel(t *testing.T) {
 	for seed := range testscale.Pick[uint64](10, 60) {
 		rng := rand.New(rand.NewPCG(seed, 50))
-		f := newFixtureAt(t, protocolOf(seed), 3, 64)
+		f := newFixture(t, 3, 64)
 		has := map[int]int{}
 		for step := 0; step < 60 && !t.Failed(); step++ {
 			e, b := 1+rng.IntN(3), 10+rng.IntN(5)

@@ -256,26 +256,22 @@ func TestProportionalKeysReturnToBaseline(t *testing.T) {
 	f.checkReplica()
 }
 
-// TestEmptyBitmaps checks that the protocol of the last deletion decides whether an empty bitmap is
-// kept, regardless of how the log is batched.
+// TestEmptyBitmaps checks that an empty bitmap is deleted, regardless of how the log is batched.
 func TestEmptyBitmaps(t *testing.T) {
-	for _, protocols := range [][2]uint32{{11, 11}, {11, 12}, {12, 11}, {12, 12}} {
-		for size := 1; size <= 4; size++ {
-			f := newUsageFixture(t)
-			var log []*raft.Log
-			for i, protocol := range protocols {
-				for _, op := range []command.Op{creationIn("notes", i+1, `{"a":1}`), command.DeleteEntity{Collection: "notes", Target: command.Target{ID: idOf(i + 1)}}} {
-					f.index++
-					cmd := command.Command{App: 16, Protocol: protocol, Budget: command.DefaultBudget, Op: op}
-					log = append(log, &raft.Log{Index: f.index, Data: command.AppendEntry(nil, []command.Command{cmd})})
-				}
+	for size := 1; size <= 4; size++ {
+		f := newUsageFixture(t)
+		var log []*raft.Log
+		for id := 1; id <= 2; id++ {
+			for _, op := range []command.Op{creationIn("notes", id, `{"a":1}`), command.DeleteEntity{Collection: "notes", Target: command.Target{ID: idOf(id)}}} {
+				f.index++
+				log = append(log, entryOf(f.index, command.Command{App: 16, Op: op}))
 			}
-			for batch := range slices.Chunk(log, size) {
-				f.machine.ApplyBatch(batch)
-			}
-			if kept := f.sizeOf(keys.KindRange(3, 16, keys.KindPresent)) > 0; kept != (protocols[1] == 11) {
-				t.Errorf("protocols %v in batches of %d: kept = %t", protocols, size, kept)
-			}
+		}
+		for batch := range slices.Chunk(log, size) {
+			f.machine.ApplyBatch(batch)
+		}
+		if f.sizeOf(keys.KindRange(3, 16, keys.KindPresent)) > 0 {
+			t.Errorf("batches of %d: an empty bitmap was kept", size)
 		}
 	}
 }

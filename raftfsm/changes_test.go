@@ -68,10 +68,10 @@ func TestJournalReproducesQueryResult(t *testing.T) {
 	compared, changed := 0, 0
 	for seed := range uint64(max(20, *manyLogs/10)) {
 		rng := rand.New(rand.NewPCG(seed, 9))
-		log := randomLog(rng, protocolOf(seed), 20+rng.IntN(80), testWindow)
+		log := randomLog(rng, 20+rng.IntN(80), testWindow)
 		for i, entry := range log {
 			if i%7 == 3 {
-				log[i] = entryAt(protocolOf(seed), entry.Index, command.Command{Time: 5, App: 16, Op: command.KeepChanges{Collection: "items", Until: int64(i)}})
+				log[i] = entryOf(entry.Index, command.Command{Time: 5, App: 16, Op: command.KeepChanges{Collection: "items", Until: int64(i)}})
 			}
 		}
 		r := newReplica(t)

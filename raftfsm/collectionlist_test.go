@@ -44,14 +44,6 @@ func TestCollectionsStayListable(t *testing.T) {
 	f.ok(create(name(0)))
 	f.ok(create("users"))
 	f.ok(create(name(1)))
-
-	// Protocol 11 has no limit, but its collections are counted.
-	drop(3)
-	old := command.Command{App: 16, Time: 5000, Op: create(name(2))}
-	f.log = append(f.log, entryAt(11, f.index+1, old))
-	if out := f.applyAt(11, old)[0]; out.Fault != nil {
-		t.Fatal(out.Fault)
-	}
 	f.want(fault.IllegalArgument, entity.ID{}, create("more"))
 
 	view := f.state.View(3)

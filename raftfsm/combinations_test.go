@@ -192,9 +192,8 @@ func (m *combinedModel) step() {
 	}
 	_, _, before := m.stored("items")
 	// Mix in superseded operations, which a node proposes until it learns of an upgrade.
-	protocol := max(protocolOf(m.index), 10)
-	m.log = append(m.log, entryAt(protocol, m.index+1, cmd))
-	out := m.applyAt(protocol, cmd)[0]
+	m.log = append(m.log, entryOf(m.index+1, cmd))
+	out := m.applyEntry(cmd)[0]
 	if _, _, after := m.stored("items"); out.Fault != nil && !slices.EqualFunc(before, after, func(a, b entity.Entity) bool { return a.Rev == b.Rev }) {
 		m.t.Fatalf("%+v was rejected with %v, but changed entities", cmd, out.Fault)
 	}

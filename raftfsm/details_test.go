@@ -95,20 +95,18 @@ func TestReusedKeyDoesNotReplayOlderResult(t *testing.T) {
 	}
 }
 
-// TestRetryBeforeProtocol12 verifies that a cluster replays a copy during an upgrade, and
-// afterward.
-func TestRetryBeforeProtocol12(t *testing.T) {
-	f := newFixtureAt(t, 11, testPartition, 0)
-	create := withKey(createItem(1, 1, `{"name":"a"}`))
-	remove := withKey(command.Command{Request: requestOf(2), App: 16, Op: command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}})
-	f.apply(create, remove)
-	for _, protocol := range []uint32{11, 12} {
-		out := f.applyAt(protocol, create, remove)
-		if out[0].Entities[0].Truncated != (protocol == 12) || string(out[1].Entities[0].JSON) != `{"name":"a"}` {
-			t.Errorf("protocol %d: %+v", protocol, out)
-		}
-	}
-	if size := f.sizeOf(tables.Details.In(16).Range(testPartition)); size != 0 {
-		t.Errorf("protocol 11 stored %d bytes of details", size)
+// TestRetryReadsRecordOfOlderRelease covers the records of release 0.2, which contain the copy of a
+// deleted entity instead of referring to details.
+func TestRetryReadsRecordOfOlderRelease(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	f.apply(createItem(1, 1, `{"name":"a"}`))
+	deleted := entity.Entity{ID: idOf(2), Seq: 2, Rev: 2, JSON: []byte(`{"name":"b"}`)}
+	f.machine.window.Remember(requestOf(2), &command.Record{
+		App: 16, Kind: command.KindDeleteEntity, Collections: []entity.CollectionID{0},
+		Outcome: command.Outcome{Entities: []entity.Entity{deleted}},
+	})
+	out := f.apply(command.Command{Request: requestOf(2), App: 16, Op: command.DeleteEntity{Collection: "items"}})[0]
+	if len(out.Entities) != 1 || string(out.Entities[0].JSON) != string(deleted.JSON) {
+		t.Errorf("got %+v, want the recorded copy", out)
 	}
 }

@@ -401,10 +401,8 @@ func TestManyEdgesAreRemovedInSteps(t *testing.T) {
 
 // TestBulkCommandsAreBounded verifies that a bulk command stops at its size limit and that a later
 // command can process the remaining entities.
-func TestBulkCommandsAreBounded(t *testing.T) { forEachProtocol(t, testBulkCommandsAreBounded) }
-
-func testBulkCommandsAreBounded(t *testing.T, protocol uint32) {
-	f := newFixtureAt(t, protocol, 3, 0)
+func TestBulkCommandsAreBounded(t *testing.T) {
+	f := newFixture(t, 3, 0)
 	large := []byte(`{"text":"` + strings.Repeat("x", 400_000) + `"}`)
 	ids := []entity.ID{thingID(99)}
 	var targets []command.Ref

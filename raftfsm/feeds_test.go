@@ -79,7 +79,7 @@ func (f *fixture) entries() (n int) {
 func TestPostsAreDeterministic(t *testing.T) {
 	for seed := range testscale.Pick[uint64](4, 30) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		one, many := newFixtureAt(t, protocolOf(seed), 3, 0), newFixtureAt(t, protocolOf(seed), 3, 0)
+		one, many := newFixture(t, 3, 0), newFixture(t, 3, 0)
 		one.createUsersAndGroups(6, 2)
 		many.createUsersAndGroups(6, 2)
 		var log []*raft.Log
@@ -108,7 +108,7 @@ func TestPostsAreDeterministic(t *testing.T) {
 			}
 			cmd := command.Command{Time: 2000, App: 16, Op: op}
 			one.apply(cmd)
-			log = append(log, entryAt(one.protocol, one.index, cmd))
+			log = append(log, entryOf(one.index, cmd))
 		}
 		for len(log) > 0 {
 			n := 1 + rng.IntN(len(log))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -44,69 +44,59 @@ func requestOf(n int) command.RequestID {
 	return r
 }
 
-// unmeteredProtocol is the protocol of release 0.1.0, whose commands have no budget.
-const unmeteredProtocol = 9
-
-// protocolOf selects the protocol for one run of a randomized test. Even seeds use the current
-// protocol, and odd seeds cycle through the earlier ones.
-func protocolOf(seed uint64) uint32 {
-	if seed%2 == 0 {
-		return entity.Protocol
-	}
-	return unmeteredProtocol + uint32(seed/2%(entity.Protocol-unmeteredProtocol))
-}
-
-// forEachProtocol runs a subtest for every protocol whose commands a log can contain.
-func forEachProtocol(t *testing.T, test func(t *testing.T, protocol uint32)) {
-	for protocol := uint32(unmeteredProtocol); protocol <= entity.Protocol; protocol++ {
-		t.Run(fmt.Sprint("protocol ", protocol), func(t *testing.T) { test(t, protocol) })
-	}
-}
-
 // entryOf returns a log entry with the commands as a cluster of the current protocol proposes them.
 func entryOf(index uint64, cmds ...command.Command) *raft.Log {
-	return entryAt(entity.Protocol, index, cmds...)
-}
-
-// entryAt is like entryOf for the given protocol.
-func entryAt(protocol uint32, index uint64, cmds ...command.Command) *raft.Log {
-	return &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: commandtest.EntryAt(protocol, cmds...)}
+	return &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: commandtest.Entry(cmds...)}
 }
 
 // fixture is a state machine with its own state DB and a record of its log position.
 type fixture struct {
-	t               testing.TB
-	state           *storage.State
-	machine         *Machine
-	protocol        uint32 // protocol of the commands that apply builds
-	initialProtocol uint32 // protocol with which the state was created
-	index           uint64
-	halted          error
-	dumpIndexKeys   bool // whether dump includes every index key
-	dumpCounters    bool // whether dump includes counters
+	t             testing.TB
+	state         *storage.State
+	machine       *Machine
+	index         uint64
+	halted        error
+	countsUsage   bool // whether the initial state counts the usage of the first application
+	dumpIndexKeys bool // whether dump includes every index key
+	dumpCounters  bool // whether dump includes counters
 }
 
-// newFixture returns a fixture that runs the current protocol.
+// newFixture returns a fixture in which usage is counted for the first application, as it is for
+// every application of a cluster.
 func newFixture(t testing.TB, p entity.Partition, dedup uint64) *fixture {
 	t.Helper()
-	return newFixtureAt(t, entity.Protocol, p, dedup)
-}
-
-// newFixtureAt returns a fixture that runs the given protocol. If the protocol counts usage,
-// counting is enabled for the first application, as it is for every application of a cluster.
-func newFixtureAt(t testing.TB, protocol uint32, p entity.Partition, dedup uint64) *fixture {
-	t.Helper()
-	f := &fixture{t: t, state: newState(t), protocol: protocol, initialProtocol: protocol}
-	if p != entity.System && protocol >= 11 {
-		// Store the record without a command, so that the test's log starts at index 1.
-		b := f.state.NewBatch(p)
-		tables.Usage.In(entity.FirstApp).Put(b, entity.Usage{})
-		if err := errors.Join(b.Commit(), b.Close()); err != nil {
-			t.Fatal(err)
-		}
+	f := &fixture{t: t, state: newState(t)}
+	if p != entity.System {
+		f.enableUsage(p)
 	}
 	f.machine = f.open(p, dedup)
 	return f
+}
+
+// enableUsage stores a usage record without a command, so that the test's log starts at index 1.
+func (f *fixture) enableUsage(p entity.Partition) {
+	f.t.Helper()
+	f.countsUsage = true
+	b := f.state.NewBatch(p)
+	tables.Usage.In(entity.FirstApp).Put(b, entity.Usage{})
+	if err := errors.Join(b.Commit(), b.Close()); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// editSettings changes a collection's stored settings directly, to create a state that only an
+// older release could write.
+func (f *fixture) editSettings(collection string, edit func(*entity.Settings)) {
+	f.t.Helper()
+	s := f.settings(collection)
+	edit(&s)
+	c, _, err := storage.ReadCollectionID(f.view(), entity.FirstApp, collection)
+	b := f.state.NewBatch(testPartition)
+	b.Set(keys.AppendSettings(nil, testPartition, entity.FirstApp, c), entity.AppendSettings(nil, &s))
+	if err := errors.Join(err, b.Commit(), b.Close()); err != nil {
+		f.t.Fatal(err)
+	}
+	f.machine = f.open(testPartition, 0)
 }
 
 func (f *fixture) open(p entity.Partition, dedup uint64) *Machine {
@@ -125,20 +115,20 @@ var ignoreWork = cmp.FilterPath(func(p cmp.Path) bool { return p.String() == "Wo
 // proposes deferred commands again in further entries.
 func (f *fixture) apply(cmds ...command.Command) []command.Outcome {
 	f.t.Helper()
-	outcomes := f.applyAt(f.protocol, cmds...)
+	outcomes := f.applyEntry(cmds...)
 	for i, out := range outcomes {
 		if out.Deferred {
-			outcomes[i] = f.applyAt(f.protocol, cmds[i])[0]
+			outcomes[i] = f.applyEntry(cmds[i])[0]
 		}
 	}
 	return outcomes
 }
 
-// applyAt applies exactly one log entry, whose commands it builds for the given protocol.
-func (f *fixture) applyAt(protocol uint32, cmds ...command.Command) []command.Outcome {
+// applyEntry applies exactly one log entry.
+func (f *fixture) applyEntry(cmds ...command.Command) []command.Outcome {
 	f.t.Helper()
 	f.index++
-	outcomes, ok := f.machine.Apply(entryAt(protocol, f.index, cmds...)).([]command.Outcome)
+	outcomes, ok := f.machine.Apply(entryOf(f.index, cmds...)).([]command.Outcome)
 	if !ok {
 		f.t.Fatalf("entry %d has no outcomes; halted: %v", f.index, f.halted)
 	}

@@ -62,7 +62,11 @@ func (f *functionsFixture) send(cmd command.Command) command.Outcome {
 }
 
 func (f *functionsFixture) checkReplica() {
-	other := newFixtureAt(f.t, f.initialProtocol, 3, 0)
+	other := &fixture{t: f.t, state: newState(f.t)}
+	if f.countsUsage {
+		other.enableUsage(3)
+	}
+	other.machine = other.open(3, 0)
 	for entries := range slices.Chunk(f.log, 37) {
 		other.open(3, 0).ApplyBatch(entries)
 	}
@@ -231,9 +235,6 @@ func TestCommitRecordsResultsButNotConflicts(t *testing.T) {
 	f.do(command.Deploy{})
 	largest := deployOf()
 	largest.Code, largest.SourceMap = make([]byte, entity.MaxCode), make([]byte, entity.MaxSourceMap)
-	if out := f.applyAt(11, command.Command{App: 16, Op: largest})[0]; out.Handled != 0 {
-		t.Fatalf("largest deployment under protocol 11: %+v", out)
-	}
 	if out := f.do(largest); out.Handled != 3 {
 		t.Fatalf("largest deployment: %+v", out)
 	}
@@ -393,7 +394,7 @@ func TestCallQueueModel(t *testing.T) {
 // TestFunctionPricesArePinned is like TestPricesArePinned for the commands of functions, and for
 // exact increments.
 func TestFunctionPricesArePinned(t *testing.T) {
-	f := &functionsFixture{fixture: newFixtureAt(t, 11, 3, 0)}
+	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
 	var text strings.Builder
 	pin := func(op command.Op) {
 		out := f.do(op)

@@ -104,10 +104,8 @@ func TestPermissionsOfAnOwner(t *testing.T) {
 	f.mustVerify()
 }
 
-func TestSeedingAndResettingRoles(t *testing.T) { forEachProtocol(t, testSeedingAndResettingRoles) }
-
-func testSeedingAndResettingRoles(t *testing.T, protocol uint32) {
-	f := newFixtureAt(t, protocol, 3, 0)
+func TestSeedingAndResettingRoles(t *testing.T) {
+	f := newFixture(t, 3, 0)
 	if out := f.mustApply(grantsApp, seed(false, "guest", "default")); len(out.Entities) != 2 {
 		t.Errorf("created %d roles", len(out.Entities))
 	}
@@ -132,10 +130,8 @@ func testSeedingAndResettingRoles(t *testing.T, protocol uint32) {
 	f.mustVerify()
 }
 
-func TestTogetherIsAtomic(t *testing.T) { forEachProtocol(t, testTogetherIsAtomic) }
-
-func testTogetherIsAtomic(t *testing.T, protocol uint32) {
-	f := newFixtureAt(t, protocol, 3, 0)
+func TestTogetherIsAtomic(t *testing.T) {
+	f := newFixture(t, 3, 0)
 	users := command.Rules{Collection: "users", Type: "user", Unique: []string{"username"}}
 	create := func(n int, name string) command.CreateEntities {
 		return command.CreateEntities{Rules: users, Items: []command.NewEntity{{ID: idOf(n), Created: 5, JSON: []byte(`{"username":"` + name + `"}`)}}}

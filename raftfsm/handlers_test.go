@@ -345,7 +345,7 @@ func TestLaterIndexSettingsDoNotLiftWorkLimit(t *testing.T) {
 	const budget = 5 * work.Millisecond
 	f := newFixture(t, 3, 4)
 	apply := func(budget work.Units, op command.Op) command.Outcome {
-		return f.applyAt(entity.Protocol, command.Command{App: 16, Time: 1000, Protocol: entity.Protocol, Budget: budget, Op: op})[0]
+		return f.applyEntry(command.Command{App: 16, Time: 1000, Protocol: entity.Protocol, Budget: budget, Op: op})[0]
 	}
 	prefix := strings.Repeat("p", 400)
 	members := generate(5000, func(i int) string { return fmt.Sprintf(`"m%d":0`, i) })

@@ -107,9 +107,6 @@ func TestEveryWriteNeedsAVerdict(t *testing.T) {
 			if len(missing.Unhooked) == 0 || len(f.send(outdated).Unhooked) == 0 {
 				t.Fatalf("the write does not need a verdict of the current deployment: %+v", missing)
 			}
-			if name != "follow-up" { // Without a budget, the first operation of a Together is not reverted.
-				f.applyAt(unmeteredProtocol, withVerdicts(test.op, missing, accepting)) // A command without a budget must not write either.
-			}
 			out := f.send(withVerdicts(test.op, missing, rejecting))
 			if len(out.Errors) == 2 {
 				out.Fault = &fault.Error{Code: out.Errors[1].Code, Reason: out.Errors[1].Reason}

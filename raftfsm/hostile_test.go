@@ -14,19 +14,17 @@ import (
 )
 
 func TestRuleOverDeepValueDoesNotHalt(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, protocol uint32) {
-		f := newFixtureAt(t, protocol, testPartition, 0)
-		condition := ruleOf(t, strings.Repeat("a.", 259)+"a = 1")
-		deep := strings.Repeat(`{"a":`, 520) + "1" + strings.Repeat("}", 520)
-		f.must(command.PutSettings{Collection: "items", Fields: &command.Fields{None: true}, Rules: &entity.RowRules{entity.RuleCreate: condition}})
-		f.must(newItem(1, `{"name":"a","a":`+deep+`}`))
-		for _, op := range []command.Op{newItem(2, deep), command.When{If: condition.Tree, Op: changeItem("a", `{"n":1}`)}} {
-			out := f.apply(command.Command{App: 16, By: command.Caller{SubjectToRules: true}, Op: op})[0]
-			if out.Fault == nil || !strings.Contains(out.Fault.Message, "nested too deeply") {
-				t.Errorf("%T: got %v", op, out.Fault)
-			}
+	f := newFixture(t, testPartition, 0)
+	condition := ruleOf(t, strings.Repeat("a.", 259)+"a = 1")
+	deep := strings.Repeat(`{"a":`, 520) + "1" + strings.Repeat("}", 520)
+	f.must(command.PutSettings{Collection: "items", Fields: &command.Fields{None: true}, Rules: &entity.RowRules{entity.RuleCreate: condition}})
+	f.must(newItem(1, `{"name":"a","a":`+deep+`}`))
+	for _, op := range []command.Op{newItem(2, deep), command.When{If: condition.Tree, Op: changeItem("a", `{"n":1}`)}} {
+		out := f.apply(command.Command{App: 16, By: command.Caller{SubjectToRules: true}, Op: op})[0]
+		if out.Fault == nil || !strings.Contains(out.Fault.Message, "nested too deeply") {
+			t.Errorf("%T: got %v", op, out.Fault)
 		}
-	})
+	}
 }
 
 func TestMachineDoesNotRetainLogEntries(t *testing.T) {

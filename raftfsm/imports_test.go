@@ -98,7 +98,7 @@ func countAfterStep(t *testing.T, finish bool, capacity int) {
 func TestImportedEntities(t *testing.T) {
 	for seed := range testscale.Pick[uint64](4, 20) {
 		rng := rand.New(rand.NewPCG(seed, 3))
-		f, other := newFixtureAt(t, protocolOf(seed), 3, 4), newFixtureAt(t, protocolOf(seed), 3, 4)
+		f, other := newFixture(t, 3, 4), newFixture(t, 3, 4)
 		rules := []command.Rules{{Collection: "items", Type: "item", Unique: []string{"name"}}, {Collection: "roles", Type: "role", Unique: []string{"name"}, Required: []string{"name"}}}
 		job := idOf(999)
 		f.try(command.PutJob{Job: entity.Job{ID: job, Kind: entity.JobImport, State: entity.JobStarted, Files: 1}, Files: []entity.JobFile{{State: entity.JobCreated}}})

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -60,7 +61,7 @@ func TestNewerProtocolHalts(t *testing.T) {
 		t.Errorf("returned %v, halted with %v", r, f.halted)
 	}
 	f = newFixture(t, entity.System, 0)
-	if r := f.machine.Apply(entryAt(entity.Protocol+1, 1, command.Command{Op: command.TermStart{}})); r != nil || f.halted == nil {
+	if r := f.machine.Apply(&raft.Log{Index: 1, Data: commandtest.EntryAt(entity.Protocol+1, command.Command{Op: command.TermStart{}})}); r != nil || f.halted == nil {
 		t.Errorf("command of a newer protocol: returned %v, halted with %v", r, f.halted)
 	}
 	for kind := command.Kind(1); kind < 255; kind++ {

@@ -14,27 +14,25 @@ import (
 )
 
 func TestCompositeEntriesWaitForMemory(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, protocol uint32) {
-		f := newFixtureAt(t, protocol, testPartition, 0)
-		var composites [][]entity.CompositeKey
-		for i := range 16 {
-			composites = append(composites, []entity.CompositeKey{{Property: "a"}, {Property: "b"}, {Property: fmt.Sprint("c", i)}})
-		}
-		f.must(command.PutSettings{Collection: "items", Task: idOf(90), Composites: &composites})
-		var values []string
-		for i := range 30 {
-			values = append(values, fmt.Sprintf(`"%0120d"`, i))
-		}
-		written := -1
-		f.machine.cfg.AdmitLarge = func() func() {
-			written = f.machine.tx.Batch.Size()
-			return func() {}
-		}
-		f.must(newItem(1, fmt.Sprintf(`{"a":[%s],"b":[%[1]s],%s}`, strings.Join(values, ","), objectOf(16, prefixed("c"), prefixed("")))))
-		if written != 0 {
-			t.Errorf("admitted after %d bytes, want an admission before the first write", written)
-		}
-	})
+	f := newFixture(t, testPartition, 0)
+	var composites [][]entity.CompositeKey
+	for i := range 16 {
+		composites = append(composites, []entity.CompositeKey{{Property: "a"}, {Property: "b"}, {Property: fmt.Sprint("c", i)}})
+	}
+	f.must(command.PutSettings{Collection: "items", Task: idOf(90), Composites: &composites})
+	var values []string
+	for i := range 30 {
+		values = append(values, fmt.Sprintf(`"%0120d"`, i))
+	}
+	written := -1
+	f.machine.cfg.AdmitLarge = func() func() {
+		written = f.machine.tx.Batch.Size()
+		return func() {}
+	}
+	f.must(newItem(1, fmt.Sprintf(`{"a":[%s],"b":[%[1]s],%s}`, strings.Join(values, ","), objectOf(16, prefixed("c"), prefixed("")))))
+	if written != 0 {
+		t.Errorf("admitted after %d bytes, want an admission before the first write", written)
+	}
 }
 
 func TestFollowerDoesNotAccumulateWrites(t *testing.T) {

@@ -23,7 +23,7 @@ import (
 )
 
 // withBudgets returns a copy of a log in which every command has the given budget.
-func withBudgets(t *testing.T, protocol uint32, log []*raft.Log, budget func() work.Units) []*raft.Log {
+func withBudgets(t *testing.T, log []*raft.Log, budget func() work.Units) []*raft.Log {
 	log = slices.Clone(log)
 	for i, entry := range log {
 		if entry.Type != raft.LogCommand {
@@ -37,7 +37,7 @@ func withBudgets(t *testing.T, protocol uint32, log []*raft.Log, budget func() w
 			cmds[k].Budget = budget()
 			cmds[k].Throttled = cmds[k].Budget%4 == 0
 		}
-		log[i] = entryAt(protocol, entry.Index, cmds...)
+		log[i] = entryOf(entry.Index, cmds...)
 	}
 	return log
 }
@@ -77,13 +77,13 @@ func randomCompound(rng *rand.Rand, now int64) command.Op {
 func TestMeterIsDeterministic(t *testing.T) {
 	var rejected, stopped, deferred int
 	for seed := range uint64(max(4, *manyLogs/8)) {
-		rng, protocol := rand.New(rand.NewPCG(seed, 27)), max(protocolOf(seed), 10)
-		log := randomLog(rng, protocol, 60, testWindow)
+		rng := rand.New(rand.NewPCG(seed, 27))
+		log := randomLog(rng, 60, testWindow)
 		for range 60 {
 			index := log[len(log)-1].Index + 1
-			log = append(log, entryAt(protocol, index, command.Command{App: 16, Time: int64(index) * 100, Op: randomCompound(rng, int64(index)*100)}))
+			log = append(log, entryOf(index, command.Command{App: 16, Time: int64(index) * 100, Op: randomCompound(rng, int64(index)*100)}))
 		}
-		log = withBudgets(t, protocol, log, func() work.Units { return tinyBudget(rng) })
+		log = withBudgets(t, log, func() work.Units { return tinyBudget(rng) })
 		warm, cold := newReplica(t), newReplica(t)
 		want, got := map[uint64][]command.Outcome{}, map[uint64][]command.Outcome{}
 		warm.apply(log, rng, 1, want)
@@ -199,12 +199,11 @@ func TestThrottledCommandUsesATenthOfItsBudget(t *testing.T) {
 // releases must charge the same amount, so a change requires a new protocol version; see
 // docs/versions.md.
 func TestPricesArePinned(t *testing.T) {
-	goldentest.Compare(t, "prices.golden", workloadPrices(t, 10))
-	goldentest.Compare(t, "prices11.golden", workloadPrices(t, 11))
+	goldentest.Compare(t, "prices.golden", workloadPrices(t))
 }
 
-// workloadPrices lists the work that a protocol charges for a sample of the workloads.
-func workloadPrices(t *testing.T, protocol uint32) string {
+// workloadPrices lists the work that is charged for a sample of the workloads.
+func workloadPrices(t *testing.T) string {
 	var text strings.Builder
 	for i := range len(basicOps) + len(workloadValues) {
 		w := workload{byte(i % len(basicOps)), byte(i % len(basicSettings)), byte(i), byte(i / 2), byte(i), byte(1 + i%2), 1}
@@ -212,7 +211,7 @@ func workloadPrices(t *testing.T, protocol uint32) string {
 			w[6] = 0
 		}
 		t.Run("", func(t *testing.T) {
-			f, cmd := w.prepareAt(t, protocol)
+			f, cmd := w.prepare(t)
 			fmt.Fprintf(&text, "%v: %d\n", w, f.apply(cmd)[0].Work)
 		})
 	}
@@ -260,7 +259,7 @@ func TestEntryDefersCommandsAfterItsSlice(t *testing.T) {
 	f, heavy := parseWorkload("create default members short-names zeros 1MB x1").prepare(t)
 	light := command.Command{Request: requestOf(1), App: 17, Op: newItem(1, `{}`)}
 	before := f.machine.Usage()
-	if out := f.applyAt(f.protocol, heavy, light)[1]; !out.Deferred || len(out.Entities) != 0 {
+	if out := f.applyEntry(heavy, light)[1]; !out.Deferred || len(out.Entities) != 0 {
 		t.Fatalf("the command after an expensive one was not deferred: %+v", out)
 	}
 	if out := f.apply(light)[0]; out.Deferred || len(out.Entities) != 1 {
@@ -271,8 +270,8 @@ func TestEntryDefersCommandsAfterItsSlice(t *testing.T) {
 	}
 }
 
-// TestEntityOverBudgetCanBeDeleted verifies that an entity stored by release 0.1.0 can be deleted
-// even if processing it exceeds the work budget.
+// TestEntityOverBudgetCanBeDeleted verifies that a stored entity can be deleted even if
+// processing it exceeds the work budget.
 func TestEntityOverBudgetCanBeDeleted(t *testing.T) {
 	f := newFixture(t, testPartition, 0)
 	wide := "{" + objectOf(5000, prefixed(""), prefixed("")) + "}"
@@ -284,7 +283,7 @@ func TestEntityOverBudgetCanBeDeleted(t *testing.T) {
 		create := command.Command{App: 16, Budget: work.Millisecond, Op: newItem(i+1, wide)}
 		wantFault(t, f.apply(create)[0], fault.RequestTooLarge, txn.ErrOverBudget.Fault.Message)
 		create.Budget = 0
-		f.applyAt(unmeteredProtocol, create)
+		f.apply(create)
 		if out := f.apply(command.Command{App: 16, Budget: work.Millisecond, Op: op})[0]; out.Fault != nil || f.count("items") != 0 {
 			t.Errorf("%T left %d entities (error: %v)", op, f.count("items"), out.Fault)
 		}
@@ -401,26 +400,21 @@ func TestLargeFollowersDoNotPreventPosting(t *testing.T) {
 // request could cause a large read at no charge, by reusing an idempotency key whose record
 // contains a large entity.
 func TestReplaysAreCharged(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, protocol uint32) {
-		if protocol < 10 {
-			return // Its commands have no budget.
-		}
-		f := newFixtureAt(t, protocol, testPartition, 0)
-		const size = 100_000
-		f.run(newItem(1, `{"a":"`+strings.Repeat("x", size)+`"}`))
-		deletion := command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}
-		keyed := func(fingerprint int) command.Command {
-			return command.Command{Request: requestOf(1), App: 16, Idempotent: &command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(fingerprint)}, Op: deletion}
-		}
-		f.apply(keyed(3))
-		if out := f.apply(keyed(3))[0]; out.Work < size {
-			t.Errorf("same request: charged %d units for reading %d bytes", out.Work, size)
-		}
-		// From protocol 12, the record is small, and another request does not read its details.
-		if out := f.apply(keyed(4))[0]; (out.Work >= size) != (protocol < 12) {
-			t.Errorf("another request: charged %d units", out.Work)
-		}
-	})
+	f := newFixture(t, testPartition, 0)
+	const size = 100_000
+	f.run(newItem(1, `{"a":"`+strings.Repeat("x", size)+`"}`))
+	deletion := command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}
+	keyed := func(fingerprint int) command.Command {
+		return command.Command{Request: requestOf(1), App: 16, Idempotent: &command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(fingerprint)}, Op: deletion}
+	}
+	f.apply(keyed(3))
+	if out := f.apply(keyed(3))[0]; out.Work < size {
+		t.Errorf("same request: charged %d units for reading %d bytes", out.Work, size)
+	}
+	// The record is small, and another request does not read its details.
+	if out := f.apply(keyed(4))[0]; out.Work >= size {
+		t.Errorf("another request: charged %d units", out.Work)
+	}
 }
 
 func TestImportAcceptsEntitiesOverBudget(t *testing.T) {
@@ -442,7 +436,7 @@ func TestModelNamesAreCharged(t *testing.T) {
 	}
 	var text strings.Builder
 	record := func(label, schema string, declared entity.Model, op command.Op) {
-		f := &functionsFixture{fixture: newFixtureAt(t, 11, 3, 0)}
+		f := &functionsFixture{fixture: newFixture(t, 3, 0)}
 		f.declare(command.PutSettings{}, declared)
 		f.do(newItem(1, `{"name":"a","k":1}`))
 		f.declare(command.PutSettings{Schema: &schema}, declared)

@@ -182,9 +182,8 @@ func (m *referenceModel) apply(index uint64, cmd *command.Command) modelOutcome 
 	return out
 }
 
-// retry returns the recorded outcome. Before protocol 12, entities that have changed since then are
-// reconstructed from the command. From protocol 12, they are copies if the request has an
-// idempotency key, and are otherwise truncated.
+// retry returns the recorded outcome. Entities that have changed since then are copies if the
+// request has an idempotency key, and are otherwise truncated.
 func (m *referenceModel) retry(s *modelSeen, cmd *command.Command) modelOutcome {
 	if s.app != cmd.App || s.kind != cmd.Kind() {
 		return modelOutcome{Code: fault.Conflict}
@@ -197,47 +196,12 @@ func (m *referenceModel) retry(s *modelSeen, cmd *command.Command) modelOutcome 
 		if c := m.collections[ref.at]; c != nil { // The collection is nil if the application was purged.
 			e = c.entities[ref.id]
 		}
-		field := func(text string, i int) string { return strings.Fields(text)[i] }
 		header := strings.Join(strings.Fields(was)[:9], " ")
-		none := describe(entity.Entity{}, nil)
-		show := func(props map[string]string) string {
-			return header + strings.TrimPrefix(describe(entity.Entity{}, props), none)
-		}
-		const seq, rev = 6, 8
-		switch {
-		case cmd.Protocol >= 12:
-			if cmd.Idempotent == nil && (e == nil || describe(e.header, nil) != header) {
-				out.Entities[i] = header
-			}
-		case e == nil || field(describe(e.header, nil), seq) != field(was, seq):
-			out.Entities[i] = show(replayedProps(cmd, ref.id, out.Created, nil))
-		case field(describe(e.header, nil), rev) == field(was, rev):
-			out.Entities[i] = describe(e.header, e.props)
-		default:
-			out.Entities[i] = show(replayedProps(cmd, ref.id, out.Created, e.props))
+		if cmd.Idempotent == nil && (e == nil || describe(e.header, nil) != header) {
+			out.Entities[i] = header
 		}
 	}
 	return out
-}
-
-// replayedProps returns an entity's properties as they would be after the command.
-func replayedProps(cmd *command.Command, id entity.ID, created bool, now map[string]string) map[string]string {
-	switch op := cmd.Op.(type) {
-	case command.CreateEntities:
-		for _, item := range op.Items {
-			if item.ID == id {
-				return propsOf(item.JSON)
-			}
-		}
-	case command.UpdateEntity:
-		if created {
-			return propsOf(op.Create.JSON)
-		}
-		return patched(now, &op)
-	case command.When:
-		return replayedProps(&command.Command{Op: op.Op}, id, created, now)
-	}
-	return now
 }
 
 // patched returns props with an update applied.
@@ -369,9 +333,7 @@ func (m *referenceModel) run(cmd *command.Command) (out modelOutcome, refs []mod
 		m.purged[cmd.App] = true
 		delete(m.idempotencyRecords, cmd.App)
 		maps.DeleteFunc(m.collections, func(at modelKey, _ *modelCollection) bool { return at.app == cmd.App })
-		if cmd.Protocol >= 12 {
-			maps.DeleteFunc(m.tasks, func(_ entity.ID, t *modelTask) bool { return t.app == cmd.App })
-		}
+		maps.DeleteFunc(m.tasks, func(_ entity.ID, t *modelTask) bool { return t.app == cmd.App })
 	case command.PutTask:
 		if m.tasks[op.Task.ID] == nil {
 			if m.purged[cmd.App] {
@@ -533,14 +495,10 @@ var modelRules = []command.Rules{
 
 // randomLog returns a log of n entries. It uses few distinct IDs and values so that commands often
 // conflict.
-func randomLog(rng *rand.Rand, protocol uint32, n int, window uint64) []*raft.Log {
-	var log []*raft.Log
+func randomLog(rng *rand.Rand, n int, window uint64) []*raft.Log {
 	var requests []command.Command
-	index := uint64(0)
-	if protocol >= 11 {
-		index++
-		log = append(log, entryAt(protocol, index, commandtest.NewApplication(entity.FirstApp)))
-	}
+	index := uint64(1)
+	log := []*raft.Log{entryOf(index, commandtest.NewApplication(entity.FirstApp))}
 	for len(log) < n {
 		index += 1 + uint64(rng.IntN(8)/7) // Leave gaps for no-op entries, which Raft never passes to a state machine.
 		if rng.IntN(20) == 0 {
@@ -569,7 +527,7 @@ func randomLog(rng *rand.Rand, protocol uint32, n int, window uint64) []*raft.Lo
 			}
 			requests = append(requests, cmds[i])
 		}
-		log = append(log, entryAt(protocol, index, cmds...))
+		log = append(log, entryOf(index, cmds...))
 	}
 	return log
 }

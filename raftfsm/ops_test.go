@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -22,23 +20,18 @@ import (
 // TestOperations runs the data-driven tests in testdata/ops. Each directive is a command. The
 // expected output is the outcome followed by every key that the command added (+), changed (~) or
 // removed (-). IDs are written as #n.
-func TestOperations(t *testing.T) { forEachProtocol(t, testOperations) }
-
-func testOperations(t *testing.T, protocol uint32) {
+func TestOperations(t *testing.T) {
 	datadriven.Walk(t, "testdata/ops", func(t *testing.T, path string) {
 		p := entity.Partition(3)
 		if strings.Contains(path, "registry") || strings.Contains(path, "members") {
 			p = entity.System
 		}
-		f := newFixtureAt(t, protocol, p, 64)
+		f := newFixture(t, p, 64)
 		f.dumpIndexKeys = strings.HasSuffix(path, "indexes")
 		f.dumpCounters = strings.HasSuffix(path, "counters")
 		now := int64(1000)
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			now += 10
-			if before := 0; d.MaybeScanArgs(t, "before-protocol", &before) && int(protocol) >= before {
-				return d.Expected
-			}
 			cmd := command.Command{Time: now, App: 16, Op: parseOp(t, d)}
 			if p == entity.System {
 				cmd.App = entity.Management
@@ -53,13 +46,13 @@ func testOperations(t *testing.T, protocol uint32) {
 			if d.MaybeScanArgs(t, "time", &now) {
 				cmd.Time = now
 			}
-			before := f.dumpShared(cmd.App)
+			before := f.dumpData(cmd.App)
 			version := f.machine.Version(cmd.App)
 			out := f.apply(cmd)[0]
 			var b strings.Builder
 			writeOutcome(&b, out)
 			grew := f.machine.Version(cmd.App) != version
-			if d.Cmd == "put-settings" && protocol >= 11 {
+			if d.Cmd == "put-settings" {
 				// Unlike PutSettings, which it supersedes, Configure can affect cached teams.
 				if !grew && out.Fault == nil {
 					t.Errorf("%s: the version did not grow", d.Pos)
@@ -67,39 +60,22 @@ func testOperations(t *testing.T, protocol uint32) {
 			} else if grew {
 				b.WriteString("version grew\n")
 			}
-			writeDifference(&b, before, f.dumpShared(cmd.App))
-			if protocol >= 12 {
-				if want := rewordErrors(d.Expected); b.String() != want {
-					t.Errorf("%s: got\n%swant\n%s", d.Pos, &b, want)
-				}
-				return d.Expected
-			}
+			writeDifference(&b, before, f.dumpData(cmd.App))
 			return b.String()
 		})
 	})
 }
 
-var errorLine = regexp.MustCompile(`(?m)^((?:item \d+: )?\w+: )(.*)$`)
-
-// rewordErrors converts the expected output, whose errors have the wording that protocols before 12
-// store, to the current wording.
-func rewordErrors(expected string) string {
-	return errorLine.ReplaceAllStringFunc(expected, func(line string) string {
-		parts := errorLine.FindStringSubmatch(line)
-		return parts[1] + fault.Reword(parts[2])
-	})
-}
-
-// dumpShared is like dump, but omits an application's usage and model records. Earlier protocols do
-// not write them, and all protocols share the expected output.
-func (f *fixture) dumpShared(app entity.AppID) map[string]string {
+// dumpData is like dump, but omits an application's usage and model records, which other tests
+// cover.
+func (f *fixture) dumpData(app entity.AppID) map[string]string {
 	all := f.dump()
-	if f.protocol >= 11 && app >= entity.FirstApp {
+	if app >= entity.FirstApp {
 		delete(all, fmt.Sprintf("%d/v", app))
 		delete(all, fmt.Sprintf("%d/Y", app))
 	}
-	for key := range all { // From protocol 12, an update of a user also stores the delivery address.
-		if f.protocol >= 12 && strings.HasSuffix(key, fmt.Sprintf(" k%d", entity.CredentialUnverifiedEmail)) {
+	for key := range all { // An update of a user also stores the delivery address.
+		if strings.HasSuffix(key, fmt.Sprintf(" k%d", entity.CredentialUnverifiedEmail)) {
 			delete(all, key)
 		}
 	}
@@ -381,9 +357,6 @@ func (f *fixture) dump() map[string]string {
 				continue
 			}
 			k, value := render(it.Key(), it.Value())
-			if f.protocol < 12 && keys.KindOf(it.Key()) == keys.KindPresent && value == "" {
-				continue // All protocols share the expected output; see TestEmptyBitmaps.
-			}
 			if c, ok := indexOf(it.Key()); ok && !f.dumpIndexKeys {
 				k = fmt.Sprintf("%s%c c%d", k[:strings.IndexByte(k, '/')+1], it.Key()[8], c)
 				n := 0

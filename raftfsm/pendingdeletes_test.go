@@ -13,8 +13,8 @@ import (
 // chainFixture has one project, which has one issue, which has one comment.
 type chainFixture struct{ *fixture }
 
-func newChainFixture(t *testing.T, protocol uint32, onDelete entity.DeleteAction) chainFixture {
-	f := chainFixture{newFixtureAt(t, protocol, 3, 0)}
+func newChainFixture(t *testing.T, onDelete entity.DeleteAction) chainFixture {
+	f := chainFixture{newFixture(t, 3, 0)}
 	f.refer("", "issues", referenceTo("projects", onDelete))
 	f.refer("", "comments", referenceTo("issues", entity.Clear))
 	for i, collection := range []string{"projects", "issues", "comments"} {
@@ -49,7 +49,7 @@ func (f chainFixture) cascade(collection string, deleted entity.ID) {
 }
 
 func TestReferencesCannotChangeDuringCascade(t *testing.T) {
-	f := newChainFixture(t, entity.Protocol, entity.Cascade)
+	f := newChainFixture(t, entity.Cascade)
 	f.deleteProject()
 	f.refer(fault.Conflict, "issues", referenceTo("projects", entity.Clear))
 	f.refer(fault.Conflict, "issues", referenceTo("projects", entity.Restrict))
@@ -69,7 +69,7 @@ func TestReferencesCannotChangeDuringCascade(t *testing.T) {
 }
 
 func TestReferencesCannotChangeDuringClear(t *testing.T) {
-	f := newChainFixture(t, entity.Protocol, entity.Restrict)
+	f := newChainFixture(t, entity.Restrict)
 	walk := entity.AppendWalk(nil, &entity.Walk{Collection: "projects", Next: 1, Until: 2})
 	f.do(command.PutTask{Task: command.NewTask{ID: idOf(50), Kind: entity.TaskClear, Priority: entity.Normal, Body: walk}}, "")
 	f.refer(fault.Conflict, "issues", referenceTo("projects", entity.Cascade))
@@ -80,7 +80,7 @@ func TestReferencesCannotChangeDuringClear(t *testing.T) {
 }
 
 func TestCanceledCascadeDoesNotBlockReferences(t *testing.T) {
-	f := newChainFixture(t, entity.Protocol, entity.Clear)
+	f := newChainFixture(t, entity.Clear)
 	f.deleteProject()
 	f.refer(fault.Conflict, "issues")
 	v := f.state.View(3)
@@ -90,10 +90,4 @@ func TestCanceledCascadeDoesNotBlockReferences(t *testing.T) {
 	}
 	f.do(command.CancelTask{ID: ids[0]}, "")
 	f.refer("", "issues")
-}
-
-func TestProtocol11ChangesReferencesDuringCascade(t *testing.T) {
-	f := newChainFixture(t, 11, entity.Clear)
-	f.deleteProject()
-	f.refer("", "issues", referenceTo("projects", entity.Cascade))
 }

@@ -110,25 +110,22 @@ func TestCorruptRecordsAreReported(t *testing.T) {
 func TestApplicationOwnsRecordsUntilItIsForgotten(t *testing.T) {
 	f := newFixture(t, entity.System, 0)
 	for i, step := range []struct {
-		protocol uint32
-		op       command.Op
-		rejected bool
-		records  int
+		op      command.Op
+		records int
 	}{
-		{12, command.CreateOrganization{
+		{command.CreateOrganization{
 			Name: "acme", Organization: command.NewEntity{ID: idOf(1), JSON: []byte(`{"name":"acme"}`)},
 			Owner:       &command.NewEntity{ID: idOf(2), JSON: []byte(`{"username":"ada","email":"ada@example.test"}`)},
 			Application: &command.NewApplication{ID: idOf(3), Name: "shop", Partition: 1},
-		}, false, 0},
-		{11, changeAuth(putAuth("a", 3, 0)), true, 0},
-		{12, changeAuth(putAuth("a", 3, 0)), false, 1},
-		{12, command.DeleteApplication{Organization: idOf(1), Application: idOf(3)}, false, 1},
-		{12, changeAuth(putAuth("b", 3, 0)), false, 2}, // Key rotation must reach a deleted application.
-		{11, command.ForgetApplication{Application: idOf(3)}, false, 0},
+		}, 0},
+		{changeAuth(putAuth("a", 3, 0)), 1},
+		{command.DeleteApplication{Organization: idOf(1), Application: idOf(3)}, 1},
+		{changeAuth(putAuth("b", 3, 0)), 2}, // Key rotation must reach a deleted application.
+		{command.ForgetApplication{Application: idOf(3)}, 0},
 	} {
-		out := f.applyAt(step.protocol, command.Command{Time: authTime, App: entity.Management, Op: step.op})[0]
+		out := f.applyEntry(command.Command{Time: authTime, App: entity.Management, Op: step.op})[0]
 		n, err := tables.Records.In(entity.Management).Count(f.view())
-		if err != nil || (out.Fault != nil) != step.rejected || n != step.records {
+		if err != nil || out.Fault != nil || n != step.records {
 			t.Fatalf("step %d: got rejection %v, %d records and error %v", i, out.Fault, n, err)
 		}
 		f.mustVerify()

@@ -109,7 +109,7 @@ func (r *replica) apply(log []*raft.Log, rng *rand.Rand, most int, outcomes map[
 func TestReplicasAgreeWithTheModel(t *testing.T) {
 	for seed := range uint64(*manyLogs) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		log := randomLog(rng, protocolOf(seed), 20+rng.IntN(60), testWindow)
+		log := randomLog(rng, 20+rng.IntN(60), testWindow)
 
 		plain, batched := newReplica(t), newReplica(t)
 		first, second := map[uint64][]command.Outcome{}, map[uint64][]command.Outcome{}
@@ -208,7 +208,7 @@ func (r *replica) restoreFrom(other *replica) {
 func TestRestoredReplicaAgrees(t *testing.T) {
 	for seed := range uint64(*manyLogs) / 2 {
 		rng := rand.New(rand.NewPCG(seed, 3))
-		log := randomLog(rng, protocolOf(seed), 20+rng.IntN(60), testWindow)
+		log := randomLog(rng, 20+rng.IntN(60), testWindow)
 		source, late := newReplica(t), newReplica(t)
 		want, got := map[uint64][]command.Outcome{}, map[uint64][]command.Outcome{}
 		at := rng.IntN(len(log))
@@ -266,8 +266,8 @@ func TestRestoredReplicaAgrees(t *testing.T) {
 func TestCorruptSnapshotChangesNothing(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 4))
 	source, late := newReplica(t), newReplica(t)
-	source.apply(randomLog(rng, entity.Protocol, 50, testWindow), rng, 8, map[uint64][]command.Outcome{})
-	late.apply(randomLog(rng, entity.Protocol, 5, testWindow), rng, 8, map[uint64][]command.Outcome{})
+	source.apply(randomLog(rng, 50, testWindow), rng, 8, map[uint64][]command.Outcome{})
+	late.apply(randomLog(rng, 5, testWindow), rng, 8, map[uint64][]command.Outcome{})
 	before := late.digest()
 	spool, err := source.store.State().Spool(context.Background(), testPartition, source.store.SpoolDir()+"/test")
 	if err != nil {
@@ -301,7 +301,7 @@ func TestCorruptSnapshotChangesNothing(t *testing.T) {
 func TestCrashLeavesAPrefix(t *testing.T) {
 	for seed := range uint64(*manyLogs) {
 		rng := rand.New(rand.NewPCG(seed, 2))
-		log := randomLog(rng, protocolOf(seed), 20+rng.IntN(60), testWindow)
+		log := randomLog(rng, 20+rng.IntN(60), testWindow)
 		r := newReplica(t)
 		digests := map[uint64]storage.Digest{0: r.digest()}
 		var durable uint64 // index that the last flush made durable

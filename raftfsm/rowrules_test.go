@@ -338,23 +338,3 @@ func TestGroupLimit(t *testing.T) {
 	want("the user joins one more group", "", 1, join(1000+rule.MaxGroups))
 	want("201 groups", fault.IllegalArgument, 1, note(12))
 }
-
-func TestUserCannotRespellStampedProperty(t *testing.T) {
-	f := &functionsFixture{fixture: newFixtureAt(t, 11, 3, 0)}
-	check := func(op command.Op, want string) {
-		t.Helper()
-		out := f.apply(command.Command{App: 16, By: command.Caller{SubjectToRules: true}, Op: op})[0]
-		if out.Fault != nil {
-			t.Fatal(out.Fault)
-		}
-		if got := string(out.Entities[0].JSON); got != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
-	}
-	stamp := `{"onHold":true}`
-	f.applyAt(10, command.Command{App: 16, Op: command.PutSettings{Collection: "items", Task: idOf(98), Stamp: &stamp}})
-	check(newItem(1, `{"ONHOLD":true,"n":1}`), `{"ONHOLD":true,"n":1}`) // Protocol 10 must not change.
-	f.declare(command.PutSettings{Stamp: &stamp}, entity.Model{})
-	check(newItem(2, `{"ONHOLD":true,"n":1}`), `{"n":1,"onHold":true}`)
-	check(newItem(3, `{"onHold":true,"n":1}`), `{"onHold":true,"n":1}`)
-}

@@ -161,16 +161,14 @@ func patchTo(t testing.TB, n note) []byte {
 // TestRowRulesModel changes rules and memberships at random, and verifies that the machine accepts
 // exactly the writes that the model allows at the same log position. A second replica applies the
 // log in one batch and must agree.
-func TestRowRulesModel(t *testing.T) { forEachProtocol(t, testRowRulesModel) }
-
-func testRowRulesModel(t *testing.T, protocol uint32) {
+func TestRowRulesModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		f := newFixtureAt(t, protocol, 3, 64)
+		f := newFixture(t, 3, 64)
 		var log []*raft.Log
 		do := func(by command.Caller, op command.Op) fault.Code {
 			cmd := command.Command{Time: 1000, App: 16, By: by, Op: op}
 			out := f.apply(cmd)[0]
-			log = append(log, entryAt(protocol, f.index, cmd))
+			log = append(log, entryOf(f.index, cmd))
 			if out.Fault != nil {
 				return out.Fault.Code
 			}
@@ -238,7 +236,7 @@ func testRowRulesModel(t *testing.T, protocol uint32) {
 		stored := map[int]note{}
 		for _, id := range slices.Sorted(maps.Keys(m.notes)) {
 			out := f.apply(command.Command{App: 16, Op: command.Connect{Source: refTo("notes", id), Verb: "seen", Target: refTo("notes", id)}})[0]
-			log = append(log, entryAt(protocol, f.index, command.Command{App: 16, Op: command.Connect{Source: refTo("notes", id), Verb: "seen", Target: refTo("notes", id)}}))
+			log = append(log, entryOf(f.index, command.Command{App: 16, Op: command.Connect{Source: refTo("notes", id), Verb: "seen", Target: refTo("notes", id)}}))
 			var n note
 			if out.Fault != nil || json.Unmarshal(out.Entities[0].JSON, &n) != nil {
 				rt.Fatalf("note %d: %+v", id, out)
@@ -248,7 +246,7 @@ func testRowRulesModel(t *testing.T, protocol uint32) {
 		if d := cmp.Diff(m.notes, stored); d != "" {
 			rt.Fatalf("notes (-model +machine):\n%s", d)
 		}
-		other := newFixtureAt(t, protocol, 3, 64)
+		other := newFixture(t, 3, 64)
 		other.machine.ApplyBatch(log)
 		if f.digest() != other.digest() {
 			rt.Fatal("replicas differ")

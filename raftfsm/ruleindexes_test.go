@@ -29,20 +29,18 @@ func wideNote() string {
 // oversizedNote returns a note whose property "shared" is too large to be indexed.
 func oversizedNote() string { return `{"shared":[` + strings.Repeat("0,", 9000) + `true]}` }
 
-// ruleFixture applies commands to the collection "notes", with or without a budget.
+// ruleFixture applies commands to the collection "notes".
 type ruleFixture struct{ *fixture }
 
 func newRuleFixture(t *testing.T) ruleFixture { return ruleFixture{newFixture(t, testPartition, 0)} }
 
-// legacy applies a command without a work budget, as release 0.1.0 did.
-func (f ruleFixture) legacy(op command.Op) {
+// storeReadRule sets a read rule without changing the index plan, as release 0.1.0 did.
+func (f ruleFixture) storeReadRule(text string) {
 	f.t.Helper()
-	if out := f.applyAt(unmeteredProtocol, command.Command{Time: 1000, App: 16, Op: op})[0]; out.Fault != nil {
-		f.t.Fatalf("%T: %v", op, out.Fault)
-	}
+	f.editSettings("notes", func(s *entity.Settings) { s.Rules[entity.RuleRead] = ruleOf(f.t, text) })
 }
 
-// expect applies a metered command and checks its error code, which is empty for success.
+// expect applies a command and checks its error code, which is empty for success.
 func (f ruleFixture) expect(want fault.Code, op command.Op) command.Outcome {
 	f.t.Helper()
 	out := f.apply(command.Command{Time: 1000, App: 16, Op: op})[0]
@@ -98,13 +96,13 @@ func TestReadRulePropertiesStayIndexed(t *testing.T) {
 	for name, setUp := range map[string]func(f ruleFixture){
 		"settings": func(f ruleFixture) { f.expect("", f.readRule(sharingRule)) },
 		"collection from 0.1.0": func(f ruleFixture) {
-			f.legacy(f.readRule(sharingRule))
-			f.legacy(newOne("notes", 9, `{}`))
+			f.expect("", newOne("notes", 9, `{}`))
+			f.storeReadRule(sharingRule)
 		},
 		"application defaults": func(f ruleFixture) {
 			roles := seed(false, "guest")
 			roles.CollectionDefaults.Rules[entity.RuleRead] = ruleOf(f.t, sharingRule)
-			f.legacy(roles)
+			f.expect("", roles)
 		},
 		"cleared settings": func(f ruleFixture) {
 			f.expect("", f.readRule(sharingRule))
@@ -139,13 +137,12 @@ func TestAttackedCollectionIsReindexed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newRuleFixture(t)
-			f.legacy(f.readRule(sharingRule))
-			f.legacy(newOne("notes", 1, wideNote()))
-			f.legacy(newOne("notes", 2, oversizedNote()))
-			f.legacy(command.Reindex{Collection: "notes", Task: idOf(89)})
+			f.expect("", newOne("notes", 1, wideNote()))
+			f.expect("", newOne("notes", 2, oversizedNote()))
+			f.storeReadRule(sharingRule)
 			f.expect(fault.EntityTooLarge, newOne("notes", 5, oversizedNote()))
 			if s, _, shared := f.stored(); s.Plan.Required != nil || s.Plan.Generation != entity.FirstPlan || shared != 0 {
-				t.Fatalf("unmetered or rejected commands changed the plan to %+v, or indexed %d entities", s.Plan, shared)
+				t.Fatalf("a rejected command changed the plan to %+v, or indexed %d entities", s.Plan, shared)
 			}
 			f.expect("", trigger)
 			if s, _, _ := f.stored(); entity.JobCount(s.Job) > 4 {
@@ -185,7 +182,8 @@ func TestFieldsSettingCannotOmitReadRuleProperties(t *testing.T) {
 		put := f.readRule("team = ${groups} and shared = true")
 		put.Fields = &command.Fields{List: []string{"team"}}
 		if upgraded {
-			f.legacy(put)
+			f.expect("", command.PutSettings{Collection: "notes", Task: idOf(90), Fields: put.Fields})
+			f.storeReadRule("team = ${groups} and shared = true")
 		} else {
 			f.expect("", put)
 		}

@@ -49,7 +49,7 @@ func (f *roomFixture) as(user int, want fault.Code, ops ...command.Op) {
 		if user != adminCaller {
 			cmd.By = command.Caller{SubjectToRules: true, User: idOf(user)}
 		}
-		f.cold.machine, f.cold.protocol = f.cold.open(testPartition, 0), f.protocol
+		f.cold.machine = f.cold.open(testPartition, 0)
 		out, other := f.apply(cmd)[0], f.cold.apply(cmd)[0]
 		if (out.Fault == nil) != (want == "") || out.Fault != nil && out.Fault.Code != want || out.Work != other.Work {
 			f.t.Fatalf("%T: got %v, want %q; costs are %d and %d", op, out.Fault, want, out.Work, other.Work)
@@ -153,21 +153,19 @@ func TestInnerPropertiesOfReadRuleStayIndexed(t *testing.T) {
 	f.as(1, "", f.create("rooms", oversizedNote()))
 }
 
-func TestRuleOfProtocol11KeepsItsMeaningUntilSaved(t *testing.T) {
+func TestRuleOfOlderReleaseKeepsItsMeaningUntilSaved(t *testing.T) {
 	f := newRoomFixture(t)
 	forged := func() command.Op { return f.create("posts", `{"room":{"members":"$2"}}`) }
-	f.protocol = 11
-	f.as(adminCaller, "", f.configure("seats", seatKey, "", ""), f.configure("posts", roomReference, "", "room.members = ${user}"))
-	f.as(adminCaller, fault.IllegalArgument, f.configure("notes", entity.Model{}, "", isRoomMember))
-	f.protocol = 12
+	f.as(adminCaller, "", f.configure("seats", seatKey, "", ""), f.configure("posts", roomReference, "", ""))
+	for _, replica := range []*fixture{f.fixture, f.cold} {
+		replica.editSettings("posts", func(s *entity.Settings) { s.Rules[entity.RuleCreate] = mustRule("room.members = ${user}") })
+	}
 	f.as(adminCaller, "", f.configure("rooms", entity.Model{}, "", ""))
 	f.as(2, fault.InvalidReference, forged()) // The rule accepts the entity.
 	f.as(1, fault.Unauthorized, f.post())
 	f.as(adminCaller, "", command.PutSettings{Collection: "posts", Task: entity.NewID()})
-	for _, f.protocol = range []uint32{12, 11} { // A command of the old protocol can still follow.
-		f.as(2, fault.Unauthorized, forged(), f.post())
-		f.as(1, "", f.post())
-	}
+	f.as(2, fault.Unauthorized, forged(), f.post())
+	f.as(1, "", f.post())
 }
 
 func TestImportedRuleWaitsForItsInnerCollection(t *testing.T) {

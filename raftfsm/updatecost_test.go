@@ -33,46 +33,41 @@ func patchItem(id int, format string, args ...any) command.UpdateEntity {
 
 func TestUpdateDoesNotPayForUnchangedValues(t *testing.T) {
 	for _, layout := range []string{`{"n":%d,"a":%s}`, `{"n":%d,"a":["x",%s]}`, `{"a":{"n":%d,"b":%s}}`, `{"a":[{"n":%d,"b":%s}]}`} {
-		cost := func(protocol uint32) work.Units {
-			f := newFixtureAt(t, protocol, testPartition, 0)
-			f.setSearch("a", "a.b")
-			f.do(newItem(1, fmt.Sprintf(layout, 1, distinctWords(1800))), "")
-			defer f.mustVerify()
-			return f.do(patchItem(1, layout, 2, distinctWords(1800)), "").Work
+		f := newFixture(t, testPartition, 0)
+		f.setSearch("a", "a.b")
+		creation := f.do(newItem(1, fmt.Sprintf(layout, 1, distinctWords(1800))), "").Work
+		if got := f.do(patchItem(1, layout, 2, distinctWords(1800)), "").Work; got > creation/5 {
+			t.Errorf("%s: the update costs %d, and the creation %d", layout, got, creation)
 		}
-		if full, got := cost(11), cost(12); got > full/7 {
-			t.Errorf("%s: the update costs %d, and %d with a full rebuild", layout, got, full)
-		}
+		f.mustVerify()
 	}
 }
 
 func TestSkippingManySmallValuesIsNotExpensive(t *testing.T) {
-	cost := func(protocol uint32) work.Units {
-		f := newFixtureAt(t, protocol, testPartition, 0)
-		f.do(command.PutSettings{Collection: "items", Task: idOf(99), Fields: &command.Fields{List: []string{"n"}}}, "")
-		f.do(newItem(1, `{"`+strings.Repeat("k", 500)+`":[`+strings.Repeat("1,", 80_000)+`1],"n":0}`), "")
-		defer f.mustVerify()
-		return f.do(patchItem(1, `{"n":1}`), "").Work
+	f := newFixture(t, testPartition, 0)
+	f.do(command.PutSettings{Collection: "items", Task: idOf(99), Fields: &command.Fields{List: []string{"n"}}}, "")
+	creation := f.do(newItem(1, `{"`+strings.Repeat("k", 500)+`":[`+strings.Repeat("1,", 80_000)+`1],"n":0}`), "").Work
+	// A full rebuild indexes two versions.
+	if got := f.do(patchItem(1, `{"n":1}`), "").Work; got > 3*creation {
+		t.Errorf("the update costs %d, and the creation %d", got, creation)
 	}
-	if full, got := cost(11), cost(12); got > full+full/4 {
-		t.Errorf("the update costs %d, and %d with a full rebuild", got, full)
-	}
+	f.mustVerify()
 }
 
 func TestFullRebuildPaysForNewNames(t *testing.T) {
-	cost := func(protocol uint32, count int) work.Units {
-		f := newFixtureAt(t, protocol, testPartition, 0)
-		f.do(newItem(1, `{"text":"`+strings.Repeat("x", 20_000)+`"}`), "")
+	cost := func(textBytes, count int) work.Units {
+		f := newFixture(t, testPartition, 0)
+		f.do(newItem(1, `{"text":"`+strings.Repeat("x", textBytes)+`"}`), "")
 		var names strings.Builder
 		for i := range count {
 			fmt.Fprintf(&names, `"p%d":1,`, i)
 		}
-		// The estimated cost of the text exceeds half of the budget, so the first build is discarded.
 		op := patchItem(1, `{%s"z":1}`, names.String())
 		return f.apply(command.Command{Request: requestOf(5000), App: 16, Budget: 20 * work.Millisecond, Op: op})[0].Work
 	}
-	if full, got := cost(11, 30)-cost(11, 0), cost(12, 30)-cost(12, 0); got < full*9/10 {
-		t.Errorf("the names cost %d, and %d without discarded builds", got, full)
+	// The estimated cost of the long text exceeds half of the budget, so the first build is discarded.
+	if want, got := cost(1, 30)-cost(1, 0), cost(20_000, 30)-cost(20_000, 0); got < want*9/10 {
+		t.Errorf("the names cost %d, and %d without discarded builds", got, want)
 	}
 }
 
@@ -86,9 +81,6 @@ func TestBatchUpdatesSearchableDocuments(t *testing.T) {
 			f.do(newItem(id, `{"text":`+text+`}`), "")
 			batch.Ops = append(batch.Ops, patchItem(id, `{"done":true}`))
 		}
-		f.protocol = 11
-		f.do(batch, fault.RequestTooLarge)
-		f.protocol = 12
 		f.do(batch, "")
 	}
 }
@@ -126,12 +118,9 @@ func TestSmallUpdatesCannotOutgrowTheBudget(t *testing.T) {
 }
 
 func BenchmarkUpdateOfLargeDocument(b *testing.B) {
-	for _, name := range []string{"protocol11", "searchable", "unindexed"} {
+	for _, name := range []string{"searchable", "unindexed"} {
 		b.Run(name, func(b *testing.B) {
 			f := newFixture(b, testPartition, 0)
-			if name == "protocol11" {
-				f.protocol = 11
-			}
 			if name == "unindexed" {
 				f.do(command.PutSettings{Collection: "items", Task: idOf(99), Fields: &command.Fields{List: []string{"n", "title"}}}, "")
 			} else {

@@ -31,8 +31,8 @@ func newUsageFixture(t testing.TB) *usageFixture {
 
 // newUpgradedUsageFixture returns a fixture whose application is older than the counting of usage.
 func newUpgradedUsageFixture(t testing.TB) *usageFixture {
-	f := newFixtureAt(t, 10, 3, 0)
-	f.protocol = entity.Protocol
+	f := &fixture{t: t, state: newState(t)}
+	f.machine = f.open(3, 0)
 	return &usageFixture{functionsFixture{fixture: f}}
 }
 

@@ -378,12 +378,7 @@ var wideCondition = mustRule(strings.Repeat("a = 'x' or ", 15) + "created >= 0")
 
 // prepare stores the entities of a workload, and returns its command.
 func (w workload) prepare(t testing.TB) (*fixture, command.Command) {
-	return w.prepareAt(t, entity.Protocol)
-}
-
-// prepareAt is like prepare for the given protocol.
-func (w workload) prepareAt(t testing.TB, protocol uint32) (*fixture, command.Command) {
-	s := &stage{fixture: newFixtureAt(t, protocol, testPartition, 0)}
+	s := &stage{fixture: newFixture(t, testPartition, 0)}
 	s.json = []byte("{" + choose(workloadLayouts, w[2]).value(choose(workloadSizes, w[5]).value, choose(workloadNames, w[3]).value, choose(workloadValues, w[4]).value) + "}")
 	s.count = min(choose(workloadCounts, w[6]).value, 16<<20/len(s.json)) // Stay within the 16 MiB limit on a request body.
 	user := command.CreateEntities{Rules: command.Rules{Collection: users}, Items: []command.NewEntity{{ID: stageUser, JSON: []byte("{}")}}}

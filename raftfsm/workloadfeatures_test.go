@@ -368,16 +368,14 @@ func recoveryOfUser(user entity.ID, address string) command.Op {
 	return command.ChangeAccount{Rules: command.Rules{Collection: users}, ID: user, Event: event}
 }
 
-// TestReferringCollectionsAreCharged verifies that, since protocol 12, an update pays for the
+// TestReferringCollectionsAreCharged verifies that an update pays for the
 // settings of the collections that refer to its collection, whether or not they are cached.
 func TestReferringCollectionsAreCharged(t *testing.T) {
-	for _, protocol := range []uint32{11, entity.Protocol} {
-		charged := func(op string) work.Units {
-			f, cmd := parseWorkload(op+" referrers members short-names zeros 10B x1").prepareAt(t, protocol)
-			return f.apply(cmd)[0].Work
-		}
-		if warm, cold := charged("patch"), charged("cold-update"); warm != cold || (cold > work.Millisecond) != (protocol >= 12) {
-			t.Errorf("protocol %d charged %d units with a warm cache and %d with a cold one", protocol, warm, cold)
-		}
+	charged := func(op string) work.Units {
+		f, cmd := parseWorkload(op + " referrers members short-names zeros 10B x1").prepare(t)
+		return f.apply(cmd)[0].Work
+	}
+	if warm, cold := charged("patch"), charged("cold-update"); warm != cold || cold <= work.Millisecond {
+		t.Errorf("charged %d units with a warm cache and %d with a cold one", warm, cold)
 	}
 }

@@ -149,7 +149,7 @@ func DroppedCollections(b *Batch, app entity.AppID) (map[entity.CollectionID]boo
 }
 
 // maxCollectionListBytes limits the result of [Collections]. It exceeds
-// [entity.MaxCollectionListBytes], so only collections from before protocol 12 can reach it.
+// [entity.MaxCollectionListBytes], so only collections that release 0.2 created can reach it.
 const maxCollectionListBytes = 8 << 20
 
 // Collections returns the collections of an application, sorted by name. It omits dropped

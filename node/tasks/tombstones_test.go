@@ -192,16 +192,16 @@ func TestPausedClusterDeletesNoObjects(t *testing.T) {
 func TestPeriodicTaskWaitsForItsProtocol(t *testing.T) {
 	withFiles(t, func(t *testing.T, f *filesFixture) {
 		var protocol atomic.Uint32
-		protocol.Store(entity.OldestProtocol)
+		protocol.Store(entity.Protocol)
 		kind := ExpireObjects(NewFiles(f.cfg))
-		kind.Protocol = entity.Protocol
+		kind.Protocol = entity.Protocol + 1
 		_, f.stop = f.run(func(c *Config) { c.Poll, c.Protocol = time.Minute, protocol.Load }, kind)
 		waittest.Pass(time.Minute)
 		for _, want := range []bool{false, true} {
 			if _, exists := f.task(appPartition, PeriodicTaskID(entity.TaskExpireObjects)); exists != want {
 				t.Errorf("with protocol %d, the task exists: %t", protocol.Load(), exists)
 			}
-			protocol.Store(entity.Protocol)
+			protocol.Store(kind.Protocol)
 			waittest.Pass(2 * time.Minute)
 		}
 	})

@@ -290,14 +290,11 @@ func TestNewKindsDeclareTheirProtocol(t *testing.T) {
 	}
 }
 
-func TestHeaderHasTheProtocolFrom12(t *testing.T) {
+func TestHeaderHasTheProtocol(t *testing.T) {
 	encode := func(protocol uint32) []byte {
 		return AppendCommand(nil, &Command{App: 16, Protocol: protocol, Budget: DefaultBudget, Op: DeleteEntity{}})
 	}
-	if got, want := encode(11), encode(0); !slices.Equal(got, want) {
-		t.Errorf("protocol 11: got %x, want the released header %x", got, want)
-	}
-	cmds, err := DecodeEntry(AppendEncoded(nil, [][]byte{Throttle(encode(12)), encode(11)}))
+	cmds, err := DecodeEntry(AppendEncoded(nil, [][]byte{Throttle(encode(12)), encode(0)}))
 	if err != nil || cmds[0].Protocol != 12 || !cmds[0].Throttled || cmds[1].Protocol != 0 {
 		t.Errorf("got %+v, %v; want a throttled command of protocol 12, and one without a protocol", cmds, err)
 	}
@@ -437,7 +434,6 @@ func TestSamplesSetEveryField(t *testing.T) {
 	visit(reflect.ValueOf(samples()))
 	visit(reflect.ValueOf(sampleRecords()))
 	delete(set, "fault.Error.Cause") // The cause is local to a node and is never encoded.
-	delete(set, "fault.Error.OldMessage")
 	delete(set, "command.Command.FirstPartition")
 	delete(set, "command.Outcome.Work")
 	delete(set, "command.Outcome.Deferred")
@@ -655,15 +651,5 @@ func TestEncodedCommandsMakeTheSameEntry(t *testing.T) {
 	}
 	if got, want := AppendEncoded(nil, encoded), AppendEntry(nil, cmds); !bytes.Equal(got, want) {
 		t.Errorf("got  %x\nwant %x", got, want)
-	}
-}
-
-func TestProtocol11OmitsNewModelFields(t *testing.T) {
-	encode := func(fields ModelFields) []byte {
-		op := Configure{Collections: []CollectionChange{{Changed: fields}}}
-		return AppendCommand(nil, &Command{App: 16, Protocol: 11, Budget: DefaultBudget, Op: op})
-	}
-	if got, want := encode(AllModelFields), encode(ModelThumbnails<<1-1); !bytes.Equal(got, want) {
-		t.Errorf("got %x, want the released encoding %x", got, want)
 	}
 }

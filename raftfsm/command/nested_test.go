@@ -4,8 +4,6 @@ import (
 	"reflect"
 	"slices"
 	"testing"
-
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func TestAllVisitsEveryFieldThatHoldsOperations(t *testing.T) {
@@ -57,24 +55,5 @@ func TestNestedKindRaisesMinProtocol(t *testing.T) {
 	cmd := Command{Op: StepTask{Effect: Configure{Before: []Op{SeedRoles{}}}}}
 	if got := cmd.MinProtocol(); got != 99 {
 		t.Errorf("got protocol %d, want 99", got)
-	}
-}
-
-func TestReadMatchesRequiresProtocol12(t *testing.T) {
-	for kind, want := range map[ReadKind]uint32{ReadQuery: 11, ReadMatches: 12} {
-		cmd := Command{Op: Commit{Reads: []Read{{Kind: kind}}}}
-		if got := cmd.MinProtocol(); got != want {
-			t.Errorf("read kind %d: got protocol %d, want %d", kind, got, want)
-		}
-	}
-}
-
-func TestMigrationsRequireProtocol12(t *testing.T) {
-	var deploy Deploy
-	deploy.Manifest.Functions = []entity.Function{{Kind: entity.FunctionMigration}}
-	for _, op := range []Op{deploy, Commit{Progress: &RecordChange{}}} {
-		if got := (&Command{Op: op}).MinProtocol(); got != 12 {
-			t.Errorf("%T: got protocol %d, want 12", op, got)
-		}
 	}
 }

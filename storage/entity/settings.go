@@ -31,8 +31,7 @@ type Settings struct {
 	// is none. The API layer validates entities; the state machine does not.
 	Schema string
 
-	// Model holds the data modeling settings. It is zero unless Modeled is set, which is the case
-	// once a command of protocol 11 or later has written the settings.
+	// Model holds the data modeling settings. It is zero unless Modeled is set.
 	Model   Model
 	Modeled bool
 	// Unvalidated lists the case-folded properties that are removed from an entity before it is

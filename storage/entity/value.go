@@ -68,14 +68,6 @@ func (n Number) Int() (int64, bool) {
 	return int64(n.Float) + int64(n.Rest), true
 }
 
-// Nearest returns the float64 nearest to n.
-func (n Number) Nearest() float64 {
-	if i, whole := n.Int(); whole {
-		return float64(i)
-	}
-	return n.Float
-}
-
 // Fields encodes or decodes the number as the bits of Float (uvarint) followed by Rest (varint).
 func (n *Number) Fields(c *record.Codec) {
 	bits, rest := math.Float64bits(n.Float), int64(n.Rest)

@@ -61,8 +61,8 @@ type Bootstrap struct {
 type Digest struct {
 	Partition entity.Partition `json:"Partition"`
 	MinIndex  uint64           `json:"Least"`
-	// Checksum replaces MinIndex with the ID of a committed Checksum command. The
-	// response is empty while the replica is still hashing.
+	// Checksum replaces MinIndex with the ID of a committed Checksum command. The response is empty
+	// while the replica is still hashing. Only a starting node of release 0.3 omits it.
 	Checksum entity.ID `json:"Checksum,omitzero"`
 }
 

@@ -118,21 +118,6 @@ func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 	return res, cmp.Or(err, unvalidated)
 }
 
-// claim records in claimed the values that an update assigns to unique properties. It rejects the
-// command if one of those values has already been recorded.
-func claim(tx *Tx, claimed map[string]struct{}, d *draft, rules *command.Rules) error {
-	for _, e := range d.entries.Entries() {
-		if e.Unique == "" || tx.before.Has(e.Key) {
-			continue
-		}
-		if _, claims := claimed[string(e.Key)]; claims {
-			return command.Rejection{Fault: duplicateError(rules, &e, d.entity.ID)}
-		}
-		claimed[string(e.Key)] = struct{}{}
-	}
-	return nil
-}
-
 // skipItem records the rejection of item i in res and returns nil, so that the operation continues
 // with the next item. If err is not a rejection, or if it means that the operation must stop,
 // skipItem returns err unchanged.

@@ -1,8 +1,10 @@
 package data_test
 
 import (
+	"archive/tar"
 	"compress/gzip"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -19,11 +21,11 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-// firstReleaseFile returns the contents of a file that release 0.1.0 created; see create.sh in the
-// same directory.
-func firstReleaseFile(t *testing.T, name string) string {
+// oldReleaseFile returns the contents of a file that an earlier release created; see create.sh in
+// the same directory.
+func oldReleaseFile(t *testing.T, name string) string {
 	t.Helper()
-	f, err := os.Open(filepath.Join("testdata", "release-0.1.0", name+".gz"))
+	f, err := os.Open(filepath.Join("testdata", name+".gz"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,13 +68,100 @@ func wantFirstReleaseData(c quotaClient) {
 	c.check()
 }
 
-func TestBackupOfFirstReleaseIsRestored(t *testing.T) {
+// oldDataDirectory extracts the archive of a data directory, and returns its path.
+func oldDataDirectory(t *testing.T, name string) string {
+	t.Helper()
+	dir := t.TempDir()
+	archive := tar.NewReader(strings.NewReader(oldReleaseFile(t, name)))
+	for {
+		header, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return dir
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		if header.Typeflag == tar.TypeDir {
+			continue
+		}
+		path := filepath.Join(dir, header.Name)
+		data, err := io.ReadAll(archive)
+		if err := errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, data, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// restoreOldBackup restores a backup file into dir.
+func restoreOldBackup(t *testing.T, name, dir string) error {
+	backup := strings.NewReader(oldReleaseFile(t, name))
+	_, err := recovery.Restore(t.Context(), recovery.Config{Storage: storage.DefaultConfig(dir)}, backup)
+	return err
+}
+
+func TestOldBackupsAreRejected(t *testing.T) {
+	t.Parallel()
+	for name, reason := range map[string]string{
+		"release-0.1.0/backup.tar":  "backup has protocol 9",
+		"upgraded/backup-0.2.1.tar": `collection "books"`,
+	} {
+		dir := filepath.Join(t.TempDir(), "restored")
+		message := fmt.Sprint(restoreOldBackup(t, name, dir))
+		if !strings.Contains(message, "backup requires Trellis 0.3") || !strings.Contains(message, reason) {
+			t.Errorf("%s: got %s, want the remedy and %q", name, message, reason)
+		}
+		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("%s: the directory was not deleted: %v", name, err)
+		}
+	}
+}
+
+func TestOldDataDirectoryIsRejectedUnchanged(t *testing.T) {
+	t.Parallel()
+	dir := oldDataDirectory(t, "upgraded/data-0.2.1.tar")
+	// Opening Pebble replaces its bookkeeping files, and flushes its write-ahead log to a new table.
+	contents := func() map[string]string {
+		files := map[string]string{}
+		for _, pattern := range []string{"*", "*/*.sst"} {
+			paths, _ := filepath.Glob(filepath.Join(dir, pattern))
+			for _, path := range paths {
+				data, _ := os.ReadFile(path) // A directory has no contents.
+				files[path] = string(data)
+			}
+		}
+		return files
+	}
+	before := contents()
+	for range 2 {
+		_, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Direct: true})
+		if message := fmt.Sprint(err); !strings.Contains(message, "cluster uses protocol 11") || !strings.Contains(message, "to Trellis 0.3 first") {
+			t.Fatalf("got %s, want the remedy", message)
+		}
+	}
+	after := contents()
+	for path, want := range before {
+		if after[path] != want {
+			t.Errorf("%s has changed", path)
+		}
+	}
+}
+
+func TestUpgradedDataDirectoryOpens(t *testing.T) {
+	t.Parallel()
+	wantUpgradedData(t, oldDataDirectory(t, "upgraded/data-0.3.0.tar"))
+}
+
+func TestUpgradedBackupIsRestored(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "restored")
-	backup := strings.NewReader(firstReleaseFile(t, "backup.tar"))
-	if _, err := recovery.Restore(t.Context(), recovery.Config{Storage: storage.DefaultConfig(dir)}, backup); err != nil {
+	if err := restoreOldBackup(t, "upgraded/backup-0.3.0.tar", dir); err != nil {
 		t.Fatal(err)
 	}
+	wantUpgradedData(t, dir)
+}
+
+// wantUpgradedData starts a server on data that release 0.1.0 wrote and that 0.2.1 and 0.3.0
+// upgraded, and reads, changes and verifies the data.
+func wantUpgradedData(t *testing.T, dir string) {
 	s, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Direct: true, Config: func(c *server.Config) { c.Directory.NewApplicationQuota = 1 }})
 	if err != nil {
 		t.Fatal(err)
@@ -86,11 +175,16 @@ func TestBackupOfFirstReleaseIsRestored(t *testing.T) {
 	w.OK(resttest.PasswordGrant(s.App+"/token", "ann", apitest.Password, ""))
 	c := quotaClient{resttest.SiteClient{Rest: &apitest.Rest{T: t, Server: s}}}
 
-	// The release had no usage counters, and its applications must not get the quota of new ones.
+	// Release 0.1.0 had no usage counters, and its applications must not get the quota of new ones.
 	waittest.Until(t, "the count is complete", func() bool { return c.get("", "counting") == false })
 	if used := c.used(); used < 513*258 || apitest.Number(c.get("", "bytes")) != 0 {
 		t.Errorf("usage is %d bytes and the quota is %v, want more than 513 entities and no quota", used, c.get("", "bytes"))
 	}
+	const search = "/books?ql=search('%E3%81%84%E3%82%84%E3%81%BB%E3%82%93',title)" // いやほん, which 0.2.1 did not find
+	if body := c.OK("GET", search, "").Body; !strings.Contains(body, "tea") || strings.Contains(body, "coffee") {
+		t.Errorf("search returned %s", body)
+	}
+	c.OK("PUT", "/books/tea", `{"title":"Green tea"}`)
 	wantFirstReleaseData(c)
 
 	v, err := s.Node.View(t.Context(), entity.Management)
@@ -104,7 +198,7 @@ func TestBackupOfFirstReleaseIsRestored(t *testing.T) {
 }
 
 func TestExportOfFirstReleaseIsImported(t *testing.T) {
-	c, export := openQuotaClient(t, nil), firstReleaseFile(t, "export.ndjson")
+	c, export := openQuotaClient(t, nil), oldReleaseFile(t, "release-0.1.0/export.ndjson")
 	for _, part := range []string{"entities", "edges"} {
 		manageSite(c.SiteClient, "POST", sandboxManagement+"/import?part="+part, "application/x-ndjson", export, 200)
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -24,6 +25,7 @@ import (
 	"github.com/trellisdb/trellis/storage/goldentest"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -251,9 +253,15 @@ func TestListOfCollectionsIsLimited(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range 8000 { // Protocol 12 rejects the collections beyond the limit.
+	// Only release 0.2 could create so many collections, so the test disables the limit on writes.
+	b := state.NewBatch(partition)
+	tables.CollectionListSize.In(app).Put(b, -1<<40)
+	if err := errors.Join(b.Commit(), b.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 8000 {
 		op := command.CreateEntities{Rules: command.Rules{Collection: fmt.Sprintf("c%01000ds", i), Type: "c"}}
-		entry := commandtest.EntryAt(11, command.Command{App: app, Time: 1000, Request: command.RequestID{1, byte(i), byte(i >> 8)}, Op: op})
+		entry := commandtest.Entry(command.Command{App: app, Time: 1000, Request: command.RequestID{1, byte(i), byte(i >> 8)}, Op: op})
 		machine.Apply(&raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogCommand, Data: entry})
 	}
 	view := state.View(partition)
