@@ -22,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
@@ -462,7 +463,7 @@ func TestRecoverReportsLostApplications(t *testing.T) {
 		c.must(err)
 		for i, state := range []entity.ResidenceState{entity.ResidenceFenced, entity.ResidenceGone} {
 			cmd := command.Command{App: entity.NoApp, Request: command.RequestID(entity.NewID()), Op: command.SetResidence{App: app, State: state, Attempt: 1}}
-			c.must(log.StoreLog(&raft.Log{Index: end.Index + uint64(i+1), Term: end.Term, Data: command.AppendEntry(nil, []command.Command{cmd})}))
+			c.must(log.StoreLog(&raft.Log{Index: end.Index + uint64(i+1), Term: end.Term, Data: commandtest.Entry(cmd)}))
 		}
 		c.must(store.Close())
 		for _, want := range []error{raftfsm.ErrNoCopy, nil} {

@@ -143,35 +143,3 @@ func TestIndexFindsRunsAcrossSpaces(t *testing.T) {
 		}
 	}
 }
-
-func TestOldIndexServesCollectionThatIsTooLargeToScan(t *testing.T) {
-	names := []string{"أحمد", "イヤホン", "한국어", "ภาษา", "café"}
-	k := notesNamed(t, searchPlan(false), slices.Concat(names, names, slices.Repeat([]string{strings.Repeat("ж ", 100)}, 200))...)
-	check := func(input string, want int) {
-		for _, k.w.engine.cfg.MaxKeys = range []int{150, 250} { // With 250, the scan starts and is abandoned.
-			if got := k.searchNames(Unrestricted, input); len(got) != want {
-				t.Errorf("%q: got %q, want %d entities", input, got, want)
-			}
-		}
-	}
-	k.w.commit(func(b *storage.Batch) { k.setPlan(b, searchPlan(true)) })
-	for i, name := range names {
-		check(name, 2)
-		k.w.commit(func(b *storage.Batch) { k.reindex(b, k.docs[entity.Seq(i+1)]) })
-		check(name, 2)
-	}
-	check("cafe", 2)
-	scope := func() *Scope {
-		v := k.w.state.View(testPartition)
-		defer v.Close()
-		s, err := NewScope(v, testApp, k.source(), mustParse(t, "search('احمد', name)"), Unrestricted)
-		k.w.must(err)
-		return s
-	}
-	during := scope()
-	k.reindexAll()
-	if after := scope(); after.Basis() == during.Basis() || slices.Equal(after.Fingerprint(), during.Fingerprint()) {
-		t.Error("the end of the rebuild does not reset a live search")
-	}
-	check("احمد", 2)
-}

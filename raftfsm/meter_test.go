@@ -270,8 +270,8 @@ func TestEntryDefersCommandsAfterItsSlice(t *testing.T) {
 	}
 }
 
-// TestEntityOverBudgetCanBeDeleted verifies that a stored entity can be deleted even if
-// processing it exceeds the work budget.
+// TestEntityOverBudgetCanBeDeleted verifies that a stored entity can be deleted even if processing
+// it exceeds the work budget.
 func TestEntityOverBudgetCanBeDeleted(t *testing.T) {
 	f := newFixture(t, testPartition, 0)
 	wide := "{" + objectOf(5000, prefixed(""), prefixed("")) + "}"

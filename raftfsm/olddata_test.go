@@ -33,7 +33,8 @@ func TestOldCommandHalts(t *testing.T) {
 	}
 }
 
-// TestUnversionedBootstrapIsApplied covers the first commands of a cluster that release 0.3 created.
+// TestUnversionedBootstrapIsApplied covers the first commands of a cluster that release 0.3
+// created.
 func TestUnversionedBootstrapIsApplied(t *testing.T) {
 	f := newFixture(t, entity.System, 0)
 	member := entity.Member{ID: "n1~0a1b2c3d", State: entity.Active}

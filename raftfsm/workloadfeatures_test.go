@@ -368,8 +368,8 @@ func recoveryOfUser(user entity.ID, address string) command.Op {
 	return command.ChangeAccount{Rules: command.Rules{Collection: users}, ID: user, Event: event}
 }
 
-// TestReferringCollectionsAreCharged verifies that an update pays for the
-// settings of the collections that refer to its collection, whether or not they are cached.
+// TestReferringCollectionsAreCharged verifies that an update pays for the settings of the
+// collections that refer to its collection, whether or not they are cached.
 func TestReferringCollectionsAreCharged(t *testing.T) {
 	charged := func(op string) work.Units {
 		f, cmd := parseWorkload(op + " referrers members short-names zeros 10B x1").prepare(t)

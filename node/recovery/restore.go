@@ -214,7 +214,7 @@ func validateSystem(store *storage.Store, id string) (entity.Partition, error) {
 	case err != nil:
 	case !found || cluster.ID.String() != id:
 		err = fault.New(fault.Corrupt, "backup manifest and system partition belong to different clusters")
-	case protocol < entity.OldestProtocol:
+	case protocol != 0 && protocol < entity.OldestProtocol:
 		err = explainOldData(fmt.Errorf("%w: backup has protocol %d, but the minimum is %d", entity.ErrOldData, protocol, entity.OldestProtocol))
 	default:
 		err = entity.CheckProtocol(protocol)

@@ -19,8 +19,8 @@ const (
 // effects become visible atomically, and the command returns the outcome of First. A rejected
 // follow-up is skipped, except for a [ChangeRecords] or a follow-up of [InviteToTeam]. The whole
 // command is also rejected if the follow-up exceeds the budget, finds the call queue full, writes
-// to a hooked collection or has already written, changes an account, or sends an
-// email or a notification.
+// to a hooked collection or has already written, changes an account, or sends an email or a
+// notification.
 //
 // First must satisfy [Kind.MayLead] and each follow-up must satisfy [Kind.MayFollow]; otherwise the
 // log entry cannot be decoded.

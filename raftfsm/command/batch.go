@@ -77,8 +77,8 @@ func (o *When) IsCheckOnly() bool {
 	return ok && len(change.Patch) == 0 && change.Create == nil && len(o.Add) == 0
 }
 
-// AsExact returns the operation with its increments converted to exact ones. The
-// state machine applies every When in this form.
+// AsExact returns the operation with its increments converted to exact ones. The state machine
+// applies every When in this form.
 func (o When) AsExact() When {
 	if o.Exact || len(o.Add) == 0 {
 		return o

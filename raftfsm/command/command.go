@@ -42,8 +42,8 @@ type Command struct {
 	// Strict rejects a patch that spells a stored property differently, instead of merging the two
 	// spellings.
 	Strict bool
-	// Session, if not zero, is the hash of the caller's access token. The command is
-	// rejected if that token has been revoked since the request was authenticated.
+	// Session, if not zero, is the hash of the caller's access token. The command is rejected if that
+	// token has been revoked since the request was authenticated.
 	Session [32]byte
 	// Source, if not zero, identifies the network from which the client sent the request. Leaders use
 	// it to schedule commands fairly; it does not affect the outcome.
@@ -588,8 +588,8 @@ type Outcome struct {
 	Throttled bool
 	// Function is the result of the function whose [Commit] was applied.
 	Function *FunctionResult
-	// Conflict is set if a Commit failed validation or if a [ChangeRecords] with
-	// an idempotency key found another revision. The outcome is not recorded.
+	// Conflict is set if a Commit failed validation or if a [ChangeRecords] with an idempotency key
+	// found another revision. The outcome is not recorded.
 	Conflict *Conflict
 
 	// The following fields are set only for commands with a budget. They are neither recorded nor

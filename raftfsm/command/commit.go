@@ -38,9 +38,9 @@ type Commit struct {
 	Cause     entity.Cause // caller of the function; replaced by the call's cause if Completes is set
 	Calls     []NewCall
 	Completes *CallRef
-	// Progress, if not nil, makes the commit a step of a migration. The commit then also
-	// changes this record, queues no triggers, and queues [entity.MigrationsCall]. A modified record
-	// is a [ConflictCall].
+	// Progress, if not nil, makes the commit a step of a migration. The commit then also changes this
+	// record, queues no triggers, and queues [entity.MigrationsCall]. A modified record is a
+	// [ConflictCall].
 	Progress *RecordChange
 }
 

@@ -8,8 +8,8 @@ import (
 // MaxRecordChanges is the maximum number of named records that one operation can name.
 const MaxRecordChanges = 256
 
-// ChangeRecords changes named records atomically, with compare-and-swap.
-// Outcome.Handled is the number of changes whose record existed.
+// ChangeRecords changes named records atomically, with compare-and-swap. Outcome.Handled is the
+// number of changes whose record existed.
 //
 // It is rejected with Conflict if a record does not have the expected revision, with
 // ServiceResourceNotFound if an owner does not exist, and with IllegalArgument if a record is

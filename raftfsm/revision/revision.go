@@ -76,8 +76,8 @@ type Writer struct {
 	Upgrade bool
 }
 
-// New returns a Writer that works within the budget of one command. It is
-// for callers outside the state machine.
+// New returns a Writer that works within the budget of one command. It is for callers outside the
+// state machine.
 func New(host Host, app entity.AppID, collection string, s *entity.Settings) *Writer {
 	return &Writer{
 		Host: host, Meter: &work.Meter{Limit: command.DefaultBudget}, Merger: &jsontext.Merger{Bounded: true},

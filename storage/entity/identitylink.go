@@ -19,8 +19,8 @@ const MaxLinks = 20
 // UnlinkedIdentity replaces the value of [CredentialIdentity] when that identity is unlinked.
 const UnlinkedIdentity = "-"
 
-// ImportedRecord is a credential kind that occurs only in import commands.
-// The value is the name of a sign-in record, a zero byte and the record's value.
+// ImportedRecord is a credential kind that occurs only in import commands. The value is the name of
+// a sign-in record, a zero byte and the record's value.
 const ImportedRecord byte = 255
 
 // AnonymousGroup is the ID of the built-in group that row-level rules call '$anonymous'. No entity

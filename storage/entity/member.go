@@ -160,8 +160,8 @@ func (m *Member) Fields(c *record.Codec) {
 
 // Fields encodes or decodes the placement: a version byte; Formed (1 byte); and Partition, Version,
 // Next and the number of replicas as uvarints. Each replica follows as Number (uvarint), Voter (1
-// byte) and the length-prefixed Node. The placement of a repaired partition has version 2,
-// and the fields of Repair follow the version as uvarints.
+// byte) and the length-prefixed Node. The placement of a repaired partition has version 2, and the
+// fields of Repair follow the version as uvarints.
 func (p *Placement) Fields(c *record.Codec) {
 	version := byte(1)
 	if p.Repair.Number != 0 {

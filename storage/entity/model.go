@@ -103,8 +103,8 @@ type Constraint struct {
 	// NameKey marks the key on "owner" and "name" that resolves names in paths. Unlike other keys,
 	// it also covers entities without an owner.
 	NameKey bool
-	// AllScripts marks a search index that has the current words (decision 0153). Release 0.2
-	// created indexes without the mark, which only release 0.3 can rebuild.
+	// AllScripts marks a search index that has the current words (decision 0153). Release 0.2 created
+	// indexes without the mark, which only release 0.3 can rebuild.
 	AllScripts bool
 }
 
@@ -216,8 +216,8 @@ func (m *Model) Fields(c *record.Codec) {
 	}
 }
 
-// modelFields encodes or decodes the optional model section of the settings: a flags byte
-// (Modeled, Dropping), the model, Unvalidated and Referrers.
+// modelFields encodes or decodes the optional model section of the settings: a flags byte (Modeled,
+// Dropping), the model, Unvalidated and Referrers.
 func (s *Settings) modelFields(c *record.Codec) {
 	c.Flags(&s.Modeled, &s.Dropping)
 	s.Model.Fields(c)

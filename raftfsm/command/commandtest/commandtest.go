@@ -1,8 +1,8 @@
 // Package commandtest builds commands as a cluster proposes them.
 //
 // The state machine selects its rules from the header of each command, and halts at a literal
-// without a protocol. A fixture that bypasses the node must
-// therefore pass its commands through this package.
+// without a protocol. A fixture that bypasses the node must therefore pass its commands through
+// this package.
 package commandtest
 
 import (
@@ -35,8 +35,8 @@ func At(protocol uint32, cmd command.Command) command.Command {
 	return cmd
 }
 
-// modeled returns the operation that the REST API proposes instead of op: settings are
-// changed with Configure, and increments are exact.
+// modeled returns the operation that the REST API proposes instead of op: settings are changed with
+// Configure, and increments are exact.
 func modeled(op command.Op) command.Op {
 	switch op := op.(type) {
 	case command.PutSettings:
@@ -64,8 +64,8 @@ func allModeled(ops []command.Op) []command.Op {
 	return ops
 }
 
-// NewApplication returns the first command of every application, which enables the
-// counting of its usage.
+// NewApplication returns the first command of every application, which enables the counting of its
+// usage.
 func NewApplication(app entity.AppID) command.Command {
 	return command.Command{App: app, Op: command.SetQuota{Initial: true}}
 }

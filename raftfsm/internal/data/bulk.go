@@ -62,8 +62,8 @@ func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
 }
 
 // deferRejection returns the result for [txn.Tx.EachItem] after an item of a bulk write has failed.
-// The command keeps its earlier writes, and leaves the item for the next command.
-// The effect of a failed request then does not depend on how it is divided into commands.
+// The command keeps its earlier writes, and leaves the item for the next command. The effect of a
+// failed request then does not depend on how it is divided into commands.
 func deferRejection(tx *Tx, err error, hasEarlierWrites bool) error {
 	if tx.MayStop && hasEarlierWrites && command.RejectionCause(err) != nil {
 		return txn.ErrFull

@@ -12,8 +12,8 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// recordOwners returns the collections whose entities can own named records. A
-// deleted application keeps its records until it is purged, because it can be restored.
+// recordOwners returns the collections whose entities can own named records. A deleted application
+// keeps its records until it is purged, because it can be restored.
 func recordOwners(app entity.AppID) []string {
 	if app != entity.Management {
 		return []string{users}

@@ -15,8 +15,7 @@ var errOtherRequest = fault.Replicated(fault.Conflict, "request ID was already u
 // RecordOutcome returns the record from which [ReplayOutcome] responds to retries of a command.
 // It stores the large parts of the outcome separately; see design decision 0123.
 func RecordOutcome(tx *Tx, cmd *command.Command, res *txn.Result) (rec command.Record, err error) {
-	rec = command.Record{App: cmd.App, Kind: cmd.Kind(), Outcome: res.Outcome, Collections: res.Where}
-	rec.Kind = command.KindOf(withoutFollowUps(cmd.Op))
+	rec = command.Record{App: cmd.App, Kind: command.KindOf(withoutFollowUps(cmd.Op)), Outcome: res.Outcome, Collections: res.Where}
 	details := rec.Reduce()
 	if rec.Kind == command.KindStepTask { // Tasks do not use the details.
 		return rec, nil
@@ -70,6 +69,9 @@ func ReplayOutcome(tx *Tx, cmd *command.Command, rec *command.Record) (command.O
 		return command.Outcome{Fault: errOtherRequest}, nil
 	}
 	tx.Meter.Add(txn.PriceOperation)
+	if tx.Unversioned { // Its outcome has no details, and release 0.3 does not charge for reading them.
+		return rec.Outcome, nil
+	}
 	details, err := storage.ReadDetails(tx.Batch, tx.App, cmd.Request)
 	if err != nil {
 		return command.Outcome{}, err

@@ -299,8 +299,8 @@ func canRead(tx *Tx, p *locatedEntity) (bool, error) {
 }
 
 // isUpsertTarget reports whether a write that may create an entity applies to the stored entity e
-// instead. Such a write treats a hidden entity as missing. It then fails in the
-// same way as for an unused name, so a caller who may not create the entity learns nothing.
+// instead. Such a write treats a hidden entity as missing. It then fails in the same way as for an
+// unused name, so a caller who may not create the entity learns nothing.
 func isUpsertTarget(tx *Tx, c *catalog.Collection, e *entity.Entity, create *command.NewEntity) (bool, error) {
 	if create == nil {
 		return true, nil

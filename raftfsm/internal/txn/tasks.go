@@ -48,8 +48,8 @@ func (n *TaskCount) add(isEmail bool, change int) {
 	}
 }
 
-// PutTask writes a task, replacing any task with the same ID. It rejects a new
-// task if the application has too many.
+// PutTask writes a task, replacing any task with the same ID. It rejects a new task if the
+// application has too many.
 //
 // Only PutTask and RemoveTask modify tasks, and both check whether the task is already stored
 // before they adjust the cached task count. The cached count therefore always equals the count that

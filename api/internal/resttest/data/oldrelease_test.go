@@ -118,10 +118,10 @@ func TestOldBackupsAreRejected(t *testing.T) {
 func TestOldDataDirectoryIsRejectedUnchanged(t *testing.T) {
 	t.Parallel()
 	dir := oldDataDirectory(t, "upgraded/data-0.2.1.tar")
-	// Opening Pebble replaces its bookkeeping files, and flushes its write-ahead log to a new table.
+	// Opening Pebble replaces its bookkeeping files, and may compact the tables of the Raft log.
 	contents := func() map[string]string {
 		files := map[string]string{}
-		for _, pattern := range []string{"*", "*/*.sst"} {
+		for _, pattern := range []string{"*", "state/*.sst"} {
 			paths, _ := filepath.Glob(filepath.Join(dir, pattern))
 			for _, path := range paths {
 				data, _ := os.ReadFile(path) // A directory has no contents.

@@ -57,6 +57,8 @@ stop
 save data-0.2.1
 
 start "$3"
+until curl -fsS -u root:root-secret "$url$app/books/_reindex" | tr -d ' \n' | grep -q '"COMPLETE","jobId'; do sleep 1; done
+sleep 1
 "$3" backup --out "$dir/backup.tar"
 gzip -9n <"$dir/backup.tar" >backup-0.3.0.tar.gz
 stop
