@@ -31,8 +31,7 @@ type Settings struct {
 	// is none. The API layer validates entities; the state machine does not.
 	Schema string
 
-	// Model holds the data modeling settings. It is zero unless Modeled is set, which is the case
-	// once a command of protocol 11 or later has written the settings.
+	// Model holds the data modeling settings. It is zero unless Modeled is set.
 	Model   Model
 	Modeled bool
 	// Unvalidated lists the case-folded properties that are removed from an entity before it is
@@ -41,7 +40,7 @@ type Settings struct {
 	Referrers   []Referrer // references that target this collection
 	Dropping    bool       // whether a task is deleting the collection
 	// Dependents lists the collections whose rules have subqueries on this collection, sorted by
-	// name. It requires protocol 12.
+	// name.
 	Dependents []Dependent
 
 	// The remaining fields are only reported to clients and do not affect behavior.
@@ -134,7 +133,7 @@ type IndexPlan struct {
 	Constraints  []Constraint
 	OrdinaryName bool // if true, no entries are written for unique properties
 	// MarksRepeats reports whether an index entry is marked if the entity has its number more than
-	// once. Sums can be computed only from such indexes. It requires protocol 11.
+	// once. Sums can be computed only from such indexes.
 	MarksRepeats bool
 }
 
