@@ -74,7 +74,12 @@ func (a *attack) flags(f *pflag.FlagSet) {
 	for i, c := range attackCases {
 		names[i] = c.name
 	}
-	f.StringSliceVar(&a.names, "attacks", names, "attacks to run")
+	var usage strings.Builder
+	usage.WriteString("attacks to run concurrently:\n")
+	for _, c := range attackCases {
+		fmt.Fprintf(&usage, "  %s: %s\n", c.name, c.description)
+	}
+	f.StringSliceVar(&a.names, "attacks", names, usage.String())
 	f.IntVar(&a.clients, "attackers", 30, "number of attacking clients, among which the attacks are divided")
 	f.IntVar(&a.addresses, "addresses", 30, "number of loopback source addresses that the attackers share")
 	f.IntVar(&a.nice, "nice", 19, "nice level of the attacker process")

@@ -9,9 +9,9 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/fake"
 )
 
-func TestCompareMeasuresBothBuilds(t *testing.T) {
+func TestRunComparesTwoBuilds(t *testing.T) {
 	page := filepath.Join(t.TempDir(), "report.html")
-	out, err := bench(t, fake.None, "compare", "--against", os.Args[0], "--rounds", "2", "--nodes", "3", "--connections", "1,3",
+	out, err := bench(t, fake.None, "run", "--against", os.Args[0], "--rounds", "2", "--nodes", "3", "--connections", "1,3",
 		"--workloads", "get-id,create", "--duration", "30ms", "--warm-up", "5ms", "--entities", "50", "--html", page)
 	if err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func TestCompareMeasuresBothBuilds(t *testing.T) {
 	if text, err := os.ReadFile(page); err != nil || !strings.Contains(string(text), "<td>get-id</td>") {
 		t.Errorf("the page: %v\n%s", err, text)
 	}
-	if _, err := bench(t, fake.None, "compare"); err == nil || !strings.Contains(err.Error(), "--against") {
-		t.Errorf("without another binary: %v", err)
+	if _, err := bench(t, fake.None, "run", "--against", os.Args[0], "--tls"); err == nil || !strings.Contains(err.Error(), "--against cannot") {
+		t.Errorf("got error %v, want a rejection of --tls", err)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"time"
 
@@ -86,13 +85,6 @@ func (d *driver) record(ctx context.Context, m measurement) (report.Row, error) 
 	return row, err
 }
 
-// recorded returns an earlier row of the table as a baseline. If there is no such row, the baseline
-// has no effect.
-func (d *driver) recorded(name string, connections int) report.Limit {
-	row, _ := d.table.FindClosedLoop(name, connections)
-	return row.AsLimit(name)
-}
-
 // note adds a line to the settings at the top of the table.
 func (d *driver) note(name, format string, args ...any) {
 	d.table.Settings[name] = fmt.Sprintf(format, args...)
@@ -149,10 +141,6 @@ func atLeast(name string, value, least int) error {
 
 func between(name string, value, least, most int) error {
 	return checkFlag(name, value, value >= least && value <= most, fmt.Sprintf("between %d and %d", least, most))
-}
-
-func checkCounts(name string, counts []int) error {
-	return checkFlag(name, counts, len(counts) > 0 && slices.Min(counts) >= 0, "one or more non-negative numbers")
 }
 
 // head returns a report header that lists the given settings, which are passed as alternating names
@@ -304,26 +292,5 @@ func processUsage(pid int) func() []server.Usage {
 			return nil
 		}
 		return []server.Usage{u}
-	}
-}
-
-// request is an HTTP request that a benchmark worker sends.
-type request struct {
-	method, path, body string
-}
-
-// sending returns a constructor for workers that accept every successful response. A worker calls
-// next with the number of its connection and the number of requests that it has sent.
-func sending(target client.Target, next func(connection, sent int) request) func(int) load.Worker {
-	return func(connection int) load.Worker {
-		sent := 0
-		return workload.NewWorker(target.Addr, func() []byte {
-			r := next(connection, sent)
-			sent++
-			if r.body == "" {
-				return target.Request(r.method, r.path, nil)
-			}
-			return target.Request(r.method, r.path, []byte(r.body))
-		}, func([]byte) error { return nil })
 	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"io"
-	"slices"
 	"testing"
 	"time"
 
@@ -12,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/report"
-	"github.com/trellisdb/trellis/bench/internal/workload"
 )
 
 // TestJobsAcceptACorrectServer runs the parts of the commands that need no child process against a
@@ -24,8 +22,7 @@ func TestJobsAcceptACorrectServer(t *testing.T) {
 	must(t, err)
 	defer func() { must(t, s.Close()) }()
 	for name, test := range map[string]func(*testing.T, driver){
-		"survive": testSurvivalJobs, "upgrade": testUpgradeFixture, "app": testAppBench, "query": testQueryShapes, "scale": testScaleRequests,
-		"features": testFeatureBench,
+		"survive": testSurvivalJobs, "upgrade": testUpgradeFixture, "scale": testScaleRequests,
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := &testCluster{url: s.URL, org: "bench", app: name + "data", numApps: 3, seed: 1, ready: time.Minute, scratch: t.TempDir(), out: io.Discard,
@@ -68,41 +65,10 @@ func testUpgradeFixture(t *testing.T, d driver) {
 	}
 }
 
-func testAppBench(t *testing.T, d driver) {
-	b := &appBench{driver: d, followers: []int{0, 3}, posts: 2, assetMB: 1}
-	must(t, b.prepare(t.Context()))
-	must(t, b.run(t.Context()))
-	for _, row := range b.table.Rows {
-		wantSuccess(t, row)
-	}
-}
-
-func testFeatureBench(t *testing.T, d driver) {
-	// Omit the calls of functions, which have a deadline.
-	workloads := slices.DeleteFunc(slices.Clone(featureWorkloads), func(name string) bool { return name == "function" })
-	b := &featureBench{driver: d, entities: 100, rounds: 1, subscribers: 2, workloads: workloads}
-	must(t, b.prepare(t.Context()))
-	must(t, b.run(t.Context())) // The command fails if any response is wrong.
-}
-
-func testQueryShapes(t *testing.T, d driver) {
-	ctx := t.Context()
-	q := &queryBench{driver: d, entities: 1000, explains: 1, report: &report.Queries{}, querier: &workload.Querier{Target: d.apps[0], Seed: d.seed}}
-	collection := recordsCollection(q.entities)
-	must(t, q.prepare(ctx))
-	must(t, q.declareIndexes(ctx, collection, "all", workload.Composites()))
-	must(t, q.fill(ctx))
-	ids, err := q.querier.IDs(ctx, q.records, collection, q.entities, 10)
-	must(t, err)
-	for _, shape := range workload.RecordShapes(q.records, collection, q.entities, ids) {
-		must(t, q.measureShapes(ctx, q.groupByName(nil, []workload.Shape{shape})))
-		wantSuccess(t, q.report.Rows[len(q.report.Rows)-1].Row)
-	}
-}
-
 func testScaleRequests(t *testing.T, d driver) {
 	const entities = 200
 	addr, items := d.apps[0].Addr, newScaleItems(d.apps[0], d.seed, entities)
+	must(t, items.declareIndex(t.Context()))
 	must(t, items.grow(t.Context(), entities, 2, func() bool { return false }))
 	must(t, items.checkCount(addr))
 	for name, next := range map[string]scaleGenerator{"get": items.get, "mixed": items.mixed, "page": items.page} {

@@ -1,27 +1,6 @@
 // Command bench is a load and fault testing tool for Trellis. It drives servers over HTTP and
 // reports their throughput, latency and resource usage, and whether they keep their consistency and
-// durability guarantees under faults.
-//
-//	go run ./bench run      benchmark the standard workloads against machine baselines
-//	go run ./bench compare  compare two builds, with confidence intervals
-//	go run ./bench scale    measure one application at each power of ten of its size
-//	go run ./bench archive  measure the cost of log archiving and the speed of a restore
-//	go run ./bench verify   measure request latency during verification
-//	go run ./bench move     measure requests while an application moves to another partition
-//	go run ./bench capacity compare the write capacity of six nodes with that of three
-//	go run ./bench idle     measure the startup time and the cost of idle partitions
-//	go run ./bench query    benchmark queries by collection size, and the cost of indexes
-//	go run ./bench app      benchmark activities, feeds, counters and file transfers
-//	go run ./bench live     measure the write cost and delivery latency of live queries
-//	go run ./bench features compare application features with PocketBase
-//	go run ./bench peers    compare requests on large collections with PostgreSQL
-//	go run ./bench attack   measure the effect of worst-case requests on another tenant
-//	go run ./bench failover measure client downtime during scheduled faults
-//	go run ./bench soak     inject random faults under load and check all guarantees
-//	go run ./bench survive  kill the leader during background jobs and verify their results
-//	go run ./bench upgrade  upgrade a cluster under load and verify its data
-//	go run ./bench planned  grow, shrink and restart a cluster without failing a request
-//	go run ./bench damage   verify that corrupt or truncated files are detected
+// durability guarantees under faults. "go run ./bench --help" lists its commands.
 //
 // The tool uses only the HTTP API and imports no server packages. See README.md in this directory
 // for how to interpret its reports.
@@ -69,31 +48,11 @@ type job interface {
 func commands() []command {
 	randomSeed := uint64(time.Now().UnixNano())
 	return []command{
-		{"run", "Run the standard workloads and compare them with machine baselines",
+		{"run", "Measure the throughput and latency of a running server, a new cluster or two builds",
 			testCluster{nodes: 1, seed: 1, allowExternal: true}, func(b *testCluster) job { return &runner{driver: driver{testCluster: b}} }},
-		{"compare", "Compare the performance of two builds, with confidence intervals",
-			testCluster{nodes: 1, seed: 1}, func(b *testCluster) job { return &comparer{runner: runner{driver: driver{testCluster: b}}} }},
 		{"scale", "Measure one application at each power of ten of its size, and replace a node under load",
 			testCluster{nodes: 1, seed: 1, growing: true}, func(b *testCluster) job { return &scaleBench{driver: driver{testCluster: b}} }},
-		{"archive", "Measure the cost of log archiving, the writes lost with all nodes, and the speed of a restore",
-			testCluster{nodes: 1, seed: 1}, func(b *testCluster) job { return &archiveBench{driver: driver{testCluster: b}} }},
-		{"verify", "Measure the latency of requests while the replicas are being verified",
-			testCluster{nodes: 3, seed: 1}, func(b *testCluster) job { return &verifyBench{driver: driver{testCluster: b}} }},
-		{"move", "Measure requests while an application moves to another partition",
-			testCluster{nodes: 5, seed: 1, numApps: 4}, func(b *testCluster) job { return &moveBench{driver: driver{testCluster: b}} }},
-		{"capacity", "Compare the write capacity of six nodes with that of three",
-			testCluster{nodes: 3, seed: 1, skipsMetrics: true}, func(b *testCluster) job { return &capacityBench{driver: driver{testCluster: b}} }},
-		{"idle", "Measure the startup time, CPU time, packets and memory of idle partitions",
-			testCluster{nodes: 3, seed: 1}, func(b *testCluster) job { return &idleBench{testCluster: b} }},
-		{"query", "Measure query performance by collection size, and the write cost of indexes",
-			testCluster{nodes: 1, seed: 1, allowExternal: true}, func(b *testCluster) job { return &queryBench{driver: driver{testCluster: b}} }},
-		{"app", "Measure activities, feeds, counters and file transfers",
-			testCluster{nodes: 1, seed: 1}, func(b *testCluster) job { return &appBench{driver: driver{testCluster: b}} }},
-		{"live", "Measure the write cost and delivery latency of live queries",
-			testCluster{nodes: 1, seed: 1, allowExternal: true}, func(b *testCluster) job { return &liveBench{driver: driver{testCluster: b}} }},
-		{"features", "Measure rules, totals, expand, aggregates, search, live queries and functions against PocketBase",
-			testCluster{nodes: 1, seed: 1}, func(b *testCluster) job { return &featureBench{driver: driver{testCluster: b}} }},
-		{"peers", "Measure simple requests and a team member's queries on large collections against PostgreSQL",
+		{"peers", "Measure queries, streams and functions on large collections against PostgreSQL or another build",
 			testCluster{nodes: 1, seed: randomSeed, skipsMetrics: true}, func(b *testCluster) job { return &peerBench{driver: driver{testCluster: b}} }},
 		{"attack", "Send worst-case requests, and check that the nodes and another tenant are unaffected",
 			testCluster{nodes: 3, seed: 1}, func(b *testCluster) job { return &attack{testCluster: b} }},
@@ -117,9 +76,11 @@ func root() *cobra.Command {
 	c := &cobra.Command{
 		Use:           "bench",
 		Short:         "Run load and fault tests against Trellis servers over HTTP",
+		Example:       "  TRELLIS_SUPERUSER_PASSWORD=... bench run --url http://127.0.0.1:8080 --limits=false",
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
+	c.CompletionOptions.DisableDefaultCmd = true
 	for _, spec := range commands() {
 		c.AddCommand(spec.cobra())
 	}

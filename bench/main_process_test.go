@@ -12,11 +12,9 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -146,55 +144,6 @@ func TestRunMeasuresEveryWorkloadAndItsLimit(t *testing.T) {
 		}
 		if !strings.Contains(out, row.Workload) {
 			t.Errorf("%s is not in the Markdown report", row.Workload)
-		}
-	}
-}
-
-// TestQueryMeasuresShapesAndDetectsWrongResponses runs the query command against the fake server,
-// which ignores queries and always returns the newest entities. That response happens to be valid
-// for some queries, and the command must accept it for those. For the other queries, the command
-// must report a wrong response.
-func TestQueryMeasuresShapesAndDetectsWrongResponses(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs a workload against server processes")
-	}
-	file := filepath.Join(t.TempDir(), "report.json")
-	duration := 20 * time.Millisecond
-	query := func(shapes string) (string, error) {
-		return bench(t, fake.None, "query", "--connections", "1,2", "--duration", duration.String(), "--warm-up", "2ms", "--entities", "1500", "--sizes", "1000",
-			"--places", "0", "--explains", "2", "--writes", "200", "--settle", "0", "--shapes", shapes, "--json", file)
-	}
-	if _, err := query("equality of a unique name"); err == nil {
-		t.Fatal("wrong responses were not detected")
-	}
-	var out string
-	var r report.Queries
-	for ; ; duration *= 4 {
-		var err error
-		if out, err = query("first page of 10,GET by uuid"); err != nil {
-			t.Fatal(err)
-		}
-		encoded, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r = report.Queries{}
-		if err := json.Unmarshal(encoded, &r); err != nil {
-			t.Fatal(err)
-		}
-		// On a busy machine, a short measurement can end before any request completes. In that
-		// case, repeat it with a longer duration.
-		idle := slices.ContainsFunc(r.Rows, func(row report.QueryRow) bool { return row.Succeeded == 0 })
-		if !idle || duration > 5*time.Second {
-			break
-		}
-	}
-	if len(r.Rows) != 3*3 || len(r.Bare) != 2*4 || len(r.Writes) != 4 {
-		t.Errorf("%d rows, %d limits, %d writes", len(r.Rows), len(r.Bare), len(r.Writes))
-	}
-	for _, row := range r.Rows {
-		if row.Succeeded == 0 || len(row.Errors) > 0 || row.RowsRate <= 0 || row.Ratio <= 0 || !strings.Contains(out, row.Workload) {
-			t.Errorf("%+v", row)
 		}
 	}
 }

@@ -11,7 +11,10 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/data"
+	"github.com/trellisdb/trellis/bench/internal/workload"
 )
+
+const citiesCollection = "places"
 
 // pagesWork paginates through a data set of cities while other clients insert and delete entities.
 // Every city that is not deleted must be returned exactly once and unmodified.
@@ -169,4 +172,9 @@ func (s *scanState) visit(raw json.RawMessage) error {
 	}
 	s.seen[e.Number] = true
 	return nil
+}
+
+// cityEntities returns a generator of one entity per city.
+func cityEntities(cities []data.City) workload.Entities {
+	return workload.Entities{Collection: citiesCollection, Append: func(dst []byte, n uint64) []byte { return cities[n].Append(dst) }}
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-
-	"github.com/trellisdb/trellis/bench/internal/client"
 )
 
 const (
@@ -46,18 +44,18 @@ func (b *peerBench) openRecords(ctx context.Context) (map[string]peerWorkload, e
 	live := func(limit string) peerWorkload {
 		return peerWorkload{trellis: constantRequests(update, expectedValues{"number": {float64(newest)}}), rate: recordWriteRate,
 			around: func(_ context.Context, _ bool, measure func() error) error {
-				group := newSubscriberGroup()
+				var group subscriberGroup
 				defer group.close()
 				for i := range recordSubscribers {
 					on := fmt.Sprint("records:number > ", newest-issuePage-i, limit)
-					if err := group.open(app.Target, 0, app.Path("_changes")+"?on="+url.QueryEscape(on), false); err != nil {
+					if err := group.open(app.Target, app.Path("_changes")+"?on="+url.QueryEscape(on)); err != nil {
 						return err
 					}
 				}
 				return measure()
 			}}
 	}
-	functions := client.Functions{App: app.Target, Authorization: client.Basic(b.superuser, b.password)}
+	functions := b.functions(app.Target)
 	return map[string]peerWorkload{
 		"list":         query("select *", func(int) bool { return true }),
 		"range":        query("number < 500 order by number desc", func(n int) bool { return n < 500 }),

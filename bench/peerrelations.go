@@ -112,7 +112,7 @@ func (b *peerBench) openBlog(ctx context.Context) (map[string]peerWorkload, erro
 	call := func(name string) peerRequests {
 		return constantRequests(c.users[0].Request(http.MethodPost, c.admin.Path("_functions", name), []byte("{}")), newest)
 	}
-	functions := client.Functions{App: c.admin.Target, Authorization: client.Basic(b.superuser, b.password)}
+	functions := b.functions(c.admin.Target)
 	return map[string]peerWorkload{
 		"feed-few":  feed(0, fewAuthors),
 		"feed-many": feed(1, manyAuthors),
@@ -208,17 +208,16 @@ func (c *chat) withSubscribers(ctx context.Context, isBaseline bool, measure fun
 	if isBaseline {
 		others /= 100
 	}
-	group := newSubscriberGroup()
+	group := subscriberGroup{counting: true}
 	defer func() {
 		if group.close(); !isBaseline {
 			_ = client.Sleep(ctx, c.closeDelay) // The next measurement reports a cancellation.
 		}
 	}()
-	group.recording.Store(true)
 	for _, room := range c.rooms[fewRooms-1 : fewRooms+others] {
 		path := c.admin.Path("_changes") + "?strict=true&on=" + url.QueryEscape(fmt.Sprint("messages:room = ", room.UUID, " limit ", issuePage))
 		for _, user := range c.users[2:] {
-			if err := group.open(user, 0, path, false); err != nil {
+			if err := group.open(user, path); err != nil {
 				return fmt.Errorf("open stream %d: %w", len(group.streams), err)
 			}
 		}
@@ -227,11 +226,10 @@ func (c *chat) withSubscribers(ctx context.Context, isBaseline bool, measure fun
 		return err
 	}
 	// The result is meaningful only if the subscribers still receive messages.
-	group.takeLatencies(0)
-	received := 0
+	group.received.Store(0)
 	err := send(ctx, c.admin, http.MethodPost, "messages", string(c.appendMessage(nil, 1, fewRooms+others-1, 0)), nil)
 	return errors.Join(err, client.Retry(ctx, time.Minute, func() error {
-		if received += len(group.takeLatencies(0)); received < roomSize {
+		if received := group.received.Load(); received < roomSize {
 			return fmt.Errorf("only %d of %d subscribers received a message", received, roomSize)
 		}
 		return nil

@@ -136,7 +136,7 @@ func (b *peerBench) run(ctx context.Context) (err error) {
 		b.other = &other
 		b.note("baseline", "%s", b.against)
 	}
-	r := &report.Features{Title: "Large collections", Peer: "baseline"}
+	r := &report.Peers{}
 	r.Head = b.table.Head
 	var failures error
 	for _, set := range peerSets {
@@ -165,7 +165,7 @@ func (b *peerBench) run(ctx context.Context) (err error) {
 
 // compare measures a workload and its baseline alternately, and adds the results to r. With
 // --against, the baseline is other, the same workload on the other build.
-func (b *peerBench) compare(ctx context.Context, r *report.Features, name string, w, other peerWorkload) error {
+func (b *peerBench) compare(ctx context.Context, r *report.Peers, name string, w, other peerWorkload) error {
 	if b.rounds == 0 {
 		return b.waitUntilIdle(ctx)
 	}

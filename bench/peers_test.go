@@ -3,10 +3,12 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/bench/internal/server"
+	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 // TestPeersReturnCorrectResultsAndReuseData includes PostgreSQL if Debian's package is installed.
@@ -25,26 +27,41 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", "1001", "--workloads", "items,issues,documents,blog,chat,records",
+	allSets := []string{"items", "issues", "documents", "blog", "chat", "records"}
+	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", "1001",
 		"--rounds", "1", "--connections", "1", "--operations", "3", "--duration", "0", "--warm-up", "0", "--settle", "0"}
 	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(found) > 0 {
 		args = append(args, "--postgres", filepath.Dir(found[0]))
 	}
-	for _, wantLoad := range []bool{true, false} {
-		out, err := execute(t, args...)
-		if err != nil || strings.Contains(out, "loading") != wantLoad {
-			t.Fatalf("got error %v, want none and loading = %t:\n%s", err, wantLoad, out)
-		}
+	wantRows := func(out string, sets []string) {
+		t.Helper()
 		for _, set := range peerSets {
 			for _, name := range set.workloads {
-				if !strings.Contains(out, "| "+name+" | 1 |") {
+				if slices.Contains(sets, set.name) && !strings.Contains(out, "| "+name+" | 1 |") {
 					t.Errorf("report has no row for %s:\n%s", name, out)
 				}
 			}
 		}
 	}
-	out, err := execute(t, append(args, "--postgres", "", "--against", binary)...)
-	if _, row, _ := strings.Cut(out, "| window | 1 |"); err != nil || !strings.Contains(row, "×") {
+	out, err := execute(t, append(args, "--workloads", strings.Join(allSets, ","))...)
+	if err != nil || !strings.Contains(out, "loading") {
+		t.Fatalf("got error %v, want none and a load:\n%s", err, out)
+	}
+	wantRows(out, allSets)
+
+	// Each run starts new servers, for which the sign-ins and functions of the other data sets are
+	// expensive.
+	repeatedSets := testscale.Pick([]string{"items"}, allSets)
+	args = append(args, "--workloads", strings.Join(repeatedSets, ","))
+	out, err = execute(t, args...)
+	if err != nil || strings.Contains(out, "loading") {
+		t.Fatalf("got error %v, want none and no load:\n%s", err, out)
+	}
+	wantRows(out, repeatedSets)
+
+	out, err = execute(t, append(args, "--postgres", "", "--against", binary)...)
+	lastWorkload := testscale.Pick("create", "window")
+	if _, row, _ := strings.Cut(out, "| "+lastWorkload+" | 1 |"); err != nil || !strings.Contains(row, "×") {
 		t.Errorf("got error %v, want a ratio to the other build:\n%s", err, out)
 	}
 	if _, err := execute(t, append(args, "--entities", "2000")...); err == nil || !strings.Contains(err.Error(), "--entities must be 1001") {

@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
 
+	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/cluster"
 	"github.com/trellisdb/trellis/bench/internal/data"
 	"github.com/trellisdb/trellis/bench/internal/load"
@@ -20,7 +22,8 @@ import (
 )
 
 // runner implements the run command. It measures every workload and the machine baselines at each
-// connection count, and optionally repeats the measurements on a multi-node cluster.
+// connection count, and optionally repeats the measurements on a multi-node cluster. With
+// --against, it compares two builds instead.
 type runner struct {
 	driver
 	workloads        []string
@@ -30,9 +33,10 @@ type runner struct {
 	pageSize         int
 	limits           bool
 	mixFile          string
-	withFunctions    bool
 	withTLS          bool
 	clusterNodes     int
+	against          string
+	rounds           int
 
 	kinds []workload.Kind
 	mixes []workload.Mix
@@ -41,9 +45,8 @@ type runner struct {
 
 func (r *runner) flags(f *pflag.FlagSet) {
 	r.measureFlags(f, 5*time.Second, 2*time.Second, 1, 16, 64)
-	f.StringSliceVar(&r.workloads, "workloads", nil, "workloads to run (default: all)")
+	f.StringSliceVar(&r.workloads, "workloads", nil, fmt.Sprintf("workloads to run, from %v and %s (default: all but the last)", workload.Kinds(), workload.GetIDStale))
 	f.StringVar(&r.mixFile, "mixes", "", "YAML file with custom workloads, which run after those selected by --workloads, or instead of the default workloads")
-	f.BoolVar(&r.withFunctions, "functions", false, "measure server-side functions against plain requests, after the workloads selected by --workloads, or instead of the default workloads")
 	f.BoolVar(&r.withTLS, "tls", false, "also measure each built-in workload over TLS, with HTTP/1.1 and with HTTP/2")
 	f.Uint64Var(&r.operations, "operations", 0, "stop each measurement after this many operations; 0 means no limit")
 	f.Float64Var(&r.rate, "rate", 0, "operations per second for an open loop; 0 runs a closed loop")
@@ -52,6 +55,8 @@ func (r *runner) flags(f *pflag.FlagSet) {
 	f.IntVar(&r.pageSize, "page", 100, "page size of the list workload")
 	f.BoolVar(&r.limits, "limits", true, "also measure the machine baselines at each connection count")
 	f.IntVar(&r.clusterNodes, "nodes", 1, fmt.Sprintf("also measure a cluster with this many nodes, at most %d; 1 measures only the single node", cluster.MaxNodes))
+	f.StringVar(&r.against, "against", "", "compare the server with this binary instead of the machine baselines; each gets a cluster of --nodes")
+	f.IntVar(&r.rounds, "rounds", 8, "with --against, the number of times both builds are started and measured; a confidence interval requires at least 6")
 }
 
 func (r *runner) prepare(context.Context) error {
@@ -60,12 +65,13 @@ func (r *runner) prepare(context.Context) error {
 		return fmt.Errorf("--nodes must be 1 when --url is set (got %d)", n)
 	case r.withTLS && r.url != "":
 		return errors.New("--tls cannot be combined with --url")
-	case r.withFunctions && (n > 1 || r.rate > 0 || r.openLoopFraction > 0):
-		return errors.New("--functions cannot be combined with --nodes, --rate or --open")
-	case r.withFunctions && r.url != "" && os.Getenv("TRELLIS_SUPERUSER_PASSWORD") == "":
-		return errors.New("--functions with --url requires the TRELLIS_SUPERUSER_PASSWORD environment variable")
+	case r.against != "" && (r.url != "" || r.withTLS || r.mixFile != "" || r.rate > 0 || r.openLoopFraction > 0):
+		return errors.New("--against cannot be combined with --url, --tls, --mixes, --rate or --open")
 	}
-	return errors.Join(between("nodes", r.clusterNodes, 1, cluster.MaxNodes), r.selectWorkloads())
+	if r.against != "" {
+		r.nodes = r.clusterNodes
+	}
+	return errors.Join(between("nodes", r.clusterNodes, 1, cluster.MaxNodes), atLeast("rounds", r.rounds, 1), r.selectWorkloads())
 }
 
 // selectWorkloads resolves the requested workloads and validates the measurement flags.
@@ -76,7 +82,7 @@ func (r *runner) selectWorkloads() (err error) {
 		}
 	}
 	r.kinds = workload.Kinds()
-	if len(r.workloads) > 0 || len(r.mixes) > 0 || r.withFunctions {
+	if len(r.workloads) > 0 || len(r.mixes) > 0 {
 		r.kinds = nil
 	}
 	for _, name := range r.workloads {
@@ -90,6 +96,9 @@ func (r *runner) selectWorkloads() (err error) {
 }
 
 func (r *runner) run(ctx context.Context) (err error) {
+	if r.against != "" {
+		return r.compareBuilds(ctx)
+	}
 	r.table.Head = r.head("entities", fmt.Sprintf("%d of %d bytes", r.entities, data.EntityBytes), "page", r.pageSize, "seed", r.seed)
 	startTime := time.Now()
 	if r.set, err = r.fill(ctx, r.testCluster); err != nil {
@@ -124,11 +133,6 @@ func (r *runner) run(ctx context.Context) (err error) {
 			if err := multiNode.measureAll(ctx, n, limits); err != nil {
 				return fmt.Errorf("measure %d-node cluster: %w", r.clusterNodes, err)
 			}
-		}
-	}
-	if r.withFunctions { // Deploy last, so that the other workloads measure an application without functions.
-		if err := r.measureFunctions(ctx); err != nil {
-			return err
 		}
 	}
 	if err := r.restart(ctx); err != nil {
@@ -179,7 +183,7 @@ func (r *runner) deploy(ctx context.Context, dir string, configure func(*testClu
 // fill populates the benchmark collection on a single node or a cluster.
 func (r *runner) fill(ctx context.Context, b *testCluster) (*workload.Set, error) {
 	return workload.Prepare(ctx, b.application(0), workload.Config{Seed: r.seed, Entities: r.entities, PageSize: r.pageSize,
-		Progress: fillProgress("items")})
+		Progress: fillProgress()})
 }
 
 // restart restarts the server and records its memory and disk usage before and after. It does
@@ -233,7 +237,7 @@ func (r *runner) runLoops(ctx context.Context, m measurement, record func(contex
 // measureLimits measures the machine baselines at the given connection count, each in a separate
 // process. It returns the baseline for each workload.
 func (r *runner) measureLimits(ctx context.Context, connections int) (map[workload.Kind]report.Limit, error) {
-	if !r.limits || r.withFunctions && len(r.kinds) == 0 {
+	if !r.limits {
 		return nil, nil
 	}
 	bareRow, err := r.measureBareHandler(ctx, connections, "bare handler", r.set.EntityPath())
@@ -276,4 +280,27 @@ func (r *runner) measureCommitLimit(ctx context.Context, connections, nodes int)
 	}
 	printProgress(row, "")
 	return row, nil
+}
+
+// countEntities returns the number of entities in an application.
+func countEntities(app client.Target) (total int, err error) {
+	conn := client.NewConn(app.Addr, client.Timeout)
+	defer conn.Close() //nolint:errcheck // no request is in flight
+	counts, err := app.Counts(conn)
+	for _, n := range counts {
+		total += n
+	}
+	return total, err
+}
+
+// fillProgress returns a callback that prints a line for every 100,000 entities stored.
+func fillProgress() func(stored int) {
+	const interval = 100_000
+	var lastReported atomic.Int64
+	return func(stored int) {
+		if now := int64(stored / interval); now > lastReported.Load() {
+			lastReported.Store(now)
+			fmt.Fprintf(os.Stderr, "%d entities stored\n", stored)
+		}
+	}
 }

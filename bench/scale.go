@@ -62,7 +62,7 @@ func (s *scaleBench) run(ctx context.Context) error {
 		"get throughput", fmt.Sprintf("%d connections", s.connections[0]), "page", fmt.Sprintf("%d entities", scalePageSize),
 		"query", fmt.Sprintf(scaleQuery+", limit %d", "…", scaleQuerySize))
 	s.items = newScaleItems(s.apps[0], s.seed, s.entities)
-	if err := s.declareIndexes(ctx, scaleCollection, "all", [][]string{{"category", "price desc"}}); err != nil {
+	if err := s.items.declareIndex(ctx); err != nil {
 		return err
 	}
 	err := s.runStages(ctx)

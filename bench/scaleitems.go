@@ -226,3 +226,29 @@ func (s *scaleItems) worker(addr string, next scaleGenerator) load.Worker {
 		return nil
 	})
 }
+
+// declareIndex configures the composite index of the query, and waits until it is ready.
+func (s *scaleItems) declareIndex(ctx context.Context) error {
+	const timeout = 15 * time.Minute
+	conn := client.NewConn(s.target.Addr, client.Timeout)
+	defer conn.Close() //nolint:errcheck // there are no pending writes
+	path := s.target.Path(scaleCollection, "_settings")
+	declaration := map[string]any{"fields": "all", "indexes": [][]string{{"category", "price desc"}}}
+	if err := s.target.Call(conn, http.MethodPost, path, declaration, nil); err != nil {
+		return fmt.Errorf("declare composite index: %w", err)
+	}
+	return client.Retry(ctx, timeout, func() error {
+		var settings struct {
+			Data struct {
+				Indexes []struct{ State string }
+			}
+		}
+		if err := s.target.Call(conn, http.MethodGet, path, nil, &settings); err != nil {
+			return err
+		}
+		if indexes := settings.Data.Indexes; len(indexes) != 1 || indexes[0].State != "ready" {
+			return fmt.Errorf("composite index is not ready: %+v", indexes)
+		}
+		return nil
+	})
+}

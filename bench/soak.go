@@ -57,7 +57,7 @@ func (s *soaker) flags(f *pflag.FlagSet) {
 	f.DurationVar(&s.duration, "duration", 20*time.Second, "duration of each schedule, excluding verification")
 	f.StringSliceVar(&s.only, "faults", nil, "inject only these faults, such as kill-leader,pause-leader")
 	f.BoolVar(&s.wipe, "wipe", false, "also inject faults that delete a node's data directory")
-	f.IntVar(&s.numApps, "apps", 2, "applications")
+	f.IntVar(&s.numApps, "apps", 2, "number of applications")
 	f.IntVar(&s.clients, "clients", 9, "number of concurrent clients")
 	f.DurationVar(&s.think, "think", 6*time.Millisecond, "maximum client delay between operations, which leaves CPU time for the nodes")
 	f.DurationVar(&s.checkTimeout, "decide", 20*time.Second, "time limit of the linearizability checker for each key")

@@ -33,7 +33,7 @@ type testCluster struct {
 	seed          uint64 // seed for all random choices
 	allowExternal bool   // whether the command can use a server that is already running
 	injectsFaults bool   // whether the command accepts the fault injection flags
-	skipsMetrics  bool   // whether usage omits the allocations, which a throttled node takes seconds to report
+	skipsMetrics  bool   // whether usage omits the allocations, because reporting them costs CPU time
 	growing       bool   // whether only the first node is started initially; see cluster.Config.Growing
 
 	binary   string
@@ -51,7 +51,6 @@ type testCluster struct {
 	tls      bool  // whether args enable TLS
 	memoryMB int64 // memory limit of each node's cgroup, in MiB; 0 for none
 
-	profiling   bool          // whether the nodes serve CPU profiles
 	verifyEvery time.Duration // verify-every of the nodes; 0 keeps their default
 
 	out       io.Writer
@@ -78,7 +77,7 @@ func (b *testCluster) flags(f *pflag.FlagSet) {
 	if b.allowExternal {
 		f.StringVar(&b.org, "org", b.org, "organization")
 		f.StringVar(&b.app, "app", b.app, "application")
-		f.StringVar(&b.url, "url", "", "use the server running at this URL instead of starting one")
+		f.StringVar(&b.url, "url", "", "use the server running at this URL instead of starting one; requires --token or TRELLIS_SUPERUSER_PASSWORD")
 		f.IntVar(&b.pid, "pid", 0, "process ID of the server at --url, if it is local; enables CPU and memory measurements")
 		f.StringVar(&b.token, "token", "", "bearer token for --org and --app (default: create both as the superuser and request a token)")
 	}
@@ -203,7 +202,7 @@ func (b *testCluster) config() cluster.Config {
 		env = append([]string{"TRELLIS_VERIFY_EVERY=" + b.verifyEvery.String()}, env...)
 	}
 	return cluster.Config{Nodes: b.nodes, Growing: b.growing, Binary: b.binary, Dir: b.dir(), Superuser: b.superuser, Password: b.password,
-		Secret: b.secret(), Args: b.args, TLS: b.tls, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, MemoryBytes: b.memoryMB << 20, Profiling: b.profiling, Seed: b.seed}
+		Secret: b.secret(), Args: b.args, TLS: b.tls, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, MemoryBytes: b.memoryMB << 20, Seed: b.seed}
 }
 
 // secret returns the cluster secret. It is derived from the password, so that a later run can reuse
@@ -408,4 +407,24 @@ func (b *testCluster) close(failed bool) error {
 		return err
 	}
 	return os.RemoveAll(b.scratch)
+}
+
+// functions returns the management interface for the functions of an application.
+func (b *testCluster) functions(app client.Target) client.Functions {
+	return client.Functions{App: app, Authorization: client.Basic(b.superuser, b.password)}
+}
+
+// checkNoMismatch returns an error if a verification has ever found different replicas. A later
+// comparison would not reveal that, because the cluster replaces such replicas.
+func (b *testCluster) checkNoMismatch() error {
+	view, err := b.clusterView()
+	if client.StatusOf(err) == http.StatusNotFound {
+		return nil // The server has no cluster API; see compareReplicas.
+	}
+	for _, p := range view.Partitions {
+		if p.Verification.Mismatches > 0 {
+			err = errors.Join(err, fmt.Errorf(`partition %d had %d mismatches; search the logs for "replicas differ"`, p.Partition, p.Verification.Mismatches))
+		}
+	}
+	return err
 }

@@ -461,7 +461,7 @@ func TestLostClusterIsRestoredPaused(t *testing.T) {
 		if ticks < 1 || ticks > len(acknowledged)+1 {
 			t.Fatalf("restored %d writes, want 1 to %d", ticks, len(acknowledged)+1)
 		}
-		// The span depends on the machine's load, so only "bench archive" measures it.
+		// The span depends on the machine's load, so the test only logs it.
 		t.Logf("lost the writes of %s", acknowledged[len(acknowledged)-1].Sub(acknowledged[min(ticks, len(acknowledged))-1]))
 		r.checkOrders()
 

@@ -11,9 +11,10 @@ import (
 
 const cgroupRoot = "/sys/fs/cgroup"
 
-// cgroupParent returns the directory in which a process creates cgroups for a controller, given the
-// contents of its /proc/PID/cgroup. The version is 0 if the controller is unavailable.
-func cgroupParent(membership, controller string) (dir string, version int) {
+// cgroupParent returns the directory in which a process creates memory cgroups, given the contents
+// of its /proc/PID/cgroup. The version is 0 if the memory controller is unavailable.
+func cgroupParent(membership string) (dir string, version int) {
+	const controller = "memory"
 	for line := range strings.Lines(membership) {
 		_, line, _ = strings.Cut(strings.TrimSpace(line), ":")
 		controllers, own, _ := strings.Cut(line, ":")
@@ -28,43 +29,28 @@ func cgroupParent(membership, controller string) (dir string, version int) {
 	return dir, version
 }
 
-// cgroupFiles maps the files of a cgroup to their values.
-type cgroupFiles map[string]any
-
-// createCgroup creates the node's cgroup, and writes the files for the system's cgroup version. The
-// caller must call removeCgroup even after an error.
-func (n *node) createCgroup(controller string, v1, v2 cgroupFiles) error {
+// limitMemory creates the node's cgroup with a memory limit in bytes and without swap. The caller
+// must call removeCgroup even after an error.
+func (n *node) limitMemory(limit int64) error {
 	membership, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return err
 	}
-	parent, version := cgroupParent(string(membership), controller)
+	parent, version := cgroupParent(string(membership))
 	if version == 0 {
-		return fmt.Errorf("process has no %s cgroup", controller)
+		return errors.New("process has no memory cgroup")
 	}
 	if n.cgroup, err = os.MkdirTemp(parent, "trellis-bench-"); err != nil {
 		return err
 	}
-	for name, value := range []cgroupFiles{v1, v2}[version-1] {
+	files := map[string]int64{"memory.max": limit, "memory.swap.max": 0}
+	if version == 1 {
+		files = map[string]int64{"memory.limit_in_bytes": limit, "memory.swappiness": 0}
+	}
+	for name, value := range files {
 		err = errors.Join(err, os.WriteFile(filepath.Join(n.cgroup, name), fmt.Append(nil, value), 0o600))
 	}
 	return err
-}
-
-// limitMemory creates the node's cgroup with a memory limit in bytes and without swap.
-func (n *node) limitMemory(limit int64) error {
-	return n.createCgroup("memory", cgroupFiles{"memory.limit_in_bytes": limit, "memory.swappiness": 0}, cgroupFiles{"memory.max": limit, "memory.swap.max": 0})
-}
-
-// LimitCPU limits each node to a number of cores. All nodes must be running without any limit.
-func (c *Cluster) LimitCPU(cores float64) error {
-	// The period, in microseconds, is short because a throttled node stops until the next one.
-	const period = 20_000
-	return c.forEachNode(func(i int) error {
-		quota, pid := int(cores*period), c.nodes[i].process.PID()
-		return c.nodes[i].createCgroup("cpu", cgroupFiles{"cpu.cfs_period_us": period, "cpu.cfs_quota_us": quota, "cgroup.procs": pid},
-			cgroupFiles{"cpu.max": fmt.Sprint(quota, period), "cgroup.procs": pid})
-	})
 }
 
 // cgroupWrapper returns a command-line prefix that enters the node's cgroup, if it has one. The

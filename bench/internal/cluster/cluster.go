@@ -43,7 +43,6 @@ type Config struct {
 	Network     bool          // whether each node runs in its own network namespace
 	Disks       bool          // whether each node has its own file system
 	MemoryBytes int64         // if not 0, each node runs in its own cgroup with this memory limit
-	Profiling   bool          // whether [Cluster.SaveCPUProfile] is available; requires loopback addresses
 	Seed        uint64        // seed for simulated packet loss
 }
 
@@ -57,7 +56,6 @@ type Cluster struct {
 // node is a member of the cluster, which may be running or stopped.
 type node struct {
 	http, peers, gossip string          // listen addresses
-	pprof               string          // address of the profiler, which listens only if Config.Profiling is set
 	process             *server.Process // nil if the node is stopped
 	paused              bool
 	disk                *disk  // nil unless the node has its own file system
@@ -83,12 +81,12 @@ func New(ctx context.Context, cfg Config) (*Cluster, error) {
 			c.nodes = append(c.nodes, &node{http: host + ":8080", peers: host + ":8081", gossip: host + ":8082"})
 		}
 	} else {
-		addrs, err := freeAddrs(4 * cfg.Nodes)
+		addrs, err := freeAddrs(3 * cfg.Nodes)
 		if err != nil {
 			return nil, fmt.Errorf("cluster: allocate ports: %w", err)
 		}
-		for a := range slices.Chunk(addrs, 4) {
-			c.nodes = append(c.nodes, &node{http: a[0], peers: a[1], gossip: a[2], pprof: a[3]})
+		for a := range slices.Chunk(addrs, 3) {
+			c.nodes = append(c.nodes, &node{http: a[0], peers: a[1], gossip: a[2]})
 		}
 	}
 	for i, n := range c.nodes {
@@ -236,9 +234,6 @@ func (c *Cluster) config(i int) server.Config {
 			args = append(args, "--bootstrap-expect", strconv.Itoa(initial))
 		}
 	}
-	if c.cfg.Profiling {
-		args = append(args, "--pprof-addr", n.pprof)
-	}
 	cfg := server.Config{TLS: c.cfg.TLS,
 		Binary: c.cfg.Binary, DataDir: c.DataDir(i), Addr: n.http, Args: append(args, c.cfg.Args...), LogFile: c.LogFile(i),
 		Env: []string{"TRELLIS_SUPERUSER_NAME=" + c.cfg.Superuser, "TRELLIS_SUPERUSER_PASSWORD=" + c.cfg.Password,
@@ -300,19 +295,6 @@ func (c *Cluster) Usage(i int, metricsPath string) (server.Usage, error) {
 		return server.Usage{}, fmt.Errorf("node %d is not running", i)
 	}
 	return server.Read(p.PID(), p.Addr(), metricsPath, client.Basic(c.cfg.Superuser, c.cfg.Password))
-}
-
-// SaveCPUProfile profiles node i for the given duration and writes the result to a file. It may run
-// concurrently with methods that do not change the cluster.
-func (c *Cluster) SaveCPUProfile(i int, d time.Duration, file string) error {
-	addr := c.nodes[i].pprof
-	conn := client.NewConn(addr, d+client.Timeout)
-	defer conn.Close() //nolint:errcheck // there are no pending writes
-	status, profile, err := conn.Do(client.AppendRequest(nil, "GET", fmt.Sprintf("/debug/pprof/profile?seconds=%.0f", max(1, d.Seconds())), addr, "", nil))
-	if err != nil || status != 200 {
-		return errors.Join(fmt.Errorf("profile node %d: status %d", i, status), err)
-	}
-	return os.WriteFile(file, profile, 0o644)
 }
 
 // WaitReady waits until node i responds to GET /status with 200.

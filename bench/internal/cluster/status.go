@@ -20,7 +20,6 @@ const leader = "leader"
 type Replica struct {
 	Partition int    `json:"partition"`
 	Role      string `json:"role"`
-	Fresh     int64  `json:"freshMs"` // time since the replica was known to be up to date, or -1
 	Term      uint64 `json:"term"`
 	Applied   uint64 `json:"applied"`
 }

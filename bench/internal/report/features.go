@@ -7,37 +7,35 @@ import (
 	"strings"
 )
 
-// Features is the report of the features and peers commands. In each pair, This is the measurement
-// of Trellis, and Against is the measurement of the peer, or empty if there is none.
-type Features struct {
+// Peers is the report of the peers command. In each pair, This is the measurement of Trellis, and
+// Against is the measurement of the baseline, or empty if there is none.
+type Peers struct {
 	Comparison
-	Title string `json:"-"`
-	Peer  string `json:"-"` // heading of the peer's columns
 }
 
-// AddRound adds the row of Trellis and, if there is a second row, that of the peer.
-func (f *Features) AddRound(rows []Row) {
+// AddRound adds the row of Trellis and, if there is a second row, that of the baseline.
+func (r *Peers) AddRound(rows []Row) {
 	var pair [2]Row
 	copy(pair[:], rows)
-	f.Add(pair[0], pair[1])
+	r.Add(pair[0], pair[1])
 }
 
 // WriteMarkdown writes the medians of all rounds as a table.
-func (f *Features) WriteMarkdown(w io.Writer) error {
+func (r *Peers) WriteMarkdown(w io.Writer) error {
 	var b strings.Builder
-	f.markdown(&b, f.Title)
-	b.WriteString("\n| workload | connections | Trellis requests/s | p50 µs | CPU µs | " + f.Peer + " requests/s | p50 µs | CPU µs | throughput ratio | CPU ratio |\n")
+	r.markdown(&b, "Large collections")
+	b.WriteString("\n| workload | connections | Trellis requests/s | p50 µs | CPU µs | baseline requests/s | p50 µs | CPU µs | throughput ratio | CPU ratio |\n")
 	b.WriteString("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n")
-	for i, p := range f.Pairs {
+	for i, p := range r.Pairs {
 		same := func(o Pair) bool {
 			return o.This.Workload == p.This.Workload && o.This.Connections == p.This.Connections
 		}
-		if slices.ContainsFunc(f.Pairs[:i], same) {
+		if slices.ContainsFunc(r.Pairs[:i], same) {
 			continue
 		}
 		var columns [8][]float64
-		for _, o := range f.Pairs {
-			for k, v := range o.featureColumns() {
+		for _, o := range r.Pairs {
+			for k, v := range o.peerColumns() {
 				if same(o) && v > 0 {
 					columns[k] = append(columns[k], v)
 				}
@@ -63,9 +61,9 @@ func (f *Features) WriteMarkdown(w io.Writer) error {
 	return nil
 }
 
-// featureColumns returns the values of one round in a [Features] table. A value is unknown unless
+// peerColumns returns the values of one round in a [Peers] table. A value is unknown unless
 // it is positive.
-func (p Pair) featureColumns() [8]float64 {
+func (p Pair) peerColumns() [8]float64 {
 	ratio := func(a, b float64) float64 {
 		if b <= 0 {
 			return 0

@@ -131,27 +131,6 @@ func timelinePlot(row Row) plot {
 	return p
 }
 
-// plots returns a plot of median page latency by collection size.
-func (q *Queries) plots() []plot {
-	sizes := q.collectionSizes()
-	if len(sizes) < 2 {
-		return nil
-	}
-	labels := make([]string, len(sizes))
-	for i, n := range sizes {
-		labels[i] = FormatCount(n)
-	}
-	p := plot{Title: "median latency (µs) by collection size", Log: true, X: categoryTicks(labels)}
-	for _, name := range q.multiSizeShapes() {
-		for i, n := range sizes {
-			if row, ok := q.Find(name, 1, n); ok && row.Latency.P50 > 0 {
-				p.add(name, point{float64(i), row.Latency.P50})
-			}
-		}
-	}
-	return []plot{p}
-}
-
 var pageTemplate = template.Must(template.New("report").Parse(`<!doctype html>
 <html lang="en">
 <meta charset="utf-8">

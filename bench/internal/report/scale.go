@@ -145,3 +145,24 @@ func (s *Scale) WriteSVG(w io.Writer) error {
 	}
 	return nil
 }
+
+// FormatCount formats an entity count, abbreviating round numbers as in 10k or 1.5M.
+func FormatCount(n int) string {
+	switch {
+	case n >= 1_000_000 && n%100_000 == 0:
+		return fmt.Sprintf("%gM", float64(n)/1e6)
+	case n >= 1000 && n%1000 == 0:
+		return fmt.Sprintf("%dk", n/1000)
+	}
+	return fmt.Sprint(n)
+}
+
+func perEntity(bytes int64, n int) string {
+	if bytes < 0 || n == 0 {
+		return "–"
+	}
+	return fmt.Sprintf("%.0f", float64(bytes)/float64(n))
+}
+
+// escapeCell replaces the characters that would break a Markdown table cell.
+func escapeCell(s string) string { return strings.NewReplacer("|", "/", "\n", " ").Replace(s) }

@@ -52,7 +52,7 @@ func Read(pid int, addr, metricsPath string, headers ...string) (Usage, error) {
 		u.WrittenBytes = int64(findValue(io, "write_bytes:"))
 	}
 	if metricsPath != "" {
-		u.Mallocs = ReadMetric(addr, metricsPath, mallocsMetric, headers...)
+		u.Mallocs = readMetric(addr, metricsPath, mallocsMetric, headers...)
 	}
 	return u, nil
 }
@@ -71,9 +71,9 @@ func threadCPUTime(pid int) (total time.Duration) {
 	return total
 }
 
-// ReadMetric returns the value of a metric without labels, or -1 if it is unavailable. The other
+// readMetric returns the value of a metric without labels, or -1 if it is unavailable. The other
 // arguments are the same as for [Read].
-func ReadMetric(addr, metricsPath, name string, headers ...string) float64 {
+func readMetric(addr, metricsPath, name string, headers ...string) float64 {
 	c := client.NewConn(addr, 5*time.Second)
 	defer c.Close() //nolint:errcheck // there are no pending writes
 	status, page, err := c.Do(client.AppendRequest(nil, "GET", metricsPath, addr, "", nil, headers...))

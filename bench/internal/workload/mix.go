@@ -109,7 +109,7 @@ func (s *Set) MixWorker(m *Mix, connection int) load.Worker {
 			generators, cumulative = append(generators, s.generator(kind, key, m.Bytes)), append(cumulative, sum)
 		}
 	}
-	return s.newWorker(Shape{Name: m.Name, Collection: readCollection, generate: func(rng *rand.Rand) requestSpec {
+	return s.newWorker(shape{generate: func(rng *rand.Rand) requestSpec {
 		at := rng.Float64() * sum
 		return generators[slices.IndexFunc(cumulative, func(to float64) bool { return at < to })](rng)
 	}}, s.target.Addr, connection)

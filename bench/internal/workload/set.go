@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -124,10 +125,19 @@ func (s *Set) PagePath() string {
 // node on which the set was prepared. The sequence of entities that the worker accesses is
 // determined by the workload kind and the connection number, so it is the same in every run.
 func (s *Set) Worker(addr string, kind Kind, connection int) load.Worker {
-	return s.newWorker(s.Shape(kind), cmp.Or(addr, s.target.Addr), connection)
+	return s.newWorker(s.shapeOf(kind), cmp.Or(addr, s.target.Addr), connection)
 }
 
-func (s *Set) newWorker(shape Shape, addr string, connection int) load.Worker {
-	q := &Querier{Target: s.target.At(addr), Seed: s.cfg.Seed}
-	return q.Worker(&shape, connection)
+func (s *Set) newWorker(template shape, addr string, connection int) load.Worker {
+	w := &queryWorker{
+		target: s.target.At(addr),
+		shape:  template,
+		conn:   client.NewConn(addr, client.Timeout),
+		rng:    rand.New(rand.NewPCG(s.cfg.Seed, uint64(connection))),
+		root:   s.target.Path(),
+	}
+	if template.stale {
+		w.headers = []string{"X-Trellis-Consistency: stale"}
+	}
+	return w
 }

@@ -45,25 +45,25 @@ func ParseKind(name string) (Kind, error) {
 	return "", fmt.Errorf("unknown workload %q; valid workloads are %v", name, all)
 }
 
-// Shape returns the request template of a built-in workload.
-func (s *Set) Shape(kind Kind) Shape {
-	shape := Shape{Name: string(kind), Collection: readCollection, stale: kind == GetIDStale}
+// shapeOf returns the request template of a built-in workload.
+func (s *Set) shapeOf(kind Kind) shape {
+	template := shape{stale: kind == GetIDStale}
 	switch kind {
 	case Mixed:
 		read, write := s.generator(GetID, s.zipf.Next, 0), s.generator(Update, s.zipf.Next, 0)
-		shape.generate = func(rng *rand.Rand) requestSpec {
+		template.generate = func(rng *rand.Rand) requestSpec {
 			if rng.Float64() < MixedReads {
 				return read(rng)
 			}
 			return write(rng)
 		}
 	case List:
-		shape.Pages, shape.limit = true, s.cfg.PageSize
-		shape.generate = s.generator(kind, nil, 0)
+		template.pages, template.limit = true, s.cfg.PageSize
+		template.generate = s.generator(kind, nil, 0)
 	default:
-		shape.generate = s.generator(kind, s.uniformKey, data.EntityBytes)
+		template.generate = s.generator(kind, s.uniformKey, data.EntityBytes)
 	}
-	return shape
+	return template
 }
 
 func (s *Set) uniformKey(rng *rand.Rand) uint64 { return rng.Uint64N(uint64(s.cfg.Entities)) }
