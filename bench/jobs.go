@@ -92,8 +92,7 @@ func follow(ctx context.Context, a client.Application, readers int, author strin
 
 // activity is an entry in a feed.
 type activity struct {
-	UUID  string
-	Actor struct{ Username string }
+	UUID string
 }
 
 // readFeed returns the first page of a reader's feed.

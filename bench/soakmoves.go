@@ -23,7 +23,7 @@ const (
 
 // move is an element of GET /system/cluster/moves.
 type move struct {
-	ID, From, To, Bytes       int
+	ID, From, To              int
 	Application, State, Error string
 }
 
