@@ -574,9 +574,6 @@ func (s *Server) close(ctx context.Context) error {
 	if s.functions != nil {
 		s.functions.Close()
 	}
-	if s.transfer != nil {
-		s.transfer.Close()
-	}
 	if s.sender != nil {
 		s.sender.Close()
 	}

@@ -5,27 +5,9 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 )
-
-// shellBlocks returns the contents of all "sh" code blocks in a Markdown document.
-func shellBlocks(t *testing.T, document string) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", document))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var script strings.Builder
-	for i, block := range strings.Split(string(text), "```") {
-		if commands, ok := strings.CutPrefix(block, "sh\n"); ok && i%2 == 1 {
-			script.WriteString(commands)
-		}
-	}
-	return script.String()
-}
 
 // runScript runs a shell script in dir and returns its output. It fails the test if any command
 // fails.

@@ -427,7 +427,7 @@ func (im *importCommand) flush(ctx context.Context) error {
 // default. The absence of such a role exposes no data.
 func onlyCustomRolesFailed(batch []byte, got *transfer.Result) bool {
 	harmless := uint64(0)
-	for r := transfer.Resume(bytes.NewReader(batch), transfer.Position{Source: transfer.Trellis}); !r.Broken(); {
+	for r := transfer.NewExcerptReader(bytes.NewReader(batch)); !r.Broken(); {
 		line, err := r.Next()
 		if err == nil && importer.IsRole(line) && importer.DefaultRole(line) == "" &&
 			slices.ContainsFunc(got.Errors, func(e transfer.LineError) bool { return e.Line == line.Number }) {

@@ -121,7 +121,7 @@ func (im *importCommand) hasOnlyImported(ctx context.Context, spool *importer.Sp
 // role in the application.
 func (im *importCommand) noteExistingRoles(ctx context.Context, spool *importer.Spool) error {
 	return spool.Guards(func(_ importer.Location, text []byte) error {
-		line, err := transfer.Resume(bytes.NewReader(text), transfer.Position{Source: transfer.Trellis}).Next()
+		line, err := transfer.NewExcerptReader(bytes.NewReader(text)).Next()
 		var role struct {
 			Name string `json:"name"`
 		}

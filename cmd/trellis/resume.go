@@ -19,9 +19,9 @@ func (o *clusterCommand) resume() *cobra.Command {
 		Use: "resume", Short: "Resume a cluster that was restored from a backup",
 		Long: `Resume a cluster that was restored from a backup. Until then, the cluster is
 paused: it serves requests and creates backups, but it sends no webhooks, emails
-or notifications, runs no triggers, scheduled calls or exports to S3, rejects
-the fetch calls of actions, renews no certificates, deletes no objects and
-purges no applications. The work that was queued starts when you resume.
+or notifications, runs no triggers or scheduled calls, rejects the fetch calls
+of actions, renews no certificates, deletes no objects and purges no
+applications. The work that was queued starts when you resume.
 
 Resume only if the original cluster is permanently down or uses another bucket
 for files. A cluster cannot be paused again.`,

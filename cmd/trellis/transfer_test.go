@@ -18,8 +18,6 @@ import (
 
 	"github.com/trellisdb/trellis/cmd/internal/importer"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/objects"
-	"github.com/trellisdb/trellis/storage/objects/objectstest"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/transfer"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -96,35 +94,22 @@ func comparableLines(text string) []string {
 	return lines
 }
 
-// TestImportSurvivesLeaderKill kills the leader during two imports, one from the command line and
-// one from an object store. Each import must still create every entity with its original ID and
-// timestamps, and must create every connection exactly once and in order.
+// TestImportSurvivesLeaderKill kills the leader during an import. The import must still create
+// every entity with its original ID and timestamps, and must create every connection exactly once
+// and in order.
 func TestImportSurvivesLeaderKill(t *testing.T) {
 	if testing.Short() {
 		t.Skip("kills the leader of a cluster of processes")
 	}
 	t.Parallel()
-	const bucket = "backups"
 	entities := testscale.Pick(600, 3000)
-	store := objectstest.Start(t, bucket)
-	c := startTestCluster(t, "TRELLIS_EXPORT_ENDPOINT="+store.URL, "TRELLIS_EXPORT_REGION="+objectstest.Region, "TRELLIS_EXPORT_PATH_STYLE=true")
+	c := startTestCluster(t)
 	client := newClient()
 	c.createOrganization(client)
 	token, _ := c.request(0, "POST", "/management/token", "", `{"grant_type":"password","username":"dana","password":"s3same"}`).Fields["access_token"].(string)
-	if a := c.request(0, "POST", "/management/orgs/acme/apps", token, `{"name":"copy"}`); a.Status != 200 {
-		t.Fatalf("create application: %d %s", a.Status, a.Body)
-	}
 	text := generateExport(entities)
 	file := filepath.Join(t.TempDir(), "export.ndjson")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	b, err := objects.Open(store.Config(bucket))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer b.Close()
-	if err := b.Put(t.Context(), "in/export.ndjson", strings.NewReader(text), int64(len(text))); err != nil {
 		t.Fatal(err)
 	}
 
@@ -147,34 +132,12 @@ func TestImportSurvivesLeaderKill(t *testing.T) {
 	}
 	c.waitReady(leader)
 
-	leader = c.leader(2)
-	other = (leader + 1) % 3
-	path := "/management/orgs/acme/apps/copy/imports"
-	job, _ := c.request(other, "POST", path, token, fmt.Sprintf(
-		`{"properties":{"storage_provider":"s3","storage_info":{"bucket_location":"%s/in","s3_access_id":%q,"s3_key":%q}}}`,
-		bucket, objectstest.AccessKey, objectstest.SecretKey)).Entity()["uuid"].(string)
-	waittest.Until(t, "the first entity has been imported from the store", func() bool {
-		return len(c.request(other, "GET", "/acme/copy/items?limit=1", token, "").Entities()) > 0
-	})
-	_ = c.running[leader].stop(syscall.SIGKILL)
-	c.start(leader)
-	waittest.Until(t, "the import from the object store has finished", func() bool {
-		e := c.request(other, "GET", path+"/"+job, token, "").Entity()
-		if e["state"] == "FAILED" {
-			t.Fatalf("import from the store: %v\n%s", e, c.request(other, "GET", path+"/"+job+"/files", token, "").Body)
-		}
-		return e["state"] == "FINISHED"
-	})
-	c.waitReady(leader)
-	want := comparableLines(text)
-	for i, app := range []string{"sandbox", "copy"} {
-		path := filepath.Join(t.TempDir(), app+".ndjson.gz")
-		if out, err := c.trellis((leader+i)%3, "export", "--org", "acme", "--app", app, "-o", path); err != nil {
-			t.Fatalf("export: %v\n%s", err, out)
-		}
-		if got := readCompressedExport(t, path); !slices.Equal(got, want) {
-			t.Errorf("%s has %d lines, want %d; missing or extra lines: %.1000q", app, len(got), len(want), difference(got, want))
-		}
+	path := filepath.Join(t.TempDir(), "sandbox.ndjson.gz")
+	if out, err := c.trellis(leader, "export", "--org", "acme", "--app", "sandbox", "-o", path); err != nil {
+		t.Fatalf("export: %v\n%s", err, out)
+	}
+	if got, want := readCompressedExport(t, path), comparableLines(text); !slices.Equal(got, want) {
+		t.Errorf("export has %d lines, want %d; missing or extra lines: %.1000q", len(got), len(want), difference(got, want))
 	}
 	out2, err := c.trellis(other, "import", "--org", "acme", "--app", "sandbox", file)
 	if err != nil || !strings.Contains(out2, fmt.Sprintf("imported 0 entities (%d already existed), %d connections", 2*entities+feedActivities+1, entities)) ||

@@ -97,8 +97,8 @@ const (
 
 // Task kinds for running import and export jobs and for removing expired jobs.
 const (
-	TaskImport     = "import"
-	TaskExport     = "export"
+	TaskImport     = "import" // import from S3; only release 0.3 and earlier create such tasks
+	TaskExport     = "export" // export to S3; only release 0.3 and earlier create such tasks
 	TaskImportFile = "import-file"
 	TaskExportFile = "export-file"
 	TaskExpireJobs = "expire-jobs"

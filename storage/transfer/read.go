@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"crypto/sha256"
-	"encoding"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -12,24 +11,19 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// Source identifies the system that wrote a file.
-type Source byte
+// source identifies the system that wrote a file.
+type source byte
 
-// Supported sources.
 const (
-	Unknown  Source = iota // the source will be detected from the first object
-	Trellis                // a Trellis export
-	Usergrid               // a Usergrid export
+	unknownSource source = iota // the source will be detected from the first object
+	trellisSource
+	usergridSource
 )
 
-// Position is a location in a file at which [Resume] can continue reading. Tasks persist it as
-// JSON, so the JSON field names must not change.
+// Position is a location in a file.
 type Position struct {
-	Source Source `json:"Source"`
-	Offset uint64 `json:"At"`     // byte offset in the file
-	Number uint64 `json:"Number"` // number of JSON objects read so far
-	// Key is the name of the field of a Usergrid export that encloses the position, if there is one.
-	Key string `json:"Key,omitempty"`
+	Offset uint64 // byte offset in the file
+	Number uint64 // number of JSON objects read so far
 }
 
 // Reader reads an export file line by line. For an invalid line, it returns a JSONParse or
@@ -41,12 +35,12 @@ type Reader struct {
 	DefaultType string
 
 	s          *scanner
-	source     Source
+	source     source
 	started    bool // whether the first object has been read
 	header     *Header
 	seen       End // number of lines read so far, by kind
 	sawTrailer bool
-	missing    *MissingFiles // from the trailer; not part of seen, which must stay small enough to save
+	missing    *MissingFiles // from the trailer
 	broken     bool
 }
 
@@ -57,17 +51,12 @@ func NewReader(r io.Reader) *Reader {
 	return &Reader{s: s}
 }
 
-// Resume returns a Reader that continues at a position returned by [Reader.Position]. The input r
-// must start at that position. Because the Reader has not seen the earlier lines, it does not
-// verify the counts or the checksum in the trailer.
-func Resume(r io.Reader, at Position) *Reader {
-	s := newScanner(r)
-	s.offset, s.number, s.inWrapper, s.key = at.Offset, at.Number, at.Source == Usergrid, at.Key
-	return &Reader{s: s, source: at.Source, started: at.Number > 0}
-}
+// NewExcerptReader returns a Reader for any selection of lines in the format of a Trellis export.
+// It requires no header, and does not verify the counts or the checksum in a trailer.
+func NewExcerptReader(r io.Reader) *Reader { return &Reader{s: newScanner(r), source: trellisSource} }
 
 // Position returns the position in the file just after the last line that was read.
-func (r *Reader) Position() Position { return Position{r.source, r.s.offset, r.s.number, r.s.key} }
+func (r *Reader) Position() Position { return Position{r.s.offset, r.s.number} }
 
 // Raw returns the unparsed JSON object of the last line that was read. The slice is valid until the
 // next call to [Reader.Next].
@@ -99,19 +88,19 @@ func (r *Reader) Next() (*Line, error) {
 	}
 	if !r.started {
 		r.started = true
-		if r.source == Unknown {
+		if r.source == unknownSource {
 			r.source = detectSource(raw)
 		}
 	}
 	var line *Line
-	if r.source == Usergrid {
+	if r.source == usergridSource {
 		line, err = parseUsergrid(raw, r.s.key, r.DefaultType)
 	} else {
 		line, err = parseLine(raw)
 	}
 	if err != nil {
 		// The lines after an unsupported header could be misinterpreted.
-		if r.source == Trellis && detectSource(raw) == Trellis {
+		if r.source == trellisSource && detectSource(raw) == trellisSource {
 			r.broken = true
 		}
 		var f *fault.Error
@@ -151,7 +140,7 @@ func (r *Reader) count(line *Line) error {
 	case KindEnd:
 		r.sawTrailer, r.missing = true, line.End.Missing
 		if r.s.sum == nil {
-			return nil // A reader created by Resume cannot verify the trailer, because it skipped the earlier lines.
+			return nil // An excerpt lacks some of the lines that the trailer covers.
 		}
 		seen := r.seen
 		seen.Missing = line.End.Missing
@@ -169,26 +158,23 @@ func (r *Reader) count(line *Line) error {
 // Trellis export is truncated or corrupt.
 func Verify(in io.Reader) (*Header, End, error) {
 	r := NewReader(in)
-	_, err := r.Verify(func() bool { return false })
+	err := r.Verify()
 	end := r.seen
 	end.Missing = r.missing
 	return r.header, end, err
 }
 
-// Verify reads the remaining lines and returns an error if the file is truncated or corrupt. It
-// calls pause before each line and stops early if pause returns true. The boolean result reports
-// whether Verify reached the end of the file.
-func (r *Reader) Verify(pause func() bool) (done bool, err error) {
-	for !pause() {
+// Verify reads the remaining lines and returns an error if the file is truncated or corrupt.
+func (r *Reader) Verify() error {
+	for {
 		_, err := r.Next()
 		switch {
 		case errors.Is(err, io.EOF):
-			return true, r.checkEnd()
-		case err != nil && (r.broken || r.source == Trellis):
-			return false, err
+			return r.checkEnd()
+		case err != nil && (r.broken || r.source == trellisSource):
+			return err
 		}
 	}
-	return false, nil
 }
 
 // checkEnd is called at the end of the input. It returns an error if the file is empty or
@@ -200,57 +186,19 @@ func (r *Reader) checkEnd() error {
 	if r.s.depth != 0 {
 		return fault.New(fault.JSONParse, "file is truncated: unterminated array or object")
 	}
-	if r.source == Trellis && !r.sawTrailer {
+	if r.source == trellisSource && !r.sawTrailer {
 		return fault.New(fault.JSONParse, "file is truncated: the trailer is missing")
 	}
 	return nil
 }
 
-// savedReader is the serialized state of a Reader that is partway through a file.
-type savedReader struct {
-	Position   Position `json:"place"`
-	Seen       End      `json:"seen"`
-	SawTrailer bool     `json:"ended"`
-	Sum        []byte   `json:"sum"` // marshaled state of the SHA-256 hash
-	Inside     bool     `json:"inside,omitempty"`
-	Depth      int      `json:"depth,omitempty"`
-}
-
-// Save returns the reader's state, including the running counts and checksum. [Restore] uses the
-// state to continue after the last line that was read.
-func (r *Reader) Save() ([]byte, error) {
-	_, _ = r.s.sum.Write(r.s.object) // hash.Write never returns an error
-	r.s.object = r.s.object[:0]
-	sum, err := r.s.sum.(encoding.BinaryMarshaler).MarshalBinary()
-	if err != nil {
-		return nil, fmt.Errorf("save checksum state: %w", err)
-	}
-	return json.Marshal(savedReader{r.Position(), r.seen, r.sawTrailer, sum, r.s.inWrapper, r.s.depth})
-}
-
-// Restore recreates a Reader from the state that [Reader.Save] returned. The open function must
-// return the file's contents starting at the given byte offset. Restore returns a Corrupt error if
-// the state is invalid.
-func Restore(state []byte, open func(offset uint64) io.Reader) (*Reader, error) {
-	var s savedReader
-	if err := json.Unmarshal(state, &s); err != nil {
-		return nil, fault.Wrap(err, fault.Corrupt, "invalid saved reader state")
-	}
-	r := Resume(open(s.Position.Offset), s.Position)
-	r.seen, r.sawTrailer, r.s.sum, r.s.inWrapper, r.s.depth = s.Seen, s.SawTrailer, sha256.New(), s.Inside, s.Depth
-	if err := r.s.sum.(encoding.BinaryUnmarshaler).UnmarshalBinary(s.Sum); err != nil {
-		return nil, fault.Wrap(err, fault.Corrupt, "invalid saved checksum state")
-	}
-	return r, nil
-}
-
-func detectSource(raw []byte) Source {
+func detectSource(raw []byte) source {
 	var first struct {
 		Kind   string `json:"kind"`
 		Format string `json:"format"`
 	}
 	if json.Unmarshal(raw, &first) == nil && first.Kind == "header" && first.Format == Format {
-		return Trellis
+		return trellisSource
 	}
-	return Usergrid
+	return usergridSource
 }

@@ -67,8 +67,7 @@ func readAll(r *transfer.Reader) (results []string) {
 	for {
 		line, err := r.Next()
 		if errors.Is(err, io.EOF) {
-			_, err = r.Verify(func() bool { return false })
-			return append(results, fmt.Sprint("end ", err))
+			return append(results, fmt.Sprint("end ", r.Verify()))
 		}
 		if err != nil {
 			if results = append(results, err.Error()); r.Broken() {
@@ -171,48 +170,6 @@ func TestCorruptionIsDetected(t *testing.T) {
 	}
 }
 
-// TestReaderResumes verifies that a reader that is restored or resumed after any line returns the
-// same results as a reader that reads the whole file.
-func TestReaderResumes(t *testing.T) {
-	whole := sampleExport()
-	want := readAll(transfer.NewReader(strings.NewReader(whole)))
-	for n := range len(want) - 2 {
-		r := transfer.NewReader(strings.NewReader(whole))
-		for range n {
-			if _, err := r.Next(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		pos := r.Position()
-		if d := cmp.Diff(want[n:], readAll(transfer.Resume(strings.NewReader(whole[pos.Offset:]), pos))); d != "" {
-			t.Errorf("resumed after %d lines (-want +got):\n%s", n, d)
-		}
-		state, err := r.Save()
-		if err != nil {
-			t.Fatal(err)
-		}
-		again, err := transfer.Restore(state, func(offset uint64) io.Reader {
-			if offset != pos.Offset {
-				t.Errorf("restored at %d, want %d", offset, pos.Offset)
-			}
-			return strings.NewReader(whole[offset:])
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if d := cmp.Diff(want[n:], readAll(again)); d != "" {
-			t.Errorf("restored after %d lines (-want +got):\n%s", n, d)
-		}
-		corrupt, err := transfer.Restore(state, func(offset uint64) io.Reader { return strings.NewReader(strings.Replace(whole[offset:], "2", "3", 1)) })
-		if err != nil {
-			t.Fatal(err)
-		}
-		if results := readAll(corrupt); results[len(results)-1] == "end <nil>" {
-			t.Errorf("reader restored after %d lines did not detect corruption", n)
-		}
-	}
-}
-
 // TestUsergrid verifies that the reader parses the various Usergrid export formats.
 func TestUsergrid(t *testing.T) {
 	const ann, milk = "58606d0a-cfed-11e3-a694-dbf5228024a7", "83e9b7ea-e8f5-11e2-84df-e94123890c7a"
@@ -269,7 +226,7 @@ func TestManyConnections(t *testing.T) {
 }
 
 // TestUsergridWrapperObject verifies that a file that consists of a single wrapper object can be
-// read from the start and resumed after each entity.
+// read, and that it is rejected if it is truncated.
 func TestUsergridWrapperObject(t *testing.T) {
 	const ann, milk = "58606d0a-cfed-11e3-a694-dbf5228024a7", "83e9b7ea-e8f5-11e2-84df-e94123890c7a"
 	for name, text := range map[string]string{
@@ -282,26 +239,6 @@ func TestUsergridWrapperObject(t *testing.T) {
 		if len(want) != 4 || want[3] != "end <nil>" || !strings.Contains(want[0], "likes") || !strings.Contains(want[2], "line 3: ") {
 			t.Errorf("%s: %q", name, want)
 			continue
-		}
-		r := transfer.NewReader(strings.NewReader(text))
-		for n := 1; n <= 3; n++ {
-			_, _ = r.Next()
-			at := r.Position()
-			var rest []string
-			for again := transfer.Resume(strings.NewReader(text[at.Offset:]), at); ; {
-				line, err := again.Next()
-				if errors.Is(err, io.EOF) {
-					break
-				}
-				if err != nil {
-					rest = append(rest, err.Error())
-				} else {
-					rest = append(rest, fmt.Sprint(line.Number, " ", line.Kind))
-				}
-			}
-			if len(rest) != 3-n || len(rest) > 0 && !strings.HasPrefix(want[n], rest[0]) {
-				t.Errorf("%s, resumed after %d lines: got %q, want %q", name, n, rest, want[n:])
-			}
 		}
 		for cut := range len(text) {
 			if _, _, err := transfer.Verify(strings.NewReader(text[:cut])); err == nil {
@@ -397,7 +334,7 @@ func TestReadCostIsLinear(t *testing.T) {
 
 func TestTypeErrorsOmitGoTypeNames(t *testing.T) {
 	for _, line := range []string{`{"kind":5}`, `{"kind":"counter","resets":1e400}`, `{"kind":"entity","data":` + "\xff}"} {
-		_, err := transfer.Resume(strings.NewReader(line), transfer.Position{Source: transfer.Trellis, Number: 1}).Next()
+		_, err := transfer.NewExcerptReader(strings.NewReader(line)).Next()
 		if !fault.Is(err, fault.JSONParse) {
 			t.Errorf("%s: %v", line, err)
 			continue

@@ -24,9 +24,6 @@ type Writer struct {
 	line []byte
 	err  error
 
-	lines uint64
-	bytes int64
-
 	missingBytes int // total length of end.Missing.Entities
 }
 
@@ -35,12 +32,6 @@ func NewWriter(w io.Writer) *Writer { return &Writer{w: w, sum: sha256.New()} }
 
 // Err returns the first error that the Writer encountered.
 func (w *Writer) Err() error { return w.err }
-
-// Lines returns the number of lines written.
-func (w *Writer) Lines() uint64 { return w.lines }
-
-// Bytes returns the number of bytes written.
-func (w *Writer) Bytes() int64 { return w.bytes }
 
 // Header writes the header, which must be the first line. It sets the kind and the format,
 // and raises the version to at least [PlainVersion].
@@ -306,9 +297,6 @@ func (w *Writer) MissingFile(collection string, id entity.ID) {
 	}
 }
 
-// Missing returns the files recorded by [Writer.MissingFile], or nil if there are none.
-func (w *Writer) Missing() *MissingFiles { return w.end.Missing }
-
 // End writes the trailer, which must be the last line.
 func (w *Writer) End() {
 	w.end.Kind, w.end.SHA256 = "end", hex.EncodeToString(w.sum.Sum(nil))
@@ -331,8 +319,6 @@ func (w *Writer) writeLine(line []byte) {
 		return
 	}
 	_, _ = w.sum.Write(line) // hash.Write never returns an error
-	w.bytes += int64(len(line))
-	w.lines++
 	_, w.err = w.w.Write(line)
 }
 

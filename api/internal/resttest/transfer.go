@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/storage/objects/objectstest"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -94,10 +93,4 @@ func (w *TransferEnv) Load(app, token, lines, query string) (sum ImportTotals) {
 		sum.Errors = append(sum.Errors, response.Data.Errors...)
 	}
 	return sum
-}
-
-// JobRequestBody returns the body of a request that starts a job on the given bucket.
-func JobRequestBody(bucket string) string {
-	return fmt.Sprintf(`{"properties":{"storage_provider":"s3","storage_info":{"bucket_location":%q,"s3_access_id":%q,"s3_key":%q}}}`,
-		bucket, objectstest.AccessKey, objectstest.SecretKey)
 }

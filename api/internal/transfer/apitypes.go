@@ -7,24 +7,6 @@ import (
 
 // This file declares the parameters, requests and responses of the package's routes.
 
-type storeRequest struct {
-	Properties storeProperties `json:"properties"`
-}
-
-type storeProperties struct {
-	StorageProvider string    `json:"storage_provider" enum:"s3"`
-	StorageInfo     storeInfo `json:"storage_info"`
-}
-
-type storeInfo struct {
-	BucketLocation string `json:"bucket_location" doc:"bucket, optionally followed by a slash and a key prefix"`
-	S3AccessID     string `json:"s3_access_id" doc:"access key ID"`
-	S3Key          string `json:"s3_key" doc:"secret access key"`
-	S3Endpoint     string `json:"s3_endpoint,omitempty" doc:"URL of the object store, if the server allows others"`
-	S3Region       string `json:"s3_region,omitempty"`
-	S3PathStyle    bool   `json:"s3_path_style,omitempty" doc:"put the bucket in the path of s3_endpoint"`
-}
-
 type csvOptions struct {
 	Encoding  string `json:"encoding,omitempty" doc:"character encoding of a CSV file"`
 	Separator string `json:"separator,omitempty" doc:"field separator of a CSV file"`
@@ -33,13 +15,11 @@ type csvOptions struct {
 
 type importRequest struct {
 	csvOptions
-	Properties storeProperties `json:"properties,omitzero" doc:"object store to import from"`
-	Replace    bool            `json:"replace,omitempty" doc:"replace existing entities with those in the object store"`
-	Collection string          `json:"collection,omitempty" doc:"collection into which to import an uploaded file"`
-	Format     string          `json:"format,omitempty" enum:"csv,json" doc:"format of that file"`
-	Size       int64           `json:"size,omitempty" doc:"size of that file, in bytes"`
-	FileName   string          `json:"fileName,omitempty" doc:"name of that file"`
-	Typed      bool            `json:"typed,omitempty" doc:"if false, import all CSV cells as strings"`
+	Collection string `json:"collection,omitempty" doc:"collection into which to import an uploaded file"`
+	Format     string `json:"format,omitempty" enum:"csv,json" doc:"format of that file"`
+	Size       int64  `json:"size,omitempty" doc:"size of that file, in bytes"`
+	FileName   string `json:"fileName,omitempty" doc:"name of that file"`
+	Typed      bool   `json:"typed,omitempty" doc:"if false, import all CSV cells as strings"`
 }
 
 type exportRequest struct {
@@ -53,18 +33,10 @@ type credentialsParams struct {
 	Credentials bool `json:"credentials,omitempty" doc:"include password hashes; superuser only"`
 }
 
-type exportParams struct {
-	credentialsParams
-	Data bool `json:"data,omitempty" doc:"if false, omit the files of entities"`
-}
-
-type appExportParams struct {
-	exportParams
-	Connections bool `json:"connections,omitempty" doc:"also export the connections of the collection, unless the format is json or csv"`
-}
-
 type downloadParams struct {
-	appExportParams
+	credentialsParams
+	Data        bool `json:"data,omitempty" doc:"if false, omit the files of entities"`
+	Connections bool `json:"connections,omitempty" doc:"also export the connections of the collection, unless the format is json or csv"`
 	csvOptions
 	Collection string `json:"collection,omitempty" doc:"export only this collection"`
 	Format     string `json:"format,omitempty" enum:"zip,ndjson,json,csv" doc:"json and csv contain only the entities of one collection"`
@@ -83,10 +55,6 @@ type filesParams struct {
 
 type uploadParams struct {
 	Offset int64 `json:"offset,omitempty" doc:"byte offset of the chunk within the file"`
-}
-
-type startedExport struct {
-	Job string `json:"Export Entity" doc:"UUID of the job"`
 }
 
 // entityList is a list of jobs, files or errors.

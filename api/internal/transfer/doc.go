@@ -1,7 +1,6 @@
 // Package transfer exports and imports applications. An export is streamed as it is generated, and
-// an import converts its input lines into commands. Background jobs do both using files in an
-// object store. A job for a single collection instead uses a CSV or JSON file stored in the cluster
-// (see file.go).
+// an import converts its input lines into commands. A background job exports or imports a single
+// collection, using a CSV or JSON file stored in the cluster (see file.go).
 //
 // Importing an application is idempotent: existing entities, files, edges and daily counter values
 // are left unchanged. Entities keep their IDs and timestamps. An import has two passes: the first
@@ -17,5 +16,5 @@
 // Data flows as follows:
 //
 //	import: request or task step → planner → batch → command
-//	export: view → exporter → lines → response or object store
+//	export: view → exporter → lines → response
 package transfer

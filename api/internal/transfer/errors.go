@@ -37,12 +37,6 @@ func quotaError(task *entity.Task) error {
 	return nil
 }
 
-// isBadFile reports whether err indicates a corrupt or missing input file.
-func isBadFile(err error) bool {
-	code := fault.CodeOf(err)
-	return code == fault.JSONParse || code == fault.IllegalArgument || code == fault.EntityNotFound
-}
-
 // messageOf returns the client-facing message of an error, truncated to fit in a job record.
 func messageOf(err error) string {
 	var f *fault.Error

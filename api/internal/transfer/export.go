@@ -29,11 +29,6 @@ type ExportOptions struct {
 	NoData      bool   // true to omit the files attached to entities
 }
 
-// exportOptions converts o to the options of package export.
-func (h *Handlers) exportOptions(app App, o ExportOptions, now time.Time) export.Options {
-	return o.For(app, now, h.apps, h.data.Open)
-}
-
 // For returns the options for exporting app as of the given time. The export reads the
 // application's configuration from settings, and the files in an object store from objects.
 func (o ExportOptions) For(app App, at time.Time, settings Settings, objects export.Objects) export.Options {
@@ -51,7 +46,7 @@ func (o ExportOptions) For(app App, at time.Time, settings Settings, objects exp
 // plain NDJSON if the client accepts transfer.MediaType or specifies format=ndjson.
 func (h *Handlers) Export(req *wire.Request, app *wire.Application, o ExportOptions) (*wire.Response, error) {
 	return h.streamResponse(req, app, func(view *storage.View) (exportFile, error) {
-		options := h.exportOptions(App{app.Number, app.ID, app.OrganizationName + "/" + app.Name}, o, req.Time())
+		options := o.For(App{app.Number, app.ID, app.OrganizationName + "/" + app.Name}, req.Time(), h.apps, h.data.Open)
 		// Check before streaming starts, while an error can still have an HTTP status.
 		if err := options.Check(view); err != nil {
 			return exportFile{}, err

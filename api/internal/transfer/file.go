@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/background"
 	"github.com/trellisdb/trellis/api/internal/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -28,6 +27,13 @@ const (
 	uploadIdleTimeout = time.Hour          // maximum time between two chunks of an upload
 	exportRetention   = 24 * time.Hour     // time for which a finished export remains available for download
 )
+
+// text returns the named string property of a JSON object, with surrounding white space removed. It
+// returns "" if the property is missing or is not a string.
+func text(object jsontext.Value, name string) string {
+	s, _ := object.Get(name).Text()
+	return strings.TrimSpace(s)
+}
 
 // parseFormat returns the file format specified in a request body.
 func parseFormat(body jsontext.Value) (rows.Format, error) {
@@ -72,7 +78,7 @@ func (h *Handlers) startWithFile(ctx context.Context, order JobRequest, app *wir
 	if err := h.read(ctx, app.Number, checkQuota); err != nil {
 		return JobStatus{}, err
 	}
-	if err := h.pruneJobs(ctx, app.Number, entity.ID{}); err != nil {
+	if err := h.pruneJobs(ctx, app.Number); err != nil {
 		return JobStatus{}, err
 	}
 	job.Organization, job.Application, job.Files = app.Organization, app.ID, 1
@@ -151,26 +157,6 @@ func finishJobOp(v *storage.View, task *entity.Task, cause error, keep bool, war
 // files.
 func progressOp(job entity.ID, kind entity.JobKind, files ...entity.JobFile) command.PutJob {
 	return command.PutJob{Job: entity.Job{ID: job, Kind: kind, State: entity.JobStarted}, Files: files, Recount: true, DeriveState: true}
-}
-
-// fileStep runs the next step of a job whose file is stored in the cluster.
-func fileStep[Body any](ctx context.Context, h *Handlers, task *entity.Task, host background.Host, do func(*Body, *storedFile) (background.Step, error)) (background.Step, error) {
-	return step(ctx, h, task, host, func(body *Body) (s background.Step, err error) {
-		err = withTaskView(host, func(v *storage.View) error {
-			f, err := openFile(v, task.App, task.ID)
-			if err == nil {
-				s, err = do(body, f)
-			}
-			return err
-		})
-		return s, err
-	}, func(_ *Body, cause error) (op command.Op, err error) {
-		err = withTaskView(host, func(v *storage.View) (err error) {
-			op, err = finishJobOp(v, task, cause, false)
-			return err
-		})
-		return op, err
-	})
 }
 
 // storedFile reads the file of a job from a view.

@@ -170,7 +170,7 @@ func (h *Handlers) readUploadState(ctx context.Context, app *wire.Application, j
 	err = h.withJob(ctx, app.Number, entity.JobImport, app.Organization, job, func(v *storage.View, j *entity.Job) error {
 		switch {
 		case j.Collection == "":
-			return fault.New(fault.IllegalArgument, "this import reads from an object store and does not accept uploads")
+			return fault.New(fault.IllegalArgument, "this import was created for an object store and does not accept uploads")
 		case j.State == entity.JobFailed:
 			return fault.New(fault.Conflict, "import has failed: %s", j.Message)
 		}
@@ -237,12 +237,35 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 			}
 		}
 		s.Done = uint64(body.At.Offset) // #nosec G115 -- not negative
-		s.Effect = b.operation(command.JobNote{Job: task.ID, Position: s.Done, Lines: body.At.Line, Rejected: b.rejected})
-		if op, ok := s.Effect.(command.ImportEntities); ok {
-			s.Validated, err = h.validateImport(ctx, task.App, host, &op)
+		note := command.JobNote{Job: task.ID, Position: s.Done, Lines: body.At.Line, Rejected: b.rejected}
+		op, ok := b.op.(*command.ImportEntities)
+		if !ok {
+			s.Effect = command.NoteJob{Note: note}
+			return s, nil
 		}
+		op.Note = note
+		s.Effect = *op
+		s.Validated, err = h.validateImport(ctx, task.App, host, op)
 		return s, err
 	})
+}
+
+// validateImport validates the entities in op against their collection's schema, if there is
+// one, and returns the results.
+func (h *Handlers) validateImport(ctx context.Context, app entity.AppID, host background.Host, op *command.ImportEntities) (*command.Validated, error) {
+	var settings entity.Settings
+	err := withTaskView(host, func(v *storage.View) error {
+		col, ok, err := storage.ReadCollectionID(v, app, op.Rules.Collection)
+		if err != nil || !ok {
+			return err
+		}
+		settings, err = storage.ReadSettings(v, app, col)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return h.schemas.Import(ctx, host.Organization(), &settings, op)
 }
 
 // warnings returns the changes that the import has made in order to keep the rows.

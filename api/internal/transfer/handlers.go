@@ -14,8 +14,6 @@ import (
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/objects"
-	"github.com/trellisdb/trellis/storage/setting"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -60,31 +58,24 @@ type Settings interface {
 	Carry(ctx context.Context, app entity.ID, a *transfer.Application, exact bool, warn func(string)) error
 }
 
-// Config configures export limits and the object store that jobs use.
+// Config limits exports and imports.
 type Config struct {
-	Endpoint    string `key:"export-endpoint" help:"URL of the S3-compatible object store for exports and imports; each request specifies the bucket and the access keys"`
-	Region      string `key:"export-region" help:"region of the object store at --export-endpoint (default: detected automatically)"`
-	PathStyle   bool   `key:"export-path-style" help:"use path-style instead of virtual-hosted-style bucket URLs for --export-endpoint"`
-	AnyEndpoint bool   `key:"export-any-endpoint" help:"allow export and import requests to specify any object store; this lets application administrators make the node connect to any address"`
-
 	MaxExports  int           // maximum number of concurrent streamed exports per node; one organization may use at most half
 	MaxDuration time.Duration // time limit for a streamed export; deleted data stays on disk while an export runs
-	FileBytes   int           // approximate size of each exported file, in bytes; the file is buffered in memory
 	// MaxSteps is the maximum number of concurrent import and export steps per node, each of which
-	// buffers a file or a row. One organization may use at most half. The worker pool does not limit
-	// them, because they give up their slot while they wait for an object store.
+	// buffers a batch of rows. One organization may use at most half.
 	MaxSteps int
 
 	Metrics prometheus.Registerer // may be nil
 }
 
-// DefaultConfig returns the default configuration, which has no object store.
+// DefaultConfig returns the default configuration.
 func DefaultConfig() Config {
-	return setting.WithDefaults(Config{MaxExports: 8, MaxSteps: 8, MaxDuration: 2 * time.Hour, FileBytes: 8 << 20})
+	return Config{MaxExports: 8, MaxSteps: 8, MaxDuration: 2 * time.Hour}
 }
 
 // Handlers serves exports and imports and runs the steps of their tasks. It is safe for concurrent
-// use. The caller of [New] must call [Handlers.Close].
+// use.
 type Handlers struct {
 	cfg         Config
 	cluster     Cluster
@@ -96,10 +87,6 @@ type Handlers struct {
 	exportSlots *exportSlots
 	stepSlots   *fairshare.Pool // limits the number of import and export task steps that run concurrently
 	largeRow    sync.Mutex      // held while a large row is converted, which takes many times its size
-	stores      struct {
-		sync.Mutex
-		open map[bucketAccess]*objects.Bucket
-	}
 }
 
 // New returns the export and import handlers.
@@ -110,14 +97,4 @@ func New(cfg Config, cluster Cluster, dir Directory, data Data, apps Settings, e
 
 		cfg: cfg, cluster: cluster, dir: dir, data: data, apps: apps, engine: engine, schemas: schemas,
 	}
-}
-
-// Close closes all connections to object stores.
-func (h *Handlers) Close() {
-	h.stores.Lock()
-	defer h.stores.Unlock()
-	for _, b := range h.stores.open {
-		b.Close()
-	}
-	h.stores.open = nil
 }

@@ -72,8 +72,7 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 
 // runPass imports the lines of the current part.
 func (im *lineImport) runPass(body []byte) error {
-	at := transfer.Position{Source: transfer.Trellis}
-	p := &planner{r: transfer.Resume(bytes.NewReader(body), at), o: &im.o, at: checkpoint{Position: at}}
+	p := &planner{r: transfer.NewExcerptReader(bytes.NewReader(body)), o: &im.o}
 	for {
 		// Acquire and immediately release a slot in the CPU queue, so that the import yields to
 		// other requests. Do not hold the slot while building the batch, which may block on reads.
@@ -127,7 +126,7 @@ func (im *lineImport) run(b *batch) error {
 		}
 		return nil
 	}
-	out, err := im.h.do(im.req.Context(), im.app.Number, b.operation(command.JobNote{}))
+	out, err := im.h.do(im.req.Context(), im.app.Number, b.operation())
 	if err != nil {
 		return err
 	}

@@ -142,10 +142,10 @@ func missingProtection(current, imported *transfer.Settings) (names []string) {
 // because either role could then expose data that the other protects.
 func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err error) {
 	name, _ := jsontext.FindText(item.JSON, "name")
-	// A job imports foreign files in any order, so it cannot distinguish an application that is in
-	// use from one that it has filled itself.
-	isForeignJob := p.o.export == nil && p.o.batchSize != nil
-	if isForeignJob || !keys.AnyFold(directory.PublicRoles(), name) {
+	// A job imports its file in several steps, so it cannot distinguish an application that is
+	// in use from one that it has filled itself.
+	isJob := p.o.batchSize != nil
+	if isJob || !keys.AnyFold(directory.PublicRoles(), name) {
 		return false, nil
 	}
 	keeps, _, err := p.o.keepsSettings()

@@ -3,7 +3,6 @@ package transfer
 import (
 	"cmp"
 	"context"
-	"net/http"
 	"strconv"
 
 	"github.com/trellisdb/trellis/api/internal/route"
@@ -30,31 +29,6 @@ func jobBody(c *route.Call) (jsontext.Value, error) {
 	return v, nil
 }
 
-// exportOrganization starts an export of all applications of an organization.
-func (h *Handlers) exportOrganization(c *route.Call) (*wire.Response, error) {
-	names, err := c.Directory.Applications(c.Req.Context(), c.Org.ID, false)
-	if err != nil {
-		return nil, err
-	}
-	var apps []App
-	for _, name := range names {
-		app, err := c.Directory.ApplicationByID(c.Req.Context(), name.ID)
-		if fault.Is(err, fault.OrganizationApplicationNotFound) { // The application was deleted concurrently.
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		apps = append(apps, App{Number: app.Number, ID: app.ID, Name: app.FullName()})
-	}
-	return h.startExport(c, entity.ID{}, apps)
-}
-
-// exportToStore starts an export of an application or of one of its collections.
-func (h *Handlers) exportToStore(c *route.Call) (*wire.Response, error) {
-	return h.startExport(c, c.App.ID, []App{{Number: c.App.Number, ID: c.App.ID, Name: c.App.FullName()}})
-}
-
 // jobOrder returns the JobRequest that starts an import or export. If the client retries
 // with the same Idempotency-Key, the result has the same job ID, so no second job is started.
 func jobOrder(c *route.Call) (JobRequest, error) {
@@ -65,30 +39,8 @@ func jobOrder(c *route.Call) (JobRequest, error) {
 	}}, err
 }
 
-func (h *Handlers) startExport(c *route.Call, application entity.ID, apps []App) (*wire.Response, error) {
-	body, err := jobBody(c)
-	if err != nil {
-		return nil, err
-	}
-	o, err := parseExportOptions(c, c.Segment("collection"))
-	if err != nil {
-		return nil, err
-	}
-	if body.Get("query") != nil {
-		return nil, fault.New(fault.IllegalArgument, "query is not supported; this export always includes all entities")
-	}
-	order, err := jobOrder(c)
-	if err != nil {
-		return nil, err
-	}
-	job, err := h.StartExport(c.Req.Context(), order, body, c.Org.ID, application, apps, o)
-	if err != nil {
-		return nil, err
-	}
-	return wire.Object().Status(http.StatusAccepted).Field("Export Entity", job.UUID), nil
-}
-
-// showExport returns an export job, with the job's state at the top level of the response.
+// showExport returns an export to S3 that release 0.3 started, with the job's state at the top
+// level of the response.
 func (h *Handlers) showExport(c *route.Call) (*wire.Response, error) {
 	job, err := h.Job(c.Req.Context(), entity.Management, entity.JobExport, c.Org.ID, c.Segment("job"))
 	if err != nil {
@@ -114,35 +66,33 @@ func (h *Handlers) listJobFiles(c *route.Call, app entity.AppID, kind entity.Job
 	return wire.Management("get files").Field("entities", files).Field("count", len(files)), nil
 }
 
-// startImport starts an import, either from an object store or from a file that the client will
-// upload.
+// startImport starts an import of a file that the client will upload. Any other body is treated as
+// Usergrid's request for an import from S3.
 func (h *Handlers) startImport(c *route.Call) (*wire.Response, error) {
-	return startJob(c, func(ctx context.Context, order JobRequest, body jsontext.Value, app *wire.Application) (JobStatus, error) {
-		isUpload := body.Get("properties") == nil && (body.Get("collection") != nil || body.Get("size") != nil)
-		switch {
-		case c.Req.Query("credentials") == "true":
-			return JobStatus{}, fault.New(fault.IllegalArgument, `import jobs cannot import password hashes; use "trellis import --credentials"`)
-		case isUpload && isTrue(body, "replace"):
-			return JobStatus{}, fault.New(fault.IllegalArgument, "replace does not apply to an uploaded file, whose lines always become new entities")
-		case isUpload:
-			return h.StartFileImport(ctx, order, body, app)
-		case text(body, "collection") != "":
-			return JobStatus{}, fault.New(fault.IllegalArgument, "an import from an object store cannot be limited to one collection")
-		}
-		return h.StartImport(ctx, order, body, app)
-	})
+	body, err := jobBody(c)
+	switch {
+	case err != nil:
+		return nil, err
+	case body.Get("properties") != nil, body.Get("collection") == nil && body.Get("size") == nil:
+		return rejectStoreJob(c)
+	case c.Req.Query("credentials") == "true":
+		return nil, fault.New(fault.IllegalArgument, `import jobs cannot import password hashes; use "trellis import --credentials"`)
+	case string(body.Get("replace")) == "true":
+		return nil, fault.New(fault.IllegalArgument, "replace does not apply to an uploaded file, whose lines always become new entities")
+	}
+	return startJob(c, body, h.StartFileImport)
 }
 
 func (h *Handlers) startFileExport(c *route.Call) (*wire.Response, error) {
 	c.Req.Audit.Detail = withoutHashes
-	return startJob(c, h.StartFileExport)
-}
-
-func startJob(c *route.Call, start func(context.Context, JobRequest, jsontext.Value, *wire.Application) (JobStatus, error)) (*wire.Response, error) {
 	body, err := jobBody(c)
 	if err != nil {
 		return nil, err
 	}
+	return startJob(c, body, h.StartFileExport)
+}
+
+func startJob(c *route.Call, body jsontext.Value, start func(context.Context, JobRequest, jsontext.Value, *wire.Application) (JobStatus, error)) (*wire.Response, error) {
 	order, err := jobOrder(c)
 	if err != nil {
 		return nil, err

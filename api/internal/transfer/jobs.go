@@ -10,22 +10,19 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
-// App identifies an application. It is stored in export tasks, so its JSON field names must not
-// change.
+// App identifies an application.
 type App struct {
-	Number entity.AppID `json:"Number"`
-	ID     entity.ID    `json:"ID"`
-	Name   string       `json:"Name"` // qualified name, in the form "org/app"
+	Number entity.AppID
+	ID     entity.ID
+	Name   string // qualified name, in the form "org/app"
 }
 
 // JobStatus is the API representation of an import or export job.
@@ -56,8 +53,8 @@ type Progress struct {
 	File    FileStatus `json:"file"`
 }
 
-// FileStatus is the API representation of one file of a job. In an export to an object store, it
-// represents one application.
+// FileStatus is the API representation of one file of a job. In an export to S3 that release 0.3
+// started, it represents one application.
 type FileStatus struct {
 	UUID     string `json:"uuid"`
 	Type     string `json:"type"`
@@ -83,24 +80,6 @@ type JobRequest struct {
 	Record func(app entity.AppID, op command.Op, then ...command.Op) error
 }
 
-// StartImport creates a job that imports an application from an object store, and the task that
-// runs the job.
-func (h *Handlers) StartImport(ctx context.Context, jobReq JobRequest, body jsontext.Value, app *wire.Application) (JobStatus, error) {
-	a, prefix, err := h.parseBucketAccess(body)
-	if err != nil {
-		return JobStatus{}, err
-	}
-	if err := h.dir.SeedRoles(ctx, app.Application, app.Number); err != nil {
-		return JobStatus{}, err
-	}
-	if err := h.pruneJobs(ctx, app.Number, entity.ID{}); err != nil {
-		return JobStatus{}, err
-	}
-	job := entity.Job{Kind: entity.JobImport, Target: targetOf(&a, prefix), Organization: app.Organization, Application: app.ID}
-	task := importTaskBody{Access: a, Prefix: prefix, Replace: isTrue(body, "replace"), Application: app.ID}
-	return h.start(jobReq, app.Number, command.PutJob{Job: job, Task: &command.NewTask{Kind: entity.TaskImport}}, &task)
-}
-
 // start creates a job and its task. Both use jobReq.ID as their ID.
 func (h *Handlers) start(jobReq JobRequest, app entity.AppID, put command.PutJob, body any, then ...command.Op) (_ JobStatus, err error) {
 	put.Job.ID, put.Job.State = jobReq.ID, entity.JobCreated
@@ -116,41 +95,10 @@ func (h *Handlers) start(jobReq JobRequest, app entity.AppID, put command.PutJob
 	return statusOf(&put.Job), nil
 }
 
-func targetOf(a *bucketAccess, prefix string) string {
-	return strings.TrimSuffix(a.Bucket+"/"+prefix, "/")
-}
-
-// StartExport creates a job that exports the applications in apps to an object store, along with
-// the task that runs the job. The application argument is the ID of the application if the request
-// named a single one, or zero if the request was for the whole organization.
-func (h *Handlers) StartExport(ctx context.Context, jobReq JobRequest, body jsontext.Value, organization, application entity.ID, apps []App, o ExportOptions) (JobStatus, error) {
-	a, prefix, err := h.parseBucketAccess(body)
-	if err != nil {
-		return JobStatus{}, err
-	}
-	if len(apps) == 0 || len(apps) > maxExportApps {
-		return JobStatus{}, fault.New(fault.IllegalArgument, "export must include 1 to %d applications (got %d)", maxExportApps, len(apps))
-	}
-	if err := h.pruneJobs(ctx, entity.Management, organization); err != nil {
-		return JobStatus{}, err
-	}
-	var files []entity.JobFile
-	for i := range apps {
-		files = append(files, entity.JobFile{Number: uint32(i), State: entity.JobCreated, Name: apps[i].Name})
-	}
-	job := entity.Job{
-		Kind: entity.JobExport, Target: targetOf(&a, prefix), Organization: organization, Application: application,
-		Collection: o.Collection, Files: uint32(len(apps)),
-	}
-	task := exportTaskBody{Access: a, Prefix: prefix, Job: jobReq.ID, Only: o.Collection, Connections: o.Connections, Credentials: o.Credentials, NoData: o.NoData, Apps: apps}
-	return h.start(jobReq, entity.Management, command.PutJob{Job: job, Files: files, Task: &command.NewTask{Kind: entity.TaskExport}}, &task)
-}
-
 // pruneJobs deletes an application's oldest completed jobs to make room for a new job, because the
-// number of stored jobs is limited. If organization is not zero, only that organization's jobs
-// count toward the limit. pruneJobs returns a TooManyRequests error if too many jobs are still
+// number of stored jobs is limited. It returns a TooManyRequests error if too many jobs are still
 // running.
-func (h *Handlers) pruneJobs(ctx context.Context, app entity.AppID, organization entity.ID) error {
+func (h *Handlers) pruneJobs(ctx context.Context, app entity.AppID) error {
 	var all []entity.Job
 	err := h.read(ctx, app, func(v *storage.View) error {
 		return storage.EachJob(v, app, func(j entity.Job) {
@@ -161,16 +109,7 @@ func (h *Handlers) pruneJobs(ctx context.Context, app entity.AppID, organization
 	if err != nil {
 		return err
 	}
-	limit := entity.MaxJobs
-	if app == entity.Management {
-		if len(all) >= entity.MaxAllJobs {
-			organization, limit = entity.ID{}, entity.MaxAllJobs
-		}
-	}
-	if !organization.IsZero() {
-		all = slices.DeleteFunc(all, func(j entity.Job) bool { return j.Organization != organization })
-	}
-	finished, ok := jobsToPrune(all, limit)
+	finished, ok := jobsToPrune(all, entity.MaxJobs)
 	if !ok {
 		return fault.New(fault.TooManyRequests, "too many imports and exports in progress: %d; retry later", len(all))
 	}
@@ -226,8 +165,8 @@ func (h *Handlers) Jobs(ctx context.Context, app entity.AppID, kind entity.JobKi
 }
 
 // Job returns the status of a job, or an EntityNotFound error if the job does not exist. For an
-// export to an object store, app must be the management application, where such jobs are stored.
-// For any other job, app is the application that the job operates on.
+// export to S3, app must be the management application, where such jobs are stored. For any other
+// job, app is the application that the job operates on.
 func (h *Handlers) Job(ctx context.Context, app entity.AppID, kind entity.JobKind, organization entity.ID, text string) (status JobStatus, err error) {
 	err = h.withJob(ctx, app, kind, organization, text, func(v *storage.View, job *entity.Job) (err error) {
 		status, err = currentStatus(v, app, job)
@@ -363,6 +302,9 @@ func fileStatusOf(j *entity.Job, f *entity.JobFile) FileStatus {
 	if j.Kind == entity.JobImport && f.State == entity.JobFinished && f.Message != "" { // See finishJobOp.
 		status.Message, status.Warnings = "", strings.Split(f.Message, "\n")
 	}
+	if j.State == entity.JobFailed && !f.State.IsTerminal() { // See failStoreJobOp.
+		status.State = j.State.String()
+	}
 	return status
 }
 
@@ -370,46 +312,21 @@ func fileStatusOf(j *entity.Job, f *entity.JobFile) FileStatus {
 // finished, Cancel returns an EntityNotFound error and leaves the job unchanged.
 func (h *Handlers) Cancel(ctx context.Context, task *entity.Task) error {
 	op := command.Together{First: command.CancelTask{ID: task.ID}}
-	err := h.read(ctx, task.App, func(v *storage.View) error {
-		switch task.Kind {
-		case entity.TaskImportFile, entity.TaskExportFile:
+	switch task.Kind {
+	case entity.TaskImport, entity.TaskExport:
+		return h.cancelStoreJob(ctx, task)
+	case entity.TaskImportFile, entity.TaskExportFile:
+		err := h.read(ctx, task.App, func(v *storage.View) error {
 			end, err := finishJobOp(v, task, fault.New(fault.Conflict, canceledMessage), false)
 			op.Then = append([]command.Op{end.First}, end.Then...)
 			return err
-		case entity.TaskImport:
-			job, ok, err := tables.Jobs.In(task.App).Get(v, task.ID)
-			if ok {
-				job.State, job.Message = entity.JobFailed, canceledMessage
-				op.Then = []command.Op{command.PutJob{Job: job}}
-			}
-			return err
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if _, err := h.do(ctx, task.App, op); err != nil || task.Kind != entity.TaskExport {
-		return err
-	}
-	var body exportTaskBody
-	if err := h.openBody(task, &body); err != nil {
-		return err
-	}
-	propose := func(ctx context.Context, app entity.AppID, op command.Op) error {
-		_, err := h.do(ctx, app, op)
-		return err
-	}
-	if task.App != entity.Management {
-		return reportExportState(ctx, &body, propose, entity.JobFailed, canceledMessage)
-	}
-	for n := body.Next; n < len(body.Apps); n++ { // Record a failure for each application whose export has not started yet.
-		one := exportTaskBody{Job: body.Job, Apps: body.Apps[n : n+1], File: uint32(n)} // #nosec G115 -- at most maxExportApps
-		if err := reportExportState(ctx, &one, propose, entity.JobFailed, canceledMessage); err != nil {
+		})
+		if err != nil {
 			return err
 		}
 	}
-	return nil
+	_, err := h.do(ctx, task.App, op)
+	return err
 }
 
 // canceledMessage is the error message of a canceled job.

@@ -10,8 +10,6 @@ import (
 // tasks must survive an upgrade.
 func TestTaskBodiesAreStable(t *testing.T) {
 	goldentest.CompareJSON(t, "tasks.golden", map[string]any{
-		"import":      importTaskBody{},
-		"export":      exportTaskBody{},
 		"file import": fileImport{},
 		"file export": fileExport{},
 	})

@@ -56,9 +56,6 @@ type options struct {
 	// export is the header of the export that is being restored. It is nil for foreign data.
 	export *transfer.Header
 	target *restoreTarget
-	// incomplete is true if another file of the import is corrupt or missing. An export is then
-	// rejected, because that file may hold its rules, or the memberships that a restore adds again.
-	incomplete bool
 	// batchSize takes the default maximum number of items per batch and returns the maximum to use;
 	// see [background.Host.BatchSize]. It is nil unless the import runs as a background task.
 	batchSize func(usual int) int
@@ -89,18 +86,11 @@ type options struct {
 	isUnused func(collection string) (bool, error)
 }
 
-// checkpoint is the position of an import within a file. It is stored in tasks, so its JSON field
-// names must not change.
-type checkpoint struct {
-	Position transfer.Position `json:"Place"`
-	Within   uint64            `json:"Within"` // number of edges already processed in the line that starts at Position
-}
-
 // planner groups the lines of an input file into batches.
 type planner struct {
 	r         *transfer.Reader
 	o         *options
-	at        checkpoint        // position after the last line that was added to a batch
+	at        transfer.Position // position after the last line that was added to a batch
 	line      *transfer.Line    // line that has been read but did not fit in the previous batch
 	invalid   error             // error from parsing p.line, if any
 	afterLine transfer.Position // input position just after p.line
@@ -121,7 +111,6 @@ type batch struct {
 	warnings []string
 	// itemWarnings holds the warnings that apply only if an item of op succeeds, by item index.
 	itemWarnings map[int][]string
-	next         checkpoint
 	end          bool // true if the end of the file was reached
 	// scale, if not nil, takes the default maximum number of items per batch and returns the
 	// maximum to use, which may be lower.
@@ -145,13 +134,13 @@ func (p *planner) next() (*batch, error) {
 }
 
 // lineBytes returns the size of the current line.
-func (p *planner) lineBytes() int { return int(p.afterLine.Offset - p.at.Position.Offset) }
+func (p *planner) lineBytes() int { return int(p.afterLine.Offset - p.at.Offset) }
 
 // fill adds lines to a new batch until it is full.
 func (p *planner) fill() (*batch, error) {
-	b := &batch{scale: p.o.batchSize}
-	start := p.at.Position.Offset
-	for n := 0; n < readLines && p.at.Position.Offset-start < readBytes && !b.isFull(); n++ {
+	b := &batch{}
+	start := p.at.Offset
+	for n := 0; n < readLines && p.at.Offset-start < readBytes && !b.isFull(); n++ {
 		if p.line == nil && p.invalid == nil {
 			p.line, p.invalid = p.r.Next()
 			p.afterLine = p.r.Position()
@@ -159,16 +148,13 @@ func (p *planner) fill() (*batch, error) {
 		err := p.invalid
 		switch {
 		case errors.Is(err, io.EOF), err == nil && p.o.part == transfer.Rules && p.endsRules(p.line):
-			b.end, b.next = true, p.at
+			b.end = true
 			return b, nil
 		case err != nil && p.r.Broken():
 			return nil, err
 		case err != nil && p.o.part != transfer.Entities:
 			err = nil // The error was already reported during the first pass, which imports the entities.
 		case err == nil && p.line.Kind == transfer.KindHeader:
-			if p.o.incomplete {
-				return nil, fault.New(fault.IllegalArgument, "cannot restore an export while another file under the prefix is corrupt or missing; repair or remove that file")
-			}
 			p.startRestore(p.line.Header)
 		case err == nil && p.line.In(p.o.part):
 			err = p.add(b, p.line)
@@ -190,9 +176,8 @@ func (p *planner) fill() (*batch, error) {
 			b.reject(p.afterLine.Number, f)
 		}
 		p.line, p.invalid = nil, nil
-		p.at = checkpoint{Position: p.afterLine}
+		p.at = p.afterLine
 	}
-	b.next = p.at
 	return b, nil
 }
 
@@ -207,32 +192,23 @@ func (b *batch) reject(line uint64, f *fault.Error) {
 	b.rejected = append(b.rejected, entity.JobError{Line: line, Code: f.Code, Message: messageOf(f)})
 }
 
-// operation returns the batch's command with its Note field set to note. The state machine uses
-// that field to update the job's progress when it applies the command.
-func (b *batch) operation(note command.JobNote) command.Op {
+// operation returns the command of a batch whose op points to one, or nil for any other batch.
+func (b *batch) operation() command.Op {
 	switch op := b.op.(type) {
 	case *command.ImportEntities:
-		op.Note = note
 		return *op
 	case *command.ImportEdges:
-		op.Note = note
 		return *op
 	case *command.ImportFeeds:
-		op.Note = note
 		return *op
 	case *command.ImportCounters:
-		op.Note = note
 		return *op
 	case *command.ImportModel:
-		op.Note = note
 		return *op
 	case *command.Configure:
-		op.Before = append(op.Before, command.NoteJob{Note: note})
 		return *op
-	case *settings:
-		return command.Together{First: command.NoteJob{Note: note}, Then: *op}
 	}
-	return command.NoteJob{Note: note}
+	return nil
 }
 
 // extendBatch reserves space in the batch for one more item of the given size. It returns the
@@ -278,21 +254,8 @@ func (p *planner) add(b *batch, line *transfer.Line) error {
 		if p.o.part == transfer.Entities {
 			return p.addEntity(b, line)
 		}
-	case transfer.KindExtras:
-		if p.o.part == transfer.Entities {
-			return rejectDetachedCredentials(line.Entity)
-		}
-	}
-	for ; p.at.Within < uint64(len(line.Edges)); p.at.Within++ {
-		if b.isFull() {
-			return errFull
-		}
-		err := p.addEdge(b, &line.Edges[p.at.Within], line.Number)
-		if f, isLineErr := asLineError(err); isLineErr {
-			b.reject(line.Number, f)
-		} else if err != nil {
-			return err
-		}
+	case transfer.KindEdge:
+		return p.addEdge(b, &line.Edges[0], line.Number)
 	}
 	return nil
 }
@@ -325,21 +288,8 @@ func (p *planner) addAccess(b *batch, line *transfer.Line) error {
 		return err
 	}
 	return p.o.applySettings(line.Application, func(warning string) {
-		if p.o.batchSize != nil { // A background job reports a skipped setting as a failed line.
-			b.reject(line.Number, fault.New(fault.IllegalArgument, "%s", warning))
-		} else {
-			b.warnings = append(b.warnings, warning)
-		}
+		b.warnings = append(b.warnings, warning)
 	})
-}
-
-// rejectDetachedCredentials returns an error if e contains permissions or a password. These can be
-// imported only from the same file as the entity that they belong to.
-func rejectDetachedCredentials(e *transfer.Entity) error {
-	if len(e.Permissions)+len(e.Credentials) == 0 {
-		return nil
-	}
-	return fault.New(fault.NotImplemented, "cannot import permissions or password of entity %s from a separate file; use \"trellis import\"", e.ID)
 }
 
 // addSettings adds the settings of a collection, which must precede its entities.

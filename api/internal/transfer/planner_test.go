@@ -21,9 +21,8 @@ import (
 
 func testID(n int) string { return fmt.Sprintf("10000000-0000-4000-8000-%012d", n) }
 
-// batchesOf returns a one-line description of each batch of a file. If resume is true, each batch
-// is built by a new planner that resumes from the previous checkpoint, as in the steps of a task.
-func batchesOf(t *testing.T, text string, source transfer.Source, part transfer.Part, resume bool) (all []string) {
+// batchesOf returns a one-line description of each batch of a file.
+func batchesOf(t *testing.T, text string, part transfer.Part) (all []string) {
 	t.Helper()
 	o := &options{part: part, replace: true, now: 1_600_000_000_000, hasData: func(d *transfer.Data) (bool, error) { return d.Blob == (entity.ID{15: 1}), nil },
 		keepsSettings: func() (bool, bool, error) { return false, false, nil },
@@ -33,21 +32,20 @@ func batchesOf(t *testing.T, text string, source transfer.Source, part transfer.
 		checkSchema: func(typ *schema.Type, text json.RawMessage) (*string, error) {
 			return validation.NewValidator(validation.DefaultConfig(), nil).ParseSchema(t.Context(), typ, text)
 		}}
-	begin := func(at checkpoint) *planner {
-		return &planner{r: transfer.Resume(strings.NewReader(text[at.Position.Offset:]), at.Position), o: o, at: at}
-	}
-	p := begin(checkpoint{Position: transfer.Position{Source: source}})
+	p := &planner{r: transfer.NewExcerptReader(strings.NewReader(text)), o: o}
 	for {
 		b, err := p.next()
 		if err != nil {
 			t.Fatal(err)
 		}
-		what := fmt.Sprintf("%T", b.operation(command.JobNote{}))
+		what := fmt.Sprintf("%T", b.operation())
 		switch op := b.op.(type) {
 		case *command.ImportEntities:
 			what += " " + op.Rules.Collection
 		case *transfer.Data:
 			what = "data"
+		case *settings:
+			what = "settings"
 		case nil:
 			what = "nothing"
 		}
@@ -64,17 +62,13 @@ func batchesOf(t *testing.T, text string, source transfer.Source, part transfer.
 		if b.end {
 			return all
 		}
-		if resume {
-			p = begin(b.next)
-		}
 	}
 }
 
-// TestPlannerBoundsBatches verifies that batches stay within their size limits, that settings
-// precede the entities that they apply to, and that resuming from checkpoints yields the same
-// batches.
+// TestPlannerBoundsBatches verifies that batches stay within their size limits, and that settings
+// precede the entities that they apply to.
 func TestPlannerBoundsBatches(t *testing.T) {
-	var ours, usergrid strings.Builder
+	var ours strings.Builder
 	for i := range 40 {
 		fmt.Fprintf(&ours, `{"kind":"collection","name":"things%d"}`+"\n", i)
 	}
@@ -94,33 +88,21 @@ func TestPlannerBoundsBatches(t *testing.T) {
 	fmt.Fprintf(&ours, `{"kind":"feed","collection":"users","uuid":%q,"list":"feed","activities":[%q]}`+"\n", testID(1), testID(2))
 	ours.WriteString(`{"kind":"counter","name":"a","day":0,"minutes":[[0,1]]}` + "\n")
 
-	ids := make([]string, 1201)
-	for i := range ids {
-		ids[i] = fmt.Sprintf("%q", testID(i+1))
-	}
-	fmt.Fprintf(&usergrid, `{"Metadata":{"uuid":%q,"type":"item"},"connections":{"likes":[%s]}}`, testID(1), strings.Join(ids, ","))
-
 	for _, tc := range []struct {
-		text   string
-		source transfer.Source
-		part   transfer.Part
-		want   []string
+		part transfer.Part
+		want []string
 	}{
-		{ours.String(), transfer.Trellis, transfer.Entities, []string{
-			"command.Together: 32", "command.Together: 8", "command.ImportEntities items: 300",
+		{transfer.Entities, []string{
+			"settings: 32", "settings: 8", "command.ImportEntities items: 300",
 			"command.ImportEntities items: 1, 1 rejected from line 343: illegal_argument", "command.ImportEntities cats: 1", "command.ImportEntities cats: 1",
 		}},
-		{ours.String(), transfer.Trellis, transfer.Edges, []string{
+		{transfer.Edges, []string{
 			"data: 1, 1 had data", "command.ImportEdges: 500", "command.ImportEdges: 1, 1 rejected from line 849: illegal_argument",
 			"command.ImportFeeds: 1", "command.ImportCounters: 1",
 		}},
-		{usergrid.String(), transfer.Usergrid, transfer.Entities, []string{"command.ImportEntities items: 1"}},
-		{usergrid.String(), transfer.Usergrid, transfer.Edges, []string{"command.ImportEdges: 500", "command.ImportEdges: 500", "command.ImportEdges: 201"}},
 	} {
-		for _, resume := range []bool{false, true} {
-			if d := cmp.Diff(tc.want, batchesOf(t, tc.text, tc.source, tc.part, resume)); d != "" {
-				t.Errorf("%s, resuming for each batch: %t (-want +got):\n%s", tc.part, resume, d)
-			}
+		if d := cmp.Diff(tc.want, batchesOf(t, ours.String(), tc.part)); d != "" {
+			t.Errorf("%s (-want +got):\n%s", tc.part, d)
 		}
 	}
 }

@@ -60,7 +60,7 @@ func (p *planner) endsRules(line *transfer.Line) bool {
 
 // startRestore treats the lines that follow a header as stored state.
 func (p *planner) startRestore(header *transfer.Header) {
-	// Copy only bounded fields, because a task stores the header.
+	// Copy only the fields that a restore uses, and bound their size.
 	p.o.export = &transfer.Header{
 		UUID: fault.Truncate(header.UUID, 36), Only: fault.Truncate(header.Only, 256), Exported: header.Exported,
 		Credentials: header.Credentials, NoData: header.NoData, Connections: header.Connections,
@@ -258,7 +258,7 @@ func (p *planner) lockUnprotected(b *batch) error {
 }
 
 // restoreTarget reads and changes the application that a restore writes to. It is valid for one
-// request or task step.
+// request.
 type restoreTarget struct {
 	ctx context.Context
 	h   *Handlers

@@ -14,20 +14,19 @@ import (
 
 // Routes returns the routes for exports and imports.
 func (h *Handlers) Routes() []route.Route {
-	const storeBody = `{"properties": {"storage_provider": "s3", "storage_info": {"bucket_location": "backups", "s3_access_id": "…", "s3_key": "…"}}}`
+	const unsupported = "Not supported. Use `trellis export` instead of an export to S3."
 	return []route.Route{{
-		Pattern: "POST " + route.Org + "/export", Handle: h.exportOrganization,
+		Pattern: "POST " + route.Org + "/export", Handle: rejectStoreJob,
 		Allow: route.Members | route.APIKeys, Audit: "export.create",
-		Doc:    "Exports all applications of an organization to an object store, in the background.",
-		Params: exportParams{}, Request: storeRequest{}, Response: startedExport{}, Status: 202, Example: storeBody,
+		Doc: unsupported, Response: route.Envelope{},
 	}, {
 		Pattern: "GET " + route.Org + "/export/{job}", Handle: h.showExport,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Returns the progress of an export.", Response: exportResult{},
+		Doc: "Returns the state of an export to S3 that an earlier release started.", Response: exportResult{},
 	}, {
 		Pattern: "GET " + route.Org + "/export/{job}/files", Handle: h.exportFiles,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Lists the files of an export.", Params: filesParams{}, Response: entityList[FileStatus]{},
+		Doc: "Lists the files of an export to S3 that an earlier release started.", Params: filesParams{}, Response: entityList[FileStatus]{},
 	}, {
 		Pattern: "POST " + route.App + "/import", Handle: h.Import, Needs: route.AppData, BodyBytes: route.LargeBody,
 		Allow: route.Members | route.APIKeys, Audit: "import.create",
@@ -36,9 +35,8 @@ func (h *Handlers) Routes() []route.Route {
 		Example: `{"kind": "entity", "collection": "items", "uuid": "01a2b3c4-5e11-41e7-8000-0242ac110002", "created": 1797634290000, "data": {"name": "milk"}}`,
 	}, {
 		Pattern: "POST " + route.App + "/export", Aliases: []string{route.App + "/collection/{collection}/export"},
-		Handle: h.exportToStore, Needs: route.Registry, Allow: route.Members | route.APIKeys, Audit: "export.create",
-		Doc:    "Exports an application, or one collection, to an object store, in the background.",
-		Params: appExportParams{}, Request: storeRequest{}, Response: startedExport{}, Status: 202, Example: storeBody,
+		Handle: rejectStoreJob, Needs: route.Registry, Allow: route.Members | route.APIKeys, Audit: "export.create",
+		Doc: unsupported, Response: route.Envelope{},
 	}, {
 		Pattern: "GET " + route.App + "/imports", Handle: h.listImports, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
@@ -46,10 +44,11 @@ func (h *Handlers) Routes() []route.Route {
 	}, {
 		Pattern: "POST " + route.App + "/imports", Handle: h.startImport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "import.create",
-		Doc: "Imports files from an object store, in the background. If the body has `collection`, `format` (csv or json) and `size` " +
-			"instead of `properties`, the import waits for a file upload. For CSV, `encoding`, `separator` and `decimal` override the " +
-			"detected format, and `\"typed\": false` disables type inference.",
-		Request: importRequest{}, Response: entityList[JobStatus]{}, Example: storeBody,
+		Doc: "Creates an import that waits for a file upload and then runs in the background. It requires `collection`, `format` " +
+			"(csv or json) and `size`. For CSV, `encoding`, `separator` and `decimal` override the detected format, and " +
+			"`\"typed\": false` disables type inference. Imports from S3 are not supported.",
+		Request: importRequest{}, Response: entityList[JobStatus]{},
+		Example: `{"collection": "items", "format": "csv", "size": 1024}`,
 	}, {
 		Pattern: "GET " + route.App + "/imports/{job}", Handle: h.showImport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
@@ -122,16 +121,16 @@ func (h *Handlers) exportApplication(c *route.Call) (*wire.Response, error) {
 	default:
 		return nil, fault.New(fault.IllegalArgument, "unknown export format %q; must be zip, ndjson, json or csv", fault.Ellipsize(string(format), 20))
 	}
-	o, err := parseExportOptions(c, c.Req.Query("collection"))
+	o, err := parseExportOptions(c)
 	if err != nil {
 		return nil, err
 	}
 	return h.Export(c.Req, c.Req.App, o)
 }
 
-// parseExportOptions returns the request's export options. If collection is not empty, the export
-// is limited to that collection.
-func parseExportOptions(c *route.Call, collection string) (o ExportOptions, err error) {
+// parseExportOptions returns the request's export options.
+func parseExportOptions(c *route.Call) (o ExportOptions, err error) {
+	collection := c.Req.Query("collection")
 	o.NoData = c.Req.Query("data") == "false"
 	if o.Credentials, err = includeCredentials(c); err != nil || collection == "" {
 		return o, err

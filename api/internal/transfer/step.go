@@ -13,17 +13,16 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// jobTimeout is the timeout for one step of an export or import, which may access an object store.
+// jobTimeout is the timeout for one step of an export or import.
 const jobTimeout = 2 * time.Minute
 
 // Tasks returns the kinds of tasks that run imports and exports.
 func (h *Handlers) Tasks() []background.Kind {
 	return []background.Kind{
-		{Name: entity.TaskImport, Run: h.ImportStep, Timeout: jobTimeout, Reseal: h.resealBody},
-		{Name: entity.TaskExport, Run: h.ExportStep, Timeout: jobTimeout, Reseal: h.resealBody},
+		{Name: entity.TaskImport, Run: h.failStoreJob, Reseal: h.resealBody},
+		{Name: entity.TaskExport, Run: h.failStoreJob, Reseal: h.resealBody},
 		{Name: entity.TaskImportFile, Run: h.FileImportStep, Timeout: jobTimeout, Reseal: h.resealBody},
 		{Name: entity.TaskExportFile, Run: h.FileExportStep, Timeout: jobTimeout, Reseal: h.resealBody},
 	}
@@ -33,16 +32,10 @@ func (h *Handlers) Tasks() []background.Kind {
 // export task.
 const sealedJob byte = 'j'
 
-// stepTimeLimit is the maximum time that one task step spends reading a file. The next step resumes
-// the work, so that other tasks can run in between.
-const stepTimeLimit = 5 * time.Second
-
-// step runs one step of an import or export task. It decrypts the task's saved state, passes the
-// state to the first callback, and encrypts the updated state. If the step fails permanently, it
-// calls the second callback with the error and finishes the task.
-func step[Body any](
-	ctx context.Context, h *Handlers, task *entity.Task, host background.Host, do func(*Body) (background.Step, error), fail func(*Body, error) (command.Op, error),
-) (background.Step, error) {
+// fileStep runs one step of an import or export task. It decrypts the task's saved state, passes
+// the state and the job's file to do, and encrypts the updated state. If the step fails
+// permanently, it marks the job as failed and finishes the task.
+func fileStep[Body any](ctx context.Context, h *Handlers, task *entity.Task, host background.Host, do func(*Body, *storedFile) (background.Step, error)) (background.Step, error) {
 	owner := fairshare.ID(host.Organization())
 	if !h.stepSlots.Take(owner, 1) {
 		return background.Step{Idle: true, NotBefore: time.Now().Add(time.Second)}, nil
@@ -55,7 +48,13 @@ func step[Body any](
 	var s background.Step
 	err := quotaError(task)
 	if err == nil {
-		s, err = do(&body)
+		err = withTaskView(host, func(v *storage.View) error {
+			f, err := openFile(v, task.App, task.ID)
+			if err == nil {
+				s, err = do(&body, f)
+			}
+			return err
+		})
 	}
 	if err == nil && !s.Finish {
 		s.Body, err = h.sealBody(task.ID, &body)
@@ -63,7 +62,12 @@ func step[Body any](
 	if err == nil || ctx.Err() != nil || !isPermanent(task, err) {
 		return s, err
 	}
-	effect, err := fail(&body, err)
+	cause := err
+	var effect command.Op
+	err = withTaskView(host, func(v *storage.View) (err error) {
+		effect, err = finishJobOp(v, task, cause, false)
+		return err
+	})
 	if err != nil {
 		return background.Step{}, err
 	}
@@ -104,18 +108,4 @@ func withTaskView(host background.Host, f func(*storage.View) error) error {
 		return err
 	}
 	return cluster.WithView(view, f)
-}
-
-// failJob returns the command that marks the task's job as failed, or nil if the job does not
-// exist.
-func failJob(task *entity.Task, host background.Host, cause error) (op command.Op, err error) {
-	err = withTaskView(host, func(v *storage.View) error {
-		job, ok, err := tables.Jobs.In(task.App).Get(v, task.ID)
-		if ok {
-			job.State, job.Message = entity.JobFailed, messageOf(cause)
-			op = command.PutJob{Job: job}
-		}
-		return err
-	})
-	return op, err
 }

@@ -1,25 +1,19 @@
 // The page for exporting and importing a whole application.
 
-import { managementPath, request, segment, ApiError } from './api.js'
+import { managementPath, request, ApiError } from './api.js'
 import {
   count,
   html,
-  size,
   useAction,
   useEffect,
-  usePolling,
   useRef,
-  useRequest,
   useState,
   Card,
   Download,
   ErrorMessage,
   Field,
-  Form,
-  Loaded,
   PageHeader,
   Table,
-  Time,
 } from './ui.js'
 import { lines, withRetry } from './files.js'
 import { Jobs } from './jobs.js'
@@ -46,7 +40,7 @@ async function validateExport(file) {
   return n
 }
 
-export function Transfer({ path, org, app }) {
+export function Transfer({ path }) {
   return html`<${PageHeader} title="Export and import"
       description="An export contains the application's entities, connections, files, permissions, rules and counters. It does not contain passwords." />
     <${Card} title="Export"><${Export} path=${path} /><//>
@@ -54,72 +48,7 @@ export function Transfer({ path, org, app }) {
     <${Card} title="Single collection (CSV or JSON)">
       <p>Use the <i>Import</i> and <i>Download</i> buttons on a collection's page. Recent tasks and their files are listed here.</p>
       <${Jobs} path=${path} />
-    <//>
-    <${ObjectStore} path=${path} org=${'/management/orgs/' + segment(org)} app=${app} />`
-}
-
-/** Starts and monitors background exports to, and imports from, an object store. */
-function ObjectStore({ path, org, app }) {
-  const url = `${org}/apps/${segment(app)}`
-  const imports = useRequest(url + '/imports')
-  // The API cannot list these exports, so only those started on this page are displayed.
-  const [exports, setExports] = useState([])
-  const start = async ({ way, ...storage_info }) => {
-    const response = await request('POST', `${url}/${way}`, {
-      body: { properties: { storage_provider: 's3', storage_info } },
-      secret: true,
-    })
-    if (way === 'export') setExports([`${org}/export/${response['Export Entity']}`, ...exports])
-    else imports.reload()
-  }
-  const jobs = [
-    ...exports,
-    ...(imports.data?.entities ?? [])
-      .filter((job) => !job.file)
-      .toSorted((a, b) => b.created - a.created)
-      .slice(0, 5)
-      .map((job) => `${url}/imports/${job.uuid}`),
-  ]
-  return html`<${Card} title="Object storage">
-    <p>These transfers run as <a href="#${path}/tasks">background tasks</a>, which continue if you leave the page or a node fails. The <code>--export-endpoint</code> setting specifies the object store.</p>
-    <${Form} action=${start} button="Start"><div class="row">
-      <${Field} label="Operation"><select name="way"><option value="export">Export to</option><option value="imports">Import from</option></select><//>
-      <${Field} label="Bucket and prefix" name="bucket_location" placeholder="backups/daily" required />
-      <${Field} label="Access key" name="s3_access_id" required />
-      <${Field} label="Secret key" name="s3_key" type="password" required />
-    </div><//>
-    ${jobs.map((job) => html`<${Job} key=${job} url=${job} />`)}<//>`
-}
-
-/** Displays the progress of an export or import, per file. */
-function Job({ url }) {
-  const loaded = useRequest(url),
-    files = useRequest(loaded.data && url + '/files')
-  usePolling(
-    2000,
-    () =>
-      ['FINISHED', 'FAILED'].includes(loaded.data?.entities[0].state) ||
-      loaded.reload().then(() => {
-        files.reload()
-      }),
-  )
-  return html`<${Loaded} of=${loaded}>${({ entities: [job] }) => html`
-    <h3>${job.type === 'export' ? 'Export to' : 'Import from'} ${job.target}: ${job.state.toLowerCase()} <small><${Time} at=${job.created} /></small></h3>
-    ${job.errorMessage && html`<p class="bad">${job.errorMessage}</p>`}
-    <${Table} rows=${files.data?.entities ?? []} empty="No files yet." columns=${[
-      ['File', (f) => f.fileName],
-      ['State', (f) => f.state.toLowerCase()],
-      [
-        'Progress',
-        (f) =>
-          f.size > 0 && f.state !== 'FINISHED'
-            ? html`<progress aria-label=${f.fileName} value=${f.position} max=${f.size} />`
-            : size(f.size || f.position),
-      ],
-      ['Lines', (f) => count(f.lines)],
-      ['Failed', (f) => count(f.failedLineCount)],
-      ['Error', (f) => f.errorMessage, 'wrap'],
-    ]} />`}<//>`
+    <//>`
 }
 
 function Export({ path }) {

@@ -13,8 +13,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/objects/objectstest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -184,31 +182,13 @@ func TestBrowserPortalTable(t *testing.T) {
 	}
 }
 
-// TestBrowserPortalBulkOperations exports to an object store, counts and deletes the results of a
-// query, and restores them with an import.
+// TestBrowserPortalBulkOperations counts and deletes the results of a query.
 func TestBrowserPortalBulkOperations(t *testing.T) {
-	store := objectstest.Start(t, "exports")
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
-		c.Transfer.Endpoint, c.Transfer.Region, c.Transfer.PathStyle = store.URL, objectstest.Region, true
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { s.Close() })
+	s := apitest.Start(t)
 	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
 	admin.OK("POST", "/items", `[{"price":1},{"price":2},{"price":3}]`)
 	v := visit(t, s.URL)
 	v.signIn("dana", "dana-secret")
-	transfer := func(way, wantText string) {
-		t.Helper()
-		v.open("#" + s.App + "/transfer")
-		for name, value := range map[string]string{"way": way, "bucket_location": "exports", "s3_access_id": objectstest.AccessKey, "s3_key": objectstest.SecretKey} {
-			v.fill("[name="+name+"]", value)
-		}
-		v.click("Start")
-		v.see(fmt.Sprintf(`//h3[starts-with(., %q)][contains(., ": finished")]/following::td[.="finished"]`, wantText))
-	}
-	transfer("export", "Export to exports")
 	v.open("#" + s.App + "/data/items?ql=price%3C3%20limit%202")
 	v.click("Edit all matching …")
 	v.see(`//dialog[contains(., "must not have a limit")][not(.//button[.="Delete all"])]`)
@@ -217,10 +197,9 @@ func TestBrowserPortalBulkOperations(t *testing.T) {
 	v.see(`//dialog//b[.="2"]`)
 	v.click("Delete all")
 	v.see(`//p[.="No matching entities."]`)
-	transfer("imports", "Import from exports")
 	v.open("#" + s.App + "/data/items")
 	v.click("Edit all …")
-	v.see(`//dialog//b[.="3"]`)
+	v.see(`//dialog//b[.="1"]`)
 	for _, complaint := range v.takeComplaints() {
 		t.Errorf("browser console error: %s", complaint)
 	}

@@ -96,8 +96,8 @@ func TestContentsRequireMembership(t *testing.T) {
 		for _, req := range [][3]string{
 			{"GET", "/acme/shop/export?format=ndjson", ""},
 			{"POST", "/management/orgs/acme/apps/shop/import?part=edges&replace=true", out},
-			{"POST", "/management/orgs/acme/apps/shop/export", resttest.JobRequestBody("b")},
-			{"POST", "/management/orgs/acme/apps/shop/imports", resttest.JobRequestBody("b")},
+			{"POST", "/management/orgs/acme/apps/shop/export", storeJobBody},
+			{"POST", "/management/orgs/acme/apps/shop/imports", uploadBody},
 		} {
 			if a, err := w.Do(req[0], req[1], token, req[2]); err != nil || a.Status != 401 || a.Code() == "" {
 				t.Errorf("%s %s: %v %d %.200s", req[0], req[1], err, a.Status, a.Body)
@@ -109,72 +109,6 @@ func TestContentsRequireMembership(t *testing.T) {
 	if a, err := w.Do("POST", "/management/orgs/other/apps/shop/import?part=edges", eve, out); err != nil || a.Status == 200 {
 		t.Errorf("through another organization: %v %d %.200s", err, a.Status, a.Body)
 	}
-}
-
-// TestCancelExport verifies that an export can be canceled while the object store is unresponsive,
-// and that one application of a multi-application export can be canceled.
-func TestCancelExport(t *testing.T) {
-	t.Parallel()
-	w := newStoreEnv(t, 1<<20)
-	w.NewApp("other")
-	fillContents(w.TransferEnv, "shop")
-	w.store.SetDown(true)
-	defer w.store.SetDown(false)
-	a, err := w.Do("POST", "/management/orgs/acme/apps/shop/export", w.Admin, resttest.JobRequestBody(bucketName))
-	job, _ := a.Fields["Export Entity"].(string)
-	if err != nil || a.Status != 202 || job == "" {
-		t.Fatalf("export: %v %d %s", err, a.Status, a.Body)
-	}
-	w.cancel("shop", job)
-	if e := w.waitForJobEnd("/management/orgs/acme/export/" + job); e["state"] != "FAILED" {
-		t.Errorf("job: %v", e)
-	}
-	files := w.Must("GET", "/management/orgs/acme/export/"+job+"/files", w.Admin, "").Entities()
-	if len(files) != 1 || files[0]["state"] != "FAILED" || files[0]["errorMessage"] != "cancelled" {
-		t.Errorf("files: %v", files)
-	}
-	a, err = w.Do("POST", "/management/orgs/acme/export", w.Admin, resttest.JobRequestBody(bucketName+"/all"))
-	if job, _ = a.Fields["Export Entity"].(string); err != nil || job == "" {
-		t.Fatalf("export: %v %d %s", err, a.Status, a.Body)
-	}
-	w.cancel("shop", job)
-	w.store.SetDown(false)
-	if e := w.waitForJobEnd("/management/orgs/acme/export/" + job); e["state"] != "FAILED" || e["errorMessage"] != "1 of 3 files failed" {
-		t.Errorf("organization export = %v, want 1 of 3 files failed", e)
-	}
-	// The complete export has several files. A running step is stopped asynchronously, so an upload
-	// that was in flight during the cancellation can still succeed.
-	if n := len(w.files("all/acme/shop/")); n > 1 {
-		t.Errorf("canceled export wrote %d files", n)
-	}
-	if n := len(w.files("all/acme/other/")); n != 1 {
-		t.Errorf("the other application has %d files, want 1", n)
-	}
-	w.runExport("/apps/shop/export", bucketName+"/complete")
-	if n := len(w.files("complete/acme/shop/")); n < 2 {
-		t.Errorf("complete export wrote %d files, want at least 2", n)
-	}
-}
-
-// cancel waits for the task that exports an application and cancels it.
-func (w *storeEnv) cancel(app, job string) {
-	w.Helper()
-	path := "/management/orgs/acme/apps/" + app + "/tasks"
-	waittest.Until(w, "job "+job+" has a task", func() bool {
-		list, _ := w.Must("GET", path, w.Admin, "").Fields["data"].([]any)
-		for _, one := range list {
-			task, _ := one.(map[string]any)
-			if task["kind"] != "export" {
-				continue
-			}
-			if task["cancellable"] != true {
-				w.Errorf("task: %v", task)
-			}
-			w.Must("DELETE", fmt.Sprint(path, "/", task["uuid"]), w.Admin, "")
-			return true
-		}
-		return false
-	})
 }
 
 // TestClientDisconnectDuringExport verifies that an interrupted export releases its resources, so

@@ -344,7 +344,6 @@ func TestCancelAfterCompletion(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := transfer.New(transfer.DefaultConfig(), w.Node, w.Directory, w.Assets, nil, nil, nil)
-	defer h.Close()
 	if err := h.Cancel(t.Context(), &entity.Task{ID: id, App: app.Number, Kind: entity.TaskExportFile}); !fault.Is(err, fault.EntityNotFound) {
 		t.Errorf("cancel: %v", err)
 	}

@@ -6,22 +6,6 @@ import (
 	"testing"
 )
 
-// TestUsergridEntitiesWithoutType uses enough entities that the job resumes within a collection.
-func TestUsergridEntitiesWithoutType(t *testing.T) {
-	t.Parallel()
-	w := newStoreEnv(t, 500)
-	var things []string
-	for i := range 400 {
-		things = append(things, fmt.Sprintf(`{"Metadata":{"uuid":"10000000-0000-4000-8000-%012d","name":"t%d"}}`, i+1, i))
-	}
-	w.put("old/shop.json", `{"collections":{"things":[`+strings.Join(things, ",")+`],"cats":[{"Metadata":{"uuid":"20000000-0000-4000-8000-000000000001","name":"tom"}}]}}`)
-	if job, files := w.runImport("shop", bucketName+"/old/"); job["state"] != "FINISHED" || fmt.Sprint(files[0]["importedEntityCount"]) != "401" {
-		t.Fatalf("%v %v", job, files)
-	}
-	envFor(w.TransferEnv, "shop", "GET", "/things/t399", "")
-	envFor(w.TransferEnv, "shop", "GET", "/cats/tom", "")
-}
-
 // TestNewCollectionKeepsEveryRow imports tables whose columns collide with the server's
 // conventions.
 func TestNewCollectionKeepsEveryRow(t *testing.T) {

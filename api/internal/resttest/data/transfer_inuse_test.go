@@ -1,7 +1,6 @@
 package data_test
 
 import (
-	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -59,22 +58,6 @@ func TestImportKeepsSettingsOfCollectionInUse(t *testing.T) {
 	if report := env.importReport("shop", other); strings.Contains(report, "skipped") {
 		t.Errorf("unchanged settings were reported: %s", report)
 	}
-}
-
-func TestImportJobKeepsSettingsOfCollectionInUse(t *testing.T) {
-	t.Parallel()
-	store := newStoreEnv(t, 500)
-	w := restoreEnv{store.TransferEnv}
-	w.run("shop", `POST /notes [{"name":"a"},{"name":"b"}]`, `PUT /notes/_settings {"rules":{"read":"true"}}`)
-	store.runExport("/apps/shop/export", bucketName+"/daily")
-	w.run("shop", `DELETE /notes/a`, `PUT /notes/_settings {"rules":{"read":"false"}}`)
-	if _, files := store.runImport("shop", bucketName+"/daily"); !strings.Contains(fmt.Sprint(files), "rules.read") {
-		t.Errorf("job does not name the skipped rule: %v", files)
-	}
-	if got := w.send("shop", "GET /notes/_settings").Body; !strings.Contains(got, `"read":"false"`) {
-		t.Errorf("settings changed: %s", got)
-	}
-	w.run("shop", "GET /notes/a")
 }
 
 func TestOlderExportDoesNotUnlockCollection(t *testing.T) {

@@ -74,19 +74,24 @@ func TestFilesInObjectStoreAreCopied(t *testing.T) {
 	}
 }
 
-func TestExportJobReportsMissingFiles(t *testing.T) {
+func TestExportReportsMissingFiles(t *testing.T) {
 	t.Parallel()
-	w := newStoreEnv(t, 1<<20)
-	w.Assets.WithObjects(assets.Bucket{Client: w.bucket}, true)
+	store := objectstest.Start(t, "data")
+	bucket, err := objects.Open(store.Config("data"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(bucket.Close)
+	w := resttest.NewTransferEnv(t)
+	w.Assets.WithObjects(assets.Bucket{Client: bucket}, true)
 	w.Must("POST", "/acme/shop/items", w.Admin, `{"name":"a"}`)
-	uploadFile(w.TransferEnv, "shop", "/items/a", "text/plain", []byte("contents"))
-	for key := range w.files("") {
-		if err := w.bucket.Delete(t.Context(), key); err != nil {
+	uploadFile(w, "shop", "/items/a", "text/plain", []byte("contents"))
+	for _, key := range store.Keys(t, "data") {
+		if err := bucket.Delete(t.Context(), key); err != nil {
 			t.Fatal(err)
 		}
 	}
-	job := w.runExport("/apps/shop/export", bucketName+"/out")
-	if files := fmt.Sprint(w.files("out/")); job["state"] != "FAILED" || !strings.Contains(files, `"missingFiles":{"count":1,"entities":["items/`) {
-		t.Errorf("job %v wrote %s", job, files)
+	if got := w.Export("shop", w.Admin, ""); !strings.Contains(got, `"missingFiles":{"count":1,"entities":["items/`) {
+		t.Errorf("the export does not list the missing file:\n%s", got)
 	}
 }

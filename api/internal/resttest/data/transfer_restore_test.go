@@ -367,23 +367,6 @@ func TestOnlyExportsAreRestored(t *testing.T) {
 	}
 }
 
-func TestRestoreFromObjectStore(t *testing.T) {
-	t.Parallel()
-	store := newStoreEnv(t, 500)
-	w := restoreEnv{store.TransferEnv}
-	w.run("shop", `POST /books [{"name":"dune"},{"name":"emma"}]`, `PUT /books/_settings {"schema":{"required":["author"]}}`, `POST /users {"username":"ann"}`)
-	file := w.Export("shop", w.Admin, "")
-	store.runExport("/apps/shop/export", bucketName+"/daily")
-	w.run("shop", `PUT /books/dune {"author":"x"}`, `PUT /books/_settings {"rules":{"read":"false"}}`, `POST /users/ann/roles/admin`)
-	job := startJob(w.TransferEnv, resttest.ShopManagement+"/imports", `{"replace":true,`+resttest.JobRequestBody(bucketName + "/daily/")[1:])
-	if got := waitForJob(w.TransferEnv, job); got.State != "FINISHED" {
-		t.Fatalf("%+v", got)
-	}
-	if d := cmp.Diff(contentOf(file), contentOf(w.Export("shop", w.Admin, ""))); d != "" {
-		t.Errorf("export after the restore (-want +got):\n%s", d)
-	}
-}
-
 // TestRestoreWaitsForClear restores only the newest entity, which the clear task reaches last.
 func TestRestoreWaitsForClear(t *testing.T) {
 	w := newRestoreEnv(t)
@@ -400,51 +383,12 @@ func TestRestoreWaitsForClear(t *testing.T) {
 	w.run("shop", "GET /items/tea")
 }
 
-// TestLastExportDeterminesRules restores two exports in one job, as happens if they share a prefix.
-func TestLastExportDeterminesRules(t *testing.T) {
-	t.Parallel()
-	store := newStoreEnv(t, 1<<20)
-	w := restoreEnv{store.TransferEnv}
-	w.run("shop", `POST /notes {"name":"public"}`)
-	store.put("daily/1.json", w.Export("shop", w.Admin, ""))
-	w.run("shop", `PUT /notes/_settings {"rules":{"read":"shared = true"}}`, `POST /notes {"name":"secret"}`)
-	store.put("daily/2.json", w.Export("shop", w.Admin, ""))
-	job := waitForJob(w.TransferEnv, startJob(w.TransferEnv, resttest.ShopManagement+"/imports", `{"replace":true,`+resttest.JobRequestBody(bucketName + "/daily/")[1:]))
-	if got := w.send("shop", "GET /notes/_settings").Body; job.State != "FINISHED" || !strings.Contains(got, "shared = true") {
-		t.Errorf("job is %s, and the settings are %s", job.State, got)
-	}
-}
-
 func TestOnlyItsExportUnlocksCollection(t *testing.T) {
 	w := newRestoreEnv(t)
 	w.run("shop", `POST /notes {"name":"secret"}`)
 	w.run("shop", "POST ~/import?part=entities&replace=true "+w.snapshot("shop"), `POST ~/import?part=edges {"kind":"collection","name":"notes"}`)
 	if got := w.send("shop", "GET /notes/_settings").Body; !strings.Contains(got, `"read":"false"`) {
 		t.Errorf("foreign data unlocked the collection: %s", got)
-	}
-}
-
-// TestExportWithCorruptFileIsNotRestored corrupts the file with the rules or the memberships.
-func TestExportWithCorruptFileIsNotRestored(t *testing.T) {
-	t.Parallel()
-	store := newStoreEnv(t, 500)
-	w := restoreEnv{store.TransferEnv}
-	w.run("shop", `POST /notes [{"name":"a"},{"name":"b"},{"name":"c"}]`, `PUT /notes/_settings {"rules":{"read":"false"}}`,
-		`POST /users {"username":"ann"}`, `POST /users/ann/roles/admin`)
-	store.runExport("/apps/shop/export", bucketName+"/daily")
-	w.NewApp("copy")
-	for app, lost := range map[string]string{"copy": `"kind":"collection"`, "shop": `"kind":"membership"`} {
-		for key, text := range store.files("daily/") {
-			if strings.Contains(text, lost) {
-				text = text[:len(text)/2]
-			}
-			store.put(app+"/"+key, text)
-		}
-		before := contentOf(w.Export(app, w.Admin, ""))
-		job := waitForJob(w.TransferEnv, startJob(w.TransferEnv, "/management/orgs/acme/apps/"+app+"/imports", `{"replace":true,`+resttest.JobRequestBody(bucketName + "/" + app + "/")[1:]))
-		if d := cmp.Diff(before, contentOf(w.Export(app, w.Admin, ""))); job.State != "FAILED" || d != "" {
-			t.Errorf("job is %s, and changed %s (-before +after):\n%s", job.State, app, d)
-		}
 	}
 }
 

@@ -258,12 +258,20 @@ func adjustManagementExamples() {
 
 func adjustJobExamples() {
 	const imports, exports = route.App + "/imports", route.App + "/exports"
-	body := resttest.JobRequestBody("backups/{unique}")
-	for _, path := range []string{route.Org + "/export", route.App + "/export", imports} {
-		adjust("POST "+path, routeExample{set: body[1 : len(body)-1]})
+	for _, path := range []string{route.Org + "/export", route.App + "/export"} {
+		adjust("POST "+path, routeExample{alwaysFails: "501"})
 	}
-	adjust("GET "+route.Org+"/export/{job}", routeExample{before: needing("{app}")})
-	adjust("GET "+route.Org+"/export/{job}/files", routeExample{before: needing("{app}")})
+	oldExport := routeExample{before: func(f *fixture) { // Only earlier releases create such a job.
+		org, _ := entity.ParseID(f.do("GET", route.Org, "").Str("organization", "uuid"))
+		job := entity.Job{ID: entity.NewID(), Kind: entity.JobExport, State: entity.JobFinished, Organization: org, Files: 1}
+		put := command.PutJob{Job: job, Files: []entity.JobFile{{State: entity.JobFinished}}}
+		if _, err := cluster.Do(f.t.Context(), f.Node, command.Unrestricted(), entity.Management, put); err != nil {
+			f.t.Fatal(err)
+		}
+		f.app["job"] = job.ID.String()
+	}}
+	adjust("GET "+route.Org+"/export/{job}", oldExport)
+	adjust("GET "+route.Org+"/export/{job}/files", oldExport)
 	adjust("POST "+route.App+"/import", routeExample{query: "part=entities"})
 	startUpload := func(f *fixture, size int) {
 		f.app["job"] = f.do("POST", imports, fmt.Sprintf(`{"collection": "items", "format": "json", "size": %d}`, size)).Str("entities", 0, "uuid")

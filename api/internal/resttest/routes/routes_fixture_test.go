@@ -19,7 +19,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/objects/objectstest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -72,7 +71,6 @@ func startExampleServer(t *testing.T, opts apitest.Options) *exampleServer {
 		provider: resttest.StartFakeProvider(t), routes: map[string]*route.Entry{},
 		values: fixtureValues{}, sharedOrg: fixtureValues{}, sharedApp: fixtureValues{},
 	}
-	store := objectstest.Start(t, "backups")
 	cfg := idp.DefaultTenantsConfig()
 	cfg.AllowPrivate, cfg.HTTP.RootCAs, cfg.HTTP.Timeout = true, x509.NewCertPool(), time.Minute
 	cfg.HTTP.RootCAs.AddCert(s.provider.Certificate())
@@ -85,7 +83,6 @@ func startExampleServer(t *testing.T, opts apitest.Options) *exampleServer {
 	s.Server = apitest.StartWith(t, apitest.Options{Empty: true, Direct: opts.Direct, Config: func(c *server.Config) {
 		resttest.AllowRedirects(t, resttest.LandingURL).Config(c)
 		c.IdentityProviders = server.NewIdentityProviders(providers, slog.New(slog.DiscardHandler))
-		c.Transfer.Endpoint, c.Transfer.Region, c.Transfer.PathStyle = store.URL, objectstest.Region, true
 		c.API.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 		c.Functions.Organizations, c.Accounts.TemplateOrganizations = []string{"*"}, []string{"*"}
 		c.Accounts.MailLimits.PerApplication = 0

@@ -189,7 +189,7 @@ func (f *fixture) createResource(e *route.Entry, parent, placeholder string) str
 	if f.routes["POST "+parent] != nil {
 		a := f.run("POST " + parent)
 		f.app[path] = cmp.Or(a.Str("data", "uuid"), a.Str("data", "id"), a.Str("entities", 0, "uuid"), a.Str("data", "name"),
-			a.Str("jobId"), a.Str("data", "jobId"), a.Str("Export Entity"), "example")
+			a.Str("jobId"), a.Str("data", "jobId"), "example")
 	} else if put := "PUT " + path; f.routes[put] != nil && put != routeName(e) {
 		f.run(put)
 	}

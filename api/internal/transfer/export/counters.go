@@ -1,7 +1,6 @@
 package export
 
 import (
-	"bytes"
 	"encoding/binary"
 	"strings"
 
@@ -14,9 +13,6 @@ import (
 // counters writes all counters except the system counters, in name order.
 func (e *exporter) counters() error {
 	lower, upper := keys.CounterNameRange(e.view.Partition(), e.App)
-	if e.at.Counter != "" {
-		lower = keys.AppendCounterName(nil, e.view.Partition(), e.App, e.at.Counter)
-	}
 	return e.scan(lower, upper, func(key, value []byte) error {
 		name, valid := keys.DecodeCounterName(key)
 		c, decoded := storage.DecodeCounter(value)
@@ -26,15 +22,9 @@ func (e *exporter) counters() error {
 		if name == "" || name == systemCounters || strings.HasPrefix(name, systemCounters+".") {
 			return nil
 		}
-		if name != e.at.Counter {
-			e.at.Counter, e.at.Key, e.at.Cleared = name, nil, false
-		}
 		w := &counterWriter{e: e, line: transfer.Counter{Name: name, Named: c.Named, Resets: c.Resets}}
-		if !e.at.Cleared {
-			if err := w.buckets(c.ID, false); err != nil || c.Resets == 0 {
-				return err
-			}
-			e.at.Cleared, e.at.Key, w.last = true, nil, nil
+		if err := w.buckets(c.ID, false); err != nil || c.Resets == 0 {
+			return err
 		}
 		return w.buckets(c.ID, true)
 	})
@@ -48,7 +38,6 @@ const systemCounters = "application"
 type counterWriter struct {
 	e    *exporter
 	line transfer.Counter
-	last []byte // key of the last bucket scanned
 }
 
 // buckets exports the time buckets of a counter. If cleared is false, it writes the buckets that
@@ -56,7 +45,7 @@ type counterWriter struct {
 // was reset.
 func (w *counterWriter) buckets(c entity.CounterID, cleared bool) error {
 	lower, upper := keys.CounterRange(w.e.view.Partition(), w.e.App, c, cleared)
-	err := w.e.scan(w.e.resumeKey(lower), upper, func(k, value []byte) error {
+	err := w.e.scan(lower, upper, func(k, value []byte) error {
 		key, valid := keys.DecodeCounter(k)
 		cell := entity.CounterCell{Resolution: key.Resolution, Bucket: key.Bucket, Clears: cleared}
 		if !valid || !readCell(&cell, value) {
@@ -67,13 +56,12 @@ func (w *counterWriter) buckets(c entity.CounterID, cleared bool) error {
 		}
 		if w.needsNewLine(&key, &cell) {
 			w.flush()
-			if err := w.e.checkLimits(); err != nil {
+			if err := w.e.checkAborted(); err != nil {
 				return err
 			}
 		}
 		w.line.Dimensions = key.Dimensions
 		w.line.Cells = append(w.line.Cells, cell)
-		w.last = append(w.last[:0], k...)
 		return nil
 	})
 	if err != nil {
@@ -105,12 +93,10 @@ func (w *counterWriter) needsNewLine(key *keys.CounterKey, cell *entity.CounterC
 	return w.line.Resets == 0 && entity.Day.Bucket(cell.Bucket) != entity.Day.Bucket(w.line.Cells[0].Bucket)
 }
 
-// flush writes the buffered buckets as one output line and advances the checkpoint.
+// flush writes the buffered buckets as one output line.
 func (w *counterWriter) flush() {
 	if len(w.line.Cells) > 0 {
 		w.e.w.Counter(&w.line)
 	}
-	if w.line.Cells = w.line.Cells[:0]; len(w.last) > 0 {
-		w.e.at.Key = bytes.Clone(w.last)
-	}
+	w.line.Cells = w.line.Cells[:0]
 }

@@ -19,12 +19,8 @@ const chunkBytes = 512 << 10
 // Objects opens a blob in an object store and returns a reader for size bytes, starting at offset.
 type Objects func(ctx context.Context, app entity.AppID, blob entity.ID, b *entity.Blob, offset, size int64) (io.ReadCloser, error)
 
-// data writes the chunks of an entity's attachment, resuming from the checkpoint. If the attachment
-// has been replaced since the checkpoint, it starts again from the first chunk.
-func (e *exporter) data(c entity.CollectionID, owner *entity.Entity) (err error) {
-	if owner.Blob != e.at.Blob {
-		e.at.Blob, e.at.Chunk = owner.Blob, 0
-	}
+// data writes the chunks of an entity's attachment.
+func (e *exporter) data(c *storage.Collection, owner *entity.Entity) error {
 	b, found, err := tables.Blobs.In(e.App).Get(e.view, owner.Blob)
 	if err == nil && (!found || b.State != entity.BlobAttached) {
 		err = fault.New(fault.Corrupt, "entity %s in partition %d refers to missing blob %s", owner.ID, e.view.Partition(), owner.Blob)
@@ -38,8 +34,8 @@ func (e *exporter) data(c entity.CollectionID, owner *entity.Entity) (err error)
 	if e.chunkBuf == nil {
 		e.chunkBuf = make([]byte, chunkBytes)
 	}
-	for line.Offset = e.at.Chunk * chunkBytes; line.Offset < b.Size || b.Size == 0 && e.at.Chunk == 0; line.Offset += chunkBytes {
-		if err := e.checkLimits(); err != nil {
+	for ; line.Offset < b.Size || line.Offset == 0; line.Offset += chunkBytes { // An empty file has one chunk.
+		if err := e.checkAborted(); err != nil {
 			return err
 		}
 		if e.ctx.Err() != nil {
@@ -48,34 +44,15 @@ func (e *exporter) data(c entity.CollectionID, owner *entity.Entity) (err error)
 		line.Bytes = e.chunkBuf[:min(chunkBytes, b.Size-line.Offset)]
 		err := r.read(line.Bytes, line.Offset)
 		if b.Object != "" && fault.Is(err, fault.EntityNotFound) {
-			e.w.MissingFile(e.at.Collection, owner.ID)
+			e.w.MissingFile(c.Name, owner.ID)
 			break
 		}
 		if err != nil {
 			return fmt.Errorf("export file of entity %s: %w", owner.ID, err)
 		}
-		e.w.Data(e.quotedName(c), &line)
-		e.at.Chunk++
+		e.w.Data(e.quotedName(c.ID), &line)
 	}
-	e.at.Blob, e.at.Chunk = entity.ID{}, 0
 	return e.w.Err()
-}
-
-// resumeData writes the remaining chunks of an attachment that did not fit in the previous export
-// file.
-func (e *exporter) resumeData(c *storage.Collection) error {
-	if e.at.Blob.IsZero() {
-		return nil
-	}
-	owner, found, err := storage.ReadEntity(e.view, e.App, c.ID, e.at.Seq)
-	if err != nil {
-		return err
-	}
-	if !found || owner.Blob.IsZero() {
-		e.at.Blob, e.at.Chunk = entity.ID{}, 0
-		return nil
-	}
-	return e.data(c.ID, &owner)
 }
 
 // metadataOf returns the file metadata of an entity, or nil if it has none.

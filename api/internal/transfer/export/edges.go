@@ -44,13 +44,14 @@ func (o *edgeHeap) Pop() any {
 func (e *exporter) edges() (err error) {
 	var verbs map[entity.VerbID]string
 	ids := e.entityIDs()
+	var last entity.Seq
 	for more := true; more; {
 		var next []edge
-		if next, more, err = e.oldestEdges(e.at.Edge); err != nil {
+		if next, more, err = e.oldestEdges(last); err != nil {
 			return err
 		}
 		for i := range next {
-			if err := e.checkLimits(); err != nil {
+			if err := e.checkAborted(); err != nil {
 				return err
 			}
 			if _, loaded := verbs[next[i].verb]; !loaded {
@@ -61,7 +62,7 @@ func (e *exporter) edges() (err error) {
 			if err := e.edge(ids, verbs, &next[i]); err != nil {
 				return err
 			}
-			e.at.Edge = next[i].eseq
+			last = next[i].eseq
 		}
 	}
 	return e.w.Err()

@@ -17,7 +17,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"math"
 	"slices"
 	"strconv"
 
@@ -50,35 +49,6 @@ type Options struct {
 	EdgeBatchSize int
 }
 
-// Checkpoint records the progress of an export that spans several files. Tasks store it as JSON.
-type Checkpoint struct {
-	Started    bool   `json:"begun,omitempty"`
-	Collection string `json:"collection,omitempty"` // collection of the last entity written
-	// Seq is the sequence number of the last entity written, or zero if all entities of Collection
-	// have been written.
-	Seq   entity.Seq `json:"seq,omitempty"`
-	Edges bool       `json:"edges,omitempty"` // true once all entities have been written
-	Edge  entity.Seq `json:"edge,omitempty"`  // sequence number of the last edge written
-	Parts int        `json:"parts,omitempty"` // number of completed sections after the entities
-	// Blob and Chunk record the progress through an attached file that is only partially written.
-	// Blob is the file's blob ID, and Chunk is the number of chunks written so far.
-	Blob  entity.ID `json:"blob,omitzero"`
-	Chunk uint64    `json:"piece,omitempty"`
-	// The following fields record progress within the feeds or counters section of the export. Key
-	// is the last storage key written. Owners is the collection whose feeds are being written, and
-	// Counter is the counter being written. Cleared is true once that counter's values have been
-	// written and only the records of its resets remain.
-	Key     []byte `json:"key,omitempty"`
-	Owners  string `json:"owners,omitempty"`
-	Counter string `json:"counter,omitempty"`
-	Cleared bool   `json:"cleared,omitempty"`
-	// Migrations is the number of migrations that the first file lists.
-	Migrations int `json:"migrations,omitempty"`
-	// NextCollection exceeds the IDs of the collections that the first file lists. It is zero if an
-	// earlier release wrote the checkpoint.
-	NextCollection entity.CollectionID `json:"nextCollection,omitempty"`
-}
-
 // Check returns a CollectionNotFound error if o selects a collection that does not exist, because
 // a misspelled name would otherwise produce an empty export. Built-in collections always exist.
 func (o *Options) Check(v *storage.View) error {
@@ -95,44 +65,28 @@ func (o *Options) Check(v *storage.View) error {
 	return err
 }
 
-// Write writes a complete export to w as a single file. It stops at the first read or write error.
+// Write writes a complete export to w. It stops at the first read or write error.
 func Write(ctx context.Context, v *storage.View, o Options, w *transfer.Writer) error {
-	_, _, err := WriteNext(ctx, v, o, Checkpoint{}, w, math.MaxInt64)
-	return err
-}
-
-// WriteNext writes one file of a multi-file export. It resumes from a checkpoint and stops when the
-// file has reached approximately maxBytes. It returns the checkpoint for the next file and reports
-// whether the export is complete.
-func WriteNext(ctx context.Context, v *storage.View, o Options, at Checkpoint, w *transfer.Writer, maxBytes int64) (next Checkpoint, done bool, err error) {
 	if err := o.Check(v); err != nil {
-		return at, false, err
+		return err
 	}
-	e := &exporter{ctx: ctx, view: v, Options: o, w: w, at: at, maxBytes: maxBytes}
+	e := &exporter{ctx: ctx, view: v, Options: o, w: w}
 	if e.EdgeBatchSize == 0 {
 		e.EdgeBatchSize = 100_000
 	}
 	o.Header.Only, o.Header.Credentials, o.Header.NoData, o.Header.Connections = o.Only, o.Credentials, o.NoData, o.Connections
 	if modeled, err := usesModel(v, o.App); err != nil {
-		return at, false, err
+		return err
 	} else if modeled {
 		o.Header.Version = transfer.Version
 	}
 	w.Header(o.Header)
-	err = e.application()
-	if done = err == nil; !done && !errors.Is(err, errFull) {
-		return e.at, false, err
+	if err := e.application(); err != nil {
+		return err
 	}
 	w.End()
-	return e.at, done, w.Err()
+	return w.Err()
 }
-
-// maxSettingsExcess is the number of bytes by which the collection settings may exceed the size
-// limit of a file. They are all in the first file, which the caller holds in memory.
-const maxSettingsExcess = 16 << 20
-
-// errFull indicates that the current file has reached its size limit.
-var errFull = errors.New("export file reached its size limit")
 
 type exporter struct {
 	Options
@@ -141,10 +95,8 @@ type exporter struct {
 	w        *transfer.Writer
 	names    map[entity.CollectionID]string // unquoted, because escapes can take six times the memory
 	onlyID   entity.CollectionID            // ID of the collection Only, if it exists
-	at       Checkpoint
-	maxBytes int64  // size limit of the current file, in bytes
-	scanned  int    // number of keys scanned
-	chunkBuf []byte // reusable buffer for one chunk of an attached file
+	scanned  int                            // number of keys scanned
+	chunkBuf []byte                         // reusable buffer for one chunk of an attached file
 }
 
 func (e *exporter) quotedName(c entity.CollectionID) []byte { return transfer.MustMarshal(e.names[c]) }
@@ -168,7 +120,7 @@ func (e *exporter) application() error {
 			e.onlyID = collections[0].ID
 		}
 	}
-	if !e.at.Started && e.Only == "" {
+	if e.Only == "" {
 		defaults, _, err := tables.CollectionDefaults.In(e.App).Get(e.view)
 		if err != nil {
 			return err
@@ -189,73 +141,26 @@ func (e *exporter) application() error {
 			return err
 		}
 		e.w.Application(line)
-		e.at.Migrations = len(line.Migrations)
-	}
-	if err := e.checkMigrations(); err != nil {
-		return err
 	}
 	for i := range collections {
-		if e.at.Started {
-			break
-		}
 		if err := e.collection(&collections[i]); err != nil {
 			return err
 		}
-		if e.w.Bytes()-maxSettingsExcess > e.maxBytes {
-			return fault.New(fault.IllegalArgument, "collection settings exceed %d bytes; use a streamed export instead", e.maxBytes+maxSettingsExcess)
-		}
 	}
-	collections = e.withoutNew(collections)
-	e.at.Started = true
 	for i := range collections {
-		c := &collections[i]
-		if e.at.Edges || c.Name < e.at.Collection || c.Name == e.at.Collection && e.at.Seq == 0 {
-			continue
-		}
-		if err := e.entities(c); err != nil {
+		if err := e.entities(&collections[i]); err != nil {
 			return err
 		}
-		e.at.Collection, e.at.Seq = c.Name, 0
 	}
-	if e.at.Edges = true; e.Only != "" && !e.Connections {
+	if e.Only != "" && !e.Connections {
 		return e.sequences()
 	}
-	for i, write := range e.sections() {
-		if i < e.at.Parts {
-			continue
-		}
+	for _, write := range e.sections() {
 		if err := write(); err != nil {
 			return err
 		}
-		e.at.Parts, e.at.Key = i+1, nil
 	}
 	return nil
-}
-
-// withoutNew removes the collections that were created after the first file, because their
-// entities would be exported without their rules.
-func (e *exporter) withoutNew(collections []storage.Collection) []storage.Collection {
-	if !e.at.Started {
-		e.at.NextCollection = 1
-		for id := range e.names {
-			e.at.NextCollection = max(e.at.NextCollection, id+1)
-		}
-	}
-	next := e.at.NextCollection
-	return slices.DeleteFunc(collections, func(c storage.Collection) bool { return next != 0 && c.ID >= next })
-}
-
-// checkMigrations fails if a migration that the first file does not list may have changed the
-// remaining entities, because an imported copy would migrate them again.
-func (e *exporter) checkMigrations() error {
-	if !e.at.Started || e.Only != "" || e.at.Edges {
-		return nil
-	}
-	list, err := history.Export(e.view, e.App)
-	if err == nil && len(list) != e.at.Migrations {
-		return fault.New(fault.PreconditionFailed, "a migration started during the export; export again after it has finished")
-	}
-	return err
 }
 
 // sections returns the functions that write the sections after the entities. The team roles belong
@@ -273,17 +178,12 @@ func (e *exporter) omits(a, b entity.End) bool {
 	return e.Only != "" && a.Collection != e.onlyID && b.Collection != e.onlyID
 }
 
-// checkLimits returns errFull if the current file has reached its size limit, or another error if
-// the export must be aborted.
-func (e *exporter) checkLimits() error {
-	err := e.interrupted()
-	if err == nil {
-		err = e.w.Err()
+// checkAborted returns an error if the context has been canceled or a write has failed.
+func (e *exporter) checkAborted() error {
+	if err := e.interrupted(); err != nil {
+		return err
 	}
-	if err == nil && e.w.Bytes() >= e.maxBytes {
-		err = errFull
-	}
-	return err
+	return e.w.Err()
 }
 
 // interrupted returns an error if the context has been canceled. It checks the context only on
@@ -304,17 +204,6 @@ func (e *exporter) scan(lower, upper []byte, visit func(key, value []byte) error
 		}
 		return visit(key, value)
 	})
-}
-
-// resumeKey returns the key at which to resume a scan, which is just after the last key written. If
-// no key has been written, it returns lower.
-func (e *exporter) resumeKey(lower []byte) []byte {
-	if len(e.at.Key) == 0 {
-		return lower
-	}
-	key := append(bytes.Clone(e.at.Key), 0)
-	copy(key, lower[:4]) // The application may have moved to another partition since the checkpoint.
-	return key
 }
 
 // corrupt returns a Corrupt error for a malformed key or value.
@@ -349,12 +238,6 @@ func Settings(s *entity.Settings) *transfer.Settings {
 // storage keys sort newest first.
 func (e *exporter) entities(c *storage.Collection) (err error) {
 	lower, upper := keys.EntityRange(e.view.Partition(), e.App, c.ID)
-	if c.Name == e.at.Collection {
-		if err := e.resumeData(c); err != nil {
-			return err
-		}
-		upper = keys.AppendEntity(nil, e.view.Partition(), e.App, c.ID, e.at.Seq)
-	}
 	var grants *storage.Iterator // nil unless the collection's entities can have permissions and credentials
 	if typ := schema.Default(c.Name); typ != nil && typ.Grantee != schema.NoGrantee {
 		if grants, err = e.view.Scan(nil, nil); err != nil {
@@ -368,7 +251,7 @@ func (e *exporter) entities(c *storage.Collection) (err error) {
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for ok := it.Last(); ok; ok = it.Prev() {
-		if err := e.checkLimits(); err != nil {
+		if err := e.checkAborted(); err != nil {
 			return err
 		}
 		if err := e.entity(c, it, grants); err != nil {
@@ -395,11 +278,10 @@ func (e *exporter) entity(c *storage.Collection, it, grants *storage.Iterator) e
 		}
 	}
 	e.w.Entity(e.quotedName(c.ID), &one, permissions, credentials)
-	e.at.Collection, e.at.Seq = c.Name, one.Seq
 	if one.Blob.IsZero() || e.NoData {
 		return nil
 	}
-	return e.data(c.ID, &one)
+	return e.data(c, &one)
 }
 
 // permissions returns the permissions granted directly to owner.

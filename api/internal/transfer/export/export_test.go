@@ -5,11 +5,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"testing"
 
@@ -26,7 +24,6 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
 	"github.com/trellisdb/trellis/storage/tables"
-	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -161,89 +158,12 @@ func TestWrite(t *testing.T) {
 	}
 }
 
-// TestFiles verifies that the points at which an export is split into files, and the checkpoints
-// saved at those points, do not change between releases. An export task must be able to resume from
-// a checkpoint that another release stored.
-func TestFiles(t *testing.T) {
-	view := populatedView(t)
-	var all strings.Builder
-	for _, most := range []int64{300, 1200, 1 << 20} {
-		var at export.Checkpoint
-		for n, done := 1, false; !done; n++ {
-			at.NextCollection = 0 // Release 0.2 does not store it.
-			kept, err := json.Marshal(at)
-			if err != nil {
-				t.Fatal(err)
-			}
-			at = export.Checkpoint{}
-			if err := json.Unmarshal(kept, &at); err != nil {
-				t.Fatal(err)
-			}
-			copy(at.Key, []byte{0, 0, 0, 9}) // The checkpoint may have been written before a move.
-			var b bytes.Buffer
-			if at, done, err = export.WriteNext(t.Context(), view, options(), at, transfer.NewWriter(&b), most); err != nil {
-				t.Fatal(err)
-			}
-			if _, _, err := transfer.Verify(bytes.NewReader(b.Bytes())); err != nil {
-				t.Errorf("file %d of %d bytes: %v", n, most, err)
-			}
-			fmt.Fprintf(&all, "%d bytes, file %d from %s: %d lines, %x\n", most, n, kept, bytes.Count(b.Bytes(), []byte("\n")), sha256.Sum256(b.Bytes()))
-		}
-	}
-	goldentest.Compare(t, "files.txt", all.String())
-}
-
-// TestSplitFilesMatchSingleExport verifies that no line is missing or duplicated, regardless of
-// where the export is split into files.
-func TestSplitFilesMatchSingleExport(t *testing.T) {
-	view := populatedView(t)
-	inner := func(text string) []string {
-		lines := strings.SplitAfter(text, "\n")
-		return lines[1 : len(lines)-2]
-	}
-	var whole bytes.Buffer
-	if err := export.Write(t.Context(), view, options(), transfer.NewWriter(&whole)); err != nil {
-		t.Fatal(err)
-	}
-	for most := int64(200); most < 8000; most += testscale.Pick[int64](990, 90) {
-		var got []string
-		var at export.Checkpoint
-		for done := false; !done; {
-			var b bytes.Buffer
-			var err error
-			if at, done, err = export.WriteNext(t.Context(), view, options(), at, transfer.NewWriter(&b), most); err != nil {
-				t.Fatal(err)
-			}
-			got = append(got, inner(b.String())...)
-		}
-		if want := inner(whole.String()); !slices.Equal(got, want) {
-			t.Errorf("files of %d bytes have %d lines, want %d", most, len(got), len(want))
-		}
-	}
-}
-
 func TestWriteStopsOnCancel(t *testing.T) {
 	view := populatedView(t)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(context.DeadlineExceeded)
 	if err := export.Write(ctx, view, options(), transfer.NewWriter(&bytes.Buffer{})); err == nil {
 		t.Error("canceled export ran to completion")
-	}
-}
-
-func TestSettingsOfFirstFileAreLimited(t *testing.T) {
-	// A negative file size uses up the allowance, so that small settings exceed it.
-	_, _, err := export.WriteNext(t.Context(), populatedView(t), options(), export.Checkpoint{}, transfer.NewWriter(&bytes.Buffer{}), -16<<20)
-	if err == nil || !strings.Contains(err.Error(), "use a streamed export") {
-		t.Errorf("got %v, want an error about the size of the settings", err)
-	}
-}
-
-func TestExportFailsIfItsMigrationsChange(t *testing.T) {
-	at := export.Checkpoint{Started: true, Migrations: 1}
-	_, _, err := export.WriteNext(t.Context(), populatedView(t), options(), at, transfer.NewWriter(&bytes.Buffer{}), 1<<20)
-	if !fault.Is(err, fault.PreconditionFailed) {
-		t.Errorf("got %v, want a failed precondition", err)
 	}
 }
 
@@ -268,19 +188,5 @@ func TestListOfCollectionsIsLimited(t *testing.T) {
 	defer view.Close()
 	if err := export.Write(t.Context(), view, options(), transfer.NewWriter(io.Discard)); !fault.Is(err, fault.QueryTooCostly) {
 		t.Errorf("got %v, want %s", err, fault.QueryTooCostly)
-	}
-}
-
-func TestCollectionCreatedDuringExportIsOmitted(t *testing.T) {
-	view := populatedView(t)
-	at, _, err := export.WriteNext(t.Context(), view, options(), export.Checkpoint{}, transfer.NewWriter(io.Discard), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	at.NextCollection-- // The activities were created last.
-	var b strings.Builder
-	_, _, err = export.WriteNext(t.Context(), view, options(), at, transfer.NewWriter(&b), 8<<20)
-	if got := b.String(); err != nil || strings.Contains(got, `"published"`) || !strings.Contains(got, `"ann"`) {
-		t.Errorf("got error %v, want users but no activities in:\n%s", err, abbreviate(got))
 	}
 }

@@ -1,8 +1,6 @@
 package export
 
 import (
-	"bytes"
-
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -23,18 +21,12 @@ func (e *exporter) feeds() error {
 	// Export group feeds before user feeds. Following the storage key order would make the output
 	// depend on collection IDs, which differ between applications.
 	for _, owners := range []string{"groups", "users"} {
-		if owners < e.at.Owners {
-			continue
-		}
 		c, known, err := storage.ReadCollectionID(e.view, e.App, owners)
 		if err != nil {
 			return err
 		}
 		if !known {
 			continue
-		}
-		if owners > e.at.Owners {
-			e.at.Owners, e.at.Key = owners, nil
 		}
 		if err := (&feedWriter{e: e, activities: activities, ids: ids}).writeCollection(c); err != nil {
 			return err
@@ -51,13 +43,12 @@ type feedWriter struct {
 	owner      entity.End
 	list       byte
 	line       transfer.Feed
-	last       []byte // key of the last activity scanned
 }
 
 // writeCollection writes the feeds of all entities in a collection.
 func (f *feedWriter) writeCollection(c entity.CollectionID) error {
 	lower, upper := keys.ListsOfRange(f.e.view.Partition(), f.e.App, c)
-	err := f.e.scan(f.e.resumeKey(lower), upper, func(key, _ []byte) error {
+	err := f.e.scan(lower, upper, func(key, _ []byte) error {
 		owner, list, _, activity, valid := keys.DecodeListed(key)
 		if !valid {
 			return f.e.corrupt("activity", key)
@@ -66,7 +57,7 @@ func (f *feedWriter) writeCollection(c entity.CollectionID) error {
 			if err := f.flush(); err != nil {
 				return err
 			}
-			if err := f.e.checkLimits(); err != nil {
+			if err := f.e.checkAborted(); err != nil {
 				return err
 			}
 			f.owner, f.list = owner, list
@@ -75,7 +66,6 @@ func (f *feedWriter) writeCollection(c entity.CollectionID) error {
 		if found {
 			f.line.Activities = append(f.line.Activities, id)
 		}
-		f.last = append(f.last[:0], key...)
 		return err
 	})
 	if err != nil {
@@ -87,9 +77,6 @@ func (f *feedWriter) writeCollection(c entity.CollectionID) error {
 // flush writes the buffered activities as one output line. It discards them if the user or group
 // that owns the feed was deleted.
 func (f *feedWriter) flush() error {
-	if len(f.last) > 0 {
-		f.e.at.Key = bytes.Clone(f.last)
-	}
 	if len(f.line.Activities) == 0 {
 		return nil
 	}

@@ -1,7 +1,6 @@
 package export
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/schema"
@@ -49,14 +48,13 @@ func (e *exporter) addAppModel(line *transfer.Application) error {
 	return err
 }
 
-// eachRecord calls write for each record of a table that has not been written yet.
+// eachRecord calls write for each record of a table.
 func (e *exporter) eachRecord(table tables.Span, write func(key, value []byte) error) error {
 	lower, upper := table.Range(e.view.Partition())
-	return e.scan(e.resumeKey(lower), upper, func(key, value []byte) error {
-		if err := e.checkLimits(); err != nil {
+	return e.scan(lower, upper, func(key, value []byte) error {
+		if err := e.checkAborted(); err != nil {
 			return err
 		}
-		e.at.Key = bytes.Clone(key)
 		return write(key, value)
 	})
 }

@@ -238,8 +238,7 @@ func (r *reader) readLines(in *transfer.Reader, file string) error {
 			if in.Position().Offset == 0 {
 				return nil // Some tools write empty files.
 			}
-			_, err = in.Verify(func() bool { return false })
-			return err
+			return in.Verify()
 		case err != nil && in.Broken():
 			return err
 		case err != nil:
