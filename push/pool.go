@@ -2,7 +2,6 @@ package push
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/push/provider"
@@ -36,12 +35,12 @@ type item struct {
 	attempts     uint32 // number of previous attempts
 }
 
-// sendResult reports the results of a completed send to the pool.
+// sendResult reports the result of a completed send to the pool.
 type sendResult struct {
-	sender  *senderHandle
-	permit  sendPermit
-	items   []*item
-	results []provider.Result
+	sender *senderHandle
+	permit sendPermit
+	item   *item
+	result provider.Result
 }
 
 // pool sends the deliveries for a single notifier.
@@ -248,28 +247,17 @@ func (p *pool) startSends() (slotsExhausted bool) {
 		if !ok {
 			return true
 		}
-		n := p.nextBatchSize()
-		items := slices.Clone(p.ready[:n])
-		clear(p.ready[:n]) // The array must not keep items alive after their memory is refunded.
-		if p.ready = p.ready[n:]; len(p.ready) == 0 {
+		it := p.ready[0]
+		p.ready[0] = nil // The array must not keep items alive after their memory is refunded.
+		p.ready = p.ready[1:]
+		if len(p.ready) == 0 {
 			p.ready = nil
 		}
 		p.inFlight++
 		p.sender.inFlight++
-		p.sendAsync(p.sender, items, permit)
+		p.sendAsync(p.sender, it, permit)
 	}
 	return false
-}
-
-// nextBatchSize returns the number of ready deliveries to send in the next request to the push
-// service. A request can include only deliveries of the same revision of one notification.
-func (p *pool) nextBatchSize() int {
-	limit := p.sender.maxBatch()
-	n := 1
-	for n < limit && n < len(p.ready) && p.ready[n].notif == p.ready[0].notif {
-		n++
-	}
-	return n
 }
 
 // releaseReady releases the claimed but unsent deliveries for which match returns true.

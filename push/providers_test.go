@@ -27,7 +27,6 @@ func TestAllProvidersSend(t *testing.T) {
 	}{
 		{s.AppleBody(t, "ios"), `"<AB12>"`},
 		{s.GoogleBody(t, "droid"), `"token-1"`},
-		{s.LegacyBody("old"), `"token-2"`},
 		{s.WindowsBody("win"), `"` + s.WNS.Channel("c1") + `"`},
 		{s.WebPushBody("web"), s.WebPush.Subscribe("b1", "")},
 		{map[string]any{"name": "fake", "provider": "noop"}, `"x"`},
@@ -129,7 +128,7 @@ func TestUpdate(t *testing.T) {
 func TestConfigIsChecked(t *testing.T) {
 	for name, change := range map[string]func(*provider.Config){
 		"no APNs": func(c *provider.Config) { c.APNSProduction = "" }, "http": func(c *provider.Config) { c.FCM = "http://example.test" },
-		"no URL": func(c *provider.Config) { c.GCM = "::" }, "no timeout": func(c *provider.Config) { c.Timeout = 0 },
+		"no URL": func(c *provider.Config) { c.FCMToken = "::" }, "no timeout": func(c *provider.Config) { c.Timeout = 0 },
 		"payload": func(c *provider.Config) { c.APNSMaxPayload = 5000 }, "any host": func(c *provider.Config) { c.WNSHosts = []string{"."} },
 		"no clock": func(c *provider.Config) { c.Now = nil },
 	} {

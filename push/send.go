@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/push/provider"
@@ -25,13 +24,6 @@ type senderHandle struct {
 	inFlight int
 	retired  bool
 	broken   bool
-}
-
-func (o *senderHandle) maxBatch() int {
-	if b, ok := o.sender.(provider.Batcher); ok {
-		return max(1, b.MaxBatch())
-	}
-	return 1
 }
 
 // refreshRoute reloads the notifier and returns its properties, which the caller must not retain.
@@ -131,52 +123,37 @@ func MessageID(notification, device entity.ID) entity.ID {
 	return id
 }
 
-// sendAsync sends a batch of messages for one notification in a new goroutine.
-func (p *pool) sendAsync(o *senderHandle, items []*item, permit sendPermit) {
-	messages := make([]provider.Message, len(items))
-	for i, it := range items {
-		messages[i] = provider.Message{
-			ID: MessageID(it.notif.id, it.id), Token: it.registration.token.Text, Payload: it.payload, Expires: it.notif.expires(),
-			Priority: it.notif.priority, Attempt: int(it.attempts) + 1, Accepted: p.accepted[it.deliveryKey],
-		}
+// sendAsync sends the message of a delivery in a new goroutine.
+func (p *pool) sendAsync(o *senderHandle, it *item, permit sendPermit) {
+	m := provider.Message{
+		ID: MessageID(it.notif.id, it.id), Token: it.registration.token.Text, Payload: it.payload, Expires: it.notif.expires(),
+		Priority: it.notif.priority, Attempt: int(it.attempts) + 1, Accepted: p.accepted[it.deliveryKey],
 	}
 	p.e.done.Go(func() {
-		results := p.e.send(o.sender, messages)
-		for i, it := range items {
-			switch {
-			case results[i].TokenInvalid:
-				panics.Run(p.e.log, "push token", func() { p.e.clearToken(p.queue, it, results[i].InvalidSince) })
-			case results[i].NewToken != "":
-				panics.Run(p.e.log, "push token", func() { p.e.replaceToken(p.queue, it, results[i].NewToken) })
-			}
+		result := p.e.send(o.sender, m)
+		switch {
+		case result.TokenInvalid:
+			panics.Run(p.e.log, "push token", func() { p.e.clearToken(p.queue, it, result.InvalidSince) })
+		case result.NewToken != "":
+			panics.Run(p.e.log, "push token", func() { p.e.replaceToken(p.queue, it, result.NewToken) })
 		}
-		p.sendResults <- sendResult{o, permit, items, results}
+		p.sendResults <- sendResult{o, permit, it, result}
 	})
 }
 
-// send sends messages to a push service. If the sender panics, all of the messages fail.
-func (e *Engine) send(s provider.Sender, messages []provider.Message) (results []provider.Result) {
+// send sends a message to a push service. If the sender panics, the message fails.
+func (e *Engine) send(s provider.Sender, m provider.Message) (result provider.Result) {
 	ctx, cancel := context.WithTimeout(e.sending, sendTimeout)
 	defer cancel()
-	if panics.Run(e.log, "push provider", func() { results = sendAll(ctx, s, messages) }) {
-		return results
+	if panics.Run(e.log, "push provider", func() { result = s.Send(ctx, m) }) {
+		return result
 	}
-	return slices.Repeat([]provider.Result{provider.FailNotifier("InternalError", "internal error in the push service client")}, len(messages))
+	return provider.FailNotifier("InternalError", "internal error in the push service client")
 }
 
 // closeSender closes a sender in a new goroutine.
 func (e *Engine) closeSender(s provider.Sender) {
 	e.done.Go(func() { panics.Run(e.log, "push provider", s.Close) })
-}
-
-func sendAll(ctx context.Context, s provider.Sender, messages []provider.Message) (results []provider.Result) {
-	if b, ok := s.(provider.Batcher); ok && len(messages) > 1 {
-		if results = b.SendBatch(ctx, messages); len(results) != len(messages) {
-			panic(fmt.Sprintf("got %d results for %d messages", len(results), len(messages)))
-		}
-		return results
-	}
-	return []provider.Result{s.Send(ctx, messages[0])}
 }
 
 func (p *pool) handleSendResult(l sendResult) {
@@ -185,10 +162,7 @@ func (p *pool) handleSendResult(l sendResult) {
 	if l.sender.inFlight--; l.sender.retired && l.sender.inFlight == 0 {
 		p.e.closeSender(l.sender.sender)
 	}
-	now := time.Now()
-	for i, it := range l.items {
-		p.handleAttempt(it, l.sender, l.results[i], now)
-	}
+	p.handleAttempt(l.item, l.sender, l.result, time.Now())
 }
 
 // handleAttempt completes, fails or reschedules a delivery according to the result of an attempt.

@@ -21,12 +21,8 @@ import (
 	"github.com/trellisdb/trellis/storage/handshake"
 )
 
-// MaxResponseBytes is the default limit on the size of a response body. MaxBatchResponseBytes is
-// the limit for responses to batch requests.
-const (
-	MaxResponseBytes      = 64 << 10
-	MaxBatchResponseBytes = 1 << 20
-)
+// MaxResponseBytes is the default limit on the size of a response body.
+const MaxResponseBytes = 64 << 10
 
 // maxHeaderFields is the maximum number of header fields in a response.
 const maxHeaderFields = 256

@@ -21,7 +21,6 @@ type Endpoints struct {
 	// If FCMToken is empty, each service account's token_uri is used, provided that it belongs to
 	// Google.
 	FCMToken     string   `key:"push-fcm-token-endpoint,noflag" help:"overrides the token URL of FCM service accounts"`
-	GCM          string   `key:"push-gcm-endpoint,noflag" help:"the URL of the Google Cloud Messaging endpoint, which is used by notifiers that have a legacy API key"`
 	WNSToken     string   `key:"push-wns-token-endpoint,noflag" help:"overrides the token URL of WNS"`
 	WNSHosts     []string `key:"push-wns-hosts,noflag" default:".notify.windows.com" help:"lists the hosts allowed in WNS channel URIs; a leading dot matches subdomains"`
 	AllowPrivate bool     `key:"push-webpush-allow-private,noflag" help:"allows Web Push subscriptions and WNS channels on private networks"`
@@ -72,7 +71,6 @@ func (c *Config) Check() error {
 		{"APNs development endpoint", c.APNSDevelopment, true},
 		{"FCM endpoint", c.FCM, true},
 		{"FCM token endpoint", c.FCMToken, false},
-		{"GCM endpoint", c.GCM, false},
 		{"WNS token endpoint", c.WNSToken, false},
 	} {
 		if at.url == "" && !at.required {

@@ -61,20 +61,6 @@ type Sender interface {
 	Close()
 }
 
-// Batcher is a Sender that can send to many devices in one request.
-type Batcher interface {
-	Sender
-
-	// MaxBatch returns the maximum number of messages that SendBatch accepts. A value of 1 means
-	// that batching has no benefit.
-	MaxBatch() int
-
-	// SendBatch sends messages in one request and returns their results in the same order. All
-	// messages use the payload, expiration and priority of the first. Messages with the same token
-	// are sent once and share a result.
-	SendBatch(ctx context.Context, messages []Message) []Result
-}
-
 // Payload is the immutable result of Provider.Translate. A Sender accepts only payloads from its
 // own provider.
 type Payload interface {

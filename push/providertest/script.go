@@ -25,12 +25,11 @@ const maxRecorded = 10_000
 // Response is a scripted response for a device. The zero value means success.
 type Response struct {
 	Status int    // HTTP status; 0 selects the service's normal response
-	Reason string // service-specific error: the APNs reason, FCM errorCode, GCM error or X-WNS-Status
+	Reason string // service-specific error: the APNs reason, FCM errorCode or X-WNS-Status
 	Body   string // overrides the body generated from Status and Reason
 	Header http.Header
 
-	Timestamp int64  // for APNs, the time at which the token became invalid, in Unix milliseconds
-	Canonical string // for GCM, the canonical token that replaces the device's token
+	Timestamp int64 // for APNs, the time at which the token became invalid, in Unix milliseconds
 
 	Delay  time.Duration // delay before responding
 	Hang   bool          // never respond, and block until the client disconnects

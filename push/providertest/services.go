@@ -12,7 +12,6 @@ import (
 type Services struct {
 	APNs    *APNs
 	FCM     *FCM
-	GCM     *GCM
 	WNS     *WNS
 	WebPush *WebPush
 
@@ -25,14 +24,14 @@ type Services struct {
 // Start starts all fake services. They are stopped when the test finishes.
 func Start(t testing.TB) *Services {
 	t.Helper()
-	return &Services{APNs: NewAPNs(t), FCM: NewFCM(t), GCM: NewGCM(t), WNS: NewWNS(t), WebPush: NewWebPush(t)}
+	return &Services{APNs: NewAPNs(t), FCM: NewFCM(t), WNS: NewWNS(t), WebPush: NewWebPush(t)}
 }
 
 // Config returns a provider configuration that uses the fake services.
 func (s *Services) Config() provider.Config {
 	cfg := provider.DefaultConfig()
 	cfg.APNSProduction, cfg.APNSDevelopment = s.APNs.URL(), s.APNs.URL()
-	cfg.FCM, cfg.FCMToken, cfg.GCM = s.FCM.URL(), s.FCM.TokenURL(), s.GCM.Endpoint()
+	cfg.FCM, cfg.FCMToken = s.FCM.URL(), s.FCM.TokenURL()
 	cfg.WNSToken, cfg.WNSHosts = s.WNS.TokenURL(), []string{"127.0.0.1"}
 	cfg.AllowPrivate = true
 	cfg.RootCAs = s.APNs.RootCAs()
@@ -62,13 +61,6 @@ func (s *Services) GoogleBody(t testing.TB, name string) map[string]any {
 	text, public := ServiceAccount(t, "shop-1", email, s.FCM.TokenURL())
 	s.FCM.AddAccount("shop-1", email, public)
 	return map[string]any{"name": name, "provider": provider.Google, "serviceAccount": json.RawMessage(text)}
-}
-
-// LegacyBody returns the request body for a legacy Google notifier, and registers its API key with
-// the fake GCM.
-func (s *Services) LegacyBody(name string) map[string]any {
-	s.GCM.AddKey("legacy-server-key")
-	return map[string]any{"name": name, "provider": provider.Google, "apiKey": "legacy-server-key"}
 }
 
 // WindowsBody returns the request body for a Windows notifier, and registers its credentials with

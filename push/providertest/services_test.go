@@ -16,7 +16,7 @@ import (
 func TestTruncatedRequestsAreNotViolations(t *testing.T) {
 	s := providertest.Start(t)
 	for name, url := range map[string]string{
-		"APNs": s.APNs.URL() + "/3/device/ab12", "FCM": s.FCM.URL() + "/v1/projects/p/messages:send", "GCM": s.GCM.Endpoint(), "WNS": s.WNS.TokenURL(),
+		"APNs": s.APNs.URL() + "/3/device/ab12", "FCM": s.FCM.URL() + "/v1/projects/p/messages:send", "WNS": s.WNS.TokenURL(),
 	} {
 		to, err := http.NewRequest(http.MethodPost, url, nil)
 		if err != nil {
@@ -47,7 +47,6 @@ func TestServicesRejectInvalidRequests(t *testing.T) {
 	old := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: s.APNs.RootCAs()}, TLSNextProto: map[string]func(string, *tls.Conn) http.RoundTripper{}}
 	defer old.CloseIdleConnections()
 	s.WebPush.Subscribe("b1", "")
-	s.GCM.AddKey("k")
 	for _, tc := range []struct {
 		name       string
 		by         *http.Transport
@@ -64,8 +63,6 @@ func TestServicesRejectInvalidRequests(t *testing.T) {
 		{"FCM without a token", transport, s.FCM.URL() + "/v1/projects/p/messages:send", "", `{"message":{"token":"x"}}`, 401, "UNAUTHENTICATED", nil},
 		{"FCM elsewhere", transport, s.FCM.URL() + "/batch", "", "", 404, "", s.FCM.TakeViolations},
 		{"a token by another grant", transport, s.FCM.TokenURL(), "", "grant_type=password&assertion=a.b.c", 400, "invalid_grant", s.FCM.TakeViolations},
-		{"GCM with another key", transport, s.GCM.Endpoint(), "Authorization: key=x", `{"registration_ids":["x"],"priority":"high"}`, 401, "", nil},
-		{"GCM without recipients", transport, s.GCM.Endpoint(), "Authorization: key=k", `{"registration_ids":[]}`, 200, "", s.GCM.TakeViolations},
 		{"WNS without a token", transport, s.WNS.Channel("c1"), "X-WNS-Type: wns/toast", "<toast/>", 401, "", nil},
 		{"WNS with another secret", transport, s.WNS.TokenURL(), "Content-Type: application/x-www-form-urlencoded", "grant_type=client_credentials&scope=notify.windows.com&client_id=x&client_secret=y", 400, "invalid_client", nil},
 		{"WNS with another scope", transport, s.WNS.TokenURL(), "", "grant_type=x", 400, "invalid_client", s.WNS.TakeViolations},

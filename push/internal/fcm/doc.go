@@ -1,6 +1,6 @@
 // Package fcm sends notifications through Firebase Cloud Messaging. Notifiers with a service
-// account use the HTTP v1 API. Notifiers with only an API key use the legacy API, provided that the
-// operator has configured an endpoint that still supports it.
+// account use the HTTP v1 API. Notifiers with only an API key can be stored, but their messages
+// fail with LegacyCredentialsUnsupported.
 //
 // The package provides these guarantees:
 //
@@ -8,9 +8,6 @@
 //     before it expires. If Google rejects the token, it is replaced at most once per message.
 //   - A service account's token endpoint is contacted only if it belongs to Google, and never at a
 //     private address.
-//   - The v1 API sends one message per request. A legacy sender implements provider.Batcher.
-//   - With the legacy API, a rejected API key fails every message but never causes device tokens to
-//     be removed.
 //
 // FCM has no idempotency key, so a message whose outcome is unknown may be delivered twice. If the
 // payload has a collapse_key, the device displays only one copy.

@@ -88,12 +88,12 @@ func accountText(in *provider.Input) (string, error) {
 	return in.Secret("serviceAccount")
 }
 
-// Open returns a sender for the notifier. It uses the v1 API if the notifier has a service account,
-// and the legacy API otherwise.
+// Open returns a sender for the notifier. If the notifier has no service account, the sender fails
+// every message.
 func (p *Provider) Open(n provider.Notifier) (provider.Sender, error) {
 	text := n.Secrets["serviceAccount"]
 	if text == "" {
-		return openLegacy(p.cfg, n.Secrets["apiKey"]), nil
+		return legacySender{}, nil
 	}
 	account, err := parseAccount(text, p.cfg.FCMToken)
 	if err != nil {

@@ -197,26 +197,6 @@ func codesOfFCM(t *testing.T, w *pushWorld) {
 	})
 }
 
-func codesOfGCM(t *testing.T, w *pushWorld) {
-	w.runCodes(w.services.LegacyBody("old"), `"hello"`, w.services.GCM, func(device string) (string, string) { return quoted(device), device }, []codeCase{
-		{attempts: 1, requests: 1},
-		{responses: once(0, "NotRegistered"), end: failing, code: "NotRegistered", dead: true},
-		{responses: once(0, "InvalidRegistration"), end: failing, code: "InvalidRegistration", dead: true},
-		{responses: once(0, "MismatchSenderId"), end: pushFailed, code: "MismatchSenderId"},
-		{responses: once(0, "MessageTooBig"), end: failing, code: "MessageTooBig"},
-		{responses: once(0, "Unavailable"), attempts: 2},
-		{responses: once(0, "InternalServerError"), attempts: 2},
-		{responses: once(0, "DeviceMessageRateExceeded"), attempts: 2},
-		{responses: once(429, ""), attempts: 2},
-		{responses: once(503, ""), attempts: 2},
-		{responses: once(401, ""), end: pushFailed, code: "InvalidRegistration"},
-		{responses: once(400, ""), end: pushFailed, code: "UnexpectedAnswer"},
-		{responses: repeatResponse(9, cannedResponse{Status: 500}), end: pushFailed, code: "Unavailable", attempts: 5, requests: 5},
-		{responses: []cannedResponse{{Status: 200, Body: "no JSON"}}, attempts: 2},
-		{responses: []cannedResponse{{Abort: true}}},
-	})
-}
-
 func codesOfWNS(t *testing.T, w *pushWorld) {
 	w.runCodes(w.services.WindowsBody("win"), `"hello"`, w.services.WNS, func(device string) (string, string) {
 		return quoted(w.services.WNS.Channel(device)), device

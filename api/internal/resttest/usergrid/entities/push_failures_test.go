@@ -149,7 +149,6 @@ func retryAfterIsHonored(t *testing.T, w *pushWorld) {
 		return a
 	}
 	w.notifier(w.services.GoogleBody(t, "droid"))
-	w.notifier(w.services.LegacyBody("old"))
 	w.notifier(w.services.WindowsBody("win"))
 	w.notifier(w.services.WebPushBody("web"))
 	w.notifier(w.services.AppleBody(t, "ios"))
@@ -163,7 +162,6 @@ func retryAfterIsHonored(t *testing.T, w *pushWorld) {
 	all := []one{
 		{"droid", "droid", quoted("droid"), "droid", s.FCM.On, s.FCM.Requests, with(429, "QUOTA_EXCEEDED")},
 		{"droid2", "droid", quoted("droid2"), "droid2", s.FCM.On, s.FCM.Requests, with(503, "UNAVAILABLE")},
-		{"old", "old", quoted("old"), "old", s.GCM.On, s.GCM.Requests, with(503, "")},
 		{"win", "win", quoted(s.WNS.Channel("win")), "win", s.WNS.On, s.WNS.Requests, with(406, "")},
 		{"web", "web", s.WebPush.Subscribe("web", ""), "web", s.WebPush.On, s.WebPush.Requests, with(429, "")},
 		{"ios", "ios", quoted(hexOf("ios")), hexOf("ios"), s.APNs.On, s.APNs.Requests, with(503, "ServiceUnavailable")},
@@ -240,54 +238,6 @@ func TestRejectedCredentials(t *testing.T) {
 		t.Errorf("notifier %v", n)
 	}
 	w.wantEnd(id, "FINISHED 30 0 30")
-}
-
-// legacyBatches verifies that one request to the legacy GCM API addresses many devices and yields a
-// result for each.
-func legacyBatches(t *testing.T, w *pushWorld) {
-	w.notifier(w.services.LegacyBody("old"))
-	list := w.devices(200, "d", "old", func(name string) string {
-		if name == "d199" {
-			return quoted("d198") // Give two devices the same token, as happens when an app is reinstalled.
-		}
-		return quoted(name)
-	})
-	w.services.GCM.On("d000", once(0, "NotRegistered")...)
-	w.services.GCM.On("d001", once(0, "InvalidRegistration")...)
-	w.services.GCM.On("d002", cannedResponse{Canonical: "new-of-d002"})
-	w.services.GCM.On("d003", once(0, "Unavailable")...)
-	w.services.GCM.On("d004", once(0, "MessageTooBig")...)
-	id := w.notify(groupTarget("d"), `{"old":{"k":"v","time_to_live":60}}`, `,"priority":"high"`)
-	w.wantEnd(id, "FINISHED 197 3 200")
-	if got, want := fmt.Sprint(w.codes(id)), "map[:197 InvalidRegistration:1 MessageTooBig:1 NotRegistered:1]"; got != want {
-		t.Errorf("codes %s, want %s", got, want)
-	}
-	for name, token := range map[string]any{"d000": nil, "d001": nil, "d002": "new-of-d002", "d003": "d003", "d004": "d004", "d199": "d198"} {
-		if got := w.ok("GET", "/devices/"+name, "").Entity()["old.notifier.id"]; got != token {
-			t.Errorf("%s holds %v, want %v", name, got, token)
-		}
-	}
-	bodies := map[string]bool{}
-	for _, r := range w.services.GCM.Requests() {
-		bodies[string(r.Body)] = true
-	}
-	if len(bodies) > len(list)/10 {
-		t.Errorf("got %d requests for %d devices, want them batched", len(bodies), len(list))
-	}
-	for _, part := range []string{`"data":{"k":"v"}`, `"time_to_live":60`, `"priority":"high"`} {
-		if body := string(w.services.GCM.Last("d005").Body); !strings.Contains(body, part) {
-			t.Errorf("no %s in %s", part, body)
-		}
-	}
-	// Later messages use the replacement (canonical) token that GCM returned.
-	w.wantEnd(w.notify("/devices/d002", `{"old":"x"}`, ""), finished)
-	if w.services.GCM.Count("new-of-d002") != 1 || w.services.GCM.Count("d002") != 1 {
-		t.Errorf("sent to %v", w.services.GCM.Counts())
-	}
-	// Make the fake GCM respond with status 503 to the whole batch request that includes device
-	// d005.
-	w.services.GCM.On("d005", cannedResponse{Status: 503, Header: map[string][]string{"Retry-After": {"0"}}})
-	w.wantEnd(w.notify(groupTarget("d"), `{"old":"x"}`, ""), "FINISHED 198 0 198")
 }
 
 // deadSubscriptions verifies that an expired subscription is removed from every device that has it,

@@ -117,8 +117,6 @@ func TestPush(t *testing.T) {
 		{"dead tokens", deadTokens},
 		{"codes of APNs", codesOfAPNs},
 		{"codes of FCM", codesOfFCM},
-		{"codes of GCM", codesOfGCM},
-		{"legacy batches", legacyBatches},
 		{"windows", windows},
 		{"codes of WNS", codesOfWNS},
 		{"web push", webPush},

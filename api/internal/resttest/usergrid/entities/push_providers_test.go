@@ -2,6 +2,7 @@ package entities_test
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -171,10 +172,10 @@ func deadTokens(t *testing.T, w *pushWorld) {
 	w.wantEnd(w.notify("/devices/first", `{"ios":"x"}`, ""), "FINISHED 0 0 0")
 }
 
-// TestFCM checks the requests that FCM receives. Error codes are covered by codesOfFCM, Retry-After
-// by retryAfterIsHonored, and the legacy API by codesOfGCM and legacyBatches.
+// TestFCM checks the requests that FCM receives. Error codes are covered by codesOfFCM, and
+// Retry-After by retryAfterIsHonored.
 func TestFCM(t *testing.T) {
-	w := newPushWorld(t, pushOptions{services: func(_ *providertest.Services, c *provider.Config) { c.GCM = "" }})
+	w := newPushWorld(t, pushOptions{})
 	both := w.services.GoogleBody(t, "droid")
 	both["apiKey"] = "legacy-server-key" // The service account takes precedence over the API key.
 	w.notifier(both)
@@ -209,17 +210,29 @@ func TestFCM(t *testing.T) {
 		w.services.FCM.Revoke()
 		w.wantEnd(w.notify(groupTarget("m"), `{"droid":"x"}`, ""), "FINISHED 50 0 50")
 	})
-	t.Run("no endpoint for legacy messages", func(t *testing.T) {
-		if n := w.notifier(map[string]any{"name": "old", "provider": "google", "apiKey": "legacy-server-key"}); n["verified"] != false || !strings.Contains(fmt.Sprint(n["verifyMessage"]), "serviceAccount") {
-			t.Errorf("notifier %v", n)
-		}
-		w.device("o", "old", quoted("o"))
-		id := w.notify("/devices/o", `{"old":"x"}`, "")
-		w.wantEnd(id, pushFailed)
-		if r := w.receipt(id); r["errorCode"] != "LegacyCredentialsUnsupported" {
-			t.Errorf("receipt %v", r)
-		}
-	})
+}
+
+// legacyNotifier returns the body of a Google notifier that has only an API key.
+func legacyNotifier(name string) map[string]any {
+	return map[string]any{"name": name, "provider": "google", "apiKey": "legacy-server-key"}
+}
+
+// TestLegacyNotifierFails verifies that even strict verification stores a notifier with only an API
+// key, that the server starts with it, and that its messages fail until it has a service account.
+func TestLegacyNotifierFails(t *testing.T) {
+	w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.Verify = push.VerifyStrict }})
+	if n := w.notifier(legacyNotifier("old")); n["verified"] != false || !strings.Contains(fmt.Sprint(n["verifyMessage"]), "serviceAccount") {
+		t.Errorf("notifier %v", n)
+	}
+	w.devices(3, "d", "old", quoted)
+	w.restart()
+	id := w.notify(groupTarget("d"), `{"old":"x"}`, "")
+	w.wantEnd(id, "FAILED 0 3 3")
+	if codes := w.codes(id); codes["LegacyCredentialsUnsupported"] != 3 {
+		t.Errorf("error codes = %v, want LegacyCredentialsUnsupported for each device", codes)
+	}
+	w.ok("PUT", "/notifiers/old", marshal(t, w.services.GoogleBody(t, "old")))
+	w.wantEnd(w.notify(groupTarget("d"), `{"old":"x"}`, ""), "FINISHED 3 0 3")
 }
 
 // windows checks the requests that WNS receives. Error codes are covered by codesOfWNS.
@@ -361,7 +374,7 @@ func TestNotifierSecretsStaySecret(t *testing.T) {
 	log := &logBuffer{}
 	w := newPushWorld(t, pushOptions{log: log})
 	apple, google := w.services.AppleBody(t, "ios"), w.services.GoogleBody(t, "droid")
-	bodies := []map[string]any{apple, google, w.services.LegacyBody("old"), w.services.WindowsBody("win"), w.certificate("cert", providertest.Certificate{Password: "password-of-p12"})}
+	bodies := []map[string]any{apple, google, legacyNotifier("old"), w.services.WindowsBody("win"), w.certificate("cert", providertest.Certificate{Password: "password-of-p12"})}
 	var account struct {
 		Key string `json:"private_key"`
 	}
@@ -393,7 +406,7 @@ func TestNotifierSecretsStaySecret(t *testing.T) {
 		n := w.awaitFinished(id)
 		// The push service requires valid credentials, so this check also verifies that the earlier
 		// update of the notifier preserved its secrets.
-		if want := map[bool]string{true: failing, false: finished}[name == "droid"]; summary(n) != want {
+		if want := cmp.Or(map[string]string{"droid": failing, "old": pushFailed}[name], finished); summary(n) != want {
 			t.Errorf("%s: unexpected final state %s: %v", name, summary(n), n)
 		}
 	}

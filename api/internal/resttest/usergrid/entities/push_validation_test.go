@@ -194,7 +194,7 @@ func notificationValidation(t *testing.T, w *pushWorld) {
 // invalidNotifications posts notifications that are malformed or have payloads that cannot be sent.
 func (w *pushWorld) invalidNotifications() {
 	w.Helper()
-	for _, body := range []map[string]any{w.services.AppleBody(w.T, "ios"), w.services.GoogleBody(w.T, "droid"), w.services.WindowsBody("win"), w.services.WebPushBody("web"), w.services.LegacyBody("old")} {
+	for _, body := range []map[string]any{w.services.AppleBody(w.T, "ios"), w.services.GoogleBody(w.T, "droid"), w.services.WindowsBody("win"), w.services.WebPushBody("web"), legacyNotifier("old")} {
 		w.notifier(body)
 	}
 	past := time.Now().Add(-time.Second).UnixMilli()
@@ -259,7 +259,6 @@ func TestVerification(t *testing.T) {
 			bodies := []map[string]any{
 				with(w.services.AppleBody(t, "ios"), "authKey", unknown),
 				with(w.services.WindowsBody("win"), "apiKey", "wrong"),
-				{"name": "old", "provider": "google", "apiKey": "unknown"},
 			}
 			unknownCredentials, _ := providertest.ServiceAccount(t, "shop-1", "stranger@shop-1.iam.gserviceaccount.com", w.services.FCM.TokenURL())
 			bodies = append(bodies, map[string]any{"name": "droid", "provider": "google", "serviceAccount": json.RawMessage(unknownCredentials)})
@@ -277,7 +276,7 @@ func TestVerification(t *testing.T) {
 			if verify == push.VerifyOff {
 				return
 			}
-			for _, body := range []map[string]any{w.services.AppleBody(t, "ios2"), w.services.GoogleBody(t, "droid2"), w.services.LegacyBody("old2"), w.services.WindowsBody("win2")} {
+			for _, body := range []map[string]any{w.services.AppleBody(t, "ios2"), w.services.GoogleBody(t, "droid2"), w.services.WindowsBody("win2")} {
 				if n := w.notifier(body); n["verified"] != true || n["verifyMessage"] != nil {
 					t.Errorf("notifier %v", n)
 				}

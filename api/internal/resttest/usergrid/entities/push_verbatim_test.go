@@ -58,7 +58,7 @@ func verbatimCalls(t *testing.T, w *pushWorld) {
 		}
 	})
 	t.Run("portal, notifiers", func(t *testing.T) {
-		w.notifier(w.services.LegacyBody("google"))
+		w.notifier(legacyNotifier("google"))
 		w.notifier(w.services.WindowsBody("windows"))
 		file, leaf := providertest.P12(t, providertest.Certificate{UserID: "test.example.shop"})
 		w.services.APNs.AddCertificate(leaf)
@@ -91,6 +91,7 @@ func verbatimCalls(t *testing.T, w *pushWorld) {
 		if a.Entity()["name"] != "gcm" || a.Entity()["environment"] != "environment" || a.Entity()["apiKey"] != nil {
 			t.Errorf("notifier %s", a.Body)
 		}
+		w.ok("PUT", "/notifiers/gcm", marshal(t, w.services.GoogleBody(t, "gcm"))) // An API key cannot send.
 		w.ok("PUT", "/devices/ana0", `{"gcm.notifier.id":"token-of-ana0"}`)
 		for path, want := range map[string]string{
 			"/users/ana/notifications": "ana0",
@@ -103,7 +104,7 @@ func verbatimCalls(t *testing.T, w *pushWorld) {
 			if got := w.reachedDevices(id, names); got != want {
 				t.Errorf("%s reached %s, want %s", path, got, want)
 			}
-			if body := string(w.services.GCM.Last("token-of-ana0").Body); !strings.Contains(body, `"priority":"high"`) || !strings.Contains(body, `"data":{"data":"hello"}`) {
+			if body := string(w.services.FCM.Last("token-of-ana0").Body); !strings.Contains(body, `"priority":"HIGH"`) || !strings.Contains(body, `"data":{"data":"hello"}`) {
 				t.Errorf("sent %s", body)
 			}
 		}
