@@ -56,18 +56,18 @@ type Config struct {
 
 // InFlightLimits holds the maximum number of in-flight messages per notifier, by provider.
 type InFlightLimits struct {
-	Apple   int `key:"push-workers-apple,noflag" default:"100" range:"1,10000" help:"the maximum number of messages in flight per APNs notifier"`
-	Google  int `key:"push-workers-google,noflag" default:"100" range:"1,10000" help:"the maximum number of messages in flight per FCM notifier"`
-	Windows int `key:"push-workers-windows,noflag" default:"20" range:"1,10000" help:"the maximum number of messages in flight per WNS notifier"`
-	WebPush int `key:"push-workers-webpush,noflag" default:"20" range:"1,10000" help:"the maximum number of messages in flight per Web Push notifier"`
-	Noop    int `key:"push-workers-noop,noflag" default:"100" range:"1,10000" help:"the maximum number of messages in flight per noop notifier"`
+	Apple   int
+	Google  int
+	Windows int
+	WebPush int
+	Noop    int
 	Other   int // limit for any other provider in Config.Providers
 }
 
 // DefaultConfig returns the default configuration. The caller must set Providers.
 func DefaultConfig() Config {
 	return setting.WithDefaults(Config{
-		InFlight:               InFlightLimits{Other: 20},
+		InFlight:               InFlightLimits{Apple: 100, Google: 100, Windows: 20, WebPush: 20, Noop: 100, Other: 20},
 		LowMemory:              func() bool { return false },
 		MaxPools:               1000,
 		MemoryBytes:            64 << 20,
@@ -89,6 +89,8 @@ func (c *Config) validate(log *slog.Logger) error {
 	switch {
 	case len(c.Providers) == 0:
 		return fmt.Errorf("push: no providers configured")
+	case min(c.InFlight.Apple, c.InFlight.Google, c.InFlight.Windows, c.InFlight.WebPush, c.InFlight.Noop, c.InFlight.Other) < 1:
+		return fmt.Errorf("push: InFlight limits must be positive (got %+v)", c.InFlight)
 	case c.MaxPools < 1:
 		return fmt.Errorf("push: MaxPools must be positive (got %d)", c.MaxPools)
 	case c.MemoryBytes < 1:

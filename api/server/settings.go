@@ -24,8 +24,8 @@ import (
 )
 
 // ParseSettings returns the default configuration with the given settings, and validates it. The
-// values are those of [setting.List.Apply]. An unknown key is an error. ParseSettings reads no
-// files; call [Config.Resolve] to obtain a configuration for [Start].
+// values are those of [setting.List.Apply]. An unknown or removed key is an error. ParseSettings
+// reads no files; call [Config.Resolve] to obtain a configuration for [Start].
 func ParseSettings(values map[string]any) (*Config, error) {
 	return parseSettings(values, ProcessMemory())
 }
@@ -36,6 +36,9 @@ func parseSettings(values map[string]any, budget MemoryBudget) (*Config, error) 
 	c.explicit = map[string]bool{}
 	settings := setting.Of(&c)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if err := CheckNotRemoved(key); err != nil {
+			return nil, err
+		}
 		if settings.Lookup(key) == nil {
 			return nil, fmt.Errorf("unknown setting %q", key)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -53,7 +54,10 @@ func checkVariables(environment, known []string) error {
 		if !strings.HasPrefix(name, envPrefix) || isServiceVariable(name, value) {
 			continue
 		}
-		if key := keyOf(name); !slices.Contains(known, key) || name != variableOf(key) {
+		key := keyOf(name)
+		if err := server.CheckNotRemoved(key); err != nil {
+			errs = append(errs, fmt.Errorf("environment variable %s: %w", name, err))
+		} else if !slices.Contains(known, key) || name != variableOf(key) {
 			errs = append(errs, fmt.Errorf("unknown environment variable %s%s", name, suggest(variableOf(key), known, variableOf)))
 		}
 	}
@@ -79,7 +83,7 @@ func suggest(input string, known []string, format func(string) string) string {
 type settingOrigins map[string]string
 
 // readSettingOrigins returns the file name and line number of each key in a configuration file. It
-// rejects unknown and duplicate keys.
+// rejects unknown, removed and duplicate keys.
 func readSettingOrigins(path string, known []string) (settingOrigins, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -110,7 +114,10 @@ func readSettingOrigins(path string, known []string) (settingOrigins, error) {
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
 		origin := fmt.Sprintf("%s:%d", path, key.Line)
+		removed := server.CheckNotRemoved(key.Value)
 		switch {
+		case removed != nil:
+			errs = append(errs, fmt.Errorf("%s: %w", origin, removed))
 		case !slices.Contains(known, key.Value):
 			errs = append(errs, fmt.Errorf("%s: unknown key %q%s", origin, key.Value, suggest(key.Value, known, strings.Clone)))
 		case key.Value == "config":

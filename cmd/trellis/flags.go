@@ -1,8 +1,11 @@
 package main
 
 import (
+	"cmp"
+	"errors"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/api/server"
@@ -37,4 +40,12 @@ func addServeFlags(fs *pflag.FlagSet) {
 			fs.StringSlice(s.Key, value, s.Help)
 		}
 	}
+}
+
+// explainRemovedFlag replaces the error for an unknown flag if the flag is a removed setting.
+func explainRemovedFlag(_ *cobra.Command, err error) error {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		return cmp.Or(server.CheckNotRemoved(unknown.GetSpecifiedName()), err)
+	}
+	return err
 }
