@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"compress/zlib"
 	"encoding/binary"
-	"image"
 	"io"
 	"slices"
 
@@ -140,29 +139,24 @@ func (c profile) reduced() profile {
 	return out
 }
 
-// preserveColors returns the profile to embed in the thumbnail m, if any. If the original's profile
-// cannot be embedded, it converts m to sRGB instead, and reports that it did.
-func (s *Source) preserveColors(m *image.RGBA, p *pacer) (c profile, converted bool, err error) {
-	if c, err = s.profile.load(p); c == nil {
-		return nil, false, err
+// thumbnailProfile returns the profile to embed in a thumbnail, if any.
+func (s *Source) thumbnailProfile(p *pacer) (profile, error) {
+	if s.space == spaceCMYK {
+		return nil, nil // Package image/color converts the pixels to RGB, so the profile does not apply.
+	}
+	c, err := s.profile.load(p)
+	if c == nil {
+		return nil, err
 	}
 	if c.space() != s.space && (s.space != spaceGray || c.space() != spaceRGB) {
-		return nil, false, nil // Browsers ignore a profile for another color space.
+		return nil, nil // Browsers ignore a profile for another color space.
 	}
-	if s.space != spaceCMYK {
-		if len(c) <= maxUnchangedProfile {
-			return c, false, nil
-		}
-		if small := c.reduced(); small != nil {
-			return small, false, nil
-		}
+	if len(c) <= maxUnchangedProfile {
+		return c, nil
 	}
-	if s.pngColors["cICP"] != nil { // This chunk takes precedence over a profile.
-		return nil, false, nil
+	small := c.reduced()
+	if small == nil && s.pngColors["cICP"] == nil { // This chunk takes precedence over a profile.
+		return nil, unsupportedProfile("is too large to copy")
 	}
-	t, ok := newTransform(c)
-	if !ok {
-		return nil, false, unsupportedProfile("cannot be copied and has no valid lookup table")
-	}
-	return nil, true, t.convert(m, p)
+	return small, nil
 }

@@ -34,27 +34,6 @@ func newProfile(space string, tags ...string) []byte {
 	return c
 }
 
-// lookupTables returns a table of each type. They map a color to the red of sRGB if its first
-// channel is 0, and to white if it is 1.
-func lookupTables(inputs byte) []string {
-	header := func(kind string) string { return kind + string([]byte{0, 0, 0, 0, inputs, 3, 2, 0}) }
-	grid := func(low, high string) string {
-		return strings.Repeat(low, 1<<(inputs-1)) + strings.Repeat(high, 1<<(inputs-1))
-	}
-	around := func(curve, grid string) string {
-		return strings.Repeat(curve, int(inputs)) + grid + strings.Repeat(curve, 3)
-	}
-	ramp, zeros, narrow := make([]byte, 256), strings.Repeat("\x00", 36), grid("\x8a\xd1\xc6", "\xff\x80\x80")
-	for i := range ramp {
-		ramp[i] = byte(i)
-	}
-	return []string{
-		header("mft1") + zeros + around(string(ramp), narrow),
-		header("mft2") + zeros + "\x00\x02\x00\x02" + around("\x00\x00\xff\xff", grid("\x8a\x70\xd0\xcf\xc5\xe4", "\xff\x00\x80\x00\x80\x00")),
-		header("mAB ") + zeros[:15] + "\x60\x00\x00\x00\x20" + strings.Repeat(gammaCurve, 4) + "\x02\x02\x02\x02" + zeros[:12] + "\x01\x00\x00\x00" + narrow,
-	}
-}
-
 // withProfile embeds a profile in an image. The segments of a JPEG image are in reverse order.
 func withProfile(data, c []byte) []byte {
 	switch {
@@ -92,23 +71,21 @@ func inspectThumbnail(t *testing.T, data []byte) (*Source, []byte) {
 	return s, c
 }
 
-func TestProfileIsCopiedReducedOrConverted(t *testing.T) {
+func TestProfileIsCopiedOrReduced(t *testing.T) {
 	m, small, padding := quadrants(64, 32, "RGBW"), newProfile(spaceRGB, "rTRC", gammaCurve), strings.Repeat("secret", 12_000)
 	for name, tc := range map[string]struct {
 		profile, want []byte
-		colors        string
 	}{
-		"small":             {small, small, "RGBW"},
-		"large private tag": {newProfile(spaceRGB, "targ", padding, "rTRC", gammaCurve), small, "RGBW"},
-		"large table":       {newProfile(spaceRGB, "A2B0", lookupTables(3)[1]+padding), nil, "WRRW"},
-		"trailing data":     {slices.Concat(small, []byte("secret")), small, "RGBW"},
-		"truncated":         {small[:len(small)-2], nil, "RGBW"},
-		"other color space": {newProfile(spaceCMYK), nil, "RGBW"},
+		"small":             {small, small},
+		"large private tag": {newProfile(spaceRGB, "targ", padding, "rTRC", gammaCurve), small},
+		"trailing data":     {slices.Concat(small, []byte("secret")), small},
+		"truncated":         {small[:len(small)-2], nil},
+		"other color space": {newProfile(spaceCMYK), nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for i, data := range [][]byte{encode(t, "jpeg", m), fixture(t, "lossy.webp"), encode(t, "png", m)} {
 				data = withProfile(data, tc.profile)
-				check(t, data, "64x32", []string{"jpeg", "jpeg", "png"}[i], 64, 32, tc.colors)
+				check(t, data, "64x32", []string{"jpeg", "jpeg", "png"}[i], 64, 32, "RGBW")
 				if _, got := inspectThumbnail(t, data); !bytes.Equal(got, tc.want) {
 					t.Errorf("image %d has the profile %.200q", i, got)
 				}
@@ -140,26 +117,23 @@ func TestPNGColorChunksAreCopied(t *testing.T) {
 	}
 }
 
-func TestCMYKIsConvertedWithItsProfile(t *testing.T) {
+func TestCMYKIsConvertedWithoutItsProfile(t *testing.T) {
 	// This image has one block, in which each of the four inks has a coverage of 50%.
 	huffman := "\x01" + strings.Repeat("\x00", 16)
 	data := []byte("\xff\xd8\x00\xff\xd9")
 	data = withSegment(data, markerScan, []byte{4, 1, 0, 2, 0, 3, 0, 4, 0, 0, 63, 0})
 	data = withSegment(data, 0xc4, []byte("\x00"+huffman+"\x10"+huffman))
 	data = withSegment(data, markerBaseline, []byte{8, 0, 8, 0, 8, 4, 1, 0x11, 0, 2, 0x11, 0, 3, 0x11, 0, 4, 0x11, 0})
-	for i, table := range lookupTables(4) {
-		for _, encoding := range []string{"\x00", "\x02"} { // CMYK and YCCK
-			adobe := withSegment(data, markerAdobe, []byte("Adobe\x00\x64\x00\x00\x00\x00"+encoding))
-			s, c := inspectThumbnail(t, withProfile(adobe, newProfile(spaceCMYK, "A2B0", table)))
-			m, err := s.decode(s.input())
-			if err != nil {
-				t.Fatal(err)
-			}
-			// The color is between red and white. Without the profile, it would be dark gray.
-			got, green := color.RGBAModel.Convert(m.At(0, 0)).(color.RGBA), []uint8{208, 208, 171}[i]
-			if c != nil || got.R < 250 || got.G < green-3 || got.G > green+3 {
-				t.Errorf("%.4s: got %v and a profile of %d bytes", table, got, len(c))
-			}
+	for _, encoding := range []string{"\x00", "\x02"} { // CMYK and YCCK
+		adobe := withSegment(data, markerAdobe, []byte("Adobe\x00\x64\x00\x00\x00\x00"+encoding))
+		s, c := inspectThumbnail(t, withProfile(adobe, newProfile(spaceCMYK)))
+		m, err := s.decode(s.input())
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := color.GrayModel.Convert(m.At(0, 0)).(color.Gray)
+		if c != nil || s.space != spaceRGB || got.Y < 61 || got.Y > 67 {
+			t.Errorf("got %v in %s and a profile of %d bytes, want dark gray without a profile", got, s.space, len(c))
 		}
 	}
 }
@@ -167,9 +141,9 @@ func TestCMYKIsConvertedWithItsProfile(t *testing.T) {
 func TestLargeProfilesAreChargedOrRejected(t *testing.T) {
 	m, padding := quadrants(2, 2, "RGBW"), strings.Repeat("\x00", maxInflatedProfile)
 	for name, data := range map[string][]byte{
-		"is too large":    withProfile(encode(t, "png", m), newProfile(spaceRGB, "targ", padding)),
-		"cannot be":       withProfile(encode(t, "png", m), newProfile(spaceRGB, "rTRC", padding[200:])),
-		"no valid lookup": withProfile(encode(t, "jpeg", m), newProfile(spaceRGB, "A2B0", padding)),
+		"is too large":  withProfile(encode(t, "png", m), newProfile(spaceRGB, "targ", padding)),
+		"to copy":       withProfile(encode(t, "png", m), newProfile(spaceRGB, "rTRC", padding[200:])),
+		"large to copy": withProfile(encode(t, "jpeg", m), newProfile(spaceRGB, "A2B0", padding)),
 	} {
 		s, err := Inspect(data)
 		if err == nil {
@@ -189,17 +163,11 @@ func TestOrientationThatBrowsersIgnoreIsIgnored(t *testing.T) {
 }
 
 func FuzzProfile(f *testing.F) {
-	for i := range 3 {
-		f.Add(newProfile(spaceRGB, "A2B0", strings.Replace(lookupTables(3)[i], "curv", "para", 1)))
-		f.Add(newProfile(spaceCMYK, "A2B0", lookupTables(4)[i]))
-	}
+	f.Add(newProfile(spaceRGB, "rTRC", gammaCurve, "gTRC", gammaCurve, "targ", "private"))
 	f.Fuzz(func(_ *testing.T, data []byte) {
 		p := &pacer{yield: proceed}
 		if c, _ := (embeddedProfile{parts: [][]byte{data}}).load(p); c != nil {
 			c.reduced()
-			if t, ok := newTransform(c); ok {
-				t.convert(&image.RGBA{Pix: []byte{0, 99, 255, 255, 0, 0, 0, 0}, Stride: 8}, p)
-			}
 		}
 	})
 }

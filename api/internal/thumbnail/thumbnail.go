@@ -18,7 +18,7 @@ import (
 
 // Revision is part of the entity tag of a thumbnail. Increase it when the result of [Source.Render]
 // changes, so that clients replace the thumbnails in their caches.
-const Revision = "2"
+const Revision = "3"
 
 // Limits on source images.
 const (
@@ -163,14 +163,11 @@ func (s *Source) Render(size entity.ThumbnailSize, yield func() error) (Image, e
 	if err != nil {
 		return Image{}, err
 	}
-	embedded, converted, err := s.preserveColors(small, p)
+	embedded, err := s.thumbnailProfile(p)
 	if err != nil {
 		return Image{}, err
 	}
-	var colors colorInfo
-	if !converted {
-		colors = colorInfo{profile: embedded, isGray: s.space == spaceGray, pngChunks: s.pngColors}
-	}
+	colors := colorInfo{profile: embedded, isGray: s.space == spaceGray, pngChunks: s.pngColors}
 	if s.isPhoto {
 		return encodeJPEG(small, colors, p)
 	}
