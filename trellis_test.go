@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis"
-	"github.com/trellisdb/trellis/storage/leaktest"
+	"github.com/trellisdb/trellis/internal/testutil/leaktest"
 )
 
 func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/trellisdb/trellis/api/internal/tracing"
-	"github.com/trellisdb/trellis/storage/setting"
+	"github.com/trellisdb/trellis/internal/setting"
+	"github.com/trellisdb/trellis/internal/tracing"
 )
 
 // Config configures a [Server]. All limits are required; see [DefaultConfig].

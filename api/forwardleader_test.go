@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestMutationRunsLocallyWithoutLeader verifies that a mutation runs on the node that received it

@@ -15,8 +15,8 @@ import (
 	"github.com/valyala/fasthttp/fasthttputil"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // testPeers maps node names to the listeners that a test forwards to. Nodes with other names are

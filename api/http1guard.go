@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"net"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Limits on the trailer section of a chunked request. The server uses no trailers.

@@ -27,8 +27,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 var testCertificates = sync.OnceValue(func() []tls.Certificate {

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/metrics/metricstest"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/metrics/metricstest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 func TestErrors(t *testing.T) {

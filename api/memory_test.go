@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 func liveHeap() int64 {

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/internal/metrics"
 )
 
 // serverMetrics holds the metrics that a [Server] updates.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // siteRoute is the route of all requests for sites in metrics, logs and traces.

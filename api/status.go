@@ -11,7 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/portal"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // builtinRoutes returns the server's own status and documentation routes.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/bench/internal/server"
-	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
 // TestPeersReturnCorrectResultsAndReuseData includes PostgreSQL if Debian's package is installed.

@@ -5,9 +5,9 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // builder adds the index entries for an entity's values to a [Set].

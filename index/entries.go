@@ -3,10 +3,10 @@ package index
 import (
 	"bytes"
 
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // MaxCombinations is the maximum number of entries that one entity may have in a composite index.

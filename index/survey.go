@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // Limits bounds how much of one entity is indexed. The limits are not configurable, because

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/simtest"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // TestAbandonedBackupIsCleanedUp verifies that a backup whose client disconnects at any point

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/replica"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // coalescer combines requests of type Q for a single remote node into batched RPC calls. Requests

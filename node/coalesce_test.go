@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // doubler is a fake RPC that responds to each request with twice the request's value. Calls block

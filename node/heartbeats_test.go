@@ -6,9 +6,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/simtest"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // TestHeartbeatsAreBatched verifies that concurrent heartbeats share a call and that each heartbeat

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // A node without join addresses that loses its disk creates an empty cluster. The only sign of the

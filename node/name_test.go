@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/simtest"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 // TestJoinWaitsForNodeWithSameName verifies that a node cannot join until an existing node with the

@@ -7,13 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/nodetest"
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // stallLimit is the documented default of Config.StallLimit.

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/panics"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/panics"
 )
 
 const (

@@ -1,7 +1,7 @@
 package push
 
 import (
-	"github.com/trellisdb/trellis/storage/metrics/metricstest"
+	"github.com/trellisdb/trellis/internal/metrics/metricstest"
 )
 
 // Counts returns the delivery counters summed over all providers. The failed count includes only

@@ -10,8 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/metrics"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 

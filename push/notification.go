@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // storedNotification is a parsed notification entity.

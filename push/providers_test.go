@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/push/providertest"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // TestAllProvidersSend creates a notifier for each provider from client input, and sends a message

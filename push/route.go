@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/notifier"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/notifier"
 )
 
 // route is a stored notifier together with its provider. Notifications store one payload per

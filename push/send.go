@@ -9,12 +9,12 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/notifier"
+	"github.com/trellisdb/trellis/internal/panics"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/notifier"
-	"github.com/trellisdb/trellis/storage/panics"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 

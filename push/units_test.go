@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/metrics/metricstest"
 	"github.com/trellisdb/trellis/push/internal/noop"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/metrics/metricstest"
 )
 
 func TestNextAttempt(t *testing.T) {

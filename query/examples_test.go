@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // TestWorkedExamples runs the examples from the query language documentation.

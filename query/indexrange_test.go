@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 func rangeTeam(n int) entity.ID { return entity.ID{7, byte(n)} }

@@ -8,9 +8,9 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // The work of evaluating a condition is measured in steps. One step is either a single comparison

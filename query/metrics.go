@@ -3,7 +3,7 @@ package query
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/internal/metrics"
 )
 
 type counters struct{ queries, examined, rows, rejected, slow, inefficient prometheus.Counter }

@@ -3,8 +3,8 @@ package query
 import (
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/metrics/metricstest"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/metrics/metricstest"
 )
 
 func TestStatsCountQueries(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 type fixedPageBudget struct{ left int }

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 // rounds returns the number of seeds that a randomized test should use. The result is n for a full

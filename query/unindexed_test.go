@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // TestPropertyOmittedFromManyEntities covers a property that is left unindexed in many entities. A

@@ -5,9 +5,9 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/metrics/metricstest"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/metrics/metricstest"
 )
 
 // TestWalkIsAbandonedForDistantSet runs a sorted query whose matches all come last in the sort

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"reflect"
 
+	"github.com/trellisdb/trellis/internal/panics"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/panics"
 )
 
 // ApplyError reports that a log entry caused a panic or an unexpected error. The stored state is

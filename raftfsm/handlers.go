@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/audit"
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
@@ -21,7 +22,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/tasks"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // handlers has one row for each type of operation.

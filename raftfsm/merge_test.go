@@ -3,8 +3,8 @@ package raftfsm
 import (
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // TestRenamedGroups verifies that a group whose name equals its path is renamed when its path

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/readset"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // This file extends the workloads of workload_test.go to the remaining features. Aggregates and

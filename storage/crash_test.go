@@ -5,10 +5,10 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/storagetest"
-	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 // TestAcknowledgedWritesSurviveCrash simulates a power loss at a random disk operation during

@@ -8,9 +8,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/storagetest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // slowTables is a file system that blocks the creation of tables until the test releases it.

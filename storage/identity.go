@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Identity identifies the node and cluster that a data directory belongs to.

@@ -3,7 +3,7 @@ package storage_test
 import (
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
 func TestMain(m *testing.M) {

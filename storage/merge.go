@@ -3,7 +3,7 @@ package storage
 import (
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 

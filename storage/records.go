@@ -5,8 +5,8 @@ import (
 	"errors"
 	"math"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
 	"github.com/trellisdb/trellis/storage/tables"

@@ -5,7 +5,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // SavedState describes a file that preserves the state of a deleted replica.

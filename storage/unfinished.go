@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Work describes a multi-step operation on a whole store, such as a restore or a recovery. The

@@ -25,9 +25,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/storage/storagetest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // Server is a running test server. By default it contains the organization "acme", owned by the

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/notifications"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Providers is a fake [notifications.Push] that contacts no external service. The noop provider

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // Rest is a test client for the REST API of one application, by default the server's sandbox.

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // Stalls reports the requests, starts and stops of test servers that stall.

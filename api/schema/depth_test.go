@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
 func TestDepthOfDefaultsIsLimited(t *testing.T) {

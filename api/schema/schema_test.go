@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/internal/inflect"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 func TestOf(t *testing.T) {

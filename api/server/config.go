@@ -26,17 +26,17 @@ import (
 	"github.com/trellisdb/trellis/api/internal/notifications"
 	"github.com/trellisdb/trellis/api/internal/redact"
 	"github.com/trellisdb/trellis/api/internal/sites"
-	"github.com/trellisdb/trellis/api/internal/tracing"
 	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/webhooks"
+	"github.com/trellisdb/trellis/internal/setting"
+	"github.com/trellisdb/trellis/internal/tracing"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/push"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/query"
-	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Config holds the configuration of each server component, and the options that affect several

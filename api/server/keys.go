@@ -12,8 +12,8 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/internal/seal"
 	"github.com/trellisdb/trellis/node/backup"
-	"github.com/trellisdb/trellis/storage/seal"
 )
 
 // signingKeyFile is the name of the file in the data directory from which a node without a

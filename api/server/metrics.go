@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/trellisdb/trellis/internal/buildinfo"
-	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/internal/metrics"
 )
 
 // newRegistry returns the registry for all of a server's metrics. It initially contains the process

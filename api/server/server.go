@@ -45,7 +45,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/counters/requests"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/entities"
-	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/functions"
 	"github.com/trellisdb/trellis/api/internal/management"
 	"github.com/trellisdb/trellis/api/internal/notifications"
@@ -55,11 +54,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/requestlog"
 	"github.com/trellisdb/trellis/api/internal/roles"
 	"github.com/trellisdb/trellis/api/internal/sites"
-	"github.com/trellisdb/trellis/api/internal/tracing"
 	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/webhooks"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/metrics"
+	"github.com/trellisdb/trellis/internal/tracing"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/push"
 	"github.com/trellisdb/trellis/query"
@@ -67,7 +68,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/metrics"
 )
 
 // Server is a running node with its REST API. The exported components are available for inspection,

@@ -17,10 +17,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/internal/buildinfo"
-	"github.com/trellisdb/trellis/node/reload"
+	"github.com/trellisdb/trellis/internal/reload"
+	"github.com/trellisdb/trellis/internal/seal"
+	"github.com/trellisdb/trellis/internal/setting"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/seal"
-	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // ParseSettings returns the default configuration with the given settings, and validates it. The

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/objects"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/backup"
-	"github.com/trellisdb/trellis/storage/objects"
 )
 
 // BackupConfig holds the schedule and destination of backups.

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // fakeJPEG returns random data of the given size that starts with a JPEG signature.

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // TestCertificatesAreReloaded verifies that the server picks up a replaced TLS certificate, and

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/acmetest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 const testDomain = "api.example.org"

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // startTestCluster starts three nodes and waits until all of them are ready.

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/backoff"
+	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 func TestVerifyReportsDivergenceOnlyAtTheSameIndex(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/setting"
+	"github.com/trellisdb/trellis/internal/setting"
 )
 
 // envPrefix is the prefix of all environment variables that configure a node. For example,

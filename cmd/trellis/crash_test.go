@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/testscale"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // call sends a request and decodes the entities in the response.

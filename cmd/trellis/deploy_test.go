@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 func TestExampleFunctions(t *testing.T) {

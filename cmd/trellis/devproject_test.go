@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // TestDevProject edits a new project while "trellis dev" runs, and then restarts the command.

@@ -22,9 +22,9 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // member is a node process of a test cluster, together with its gossip address.

@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/testscale"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // TestFanOutSurvivesLeaderKills posts activities to many followers while the leader is killed

@@ -16,11 +16,11 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/objects"
+	"github.com/trellisdb/trellis/internal/objects/objectstest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/objects"
-	"github.com/trellisdb/trellis/storage/objects/objectstest"
 	"github.com/trellisdb/trellis/storage/transfer"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // fileRequest sends a request for a file as the superuser, and returns the status and the body.

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/setting"
+	"github.com/trellisdb/trellis/internal/setting"
 )
 
 var (

@@ -17,7 +17,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/cmd/internal/importer"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/usergrid"
-	"github.com/trellisdb/trellis/storage/backoff"
+	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 

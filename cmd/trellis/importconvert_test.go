@@ -20,8 +20,8 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/cmd/internal/importer"
 	"github.com/trellisdb/trellis/internal/buildinfo"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/transfer"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // buildConverterOnce builds trellis-import and create-pocketbase in binDir.

@@ -17,8 +17,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // manifestContainer is the part of a Kubernetes container that determines how its process starts.

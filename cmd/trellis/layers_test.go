@@ -25,7 +25,7 @@ var layers = map[string][]string{
 	".":                  {"api/server", "internal/..."},
 	"api/server":         {"api/...", "node/...", "push/...", "query/...", "raftfsm/command", "storage/...", "internal/..."},
 	// Handlers reach the node and the push engine only through interfaces.
-	"api":  {"push/egress", "query/...", "index", "raftfsm/account/...", "raftfsm/command", "raftfsm/readset", "raftfsm/revision", "storage/..."},
+	"api":  {"internal/egress", "query/...", "index", "raftfsm/account/...", "raftfsm/command", "raftfsm/readset", "raftfsm/revision", "storage/..."},
 	"push": {"raftfsm/command", "storage/..."},
 	"node": {"raftfsm/...", "query/...", "storage/..."},
 	// The state machine must not use the query planner, because plans may change between releases.
@@ -64,7 +64,7 @@ var libraryUsers = map[string][]string{
 	"github.com/wneessen/go-mail":     {"api/internal/email"},
 	"github.com/coreos/go-oidc":       {"api/internal/accounts/idp"},
 	"github.com/go-jose/go-jose":      {"push/provider", "api/internal/accounts/idp", "api/internal/functions/sandbox/webcrypto", "bench/internal/apns"},
-	"github.com/minio/minio-go":       {"storage/objects"},
+	"github.com/minio/minio-go":       {"internal/objects"},
 	"software.sslmate.com/src":        {"push/internal/apns"},
 	"github.com/mholt/acmez":          {"api/internal/certificates"},
 	"github.com/letsencrypt/pebble":   {}, // only for test helpers
@@ -122,7 +122,7 @@ func relative(importPath string) string {
 // isTestHelper reports whether a package exists only for tests, such as storage/storagetest. Such a
 // package may import higher layers, because production code never imports it.
 func isTestHelper(name string) bool {
-	return strings.HasSuffix(path.Base(name), "test") || name == "storage/testscale"
+	return strings.HasSuffix(path.Base(name), "test") || name == "internal/testutil/testscale"
 }
 
 // matches reports whether name matches one of the allowed patterns.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // TestShutdownDelayAndDiagnosticsWithoutQuorum verifies that a node keeps serving requests during

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 func TestSingleNodeIgnoresShutdownDelay(t *testing.T) {

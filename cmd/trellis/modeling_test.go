@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
 var modelEntities = flag.Int("model.entities", testscale.Pick(5_000, 20_000), "number of entities that TestDataModelSurvivesLeaderKills indexes and deletes")

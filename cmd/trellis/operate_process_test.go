@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/backup"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestScheduledBackup verifies that a node takes its first backup as soon as a schedule is

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 const overloadRunbook = "docs/operations/runbooks/tenant-overloads-the-cluster.md"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 const helloFunction = "import { query } from 'trellis'\nexport const hello = query({ allow: ['editor'] }, () => 1)\n"

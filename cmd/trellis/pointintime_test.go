@@ -24,10 +24,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/objects"
+	"github.com/trellisdb/trellis/internal/objects/objectstest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/objects"
-	"github.com/trellisdb/trellis/storage/objects/objectstest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // The tests in this file check point-in-time restore from the outside. These environment variables

@@ -17,8 +17,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/backup"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestHelpDoesNotLeakEnvironment verifies that help text contains no values from the environment,

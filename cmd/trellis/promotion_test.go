@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/testscale"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // TestLostDiskThenLostLeader wipes a node's disk while clients write, and restarts the node. As

@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
 
-	"github.com/trellisdb/trellis/storage/goldentest"
+	"github.com/trellisdb/trellis/internal/testutil/goldentest"
 )
 
 const generatedNotice = `<!-- Generated from the code by "make reference". Do not edit. -->`

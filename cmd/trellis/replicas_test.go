@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestFiveReplicasTolerateTwoFailures raises the replication factor of five nodes, kills two nodes

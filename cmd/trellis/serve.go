@@ -21,7 +21,7 @@ import (
 	"github.com/trellisdb/trellis"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/buildinfo"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // shutdownTimeout is the time allowed for in-flight requests and writes to finish during shutdown.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // TestGeneratedPasswordIsStoredInFile verifies that an unconfigured node generates a superuser

@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 // runMainVariable is the environment variable that causes the test binary to run the trellis

@@ -29,8 +29,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/acmetest"
 	"github.com/trellisdb/trellis/api/browsertest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 const (

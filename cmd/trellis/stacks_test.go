@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // stallThreshold is the time after which an unanswered request counts as stalled. It is shorter

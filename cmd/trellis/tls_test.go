@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestTLSForTheAPIAndBetweenNodes verifies that, with certificates configured, the API accepts only

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/transfer"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // generateExport returns an export with many entities and edges, and some files, feeds and

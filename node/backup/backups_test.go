@@ -10,10 +10,10 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/objects"
+	"github.com/trellisdb/trellis/internal/objects/objectstest"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/objects"
-	"github.com/trellisdb/trellis/storage/objects/objectstest"
 )
 
 const bucket = "the-backups"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // SpaceGuard prevents a store on the file system of the data directory from using the free space

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // removeWorkers is the number of files that are deleted concurrently. A partition can write 8,640

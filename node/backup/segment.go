@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // SegmentBytes is the size of the entries, in bytes, at which the caller should end a segment.

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/objects"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/objects"
 )
 
 // Store stores files by name. A name is a relative path with slashes as separators. All methods are

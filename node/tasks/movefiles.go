@@ -10,9 +10,9 @@ import (
 	"math"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/objects"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/objects"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trellisdb/trellis/push/egress"
-	"github.com/trellisdb/trellis/storage/setting"
+	"github.com/trellisdb/trellis/internal/egress"
+	"github.com/trellisdb/trellis/internal/setting"
 )
 
 // Endpoints specifies the addresses of the push services. DefaultConfig supplies the public

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // MaxSecretBytes is the maximum size of each of a notifier's secrets.

@@ -15,9 +15,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/trellisdb/trellis/push/egress"
-	"github.com/trellisdb/trellis/storage/leaktest"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/egress"
+	"github.com/trellisdb/trellis/internal/testutil/leaktest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }

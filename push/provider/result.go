@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/internal/egress"
 )
 
 // MaxMessageBytes is the maximum length of Result.Message.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Set maps provider names to providers.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/internal/egress"
 )
 
 // fetchRetryDelay is the minimum delay before contacting a token endpoint again after a failure.

@@ -3,7 +3,7 @@ package model
 import (
 	"slices"
 
-	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
 // The properties of a user that hold account state. All others form the profile. The lists are part

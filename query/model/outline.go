@@ -3,8 +3,8 @@ package model
 import (
 	"strings"
 
-	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/work"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/work"
 )
 
 // Outline lists the top-level properties that a JSON Schema refers to. A name may appear more than

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 func withRule(text string) *entity.Settings {

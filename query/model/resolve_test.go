@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // findRooms implements [SettingsLookup] for an application with one collection.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 

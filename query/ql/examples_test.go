@@ -1,6 +1,6 @@
 package ql
 
-import "github.com/trellisdb/trellis/storage/fault"
+import "github.com/trellisdb/trellis/internal/fault"
 
 // examples lists queries with their expected canonical form or error code.
 var examples = []struct {

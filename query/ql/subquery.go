@@ -3,7 +3,7 @@ package ql
 import (
 	"strings"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 

@@ -1,6 +1,6 @@
 package ql
 
-import "github.com/trellisdb/trellis/storage/fault"
+import "github.com/trellisdb/trellis/internal/fault"
 
 // Restrict combines the condition of q with n using "and". It does nothing if n is nil. It returns
 // an IllegalArgument error for a direct query, which cannot have a condition.

@@ -1,9 +1,9 @@
 package rule
 
 import (
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // ValidateIndexes returns an IllegalArgument error unless the plan's indexes can find the entities

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/goldentest"
-	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/goldentest"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
 // node is a reached world, with the last step of a shortest trace to it.

@@ -3,7 +3,7 @@ package account
 import (
 	"cmp"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // ErrStale rejects an event whose evidence was verified at another revision.

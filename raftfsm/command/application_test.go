@@ -3,8 +3,8 @@ package command
 import (
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 func TestApplicationOf(t *testing.T) {

@@ -5,10 +5,10 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/record"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // These constants limit the work that applying one command may take.

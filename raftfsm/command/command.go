@@ -9,11 +9,11 @@
 package command
 
 import (
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/record"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // RequestID identifies a client request across all of its retries. The state machine remembers

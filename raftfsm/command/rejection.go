@@ -3,7 +3,7 @@ package command
 import (
 	"errors"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Rejection is an error that causes a command to be rejected. Its Fault field is reported to the

@@ -3,9 +3,9 @@ package command
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Tier is the priority of a command on a nearly full disk. As free space shrinks, the leader

@@ -1,8 +1,8 @@
 package revision
 
 import (
-	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/work"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/work"
 )
 
 // Costs in work units. They are part of the replication protocol; see package work.

@@ -18,8 +18,8 @@ import (
 	"io"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Manifest describes a backup. It is the first file in the archive.

@@ -1,7 +1,7 @@
 // Package entity defines the identifiers and stored record types that all other Trellis packages
 // share.
 //
-// It performs no I/O and depends only on the storage/fault and storage/record packages.
+// It performs no I/O and depends only on the internal/fault and storage/record packages.
 package entity
 
 import (

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
 // checkParseFloat verifies that ParseFloat matches strconv bit for bit, which matters because

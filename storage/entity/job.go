@@ -1,7 +1,7 @@
 package entity
 
 import (
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/record"
 )
 

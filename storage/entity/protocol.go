@@ -3,7 +3,7 @@ package entity
 import (
 	"errors"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Supported protocol versions. A protocol version determines the format of log commands, of the

@@ -3,7 +3,7 @@ package entity
 import (
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 func TestNotificationState(t *testing.T) {

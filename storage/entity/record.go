@@ -3,7 +3,7 @@ package entity
 import (
 	"encoding/binary"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // recordVersion is the format version stored in the first byte of every entity record.

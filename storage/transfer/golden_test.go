@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/testutil/goldentest"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/goldentest"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // source identifies the system that wrote a file.

@@ -8,8 +8,8 @@ import (
 	"io"
 	"regexp"
 
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
 // scanner splits a stream into JSON objects without parsing them. The objects may be elements of an

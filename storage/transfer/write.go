@@ -10,8 +10,8 @@ import (
 	"hash"
 	"io"
 
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Writer writes an export file. The caller must write the lines in this order: header, collections,

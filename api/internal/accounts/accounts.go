@@ -17,9 +17,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/internal/password"
 	"github.com/trellisdb/trellis/api/internal/redirect"
+	"github.com/trellisdb/trellis/internal/setting"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Config configures password rules, token lifetimes, registration and the hosted pages.

@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/internal/metrics"
 )
 
 // Values of the result label of the sign-in metric.

@@ -3,9 +3,9 @@ package accounts
 import (
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/testutil/goldentest"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/goldentest"
 )
 
 // TestSignInRecordsAreStable pins the JSON values of sign-in records, and the payloads of

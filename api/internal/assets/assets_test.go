@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 func TestWantsData(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/objects"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/objects"
 )
 
 // Bucket wraps a bucket of an S3-compatible object store for use by file storage and by the tasks

@@ -4,10 +4,10 @@ import (
 	"context"
 	"sync"
 
-	"github.com/trellisdb/trellis/api/internal/bytecache"
 	"github.com/trellisdb/trellis/api/internal/thumbnail"
+	"github.com/trellisdb/trellis/internal/bytecache"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // cacheEntryBytes is the approximate size of a cache entry, excluding its image.

@@ -7,8 +7,8 @@ import (
 	"hash/crc32"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // An API key consists of a prefix followed by the lowercase hexadecimal encoding of these fields:

@@ -3,7 +3,7 @@ package auth
 import (
 	"strings"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // UnitBytes is the approximate maximum memory of parsed permissions per unit of [Size].

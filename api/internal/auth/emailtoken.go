@@ -7,8 +7,8 @@ import (
 	"encoding/binary"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // An email token is the token in an email link. It consists of a prefix followed by the unpadded

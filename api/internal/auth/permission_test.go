@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/internal/inflect"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 var (

@@ -3,8 +3,8 @@ package auth
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Kind is the kind of a [Principal].

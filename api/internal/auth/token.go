@@ -9,8 +9,8 @@ import (
 	"math"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Key is a cryptographic key derived from the cluster's master key for a single purpose.

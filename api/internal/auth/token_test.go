@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 const now = int64(1_700_000_000_000)

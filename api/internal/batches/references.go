@@ -3,9 +3,9 @@ package batches
 import (
 	"bytes"
 
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // references maps the IDs of earlier operations to the UUIDs of the entities that they create.

@@ -25,8 +25,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/records"
+	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Status describes the certificate of one host name. Times are in Unix milliseconds.

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // The numbers of streams, long polls and listeners that remain while memory is low.

@@ -13,8 +13,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/panics"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/panics"
 )
 
 // stream sends a feed to a client as server-sent events. It has a goroutine only while it has work

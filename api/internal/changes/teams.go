@@ -2,10 +2,10 @@ package changes
 
 import (
 	"github.com/trellisdb/trellis/api/internal/teams"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // This file serves live lists of teams, members and invitations. They have no journal. Instead, a

@@ -11,11 +11,11 @@ import (
 	"fmt"
 
 	"github.com/trellisdb/trellis/api/internal/readbudget"
-	"github.com/trellisdb/trellis/api/internal/tracing"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/tracing"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 

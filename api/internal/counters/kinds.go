@@ -4,7 +4,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/counters/requests"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Config configures events and counters.

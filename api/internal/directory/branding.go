@@ -1,6 +1,6 @@
 package directory
 
-import "github.com/trellisdb/trellis/storage/jsontext"
+import "github.com/trellisdb/trellis/internal/jsontext"
 
 // These properties of an application record hold its branding. They are server properties, so they
 // are neither returned with the application entity nor writable through it.

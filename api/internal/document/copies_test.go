@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/internal/document"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 func TestShortenedTextDoesNotShareItsSource(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"unicode"
 
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // CleanPath returns the stored form of an entity's path property, without leading, trailing or

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 func TestInvalidAppTemplates(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // maxSubjectBytes is the maximum length of a custom subject.

@@ -2,8 +2,8 @@ package entities
 
 import (
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // serveDelete handles a DELETE of one entity.

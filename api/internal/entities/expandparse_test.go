@@ -3,7 +3,7 @@ package entities
 import (
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 func FuzzParseExpand(f *testing.F) {

@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // FileWord is the path segment of a file URL: /{collection}/{entity}/_file, optionally followed by

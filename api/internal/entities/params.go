@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/ql"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Default and maximum page sizes.

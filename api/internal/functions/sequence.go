@@ -7,12 +7,12 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/api/internal/document"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // This file runs the write sequence of package revision on the writes of a mutation.

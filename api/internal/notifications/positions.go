@@ -1,8 +1,8 @@
 package notifications
 
 import (
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/cursor"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/record"
 )
 

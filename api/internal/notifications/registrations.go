@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/document"
-	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 

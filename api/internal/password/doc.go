@@ -11,7 +11,7 @@ package password
 import (
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
 // Config configures password hashing and throttling. All fields except PasswordQueue and Overloaded

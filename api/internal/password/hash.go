@@ -13,10 +13,10 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/accounts/throttle"
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/legacyhash"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/legacyhash"
 )
 
 // Checker hashes and compares passwords with bounded concurrency, so that a flood of sign-ins

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 func TestLogKeepsTheLatestLinesWithoutUnsafeValues(t *testing.T) {

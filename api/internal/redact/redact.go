@@ -10,7 +10,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/trellisdb/trellis/storage/setting"
+	"github.com/trellisdb/trellis/internal/setting"
 )
 
 const placeholder = "[redacted]"

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // RateClient is a client for an application with rate limits.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // FuzzPermissionsIn verifies that every permission returned for a body comes from a string in that

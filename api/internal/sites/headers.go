@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // headerBlock is a pattern of headersFile with the lines that follow it.

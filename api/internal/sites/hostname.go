@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/net/idna"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // developmentSuffix is the suffix of names that browsers resolve to the local machine (RFC 6761).

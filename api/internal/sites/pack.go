@@ -16,7 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/sitefile"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/record"
 )
 

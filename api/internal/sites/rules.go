@@ -6,7 +6,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // A manifest lists the rule files under these paths. No request can name them, because the paths

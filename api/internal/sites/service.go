@@ -8,11 +8,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api/internal/assets"
-	"github.com/trellisdb/trellis/api/internal/bytecache"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/internal/bytecache"
+	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/metrics"
 )
 
 // Config configures a [Service].

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"image/jpeg"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // JPEG markers (ITU T.81, table B.1).

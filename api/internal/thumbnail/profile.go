@@ -7,7 +7,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 const gammaCurve = "curv\x00\x00\x00\x00\x00\x00\x00\x01\x02\x00\x00\x00" // squares its input

@@ -12,8 +12,8 @@ import (
 	"io"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Revision is part of the entity tag of a thumbnail. Increase it when the result of [Source.Render]

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // asLineError reports whether err was caused by the content of an input line and, if so, returns it

@@ -12,12 +12,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/transfer/export"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/panics"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/panics"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 

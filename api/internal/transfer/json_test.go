@@ -3,7 +3,7 @@ package transfer
 import (
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/goldentest"
+	"github.com/trellisdb/trellis/internal/testutil/goldentest"
 )
 
 // TestTaskBodiesAreStable verifies that the stored encoding of task bodies does not change, because

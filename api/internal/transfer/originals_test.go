@@ -7,7 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
 // FuzzKeepOriginals verifies that keepOriginals preserves every value in a row, and that each value

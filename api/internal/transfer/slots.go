@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
 // exportSlots limits concurrent streamed exports. A client decides how long its export lasts by

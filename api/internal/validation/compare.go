@@ -5,7 +5,7 @@ import (
 	"hash/maphash"
 	"strconv"
 
-	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
 // EqualInJavaScript reports whether JavaScript parses two valid JSON values to equal values, apart

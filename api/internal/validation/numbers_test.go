@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 func FuzzIntegersSurviveJavaScript(f *testing.F) {

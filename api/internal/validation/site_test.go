@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
 func TestOneSiteCannotTakeAllMemory(t *testing.T) {

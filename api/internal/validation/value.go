@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // value is a JSON value in a canonical binary encoding: two values are equal in the sense of JSON

@@ -3,8 +3,8 @@ package webhooks
 import (
 	"encoding/json"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // hook is the stored state of a webhook, which is the body of its task. Times are in milliseconds

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // sealedSecret is the credential kind under which signing secrets are encrypted.

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Audit describes a request for the audit log. The dispatcher sets Action from the route's

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
 // BodyKind classifies a request body by its declared content type and its content.

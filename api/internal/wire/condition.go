@@ -3,8 +3,8 @@ package wire
 import (
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Condition holds the HTTP preconditions that a write places on its target entity.

@@ -5,8 +5,8 @@ import (
 	"strconv"
 
 	"github.com/trellisdb/trellis/api/internal/visible"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Shape holds the parts of an entity's JSON representation that are the same for the whole

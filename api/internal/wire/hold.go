@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
 // heldValues records the shared values that requests keep in memory.

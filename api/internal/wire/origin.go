@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // CheckBasicAuth records that the caller uses Basic authentication. It returns a ForbiddenOperation

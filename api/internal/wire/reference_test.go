@@ -7,13 +7,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/goldentest"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/testutil/goldentest"
 )
 
 const errorCodesHeader = `# Error codes
 
-<!-- Generated from storage/fault/fault.go by "make reference". Do not edit. -->
+<!-- Generated from internal/fault/fault.go by "make reference". Do not edit. -->
 
 An error response has a stable code in its ` + "`error`" + ` field and a message for humans in ` + "`error_description`" + `. Branch on the code, because the message can change.
 Responses that can be retried have a ` + "`Retry-After`" + ` header; see [safe retries](../guides/transactions.md). Token endpoints may use another status, as OAuth requires.
@@ -25,7 +25,7 @@ Responses that can be retried have a ` + "`Retry-After`" + ` header; see [safe r
 // TestErrorCodeReferenceIsCurrent verifies that the error code documentation matches the comments
 // in package fault, from which it is generated.
 func TestErrorCodeReferenceIsCurrent(t *testing.T) {
-	source, err := os.ReadFile("../../../storage/fault/fault.go")
+	source, err := os.ReadFile("../../../internal/fault/fault.go")
 	if err != nil {
 		t.Fatal(err)
 	}

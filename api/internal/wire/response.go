@@ -11,8 +11,8 @@ import (
 	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/visible"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 type responseKind byte

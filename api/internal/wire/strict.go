@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
 // StrictHeader is the response header that confirms that the server has applied strict=true.

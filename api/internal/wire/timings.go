@@ -3,7 +3,7 @@ package wire
 import (
 	"time"
 
-	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/internal/metrics"
 )
 
 // Timings records request latency, measured until the response is ready to be sent. It is indexed

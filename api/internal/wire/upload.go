@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 const (

@@ -15,16 +15,16 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/visible/visibletest"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // allCodes extracts the error codes from the source of package fault, so that new codes are tested
 // automatically.
 func allCodes(t *testing.T) []fault.Code {
 	t.Helper()
-	file, err := parser.ParseFile(token.NewFileSet(), "../../../storage/fault/fault.go", nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), "../../../internal/fault/fault.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // script writes a shell script to use as the server binary.

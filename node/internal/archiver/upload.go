@@ -8,10 +8,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/internal/replica"
-	"github.com/trellisdb/trellis/storage/backoff"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/backoff"
+	"github.com/trellisdb/trellis/internal/backoff"
 )
 
 // These constants bound the backoff between attempts to contact a gossip address that has no known

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )

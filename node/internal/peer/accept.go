@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/backoff"
+	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 

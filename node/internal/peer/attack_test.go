@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/simtest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // impostor starts a TCP server that handles every connection with the given function, and returns

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trellisdb/trellis/node/reload"
+	"github.com/trellisdb/trellis/internal/reload"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/testutil/leaktest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/leaktest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestMain(m *testing.M) {

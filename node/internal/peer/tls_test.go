@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/simtest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // operator is a test certificate authority that signs node certificates.

@@ -3,9 +3,9 @@ package replica
 import (
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/metrics/metricstest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/simtest"
-	"github.com/trellisdb/trellis/storage/metrics/metricstest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestFollowerPollsOnlyWhileEnabled verifies that a follower polls the leader's commit index after

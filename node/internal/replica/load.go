@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // AppShare is an application's share of a partition's recent work. Nodes exchange it as JSON.

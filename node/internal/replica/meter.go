@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
-	"github.com/trellisdb/trellis/storage/metrics"
 )
 
 // Metrics holds the metrics that all replicas of a node share.

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // permitLease is the time after which a permit expires, so that a partition that cannot commit its

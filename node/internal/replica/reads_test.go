@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/internal/metrics/metricstest"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/simtest"
-	"github.com/trellisdb/trellis/storage/metrics/metricstest"
 )
 
 // voter is a server in a simulated Raft group. A leader keeps acting as the leader until it

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 const (

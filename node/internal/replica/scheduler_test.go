@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // simulation runs a scheduler against a simulated clock on which one work unit takes one

@@ -3,7 +3,7 @@ package rpc
 import (
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/goldentest"
+	"github.com/trellisdb/trellis/internal/testutil/goldentest"
 )
 
 // TestJSONMessagesAreStable verifies that the JSON encoding of the messages does not change,

@@ -3,9 +3,9 @@ package rpc
 import (
 	"encoding/binary"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Proposal is a command that is forwarded to the leader of its partition.

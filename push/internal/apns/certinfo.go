@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // dateLayout is the time layout for dates in certInfo, which are in UTC.

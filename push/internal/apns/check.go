@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/push/provider"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Check validates an Apple notifier and fills in its derived properties. If the client submits a

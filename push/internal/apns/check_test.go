@@ -15,11 +15,11 @@ import (
 
 	"software.sslmate.com/src/go-pkcs12"
 
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/push/internal/apns"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/push/providertest"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 func set(t testing.TB, cfg provider.Config) provider.Set {

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/push/internal/apns"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/push/providertest"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 func TestTranslate(t *testing.T) {

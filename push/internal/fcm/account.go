@@ -9,9 +9,9 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/internal/egress"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/push/provider"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 const (

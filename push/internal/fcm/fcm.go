@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/push/provider"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Provider implements provider.Provider for Firebase Cloud Messaging. It is safe for concurrent

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/internal/egress"
 )
 
 func TestErrorWithTooManyValuesIsNotDecoded(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/internal/egress"
 	"github.com/trellisdb/trellis/push/provider"
 )
 

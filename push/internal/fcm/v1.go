@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/internal/egress"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/push/provider"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // maxConnsPerHost is the maximum number of connections per host. Each HTTP/2 connection carries up

@@ -6,8 +6,8 @@ import (
 	"context"
 	"encoding/json"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/push/provider"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Provider implements provider.Provider without a push service. It is safe for concurrent use.

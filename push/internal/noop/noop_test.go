@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/testutil/leaktest"
 	"github.com/trellisdb/trellis/push/internal/noop"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/push/providertest"
-	"github.com/trellisdb/trellis/storage/leaktest"
 )
 
 func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }

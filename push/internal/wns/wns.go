@@ -5,8 +5,8 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/push/provider"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Provider implements provider.Provider for the Windows Push Notification Services. It is safe for

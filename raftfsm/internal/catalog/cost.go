@@ -3,9 +3,9 @@ package catalog
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // Costs of catalog operations, in work units. They are part of the replication protocol; see

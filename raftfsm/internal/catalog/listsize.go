@@ -1,11 +1,11 @@
 package catalog
 
 import (
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // resizeList records that the collection has entered (sign 1) or left (sign -1) its application's

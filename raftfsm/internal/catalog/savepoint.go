@@ -3,9 +3,9 @@ package catalog
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // savepoint holds the original values of the cached data that has changed since [Catalog.Save].

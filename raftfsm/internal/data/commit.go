@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -12,10 +14,8 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/readset"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 var errStaleRun = fault.Replicated(fault.Conflict, "the function's code, call or data changed while it ran")

@@ -10,10 +10,10 @@ package data
 
 import (
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/revision"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Tx extends [txn.Tx] with the private state that is needed to write entities.

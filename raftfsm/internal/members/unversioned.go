@@ -3,9 +3,9 @@ package members
 import (
 	"cmp"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // unversionedFormats maps messages to the wording that release 0.3 stores for a command without a

@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/counters"
@@ -17,7 +18,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/work"
 )
 
 // Tx is the transaction of the command that is being applied. A state machine uses the same Tx for

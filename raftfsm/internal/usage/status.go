@@ -3,8 +3,8 @@ package usage
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Case-folded names of the properties in which the server records the status of an account or a

@@ -3,7 +3,7 @@ package anonymous
 import (
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/goldentest"
+	"github.com/trellisdb/trellis/internal/testutil/goldentest"
 )
 
 // TestSignInRecordsAreStable pins the JSON values that one node writes and another reads.

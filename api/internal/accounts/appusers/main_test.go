@@ -3,7 +3,7 @@ package appusers
 import (
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/leaktest"
+	"github.com/trellisdb/trellis/internal/testutil/leaktest"
 )
 
 func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }

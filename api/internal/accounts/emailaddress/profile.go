@@ -8,8 +8,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // profileForm returns the properties that the release form asks for, and the schema of users that

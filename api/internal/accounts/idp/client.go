@@ -15,8 +15,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trellisdb/trellis/push/egress"
-	"github.com/trellisdb/trellis/storage/handshake"
+	"github.com/trellisdb/trellis/internal/egress"
+	"github.com/trellisdb/trellis/internal/handshake"
 )
 
 // MaxProfileBytes is the maximum size of the response in which a provider describes a token or its

@@ -26,7 +26,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/trellisdb/trellis/storage/leaktest"
+	"github.com/trellisdb/trellis/internal/testutil/leaktest"
 )
 
 func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }

@@ -9,7 +9,7 @@ import (
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
-	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/internal/egress"
 )
 
 // TenantsConfig configures access to the identity providers that tenants choose. Use

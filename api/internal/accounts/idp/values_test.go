@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/internal/egress"
 )
 
 func TestResponseValuesAreLimited(t *testing.T) {

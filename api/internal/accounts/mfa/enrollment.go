@@ -16,8 +16,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/passkeys"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // setupLifetime is the time allowed for confirming a new authenticator.

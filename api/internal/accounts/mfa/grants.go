@@ -3,7 +3,7 @@ package mfa
 import (
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // secondFactorGrant handles the mfa grant, which is the second step of a sign-in.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // AuthRequest holds the OpenID Connect and PKCE parameters of one sign-in at an external identity

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 const testCallbackURL = "https://api.example/x/acme/todo/authorize/google"

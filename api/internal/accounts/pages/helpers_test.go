@@ -15,7 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/redirect"
-	"github.com/trellisdb/trellis/storage/leaktest"
+	"github.com/trellisdb/trellis/internal/testutil/leaktest"
 )
 
 func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }

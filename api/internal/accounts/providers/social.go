@@ -5,7 +5,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // serveSocial handles /{org}/{app}/auth/{service}, which exchanges an identity provider's token for

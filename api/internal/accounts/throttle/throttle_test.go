@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // testThrottle is a Throttle with a fake clock.

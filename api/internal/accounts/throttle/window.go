@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/internal/fairshare"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Window is a fixed-window rate limiter for IP addresses. An address that reaches the limit is

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/metrics/metricstest"
+	"github.com/trellisdb/trellis/internal/testutil/leaktest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/leaktest"
-	"github.com/trellisdb/trellis/storage/metrics/metricstest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/records"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 

@@ -18,8 +18,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/trellisdb/trellis/api/internal/fairshare"
-	"github.com/trellisdb/trellis/storage/backoff"
+	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
 // If the scheduler rotated among runs, the busy address would get 24 turns for each of the other's.

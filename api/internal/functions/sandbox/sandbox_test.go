@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/testutil/leaktest"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/leaktest"
 )
 
 func TestMain(m *testing.M) {

@@ -14,9 +14,9 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestBrowserPortalCluster downloads and restores a backup, drains a node and cancels the drain,

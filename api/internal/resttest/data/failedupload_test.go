@@ -9,10 +9,10 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/objects"
+	"github.com/trellisdb/trellis/internal/objects/objectstest"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/objects"
-	"github.com/trellisdb/trellis/storage/objects/objectstest"
 	"github.com/trellisdb/trellis/storage/storagetest"
 )
 

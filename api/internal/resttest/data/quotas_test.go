@@ -12,10 +12,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/objects"
+	"github.com/trellisdb/trellis/internal/objects/objectstest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/raftfsm/verify"
-	"github.com/trellisdb/trellis/storage/objects"
-	"github.com/trellisdb/trellis/storage/objects/objectstest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // quotaClient manages the quotas of a sandbox. Its Rest field sends requests as an administrator.

@@ -12,7 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/changes"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
 // twinApp is one of two applications that differ only in data that is hidden from its readers.

@@ -16,9 +16,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/objects"
-	"github.com/trellisdb/trellis/storage/objects/objectstest"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/objects"
+	"github.com/trellisdb/trellis/internal/objects/objectstest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 func newSiteClient(r *apitest.Rest) resttest.SiteClient {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/transfer"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // TestInvalidContentLinesAreRejected verifies that invalid lines are reported by line number and

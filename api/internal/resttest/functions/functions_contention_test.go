@@ -11,8 +11,8 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/testscale"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 const counterCode = resttest.Evaluators + `

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 func TestScheduledActionIsRetriedWithTheSameID(t *testing.T) {

@@ -20,13 +20,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
-	"github.com/trellisdb/trellis/storage/testscale"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // queueCode defines functions that count and schedule. The evaluators can refer to all exports.

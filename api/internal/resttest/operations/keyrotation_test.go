@@ -14,8 +14,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/seal"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/seal"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestRestoredClusterSendsNothingUntilItIsResumed(t *testing.T) {

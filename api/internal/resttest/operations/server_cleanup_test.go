@@ -6,7 +6,7 @@ import (
 	"weak"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // TestFinishedTestReleasesItsServers verifies that the memory of this package does not grow with

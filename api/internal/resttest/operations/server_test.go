@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestCancelDuringStartup starts a server whose cluster never forms. The server must report that it

@@ -24,7 +24,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
 var amplificationScale = flag.Int("amplification.scale", 1, "multiplier for the input sizes of TestAmplification; 100 reaches the limit of an entity")

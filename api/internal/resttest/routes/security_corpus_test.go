@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
 var seedFlag = flag.Uint64("seed", 0, "random seed for generating malformed input; 0 picks a new seed")

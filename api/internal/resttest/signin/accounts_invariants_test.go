@@ -10,7 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
 const myAccount, needsCode, signInNotice = resttest.ShopUsers + "/me", "403 mfa_required", "user-sign-in-changed"

@@ -11,8 +11,8 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/audit"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 const acmeAudit, otherAudit, systemAudit = "/management/orgs/acme/audit?", "/management/orgs/other/audit?", "/system/audit?"

@@ -12,7 +12,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/trellisdb/trellis/api/internal/transfer/rows"
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // survey surveys a CSV file in steps of the given size, and stores the state between them as a

@@ -22,10 +22,10 @@ import (
 
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/legacyhash"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/legacyhash"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 

@@ -3,7 +3,7 @@ package challenge
 import (
 	"context"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Form field names. They match reCAPTCHA v1 for compatibility with existing clients.

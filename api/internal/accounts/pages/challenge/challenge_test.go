@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/leaktest"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/testutil/leaktest"
 )
 
 func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }

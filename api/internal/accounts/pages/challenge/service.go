@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // ServiceConfig configures an external CAPTCHA service. The service must be compatible with

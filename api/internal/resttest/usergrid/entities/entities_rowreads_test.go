@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
 // hiddenRowsFixture is a test application in which users and guests have permission to GET every

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
 // TestConnectionsDoNotBypassPermissions verifies that access to one collection does not grant

@@ -14,7 +14,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
 // TestGoldenResponses sends the requests in testdata/responses and compares the complete responses

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/push"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/push/providertest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // hang is a scripted response that makes the fake service block instead of responding.

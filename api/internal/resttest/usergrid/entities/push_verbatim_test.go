@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/push/providertest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // verbatimCalls is a subtest that replays the exact requests sent by Usergrid's clients.
