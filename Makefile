@@ -41,9 +41,9 @@ E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceR
 # JavaScript tools, and the sources that they format. See also .prettierignore.
 NODE_BIN = api/client/node_modules/.bin
 JS_SOURCES = 'api/internal/{portal,docsite}/**/*.{js,ts}' 'api/client/{src,test}/**/*.{js,ts}' \
-	cmd/trellis/testdata/paste.mjs api/client/build.js 'api/internal/functions/sandbox/**/*.{js,mjs}' 'api/internal/functions/js/**/*.js' \
+	cmd/trellis/testdata/paste.mjs api/client/build.js 'api/internal/ext/functions/sandbox/**/*.{js,mjs}' 'api/internal/ext/functions/js/**/*.js' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/starter/*/*.{js,ts}' 'bench/**/*.js' \
-	'api/internal/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
+	'api/internal/ext/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
 	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}' \
 	'docs/examples/chat/{public/*.js,test/*.mjs,functions/index.ts}' \
 	'docs/examples/clients/{*.js,example.ts,functions/index.ts}'
@@ -129,7 +129,7 @@ proxies:
 # Requires Chromium or Chrome, and npm.
 browser: api/client/node_modules
 	$(GO) test -tags browser -vet=off -count 1 -timeout 45m $(if $(SHORT),$(call short_run,$(SHORT_BROWSER)),-run Browser) \
-		./api/internal/accounts/pages ./api/internal/resttest/browser $(if $(SHORT),,./cmd/trellis)
+		./api/internal/usergrid/accounts/pages ./api/internal/resttest/browser $(if $(SHORT),,./cmd/trellis)
 
 # Rebuilds the committed JavaScript client that the server embeds. Requires Node.js and npm.
 client: api/client/node_modules
@@ -137,11 +137,11 @@ client: api/client/node_modules
 
 # Rebuilds the committed libraries of the portal and of /docs. Requires Node.js and npm.
 portal: api/client/node_modules
-	node api/internal/portal/build.js
+	node api/internal/ext/portal/build.js
 
 # Rebuilds the committed polyfills of functions. Requires Node.js and npm.
 polyfills: api/client/node_modules
-	node api/internal/functions/sandbox/build.mjs
+	node api/internal/ext/functions/sandbox/build.mjs
 
 api/client/node_modules: api/client/package-lock.json
 	cd api/client && npm ci --ignore-scripts && touch node_modules
@@ -154,9 +154,9 @@ format-js: api/client/node_modules
 # Also checks that the committed libraries and polyfills match their source.
 lint-js: api/client/node_modules
 	$(NODE_BIN)/prettier --check $(JS_SOURCES)
-	$(NODE_BIN)/tsc -p api/internal/portal
-	node api/internal/portal/build.js --check
-	node api/internal/functions/sandbox/build.mjs --check
+	$(NODE_BIN)/tsc -p api/internal/ext/portal
+	node api/internal/ext/portal/build.js --check
+	node api/internal/ext/functions/sandbox/build.mjs --check
 
 # Checks that the committed client matches its source, and tests it in Node.js and in a browser.
 # Requires openssl.
@@ -181,18 +181,18 @@ test-generated: docs/examples/clients/node_modules test-server
 
 # Regenerates the reference pages for the CLI, the settings and the error codes.
 reference:
-	$(GO) test ./cmd/trellis ./api/internal/wire -run ReferenceIsCurrent -rewrite
+	$(GO) test ./cmd/trellis ./api/internal/base/wire -run ReferenceIsCurrent -rewrite
 
 # Records the locale data of functions, and the results that tests expect, from Node.js 20.
 .PHONY: intl
 intl:
-	ZONES="$$(unzip -Z1 query/ql/zoneinfo.zip)" node api/internal/functions/sandbox/intl/generate.mjs
-	node api/internal/functions/sandbox/testdata/node/record.mjs intl
+	ZONES="$$(unzip -Z1 query/ql/zoneinfo.zip)" node api/internal/ext/functions/sandbox/intl/generate.mjs
+	node api/internal/ext/functions/sandbox/testdata/node/record.mjs intl
 
 # Replaces the JavaScript engine with QUICKJS_VERSION of the npm package quickjs-wasi, and prints the
 # checksum that TestEngineIsPinned must expect. Also compare LICENSE.quickjs-ng with its upstream.
 QUICKJS_VERSION ?= 3.7.1
-QUICKJS_DIR = api/internal/functions/sandbox/quickjs
+QUICKJS_DIR = api/internal/ext/functions/sandbox/quickjs
 .PHONY: quickjs
 quickjs:
 	@set -e; dir="$$(mktemp -d)"; trap 'rm -rf "$$dir"' EXIT; \

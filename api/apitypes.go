@@ -1,6 +1,6 @@
 package api
 
-import "github.com/trellisdb/trellis/api/internal/route"
+import "github.com/trellisdb/trellis/api/internal/base/route"
 
 // This file declares the parameters, requests and responses of the package's routes.
 

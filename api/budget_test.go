@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/directory"
-	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"

@@ -25,8 +25,8 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	"github.com/trellisdb/trellis/api/internal/route"
-	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/entity"
 )

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 )
 
 // writeChunkBytes is the maximum size of a write to net/http, which copies each write into a buffer

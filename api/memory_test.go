@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 

@@ -3,7 +3,7 @@ package api
 import (
 	"net"
 
-	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 )
 
 // monitorConn is a connection to the metrics port. Its client can read the node's full status and

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/api/internal/inflect"
+	"github.com/trellisdb/trellis/api/internal/base/inflect"
 	"github.com/trellisdb/trellis/api/schema"
 )
 

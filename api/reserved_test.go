@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/api/internal/functions"
-	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/functions"
 )
 
 // TestReservedWords checks how the server classifies a list of paths under an application: as a

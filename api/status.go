@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/accounts/pages"
-	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/internal/portal"
-	"github.com/trellisdb/trellis/api/internal/route"
-	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/portal"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fault"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/email"
+	"github.com/trellisdb/trellis/api/internal/base/email"
 )
 
 // Mailbox is an [email.Sender] that renders messages and stores them in memory. It is safe for

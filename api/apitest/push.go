@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/notifications"
+	"github.com/trellisdb/trellis/api/internal/usergrid/notifications"
 	"github.com/trellisdb/trellis/internal/fault"
 )
 

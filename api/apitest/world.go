@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/server"
 )
 

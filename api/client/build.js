@@ -77,12 +77,12 @@ const { outputFiles: sandboxFiles } = await build({
   plugins: [omitUnused],
   banner: { js: '// Generated from api/client/src by `make client`. Do not edit.' },
 })
-outputs['../internal/functions/js/sdk.js'] = sandboxFiles[0].text
+outputs['../internal/ext/functions/js/sdk.js'] = sandboxFiles[0].text
 
 // The portal and the hosted pages use the client's passkey prompt.
 for (const [outfile, options] of [
-  ['../internal/portal/web/lib/webauthn.js', { format: 'esm' }],
-  ['../internal/accounts/pages/webauthn.js', { format: 'iife', globalName: 'webauthn' }],
+  ['../internal/ext/portal/web/lib/webauthn.js', { format: 'esm' }],
+  ['../internal/usergrid/accounts/pages/webauthn.js', { format: 'iife', globalName: 'webauthn' }],
 ]) {
   const { code } = await transform(readFileSync('src/webauthn.ts', 'utf8'), {
     ...options,

@@ -16,9 +16,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/route"
-	"github.com/trellisdb/trellis/api/internal/static"
-	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/base/static"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 )
 
 // files holds the contents of the npm package. It must match "files" in package.json.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 
-	"github.com/trellisdb/trellis/api/internal/route"
+	"github.com/trellisdb/trellis/api/internal/base/route"
 )
 
 // reflector converts Go types to JSON Schemas. Each named struct becomes a component.

@@ -1,7 +1,7 @@
 package server
 
 import (
-	"github.com/trellisdb/trellis/api/internal/route"
+	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 

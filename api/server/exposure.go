@@ -5,7 +5,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/management"
+	"github.com/trellisdb/trellis/api/internal/usergrid/management"
 )
 
 // exposedAdminPasswordLength is the default minimum length of an administrator's password on a

@@ -1,6 +1,6 @@
 package server
 
-import "github.com/trellisdb/trellis/api/internal/email"
+import "github.com/trellisdb/trellis/api/internal/base/email"
 
 // functionEmailSender returns nil if the server only logs emails, because the emails of functions
 // belong in the function log and not in the operator's.

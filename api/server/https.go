@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api"
-	"github.com/trellisdb/trellis/api/internal/certificates"
+	"github.com/trellisdb/trellis/api/internal/ext/certificates"
 	"github.com/trellisdb/trellis/internal/metrics"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/background"
+	"github.com/trellisdb/trellis/api/internal/base/background"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/push"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
-	"github.com/trellisdb/trellis/api/internal/changes"
-	"github.com/trellisdb/trellis/api/internal/readbudget"
-	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/internal/base/readbudget"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/changes"
 	"github.com/trellisdb/trellis/internal/fairshare"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
-	"github.com/trellisdb/trellis/api/internal/changes"
-	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/changes"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage/entity"

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/accounts/adminusers"
-	"github.com/trellisdb/trellis/api/internal/password"
+	"github.com/trellisdb/trellis/api/internal/base/password"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/adminusers"
 	"github.com/trellisdb/trellis/storage"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"encoding/json"
 
-	"github.com/trellisdb/trellis/api/internal/notifications"
+	"github.com/trellisdb/trellis/api/internal/usergrid/notifications"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/push"
 	"github.com/trellisdb/trellis/push/provider"

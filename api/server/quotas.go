@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/cluster"
-	"github.com/trellisdb/trellis/api/internal/quotas"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/ext/quotas"
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"

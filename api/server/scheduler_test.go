@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/raftfsm/command"

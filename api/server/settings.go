@@ -14,8 +14,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
-	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
+	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/internal/buildinfo"
 	"github.com/trellisdb/trellis/internal/reload"
 	"github.com/trellisdb/trellis/internal/seal"

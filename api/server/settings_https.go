@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/certificates"
+	"github.com/trellisdb/trellis/api/internal/ext/certificates"
 	"github.com/trellisdb/trellis/internal/buildinfo"
 )
 

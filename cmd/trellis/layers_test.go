@@ -59,21 +59,21 @@ var libraryUsers = map[string][]string{
 	"github.com/hashicorp/raft":       {"raftfsm/...", "node/...", "bench/internal/limit"},
 	"github.com/fasthttp/router":      {"node/internal/rpc", "api"},
 	"github.com/hashicorp/memberlist": {"node/internal/gossip"},
-	"github.com/valyala/fasthttp":     {"api", "api/internal/wire", "node/internal/rpc", "bench/..."},
+	"github.com/valyala/fasthttp":     {"api", "api/internal/base/wire", "node/internal/rpc", "bench/..."},
 	"github.com/jackc":                {"bench/internal/postgres"},
-	"github.com/wneessen/go-mail":     {"api/internal/email"},
-	"github.com/coreos/go-oidc":       {"api/internal/accounts/idp"},
-	"github.com/go-jose/go-jose":      {"push/provider", "api/internal/accounts/idp", "api/internal/functions/sandbox/webcrypto", "bench/internal/apns"},
+	"github.com/wneessen/go-mail":     {"api/internal/base/email"},
+	"github.com/coreos/go-oidc":       {"api/internal/ext/signin/idp"},
+	"github.com/go-jose/go-jose":      {"push/provider", "api/internal/ext/signin/idp", "api/internal/ext/functions/sandbox/webcrypto", "bench/internal/apns"},
 	"github.com/minio/minio-go":       {"internal/objects"},
 	"software.sslmate.com/src":        {"push/internal/apns"},
-	"github.com/mholt/acmez":          {"api/internal/certificates"},
+	"github.com/mholt/acmez":          {"api/internal/ext/certificates"},
 	"github.com/letsencrypt/pebble":   {}, // only for test helpers
-	"github.com/dlclark/regexp2":      {"api/internal/validation/regex"},
-	"github.com/tetratelabs/wazero":   {"api/internal/functions/sandbox"},
+	"github.com/dlclark/regexp2":      {"api/internal/ext/validation/regex"},
+	"github.com/tetratelabs/wazero":   {"api/internal/ext/functions/sandbox"},
 	"github.com/evanw/esbuild":        {"cmd/trellis/internal/bundle"},
-	"github.com/yuin/goldmark":        {"api/internal/docsite"},
-	"golang.org/x/image":              {"api/internal/thumbnail"},
-	"github.com/gabriel-vasile":       {"api/internal/assets"},
+	"github.com/yuin/goldmark":        {"api/internal/ext/docsite"},
+	"golang.org/x/image":              {"api/internal/ext/thumbnail"},
+	"github.com/gabriel-vasile":       {"api/internal/usergrid/assets"},
 	"go.mongodb.org/mongo-driver":     {"cmd/trellis-import/internal/parse"},
 	"modernc.org/sqlite":              {"cmd/trellis-import/internal/pocketbase"},
 	"github.com/ganigeorgiev/fexpr":   {"cmd/trellis-import/internal/pocketbase"},
@@ -205,11 +205,11 @@ func TestLayersRejectForbiddenImports(t *testing.T) {
 		{name: "cmd/trellis", imports: []string{module + "cmd/trellis-import/internal/parse"}},
 		{name: "cmd/trellis-import", imports: []string{module + "api/server"}},
 		{name: "cmd/internal/importer", imports: []string{"modernc.org/sqlite"}},
-		{name: "node", imports: []string{module + "api/internal/wire"}},
+		{name: "node", imports: []string{module + "api/internal/base/wire"}},
 		{name: "bench", imports: []string{module + "storage/entity"}},
 		{name: "storage", imports: []string{module + "storage/storagetest"}},
 		{name: "index", imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}},
-		{name: "api/internal/entities", imports: []string{"github.com/valyala/fasthttp"}},
+		{name: "api/internal/usergrid/entities", imports: []string{"github.com/valyala/fasthttp"}},
 	} {
 		if len(importViolations(p)) == 0 {
 			t.Errorf("%s importing %v is accepted", p.name, p.imports)
@@ -217,8 +217,8 @@ func TestLayersRejectForbiddenImports(t *testing.T) {
 	}
 	for _, p := range []pkg{
 		{name: "storage", imports: []string{"github.com/cockroachdb/pebble/v2/vfs", module + "storage/keys"}},
-		{name: "api", imports: []string{module + "api/internal/management", "github.com/valyala/fasthttp"}},
-		{name: "api/internal/brandnew", imports: []string{module + "api/internal/wire", module + "storage"}},
+		{name: "api", imports: []string{module + "api/internal/usergrid/management", "github.com/valyala/fasthttp"}},
+		{name: "api/internal/brandnew", imports: []string{module + "api/internal/base/wire", module + "storage"}},
 		{name: "storage/storagetest", imports: []string{module + "raftfsm"}},
 	} {
 		if wrong := importViolations(p); len(wrong) > 0 {

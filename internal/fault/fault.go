@@ -5,7 +5,7 @@
 // cause is only logged and never leaves the node. Codes are preserved when an error is forwarded to
 // another node or replayed for a duplicate request.
 //
-// The package does not depend on HTTP; package api/internal/wire maps codes to HTTP statuses.
+// The package does not depend on HTTP; package api/internal/base/wire maps codes to HTTP statuses.
 package fault
 
 import (
@@ -19,7 +19,7 @@ import (
 type Code string
 
 // Error codes returned to clients. The HTTP status of each code is defined in
-// api/internal/wire/errors.go.
+// api/internal/base/wire/errors.go.
 const (
 	// Errors in the request or its body.
 	IllegalArgument   Code = "illegal_argument"              // a parameter or property has an invalid value

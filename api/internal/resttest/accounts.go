@@ -8,8 +8,8 @@ import (
 	"github.com/pquerna/otp/totp"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/accounts"
-	"github.com/trellisdb/trellis/api/internal/redirect"
+	"github.com/trellisdb/trellis/api/internal/base/redirect"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/server"
 )
 

@@ -25,8 +25,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/browsertest"
-	"github.com/trellisdb/trellis/api/internal/accounts/idp"
-	"github.com/trellisdb/trellis/api/internal/redirect"
+	"github.com/trellisdb/trellis/api/internal/base/redirect"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/idp"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/entity"

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/objects"
 	"github.com/trellisdb/trellis/internal/objects/objectstest"

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/ext/transfer"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/trellisdb/trellis/api/internal/ext/transfer"
+	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/internal/transfer"
-	"github.com/trellisdb/trellis/api/internal/transfer/rows"
 )
 
 // exportQuery exports the result of a query on a collection and returns the file's content.

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/acmetest"
-	"github.com/trellisdb/trellis/api/internal/certificates"
+	"github.com/trellisdb/trellis/api/internal/ext/certificates"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"

@@ -11,7 +11,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	names "github.com/trellisdb/trellis/api/internal/wire" // wire is a variable of these tests
+	names "github.com/trellisdb/trellis/api/internal/base/wire" // wire is a variable of these tests
 )
 
 // TestOpenAPIMatchesServer checks the OpenAPI description against the server's routes and the
@@ -32,7 +32,7 @@ func TestOpenAPIMatchesServer(t *testing.T) {
 		}
 		served++
 		if first := strings.Split(route.Pattern, "/")[1]; first != "" && first[0] != '{' && !names.Reserved(first) {
-			t.Errorf("an organization can be called %s, and %s hides it: see api/internal/wire/reserved.go", first, route.Pattern)
+			t.Errorf("an organization can be called %s, and %s hides it: see api/internal/base/wire/reserved.go", first, route.Pattern)
 		}
 		item, _ := document.Doc["paths"].(map[string]any)[document.Pattern(route.Method, route.Pattern)].(map[string]any)
 		if item[strings.ToLower(route.Method)] == nil {
@@ -228,7 +228,7 @@ func TestHandlersReadDeclaredParameters(t *testing.T) {
 		t.Fatalf("found %d source files: %v", len(files), err)
 	}
 	// The packages below accounts share the token endpoints, so they count as one feature.
-	nested, err := filepath.Glob("../../accounts/*/*.go")
+	nested, err := filepath.Glob("../../usergrid/accounts/*/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}

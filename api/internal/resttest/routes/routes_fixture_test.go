@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/accounts/idp"
+	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/idp"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/entity"

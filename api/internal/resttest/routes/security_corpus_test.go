@@ -142,7 +142,7 @@ func checkInput(w *rawClient, in *input, dir string) string {
 	case status >= 500 && status != 501, status < 200:
 		return fmt.Sprintf("status %d: %s", status, body)
 	}
-	for _, inside := range []string{dir, "goroutine ", "panic", "runtime error", ".go:", "api/internal/wire", "hashicorp", "pebble", "0xc0"} {
+	for _, inside := range []string{dir, "goroutine ", "panic", "runtime error", ".go:", "api/internal/base/wire", "hashicorp", "pebble", "0xc0"} {
 		if bytes.Contains(body, []byte(inside)) && !strings.Contains(in.target+in.body, inside) {
 			return fmt.Sprintf("response leaks %q: %s", inside, body)
 		}

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 )
 
 func signInPin(name, pin string) apitest.Call {

@@ -17,7 +17,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 

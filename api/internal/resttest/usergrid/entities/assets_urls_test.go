@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/objects"
 	"github.com/trellisdb/trellis/internal/objects/objectstest"

@@ -113,7 +113,7 @@ func verbatimCalls(t *testing.T, w *pushWorld) {
 
 // stableStates creates one notification in each state that lasts long enough to be observed, and
 // then queries the notifications by state. The operations allowed in each state are covered by
-// TestNotificationRules in api/internal/notifications.
+// TestNotificationRules in api/internal/usergrid/notifications.
 func stableStates(t *testing.T, w *pushWorld) {
 	w.createUsersAndDevices()
 	w.ok("POST", "/notifiers", `{"name":"slow","provider":"noop"}`)

@@ -1,6 +1,0 @@
-package mfa
-
-import "github.com/trellisdb/trellis/api/internal/records"
-
-// setupRecords holds unconfirmed second factors, keyed by account UUID.
-var setupRecords = records.Declare[setupState]("mfa-setup/", records.Unlimited)

@@ -1,0 +1,104 @@
+package directory
+
+import (
+	"context"
+	"crypto/subtle"
+	"strings"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// authenticateKey returns the principal of an API key and caches it for the given version of the
+// registry.
+func (d *Directory) authenticateKey(ctx context.Context, text string, registry uint64, now int64) (*auth.Principal, error) {
+	owner, hash, err := auth.ParseAPIKey(text)
+	if err != nil {
+		return nil, err
+	}
+	s, size := session{app: entity.Management, registry: registry}, 0
+	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
+		k, found, err := tables.APIKeys.Of(owner).Get(v, entity.HashID(hash[:]))
+		switch {
+		case err != nil:
+			return wrapRead("read API key", err)
+		case !found || subtle.ConstantTimeCompare(k.Hash[:], hash[:]) != 1:
+			return fault.New(fault.AuthInvalid, "API key is unknown or was revoked")
+		case k.Expires != 0 && k.Expires <= now:
+			return fault.New(fault.ExpiredToken, "API key has expired")
+		}
+		s.use, size = newLastUse(k.LastUsed, owner), auth.Size(k.Permissions...)+textWeight(k.Permissions)+auth.Size(k.Roles...)
+		s.principal, err = keyPrincipal(v, owner, &k)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	d.tokens.putWeighted(hash, s, registry, size)
+	d.noteUse(ctx, &s, hash, now)
+	return s.principal, nil
+}
+
+// keyPrincipal returns the principal of an API key, or an error if the key's owner is deleted.
+func keyPrincipal(v *storage.View, owner entity.ID, k *entity.APIKey) (*auth.Principal, error) {
+	kind := auth.OwnerOrganization
+	if k.Application {
+		kind = auth.OwnerApplication
+	}
+	p, err := clientPrincipal(v, kind, owner)
+	if err != nil {
+		return nil, err
+	}
+	permissions, err := parsePermissions(k.Permissions)
+	if err != nil {
+		return nil, err
+	}
+	p.Kind, p.ID, p.Expires = auth.APIKey, k.ID(), k.Expires
+	p.Key = &auth.KeyInfo{Name: k.Name, Owner: owner, FullAccess: k.FullAccess, Roles: k.Roles, Size: auth.Size(k.Permissions...)}
+	if len(permissions) > 0 {
+		p.Key.Permissions = auth.NewSet(permissions)
+	}
+	return p, nil
+}
+
+// findRoles returns the UUIDs of the named roles, and the names of those that do not exist.
+func (d *Directory) findRoles(ctx context.Context, app entity.AppID, names []string) (ids []entity.ID, missing []string, err error) {
+	err = d.withView(ctx, app, func(v *storage.View) error {
+		for _, name := range names {
+			switch e, ok, err := findBy(v, app, "roles", "name", name); {
+			case err != nil:
+				return err
+			case ok:
+				ids = append(ids, e.ID)
+			default:
+				missing = append(missing, name)
+			}
+		}
+		return nil
+	})
+	return ids, missing, err
+}
+
+// RequireRoles returns an IllegalArgument error unless the application has all the named roles.
+func (d *Directory) RequireRoles(ctx context.Context, app *Application, names []string) error {
+	if err := d.Initialize(ctx, &app.Application.Application, app.Number); err != nil {
+		return err
+	}
+	_, missing, err := d.findRoles(ctx, app.Number, names)
+	if err == nil && len(missing) > 0 {
+		err = fault.New(fault.IllegalArgument, "unknown roles: %s", strings.Join(missing, ", "))
+	}
+	return err
+}
+
+// APIKeys returns the API keys of an organization or application, including expired keys.
+func (d *Directory) APIKeys(ctx context.Context, owner entity.ID) (list []entity.APIKey, err error) {
+	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
+		list, err = tables.Values(v, tables.APIKeys.Of(owner))
+		return err
+	})
+	return list, wrapRead("read API keys", err)
+}

@@ -1,0 +1,575 @@
+package directory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/url"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// route identifies an application as it appears in a request path. org is empty if the path
+// contains only the application's UUID.
+type route struct{ org, app string }
+
+// Organization returns the organization identified by a path segment, which is a case-insensitive
+// name or a UUID. It returns a Management error if the organization does not exist.
+func (d *Directory) Organization(ctx context.Context, segment string) (*Organization, error) {
+	version, err := d.version(ctx, entity.Management)
+	if err != nil {
+		return nil, err
+	}
+	key := keys.Fold(segment)
+	if o, at, ok := d.organizations.get(key); ok && at == version {
+		return o, nil
+	}
+	var org *Organization
+	err = d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
+		org, err = readOrganization(v, segment)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if org == nil {
+		return nil, fault.New(fault.Management, "Could not find organization for ID: %s", clip(segment))
+	}
+	d.organizations.putWeighted(strings.Clone(key), org, version, weightOf(len(key)+org.size()))
+	return org, nil
+}
+
+// MaxName is the maximum length in bytes of the name of an organization, application or
+// administrator.
+const MaxName = 256
+
+// CheckName returns an IllegalArgument error if name cannot be used as a path segment. The first
+// argument describes the name, for example "application name", and appears at the start of the
+// error message.
+func CheckName(what, name string) error {
+	problem := ""
+	_, isID := entity.ParseID(name)
+	switch {
+	case len(name) > MaxName || !utf8.ValidString(name):
+		problem = fmt.Sprintf("must be at most %d bytes long", MaxName)
+	case strings.ContainsFunc(name, func(r rune) bool { return r == '/' || unicode.IsControl(r) }):
+		problem = "must not contain slashes or control characters"
+	case isID:
+		problem = "must not look like a UUID"
+	default:
+		return nil
+	}
+	return fault.New(fault.IllegalArgument, "%s %s", what, problem)
+}
+
+// clip truncates client input for use in an error message.
+func clip(s string) string { return fault.Ellipsize(s, 200) }
+
+// readOrganization returns the organization with the given name or UUID, or nil if the organization
+// does not exist or is deleted.
+func readOrganization(v *storage.View, segment string) (*Organization, error) {
+	o, err := readAnyOrganization(v, segment)
+	if err != nil || o == nil || o.Deleted {
+		return nil, err
+	}
+	return o, nil
+}
+
+// readAnyOrganization is like [readOrganization], but also returns a deleted organization.
+func readAnyOrganization(v *storage.View, segment string) (*Organization, error) {
+	var e entity.Entity
+	var ok bool
+	var err error
+	if id, isID := entity.ParseID(segment); isID {
+		e, ok, err = find(v, entity.Management, organizationsName, id)
+	} else {
+		e, ok, err = findBy(v, entity.Management, organizationsName, "name", segment)
+	}
+	if err != nil || !ok {
+		return nil, err
+	}
+	return organizationOf(e)
+}
+
+// Application returns the application identified by the path /{org}/{app}, where each segment is a
+// name or a UUID. It returns an OrganizationApplicationNotFound error if the application does not
+// exist or is deleted.
+func (d *Directory) Application(ctx context.Context, org, app string) (*Application, error) {
+	return d.application(ctx, route{org, app})
+}
+
+// ApplicationByID returns the application with the given UUID. It returns an
+// OrganizationApplicationNotFound error if the application does not exist or is deleted. The result
+// can be the management application; package auth restricts access to it.
+func (d *Directory) ApplicationByID(ctx context.Context, id entity.ID) (*Application, error) {
+	return d.application(ctx, route{app: id.String()})
+}
+
+func (d *Directory) application(ctx context.Context, r route) (*Application, error) {
+	version, err := d.version(ctx, entity.Management)
+	if err != nil {
+		return nil, err
+	}
+	key := route{keys.Fold(r.org), keys.Fold(r.app)}
+	if a, at, ok := d.applications.get(key); ok && at == version {
+		return a, nil
+	}
+	var app *Application
+	err = d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
+		app, err = readApplication(v, r)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if app == nil {
+		name := clip(r.app)
+		if r.org != "" {
+			name = clip(r.org) + "/" + name
+		}
+		return nil, fault.New(fault.OrganizationApplicationNotFound, "Could not find application for %s", name)
+	}
+	size := len(key.org) + len(key.app) + len(app.Record.JSON) + len(app.BaseURL)
+	d.applications.putWeighted(route{strings.Clone(key.org), strings.Clone(key.app)}, app, version, weightOf(size))
+	return app, nil
+}
+
+// readApplication returns the application identified by r, or nil if it does not exist.
+func readApplication(v *storage.View, r route) (*Application, error) {
+	id, isID := entity.ParseID(r.app)
+	if r.org == "" {
+		if !isID {
+			return nil, nil
+		}
+		return readApplicationByID(v, id)
+	}
+	org, err := readOrganization(v, r.org)
+	if err != nil || org == nil {
+		return nil, err
+	}
+	if isID {
+		if a, err := readApplicationByID(v, id); err != nil || (a != nil && a.Organization == org.ID) {
+			return a, err
+		}
+	}
+	e, ok, err := findBy(v, entity.Management, applicationsName, "name", org.Key()+"/"+strings.TrimSpace(r.app))
+	if err != nil || !ok {
+		return nil, err
+	}
+	return applicationOf(v, e)
+}
+
+func readApplicationByID(v *storage.View, id entity.ID) (*Application, error) {
+	if id == entity.ManagementID {
+		a := &Application{Partition: entity.System}
+		a.ID, a.Number, a.Name, a.OrganizationName = id, entity.Management, "management", "management"
+		a.Detached = new(a.Application)
+		return a, nil
+	}
+	e, ok, err := find(v, entity.Management, applicationsName, id)
+	if err != nil || !ok {
+		return nil, err
+	}
+	return applicationOf(v, e)
+}
+
+// AppName identifies an application in a listing.
+type AppName struct {
+	ID   entity.ID
+	Name string // "org/app", in lowercase
+}
+
+// Applications lists an organization's live applications, or its deleted applications if deleted is
+// true. The result is sorted by name.
+func (d *Directory) Applications(ctx context.Context, org entity.ID, deleted bool) ([]AppName, error) {
+	var names []AppName
+	err := d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
+		names, err = readApplicationNames(v, newListing(v, org), org, deleted)
+		return err
+	})
+	return names, err
+}
+
+func readApplicationNames(v *storage.View, rows *listing, org entity.ID, deleted bool) ([]AppName, error) {
+	relation, collection := tables.OrgApps, applicationsName
+	if deleted {
+		relation, collection = tables.OrgDeletedApps, deletedName
+	}
+	ids, err := tables.Keys(v, relation.Of(org))
+	if err != nil {
+		return nil, wrapRead("list applications of "+org.String(), err)
+	}
+	names := make([]AppName, 0, len(ids))
+	for _, id := range ids {
+		e, ok, err := find(v, entity.Management, collection, id)
+		if err != nil {
+			return nil, err
+		}
+		if !ok {
+			return nil, fault.New(fault.Corrupt, "missing record for application %s of organization %s", id, org)
+		}
+		rows.count(&e, 32)
+		name, err := recordName(&e)
+		if err != nil {
+			return nil, err
+		}
+		if err := rows.Add(len(id) + len(name)); err != nil {
+			return nil, err
+		}
+		names = append(names, AppName{ID: id, Name: strings.ToLower(name)})
+	}
+	slices.SortFunc(names, func(a, b AppName) int { return strings.Compare(a.Name, b.Name) })
+	return names, nil
+}
+
+// AllApplications lists at most limit applications of the cluster, newest first. It omits the
+// applications of deleted organizations.
+func (d *Directory) AllApplications(ctx context.Context, deleted bool, limit int) ([]AppName, error) {
+	collection := applicationsName
+	if deleted {
+		collection = deletedName
+	}
+	var names []AppName
+	err := d.withView(ctx, entity.Management, func(v *storage.View) error {
+		hidden := map[string]bool{} // whether each organization is deleted, keyed by name
+		return scan(v, collection, limit, func(e entity.Entity) error {
+			name, err := recordName(&e)
+			if err != nil {
+				return err
+			}
+			org, _, _ := strings.Cut(name, "/")
+			if _, known := hidden[org]; !known {
+				o, err := readOrganization(v, org)
+				if err != nil {
+					return err
+				}
+				hidden[org] = o == nil
+			}
+			if hidden[org] {
+				return nil
+			}
+			names = append(names, AppName{ID: e.ID, Name: strings.ToLower(name)})
+			return nil
+		})
+	})
+	return names, err
+}
+
+// AllOrganizations returns a page of at most limit organizations, newest first, including deleted
+// ones. To request the first page, pass 0 as the after argument. To request each later page, pass
+// the second result of the previous call, which is 0 if there are no more pages.
+func (d *Directory) AllOrganizations(ctx context.Context, after entity.Seq, limit int) (orgs []*Organization, next entity.Seq, err error) {
+	return d.scanOrganizations(ctx, after, limit, func(*entity.Entity) bool { return true })
+}
+
+// Organizations is like [Directory.AllOrganizations] but lists either only live or only deleted
+// organizations. A page can be shorter than limit even if more pages follow.
+func (d *Directory) Organizations(ctx context.Context, deleted bool, after entity.Seq, limit int) (orgs []*Organization, next entity.Seq, err error) {
+	return d.scanOrganizations(ctx, after, limit, func(e *entity.Entity) bool { return isDeleted(e) == deleted })
+}
+
+// BaseURLHosts returns the hosts in the base URLs that organizations have in their settings.
+func (d *Directory) BaseURLHosts(ctx context.Context) (hosts []string, err error) {
+	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
+		return scan(v, organizationsName, math.MaxInt, func(e entity.Entity) error {
+			o, err := organizationOf(e)
+			if err != nil {
+				return err
+			}
+			if base, err := url.Parse(o.Settings[SettingBaseURL]); err == nil && base.Host != "" {
+				hosts = append(hosts, base.Host)
+			}
+			return ctx.Err()
+		})
+	})
+	return hosts, err
+}
+
+// maxScannedOrganizations is the maximum number of records read for one page of organizations.
+const maxScannedOrganizations = 10_000
+
+// errPageFull is returned by a scan callback to stop the scan once a page of results is complete.
+var errPageFull = errors.New("result page is full")
+
+func (d *Directory) scanOrganizations(ctx context.Context, after entity.Seq, limit int, include func(*entity.Entity) bool) (orgs []*Organization, next entity.Seq, err error) {
+	scanned := 0
+	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
+		return scanFrom(v, organizationsName, after, maxScannedOrganizations, func(e entity.Entity) error {
+			if include(&e) {
+				o, err := listedOrganization(ctx, e)
+				if err != nil {
+					return err
+				}
+				orgs = append(orgs, o)
+			}
+			if scanned++; len(orgs) == limit || scanned == maxScannedOrganizations {
+				next = e.Seq
+				return errPageFull
+			}
+			return nil
+		})
+	})
+	if errors.Is(err, errPageFull) {
+		err = nil
+	}
+	return orgs, next, err
+}
+
+// HasHadOrganization reports whether an organization has ever been created, even if it was deleted
+// since.
+func (d *Directory) HasHadOrganization(ctx context.Context) (created bool, err error) {
+	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
+		c, ok, err := storage.ReadCollection(v, entity.Management, organizationsName)
+		created = ok && c.NextSeq > 1
+		return wrapRead("read collection "+organizationsName, err)
+	})
+	return created, err
+}
+
+// Count returns the number of entities in a collection of the management application.
+func (d *Directory) Count(ctx context.Context, collection string) (n uint64, err error) {
+	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
+		c, _, err := storage.ReadCollection(v, entity.Management, collection)
+		n = c.Count
+		return wrapRead("read collection "+collection, err)
+	})
+	return n, err
+}
+
+// scan calls f for up to limit entities in a collection of the management application, newest
+// first.
+func scan(v *storage.View, collection string, limit int, f func(entity.Entity) error) error {
+	return scanFrom(v, collection, 0, limit, f)
+}
+
+func scanFrom(v *storage.View, collection string, after entity.Seq, limit int, f func(entity.Entity) error) error {
+	c, ok, err := storage.ReadCollection(v, entity.Management, collection)
+	if err != nil || !ok {
+		return wrapRead("read collection "+collection, err)
+	}
+	lower, upper := keys.EntityRange(entity.System, entity.Management, c.ID)
+	if after > 0 {
+		lower = append(keys.AppendEntity(nil, entity.System, entity.Management, c.ID, after), 0)
+	}
+	it, err := v.Streaming().Scan(lower, upper) // Listings keep only names, or call reserveRecord.
+	if err != nil {
+		return wrapRead("list "+collection, err)
+	}
+	for ok := it.First(); ok && limit > 0; ok = it.Next() {
+		e, err := entity.DecodeRecord(it.Value())
+		if err == nil {
+			err = f(e)
+		}
+		if err != nil {
+			return errors.Join(err, it.Close())
+		}
+		limit--
+	}
+	return wrapRead("list "+collection, errors.Join(it.Err(), it.Close()))
+}
+
+// Members returns the administrators of an organization.
+func (d *Directory) Members(ctx context.Context, org entity.ID) ([]*Account, error) {
+	var admins []*Account
+	err := d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
+		admins, err = readMembers(ctx, v, newListing(v, org), org)
+		return err
+	})
+	return admins, err
+}
+
+// reserveRecord reserves the memory needed to include size bytes of custom properties in a list
+// response, including the copies made during decoding and encoding. It reports whether it
+// succeeded. If it fails, the caller should omit the properties instead of failing the request, so
+// that one client's large properties cannot break another client's listing.
+func reserveRecord(ctx context.Context, size int) bool { return wire.ReserveIn(ctx, 3*size) == nil }
+
+// listedOrganization decodes an organization for a listing, without its settings. If there is not
+// enough memory to include the organization's custom properties in the response, it drops all of
+// them except passwordHistorySize.
+func listedOrganization(ctx context.Context, e entity.Entity) (*Organization, error) {
+	o, err := organizationOf(e)
+	if err != nil {
+		return nil, err
+	}
+	o.Settings = nil
+	if !reserveRecord(ctx, len(o.Properties)) {
+		history := o.HistorySize()
+		o.Properties, o.Truncated = []byte("{}"), true
+		if history != 0 {
+			o.Properties = fmt.Appendf(nil, `{"passwordHistorySize":%d}`, history)
+		}
+	}
+	return o, nil
+}
+
+// listedBytes is the approximate size of an organization or administrator in a response, without
+// its names and custom properties.
+const listedBytes = 384
+
+// listing charges a request for the organizations, applications and members that it collects for
+// one organization or administrator.
+type listing struct {
+	storage.List
+	cost int
+}
+
+func newListing(v *storage.View, owner entity.ID) *listing { return &listing{List: v.List(owner[:])} }
+
+// count adds the size of a record beyond 256 bytes to the cost. discount is 1 for a record that
+// is parsed, and higher for one that is only read.
+func (l *listing) count(e *entity.Entity, discount int) { l.cost += max(0, len(e.JSON)-256) / discount }
+
+func readMembers(ctx context.Context, v *storage.View, rows *listing, org entity.ID) ([]*Account, error) {
+	ids, err := tables.Keys(v, tables.OrgAdmins.Of(org))
+	if err != nil {
+		return nil, wrapRead("list members of "+org.String(), err)
+	}
+	admins := make([]*Account, 0, len(ids))
+	for _, id := range ids {
+		e, ok, err := find(v, entity.Management, adminsName, id)
+		if err != nil {
+			return nil, err
+		}
+		if !ok {
+			continue
+		}
+		rows.count(&e, 1)
+		a, err := AccountOf(e, entity.Management)
+		if err == nil {
+			err = a.readEmailAddresses(v)
+		}
+		if err == nil { // A response repeats each name about three times.
+			err = rows.Add(listedBytes + 3*(len(a.Username)+len(a.Name)+len(a.Email)))
+		}
+		if err != nil {
+			return nil, err
+		}
+		a.loadProperties(ctx, &e)
+		admins = append(admins, a)
+	}
+	return admins, nil
+}
+
+// Membership describes an organization that an administrator belongs to, along with its
+// applications and members.
+type Membership struct {
+	Organization *Organization
+	Applications []AppName
+	Members      []*Account // the organization's administrators; nil unless the caller asked to load them
+	Truncated    bool       // whether Applications and Members were omitted because of maxMembershipEntries
+}
+
+// Detail selects the lists of a [Membership] that are loaded.
+type Detail byte
+
+// Levels of detail. Each includes the lists of the previous one.
+const (
+	WithoutLists Detail = iota
+	WithApplications
+	WithMembers
+)
+
+// MaxListedOrganizations limits the organizations in a list of an administrator's memberships.
+const MaxListedOrganizations = 10_000
+
+// maxMembershipEntries limits the applications and members in a list of memberships. A member
+// counts as 10 entries, because its escaped names can take several KiB.
+const maxMembershipEntries = 50_000
+
+// maxMembershipCost limits the size of the records that a list of memberships reads, as computed by
+// [listing.count]. Other tenants choose that size, and every sign-in lists the memberships.
+const maxMembershipCost = 2 << 20
+
+// Memberships returns at most limit organizations that an administrator belongs to, sorted by name,
+// and reports whether there are more. Organizations beyond maxMembershipEntries are marked as
+// truncated, and those beyond maxMembershipCost are omitted. An error would let others block a
+// sign-in by adding the administrator to their organizations.
+func (d *Directory) Memberships(ctx context.Context, admin entity.ID, detail Detail, limit int) (list []Membership, more bool, err error) {
+	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
+		ids, err := organizationIDs(v, admin)
+		if err != nil {
+			return err
+		}
+		more = len(ids) > limit
+		rows, entries := newListing(v, admin), 0
+		for _, id := range ids[:min(limit, len(ids))] {
+			if rows.cost > maxMembershipCost {
+				more = true
+				break
+			}
+			if entries > maxMembershipEntries {
+				detail = WithoutLists
+			}
+			m, err := readMembership(ctx, v, rows, id, detail)
+			if err != nil {
+				return err
+			}
+			if m != nil {
+				if entries += len(m.Applications) + 10*len(m.Members); entries > maxMembershipEntries {
+					m.Applications, m.Members, m.Truncated = nil, nil, true
+				}
+				list = append(list, *m)
+			}
+		}
+		return nil
+	})
+	slices.SortFunc(list, func(a, b Membership) int { return strings.Compare(a.Organization.Key(), b.Organization.Key()) })
+	return list, more, err
+}
+
+// Describe returns an organization with its applications and members, as selected by detail. It
+// returns a Management error if the organization does not exist.
+func (d *Directory) Describe(ctx context.Context, org entity.ID, detail Detail) (*Membership, error) {
+	var m *Membership
+	err := d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
+		m, err = readMembership(ctx, v, newListing(v, org), org, detail)
+		return err
+	})
+	if err == nil && m == nil {
+		err = fault.New(fault.Management, "Could not find organization for ID: %s", org)
+	}
+	return m, err
+}
+
+func readMembership(ctx context.Context, v *storage.View, rows *listing, id entity.ID, detail Detail) (*Membership, error) {
+	e, ok, err := find(v, entity.Management, organizationsName, id)
+	if rows.count(&e, 1); err != nil || !ok || isDeleted(&e) {
+		return nil, err
+	}
+	m := new(Membership)
+	if m.Organization, err = listedOrganization(ctx, e); err != nil {
+		return nil, err
+	}
+	if err := rows.Add(listedBytes + len(m.Organization.Name)); err != nil || detail == WithoutLists {
+		return m, err
+	}
+	if m.Applications, err = readApplicationNames(v, rows, id, false); err != nil {
+		return nil, err
+	}
+	if detail == WithMembers {
+		m.Members, err = readMembers(ctx, v, rows, id)
+	}
+	return m, err
+}
+
+// IsMember reports whether an administrator is a member of an organization.
+func (d *Directory) IsMember(ctx context.Context, org, admin entity.ID) (bool, error) {
+	var member bool
+	err := d.withView(ctx, entity.Management, func(v *storage.View) error {
+		ids, err := organizationIDs(v, admin)
+		member = slices.Contains(ids, org)
+		return err
+	})
+	return member, err
+}

@@ -1,0 +1,174 @@
+package password
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"strings"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/throttle"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/legacyhash"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// Checker hashes and compares passwords with bounded concurrency, so that a flood of sign-ins
+// cannot starve other requests of CPU. It is safe for concurrent use.
+type Checker struct {
+	*throttle.Throttle // counts wrong passwords
+
+	cost  int
+	slots *fairshare.Queue
+	dummy []byte             // hash of a random password, used to equalize timing for unknown accounts
+	PINs  *throttle.Throttle // separate, so that PINs do not affect the limits for passwords
+
+	size       int // number of slots
+	overloaded func() bool
+}
+
+// New returns a checker, or an error if cfg is invalid.
+func New(cfg Config) (*Checker, error) {
+	switch {
+	case cfg.PasswordSlots < 1:
+		return nil, fmt.Errorf("password: Config.PasswordSlots must be at least 1 (got %d)", cfg.PasswordSlots)
+	case cfg.MaxTracked < 1:
+		return nil, fmt.Errorf("password: Config.MaxTracked must be at least 1 (got %d)", cfg.MaxTracked)
+	case cfg.ThrottleAfter < 1:
+		return nil, fmt.Errorf("password: Config.ThrottleAfter must be at least 1 (got %d)", cfg.ThrottleAfter)
+	case cfg.AddressAfter < 1:
+		return nil, fmt.Errorf("password: Config.AddressAfter must be at least 1 (got %d)", cfg.AddressAfter)
+	}
+	if cfg.BcryptCost < bcrypt.MinCost || cfg.BcryptCost > bcrypt.MaxCost {
+		return nil, fmt.Errorf("bcrypt cost must be between %d and %d (got %d)", bcrypt.MinCost, bcrypt.MaxCost, cfg.BcryptCost)
+	}
+	p := &Checker{
+		cost: cfg.BcryptCost, size: cfg.PasswordSlots, overloaded: cfg.Overloaded, slots: fairshare.NewQueue(cfg.PasswordSlots, cfg.PasswordQueue),
+		Throttle: throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
+		PINs:     throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
+	}
+	p.slots.SetClientLimit(max(1, cfg.PasswordSlots/2))
+	secret, err := Random()
+	if err != nil {
+		return nil, err
+	}
+	if p.dummy, err = bcrypt.GenerateFromPassword([]byte(secret), p.cost); err != nil {
+		return nil, fmt.Errorf("hash password: %w", err)
+	}
+	return p, nil
+}
+
+// bcryptInput returns the bytes to pass to bcrypt. Because bcrypt accepts at most 72 bytes, a
+// longer password is first hashed with SHA-256.
+func bcryptInput(password string) []byte {
+	if len(password) <= 72 {
+		return []byte(password)
+	}
+	sum := sha256.Sum256([]byte("long password\x00" + password))
+	return []byte(base64.RawStdEncoding.EncodeToString(sum[:]))
+}
+
+// slot waits for a hashing slot and returns a function that releases it. IP addresses are served in
+// round-robin order, and each may use at most half of the slots. It returns an Overloaded error if
+// the address's share of the queue is full or ctx is canceled. A [fairshare.Site] counts as one
+// address.
+func (p *Checker) slot(ctx context.Context) (func(), error) {
+	client := fairshare.Site(auth.AddressOf(ctx))
+	slots := 1
+	if p.overloaded != nil && p.overloaded() {
+		// Under overload, take two slots per hash. This halves the concurrency and leaves CPU time
+		// for other requests.
+		slots = min(2, p.size)
+	}
+	if p.slots.Enter(ctx, client, slots) {
+		return func() { p.slots.Leave(client, slots) }, nil
+	}
+	return nil, fault.Wrap(ctx.Err(), fault.Overloaded, "too many concurrent sign-ins; try again")
+}
+
+// Hash returns the bcrypt hash of a password. It returns an Overloaded error if no hashing slot is
+// available.
+func (p *Checker) Hash(ctx context.Context, password string) ([]byte, error) {
+	release, err := p.slot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	h, err := bcrypt.GenerateFromPassword(bcryptInput(password), p.cost)
+	if err != nil {
+		return nil, fmt.Errorf("hash password: %w", err)
+	}
+	return h, nil
+}
+
+// maxCost is the highest bcrypt cost accepted in an imported hash. Without a limit, one sign-in
+// could occupy a slot for hours.
+const maxCost = 16
+
+// decodeUsergridHash decodes a bcrypt hash imported from Usergrid, which stores hashes in base64.
+// It returns other hashes unchanged.
+func decodeUsergridHash(hash []byte) []byte {
+	if len(hash) == 0 || hash[0] == '$' {
+		return hash
+	}
+	text := strings.NewReplacer("-", "+", "_", "/").Replace(strings.TrimRight(string(hash), "="))
+	if decoded, err := base64.RawStdEncoding.DecodeString(text); err == nil && len(decoded) > 0 && decoded[0] == '$' {
+		return decoded
+	}
+	return hash
+}
+
+// Is reports whether password matches hash. If hash is empty, it takes the usual time and returns
+// false. Is does not throttle, so use [Checker.Check] for input from unauthenticated clients.
+func (p *Checker) Is(ctx context.Context, hash []byte, password string) (bool, error) {
+	release, err := p.slot(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer release()
+	hash, input := decodeUsergridHash(hash), bcryptInput(password)
+	known := len(hash) > 0
+	old := string(hash)
+	if legacyhash.Is(old) {
+		hash, input = legacyhash.Bcrypt(old, password)
+	}
+	if cost, err := bcrypt.Cost(hash); known && (err != nil || cost > maxCost) {
+		known = false
+	}
+	if !known {
+		hash = p.dummy
+	}
+	err = bcrypt.CompareHashAndPassword(hash, input)
+	switch {
+	// Check legacy hash formats only after running bcrypt, so that the response time does not
+	// reveal which format an account uses.
+	case legacyhash.Matches(old, password):
+		return true, nil
+	case err == nil:
+		return known, nil
+	case errors.Is(err, bcrypt.ErrMismatchedHashAndPassword):
+		return false, nil
+	}
+	// Treat a malformed imported hash as a mismatch rather than an internal error.
+	return false, nil
+}
+
+// Check is like [Checker.Is], but throttles failures. hash is nil if the account does not exist.
+func (p *Checker) Check(ctx context.Context, app entity.AppID, who string, hash []byte, password string) (bool, error) {
+	return p.Try(ctx, app, who, func() (bool, error) { return p.Is(ctx, hash, password) })
+}
+
+// Random returns a random password with 144 bits of entropy.
+func Random() (string, error) {
+	var b [18]byte
+	if _, err := rand.Read(b[:]); err != nil {
+		return "", fmt.Errorf("generate random password: %w", err)
+	}
+	return base64.RawURLEncoding.EncodeToString(b[:]), nil
+}

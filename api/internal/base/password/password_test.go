@@ -1,0 +1,160 @@
+package password
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/internal/fault"
+)
+
+// singleSlotConfig returns a configuration with one hashing slot and a queue of length one.
+func singleSlotConfig(cost int) Config {
+	c := DefaultConfig()
+	c.BcryptCost, c.PasswordSlots, c.PasswordQueue = cost, 1, 1
+	return c
+}
+
+func TestPasswords(t *testing.T) {
+	p, err := New(singleSlotConfig(bcrypt.MinCost))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx := context.Background()
+	long := strings.Repeat("x", 100)
+	for _, password := range []string{"pw4lee", "", long, "with\x00nul", strings.Repeat("é", 40)} {
+		hash, err := p.Hash(ctx, password)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, tc := range []struct {
+			password string
+			want     bool
+		}{{password, true}, {password + "x", false}, {"x" + password, false}} {
+			if ok, err := p.Is(ctx, hash, tc.password); err != nil || ok != tc.want {
+				t.Errorf("%.20q against %.20q: %v, %v", tc.password, password, ok, err)
+			}
+		}
+	}
+	if ok, err := p.Is(ctx, nil, ""); ok || err != nil {
+		t.Errorf("nil hash: got %v, %v; want false, nil", ok, err)
+	}
+	if ok, err := p.Is(ctx, []byte("imported nonsense"), "x"); ok || err != nil {
+		t.Errorf("unknown hash format: got %v, %v; want false, nil", ok, err)
+	}
+	if _, err := New(singleSlotConfig(99)); err == nil {
+		t.Error("cost 99 is accepted")
+	}
+}
+
+// TestPasswordSlots verifies that requests queue while all slots are busy, are rejected when the
+// queue is full, and stop waiting at their deadline.
+func TestPasswordSlots(t *testing.T) {
+	p, err := New(singleSlotConfig(bcrypt.MinCost))
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		release, err := p.slot(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		var waited error
+		go func() { _, waited = p.slot(ctx) }()
+		synctest.Wait()
+		if _, err := p.slot(t.Context()); !fault.Is(err, fault.Overloaded) {
+			t.Errorf("full queue: got %v, want Overloaded", err)
+		}
+		cancel()
+		synctest.Wait()
+		if !fault.Is(waited, fault.Overloaded) || !errors.Is(waited, context.Canceled) {
+			t.Errorf("queued request returned %v", waited)
+		}
+		release()
+		if release, err = p.slot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		release()
+	})
+}
+
+func TestPasswordPolicy(t *testing.T) {
+	strict := Policy{MinLength: 8, MaxBytes: 20, MinUppercase: 1, MinDigits: 2, MinSpecial: 1}
+	for _, tc := range []struct {
+		policy   Policy
+		password string
+		want     string
+	}{
+		{DefaultPolicy(), "abcd", ""},
+		{DefaultPolicy(), "äöüß", ""},
+		{DefaultPolicy(), "abc", "The password must have at least 4 characters."},
+		{DefaultPolicy(), strings.Repeat("a", 1025), "The password must have at most 1024 bytes."},
+		{strict, "Abcdef1$2", ""},
+		{strict, "abc", "The password must have at least 8 characters, at least 1 uppercase letter, at least 2 digits, at least 1 special character."},
+	} {
+		err := tc.policy.Check(tc.password)
+		if tc.want == "" {
+			if err != nil {
+				t.Errorf("%q: %v", tc.password, err)
+			}
+			continue
+		}
+		if !fault.Is(err, fault.PasswordPolicy) || !strings.HasSuffix(err.Error(), tc.want) {
+			t.Errorf("%q: %v, want %s", tc.password, err, tc.want)
+		}
+	}
+}
+
+func TestAddressIsLimitedToHalfOfTheSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := DefaultConfig()
+		cfg.BcryptCost, cfg.PasswordSlots = bcrypt.MinCost, 4
+		p, err := New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		// Each IP address may take half of the slots. The first two addresses take all of them, so
+		// the third gets none. An IPv6 /48 counts as one address.
+		addresses := []string{"2001:db8:0:1::1", "2001:db8:0:2::1", "192.0.2.1", "192.0.2.2"}
+		for i, want := range []int{2, 0, 2, 0} {
+			address := netip.MustParseAddr(addresses[i])
+			ctx := context.WithValue(t.Context(), auth.AddressKey{}, address)
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			got := 0
+			for _, err := p.slot(ctx); err == nil; _, err = p.slot(ctx) {
+				got++
+			}
+			cancel()
+			if got != want {
+				t.Errorf("%v got %d slots, want %d", address, got, want)
+			}
+		}
+	})
+}
+
+func TestOverloadHalvesTheSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := DefaultConfig()
+		cfg.BcryptCost, cfg.PasswordSlots, cfg.Overloaded = bcrypt.MinCost, 4, func() bool { return true }
+		p, err := New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, want := range []bool{true, true, false} {
+			ctx := context.WithValue(t.Context(), auth.AddressKey{}, netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}))
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			if _, err := p.slot(ctx); (err == nil) != want {
+				t.Errorf("address %d: error %v, want a slot: %v", i+1, err, want)
+			}
+			cancel()
+		}
+	})
+}

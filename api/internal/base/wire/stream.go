@@ -1,0 +1,150 @@
+package wire
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+)
+
+// streamChunkBytes is the size of the buffer used to write a streamed response.
+const streamChunkBytes = 256 << 10
+
+// Stream returns an uncompressed response of any length with the given content type. The body is
+// read in chunks, as fast as the client accepts them, and is always closed. If reading the body
+// fails, the client receives a truncated response.
+//
+// The body is read after the request has finished, so it must use [Request.StreamContext] instead
+// of the request's context.
+func Stream(contentType string, body io.ReadCloser) *Response {
+	return &Response{kind: streamResponse, content: contentType, stream: body}
+}
+
+// downloadChunkBytes is the size of the buffer used to write a download.
+const downloadChunkBytes = 64 << 10
+
+// Download is like [Stream], but takes a status code and the size of the body in bytes. Unless the
+// handler sets Cache-Control, clients may cache the response, but must revalidate it before each
+// use.
+func Download(status int, contentType string, body io.ReadCloser, size int64) *Response {
+	return &Response{kind: streamResponse, status: status, content: contentType, stream: body, size: size, sized: true}
+}
+
+// Relay streams body to the client as the response body. size is its length, or -1 if unknown. If
+// no memory is available for the buffer, Relay closes body and returns an Overloaded error.
+func (r *Request) Relay(body io.ReadCloser, size int) error {
+	p, err := r.streamBody(body, downloadChunkBytes)
+	if err != nil {
+		return err
+	}
+	r.fh.Response.SetBodyStream(p, size)
+	return nil
+}
+
+// RelayBytes sets the response body to the given bytes. The caller must have reserved memory for
+// them with [Request.ReserveResponse].
+func (r *Request) RelayBytes(body []byte) {
+	if len(body) <= smallResponseBytes {
+		r.fh.Response.SetBodyRaw(body)
+		return
+	}
+	r.sendBuffers(new(buffer), net.Buffers{body}, len(body))
+}
+
+// streamBody reserves a buffer of size bytes for streaming body to the client. If no memory is
+// available, it closes body and returns an Overloaded error.
+func (r *Request) streamBody(body io.ReadCloser, size int64) (*streamBody, error) {
+	p := &streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: size}
+	var ok bool
+	if p.release, ok = r.detachReservation(size); !ok {
+		return nil, errors.Join(errResponseMemory(), body.Close())
+	}
+	return p, nil
+}
+
+// bufferedBody is an in-memory response body that is larger than smallResponseBytes.
+type bufferedBody struct {
+	net.Buffers
+	release func()
+}
+
+// SupportsBodyWriteTo returns true, so that fasthttp writes the buffers without copying them.
+func (w *bufferedBody) SupportsBodyWriteTo() bool { return true }
+
+// Close releases the memory reservation. fasthttp calls it when the client has read the body or
+// disconnected.
+func (w *bufferedBody) Close() error {
+	w.release()
+	return nil
+}
+
+// StreamContext returns a context for work that outlives the request. The context carries the
+// client's address and is canceled when the server shuts down.
+func (r *Request) StreamContext() context.Context {
+	return context.WithValue(r.ctx.Context, auth.AddressKey{}, r.ctx.address)
+}
+
+func (r *Request) sendStream(p *Response, body *streamBody) {
+	h := &r.fh.Response.Header
+	h.SetContentType(p.content)
+	if p.sized {
+		if len(h.Peek("Cache-Control")) == 0 {
+			h.Set("Cache-Control", "private, no-cache")
+		}
+		r.fh.Response.SetStatusCode(p.status)
+		r.fh.Response.SetBodyStream(body, int(p.size))
+		return
+	}
+	h.Set("Cache-Control", "no-store")
+	r.fh.Response.ImmediateHeaderFlush = true
+	r.fh.Response.SetBodyStream(body, -1)
+}
+
+// streamBody is the body of a streamed response. The write timeout applies to each chunk instead of
+// the whole body.
+type streamBody struct {
+	body    io.ReadCloser
+	conn    net.Conn
+	timeout time.Duration
+	size    int64 // chunk size, in bytes
+	release func()
+}
+
+var downloadBuffers = sync.Pool{New: func() any { return new([downloadChunkBytes]byte) }}
+
+// SupportsBodyWriteTo returns true, so that fasthttp calls WriteTo instead of Read.
+func (p *streamBody) SupportsBodyWriteTo() bool { return true }
+
+// Read implements io.Reader.
+func (p *streamBody) Read(b []byte) (int, error) {
+	n, err := p.body.Read(b)
+	if n > 0 && p.timeout > 0 {
+		if deadlineErr := p.conn.SetWriteDeadline(time.Now().Add(p.timeout)); deadlineErr != nil {
+			return 0, deadlineErr
+		}
+	}
+	return n, err
+}
+
+// WriteTo implements io.WriterTo. It uses a larger buffer than fasthttp would.
+func (p *streamBody) WriteTo(w io.Writer) (int64, error) {
+	if p.size != downloadChunkBytes {
+		return io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{p}, make([]byte, p.size))
+	}
+	buf := downloadBuffers.Get().(*[downloadChunkBytes]byte)
+	defer downloadBuffers.Put(buf)
+	return io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{p}, buf[:])
+}
+
+// Close releases the memory reservation and closes the underlying body.
+func (p *streamBody) Close() error {
+	if p.release != nil {
+		p.release()
+		p.release = nil
+	}
+	return p.body.Close()
+}

@@ -1,0 +1,154 @@
+// Package appconfig reads and applies the declarative configuration of an application.
+//
+// Both the stored state and a submitted document are converted to the same canonical [Document], in
+// which every setting is explicit. Their difference is the list of changes, so applying a document
+// twice changes nothing the second time.
+package appconfig
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
+	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// Limits on a configuration.
+const (
+	MaxBytes       = 1 << 20
+	maxCollections = 500
+	maxNames       = 500 // maximum number of roles, and of groups
+)
+
+const (
+	version     = 1
+	accessOpen  = "open"
+	accessOwner = "owner"
+)
+
+// Service reads and applies configurations. It is safe for concurrent use.
+type Service struct {
+	Cluster   cluster.Node
+	Directory *directory.Directory
+	Accounts  *accounts.Accounts
+	Webhooks  *webhooks.Service
+	Schemas   *validation.Validator
+}
+
+// Document is the configuration of an application. It contains no secrets and no times.
+type Document struct {
+	Version     int                    `json:"version"`
+	Access      string                 `json:"access" enum:"owner,open"`
+	AutoCreate  *bool                  `json:"autoCreateCollections,omitempty"`
+	Teams       *schema.Teams          `json:"teams,omitempty"`
+	Auth        Auth                   `json:"auth,omitzero"`
+	Branding    accounts.Branding      `json:"branding,omitzero"`
+	RateLimits  Rates                  `json:"rateLimits,omitzero"`
+	Roles       map[string][]string    `json:"roles,omitempty"`
+	Groups      []string               `json:"groups,omitempty"`
+	Webhooks    map[string]Webhook     `json:"webhooks,omitempty"`
+	Collections map[string]*Collection `json:"collections,omitempty"`
+}
+
+// Auth holds the settings for signing up and signing in.
+type Auth struct {
+	RequireEmailConfirmation bool     `json:"requireEmailConfirmation,omitempty"`
+	RequireApproval          bool     `json:"requireApproval,omitempty"`
+	TokenTTL                 *int64   `json:"tokenTtl,omitempty" doc:"in milliseconds; 0 means that tokens never expire"`
+	RedirectURIs             []string `json:"redirectUris,omitempty"`
+	// SignIn holds the settings of the sign-in methods.
+	SignIn directory.SignInSettings `json:"signIn,omitzero"`
+	// Providers holds the settings of the identity providers by name, without their secrets.
+	Providers map[string]directory.Fields `json:"providers,omitempty"`
+}
+
+// Rates holds rate limits in requests per second, like [wire.Rates]. Zero means unlimited.
+type Rates struct {
+	Address int `json:"address,omitempty"`
+	User    int `json:"user,omitempty"`
+	All     int `json:"all,omitempty"`
+}
+
+// Webhook holds the settings of a webhook, except for its custom headers, which are secrets.
+type Webhook struct {
+	URL        string `json:"url"`
+	Collection string `json:"collection"`
+	Condition  string `json:"ql,omitempty"`
+	Paused     bool   `json:"paused,omitempty"`
+	MaxChanges *int   `json:"maxChanges,omitempty" doc:"absent selects the default"`
+}
+
+// newWebhook returns the canonical form of a webhook's settings.
+func newWebhook(w *webhooks.Webhook) Webhook {
+	maxChanges := cmp.Or(w.MaxChanges, webhooks.DefaultMaxChanges)
+	return Webhook{URL: w.URL, Collection: w.Collection, Condition: w.Condition, Paused: w.State == "paused", MaxChanges: &maxChanges}.canonical()
+}
+
+func (w Webhook) canonical() Webhook {
+	if w.MaxChanges != nil && *w.MaxChanges == webhooks.DefaultMaxChanges {
+		w.MaxChanges = nil
+	}
+	return w
+}
+
+// change returns the update that gives a webhook these settings. It keeps the custom headers.
+func (w Webhook) change() webhooks.Change {
+	defaultMax := webhooks.DefaultMaxChanges
+	return webhooks.Change{URL: &w.URL, Collection: &w.Collection, Condition: &w.Condition, Paused: &w.Paused, MaxChanges: cmp.Or(w.MaxChanges, &defaultMax)}
+}
+
+// Collection holds the settings of a collection.
+type Collection struct {
+	Fields           any               `json:"fields,omitempty" doc:"indexed properties: none or a list; by default, all"`
+	Indexes          [][]string        `json:"indexes,omitempty"`
+	QueueIndex       string            `json:"queueIndex,omitempty"`
+	IndexConsistency string            `json:"indexConsistency,omitempty"`
+	Rules            map[string]string `json:"rules,omitempty"`
+	Stamp            json.RawMessage   `json:"stamp,omitempty"`
+	Schema           json.RawMessage   `json:"schema,omitempty"`
+	schema.Model
+}
+
+// Change is one difference between the stored configuration and a submitted one. From is nil for a
+// setting that is added, and To is nil for one that is removed.
+type Change struct {
+	Path        string `json:"path"`
+	From        any    `json:"from" doc:"previous value"`
+	To          any    `json:"to" doc:"new value"`
+	Destructive bool   `json:"destructive"`
+}
+
+// Result describes the effect of applying a configuration.
+type Result struct {
+	Changes   []Change `json:"changes"`
+	Unmanaged []string `json:"unmanaged" doc:"paths of the objects that the document omits and that are kept"`
+	Warnings  []string `json:"warnings"`
+
+	Invalidated []Invalidated `json:"invalidated,omitempty" doc:"valid entities that the changed schemas would make invalid"`
+	Cursor      string        `json:"cursor,omitempty" doc:"present if more entities must be checked; repeat the dry run with it, and add up the counts"`
+}
+
+// Options controls how a configuration is applied.
+type Options struct {
+	DryRun           bool // validate and report the changes, but do not apply them
+	Prune            bool // drop the collections, roles, providers and webhooks that the document omits
+	AllowDestructive bool
+	Cursor           string // [Result.Cursor] of the previous dry run
+	Condition        wire.Condition
+	By               string // name of the caller, recorded in the settings of changed collections
+}
+
+// etag returns the version of a document, which is derived from its content.
+func (d *Document) etag() (entity.ETag, error) {
+	text, err := json.Marshal(d)
+	sum := sha256.Sum256(text)
+	return entity.ETag{Rev: entity.Seq(binary.BigEndian.Uint32(sum[:])) + 1, Modified: int64(binary.BigEndian.Uint64(sum[8:]) >> 16)}, err
+}

@@ -1,0 +1,370 @@
+package appconfig
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/compiled"
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
+	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// Apply makes an application match a configuration, given as JSON.
+//
+// It validates the whole document first. The access mode, teams, roles, groups and collections then
+// change in one command. The remaining settings follow in separate commands, so after an error they
+// may be incomplete; applying the document again completes them.
+//
+// Apply returns a PreconditionFailed error if o.Condition does not hold or the configuration
+// changes concurrently, and a ConfirmationRequired error if o does not allow a change that is
+// destructive or may make entities invalid.
+func (s *Service) Apply(req *wire.Request, app *directory.Application, text []byte, o Options) (*Result, error) {
+	if err := req.Reserve(submittedWeight * memoryFactor * len(text)); err != nil {
+		return nil, err
+	}
+	st, err := s.read(req, app, len(text))
+	if err != nil {
+		return nil, err
+	}
+	if etag, err := st.etag(); err != nil {
+		return nil, err
+	} else if o.Condition.Absent || len(o.Condition.Versions) > 0 && !slices.Contains(o.Condition.Versions, etag) {
+		return nil, fault.New(fault.PreconditionFailed, "configuration is at version %s", etag)
+	}
+	t, err := s.parse(st, text)
+	if err != nil {
+		return nil, err
+	}
+	res := &Result{Unmanaged: t.keepUnmanaged(st, o.Prune)}
+	err = t.reviewPaths(req, st)
+	if err != nil {
+		return nil, err
+	}
+	err = req.Compute(memoryFactor*(st.bytes+len(text)), func() error {
+		resolved, err := t.reviewRules(st)
+		if err == nil {
+			res.Changes, err = t.diff(st)
+		}
+		res.Changes, res.Warnings = append(res.Changes, resolved...), t.warnings
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	op, err := t.command(req, st, o.By)
+	if err != nil {
+		return nil, err
+	}
+	if err := t.checkWebhooks(op); err != nil {
+		return nil, err
+	}
+	if o.DryRun || !o.AllowDestructive {
+		if o.Cursor == "" { // Invalid settings take precedence over a missing confirmation.
+			err = s.dryRun(req.Context(), app.Number, op)
+		}
+		if err == nil {
+			err = s.countInvalidated(st, t, o.Cursor, res)
+		}
+		if err == nil && !o.DryRun {
+			err = res.checkHarmless()
+		}
+		if err != nil || o.DryRun {
+			return res, err
+		}
+	}
+	if op != nil {
+		op.IfRevision = &st.model.Revision
+		if err := s.propose(req.Context(), app.Number, *op); err != nil {
+			return nil, err
+		}
+	}
+	return res, s.applyRemaining(req.Context(), st, t)
+}
+
+func (s *Service) propose(ctx context.Context, app entity.AppID, op command.Op) error {
+	_, err := cluster.Do(ctx, s.Cluster, command.Unrestricted(), app, op)
+	return err
+}
+
+// dryRun lets the state machine validate a command, which may be nil, without applying it.
+func (s *Service) dryRun(ctx context.Context, app entity.AppID, op *command.Configure) error {
+	if op == nil {
+		return nil
+	}
+	trial := *op
+	trial.DryRun = true
+	if err := s.propose(ctx, app, trial); !fault.Is(err, fault.PreconditionFailed) {
+		return err
+	}
+	return nil
+}
+
+// keep copies the entries of stored that declared lacks to declared, unless drop returns true for
+// their names. It appends the paths of the copied entries to unmanaged.
+func keep[T any](declared *map[string]T, stored map[string]T, section string, unmanaged *[]string, drop func(name string) bool) {
+	for _, name := range slices.Sorted(maps.Keys(stored)) {
+		if _, listed := (*declared)[name]; listed || drop(name) {
+			continue
+		}
+		if *declared == nil {
+			*declared = map[string]T{}
+		}
+		(*declared)[name], *unmanaged = stored[name], append(*unmanaged, section+"."+name)
+	}
+}
+
+// keepUnmanaged adds the stored objects that the document omits and that are not pruned to the
+// target, and returns their paths.
+func (t *target) keepUnmanaged(st *state, prune bool) []string {
+	unmanaged, pruned := []string{}, func(string) bool { return prune }
+	keep(&t.Auth.Providers, st.Auth.Providers, "auth.providers", &unmanaged, pruned)
+	keep(&t.Collections, st.Collections, "collections", &unmanaged, func(name string) bool { return prune && !entity.IsBuiltIn(name) && !t.targets(name) })
+	keep(&t.Roles, st.Roles, "roles", &unmanaged, pruned)
+	keep(&t.Webhooks, st.Webhooks, "webhooks", &unmanaged, pruned)
+	return unmanaged
+}
+
+// targets reports whether a reference in the document targets the named collection. Such a
+// collection is created even if the document does not list it, so it must not be pruned.
+func (t *target) targets(collection string) bool {
+	for _, change := range t.changes {
+		if slices.ContainsFunc(change.Model.References, func(r entity.Reference) bool { return r.Collection == collection }) {
+			return true
+		}
+	}
+	return false
+}
+
+// diff returns the changes from the stored configuration to the target.
+func (t *target) diff(st *state) ([]Change, error) {
+	for name := range t.Collections {
+		if entity.IsBuiltIn(name) && st.Collections[name] == nil { // Built-in collections always exist.
+			st.Collections[name] = &Collection{}
+		}
+	}
+	// Groups are only ever created.
+	t.Groups = st.Groups
+	d := differ{st: st, target: t, changes: []Change{}}
+	d.compare(nil, mustMarshal(&st.Document), mustMarshal(&t.Document))
+	for _, group := range t.newGroups {
+		path, _ := jsontext.FindText(group.JSON, "path")
+		d.changes = append(d.changes, Change{Path: "groups." + path, To: path})
+	}
+	if d.pathBytes > maxPathBytes {
+		return nil, invalid("paths of the changes exceed %d bytes; apply the configuration in several steps", maxPathBytes)
+	}
+	return d.changes, nil
+}
+
+func (t *target) enablesNameKeys(st *state) bool {
+	return t.Access == accessOwner && !st.model.NameKeys
+}
+
+// command returns the command that changes the application's partition, or nil if nothing changes
+// there.
+func (t *target) command(req *wire.Request, st *state, by string) (*command.Configure, error) {
+	app := st.app.Application.Application
+	app.Owned = t.Access == accessOwner
+	if err := t.checkJoinable(st, app); err != nil {
+		return nil, err
+	}
+	op := &command.Configure{NameKeys: app.Owned, AutoCreate: t.AutoCreate, Teams: &t.teams}
+	if err := t.addRoles(op, st, app); err != nil {
+		return nil, err
+	}
+	if len(t.newGroups) > 0 {
+		op.Before = append(op.Before, command.CreateEntities{Rules: schema.Group.Type().Rules(), Items: t.newGroups})
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.changes)) {
+		if change := t.changes[name]; !equal(t.Collections[name], st.Collections[name]) || slices.Contains(t.unresolved, name) {
+			if err := compiled.CheckChange(req, name, st.settings[name], change); err != nil {
+				return nil, at(err, "collections", name)
+			}
+			change.Settings.By = by
+			op.Collections = append(op.Collections, *change)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(st.Collections)) {
+		if t.Collections[name] == nil {
+			op.Drop = append(op.Drop, name)
+		}
+	}
+	if len(op.Collections)+len(op.Drop) > command.MaxConfigured {
+		return nil, invalid("one request can change or drop at most %d collections", command.MaxConfigured)
+	}
+	if len(op.Before)+len(op.Collections)+len(op.Drop) == 0 && *t.AutoCreate == *st.AutoCreate && equal(t.Teams, st.Teams) && !t.enablesNameKeys(st) {
+		return nil, nil
+	}
+	return op, nil
+}
+
+// addRoles adds the changes of the roles and of the access mode to op.
+func (t *target) addRoles(op *command.Configure, st *state, app auth.Application) error {
+	var changed []auth.Role
+	for _, name := range slices.Sorted(maps.Keys(t.Roles)) {
+		if stored, exists := st.Roles[name]; !exists || !slices.Equal(stored, t.Roles[name]) {
+			changed = append(changed, auth.Role{Name: name, Title: name, Permissions: t.Roles[name]})
+		}
+	}
+	if len(changed) > 0 || t.Access != st.Access {
+		seed, err := directory.SetRoles(app, changed)
+		if err != nil {
+			return err
+		}
+		op.Before = append(op.Before, seed)
+	}
+	var pruned []entity.ID
+	for _, name := range slices.Sorted(maps.Keys(st.Roles)) {
+		if _, kept := t.Roles[name]; !kept {
+			pruned = append(pruned, st.roleIDs[name])
+		}
+	}
+	for ids := range slices.Chunk(pruned, maxNames) {
+		op.Before = append(op.Before, command.DeleteEntities{Collection: schema.Role.Type().Collection, IDs: ids})
+	}
+	return nil
+}
+
+// checkWebhooks rejects a target with too many webhooks, or with a webhook on a collection that op
+// drops. op may be nil.
+func (t *target) checkWebhooks(op *command.Configure) error {
+	if len(t.Webhooks) > webhooks.MaxHooks {
+		return at(invalid("application must have at most %d webhooks, including unmanaged ones", webhooks.MaxHooks), "webhooks")
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.Webhooks)) {
+		if typ, err := schema.Of(t.Webhooks[name].Collection); err == nil && op != nil && slices.Contains(op.Drop, typ.Collection) {
+			return errWebhookExists(typ.Collection, name)
+		}
+	}
+	return nil
+}
+
+func errWebhookExists(collection, webhook string) error {
+	return fault.New(fault.Conflict, "cannot drop collection %s, because the webhook %.100q names it", collection, webhook)
+}
+
+// applyRemaining applies the settings that are not part of the [command.Configure].
+func (s *Service) applyRemaining(ctx context.Context, st *state, t *target) error {
+	if patch := t.recordPatch(st); len(patch) > 0 {
+		err := s.propose(ctx, entity.Management, command.UpdateEntity{Rules: command.Applications(), Target: command.Target{ID: st.app.ID}, Patch: patch.JSON()})
+		if err != nil {
+			return err
+		}
+	}
+	if len(t.Auth.Providers)+len(st.Auth.Providers) > 0 && !equal(t.Auth.Providers, st.Auth.Providers) {
+		err := providers.ChangeProviders(ctx, s.Accounts, st.app.ID, func(op command.Op) error { return s.propose(ctx, entity.Management, op) }, func(all directory.Fields) error {
+			maps.DeleteFunc(all, func(name string, _ json.RawMessage) bool { _, kept := t.Auth.Providers[name]; return !kept })
+			for name, settings := range t.Auth.Providers {
+				complete, err := withSecrets(settings, all[name]) // The secret may have been stored since the check.
+				if err != nil {
+					return err
+				}
+				all[name] = complete
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return s.applyWebhooks(ctx, st, t)
+}
+
+// recordPatch returns the changes to the application's record in the registry.
+func (t *target) recordPatch(st *state) directory.Fields {
+	patch := directory.Fields{}
+	maps.Copy(patch, t.branding)
+	for _, p := range []struct {
+		property string
+		from, to any
+	}{
+		{"registration_requires_email_confirmation", st.Auth.RequireEmailConfirmation, t.Auth.RequireEmailConfirmation},
+		{"registration_requires_admin_approval", st.Auth.RequireApproval, t.Auth.RequireApproval},
+		{directory.SignInProperty, st.Auth.SignIn, t.Auth.SignIn},
+		{"accesstokenttl", st.Auth.TokenTTL, t.Auth.TokenTTL},
+		{directory.RedirectURIs, append([]string(nil), st.Auth.RedirectURIs...), append([]string(nil), t.Auth.RedirectURIs...)},
+		{directory.RateOfAddress, rate(st.RateLimits.Address), rate(t.RateLimits.Address)},
+		{directory.RateOfUser, rate(st.RateLimits.User), rate(t.RateLimits.User)},
+		{directory.RateOfAll, rate(st.RateLimits.All), rate(t.RateLimits.All)},
+	} {
+		if !equal(p.from, p.to) {
+			patch[p.property] = mustMarshal(p.to)
+		}
+	}
+	return patch
+}
+
+// rate returns the stored value of a rate limit, which is null if there is no limit.
+func rate(perSecond int) any {
+	if perSecond == 0 {
+		return nil
+	}
+	return perSecond
+}
+
+func (s *Service) applyWebhooks(ctx context.Context, st *state, t *target) error {
+	app, propose := &st.app.Application, func(op command.Op) error { return s.propose(ctx, st.app.Number, op) }
+	for _, name := range slices.Sorted(maps.Keys(st.Webhooks)) {
+		if _, kept := t.Webhooks[name]; !kept {
+			if _, err := s.Webhooks.Remove(ctx, app, st.hooks[name].UUID, propose); err != nil {
+				return err
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.Webhooks)) {
+		w, err := t.Webhooks[name], error(nil)
+		change := w.change()
+		if stored, exists := st.Webhooks[name]; !exists {
+			change.Name = &name
+			_, err = s.Webhooks.Create(ctx, app, entity.NewID(), change, propose)
+		} else if !equal(stored, w) {
+			_, err = s.Webhooks.Edit(ctx, app, st.hooks[name].UUID, change, propose)
+		}
+		if err != nil {
+			return at(err, "webhooks", name)
+		}
+	}
+	return nil
+}
+
+// Drop starts to drop a data collection by passing a command to propose. It returns a
+// CollectionNotFound error if the collection does not exist, and a Conflict error if a webhook or
+// another collection's reference names it.
+func (s *Service) Drop(ctx context.Context, app *directory.Application, typ *schema.Type, propose func(command.Op) error) error {
+	if typ.Default {
+		return invalid("built-in collection %s cannot be dropped", typ.Collection)
+	}
+	err := cluster.Read(ctx, s.Cluster, app.Number, func(v *storage.View) error {
+		_, exists, err := storage.SettingsByName(v, app.Number, typ.Collection)
+		if err == nil && !exists {
+			err = fault.New(fault.CollectionNotFound, "collection %s not found", typ.Collection)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	hooks, err := s.Webhooks.List(ctx, &app.Application)
+	if err != nil {
+		return err
+	}
+	for _, w := range hooks {
+		if named, err := schema.Of(w.Collection); err == nil && named.Collection == typ.Collection {
+			return errWebhookExists(typ.Collection, cmp.Or(w.Name, w.UUID))
+		}
+	}
+	return propose(command.Configure{Drop: []string{typ.Collection}})
+}

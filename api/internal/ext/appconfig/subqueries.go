@@ -1,0 +1,104 @@
+package appconfig
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/base/compiled"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// nextSettings returns the settings of each collection after the configuration is applied.
+func (t *target) nextSettings(st *state) map[string]*entity.Settings {
+	next := map[string]*entity.Settings{}
+	for name := range t.Collections {
+		s := st.settings[name]
+		if change := t.changes[name]; change != nil {
+			s = settingsOf(change)
+			s.Plan.Constraints = model.Constraints(&s.Model)
+		}
+		s.Dependents, next[name] = nil, &s // Each dependent reports its own warnings.
+	}
+	return next
+}
+
+// reviewPaths adds the [model.PathWarnings] of all collections to t.
+func (t *target) reviewPaths(b compiled.Budget, st *state) error {
+	next := t.nextSettings(st)
+	var list []model.RulePath
+	err := b.Compute(st.bytes+4*ql.MaxRule*len(next), func() error {
+		for _, name := range slices.Sorted(maps.Keys(next)) {
+			list = append(list, model.RulePaths(name, next[name], func(name string) (*entity.Settings, error) { return next[name], nil })...)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	byCollection := map[string][]model.RulePath{}
+	for _, p := range list {
+		byCollection[p.Collection] = append(byCollection[p.Collection], p)
+	}
+	for _, name := range slices.Sorted(maps.Keys(byCollection)) {
+		var warnings []string
+		s := cmp.Or(next[name], new(entity.DefaultSettings()))
+		err := compiled.PathWarnings(b, name, s, byCollection[name], func(_ *model.RulePath, warning string) { warnings = append(warnings, warning) })
+		if err != nil {
+			return err
+		}
+		slices.Sort(warnings)
+		t.warn(name, slices.Compact(warnings))
+	}
+	return nil
+}
+
+// reviewRules adds the warnings about subqueries to t. It also finds the stored rules that have
+// never been resolved. If the document repeats such a rule, reviewRules returns a change for it and
+// marks its collection to be saved.
+func (t *target) reviewRules(st *state) (changes []Change, err error) {
+	next := t.nextSettings(st)
+	for _, name := range slices.Sorted(maps.Keys(next)) {
+		warnings, err := model.SubqueryWarnings(name, next[name], func(name string) (*entity.Settings, error) { return next[name], nil })
+		if err != nil {
+			return nil, err
+		}
+		stored := st.settings[name]
+		for i, row := range stored.Rules {
+			if row.Tree == "" || row.Text != next[name].Rules[i].Text {
+				continue
+			}
+			r, err := rule.Decode(row.Tree)
+			if err != nil {
+				return nil, err
+			}
+			expanded, problem := model.ExpandRule(r, &stored), "has a path that does not follow its reference"
+			if !r.IsResolved() {
+				problem = "was imported with a subquery that cannot be evaluated"
+			} else if expanded == r {
+				continue
+			}
+			warnings = append(warnings, fmt.Sprintf("the stored %s rule %s until the collection is saved again", entity.RuleNames[i], problem))
+			if t.changes[name] != nil {
+				t.unresolved = append(t.unresolved, name)
+				changes = append(changes, Change{Path: "collections." + name + ".rules." + entity.RuleNames[i], From: row.Text, To: expanded.String()})
+			}
+		}
+		t.warn(name, warnings)
+	}
+	return changes, nil
+}
+
+// keyWarnings is like [model.KeyWarnings] for settings that are not stored yet, in which the paths
+// of the read rule do not follow their references.
+func keyWarnings(s *entity.Settings) []string {
+	expanded := *s
+	if r, err := rule.Decode(s.Rules[entity.RuleRead].Tree); err == nil { // An empty tree does not decode.
+		expanded.Rules[entity.RuleRead].Tree = model.ExpandRule(r, s).Tree()
+	}
+	return model.KeyWarnings(&expanded)
+}

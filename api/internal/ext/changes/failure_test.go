@@ -1,0 +1,189 @@
+package changes
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/storagetest"
+)
+
+// feedWithoutCluster returns a feed that panics when it needs the cluster.
+func feedWithoutCluster(t *testing.T) *feed {
+	h := &Handlers{
+		Parts: Parts{Log: slog.New(slog.DiscardHandler), Engine: query.New(query.DefaultConfig())},
+		ctx:   t.Context(), counts: newCounts(nil), messages: fairshare.NewPool(1 << 20),
+	}
+	h.Data = entities.New(entities.Parts{Engine: h.Engine})
+	h.mu.tails = map[entity.AppID]*tailer{}
+	h.mu.subscribers = map[*feed]context.CancelCauseFunc{}
+	return &feed{h: h, subscription: t.Context(), app: &wire.Application{Number: 7}, results: feedResults{shared: &sharedResults{}}}
+}
+
+// subscribe makes the server itself subscribe to a window or an aggregate over an empty collection.
+func subscribe(t *testing.T, f *feed, v *storage.View, text string) *query.LiveResult {
+	q, err := ql.Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.internal, f.principal = true, &auth.Principal{Kind: auth.AppClient}
+	s, err := query.NewScope(v, f.app.Number, query.Collection{Name: "items", Type: "item"}, q, f.viewer)
+	if err = errors.Join(err, f.add("items", q, []string{"1"})); err != nil {
+		t.Fatal(err)
+	}
+	f.scopes = []*query.Scope{s}
+	if f.results.shared.live[0], err = f.h.Engine.NewLiveResult(f.request(0), s); err != nil {
+		t.Fatal(err)
+	}
+	return f.results.shared.live[0]
+}
+
+func TestPanicStopsOnlyTheTailer(t *testing.T) {
+	f := feedWithoutCluster(t)
+	tail := f.h.acquireTailer(f)
+	f.h.running.Wait()
+	if tail.ctx.Err() == nil || len(f.h.mu.tails) != 0 {
+		t.Error("the tailer was not shut down")
+	}
+}
+
+func TestPanicClosesOnlyTheStream(t *testing.T) {
+	released := make(chan struct{})
+	s := &stream{feed: feedWithoutCluster(t), tail: &tailer{ctx: t.Context()}, release: func() { close(released) }}
+	s.results.behind = true
+	s.wake()
+	<-released
+}
+
+func TestPanicDiscardsSharedResults(t *testing.T) {
+	f := feedWithoutCluster(t)
+	shared := f.results.shared
+	f.results.locked, shared.last, shared.memory = true, &update{}, f.h.messages.Reserve(f.client, 0)
+	if _, err := f.finishWithResults(f.newWorker(t.Context(), false), nil, 0, nil, &draft{}, false); err == nil || shared.last != nil {
+		t.Errorf("error %v, last update %v", err, shared.last)
+	}
+}
+
+func TestRefreshReportsABriefShortageOfMemory(t *testing.T) {
+	f, v := feedWithoutCluster(t), storagetest.Open(t, storagetest.NewDisk()).State().View(1)
+	defer v.Close()
+	next := errNoMemory
+	_, err := f.refresh(f.newWorker(t.Context(), false), v, 0, subscribe(t, f, v, "select count(*)"), &update{}, func(int) (err error) {
+		err, next = next, nil
+		return err
+	})
+	if !errors.Is(err, errNoMemory) {
+		t.Errorf("got %v, want the error of the reservation", err)
+	}
+}
+
+// unchangingCluster implements only the method Version of a [Cluster].
+type unchangingCluster struct{ Cluster }
+
+func (unchangingCluster) Version(context.Context, entity.AppID) (entity.Version, error) {
+	return entity.Version{}, nil
+}
+
+func TestReadSetsAreAlwaysCharged(t *testing.T) {
+	f, v := feedWithoutCluster(t), storagetest.Open(t, storagetest.NewDisk()).State().View(1)
+	defer v.Close()
+	subscribe(t, f, v, "a = 1")
+	f.h.Cluster, f.queries[0].expand = unchangingCluster{}, []string{"room@rooms"}
+	for _, r := range []*fairshare.Reservation{&f.conditions, &f.message, &f.results.shared.memory} {
+		*r = f.h.messages.Reserve(f.client, 0)
+	}
+	w, u := f.newWorker(t.Context(), false), &update{watches: &watchSet{}}
+	check := func(step string, err error) {
+		if err != nil {
+			t.Fatal(step, err)
+		}
+		if got, want := f.conditions.Size()-f.parsed-f.compiled, u.results[0].readsSize; got != want || want == 0 {
+			t.Errorf("%s: %d bytes are charged for read sets, want %d", step, got, want)
+		}
+	}
+	check("refresh", errors.Join(f.bind(w, v), f.refreshResults(w, v, nil, u)))
+	_, err := f.messageOf(w, u)
+	check("message", err)
+	check("bind", f.bind(w, v))
+}
+
+func TestAppliedChangesAreCharged(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	const window, aggregate = "b = 1", "select a as x, a as y, a as z, count(*) group by x, y, z"
+	for _, tc := range []struct {
+		query        string
+		size, copies int // copies is 0 if the memory must be denied
+	}{{window, 10 << 10, 2}, {window, 1 << 20, 0}, {aggregate, 10 << 10, 9}, {aggregate, 128 << 10, 0}} {
+		f, state := feedWithoutCluster(t), storagetest.Open(t, storagetest.NewDisk()).State()
+		e := &entity.Entity{ID: entity.NewID(), Seq: 1, Rev: 1, Generation: 1, JSON: []byte(`{"a":"` + strings.Repeat("x", tc.size) + `"}`)}
+		b := state.NewBatch(1)
+		b.Set(keys.AppendEntity(nil, 1, f.app.Number, 1, e.Seq), entity.AppendRecord(nil, e))
+		must(errors.Join(b.Commit(), b.Close()))
+		v, w, shared := state.View(1), f.newWorker(t.Context(), false), f.results.shared
+		w.queue, shared.memory = fairshare.NewQueue(1, 1), f.h.messages.Reserve(f.client, 0)
+		w.memory = new(f.h.messages.Reserve(f.client, 0))
+		_, err := f.refresh(w, v, 0, subscribe(t, f, v, tc.query), &update{}, func(int) error { return nil })
+		must(errors.Join(err, f.applyChange(w, v, 1, &entity.JournalEntry{Seq: e.Seq}, []int{0}), v.Close()))
+		live, charge := shared.live[0], shared.memory.Size()
+		if live.Stale() != (tc.copies == 0) || charge < max(tc.copies*tc.size, live.GroupsSize()) {
+			t.Errorf("%+v: stale is %t, and %d bytes are charged", tc, live.Stale(), charge)
+		}
+	}
+}
+
+func TestShedSparesLightClients(t *testing.T) {
+	for _, tc := range []struct{ clients, apps, want int }{{1, 100, lowMemoryPerAddress}, {2000, 1, lowMemoryPerApp}, {2000, 100, lowMemoryTotal}, {100, 10, 400}} {
+		h, kept := feedWithoutCluster(t).h, 2000
+		for i := range kept {
+			client, app := i%tc.clients, entity.AppID(16+i%tc.apps)
+			f := &feed{app: &wire.Application{Number: app}, client: fairshare.ID(entity.ID{byte(client), byte(client >> 8)}).In(app)}
+			h.mu.subscribers[f] = func(error) { kept-- }
+		}
+		if h.shed(); kept != tc.want {
+			t.Errorf("%+v: kept %d subscribers", tc, kept)
+		}
+	}
+}
+
+func TestRemovingALargeGroupRequestsATrim(t *testing.T) {
+	for size, want := range map[int]bool{freeBytes: false, 1 << 20: true} {
+		tail, f := &tailer{wake: make(chan struct{}, 1)}, &feed{}
+		f.waiter.subscriberGroup = &subscriberGroup{feed: f, refs: 1, size: size}
+		if tail.unsubscribeLocked(&f.waiter); tail.trimDue.Load() != want || (len(tail.wake) == 1) != want {
+			t.Errorf("size %d: trimDue is %t, with %d signals", size, tail.trimDue.Load(), len(tail.wake))
+		}
+	}
+}
+
+func TestFeedsShareOnlyQueriesThatTheyPayFor(t *testing.T) {
+	keyOf := func(parsed int) fingerprint {
+		f := feedWithoutCluster(t)
+		f.conditions, f.parsed = fairshare.NewPool(1<<20).Reserve(f.client, freeBytes), parsed
+		if err := f.reserveConditions(0); err != nil {
+			t.Fatal(err)
+		}
+		return f.computeSharingKey()
+	}
+	if keyOf(100) != keyOf(freeBytes) || keyOf(40<<10) != keyOf(60<<10) {
+		t.Error("feeds with similar charges do not share a group")
+	}
+	if keyOf(100) == keyOf(60<<10) {
+		t.Error("a free feed can keep the queries of a large one in memory")
+	}
+}

@@ -1,0 +1,222 @@
+package functions
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// startTimeout is the time for which an action waits for its code and its memory.
+const startTimeout = 15 * time.Second
+
+// actionRuntime runs actions and endpoints.
+var actionRuntime = runtime{
+	cpu: 10 * time.Second, elapsed: wire.MaxActionTime, maxArgs: maxBody, maxResult: maxBody, background: true,
+	ops: []map[string]hostOp{callOps, actionOps, scheduleOps},
+}
+
+var actionOps = map[string]hostOp{"context": opContext, "wake": opWake, "fetch": opFetch, "cancel": opCancel, "respond": opRespond, "authenticate": opAuthenticate}
+
+// eventLoop is the state of a running action. Only the run's goroutine may change it.
+type eventLoop struct {
+	id       string
+	ctx      context.Context // canceled when the run finishes
+	workers  sync.WaitGroup
+	tasks    chan func() error // work that other goroutines hand to the run's goroutine
+	timer    *time.Timer       // fires when the guest's earliest timer is due
+	sleeping bool              // whether the timer is set
+
+	fetchSlots, appSlots chan struct{}              // semaphores for requests in flight
+	pending              map[int]context.CancelFunc // unfinished requests, by number; nil if aborted
+	responded            []int                      // numbers of the fetches whose headers have arrived
+	fetches, appRequests int
+	response             *wire.Response // result of an endpoint
+	responseBytes        int
+	redirects            bool // whether the response is a redirect
+}
+
+// act runs an action or an endpoint once. The function receives id as ctx.id. It needs no HTTP
+// request. It stops all timers and requests of the run before it returns. A new deployment does not
+// affect a run that has started.
+func (r *run) act(parent context.Context, id string) (*command.FunctionResult, error) {
+	ctx, cancel := context.WithTimeout(parent, r.runtime.elapsed)
+	defer cancel()
+	defer context.AfterFunc(r.s.stopping, cancel)()
+	if err := r.startAction(ctx); err != nil {
+		return nil, err
+	}
+	l := &eventLoop{
+		id: id, ctx: ctx, tasks: make(chan func() error), timer: time.NewTimer(r.runtime.elapsed),
+		fetchSlots: make(chan struct{}, maxConcurrentRequests), appSlots: make(chan struct{}, maxConcurrentRequests),
+		pending: map[int]context.CancelFunc{},
+	}
+	l.timer.Stop()
+	r.loop = l
+	defer func() {
+		cancel()
+		l.timer.Stop()
+		l.workers.Wait()
+		r.guest.Close()
+	}()
+	err := r.guest.Call(ctx, kindNames[r.function.Kind], r.function.Name)
+	for err == nil && r.result == nil {
+		if !l.sleeping && len(l.pending) == 0 {
+			return nil, &failure{message: "the function returned a promise that never settles"}
+		}
+		select {
+		case <-l.timer.C:
+			l.sleeping = false
+			err = r.guest.Call(ctx, "event", "")
+		case task := <-l.tasks:
+			err = task()
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	switch {
+	case err == nil:
+		r.warnOfUnfinishedRequests()
+		return r.result, nil
+	case ctx.Err() == nil:
+		return nil, err
+	case parent.Err() == nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return nil, exceeded("the function exceeded the time limit of %v", r.runtime.elapsed)
+	}
+	return nil, tenantOverload{fault.New(fault.Overloaded, "the function was interrupted, possibly because the node is stopping; retry")}
+}
+
+// warnOfUnfinishedRequests logs the number of requests that the end of the run cancels.
+func (r *run) warnOfUnfinishedRequests() {
+	n := 0
+	for id, cancel := range r.loop.pending {
+		if cancel != nil && !slices.Contains(r.loop.responded, id) {
+			n++
+		}
+	}
+	if n > 0 {
+		r.console("warn", fmt.Sprintf("the function returned with requests in flight (%d), which were canceled; check for a missing await", n))
+	}
+}
+
+// startAction starts the newest deployment and reads the secrets.
+func (r *run) startAction(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	for range maxReloads {
+		err = cluster.Read(ctx, r.s.parts.Cluster, r.app.Number, func(v *storage.View) error { return r.refresh(ctx, v) })
+		if err == nil {
+			err = r.start(ctx)
+		}
+		if !errors.Is(err, errReplaced) && !errors.Is(err, sandbox.ErrClosed) {
+			break
+		}
+		ctx = entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
+	}
+	if err != nil {
+		return err
+	}
+	// Read the secrets only now, so that an action does not hold them while it waits for memory.
+	err = cluster.Read(ctx, r.s.parts.Cluster, r.app.Number, func(v *storage.View) (err error) {
+		r.secrets, err = r.s.openSecrets(v, r.app)
+		return err
+	})
+	if err == nil {
+		err = r.guest.Charge(secretBytes(r.secrets))
+	}
+	if err != nil {
+		r.guest.Close()
+	}
+	return err
+}
+
+// post hands a task to the run's goroutine. It returns false if the run has finished.
+func (l *eventLoop) post(task func() error) bool {
+	select {
+	case l.tasks <- task:
+		return true
+	case <-l.ctx.Done():
+		return false
+	}
+}
+
+// StopActions interrupts current and future actions, so that they do not delay a shutdown.
+func (s *Service) StopActions() { s.stopActions() }
+
+// opContext returns the parts of ctx that only actions and endpoints have.
+func opContext(_ context.Context, r *run, _ string) (string, error) {
+	text, err := json.Marshal(map[string]any{"id": r.loop.id, "secrets": r.secrets})
+	if err != nil {
+		return "", err
+	}
+	return string(text), r.guest.Charge(2 * int64(len(text)))
+}
+
+// opWake sets the delay until the next timer event, in milliseconds. An empty payload clears it.
+func opWake(_ context.Context, r *run, payload string) (string, error) {
+	l := r.loop
+	if l.sleeping = payload != ""; !l.sleeping {
+		l.timer.Stop()
+		return "", nil
+	}
+	ms, err := strconv.ParseUint(payload, 10, 32)
+	if err != nil {
+		return "", sandbox.ErrMisuse
+	}
+	l.timer.Reset(time.Duration(ms) * time.Millisecond)
+	return "", nil
+}
+
+// serveAction runs an action or an endpoint for a request whose caller has been authorized.
+func (s *Service) serveAction(req *wire.Request, r *run) (*command.FunctionResult, error) {
+	id, err := req.NewID()
+	if err != nil {
+		return nil, err
+	}
+	// The arguments stay in memory for minutes. Limit them by caller, so that one caller cannot take
+	// the organization's whole share. The request also keeps its body, which can be far larger.
+	size, from := int64(len(r.args)+max(len(r.args), req.BodyMemory())), fairshare.Address(req.Address()).In(req.App.Number)
+	if !s.actionArgs.Take(from, size) {
+		return nil, errNoMemory()
+	}
+	defer s.actionArgs.Release(from, size)
+	if !s.engine.Reserve(req.App.Organization, size) {
+		return nil, errNoMemory()
+	}
+	defer s.engine.Release(req.App.Organization, size)
+	// From here on the request may have effects, so it must not be forwarded. Its outcome must not
+	// be recorded under its idempotency key either, because a retry runs the action again.
+	if _, _, err := req.PrepareCommand(0); err != nil {
+		return nil, err
+	}
+	release, err := req.Park()
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	// Other goroutines use the context, so it must not refer to the request.
+	result, err := r.act(req.StreamContext(), id.String())
+	if l := wire.LocalityOf(req.Context()); l != nil && r.loop == nil && fault.Is(err, fault.NoReplica) {
+		l.Retract(req.App.Number) // The function has not been called, so another node can run it.
+	}
+	if err == nil { // The run's memory has been released, but a slow client can keep the response in memory.
+		err = req.ReserveResponse(len(result.JSON) + r.loop.responseBytes)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return result, nil
+}

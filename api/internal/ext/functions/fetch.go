@@ -1,0 +1,385 @@
+package functions
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/net/http/httpguts"
+
+	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/internal/egress"
+	"github.com/trellisdb/trellis/internal/panics"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// Limits on the requests of one run.
+const (
+	maxFetches            = 100
+	maxAppRequests        = 1000
+	maxConcurrentRequests = 16 // further requests wait
+	maxFetchBytes         = 8 << 20
+	maxHeaders            = 100
+	maxHeaderBytes        = 32 << 10 // including the URL
+	maxRedirects          = 10
+	connectionBytes       = 160 << 10 // memory charged for a request in flight
+)
+
+// appHeaders lists the request headers that ctx.app may send.
+var appHeaders = []string{"accept", "content-type", "idempotency-key", "if-match", "if-none-match", "range"}
+
+// clientHeaders lists the headers that the SDK reads from a JSON response. The others are not worth
+// the cost of decoding them in the guest.
+var clientHeaders = []string{"Content-Type", "Retry-After"}
+
+// connectionHeaders lists the request headers that only the HTTP client may set.
+var connectionHeaders = []string{"connection", "expect", "host", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}
+
+// outgoing is a request from guest code. For ctx.app, its URL is relative to the application.
+type outgoing struct {
+	App                   bool
+	Text                  bool // whether to deliver the response body as text instead of base64
+	Method, URL, Redirect string
+	Headers               [][2]string
+	Body                  []byte
+}
+
+// incoming is an event of a request. A fetch has one for the headers, one for each chunk of the
+// body, and one for the end. A request of ctx.app has only one.
+type incoming struct {
+	ID         int         `json:"id"`
+	More       bool        `json:"more,omitempty"` // whether further events follow
+	Error      string      `json:"error,omitempty"`
+	Network    bool        `json:"network,omitempty"` // whether Error is a network error
+	Status     int         `json:"status"`
+	StatusText string      `json:"statusText"`
+	URL        string      `json:"url"`
+	Redirected bool        `json:"redirected"`
+	Headers    [][2]string `json:"headers"`
+	Body       []byte      `json:"body"`
+}
+
+// request validates o and converts it. appPath is the path of the run's application.
+func (o *outgoing) request(appPath string) (*http.Request, error) {
+	asClient := slices.ContainsFunc(o.Headers, isNestedHeader)
+	header, size := http.Header{}, len(o.URL)+len(o.Method)
+	for _, h := range o.Headers {
+		name := strings.ToLower(h[0])
+		allowed := !o.App || slices.Contains(appHeaders, name) || asClient && (name == "authorization" || isNestedHeader(h))
+		if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(h[1]) || slices.Contains(connectionHeaders, name) || !allowed {
+			return nil, invalid("request header %.64q is invalid or not allowed", h[0])
+		}
+		size += len(name) + len(h[1])
+		header.Add(name, h[1])
+	}
+	if len(o.Headers) > maxHeaders || size > maxHeaderBytes || len(o.Body) > maxFetchBytes {
+		return nil, invalid("a request must have at most %d headers, %d bytes of URL and headers, and a body of %d bytes", maxHeaders, maxHeaderBytes, maxFetchBytes)
+	}
+	target := o.URL
+	if o.App {
+		target = "http://localhost"
+	}
+	req, err := http.NewRequestWithContext(context.Background(), o.Method, target, bytes.NewReader(o.Body))
+	switch {
+	case err != nil || strings.EqualFold(o.Method, "CONNECT") || strings.EqualFold(o.Method, "TRACE"):
+		return nil, invalid("invalid URL or method")
+	case req.URL.Scheme != "http" && req.URL.Scheme != "https" || req.URL.Hostname() == "" || req.URL.User != nil:
+		return nil, invalid("URL must start with http:// or https://, and have a host and no credentials")
+	}
+	if req.Header = header; o.App {
+		if o.URL != "" && o.URL[0] != '/' && o.URL[0] != '?' || strings.ContainsFunc(o.URL, func(c rune) bool { return c <= ' ' || c > '~' || c == '#' }) {
+			return nil, invalid("path must start with a slash and be percent-encoded")
+		}
+		req.URL, req.Close = &url.URL{Opaque: appPath + o.URL}, true
+		return req, nil
+	}
+	if header["Accept"] == nil {
+		header.Set("Accept", "*/*")
+	}
+	// Do not offer an encoding that the guest would receive undecoded.
+	if offered := strings.ToLower(header.Get("Accept-Encoding")); strings.Contains(offered, "gzip") {
+		header.Set("Accept-Encoding", "gzip")
+	} else if offered != "" {
+		header.Set("Accept-Encoding", "identity")
+	}
+	return req, nil
+}
+
+// opFetch starts a request and returns its number. An event delivers the response.
+func opFetch(_ context.Context, r *run, payload string) (string, error) {
+	var out outgoing
+	if decode([]byte(payload), &out) != nil {
+		return "", sandbox.ErrMisuse
+	}
+	l := r.loop
+	if out.App {
+		l.appRequests++
+	} else {
+		l.fetches++
+	}
+	if l.fetches > maxFetches || l.appRequests > maxAppRequests {
+		return "", exceeded("a run may make at most %d fetches and %d requests to ctx.app", maxFetches, maxAppRequests)
+	}
+	req, err := out.request("/apps/" + r.app.ID.String())
+	if err == nil && out.App && isClientRequest(req) {
+		err = r.prepareClientRequest(req)
+	}
+	if err != nil {
+		return "", err
+	}
+	out.Headers = nil // If the payload repeats the name, the list keeps the capacity of the longest value.
+	t := &transfer{r: r, charged: int64(len(payload)) + 8<<10}
+	if err := r.guest.Charge(t.charged); err != nil {
+		return "", err
+	}
+	id := l.fetches + l.appRequests
+	t.id = id
+	ctx, cancel := context.WithCancel(l.ctx)
+	l.pending[id] = cancel
+	l.workers.Go(func() {
+		defer cancel()
+		var in incoming
+		err := panics.Catch(r.s.parts.Log, "fetch", func() (err error) {
+			in, err = t.exchange(req.WithContext(ctx), &out)
+			return err
+		})
+		if !out.App {
+			outcome := "ok"
+			if errors.Is(err, egress.ErrForbidden) || errors.Is(err, errPaused) {
+				outcome = "blocked"
+			} else if err != nil && (in.Status == 0 || ctx.Err() == nil) { // The guest need not read the body.
+				outcome = "failed"
+			}
+			r.s.fetches.WithLabelValues(outcome).Inc()
+		}
+		l.post(func() error { in.ID = id; return t.deliver(&in, out.Text, err) })
+	})
+	return strconv.Itoa(id), nil
+}
+
+// opCancel aborts a request. The guest still gets its event.
+func opCancel(_ context.Context, r *run, payload string) (string, error) {
+	id, err := strconv.Atoi(payload)
+	if cancel := r.loop.pending[id]; err == nil && cancel != nil {
+		cancel()
+		r.loop.pending[id] = nil
+	}
+	return "", nil
+}
+
+// transfer is one request in flight.
+type transfer struct {
+	r       *run
+	id      int
+	charged int64 // bytes charged to the run; only the run's goroutine uses it
+}
+
+// charge reserves n bytes until the response has been delivered. If they are not available, the run
+// ends.
+func (t *transfer) charge(n int) error {
+	done := make(chan error, 1)
+	if !t.r.loop.post(func() error {
+		t.charged += int64(n)
+		err := t.r.guest.Charge(int64(n))
+		done <- err
+		return err
+	}) {
+		return context.Canceled
+	}
+	return <-done
+}
+
+// deliver passes the outcome of the request to the guest.
+func (t *transfer) deliver(in *incoming, asText bool, err error) error {
+	r := t.r
+	defer r.guest.Release(t.charged)
+	delete(r.loop.pending, in.ID)
+	switch {
+	case guestFailure(err) != nil:
+		return err
+	case errors.Is(err, errPaused):
+		in.Error = errPaused.Error()
+	case errors.Is(err, errRedirect):
+		in.Error = errRedirect.Error()
+	case errors.Is(err, egress.ErrForbidden):
+		in.Error = egress.Describe(err) + "; to allow private addresses, start the server with --functions-allow-private"
+	case err != nil:
+		in.Error, in.Network = egress.Describe(err), true
+	}
+	var text []byte
+	if asText {
+		text, in.Body = in.Body, nil
+	}
+	event, err := json.Marshal(in)
+	if err != nil {
+		return err
+	}
+	return r.guest.Call(r.loop.ctx, "event", string(event)+"\n"+string(text))
+}
+
+var errPaused = errors.New(`the cluster is paused because it was restored; its operator must run "trellis cluster resume"`)
+
+var errRedirect = errors.New("the service redirected too often, or the request does not allow redirects")
+
+func errResponseTooLarge() error {
+	return exceeded("a response must be at most %d bytes long after decompression", maxFetchBytes)
+}
+
+// exchange sends a request and returns its last event.
+func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err error) {
+	if !out.App && t.r.s.parts.Paused() {
+		return in, errPaused
+	}
+	slots := t.r.loop.fetchSlots
+	if out.App { // These requests have no timeout while they wait, so stalled fetches must not block them.
+		slots = t.r.loop.appSlots
+	}
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	case <-req.Context().Done():
+		return in, req.Context().Err()
+	}
+	if err := t.charge(connectionBytes); err != nil {
+		return in, err
+	}
+	var resp *http.Response
+	if out.App && isClientRequest(req) {
+		resp, err = t.r.s.parts.ServeAction(entity.ID{}, req)
+	} else if out.App {
+		resp, err = t.r.s.parts.ServeAction(t.r.app.ID, req)
+	} else {
+		c := http.Client{Transport: t.r.s.egress, CheckRedirect: func(next *http.Request, via []*http.Request) error {
+			if err := checkRedirect(out.Redirect, next, via); err != nil {
+				return err
+			}
+			return t.charge(connectionBytes) // A request keeps the headers and certificates of each redirect.
+		}}
+		if resp, err = c.Do(req); err == nil {
+			in.URL, in.Redirected = resp.Request.URL.String(), resp.Request.Response != nil
+		}
+	}
+	if err != nil {
+		return in, err
+	}
+	defer resp.Body.Close()
+	in.Status = resp.StatusCode
+	_, in.StatusText, _ = strings.Cut(resp.Status, " ")
+	for name, values := range resp.Header {
+		if out.App && out.Text && !slices.Contains(clientHeaders, name) {
+			continue
+		}
+		for _, value := range values {
+			in.Headers = append(in.Headers, [2]string{strings.ToLower(name), value})
+		}
+	}
+	var body io.Reader = resp.Body
+	if strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") {
+		// Also limit the compressed size, because a gzip stream can be long and yield nothing.
+		if body, err = gzip.NewReader(io.LimitReader(body, 2*maxFetchBytes)); errors.Is(err, io.EOF) {
+			return in, nil
+		} else if err != nil {
+			return in, err
+		}
+	}
+	if !out.App {
+		return incoming{Status: in.Status}, t.stream(in, body)
+	}
+	in.Body, err = t.read(body)
+	return in, err
+}
+
+// stream delivers the headers, and then each chunk of the body as it arrives. It does not wait for
+// the guest to read, so that an unread response does not keep its slot.
+func (t *transfer) stream(head incoming, body io.Reader) error {
+	const chunkBytes = 16 << 10
+	if err := t.charge(6 * chunkBytes); err != nil { // the buffer and two encoded events
+		return err
+	}
+	err := t.emit(&head)
+	for chunk, size := make([]byte, chunkBytes), 0; err == nil; {
+		var n int
+		n, err = body.Read(chunk)
+		if size += n; size > maxFetchBytes {
+			return errResponseTooLarge()
+		}
+		if n > 0 {
+			err = cmp.Or(t.emit(&incoming{Body: chunk[:n]}), err)
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// emit passes an event other than the last to the guest.
+func (t *transfer) emit(in *incoming) error {
+	in.ID, in.More = t.id, true
+	event, err := json.Marshal(in)
+	if err != nil {
+		return err
+	}
+	l := t.r.loop
+	if !l.post(func() error {
+		if in.Status != 0 {
+			l.responded = append(l.responded, t.id)
+		}
+		return t.r.guest.Call(l.ctx, "event", string(event)+"\n")
+	}) {
+		return context.Canceled
+	}
+	return nil
+}
+
+// read reads a response body, and charges for its buffer before each allocation.
+func (t *transfer) read(src io.Reader) (body []byte, err error) {
+	const copies = 4              // the buffer, and the encoded event as bytes and as a string
+	body = make([]byte, 0, 8<<10) // included in connectionBytes
+	for err == nil {
+		if len(body) == cap(body) {
+			size := min(2*cap(body), maxFetchBytes+1)
+			if err := t.charge(copies * (size - cap(body))); err != nil {
+				return nil, err
+			}
+			body = append(make([]byte, 0, size), body...)
+		}
+		var n int
+		n, err = src.Read(body[len(body):cap(body)])
+		if body = body[:len(body)+n]; len(body) > maxFetchBytes {
+			return nil, errResponseTooLarge()
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	return body, nil
+}
+
+// checkRedirect applies the redirect mode of a request, and keeps credentials from reaching another
+// origin.
+func checkRedirect(mode string, next *http.Request, via []*http.Request) error {
+	switch {
+	case mode == "manual":
+		return http.ErrUseLastResponse
+	case mode == "error" || len(via) > maxRedirects:
+		return errRedirect
+	}
+	if via[0].Header.Get("Referer") == "" {
+		next.Header.Del("Referer") // The previous URL may contain a secret.
+	}
+	if slices.ContainsFunc(via, func(r *http.Request) bool { return r.URL.Scheme != next.URL.Scheme || r.URL.Host != next.URL.Host }) {
+		next.Header.Del("Authorization")
+		next.Header.Del("Cookie")
+	}
+	return nil
+}

@@ -1,0 +1,102 @@
+package functions
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// This file runs hooks for the writes of a mutation. The host runs the hook to completion in a
+// separate instance while the mutation is suspended in the write. The mutation's code therefore
+// cannot skip the hook, interleave with it or share state with it.
+
+const (
+	memoryPerHookedRun = 64 << 20 // bytes of the pool for each run that [run.reserveHookTurn] admits
+	maxHookedWaiters   = 4096
+)
+
+// reserveHookTurn limits the concurrent transactions of a deployment that has hooks. Otherwise they
+// could take all of the organization's memory, and then all wait for memory for their hooks.
+func (r *run) reserveHookTurn(ctx context.Context) (release func(), err error) {
+	d := r.deployment
+	isHook := func(f entity.Function) bool { return f.Kind == entity.FunctionBefore }
+	if r.function.Kind == entity.FunctionQuery || r.step != nil || !slices.ContainsFunc(d.manifest.Functions, isHook) {
+		return func() {}, nil
+	}
+	d.hookTurnsOnce.Do(func() {
+		d.hookTurns = fairshare.NewQueue(int(max(2, r.s.config.Memory/memoryPerHookedRun)), maxHookedWaiters)
+	})
+	client := fairshare.Address(auth.AddressOf(ctx))
+	if !d.hookTurns.Enter(ctx, client, 1) {
+		return nil, sandbox.ErrOverloaded
+	}
+	return func() { d.hookTurns.Leave(client, 1) }, nil
+}
+
+// hookRejection is a hook's Rejection of a write, which is thrown in the mutation.
+type hookRejection struct{ reason, message, property string }
+
+func (e *hookRejection) Error() string { return e.reason + ": " + e.message }
+
+// thrownResponse returns the response for which "send" in js/core.js throws a Rejection, or an
+// Error if reason is empty.
+func thrownResponse(reason, message, property string) string {
+	return fmt.Sprintf("![%s,%s,%s]", jsontext.AppendString(nil, reason), jsontext.AppendString(nil, message), jsontext.AppendString(nil, property))
+}
+
+// hookOf returns the hook of a collection, or nil if it has none. Migrations skip hooks.
+func (tx *transaction) hookOf(c *collection) *entity.Function {
+	if tx.run.step != nil {
+		return nil
+	}
+	functions := tx.run.deployment.manifest.Functions
+	if at := slices.IndexFunc(functions, func(f entity.Function) bool { return f.Kind == entity.FunctionBefore && f.Collection == c.Collection }); at >= 0 {
+		return &functions[at]
+	}
+	return nil
+}
+
+// runHook returns the changes that a hook makes to a write, or nil if there are none.
+func (tx *transaction) runHook(ctx context.Context, c *collection, f *entity.Function, former, next *entity.Entity) ([]byte, error) {
+	r, v := tx.run, new(command.NewHookVersion(former, next))
+	if tx.hooks == nil {
+		tx.hooks = &hookRunner{s: r.s, app: r.app, caller: r.caller}
+	}
+	// The suspended write keeps the new version and the patch that led to it.
+	held := 2 * int64(len(v.Entity))
+	if err := r.guest.Charge(held); err != nil {
+		return nil, err
+	}
+	defer func() { r.guest.Release(held) }()
+	var result validation.HookResult
+	var cause error
+	if err := r.guest.Block(func() {
+		if result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v); cause == nil {
+			if cause = r.guest.Charge(int64(len(result.Patch))); cause != nil {
+				result.Patch = nil
+			}
+			held += int64(len(result.Patch))
+		}
+	}); err != nil {
+		return nil, err
+	}
+	switch failed := guestFailure(cause); {
+	case failed != nil:
+		return nil, &failure{"hook " + f.Name + " failed: " + failed.message, failed.stack}
+	case cause != nil:
+		return nil, cause
+	case result.Rejected:
+		return nil, &hookRejection{result.Reason, result.Message, result.Property}
+	case result.Invalid != nil:
+		return nil, result.Invalid
+	}
+	return result.Patch, nil
+}

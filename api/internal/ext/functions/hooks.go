@@ -1,0 +1,289 @@
+package functions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/document"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+const (
+	hookCPU         = 100 * time.Millisecond // limit for one run of a hook
+	requestHookCPU  = time.Second            // limit for all runs of one request
+	requestSetupCPU = 4 * time.Second        // limit for the top-level code that those runs repeat
+	hookTimeout     = 15 * time.Second       // applies only if the write has no deadline
+	maxHookRecords  = 20                     // log records of one request, excluding a failure
+	hookValueBytes  = 64 << 20               // minimum size of [Service.hookValues]
+	conversionBytes = 2 << 20                // size of the running conversions at which others wait
+	smallConversion = 8 << 10                // size of the largest conversion without a slot, in bytes
+)
+
+// hookRunner runs the hooks of one request, or of one attempt of a mutation. Each run has a fresh
+// instance and no operations on data.
+type hookRunner struct {
+	s      *Service
+	app    *wire.Application
+	caller caller
+	cpu    time.Duration // total of all runs so far
+	setup  time.Duration // total of [sandbox.Run.SetupCPU] so far
+	logged int           // number of log records so far
+	held   int64         // bytes of [Service.hookValues] that the current run holds
+}
+
+// run runs the hook f on one version. If it fails, cause is the original error and err is the error
+// for the client. If the deployment has been replaced, both are errReplaced. The caller must charge
+// for the patch before it waits for anything.
+func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion) (result validation.HookResult, cause, err error) {
+	limits := &runtime{cpu: min(hookCPU, requestHookCPU-h.cpu), maxResult: command.MaxEntity + 64<<10, ops: []map[string]hostOp{callOps}}
+	defer h.release()
+	args, err := h.convert(ctx, len(v.Entity)+len(v.Former), func() ([]byte, error) { return hookArgs(typ, v) })
+	if err != nil {
+		return result, err, err
+	}
+	r := h.s.newRunWith(limits, h.app, d, f, h.caller, args)
+	r.omitRecord = h.omitRecord
+	cause = sandbox.ErrCPU
+	if r.runtime.cpu > 0 {
+		cause = r.execute(ctx)
+	}
+	if r.guest != nil {
+		h.cpu += r.guest.CPU()
+		h.setup += r.guest.SetupCPU()
+	}
+	r.args = nil
+	switch {
+	case errors.Is(cause, errReplaced), errors.Is(cause, sandbox.ErrClosed):
+		return result, errReplaced, errReplaced
+	case errors.Is(cause, sandbox.ErrCPU) && r.runtime.cpu < hookCPU:
+		cause = exceeded("the hooks of one request exceeded their CPU time limit of %v; write fewer entities per request", requestHookCPU)
+	case errors.Is(cause, sandbox.ErrCPU):
+		cause = exceeded("the hook exceeded its CPU time limit of %v", hookCPU)
+	case cause != nil:
+	case h.setup > requestSetupCPU:
+		cause = exceeded("the top-level code runs before each hook because it uses random values, and exceeded its CPU time limit of %v per request; move that use into a handler, or write fewer entities per request", requestSetupCPU)
+	case r.result.Rejected:
+		result = validation.HookResult{Rejected: true, Reason: r.result.Reason, Message: r.result.Message, Property: r.result.Property}
+	default:
+		result, cause = h.resultOf(ctx, f.Collection, v, r.result.JSON)
+		r.result.JSON = nil
+	}
+	if err = r.finish(r.result, cause); cause == nil {
+		return result, nil, nil
+	}
+	if fault.Is(err, fault.Overloaded) {
+		err = wire.InRun(r.record.ID, err)
+	}
+	return result, cause, err
+}
+
+// hold reserves memory for the one value that a run keeps outside the sandbox: first its arguments,
+// then its result, and then its patch.
+func (h *hookRunner) hold(value []byte) error {
+	if more := int64(len(value)) - h.held; more > storage.FreeValueBytes {
+		if !h.s.hookValues.Take(fairshare.ID(h.app.Organization), more) {
+			return errHooksBusy()
+		}
+		h.held += more
+	}
+	return nil
+}
+
+func (h *hookRunner) release() {
+	if h.held > 0 {
+		h.s.hookValues.Release(fairshare.ID(h.app.Organization), h.held)
+		h.held = 0
+	}
+}
+
+func errHooksBusy() error {
+	return fault.New(fault.Overloaded, "too many large entities are waiting for hooks; retry later")
+}
+
+// resultOf converts the list of at most one replacement that a hook returned. It returns a failure
+// if the replacement is invalid regardless of the collection's settings. A repeated name only
+// rejects the write, because the caller chooses the spellings of its input.
+func (h *hookRunner) resultOf(ctx context.Context, collection string, v *command.HookVersion, list []byte) (result validation.HookResult, err error) {
+	if jsontext.First(list) != '[' {
+		return result, sandbox.ErrMisuse
+	}
+	var replacement []byte
+	for element := range jsontext.Elements(list) {
+		if replacement != nil {
+			return result, sandbox.ErrMisuse
+		}
+		replacement = element
+	}
+	if err := h.hold(list); err != nil || replacement == nil {
+		return result, err
+	}
+	result.Patch, err = h.convert(ctx, len(v.Entity)+len(v.Former)+len(replacement), func() ([]byte, error) {
+		patch, err := validation.HookPatch(collection, v, replacement)
+		if err == nil && patch != nil {
+			err = model.CheckHookPatch(nil, collection, &entity.Settings{}, patch, false)
+		}
+		return patch, err
+	})
+	switch f := fault.ClientError(err); {
+	case errors.Is(err, document.ErrDuplicateName):
+		result.Invalid, err = f, nil
+	case f != nil:
+		const usage = "A hook must return nothing to accept the write, return an object such as { ...entity, text } to change it, or throw a Rejection"
+		err = &failure{message: fmt.Sprintf("the hook returned an invalid value: %s. %s", f.Message, usage)}
+	}
+	return result, err
+}
+
+// omitRecord keeps a bulk write from evicting the application's log. It keeps the first run, a
+// limited number of runs with output or a rejection, and the failure that aborts the request.
+func (h *hookRunner) omitRecord(rec *logRecord) bool {
+	silent := rec.Outcome == "ok" && len(rec.Console) == 0
+	switch {
+	case rec.Outcome != "ok" && rec.Outcome != "rejected":
+		return false
+	case h.logged == maxHookRecords, silent && h.logged > 0:
+		return true
+	}
+	if h.logged++; h.logged == maxHookRecords {
+		rec.Console = append(rec.Console, consoleLine{"warn", "further runs of hooks in this request are logged only if they fail"})
+	}
+	return false
+}
+
+// convert calls f, which converts size bytes to or from JavaScript, and holds its result. A large
+// conversion waits for its turn, because it takes many times that size.
+func (h *hookRunner) convert(ctx context.Context, size int, f func() ([]byte, error)) ([]byte, error) {
+	if size > smallConversion {
+		client, slots := fairshare.ID(h.app.Organization), min(fairshare.NumCPU, 1+size*fairshare.NumCPU/conversionBytes)
+		if !h.s.converting.Enter(ctx, client, slots) {
+			return nil, errHooksBusy()
+		}
+		defer h.s.converting.Leave(client, slots)
+	}
+	value, err := f()
+	if err == nil {
+		err = h.hold(value)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return value, nil
+}
+
+// hookArgs returns the two versions that a hook sees.
+func hookArgs(typ string, v *command.HookVersion) ([]byte, error) {
+	next, former, err := validation.HookVersions(v)
+	if err != nil {
+		return nil, err
+	}
+	render := func(properties []byte) []byte {
+		if len(properties) == 0 {
+			return []byte("null")
+		}
+		return wire.AppendSystem(nil, &entity.Entity{ID: v.ID, Created: v.Created, Modified: v.Modified, JSON: properties}, typ)
+	}
+	return fmt.Appendf(nil, `{"entity":%s,"former":%s}`, render(next), render(former)), nil
+}
+
+// hookSession runs hooks for writes that do not come from a mutation.
+type hookSession struct {
+	runner hookRunner
+	number entity.AppID
+}
+
+// NewSession implements [validation.Hooks].
+func (s *Service) NewSession(app entity.AppID) validation.HookSession {
+	return &hookSession{runner: hookRunner{s: s}, number: app}
+}
+
+// Run implements [validation.HookSession].
+func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield func(validation.HookResult) bool) error {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, hookTimeout)
+		defer cancel()
+	}
+	s := h.runner.s
+	app, err := s.parts.Directory.ApplicationByNumber(ctx, h.number)
+	if err != nil {
+		return err
+	}
+	h.runner.app = &app.Application
+	if err := s.checkEnabled(ctx, h.runner.app); err != nil {
+		return err
+	}
+	if err := h.identify(ctx, call.By); err != nil {
+		return err
+	}
+	d, err := h.deployment(ctx, call.Deployment)
+	if err != nil {
+		return err
+	}
+	f := d.manifest.Function(call.Function)
+	if f == nil || f.Kind != entity.FunctionBefore {
+		return fmt.Errorf("deployment %d has no hook %s", d.number, call.Function)
+	}
+	typ, err := s.parts.Data.Type(call.Collection)
+	if err != nil {
+		return err
+	}
+	for i := range call.Versions {
+		result, _, err := h.runner.run(ctx, d, f, typ.Name, &call.Versions[i])
+		if errors.Is(err, errReplaced) {
+			return validation.ErrDeploymentChanged
+		}
+		if err != nil || !yield(result) {
+			return err
+		}
+	}
+	return nil
+}
+
+// identify sets the caller that the hooks see.
+func (h *hookSession) identify(ctx context.Context, by command.Caller) error {
+	switch c := &h.runner.caller; {
+	case !by.SubjectToRules:
+		*c = adminCaller()
+	case by.User.IsZero():
+		*c = guestCaller()
+	case by.User != c.User:
+		account, err := h.runner.s.parts.Directory.FindAccount(ctx, h.number, by.User.String())
+		if err != nil {
+			return err
+		}
+		if account == nil {
+			return fault.New(fault.Unauthorized, "the user of this request no longer exists")
+		}
+		*c = userCaller(by.User, account.Username)
+	}
+	return nil
+}
+
+// deployment returns the deployment with the given number, which the leader has already applied.
+func (h *hookSession) deployment(ctx context.Context, number uint64) (d *deployed, err error) {
+	s := h.runner.s
+	read := func(v *storage.View) (err error) {
+		d, err = s.programs.get(v, h.runner.app)
+		return err
+	}
+	if err = cluster.Read(ctx, s.parts.Cluster, h.number, read); err == nil && d.number < number {
+		// The deployment is newer than the request, and this replica has not applied it yet.
+		err = cluster.Read(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()}), s.parts.Cluster, h.number, read)
+	}
+	if err == nil && d.number != number {
+		err = validation.ErrDeploymentChanged
+	}
+	return d, err
+}

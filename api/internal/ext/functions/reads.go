@@ -1,0 +1,266 @@
+package functions
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/readset"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// maxQueryText is the maximum length of a query, and of its expansions, in bytes.
+const maxQueryText = 64 << 10
+
+// readOps are the host operations that read data.
+var readOps = map[string]hostOp{"read": onCollection("", (*transaction).read)}
+
+// read returns one entity or null if the request is for a single entity. Otherwise it returns a
+// page of a collection or of an entity's connections, with the fields of a REST response.
+func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]byte, error) {
+	if n := max(len(in.QL), len(in.Expand)); n > maxQueryText {
+		return nil, invalid("a query must be at most %d bytes long (got %d)", maxQueryText, n)
+	}
+	if in.Source == "entity" {
+		return tx.readEntity(c, in)
+	}
+	req, err := tx.buildQuery(in)
+	if err != nil {
+		return nil, err
+	}
+	call, read := tx.data.Call(c.Type, "GET"), entities.Read{Request: req}
+	if in.Source == "connections" {
+		read.Run = func() (*query.Page, error) { return tx.runConnected(call, c, in, req) }
+	} else {
+		read.Type = c.Type
+		req.From, err = call.Source(tx.view, c.Type)
+		err = cmp.Or(err, tx.checkUnwritten(c.Collection), call.ApplyFilter(req))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if tx.queries++; tx.queries > command.MaxQueries {
+		return nil, errQueryLimit()
+	}
+	result, err := tx.fetch(call, &read, in.Expand)
+	if err != nil {
+		return nil, err
+	}
+	// A "direct" query has no cursor, so a limit clause can shorten it, but a page size cannot.
+	if req.Query.Limit != "" {
+		result.Entities = result.Entities[:min(len(result.Entities), req.Limit)]
+	}
+	return encodePage(&result), nil
+}
+
+func errQueryLimit() error {
+	return exceeded("a function can run at most %d queries", command.MaxQueries)
+}
+
+// readEntity returns an entity as the transaction's own writes have left it.
+func (tx *transaction) readEntity(c *collection, in *request) ([]byte, error) {
+	v, err := tx.lookup(c, in.ID)
+	if err != nil || v == nil {
+		return nil, err
+	}
+	if in.Expand == "" {
+		return c.render(v), nil
+	}
+	id, _, err := storage.ReadCollectionID(tx.view, tx.app, c.Collection)
+	if err != nil {
+		return nil, err
+	}
+	read := entities.ReadOf(c.Type, &query.Row{Collection: id, Entity: v.Entity})
+	result, err := tx.fetch(tx.data.Call(c.Type, "GET"), &read, in.Expand)
+	if err != nil {
+		return nil, err
+	}
+	return c.markUnassigned(result.Entities[0].JSON, v), nil
+}
+
+// buildQuery returns the query and the paging options of a request.
+func (tx *transaction) buildQuery(in *request) (*query.Request, error) {
+	q, err := ql.ParseStrict(cmp.Or(in.QL, "select *"))
+	if err != nil {
+		return nil, err
+	}
+	if in.Offset < 0 || in.Offset > entities.MaxOffset {
+		return nil, invalid("offset must be an integer from 0 to %d (got %d); use a cursor to read further", entities.MaxOffset, in.Offset)
+	}
+	most, limit := maxEntities, maxEntities-tx.entitiesRead+1 // One more shows that the results exceed the limit.
+	if q.Aggregate != nil {
+		most, limit = entities.MaxLimit, entities.MaxLimit
+	}
+	if q.Limit != "" {
+		n, err := entities.StrictLimit([]string{q.Limit}, most)
+		if err != nil {
+			return nil, err
+		}
+		limit = min(limit, n)
+	}
+	return &query.Request{
+		App: tx.app, Query: q, Limit: min(limit, cmp.Or(in.Limit, limit)), Cursor: in.Cursor, Offset: in.Offset, Total: in.Total, MaxGroups: entities.MaxGroups,
+	}, nil
+}
+
+// fetch runs a read within the function's limits, and records its dependencies. It never returns
+// fewer results than exist within the limit of the query.
+func (tx *transaction) fetch(call *entities.Call, read *entities.Read, expand string) (entities.Result, error) {
+	var stopped error
+	loaded, charged := 0, 0
+	defer func() { tx.run.guest.Release(int64(charged)) }()
+	read.Reserve = func(size int) error {
+		const step = 8 << 10
+		if need := loaded + size - charged; stopped == nil && need > 0 {
+			if stopped = tx.run.guest.Charge(int64(need + step)); stopped == nil {
+				charged += need + step
+			}
+		}
+		return stopped
+	}
+	req := read.Request
+	req.HasCapacity = func(_, size int) bool {
+		if loaded = size; stopped == nil && tx.bytesRead+size > 2*maxReadBytes { // The size includes an estimate of the metadata.
+			stopped = errReadLimit()
+		}
+		return read.Reserve(0) == nil
+	}
+	req.Spent, read.Bare, read.Count = tx.keysExamined, true, tx.countRead
+	if expand != "" {
+		read.Expand = []string{expand}
+		read.Count = func(size int) error { return cmp.Or(tx.countRead(size), tx.run.guest.Check()) }
+	}
+	if tx.isMutation() || tx.run.watched != nil {
+		read.Set = &entities.ReadSet{}
+	}
+	result, err := call.Fetch(tx.view, read)
+	if fault.Is(err, fault.QueryTooCostly) {
+		err = exceeded("%s", fault.ClientError(err).Message)
+	}
+	if err = cmp.Or(stopped, err); err != nil && fault.ClientError(err) == nil {
+		return result, err
+	}
+	if tx.keysExamined += result.Examined; tx.keysExamined > maxKeys || len(result.Entities) < req.Limit && result.Cursor != "" {
+		return result, exceeded("the queries of a function can examine at most %d keys; use a more selective query or an index", maxKeys)
+	}
+	// An error that the function can catch is also an observation.
+	return result, cmp.Or(tx.recordSet(read.Set, call.Type.Collection), err)
+}
+
+// recordSet records the dependencies of a read from the named collection. The set may be nil. It
+// returns a client error if the read has missed a write of the transaction.
+func (tx *transaction) recordSet(set *entities.ReadSet, source string) error {
+	if set == nil {
+		return nil
+	}
+	if !tx.isMutation() {
+		return tx.watch(set.Entries...)
+	}
+	var missed error
+	for i := range set.Entries {
+		d := &set.Entries[i]
+		if missed == nil && (d.Kind != command.ReadSettings || d.Collection != source) {
+			missed = tx.checkUnwritten(d.Collection)
+		}
+		read := command.Read{Kind: d.Kind, Collection: d.Collection, Target: d.Target, ID: d.ID, Rev: d.Rev}
+		var err error
+		if d.Kind == command.ReadSettings {
+			read, err = readset.Settings(tx.view, tx.app, d.Collection)
+		} else if d.Kind != command.ReadEntity {
+			read, err = readset.Query(tx.view, tx.app, d.Kind, d.Collection, d.Condition())
+		}
+		if err = cmp.Or(err, tx.record(read)); err != nil {
+			return err
+		}
+	}
+	return missed
+}
+
+func (tx *transaction) checkUnwritten(collection string) error {
+	if tx.written[writtenKey{command.ReadQuery, collection}] {
+		return invalid("cannot query collection %s after writing to it; read first, or use get", collection)
+	}
+	return nil
+}
+
+// runConnected runs a query on the connections of an entity, and records its reads.
+func (tx *transaction) runConnected(call *entities.Call, c *collection, in *request, req *query.Request) (*query.Page, error) {
+	switch {
+	case tx.run.watched != nil:
+		return nil, invalid("a live function cannot list connections; use references instead")
+	case len(tx.commit.Ops) > 0:
+		return nil, invalid("cannot list connections after a write; read first")
+	case tx.isMutation() && (!entities.IsFirstPage(req) || req.Query.Where != nil || req.Query.Order != nil):
+		return nil, invalid("a mutation cannot count, filter or skip connections; use first, take or all")
+	}
+	verb, edges := keys.Fold(in.Verb), &query.Edges{Direction: keys.Outbound}
+	if m := call.Kind.Membership(verb); m != nil && m.Verb == entity.VerbGroups {
+		verb, edges.Direction = m.Verb, m.Direction
+	} else if !tx.data.IsCustomVerb(c.Type, verb) {
+		return nil, invalid("%.100q is not a valid connection verb in a function", in.Verb)
+	}
+	source, err := tx.require(c, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	from, err := call.Source(tx.view, c.Type)
+	if err != nil {
+		return nil, err
+	}
+	edges.Near = entity.End{Collection: from.ID, Seq: source.Seq}
+	read, err := readset.Connected(tx.view, tx.app, c.Collection, edges.Near, edges.Direction, verb)
+	if err = cmp.Or(err, tx.record(read)); err != nil {
+		return nil, err
+	}
+	id, known, failed := storage.VerbID(tx.view, tx.app, verb)
+	if known {
+		edges.Verbs = []entity.VerbID{id}
+	}
+	edges.Collection = func(id entity.CollectionID) (query.Collection, bool) {
+		typ, err := call.TypeOf(tx.view, id)
+		if failed = cmp.Or(failed, err); err != nil || typ == nil {
+			return query.Collection{}, false
+		}
+		return entities.SourceOf(id, typ), true
+	}
+	req.Edges = edges
+	page, err := call.Run(tx.view, req)
+	for i := 0; err == nil && tx.isMutation() && i < len(page.Rows); i++ {
+		target, _ := edges.Collection(page.Rows[i].Collection)
+		err = tx.record(readset.Listed(target.Name, &page.Rows[i].Entity))
+	}
+	return page, cmp.Or(failed, err)
+}
+
+// encodePage returns the fields of a REST response that the SDK reads from a page.
+func encodePage(r *entities.Result) []byte {
+	if r.Rows != nil {
+		return fmt.Appendf(nil, `{"rows":%s,"more":%t}`, r.Rows, r.More)
+	}
+	size := 64 + len(r.Cursor)
+	for _, e := range r.Entities {
+		size += len(e.JSON) + 1
+	}
+	text := append(make([]byte, 0, size), `{"entities":[`...)
+	for i, e := range r.Entities {
+		if i > 0 {
+			text = append(text, ',')
+		}
+		text = append(text, e.JSON...)
+	}
+	if text = append(text, ']'); r.Cursor != "" {
+		text = jsontext.AppendString(append(text, `,"cursor":`...), r.Cursor)
+	}
+	if r.Total != nil {
+		text = fmt.Appendf(text, `,"total":%d`, *r.Total)
+	}
+	return append(text, '}')
+}

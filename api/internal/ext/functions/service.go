@@ -1,0 +1,207 @@
+package functions
+
+import (
+	"context"
+	"embed"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trellisdb/trellis/api/client"
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/email"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
+	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/egress"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/metrics"
+	"github.com/trellisdb/trellis/internal/setting"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// Config holds the operator's settings.
+type Config struct {
+	Enabled       bool     `key:"functions" default:"true" help:"allow the organizations in --functions-orgs to deploy and run functions"`
+	EmailsPerHour int      `key:"functions-emails-per-hour" default:"200" range:"1,1000000" help:"emails that the functions of one organization may send per hour, counted on each node; further emails wait in the queue"`
+	Organizations []string `key:"functions-orgs" help:"names or UUIDs of the organizations that may run functions, or * for all (default on an exposed server: the first organization); a loopback server also allows the organization that was created with the setup link"`
+	Memory        int64    `key:"functions-mb" unit:"MiB" range:"32,1048576" help:"memory for function runs, cached code and function logs, in MiB; one organization can use at most half; 0 derives the size from the available memory"`
+	AllowPrivate  bool     `key:"functions-allow-private" help:"allow functions to fetch from loopback and private addresses; unsafe unless all deployed code is trusted"`
+}
+
+// DefaultConfig returns the default settings.
+func DefaultConfig() Config { return setting.WithDefaults(Config{Memory: 512 << 20}) }
+
+// Cluster is the part of a node that functions use. Its Propose method must validate schemas,
+// and must be wrapped by [Meter].
+type Cluster interface {
+	entities.Cluster
+	LivePeers() []string
+	// CheckLeader returns a NoReplica error if the leader of the application's partition is another
+	// node.
+	CheckLeader(ctx context.Context, app entity.AppID) error
+}
+
+// Parts holds the dependencies of a [Service].
+type Parts struct {
+	// Email sends the emails of functions. If it is nil, they appear in the function log.
+	Email email.Sender
+	// Backoff and MaxBackoff are the first and the longest delay before a queued call is retried.
+	Backoff, MaxBackoff time.Duration
+
+	Cluster   Cluster
+	Node      string // this node's name
+	Directory *directory.Directory
+	Data      *entities.Handlers
+	Validator *validation.Validator
+	// CallPeer calls a handler of [Service.PeerCalls] on another node.
+	CallPeer func(ctx context.Context, node, path string, body []byte) ([]byte, error)
+	// Hold is [validation.Proposer.Hold].
+	Hold func(ctx context.Context, app entity.AppID, targets map[string][]string) error
+	// HasAdminMFAToken reports whether text contains the mfa_token of an administrator.
+	HasAdminMFAToken func(text string) bool
+	// Paused reports whether the cluster is a restored copy that must not contact other systems.
+	Paused func() bool
+	// ClockJump returns the time to which the clock has recently jumped ahead, or the zero time. Calls
+	// that are due before that time must wait. The queues are woken when the result changes.
+	ClockJump func() time.Time
+	// LowMemory reports whether the heap is almost full.
+	LowMemory func() bool
+	// ServeAction serves a request of ctx.app in process, as the client of the application. If app is
+	// zero, the request has only the rights of its own credentials.
+	ServeAction func(app entity.ID, req *http.Request) (*http.Response, error)
+	Log         *slog.Logger
+	Metrics     prometheus.Registerer
+}
+
+// Service runs the functions of all applications on one node. It is safe for concurrent use.
+type Service struct {
+	parts     Parts
+	config    Config
+	libraries [programKinds]sandbox.Library
+	engine    *sandbox.Engine
+	programs  programs
+	logs      logs
+	queues    queues
+	runner    *runner
+
+	actionArgs  *fairshare.Pool  // bytes of arguments of the actions that requests have called
+	masking     *fairshare.Queue // limits how many log records are masked at a time
+	hookValues  *fairshare.Pool  // bytes of the large arguments and results of hooks
+	converting  *fairshare.Queue // limits how many large values of hooks are converted at a time
+	egress      *egress.Client
+	stopping    context.Context // canceled by StopActions
+	stopActions context.CancelFunc
+	fetches     *prometheus.CounterVec
+
+	runs      *prometheus.CounterVec
+	durations *prometheus.HistogramVec
+	conflicts prometheus.Counter
+
+	migrated   prometheus.Counter
+	migrations *prometheus.CounterVec
+}
+
+//go:embed js/*.js
+var scripts embed.FS
+
+// loadLibraries returns the embedded modules for each kind of program. The file js/NAME.js is the
+// module "trellis:NAME".
+func loadLibraries() (libraries [programKinds]sandbox.Library, err error) {
+	modules := map[string]string{}
+	files, err := scripts.ReadDir("js")
+	if err != nil {
+		return libraries, fmt.Errorf("list embedded modules: %w", err)
+	}
+	for _, file := range files {
+		text, err := scripts.ReadFile("js/" + file.Name())
+		if err != nil {
+			return libraries, fmt.Errorf("read embedded module: %w", err)
+		}
+		name := strings.TrimSuffix(file.Name(), ".js")
+		if name != "trellis" {
+			name = "trellis:" + name
+		}
+		modules[name] = string(text)
+	}
+	libraries[basicProgram].Modules = maps.Clone(modules)
+	sdk, err := client.Module()
+	modules["trellis:client"] = string(sdk)
+	libraries[actionProgram].Modules = modules
+	return libraries, err
+}
+
+// New returns a service, which the caller must close.
+func New(config Config, parts Parts) (*Service, error) {
+	libraries, err := loadLibraries()
+	if err != nil {
+		return nil, err
+	}
+	parts.Log = parts.Log.With("part", "functions")
+	engine, err := sandbox.New(sandbox.Config{Memory: config.Memory, Log: parts.Log, Metrics: parts.Metrics})
+	if err != nil {
+		return nil, err
+	}
+	outbound := egress.DefaultConfig()
+	outbound.AllowPrivate = config.AllowPrivate
+	stopping, stopActions := context.WithCancel(context.Background())
+	migrations := metrics.CounterVec(parts.Metrics, "trellis_functions_migrations_total", "Migrations that have stopped, by outcome: finished or failed.", "outcome")
+	migrations.WithLabelValues(stateFailed) // The alert needs a zero to detect the first failure.
+	return &Service{
+		egress: egress.NewClient(outbound, egress.ClientOptions{Guarded: true, Connections: 256}), stopping: stopping, stopActions: stopActions,
+		fetches: metrics.CounterVec(parts.Metrics, "trellis_functions_fetches_total", "Outbound requests of functions by outcome: ok, failed or blocked.", "outcome"),
+
+		parts: parts, config: config, libraries: libraries, engine: engine,
+		actionArgs: fairshare.NewPool(config.Memory/4).Export(parts.Metrics, "action_argument_bytes"),
+		programs:   programs{engine: engine, limit: config.Memory / 8, byApp: map[entity.AppID]*deployed{}},
+		logs:       logs{engine: engine, limit: config.Memory / 4, orgLimit: config.Memory / 16, orgs: map[entity.ID]*orgLog{}},
+		hookValues: fairshare.NewPool(max(hookValueBytes, config.Memory/4)).Export(parts.Metrics, "hook_value_bytes"),
+		converting: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32),
+		masking:    fairshare.NewQueue(maskingSlots, math.MaxInt32),
+		runner:     newRunner(parts.Metrics),
+		runs:       metrics.CounterVec(parts.Metrics, "trellis_functions_runs_total", "Function runs by kind and outcome.", "kind", "outcome"),
+		durations:  metrics.Durations(parts.Metrics, "trellis_functions_run_duration_seconds", "Duration of function runs, including all attempts.", "kind"),
+		conflicts:  metrics.Counter(parts.Metrics, "trellis_functions_conflicts_total", "Attempts of mutations that failed validation."),
+		migrated:   metrics.Counter(parts.Metrics, "trellis_functions_migrated_entities_total", "Entities that the committed steps of migrations have processed."),
+		migrations: migrations,
+	}, nil
+}
+
+// Close frees the cached programs and makes current and future runs fail.
+func (s *Service) Close() {
+	s.stopActions()
+	s.engine.Close()
+	s.egress.Close()
+}
+
+// checkEnabled returns a FunctionsDisabled error unless the application may run code.
+func (s *Service) checkEnabled(ctx context.Context, app *wire.Application) error {
+	if !s.config.Enabled {
+		return fault.New(fault.FunctionsDisabled, "functions are disabled on this server by --functions=false")
+	}
+	if approved, err := s.parts.Directory.IsApproved(ctx, s.config.Organizations, app); approved || err != nil {
+		return err
+	}
+	return fault.New(fault.FunctionsDisabled, "organization %s may not run functions; the operator must add it to --functions-orgs and restart the server", app.OrganizationName)
+}
+
+func invalid(format string, args ...any) error {
+	return fault.New(fault.IllegalArgument, format, args...)
+}
+
+// tenantOverload marks an Overloaded error that does not indicate a failure of the cluster.
+type tenantOverload struct{ error }
+
+func (e tenantOverload) Unwrap() error { return e.error }
+
+func errNoMemory() error {
+	return tenantOverload{fault.New(fault.Overloaded, "the organization has no memory left for functions; retry later")}
+}

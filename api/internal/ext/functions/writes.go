@@ -1,0 +1,326 @@
+package functions
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/ext/batches"
+	"github.com/trellisdb/trellis/api/internal/ext/teams"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
+	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// writeOps are the host operations that buffer writes.
+var writeOps = map[string]hostOp{
+	"create":     onCollection("", (*transaction).create),
+	"update":     onCollection("", (*transaction).update),
+	"upsert":     onCollection("", (*transaction).upsert),
+	"delete":     onCollection("", (*transaction).delete),
+	"add":        onCollection("", (*transaction).add),
+	"connect":    onCollection("", link("POST")),
+	"disconnect": onCollection("", link("DELETE")),
+	"createTeam": onCollection("groups", (*transaction).createTeam),
+	"setMember":  onCollection("groups", (*transaction).setMember),
+}
+
+// countWrite applies the limits to one more operation or queued call of the given size.
+func (tx *transaction) countWrite(size int) error {
+	if len(tx.commit.Ops)+len(tx.commit.Calls) >= command.MaxBatch {
+		return exceeded("a mutation can make at most %d writes", command.MaxBatch)
+	}
+	return tx.grow(size + 256)
+}
+
+// buffer appends an operation and counts its encoded size. Its errors end the run.
+func (tx *transaction) buffer(op command.Op) error {
+	encoded := command.AppendCommand(nil, &command.Command{Protocol: entity.Protocol, Op: op})
+	if err := tx.countWrite(len(encoded)); err != nil {
+		return err
+	}
+	tx.commit.Ops = append(tx.commit.Ops, op)
+	return nil
+}
+
+// write runs the write sequence on an operation, buffers it and returns the resulting entity. See
+// [transaction.check] for the arguments.
+func (tx *transaction) write(ctx context.Context, c *collection, op command.Op, former *version, skipUnchanged bool) ([]byte, error) {
+	w, err := tx.check(ctx, c, op, former, skipUnchanged)
+	if err != nil {
+		return nil, err
+	}
+	return c.render(w.next), tx.bufferChecked(c, w)
+}
+
+// bufferChecked buffers a write. Every write of an entity passes through it.
+func (tx *transaction) bufferChecked(c *collection, w *checkedWrite) error {
+	if len(w.ops) == 0 {
+		return nil
+	}
+	for _, op := range w.ops {
+		if err := tx.buffer(op); err != nil {
+			return err
+		}
+	}
+	next := w.next
+	if err := tx.run.guest.Charge(int64(len(next.JSON))); err != nil {
+		return err
+	}
+	if at := slices.IndexFunc(c.versions, func(v *version) bool { return v.ID == next.ID }); at >= 0 {
+		tx.run.guest.Release(int64(len(c.versions[at].JSON)))
+		c.versions[at] = next
+	} else {
+		c.versions = append(c.versions, next)
+	}
+	tx.written[writtenKey{command.ReadQuery, c.Collection}] = true
+	tx.written[writtenKey{command.ReadEntity, next.ID.String()}] = true
+	return nil
+}
+
+// checkBody rejects properties that a write would ignore.
+func checkBody(c *collection, body []byte, isUpdate bool) error {
+	if jsontext.First(body) != '{' {
+		return invalid("properties must be an object")
+	}
+	if jsontext.IsTooDeep(body) {
+		return invalid("properties must not be nested more than %d levels deep", jsontext.MaxDepth)
+	}
+	for m := range jsontext.Members(body) {
+		if name := m.Folded(); schema.Dropped(name) || isUpdate && schema.DroppedOnUpdate(name) || c.Secret(name) {
+			return invalid("a mutation cannot write property %.100q in collection %s", m.Name(), c.Collection)
+		}
+	}
+	return nil
+}
+
+// create buffers either all entities of a list or none.
+func (tx *transaction) create(ctx context.Context, c *collection, in *request) ([]byte, error) {
+	if len(in.Bodies) > command.MaxBatch {
+		return nil, exceeded("a mutation can make at most %d writes", command.MaxBatch)
+	}
+	list := make([]*checkedWrite, len(in.Bodies))
+	for i, body := range in.Bodies {
+		if err := checkBody(c, body, false); err != nil {
+			return nil, err
+		}
+		if string(body) == "{}" { // A batch rejects an empty body.
+			body = []byte(`{"name":null}`)
+		}
+		op, err := tx.data.Build(c.Type, &entities.Operation{Method: "POST", Body: body})
+		if err != nil {
+			return nil, err
+		}
+		if list[i], err = tx.check(ctx, c, op, nil, false); err != nil {
+			return nil, err
+		}
+		if err := cmp.Or(tx.run.guest.Charge(2*int64(len(list[i].next.JSON))), tx.run.guest.Check()); err != nil {
+			return nil, err
+		}
+	}
+	rendered := make([][]byte, len(list))
+	for i, w := range list {
+		if err := tx.bufferChecked(c, w); err != nil {
+			return nil, err
+		}
+		rendered[i] = c.render(w.next)
+	}
+	return slices.Concat([]byte("["), bytes.Join(rendered, []byte(",")), []byte("]")), nil
+}
+
+func (tx *transaction) update(ctx context.Context, c *collection, in *request) ([]byte, error) {
+	former, err := tx.require(c, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	return tx.change(ctx, c, former, in.Body)
+}
+
+// change buffers a patch of an existing entity, unless the patch changes nothing.
+func (tx *transaction) change(ctx context.Context, c *collection, former *version, body []byte) ([]byte, error) {
+	if err := checkBody(c, body, true); err != nil {
+		return nil, err
+	}
+	body, err := validation.RestoreDigits(former.JSON, body)
+	if err != nil {
+		return nil, err
+	}
+	return tx.patch(ctx, c, former, body)
+}
+
+// patch is like [transaction.change] for a checked body whose numbers have their stored digits.
+func (tx *transaction) patch(ctx context.Context, c *collection, former *version, body []byte) ([]byte, error) {
+	put := &entities.Operation{Method: "PUT", Segments: []string{former.ID.String()}, Body: body}
+	put.Exists = true
+	op, err := tx.data.Build(c.Type, put)
+	if err != nil {
+		return nil, err
+	}
+	writer, err := tx.writerOf(c)
+	if err != nil {
+		return nil, err
+	}
+	update := changeIn(op)
+	update.Patch = withoutRespelled(writer.Paths, former.JSON, update.Patch)
+	return tx.write(ctx, c, update, former, true)
+}
+
+// withoutRespelled removes the members of a patch that repeat a stored value under another
+// spelling. Reading a property can rename it, and { ...entity } must remain a valid patch. Declared
+// properties are kept, so that the write sequence rejects or repairs their spelling.
+func withoutRespelled(paths *model.Paths, stored, patch []byte) []byte {
+	current := validation.PatchedMembers(stored, patch)
+	var kept jsontext.Builder
+	for m := range jsontext.Members(patch) {
+		_, declared := paths.Spelling(m.Name())
+		if old := current[m.Folded()]; declared || old.Key == nil || bytes.Equal(old.Key, m.Key) || !validation.EqualInJavaScript(old.Value, m.Value) {
+			kept.Key(m.Key).Raw(m.Value)
+		}
+	}
+	return kept.Finish()
+}
+
+func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) ([]byte, error) {
+	if _, isID := entity.ParseID(in.ID); !isID && !c.Default {
+		m, named := jsontext.Find(in.Body, "name")
+		name, isText := m.Text()
+		if !isText {
+			name = string(m.Value)
+		}
+		if named && !keys.SameFold(name, in.ID) {
+			return nil, invalid("invalid name %.100q: must be %.100q; use update to rename", name, in.ID)
+		}
+	}
+	former, err := tx.lookup(c, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	if former != nil {
+		return tx.change(ctx, c, former, in.Body)
+	}
+	if err := checkBody(c, in.Body, false); err != nil {
+		return nil, err
+	}
+	op, err := tx.data.Build(c.Type, &entities.Operation{Method: "PUT", Segments: []string{in.ID}, Body: in.Body})
+	if err != nil {
+		return nil, err
+	}
+	if changeIn(op).Create == nil {
+		return nil, invalid("a mutation cannot create %s; use an action", c.Collection)
+	}
+	return tx.write(ctx, c, op, nil, false)
+}
+
+func (tx *transaction) delete(ctx context.Context, c *collection, in *request) ([]byte, error) {
+	former, err := tx.require(c, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	op, err := tx.data.Build(c.Type, &entities.Operation{Method: "DELETE", Segments: []string{former.ID.String()}})
+	if err != nil {
+		return nil, err
+	}
+	if hook := tx.hookOf(c); hook != nil && model.HookSeesDeletions(c.Collection) {
+		if _, err := tx.runHook(ctx, c, hook, &former.Entity, nil); err != nil {
+			return nil, err
+		}
+	}
+	return nil, tx.bufferChecked(c, &checkedWrite{ops: []command.Op{op}, next: &version{Entity: entity.Entity{ID: former.ID}, deleted: true}})
+}
+
+// add buffers increments. It computes the sums on the view, so that get can return them, but the
+// commit depends on the entity only if the function or a hook reads it.
+func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]byte, error) {
+	if jsontext.First(in.Body) != '{' {
+		return nil, invalid("add requires an object with numeric values")
+	}
+	put := &entities.Operation{Method: "PUT", Segments: []string{in.ID}}
+	var err error
+	if put.Add, err = batches.ParseAdd(in.Body); err != nil || len(put.Add) == 0 {
+		return nil, cmp.Or(err, invalid("add requires at least one property"))
+	}
+	op, err := tx.data.Build(c.Type, put)
+	if err != nil {
+		return nil, err
+	}
+	former, reads, err := tx.resolve(c, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	if tx.hookOf(c) != nil {
+		if _, err := tx.lookup(c, in.ID); err != nil {
+			return nil, err
+		}
+	}
+	var w *checkedWrite
+	if former == nil && changeIn(op).Create == nil {
+		err = errNotFound(c, in.ID)
+	} else {
+		w, err = tx.check(ctx, c, op, former, false)
+	}
+	if err != nil { // The error reveals the entity's state.
+		return nil, cmp.Or(tx.record(reads...), err)
+	}
+	w.next.unread = reads
+	decoded := 0
+	for _, a := range put.Add {
+		decoded += 96 + 32*len(a.Nested)
+	}
+	tx.decoded += decoded
+	return nil, cmp.Or(tx.run.guest.Charge(int64(decoded)), tx.bufferChecked(c, w))
+}
+
+// link returns the operation that connects or disconnects two entities. It reads neither of them.
+func link(method string) func(*transaction, context.Context, *collection, *request) ([]byte, error) {
+	return func(tx *transaction, _ context.Context, c *collection, in *request) ([]byte, error) {
+		to, err := tx.collection(in.ToCollection)
+		if err != nil {
+			return nil, err
+		}
+		if !tx.data.IsCustomVerb(c.Type, keys.Fold(in.Verb)) {
+			return nil, invalid("%.100q is not a valid connection verb in a mutation", in.Verb)
+		}
+		op, err := tx.data.Build(c.Type, &entities.Operation{Method: method, Segments: []string{in.ID, in.Verb, to.Collection, in.To}})
+		if err != nil {
+			return nil, err
+		}
+		tx.written[writtenKey{command.ReadEdges, keys.Fold(in.Verb)}] = true
+		return nil, tx.buffer(op)
+	}
+}
+
+func (tx *transaction) createTeam(ctx context.Context, c *collection, in *request) ([]byte, error) {
+	if err := checkBody(c, in.Body, false); err != nil {
+		return nil, err
+	}
+	admin, ok := entity.ParseID(in.User)
+	if !ok && in.User != "" {
+		return nil, invalid("the admin of a team must be a user or a user's UUID (got %.100q)", in.User)
+	}
+	op, err := teams.CreateCommand(tx.data.Call(c.Type, "POST"), in.Body)
+	if err != nil {
+		return nil, err
+	}
+	team, err := tx.write(ctx, c, op, nil, false)
+	if err == nil && ok {
+		err = tx.buffer(command.SetTeamMember{Team: op.Team.ID, User: admin, Role: entity.TeamAdmin})
+	}
+	return team, err
+}
+
+// setMember sets the role of a team's member, or removes the member if the role is empty.
+func (tx *transaction) setMember(_ context.Context, _ *collection, in *request) ([]byte, error) {
+	team, isTeam := entity.ParseID(in.ID)
+	user, isUser := entity.ParseID(in.User)
+	if !isTeam || !isUser {
+		return nil, invalid("a team and its member must be entities or UUIDs (got %.100q and %.100q)", in.ID, in.User)
+	}
+	tx.written[writtenKey{command.ReadEdges, entity.VerbGroups}] = true
+	return nil, tx.buffer(command.SetTeamMember{Team: team, User: user, Role: in.Role})
+}

@@ -1,0 +1,157 @@
+package anonymous
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/records"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+const (
+	anonymousSweepInterval = time.Hour
+	anonymousPage          = 256 // number of markers read at a time
+)
+
+// StartExpiring starts a goroutine that calls [Expire] every hour, unless mayExpire reports that
+// the clock is in doubt. The returned function stops it and waits for it to exit.
+func StartExpiring(s *accounts.Accounts, data cluster.Proposer, mayExpire func() bool) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case now := <-time.After(anonymousSweepInterval):
+				if !mayExpire() {
+					continue
+				}
+				if err := Expire(ctx, s, data, now); err != nil && ctx.Err() == nil {
+					s.Log.Warn("failed to expire anonymous users; retrying in an hour", "error", err)
+				}
+			}
+		}
+	})
+	return func() { cancel(); wg.Wait() }
+}
+
+// Expire deletes the anonymous users of all applications that have expired at the given
+// time. It proposes the deletions through data, so that references and hooks apply as they do to an
+// administrator's request. Several nodes can run it concurrently.
+func Expire(ctx context.Context, s *accounts.Accounts, data cluster.Proposer, now time.Time) error {
+	// The deadline also ensures that no deletion outlives its record in [directory.Upgrades].
+	ctx, cancel := context.WithTimeout(ctx, anonymousSweepInterval)
+	defer cancel()
+	names, err := s.Directory.AllApplications(ctx, false, math.MaxInt32)
+	for _, name := range names {
+		app, failed := s.Directory.ApplicationByID(ctx, name.ID)
+		if failed == nil {
+			failed = expireAnonymousIn(ctx, s, data, app, now.UnixMilli())
+		}
+		if err == nil && !fault.Is(failed, fault.OrganizationApplicationNotFound) {
+			err = failed
+		}
+	}
+	return err
+}
+
+// readAnonymousCount returns an application's counter with a renewed expiry.
+func readAnonymousCount(ctx context.Context, s *accounts.Accounts, app entity.AppID) (records.Record[anonymousCount], error) {
+	r, err := anonymousCounts.Get(records.Latest(ctx, s.Cluster), app, "")
+	r.Expires = time.Now().Add(365 * day).UnixMilli()
+	return r, err
+}
+
+func expireAnonymousIn(ctx context.Context, s *accounts.Accounts, data cluster.Proposer, app *directory.Application, now int64) error {
+	before, err := readAnonymousCount(ctx, s, app.Number)
+	if err != nil {
+		return err
+	}
+	cutoff := now - int64(cmp.Or(app.SignIn.AnonymousExpiryDays, defaultAnonymousExpiryDays))*day.Milliseconds()
+	live := int64(0)
+	for after := ""; ; {
+		markers, err := anonymousMarkers.List(records.Latest(ctx, s.Cluster), app.Number, records.Page{After: after, Limit: anonymousPage})
+		if err != nil {
+			return err
+		}
+		if len(markers) == 0 {
+			break
+		}
+		for i := range markers {
+			after = markers[i].Key
+			deleted, err := expireUser(ctx, s, data, app.Number, after, cutoff, now)
+			if err != nil && fault.ClientError(err) == nil {
+				return err
+			}
+			if !deleted { // A reference or a hook can reject the deletion.
+				live++
+			}
+		}
+	}
+	return records.Retry(func() error {
+		count, err := readAnonymousCount(ctx, s, app.Number)
+		next := live + count.Value.Created - before.Value.Created
+		if err != nil || next == count.Value.Live {
+			return err
+		}
+		count.Value.Live = next
+		change, err := count.Put()
+		if err == nil {
+			_, err = s.Do(ctx, app.Number, records.Change(change))
+		}
+		return err
+	})
+}
+
+// expireUser deletes the user with the given UUID if its last use is before cutoff. Otherwise it
+// copies the last use from the sessions to the marker, at most once a day, because sessions expire.
+func expireUser(ctx context.Context, s *accounts.Accounts, data cluster.Proposer, app entity.AppID, user string, cutoff, now int64) (gone bool, err error) {
+	r, err := anonymousMarkers.Get(records.Latest(ctx, s.Cluster), app, user)
+	if err != nil || !r.Exists() {
+		return err == nil, err
+	}
+	if r.Value.Used > now-day.Milliseconds() {
+		return false, nil
+	}
+	a, err := s.Directory.FindAccount(ctx, app, user)
+	if err != nil || a == nil {
+		return false, err
+	}
+	used := cmp.Or(r.Value.Used, now)
+	for from := (entity.ID{}); ; {
+		var sessions []directory.Session
+		if sessions, from, err = s.Directory.Sessions(ctx, a, from, anonymousPage); err != nil {
+			return false, err
+		}
+		for i := range sessions {
+			used = max(used, sessions[i].LastUsed, sessions[i].Created)
+		}
+		if from.IsZero() {
+			break
+		}
+	}
+	if used < cutoff {
+		upgrade := directory.Upgrades.Absent(user)
+		notUpgraded := records.Change(upgrade.Unchanged())
+		remove := command.DeleteEntity{Collection: accounts.UserRealm.Rules.Collection, Target: command.Target{ID: a.ID}}
+		_, err := cluster.Do(ctx, data, command.Unrestricted(), app, command.Together{First: remove, Then: []command.Op{notUpgraded}})
+		return err == nil, err
+	}
+	if used == r.Value.Used {
+		return false, nil
+	}
+	change, err := accounts.PutOwned(r, a, anonymousMarker{used})
+	if err == nil {
+		_, err = s.Do(ctx, app, records.Change(change))
+	}
+	return false, err
+}

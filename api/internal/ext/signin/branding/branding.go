@@ -1,0 +1,79 @@
+package branding
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/email"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+)
+
+// MaxBrandingBytes is the maximum combined size of the email templates of an application.
+const MaxBrandingBytes = 96 << 10
+
+// check validates b. The message of an error starts with the path of the invalid setting.
+func check(b *accounts.Branding) error {
+	at := func(path string, err error) error {
+		return fault.New(fault.IllegalArgument, "branding.%.100s: %s", path, fault.ClientError(err).Message)
+	}
+	if err := email.CheckDisplayName(b.DisplayName); err != nil {
+		return at("displayName", err)
+	}
+	if err := email.CheckReturnURL(b.ReturnURL); err != nil {
+		return at("returnUrl", err)
+	}
+	size := 0
+	for _, key := range slices.Sorted(maps.Keys(b.Templates)) {
+		t := b.Templates[key]
+		err := (&email.Branding{Name: b.DisplayName, ReturnURL: b.ReturnURL, Template: t}).Check(key)
+		if err == nil && t == (email.AppTemplate{}) {
+			err = fault.New(fault.IllegalArgument, "subject and text are required")
+		}
+		if err != nil {
+			return at("templates."+string(key), err)
+		}
+		size += len(t.Subject) + len(t.Text) + len(t.HTML)
+	}
+	if size > MaxBrandingBytes {
+		return fault.New(fault.IllegalArgument, "branding.templates: must be at most %d bytes long in total (got %d)", MaxBrandingBytes, size)
+	}
+	return nil
+}
+
+// Patch validates b and returns the patch that replaces the branding in an application's
+// record. It returns an IllegalArgument error if b is invalid, and a ForbiddenOperation error if b
+// has templates but the organization may not use any.
+func Patch(ctx context.Context, s *accounts.Accounts, app *wire.Application, b *accounts.Branding) (directory.Fields, error) {
+	if err := check(b); err != nil {
+		return nil, err
+	}
+	var templates strings.Builder
+	if len(b.Templates) > 0 {
+		allowed, err := s.MayUseTemplates(ctx, app)
+		if err != nil {
+			return nil, err
+		}
+		if !allowed {
+			return nil, fault.New(fault.ForbiddenOperation, "branding.templates: organization %s may not use its own email templates; the operator must add it to the setting mail-template-orgs", app.OrganizationName)
+		}
+		encoder := json.NewEncoder(&templates)
+		encoder.SetEscapeHTML(false)
+		if err := encoder.Encode(b.Templates); err != nil {
+			return nil, err
+		}
+	}
+	patch := directory.Fields{}
+	for name, value := range map[string]string{directory.DisplayName: b.DisplayName, directory.ReturnURL: b.ReturnURL, directory.EmailTemplates: templates.String()} {
+		if patch[name] = json.RawMessage("null"); value != "" {
+			patch[name] = jsontext.AppendString(nil, value)
+		}
+	}
+	return patch, nil
+}

@@ -1,0 +1,116 @@
+package providers
+
+import (
+	"cmp"
+	"encoding/json"
+
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/raftfsm/command"
+)
+
+// showProviders lists the identity providers of an application, without their secrets.
+func showProviders(s *accounts.Accounts, c *route.Call) (*wire.Response, error) {
+	all, _, err := ProviderSettings(c.Req.Context(), s, c.App.ID)
+	if err != nil {
+		return nil, err
+	}
+	parsed := map[string]*accounts.Provider{}
+	for name, settings := range all {
+		if parsed[name], err = readProvider(c, name, settings); err != nil {
+			return nil, err
+		}
+	}
+	return wire.Management("get signin provider configuration").Field("data", parsed), nil
+}
+
+// setProvider stores an application's settings for an identity provider. The settings do not appear
+// in the application entity.
+func setProvider(s *accounts.Accounts, c *route.Call) (*wire.Response, error) {
+	name, err := ProviderName(c.Req.Query("provider_key"))
+	if err != nil {
+		return nil, err
+	}
+	settings, err := providerFromBody(c)
+	if err != nil {
+		return nil, err
+	}
+	parsed, err := readProvider(c, name, settings)
+	if err == nil {
+		err = CheckProvider(c.Req.Context(), s, parsed)
+	}
+	if err != nil {
+		return nil, err
+	}
+	err = changeProviders(s, c, func(all directory.Fields) error {
+		all[name] = settings
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.Req.Audit.Detail = name
+	return wire.Management("post signin provider configuration").Field("status", "ok").Field("data", map[string]*accounts.Provider{name: parsed}), nil
+}
+
+// readProvider parses a provider's settings and adds the redirect URI that administrators must
+// register with the provider.
+func readProvider(c *route.Call, name string, settings []byte) (*accounts.Provider, error) {
+	p, err := ReadProvider(name, settings)
+	if err == nil && p.Issuer != "" {
+		p.RedirectURI = ReturnAddress(cmp.Or(c.App.BaseURL, c.Req.BaseURL()), c.App.OrganizationName, c.App.Name, name)
+	}
+	return p, err
+}
+
+// providerFromBody reads a provider's settings from the request body.
+func providerFromBody(c *route.Call) (json.RawMessage, error) {
+	body, err := c.Req.Object()
+	if err != nil {
+		return nil, err
+	}
+	for key, value := range body.Members() {
+		if value.IsObject() || value.IsArray() && key != "client_ids" {
+			err = accounts.BadRequest("setting %q must be a string, a number or a boolean", fault.Ellipsize(key, 100))
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	all, err := directory.Members(body, "access_token")
+	if err != nil {
+		return nil, err
+	}
+	return directory.Fields(all).JSON(), nil
+}
+
+// removeProvider deletes an application's settings for a provider, so that the server-wide settings
+// apply again.
+func removeProvider(s *accounts.Accounts, c *route.Call) (*wire.Response, error) {
+	name, err := ProviderName(c.Req.Query("provider_key"))
+	if err != nil {
+		return nil, err
+	}
+	err = changeProviders(s, c, func(all directory.Fields) error {
+		if all[name] == nil {
+			return fault.New(fault.EntityNotFound, "identity provider %s is not configured for this application", name)
+		}
+		delete(all, name)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.Req.Audit.Detail = name
+	return wire.Management("delete signin provider configuration").Field("status", "ok"), nil
+}
+
+func changeProviders(s *accounts.Accounts, c *route.Call, edit func(all directory.Fields) error) error {
+	return ChangeProviders(c.Req.Context(), s, c.App.ID, func(op command.Op) error {
+		_, err := c.Propose(op)
+		return err
+	}, edit)
+}

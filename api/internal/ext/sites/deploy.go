@@ -1,0 +1,172 @@
+package sites
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// Site is the JSON form of an application's site.
+type Site struct {
+	Active   uint64    `json:"active" doc:"number of the active release; 0 if there is none"`
+	Releases []Release `json:"releases" doc:"newest first"`
+	Hosts    []string  `json:"hosts" doc:"host names on which the site is served"`
+	// BaseURL is the configured URL of the API, if any. The site has the same scheme and port.
+	BaseURL string `json:"baseUrl,omitempty"`
+}
+
+// Release is the JSON form of a release.
+type Release struct {
+	Number   uint64 `json:"number"`
+	Deployed int64  `json:"deployed" doc:"Unix milliseconds"`
+	Files    uint64 `json:"files"`
+	Size     uint64 `json:"size"`
+}
+
+// showSite returns the releases and host names of an application's site.
+func (s *Service) showSite(c *route.Call) (*wire.Response, error) {
+	ctx, app := c.Req.Context(), &c.App.Application
+	t, err := s.table(ctx)
+	if err != nil {
+		return nil, err
+	}
+	site := Site{Releases: []Release{}, Hosts: t.approved(func(id entity.ID) bool { return id == app.ID }), BaseURL: s.baseURL}
+	if name := developmentHost(app.OrganizationName, app.Name); s.development && name != "" {
+		site.Hosts = append(site.Hosts, name)
+	}
+	err = cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) error {
+		stored, _, err := tables.Site.In(app.Number).Get(v)
+		site.Active = stored.Active
+		for _, r := range slices.Backward(stored.Releases) {
+			site.Releases = append(site.Releases, Release{Number: r.Number, Deployed: r.Time, Files: r.Files, Size: r.Size})
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return wire.Management("get site").Field("data", site), nil
+}
+
+// deploySite stores the tar archive in the request body as a release, and activates the release. If
+// it fails, the active release does not change.
+func (s *Service) deploySite(c *route.Call) (*wire.Response, error) {
+	if err := c.InitializeApp(); err != nil {
+		return nil, err
+	}
+	req, app, store := c.Req, c.App, s.parts.Assets
+	if err := store.Admit(); err != nil {
+		return nil, err
+	}
+	up, err := req.Upload(wire.UploadAny)
+	if err != nil {
+		return nil, err
+	}
+	defer up.Close()
+	p, err := newPacker(req, up, store.FileBytes())
+	if err != nil {
+		return nil, err
+	}
+	packed, err := store.Spool().Receive(req.StreamContext(), p)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = packed.Close() }() // The temporary file is discarded even if Close fails.
+	req.SetDigest([]byte(packed.Checksum))
+	blob, err := store.Put(req.StreamContext(), app.Number, app.ID.String(), packed)
+	if err != nil {
+		return nil, err
+	}
+	req.ResetDeadline()
+	op := command.DeploySite{Blob: blob.Blob, Whole: blob.Whole, Data: blob.Data, Files: uint64(len(p.files)), ManifestSize: uint64(p.manifestSize)} // #nosec G115 -- not negative
+	for i := range p.files {
+		op.Size += uint64(p.files[i].size) // #nosec G115 -- not negative
+	}
+	out, err := c.ProposeIn(app.Number, 0, op)
+	if err != nil {
+		store.DropIfFailed(req.Context(), app.Number, &blob, err)
+		return nil, err
+	}
+	s.deployments.Inc()
+	return releaseResponse(c, "deploy site", out.Handled, nil, p.warnings...)
+}
+
+// checkSite validates the tar archive in the request body, and compares it with the active release.
+func (s *Service) checkSite(c *route.Call) (*wire.Response, error) {
+	if err := s.parts.Assets.Admit(); err != nil {
+		return nil, err
+	}
+	up, err := c.Req.Upload(wire.UploadAny)
+	if err != nil {
+		return nil, err
+	}
+	defer up.Close()
+	p, err := newPacker(c.Req, up, s.parts.Assets.FileBytes())
+	if err == nil {
+		_, err = io.Copy(io.Discard, p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.Req.ResetDeadline()
+	check, stored := siteCheck{activeRelease: activeRelease{Warnings: p.warnings}}, new(manifest)
+	active, _, err := s.readReleases(c.Req.Context(), c.App.Number)
+	if err == nil && active != nil {
+		check.Active = int(active.Number) // #nosec G115 -- counts deployments
+		stored, err = s.manifestOf(c.Req, active)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range p.files {
+		if old := stored.files[f.path]; old == nil {
+			check.Added++
+		} else if old.sum != f.sum {
+			check.Changed++
+		}
+	}
+	check.Removed = len(stored.files) + check.Added - len(p.files)
+	return wire.Management("check site").Field("data", check), nil
+}
+
+// release is a stored release with the record of its blob.
+type release struct {
+	entity.SiteRelease
+	blob entity.Blob
+	app  entity.AppID
+}
+
+// readReleases returns the active and the previous release of a site. Either may be nil.
+func (s *Service) readReleases(ctx context.Context, app entity.AppID) (active, previous *release, err error) {
+	err = cluster.Read(ctx, s.parts.Cluster, app, func(v *storage.View) error {
+		site, _, err := tables.Site.In(app).Get(v)
+		if err == nil {
+			active, err = readRelease(v, app, site.Release(site.Active))
+		}
+		if err == nil {
+			previous, err = readRelease(v, app, site.Release(site.Previous))
+		}
+		return err
+	})
+	return active, previous, err
+}
+
+func readRelease(v *storage.View, app entity.AppID, r *entity.SiteRelease) (*release, error) {
+	if r == nil {
+		return nil, nil
+	}
+	blob, found, err := tables.Blobs.In(app).Get(v, r.Blob)
+	if err == nil && !found {
+		err = fault.New(fault.Corrupt, "missing blob of release %d of application %d", r.Number, app)
+	}
+	return &release{*r, blob, app}, err
+}

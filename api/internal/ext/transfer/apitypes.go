@@ -1,0 +1,79 @@
+package transfer
+
+import (
+	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/storage/transfer"
+)
+
+// This file declares the parameters, requests and responses of the package's routes.
+
+type csvOptions struct {
+	Encoding  string `json:"encoding,omitempty" doc:"character encoding of a CSV file"`
+	Separator string `json:"separator,omitempty" doc:"field separator of a CSV file"`
+	Decimal   string `json:"decimal,omitempty" doc:"decimal mark of a CSV file; a comma also selects semicolons as separators"`
+}
+
+type importRequest struct {
+	csvOptions
+	Collection string `json:"collection,omitempty" doc:"collection into which to import an uploaded file"`
+	Format     string `json:"format,omitempty" enum:"csv,json" doc:"format of that file"`
+	Size       int64  `json:"size,omitempty" doc:"size of that file, in bytes"`
+	FileName   string `json:"fileName,omitempty" doc:"name of that file"`
+	Typed      bool   `json:"typed,omitempty" doc:"if false, import all CSV cells as strings"`
+}
+
+type exportRequest struct {
+	csvOptions
+	Collection string `json:"collection"`
+	Format     string `json:"format" enum:"csv,json"`
+	QL         string `json:"ql,omitempty" doc:"query that selects the entities"`
+}
+
+type credentialsParams struct {
+	Credentials bool `json:"credentials,omitempty" doc:"include password hashes; superuser only"`
+}
+
+type downloadParams struct {
+	credentialsParams
+	Data        bool `json:"data,omitempty" doc:"if false, omit the files of entities"`
+	Connections bool `json:"connections,omitempty" doc:"also export the connections of the collection, unless the format is json or csv"`
+	csvOptions
+	Collection string `json:"collection,omitempty" doc:"export only this collection"`
+	Format     string `json:"format,omitempty" enum:"zip,ndjson,json,csv" doc:"json and csv contain only the entities of one collection"`
+	QL         string `json:"ql,omitempty" doc:"with json or csv, the query that selects the entities"`
+}
+
+type importParams struct {
+	credentialsParams
+	Part    string `json:"part,omitempty" doc:"entities or edges; lines of other kinds are skipped"`
+	Replace bool   `json:"replace,omitempty" doc:"replace existing entities"`
+}
+
+type filesParams struct {
+	From int `json:"from,omitempty" doc:"number of the first file to list"`
+}
+
+type uploadParams struct {
+	Offset int64 `json:"offset,omitempty" doc:"byte offset of the chunk within the file"`
+}
+
+// entityList is a list of jobs, files or errors.
+type entityList[T any] struct {
+	route.Envelope
+	Application string `json:"application,omitempty" doc:"UUID of the application"`
+	Entities    []T    `json:"entities"`
+	Count       int    `json:"count"`
+}
+
+type exportResult struct {
+	route.Envelope
+	UUID     string      `json:"uuid"`
+	Type     string      `json:"type"`
+	State    string      `json:"state" doc:"state of the job"`
+	Entities []JobStatus `json:"entities" doc:"the job"`
+}
+
+type (
+	importResult  = route.Result[transfer.Result]
+	lineErrorList = entityList[transfer.LineError]
+)

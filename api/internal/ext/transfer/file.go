@@ -1,0 +1,196 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// Limits on jobs that import or export a single collection. Such a job stores its file in the
+// cluster, as a blob with the same ID as the job (see decision 0064 in docs/decisions).
+const (
+	maxFiles          = 8 // maximum number of job files that an application may have at a time
+	maxFileBytes      = 16 << 30
+	fileChunk         = 64 << 10
+	jobFileTTL        = 7 * 24 * time.Hour // time after which a job's file is deleted, regardless of the state of its task
+	uploadIdleTimeout = time.Hour          // maximum time between two chunks of an upload
+	exportRetention   = 24 * time.Hour     // time for which a finished export remains available for download
+)
+
+// text returns the named string property of a JSON object, with surrounding white space removed. It
+// returns "" if the property is missing or is not a string.
+func text(object jsontext.Value, name string) string {
+	s, _ := object.Get(name).Text()
+	return strings.TrimSpace(s)
+}
+
+// parseFormat returns the file format specified in a request body.
+func parseFormat(body jsontext.Value) (rows.Format, error) {
+	format := rows.Format(strings.ToLower(text(body, "format")))
+	if format != rows.CSV && format != rows.JSON {
+		return "", fault.New(fault.IllegalArgument, "format must be csv or json (got %.20q)", format)
+	}
+	return format, nil
+}
+
+// parseDialect returns the CSV dialect specified in a request body.
+func (h *Handlers) parseDialect(format rows.Format, body jsontext.Value) (d rows.Dialect, err error) {
+	for field, into := range map[string]*string{"encoding": &d.Encoding, "separator": &d.Separator, "decimal": &d.Decimal} {
+		if v := body.Get(field); v != nil {
+			var isString bool
+			if *into, isString = v.Text(); !isString {
+				return d, fault.New(fault.IllegalArgument, "field %q must be a string", field)
+			}
+		}
+	}
+	return d, checkDialect(format, d)
+}
+
+func checkDialect(format rows.Format, d rows.Dialect) error {
+	if d != (rows.Dialect{}) && format != rows.CSV {
+		return fault.New(fault.IllegalArgument, "encoding, separator and decimal apply only to the format csv")
+	}
+	return d.Validate()
+}
+
+// exportLayout returns the initial layout of an export in the given dialect.
+func exportLayout(d rows.Dialect) (rows.Layout, error) {
+	if d.Encoding != "" || d.Separator != "" {
+		return rows.Layout{}, fault.New(fault.IllegalArgument, `exports do not support encoding or separator; set decimal to "," for a file with semicolons`)
+	}
+	return rows.Layout{DecimalComma: d.Decimal == ","}, nil
+}
+
+// startWithFile creates a job together with its task and an empty file.
+func (h *Handlers) startWithFile(ctx context.Context, order JobRequest, app *wire.Application, job entity.Job, task command.NewTask, body any) (JobStatus, error) {
+	checkQuota := func(v *storage.View) error { return checkFileQuota(v, app.Number, order.ID) }
+	if err := h.read(ctx, app.Number, checkQuota); err != nil {
+		return JobStatus{}, err
+	}
+	if err := h.pruneJobs(ctx, app.Number); err != nil {
+		return JobStatus{}, err
+	}
+	job.Organization, job.Application, job.Files = app.Organization, app.ID, 1
+	files := []entity.JobFile{{State: entity.JobCreated, Name: job.Target, Size: task.Total}}
+	status, err := h.start(order, app.Number, command.PutJob{Job: job, Files: files, Task: &task}, body, emptyFile(order.ID))
+	if err != nil {
+		return status, err
+	}
+	// Check the file quota again, because concurrent requests may all have passed the first check.
+	quotaErr := h.read(ctx, app.Number, checkQuota)
+	if !fault.Is(quotaErr, fault.IllegalArgument) {
+		return status, nil // The job has been created, so report success even if the quota could not be checked.
+	}
+	return JobStatus{}, cmp.Or(h.abandon(ctx, &entity.Task{ID: order.ID, App: app.Number}, quotaErr), quotaErr)
+}
+
+// abandon marks a job as failed and removes its task and its file.
+func (h *Handlers) abandon(ctx context.Context, task *entity.Task, cause error) error {
+	var op command.Together
+	err := h.read(ctx, task.App, func(v *storage.View) (err error) {
+		op, err = finishJobOp(v, task, cause, false)
+		return err
+	})
+	if err == nil {
+		op.Then = append(op.Then, command.CancelTask{ID: task.ID})
+		_, err = h.do(ctx, task.App, op)
+	}
+	return err
+}
+
+func emptyFile(job entity.ID) command.BeginBlob {
+	return command.BeginBlob{Blob: job, Chunk: fileChunk, Expires: time.Now().Add(jobFileTTL).UnixMilli()}
+}
+
+// checkFileQuota returns an error if the application already has the maximum number of job files,
+// not counting the file of the given job.
+func checkFileQuota(v *storage.View, app entity.AppID, job entity.ID) error {
+	jobs, err := storage.Jobs(v, app)
+	others := 0
+	for i := 0; i < len(jobs) && err == nil; i++ {
+		var has bool
+		if _, has, err = tables.Blobs.In(app).Get(v, jobs[i].ID); has && jobs[i].ID != job {
+			others++
+		}
+	}
+	if err == nil && others >= maxFiles {
+		err = fault.New(fault.IllegalArgument, "too many import and export files (maximum %d); delete an export or cancel a task", others)
+	}
+	return err
+}
+
+// finishJobOp returns the command that ends a job whose file is stored in the cluster. The command
+// marks the job as finished, or as failed if cause is not nil. It also deletes the file unless keep
+// is true. The warnings of a finished job are stored as the message of its file, one per line.
+func finishJobOp(v *storage.View, task *entity.Task, cause error, keep bool, warnings ...string) (op command.Together, err error) {
+	job, ok, err := tables.Jobs.In(task.App).Get(v, task.ID)
+	if err == nil && !ok {
+		err = errJobNotFound()
+	}
+	if err != nil {
+		return op, err
+	}
+	f, _, err := tables.JobFiles.In(task.App).Of(task.ID).Get(v, 0)
+	if job.State = entity.JobFinished; cause != nil {
+		job.State, job.Message = entity.JobFailed, messageOf(cause)
+	}
+	f.State, f.Message = job.State, cmp.Or(job.Message, fault.Truncate(strings.Join(warnings, "\n"), entity.MaxJobText))
+	op = command.Together{First: command.PutJob{Job: job, Files: []entity.JobFile{f}}, Then: []command.Op{command.DropBlob{Blob: job.ID}}}
+	if keep {
+		op.Then[0] = command.ScheduleTask{ID: entity.DropBlobTask(task.App, job.ID), NotBefore: time.Now().Add(exportRetention).UnixMilli()}
+	}
+	return op, err
+}
+
+// progressOp returns the command that marks a job as started and updates the statistics of its
+// files.
+func progressOp(job entity.ID, kind entity.JobKind, files ...entity.JobFile) command.PutJob {
+	return command.PutJob{Job: entity.Job{ID: job, Kind: kind, State: entity.JobStarted}, Files: files, Recount: true, DeriveState: true}
+}
+
+// storedFile reads the file of a job from a view.
+type storedFile struct {
+	entity.Blob
+
+	view *storage.View
+	app  entity.AppID
+	id   entity.ID
+}
+
+func openFile(v *storage.View, app entity.AppID, job entity.ID) (*storedFile, error) {
+	b, ok, err := tables.Blobs.In(app).Get(v, job)
+	if err == nil && !ok {
+		err = fault.New(fault.EntityNotFound, "job file no longer exists")
+	}
+	return &storedFile{b, v, app, job}, err
+}
+
+// ReadAt implements io.ReaderAt.
+func (f *storedFile) ReadAt(p []byte, offset int64) (n int, err error) {
+	for n < len(p) {
+		at := uint64(offset) + uint64(n) // #nosec G115 -- not negative
+		if at >= f.Size {
+			return n, io.EOF
+		}
+		copied, _, err := f.view.CopyChunk(p[n:], f.app, f.id, uint32(at/f.Chunk), int(at%f.Chunk)) // #nosec G115 -- at most entity.MaxBlobChunks
+		if err == nil && copied == 0 {
+			err = fault.New(fault.Corrupt, "file of job %s has no data at offset %d", f.id, at)
+		}
+		if err != nil {
+			return n, err
+		}
+		n += copied
+	}
+	return n, nil
+}

@@ -1,0 +1,203 @@
+package transfer
+
+import (
+	"bytes"
+	"context"
+	"mime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/background"
+	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// fileExport is the state of a task that writes a query result to a file. It is stored as JSON, so
+// the field names must not change.
+//
+// The task makes two passes. The first counts the entities and collects the property names to use
+// as columns, and the second writes the entities. Progress is measured in entities.
+type fileExport struct {
+	Collection string      `json:"Collection"`
+	Query      string      `json:"Query"`
+	Format     rows.Format `json:"Format"`
+	Phase      exportPhase `json:"Phase"`
+	Cursor     string      `json:"Cursor"`
+	rows.Layout
+}
+
+type exportPhase byte
+
+const (
+	surveying exportPhase = iota
+	writing
+	written
+)
+
+// surveyTime is the maximum time that an export task spends counting entities in one step.
+const surveyTime = 250 * time.Millisecond
+
+// StartFileExport creates a job that writes the result of a query on a collection to a file. The
+// file can then be retrieved with [Handlers.Download].
+func (h *Handlers) StartFileExport(ctx context.Context, order JobRequest, body jsontext.Value, app *wire.Application) (JobStatus, error) {
+	format, err := parseFormat(body)
+	if err != nil {
+		return JobStatus{}, err
+	}
+	q := body.Get("ql")
+	if _, isString := q.Text(); q != nil && !isString {
+		return JobStatus{}, fault.New(fault.IllegalArgument, "ql must be a string")
+	}
+	ex := fileExport{Query: text(body, "ql"), Format: format}
+	dialect, err := h.parseDialect(format, body)
+	if err != nil {
+		return JobStatus{}, err
+	}
+	if ex.Layout, err = exportLayout(dialect); err != nil {
+		return JobStatus{}, err
+	}
+	err = h.read(ctx, app.Number, func(v *storage.View) error {
+		f, err := h.newResultSet(v, app.Number, text(body, "collection"), ex.Query)
+		if err == nil {
+			ex.Collection, f.request.Limit = f.request.From.Name, 0
+			_, err = h.engine.Run(ctx, v, &f.request) // Run the query now to reject it early if it cannot be planned.
+		}
+		return err
+	})
+	if err != nil {
+		return JobStatus{}, err
+	}
+	job := entity.Job{Kind: entity.JobExport, Target: ex.name(), Collection: ex.Collection, Query: fault.Truncate(ex.Query, entity.MaxJobText)}
+	return h.startWithFile(ctx, order, app, job, command.NewTask{Kind: entity.TaskExportFile}, &ex)
+}
+
+func (ex *fileExport) name() string { return ex.Collection + ex.Format.Extension() }
+
+// FileExportStep runs the next step of an export to a file in the cluster.
+func (h *Handlers) FileExportStep(ctx context.Context, task *entity.Task, host background.Host) (background.Step, error) {
+	return fileStep(ctx, h, task, host, func(ex *fileExport, file *storedFile) (background.Step, error) {
+		if ex.Phase == written {
+			op, err := finishJobOp(file.view, task, nil, true)
+			return background.Step{Finish: true, Effect: op}, err
+		}
+		f, err := h.newResultSet(file.view, task.App, ex.Collection, ex.Query)
+		if err != nil {
+			return background.Step{}, err
+		}
+		w := rows.NewWriter(ex.Format, f.request.From.Type, ex.Layout)
+		if ex.Phase == surveying {
+			return ex.survey(ctx, task, f, w)
+		}
+		return ex.write(ctx, task, f, w, file.Size)
+	})
+}
+
+// survey runs one step of a file export's first pass, which counts the entities and assigns a
+// column to each new property.
+func (ex *fileExport) survey(ctx context.Context, task *entity.Task, f *resultSet, w *rows.Writer) (s background.Step, err error) {
+	s = background.Step{Total: task.Total, Effect: progressOp(task.ID, entity.JobExport)}
+	for until := time.Now().Add(surveyTime); err == nil && ex.Phase == surveying && time.Now().Before(until); {
+		ex.Cursor, err = f.page(ctx, ex.Cursor, func(e *entity.Entity) error {
+			s.Total++
+			return w.Survey(e)
+		})
+		if ex.Cursor == "" {
+			ex.Phase = writing
+		}
+	}
+	ex.Layout = w.Layout()
+	return s, err
+}
+
+// write appends the next page of entities to the file, whose current length is size.
+func (ex *fileExport) write(ctx context.Context, task *entity.Task, f *resultSet, w *rows.Writer, size uint64) (s background.Step, err error) {
+	var data []byte
+	head := w.AppendHead(nil)
+	if size == 0 {
+		data = slices.Clone(head)
+	}
+	s.Done = task.Done
+	ex.Cursor, err = f.page(ctx, ex.Cursor, func(e *entity.Entity) (err error) {
+		s.Done++
+		if err = w.Survey(e); err == nil {
+			data, err = w.Append(data, e)
+		}
+		return err
+	})
+	ex.Layout = w.Layout()
+	end := size + uint64(len(data))
+	switch {
+	case err != nil:
+		return s, err
+	// An entity has changed since the first pass in a way that affects the header, for example by
+	// gaining a property, so write the file again from the start.
+	case !bytes.Equal(head, w.AppendHead(nil)):
+		ex.Cursor = ""
+		return background.Step{Effect: command.Together{First: command.DropBlob{Blob: task.ID}, Then: []command.Op{emptyFile(task.ID)}}}, nil
+	case end > maxFileBytes:
+		return s, fault.New(fault.IllegalArgument, "export file would exceed %d bytes; use a query to export fewer entities", uint64(maxFileBytes))
+	case ex.Cursor == "":
+		ex.Phase = written
+	}
+	stats := entity.JobFile{State: entity.JobStarted, Name: ex.name(), Size: end, Position: end, Lines: s.Done}
+	s.Total = max(task.Total, s.Done)
+	s.Effect = command.Together{
+		First: command.AppendBlob{Blob: task.ID, Offset: size, Data: data}, Then: []command.Op{progressOp(task.ID, entity.JobExport, stats)},
+	}
+	return s, nil
+}
+
+// downloadExport responds with the file of an export. It supports range requests. It returns a
+// Conflict error if the export has not finished, and an EntityNotFound error if the job or its file
+// does not exist.
+func (h *Handlers) downloadExport(c *route.Call) (*wire.Response, error) {
+	req, app := c.Req, c.App
+	var resp *wire.Response
+	err := h.withJob(req.Context(), app.Number, entity.JobExport, app.Organization, c.Segment("job"), func(v *storage.View, j *entity.Job) error {
+		f, err := openFile(v, app.Number, j.ID)
+		if err != nil {
+			return err
+		}
+		if j.State != entity.JobFinished {
+			return fault.New(fault.Conflict, "export has not finished")
+		}
+		format := rows.JSON
+		if strings.HasSuffix(j.Target, rows.CSV.Extension()) {
+			format = rows.CSV
+		}
+		if resp, err = h.data.Send(req, app.Number, j.ID, &f.Blob, format.MediaType(), time.UnixMilli(j.Modified)); err == nil {
+			resp.Header("Content-Disposition", attachment(j.Target))
+		}
+		return err
+	})
+	return resp, err
+}
+
+// attachment returns a Content-Disposition header value that makes browsers save the response under
+// the given file name.
+func attachment(name string) string {
+	return mime.FormatMediaType("attachment", map[string]string{"filename": name})
+}
+
+// deleteExport deletes an export and its file, and cancels the export if it is still running. It
+// returns an EntityNotFound error if the job does not exist.
+func (h *Handlers) deleteExport(c *route.Call) (*wire.Response, error) {
+	ctx, app := c.Req.Context(), c.App
+	var op command.Together
+	err := h.withJob(ctx, app.Number, entity.JobExport, app.Organization, c.Segment("job"), func(v *storage.View, j *entity.Job) (err error) {
+		op, err = finishJobOp(v, &entity.Task{ID: j.ID, App: app.Number}, nil, false)
+		op.Then = append(op.Then, command.CancelTask{ID: j.ID}, command.DropJobs{Jobs: []entity.ID{j.ID}})
+		return err
+	})
+	if err == nil {
+		_, err = h.do(ctx, app.Number, op)
+	}
+	return wire.Management("delete export").Field("status", "ok"), err
+}

@@ -1,0 +1,502 @@
+package transfer
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/background"
+	"github.com/trellisdb/trellis/api/internal/base/compiled"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+	"github.com/trellisdb/trellis/storage/transfer"
+)
+
+// fileImport is the state of a task that imports an uploaded file into a collection. It is stored
+// as JSON, so the field names must not change. Progress is measured in bytes.
+type fileImport struct {
+	Application entity.ID     `json:"Application"`
+	Collection  string        `json:"Collection"`
+	Format      rows.Format   `json:"Format"`
+	Typed       bool          `json:"Typed"`
+	At          rows.Position `json:"At"`
+	Dialect     rows.Dialect  `json:"Dialect"`
+	Survey      rows.Survey   `json:"Survey"`            // first pass over a CSV file, which precedes the import
+	Exported    bool          `json:"Exported"`          // whether a row was exported by a server; see isExportedEntity
+	Renamed     bool          `json:"Renamed,omitempty"` // whether a column was renamed; see keepOriginals
+	// Creates is true if the collection was unused when the first row was read. Repeats is true once
+	// the import has therefore allowed its names to repeat.
+	Creates bool `json:"Creates,omitempty"`
+	Repeats bool `json:"Repeats,omitempty"`
+}
+
+// warnExported reports the properties that are dropped from the rows that a server exported.
+const warnExported = "exported entities were imported as new entities, without uuid, type, created, modified, metadata and file-metadata"
+
+const (
+	warnRenamed = "columns were renamed because their names are reserved or repeated, for example to original_type or price_2"
+	warnRepeats = "the values of the column name are not unique strings, so the collection has uniqueName false and its entities are addressed by UUID"
+)
+
+// surveyBytes is the number of bytes of a CSV file that one task step surveys.
+const surveyBytes = 4 << 20
+
+// sideEffectCollections lists the collections in which creating an entity has side effects. They
+// cannot be imported from a file, because an import would skip those effects.
+var sideEffectCollections = []string{"events", "activities", "notifications", "notifiers", "receipts"}
+
+// StartFileImport creates a job that imports each row of a file as a new entity. The job waits
+// until the file has been sent with [Handlers.Upload].
+func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body jsontext.Value, app *wire.Application) (JobStatus, error) {
+	typ, err := supportedType(text(body, "collection"))
+	if err != nil {
+		return JobStatus{}, err
+	}
+	if slices.Contains(sideEffectCollections, typ.Collection) {
+		return JobStatus{}, fault.New(fault.IllegalArgument, "%s cannot be imported from a file; post them through the API instead", typ.Collection)
+	}
+	format, err := parseFormat(body)
+	if err != nil {
+		return JobStatus{}, err
+	}
+	size, err := strconv.ParseUint(string(body.Get("size")), 10, 64)
+	if err != nil || size == 0 || size > maxFileBytes {
+		return JobStatus{}, fault.New(fault.IllegalArgument, "file size must be between 1 and %d bytes", uint64(maxFileBytes))
+	}
+	typed := true
+	if v := body.Get("typed"); v != nil {
+		var isBool bool
+		if typed, isBool = v.Bool(); !isBool {
+			return JobStatus{}, fault.New(fault.IllegalArgument, `field "typed" must be true or false`)
+		}
+	}
+	dialect, err := h.parseDialect(format, body)
+	if err != nil {
+		return JobStatus{}, err
+	}
+	if err := h.dir.SeedRoles(ctx, app.Application, app.Number); err != nil {
+		return JobStatus{}, err
+	}
+	if err := h.read(ctx, app.Number, func(v *storage.View) error { return checkImportSize(v, app.Number, size) }); err != nil {
+		return JobStatus{}, err
+	}
+	name := fault.Truncate(cmp.Or(text(body, "fileName"), typ.Collection+format.Extension()), maxMetadataString)
+	job := entity.Job{Kind: entity.JobImport, Target: name, Collection: typ.Collection}
+	task := command.NewTask{Kind: entity.TaskImportFile, Total: size, NotBefore: time.Now().Add(uploadIdleTimeout).UnixMilli()}
+	return h.startWithFile(ctx, order, app, job, task, &fileImport{Application: app.ID, Collection: typ.Collection, Format: format, Typed: typed, Dialect: dialect})
+}
+
+// checkImportSize returns a QuotaExceeded error if a file is larger than the application's quota.
+// The file does not count as usage, so it could otherwise fill the disk regardless of the quota.
+func checkImportSize(v *storage.View, app entity.AppID, size uint64) error {
+	u, _, err := tables.Usage.In(app).Get(v)
+	if err == nil && u.Quota != 0 && size > uint64(u.Quota) { // #nosec G115 -- a quota is not negative
+		err = fault.New(fault.QuotaExceeded, "file of %d bytes exceeds the application's storage quota of %d bytes", size, u.Quota)
+	}
+	return err
+}
+
+// Upload writes the request body to an import's file, at the position given by the "offset"
+// parameter. It skips bytes that are already stored, so it is idempotent. The import starts once
+// the last byte has arrived. Upload returns a Conflict error if the offset exceeds the number of
+// bytes received so far.
+func (h *Handlers) Upload(req *wire.Request, app *wire.Application, job string) error {
+	at, err := strconv.ParseUint(cmp.Or(req.Query("offset"), "0"), 10, 63)
+	if err != nil {
+		return fault.New(fault.IllegalArgument, "offset must be a non-negative number of bytes")
+	}
+	u, err := h.readUploadState(req.Context(), app, job)
+	if err != nil {
+		return err
+	}
+	data, err := req.RawBody()
+	if err != nil {
+		return err
+	}
+	req.ResetDeadline() // Reset the deadline, because receiving the chunk may have taken longer than the request timeout.
+	end := at + uint64(len(data))
+	switch {
+	case end > u.size:
+		return fault.New(fault.IllegalArgument, "chunk exceeds the declared file size of %d bytes (ends at offset %d)", u.size, end)
+	case at > u.stored:
+		return fault.New(fault.Conflict, "offset %d is beyond the uploaded data; resume the upload at offset %d", at, u.stored)
+	}
+	for u.stored < end && err == nil {
+		next := min(end, u.stored+batchBytes)
+		op := command.Together{
+			First: command.AppendBlob{Blob: u.job, Offset: u.stored, Data: data[u.stored-at : next-at]},
+			Then:  []command.Op{command.ScheduleTask{ID: u.job, NotBefore: time.Now().Add(uploadIdleTimeout).UnixMilli()}},
+		}
+		if next == u.size {
+			op.Then = []command.Op{command.ScheduleTask{ID: u.job}, progressOp(u.job, entity.JobImport)}
+		}
+		u.stored = next
+		if _, err = h.do(req.Context(), app.Number, op); fault.Is(err, fault.Conflict) || fault.Is(err, fault.EntityNotFound) {
+			// An earlier attempt of this request may already have stored these bytes, so reload the
+			// upload's state.
+			u, err = h.readUploadState(req.Context(), app, job)
+		}
+	}
+	return err
+}
+
+// uploadState holds the number of bytes received for a job's file and the file's declared size.
+type uploadState struct {
+	job          entity.ID
+	stored, size uint64
+}
+
+func (h *Handlers) readUploadState(ctx context.Context, app *wire.Application, job string) (u uploadState, err error) {
+	err = h.withJob(ctx, app.Number, entity.JobImport, app.Organization, job, func(v *storage.View, j *entity.Job) error {
+		switch {
+		case j.Collection == "":
+			return fault.New(fault.IllegalArgument, "this import was created for an object store and does not accept uploads")
+		case j.State == entity.JobFailed:
+			return fault.New(fault.Conflict, "import has failed: %s", j.Message)
+		}
+		f, _, err := tables.JobFiles.In(app.Number).Of(j.ID).Get(v, 0)
+		if u = (uploadState{j.ID, f.Size, f.Size}); err != nil || j.State != entity.JobCreated {
+			return err
+		}
+		stored, err := openFile(v, app.Number, j.ID)
+		u.stored = stored.Size
+		return err
+	})
+	return u, err
+}
+
+// FileImportStep imports the next rows of an uploaded file. Each task step is applied exactly once,
+// so no row creates two entities.
+func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host background.Host) (background.Step, error) {
+	return fileStep(ctx, h, task, host, func(body *fileImport, f *storedFile) (s background.Step, err error) {
+		if f.Size < task.Total {
+			return s, fault.New(fault.IllegalArgument, "upload stopped after %d of %d bytes; nothing was imported", f.Size, task.Total)
+		}
+		if body.Format == rows.CSV && !body.Survey.Done {
+			return background.Step{Done: task.Done}, body.Survey.Advance(f, body.Dialect, surveyBytes)
+		}
+		typ, err := supportedType(body.Collection)
+		if err != nil {
+			return s, err
+		}
+		r, err := rows.NewReader(f, body.Format, &rows.Config{
+			Dialect: body.Dialect, Survey: body.Survey, Typed: body.Typed,
+			Declare: func(columns []rows.Column) error { return h.declareColumns(ctx, f, typ, columns) },
+		}, body.At)
+		if err != nil {
+			return s, err
+		}
+		p := &planner{o: &options{now: time.Now().UnixMilli(), batchSize: host.BatchSize}}
+		h.installCallbacks(ctx, App{Number: task.App, ID: body.Application}, p.o)
+		start := body.At
+		if start == (rows.Position{}) && !body.Creates && !typ.Default {
+			if body.Creates, err = isUnused(f.view, f.app, typ.Collection); err != nil {
+				return s, err
+			}
+		}
+		var declared *model.Paths // The initial settings, such as an owner, must not reject a column.
+		if body.Creates {
+			if declared, err = compiled.InitialPaths(f.view, f.app, typ.Collection); err != nil {
+				return s, err
+			}
+		}
+		b, err := body.next(r, typ, declared, p, &h.largeRow)
+		if errors.Is(err, io.EOF) {
+			warnings := slices.Concat(body.warnings(), r.Warnings())
+			s.Finish = true
+			s.Effect, err = finishJobOp(f.view, task, nil, false, warnings...)
+			return s, err
+		}
+		if err != nil {
+			return s, err
+		}
+		if op, ok := b.op.(*command.ImportEntities); ok && body.Creates && !body.Repeats {
+			if change, err := allowRepeatedNames(f.view, f.app, op); err != nil || change != nil {
+				body.At, body.Repeats = start, true // The next step reads the same rows again.
+				return background.Step{Done: task.Done, Effect: change}, err
+			}
+		}
+		s.Done = uint64(body.At.Offset) // #nosec G115 -- not negative
+		note := command.JobNote{Job: task.ID, Position: s.Done, Lines: body.At.Line, Rejected: b.rejected}
+		op, ok := b.op.(*command.ImportEntities)
+		if !ok {
+			s.Effect = command.NoteJob{Note: note}
+			return s, nil
+		}
+		op.Note = note
+		s.Effect = *op
+		s.Validated, err = h.validateImport(ctx, task.App, host, op)
+		return s, err
+	})
+}
+
+// validateImport validates the entities in op against their collection's schema, if there is
+// one, and returns the results.
+func (h *Handlers) validateImport(ctx context.Context, app entity.AppID, host background.Host, op *command.ImportEntities) (*command.Validated, error) {
+	var settings entity.Settings
+	err := withTaskView(host, func(v *storage.View) error {
+		col, ok, err := storage.ReadCollectionID(v, app, op.Rules.Collection)
+		if err != nil || !ok {
+			return err
+		}
+		settings, err = storage.ReadSettings(v, app, col)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return h.schemas.Import(ctx, host.Organization(), &settings, op)
+}
+
+// warnings returns the changes that the import has made in order to keep the rows.
+func (im *fileImport) warnings() (list []string) {
+	if im.Repeats {
+		list = append(list, warnRepeats)
+	}
+	if im.Exported {
+		list = append(list, warnExported)
+	}
+	if im.Renamed {
+		list = append(list, warnRenamed)
+	}
+	return list
+}
+
+// allowRepeatedNames returns the command that makes "name" an ordinary property of a collection, or
+// nil if no item of op would be rejected because of its name.
+func allowRepeatedNames(v *storage.View, app entity.AppID, op *command.ImportEntities) (command.Op, error) {
+	s, _, err := storage.SettingsByName(v, app, op.Rules.Collection)
+	if err != nil {
+		return nil, err
+	}
+	if rejects, err := rejectsName(v, app, &s, op); err != nil || !rejects {
+		return nil, err
+	}
+	isNameKey := func(key []string) bool { return slices.Equal(key, []string{"owner", "name"}) }
+	return command.Configure{Collections: []command.CollectionChange{{
+		Settings: command.PutSettings{Collection: op.Rules.Collection, Task: entity.NewID(), By: "import"},
+		Model:    entity.Model{OrdinaryName: true, Keys: slices.DeleteFunc(slices.Clone(s.Model.Keys), isNameKey)},
+		Changed:  command.ModelUniqueName | command.ModelKeys,
+	}}}, nil
+}
+
+// rejectsName reports whether the name of an item is invalid, or is also that of another item or of
+// a stored entity. If names are unique per owner, the owners must also be equal.
+func rejectsName(v *storage.View, app entity.AppID, s *entity.Settings, op *command.ImportEntities) (bool, error) {
+	seen := map[string]bool{}
+	for i := range op.Items {
+		object, value := op.Items[i].JSON, ""
+		if key := s.Plan.NameKey(); key != nil {
+			switch hash, state, _ := index.KeyOf(nil, key, object); state { // Without a meter, KeyOf cannot fail.
+			case index.KeyInvalid:
+				return true, nil
+			case index.KeyPresent:
+				value = string(hash[:])
+			}
+		} else if name, named := jsontext.FindText(object, "name"); named && !s.Plan.OrdinaryName {
+			value = keys.Fold(name)
+		}
+		if value == "" {
+			continue
+		}
+		if stored, err := namesakes(v, app, s, &op.Rules, object); err != nil || len(stored) > 0 || seen[value] {
+			return true, err
+		}
+		seen[value] = true
+	}
+	return false, nil
+}
+
+// declareColumns restricts each column to the types that the collection's built-in declarations and
+// its schema allow, and adopts the schema's spelling of the column's name.
+func (h *Handlers) declareColumns(ctx context.Context, f *storedFile, typ *schema.Type, columns []rows.Column) error {
+	var settings entity.Settings
+	id, exists, err := storage.ReadCollectionID(f.view, f.app, typ.Collection)
+	if err == nil && exists {
+		settings, err = storage.ReadSettings(f.view, f.app, id)
+	}
+	if err != nil {
+		return err
+	}
+	session := h.schemas.Start(ctx)
+	defer session.Close()
+	for i := range columns {
+		c := &columns[i]
+		if declared, ok := classTypes[typ.Class(c.Name)]; ok {
+			c.Type = declared
+		}
+		if settings.Schema == "" || schema.Dropped(c.Name) {
+			continue
+		}
+		property, err := session.Property(settings.Schema, c.Name)
+		if err != nil {
+			return err
+		}
+		var allowed rows.Type
+		for schemaType, columnType := range schemaTypes {
+			if property.Types&schemaType != 0 {
+				allowed |= columnType
+			}
+		}
+		c.Name, c.Type = property.Name, cmp.Or(c.Type&allowed, c.Type)
+	}
+	return nil
+}
+
+// The column types that correspond to the declared types of properties.
+var (
+	classTypes = map[schema.Class]rows.Type{
+		schema.String: rows.String, schema.Integer: rows.Number, schema.Boolean: rows.Boolean, schema.Label: rows.String | rows.Structured,
+	}
+	schemaTypes = map[validation.Types]rows.Type{
+		validation.Strings: rows.String, validation.Numbers: rows.Number, validation.Booleans: rows.Boolean, validation.Containers: rows.Structured,
+	}
+)
+
+// next builds a batch from the next rows of the uploaded file. It returns io.EOF if no rows remain.
+// See [keepOriginals] for declared.
+func (im *fileImport) next(r *rows.Reader, typ *schema.Type, declared *model.Paths, p *planner, largeRow *sync.Mutex) (*batch, error) {
+	b := &batch{scale: p.o.batchSize}
+	for start, jsonBytes := im.At, 0; !b.isFull() && max(im.At.Offset-start.Offset, int64(jsonBytes)) < batchBytes; im.At = r.Position() {
+		row, err := r.Next()
+		if err != nil && im.At == start {
+			return nil, err
+		}
+		if err != nil { // Return the rows read so far. The next task step will encounter the same error and report it.
+			break
+		}
+		jsonBytes += len(row.JSON)
+		add := func() error {
+			if len(row.JSON) > batchBytes {
+				largeRow.Lock()
+				defer largeRow.Unlock()
+			}
+			return im.addRow(p, b, typ, declared, row)
+		}
+		if err = add(); errors.Is(err, errFull) {
+			break
+		}
+		if lineErr, isLineErr := asLineError(err); isLineErr {
+			b.reject(row.Line, lineErr)
+		} else if err != nil {
+			return nil, err
+		} else if row.JSON != nil && !im.Exported {
+			im.Exported = isExportedEntity(row.JSON)
+		}
+	}
+	return b, nil
+}
+
+// addRow adds a row to a batch as a new entity.
+func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *model.Paths, row rows.Row) (err error) {
+	if row.Fault != nil {
+		return row.Fault
+	}
+	if row.JSON == nil {
+		return nil
+	}
+	// Skip this for invalid JSON, which addEntity reports below.
+	if wire.CheckJSON(row.JSON) == nil && jsontext.First(row.JSON) == '{' {
+		if err := checkRowSize(row.JSON); err != nil {
+			return err
+		}
+		if err := checkLossless(typ, row.JSON); err != nil {
+			return err
+		}
+		var renamed bool
+		row.JSON, renamed = keepOriginals(row.JSON, declared)
+		if im.Renamed = im.Renamed || renamed; typ.Grantee == schema.User {
+			if row.JSON, err = newUser(typ, row.JSON); err != nil {
+				return err
+			}
+		}
+	}
+	e := &transfer.Entity{ID: entity.NewID(), Collection: typ.Collection, JSON: row.JSON}
+	if err := p.addEntity(b, &transfer.Line{Number: row.Line, Entity: e}); err != nil {
+		return err
+	}
+	op := b.op.(*command.ImportEntities)
+	// Do not let the row replace an existing role with the same name, because the file format cannot
+	// represent a role's permissions.
+	op.Adopt = false
+	// A timestamp that is not positive means the current time in a request, but is data in a table.
+	if m, ok := jsontext.Find(row.JSON, "timestamp"); ok && isNumber(m.Value) {
+		var patch jsontext.Builder
+		patch.Key(m.Key).Raw(m.Value)
+		item := &op.Items[len(op.Items)-1]
+		item.JSON, err = new(jsontext.Merger).Merge(item.JSON, patch.Finish(), nil)
+	}
+	return err
+}
+
+// maxRowMembers is the maximum number of top-level properties in a row, including repeated names.
+const maxRowMembers = 1 << 17
+
+// checkRowSize rejects a valid JSON object that is too large to convert.
+func checkRowSize(object []byte) error {
+	members := 0
+	for range jsontext.Members(object) {
+		if members++; members > maxRowMembers {
+			return fault.New(fault.EntityTooLarge, "row must have at most %d properties", maxRowMembers)
+		}
+	}
+	var compact bytes.Buffer
+	if len(object) > command.MaxEntity && (json.Compact(&compact, object) != nil || compact.Len() > command.MaxEntity) {
+		return fault.New(fault.EntityTooLarge, "entity exceeds the maximum size of %d bytes", command.MaxEntity)
+	}
+	return nil
+}
+
+// checkLossless rejects a row with a fraction in a built-in integer property, because the server
+// would truncate it.
+func checkLossless(typ *schema.Type, object []byte) error {
+	for m := range jsontext.Members(object) {
+		if typ.Class(m.Name()) != schema.Integer {
+			continue
+		}
+		value := string(m.Value)
+		if text, isString := m.Text(); isString {
+			value = strings.TrimSpace(text)
+		}
+		if n, err := strconv.ParseFloat(value, 64); err == nil && n != math.Trunc(n) {
+			return fault.New(fault.PropertyTypeConversion, "property %.100q must be an integer (got %.40s)", m.Name(), value)
+		}
+	}
+	return nil
+}
+
+// newUser marks an imported user as activated unless the row sets "activated" itself. It rejects a
+// row with a password, which would otherwise be dropped silently.
+func newUser(typ *schema.Type, object []byte) ([]byte, error) {
+	members, hasActivated := 0, false
+	for m := range jsontext.Members(object) {
+		if typ.Secret(m.Name()) && !jsontext.IsEmpty(m.Value) {
+			return nil, fault.New(fault.IllegalArgument, "passwords cannot be imported from a file; omit property %.40q", m.Name())
+		}
+		members, hasActivated = members+1, hasActivated || keys.SameFold(m.Name(), "activated")
+	}
+	if hasActivated || members == 0 {
+		return object, nil
+	}
+	return append([]byte(`{"activated":true,`), object[1:]...), nil
+}

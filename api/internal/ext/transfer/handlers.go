@@ -1,0 +1,100 @@
+package transfer
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/transfer"
+)
+
+// Cluster is the subset of a node's methods that the handlers use.
+type Cluster interface {
+	cluster.Node
+	// LongView returns a storage view of app that is intended for a long-running scan of the whole
+	// application.
+	LongView(ctx context.Context, app entity.AppID) (*storage.View, error)
+}
+
+// Directory provides the role and secret operations that the handlers use.
+type Directory interface {
+	// SeedRoles creates the default roles of an application. Later calls have no effect.
+	SeedRoles(ctx context.Context, app auth.Application, number entity.AppID) error
+	// Seal encrypts a secret for storage, Reseal replaces its key, and Open decrypts it.
+	Seal(owner entity.ID, kind byte, secret []byte) ([]byte, error)
+	Reseal(owner entity.ID, kind byte, sealed []byte) ([]byte, bool, error)
+	Open(owner entity.ID, kind byte, sealed []byte) ([]byte, error)
+
+	// CheckGroupRules and CheckRole ensure that users cannot bypass a row-level rule by adding
+	// themselves to a group. CheckGroupRules rejects rules that depend on group membership if users
+	// are free to join any group. CheckRole rejects role permissions that would let users join any
+	// group if such a rule already exists.
+	CheckGroupRules(ctx context.Context, app auth.Application, number entity.AppID, rules *entity.RowRules) error
+	CheckRole(ctx context.Context, app auth.Application, number entity.AppID, role string, permissions []string) error
+	// RestrictRoles revokes the permission to join arbitrary groups. It changes only the roles that
+	// callers hold by default.
+	RestrictRoles(ctx context.Context, app auth.Application, number entity.AppID) error
+}
+
+// Settings reads and writes an application's configuration: its properties, rate limits and
+// identity providers.
+type Settings interface {
+	// Carried returns the application's settings for inclusion in an export. Secret values are
+	// included only if secrets is true.
+	Carried(ctx context.Context, app entity.ID, secrets bool) (transfer.Application, error)
+	// Carry applies imported settings to an application. Settings that are absent are removed if
+	// exact is true, and otherwise left unchanged. If a setting is invalid, Carry applies the rest
+	// and returns an IllegalArgument error. It calls warn for each identity provider that it skips
+	// because the export omits the secret.
+	Carry(ctx context.Context, app entity.ID, a *transfer.Application, exact bool, warn func(string)) error
+}
+
+// Config limits exports and imports.
+type Config struct {
+	MaxExports  int           // maximum number of concurrent streamed exports per node; one organization may use at most half
+	MaxDuration time.Duration // time limit for a streamed export; deleted data stays on disk while an export runs
+	// MaxSteps is the maximum number of concurrent import and export steps per node, each of which
+	// buffers a batch of rows. One organization may use at most half.
+	MaxSteps int
+
+	Metrics prometheus.Registerer // may be nil
+}
+
+// DefaultConfig returns the default configuration.
+func DefaultConfig() Config {
+	return Config{MaxExports: 8, MaxSteps: 8, MaxDuration: 2 * time.Hour}
+}
+
+// Handlers serves exports and imports and runs the steps of their tasks. It is safe for concurrent
+// use.
+type Handlers struct {
+	cfg         Config
+	cluster     Cluster
+	dir         Directory
+	data        Data
+	apps        Settings
+	engine      *query.Engine
+	schemas     *validation.Validator
+	exportSlots *exportSlots
+	stepSlots   *fairshare.Pool // limits the number of import and export task steps that run concurrently
+	largeRow    sync.Mutex      // held while a large row is converted, which takes many times its size
+}
+
+// New returns the export and import handlers.
+func New(cfg Config, cluster Cluster, dir Directory, data Data, apps Settings, engine *query.Engine, schemas *validation.Validator) *Handlers {
+	return &Handlers{
+		exportSlots: &exportSlots{pool: fairshare.NewPool(int64(cfg.MaxExports)).Export(cfg.Metrics, "streamed_exports")},
+		stepSlots:   fairshare.NewPool(int64(cfg.MaxSteps)).Export(cfg.Metrics, "transfer_steps"),
+
+		cfg: cfg, cluster: cluster, dir: dir, data: data, apps: apps, engine: engine, schemas: schemas,
+	}
+}

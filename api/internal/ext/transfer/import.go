@@ -1,0 +1,183 @@
+package transfer
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/transfer"
+)
+
+// maxLines is the maximum number of lines in one request. maxErrors is the maximum number of errors
+// listed in the response; further errors are only counted.
+const (
+	maxLines  = 10_000
+	maxErrors = 1000
+)
+
+// Import imports the lines in the request body, which is one chunk of a file that the client sends
+// in several requests. It is safe to resend a chunk. A chunk that starts with the header of an
+// export is restored. Import accepts these query parameters:
+//
+//   - part: "entities" or "edges". Lines that belong to the other part, and empty objects, are
+//     skipped. The part "edges" ends with the pass [transfer.Rules].
+//   - replace: if "true", entities in the file replace existing entities, and its settings replace
+//     those of collections that are in use.
+func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
+	req, app := c.Req, &c.App.Application
+	credentials, err := includeCredentials(c)
+	if err != nil {
+		return nil, err
+	}
+	body, err := req.Body()
+	if err != nil {
+		return nil, err
+	}
+	im := &lineImport{h: h, req: req, app: App{Number: app.Number, ID: app.ID}, sum: transfer.Result{Errors: []transfer.LineError{}}}
+	im.o = options{
+		part: transfer.Part(req.Query("part")), replace: req.Query("replace") == "true", credentials: credentials, now: req.Time().UnixMilli(),
+	}
+	h.installCallbacks(req.Context(), im.app, &im.o)
+	if im.o.part != transfer.Entities && im.o.part != transfer.Edges {
+		return nil, fault.New(fault.IllegalArgument, "parameter \"part\" must be entities or edges (got %.40q)", im.o.part)
+	}
+	if bytes.Count(body, []byte("\n")) > maxLines {
+		return nil, fault.New(fault.IllegalArgument, "request must contain at most %d lines", maxLines)
+	}
+	if err := h.dir.SeedRoles(req.Context(), app.Application, app.Number); err != nil {
+		return nil, err
+	}
+	if err = im.runPass(body); err == nil && im.o.part == transfer.Edges {
+		im.o.part = transfer.Rules
+		err = im.runPass(body)
+	}
+	if err == nil && im.changedSettings {
+		err = cluster.Read(req.Context(), h.cluster, app.Number, func(v *storage.View) error {
+			warnings, err := unresolvedWarnings(v, app.Number)
+			im.sum.Add(&transfer.Result{Warnings: warnings}, maxErrors)
+			return err
+		})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return wire.Management("import").Field("status", "ok").Field("data", im.sum), nil
+}
+
+// runPass imports the lines of the current part.
+func (im *lineImport) runPass(body []byte) error {
+	p := &planner{r: transfer.NewExcerptReader(bytes.NewReader(body)), o: &im.o}
+	for {
+		// Acquire and immediately release a slot in the CPU queue, so that the import yields to
+		// other requests. Do not hold the slot while building the batch, which may block on reads.
+		if err := im.req.Compute(min(len(body), batchBytes), func() error { return nil }); err != nil {
+			return err
+		}
+		b, err := p.next()
+		if err == nil {
+			err = im.run(b)
+		}
+		if err != nil || b.end {
+			return err
+		}
+	}
+}
+
+// lineImport holds the state of an import of the lines in one request body.
+type lineImport struct {
+	h   *Handlers
+	req *wire.Request
+	app App
+	o   options
+	sum transfer.Result
+
+	changedSettings bool
+}
+
+func (im *lineImport) fail(line uint64, code fault.Code, message string) {
+	im.sum.Fail(transfer.LineError{Line: line, Error: string(code), Description: message}, maxErrors)
+}
+
+// run applies a batch and adds its results to the import's totals.
+func (im *lineImport) run(b *batch) error {
+	for i := range b.rejected {
+		im.fail(b.rejected[i].Line, b.rejected[i].Code, b.rejected[i].Message)
+	}
+	im.sum.Add(&transfer.Result{AlreadyAttached: b.hadData, Warnings: b.warnings}, maxErrors)
+	switch op := b.op.(type) {
+	case nil:
+		return nil
+	case *transfer.Data:
+		return im.runData(op, b.lines[0])
+	case *command.Configure:
+		im.changedSettings = true
+	case *settings:
+		im.changedSettings = true
+		for _, one := range *op {
+			if _, err := im.h.do(im.req.Context(), im.app.Number, one); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	out, err := im.h.do(im.req.Context(), im.app.Number, b.operation())
+	if err != nil {
+		return err
+	}
+	for _, e := range out.Errors {
+		im.fail(b.lines[e.Index], e.Code, e.Message)
+		delete(b.itemWarnings, e.Index)
+	}
+	for i := range b.lines {
+		im.sum.Add(&transfer.Result{Warnings: b.itemWarnings[i]}, maxErrors)
+	}
+	done := uint64(out.Handled)
+	switch b.op.(type) {
+	case *command.ImportEntities:
+		im.sum.Imported += done
+		im.sum.Existing += uint64(len(b.lines)-len(out.Errors)) - done
+	case *command.ImportEdges:
+		im.sum.Linked += done
+	case *command.ImportFeeds:
+		im.sum.Listed += done
+	case *command.ImportCounters:
+		im.sum.Counted += done
+	}
+	return nil
+}
+
+// objectUploadTimeout is the time limit for writing a file to the object store during an import
+// request.
+const objectUploadTimeout = 10 * time.Minute
+
+// runData imports one chunk of an attached file. Writing to the object store may take longer than
+// the normal request timeout.
+func (im *lineImport) runData(d *transfer.Data, line uint64) error {
+	uploadCtx, cancel := context.WithTimeout(im.req.StreamContext(), objectUploadTimeout)
+	defer cancel()
+	op, err := im.h.importChunk(im.req.Context(), uploadCtx, im.app, d, &im.o)
+	if d.Last() && im.h.data.Remote() {
+		im.req.ResetDeadline()
+	}
+	var out command.Outcome
+	if err == nil && op != nil {
+		out, err = im.h.do(im.req.Context(), im.app.Number, *op)
+	}
+	if f, isLineErr := asLineError(err); isLineErr {
+		im.fail(line, f.Code, f.Message)
+		return nil
+	}
+	for _, e := range out.Errors {
+		im.fail(line, e.Code, e.Message)
+	}
+	if d.Last() {
+		im.sum.Attached += uint64(out.Handled)
+	}
+	return err
+}

@@ -1,0 +1,129 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"io"
+
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
+	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// exportPageSize is the maximum number of entities read per page. A page is also limited to
+// batchBytes.
+const exportPageSize = 1000
+
+// ExportQuery responds with a consistent snapshot of the entities in a collection that match the
+// request's query. Related data, such as files and connections, is not included.
+func (h *Handlers) ExportQuery(req *wire.Request, app *wire.Application, collection string, format rows.Format) (*wire.Response, error) {
+	dialect := rows.Dialect{Encoding: req.Query("encoding"), Separator: req.Query("separator"), Decimal: req.Query("decimal")}
+	layout, err := exportLayout(dialect)
+	if err = cmp.Or(err, checkDialect(format, dialect)); err != nil {
+		return nil, err
+	}
+	return h.streamResponse(req, app, func(view *storage.View) (exportFile, error) {
+		f, err := h.newResultSet(view, app.Number, collection, (&entities.Params{URLQuery: req}).Text())
+		if err != nil {
+			return exportFile{}, err
+		}
+		f.request.Owner = app
+		w := rows.NewWriter(format, f.request.From.Type, layout)
+		// Read the first page before streaming starts, so that a failure can still be reported with
+		// an HTTP error status.
+		nextCursor, err := f.page(req.Context(), "", w.Survey)
+		return exportFile{f.request.From.Name + format.Extension(), format.MediaType(), func(ctx context.Context, out io.Writer) error {
+			if format == rows.CSV && nextCursor != "" {
+				if err := f.each(ctx, nextCursor, w.Survey); err != nil {
+					return err
+				}
+			}
+			line := w.AppendHead(nil)
+			if _, err := out.Write(line); err != nil {
+				return err
+			}
+			return f.each(ctx, "", func(e *entity.Entity) (err error) {
+				if line, err = w.Append(line[:0], e); err == nil {
+					_, err = out.Write(line)
+				}
+				return err
+			})
+		}}, err
+	})
+}
+
+// resultSet iterates over the entities that match a query in a view. Unless the query specifies an
+// order, the oldest entities come first, so that importing them reproduces the default order.
+type resultSet struct {
+	engine  *query.Engine
+	view    *storage.View
+	request query.Request
+}
+
+func (h *Handlers) newResultSet(view *storage.View, app entity.AppID, collection, text string) (*resultSet, error) {
+	typ, err := schema.Of(collection)
+	if err != nil {
+		return nil, err
+	}
+	q, err := entities.ParseQuery(text)
+	if err != nil {
+		return nil, err
+	}
+	q.IndexedOnly = false // A change of the index settings must not affect a pending export.
+	if len(q.Columns) > 0 {
+		return nil, fault.New(fault.IllegalArgument, "export queries must not select individual properties")
+	}
+	if q.Direct != nil {
+		return nil, fault.New(fault.IllegalArgument, "export queries must not list entities by name")
+	}
+	// Sort a location query by creation time. Sorting by distance, which is the default, would
+	// require searching outward from the center again for every page.
+	if len(q.Order) == 0 && len(q.Near()) > 0 {
+		q.Order = []ql.SortKey{{Property: "created"}}
+	}
+	id, _, err := storage.ReadCollectionID(view, app, typ.Collection)
+	return &resultSet{engine: h.engine, view: view, request: query.Request{
+		App: app, From: query.Collection{ID: id, Name: typ.Collection, Type: typ.Name}, For: query.Unrestricted, Query: q, OldestFirst: true,
+		Limit: exportPageSize, HasCapacity: func(_, bytes int) bool { return bytes <= batchBytes },
+		Inner: func(name string) (query.Collection, bool, error) {
+			inner, err := schema.Of(name)
+			if err != nil {
+				return query.Collection{}, false, err
+			}
+			return entities.SourceOf(0, inner), true, nil
+		},
+	}}, err
+}
+
+// page calls visit for each entity on one page. It returns the cursor of the next page, or "" after
+// the last page.
+func (f *resultSet) page(ctx context.Context, cursor string, visit func(*entity.Entity) error) (string, error) {
+	request := f.request
+	request.Cursor = cursor
+	page, err := f.engine.Run(ctx, f.view, &request)
+	if err != nil {
+		return "", err
+	}
+	for i := range page.Rows {
+		if err := visit(&page.Rows[i].Entity); err != nil {
+			return "", err
+		}
+	}
+	return page.Cursor, nil
+}
+
+// each calls visit for every entity, starting at cursor.
+func (f *resultSet) each(ctx context.Context, cursor string, visit func(*entity.Entity) error) (err error) {
+	for ctx.Err() == nil {
+		if cursor, err = f.page(ctx, cursor, visit); err != nil || cursor == "" {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}

@@ -1,0 +1,519 @@
+package transfer
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/document"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+	"github.com/trellisdb/trellis/storage/transfer"
+)
+
+// This file contains the parts of an import that apply only to a restore (decision 0125).
+//
+// Rules, permissions and memberships cannot change in one command, and a mixture of their old and
+// restored values could expose data. A restore therefore first gives each collection its exported
+// settings with rules that deny everything, and stores the exported rules last.
+
+// lockedBy returns the UpdatedBy of the collections that the restore of an export has locked. It
+// identifies the export, because the rules of another export may not protect the restored data.
+func lockedBy(export *transfer.Header) string {
+	return lockAuthorPrefix + time.UnixMilli(export.Exported).UTC().Format(time.RFC3339Nano)
+}
+
+const lockAuthorPrefix = entity.RestoreLockPrefix + " of the export from "
+
+func lockedRules() *entity.RowRules {
+	never := rule.Never()
+	return &entity.RowRules{never, never, never, never}
+}
+
+// endsRules reports whether the pass [transfer.Rules] can stop at a line. The collection lines of
+// an export precede its data, and foreign data unlocks nothing.
+func (p *planner) endsRules(line *transfer.Line) bool {
+	switch line.Kind {
+	case transfer.KindHeader, transfer.KindApplication, transfer.KindBlank:
+		return false
+	}
+	return line.Kind != transfer.KindCollection || p.o.export == nil
+}
+
+// startRestore treats the lines that follow a header as stored state.
+func (p *planner) startRestore(header *transfer.Header) {
+	// Copy only the fields that a restore uses, and bound their size.
+	p.o.export = &transfer.Header{
+		UUID: fault.Truncate(header.UUID, 36), Only: fault.Truncate(header.Only, 256), Exported: header.Exported,
+		Credentials: header.Credentials, NoData: header.NoData, Connections: header.Connections,
+	}
+}
+
+// restoreCollection adds a command that replaces all settings of a collection to b. It returns
+// false if the exported settings must instead be merged with the initial settings of a new
+// collection, because the application is in use and the import does not replace its settings.
+func (p *planner) restoreCollection(b *batch, line *transfer.Line, typ *schema.Type) (done bool, err error) {
+	if op, ok := b.op.(*command.Configure); b.op != nil && (!ok || !op.Restore || len(op.Collections) == 0) {
+		return false, errFull
+	}
+	stored, err := p.o.target.awaitSettings(typ.Collection, p.o.part == transfer.Entities)
+	if err != nil || p.o.part == transfer.Rules && stored.UpdatedBy != lockedBy(p.o.export) {
+		return true, err
+	}
+	if skip, err := p.skipSettings(b, typ, line.Collection.Settings); skip || err != nil {
+		return true, err
+	}
+	change, err := p.exportedSettings(typ, line.Collection.Settings)
+	if err != nil {
+		return false, err
+	}
+	if p.o.part == transfer.Entities {
+		locked := strings.HasPrefix(stored.UpdatedBy, entity.RestoreLockPrefix)
+		if exact, err := p.prepareCollection(typ, &change.Settings, locked); err != nil || !exact {
+			return false, err
+		}
+	}
+	op, err := extendBatch[command.Configure](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
+	if err == nil {
+		op.Restore, op.Collections = true, append(op.Collections, change)
+	}
+	return true, err
+}
+
+// prepareCollection reports whether the first pass replaces all settings of a collection. If the
+// restore also replaces the application's access control, it changes put to lock the collection.
+func (p *planner) prepareCollection(typ *schema.Type, put *command.PutSettings, locked bool) (exact bool, err error) {
+	keeps, _, err := p.o.keepsSettings()
+	if err != nil {
+		return false, err
+	}
+	if keeps && !locked { // A dropped collection returns to its own application with its settings.
+		unused, err := p.o.isUnused(typ.Collection)
+		if err != nil || !unused || p.o.export.UUID != p.o.target.app.ID.String() {
+			return false, err
+		}
+		return true, p.protectGroups(put.Rules, keeps)
+	}
+	switch {
+	case typ.Grantee == schema.Role && !keeps:
+		err = p.o.target.resetRoles()
+	case p.o.export.Only != "":
+		err = p.protectGroups(put.Rules, keeps)
+	}
+	if put.By = lockedBy(p.o.export); !typ.NoRowRules {
+		put.Rules = lockedRules()
+	}
+	return true, err
+}
+
+// exportedSettings returns the change that sets every setting of a collection, including those that
+// an export omits because they have their default values. s may be nil.
+func (p *planner) exportedSettings(typ *schema.Type, s *transfer.Settings) (change command.CollectionChange, err error) {
+	exported := cmp.Or(s, &transfer.Settings{})
+	put, err := p.parseSettings(typ, exported)
+	if err != nil {
+		return change, err
+	}
+	put.Rules, put.Stamp, put.Schema = cmp.Or(put.Rules, &entity.RowRules{}), cmp.Or(put.Stamp, new("")), cmp.Or(put.Schema, new(""))
+	if s == nil {
+		put.By = ""
+	}
+	change = command.CollectionChange{Settings: put, Changed: command.AllModelFields}
+	change.Model, _, err = typ.ParseModel(exported.Model)
+	return change, err
+}
+
+// maxTimestamp exceeds every timestamp that an entity can have, and leaves room for updates.
+const maxTimestamp = 1 << 54
+
+// restoredEntity returns an exported entity as it was stored. The file may have been edited, so the
+// result still lacks what the server never stores and other code relies on: secrets, system
+// properties, repeated names and values of the wrong built-in type.
+func (p *planner) restoredEntity(typ *schema.Type, e *transfer.Entity) (item command.NewEntity, err error) {
+	item = command.NewEntity{ID: e.ID, Created: e.Created, Modified: e.Modified}
+	if min(e.Created, e.Modified) < 0 || max(e.Created, e.Modified) > maxTimestamp {
+		return item, fault.New(fault.IllegalArgument, "timestamps of entity %s must be between 0 and %d", e.ID, int64(maxTimestamp))
+	}
+	var compact bytes.Buffer
+	if err := cmp.Or(wire.CheckJSON(e.JSON), json.Compact(&compact, e.JSON)); err != nil {
+		return item, err
+	}
+	if compact.Len() > command.MaxEntity {
+		return item, fault.New(fault.EntityTooLarge, "entity exceeds the maximum size of %d bytes", command.MaxEntity)
+	}
+	b, seen := jsontext.BuildObject(make([]byte, 0, compact.Len())), map[string]bool{}
+	for m := range jsontext.Members(compact.Bytes()) {
+		if seen[m.Folded()] {
+			return item, document.DuplicateNameError(m.Name())
+		}
+		seen[m.Folded()] = true
+		switch name := m.Name(); {
+		case keys.SameFold(name, command.FileMetadata):
+			m.Value = restoredMetadata(m.Value, p.o.now)
+		case schema.Dropped(name), typ.Secret(name), keys.AnyFold(typ.Sealed, name):
+			continue
+		case typ.Class(name) != schema.Integer || !isNumber(m.Value): // An increment can store a fraction.
+			if m.Value, err = schema.Convert(name, typ.Class(name), m.Value); err != nil {
+				return item, err
+			}
+		}
+		b.Key(m.Key).Raw(m.Value)
+	}
+	item.JSON = b.Finish()
+	for _, name := range typ.Required {
+		if m, ok := jsontext.Find(item.JSON, name); !ok || jsontext.IsEmpty(m.Value) {
+			return item, typ.MissingPropertyError(name)
+		}
+	}
+	return item, nil
+}
+
+func isNumber(value []byte) bool { return value[0] == '-' || value[0] >= '0' && value[0] <= '9' }
+
+// restoredMetadata returns the value of an exported entity's file metadata. The description of a
+// file is checked like that in a chunk, because it may be used for a file that the entity has kept.
+func restoredMetadata(value []byte, now int64) []byte {
+	if value[0] != '{' {
+		return []byte("null")
+	}
+	if _, describesFile := jsontext.Find(value, "last-modified"); !describesFile {
+		return value
+	}
+	length, _ := jsontext.Find(value, "content-length")
+	size, _ := strconv.ParseUint(string(length.Value), 10, 63) // An invalid length becomes 0.
+	return metadataOf(&transfer.Data{Metadata: value, Size: size}, now)
+}
+
+// prepareReplace removes the memberships of the entities that op replaces, if the second pass will
+// restore them. It also adds a warning to b for each entity that op will rename or delete, and
+// locks the collections that restored roles would expose.
+func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
+	ids := make([]entity.ID, len(op.Items))
+	for i := range op.Items {
+		ids[i] = op.Items[i].ID
+	}
+	t := p.o.target
+	b.itemWarnings = map[int][]string{}
+	err := t.read(func(v *storage.View) error {
+		s, _, err := storage.SettingsByName(v, t.app.Number, op.Rules.Collection)
+		for i := 0; i < len(ids) && err == nil; i++ {
+			b.itemWarnings[i], err = t.conflictWarnings(v, &s, op, &op.Items[i], ids)
+		}
+		return err
+	})
+	if err == nil && op.Rules.Collection == schema.Role.Type().Collection && p.o.export.Only == "" {
+		err = p.lockUnprotected(b)
+	}
+	hasMembers := slices.Contains([]string{"users", "groups", "roles", "devices"}, op.Rules.Collection)
+	if !hasMembers || p.o.export.Only != "" && !p.o.export.Connections {
+		return err
+	}
+	if err == nil && op.Rules.Collection == schema.User.Type().Collection {
+		err = t.read(func(v *storage.View) error { return t.warnOfLaterTeams(v, b, ids, op.Exported) })
+	}
+	for err == nil && len(ids) > 0 {
+		var out command.Outcome
+		out, err = t.h.do(t.ctx, t.app.Number, command.DropMemberships{IDs: ids})
+		ids = ids[out.Handled:]
+	}
+	return err
+}
+
+// lockUnprotected locks the data collections without rules if the restored access mode is "owner",
+// because the roles of that mode rely on rules. It adds a warning to b for each other data
+// collection without a read rule, because later permissions may have been its only protection.
+func (p *planner) lockUnprotected(b *batch) error {
+	_, owned, err := p.o.keepsSettings()
+	if err != nil {
+		return err
+	}
+	return p.o.target.lockOthers(b, "the restored access mode is owner", func(collection string, rules *entity.RowRules) (bool, error) {
+		if entity.IsBuiltIn(collection) || rules[entity.RuleRead].Tree != "" {
+			return false, nil
+		}
+		if owned && *rules == (entity.RowRules{}) {
+			return true, nil
+		}
+		b.warnings = append(b.warnings, fmt.Sprintf("collection %s is not in the export and has no read rule, so the restored permissions may expose it", collection))
+		return false, nil
+	})
+}
+
+// restoreTarget reads and changes the application that a restore writes to. It is valid for one
+// request.
+type restoreTarget struct {
+	ctx context.Context
+	h   *Handlers
+	app App
+}
+
+func (t *restoreTarget) read(f func(*storage.View) error) error {
+	return t.h.read(t.ctx, t.app.Number, f)
+}
+
+// applyPlan applies the operations that plan derives from a view, one at a time.
+func (t *restoreTarget) applyPlan(plan func(*storage.View) ([]command.Op, error)) error {
+	var ops []command.Op
+	err := t.read(func(v *storage.View) (err error) {
+		ops, err = plan(v)
+		return err
+	})
+	for i := 0; i < len(ops) && err == nil; i++ {
+		_, err = t.h.do(t.ctx, t.app.Number, ops[i])
+	}
+	return err
+}
+
+// awaitSettings returns the settings of a collection once they can be changed. If deletions is
+// true, it also waits for the tasks that could delete restored entities.
+func (t *restoreTarget) awaitSettings(collection string, deletions bool) (s entity.Settings, err error) {
+	for attempt := 0; ; attempt++ {
+		var deleting bool
+		err = t.read(func(v *storage.View) (err error) {
+			if s, _, err = storage.SettingsByName(v, t.app.Number, collection); err == nil && deletions {
+				deleting, err = isDeleting(v, t.app.Number, collection)
+			}
+			return err
+		})
+		if err != nil || !s.Dropping && len(s.Older) < entity.MaxPlans && !deleting {
+			return s, err
+		}
+		if !backoff.Sleep(t.ctx, backoff.Delay(10*time.Millisecond, time.Second, attempt)) {
+			return s, fault.New(fault.Overloaded, "cannot restore collection %s until a drop, clear, reindex or cascade has finished; retry later", collection)
+		}
+	}
+}
+
+// isDeleting reports whether a task is clearing a collection or cascading any deletion.
+func isDeleting(v *storage.View, app entity.AppID, collection string) (bool, error) {
+	cascade, found, err := tables.Tasks.Get(v, entity.CascadeTask(app))
+	if err != nil || found && cascade.State == entity.TaskReady {
+		return true, err
+	}
+	clears, err := storage.TasksOfKind(v, app, entity.TaskClear)
+	return slices.ContainsFunc(clears, func(task entity.Task) bool {
+		walk, err := entity.DecodeWalk(task.Body) // A task with a malformed body deletes nothing.
+		return err == nil && task.State == entity.TaskReady && walk.Collection == collection
+	}), err
+}
+
+// resetRoles ensures that a role that the export lacks grants nothing to all callers. It deletes
+// the initial roles of an application without data, and otherwise revokes the public roles'
+// permissions.
+func (t *restoreTarget) resetRoles() error {
+	used, _, err := t.h.keepsSettings(t.ctx, t.app.Number, false)()
+	if err != nil {
+		return err
+	}
+	names := directory.PublicRoles()
+	if !used {
+		for _, role := range auth.DefaultRoles(auth.Application{}) {
+			if !slices.Contains(names, role.Name) {
+				names = append(names, role.Name)
+			}
+		}
+	}
+	return t.applyPlan(func(v *storage.View) (ops []command.Op, err error) {
+		roles, _, err := storage.ReadCollectionID(v, t.app.Number, "roles")
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			role, found, err := storage.ReadEntityByAlias(v, t.app.Number, roles, "name", name)
+			var held []string
+			if found && used {
+				held, err = tables.Keys(v, tables.Grants.In(t.app.Number).Of(role.ID))
+			}
+			switch {
+			case err != nil:
+				return nil, err
+			case found && !used:
+				ops = append(ops, command.DeleteEntity{Collection: "roles", Target: command.Target{ID: role.ID}})
+			case len(held) > 0:
+				ops = append(ops, command.SetPermissions{Collection: "roles", Owner: role.ID, Remove: held})
+			}
+		}
+		return ops, nil
+	})
+}
+
+// maxQuotedRuleBytes limits the total size of the former rules in the warnings of lockOthers.
+const maxQuotedRuleBytes = 256 << 10
+
+// lockOthers locks the collections that the restored roles would expose, and adds warnings to b.
+// The exported collections are already locked, so exposes can match only collections outside the
+// export.
+func (t *restoreTarget) lockOthers(b *batch, reason string, exposes func(collection string, rules *entity.RowRules) (bool, error)) error {
+	return t.applyPlan(func(v *storage.View) (ops []command.Op, err error) {
+		quoted := 0
+		all, err := storage.Collections(v, t.app.Number)
+		for _, c := range all {
+			s, err := storage.ReadSettings(v, t.app.Number, c.ID)
+			if err != nil {
+				return nil, err
+			}
+			if exposed, err := exposes(c.Name, &s.Rules); err != nil {
+				return nil, err
+			} else if exposed {
+				ops = append(ops, command.PutSettings{Collection: c.Name, Task: entity.NewID(), By: "import", Rules: lockedRules()})
+				if len(b.warnings) >= maxErrors {
+					continue
+				}
+				rules := cmp.Or(string(transfer.SettingsOf(&s).Rules), "null")
+				if quoted += len(rules); quoted > maxQuotedRuleBytes {
+					rules = "omitted from this long report"
+				}
+				b.warnings = append(b.warnings, fmt.Sprintf("collection %s is not in the export and was locked, because %s; its rules were %s", c.Name, reason, rules))
+			}
+		}
+		return ops, err
+	})
+}
+
+// warnOfLaterTeams adds a warning to b for each team that was created after the export and has one
+// of the users as a member, and for each of its admins among them. The restore removes these
+// memberships like all others, because a team can grant permissions.
+func (t *restoreTarget) warnOfLaterTeams(v *storage.View, b *batch, users []entity.ID, exported int64) error {
+	app := t.app.Number
+	if a, _, err := tables.AppModel.In(app).Get(v); err != nil || !a.HasTeams {
+		return err
+	}
+	later := map[entity.End]entity.ID{} // zero for a group that is not a later team
+	for _, user := range users {
+		groups, err := groupsOf(v, app, user)
+		if err != nil {
+			return err
+		}
+		for _, group := range groups {
+			team, seen := later[group]
+			if !seen {
+				if team, err = teamCreatedSince(v, app, group, exported); err != nil {
+					return err
+				}
+				later[group] = team
+			}
+			if team.IsZero() {
+				continue
+			}
+			if !seen {
+				b.warnings = append(b.warnings, fmt.Sprintf("team %s was created after the export and lost its restored members; add them again or delete the team", team))
+			}
+			if role, err := storage.RoleIn(v, app, user, team); err != nil {
+				return err
+			} else if role == entity.TeamAdmin {
+				b.warnings = append(b.warnings, fmt.Sprintf("team %s lost its admin %s", team, user))
+			}
+			if len(b.warnings) >= maxErrors {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// groupsOf returns the groups of a user, who need not exist.
+func groupsOf(v *storage.View, app entity.AppID, user entity.ID) ([]entity.End, error) {
+	end, found, err := storage.LocateID(v, app, user)
+	if err != nil || !found {
+		return nil, err
+	}
+	verb, known, err := storage.VerbID(v, app, entity.VerbGroups)
+	if err != nil || !known {
+		return nil, err
+	}
+	return storage.Edges(v, app, end, keys.Outbound, verb)
+}
+
+// teamCreatedSince returns the ID of a group if it is a team that was created at or after a time in
+// Unix milliseconds. Otherwise it returns zero.
+func teamCreatedSince(v *storage.View, app entity.AppID, group entity.End, since int64) (entity.ID, error) {
+	e, found, err := storage.ReadEntity(v, app, group.Collection, group.Seq)
+	if err != nil || !found || e.Created < since {
+		return entity.ID{}, err
+	}
+	if _, isTeam, err := tables.Teams.In(app).Get(v, e.ID); err != nil || !isTeam {
+		return entity.ID{}, err
+	}
+	return e.ID, nil
+}
+
+// conflictWarnings returns a warning for each entity that has the ID or a unique value of an item,
+// unless that entity is among those that the same command restores.
+func (t *restoreTarget) conflictWarnings(v *storage.View, s *entity.Settings, op *command.ImportEntities, item *command.ImportItem, restored []entity.ID) (warnings []string, err error) {
+	collection, _, found, err := storage.Locate(v, t.app.Number, item.ID)
+	if err != nil {
+		return nil, err
+	}
+	if found && collection != op.Rules.Collection {
+		warnings = append(warnings, fmt.Sprintf("entity %s was moved from %s back to %s", item.ID, collection, op.Rules.Collection))
+	}
+	others, err := namesakes(v, t.app.Number, s, &op.Rules, item.JSON)
+	for _, other := range others {
+		switch {
+		case slices.Contains(restored, other.ID):
+		case s.Plan.OrdinaryName && other.Modified <= op.Exported:
+			warnings = append(warnings, fmt.Sprintf("%s %s has the same owner and name as the restored entity %s; rename or delete one of them", op.Rules.Type, other.ID, item.ID))
+		default:
+			warnings = append(warnings, fmt.Sprintf("%s %s lost its name or another unique value to the restored entity %s", op.Rules.Type, other.ID, item.ID))
+		}
+	}
+	return warnings, err
+}
+
+// namesakes returns stored entities that have a unique value of an object or, if names are unique
+// per owner, its owner and name. It omits their JSON. s holds the settings of the collection.
+func namesakes(v *storage.View, app entity.AppID, s *entity.Settings, rules *command.Rules, object []byte) (list []entity.Entity, err error) {
+	c, exists, err := storage.ReadCollectionID(v, app, rules.Collection)
+	if err != nil || !exists {
+		return nil, err
+	}
+	add := func(e entity.Entity, found bool, failed error) {
+		if err = cmp.Or(err, failed); found {
+			e.JSON = nil
+			list = append(list, e)
+		}
+	}
+	if key := s.Plan.NameKey(); key != nil {
+		if hash, state, _ := index.KeyOf(nil, key, object); state == index.KeyPresent { // Without a meter, KeyOf cannot fail.
+			var seqs []entity.Seq
+			seqs, err = storage.Constrained(v, app, c, key.Number, hash[:], 0, 2)
+			for _, seq := range seqs {
+				add(storage.ReadEntity(v, app, c, seq))
+			}
+		}
+	}
+	for _, property := range rules.Unique {
+		if value, ok := jsontext.FindText(object, property); ok && !s.Plan.OrdinaryName {
+			for _, held := range rules.Unique {
+				add(storage.ReadEntityByAlias(v, app, c, held, value))
+			}
+		}
+	}
+	return list, err
+}
+
+func (t *restoreTarget) hasSecondFactor(user entity.ID) (enrolled bool, err error) {
+	err = t.read(func(v *storage.View) (err error) {
+		enrolled, err = storage.HasSecondFactor(v, t.app.Number, user)
+		return err
+	})
+	return enrolled, err
+}

@@ -1,0 +1,113 @@
+package validation
+
+import (
+	"bytes"
+	"strconv"
+	"time"
+
+	body "github.com/trellisdb/trellis/api/internal/base/document"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
+)
+
+// verdictOf converts the result of a hook to the form that the state machine accepts.
+func verdictOf(v *command.HookVersion, result *HookResult) command.HookVerdict {
+	verdict := command.HookVerdict{Sum: v.Sum, Action: command.HookAccept}
+	switch {
+	case result.Rejected:
+		verdict.Action, verdict.Property = command.HookReject, result.Property
+		verdict.Reason, verdict.Message = fault.Truncate(result.Reason, command.MaxHookReason), fault.Truncate(result.Message, command.MaxHookMessage)
+	case result.Invalid != nil:
+		verdict.Action, verdict.Message = command.HookInvalid, fault.Truncate(result.Invalid.Message, command.MaxHookMessage)
+		verdict.Property = result.Invalid.Property
+	case result.Patch != nil:
+		verdict.Action, verdict.Patch = command.HookReplace, result.Patch
+	}
+	return verdict
+}
+
+// HookPatch returns the patch that turns v.Entity into the replacement that a hook returned, or nil
+// if the hook changed nothing. Changed values are normalized like values in a strict request. The
+// replacement may omit or repeat the properties that the server sets, but must not change them. The
+// patch must also pass [model.CheckHookPatch], which needs the collection's settings.
+func HookPatch(collection string, v *command.HookVersion, replacement []byte) ([]byte, error) {
+	replacement = bytes.TrimSpace(replacement)
+	switch {
+	case len(replacement) == 0, len(v.Entity) == 0 && string(replacement) == "null":
+		return nil, nil
+	case len(v.Entity) == 0:
+		return nil, fault.New(fault.IllegalArgument, "a deletion cannot be replaced; return nothing or throw a Rejection")
+	case replacement[0] != '{':
+		return nil, fault.New(fault.IllegalArgument, "replacement must be an object")
+	}
+	if err := wire.CheckJSON(replacement); err != nil {
+		return nil, err
+	}
+	t, err := schema.Of(collection)
+	if err != nil {
+		return nil, err
+	}
+	numbers, complete := hookNumbers(v)
+	seen := *v
+	seen.Entity = numbers.ToJavaScript(v.Entity)
+	changes, err := changedProperties(t, &seen, replacement)
+	if err != nil || changes == nil {
+		return nil, err
+	}
+	if !complete && hasLongNumbers(changes, 0) {
+		return nil, fault.New(fault.IllegalArgument, "cannot set long numbers, because the former version has too many to restore their digits")
+	}
+	if changes = numbers.fromJavaScript(changes); changes == nil {
+		return nil, errDigitsTooLong
+	}
+	doc, err := body.NormalizeStrict(t, changes, body.ForCreate, time.Now().UnixMilli())
+	if err != nil {
+		return nil, err
+	}
+	return doc.JSON(body.ForUpdate)
+}
+
+// changedProperties returns an object with the properties that differ between v.Entity and the
+// replacement, or nil if there are none. A removed property is null.
+func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byte) ([]byte, error) {
+	current := map[string][]byte{}
+	for member := range jsontext.Members(v.Entity) {
+		current[member.Folded()] = member.Value
+	}
+	current["uuid"], current["type"] = model.Quote(v.ID.String()), model.Quote(t.Name)
+	current["created"], current["modified"] = strconv.AppendInt(nil, v.Created, 10), strconv.AppendInt(nil, v.Modified, 10)
+	returned := map[string]bool{}
+	for member := range jsontext.Members(replacement) {
+		name := member.Folded()
+		if returned[name] {
+			return nil, body.DuplicateNameError(member.Name())
+		}
+		returned[name] = true
+	}
+	isFixed := func(name string) bool {
+		return schema.Dropped(name) || len(v.Former) > 0 && schema.DroppedOnUpdate(name) || t.Secret(name)
+	}
+	var changes jsontext.Builder
+	for member := range jsontext.Members(v.Entity) {
+		if name := member.Folded(); !returned[name] && !isFixed(name) {
+			changes.Key(member.Key).Null()
+		}
+	}
+	for member := range jsontext.Members(replacement) {
+		switch name := member.Folded(); {
+		case isSameValue(current[name], member.Value):
+		case isFixed(name):
+			return nil, fault.New(fault.IllegalArgument, "property %.100q is set by the server and must not be changed", member.Name()).WithProperty(member.Name())
+		default:
+			changes.Key(member.Key).Raw(member.Value)
+		}
+	}
+	if changes.IsEmpty() {
+		return nil, nil
+	}
+	return changes.Finish(), nil
+}

@@ -1,0 +1,185 @@
+package authorize
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/redirect"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// readAuthorization parses and validates an OAuth authorization request. The Target field of the
+// result is zero if the redirect URI is not allowed. If the request's OAuth parameters are invalid,
+// readAuthorization also returns the error page to send. It does not check the user's credentials.
+func readAuthorization(c *accounts.Call) (w accounts.Authorization, rejection *wire.Response, err error) {
+	a := wire.Args{Req: c.Req}
+	w = accounts.Authorization{SignIn: pages.SignIn{
+		ResponseType: a.Get("response_type"), ClientID: a.Get("client_id"), RedirectURI: a.Get("redirect_uri"),
+		Scope: a.Get("scope"), State: a.Exact("state"), Username: a.Get("username"),
+		CodeChallenge: a.Get("code_challenge"), CodeChallengeMethod: a.Get("code_challenge_method"),
+		AddPasskey: c.Req.Method() == "POST" && a.Get("add_passkey") == "true",
+	}, Password: a.Exact("password")}
+	if a.Err != nil {
+		return w, nil, a.Err
+	}
+	rejection, err = checkAuthorization(c, &w)
+	return w, rejection, err
+}
+
+// checkAuthorization validates an authorization request and sets w.Target if the redirect URI is
+// allowed. It returns an error page if the request is invalid.
+func checkAuthorization(c *accounts.Call, w *accounts.Authorization) (rejection *wire.Response, err error) {
+	if requestError := requestError(c, w); requestError != "" {
+		return accounts.Page(c.Pages.AuthorizeFailed(requestError)), nil
+	}
+	allow, err := redirects(c)
+	if err != nil {
+		return nil, err
+	}
+	if target, err := redirect.Parse(w.RedirectURI, allow); err == nil {
+		w.Target = target
+	}
+	return nil, nil
+}
+
+// maxRepeatedBytes limits the parameters that the sign-in form repeats for each provider.
+const maxRepeatedBytes = 8 << 10
+
+// requestError returns a message that describes why an authorization request is invalid, or "" if
+// it is valid. At an application's endpoint, the client ID must belong to that application or to
+// its organization.
+func requestError(c *accounts.Call, w *accounts.Authorization) string {
+	if c.Req.App != nil {
+		owner, ownerID, _ := auth.ParseClientID(w.ClientID)
+		if (owner != auth.OwnerApplication || ownerID != c.Req.App.ID) && (owner != auth.OwnerOrganization || ownerID != c.Req.App.Organization) {
+			return pages.InvalidClientID
+		}
+	}
+	switch {
+	case len(w.ClientID)+len(w.RedirectURI)+len(w.Scope)+len(w.State) > maxRepeatedBytes:
+		return "client_id, redirect_uri, scope and state must be at most 8 KiB in total"
+	case w.ResponseType != "" && w.ResponseType != "code":
+		return "response_type must be code"
+	case w.CodeChallenge == "" && w.CodeChallengeMethod == "":
+		return ""
+	case w.CodeChallengeMethod != "S256": // An omitted method means "plain", which is not supported.
+		return "code_challenge_method must be S256"
+	case !auth.IsCodeChallenge(w.CodeChallenge):
+		return "code_challenge must be a SHA-256 hash in unpadded base64url encoding"
+	}
+	return ""
+}
+
+// redirects returns the allowlist of redirect URIs that applies to the request.
+func redirects(c *accounts.Call) (redirect.Allow, error) {
+	if c.Req.App == nil {
+		return c.Accounts.Config.Redirects, nil
+	}
+	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
+	if err != nil {
+		return redirect.Allow{}, err
+	}
+	return app.Redirects()
+}
+
+// serveAuthorizeForm serves the sign-in form, or redirects to an identity provider if the request
+// selects one.
+func serveAuthorizeForm(c *accounts.Call) (*wire.Response, error) {
+	w, rejection, err := readAuthorization(c)
+	if err != nil || rejection != nil {
+		return rejection, err
+	}
+	if customURL := c.View("management.authorize", entity.ID{}); customURL != "" && c.Req.App == nil {
+		return wire.Found(customURL), nil
+	}
+	w.Username = "" // Do not let a link prefill the form.
+	if provider := c.Req.Query(pages.ProviderField); provider != "" && c.Req.App != nil {
+		return redirectToProvider(c, &w, provider)
+	}
+	return signInForm(c, &w, "")
+}
+
+// signInForm renders the sign-in form with an optional error message.
+func signInForm(c *accounts.Call, w *accounts.Authorization, message string) (*wire.Response, error) {
+	w.Message = message
+	var err error
+	if w.Providers, err = buttons(c); err != nil {
+		return nil, err
+	}
+	if err := offerPasswordless(c, w); err != nil {
+		return nil, err
+	}
+	return accounts.Page(c.Pages.SignIn(c.Visit(), w.SignIn)), nil
+}
+
+// serveAuthorize handles a submitted sign-in form. On success, it redirects to the client with an
+// authorization code.
+func serveAuthorize(c *accounts.Call) (*wire.Response, error) {
+	w, rejection, err := readAuthorization(c)
+	if err != nil || rejection != nil {
+		return rejection, err
+	}
+	a := wire.Args{Req: c.Req}
+	token, cancel := a.Get(pages.FormField), a.Get(pages.CancelField)
+	if a.Err != nil {
+		return nil, a.Err
+	}
+	if message, err := accounts.UserMessage(c.Pages.VerifyForm(c.Visit(), pages.ForSignIn, token)); err != nil {
+		return nil, err
+	} else if message != "" {
+		return signInForm(c, &w, message)
+	}
+	noTarget := w.Target == redirect.Target{}
+	if cancel != "" && !noTarget {
+		return wire.Found(w.Target.Denied(w.State)), nil
+	}
+	if pending := a.Get(accounts.MFATokenParam); pending != "" && !noTarget {
+		return secondFactorPage(c, &w, pending)
+	}
+	if !noTarget {
+		if resp, err := passwordlessPage(c, &w); resp != nil || err != nil {
+			return resp, err
+		}
+	}
+	c.StartAttempt("password")
+	who, err := c.Accounts.SignIn(c.Req.Context(), c.AppNumber(), w.Username, entity.CredentialPassword, w.Password)
+	if message := signInMessage(err); message != "" {
+		return signInForm(c, &w, message)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if noTarget {
+		return accounts.Page(c.Pages.RedirectRejected(w.RedirectURI)), nil
+	}
+	return c.CompleteSignIn(who, accounts.Destination{Page: &w})
+}
+
+// signInMessage returns the message that the form displays for a rejected sign-in. It returns "" if
+// err is nil or is a different kind of error.
+func signInMessage(err error) string {
+	var o *wire.OAuthError
+	if errors.As(err, &o) {
+		return o.Description
+	}
+	var f *fault.Error
+	switch {
+	case !errors.As(err, &f):
+		return ""
+	case f.Code == fault.InvalidGrant && slices.Contains([]string{pages.NotActivated, pages.Disabled}, f.Message):
+		return f.Message
+	case f.Code == fault.InvalidGrant:
+		return pages.WrongPassword
+	}
+	return ""
+}
+
+// Forms returns the hosted pages that the sign-in gate shows.
+func Forms() accounts.Forms {
+	return accounts.Forms{CodeForm: codeForm, EnrollmentForm: enrollmentForm, AddPasskeyForm: addPasskeyForm}
+}

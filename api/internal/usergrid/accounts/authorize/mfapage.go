@@ -1,0 +1,67 @@
+package authorize
+
+import (
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/mfa"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
+	"github.com/trellisdb/trellis/internal/fault"
+)
+
+// codeForm renders the form that asks for a one-time code, with an optional error message.
+func codeForm(c *accounts.Call, w *accounts.Authorization, token, message string) *wire.Response {
+	w.Message = message
+	return accounts.Page(c.Pages.SecondFactor(c.Visit(), pages.SecondFactor{SignIn: w.SignIn, Pending: token}))
+}
+
+// enrollmentForm starts to set up an authenticator app and renders its form. It never displays a
+// stored secret again, because the secret may belong to a setup that another client started.
+func enrollmentForm(c *accounts.Call, w *accounts.Authorization, a *directory.Account, token, message string) (*wire.Response, error) {
+	setup, err := mfa.StartSetup(c, a)
+	if err != nil {
+		return nil, err
+	}
+	w.Message = message
+	return accounts.Page(c.Pages.SecondFactor(c.Visit(), pages.SecondFactor{SignIn: w.SignIn, Pending: token, Setup: setup})), nil
+}
+
+// secondFactorPage handles the forms that follow the first factor on the hosted sign-in page.
+func secondFactorPage(c *accounts.Call, w *accounts.Authorization, token string) (*wire.Response, error) {
+	const wrongCode = "The code is incorrect or has already been used."
+	code, err := c.Req.Param(accounts.MFACodeParam)
+	if err != nil {
+		return nil, err
+	}
+	to := accounts.Destination{Page: w}
+	p, err := c.OpenPending(token, to)
+	if err == nil && p.Step == accounts.StepEnroll {
+		a, codes, err := mfa.ConfirmSetup(c, p.Account, code)
+		switch {
+		case fault.Is(err, fault.MFAInvalidCode):
+			return codeForm(c, w, token, wrongCode), nil
+		case fault.Is(err, fault.IllegalArgument):
+			return enrollmentForm(c, w, p.Account, token, "The setup has expired. Please scan the new code.")
+		case err == nil:
+			token, err = c.NewPending(a, accounts.StepNone, to)
+		}
+		if err != nil {
+			return nil, err
+		}
+		c.Req.Audit.Action = "user.mfa.enable"
+		return accounts.Page(c.Pages.SecondFactor(c.Visit(), pages.SecondFactor{SignIn: w.SignIn, Pending: token, RecoveryCodes: codes})), nil
+	}
+	a, err := c.PassSecondStep(token, code, to)
+	switch {
+	case err == nil:
+		return c.FinishSignIn(a, to)
+	case fault.Is(err, fault.MFAInvalidCode):
+		return codeForm(c, w, token, wrongCode), nil
+	case fault.Is(err, fault.TooManyRequests):
+		w.Status, c.Result = 429, accounts.ResultThrottled
+		return codeForm(c, w, token, "Too many incorrect codes. Please try again later or use a recovery code."), nil
+	case signInMessage(err) != "":
+		return signInForm(c, w, "This sign-in has expired. Please sign in again.")
+	}
+	return nil, err
+}

@@ -1,0 +1,63 @@
+package accounts
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/email"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fault"
+)
+
+// Branding holds the settings with which the emails to an application's users, and the hosted
+// pages, name the application and lead back to it.
+type Branding struct {
+	DisplayName string                          `json:"displayName,omitempty"`
+	ReturnURL   string                          `json:"returnUrl,omitempty"`
+	Templates   map[email.Key]email.AppTemplate `json:"templates,omitempty"`
+}
+
+// BrandingOf returns the stored branding of an application.
+func BrandingOf(app *directory.Application) (Branding, error) {
+	b := Branding{DisplayName: app.DisplayName, ReturnURL: app.ReturnURL}
+	if text := app.EmailTemplates(); text != "" {
+		if err := json.Unmarshal([]byte(text), &b.Templates); err != nil {
+			return b, fault.Wrap(err, fault.Corrupt, "decode email templates of application %s", app.ID)
+		}
+	}
+	return b, nil
+}
+
+// MayUseTemplates reports whether the operator lets the application's organization choose the
+// content of emails, which are sent from the operator's address.
+func (s *Accounts) MayUseTemplates(ctx context.Context, app *wire.Application) (bool, error) {
+	return s.Directory.IsApproved(ctx, s.Config.TemplateOrganizations, app)
+}
+
+// emailBranding returns the branding for an email that the request causes. It is zero for emails to
+// administrators and to the operator.
+func (c *Call) emailBranding(key email.Key) (email.Branding, error) {
+	if c.Req.App == nil || !key.ForAppUsers() {
+		return email.Branding{}, nil
+	}
+	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
+	if err != nil {
+		return email.Branding{}, err
+	}
+	b, err := BrandingOf(app)
+	t, customized := b.Templates[key]
+	if err != nil || !customized {
+		return email.Branding{Name: b.DisplayName}, err
+	}
+	// The operator may have withdrawn the permission after the template was stored.
+	allowed, err := c.Accounts.MayUseTemplates(c.Req.Context(), c.Req.App)
+	if err != nil {
+		return email.Branding{}, err
+	}
+	if !allowed {
+		c.Accounts.Log.Warn("organization is not in mail-template-orgs; using the server's email template", "application", app.ID, "mail", key)
+		return email.Branding{Name: b.DisplayName}, nil
+	}
+	return email.Branding{Name: b.DisplayName, ReturnURL: b.ReturnURL, Template: t}, nil
+}

@@ -1,0 +1,165 @@
+package accounts
+
+import (
+	"context"
+	"errors"
+
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/records"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// ExternalIdentity describes a user whom an identity provider has authenticated.
+type ExternalIdentity struct {
+	Service  string // user property that stores the profile, such as "facebook"
+	ID       string // provider's permanent ID for the user
+	Username string // local username, derived from ID
+	Name     string
+	Email    string // set only if the provider has verified the address
+	Picture  string
+	Profile  []byte // provider's profile, as a JSON object
+
+	// UnverifiedEmail is the address that the provider reported if Email is empty. Anyone may have
+	// entered it, so it must never be used to find or link an account.
+	UnverifiedEmail string
+
+	Issuer string              // copied from Service.issuer
+	Link   entity.IdentityLink // set by providers.Identify
+}
+
+// AccountExists returns the error for an external identity whose address has another account.
+func AccountExists() error {
+	return fault.New(fault.AccountExists, "an account with this email address already exists; sign in to it with another method or reset its password, and then link the provider")
+}
+
+// CheckJoin returns an AccountExists error unless an identity can be linked to an account because
+// of their email addresses. It also returns a change that fails if a provider is unlinked
+// concurrently.
+func (c *Call) CheckJoin(a *directory.Account, link *entity.IdentityLink) (command.RecordChange, error) {
+	manual, err := ManualLinks.Get(c.SignInRecords(), a.App, a.ID.String())
+	if err != nil {
+		return command.RecordChange{}, err
+	}
+	// The confirmed property is not sufficient, because the owner of a mailbox can confirm an account
+	// whose password an attacker chose.
+	if manual.Exists() || a.Anonymous || !link.Trusted || !a.Proves(link.Email) {
+		err = AccountExists()
+	}
+	return manual.Unchanged(), err
+}
+
+// joinByEmail links an identity to the account that has verified the same address, which must have
+// passed all of its factors. It does nothing if link is nil.
+func (c *Call) joinByEmail(a *directory.Account, link *entity.IdentityLink) error {
+	if link == nil {
+		return nil
+	}
+	return records.Retry(func() error {
+		unchanged, err := c.CheckJoin(a, link)
+		if err != nil {
+			return err
+		}
+		changes, err := c.LinkChanges(a, link)
+		if err == nil && len(changes) > 0 {
+			ch := c.NewChange(a, account.Event{Kind: account.Add, Access: account.Link, Evidence: account.Mailbox, Address: link.Email})
+			ch.Notice = LinkNotice(link)
+			ch.Add(records.Change(append(changes, unchanged)...))
+			if err = ch.Commit(); errors.Is(err, ErrStaleEvidence) {
+				return OAuthError(invalidGrant())
+			}
+			c.Req.Audit.Action, c.Req.Audit.Authorized = "user.provider.link", true
+		}
+		return err
+	})
+}
+
+// LinkNotice returns the description of a linked identity for a security notice.
+func LinkNotice(link *entity.IdentityLink) string {
+	return "the sign-in provider " + link.Provider + " was linked"
+}
+
+// IdentityInUse returns the error for an identity that is linked to another user.
+func IdentityInUse() error {
+	return fault.New(fault.IdentityInUse, "this identity is linked to another user")
+}
+
+// LinkChanges returns the change that links an identity to an account, or none if the link exists.
+func (c *Call) LinkChanges(a *directory.Account, link *entity.IdentityLink) ([]command.RecordChange, error) {
+	r, err := LinkRecords.Get(c.SignInRecords(), a.App, link.Key())
+	switch {
+	case err != nil || r.Owner == a.ID:
+		return nil, err
+	case r.Exists():
+		return nil, IdentityInUse()
+	}
+	if links, _, err := c.Accounts.LinksOf(c.Req.Context(), a); err != nil {
+		return nil, err
+	} else if len(links) >= entity.MaxLinks {
+		return nil, BadRequest("account must have at most %d linked providers", entity.MaxLinks)
+	}
+	change, err := PutOwned(r, a, *link)
+	return []command.RecordChange{change}, err
+}
+
+// LinksOf returns a user's links, and the identity from which the user was created, if any.
+func (s *Accounts) LinksOf(ctx context.Context, a *directory.Account) (links []entity.IdentityLink, first string, err error) {
+	err = cluster.Read(Latest(ctx), s.Cluster, a.App, func(v *storage.View) error {
+		c, _, err := tables.Credentials.In(a.App).Of(a.ID).Get(v, entity.CredentialIdentity)
+		if err == nil {
+			first = string(c.Value)
+			links, err = storage.IdentityLinks(v, a.App, a.ID)
+		}
+		return err
+	})
+	return links, first, err
+}
+
+// Provider is an identity provider that an application has configured for its users. Its JSON
+// encoding omits the secrets, because it is returned to the members of the organization.
+type Provider struct {
+	// Active reports whether the provider's settings are sufficient to verify tokens. An active
+	// provider overrides the server-wide provider of the same name. Settings in Usergrid's format
+	// lack a token audience, so a provider that has only such settings is stored but inactive.
+	Active bool `json:"active"`
+
+	Type      string   `json:"type,omitempty" doc:"github, apple or empty"`
+	Issuer    string   `json:"issuer,omitempty" doc:"OpenID Connect issuer URL, or GitHub's base URL"`
+	ClientIDs []string `json:"client_ids,omitempty" doc:"accepted token audiences"`
+
+	// Browser sign-in uses the first entry of ClientIDs, with the optional ClientSecret.
+	Button       string `json:"button,omitempty" doc:"label on the sign-in page; if empty, the page omits the provider"`
+	Scope        string `json:"scope,omitempty" doc:"scopes to request; defaults to openid, email and profile"`
+	ClientSecret string `json:"-"`
+	RedirectURI  string `json:"redirect_uri,omitempty" doc:"callback URL, which must be registered with the provider"`
+
+	AppID     string `json:"app_id,omitempty" doc:"Facebook app ID"`
+	AppSecret string `json:"-"`
+
+	BaseURL string `json:"base_url,omitempty" doc:"URL of a GitHub Enterprise host"`
+
+	// These settings identify the key that signs the client secrets for Apple.
+	TeamID     string `json:"team_id,omitempty"`
+	KeyID      string `json:"key_id,omitempty"`
+	PrivateKey string `json:"-"`
+}
+
+// Service is an identity provider whose tokens can be exchanged for access tokens at
+// /{org}/{app}/auth/{name}.
+type Service struct {
+	Name      string // path segment, and the user property that stores the profile
+	Parameter string // request parameter that contains the provider's token
+	Prefix    string // prefix added to the provider's user ID to form the username
+
+	// Check verifies a token with the provider and returns the identity of its owner. It returns an
+	// InvalidRequest error if the token is invalid or the provider is unavailable. Check is nil if
+	// the operator has not configured the provider.
+	Check func(ctx context.Context, token string) (ExternalIdentity, error)
+
+	Issuer string // issuer of an application's own provider; empty for a server-wide provider
+}

@@ -1,0 +1,306 @@
+package passwords
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/activation"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/emailaddress"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+const actionReset = "reset user password"
+
+// serveResetForm serves the form for requesting a password reset.
+func serveResetForm(c *accounts.Call) (*wire.Response, error) {
+	if customURL := c.View("management.users.resetpw", entity.ID{}); customURL != "" && c.Req.App == nil {
+		return wire.Found(customURL), nil
+	}
+	return accounts.Page(c.Pages.ResetRequest(c.Visit(), pages.ResetRequest{})), nil
+}
+
+// serveRequestReset sends a password reset link to an admin user or application user.
+func serveRequestReset(c *accounts.Call) (*wire.Response, error) {
+	a := wire.Args{Req: c.Req}
+	who := a.Get("email")
+	json, err := c.FormWantsJSON()
+	if err := errors.Join(a.Err, err); err != nil {
+		return nil, err
+	}
+	retry := func(message string) (*wire.Response, error) {
+		if json {
+			return nil, accounts.BadRequest("%s", message)
+		}
+		return accounts.Page(c.Pages.ResetRequest(c.Visit(), pages.ResetRequest{Email: who, Message: message})), nil
+	}
+	if who == "" {
+		return retry(pages.NoEmail)
+	}
+	if message, err := checkResetForm(c, json); err != nil {
+		return nil, err
+	} else if message != "" {
+		return retry(message)
+	}
+	user, err := c.Directory.FindAccount(c.Req.Context(), c.AppNumber(), who)
+	if err != nil {
+		return nil, err
+	}
+	if user == nil && c.Accounts.Config.RevealAccounts {
+		return retry(pages.UnknownEmail)
+	}
+	c.Who = who
+	if err := cmp.Or(sendReset(c, user), sendToMailbox(c, user, who)); err != nil {
+		return nil, err
+	}
+	if json {
+		return wire.Management(actionReset), nil
+	}
+	return accounts.Page(c.Pages.InstructionsSent()), nil
+}
+
+// checkResetForm verifies the CSRF token and the CAPTCHA of a password reset request. It returns a
+// message for the user if a check fails, and "" otherwise.
+func checkResetForm(c *accounts.Call, json bool) (message string, err error) {
+	a := wire.Args{Req: c.Req}
+	if !json {
+		token := a.Get(pages.FormField)
+		if a.Err != nil {
+			return "", a.Err
+		}
+		if message, err := accounts.UserMessage(c.Pages.VerifyForm(c.Visit(), pages.ForReset, token)); err != nil || message != "" {
+			return message, err
+		}
+	}
+	if json && !c.Accounts.Config.ChallengeJSONRequests {
+		return "", nil
+	}
+	solution, err := challenge.SolutionOf(c.Req.Param)
+	if err != nil {
+		return "", err
+	}
+	return accounts.UserMessage(c.Pages.CheckSolution(c.Req.Context(), solution))
+}
+
+// sendReset sends a password reset link to an account. It sends nothing if the account is nil or is
+// the superuser, whose password is reset through the configuration.
+func sendReset(c *accounts.Call, a *directory.Account) error {
+	if a != nil && a.Superuser() {
+		a = nil
+	}
+	return activation.SendUnauthenticatedEmail(c, "reset", activation.AccountID(a), func() error {
+		o := c.Outbox()
+		o.ResetMail(c.MailSubject(a, c.Workflow()))
+		return o.Flush()
+	})
+}
+
+// sendToMailbox completes a reset request that names an address. Any account can take an address as
+// a name, so holder, which may be nil, is not necessarily the account that receives emails there.
+func sendToMailbox(c *accounts.Call, holder *directory.Account, address string) error {
+	if !auth.IsPlausibleEmail(address) {
+		return nil
+	}
+	addressee, err := c.Directory.Addressee(c.Req.Context(), c.AppNumber(), address)
+	if err == nil && addressee != nil && addressee.ID != activation.AccountID(holder) {
+		err = sendReset(c, addressee)
+	}
+	if err != nil || holder == nil || account.Same(holder.DeliveryEmail, address) {
+		return err
+	}
+	if ok, err := emailaddress.CanRelease(c, holder, address); err != nil || !ok {
+		return err
+	}
+	return activation.SendUnauthenticatedEmail(c, "release "+keys.Fold(address), holder.ID, func() error {
+		o := c.Outbox()
+		emailaddress.VerificationMail(o, c.MailSubject(holder, c.Workflow()), address)
+		return o.Flush()
+	})
+}
+
+// hint returns the email address that the reset form displays in masked form. It returns "" unless
+// [Config.RevealAccounts] is set.
+func hint(c *accounts.Call, a *directory.Account) string {
+	if a == nil || !c.Accounts.Config.RevealAccounts {
+		return ""
+	}
+	return a.DeliveryEmail
+}
+
+// linkAccount returns the account in the path, which may be nil. A link can still release an
+// address after its account was deleted.
+func linkAccount(c *accounts.Call) (*directory.Account, error) {
+	if args := (wire.Args{Req: c.Req}); c.Req.App != nil && args.Get("token") != "" {
+		return c.Directory.FindAccount(c.Req.Context(), c.AppNumber(), c.Who)
+	}
+	return c.PathAccount()
+}
+
+// serveAccountForm serves the page that a password reset or address verification link opens. If the
+// token is missing or invalid, it serves the form for requesting a new link.
+func serveAccountForm(c *accounts.Call) (*wire.Response, error) {
+	a, err := linkAccount(c)
+	if err != nil {
+		return nil, err
+	}
+	token := c.Req.Query("token")
+	if customURL := c.View("management.users.user.resetpw", c.Workflow()); customURL != "" && c.Req.App == nil {
+		return wire.Found(customURL), nil
+	}
+	if form, err := emailaddress.PasswordLinkPage(c, a, token, ""); form != nil || err != nil {
+		return form, err
+	}
+	message := ""
+	if token != "" {
+		message = pages.InvalidToken
+	}
+	return accounts.Page(c.Pages.ResetAccount(c.Visit(), pages.ResetAccount{Email: hint(c, a), Message: message})), nil
+}
+
+// serveReset handles the submission of the forms that [serveAccountForm] serves.
+func serveReset(c *accounts.Call) (*wire.Response, error) {
+	user, err := linkAccount(c)
+	if err != nil {
+		return nil, err
+	}
+	a := wire.Args{Req: c.Req}
+	one, two, token := a.Exact("password1"), a.Exact("password2"), a.Get("token")
+	json, err := c.FormWantsJSON()
+	if err := errors.Join(a.Err, err); err != nil {
+		return nil, err
+	}
+	current, notMine, newPassword := a.Exact("password"), a.Get("stranger") == "true", a.Exact("newpassword")
+	code, keep := a.Get(accounts.MFACodeParam), a.Get("keep_credentials") == "true"
+	switch {
+	case a.Err != nil:
+		return nil, a.Err
+	case one == "" && two == "" && (token == "" || current == "" && !notMine):
+		return resendReset(c, user, token, json)
+	case !json:
+		err = c.Pages.VerifyForm(c.Visit(), pages.ForPassword, a.Get(pages.FormField))
+	}
+	if err == nil && one != "" && one == two && current == "" {
+		current, err = unchangedPassword(c, user, token, one)
+	}
+	var valid bool
+	action, event, done := "prove address", "email.verify", c.Pages.AddressVerified
+	switch {
+	case err != nil:
+	case notMine:
+		if done = c.Pages.AddressRemoved; newPassword != "" {
+			done = c.Pages.AccountCreated
+		}
+		valid, err = emailaddress.Release(c, token, newPassword)
+	case current != "":
+		valid, err = emailaddress.VerifyAddress(c, user, token, current, code)
+	default:
+		action, event, done = actionReset, "password.reset", func() pages.Page { return c.Pages.PasswordSet(c.Accounts.Config.LoginURL) }
+		valid, err = resetPassword(c, user, token, one, two, code, keep)
+	}
+	switch {
+	case err != nil && !json:
+		return retryPasswordLink(c, user, token, err)
+	case err != nil:
+		return nil, err
+	case !valid:
+		return badToken(c, user, json)
+	}
+	if c.AuditLinkUse(event); json {
+		return wire.Management(action), nil
+	}
+	return accounts.Page(done()), nil
+}
+
+// unchangedPassword returns password if token belongs to a verification link and the "new" password
+// is the current one. The form then only verifies the address.
+func unchangedPassword(c *accounts.Call, a *directory.Account, token, password string) (string, error) {
+	link, ok, err := emailaddress.OpenPasswordLink(c, a, token)
+	if err != nil || !ok || !link.CanSetPassword || link.Purpose != entity.TokenVerifyEmail {
+		return "", err
+	}
+	if same, err := c.Accounts.Passwords.Is(c.Req.Context(), a.Password.Value, password); err != nil || !same {
+		return "", err
+	}
+	return password, nil
+}
+
+// resetPassword recovers an account with a link. It returns false if the token is unusable.
+func resetPassword(c *accounts.Call, a *directory.Account, token, password, repeated, code string, keep bool) (bool, error) {
+	link, ok, err := emailaddress.OpenPasswordLink(c, a, token)
+	switch {
+	case err != nil || !ok || !link.CanSetPassword:
+		return false, err
+	case password != repeated:
+		return true, accounts.BadRequest("%s", pages.PasswordMismatch)
+	}
+	if err := c.CheckOptionalCode(a, code); err != nil {
+		return true, err
+	}
+	e := account.Event{Kind: account.Recover, Evidence: account.Mailbox, Address: link.Address, Keep: keep}
+	err = changePassword(c, a, password, e, "", command.RevokeToken{Hash: link.Hash})
+	if fault.Is(err, fault.Conflict) { // A concurrent request used the link or replaced the address.
+		return false, nil
+	}
+	if err == nil {
+		c.AuditUser(a)
+		c.Accounts.Passwords.Trust(c.Req.Context(), a.App, a.ID.String(), nil)
+	}
+	return true, err
+}
+
+// retryPasswordLink renders the form of a link again if the user can correct the given error.
+func retryPasswordLink(c *accounts.Call, a *directory.Account, token string, cause error) (*wire.Response, error) {
+	correctable := []fault.Code{
+		fault.IllegalArgument, fault.PasswordPolicy, fault.PasswordReused, fault.MFARequired, fault.MFAInvalidCode, fault.ForbiddenOperation,
+		fault.Duplicate, fault.Rejected,
+	}
+	f := fault.ClientError(cause)
+	if f == nil || !slices.Contains(correctable, f.Code) {
+		return nil, cause
+	}
+	if form, err := emailaddress.PasswordLinkPage(c, a, token, f.Message); form != nil || err != nil {
+		return form, err
+	}
+	return badToken(c, a, false)
+}
+
+// badToken returns the response for a password reset link with an invalid token.
+func badToken(c *accounts.Call, user *directory.Account, json bool) (*wire.Response, error) {
+	if json {
+		return nil, accounts.BadRequest("Could not find user, or invalid token")
+	}
+	return accounts.Page(c.Pages.ResetAccount(c.Visit(), pages.ResetAccount{Email: hint(c, user), Message: pages.InvalidToken})), nil
+}
+
+// resendReset sends a new password reset link to the account in the URL.
+func resendReset(c *accounts.Call, user *directory.Account, token string, json bool) (*wire.Response, error) {
+	message, err := checkResetForm(c, json)
+	switch {
+	case err != nil:
+		return nil, err
+	case message == "":
+	case json:
+		return nil, accounts.BadRequest("%s", message)
+	case token != "":
+		return accounts.Page(c.Pages.SetPassword(c.Visit(), pages.SetPassword{Token: token, Message: pages.NoPassword})), nil
+	default:
+		return accounts.Page(c.Pages.ResetAccount(c.Visit(), pages.ResetAccount{Email: hint(c, user), Message: message})), nil
+	}
+	if err := sendReset(c, user); err != nil {
+		return nil, err
+	}
+	if json {
+		return wire.Management(actionReset), nil
+	}
+	return accounts.Page(c.Pages.InstructionsSent()), nil
+}

@@ -1,0 +1,44 @@
+package activities
+
+import (
+	"github.com/trellisdb/trellis/api/internal/base/document"
+	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// Kinds returns the [entities.Kind] values that enable the activities collection and add a feed and
+// an outbox to users and groups.
+func Kinds() []entities.Kind {
+	lists := []entities.List{
+		{Word: "feed", Key: keys.Feed, Collection: "activities", Post: postToFeed},
+		{Word: "activities", Key: keys.Outbox, Collection: "activities", Post: postToOutbox},
+	}
+	return []entities.Kind{
+		{Collection: "activities", Hooks: hooks{}},
+		{Collection: "users", Lists: lists},
+		{Collection: "groups", Lists: lists},
+	}
+}
+
+// hooks implements the special behavior of the activities collection.
+type hooks struct{}
+
+var (
+	_ entities.WriteHooks = hooks{}
+	_ entities.Orderer    = hooks{}
+)
+
+func (hooks) BeforeCreate(_ *entities.Call, doc *document.Document, item *command.NewEntity) error {
+	return prepareNewActivity(doc, item.Created, nil)
+}
+
+func (hooks) BeforeUpdate(_ *entities.Call, doc *document.Document, _ *command.Target) error {
+	return prepareActivityUpdate(doc)
+}
+
+func (hooks) OrderQuery(c *entities.Call, v *storage.View, request *query.Request) error {
+	return orderByPublished(c, v, request)
+}

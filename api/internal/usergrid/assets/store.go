@@ -1,0 +1,326 @@
+package assets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/metrics"
+	"github.com/trellisdb/trellis/internal/objects"
+	"github.com/trellisdb/trellis/internal/panics"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// Cluster is the subset of a node's methods that [Store] uses.
+type Cluster interface {
+	cluster.Node
+	// DiskFull reports whether the node's disk is too full to accept writes.
+	DiskFull() bool
+	// StaleView opens a view on the local replica.
+	StaleView(ctx context.Context, app entity.AppID) (*storage.View, time.Duration, error)
+}
+
+// Objects stores and retrieves objects in an object store bucket.
+type Objects interface {
+	// Put stores an object atomically.
+	Put(ctx context.Context, key string, body io.Reader, size int64) error
+	// Get returns a reader for size bytes of an object, starting at offset.
+	Get(ctx context.Context, key string, offset, size int64) (io.ReadCloser, error)
+}
+
+const (
+	// chunkBytes is the default size of the chunks in which a file is stored. Each chunk is stored
+	// by one command and sent to a client in one write. Larger chunks would use more memory,
+	// because every storage layer buffers several of them. At this size, 16 chunks and their
+	// overhead fit in one Raft log entry.
+	chunkBytes = 63 << 10
+	// maxInlineBytes is the maximum size of a file that is embedded in the command that attaches it
+	// to an entity.
+	maxInlineBytes = 256 << 10
+	// maxInFlightChunks is the maximum number of chunks of one file that are proposed concurrently.
+	maxInFlightChunks = 10
+	// storing limits the number of files that a Store writes concurrently. Further files wait in
+	// the spool.
+	storing = 16
+	// storingPerSite is the part of storing that one client network may use. It is small because a
+	// client can keep its own files waiting behind its other writes.
+	storingPerSite = 4
+	// maxQueuedUploads is the maximum number of files waiting to be stored. Each waiting file also
+	// holds a client connection.
+	maxQueuedUploads = 8192
+	// minUnattachedTTL and maxUnattachedTTL bound the time after which a stored blob is deleted if
+	// it has not been attached to an entity. The minimum covers objectBaseTimeout, the command that
+	// attaches the blob, and clock skew between nodes.
+	minUnattachedTTL = 3 * time.Minute
+	maxUnattachedTTL = time.Hour
+	// proposeRetryTimeout is the maximum time spent retrying a chunk while the proposal queue is
+	// full.
+	proposeRetryTimeout = 15 * time.Second
+	// minObjectRate is the minimum upload rate to the object store, in bytes per second. An upload
+	// times out after objectBaseTimeout plus the transfer time at this rate.
+	minObjectRate     = 64 << 10
+	objectBaseTimeout = time.Minute
+)
+
+// Store saves and reads the contents of files, in the cluster or in an object store. It is safe for
+// concurrent use.
+type Store struct {
+	cluster Cluster
+	spool   *Spool
+	objects Objects // nil if no object store is configured
+	remote  bool    // true if new files are written to the object store
+	slots   *fairshare.Queue
+
+	uploadedBytes, downloadedBytes, failed prometheus.Counter
+	served, stored, missing                prometheus.Counter
+	storing                                prometheus.Gauge
+}
+
+// New returns a Store that keeps files in the cluster. It registers its metrics with reg, which may
+// be nil.
+func New(cluster Cluster, spool *Spool, reg prometheus.Registerer) *Store {
+	metrics.GaugeFunc(reg, "trellis_uploads_spooled_bytes", "Bytes of uploads that are being received or waiting to be stored. Near the --uploads-mb limit, further uploads are rejected with status 503.", spool.Used)
+	spool.capacity.Export(reg, "upload_spool_bytes")
+	slots := fairshare.NewQueue(storing, maxQueuedUploads)
+	slots.SetClientLimit(storingPerSite)
+	return &Store{
+		cluster: cluster, spool: spool, slots: slots,
+
+		storing:         metrics.Gauge(reg, "trellis_uploads_storing", "Number of uploads being stored. The limit is 16, and 4 for one client network; further uploads are queued."),
+		stored:          metrics.Counter(reg, "trellis_uploads_stored_total", "Total number of uploads stored."),
+		uploadedBytes:   metrics.Counter(reg, "trellis_uploads_bytes_total", "Total size of stored uploads, in bytes."),
+		served:          metrics.Counter(reg, "trellis_downloads_total", "Total number of downloads started."),
+		missing:         metrics.Counter(reg, "trellis_objects_missing_total", "Total number of downloads and exports of a file whose object does not exist in the object store."),
+		downloadedBytes: metrics.Counter(reg, "trellis_downloads_bytes_total", "Total bytes read for downloads."),
+		failed:          metrics.Counter(reg, "trellis_downloads_failed_total", "Total number of downloads that failed because the file was replaced or deleted during the download, or because its store was unavailable."),
+	}
+}
+
+// WithObjects configures an object store from which existing files can be read, and returns s. If
+// remote is true, new files are also written to that store.
+func (s *Store) WithObjects(bucket Objects, remote bool) *Store {
+	s.objects, s.remote = bucket, remote && bucket != nil
+	return s
+}
+
+// Spool returns the spool for uploads.
+func (s *Store) Spool() *Spool { return s.spool }
+
+// uploadTTL returns the time after which the blob of an unfinished upload is deleted. It is short,
+// because the blob counts against the application's quota, and a node cannot drop the blob if it
+// crashes, loses its quorum or has no disk space even for deletes.
+func uploadTTL(size int64) time.Duration {
+	return min(minUnattachedTTL+time.Duration(size/minObjectRate)*time.Second, maxUnattachedTTL)
+}
+
+// Put stores a file for an application and returns the command that attaches it to an entity. The
+// caller must fill in the target entity and propose the command. Until the command is applied, the
+// blob is unattached and [Store.Drop] can remove it. If the command fails, the caller must call
+// [Store.DropIfFailed]. The object argument is the application's key prefix in the object store.
+func (s *Store) Put(ctx context.Context, app entity.AppID, object string, f *File) (command.AttachBlob, error) {
+	op := command.AttachBlob{Blob: entity.NewID()}
+	release, err := s.acquireSlot(ctx)
+	if err != nil {
+		return op, err
+	}
+	defer release()
+	switch {
+	case !s.remote && f.Size <= maxInlineBytes:
+		op.Whole, op.Data = true, make([]byte, f.Size)
+		if _, err = f.ReadAt(op.Data, 0); errors.Is(err, io.EOF) {
+			err = nil
+		}
+	case s.remote:
+		err = s.putObject(ctx, app, object+"/"+op.Blob.String(), op.Blob, io.NewSectionReader(f, 0, f.Size), f.Size, uploadTTL(f.Size))
+		if err != nil && fault.ClientError(err) == nil {
+			s.Drop(context.WithoutCancel(ctx), app, &op)
+		}
+	default:
+		err = s.putChunks(ctx, app, op.Blob, f)
+	}
+	if err != nil {
+		return op, fmt.Errorf("store file of %d bytes: %w", f.Size, err)
+	}
+	s.uploadedBytes.Add(float64(f.Size))
+	s.stored.Inc()
+	return op, nil
+}
+
+// acquireSlot blocks until a slot for storing a file is free. Slots are shared fairly among client
+// networks.
+func (s *Store) acquireSlot(ctx context.Context) (release func(), err error) {
+	client := fairshare.Site(auth.AddressOf(ctx))
+	switch {
+	case s.slots.Enter(ctx, client, 1):
+		s.storing.Inc()
+		return func() { s.storing.Dec(); s.slots.Leave(client, 1) }, nil
+	case ctx.Err() != nil:
+		return nil, fault.Wrap(context.Cause(ctx), fault.Stopping, "node is shutting down")
+	}
+	return nil, fault.New(fault.Overloaded, "too many files are waiting to be stored; retry later")
+}
+
+// Admit checks whether an upload can be accepted, before its body is read. It returns a DiskFull
+// error if the node's disk is nearly full.
+func (s *Store) Admit() error {
+	if s.cluster.DiskFull() {
+		return fault.New(fault.DiskFull, "disk is nearly full; uploads are rejected until space is freed")
+	}
+	return nil
+}
+
+// Remote reports whether new files are written to an object store.
+func (s *Store) Remote() bool { return s.remote }
+
+// FileBytes returns the maximum size of a file attached to an entity, in bytes.
+func (s *Store) FileBytes() int64 { return s.spool.FileBytes() }
+
+// PutObject writes a blob to the object store under the given ID, so that it can later be attached
+// to an entity. The object argument is the application's key prefix in the object store. A cleanup
+// task deletes the blob if it is never attached. It is safe to repeat the call with the same
+// content.
+func (s *Store) PutObject(ctx context.Context, app entity.AppID, object string, id entity.ID, body io.Reader, size int64) error {
+	release, err := s.acquireSlot(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	key := objects.UniqueName(object + "/" + id.String())              // A deleted file may have had the same ID.
+	err = s.putObject(ctx, app, key, id, body, size, maxUnattachedTTL) // A repeated import reuses the blob.
+	if err != nil {
+		return fmt.Errorf("store file of %d bytes: %w", size, err)
+	}
+	s.uploadedBytes.Add(float64(size))
+	s.stored.Inc()
+	return nil
+}
+
+// Drop removes an unattached blob without waiting for the cleanup task. It never removes a blob
+// that is attached to an entity.
+func (s *Store) Drop(ctx context.Context, app entity.AppID, op *command.AttachBlob) {
+	// If a proposal fails, the cleanup task removes the blob later.
+	switch {
+	case op.Whole: // A small file is embedded in op and has not been stored yet.
+	case s.remote: // Only the cleanup task deletes objects, but the reserved quota can be released.
+		_ = s.propose(ctx, app, command.MarkBlobForDeletion{Blob: op.Blob})
+	default:
+		_ = s.propose(ctx, app, command.DropBlob{Blob: op.Blob})
+	}
+}
+
+// DropIfFailed drops the blob of op if err shows that the command that attaches it had no effect.
+// It does so even if ctx is canceled. If the command may still be applied, the blob is left to the
+// cleanup task. Dropping it could cause a rejection, which a retry with the same idempotency key
+// would then receive.
+func (s *Store) DropIfFailed(ctx context.Context, app entity.AppID, op *command.AttachBlob, err error) {
+	switch fault.CodeOf(err) {
+	case "", fault.NoQuorum, fault.Timeout, fault.Uncaught:
+	default:
+		s.Drop(context.WithoutCancel(ctx), app, op)
+	}
+}
+
+// propose proposes a command and retries with backoff while the proposal queue is full. Waiting is
+// safe because the upload is already spooled to disk. If a disk is full, propose fails immediately.
+func (s *Store) propose(ctx context.Context, app entity.AppID, op command.Op) error {
+	for start, n := time.Now(), 0; ; n++ {
+		_, err := cluster.Do(ctx, s.cluster, command.Unrestricted(), app, op)
+		if !fault.Is(err, fault.Overloaded) || time.Since(start) > proposeRetryTimeout {
+			return err
+		}
+		if !backoff.Sleep(ctx, backoff.Delay(10*time.Millisecond, time.Second, n)) {
+			return err
+		}
+	}
+}
+
+func (s *Store) beginBlob(ctx context.Context, app entity.AppID, blob entity.ID, size int64, object string, ttl time.Duration) error {
+	return s.propose(ctx, app, command.BeginBlob{
+		Blob: blob, Size: uint64(size), Chunk: uint64(chunkSize(size)), Object: object, Expires: time.Now().Add(ttl).UnixMilli(),
+	})
+}
+
+// chunkSize returns the chunk size for a file of the given size. This is chunkBytes, unless the
+// file would then have more than entity.MaxBlobChunks chunks.
+func chunkSize(size int64) int64 { return max(chunkBytes, (size-1)/entity.MaxBlobChunks+1) }
+
+// putChunks stores a file in the cluster, several chunks at a time.
+func (s *Store) putChunks(ctx context.Context, app entity.AppID, blob entity.ID, f *File) error {
+	if err := s.beginBlob(ctx, app, blob, f.Size, "", uploadTTL(f.Size)); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	chunk := chunkSize(f.Size)
+	count := (f.Size-1)/chunk + 1
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range min(maxInFlightChunks, count) {
+		workers.Go(func() {
+			buf := make([]byte, chunk)
+			for n := next.Add(1) - 1; n < count && ctx.Err() == nil; n = next.Add(1) - 1 {
+				if err := panics.Catch(slog.Default(), "upload", func() error { return s.putChunk(ctx, app, blob, f, n, buf) }); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	workers.Wait()
+	err := context.Cause(ctx)
+	if err != nil {
+		s.Drop(context.WithoutCancel(ctx), app, &command.AttachBlob{Blob: blob})
+	}
+	return err
+}
+
+func (s *Store) putChunk(ctx context.Context, app entity.AppID, blob entity.ID, f *File, n int64, buf []byte) error {
+	chunk := int64(len(buf))
+	size := min(chunk, f.Size-n*chunk)
+	if _, err := f.ReadAt(buf[:size], n*chunk); err != nil && !errors.Is(err, io.EOF) {
+		return fmt.Errorf("read spooled file: %w", err)
+	}
+	return s.propose(ctx, app, command.PutChunk{Blob: blob, Number: uint32(n), Data: buf[:size]}) // #nosec G115 -- bounded by the size of a file
+}
+
+// putObject writes a blob to the object store. It first records the object's key in the cluster, so
+// that a cleanup task can delete the object after ttl. If an earlier attempt has recorded a key, it
+// uses that key instead.
+func (s *Store) putObject(ctx context.Context, app entity.AppID, key string, blob entity.ID, body io.Reader, size int64, ttl time.Duration) error {
+	err := s.beginBlob(ctx, app, blob, size, key, ttl)
+	if fault.Is(err, fault.Conflict) {
+		err = cluster.Read(ctx, s.cluster, app, func(v *storage.View) error {
+			b, _, err := tables.Blobs.In(app).Get(v, blob)
+			if key = b.Object; err == nil && (b.State != entity.BlobOpen || key == "") {
+				err = fault.New(fault.Conflict, "file %s is attached to an entity or is being deleted", blob)
+			} else if err == nil && b.Size != uint64(size) { // #nosec G115 -- not negative
+				// The quota counts the recorded size.
+				err = fault.New(fault.Conflict, "file %s was started with %d bytes (got %d)", blob, b.Size, size)
+			}
+			return err
+		})
+	}
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, objectBaseTimeout+time.Duration(size/minObjectRate)*time.Second)
+	defer cancel()
+	if err := s.objects.Put(ctx, key, body, size); err != nil {
+		return fmt.Errorf("put object %s: %w", key, err)
+	}
+	return nil
+}

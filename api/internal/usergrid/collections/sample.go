@@ -1,0 +1,312 @@
+package collections
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/api/openapi"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// Limits on the entity sampling that is used to infer a collection's properties.
+const (
+	maxSampled = 100 // maximum number of recent entities sampled per collection
+	// maximum number of index lookups per collection to find properties that are missing from the
+	// sampled entities
+	maxCollectionLookups = 200
+	maxDescribed         = 500 // maximum number of collections described
+
+	maxSampledEntity   = 64 << 10  // maximum size of an entity that is decoded, in bytes
+	maxNewestBytes     = 128 << 10 // maximum number of bytes to read from a collection's most recent entities
+	maxCollectionBytes = 512 << 10 // maximum number of bytes to read from one collection
+
+	// Limits across all collections. When a limit is reached, the remaining collections are
+	// described without properties.
+	maxSampleBytes   = 4 << 20
+	maxDeclaredBytes = 4 << 20
+	maxLookups       = 5_000
+	maxShapes        = 10_000 // maximum combined number of properties and array element types to describe
+
+	// skipDiscount is the cost of decoding an entity divided by the cost of skipping it.
+	skipDiscount = 8
+)
+
+// Estimates of the memory needed to build an API description, in bytes. Given the limits above, the
+// total fits in one client's memory quota.
+const (
+	treeFactor      = 80       // bytes of memory needed to decode one byte of an entity's JSON
+	declaredFactor  = 3        // memory per byte of a declared schema
+	modeledBytes    = 128      // size of a schema that is equivalent to one modeled property
+	shapeBytes      = 1 << 10  // memory for the description of one property or array element type
+	collectionBytes = 32 << 10 // memory for the route descriptions of one collection
+)
+
+// budget tracks how much more work may be spent on describing an application.
+type budget struct {
+	bytes, declared, lookups, shapes int
+
+	tree int // memory already reserved for decoding one entity or schema, in bytes
+}
+
+// reserveTree makes sure that enough memory is reserved to decode JSON of the given size.
+func (b *budget) reserveTree(req *wire.Request, size int) error {
+	more := treeFactor*size - b.tree
+	if more <= 0 {
+		return nil
+	}
+	b.tree += more
+	return req.Reserve(more)
+}
+
+// Describer returns a function that describes the collections that the caller is allowed to list.
+// The function also reserves the memory needed to render the result.
+func Describer(data *entities.Handlers) func(*wire.Request) ([]openapi.Collection, error) {
+	return func(req *wire.Request) ([]openapi.Collection, error) { return describeAll(data.NewCall(req)) }
+}
+
+// describeAll implements [Describer]. If a collection has a schema, its properties are taken from
+// the schema. Otherwise they are inferred from a sample of the newest entities, supplemented by
+// entities that contain indexed properties missing from that sample.
+func describeAll(c *entities.Call) ([]openapi.Collection, error) {
+	req := c.Req
+	all, remaining := []openapi.Collection{}, budget{bytes: maxSampleBytes, declared: maxDeclaredBytes, lookups: maxLookups, shapes: maxShapes}
+	return all, c.Read(func(v *storage.View) error {
+		stored, err := storage.Collections(v, req.App.Number)
+		if err != nil {
+			return err
+		}
+		for i := range stored {
+			typ, err := c.TypeNamed(stored[i].Name)
+			if err != nil || !typ.Supported || !req.Access.Everything() && !req.Access.May(auth.Get, []string{stored[i].Name}) {
+				continue
+			}
+			if len(all) == maxDescribed {
+				return nil
+			}
+			described, err := describeCollection(c, v, &stored[i], typ, &remaining)
+			if err != nil {
+				return err
+			}
+			all = append(all, described)
+		}
+		return req.Access.Err()
+	})
+}
+
+func describeCollection(c *entities.Call, v *storage.View, col *storage.Collection, typ *schema.Type, remaining *budget) (openapi.Collection, error) {
+	d := openapi.Collection{Name: typ.Collection, Type: typ.Name}
+	if err := c.Req.Reserve(collectionBytes); err != nil {
+		return d, err
+	}
+	settings, err := storage.ReadSettings(v, c.Req.App.Number, col.ID)
+	if err != nil {
+		return d, err
+	}
+	mask := c.Viewer().Mask(&settings)
+	modeled := modeledProperties(&settings, mask)
+	size := len(settings.Model.Defaults)
+	for name, property := range modeled {
+		size += modeledBytes + len(name) + len(property.Target)
+	}
+	if size > remaining.declared {
+		return d, nil
+	}
+	remaining.declared -= size
+	if err := c.Req.Reserve(declaredFactor * size); err != nil {
+		return d, err
+	}
+	d.Modeled = modeled
+	if settings.Schema != "" {
+		if len(settings.Schema) > remaining.declared {
+			return d, nil
+		}
+		remaining.declared -= len(settings.Schema)
+		if err := c.Req.Reserve(declaredFactor * len(settings.Schema)); err != nil {
+			return d, err
+		}
+		// One schema at a time is decoded when the description is rendered.
+		if err := remaining.reserveTree(c.Req, len(settings.Schema)); err != nil {
+			return d, err
+		}
+		d.Declared, d.Properties = true, json.RawMessage(settings.Schema)
+		return d, nil
+	}
+	// Omit the properties if a read rule restricts the caller, because their names could reveal
+	// information about hidden entities.
+	if c.Viewer().RestrictedBy(&settings) || mask != nil {
+		return d, nil
+	}
+	s := sample{req: c.Req, v: v, app: c.Req.App.Number, c: col.ID, names: map[string]bool{}, remaining: remaining}
+	if err := s.read(); err != nil {
+		return d, err
+	}
+	d.Properties = s.shape.Schema()
+	return d, nil
+}
+
+// sample accumulates the properties found in a sample of a collection's entities.
+type sample struct {
+	req       *wire.Request
+	v         *storage.View
+	app       entity.AppID
+	c         entity.CollectionID
+	shape     openapi.Shape
+	names     map[string]bool // case-folded names of the properties seen so far
+	remaining *budget
+	used      int // bytes charged for this collection
+}
+
+// mayRead reports whether another entity may be sampled. It returns false once limit bytes have
+// been read from this collection, or once the budget shared by all collections is exhausted.
+func (s *sample) mayRead(limit int) bool {
+	return s.used < limit && s.remaining.bytes > 0 && s.remaining.shapes > 0
+}
+
+func (s *sample) charge(bytes int) {
+	s.used += bytes
+	s.remaining.bytes -= bytes
+}
+
+func (s *sample) read() error {
+	if err := s.addNewest(); err != nil || !s.mayRead(maxCollectionBytes) {
+		return err
+	}
+	names, _, err := storage.IndexedProperties(s.v, s.app, s.c, "", entities.MaxLimit)
+	if err != nil {
+		return err
+	}
+	lookups := 0
+	for _, name := range names {
+		s.charge(len(name))
+		top, _, _ := strings.Cut(name, ".")
+		if s.names[top] || lookups == maxCollectionLookups || s.remaining.lookups <= 0 || !s.mayRead(maxCollectionBytes) {
+			continue
+		}
+		lookups++
+		s.remaining.lookups--
+		if err := s.addByProperty(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *sample) addNewest() (err error) {
+	it, err := s.v.Streaming().Scan(keys.EntityRange(s.v.Partition(), s.app, s.c))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	for n, more := 0, it.First(); more && n < maxSampled && s.mayRead(maxNewestBytes); n, more = n+1, it.Next() {
+		e, err := entity.DecodeRecord(it.Value())
+		if err == nil {
+			err = s.add(&e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return it.Err()
+}
+
+// addByProperty samples the entities with the smallest and largest values of an indexed property.
+func (s *sample) addByProperty(name string) (err error) {
+	id, ok, err := storage.PropertyID(s.v, s.app, s.c, name)
+	if err != nil || !ok {
+		return err
+	}
+	lower := keys.AppendOrdered(nil, s.v.Partition(), s.app, s.c, id)
+	it, err := s.v.Streaming().Scan(lower, keys.AppendOrdered(nil, s.v.Partition(), s.app, s.c, id+1))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	for _, found := range []func() bool{it.First, it.Last} {
+		if !found() {
+			return it.Err()
+		}
+		e, ok, err := storage.ReadEntity(s.v.Transient(), s.app, s.c, keys.Tail(it.Key()))
+		if err == nil && ok {
+			err = s.add(&e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// add merges an entity's properties into the inferred schema, unless the entity is too large to
+// decode.
+func (s *sample) add(e *entity.Entity) error {
+	size := len(e.JSON)
+	if size > maxSampledEntity {
+		s.charge(size / skipDiscount)
+		// Charge the client for the CPU time spent reading the entity.
+		return s.req.Compute(size, func() error { return nil })
+	}
+	s.charge(size)
+	if err := s.remaining.reserveTree(s.req, size); err != nil {
+		return err
+	}
+	return s.req.Compute(skipDiscount*size, func() error {
+		dec := json.NewDecoder(bytes.NewReader(e.JSON))
+		dec.UseNumber()
+		var value map[string]any
+		if err := dec.Decode(&value); err != nil {
+			return err
+		}
+		before := s.remaining.shapes
+		s.shape.Add(value, &s.remaining.shapes)
+		for name := range value {
+			if s.shape.Has(name) {
+				s.names[keys.Fold(name)] = true
+			}
+		}
+		return s.req.Reserve(shapeBytes * (before - s.remaining.shapes))
+	})
+}
+
+// modeledProperties describes the properties that the settings name. It omits the properties that
+// the mask hides.
+func modeledProperties(s *entity.Settings, mask *model.Mask) map[string]openapi.Property {
+	all := map[string]openapi.Property{}
+	for _, name := range s.Model.Public {
+		all[name] = openapi.Property{}
+	}
+	for _, r := range s.Model.References {
+		all[r.Property] = openapi.Property{Type: "string"}
+	}
+	for m := range jsontext.Members([]byte(s.Model.Defaults)) {
+		all[m.Name()] = openapi.Property{Type: all[m.Name()].Type, Default: m.Value}
+	}
+	for _, name := range slices.Concat(s.Model.ReadOnly, s.Model.Hidden) {
+		all[name] = openapi.Property{Type: all[name].Type, Default: all[name].Default, ReadOnly: true}
+	}
+	for _, q := range s.Model.Sequences {
+		all[q.Property] = openapi.Property{Type: "integer", ReadOnly: true}
+	}
+	for m := range jsontext.Members([]byte(s.Stamp)) {
+		if all[m.Name()] = (openapi.Property{ReadOnly: true}); m.Value[0] == '"' {
+			all[m.Name()] = openapi.Property{Type: "string", ReadOnly: true}
+		}
+	}
+	for name, property := range all {
+		property.Target = model.TargetOf(s, name)
+		all[name] = property
+	}
+	maps.DeleteFunc(all, func(name string, _ openapi.Property) bool { return mask.Hides(keys.Fold(name)) })
+	return all
+}

@@ -1,0 +1,237 @@
+package entities
+
+import (
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// SelectMany authorizes and runs the query of a bulk PUT or DELETE. A retry of the request selects
+// the same entities.
+func (c *Call) SelectMany(queryReq *query.Request) (*query.Page, error) {
+	if err := c.AuthorizeQuery(); err != nil {
+		return nil, err
+	}
+	return selectOnce(c, queryReq, func() (*query.Page, error) { return c.QueryLatest(queryReq) })
+}
+
+// QueryLatest runs a query on the call's collection with an up-to-date view, even if the client
+// accepts stale data. It reserves memory for a response with the results, and does not check
+// permissions.
+func (c *Call) QueryLatest(queryReq *query.Request) (page *query.Page, err error) {
+	err = c.ReadLatest(func(v *storage.View) error {
+		queryReq.From, err = c.Source(v, c.Type)
+		if hook, ok := c.Kind.Hooks.(Orderer); ok && err == nil {
+			err = hook.OrderQuery(c, v, queryReq)
+		}
+		if err == nil {
+			page, err = selectWithinBudget(c, v, queryReq, c.Path, func() (*query.Page, error) { return c.Run(v, queryReq) })
+		}
+		return err
+	})
+	return page, err
+}
+
+// IDsOf returns the UUIDs of the entities in rows.
+func IDsOf(rows []query.Row) []entity.ID {
+	ids := make([]entity.ID, len(rows))
+	for i := range rows {
+		ids[i] = rows[i].Entity.ID
+	}
+	return ids
+}
+
+// updateMany handles a PUT with a query. It updates fewer entities than the limit if there is not
+// enough memory for the response.
+func updateMany(c *Call, p *Params) (*wire.Response, error) {
+	patch, unique, err := c.Patch(nil)
+	if err != nil {
+		return nil, err
+	}
+	queryReq, err := c.BuildUpdateQuery(p)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.ApplyFilter(&queryReq); err != nil {
+		return nil, err
+	}
+	page, err := c.SelectMany(&queryReq)
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	// Report not-found only for the first page. An empty later page just means that there are no
+	// more matches.
+	case len(page.Rows) == 0 && queryReq.Cursor == "":
+		return nil, NotFound()
+	case unique != "" && len(page.Rows) > 1:
+		return nil, fault.New(fault.IllegalArgument, "cannot set unique property %q on the %d entities that match the query", unique, len(page.Rows)).WithProperty(unique)
+	}
+	cursor := page.Cursor // Copy the cursor so that the page's rows can be freed during the write.
+	changed, err := c.UpdateSelected(page.Rows, patch)
+	if fault.Is(err, fault.ServiceResourceNotFound) && (cursor != "" || queryReq.Cursor != "") {
+		err = nil // Other pages may have matches.
+	}
+	if err != nil {
+		return nil, err
+	}
+	resp, err := c.Respond(changed)
+	if err != nil {
+		return nil, err
+	}
+	return resp.Cursor(cursor), nil
+}
+
+// UpdateSelected applies a patch to the selected entities of the call's collection that still match
+// the query, and returns them. It returns [NotFound] if none satisfies the query's condition.
+func (c *Call) UpdateSelected(rows []query.Row, patch []byte) ([]entity.Entity, error) {
+	if !c.HasQueryCondition() {
+		return c.ProposeInSteps(IDsOf(rows), func(ids []entity.ID) command.Op {
+			return command.UpdateEntities{Rules: c.Type.Rules(), IDs: ids, Patch: patch}
+		})
+	}
+	written, err := c.WriteSelected(changesOf(c.Type, rows, patch))
+	if err == nil && len(written.Entities) == 0 && written.Denied == nil {
+		err = NotFound()
+	}
+	return written.Entities, err
+}
+
+// changesOf returns the changes that patch each row, or delete it if patch is nil.
+func changesOf(typ *schema.Type, rows []query.Row, patch []byte) []Change {
+	changes := make([]Change, len(rows))
+	for i := range rows {
+		changes[i] = Change{Row: rows[i], Type: typ, Patch: patch}
+	}
+	return changes
+}
+
+// deleteMany handles a DELETE with a query by deleting one page of matching entities.
+func deleteMany(c *Call, p *Params) (*wire.Response, error) {
+	queryReq, err := c.BuildQuery(p, DefaultLimit)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.ApplyFilter(&queryReq); err != nil {
+		return nil, err
+	}
+	page, err := c.SelectMany(&queryReq)
+	if err != nil {
+		return nil, err
+	}
+	selected, cursor := len(page.Rows), page.Cursor
+	deleted, err := deleteSelected(c, page.Rows)
+	if err != nil {
+		return nil, err
+	}
+	if len(deleted) < selected {
+		c.selected.cursor = cursor // Repeating the request would select the skipped entities again.
+	}
+	resp, err := c.Respond(deleted)
+	if err == nil && cursor != "" {
+		resp.Field("more", true)
+	}
+	return resp, err
+}
+
+func deleteSelected(c *Call, rows []query.Row) ([]entity.Entity, error) {
+	if hook, ok := c.Kind.Hooks.(Deleter); ok {
+		return deleteEach(c, hook, IDsOf(rows))
+	}
+	if c.HasQueryCondition() {
+		written, err := c.WriteSelected(changesOf(c.Type, rows, nil))
+		return written.Entities, err
+	}
+	return c.ProposeInSteps(IDsOf(rows), func(ids []entity.ID) command.Op {
+		return command.DeleteEntities{Collection: c.Type.Collection, IDs: ids}
+	})
+}
+
+// deleteEach deletes each entity with a separate command.
+func deleteEach(c *Call, hook Deleter, ids []entity.ID) ([]entity.Entity, error) {
+	var all []entity.Entity
+	for i, id := range ids {
+		step := Nth(i)
+		deleted, err := hook.Delete(c, command.Target{ID: id}, step)
+		for fault.Is(err, fault.PreconditionFailed) {
+			if step.Attempt++; step.Attempt == maxConflicts {
+				return nil, errContended()
+			}
+			deleted, err = hook.Delete(c, command.Target{ID: id}, step)
+		}
+		if fault.Is(err, fault.ServiceResourceNotFound) || fault.Is(err, fault.Unauthorized) || fault.Is(err, fault.EntityReferenced) {
+			continue // The entity no longer matches, or a rule or a reference prevents the deletion.
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, deleted...)
+	}
+	return all, nil
+}
+
+// ApplyFilter applies the [Filter] of the call's collection, if any, to a query.
+func (c *Call) ApplyFilter(queryReq *query.Request) error {
+	if hook, ok := c.Kind.Hooks.(Filter); ok {
+		return hook.FilterQuery(queryReq)
+	}
+	return nil
+}
+
+// maxWastedPatch is the maximum number of bytes that a bulk update may write to the Raft log for
+// entities that end up unchanged. A large patch is copied into a separate command for each selected
+// entity, so without this limit one request could write a large amount of data to no effect.
+const maxWastedPatch = 8 << 20
+
+func errWastedPatch(changed int) error {
+	return fault.New(fault.RequestTooLarge, "bulk update exceeded the per-request work limit after changing %d entities; send a smaller body", changed)
+}
+
+// ProposeInSteps processes ids in a sequence of commands, calling op to build each command from the
+// remaining IDs. Each command processes as many IDs as its limits allow. If a command fails, the
+// earlier changes remain, and a retry with the same idempotency key resumes at the failed command.
+func (c *Call) ProposeInSteps(ids []entity.ID, op func([]entity.ID) command.Op) ([]entity.Entity, error) {
+	var all []entity.Entity
+	wasted := 0
+	for i := 0; len(ids) > 0; i++ {
+		if wasted > maxWastedPatch {
+			return nil, errWastedPatch(len(all))
+		}
+		step := op(ids)
+		out, err := c.ProposeStep(step, Nth(i))
+		if len(all) > 0 && fault.Is(err, fault.ServiceResourceNotFound) {
+			break // The remaining entities were removed concurrently.
+		}
+		if err != nil {
+			return nil, err
+		}
+		if out.Handled < 1 {
+			return nil, fault.New(fault.Uncaught, "bulk command made no progress on %d entities", len(ids))
+		}
+		if update, ok := step.(command.UpdateEntities); ok {
+			unstored := len(update.Patch)
+			for k := range out.Entities {
+				if unstored -= len(out.Entities[k].JSON); out.Entities[k].Truncated {
+					unstored = 0 // A retry does not know the size of the entity.
+				}
+			}
+			wasted += max(0, unstored)
+		}
+		all = append(all, out.Entities...)
+		// out.Handled can exceed len(ids) on a retry. The outcome is then replayed from the first
+		// attempt, whose query may have selected more entities.
+		ids = ids[min(out.Handled, len(ids)):]
+	}
+	return all, nil
+}
+
+// SelectForWrite selects the entities for a bulk write by calling run, and reserves memory for the
+// response. The path argument is the prefix of each entity's path in the response. A retry of the
+// request selects the same entities. SelectForWrite does not authorize the query.
+func (c *Call) SelectForWrite(v *storage.View, queryReq *query.Request, path string, run func() (*query.Page, error)) (*query.Page, error) {
+	return selectOnce(c, queryReq, func() (*query.Page, error) { return selectWithinBudget(c, v, queryReq, path, run) })
+}

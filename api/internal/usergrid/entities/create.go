@@ -1,0 +1,491 @@
+package entities
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/document"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// serveCreate handles a POST to a collection, and a PUT without an entity or a query. The body is
+// either JSON or a form with a file. It may be a JSON array only if allowArray is set.
+func serveCreate(c *Call, allowArray bool) (*wire.Response, error) {
+	if resp, done, err := c.h.parts.Blobs.Create(c); done {
+		return resp, err
+	}
+	return c.CreateFrom(allowArray, c.CreateOne, func(text []byte) (*wire.Response, error) { return createMany(c, text) })
+}
+
+const maxArray = 1000
+
+// CreateFrom reads the JSON body of a create request and passes it to the first callback if it is
+// an object, or to the second if it is an array. An array is rejected unless allowArray is true. If
+// there is no body, CreateFrom creates the collection without adding an entity.
+func (c *Call) CreateFrom(allowArray bool, one, many func(text []byte) (*wire.Response, error)) (*wire.Response, error) {
+	text, err := c.Req.JSON()
+	if err != nil {
+		return nil, err
+	}
+	switch first := jsontext.First(text); {
+	case text == nil:
+		return createCollection(c)
+	case first == '{':
+		return one(text)
+	case first == '[' && allowArray:
+		return many(text)
+	}
+	return nil, fault.New(fault.JSONMapping, "body must be a JSON object")
+}
+
+// createCollection creates the collection without any entities. It handles requests whose body is
+// missing or has no properties.
+func createCollection(c *Call) (*wire.Response, error) {
+	if err := (&document.Document{}).RequireAll(c.Type); err != nil {
+		return nil, err
+	}
+	if _, err := c.Propose(command.CreateEntities{Rules: c.Type.Rules()}); err != nil {
+		return nil, err
+	}
+	return c.Respond(nil)
+}
+
+// CreateOne creates an entity from the JSON object in text and returns the response.
+func (c *Call) CreateOne(text []byte) (*wire.Response, error) {
+	create, err := createCommand(c, text)
+	if err != nil {
+		return nil, err
+	}
+	if create == nil {
+		return createCollection(c)
+	}
+	op, err := c.WithCreation(c.Type, &create.Items[0], *create)
+	if err != nil {
+		return nil, err
+	}
+	out, err := c.Propose(op)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := respondOne(c, out.Entities)
+	if err == nil && c.Type.Collection == schema.User.Type().Collection && len(out.Entities) == 1 {
+		err = c.reportActivation(resp, out.Entities)
+	}
+	return resp, err
+}
+
+// reportActivation adds the field "activationRequired" to the response for one new user, if that
+// user cannot sign in yet and the caller cannot see the property "activated".
+func (c *Call) reportActivation(resp *wire.Response, created []entity.Entity) error {
+	if activated, _ := jsontext.Find(created[0].JSON, "activated"); string(activated.Value) != "false" {
+		return nil
+	}
+	list, err := c.Written(created)
+	if err != nil {
+		return err
+	}
+	if _, found := jsontext.Find(list[0].Content().JSON, "activated"); !found {
+		resp.Field("activationRequired", true)
+	}
+	return nil
+}
+
+// createCommand returns the command that creates an entity from a JSON object, or nil if the object
+// is empty and the request is not strict.
+func createCommand(c *Call, text []byte) (*command.CreateEntities, error) {
+	id, created := NewID()
+	doc, err := c.Normalize(text, document.ForCreate, created)
+	if err != nil || !doc.Sent() && !c.strict {
+		return nil, err
+	}
+	item, err := c.NewEntity(doc, id)
+	if err != nil {
+		return nil, err
+	}
+	return &command.CreateEntities{Rules: c.Type.Rules(), Items: []command.NewEntity{item}}, nil
+}
+
+// Skipped describes an array element that could not be created.
+type Skipped struct {
+	Index       int    `json:"index"`
+	Error       string `json:"error"`
+	Description string `json:"error_description"`
+	Reason      string `json:"reason,omitempty" doc:"code of a hook's rejection"`
+	Property    string `json:"property,omitempty" doc:"dotted path of the duplicate or invalid property"`
+}
+
+// createMany creates an entity for each element of a JSON array. Elements that fail are skipped and
+// reported in the response.
+func createMany(c *Call, text []byte) (*wire.Response, error) {
+	b, err := c.NewArray(text)
+	if err != nil {
+		return nil, err
+	}
+	out, err := createItems(c, &b.Create)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := c.Respond(out.Entities)
+	if err == nil {
+		b.Report(&out, resp)
+	}
+	return resp, err
+}
+
+// Array contains the entities to create from a JSON array, and the errors of its invalid elements.
+type Array struct {
+	Create  command.CreateEntities
+	errs    []*Skipped // error for each array element, or nil
+	indexes []int      // array index of each item in Create
+}
+
+// NewArray parses a JSON array of new entities, skips the invalid elements, and reserves memory for
+// the response.
+func (c *Call) NewArray(text []byte) (b *Array, err error) {
+	elements, err := c.Elements(text)
+	if err != nil {
+		return nil, err
+	}
+	// Write hooks may block, so if there are any, do not hold a slot in the CPU queue for the whole
+	// array. A slot is acquired separately for each element instead.
+	if _, hooked := c.Kind.Hooks.(WriteHooks); hooked || c.BeforeCreate != nil {
+		return newArray(c, elements, len(text))
+	}
+	err = c.Req.Compute(len(text), func() (err error) {
+		b, err = newArray(c, elements, len(text))
+		return err
+	})
+	return b, err
+}
+
+func newArray(c *Call, elements [][]byte, size int) (*Array, error) {
+	b := &Array{
+		Create: command.CreateEntities{Rules: c.Type.Rules(), Partial: true}, errs: make([]*Skipped, len(elements)), indexes: make([]int, 0, len(elements)),
+	}
+	grown := 0
+	for i, element := range elements {
+		if err := c.Req.Context().Err(); err != nil {
+			return nil, fault.Wrap(err, fault.Overloaded, "array was not processed in time; retry later")
+		}
+		item, err := c.NewItem(element)
+		f := fault.ClientError(err)
+		switch {
+		case f != nil:
+			b.errs[i] = &Skipped{i, string(f.Code), f.Message, f.Reason, f.Property}
+		case err != nil:
+			return nil, err
+		default:
+			grown += max(0, len(item.JSON)-len(element))
+			if err := CheckGrowth(grown); err != nil {
+				return nil, err
+			}
+			b.Create.Items, b.indexes = append(b.Create.Items, item), append(b.indexes, i)
+		}
+	}
+	return b, c.reserveCreated(len(elements), size+grown)
+}
+
+// reserveCreated reserves memory for a response with n new entities of the given total size.
+func (c *Call) reserveCreated(n, size int) error {
+	return c.Req.ReserveResults(n, size+n*(c.Shape().Size(&entity.Entity{}, nil)+skippedBytes))
+}
+
+// Elements splits a JSON array of new entities into its objects, and reserves memory for a response
+// that contains those entities.
+func (c *Call) Elements(text []byte) (elements [][]byte, err error) {
+	err = c.Req.Compute(len(text), func() (err error) {
+		elements, err = splitArray(text)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return elements, c.reserveCreated(len(elements), len(text))
+}
+
+func splitArray(text []byte) (elements [][]byte, err error) {
+	for value := range jsontext.Elements(text) {
+		switch {
+		case len(elements) == maxArray:
+			return nil, fault.New(fault.IllegalArgument, "array must contain at most %d entities", maxArray)
+		case value[0] != '{':
+			return nil, fault.New(fault.IllegalArgument, "array element %d must be a JSON object", len(elements))
+		}
+		elements = append(elements, value)
+	}
+	return elements, nil
+}
+
+// Report adds the errors of the skipped elements to a response.
+func (b *Array) Report(out *command.Outcome, resp *wire.Response) {
+	for _, e := range out.Errors {
+		if e.Index >= 0 && e.Index < len(b.indexes) {
+			i := b.indexes[e.Index]
+			b.errs[i] = &Skipped{i, string(e.Code), e.Message, e.Reason, e.Property}
+		}
+	}
+	var skipped []*Skipped
+	for _, s := range b.errs {
+		if s != nil {
+			skipped = append(skipped, s)
+		}
+	}
+	if len(skipped) > 0 {
+		resp.Field("errors", skipped)
+	}
+}
+
+// NewItem parses a JSON object and returns the entity to create, with a new UUID. It reserves
+// memory for the properties that hooks add, which the size of the body does not account for.
+func (c *Call) NewItem(text []byte) (command.NewEntity, error) {
+	id, created := NewID()
+	doc, err := c.Normalize(text, document.ForCreate, created)
+	if err != nil {
+		return command.NewEntity{}, err
+	}
+	item, err := c.NewEntity(doc, id)
+	if err == nil {
+		err = c.ReserveGrowth(len(item.JSON) - len(text))
+	}
+	return item, err
+}
+
+// ReserveGrowth reserves memory for the bytes that the server has added to a new entity. It returns
+// an Overloaded error if no memory is available.
+func (c *Call) ReserveGrowth(added int) error {
+	if added <= freeGrowth {
+		return nil
+	}
+	return c.Req.Reserve(2 * added) // The item and the encoded command each hold a copy.
+}
+
+// CheckGrowth returns a RequestTooLarge error if the server has added too many bytes to the
+// entities of an array.
+func CheckGrowth(added int) error {
+	if added > maxGrowth {
+		return fault.New(fault.RequestTooLarge, "server would add more than %d bytes to the array; send fewer entities", maxGrowth)
+	}
+	return nil
+}
+
+// createInChunks proposes the items of an array in as few commands as the state machine's
+// per-command limits allow. Each command is applied only once, even if the client retries the
+// request.
+func createInChunks(c *Call, op *command.CreateEntities) (all command.Outcome, err error) {
+	part := *op
+	for at := 0; at == 0 || at < len(op.Items); at += len(part.Items) {
+		n, size, members := 0, 0, 0
+		for _, item := range op.Items[at:] {
+			size, members = size+len(item.JSON), members+command.Members(item.JSON)
+			if n > 0 && (size > command.MaxManyBytes || members > command.MaxMembers) {
+				break
+			}
+			n++
+		}
+		part.Items = op.Items[at : at+n]
+		if at == 0 && n < len(op.Items) {
+			c.ExpectMoreCommands()
+		}
+		var out command.Outcome
+		if at == 0 {
+			out, err = c.Propose(part)
+		} else {
+			out, err = c.ProposeStep(part, Nth(at))
+		}
+		if err != nil || n == len(op.Items) {
+			return out, err
+		}
+		all.Entities = append(all.Entities, out.Entities...)
+		for _, e := range out.Errors {
+			e.Index += at
+			all.Errors = append(all.Errors, e)
+		}
+	}
+	return all, nil
+}
+
+// createItems proposes the items of an array. If [CreationEffects] requires it, each item is
+// proposed separately, together with its additional commands.
+func createItems(c *Call, op *command.CreateEntities) (all command.Outcome, err error) {
+	separately := false
+	if hook, ok := c.Kind.Hooks.(CreationEffects); ok && len(op.Items) > 0 {
+		if separately, err = hook.CreatesSeparately(c); err != nil {
+			return all, err
+		}
+	}
+	if !separately {
+		return createInChunks(c, op)
+	}
+	if len(op.Items) > 1 {
+		c.ExpectMoreCommands()
+	}
+	// Creating an entity can trigger an email, and emails are rate limited. Prepare all commands
+	// before proposing any, so that nothing is written if the limit would be exceeded.
+	ops, undo := make([]command.Op, len(op.Items)), make([][]func(), len(op.Items))
+	// Preparing a command can have side effects. On return, undo them for every command that was
+	// not proposed.
+	defer func() { runAll(slices.Concat(undo...)) }()
+	for i := range op.Items {
+		item := &op.Items[i]
+		if ops[i], err = c.WithCreation(c.Type, item, command.CreateEntities{Rules: op.Rules, Items: []command.NewEntity{*item}}); err != nil {
+			return all, err
+		}
+		undo[i], c.undo = c.undo, nil
+	}
+	for i, one := range ops {
+		c.undo, undo[i] = undo[i], nil
+		out, err := c.ProposeStep(one, Nth(i))
+		f := fault.ClientError(err)
+		switch {
+		// Report the error for this item only, except that a reused idempotency key fails the whole
+		// request.
+		case f != nil && f.Code != fault.KeyReused:
+			all.Errors = append(all.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message, Reason: f.Reason, Property: f.Property})
+		case err != nil:
+			return all, err
+		default:
+			all.Entities = append(all.Entities, out.Entities...)
+		}
+	}
+	return all, nil
+}
+
+// WithCreation combines op with any additional commands that the [CreationEffects] hook of typ
+// requires for a new entity. The create argument describes the entity that op may create. If it is
+// nil, WithCreation returns op unchanged.
+func (c *Call) WithCreation(typ *schema.Type, create *command.NewEntity, op command.Op) (command.Op, error) {
+	hook, ok := c.h.kindOf(typ).Hooks.(CreationEffects)
+	if create == nil || !ok {
+		return op, nil
+	}
+	then, undo, err := hook.CreationCommands(c, create)
+	if undo != nil {
+		c.undo = append(c.undo, undo)
+	}
+	if err != nil || len(then) == 0 {
+		return op, err
+	}
+	return Together(op, then), nil
+}
+
+func runAll(functions []func()) {
+	for _, f := range functions {
+		f()
+	}
+}
+
+// NewID returns a UUID for a new entity and the timestamp embedded in the UUID, which is the
+// entity's creation time.
+func NewID() (entity.ID, int64) {
+	id := entity.NewID()
+	created, _ := id.Time()
+	return id, created
+}
+
+// authorizeChosenID allows only administrators to create a user or group with a client-chosen UUID,
+// because reusing the UUID of a deleted user or group would grant access to its data. A zero id
+// means that the client did not choose a UUID.
+func authorizeChosenID(c *Call, id entity.ID) error {
+	if !id.IsZero() && c.Type.ReferencedByID() && !c.Req.Access.Everything() {
+		return NotFound()
+	}
+	return nil
+}
+
+// NewEntity applies [Call.BeforeCreate] or [WriteHooks.BeforeCreate] to a document, checks the
+// name and the required properties, and returns the entity to create.
+func (c *Call) NewEntity(doc *document.Document, id entity.ID) (command.NewEntity, error) {
+	return c.newEntityAt(doc, id, nil)
+}
+
+// newEntityAt implements [Call.NewEntity]. For an upsert, t is the entity that may already exist.
+// If t has a UUID, the client chose it, and it must equal id.
+func (c *Call) newEntityAt(doc *document.Document, id entity.ID, t *command.Target) (command.NewEntity, error) {
+	item := command.NewEntity{ID: id}
+	item.Created, _ = id.Time()
+	item.Modified = item.Created
+	if t != nil && !t.ID.IsZero() {
+		err := c.SetTimes(&item, doc)
+		if err != nil {
+			return item, err
+		}
+	}
+	var err error
+	switch hook, ok := c.Kind.Hooks.(WriteHooks); {
+	case c.BeforeCreate != nil:
+		err = c.BeforeCreate(doc, &item)
+	case ok:
+		err = hook.BeforeCreate(c, doc, &item)
+	}
+	if err != nil {
+		return item, err
+	}
+	if err := cmp.Or(doc.RequireAll(c.Type), c.CheckName(doc, t)); err != nil {
+		return item, err
+	}
+	item.JSON, err = doc.JSON(document.ForCreate)
+	return item, err
+}
+
+// SetTimes sets the creation and modification times of a new entity whose UUID the client chose.
+// Both are the current time, because the time in a UUID comes from the client's clock. The body can
+// supply the creation time and, unless the request is strict, the modification time. As in
+// Usergrid, a version 1 UUID supplies the default for both, again unless the request is strict.
+//
+// If the application's access mode is "owner", callers other than administrators always get the
+// current time.
+func (c *Call) SetTimes(item *command.NewEntity, doc *document.Document) error {
+	now := time.Now().UnixMilli()
+	item.Created, item.Modified = now, now
+	if !c.Req.Access.Everything() {
+		if owner, err := c.IsOwnerApplication(); err != nil || owner {
+			return err
+		}
+	}
+	if ms, ok := item.ID.Time(); ok && ms >= 0 && !c.strict && item.ID.Version() == 1 {
+		item.Created, item.Modified = ms, 0
+	}
+	if created, ok := doc.Time("created"); ok {
+		item.Created = created
+	}
+	if modified, ok := doc.Time("modified"); ok && !c.strict {
+		item.Modified = modified
+	}
+	item.Modified = max(item.Created, item.Modified)
+	return nil
+}
+
+// NewFromBody parses a request body into an entity to be created through a connection. The chosen
+// argument is the UUID specified by the client, or zero. The result is nil if the body has no
+// properties and no UUID was specified.
+func (c *Call) NewFromBody(text []byte, chosen entity.ID) (*command.NewEntity, error) {
+	if !c.h.offered(c.Type) {
+		return nil, NotImplemented(c.Type.Collection)
+	}
+	if hook, ok := c.Kind.Hooks.(WriteGuard); ok {
+		return nil, hook.DenyCreate()
+	}
+	if err := authorizeChosenID(c, chosen); err != nil {
+		return nil, err
+	}
+	id, now := NewID()
+	doc, err := c.Normalize(text, document.ForCreate, now)
+	if err != nil || (!doc.Sent() && chosen.IsZero()) {
+		return nil, err
+	}
+	var t *command.Target
+	if !chosen.IsZero() {
+		id, t = chosen, &command.Target{ID: chosen}
+	}
+	item, err := c.newEntityAt(doc, id, t)
+	if err != nil {
+		return nil, err
+	}
+	return &item, nil
+}

@@ -1,0 +1,111 @@
+package entities
+
+import (
+	"context"
+	"strings"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// Direct resolves names and builds batch operations without an HTTP request. It has the rights of
+// an administrator and reads one view. Names are data: "me", "all" and matrix parameters have no
+// special meaning. It is not safe for concurrent use.
+type Direct struct{ call *Call }
+
+// Direct returns a Direct for an application. The caller must call done before it closes v.
+func (h *Handlers) Direct(ctx context.Context, app *wire.Application, v *storage.View) (d Direct, done func(), err error) {
+	client := &auth.Principal{Kind: auth.AppClient, ID: app.ID, App: app.ID}
+	access, err := client.In(app.Application)
+	if err != nil {
+		return d, nil, err
+	}
+	d.call, done = h.directCall(ctx, app, client, access, v)
+	return d, done, nil
+}
+
+func (h *Handlers) directCall(ctx context.Context, app *wire.Application, p *auth.Principal, access auth.Access, v *storage.View) (c *Call, done func()) {
+	req, done := wire.Internal(ctx, app, p, access)
+	c = h.NewCall(req)
+	c.direct, c.directCtx, c.strict = v, ctx, true
+	return c, done
+}
+
+// ListCall returns a call on which [Call.Fetch] reads a collection without an HTTP request. It
+// returns an error unless the principal may list the collection. The caller must call done before
+// it closes v.
+func (h *Handlers) ListCall(ctx context.Context, app *wire.Application, p *auth.Principal, access auth.Access, v *storage.View, typ *schema.Type) (c *Call, done func(), err error) {
+	if err := access.Check(auth.Get, []string{typ.Collection}); err != nil {
+		return nil, nil, err
+	}
+	c, done = h.directCall(ctx, app, p, access, v)
+	c.authorizedGet = true
+	return Direct{c}.Call(typ, "GET"), done, nil
+}
+
+// Type returns the type of the collection with the given singular or plural name.
+func (h *Handlers) Type(name string) (*schema.Type, error) {
+	if schema.IsCommand(name) || strings.HasPrefix(strings.ToLower(name), "_function") && len(name) <= len("_functions") || strings.ContainsAny(name, ";/") {
+		return nil, fault.New(fault.IllegalArgument, "%.100q is not a valid collection name", name)
+	}
+	typ, err := h.types.Of(h.canonical([]string{name})[0])
+	if err == nil && !h.offered(typ) {
+		err = fault.New(fault.IllegalArgument, "collection %s is not supported", typ.Collection)
+	}
+	return typ, err
+}
+
+// Call returns a call for a collection and the names that follow it in a path.
+func (d Direct) Call(typ *schema.Type, method string, names ...string) *Call {
+	c, req := d.call.ForType(typ), d.call.Req
+	c.resource = resource{segments: append([]string{typ.Collection}, names...)}
+	c.Req = req.As(req.Principal, req.Access, method, c.resource.segments)
+	return c
+}
+
+// Build returns the command of a batch operation. The segments of op exclude the collection.
+func (d Direct) Build(typ *schema.Type, op *Operation) (command.Op, error) {
+	c := d.Call(typ, op.Method, op.Segments...)
+	if !isBatchable(c) {
+		return nil, fault.New(fault.IllegalArgument, "a mutation cannot make this change to the built-in collection %s; use an action", typ.Collection)
+	}
+	p, _, err := prepareOperation(c, op)
+	if len(c.extraOps) > 0 {
+		c.extraOps = nil
+		return nil, fault.New(fault.IllegalArgument, "this change to %s also changes credentials, which a mutation cannot do; use an action", typ.Collection)
+	}
+	if update, ok := p.op.(command.UpdateEntity); ok && err == nil && update.Create == nil && !op.Exists && p.missing != nil {
+		err = p.missing // The body is not valid for a new entity.
+	}
+	return p.op, err
+}
+
+// IsCustomVerb reports whether a case-folded word can connect entities of a collection.
+func (d Direct) IsCustomVerb(typ *schema.Type, verb string) bool {
+	c := d.Call(typ, "GET")
+	return c.isPlainSegment(verb) && c.h.parts.Connections.IsCustomVerb(c, verb)
+}
+
+// HasAlias reports whether an alias would resolve to an entity with the given properties for an
+// administrator.
+func HasAlias(s *entity.Settings, a command.Alias, object []byte) bool {
+	if !s.Model.OrdinaryName {
+		value, ok := jsontext.FindText(object, a.Property)
+		return ok && keys.SameFold(strings.TrimSpace(value), a.Value)
+	}
+	key, hash, err := model.NameKey(s, a.Value, true, entity.ID{})
+	if err != nil {
+		return false
+	}
+	stored, state, err := index.KeyOf(nil, key, object)
+	return err == nil && state == index.KeyPresent && stored == hash
+}

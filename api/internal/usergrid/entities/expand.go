@@ -1,0 +1,420 @@
+package entities
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/visible"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// This file implements the parameter expand. Each step returns what its equivalent GET request
+// would return to the caller, and nothing if that request would fail with 401 or 404.
+
+// Limits on the expansions of one page.
+const (
+	maxExpandedEntities = 10_000
+	maxExpandedBytes    = 16 << 20
+	// expandedCopies is the number of copies of an expanded entity that exist while its row is
+	// encoded: the stored entity, and the encodings of two adjacent levels.
+	expandedCopies = 3
+	lookupKeys     = 2 // number of keys that a lookup by UUID examines
+)
+
+// HasStoredForm reports whether the entities of a collection are returned as they are stored. The
+// representation of the others depends on the time or on the caller, so they support neither live
+// queries nor expand.
+func HasStoredForm(typ *schema.Type) bool {
+	return typ.Supported && !slices.Contains([]string{"roles", "events", "notifications", "notifiers", "receipts"}, typ.Collection)
+}
+
+// expander loads and encodes the related entities of one response.
+type expander struct {
+	c    *Call
+	v    *storage.View
+	root *PageWriter // writer of the page itself
+
+	set        *ReadSet             // may be nil
+	recorded   map[recordedKey]bool // collections and lookups in set
+	unreadable []string             // collections whose lookups are not recorded
+
+	entities, bytes int  // totals for the page
+	rowBytes        int  // size of the expansions that are not yet part of the response
+	keys            int  // number of keys examined, excluding those that depend on hidden entities
+	full            bool // whether the page has reached a limit
+}
+
+// prepareExpansions makes the writer add the related entities that a read names.
+func (s *PageWriter) prepareExpansions(r *Read) (err error) {
+	if r.Request.Query.Aggregate != nil {
+		return errExpand("must not be combined with an aggregate")
+	}
+	if s.steps, err = parseExpand(r.Expand); err != nil {
+		return err
+	}
+	s.expander = &expander{c: s.c, v: s.v, root: s, set: r.Set, keys: r.Request.Spent}
+	if r.Set != nil {
+		s.expander.recorded = map[recordedKey]bool{}
+	}
+	return s.expander.check(s.steps, r.Type)
+}
+
+// check validates steps against the settings, so that an error does not depend on the data. The
+// type of the source entities is nil if it is unknown.
+func (x *expander) check(steps []*expandStep, source *schema.Type) error {
+	for _, step := range steps {
+		if step.kind == connectionStep && x.set != nil {
+			return errExpand("step %.100q must not follow connections in a live query or a mutation", step.name)
+		}
+		var target *schema.Type
+		if step.kind != connectionStep && (source != nil || step.kind != declaredStep) {
+			var err error
+			if target, err = x.targetOf(step, source); err != nil {
+				return err
+			}
+			if target == nil {
+				return errExpand("%.100q is not a reference of collection %s; write property@collection for the entities that a property names, "+
+					"collection:property for those that point here, or step(select property) for some of their properties", step.name, source.Collection)
+			}
+			if err := x.checkTarget(step, target); err != nil {
+				return err
+			}
+		}
+		if err := x.check(step.children, target); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkTarget rejects a step that names a hidden property of its target collection, or that has a
+// subquery or a path that the caller cannot use.
+func (x *expander) checkTarget(step *expandStep, target *schema.Type) error {
+	if step.kind == reverseStep && step.text != "" {
+		from, err := x.c.Source(x.v, target)
+		if err == nil {
+			_, _, err = x.c.dependencies(x.v, x.set, from, step.queryFor(entity.ID{}))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	settings, _, err := storage.SettingsByName(x.v, x.c.Req.App.Number, target.Collection)
+	if err != nil {
+		return err
+	}
+	if step.kind == reverseStep {
+		return x.c.Viewer().CheckQuery(step.queryFor(entity.ID{}), &settings, target)
+	}
+	settings.Model.HasPublic = false                             // Selecting a private property of a profile omits it.
+	_, err = model.ResolveQuery(step.query, &settings, nil, nil) // A select list needs no other settings.
+	return cmp.Or(x.c.Viewer().CheckQuery(step.query, &settings, target), err)
+}
+
+// targetOf returns the type of the entities that a step reaches from entities of the source type.
+// It returns nil for a declaredStep whose property is not a reference. The step must not be a
+// connectionStep.
+func (x *expander) targetOf(step *expandStep, source *schema.Type) (*schema.Type, error) {
+	name := step.collection
+	if step.kind <= explicitStep && source != nil {
+		if _, known := step.targets[source.Collection]; !known {
+			if err := x.readTarget(step, source); err != nil {
+				return nil, err
+			}
+		}
+		if name = step.targets[source.Collection]; name == "" {
+			return nil, nil
+		}
+	}
+	typ, err := x.c.TypeNamed(name)
+	if err == nil && !HasStoredForm(typ) {
+		err = errExpand("collection %s cannot be expanded", typ.Collection)
+	}
+	if err == nil {
+		err = x.recordCollection(typ)
+	}
+	return typ, err
+}
+
+// readTarget checks that the caller can read a step's property, and stores its target collection in
+// step.targets.
+func (x *expander) readTarget(step *expandStep, source *schema.Type) error {
+	settings, _, err := storage.SettingsByName(x.v, x.c.Req.App.Number, source.Collection)
+	if err != nil {
+		return err
+	}
+	if x.set != nil {
+		x.set.addSettings(source.Collection)
+	}
+	settings.Model.HasPublic = false // A step from a private property of a profile finds nothing.
+	if err := x.c.Viewer().Mask(&settings).Check(step.property); err != nil {
+		return err
+	}
+	if step.targets == nil {
+		step.targets = map[string]string{}
+	}
+	step.targets[source.Collection] = cmp.Or(step.collection, model.TargetOf(&settings, step.property))
+	return nil
+}
+
+// count adds the keys that a query has examined to the request's total.
+func (x *expander) count(page *query.Page) { x.keys += x.c.examined(page) }
+
+// startRow accounts for an entity of the page itself, whose expansions follow.
+func (x *expander) startRow(size int) { x.bytes, x.rowBytes = x.bytes+size, 0 }
+
+// fits returns an error, and marks the page as full, unless the page has capacity for the given
+// number of additional entities and bytes.
+func (x *expander) fits(entities, bytes int) (err error) {
+	if max(x.entities+entities, len(x.recorded)) > maxExpandedEntities || x.bytes+bytes > maxExpandedBytes {
+		unit := "entity"
+		if x.root.collected != nil { // The page cannot end early.
+			unit = "result"
+		}
+		err = fault.New(fault.QueryTooCostly, "expansions of one %s must have at most %d entities and %d bytes", unit, maxExpandedEntities, maxExpandedBytes)
+	} else {
+		err = x.root.reserve(expandedCopies*(x.rowBytes+bytes) + dependencyBytes*len(x.recorded))
+	}
+	x.full = err != nil
+	return err
+}
+
+// take is like fits, but also consumes the capacity.
+func (x *expander) take(entities, bytes int) error {
+	err := x.fits(entities, bytes)
+	if err == nil {
+		x.entities, x.bytes, x.rowBytes = x.entities+entities, x.bytes+bytes, x.rowBytes+bytes
+	}
+	return err
+}
+
+// lookUp accounts for one lookup or query, whether or not it finds anything.
+func (x *expander) lookUp() error {
+	const lookupBytes = 1 << 10 // the cost of a lookup, as a number of processed bytes
+	if x.keys += lookupKeys; x.keys > x.c.QueryEngine().MaxKeys() {
+		return fault.New(fault.QueryTooCostly, "expansions would examine too many keys; request fewer entities")
+	}
+	return cmp.Or(x.c.Req.Context().Err(), x.c.Req.Compute(lookupBytes, func() error { return nil }))
+}
+
+// expand returns the JSON object with the expansions of a row, whose entity must already be masked.
+func (x *expander) expand(steps []*expandStep, typ *schema.Type, row *query.Row) (text []byte, err error) {
+	const overhead = 32 // size of an empty result
+	for i, step := range steps {
+		if err := x.take(0, len(step.name)+overhead); err != nil {
+			return nil, err
+		}
+		if step.writer == nil {
+			step.writer = x.c.NewPageWriter(x.v, &query.Request{Query: step.query}, nil, collectionPath)
+			step.writer.expander, step.writer.steps, step.writer.collected = x, step.children, x.root.collected
+		}
+		if text = append(jsontext.AppendString(append(text, "{,"[min(i, 1)]), step.name), ':'); step.kind <= explicitStep {
+			text, err = x.appendTargets(text, step, typ, &row.Entity)
+		} else {
+			text, err = x.appendList(text, step, typ, row)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return append(text, '}'), nil
+}
+
+// appendTargets appends the entity that a property refers to, or an array if it holds an array.
+func (x *expander) appendTargets(dst []byte, step *expandStep, source *schema.Type, e *entity.Entity) ([]byte, error) {
+	typ, err := x.targetOf(step, source)
+	if err != nil || typ == nil {
+		return append(dst, "null"...), err
+	}
+	var values [][]byte
+	if err := x.c.Req.Compute(len(e.JSON), func() (err error) { values, err = index.Values(nil, e.JSON, step.property); return err }); err != nil {
+		return nil, err
+	}
+	if step.property == "uuid" { // The property is not stored in the JSON.
+		values[0] = model.Quote(e.ID.String())
+	}
+	if jsontext.First(values[0]) != '[' {
+		dst, found, err := x.appendTarget(dst, step, typ, values[0])
+		if !found {
+			dst = append(dst, "null"...)
+		}
+		return dst, err
+	}
+	dst = append(dst, '[')
+	start, n := len(dst), 0
+	for element := range jsontext.Elements(values[0]) {
+		var found bool
+		if dst, found, err = x.appendTarget(dst, step, typ, element); found {
+			dst = append(dst, ',')
+		}
+		if n++; n == maxExpandLimit || err != nil {
+			break
+		}
+	}
+	return append(dst[:max(start, len(dst)-1)], ']'), err
+}
+
+// appendTarget appends the entity of the given type that a JSON value refers to, if the value is a
+// UUID and the caller may read that entity.
+func (x *expander) appendTarget(dst []byte, step *expandStep, typ *schema.Type, value []byte) (_ []byte, found bool, err error) {
+	id, ok := index.Target(value)
+	if !ok || id.IsZero() {
+		return dst, false, nil
+	}
+	if err := x.lookUp(); err != nil {
+		return dst, false, err
+	}
+	e, col, exists, err := x.c.locate(x.v.Transient(), typ, &command.Target{ID: id}, x.c.Viewer())
+	if err == nil && exists { // A hidden entity also takes time to load.
+		err = x.c.Req.Compute(len(e.JSON), func() error { return nil })
+	}
+	if err == nil && !slices.Contains(x.unreadable, typ.Collection) && x.isUnrecorded(typ, id) {
+		x.set.addLookup(typ.Collection, id, &e)
+	}
+	text := dst
+	if err == nil && exists {
+		text, err = x.appendRow(dst, step, &query.Row{Collection: col, Entity: e, Distance: query.NoDistance}, (*visible.Filter).Referenced)
+	}
+	if err == nil && len(text) == len(dst) {
+		err = x.root.collected.count(0)
+	}
+	if err != nil {
+		return dst, false, err
+	}
+	return text, len(text) > len(dst), nil
+}
+
+// appendRow appends a related entity with its own expansions, unless the check hides the entity.
+func (x *expander) appendRow(dst []byte, step *expandStep, row *query.Row, check Check) ([]byte, error) {
+	w := step.writer
+	e, shape, err := w.filterRow(row, check)
+	if err != nil || e.IsZero() {
+		return dst, err
+	}
+	row.Entity.JSON = nil // Only the visible part is charged while the child steps run.
+
+	size := shape.Size(e.Content(), nil) // The limits must not depend on the size of hidden properties.
+	if err := cmp.Or(w.collected.count(len(e.Content().JSON)), x.take(1, size)); err != nil {
+		return nil, err
+	}
+	var d wire.Details
+	if _, err = w.describe(&d, shape.typ, row, &e); err != nil {
+		return nil, err
+	}
+	if w.project != nil {
+		mark := w.project.Mark()
+		err = x.c.Req.Compute(len(e.Content().JSON), func() (err error) {
+			d.Properties, err = w.project.Reduce(&e, shape.Type, func(n int) error { return x.fits(0, n) })
+			return err
+		})
+		w.project.Reset(mark)
+	}
+	if err == nil { // Replace the estimate with the size that remains after a projection.
+		err = x.take(0, shape.Size(e.Content(), &d)-len(d.Expand)-size)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return wire.AppendEntity(dst, &e, shape.Shape, &d), nil
+}
+
+// appendList appends the result of a reverseStep or a connectionStep.
+func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type, row *query.Row) ([]byte, error) {
+	if err := x.lookUp(); err != nil {
+		return nil, err
+	}
+	var tooLarge error
+	queryReq := &query.Request{App: x.c.Req.App.Number, Query: step.query, Limit: step.limit + 1, MaxGroups: MaxGroups, Spent: x.keys}
+	queryReq.HasCapacity = func(entities, bytes int) bool {
+		if entities <= step.limit { // The last entity only shows that there are more.
+			tooLarge = x.fits(entities, bytes)
+		}
+		return tooLarge == nil
+	}
+	page, err := x.runList(step, source, row, queryReq)
+	if err = cmp.Or(err, tooLarge); err != nil {
+		return nil, err
+	}
+	if len(page.Rows) == 0 {
+		if err := x.root.collected.count(0); err != nil {
+			return nil, err
+		}
+	}
+	if x.count(page); step.query.Aggregate != nil {
+		return x.appendAggregate(dst, page.Aggregation, step.limit)
+	}
+	clear(page.Rows[min(len(page.Rows), step.limit):]) // No memory is reserved for the extra row.
+	dst = append(dst, `{"entities":[`...)
+	for i := range min(len(page.Rows), step.limit) {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		if dst, err = x.appendRow(dst, step, &page.Rows[i], readListed); err != nil {
+			return nil, err
+		}
+	}
+	return append(strconv.AppendBool(append(dst, `],"more":`...), len(page.Rows) > step.limit), '}'), nil
+}
+
+// readListed is the [Check] for the rows from [expander.runList], which has checked the permission
+// for the path of the step's equivalent request.
+func readListed(f *visible.Filter, row *query.Row) (visible.Entity, error) {
+	f.SetPathGrant(grantSelected)
+	return f.Read(row)
+}
+
+// runList runs the query of a step. If the caller lacks the permission, it runs the query on an
+// empty collection.
+func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row, queryReq *query.Request) (*query.Page, error) {
+	if step.kind == connectionStep {
+		segments := []string{source.Collection, row.Entity.ID.String(), step.collection, step.property}
+		get := x.c.derive(source, x.c.Req.As(x.c.Req.Principal, x.c.Req.Access, "GET", segments), segments, nil)
+		if permitted, err := get.Permitted(auth.Get); err != nil {
+			return nil, err
+		} else if permitted {
+			return x.c.h.parts.Connections.Connected(get, x.v, row, queryReq)
+		}
+		return x.c.Run(x.v, queryReq)
+	}
+	typ, err := x.targetOf(step, nil)
+	if err != nil {
+		return nil, err
+	}
+	if queryReq.Query = step.queryFor(row.Entity.ID); x.c.Req.Access.Everything() || x.c.Reader().MayList(typ) {
+		if queryReq.From, err = x.c.Source(x.v, typ); err == nil {
+			err = x.recordList(step, queryReq.From, row.Entity.ID)
+		}
+	}
+	if err = cmp.Or(err, x.c.Req.Access.Err(), x.c.ForType(typ).ApplyFilter(queryReq)); err != nil {
+		return nil, err
+	}
+	return x.c.Run(x.v, queryReq)
+}
+
+func (x *expander) appendAggregate(dst []byte, a *query.Aggregation, limit int) ([]byte, error) {
+	rows, more, err := x.c.aggregateRows(a, limit, func(bytes int) error {
+		err := cmp.Or(x.fits(0, bytes), x.root.reserve(expandedCopies*(x.rowBytes+bytes)+a.Size()))
+		x.full = err != nil
+		return err
+	})
+	if err == nil {
+		err = x.take(0, len(rows))
+	}
+	b := jsontext.BuildObject(dst)
+	b.Name("rows").Raw(rows)
+	if more {
+		b.Name("more").Bool(true)
+	}
+	return b.Finish(), err
+}

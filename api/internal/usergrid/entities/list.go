@@ -1,0 +1,108 @@
+package entities
+
+import (
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// ServeList handles a GET of a collection. It returns a page of the entities that the query
+// selects.
+func ServeList(c *Call, p *Params) (*wire.Response, error) {
+	queryReq, err := c.BuildListQuery(p, DefaultLimit)
+	if err != nil {
+		return nil, err
+	}
+	resp := c.Req.Entities(c.Path)
+	if len(c.Segments()) == 1 {
+		resp.Counted()
+	}
+	if p.Is("analyzeOnly", "true") {
+		return AnalyzeQuery(resp, queryReq.Query), nil
+	}
+	if err := c.ApplyFilter(&queryReq); err != nil {
+		return nil, err
+	}
+	if c.WantsData() {
+		return serveQueryFile(c, &queryReq)
+	}
+	err = c.Read(func(v *storage.View) error {
+		if queryReq.From, err = c.Source(v, c.Type); err != nil {
+			return err
+		}
+		if err := c.checkKnown(v); err != nil {
+			return err
+		}
+		if id, ok := entity.ParseID(p.First("start")); ok {
+			if e, found, err := c.Find(v, &command.Target{ID: id}); err != nil {
+				return err
+			} else if found {
+				queryReq.Start = e.Seq
+			}
+		}
+		if hook, ok := c.Kind.Hooks.(Orderer); ok {
+			if err := hook.OrderQuery(c, v, &queryReq); err != nil {
+				return err
+			}
+		}
+		queryReq.HasCapacity = c.Req.TryReserve
+		_, err := c.Fetch(v, &Read{Request: &queryReq, Type: c.Type, Expand: c.Req.QueryAll("expand"), Response: resp, Path: c.Path})
+		return err
+	})
+	return resp, err
+}
+
+// Source returns the collection of type typ as a query source. If the collection does not exist,
+// the ID of the result is 0.
+func (c *Call) Source(v *storage.View, typ *schema.Type) (query.Collection, error) {
+	id, _, err := storage.ReadCollectionID(v, c.Req.App.Number, typ.Collection)
+	return SourceOf(id, typ), err
+}
+
+// SourceOf returns the query source for the collection with the given ID and type.
+func SourceOf(id entity.CollectionID, typ *schema.Type) query.Collection {
+	s := query.Collection{ID: id, Name: typ.Collection, Type: typ.Name, Properties: typ}
+	if len(typ.Aliases) > 0 {
+		s.Alias = typ.Aliases[0]
+	}
+	return s
+}
+
+// TypeOf returns the type of the collection with the given ID, or nil if the collection does not
+// exist.
+func (c *Call) TypeOf(v *storage.View, id entity.CollectionID) (*schema.Type, error) {
+	name, ok, err := storage.CollectionName(v, c.Req.App.Number, id)
+	if err != nil || !ok {
+		return nil, err
+	}
+	return c.h.types.Of(name)
+}
+
+// WritePage adds the result of a query on the call's collection to a response. If memory is low, it
+// adds only some of the rows, along with a cursor for the rest. For that to work, page must be the
+// unmodified result of [Call.Run].
+func (c *Call) WritePage(v *storage.View, resp *wire.Response, queryReq *query.Request, page *query.Page) error {
+	_, err := c.Fetch(v, &Read{Request: queryReq, Run: func() (*query.Page, error) { return page, nil }, Response: resp, Path: c.Path})
+	return err
+}
+
+// Run runs a query that returns only the entities that the client may read.
+//
+// Memory is reserved for the entities as they are loaded. A handler that passes the page's cursor
+// to the client should set [query.Request.HasCapacity], so that the page ends early if memory is
+// low. If that field is nil, Run returns an error when memory is low, because the handler would
+// otherwise silently miss entities. Such pages add up, unless [query.Request.Transient] is set.
+func (c *Call) Run(v *storage.View, queryReq *query.Request) (*query.Page, error) {
+	queryReq.For, queryReq.Owner = c.Viewer(), c.Req.App
+	if c.Req.Method() == "GET" { // The engine rejects the subqueries of a write.
+		queryReq.Inner = c.Reader().InnerSource
+	}
+	ctx := c.directCtx
+	if ctx == nil {
+		ctx = c.Req.Context()
+	}
+	return c.h.parts.Engine.Run(ctx, v, queryReq)
+}

@@ -1,0 +1,394 @@
+package entities
+
+import (
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query/ql"
+)
+
+// Default and maximum page sizes.
+const (
+	DefaultLimit = 10
+	MaxLimit     = 1000
+)
+
+// LimitOf parses a page size sent by a client and caps it at [MaxLimit]. It returns defaultLimit if
+// text is not a positive integer.
+func LimitOf(text string, defaultLimit int) int {
+	n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+	switch {
+	case err != nil && errors.Is(err, strconv.ErrRange) && n > 0:
+		return MaxLimit
+	case err != nil || n <= 0:
+		return defaultLimit
+	case n > MaxLimit:
+		return MaxLimit
+	}
+	return int(n)
+}
+
+// Params holds the query parameters that apply to one segment of a path. They come from the segment
+// itself, as in likes;limit=5. For the last segment, they also come from the URL's query string.
+type Params struct {
+	Segment   []Param
+	SelectAll bool                                        // whether the path selects all entities
+	URLQuery  interface{ QueryAll(name string) []string } // query string parameters, or nil
+}
+
+// Param is a parameter embedded in a path segment.
+type Param struct{ Name, Value string }
+
+// All returns the values of a parameter in the segment or, if there are none,
+// in the query string.
+func (p *Params) All(name string) []string {
+	var values []string
+	for _, own := range p.Segment {
+		if own.Name == name {
+			values = append(values, own.Value)
+		}
+	}
+	if values == nil && p.URLQuery != nil {
+		values = p.URLQuery.QueryAll(name)
+	}
+	return values
+}
+
+// First returns the first value of the named parameter, or an empty string if the parameter is
+// absent.
+func (p *Params) First(name string) string {
+	if values := p.All(name); len(values) > 0 {
+		return values[0]
+	}
+	return ""
+}
+
+// Is reports whether the first value of the named parameter equals value, ignoring case.
+func (p *Params) Is(name, value string) bool { return strings.EqualFold(p.First(name), value) }
+
+// Has reports whether any of the named parameters is present, even with an empty value.
+func (p *Params) Has(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return len(p.All(name)) > 0 })
+}
+
+// HasQuery reports whether a query or a filter is present, even an empty one.
+func (p *Params) HasQuery() bool { return p.Has(wire.QueryAliases...) || p.Has("filter") }
+
+// Selects reports whether the parameters select entities, for example with ql or limit. If they do,
+// a PUT or DELETE applies to the entities that match the query.
+func (p *Params) Selects() bool { return p.SelectAll || p.HasQuery() || p.Has("limit", "cursor") }
+
+// selectionParams lists the parameters that control which entities a bulk PUT or DELETE selects. If
+// the request has no query, any other parameter is rejected unless [Params.Neutral] allows it.
+var selectionParams = slices.Concat(wire.QueryAliases, []string{"filter", "limit", "cursor", "reversed", "connections"})
+
+// Neutral reports whether the named parameter is safe to ignore because it cannot have been
+// intended as a filter. An example is "_", which browser libraries add to bypass caches. Because
+// "client_id" and "force" could also be property names, "client_id" is neutral only if
+// "client_secret" is also present, and "force" is neutral only if its value is "email" or "name".
+func (p *Params) Neutral(name string) bool {
+	switch name {
+	case "callback", "_", "access_token", "client_secret", "grant_type", "mfa_code", "strict":
+		return true
+	case "client_id":
+		return p.Has("client_secret")
+	case "force":
+		return p.First(name) == "email" || p.First(name) == "name"
+	}
+	return false
+}
+
+// unknownMember is a reserved Param name. When a path segment is a JSON object of parameters, each
+// unrecognized field is recorded as a Param with this name and with the field's name as its value.
+const unknownMember = "{}"
+
+// RejectUnknownParams returns an IllegalArgument error if a bulk PUT or DELETE would ignore a
+// parameter that the client intended as a filter. It checks the given parameters of one path step
+// and, if last is true, the URL's query string.
+func (c *Call) RejectUnknownParams(own []Param, last bool) error {
+	if method := c.Req.Method(); method != "PUT" && method != "DELETE" {
+		return nil
+	}
+	if !last {
+		return RejectIgnored(own, nil)
+	}
+	return c.RejectIgnoredParams(own)
+}
+
+// RejectIgnoredParams calls [RejectIgnored] on the parameters of the last path segment and of the
+// query string. It also rejects analyzeOnly and explain, because a client that sends them expects a
+// dry run, but the write would take effect.
+func (c *Call) RejectIgnoredParams(own []Param) error {
+	p := &Params{URLQuery: c.Req}
+	if p.Is("analyzeOnly", "true") || p.Is("explain", "true") {
+		return fault.New(fault.IllegalArgument, "analyzeOnly and explain require a GET request; nothing was changed")
+	}
+	if slices.ContainsFunc(own, func(param Param) bool { return param.Name == "filter" }) && p.Has("filter") {
+		return fault.New(fault.IllegalArgument, "filter must not appear in both the path and the query string; nothing was changed")
+	}
+	err := c.rejectSplitQuery(&Params{Segment: own, URLQuery: c.Req})
+	if err != nil {
+		return err
+	}
+	var rest []Param
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(c.Req.QueryNames()))) {
+		if p.Neutral(name) {
+			continue
+		}
+		for _, value := range p.All(name) {
+			rest = append(rest, Param{name, value})
+		}
+	}
+	return RejectIgnored(own, rest)
+}
+
+// rejectSplitQuery returns an IllegalArgument error if a write would run on only a part of its
+// condition, because an unencoded "&" has divided the condition into several parameters, or because
+// the request has a second query.
+func (c *Call) rejectSplitQuery(p *Params) error {
+	if !p.Selects() {
+		return nil
+	}
+	if p.URLQuery != nil {
+		const remedy = `encode "&" in a query as %26, or write "and" (nothing was changed)`
+		if strings.Contains(c.Req.RawQuery(), "&&") {
+			return fault.New(fault.IllegalArgument, `query string of a write must not contain "&&"; %s`, remedy)
+		}
+		for _, name := range c.Req.QueryNames() {
+			if p.HasQuery() && !p.Neutral(name) && !slices.Contains(selectionParams, name) && resemblesCondition(name, c.Req.Query(name)) {
+				return fault.New(fault.IllegalArgument, "unknown parameter %.100q appears to be a part of the query; %s", name, remedy)
+			}
+		}
+	}
+	return rejectConflict(p)
+}
+
+// resemblesCondition reports whether a parameter has the syntax of a query. Other unknown
+// parameters must be ignored, because Usergrid's clients send them.
+func resemblesCondition(name, value string) bool {
+	return strings.ContainsAny(name, " \t\r\n<>!()';&") || strings.HasPrefix(value, "'") || strings.HasPrefix(value, `"`)
+}
+
+// rejectConflict returns an IllegalArgument error if p has two different queries.
+func rejectConflict(p *Params) error {
+	text := strings.TrimSpace(p.Text())
+	for _, name := range wire.QueryAliases {
+		for _, value := range p.All(name) {
+			value = strings.TrimSpace(value)
+			if value != "" && value != text {
+				return fault.New(fault.IllegalArgument, "parameter %s conflicts with another query in the request; nothing was changed", name)
+			}
+		}
+	}
+	return nil
+}
+
+// RejectIgnored checks the parameters that select the entities for a bulk write. The first argument
+// holds the parameters from the path, and the second holds those from the query string.
+// RejectIgnored returns an IllegalArgument error in two cases: the parameters contain conflicting
+// queries, or they contain an unknown parameter and no query. In the second case, the parameter was
+// probably meant as a filter, so ignoring it would modify unintended entities.
+func RejectIgnored(own, rest []Param) error {
+	p := &Params{Segment: slices.Concat(own, rest)}
+	err := rejectConflict(p)
+	if err != nil || strings.TrimSpace(p.Text()+p.First("filter")) != "" {
+		return err
+	}
+	for _, param := range p.Segment {
+		name := param.Name
+		_, tail, _ := strings.Cut(param.Value, ";")
+		switch {
+		case name == unknownMember:
+			name = param.Value
+		case !slices.Contains(selectionParams, name):
+		case tail != "":
+			// The value contains a semicolon followed by another parameter. Report that parameter
+			// as the unknown one.
+			name = tail
+		default:
+			continue
+		}
+		return fault.New(fault.IllegalArgument, "unknown parameter %.100q; use ql to select entities (nothing was changed)", name)
+	}
+	return nil
+}
+
+// CutParams splits a path segment such as "likes;limit=5" into its name and its parameters. The
+// parameters are returned in reverse order.
+func CutParams(segment string) (string, []Param) {
+	var own []Param
+	for {
+		at := strings.LastIndexByte(segment, wire.ParamMark)
+		if at < 0 {
+			return segment, own
+		}
+		name, value, _ := strings.Cut(segment[at+1:], "=")
+		own = append(own, Param{name, value})
+		segment = segment[:at]
+	}
+}
+
+// jsonParams parses a path segment that is a JSON object of parameters.
+func jsonParams(segment string) ([]Param, error) {
+	var members map[string]json.RawMessage
+	if err := json.Unmarshal([]byte(segment), &members); err != nil {
+		return nil, fault.New(fault.IllegalArgument, `path segment starting with "{" must be a JSON object`)
+	}
+	var own []Param
+	for _, name := range wire.StepParams {
+		raw, ok := members[name]
+		if !ok {
+			continue
+		}
+		var text string
+		if json.Unmarshal(raw, &text) != nil {
+			text = string(raw) // The value is a number or a boolean.
+		}
+		own = append(own, Param{name, text})
+		delete(members, name)
+	}
+	if len(members) > 0 {
+		own = append(own, Param{unknownMember, slices.Min(slices.Collect(maps.Keys(members)))})
+	}
+	return own, nil
+}
+
+// Query parses the query given in the parameters, and adds each "filter" parameter to it as a
+// further condition.
+// It rejects aggregates.
+func (p *Params) Query() (*ql.Query, error) { return withoutAggregate(p.AnyQuery(false)) }
+
+// AnyQuery is like [Params.Query], but accepts aggregates. If strict is true, it rejects input that
+// would otherwise be ignored.
+func (p *Params) AnyQuery(strict bool) (*ql.Query, error) {
+	for _, name := range wire.QueryAliases {
+		if strict && slices.ContainsFunc(p.All(name), func(text string) bool { return text != "" && text != p.Text() }) {
+			return nil, fault.New(fault.IllegalArgument, "parameter %s conflicts with another query in the request", name)
+		}
+	}
+	q, err := ParseAnyQuery(p.Text(), strict)
+	if err != nil {
+		return nil, err
+	}
+	for _, text := range p.All("filter") {
+		condition, err := ql.ParseCondition(text, strict)
+		if err != nil {
+			return nil, err
+		}
+		if err := q.Restrict(condition); err != nil {
+			return nil, err
+		}
+	}
+	return q, nil
+}
+
+// Text returns the query as the client sent it, or an empty string if there is no query.
+func (p *Params) Text() string {
+	for _, name := range wire.QueryAliases {
+		if values := p.All(name); len(values) > 0 && values[0] != "" {
+			return values[0]
+		}
+	}
+	return ""
+}
+
+// ParseQuery parses a query. For compatibility with existing clients, it accepts "*" for all
+// entities and tolerates double URL encoding.
+// It rejects aggregates.
+func ParseQuery(text string) (*ql.Query, error) { return withoutAggregate(ParseAnyQuery(text, false)) }
+
+func withoutAggregate(q *ql.Query, err error) (*ql.Query, error) {
+	if err == nil && q.Aggregate != nil {
+		return nil, errNoAggregate()
+	}
+	return q, err
+}
+
+func errNoAggregate() error {
+	return fault.New(fault.IllegalArgument, "aggregates require a GET of one collection or of one entity's connections")
+}
+
+// ParseAnyQuery is like [ParseQuery], but accepts aggregates. If strict is true, it rejects text
+// after a complete query.
+func ParseAnyQuery(text string, strict bool) (*ql.Query, error) {
+	parse := ql.Parse
+	if strict {
+		parse = ql.ParseStrict
+	}
+	q, err := parse(expandWildcard(text))
+	if err == nil || !strings.Contains(text, "%") {
+		return q, err
+	}
+	if unescaped, unescapeErr := url.QueryUnescape(text); unescapeErr == nil && unescaped != text {
+		if q, retryErr := parse(expandWildcard(unescaped)); retryErr == nil {
+			return q, nil
+		}
+	}
+	return nil, err
+}
+
+// expandWildcard converts "*" to the empty query, which matches all entities. It returns any other
+// query unchanged.
+func expandWildcard(text string) string {
+	if strings.TrimSpace(text) == "*" {
+		return ""
+	}
+	return text
+}
+
+// warning reports that a query exceeds one of the limits that Apache Usergrid imposes on queries.
+// Trellis does not enforce these limits.
+type warning struct {
+	Violation string `json:"violation"`
+	Limit     int    `json:"limit"`
+	Actual    int    `json:"actual"`
+}
+
+// warnings returns a warning for each of Usergrid's query limits that a query exceeds.
+func warnings(q *ql.Query) []warning {
+	const limit = 8
+	list := []warning{}
+	if n := len(q.Order); n > limit {
+		list = append(list, warning{"sort_predicate_count_exceeded", limit, n})
+	}
+	if n := countOperands(q.Where); n > limit {
+		list = append(list, warning{"operand_count_exceeded", limit, n})
+	}
+	return list
+}
+
+// countOperands returns the number of comparisons and "and", "or" and "not" operators in a
+// condition.
+func countOperands(n ql.Node) int {
+	sum := func(list []ql.Node) int {
+		total := max(len(list)-1, 0)
+		for _, of := range list {
+			total += countOperands(of)
+		}
+		return total
+	}
+	switch n := n.(type) {
+	case nil:
+		return 0
+	case *ql.And:
+		return sum(n.List)
+	case *ql.Or:
+		return sum(n.List)
+	case *ql.Not:
+		return 1 + countOperands(n.Of)
+	}
+	return 1
+}
+
+// AnalyzeQuery checks q against Usergrid's query limits. It adds a warning to resp for each limit
+// that q exceeds, and returns resp.
+func AnalyzeQuery(resp *wire.Response, q *ql.Query) *wire.Response {
+	return resp.Field("metadata", queryAnalysis{QueryWarnings: warnings(q)})
+}
