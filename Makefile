@@ -39,14 +39,14 @@ RACE ?= . ./storage ./raftfsm/raftlog ./node/... ./api ./api/schema ./push/... \
 E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceRapid)' --include='*_test.go' .)))
 
 # JavaScript tools, and the sources that they format. See also .prettierignore.
-NODE_BIN = api/client/node_modules/.bin
-JS_SOURCES = 'api/internal/{portal,docsite}/**/*.{js,ts}' 'api/client/{src,test}/**/*.{js,ts}' \
-	cmd/trellis/testdata/paste.mjs api/client/build.js 'api/internal/ext/functions/sandbox/**/*.{js,mjs}' 'api/internal/ext/functions/js/**/*.js' \
+NODE_BIN = sdk/node_modules/.bin
+JS_SOURCES = 'api/internal/{portal,docsite}/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
+	cmd/trellis/testdata/paste.mjs sdk/build.js 'api/internal/ext/functions/sandbox/**/*.{js,mjs}' 'api/internal/ext/functions/js/**/*.js' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/starter/*/*.{js,ts}' 'bench/**/*.js' \
 	'api/internal/ext/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
-	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}' \
-	'docs/examples/chat/{public/*.js,test/*.mjs,functions/index.ts}' \
-	'docs/examples/clients/{*.js,example.ts,functions/index.ts}'
+	'examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}' \
+	'examples/chat/{public/*.js,test/*.mjs,functions/index.ts}' \
+	'examples/clients/{*.js,example.ts,functions/index.ts}'
 
 .PHONY: portal polyfills build release check format lint layers test test-short e2e forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
@@ -127,57 +127,57 @@ proxies:
 
 # Tests the portal, the hosted pages and a deployed site in a headless browser.
 # Requires Chromium or Chrome, and npm.
-browser: api/client/node_modules
+browser: sdk/node_modules
 	$(GO) test -tags browser -vet=off -count 1 -timeout 45m $(if $(SHORT),$(call short_run,$(SHORT_BROWSER)),-run Browser) \
 		./api/internal/usergrid/accounts/pages ./api/internal/resttest/browser $(if $(SHORT),,./cmd/trellis)
 
 # Rebuilds the committed JavaScript client that the server embeds. Requires Node.js and npm.
-client: api/client/node_modules
-	cd api/client && node build.js
+client: sdk/node_modules
+	cd sdk && node build.js
 
 # Rebuilds the committed libraries of the portal and of /docs. Requires Node.js and npm.
-portal: api/client/node_modules
-	node api/internal/ext/portal/build.js
+portal: sdk/node_modules
+	node web/build.js
 
 # Rebuilds the committed polyfills of functions. Requires Node.js and npm.
-polyfills: api/client/node_modules
+polyfills: sdk/node_modules
 	node api/internal/ext/functions/sandbox/build.mjs
 
-api/client/node_modules: api/client/package-lock.json
-	cd api/client && npm ci --ignore-scripts && touch node_modules
+sdk/node_modules: sdk/package-lock.json
+	cd sdk && npm ci --ignore-scripts && touch node_modules
 
 # Formats the JavaScript and TypeScript sources with Prettier.
-format-js: api/client/node_modules
+format-js: sdk/node_modules
 	$(NODE_BIN)/prettier --write --log-level warn $(JS_SOURCES)
 
 # Checks the formatting of those sources, and type-checks the portal and the documentation site.
 # Also checks that the committed libraries and polyfills match their source.
-lint-js: api/client/node_modules
+lint-js: sdk/node_modules
 	$(NODE_BIN)/prettier --check $(JS_SOURCES)
 	$(NODE_BIN)/tsc -p api/internal/ext/portal
-	node api/internal/ext/portal/build.js --check
+	node web/build.js --check
 	node api/internal/ext/functions/sandbox/build.mjs --check
 
 # Checks that the committed client matches its source, and tests it in Node.js and in a browser.
 # Requires openssl.
-test-client: api/client/node_modules lint-js test-server
-	cd api/client && node build.js --check && TRELLIS=$(TEST_SERVER) node --test test/*.test.js
+test-client: sdk/node_modules lint-js test-server
+	cd sdk && node build.js --check && TRELLIS=$(TEST_SERVER) node --test test/*.test.js
 
-docs/examples/tracker/node_modules: docs/examples/tracker/package-lock.json
-	cd docs/examples/tracker && npm ci --ignore-scripts && touch node_modules
+examples/tracker/node_modules: examples/tracker/package-lock.json
+	cd examples/tracker && npm ci --ignore-scripts && touch node_modules
 
 # Deploys the example applications to three nodes, and tests them in Chromium: the chat while it
 # moves to another partition, and the tracker while a node is killed.
-test-example: api/client/node_modules docs/examples/tracker/node_modules test-server
-	TRELLIS=$(TEST_SERVER) node --test docs/examples/chat/test/chat.test.mjs
-	cd docs/examples/tracker && TRELLIS=$(TEST_SERVER) npm test
+test-example: sdk/node_modules examples/tracker/node_modules test-server
+	TRELLIS=$(TEST_SERVER) node --test examples/chat/test/chat.test.mjs
+	cd examples/tracker && TRELLIS=$(TEST_SERVER) npm test
 
-docs/examples/clients/node_modules: docs/examples/clients/package-lock.json
-	cd docs/examples/clients && npm ci --ignore-scripts && touch node_modules
+examples/clients/node_modules: examples/clients/package-lock.json
+	cd examples/clients && npm ci --ignore-scripts && touch node_modules
 
 # Generates Go and TypeScript clients from an application's OpenAPI document, and runs both.
-test-generated: docs/examples/clients/node_modules test-server
-	cd docs/examples/clients && TRELLIS=$(TEST_SERVER) node --test clients.test.js
+test-generated: examples/clients/node_modules test-server
+	cd examples/clients && TRELLIS=$(TEST_SERVER) node --test clients.test.js
 
 # Regenerates the reference pages for the CLI, the settings and the error codes.
 reference:

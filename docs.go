@@ -9,10 +9,10 @@ import "embed"
 // build output and credentials.
 //
 //go:embed README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE
-//go:embed api/client/README.md bench/README.md
+//go:embed sdk/README.md bench/README.md
 //go:embed docs/*.md docs/*.png docs/*.svg docs/*/*.md docs/*/*.svg
 //go:embed docs/install docs/monitoring docs/operations/runbooks
-//go:embed docs/examples/*.html docs/examples/*/README.md docs/examples/*/trellis.yaml
-//go:embed docs/examples/*/src docs/examples/tracker/functions/index.ts
-//go:embed docs/examples/chat/functions/index.ts docs/examples/chat/public/app.js
+//go:embed examples/*.html examples/*/README.md examples/*/trellis.yaml
+//go:embed examples/*/src examples/tracker/functions/index.ts
+//go:embed examples/chat/functions/index.ts examples/chat/public/app.js
 var documentation embed.FS

@@ -11,10 +11,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/valyala/fasthttp"
 
-	"github.com/trellisdb/trellis/api/client"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/portal"
+	"github.com/trellisdb/trellis/sdk"
 )
 
 // tables holds all routes of the API. A path that matches no route refers to application data or is

@@ -81,7 +81,7 @@ func exerciseExampleFunctions(t *testing.T, urls ...string) {
 		}
 	}
 	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS(filepath.Join(repositoryRoot, "api/client/test/functions"))); err != nil {
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join(repositoryRoot, "sdk/test/functions"))); err != nil {
 		t.Fatal(err)
 	}
 	writeIndex := func(code string) {

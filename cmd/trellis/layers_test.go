@@ -37,7 +37,7 @@ var layers = map[string][]string{
 	// The benchmark harness uses only HTTP and shares no code with the server that it measures.
 	"bench": {},
 	// The examples of generated clients are a separate module.
-	"docs/examples/clients": {},
+	"examples/clients": {},
 }
 
 // layerOf returns the key of a package's row in layers, or "" if there is none.

@@ -38,7 +38,7 @@ const (
 	testSiteDomain = "todo.example.net"
 )
 
-// TestHostedSiteInBrowser verifies that one process serves docs/examples/todo.html and its API over
+// TestHostedSiteInBrowser verifies that one process serves examples/todo.html and its API over
 // HTTP/2, with automatic certificates and without a proxy.
 func TestHostedSiteInBrowser(t *testing.T) {
 	const secondDomain = "api2.example.org"
@@ -137,7 +137,7 @@ func deployTodoSite(t *testing.T, p *process) {
 
 	// The client retries for longer than by default, because the test machine may stall.
 	page := strings.NewReplacer("http://localhost:8080", testAPIURL, "/acme/todo'", "/acme/todo', { retryTimeout: 300000 }").
-		Replace(readRepositoryFile(t, "docs/examples/todo.html"))
+		Replace(readRepositoryFile(t, "examples/todo.html"))
 	dir := writeSite(t, map[string]string{"index.html": page})
 	var out string
 	waittest.Until(t, "the site is deployed", func() bool {
@@ -287,7 +287,7 @@ func (b *siteBrowser) checkResponses() {
 	b.responses = nil
 }
 
-// todoTab is a tab that displays docs/examples/todo.html.
+// todoTab is a tab that displays examples/todo.html.
 type todoTab struct {
 	t   *testing.T
 	ctx context.Context

@@ -8,7 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
-// Todo is a test fixture for the application behind docs/examples/todo.html, in which users see
+// Todo is a test fixture for the application behind examples/todo.html, in which users see
 // their own items and shared items.
 type Todo struct {
 	*testing.T

@@ -146,7 +146,7 @@ func TestBrowserPortalSchemaForm(t *testing.T) {
 // from the client's development dependencies, which "make browser" installs.
 func bundleReact(t *testing.T, snippet string) string {
 	t.Helper()
-	dir, err := filepath.Abs("../../../client")
+	dir, err := filepath.Abs("../../../../sdk")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,12 +16,12 @@ import (
 	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
-// TestTodoPageAsSiteInBrowser deploys docs/examples/todo.html, which then calls the API on another
+// TestTodoPageAsSiteInBrowser deploys examples/todo.html, which then calls the API on another
 // host name. It also verifies that a service worker does not survive the removal of the site.
 func TestTodoPageAsSiteInBrowser(t *testing.T) {
 	s := apitest.Start(t)
 	resttest.NewTodo(t, s)
-	page, err := os.ReadFile("../../../../docs/examples/todo.html")
+	page, err := os.ReadFile("../../../../examples/todo.html")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,11 +16,11 @@ import (
 	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
-// openExample opens a page from docs/examples in a browser, as a local file. The addresses are
+// openExample opens a page from examples in a browser, as a local file. The addresses are
 // pairs of old and new strings to replace in the page first.
 func openExample(t *testing.T, name string, addresses ...string) (do func(...chromedp.Action[chromedp.Void])) {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join("../../../../docs/examples", name))
+	page, err := os.ReadFile(filepath.Join("../../../../examples", name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func openExample(t *testing.T, name string, addresses ...string) (do func(...chr
 	return do
 }
 
-// TestTodoPageInBrowser opens docs/examples/todo.html for two users, each in a separate browser
+// TestTodoPageInBrowser opens examples/todo.html for two users, each in a separate browser
 // that is connected to a different node. The page must keep working after one of the nodes stops.
 func TestTodoPageInBrowser(t *testing.T) {
 	cluster := apitest.StartCluster(t)

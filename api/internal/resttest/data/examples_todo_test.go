@@ -27,7 +27,7 @@ func visibleItems(w *resttest.Todo, token string) string {
 	return strings.Join(titles, " ")
 }
 
-// TestTodoPage sends the same requests as docs/examples/todo.html.
+// TestTodoPage sends the same requests as examples/todo.html.
 func TestTodoPage(t *testing.T) {
 	t.Parallel()
 	w := resttest.NewTodo(t, apitest.Start(t))

@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/trellisdb/trellis/api/client"
+	"github.com/trellisdb/trellis/sdk"
 )
 
 //go:embed trellis.d.ts

@@ -1,4 +1,4 @@
-// Generated from api/client/src by `make client`. Do not edit.
+// Generated from sdk/src by `make client`. Do not edit.
 
 // src/ql.ts
 var Ql = class {

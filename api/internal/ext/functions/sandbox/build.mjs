@@ -1,10 +1,10 @@
-// Builds the polyfills in js/lazy from the packages installed in api/client. With --check, writes
+// Builds the polyfills in js/lazy from the packages installed in sdk. With --check, writes
 // nothing and fails if the committed files are out of date.
 import { readFileSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 
-const packages = new URL('../../../../client/', import.meta.url)
+const packages = new URL('../../../../../sdk/', import.meta.url)
 const { buildSync } = createRequire(packages)('esbuild')
 
 const outputs = { 'LICENSE.polyfills': '' }

@@ -1,4 +1,4 @@
-// Generated from api/client/src by `make client`. Do not edit.
+// Generated from sdk/src by `make client`. Do not edit.
 import type { Store } from './client.js';
 /** The device's storage is full or unavailable. `cause` is the error of the store. */
 export declare class StorageError extends Error {

@@ -14,7 +14,7 @@ test('functions and their callers type-check without a tsconfig.json', (t) => {
   t.after(() => rmSync(dir, { recursive: true }))
   // Create the files that "trellis deploy" writes.
   cpSync(here('functions'), dir, { recursive: true })
-  cpSync(here('../../../cmd/trellis/internal/bundle/trellis.d.ts'), join(dir, 'trellis.d.ts'))
+  cpSync(here('../../cmd/trellis/internal/bundle/trellis.d.ts'), join(dir, 'trellis.d.ts'))
   cpSync(here('../client.d.ts'), join(dir, 'trellis-client.d.ts'))
   for (const name of ['react.d.ts', 'offline.d.ts']) {
     const types = readFileSync(here('../' + name), 'utf8')

@@ -97,9 +97,9 @@ function temporaryDirectory(t) {
 test('the functions in the guides compile in strict mode', (t) => {
   const dir = temporaryDirectory(t)
   const write = (name, text) => (writeFileSync(join(dir, name), text), name)
-  const types = readFileSync(here('../../../cmd/trellis/internal/bundle/trellis.d.ts'))
+  const types = readFileSync(here('../../cmd/trellis/internal/bundle/trellis.d.ts'))
   write('trellis-client.d.ts', readFileSync(here('../client.d.ts')))
-  const guides = here('../../../docs/guides/')
+  const guides = here('../../docs/guides/')
   const files = readdirSync(guides).flatMap((page) => {
     const text = readFileSync(new URL(page, guides), 'utf8')
     const blocks = [...text.matchAll(/^```ts\n(\/\/ functions\/.*?)^```/gms)]

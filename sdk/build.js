@@ -41,7 +41,7 @@ for (const [entry, outfile, banner] of [
     target: 'es2020',
     sourcemap: true,
     write: false,
-    banner: { js: `// @trellisdb/client. Generated from api/client/src. Do not edit.\n${banner}` },
+    banner: { js: `// @trellisdb/client. Generated from sdk/src. Do not edit.\n${banner}` },
   })
   for (const { path, text } of outputFiles) outputs[basename(path)] = text
 }
@@ -75,21 +75,21 @@ const { outputFiles: sandboxFiles } = await build({
   format: 'esm',
   write: false,
   plugins: [omitUnused],
-  banner: { js: '// Generated from api/client/src by `make client`. Do not edit.' },
+  banner: { js: '// Generated from sdk/src by `make client`. Do not edit.' },
 })
-outputs['../internal/ext/functions/js/sdk.js'] = sandboxFiles[0].text
+outputs['../api/internal/ext/functions/js/sdk.js'] = sandboxFiles[0].text
 
 // The portal and the hosted pages use the client's passkey prompt.
 for (const [outfile, options] of [
-  ['../internal/ext/portal/web/lib/webauthn.js', { format: 'esm' }],
-  ['../internal/usergrid/accounts/pages/webauthn.js', { format: 'iife', globalName: 'webauthn' }],
+  ['../web/portal/lib/webauthn.js', { format: 'esm' }],
+  ['../api/internal/usergrid/accounts/pages/webauthn.js', { format: 'iife', globalName: 'webauthn' }],
 ]) {
   const { code } = await transform(readFileSync('src/webauthn.ts', 'utf8'), {
     ...options,
     loader: 'ts',
     target: 'es2020',
     minify: true,
-    banner: '// @ts-nocheck\n// Generated from api/client/src by `make client`. Do not edit.',
+    banner: '// @ts-nocheck\n// Generated from sdk/src by `make client`. Do not edit.',
   })
   outputs[outfile] = code
 }
@@ -97,7 +97,7 @@ for (const [outfile, options] of [
 // Concatenate the declarations of all modules. Names are unique across modules, so imports can be
 // dropped. Only the names that index.ts exports are exported.
 const types = mkdtempSync(join(tmpdir(), 'trellis-types-'))
-const header = '// Generated from api/client/src by `make client`. Do not edit.\n'
+const header = '// Generated from sdk/src by `make client`. Do not edit.\n'
 let declarations = header
 try {
   execFileSync('node_modules/.bin/tsc', ['--outDir', types], { stdio: 'inherit' })
@@ -142,7 +142,7 @@ try {
 for (const [name, text] of Object.entries(outputs)) {
   if (!process.argv.includes('--check')) writeFileSync(name, text)
   else if (readFileSync(name, 'utf8') !== text)
-    throw new Error(`api/client/${name} is out of date: run "make client" and commit the result`)
+    throw new Error(`sdk/${name} is out of date: run "make client" and commit the result`)
 }
 const minified = await transform(outputs['client.js'], { minify: true, legalComments: 'none' })
 const size = gzipSync(minified.code, { level: 9 }).length

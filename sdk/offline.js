@@ -1,4 +1,4 @@
-// @trellisdb/client. Generated from api/client/src. Do not edit.
+// @trellisdb/client. Generated from sdk/src. Do not edit.
 /*! Includes idb:
 
 ISC License (ISC)

@@ -1,11 +1,11 @@
 // Builds the third-party libraries of the portal and the documentation site from the packages
-// installed in api/client. With --check, writes nothing and fails if the committed files are out of
+// installed in sdk. With --check, writes nothing and fails if the committed files are out of
 // date.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 
-const packages = new URL('../../../client/', import.meta.url)
+const packages = new URL('../sdk/', import.meta.url)
 const require = createRequire(packages)
 const read = (path) => readFileSync(new URL('node_modules/' + path, packages), 'utf8')
 

@@ -15,17 +15,17 @@ import { fileURLToPath } from 'node:url'
 import { setUpOrganization } from './server.js'
 
 const { url, management } = await setUpOrganization()
-const root = fileURLToPath(new URL('../../..', import.meta.url))
+const root = fileURLToPath(new URL('../..', import.meta.url))
 
 test('the examples and generated types compile in strict mode', async (t) => {
   const dir = mkdtempSync(join(tmpdir(), 'trellis-examples-'))
   t.after(() => rmSync(dir, { recursive: true }))
   for (const file of ['client.js', 'client.d.ts'])
-    copyFileSync(join(root, 'api/client', file), join(dir, file))
-  const names = readdirSync(join(root, 'docs/examples')).filter((name) => name.endsWith('.html'))
+    copyFileSync(join(root, 'sdk', file), join(dir, file))
+  const names = readdirSync(join(root, 'examples')).filter((name) => name.endsWith('.html'))
   assert.ok(names.includes('todo.html'))
   for (const name of names) {
-    const page = readFileSync(join(root, 'docs/examples', name), 'utf8')
+    const page = readFileSync(join(root, 'examples', name), 'utf8')
     assert.ok(page.split('\n').length < 200, name)
     const [, script] = /<script type="module">(.*?)<\/script>/s.exec(page)
     writeFileSync(
@@ -79,7 +79,7 @@ app.collection('orders').create({ total: 5, state: 'lost' })
     'bundler',
   ]
   execFileSync(
-    join(root, 'api/client/node_modules/.bin/tsc'),
+    join(root, 'sdk/node_modules/.bin/tsc'),
     [...options, 'typed.ts', 'shop.d.ts', ...names.map((name) => name + '.js')],
     { cwd: dir, stdio: 'inherit' },
   )

@@ -5,8 +5,8 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { after, test } from 'node:test'
 import openapiTS, { astToString } from 'openapi-typescript'
 import ts from 'typescript'
-import { oneTimeCode } from '../../../api/client/test/authenticators.js'
-import { start } from '../../../api/client/test/server.js'
+import { oneTimeCode } from '../../sdk/test/authenticators.js'
+import { start } from '../../sdk/test/server.js'
 
 const url = await start()
 mkdirSync('shop', { recursive: true })
@@ -94,7 +94,7 @@ test('the TypeScript example works with types from openapi-typescript', async ()
 })
 
 test('the guide shows the tested code', () => {
-  const guide = readFileSync('../../guides/other-languages.md', 'utf8')
+  const guide = readFileSync('../../docs/guides/other-languages.md', 'utf8')
   const blocks = (language) =>
     [...guide.matchAll(/^```(\w+)\n(.*?)^```/gms)]
       .filter((m) => m[1] === language)

@@ -1,4 +1,4 @@
-// Generated from api/client/src by `make client`. Do not edit.
+// Generated from sdk/src by `make client`. Do not edit.
 import type { Aggregate, App, Changes, Client, Collection, Entity, FileMetadata, FunctionArgs, FunctionName, FunctionResult, LiveStatus, New, PendingOptions, Query, SignOptions, TeamQuery } from './client.js';
 import type { Connection, OfflineQueue, OfflineState } from './offline.js';
 /** The result of `useUser`. */
