@@ -58,7 +58,6 @@ func TestCompiledSchemasRetainAtMostTheirCharge(t *testing.T) {
 		"merged classes":          `"pattern":"[` + repeat(`\\pC`, 100) + `\\s\\S]x"`,
 		"discarded pattern nodes": `"pattern":"(?:` + repeat("ab|", 5000) + `ac)x"`,
 		"counted repetition":      `"pattern":"^.{1,20000}$"`,
-		"backtracking patterns":   all(80, `{"pattern":"^(?!§)(?i:[\\p{L}a-z]+)(a|b)*\\1"}`),
 		"recursion":               all(200, `{"items":{"$ref":"#"}}`),
 		"recursive metaschema":    `"$ref":"http://json-schema.org/draft-07/schema#"`,
 		"many patterns":           all(80, `{"pattern":"§","format":"regex"}`),

@@ -1,9 +1,6 @@
 package validation
 
 import (
-	"errors"
-	"math"
-
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/trellisdb/trellis/api/internal/ext/validation/regex"
@@ -71,38 +68,9 @@ func (e *evaluator) matchPattern(re jsonschema.Regexp, text []byte) bool {
 	if e.stopped != nil {
 		return false
 	}
-	program := re.(*pattern).Program
-	matched, err := e.matcher.Match(program, text, e.meter)
-	if errors.Is(err, regex.ErrSlow) {
-		return e.matchSlowly(program, text)
-	}
+	matched, err := e.matcher.Match(re.(*pattern).Program, text, e.meter)
 	if err != nil {
 		return e.halt(errTooCostly)
 	}
 	return matched
-}
-
-// matchSlowly runs a long backtracking match. Like a long compilation, it cannot be paused, so it
-// holds no CPU slot. Its memory needs no reservation, because only one such job runs at a time.
-func (s *Session) matchSlowly(program *regex.Program, text []byte) bool {
-	v := s.validator
-	if s.units == 0 || s.memory != v.long {
-		s.spent += shortSteps // The next attempt reserves memory as a long-running session.
-		return s.halt(errMustQueue)
-	}
-	if s.hasCPU {
-		v.cpu.Leave(s.client, 1)
-		s.hasCPU = false
-	}
-	if err := s.enter(v.exclusive, 1); err != nil {
-		return s.halt(err)
-	}
-	s.sliceEnd = math.MaxInt
-	matched, err := program.MatchSlowly(text, s.charge)
-	v.exclusive.Leave(s.client, 1)
-	s.sliceEnd = s.spent // The next charge waits for a CPU slot.
-	if err != nil {
-		return s.halt(errTooCostly)
-	}
-	return s.charge(1) && matched
 }

@@ -3,7 +3,6 @@ package validation
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -204,21 +203,22 @@ func TestValidationIsBounded(t *testing.T) {
 	of := func(sub string) string { return `{"properties":{"a":` + sub + `}}` }
 	zeros := `{"a":[` + list(2_000, "0") + `]}`
 	for name, c := range map[string]struct{ schema, entity, want string }{
-		"many errors":      {fanOut("allOf", 10, `{"type":"string"}`), zeros, "a.0: got number"},
-		"many branches":    {fanOut("anyOf", 10, `{"type":"string"}`), zeros, "a.0: 'anyOf' failed"},
-		"many successes":   {fanOut("allOf", 10, `{"type":"number"}`), zeros, tooCostly},
-		"negated":          {`{"not":` + of(`{"items":{"allOf":[`+list(1_000, `{"minimum":0}`)+`]}}`) + `}`, zeros, tooCostly},
-		"similar elements": {of(`{"uniqueItems":true}`), `{"a":[` + colliding(4_000) + `]}`, ""},
-		"large enum":       {of(`{"items":{"enum":[` + list(4_000, "§") + `]}}`), `{"a":[` + list(4_000, "§") + `]}`, ""},
-		"small objects":    {of(`{"items":{"type":"object"}}`), `{"a":[` + list(50_000, `{"b":0}`) + `]}`, ""},
-		"slow pattern":     {of(`{"pattern":"[ab]{400}c"}`), `{"a":"` + strings.Repeat("a", 100_000) + `"}`, tooCostly},
-		"negated pattern":  {of(`{"not":{"pattern":"^(a+)+\\1b"}}`), `{"a":"` + strings.Repeat("a", 50) + `"}`, tooCostly},
-		"deep recursion":   {of(strings.Repeat(`{"not":`, 40) + `{"$ref":"#"}` + strings.Repeat(`}`, 40)), strings.Repeat(`{"a":`, 99) + `1` + strings.Repeat(`}`, 99), tooCostly},
-		"recursive union":  {`{"oneOf":[` + list(9, `{"properties":{"a":{"$ref":"#"},"kind":{"const":§}}}`) + `]}`, strings.Repeat(`{"kind":8,"a":`, 99) + `{"kind":1}` + strings.Repeat(`}`, 99), ""},
-		"long format":      {of(`{"format":"json-pointer"}`), `{"a":"` + strings.Repeat("/", 100_000) + `"}`, tooCostly},
-		"long URI":         {of(`{"format":"uri"}`), `{"a":"data:,` + strings.Repeat("a", 500_000) + `"}`, ""},
-		"regex format":     {of(`{"format":"regex"}`), `{"a":"` + strings.Repeat(`\\pL`, 15_000) + `"}`, tooCostly},
-		"nested marks":     {of(strings.Repeat(`{"unevaluatedItems":true,"allOf":[`, 40) + `{}` + strings.Repeat(`]}`, 40)), zeros, tooCostly},
+		"many errors":        {fanOut("allOf", 10, `{"type":"string"}`), zeros, "a.0: got number"},
+		"many branches":      {fanOut("anyOf", 10, `{"type":"string"}`), zeros, "a.0: 'anyOf' failed"},
+		"many successes":     {fanOut("allOf", 10, `{"type":"number"}`), zeros, tooCostly},
+		"negated":            {`{"not":` + of(`{"items":{"allOf":[`+list(1_000, `{"minimum":0}`)+`]}}`) + `}`, zeros, tooCostly},
+		"similar elements":   {of(`{"uniqueItems":true}`), `{"a":[` + colliding(4_000) + `]}`, ""},
+		"large enum":         {of(`{"items":{"enum":[` + list(4_000, "§") + `]}}`), `{"a":[` + list(4_000, "§") + `]}`, ""},
+		"small objects":      {of(`{"items":{"type":"object"}}`), `{"a":[` + list(50_000, `{"b":0}`) + `]}`, ""},
+		"slow pattern":       {of(`{"pattern":"[ab]{400}c"}`), `{"a":"` + strings.Repeat("a", 100_000) + `"}`, tooCostly},
+		"negated pattern":    {of(`{"not":{"pattern":"^(a+)+\\1b"}}`), `{"a":"` + strings.Repeat("a", 50) + `"}`, tooCostly},
+		"backtracking stack": {of(`{"not":{"pattern":"^(?:a(){50})*\\1b"}}`), `{"a":"` + strings.Repeat("a", 50) + `"}`, tooCostly},
+		"deep recursion":     {of(strings.Repeat(`{"not":`, 40) + `{"$ref":"#"}` + strings.Repeat(`}`, 40)), strings.Repeat(`{"a":`, 99) + `1` + strings.Repeat(`}`, 99), tooCostly},
+		"recursive union":    {`{"oneOf":[` + list(9, `{"properties":{"a":{"$ref":"#"},"kind":{"const":§}}}`) + `]}`, strings.Repeat(`{"kind":8,"a":`, 99) + `{"kind":1}` + strings.Repeat(`}`, 99), ""},
+		"long format":        {of(`{"format":"json-pointer"}`), `{"a":"` + strings.Repeat("/", 100_000) + `"}`, tooCostly},
+		"long URI":           {of(`{"format":"uri"}`), `{"a":"data:,` + strings.Repeat("a", 500_000) + `"}`, ""},
+		"regex format":       {of(`{"format":"regex"}`), `{"a":"` + strings.Repeat(`\\pL`, 15_000) + `"}`, tooCostly},
+		"nested marks":       {of(strings.Repeat(`{"unevaluatedItems":true,"allOf":[`, 40) + `{}` + strings.Repeat(`]}`, 40)), zeros, tooCostly},
 	} {
 		v := NewValidator(DefaultConfig(), nil)
 		v.entitySteps = 3_000_000
@@ -240,23 +240,9 @@ func TestValidationIsBounded(t *testing.T) {
 func TestSmallEntityHasASmallWorkLimit(t *testing.T) {
 	s := NewValidator(DefaultConfig(), nil).Start(t.Context())
 	defer s.Close()
-	reason, err := s.Validate(fanOut("allOf", 10, `{"pattern":"(?:a?){1000}$"}`), []byte(`{"a":["`+strings.Repeat("a", 60)+`"]}`))
+	reason, err := s.Validate(`{"properties":{"a":{"pattern":"^(a*)*\\1b$"}}}`, []byte(`{"a":"`+strings.Repeat("a", 60)+`"}`))
 	if reason != errTooCostly.Error() || err != nil || s.spent > 20_000_000 {
 		t.Errorf("got %q, %v after %d steps; want a rejection within 20 million steps", reason, err, s.spent)
-	}
-}
-
-func TestLongBacktrackingMatchIsFinishedOrReported(t *testing.T) {
-	v := NewValidator(DefaultConfig(), nil)
-	entity := `{"a":"` + strings.Repeat("a", 10_000) + `"}`
-	for sub, want := range map[string]string{
-		`{"pattern":"^(?:(?!b).)*$"}`:             "",
-		`{"not":{"pattern":"^(?:(?!b).)*$"}}`:     "a: 'not' failed",
-		`{"not":{"pattern":"^(?:a(){50})*\\1b"}}`: errTooCostly.Error(),
-	} {
-		if got := validate(t, v, `{"properties":{"a":`+sub+`}}`, entity); got != want {
-			t.Errorf("%s: got %q, want %q", sub, got, want)
-		}
 	}
 }
 
@@ -344,10 +330,7 @@ func (p unmeteredPattern) String() string { return string(p) }
 func (p unmeteredPattern) MatchString(text string) bool {
 	parsed, _ := regex.Parse(string(p), unlimited)
 	program, _ := parsed.Compile(maxInstructions, unlimited)
-	matched, err := new(regex.Matcher).Match(program, []byte(text), unlimited)
-	if errors.Is(err, regex.ErrSlow) {
-		matched, _ = program.MatchSlowly([]byte(text), unlimited)
-	}
+	matched, _ := new(regex.Matcher).Match(program, []byte(text), unlimited)
 	return matched
 }
 

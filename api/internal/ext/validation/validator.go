@@ -85,7 +85,7 @@ type Validator struct {
 	// for seconds.
 	short, long *fairshare.Queue // memory queues, in units of memoryUnit
 	cpu         *fairshare.Queue // CPU slots, each held for one time slice
-	exclusive   *fairshare.Queue // allows only one long compilation or backtracking match at a time
+	compiling   *fairshare.Queue // allows only one long compilation at a time
 
 	// shortShare and longShare are the units that one site may hold in each queue. A larger session
 	// is charged only that much and runs as the site's only one, so two sites cannot close a queue.
@@ -112,7 +112,7 @@ func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
 		short:       fairshare.NewQueue(shortTotal/memoryUnit, maxWaiting).Export(reg, "schema_short_bytes", memoryUnit),
 		long:        fairshare.NewQueue(longTotal/memoryUnit, maxWaiting).Export(reg, "schema_long_bytes", memoryUnit),
 		cpu:         fairshare.NewQueue(max(1, fairshare.NumCPU/2), maxWaiting).AddSpareSlots(reg, "schemas"),
-		exclusive:   fairshare.NewQueue(1, maxWaiting),
+		compiling:   fairshare.NewQueue(1, maxWaiting),
 		entitySteps: maxEntitySteps,
 		lowMemory:   cfg.LowMemory,
 		schemas:     bytecache.New[string, *compiled](cfg.CacheBytes),
@@ -366,10 +366,10 @@ func (s *Session) load(text string) (*compiled, error) {
 	// It needs no memory reservation either, because maxCompileSteps bounds its memory use and only
 	// one long compilation runs at a time.
 	s.release()
-	if err := s.enter(v.exclusive, 1); err != nil {
+	if err := s.enter(v.compiling, 1); err != nil {
 		return nil, err
 	}
-	defer v.exclusive.Leave(s.client, 1)
+	defer v.compiling.Leave(s.client, 1)
 	s.sliceEnd = math.MaxInt
 	c, err = s.compileAndStore(text, maxCompileSteps)
 	s.sliceEnd = s.spent

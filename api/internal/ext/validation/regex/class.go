@@ -16,8 +16,8 @@ type span struct{ low, high rune }
 
 // class is a set of code points.
 type class struct {
-	spans               []span   // sorted and disjoint
-	properties          []string // escapes such as \p{Letter}
+	spans               []span // sorted and disjoint
+	properties          []func(rune) bool
 	negated, ignoreCase bool
 }
 
@@ -56,45 +56,66 @@ func merge(spans []span) []span {
 	return slices.Clone(merged)
 }
 
-// steps returns the cost of testing whether a character is in the class.
-func (c *class) steps() int {
-	n := 1 + 3*len(c.properties) + bits.Len(uint(len(c.spans)))/3
+// lists is like contains, but ignores the flags of the class.
+func (c *class) lists(r rune) bool {
+	for spans := c.spans; len(spans) > 0; {
+		switch middle := len(spans) / 2; {
+		case r < spans[middle].low:
+			spans = spans[:middle]
+		case r > spans[middle].high:
+			spans = spans[middle+1:]
+		default:
+			return true
+		}
+	}
+	return slices.ContainsFunc(c.properties, func(has func(rune) bool) bool { return has(r) })
+}
+
+func (c *class) contains(r rune) bool {
+	found := c.lists(r)
 	if c.ignoreCase {
-		n += 3
+		for other := unicode.SimpleFold(r); !found && other != r; other = unicode.SimpleFold(other) {
+			found = c.lists(other)
+		}
 	}
-	return n
+	return found != c.negated
 }
 
-var validProperties sync.Map // set of escapes; the number of valid escapes is small
-
-// isProperty reports whether ECMAScript defines an escape such as \p{Script=Greek}. The escape must
-// end at its first closing brace.
-func isProperty(escape string) bool {
-	if _, ok := validProperties.Load(escape); ok {
-		return true
-	}
-	_, err := syntax.Parse(escape, syntax.ParseOptions{RegexOptions: syntax.ECMAScript | syntax.Unicode})
-	if err == nil {
-		validProperties.Store(escape, nil)
-	}
-	return err == nil
-}
-
-// goProperty returns Go's spelling of a valid property escape, or "" if Go lacks the property.
-func goProperty(escape string) string {
-	name := escape[len(`\p{`) : len(escape)-1]
-	kind, value, hasValue := strings.Cut(name, "=")
-	tables := unicode.Categories
+// steps returns the cost of contains, in addition to the cost of an instruction.
+func (c *class) steps(r rune) int {
+	n := 3*len(c.properties) + bits.Len(uint(len(c.spans)))/3
 	switch {
-	case !hasValue:
-	case kind == "gc", kind == "General_Category":
-		name = value
-	case kind == "sc", kind == "Script":
-		name, tables = value, unicode.Scripts
+	case !c.ignoreCase:
+		return n
+	case r > unicode.MaxASCII:
+		return 4*n + stepsPerFold
 	}
-	name = cmp.Or(unicode.CategoryAliases[name], name)
-	if tables[name] == nil {
-		return ""
+	return 3*n + 1
+}
+
+var properties sync.Map // func(rune) bool by escape; the number of valid escapes is small
+
+// property returns the predicate for an escape such as \p{Script=Greek}, or nil if ECMAScript does
+// not define the property. The escape must end at its first closing brace.
+func property(escape string) (has func(rune) bool) {
+	if known, ok := properties.Load(escape); ok {
+		return known.(func(rune) bool)
 	}
-	return escape[:len(`\p{`)] + name + "}"
+	escape = strings.Clone(escape) // The cache must not retain the pattern.
+	tree, err := syntax.Parse(escape, syntax.ParseOptions{RegexOptions: syntax.ECMAScript | syntax.Unicode})
+	if err != nil {
+		return nil
+	}
+	switch n := tree.Root.Children[0]; n.T {
+	case syntax.NtSet:
+		has = n.Set.Contains
+	case syntax.NtOne, syntax.NtNotone:
+		has = func(r rune) bool { return (r == n.Ch) == (n.T == syntax.NtOne) }
+	case syntax.NtNothing:
+		has = func(rune) bool { return false }
+	default:
+		return nil
+	}
+	properties.Store(escape, has)
+	return has
 }

@@ -29,17 +29,19 @@ func goParseSteps(text string) int {
 	return steps
 }
 
+var lineFeed = []span{{'\n', '\n'}}
+
 // goNodes holds the equivalent of each of Go's operators, without its operands.
 var goNodes = map[syntax.Op]node{
 	syntax.OpNoMatch:        {op: opClass, class: &class{}},
 	syntax.OpAnyChar:        {op: opClass, class: &class{negated: true}},
-	syntax.OpAnyCharNotNL:   {op: opClass, class: &class{negated: true, spans: []span{{'\n', '\n'}}}},
-	syntax.OpBeginText:      {op: opAssertion, text: "^"},
-	syntax.OpEndText:        {op: opAssertion, text: "$"},
-	syntax.OpBeginLine:      {op: opAssertion, text: "(?m:^)"},
-	syntax.OpEndLine:        {op: opAssertion, text: "(?m:$)"},
-	syntax.OpWordBoundary:   {op: opAssertion, text: `\b`},
-	syntax.OpNoWordBoundary: {op: opAssertion, text: `\B`},
+	syntax.OpAnyCharNotNL:   {op: opClass, class: &class{negated: true, spans: lineFeed}},
+	syntax.OpBeginText:      {op: opStart, class: &class{}},
+	syntax.OpEndText:        {op: opEnd, class: &class{}},
+	syntax.OpBeginLine:      {op: opStart, class: &class{spans: lineFeed}},
+	syntax.OpEndLine:        {op: opEnd, class: &class{spans: lineFeed}},
+	syntax.OpWordBoundary:   {op: opBoundary, class: &class{spans: word}},
+	syntax.OpNoWordBoundary: {op: opBoundary, class: &class{spans: word}, negated: true},
 	syntax.OpStar:           {op: opRepeat, max: unbounded},
 	syntax.OpPlus:           {op: opRepeat, min: 1, max: unbounded},
 	syntax.OpQuest:          {op: opRepeat, max: 1},

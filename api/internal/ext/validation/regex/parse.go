@@ -15,28 +15,17 @@ const (
 	unbounded  = -1  // upper bound of a repetition such as a*
 )
 
-// opcode is the kind of a [node].
-type opcode uint8
-
-const (
-	opSequence opcode = iota
-	opAlternatives
-	opRepeat
-	opClass
-	opCapture
-	opLookaround    // text opens the group
-	opAssertion     // text is an anchor or a word boundary
-	opBackreference // text is a reference by number
-)
-
 // node is a part of a syntax tree.
 type node struct {
 	op       opcode
+	negated  bool // for lookarounds and word boundaries
 	lazy     bool
-	min, max int32  // bounds of a repetition
-	text     string // the node's syntax in the translated expression
 	class    *class
 	children []*node
+	min, max int32 // bounds of a repetition
+	// The capturing groups within a repetition are numbered from group up to, but excluding,
+	// endGroup. For a capture or a backreference, group is its number.
+	group, endGroup int32
 }
 
 // flags holds the modifiers that a group such as (?i:a) sets.
@@ -53,15 +42,12 @@ type parser struct {
 	references    []reference
 	hasEmptyClass bool
 	prefersGo     bool
-
-	needsBacktracking bool
 }
 
 // reference is a backreference whose group may not have been parsed yet.
 type reference struct {
 	*node
-	name       string
-	ignoreCase bool
+	name string
 }
 
 func parseECMAScript(text string) (*Syntax, error) {
@@ -81,17 +67,16 @@ func parseECMAScript(text string) (*Syntax, error) {
 		}
 		// Groups in different alternatives may share a name. Those that did not match are empty.
 		for _, group := range groups {
-			format := `(?:\%d)`
-			if r.ignoreCase {
-				format = `(?i:\%d)`
-			}
-			r.children = append(r.children, &node{op: opBackreference, text: fmt.Sprintf(format, group+1)})
+			r.children = append(r.children, &node{op: opBackreference, group: group, class: r.class})
 		}
+	}
+	if len(p.references) == 0 {
+		p.groups = 0
 	}
 	if p.err != nil {
 		return nil, p.err
 	}
-	return &Syntax{root: root, hasReferences: len(p.references) > 0, needsBacktracking: p.needsBacktracking, prefersGo: p.prefersGo}, nil
+	return &Syntax{root: root, groups: p.groups, prefersGo: p.prefersGo}, nil
 }
 
 func (p *parser) fail(format string, args ...any) {
@@ -156,6 +141,7 @@ func (p *parser) alternatives() *node {
 }
 
 func (p *parser) term() *node {
+	first := p.groups
 	if p.quantifier() != nil {
 		p.fail("quantifier must follow a character or a group; possessive quantifiers are not supported")
 	}
@@ -164,7 +150,7 @@ func (p *parser) term() *node {
 	if n == nil {
 		return atom
 	}
-	n.children, n.lazy = []*node{atom}, p.accept("?")
+	n.children, n.lazy, n.group, n.endGroup = []*node{atom}, p.accept("?"), first, p.groups
 	return n
 }
 
@@ -201,10 +187,15 @@ func (p *parser) atom() *node {
 	case '(':
 		return p.group()
 	case '^', '$':
-		return p.assertion(string(r), "m", p.multiline)
+		if p.multiline {
+			c.spans = newlines
+		}
+		if r == '^' {
+			return &node{op: opStart, class: c}
+		}
+		return &node{op: opEnd, class: c}
 	case '.':
-		c.negated, c.ignoreCase = true, false
-		if !p.dotAll {
+		if c.negated = true; !p.dotAll {
 			c.spans = newlines
 		}
 	case '[':
@@ -220,27 +211,22 @@ func (p *parser) atom() *node {
 	return &node{op: opClass, class: c}
 }
 
-// assertion returns an anchor or a word boundary, with a modifier if isModified is set. Modified
-// assertions differ from Go's, which have fewer line terminators and word characters.
-func (p *parser) assertion(text, modifier string, isModified bool) *node {
-	if isModified {
-		text = "(?" + modifier + ":" + text + ")"
-		p.needsBacktracking = true
-	}
-	return &node{op: opAssertion, text: text}
-}
-
 // group parses the rest of a group after its opening parenthesis.
 func (p *parser) group() *node {
-	outer, start, n := p.flags, p.rest, &node{op: opCapture}
+	outer, n := p.flags, &node{op: opCapture}
 	if p.depth++; p.depth > maxNesting {
 		p.fail("groups must be nested at most %d levels deep", maxNesting)
 	}
 	switch {
 	case !p.accept("?"):
-	case p.accept("="), p.accept("!"), p.accept("<="), p.accept("<!"):
-		n.op, n.text = opLookaround, "("+start[:len(start)-len(p.rest)]
-		p.needsBacktracking = true
+	case p.accept("="):
+		n.op = opLookahead
+	case p.accept("!"):
+		n.op, n.negated = opLookahead, true
+	case p.accept("<="):
+		n.op = opLookbehind
+	case p.accept("<!"):
+		n.op, n.negated = opLookbehind, true
 	default:
 		if m := p.token(modifiersToken); m != nil {
 			apply := func(flag string, was bool) bool {
@@ -254,8 +240,9 @@ func (p *parser) group() *node {
 		}
 	}
 	if n.op == opCapture {
-		p.names[strconv.Itoa(int(p.groups)+1)] = []int32{p.groups}
+		n.group = p.groups
 		p.groups++
+		p.names[strconv.Itoa(int(p.groups))] = []int32{n.group}
 	}
 	if n.children = []*node{p.alternatives()}; !p.accept(")") {
 		p.fail("missing )")
@@ -267,11 +254,11 @@ func (p *parser) group() *node {
 
 // atomEscape parses the rest of an escape outside brackets. c is an empty class.
 func (p *parser) atomEscape(c *class) *node {
-	if p.accept("b") {
-		return p.assertion(`\b`, "i", p.ignoreCase)
-	}
-	if p.accept("B") {
-		return p.assertion(`\B`, "i", p.ignoreCase)
+	if negated := p.accept("B"); negated || p.accept("b") {
+		if c.spans, c.ignoreCase = word, false; p.ignoreCase {
+			c.spans = foldedWord
+		}
+		return &node{op: opBoundary, negated: negated, class: c}
 	}
 	m := p.token(numberToken)
 	if m == nil && p.accept("k") {
@@ -280,9 +267,8 @@ func (p *parser) atomEscape(c *class) *node {
 		}
 	}
 	if m != nil {
-		n := &node{op: opSequence}
-		p.references = append(p.references, reference{n, m[1], p.ignoreCase})
-		p.needsBacktracking = true
+		n := &node{op: opSequence, class: c}
+		p.references = append(p.references, reference{n, m[1]})
 		return n
 	}
 	if r, ok := p.escape(c); ok {
@@ -327,11 +313,11 @@ func (p *parser) brackets(c *class) {
 // escape parses the text after a backslash. It either returns a character, or adds a set to c.
 func (p *parser) escape(c *class) (r rune, isCharacter bool) {
 	if m := p.token(propertyToken); m != nil {
-		escape := `\` + m[0]
-		if !isProperty(escape) {
+		has := property(`\` + m[0])
+		if has == nil {
 			p.fail(`unknown Unicode property \%s; use a name such as \p{Letter} or \p{Script=Greek}`, m[0])
 		}
-		c.properties = append(c.properties, escape)
+		c.properties = append(c.properties, has)
 		return 0, false
 	} else if m = p.token(pairToken); m != nil {
 		return utf16.DecodeRune(number(m[1], 16), number(m[2], 16)), true

@@ -4,22 +4,13 @@
 // punctuation and unmatched braces are literals, as they are without that flag. An expression that
 // is valid only in Go's syntax has Go's meaning, because stored schemas may use that syntax.
 //
-// The package parses an expression and translates it for one of two libraries. Go's regexp package
-// matches in linear time, and is used if it can express the same meaning. Otherwise, regexp2
-// matches by backtracking, with a timeout and a stack limit. Results can therefore depend on time,
-// so the state machine must never use this package.
-//
-// For its timeouts, regexp2 starts one goroutine per process, which exits about a second after the
-// last match. No server may stop it, because that would disable the timeouts of other servers in
-// the process. A test must not run a backtracking match in a [testing/synctest] bubble, which would
-// capture that goroutine.
-//
-// See docs/decisions/0152-meter-patterns-and-recursive-schemas.md.
+// An expression without backreferences runs as a nondeterministic finite automaton (NFA), in
+// linear time unless it has lookarounds. Only expressions with backreferences backtrack. See
+// docs/decisions/0152-meter-patterns-and-recursive-schemas.md.
 package regex
 
 import (
 	"errors"
-	"regexp"
 	"regexp/syntax"
 )
 
@@ -30,18 +21,39 @@ type Meter func(steps int) bool
 // MaxParseSteps is the maximum work for parsing one expression, which cannot be interrupted.
 const MaxParseSteps = 5_000_000
 
-// stepsPerCompile is the cost of compiling the shortest expression.
-const stepsPerCompile = 500
-
-// ErrTooComplex is returned if a [Meter] stops the work, or if a limit is exceeded.
+// ErrTooComplex is returned if a [Meter] stops the work, or if a size limit is exceeded.
 var ErrTooComplex = errors.New("regular expression is too long or too complex; replace large counted repetitions with minLength and maxLength")
+
+// opcode is the kind of a [node] or an [instruction].
+type opcode uint8
+
+const (
+	// These occur only in syntax trees.
+	opSequence opcode = iota
+	opAlternatives
+	opRepeat
+	opCapture
+
+	opClass         // consumes a member of the class
+	opStart         // asserts that the previous character is missing or in the class
+	opEnd           // asserts that the next character is missing or in the class
+	opBoundary      // asserts that exactly one adjacent character is in the class
+	opLookahead     // runs the program at arg
+	opLookbehind    // runs the program at arg from right to left
+	opBackreference // consumes the text between the positions in the slots arg and arg+1
+
+	// These occur only in programs.
+	opSplit    // continues at next, or else at arg
+	opSave     // stores the position in the slot arg
+	opClear    // resets the slot arg
+	opProgress // asserts that the position differs from the slot arg
+	opMatch
+)
 
 // Syntax is a parsed expression.
 type Syntax struct {
-	root              *node
-	hasReferences     bool
-	needsBacktracking bool // whether Go's regexp package lacks one of the assertions or references
-	isGo              bool // whether the expression is in Go's syntax
+	root   *node
+	groups int32 // number of capturing groups, or 0 if there are no backreferences
 	// prefersGo is set for a class such as [^][], which contains brackets in Go, and is valid but
 	// hardly useful in ECMAScript.
 	prefersGo bool
@@ -60,56 +72,149 @@ func Parse(text string, meter Meter) (*Syntax, error) {
 		return nil, ErrTooComplex
 	}
 	if re, goErr := syntax.Parse(text, syntax.Perl); goErr == nil {
-		return &Syntax{root: fromGo(re), isGo: true}, nil
+		return &Syntax{root: fromGo(re)}, nil
 	}
 	return parsed, err
 }
 
-// Program is a compiled expression. It is safe for concurrent use.
-type Program struct {
-	// Exactly one of these is set.
-	linear       *regexp.Regexp
-	backtracking *backtracker
-
-	size     int
-	width    int // maximum steps of linear for one character
-	retained int
+type instruction struct {
+	op        opcode
+	negated   bool
+	next, arg int32
+	class     *class
 }
 
-// Size returns the number of instructions, with all counted repetitions expanded.
-func (p *Program) Size() int { return p.size }
+// Program is a compiled expression. It is immutable.
+type Program struct {
+	code        []instruction
+	start       int32
+	slots       int32 // number of positions that a backtracking match records; 0 for an NFA
+	classBytes  int
+	lookarounds int
+}
+
+// Size returns the number of instructions.
+func (p *Program) Size() int { return len(p.code) }
 
 // Retained returns an upper bound on the memory of the program, in bytes.
-func (p *Program) Retained() int { return p.retained }
+func (p *Program) Retained() int { return 128 + 24*cap(p.code) + p.classBytes }
 
-// Compile returns a program of at most maxSize instructions, or [ErrTooComplex]. The libraries'
-// compilers cannot be interrupted, so Compile charges for their work in advance.
+// Compile returns a program of at most maxSize instructions, or [ErrTooComplex].
 func (s *Syntax) Compile(maxSize int, meter Meter) (*Program, error) {
-	size, width, ok := measure(s.root, maxSize, meter)
-	if !ok {
+	c := compiler{Program: &Program{slots: 2 * s.groups}, maxSize: maxSize, meter: meter}
+	c.measure(s.root)
+	if c.start = c.compile(s.root, c.emit(instruction{op: opMatch}), false); !c.charge() {
 		return nil, ErrTooComplex
 	}
-	p := &Program{size: size, width: width}
-	if t := translateForGo(s); t != nil {
-		if !meter(stepsPerCompile + 5*t.Len() + 50*t.nodes + 60*size + t.tableSteps) {
-			return nil, ErrTooComplex
+	return c.Program, nil
+}
+
+// compiler emits the instructions for each node after those of its successor.
+type compiler struct {
+	*Program
+	maxSize int
+	meter   Meter
+	failed  bool
+}
+
+func (c *compiler) measure(n *node) {
+	if n.class != nil {
+		c.classBytes += 80 + 8*(cap(n.class.spans)+cap(n.class.properties))
+	}
+	for _, child := range n.children {
+		c.measure(child)
+	}
+}
+
+// charge accounts for a few instructions, and reports whether compilation may continue.
+func (c *compiler) charge() bool {
+	c.failed = c.failed || len(c.code) > c.maxSize || !c.meter(10)
+	return !c.failed
+}
+
+func (c *compiler) emit(i instruction) int32 {
+	c.code = append(c.code, i)
+	return int32(len(c.code) - 1)
+}
+
+// compile emits code that matches n and continues at next. It returns the entry point.
+func (c *compiler) compile(n *node, next int32, backward bool) int32 {
+	if !c.charge() {
+		return next
+	}
+	switch last := len(n.children) - 1; n.op {
+	case opSequence:
+		for i := range n.children {
+			if !backward {
+				i = last - i
+			}
+			next = c.compile(n.children[i], next, backward)
 		}
-		// Compilation fails if nested counts multiply to more than 1,000.
-		if re, err := regexp.Compile(t.String()); err == nil {
-			p.linear = re
-			p.retained = 1024 + 8*t.Len() + 128*t.nodes + 96*size + t.tableBytes
-			return p, nil
+		return next
+	case opAlternatives:
+		entry := c.compile(n.children[last], next, backward)
+		for i := last - 1; i >= 0; i-- {
+			entry = c.emit(instruction{op: opSplit, next: c.compile(n.children[i], next, backward), arg: entry})
+		}
+		return entry
+	case opRepeat:
+		return c.repeat(n, next, backward)
+	case opCapture:
+		if c.slots == 0 {
+			return c.compile(n.children[0], next, backward)
+		}
+		body := c.compile(n.children[0], c.emit(instruction{op: opSave, arg: 2*n.group + 1, next: next}), backward)
+		return c.emit(instruction{op: opSave, arg: 2 * n.group, next: body})
+	case opLookahead, opLookbehind:
+		c.lookarounds++
+		body := c.compile(n.children[0], c.emit(instruction{op: opMatch}), n.op == opLookbehind)
+		return c.emit(instruction{op: n.op, negated: n.negated, arg: body, next: next})
+	}
+	return c.emit(instruction{op: n.op, negated: n.negated, class: n.class, arg: 2 * n.group, next: next})
+}
+
+// repeat compiles a repetition by copying its operand.
+func (c *compiler) repeat(n *node, exit int32, backward bool) int32 {
+	choice := func(body int32) instruction {
+		if n.lazy {
+			return instruction{op: opSplit, next: exit, arg: body}
+		}
+		return instruction{op: opSplit, next: body, arg: exit}
+	}
+	entry, required := exit, n.min
+	if n.max == unbounded {
+		entry = c.emit(instruction{})
+		body := c.iteration(n, entry, backward, true)
+		// An NFA needs no copy for the first iteration, which would double at each level of nesting.
+		if c.code[entry] = choice(body); required > 0 && c.slots == 0 {
+			entry, required = body, required-1
 		}
 	}
-	if s.isGo {
-		return nil, ErrTooComplex
+	for i := n.min; i < n.max && c.charge(); i++ {
+		entry = c.emit(choice(c.iteration(n, entry, backward, true)))
 	}
-	t := translateForBacktracking(s)
-	b, err := newBacktracker(t, meter)
-	if err != nil {
-		return nil, err
+	for ; required > 0 && c.charge(); required-- {
+		entry = c.iteration(n, entry, backward, false)
 	}
-	p.backtracking = b
-	p.retained = 4096 + 32*t.Len() + 256*t.nodes + t.tableBytes + b.stackBytes()
-	return p, nil
+	return entry
+}
+
+// iteration compiles one copy of the operand of a repetition. In ECMAScript, each iteration resets
+// its groups, and an optional iteration must not be empty. Only backreferences can observe that.
+func (c *compiler) iteration(n *node, next int32, backward, optional bool) int32 {
+	operand := n.children[0]
+	if c.slots == 0 || operand.op == opClass {
+		return c.compile(operand, next, backward)
+	}
+	if slot := c.slots; optional {
+		c.slots++
+		next = c.compile(operand, c.emit(instruction{op: opProgress, arg: slot, next: next}), backward)
+		next = c.emit(instruction{op: opSave, arg: slot, next: next})
+	} else {
+		next = c.compile(operand, next, backward)
+	}
+	for group := n.group; group < n.endGroup && c.charge(); group++ {
+		next = c.emit(instruction{op: opClear, arg: 2*group + 1, next: next})
+	}
+	return next
 }

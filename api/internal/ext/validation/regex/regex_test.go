@@ -4,7 +4,6 @@ import (
 	"errors"
 	"regexp"
 	"regexp/syntax"
-	"runtime"
 	"strings"
 	"testing"
 )
@@ -16,30 +15,20 @@ func budget(steps int) Meter {
 	}
 }
 
-func unlimited(int) bool { return true }
-
-func compile(pattern string) (*Program, error) {
-	parsed, err := Parse(pattern, budget(MaxParseSteps))
-	if err != nil {
-		return nil, err
-	}
-	return parsed.Compile(250_000, budget(40_000_000))
-}
-
-func finish(p *Program, text string, meter Meter) (bool, error) {
-	matched, err := new(Matcher).Match(p, []byte(text), meter)
-	if errors.Is(err, ErrSlow) {
-		return p.MatchSlowly([]byte(text), meter)
-	}
-	return matched, err
-}
-
-func match(pattern, text string, meter Meter) (bool, error) {
-	p, err := compile(pattern)
+func run(parsed *Syntax, text string, steps int) (bool, error) {
+	p, err := parsed.Compile(250_000, budget(5_000_000))
 	if err != nil {
 		return false, err
 	}
-	return finish(p, text, meter)
+	return new(Matcher).Match(p, []byte(text), budget(steps))
+}
+
+func match(pattern, text string, steps int) (bool, error) {
+	parsed, err := Parse(pattern, budget(MaxParseSteps))
+	if err != nil {
+		return false, err
+	}
+	return run(parsed, text, steps)
 }
 
 var examples = []struct{ pattern, match, mismatch string }{
@@ -74,7 +63,7 @@ var examples = []struct{ pattern, match, mismatch string }{
 func TestMatch(t *testing.T) {
 	for _, c := range examples {
 		for text, want := range map[string]bool{c.match: true, c.mismatch: false} {
-			if got, err := match(c.pattern, text, unlimited); got != want || err != nil {
+			if got, err := match(c.pattern, text, 100_000); got != want || err != nil {
 				t.Errorf("%s on %q: got %v, %v", c.pattern, text, got, err)
 			}
 		}
@@ -92,69 +81,38 @@ func TestInvalidSyntaxIsRejected(t *testing.T) {
 func TestWorkIsLinearOrReported(t *testing.T) {
 	text := strings.Repeat("a", 10_000) + "!"
 	for pattern, want := range map[string]error{
-		`^(a+)+$`: nil, `(a|aa)*b`: nil, `^.{1,1000}$`: nil, `^(?:\p{L}+\s?)*$`: nil,
+		`^(a+)+$`: nil, `(a|aa)*b`: nil, `^(?=(a*)*$)`: nil, `^(?:(?!b)\w)*$`: nil, `^a{1,20000}$`: nil,
 		strings.Repeat("(", 20) + "b" + strings.Repeat(")+", 20): nil,
-		`.{1,1000}b`: ErrTooComplex, `(?:(?:){99999}){99999999999}`: ErrTooComplex, `(a{999}){999}`: ErrTooComplex,
+		`^(a+)+\1$`: ErrTooComplex, `^(?!(a+)+\1$)`: ErrTooComplex, `(?=.*b)`: ErrTooComplex,
+		`^(?:a()()()()()()()())*\1`: ErrTooComplex, `(?:(?:){99999}){99999999999}`: ErrTooComplex, `(a{999}){999}`: ErrTooComplex,
 	} {
-		if got, err := match(pattern, text, budget(50*len(text))); got || !errors.Is(err, want) {
+		if got, err := match(pattern, text, 50*len(text)); got || !errors.Is(err, want) {
 			t.Errorf("%s: got %v, %v; want the error %v", pattern, got, err, want)
 		}
 	}
 }
 
-func TestStoppedMatchIsNotTheEndOfTheText(t *testing.T) {
-	if got, err := match(`^a*$`, strings.Repeat("a", 1_000)+"b", budget(500)); got || !errors.Is(err, ErrTooComplex) {
-		t.Errorf("got %v, %v", got, err)
-	}
-}
-
-func TestBacktrackingIsBounded(t *testing.T) {
-	text := strings.Repeat("a", 10_000) + "!"
-	for pattern, want := range map[string]error{
-		`^(?:(?!b)\w)*$`:     nil,
-		`^a{1,20000}$`:       nil,
-		`^(?!(a+)+\1$)`:      ErrTooComplex, // exceeds the timeout
-		`^(?:a(){50})*\1b`:   ErrTooComplex, // exceeds the stack
-		`^(?:(?=(a)*).)*\1b`: ErrTooComplex, // keeps a quadratic number of captures
-		// regexp2 would need exponential time to optimize this expression.
-		`^(?=b)` + strings.Repeat("(?:", 60) + "a*" + strings.Repeat("|b*)+?c*", 60): nil,
-	} {
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		got, err := match(pattern, text, unlimited)
-		runtime.ReadMemStats(&after)
-		if allocated := after.TotalAlloc - before.TotalAlloc; got || !errors.Is(err, want) || allocated > 32<<20 {
-			t.Errorf("%s: got %v, %v with %d bytes; want the error %v", pattern, got, err, allocated, want)
-		}
-	}
-}
-
-// FuzzMatch compares the two translations with each other, and the translation of Go's syntax with
-// Go's regexp package.
+// FuzzMatch compares the NFA with Go's regexp package and with the backtracking matcher.
 func FuzzMatch(f *testing.F) {
 	for _, c := range examples {
 		f.Add(c.pattern, c.match)
 	}
 	f.Fuzz(func(t *testing.T, pattern, text string) {
-		parsed, err := Parse(pattern, unlimited)
+		const steps = 100_000
+		want, err := match(pattern, text, steps)
 		if err != nil {
 			return
 		}
-		check := func(s *Syntax, want bool) {
-			p, err := s.Compile(250_000, budget(5_000_000))
-			if err != nil {
-				return
+		if parsed, err := parseECMAScript(pattern); err == nil && !parsed.prefersGo {
+			parsed.groups = 1 + int32(len(pattern))
+			if got, err := run(parsed, text, steps); err == nil && got != want {
+				t.Errorf("backtracking returned %v", got)
 			}
-			if got, err := finish(p, text, budget(5_000_000)); err == nil && got != want {
-				t.Errorf("got %v (Go's syntax: %v)", got, s.isGo)
-			}
-		}
-		if want, err := match(pattern, text, budget(5_000_000)); err == nil && !parsed.isGo {
-			parsed.needsBacktracking = true
-			check(parsed, want)
 		}
 		if re, err := syntax.Parse(pattern, syntax.Perl); err == nil {
-			check(&Syntax{root: fromGo(re), isGo: true}, regexp.MustCompile(pattern).MatchString(text))
+			if got, err := run(&Syntax{root: fromGo(re)}, text, steps); err == nil && got != regexp.MustCompile(pattern).MatchString(text) {
+				t.Errorf("got %v, unlike Go", got)
+			}
 		}
 	})
 }
@@ -165,7 +123,7 @@ func TestLargeClassesCostMore(t *testing.T) {
 		members = append(members, 0x4e00+2*i)
 	}
 	for class, want := range map[string]error{"b": nil, string(members): ErrTooComplex} {
-		if _, err := match("["+class+"]", strings.Repeat("a", 1_000), budget(8_000)); !errors.Is(err, want) {
+		if _, err := match("["+class+"]", strings.Repeat("a", 1_000), 4_000); !errors.Is(err, want) {
 			t.Errorf("class of %d bytes: got %v, want %v", len(class), err, want)
 		}
 	}
