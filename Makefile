@@ -30,17 +30,17 @@ HEAVY = TestAmplification$$ TestLargeStoredData$$
 
 REST = ./api/internal/resttest/...
 # Packages with their own goroutines or locks.
-RACE_API = accounts/throttle accounts/pages/challenge assets audit changes counters/requests \
-	directory fairshare functions/... resttest/... tracing transfer webhooks wire
+RACE_API = base/throttle base/directory base/wire usergrid/accounts/pages/challenge usergrid/assets \
+	usergrid/counters/requests ext/audit ext/changes ext/functions/... ext/transfer ext/webhooks resttest/...
 RACE_BENCH = client history load mesh workload
-RACE ?= . ./storage ./raftfsm/raftlog ./node/... ./api ./api/schema ./push/... \
+RACE ?= . ./internal/... ./storage ./raftfsm/raftlog ./node/... ./api ./api/schema ./push/... \
 	$(addprefix ./api/internal/,$(RACE_API)) $(addprefix ./bench/internal/,$(RACE_BENCH))
 # Packages that have larger or additional tests under the e2e tag.
 E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceRapid)' --include='*_test.go' .)))
 
 # JavaScript tools, and the sources that they format. See also .prettierignore.
 NODE_BIN = sdk/node_modules/.bin
-JS_SOURCES = 'api/internal/{portal,docsite}/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
+JS_SOURCES = 'web/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
 	cmd/trellis/testdata/paste.mjs sdk/build.js 'api/internal/ext/functions/sandbox/**/*.{js,mjs}' 'api/internal/ext/functions/js/**/*.js' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/starter/*/*.{js,ts}' 'bench/**/*.js' \
 	'api/internal/ext/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
@@ -154,7 +154,7 @@ format-js: sdk/node_modules
 # Also checks that the committed libraries and polyfills match their source.
 lint-js: sdk/node_modules
 	$(NODE_BIN)/prettier --check $(JS_SOURCES)
-	$(NODE_BIN)/tsc -p api/internal/ext/portal
+	$(NODE_BIN)/tsc -p web
 	node web/build.js --check
 	node api/internal/ext/functions/sandbox/build.mjs --check
 

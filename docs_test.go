@@ -94,9 +94,6 @@ func TestDocumentationSite(t *testing.T) {
 	t.Run("every page is reachable and every link resolves", func(t *testing.T) {
 		c.follow(t, "", "/docs")
 		err := fs.WalkDir(os.DirFS("."), "docs", func(name string, _ fs.DirEntry, err error) error {
-			if name == "examples" {
-				return fs.SkipDir
-			}
 			if page, ok := strings.CutSuffix(name, ".md"); ok && c.bodies["/"+strings.TrimSuffix(page, "/README")] == "" {
 				t.Errorf("no page links to %s", name)
 			}

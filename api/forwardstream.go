@@ -27,7 +27,7 @@ const (
 // the connection. The stream counts against the stream limits of the client's address and of the
 // application in the path.
 func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, out *fasthttp.Request, node string, dial dialFunc) error {
-	from := fairshare.Address(req.Address()).In(s.appOf(req))
+	from := fairshare.Address(req.Address()).In(uint32(s.appOf(req)))
 	if !s.limits.Streams.Take(from, 1) {
 		return fault.New(fault.Overloaded, "too many streams")
 	}

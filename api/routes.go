@@ -13,8 +13,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/client"
 	"github.com/trellisdb/trellis/api/internal/ext/portal"
-	"github.com/trellisdb/trellis/sdk"
 )
 
 // tables holds all routes of the API. A path that matches no route refers to application data or is

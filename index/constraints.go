@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -60,7 +61,7 @@ func AppendComparable(dst, value []byte) ([]byte, bool) {
 	case '{', '[':
 		return dst, false
 	case '"':
-		folded := keys.Fold(strings.TrimSpace(jsontext.Unquote(value)))
+		folded := casefold.String(strings.TrimSpace(jsontext.Unquote(value)))
 		return append(binary.AppendUvarint(append(dst, keys.ClassString), uint64(len(folded))), folded...), true
 	case 't', 'f':
 		return append(dst, keys.ClassBool, value[0]), true

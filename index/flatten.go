@@ -6,11 +6,11 @@ import (
 	"unicode/utf8"
 	"unsafe"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // MaxPath is the maximum length of a property path, in bytes. A property with a longer path is not
@@ -339,10 +339,10 @@ func appendFolded(dst, quoted []byte) []byte {
 	if bytes.IndexByte(quoted, '\\') >= 0 {
 		var s string
 		if json.Unmarshal(quoted, &s) == nil { // If decoding fails, the code below case-folds the undecoded string.
-			return keys.AppendFold(dst, s)
+			return casefold.Append(dst, s)
 		}
 	}
-	return keys.AppendFold(dst, unsafeString(quoted[1:len(quoted)-1]))
+	return casefold.Append(dst, unsafeString(quoted[1:len(quoted)-1]))
 }
 
 // parseNumber is like entity.ParseNumber, but avoids allocations.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // recordingVisitor records the paths and values that Flatten visits.
@@ -96,7 +96,7 @@ func naiveFlatten(path string, value any, element bool, p *recordingVisitor) {
 		}
 	case string:
 		if v != "" {
-			p.Scalar([]byte(path), &entity.Value{Class: entity.StringClass, String: keys.Fold(v)})
+			p.Scalar([]byte(path), &entity.Value{Class: entity.StringClass, String: casefold.String(v)})
 		}
 	case bool:
 		p.Scalar([]byte(path), &entity.Value{Class: entity.BoolClass, Bool: v})
@@ -147,7 +147,7 @@ func FuzzFlatten(f *testing.F) {
 			if err := d.Decode(&value); err != nil {
 				t.Fatal(err)
 			}
-			if name := keys.Fold(name.(string)); name != "" {
+			if name := casefold.String(name.(string)); name != "" {
 				naiveFlatten(name, value, false, &want)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -23,7 +24,7 @@ func TestSearchTableIsPinned(t *testing.T) {
 }
 
 func searchWords(text string) (words []string) {
-	for word := range SearchWords(keys.Fold(text)) {
+	for word := range SearchWords(casefold.String(text)) {
 		words = append(words, string(word.Text))
 	}
 	return words
@@ -51,7 +52,7 @@ func FuzzSearchWords(f *testing.F) {
 				t.Errorf("%q has the term %q", text, term)
 			}
 		}
-		for word := range SearchWords(keys.Fold(text)) {
+		for word := range SearchWords(casefold.String(text)) {
 			if match, _ := FindInRun(word.Text, word.Text, false); word.IsRun && match != ExactMatch {
 				t.Errorf("run %q does not match itself", word.Text)
 			}
@@ -93,7 +94,7 @@ func TestOneAccentDoesNotMultiplyTheSearchCost(t *testing.T) {
 
 func searchTerms(text string) []string {
 	c := searchCollector{words: map[string]struct{}{}}
-	c.Scalar(nil, &entity.Value{String: keys.Fold(text)})
+	c.Scalar(nil, &entity.Value{String: casefold.String(text)})
 	return slices.Sorted(maps.Keys(c.words))
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/internal/casefold"
 )
 
 func TestWords(t *testing.T) {
@@ -63,7 +63,7 @@ func TestWordBoundariesArePinned(t *testing.T) {
 			continue
 		}
 		c := string(r)
-		text := keys.Fold(c + " a" + c + "b a" + c + " 1" + c + "2 _" + c + " א" + c + "א カ" + c + "カ " + c + c)
+		text := casefold.String(c + " a" + c + "b a" + c + " 1" + c + "2 _" + c + " א" + c + "א カ" + c + "カ " + c + c)
 		_, _ = io.WriteString(h, strings.Join(Words(nil, text), "\x01"))
 	}
 	if got := hex.EncodeToString(h.Sum(nil)); got != want {

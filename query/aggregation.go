@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
@@ -474,7 +475,7 @@ func (v *entityValues) read(e *entity.Entity, typ string) error {
 	if len(v.outputs) > len(v.paths) {
 		v.Scalar([]byte("created"), &entity.Value{Class: entity.NumberClass, Number: entity.Int(e.Created)})
 		v.Scalar([]byte("modified"), &entity.Value{Class: entity.NumberClass, Number: entity.Int(e.Modified)})
-		v.Scalar([]byte("type"), &entity.Value{Class: entity.StringClass, String: keys.Fold(typ)})
+		v.Scalar([]byte("type"), &entity.Value{Class: entity.StringClass, String: casefold.String(typ)})
 		if v.outputs["uuid"] != nil {
 			v.Scalar([]byte("uuid"), &entity.Value{Class: entity.StringClass, String: e.ID.String()})
 		}
@@ -576,7 +577,7 @@ func (v *entityValues) spelling(path string, c *cell) string {
 				v.spellings[[2]string{property, values.distinct[k].String}] = nil
 			}
 		}
-		v.spellings[[2]string{"type", keys.Fold(v.typ)}] = model.Quote(v.typ)
+		v.spellings[[2]string{"type", casefold.String(v.typ)}] = model.Quote(v.typ)
 		for _, path := range v.paths {
 			if !needed[path] || v.err != nil {
 				continue
@@ -585,7 +586,7 @@ func (v *entityValues) spelling(path string, c *cell) string {
 				v.err = v.a.meter.Pause(0)
 			}
 			eachString(v.entity.JSON, path, func(text []byte) {
-				key := [2]string{path, keys.Fold(jsontext.Unquote(text))}
+				key := [2]string{path, casefold.String(jsontext.Unquote(text))}
 				if first, wanted := v.spellings[key]; wanted && first == nil {
 					v.spellings[key] = text
 				}

@@ -1,11 +1,11 @@
 package query
 
 import (
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // maxDirect is the maximum number of entities that a "direct" query may select by UUID or name.
@@ -92,8 +92,8 @@ func (s *search) directEdges(targets []string) {
 			if _, duplicate := ids[id]; !duplicate {
 				ids[id] = i
 			}
-		} else if _, duplicate := names[keys.Fold(target)]; !duplicate {
-			names[keys.Fold(target)] = i
+		} else if _, duplicate := names[casefold.String(target)]; !duplicate {
+			names[casefold.String(target)] = i
 		}
 	}
 	found := make([]*edgeHead, len(targets))
@@ -129,7 +129,7 @@ func (s *search) directEdges(targets []string) {
 // aliasOf returns the case-folded string value of a property, or "" if it has none.
 func aliasOf(json []byte, property string) string {
 	text, _ := jsontext.FindText(json, property)
-	return keys.Fold(text)
+	return casefold.String(text)
 }
 
 // hidesAlias reports whether the viewer cannot read the property by which an entity is named.

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -158,7 +159,7 @@ func matches(pattern *ql.Pattern, encoded []byte) verdict {
 // matchesType evaluates a comparison with the "type" property, which is the same for all entities
 // in the collection.
 func (c *catalog) matchesType(n *ql.Compare) bool {
-	typ := entity.Value{Class: entity.StringClass, String: keys.Fold(c.s.req.From.Type)}
+	typ := entity.Value{Class: entity.StringClass, String: casefold.String(c.s.req.From.Type)}
 	if n.IsPattern() {
 		pattern := ql.NewPattern(n.Value.String)
 		return pattern.Match(typ.String)

@@ -4,10 +4,10 @@ import (
 	"bytes"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // matcher evaluates a query's condition and sort keys for the entities of one collection. It
@@ -84,7 +84,7 @@ func (l *matcher) init(condition ql.Node, order *order, plan *entity.IndexPlan, 
 
 // initEmpty prepares a matcher that has no condition yet.
 func (l *matcher) initEmpty(order *order, plan *entity.IndexPlan, typ string) {
-	l.plan, l.typ, l.order, l.distance = plan, keys.Fold(typ), order, NoDistance
+	l.plan, l.typ, l.order, l.distance = plan, casefold.String(typ), order, NoDistance
 	l.paths = make(map[string]*propertyTests)
 	l.neverMatches = plan.None && order != nil && order.explicit
 }

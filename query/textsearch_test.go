@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // scriptCases lists texts with searches that must and must not find them, separated by commas.
@@ -78,7 +78,7 @@ func notesNamed(t *testing.T, plan entity.IndexPlan, names ...string) *testColle
 }
 
 func (k *testCollection) searchNames(viewer Viewer, text string) (names []string) {
-	q := &ql.Query{Where: &ql.Search{Text: keys.Fold(text), Properties: []string{"name"}}}
+	q := &ql.Query{Where: &ql.Search{Text: casefold.String(text), Properties: []string{"name"}}}
 	rows, err := k.w.walk(Request{From: k.source(), For: viewer, Query: q}, func() int { return 3 })
 	k.w.must(err)
 	for i := range rows {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -238,7 +239,7 @@ func checkVisible(q *ql.Query, mask *model.Mask) error {
 	}
 	paths := testedProperties(q)
 	for _, column := range q.Columns {
-		paths = append(paths, keys.Fold(column.Property))
+		paths = append(paths, casefold.String(column.Property))
 	}
 	return mask.Check(paths...)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -133,14 +134,14 @@ func RolesOf(v *View, app entity.AppID, user entity.ID) (map[entity.ID]string, e
 
 // HashAddress returns the hash of an email address, ignoring case and surrounding white space.
 func HashAddress(email string) entity.AddressHash {
-	return entity.HashAddress(keys.Fold(strings.TrimSpace(email)))
+	return entity.HashAddress(casefold.String(strings.TrimSpace(email)))
 }
 
 // InvitationValid reports whether an invitation can be accepted at the given time, in Unix
 // milliseconds. It must not have expired, its role must still exist, and its sender, if that is a
 // user, must still be an admin of the team.
 func InvitationValid(r Reader, app entity.AppID, i *entity.Invitation, teams *entity.TeamSettings, now int64) (bool, error) {
-	if now >= i.Expires() || !keys.AnyFold(teams.Roles, i.Role) {
+	if now >= i.Expires() || !casefold.Contains(teams.Roles, i.Role) {
 		return false, nil
 	}
 	if i.Sender.IsZero() {

@@ -68,16 +68,16 @@ const highlighter = [
   ...languages.map((name) => `import ${name} from 'highlight.js/lib/languages/${name}'`),
   ...languages.map((name) => `hljs.registerLanguage('${name}', ${name})`),
 ]
-const docsite = {
+const docs = {
   ...bundle('highlight', highlighter.join(';')),
   ...bundle('minisearch', `export { default } from 'minisearch'`),
   'rapidoc.js': read('rapidoc/dist/rapidoc-min.js'),
   'rapidoc.LICENSE': licenseOf('rapidoc') + '\n' + read('rapidoc/dist/rapidoc-min.js.LICENSE.txt'),
 }
 
-for (const [directory, outputs] of Object.entries({ portal, docsite })) {
+for (const [directory, outputs] of Object.entries({ portal, docs })) {
   for (const [name, text] of Object.entries(outputs)) {
-    const file = new URL(`../${directory}/web/lib/${name}`, import.meta.url)
+    const file = new URL(`${directory}/lib/${name}`, import.meta.url)
     if (!process.argv.includes('--check')) writeFileSync(file, text)
     else if (readFileSync(file, 'utf8') !== text)
       throw new Error(`${file.pathname} is out of date: run "make portal" and commit the result`)

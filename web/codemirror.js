@@ -1,4 +1,4 @@
-// The parts of CodeMirror that build.js bundles into web/lib/codemirror.js.
+// The parts of CodeMirror that build.js bundles into portal/lib/codemirror.js.
 export { autocompletion } from '@codemirror/autocomplete'
 export { history, historyKeymap, standardKeymap } from '@codemirror/commands'
 export { StreamLanguage, syntaxHighlighting } from '@codemirror/language'

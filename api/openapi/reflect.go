@@ -184,8 +184,9 @@ func typeName(t reflect.Type) string {
 	var prefix, name string
 	for _, m := range typeWord.FindAllStringSubmatch(strings.ReplaceAll(t.String(), "encoding/json.RawMessage", "Any"), -1) {
 		pkg, word := m[1], capitalize(roleSuffix.ReplaceAllString(m[2], ""))
-		// The subpackages of accounts share its prefix. Only type arguments have a path in m.
-		if strings.Contains(t.PkgPath()+m[0], "/internal/accounts/") {
+		// The subpackages of accounts and the sign-in methods share one prefix. Only type arguments
+		// have a path in m.
+		if path := t.PkgPath() + m[0]; strings.Contains(path, "/usergrid/accounts/") || strings.Contains(path, "/ext/signin/") {
 			pkg = "accounts"
 		}
 		name = word + name

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // GroupFinder returns the UUID of the group with the given path or UUID. It returns an
@@ -157,5 +157,5 @@ func (t *Type) ParseStamp(text json.RawMessage) (*string, error) {
 // stampable reports whether a property may be listed in a stamp (the properties that the server
 // assigns to new entities). System properties, secrets and unique properties are not allowed.
 func (t *Type) stampable(property string) bool {
-	return !DroppedOnUpdate(property) && !t.Secret(property) && !keys.AnyFold(t.Unique, property) && !keys.AnyFold(t.Sealed, property)
+	return !DroppedOnUpdate(property) && !t.Secret(property) && !casefold.Contains(t.Unique, property) && !casefold.Contains(t.Sealed, property)
 }

@@ -12,10 +12,10 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/inflect"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Type describes the entities of one collection. Copies of a Type share the same slices, so callers
@@ -244,7 +244,7 @@ func (t *Type) MissingPropertyError(property string) error {
 // Class returns the declared class of a top-level property. The name is case-insensitive.
 func (t *Type) Class(property string) Class {
 	for i := range t.declared {
-		if keys.SameFold(t.declared[i].property, property) {
+		if casefold.Equal(t.declared[i].property, property) {
 			return t.declared[i].class
 		}
 	}
@@ -286,7 +286,7 @@ func (t *Type) Secret(property string) bool {
 
 func foldedIn(s string, words ...string) bool {
 	for _, w := range words {
-		if keys.SameFold(s, w) {
+		if casefold.Equal(s, w) {
 			return true
 		}
 	}

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // ParseSettings parses an update to the settings of a collection of type t. The text argument is
@@ -199,7 +199,7 @@ func parseComposites(declared []declaredIndex) (*[][]entity.CompositeKey, error)
 			default:
 				return nil, fault.New(fault.IllegalArgument, "invalid index key %.100q: must be a property name, optionally followed by asc or desc", text)
 			}
-			key.Property = keys.Fold(words[0])
+			key.Property = casefold.String(words[0])
 			composite = append(composite, key)
 		}
 		if len(composite) < entity.MinCompositeKeys || len(composite) > entity.MaxCompositeKeys {

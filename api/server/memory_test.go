@@ -99,8 +99,8 @@ func TestInternalLimitsFollowTheMemoryBudget(t *testing.T) {
 func TestSmallBudgetKeepsTheShareOfOneClient(t *testing.T) {
 	small, _ := configFor(t, nil, 384)
 	reference := DefaultConfig("")
-	first := fairshare.Address(netip.MustParseAddr("10.0.0.1")).In(entity.FirstApp)
-	second := fairshare.Address(netip.MustParseAddr("10.0.0.2")).In(entity.FirstApp)
+	first := fairshare.Address(netip.MustParseAddr("10.0.0.1")).In(uint32(entity.FirstApp))
+	second := fairshare.Address(netip.MustParseAddr("10.0.0.2")).In(uint32(entity.FirstApp))
 	for name, tc := range map[string]struct{ size, minShare, reference int64 }{
 		"bodies":     {small.API.BodiesBytes, wire.MinBodyShare, reference.API.BodiesBytes},
 		"responses":  {small.API.ResponsesBytes, wire.MaxResponseBytes, reference.API.ResponsesBytes},

@@ -28,7 +28,7 @@ func newQueryScheduler(clients int) queryScheduler {
 // clientOf returns the key used for fair scheduling, which combines the caller's IP address and the
 // application.
 func clientOf(ctx context.Context, app entity.AppID) fairshare.Client {
-	return fairshare.Address(auth.AddressOf(ctx)).In(app)
+	return fairshare.Address(auth.AddressOf(ctx)).In(uint32(app))
 }
 
 // Enter implements query.Scheduler.

@@ -17,27 +17,39 @@ const module = "github.com/trellisdb/trellis/"
 
 // layers maps a directory to the packages outside it that it may import. A package follows the row
 // of its nearest directory, so a new package needs no row. A name that ends in "/..." matches a
-// package and all of its subpackages.
+// package and all of its subpackages. Every package but those of bench may also import the
+// top-level internal.
 var layers = map[string][]string{
-	"cmd/trellis-import": {"cmd/internal/...", "api/schema", "storage/...", "internal/..."},
-	"cmd/internal":       {"api/schema", "storage/...", "internal/..."},
-	"cmd/trellis":        {".", "cmd/internal/...", "api/...", "node/...", "push/...", "raftfsm/...", "query/...", "index", "storage/...", "internal/..."},
-	".":                  {"api/server", "internal/..."},
-	"api/server":         {"api/...", "node/...", "push/...", "query/...", "raftfsm/command", "storage/...", "internal/..."},
-	// Handlers reach the node and the push engine only through interfaces.
-	"api":  {"internal/egress", "query/...", "index", "raftfsm/account/...", "raftfsm/command", "raftfsm/readset", "raftfsm/revision", "storage/..."},
-	"push": {"raftfsm/command", "storage/..."},
-	"node": {"raftfsm/...", "query/...", "storage/..."},
+	"cmd/trellis-import": {"cmd/internal/...", "api/schema", "storage/..."},
+	"cmd/internal":       {"api/schema", "storage/..."},
+	"cmd/trellis":        {".", "cmd/internal/...", "api/...", "node/...", "push/...", "raftfsm/...", "query/...", "index", "storage/...", "sdk"},
+	".":                  {"api/server"},
+	"api/server":         {"api/...", "node/...", "push/...", "query/...", "raftfsm/command", "storage/..."},
+	// Within the API, imports point from ext to usergrid to base.
+	"api/internal/ext":      below("api", "api/sitefile", "api/internal/usergrid/...", "api/internal/base/...", "sdk", "web"),
+	"api":                   below("api/internal/usergrid/...", "api/internal/base/...", "api/internal/ext/..."),
+	"api/internal/usergrid": below("api/openapi", "api/internal/base/..."),
+	"api/internal/base":     below(),
+	"push":                  {"raftfsm/command", "storage/..."},
+	"node":                  {"raftfsm/...", "query/...", "storage/..."},
 	// The state machine must not use the query planner, because plans may change between releases.
 	"raftfsm":  {"query/rule", "query/model", "query/ql", "index", "storage/..."},
 	"query":    {"index", "storage/..."},
 	"index":    {"storage/..."},
 	"storage":  {},
 	"internal": {},
+	"sdk":      {},
+	"web":      {},
 	// The benchmark harness uses only HTTP and shares no code with the server that it measures.
 	"bench": {},
 	// The examples of generated clients are a separate module.
 	"examples/clients": {},
+}
+
+// below returns the given packages and those that all handlers may import. Handlers reach the node
+// and the push engine only through interfaces.
+func below(packages ...string) []string {
+	return append(packages, "api/schema", "query/...", "index", "raftfsm/account/...", "raftfsm/command", "raftfsm/readset", "raftfsm/revision", "storage/...")
 }
 
 // layerOf returns the key of a package's row in layers, or "" if there is none.
@@ -122,7 +134,7 @@ func relative(importPath string) string {
 // isTestHelper reports whether a package exists only for tests, such as storage/storagetest. Such a
 // package may import higher layers, because production code never imports it.
 func isTestHelper(name string) bool {
-	return strings.HasSuffix(path.Base(name), "test") || name == "internal/testutil/testscale"
+	return strings.HasSuffix(path.Base(name), "test") || strings.HasPrefix(name, "internal/testutil/")
 }
 
 // matches reports whether name matches one of the allowed patterns.
@@ -150,6 +162,7 @@ func importViolations(p pkg) []string {
 		switch {
 		case isInternal && isTestHelper(internal):
 			wrong = append(wrong, p.name+" imports the test helper "+internal)
+		case isInternal && layerOf(internal) == "internal" && layer != "bench":
 		case isInternal && layerOf(internal) != layer && !matches(layers[layer], internal):
 			wrong = append(wrong, p.name+" may not import "+internal)
 		}
@@ -194,6 +207,10 @@ func TestLayersKeepConvertersOutOfServer(t *testing.T) {
 func TestLayersRejectForbiddenImports(t *testing.T) {
 	for _, p := range []pkg{
 		{name: "util/brandnew"},
+		{name: "api/internal/base/wire", imports: []string{module + "api/internal/usergrid/entities"}},
+		{name: "api/internal/usergrid/assets", imports: []string{module + "api/internal/ext/thumbnail"}},
+		{name: "internal/jsontext", imports: []string{module + "storage/keys"}},
+		{name: "bench", imports: []string{module + "internal/fault"}},
 		{name: "api/internal/brandnew", imports: []string{module + "push"}},
 		{name: "api/internal/brandnew", imports: []string{module + "api/server"}},
 		{name: "storage", imports: []string{module + "raftfsm/command"}},

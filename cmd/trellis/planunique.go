@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -54,7 +55,7 @@ func uniqueKeysOf(collection map[string]any) (list [][]string) {
 	_ = json.Unmarshal(encodeValue(collection["unique"]), &list) // The server has validated them.
 	for _, key := range list {
 		for i := range key {
-			key[i] = keys.Fold(key[i])
+			key[i] = casefold.String(key[i])
 		}
 	}
 	return list

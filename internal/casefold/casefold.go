@@ -1,4 +1,6 @@
-package keys
+// Package casefold compares and normalizes names regardless of case. Folded names are stored in
+// keys, so the package uses its own table instead of the Unicode version of the Go toolchain.
+package casefold
 
 import (
 	"slices"
@@ -10,26 +12,26 @@ import (
 // one of them yields its lowercase form.
 type foldRange struct{ lo, hi, stride, delta rune }
 
-// Fold returns s with every rune replaced by its simple lowercase mapping, using a table pinned to
+// String returns s with every rune replaced by its simple lowercase mapping, using a table pinned to
 // one Unicode version. It returns s itself if nothing changes. Invalid UTF-8 bytes are left
 // unchanged.
-func Fold(s string) string {
+func String(s string) string {
 	for i := 0; i < len(s); i++ {
 		if c := s[i]; c >= utf8.RuneSelf || (c >= 'A' && c <= 'Z') {
-			return string(AppendFold(make([]byte, 0, len(s)+4), s))
+			return string(Append(make([]byte, 0, len(s)+4), s))
 		}
 	}
 	return s
 }
 
-// SameFold reports whether a and b are equal after [Fold], which means that they name the same
+// Equal reports whether a and b are equal after [String], which means that they name the same
 // property. Always use it to compare property names. Other case-insensitive comparisons differ for
 // some letters (ſ, İ and the Kelvin sign), which could let a client bypass a check on a name.
-func SameFold(a, b string) bool {
+func Equal(a, b string) bool {
 	for i := 0; i < len(a) && i < len(b); i++ {
 		c, d := a[i], b[i]
 		if c >= utf8.RuneSelf || d >= utf8.RuneSelf {
-			return Fold(a[i:]) == Fold(b[i:])
+			return String(a[i:]) == String(b[i:])
 		}
 		if c != d && lower(c) != lower(d) {
 			return false
@@ -38,9 +40,9 @@ func SameFold(a, b string) bool {
 	return len(a) == len(b)
 }
 
-// AnyFold reports whether any of the given words equals s according to [SameFold].
-func AnyFold(words []string, s string) bool {
-	return slices.ContainsFunc(words, func(w string) bool { return SameFold(w, s) })
+// Contains reports whether any of the given words equals s according to [Equal].
+func Contains(words []string, s string) bool {
+	return slices.ContainsFunc(words, func(w string) bool { return Equal(w, s) })
 }
 
 func lower(c byte) byte {
@@ -50,8 +52,8 @@ func lower(c byte) byte {
 	return c
 }
 
-// AppendFold appends the case-folded form of s to dst; see [Fold].
-func AppendFold(dst []byte, s string) []byte {
+// Append appends the case-folded form of s to dst; see [String].
+func Append(dst []byte, s string) []byte {
 	for i := 0; i < len(s); {
 		c := s[i]
 		if c < utf8.RuneSelf {

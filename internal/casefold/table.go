@@ -1,4 +1,4 @@
-package keys
+package casefold
 
 // foldTable holds the lowercase mappings of Unicode 15.0.0. It is part of the on-disk format: a
 // different table would make replicas compute different keys, so it must not be regenerated without

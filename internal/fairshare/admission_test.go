@@ -7,8 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/trellisdb/trellis/internal/fairshare"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // job is a request that runs until it expires.
@@ -22,7 +23,7 @@ func (j *job) Expire() { j.cancel() }
 
 // startJobs starts n requests of a new client, one after another.
 func startJobs(t *testing.T, a *fairshare.Admission, n int) []*job {
-	client, jobs := fairshare.ID(entity.NewID()), make([]*job, n)
+	client, jobs := fairshare.ID(uuid.New()), make([]*job, n)
 	for i := range jobs {
 		j := new(job)
 		j.Context, j.cancel = context.WithCancel(t.Context())

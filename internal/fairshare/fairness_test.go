@@ -9,11 +9,10 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fairshare"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func appClient(addr, app int) fairshare.Client {
-	return address(fmt.Sprintf("10.0.%d.%d", addr>>8, addr&255)).In(entity.FirstApp + entity.AppID(app))
+	return address(fmt.Sprintf("10.0.%d.%d", addr>>8, addr&255)).In(uint32(1 + app))
 }
 
 // attacks lists the ways in which an attacker can appear as many clients. Each function returns the
@@ -51,7 +50,7 @@ func TestPoolLimitsAddressesAndApplications(t *testing.T) {
 			}
 		}
 	}
-	p := fill(func(i int) fairshare.Client { return appClient(0, 0).As(entity.ID{byte(i)}) })
+	p := fill(func(i int) fairshare.Client { return appClient(0, 0).As(fairshare.UUID{byte(i)}) })
 	if p.Used() > size*2/3+1 || !p.Take(appClient(0, 1), size/20) || !p.Take(appClient(1, 0), size/20) {
 		t.Errorf("many accounts: %d of %d units are used, or another client was rejected", p.Used(), size)
 	}

@@ -1,10 +1,10 @@
 package fairshare
 
 import (
+	"encoding/binary"
+	"math"
 	"sync"
 	"time"
-
-	"github.com/trellisdb/trellis/storage/record"
 )
 
 // Meter enforces per-second rate limits with a token bucket for each client. A client that has been
@@ -103,19 +103,40 @@ type countDelta struct {
 // bucket. The limit is maxDeltaSeconds times the bucket's per-second rate.
 const maxDeltaSeconds = 10
 
-// deltasCodec encodes or decodes a list of count deltas. The list starts with its length as a
-// uvarint. Each element consists of the owner (17 bytes), the client (17 bytes), the rate limit
+// appendDelta encodes a count delta: the owner (17 bytes), the client (17 bytes), the rate limit
 // (uvarint) and the count (uvarint).
-func deltasCodec(c *record.Codec, all *[]countDelta) {
-	for i := range record.List(c, all, 2*17+2) {
-		n := &(*all)[i]
-		c.Byte(&n.owner.kind)
-		c.Fixed(n.owner.id[:])
-		c.Byte(&n.client.kind)
-		c.Fixed(n.client.id[:])
-		c.Count(&n.rate, &n.count)
-		c.Check(n.rate > 0 && n.rate <= MaxLimit)
+func appendDelta(dst []byte, n *countDelta) []byte {
+	dst = append(append(dst, n.owner.kind), n.owner.id[:]...)
+	dst = append(append(dst, n.client.kind), n.client.id[:]...)
+	dst = binary.AppendUvarint(dst, uint64(n.rate))
+	return binary.AppendUvarint(dst, uint64(n.count))
+}
+
+// parseDeltas decodes the number of count deltas (uvarint), followed by the deltas. It returns
+// false if data is malformed.
+func parseDeltas(data []byte) (all []countDelta, ok bool) {
+	const keyBytes = 2 * 17
+	length, data, ok := cutUvarint(data)
+	for ok && len(all) < length && len(data) >= keyBytes {
+		var n countDelta
+		n.owner.kind, n.owner.id = data[0], UUID(data[1:])
+		n.client.kind, n.client.id = data[17], UUID(data[18:])
+		n.rate, data, ok = cutUvarint(data[keyBytes:])
+		if !ok || n.rate == 0 || n.rate > MaxLimit {
+			return nil, false
+		}
+		n.count, data, ok = cutUvarint(data)
+		all = append(all, n)
 	}
+	return all, ok && len(all) == length && len(data) == 0
+}
+
+func cutUvarint(data []byte) (value int, rest []byte, ok bool) {
+	n, size := binary.Uvarint(data)
+	if size <= 0 || n > math.MaxInt32 {
+		return 0, nil, false
+	}
+	return int(n), data[size:], true
 }
 
 // Counted returns a channel that receives a value when there may be new counts to export. It
@@ -132,21 +153,18 @@ func (m *Meter) Export() []byte {
 	if len(pending) == 0 {
 		return nil
 	}
-	all := make([]countDelta, 0, len(pending))
+	data := binary.AppendUvarint(nil, uint64(len(pending)))
 	for _, n := range pending {
-		all = append(all, n)
+		data = appendDelta(data, &n)
 	}
-	c := record.Writer(nil)
-	deltasCodec(&c, &all)
-	return c.Written()
+	return data
 }
 
 // Merge adds the counts that another node's meter has exported. It returns false if data is
 // malformed.
 func (m *Meter) Merge(data []byte) bool {
-	var all []countDelta
-	c := record.Reader(data)
-	if deltasCodec(&c, &all); !c.Done() {
+	all, ok := parseDeltas(data)
+	if !ok {
 		return false
 	}
 	m.mu.Lock()

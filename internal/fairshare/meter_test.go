@@ -7,10 +7,9 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fairshare"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
-var shop = fairshare.ID(entity.ID{1})
+var shop = fairshare.ID(fairshare.UUID{1})
 
 // takeAll calls Take until it fails and returns the number of successful calls.
 func takeAll(m *fairshare.Meter, limits ...fairshare.Limit) (n int) {
@@ -128,7 +127,7 @@ func TestMeterIsBounded(t *testing.T) {
 		m := fairshare.NewMeter(100)
 		m.Export()
 		for i := range 1000 {
-			_, _ = m.Take([]fairshare.Limit{{Owner: shop, Client: fairshare.ID(entity.ID{byte(i), byte(i >> 8)}), Rate: 10}})
+			_, _ = m.Take([]fairshare.Limit{{Owner: shop, Client: fairshare.ID(fairshare.UUID{byte(i), byte(i >> 8)}), Rate: 10}})
 		}
 		const each = 2*17 + 2
 		if n := len(m.Export()); n > 100*each+1 || m.Len() > 100 {

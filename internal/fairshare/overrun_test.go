@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/internal/fairshare"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // entersSoon reports whether a client gets a slot within a second.
@@ -23,7 +22,7 @@ func entersSoon(t *testing.T, q *fairshare.Queue, h fairshare.Client) bool {
 func TestOverrunDelaysOnlyItsOwnAddress(t *testing.T) {
 	for name, attacker := range map[string]func(i int) fairshare.Client{
 		"applications":  func(i int) fairshare.Client { return appClient(0, i) },
-		"accounts":      func(i int) fairshare.Client { return appClient(0, 0).As(entity.ID{byte(i)}) },
+		"accounts":      func(i int) fairshare.Client { return appClient(0, 0).As(fairshare.UUID{byte(i)}) },
 		"IPv6 prefixes": func(i int) fairshare.Client { return address(fmt.Sprintf("2001:db8:0:%d::1", i)) },
 	} {
 		synctest.Test(t, func(t *testing.T) {

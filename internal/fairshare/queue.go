@@ -8,8 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Queue limits concurrent work to a fixed number of slots. It serves waiting clients in round-robin
@@ -39,8 +37,8 @@ type Queue struct {
 	siteLimit int              // maximum number of slots per site, set by SetStrictLimits; 0 if limits are not strict
 	siteInUse map[Client]int64 // slots in use by each site; tracked only with strict limits
 
-	orgLimit int                 // maximum number of slots per organization; 0 if there is no limit
-	orgInUse map[entity.ID]int64 // slots in use by each organization; tracked only with a limit
+	orgLimit int            // maximum number of slots per organization; 0 if there is no limit
+	orgInUse map[UUID]int64 // slots in use by each organization; tracked only with a limit
 
 	// These fields are set by AddShortSlots.
 	shortSlots, longSlots int
@@ -50,7 +48,7 @@ type Queue struct {
 
 	// bySite and byApp hold the number of waiting clients per site and per application.
 	bySite map[Client]int64
-	byApp  map[entity.AppID]int64
+	byApp  map[uint32]int64
 }
 
 // clientQueue is the FIFO queue of one client's waiters.
@@ -71,7 +69,7 @@ type waiter struct {
 func NewQueue(size, waiting int) *Queue {
 	return &Queue{
 		waiting: NewPool(int64(waiting)), size: size, clientLimit: size, free: size, inUse: map[Client]int{}, queues: map[Client]*clientQueue{},
-		paused: map[Client]int64{}, bySite: map[Client]int64{}, byApp: map[entity.AppID]int64{},
+		paused: map[Client]int64{}, bySite: map[Client]int64{}, byApp: map[uint32]int64{},
 	}
 }
 
@@ -97,7 +95,7 @@ func (q *Queue) SetStrictLimits(client, site int) {
 // job may exceed the limit, because a strict limit would let the small jobs of one client starve
 // the large job of another. The method must be called after [Queue.SetStrictLimits] and before the
 // queue is used.
-func (q *Queue) SetOrganizationLimit(most int) { q.orgLimit, q.orgInUse = most, map[entity.ID]int64{} }
+func (q *Queue) SetOrganizationLimit(most int) { q.orgLimit, q.orgInUse = most, map[UUID]int64{} }
 
 // AddShortSlots adds slots that only clients without long jobs can use. A job is long once it has
 // yielded. On overloaded CPUs, its time slices last so long that short jobs would fall behind. Call
@@ -220,7 +218,7 @@ func (q *Queue) take(h Client, slots int) {
 	if q.siteLimit > 0 {
 		addTo(q.siteInUse, h.address().site(), int64(slots))
 	}
-	if q.orgLimit > 0 && !h.org.IsZero() {
+	if q.orgLimit > 0 && h.org != (UUID{}) {
 		addTo(q.orgInUse, h.org, int64(slots))
 	}
 }
@@ -253,7 +251,7 @@ func (q *Queue) schedule(l *clientQueue) {
 // share h's application. It returns the larger of the two numbers, and at least 1.
 func (q *Queue) count(h Client, delta int64) int64 {
 	n := int64(1)
-	if h.app != entity.NoApp {
+	if h.app != noApp {
 		n = max(n, addTo(q.byApp, h.app, delta))
 	}
 	if h.kind != 0 {

@@ -11,8 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/trellisdb/trellis/internal/fairshare"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func TestYieldingJobsStartInSmallGroups(t *testing.T) {
@@ -48,7 +49,7 @@ func TestLongJobsLeaveShortSlotsFree(t *testing.T) {
 		var jobs sync.WaitGroup
 		for range 5 {
 			jobs.Go(func() {
-				client := fairshare.ID(entity.NewID())
+				client := fairshare.ID(uuid.New())
 				q.Enter(t.Context(), client, 1)
 				defer q.Leave(client, 1)
 				for range 10 {
@@ -100,7 +101,7 @@ func TestNetworksOfOneSiteShareTheirTurns(t *testing.T) {
 // TestLargeJobIsNotOvertaken keeps an organization at its limit with the small jobs of two sites.
 func TestLargeJobIsNotOvertaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q, org := fairshare.NewQueue(48, 1000), entity.ID{1}
+		q, org := fairshare.NewQueue(48, 1000), fairshare.UUID{1}
 		q.SetStrictLimits(23, 23)
 		q.SetOrganizationLimit(24)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -22,7 +22,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/backoff"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // NumCPU is the number of CPUs available when the process starts. At most this many queries and
@@ -30,13 +29,19 @@ import (
 // value, so that a thread remains free for new requests.
 var NumCPU = runtime.GOMAXPROCS(0)
 
+// UUID identifies an account, an organization or another owner of resources.
+type UUID = [16]byte
+
+// noApp is the application number of a client that uses no application.
+const noApp = 0
+
 // Client identifies a consumer of resources: an IP address, account, application or organization.
 // Clients are comparable with ==. The zero Client represents the node's own work and is exempt from
 // the fair-share limit.
 type Client struct {
-	app     entity.AppID // application that the client is using; see Client.In
-	account entity.ID    // account that the client is acting as; see Client.As
-	org     entity.ID    // organization that the client is using; see Client.For
+	app     uint32 // application that the client is using; see Client.In
+	account UUID   // account that the client is acting as; see Client.As
+	org     UUID   // organization that the client is using; see Client.For
 	id      [16]byte
 	kind    byte
 }
@@ -44,21 +49,21 @@ type Client struct {
 // In returns a Client that represents h when it uses the given application. Pools and queues divide
 // a resource among such clients by address and by application. If h is the zero Client, the result
 // represents the work that the node itself does for the application.
-func (h Client) In(app entity.AppID) Client {
+func (h Client) In(app uint32) Client {
 	h.app = app
 	return h
 }
 
 // As returns a client that represents h acting as the given account. The receiver must be a result
 // of [Client.In]. The zero ID represents guests.
-func (h Client) As(account entity.ID) Client {
+func (h Client) As(account UUID) Client {
 	h.account = account
 	return h
 }
 
 // For returns a client that represents h working for the given organization, which may be zero. It
 // is intended for queues with [Queue.SetOrganizationLimit].
-func (h Client) For(organization entity.ID) Client {
+func (h Client) For(organization UUID) Client {
 	h.org = organization
 	return h
 }
@@ -105,7 +110,7 @@ func (h Client) site() Client {
 }
 
 // ID returns the client for the user, application or organization with the given UUID.
-func ID(id entity.ID) Client { return Client{kind: byID, id: id} }
+func ID(id UUID) Client { return Client{kind: byID, id: id} }
 
 // Pool is a fixed quantity of a resource that is shared fairly among clients. It is safe for
 // concurrent use.
@@ -123,12 +128,12 @@ type Pool struct {
 
 	// The following totals include only clients created with Client.In.
 	byAddressAndApp map[Client]int64 // usage by address and application, summed over all accounts
-	byApp           map[entity.AppID]int64
+	byApp           map[uint32]int64
 }
 
 // NewPool returns a pool of size units.
 func NewPool(size int64) *Pool {
-	return &Pool{size: size, usedBy: map[Client]int64{}, byAddressAndApp: map[Client]int64{}, bySite: map[Client]int64{}, byApp: map[entity.AppID]int64{}}
+	return &Pool{size: size, usedBy: map[Client]int64{}, byAddressAndApp: map[Client]int64{}, bySite: map[Client]int64{}, byApp: map[uint32]int64{}}
 }
 
 // NewPoolWithMinShare returns a pool of size units in which [Pool.Take] always succeeds while the
@@ -215,10 +220,10 @@ func (p *Pool) siteLoad(h Client, n int64) int64 {
 // a single application, and any address or application at most 4/5 in total.
 func (p *Pool) load(h Client, n int64) int64 {
 	own := p.usedBy[h]
-	if h.app == entity.NoApp {
+	if h.app == noApp {
 		return own
 	}
-	client := p.byAddressAndApp[h.As(entity.ID{})]
+	client := p.byAddressAndApp[h.As(UUID{})]
 	related := max(p.bySite[h.address().site()], p.byApp[h.app])
 	return own + n + (client-own)/2 + (related-client)/4
 }
@@ -230,10 +235,10 @@ func (p *Pool) add(h Client, n int64) {
 	if h.kind != 0 {
 		addTo(p.bySite, h.address().site(), n)
 	}
-	if h.app == entity.NoApp {
+	if h.app == noApp {
 		return
 	}
-	addTo(p.byAddressAndApp, h.As(entity.ID{}), n)
+	addTo(p.byAddressAndApp, h.As(UUID{}), n)
 	addTo(p.byApp, h.app, n)
 }
 

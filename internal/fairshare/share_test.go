@@ -14,7 +14,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/trellisdb/trellis/internal/fairshare"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func address(text string) fairshare.Client { return fairshare.Address(netip.MustParseAddr(text)) }
@@ -283,7 +282,7 @@ func TestOneSubscriberLeavesPartOfPoolFree(t *testing.T) {
 				h = address(fmt.Sprintf("2001:db8:0:%x::1", random.IntN(1<<16)))
 			}
 			if random.IntN(2) == 0 {
-				h = h.In(entity.FirstApp + entity.AppID(random.IntN(3))).As(entity.ID{byte(random.IntN(3))})
+				h = h.In(uint32(1 + random.IntN(3))).As(fairshare.UUID{byte(random.IntN(3))})
 			}
 			p.Take(h, 1+random.Int64N(size>>random.IntN(12)))
 		}

@@ -20,8 +20,8 @@ import (
 	"iter"
 	"unicode/utf8"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Member is a name-value pair of a JSON object.
@@ -99,7 +99,7 @@ func Members(object []byte) iter.Seq[Member] {
 // Find returns the member of object with the given name, ignoring case. If several members match,
 // it returns the last.
 func Find(object []byte, name string) (found Member, ok bool) {
-	name = keys.Fold(name)
+	name = casefold.String(name)
 	for m := range Members(object) {
 		if m.Is(name) {
 			found, ok = m, true
@@ -313,7 +313,7 @@ func (m Member) Name() string { return Unquote(m.Key) }
 
 // Folded returns the case-folded name of the member. Members with the same folded name refer to the
 // same property.
-func (m Member) Folded() string { return keys.Fold(m.Name()) }
+func (m Member) Folded() string { return casefold.String(m.Name()) }
 
 // Is reports whether the member's case-folded name equals name, which must already be folded.
 func (m Member) Is(name string) bool {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/internal/archiver"
@@ -23,7 +24,6 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/archive"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -393,7 +393,7 @@ func (s *Scratch) FindApplication(org, name string) (app Application, found bool
 		if id, isID := entity.ParseID(name); exists && isID {
 			e, found, err = storage.ReadEntityByID(view, entity.Management, c, id)
 		} else if exists {
-			e, found, err = storage.ReadEntityByAlias(view, entity.Management, c, "name", keys.Fold(org+"/"+name))
+			e, found, err = storage.ReadEntityByAlias(view, entity.Management, c, "name", casefold.String(org+"/"+name))
 		}
 		if err != nil {
 			return app, false, err

@@ -4,11 +4,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Guard rejects the values that would satisfy a rule in a way that its author did not intend:
@@ -54,7 +54,7 @@ func newGuard(collection string, paths *Paths, list []RulePath) *Guard {
 			g.paths = paths
 		}
 		for _, n := range paths.nodesOf(p.Path) {
-			segment := keys.Fold(n.segment)
+			segment := casefold.String(n.segment)
 			if at.children == nil {
 				at.children = map[string]*guardNode{}
 			}
@@ -87,7 +87,7 @@ func (n *guardNode) find(name string) *guardNode {
 }
 
 func (g *Guard) rejectsArray(path string) bool {
-	n := g.root.find(keys.Fold(path))
+	n := g.root.find(casefold.String(path))
 	return n != nil && n.single != ""
 }
 

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
@@ -72,7 +73,7 @@ func Compile(s *entity.Settings) *Model {
 	m := &Model{protected: map[string]protection{}, stamped: s.Plan.Stamped, defaults: []byte(s.Model.Defaults)}
 	protect := func(level protection, names ...string) {
 		for _, name := range names {
-			name = keys.Fold(name)
+			name = casefold.String(name)
 			m.protected[name] = max(m.protected[name], level)
 		}
 	}
@@ -87,12 +88,12 @@ func Compile(s *entity.Settings) *Model {
 	}
 	for _, r := range s.Model.References {
 		compiled := Reference{Reference: r, Name: r.Property, Number: numberOf(referenceConstraint(&r))}
-		compiled.Property, compiled.MemberOf, compiled.Match = keys.Fold(r.Property), keys.Fold(r.MemberOf), foldAll(r.Match)
+		compiled.Property, compiled.MemberOf, compiled.Match = casefold.String(r.Property), casefold.String(r.MemberOf), foldAll(r.Match)
 		m.References = append(m.References, compiled)
 	}
 	for _, q := range s.Model.Sequences {
 		protect(readOnly, q.Property)
-		folded := entity.Sequence{Property: keys.Fold(q.Property), Per: keys.Fold(q.Per)}
+		folded := entity.Sequence{Property: casefold.String(q.Property), Per: casefold.String(q.Per)}
 		m.Sequences = append(m.Sequences, Sequence{Sequence: folded, Name: q.Property, Number: numberOf(sequenceConstraint(&q))})
 	}
 	return m
@@ -120,7 +121,7 @@ func (m *Model) referenceOn(property string) *Reference {
 
 func foldAll(names []string) (folded []string) {
 	for _, name := range names {
-		folded = append(folded, keys.Fold(name))
+		folded = append(folded, casefold.String(name))
 	}
 	return folded
 }
@@ -162,19 +163,19 @@ func Constraints(m *entity.Model) (list []entity.Constraint) {
 		list = append(list, sequenceConstraint(&m.Sequences[i]))
 	}
 	for _, path := range m.Search {
-		list = append(list, entity.Constraint{Kind: entity.SearchConstraint, Properties: []string{keys.Fold(path)}})
+		list = append(list, entity.Constraint{Kind: entity.SearchConstraint, Properties: []string{casefold.String(path)}})
 	}
 	return list
 }
 
 func referenceConstraint(r *entity.Reference) entity.Constraint {
-	return entity.Constraint{Kind: entity.ReferenceConstraint, Properties: []string{keys.Fold(r.Property)}, Target: r.Collection}
+	return entity.Constraint{Kind: entity.ReferenceConstraint, Properties: []string{casefold.String(r.Property)}, Target: r.Collection}
 }
 
 func sequenceConstraint(s *entity.Sequence) entity.Constraint {
-	c := entity.Constraint{Kind: entity.SequenceConstraint, Properties: []string{keys.Fold(s.Property)}}
+	c := entity.Constraint{Kind: entity.SequenceConstraint, Properties: []string{casefold.String(s.Property)}}
 	if s.Per != "" {
-		c.Properties = append(c.Properties, keys.Fold(s.Per))
+		c.Properties = append(c.Properties, casefold.String(s.Per))
 	}
 	return c
 }
@@ -383,7 +384,7 @@ func ForSchema(meter *work.Meter, s *entity.Settings, object []byte) ([]byte, er
 func NameKey(s *entity.Settings, name string, isAdmin bool, user entity.ID) (*entity.Constraint, keys.KeyHash, error) {
 	at := slices.IndexFunc(s.Plan.Constraints, func(c entity.Constraint) bool { return c.NameKey })
 	owner, _ := jsontext.FindText([]byte(s.Stamp), "owner")
-	if at < 0 || !isAdmin && (user.IsZero() || !keys.SameFold(owner, "${user}")) {
+	if at < 0 || !isAdmin && (user.IsZero() || !casefold.Equal(owner, "${user}")) {
 		return nil, keys.KeyHash{}, fault.Replicated(fault.ServiceResourceNotFound, "entities of this collection must be addressed by UUID, because its setting uniqueName is false")
 	}
 	object := With([]byte("{}"), "name", Quote(name))
@@ -412,11 +413,11 @@ func ParseNumber(value []byte) (uint64, bool) {
 // or users if the property is stamped with the calling user. It returns "" for any other property.
 func TargetOf(s *entity.Settings, property string) string {
 	for _, r := range s.Model.References {
-		if keys.SameFold(r.Property, property) {
+		if casefold.Equal(r.Property, property) {
 			return r.Collection
 		}
 	}
-	if value, _ := jsontext.FindText([]byte(s.Stamp), property); keys.SameFold(value, "${user}") {
+	if value, _ := jsontext.FindText([]byte(s.Stamp), property); casefold.Equal(value, "${user}") {
 		return users
 	}
 	return ""

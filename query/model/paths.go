@@ -4,12 +4,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // builtInNames lists the properties that the server interprets in each built-in collection. In
@@ -111,7 +111,7 @@ func CompilePaths(collection string, s *entity.Settings) *Paths {
 		names = []string{"name"}
 	}
 	for _, name := range names {
-		n := p.root.children[keys.Fold(name)] // A schema may choose another spelling.
+		n := p.root.children[casefold.String(name)] // A schema may choose another spelling.
 		if n == nil || len(n.names) == 0 {
 			n = p.addMember(&p.root, name, builtInSource)
 		}
@@ -170,7 +170,7 @@ func (p *Paths) isExempt(path string) bool {
 // addPaths declares paths in dot notation. It skips empty and exempt paths.
 func (p *Paths) addPaths(source string, paths []string) {
 	for _, path := range paths {
-		if path == "" || p.isExempt(keys.Fold(path)) {
+		if path == "" || p.isExempt(casefold.String(path)) {
 			continue
 		}
 		n := &p.root
@@ -192,7 +192,7 @@ func (p *Paths) addMember(n *pathNode, name, source string) *pathNode {
 	if p.Size += len(n.names) / 4; !slices.Contains(n.names, name) && (len(n.names) == 0 || source == schemaSource && len(n.names) < maxConflicts) {
 		n.names = append(n.names, name)
 	}
-	if len(n.names) > 1 && !keys.SameFold(n.names[0], name) {
+	if len(n.names) > 1 && !casefold.Equal(n.names[0], name) {
 		p.conflict("the schema declares " + excerpt(name) + " both as a nested property and as a name with dots")
 	}
 	n.declared = n.declared || source != builtInSource
@@ -202,7 +202,7 @@ func (p *Paths) addMember(n *pathNode, name, source string) *pathNode {
 // addSegment returns the child of n for a segment, and creates it if necessary.
 func (p *Paths) addSegment(n *pathNode, segment, source string) *pathNode {
 	p.Size += 1 + len(segment)/8
-	folded := keys.Fold(segment)
+	folded := casefold.String(segment)
 	if n.children == nil {
 		n.children = map[string]*pathNode{}
 	}
@@ -254,14 +254,14 @@ func (n *pathNode) path() string {
 
 // Spelling returns the declared spelling of a top-level property, or false if it is not declared.
 func (p *Paths) Spelling(name string) (string, bool) {
-	n, _ := p.root.find(keys.Fold(name))
+	n, _ := p.root.find(casefold.String(name))
 	switch {
 	case n == nil || len(n.names) == 0:
 		return "", false
 	case slices.Contains(n.names, name):
 		return name, true
 	}
-	return n.names[0], keys.SameFold(n.names[0], name)
+	return n.names[0], casefold.Equal(n.names[0], name)
 }
 
 // find returns the node of a case-folded member name, or nil. If the name contains dots, it also
@@ -333,9 +333,9 @@ func (n *pathNode) checkMember(meter *work.Meter, m jsontext.Member, folded stri
 	case child == nil:
 		return n.errMember(m, "name must not overlap the declared path %.100q; use nested objects", overlapped.path())
 	case len(child.names) == 0, child.allows(m):
-	case keys.SameFold(child.names[0], folded) && child.source == schemaSource:
+	case casefold.Equal(child.names[0], folded) && child.source == schemaSource:
 		return n.errMember(m, "must be spelled %.100q", child.names[0])
-	case keys.SameFold(child.names[0], folded):
+	case casefold.Equal(child.names[0], folded):
 		return n.errMember(m, "must be spelled %.100q, as in %s", child.names[0], child.source)
 	default:
 		return n.errMember(m, "must be nested as in %s, where the path %.100q ends with the name %.100q", child.source, child.path(), child.names[0])

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // SettingsLookup returns the settings of a collection, or nil if the collection does not exist.
@@ -99,7 +99,7 @@ func findRelation(condition ql.Node, s *entity.Settings) (found string) {
 // checkClauses rejects a path through a reference outside the condition of a query.
 func checkClauses(q *ql.Query, s *entity.Settings) error {
 	for _, column := range q.Columns {
-		if err := checkOwnPaths(s, "select", keys.Fold(column.Property)); err != nil {
+		if err := checkOwnPaths(s, "select", casefold.String(column.Property)); err != nil {
 			return err
 		}
 	}

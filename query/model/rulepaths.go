@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // RulePath is a path that a rule reads. The state machine does not use this type, so it is not part
@@ -25,7 +25,7 @@ type RulePath struct {
 
 // SharesProperty reports whether two paths start with the same property of the same collection.
 func (p *RulePath) SharesProperty(other RulePath) bool {
-	return p.Collection == other.Collection && keys.SameFold(topLevel(p.Path), topLevel(other.Path))
+	return p.Collection == other.Collection && casefold.Equal(topLevel(p.Path), topLevel(other.Path))
 }
 
 func (p *RulePath) source() string {
@@ -123,7 +123,7 @@ func (c *pathCollector) entry(path string, enclosing []*ql.Subquery) *RulePath {
 		p.Collection = enclosing[len(enclosing)-1].Collection
 	}
 	at := slices.IndexFunc(c.list, func(o RulePath) bool {
-		return o.Collection == p.Collection && o.Inner == p.Inner && keys.SameFold(o.Path, p.Path)
+		return o.Collection == p.Collection && o.Inner == p.Inner && casefold.Equal(o.Path, p.Path)
 	})
 	if at < 0 {
 		at, c.list = len(c.list), append(c.list, p)
@@ -179,7 +179,7 @@ func (p *Paths) AddInner(list []RulePath) {
 // nodesOf returns the node of each segment of a path, or nil if the path is not declared.
 func (p *Paths) nodesOf(path string) (nodes []*pathNode) {
 	n := &p.root
-	for segment := range strings.SplitSeq(keys.Fold(path), ".") {
+	for segment := range strings.SplitSeq(casefold.String(path), ".") {
 		n = n.child(segment)
 		if n == nil {
 			return nil
@@ -233,7 +233,7 @@ func usersMayWriteArray(s *entity.Settings, property string) bool {
 		return false
 	}
 	_, stamped := jsontext.Find([]byte(s.Stamp), property)
-	numbered := slices.ContainsFunc(m.Sequences, func(q entity.Sequence) bool { return keys.SameFold(q.Property, property) })
+	numbered := slices.ContainsFunc(m.Sequences, func(q entity.Sequence) bool { return casefold.Equal(q.Property, property) })
 	restricted := slices.Concat(m.ReadOnly, m.Hidden, slices.Concat(m.Keys...))
-	return !stamped && !numbered && TargetOf(s, property) == "" && !keys.AnyFold(restricted, property)
+	return !stamped && !numbered && TargetOf(s, property) == "" && !casefold.Contains(restricted, property)
 }

@@ -5,13 +5,13 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const users, groups = "users", "groups"
@@ -136,7 +136,7 @@ func validateNames(collection string, m *entity.Model) error {
 	for _, l := range append(lists, list{"references", references}, list{"sequences", sequences}) {
 		seen := make(map[string]bool, len(l.names))
 		for _, name := range l.names {
-			folded := keys.Fold(name)
+			folded := casefold.String(name)
 			switch {
 			case name == "" || len(name) > index.MaxPath || strings.Contains(name, "."):
 				return invalid("%s must name top-level properties (got %.100q)", l.setting, name)
@@ -352,7 +352,7 @@ func KeyWarnings(s *entity.Settings) (warnings []string) {
 		return nil
 	}
 	for _, key := range s.Model.Keys {
-		if !slices.ContainsFunc(key, func(name string) bool { return keys.AnyFold(read.Properties(), name) }) {
+		if !slices.ContainsFunc(key, func(name string) bool { return casefold.Contains(read.Properties(), name) }) {
 			warnings = append(warnings, "the unique key ("+strings.Join(key, ", ")+") shares no property with the read rule, so its errors reveal values of entities that a user cannot read")
 		}
 	}

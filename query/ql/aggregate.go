@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Aggregate describes the rows that an aggregate query computes.
@@ -114,7 +114,7 @@ func (p *parser) function() Func {
 			return Value
 		}
 	}
-	return Func(max(0, slices.Index(funcNames, keys.Fold(p.tok.text))))
+	return Func(max(0, slices.Index(funcNames, casefold.String(p.tok.text))))
 }
 
 // startsAggregate reports whether the select list at the current token contains a function that is
@@ -173,7 +173,7 @@ func (p *parser) aggregate() (q *Query, err error) {
 
 // find returns the index of the output with the given name, ignoring case, or -1.
 func (a *Aggregate) find(name string) int {
-	return slices.IndexFunc(a.Outputs, func(o Output) bool { return keys.SameFold(o.Name, name) })
+	return slices.IndexFunc(a.Outputs, func(o Output) bool { return casefold.Equal(o.Name, name) })
 }
 
 // grouping returns the number of outputs that define groups.
@@ -193,7 +193,7 @@ func (a *Aggregate) grouping() (n int) {
 func (p *parser) output() (o Output, err error) {
 	if o.Func = p.function(); o.Func == Value {
 		o.Name, err = p.name()
-		o.Property = keys.Fold(o.Name)
+		o.Property = casefold.String(o.Name)
 	} else {
 		o.Name = funcNames[o.Func]
 		err = p.arguments(&o)

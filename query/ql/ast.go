@@ -2,7 +2,7 @@ package ql
 
 import "github.com/trellisdb/trellis/storage/entity"
 
-// Query is a parsed query. Property names are case-folded (see keys.Fold), except in the
+// Query is a parsed query. Property names are case-folded (see casefold.String), except in the
 // projection, where they keep the client's spelling.
 type Query struct {
 	Columns []Column // projected columns; empty for "select *"

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // These are the operator precedence levels, from lowest to highest. They determine where a
@@ -249,7 +249,7 @@ func appendProperty(dst []byte, name string) []byte {
 
 // appendName is like appendProperty, but for positions in which no keyword can be a name.
 func appendName(dst []byte, name string) []byte {
-	if keyword(keys.Fold(name)) != tokName && !keys.SameFold(name, "order") {
+	if keyword(casefold.String(name)) != tokName && !casefold.Equal(name, "order") {
 		return appendQuoted(dst, name, '"')
 	}
 	return appendProperty(dst, name)

@@ -5,7 +5,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/internal/casefold"
 )
 
 // stringToken returns the kind and length of the string literal at the start of text. If the
@@ -32,9 +32,9 @@ func stringToken(text string) (kind, int) {
 // foldedText returns the case-folded value of a string or UUID token.
 func foldedText(t token) string {
 	if t.kind == tokString {
-		return keys.Fold(unquote(t.text))
+		return casefold.String(unquote(t.text))
 	}
-	return keys.Fold(t.text)
+	return casefold.String(t.text)
 }
 
 // literal is like foldedText, but also trims leading and trailing white space.

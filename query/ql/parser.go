@@ -5,9 +5,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const (
@@ -582,7 +582,7 @@ func (p *parser) direction() bool { return !p.accept(tokAsc) && p.accept(tokDesc
 //	property = name | "asc" | "desc" | "contains" | "within" | "direct" .
 func (p *parser) property() (string, error) {
 	if p.tok.kind == tokQuoted && p.rule == nil {
-		return keys.Fold(unquote(p.take().text)), nil
+		return casefold.String(unquote(p.take().text)), nil
 	}
 	if !isProperty(p.tok.kind) {
 		return "", unexpected(p.tok)
@@ -590,7 +590,7 @@ func (p *parser) property() (string, error) {
 	if hasPosition(p.tok.text) {
 		p.position = p.tok
 	}
-	return keys.Fold(p.take().text), nil
+	return casefold.String(p.take().text), nil
 }
 
 // hasPosition reports whether a segment of a path consists of digits, as in "tags.0".

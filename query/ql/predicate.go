@@ -5,8 +5,8 @@ import (
 
 	"golang.org/x/text/language"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // This file parses the syntax that Usergrid does not have. Its words are not reserved, so they
@@ -19,7 +19,7 @@ const (
 )
 
 // is reports whether the token is the given lowercase word, ignoring case.
-func (t token) is(word string) bool { return t.kind == tokName && keys.SameFold(t.text, word) }
+func (t token) is(word string) bool { return t.kind == tokName && casefold.Equal(t.text, word) }
 
 func (p *parser) atWord(word string) bool { return p.tok.is(word) }
 

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Truth is a constant condition: the literal true or false.
@@ -128,7 +128,7 @@ func (p *parser) ruleTerm() (Node, error) {
 	}
 	if ahead := *p; isProperty(ahead.take().kind) && ahead.atSubquery() {
 		p.addPath(p.take())
-		return p.subquery(keys.Fold(first.text), first.at)
+		return p.subquery(casefold.String(first.text), first.at)
 	}
 	if p.rule.comparisons++; p.rule.comparisons > MaxComparisons {
 		return nil, tokenError(first, fault.IllegalArgument, "exceeds the limit of 16 comparisons per rule")
@@ -232,7 +232,7 @@ func checkNegatable(n Node) error {
 // variableToken returns the kind and length of the variable, such as ${user}, at the start of text.
 // It returns tokBadRune if there is none.
 func variableToken(text string) (kind, int) {
-	if n := len(rolesPrefix); len(text) > n && keys.SameFold(text[:n], rolesPrefix) {
+	if n := len(rolesPrefix); len(text) > n && casefold.Equal(text[:n], rolesPrefix) {
 		if end := strings.IndexByte(text[:min(len(text), MaxRule)], '}'); end > 0 && !strings.ContainsFunc(text[:end], isNotPrintableASCII) {
 			return tokGroups, end + 1
 		}
@@ -241,7 +241,7 @@ func variableToken(text string) (kind, int) {
 		kind kind
 		text string
 	}{{tokUser, User.String()}, {tokGroups, Groups.String()}} {
-		if n := len(word.text); len(text) >= n && keys.SameFold(text[:n], word.text) {
+		if n := len(word.text); len(text) >= n && casefold.Equal(text[:n], word.text) {
 			return word.kind, n
 		}
 	}

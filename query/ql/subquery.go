@@ -3,8 +3,8 @@ package ql
 import (
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Limits on the subqueries of one condition. They are part of the replication protocol.
@@ -139,7 +139,7 @@ func (p *parser) subquery(property string, at Position) (_ Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.Collection = keys.Fold(collection); p.accept(tokWhere) {
+	if n.Collection = casefold.String(collection); p.accept(tokWhere) {
 		position, keyed := p.position, p.keyed
 		p.keyed = n.Column != "uuid"
 		p.level++

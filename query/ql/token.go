@@ -5,7 +5,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/internal/casefold"
 )
 
 // kind identifies the type of a token.
@@ -179,13 +179,13 @@ func inWord(r rune, first bool) bool {
 // wordToken returns the kind and length of the token for the n-byte word at the start of text.
 // "order" followed by white space and "by" is a single token.
 func wordToken(text string, n int) (kind, int) {
-	k := keyword(keys.Fold(text[:n]))
+	k := keyword(casefold.String(text[:n]))
 	if k != tokOrder {
 		return k, n
 	}
 	if gap := spaceLen(text[n:]); gap > 0 {
 		by := text[n+gap:]
-		if m := wordLen(by); keys.SameFold(by[:m], "by") {
+		if m := wordLen(by); casefold.Equal(by[:m], "by") {
 			return tokOrderBy, n + gap + m
 		}
 	}

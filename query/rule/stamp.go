@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // These constants limit the size of a [Stamp].
@@ -51,7 +51,7 @@ func ParseStamp(text string) (*Stamp, error) {
 			return nil, fault.New(fault.IllegalArgument, "duplicate property %.100q in stamp", p.name)
 		case jsontext.IsEmpty(m.Value), m.Value[0] == '{', m.Value[0] == '[':
 			return nil, fault.New(fault.IllegalArgument, "stamp value of property %.100q must be a string, a number, a boolean or \"${user}\"", p.name)
-		case isString && keys.SameFold(word, ql.User.String()):
+		case isString && casefold.Equal(word, ql.User.String()):
 			p.value = nil
 		case isString && strings.HasPrefix(word, "${"):
 			return nil, fault.New(fault.IllegalArgument, "stamp of property %.100q uses the unknown variable %.100q; only \"${user}\" is supported", p.name, word)
@@ -157,7 +157,7 @@ func setProperty(object []byte, name string, value []byte) []byte {
 		panic(err)
 	}
 	b := jsontext.BuildObject(make([]byte, 0, len(object)+len(key)+len(value)+2))
-	folded := keys.Fold(name)
+	folded := casefold.String(name)
 	for m := range jsontext.Members(object) {
 		if !m.Is(folded) {
 			b.Key(m.Key).Raw(m.Value)

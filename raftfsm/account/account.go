@@ -10,7 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/internal/casefold"
 )
 
 // Profile holds the properties of an account's entity that affect sign-in.
@@ -170,7 +170,7 @@ func Revoked(effects []Effect) (all Access) {
 // Same reports whether two names are equal and not empty. Like the index of unique values, it
 // ignores case and surrounding white space.
 func Same(a, b string) bool {
-	return a != "" && b != "" && keys.SameFold(strings.TrimSpace(a), strings.TrimSpace(b))
+	return a != "" && b != "" && casefold.Equal(strings.TrimSpace(a), strings.TrimSpace(b))
 }
 
 // Differ reports whether replacing the name a with b is a change.

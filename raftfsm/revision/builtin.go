@@ -3,11 +3,11 @@ package revision
 import (
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const users, groups = "users", "groups"
@@ -96,5 +96,5 @@ func WithGroupName(collection string, stored, patch []byte) []byte {
 func equalFoldStrings(a, b jsontext.Member) bool {
 	x, aIsString := a.Text()
 	y, bIsString := b.Text()
-	return aIsString && bIsString && keys.SameFold(strings.TrimSpace(x), strings.TrimSpace(y))
+	return aIsString && bIsString && casefold.Equal(strings.TrimSpace(x), strings.TrimSpace(y))
 }

@@ -5,13 +5,13 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Sums applies the increments of a [command.When] whose Exact field is set to an entity's
@@ -29,7 +29,7 @@ func (w *Writer) Sums(object []byte, add []command.Addend, found bool) (sums []s
 		if err := charge(w.Meter, priceIncrement+work.Of(2*len(add[i].Path()), priceFoldByte)); err != nil {
 			return nil, nil, err
 		}
-		name := keys.Fold(add[i].Property)
+		name := casefold.String(add[i].Property)
 		first, _, _ := strings.Cut(name, ".")
 		names = append(names, name, first)
 	}
@@ -114,7 +114,7 @@ func (w *Writer) increment(value []byte, path []string, a *command.Addend) (upda
 		return nil, "", err
 	}
 	// A nested object can have names that differ only in case, so prefer the exact spelling.
-	members, folded := slices.Collect(jsontext.Members(value)), keys.Fold(path[0])
+	members, folded := slices.Collect(jsontext.Members(value)), casefold.String(path[0])
 	at := slices.IndexFunc(members, func(o jsontext.Member) bool { return o.IsExactly(path[0]) })
 	if at < 0 {
 		at = slices.IndexFunc(members, func(o jsontext.Member) bool { return o.Is(folded) })

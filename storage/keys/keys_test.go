@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 )
@@ -118,39 +119,12 @@ func FuzzUniqueStrings(f *testing.F) {
 	f.Add(strings.Repeat("ä", 130), strings.Repeat("ä", 131))
 	f.Fuzz(func(t *testing.T, a, b string) {
 		ka, kb := keys.AppendUniqueString(nil, a), keys.AppendUniqueString(nil, b)
-		same := keys.Fold(strings.TrimSpace(a)) == keys.Fold(strings.TrimSpace(b))
+		same := casefold.String(strings.TrimSpace(a)) == casefold.String(strings.TrimSpace(b))
 		if bytes.Equal(ka, kb) != same {
 			t.Errorf("%q and %q: encodings equal = %v, want %v", a, b, !same, same)
 		}
 		if !same && (bytes.HasPrefix(ka, kb) || bytes.HasPrefix(kb, ka)) {
 			t.Errorf("%q and %q: one encoding is a prefix of the other", a, b)
-		}
-	})
-}
-
-// TestSameFold verifies that the fast paths of SameFold agree with Fold.
-func TestSameFold(t *testing.T) {
-	for _, tc := range []struct {
-		a, b string
-		same bool
-	}{
-		{"disabled", "DisableD", true},
-		{"disabled", "d\u0130sabled", true},
-		{"Kind", "\u212aind", true},
-		{"disabled", "di\u017fabled", false},
-		{"a", "ab", false},
-		{"a\xff", "A\xff", true},
-		{"", "\u0130", false},
-	} {
-		if got := keys.SameFold(tc.a, tc.b); got != tc.same || got != keys.SameFold(tc.b, tc.a) {
-			t.Errorf("%q, %q: %v", tc.a, tc.b, got)
-		}
-	}
-	rapid.Check(t, func(t *rapid.T) {
-		letters := rapid.StringMatching(`[aAiI\x{130}\x{131}sS\x{17f}kK\x{212a}\xff]{0,4}`)
-		a, b := letters.Draw(t, "a"), letters.Draw(t, "b")
-		if got, want := keys.SameFold(a, b), keys.Fold(a) == keys.Fold(b); got != want {
-			t.Errorf("%q, %q: %v, want %v", a, b, got, want)
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -218,7 +219,7 @@ func DecodeValue(form []byte) (v entity.Value, truncated, ok bool) {
 // string. Two strings have the same encoding if and only if they are equal after trimming white
 // space and folding case.
 func AppendUniqueString(dst []byte, s string) []byte {
-	folded := Fold(strings.TrimSpace(s))
+	folded := casefold.String(strings.TrimSpace(s))
 	dst = append(dst, ClassString)
 	head, truncated := folded, len(folded) > maxString
 	if truncated {

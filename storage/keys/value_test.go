@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 )
@@ -30,7 +31,7 @@ func drawValue(t *rapid.T, label string) entity.Value {
 			v.Number = entity.Int(near + rapid.Int64Range(-600, 600).Draw(t, "off"))
 		}
 	case entity.StringClass:
-		v.String = keys.Fold(rapid.StringOf(rapid.SampledFrom([]rune("ab\x00\x01ÿ\uffff"))).Draw(t, "text"))
+		v.String = casefold.String(rapid.StringOf(rapid.SampledFrom([]rune("ab\x00\x01ÿ\uffff"))).Draw(t, "text"))
 		v.String = strings.Repeat("x", rapid.SampledFrom([]int{0, 0, 126, 127, 128}).Draw(t, "pad")) + v.String
 	case entity.BoolClass:
 		v.Bool = rapid.Bool().Draw(t, "bool")

@@ -8,7 +8,7 @@ export function element(name, properties, ...children) {
 }
 
 /** The path under which a proxy serves the API, or an empty string. */
-export const basePath = new URL('../../api/internal', import.meta.url).pathname.slice(0, -1)
+export const basePath = new URL('../..', import.meta.url).pathname.slice(0, -1)
 
 export const find = (selector) => document.querySelector(selector)
 export const findAll = (selector) => [...document.querySelectorAll(selector)]

@@ -13,8 +13,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // NewCollection returns the canonical name of a data collection for a collection of the source
@@ -47,7 +47,7 @@ func EntityID(system, collection, id string) entity.ID {
 }
 
 // Fold returns the form in which the server compares property names and unique values.
-func Fold(text string) string { return keys.Fold(strings.TrimSpace(text)) }
+func Fold(text string) string { return casefold.String(strings.TrimSpace(text)) }
 
 // Properties maps the fields of a source collection to property names, so that the server neither
 // drops nor changes a value. Pass every value to [Properties.Observe], then call
@@ -87,8 +87,8 @@ func (p *Properties) Observe(field string, value any) {
 	f := p.fields[field]
 	if f == nil {
 		// A user's field named Email must not become the address with which the user signs in.
-		isAlias := p.typ.Grantee == schema.User && keys.AnyFold(p.typ.Aliases, field) && !slices.Contains(p.typ.Aliases, field)
-		f = &property{mustRename: schema.DroppedOnUpdate(field) || p.typ.Secret(field) || keys.AnyFold(p.added, field) || isAlias}
+		isAlias := p.typ.Grantee == schema.User && casefold.Contains(p.typ.Aliases, field) && !slices.Contains(p.typ.Aliases, field)
+		f = &property{mustRename: schema.DroppedOnUpdate(field) || p.typ.Secret(field) || casefold.Contains(p.added, field) || isAlias}
 		p.fields[field] = f
 	}
 	_, isPoint := value.(Point)
@@ -99,7 +99,7 @@ func (p *Properties) Observe(field string, value any) {
 
 // converts reports whether the server would reject the value, change its type or replace it.
 func (p *Properties) converts(name string, value any) bool {
-	class, isTimestamp := p.typ.Class(name), keys.SameFold(name, "timestamp")
+	class, isTimestamp := p.typ.Class(name), casefold.Equal(name, "timestamp")
 	if class == schema.Undeclared && !isTimestamp {
 		return false
 	}
@@ -117,9 +117,9 @@ func (p *Properties) converts(name string, value any) bool {
 // normalizes reports whether the server would store an equivalent value with a different spelling.
 func (p *Properties) normalizes(name string, value any) bool {
 	if text, ok := value.(string); ok {
-		return keys.AnyFold(p.typ.Unique, name) && text != strings.TrimSpace(text)
+		return casefold.Contains(p.typ.Unique, name) && text != strings.TrimSpace(text)
 	}
-	if !keys.SameFold(name, "location") {
+	if !casefold.Equal(name, "location") {
 		return false
 	}
 	var members map[string]any
@@ -136,8 +136,8 @@ func (p *Properties) normalizes(name string, value any) bool {
 func (p *Properties) Resolve(s *Spool) {
 	taken := map[string]bool{}
 	claim := func(name string) bool {
-		free := !taken[keys.Fold(name)]
-		taken[keys.Fold(name)] = true
+		free := !taken[casefold.String(name)]
+		taken[casefold.String(name)] = true
 		return free
 	}
 	// Property names ignore case. If fields differ only in case, the one with the most lowercase

@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -144,7 +144,7 @@ func Load(r tables.Reader, app entity.AppID, e *entity.Entity) (a Account, err e
 }
 
 func addressRecord(address string) string {
-	return fmt.Sprintf("%s%x", AddressPrefix, sha256.Sum256([]byte(keys.Fold(strings.TrimSpace(address)))))
+	return fmt.Sprintf("%s%x", AddressPrefix, sha256.Sum256([]byte(casefold.String(strings.TrimSpace(address)))))
 }
 
 // Addressee returns the account that still receives its emails at an address after a change of its

@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
@@ -328,7 +329,7 @@ func importCounter(tx *Tx, item *command.ModelItem) error {
 	}
 	for i := range c.Model().Sequences {
 		s := &c.Model().Sequences[i]
-		if !keys.SameFold(s.Property, item.Property) || (s.Per == "") != item.Target.IsZero() {
+		if !casefold.Equal(s.Property, item.Property) || (s.Per == "") != item.Target.IsZero() {
 			continue
 		}
 		counters := countersOf(c, s.Number)

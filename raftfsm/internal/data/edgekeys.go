@@ -1,6 +1,7 @@
 package data
 
 import (
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
@@ -18,7 +19,7 @@ type verbName struct {
 // lookUpVerb looks up a connection verb and reports whether the application has already registered
 // it. For an unregistered verb, v contains the ID that would be assigned.
 func lookUpVerb(tx *Tx, name string) (v verbName, known bool, err error) {
-	v.name = keys.Fold(name)
+	v.name = casefold.String(name)
 	if v.name == "" || len(v.name) > maxVerb {
 		return v, false, command.Reject(fault.IllegalArgument, "invalid connection name length: %d bytes", len(v.name))
 	}

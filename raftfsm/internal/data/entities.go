@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
@@ -347,7 +348,7 @@ func Find(tx *Tx, c *catalog.Collection, t *command.Target) (entity.Entity, bool
 // value does not resolve if the caller cannot read its property.
 func findAlias(tx *Tx, c *catalog.Collection, aliases []command.Alias) (entity.Entity, bool, error) {
 	for _, alias := range aliases {
-		number, ok := c.UniqueID(keys.Fold(alias.Property))
+		number, ok := c.UniqueID(casefold.String(alias.Property))
 		if !ok {
 			continue
 		}
@@ -364,7 +365,7 @@ func findAlias(tx *Tx, c *catalog.Collection, aliases []command.Alias) (entity.E
 			return entity.Entity{}, false, fault.New(fault.Corrupt, "malformed value at unique key %x", tx.Key)
 		}
 		e, found, err := readIndexed(tx, c, seq)
-		if err != nil || !maskOf(tx, c, e.ID).Hides(keys.Fold(alias.Property)) {
+		if err != nil || !maskOf(tx, c, e.ID).Hides(casefold.String(alias.Property)) {
 			return e, found, err
 		}
 	}

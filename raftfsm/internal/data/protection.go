@@ -1,6 +1,7 @@
 package data
 
 import (
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
@@ -8,7 +9,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // maskOf returns the mask of the entity's properties that the caller cannot read, or nil.
@@ -48,7 +48,7 @@ func checkVisible(tx *Tx, c *catalog.Collection, op *command.When, e *entity.Ent
 	for i := range op.Add {
 		path := op.Add[i].Path()
 		tx.Meter.Add(work.Of(len(path), txn.PriceUniqueByte))
-		paths = append(paths, keys.Fold(path))
+		paths = append(paths, casefold.String(path))
 	}
 	return modelError(mask.Check(paths...))
 }

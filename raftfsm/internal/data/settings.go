@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/rule"
@@ -173,7 +174,7 @@ func fieldsOf(list []string) (fields []string, err error) {
 		return nil, command.Reject(fault.IllegalArgument, "too many indexed fields: %d (maximum %d)", len(list), entity.MaxFields)
 	}
 	for _, name := range list {
-		if name = keys.Fold(name); name == "" || len(name) > index.MaxPath {
+		if name = casefold.String(name); name == "" || len(name) > index.MaxPath {
 			return nil, command.Reject(fault.IllegalArgument, "invalid field name length: %d bytes", len(name))
 		}
 		if !slices.Contains(fields, name) {
@@ -195,7 +196,7 @@ func compositesOf(list [][]entity.CompositeKey) (composites []entity.Composite, 
 		}
 		c := entity.Composite{Keys: make([]entity.CompositeKey, len(declared))}
 		for i, key := range declared {
-			name := keys.Fold(key.Property)
+			name := casefold.String(key.Property)
 			switch {
 			case name == "" || len(name) > index.MaxPath:
 				return nil, command.Reject(fault.IllegalArgument, "invalid property name length in composite index: %d bytes", len(name))

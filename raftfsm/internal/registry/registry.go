@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/data"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -128,7 +128,7 @@ func planApplication(tx *data.Tx, organization entity.ID, organizationName strin
 	if a.Partition == entity.System {
 		return data.PendingEntity{}, 0, command.Reject(fault.IllegalArgument, "cannot place an application in the system partition")
 	}
-	name := keys.Fold(organizationName) + "/" + keys.Fold(a.Name)
+	name := casefold.String(organizationName) + "/" + casefold.String(a.Name)
 	item := command.NewEntity{
 		ID: a.ID, Created: tx.Time, Modified: tx.Time,
 		JSON: applicationJSON(name, organization, number, a),

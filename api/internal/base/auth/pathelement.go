@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/internal/casefold"
 )
 
 // PathElement is one position in a path that may have several equivalent spellings. For example, an
@@ -76,7 +76,7 @@ func (s *segment) matchesAt(element *PathElement, text string, first bool, user 
 // one of its spellings is "me" or the given user name.
 func (p *PathElement) isCaller(user string) bool {
 	return p.Self || slices.ContainsFunc(p.Spellings, func(s []string) bool {
-		return len(s) == 1 && (keys.SameFold(s[0], user) || strings.EqualFold(s[0], "me"))
+		return len(s) == 1 && (casefold.Equal(s[0], user) || strings.EqualFold(s[0], "me"))
 	})
 }
 

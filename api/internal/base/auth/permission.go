@@ -6,9 +6,9 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/inflect"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Op is a bit set of the operations that a permission can grant.
@@ -273,7 +273,7 @@ type self struct {
 
 // identities omits a username that a path would treat as the UUID of another entity.
 func (c Caller) identities() [2]self {
-	name := keys.Fold(c.Username)
+	name := casefold.String(c.Username)
 	if _, isID := entity.ParseID(name); isID {
 		name = ""
 	}
@@ -350,7 +350,7 @@ func segmentSteps(text string, own bool) int {
 // that directly follows the caller's name or "me".
 func matchPath(pat []segment, path []string, user self, own bool) bool {
 	needsLiteral := func(j int) bool {
-		return own && j > 0 && (keys.SameFold(path[j-1], user.name) || strings.EqualFold(path[j-1], "me")) && confersPermissions(path[j])
+		return own && j > 0 && (casefold.Equal(path[j-1], user.name) || strings.EqualFold(path[j-1], "me")) && confersPermissions(path[j])
 	}
 	i, j := 0, 0
 	deep, taken := -1, 0
@@ -392,7 +392,7 @@ func (s *segment) matches(text string, first bool, user string, b *budget) bool 
 	case first:
 		text = inflect.Collection(text)
 	default:
-		text = keys.Fold(text)
+		text = casefold.String(text)
 	}
 	switch {
 	case s.literal != "" && first:

@@ -29,7 +29,7 @@ func TestCommandsAreProposedThroughThisPackage(t *testing.T) {
 			// application and a command.
 			if call, ok := n.(*ast.CallExpr); ok && len(call.Args) == 3 {
 				if f, ok := call.Fun.(*ast.SelectorExpr); ok && f.Sel.Name == "Propose" {
-					proposers = append(proposers, filepath.ToSlash(path))
+					proposers = append(proposers, strings.TrimPrefix(filepath.ToSlash(path), "../../../internal/"))
 				}
 			}
 			return true
@@ -39,10 +39,9 @@ func TestCommandsAreProposedThroughThisPackage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Outside this package, only two kinds of code may call Propose directly: wrappers that forward
-	// the commands that they receive, such as schema validation and metering, and background tasks
-	// that schedule other tasks.
-	if want := []string{"../../internal/cluster/cluster.go", "../../usergrid/entities/propose.go", "../../ext/functions/throttle.go", "../../internal/transfer/exportjob.go", "../../ext/validation/proposer.go", "../../../server/server.go"}; !slices.Equal(proposers, want) {
+	// Outside this package, only wrappers that forward the commands that they receive may call
+	// Propose directly, such as schema validation and metering.
+	if want := []string{"base/cluster/cluster.go", "ext/functions/throttle.go", "ext/validation/proposer.go", "usergrid/entities/propose.go", "../../../server/server.go"}; !slices.Equal(proposers, want) {
 		t.Errorf("commands are proposed by %v, want %v", proposers, want)
 	}
 }

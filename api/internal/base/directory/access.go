@@ -361,7 +361,7 @@ func (d *Directory) grantsOf(ctx context.Context, h grantee, version entity.Vers
 	}
 	size := auth.Size(rawPermissions...)
 	if size > freePermissions { // Let concurrent requests share one copy.
-		client := fairshare.Client{}.In(h.app)
+		client := fairshare.Client{}.In(uint32(h.app))
 		if !d.compiling.Enter(ctx, client, 1) {
 			return g, true, fault.New(fault.Overloaded, "too many requests are waiting for their permissions; retry later")
 		}

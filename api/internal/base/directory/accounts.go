@@ -7,13 +7,13 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Account holds the identity and status of an administrator or an application user. It omits the
@@ -237,5 +237,5 @@ func (d *Directory) AccountBy(ctx context.Context, app entity.AppID, property, v
 // CanAlwaysSignIn reports whether an administrator may sign in without confirmation or approval.
 // This is true only for the superuser and the test account.
 func (d *Directory) CanAlwaysSignIn(a *Account) bool {
-	return a.Superuser() || (d.cfg.TestUsername != "" && a.App == entity.Management && keys.SameFold(a.Username, d.cfg.TestUsername))
+	return a.Superuser() || (d.cfg.TestUsername != "" && a.App == entity.Management && casefold.Equal(a.Username, d.cfg.TestUsername))
 }

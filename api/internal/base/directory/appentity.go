@@ -10,17 +10,17 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/inflect"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // IsServerProperty reports whether a property of an application record is reserved for the server.
 // Clients cannot set such a property or read its stored value directly.
 func IsServerProperty(property string) bool {
-	folded := keys.Fold(property)
+	folded := casefold.String(property)
 	if strings.HasPrefix(folded, serverPrefix) {
 		return true
 	}
@@ -46,7 +46,7 @@ func AppendApplicationEntity(dst []byte, app *wire.Application, record *entity.E
 	b.Name("modified").Int(record.Modified)
 	members := jsontext.NewObject(record.JSON)
 	for m, ok := members.Next(); ok; m, ok = members.Next() {
-		if name := m.Name(); !IsServerProperty(name) && (administrator || !keys.SameFold(name, RedirectURIs)) {
+		if name := m.Name(); !IsServerProperty(name) && (administrator || !casefold.Equal(name, RedirectURIs)) {
 			b.Name(name).Raw(m.Value)
 		}
 	}

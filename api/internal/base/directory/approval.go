@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // CreatedBySuperuser is the field that is true in the record of an organization that the superuser
@@ -23,7 +23,7 @@ const CreatedBySuperuser = "createdBySuperuser"
 // superuser has created it, because any client can register there, even through a proxy.
 func (d *Directory) IsApproved(ctx context.Context, listed []string, app *wire.Application) (bool, error) {
 	isListed := slices.ContainsFunc(listed, func(org string) bool {
-		return org == "*" || keys.SameFold(org, app.OrganizationName) || strings.EqualFold(org, app.Organization.String())
+		return org == "*" || casefold.Equal(org, app.OrganizationName) || strings.EqualFold(org, app.Organization.String())
 	})
 	if isListed || len(listed) > 0 && !d.cfg.Loopback {
 		return isListed, nil

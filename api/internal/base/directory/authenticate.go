@@ -12,11 +12,11 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -399,7 +399,7 @@ func (d *Directory) basic(ctx context.Context, name, password string) (*auth.Pri
 	if err != nil {
 		return nil, err
 	}
-	if a == nil || !keys.SameFold(a.Username, name) {
+	if a == nil || !casefold.Equal(a.Username, name) {
 		return nil, wrong
 	}
 	right, err := d.passwords.Check(ctx, entity.Management, a.ID.String(), a.Password.Value, password)

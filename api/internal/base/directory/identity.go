@@ -6,9 +6,9 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Identity returns the administrator's identity for the audit log. It returns the zero value if a
@@ -69,7 +69,7 @@ func (d *Directory) RejectedSignIn(ctx context.Context, c Credentials) wire.Sign
 		return d.ClientSignIn(ctx, h.name)
 	}
 	s := wire.SignIn{Method: "basic"}
-	if a, err := d.FindAccount(ctx, entity.Management, entity.SuperuserID.String()); err == nil && a != nil && keys.SameFold(a.Username, h.name) {
+	if a, err := d.FindAccount(ctx, entity.Management, entity.SuperuserID.String()); err == nil && a != nil && casefold.Equal(a.Username, h.name) {
 		s.As = a.Identity()
 	}
 	return s

@@ -6,9 +6,9 @@ import (
 	"crypto/sha256"
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -20,7 +20,7 @@ type Invitation struct {
 
 // AddressID returns the ID that represents an email address in invitations.
 func AddressID(address string) (id entity.ID) {
-	sum := sha256.Sum256([]byte(keys.Fold(address)))
+	sum := sha256.Sum256([]byte(casefold.String(address)))
 	copy(id[:], sum[:])
 	return id
 }

@@ -11,13 +11,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Each custom property of an organization or administrator, and each organization setting, is
@@ -91,7 +91,7 @@ func (f Fields) SetCustom(properties map[string]json.RawMessage) error {
 	slices.Sort(names)
 	spelled := map[string]string{}
 	for _, name := range names {
-		folded := keys.Fold(name)
+		folded := casefold.String(name)
 		delete(f, customPrefix+spelled[folded])
 		spelled[folded] = name
 		f[customPrefix+name] = properties[name]

@@ -7,9 +7,9 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/redirect"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // RedirectURIs is the application property that lists the URIs to which the application's OAuth
@@ -29,16 +29,16 @@ func CheckSetting(name string, value []byte) ([]byte, error) {
 		return value, nil
 	}
 	switch {
-	case keys.SameFold(name, "accesstokenttl"):
+	case casefold.Equal(name, "accesstokenttl"):
 		n, err := strconv.ParseInt(strings.Trim(string(value), `"`), 10, 64)
 		if err != nil || n < 0 {
 			return nil, fault.New(fault.IllegalArgument, "accesstokenttl must be a non-negative number of milliseconds")
 		}
 		return strconv.AppendInt(nil, n, 10), nil
-	case keys.SameFold(name, SignInProperty):
+	case casefold.Equal(name, SignInProperty):
 		_, err := ParseSignInSettings(value)
 		return value, err
-	case keys.SameFold(name, RedirectURIs):
+	case casefold.Equal(name, RedirectURIs):
 		_, err := ParseRedirects(value)
 		return value, err
 	}

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -30,7 +31,7 @@ func (d *Directory) Organization(ctx context.Context, segment string) (*Organiza
 	if err != nil {
 		return nil, err
 	}
-	key := keys.Fold(segment)
+	key := casefold.String(segment)
 	if o, at, ok := d.organizations.get(key); ok && at == version {
 		return o, nil
 	}
@@ -120,7 +121,7 @@ func (d *Directory) application(ctx context.Context, r route) (*Application, err
 	if err != nil {
 		return nil, err
 	}
-	key := route{keys.Fold(r.org), keys.Fold(r.app)}
+	key := route{casefold.String(r.org), casefold.String(r.app)}
 	if a, at, ok := d.applications.get(key); ok && at == version {
 		return a, nil
 	}

@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Purpose specifies whether a body creates or updates an entity. It determines how empty values are
@@ -80,19 +80,19 @@ func normalize(t *schema.Type, text []byte, p Purpose, now int64, strict bool) (
 			return nil, err
 		}
 		switch {
-		case keys.SameFold(name, "created"), keys.SameFold(name, "modified"):
+		case casefold.Equal(name, "created"), casefold.Equal(name, "modified"):
 			if n, err := strconv.ParseInt(string(m.Value), 10, 64); err == nil && n >= 0 && n < 1<<53 {
-				d.system = replace(d.system, keys.Fold(name), m.Value)
+				d.system = replace(d.system, casefold.String(name), m.Value)
 			}
 			continue
-		case keys.SameFold(name, "uuid"):
+		case casefold.Equal(name, "uuid"):
 			d.system = replace(d.system, "uuid", m.Value)
 			continue
 		case schema.Dropped(name), p == ForUpdate && schema.DroppedOnUpdate(name):
 			continue
 		case t.Secret(name):
 			if c := m.Value[0]; c == '"' || c == '-' || c >= '0' && c <= '9' {
-				d.secrets = replace(d.secrets, keys.Fold(name), m.Value)
+				d.secrets = replace(d.secrets, casefold.String(name), m.Value)
 			}
 			continue
 		}
@@ -108,14 +108,14 @@ func normalize(t *schema.Type, text []byte, p Purpose, now int64, strict bool) (
 // checkName checks the name of a top-level member before it is added to d.
 func (d *Document) checkName(t *schema.Type, name string, value []byte, strict bool) error {
 	// Queries and rules cannot distinguish such a name from the nested property that the server sets.
-	if parent, _, dotted := strings.Cut(name, "."); dotted && !jsontext.IsEmpty(value) && keys.SameFold(parent, command.FileMetadata) {
+	if parent, _, dotted := strings.Cut(name, "."); dotted && !jsontext.IsEmpty(value) && casefold.Equal(parent, command.FileMetadata) {
 		return fault.New(fault.IllegalArgument, "property %.100q must not be set, because the server manages %s", name, command.FileMetadata).WithProperty(name)
 	}
 	switch {
 	case !strict:
-	case schema.Dropped(name) && name != keys.Fold(name):
+	case schema.Dropped(name) && name != casefold.String(name):
 		return fault.New(fault.IllegalArgument, "property %.100q is set by the server and cannot be written; use another name", name).WithProperty(name)
-	case d.find(name) >= 0, t.Secret(name) && slices.ContainsFunc(d.secrets, func(s Property) bool { return keys.SameFold(s.Key, name) }):
+	case d.find(name) >= 0, t.Secret(name) && slices.ContainsFunc(d.secrets, func(s Property) bool { return casefold.Equal(s.Key, name) }):
 		return DuplicateNameError(name)
 	}
 	return nil
@@ -174,14 +174,14 @@ func topValue(t *schema.Type, name string, sent []byte, now int64, strict bool) 
 		}
 		return AppendValue(nil, value, name), nil
 	case '"':
-		if keys.AnyFold(t.Unique, name) {
+		if casefold.Contains(t.Unique, name) {
 			return uniqueValue(value), nil
 		}
-		if id, ok := ParseUUID(value); ok && !keys.SameFold(name, "name") {
+		if id, ok := ParseUUID(value); ok && !casefold.Equal(name, "name") {
 			return append(id.AppendText([]byte{'"'}), '"'), nil
 		}
 	default:
-		if keys.SameFold(name, "timestamp") {
+		if casefold.Equal(name, "timestamp") {
 			if f, err := strconv.ParseFloat(string(value), 64); err == nil && f <= 0 {
 				return strconv.AppendInt(nil, now, 10), nil
 			}
@@ -227,13 +227,13 @@ const fewProperties = 16
 // find returns the index of the named property, ignoring case, or -1 if there is none.
 func (d *Document) find(key string) int {
 	if d.byKey != nil {
-		if i, ok := d.byKey[keys.Fold(key)]; ok {
+		if i, ok := d.byKey[casefold.String(key)]; ok {
 			return i
 		}
 		return -1
 	}
 	for i := range d.Properties {
-		if keys.SameFold(d.Properties[i].Key, key) {
+		if casefold.Equal(d.Properties[i].Key, key) {
 			return i
 		}
 	}
@@ -252,11 +252,11 @@ func (d *Document) Set(key string, quote, value []byte) {
 	d.Properties = append(d.Properties, Property{Key: key, quote: quote, Value: value, Empty: empty})
 	switch n := len(d.Properties); {
 	case d.byKey != nil:
-		d.byKey[keys.Fold(key)] = n - 1
+		d.byKey[casefold.String(key)] = n - 1
 	case n > fewProperties:
 		d.byKey = make(map[string]int, 2*n)
 		for i := range d.Properties {
-			d.byKey[keys.Fold(d.Properties[i].Key)] = i
+			d.byKey[casefold.String(d.Properties[i].Key)] = i
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // AppendValue appends the stored form of a valid JSON value to dst. It removes white space, keeps
@@ -19,7 +19,7 @@ import (
 // value, regardless of its nesting depth.
 func AppendValue(dst, value []byte, key string) []byte {
 	n := normalizer{src: value, dst: slices.Grow(dst, len(value))}
-	n.value(keys.SameFold(key, "location"))
+	n.value(casefold.Equal(key, "location"))
 	return n.dst
 }
 
@@ -105,7 +105,7 @@ func (n *normalizer) object(location bool) {
 		n.copy(size)
 		n.dst = append(n.dst, ':')
 		m.value = int32(len(n.dst))
-		n.value(!n.strict && n.next() == '{' && keys.SameFold(string(name), "location"))
+		n.value(!n.strict && n.next() == '{' && casefold.Equal(string(name), "location"))
 		m.end = int32(len(n.dst))
 		if len(n.members) == cap(n.members) {
 			n.members = slices.Grow(n.members, max(8, len(n.members)))
@@ -135,7 +135,7 @@ func (n *normalizer) name(quoted []byte) []byte {
 		name = []byte(jsontext.Unquote(quoted))
 	}
 	if n.strict && slices.ContainsFunc(name, func(c byte) bool { return c >= utf8.RuneSelf || c >= 'A' && c <= 'Z' }) {
-		return keys.AppendFold(nil, string(name))
+		return casefold.Append(nil, string(name))
 	}
 	return name
 }

@@ -12,7 +12,7 @@ import (
 // TestDocumentedTemplates verifies that the template table in the documentation matches the defined
 // emails.
 func TestDocumentedTemplates(t *testing.T) {
-	doc, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "operations", "smtp.md"))
+	doc, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "operations", "smtp.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,9 +13,9 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/visible"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/ql"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Projection reduces entities to the selected properties.
@@ -73,7 +73,7 @@ func Of(q *ql.Query) *Projection {
 	p := &Projection{labeled: q.Labeled, list: []byte{'['}, columns: make([]column, len(q.Columns))}
 	byPath := map[string]*value{}
 	for i, c := range q.Columns {
-		path := keys.Fold(c.Property) + "."
+		path := casefold.String(c.Property) + "."
 		if byPath[path] == nil {
 			byPath[path] = &value{path: path}
 			p.values = append(p.values, byPath[path])

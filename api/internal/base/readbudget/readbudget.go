@@ -164,7 +164,7 @@ func (b *budget) lock() (*Account, *ledger) {
 			a = new(Account)
 			a.Close()
 		}
-		client := fairshare.Address(auth.AddressOf(b.ctx)).In(b.app)
+		client := fairshare.Address(auth.AddressOf(b.ctx)).In(uint32(b.app))
 		a.ledger.CompareAndSwap(nil, &ledger{pool: b.pool, client: client, kept: map[string]keptValue{}, lists: map[string]int{}})
 		b.account.CompareAndSwap(nil, a)
 	}

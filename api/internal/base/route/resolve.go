@@ -6,9 +6,9 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Resolve looks up the organization, administrator and application named in the path. Any that do
@@ -98,7 +98,7 @@ func (c *Call) resolvePurgeTarget(segment string) error {
 		if isID {
 			return a.ID == id
 		}
-		return keys.SameFold(shortName(a), strings.TrimSpace(segment))
+		return casefold.Equal(shortName(a), strings.TrimSpace(segment))
 	}
 	var target directory.AppName
 	for _, deleted := range []bool{false, true} {

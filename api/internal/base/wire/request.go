@@ -449,7 +449,7 @@ func (r *Request) client() fairshare.Client {
 	if !b.identified {
 		b.client, b.identified = fairshare.Address(r.ctx.address), true
 		if r.App != nil {
-			b.client = b.client.In(r.App.Number)
+			b.client = b.client.In(uint32(r.App.Number))
 		}
 	}
 	return b.client

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // mustMarshal encodes a part of a document, which contains only valid JSON.
@@ -145,10 +145,10 @@ func (d *differ) allowsEveryone(collection, name string) bool {
 func lacksAny(list, wanted json.RawMessage) bool {
 	present := map[string]bool{}
 	for element := range jsontext.Elements(list) {
-		present[keys.Fold(string(element))] = true
+		present[casefold.String(string(element))] = true
 	}
 	for element := range jsontext.Elements(wanted) {
-		if !present[keys.Fold(string(element))] {
+		if !present[casefold.String(string(element))] {
 			return true
 		}
 	}

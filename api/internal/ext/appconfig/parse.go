@@ -18,13 +18,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // target is a submitted configuration.
@@ -132,7 +132,7 @@ func (s *Service) parse(st *state, text []byte) (*target, error) {
 func (t *target) parseRoles(st *state) error {
 	roles := map[string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(t.Roles)) {
-		folded := keys.Fold(name)
+		folded := casefold.String(name)
 		permissions, err := canonicalPermissions(t.Roles[name])
 		if _, duplicate := roles[folded]; duplicate || name == "" || len(name) > directory.MaxName || name != strings.TrimSpace(name) || strings.Contains(name, ":") {
 			err = invalid("role name must be unique, must not be empty or too long, and must not contain a colon")
@@ -186,7 +186,7 @@ func (s *Service) checkProvider(ctx context.Context, st *state, name string, set
 		return invalid("provider name must be 1 to 32 lowercase letters, digits, underscores or hyphens")
 	}
 	for key := range settings {
-		if keys.AnyFold(providerSecrets, key) {
+		if casefold.Contains(providerSecrets, key) {
 			return invalid("%q is a secret and must not appear in a configuration; set it with the sia-provider route", key)
 		}
 	}
@@ -208,7 +208,7 @@ func withSecrets(settings directory.Fields, stored json.RawMessage) (json.RawMes
 	maps.Copy(all, settings)
 	for m := range jsontext.Members(stored) {
 		before[m.Name()] = m.Value
-		if keys.AnyFold(providerSecrets, m.Name()) {
+		if casefold.Contains(providerSecrets, m.Name()) {
 			all[m.Name()], hasSecret = m.Value, true
 		}
 	}
@@ -263,7 +263,7 @@ func (t *target) parseCollections(st *state, v *storage.View, collections map[st
 		}
 	}
 	find := func(name string) (entity.ID, error) {
-		if id, planned := t.groupIDs[keys.Fold(document.CleanPath(name))]; planned {
+		if id, planned := t.groupIDs[casefold.String(document.CleanPath(name))]; planned {
 			return id, nil
 		}
 		id, isID := entity.ParseID(name)
@@ -301,12 +301,12 @@ func (t *target) addGroup(st *state, path string) error {
 		return err
 	}
 	path, _ = doc.Text("path")
-	if _, duplicate := t.groupIDs[keys.Fold(path)]; duplicate {
+	if _, duplicate := t.groupIDs[casefold.String(path)]; duplicate {
 		return nil
 	}
 	group := command.NewEntity{ID: id, Created: created, Modified: created}
 	group.JSON, err = doc.JSON(document.ForCreate)
-	t.groupIDs[keys.Fold(path)], st.groupPaths[id], t.newGroups = id, path, append(t.newGroups, group)
+	t.groupIDs[casefold.String(path)], st.groupPaths[id], t.newGroups = id, path, append(t.newGroups, group)
 	return err
 }
 
@@ -397,10 +397,10 @@ func settingsOf(change *command.CollectionChange) entity.Settings {
 	if f := op.Fields; f != nil {
 		s.Plan.All, s.Plan.None = f.All, f.None
 		for _, name := range f.Declared {
-			s.Plan.Declared = append(s.Plan.Declared, keys.Fold(name))
+			s.Plan.Declared = append(s.Plan.Declared, casefold.String(name))
 		}
 		for _, name := range f.List[:min(len(f.List), entity.MaxFields+1)] { // The state machine rejects a longer list.
-			if name = keys.Fold(name); !slices.Contains(s.Plan.Fields, name) {
+			if name = casefold.String(name); !slices.Contains(s.Plan.Fields, name) {
 				s.Plan.Fields = append(s.Plan.Fields, name)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/rule"
@@ -203,7 +204,7 @@ func (st *state) readRoles(v *storage.View, col entity.CollectionID) error {
 		if err != nil {
 			return err
 		}
-		name = keys.Fold(name)
+		name = casefold.String(name)
 		st.Roles[name], st.roleIDs[name] = sortedSet(granted), role.ID
 		return st.count(len(value) + len(mustMarshal(name)) + len(mustMarshal(granted)))
 	})

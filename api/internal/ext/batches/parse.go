@@ -6,12 +6,12 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const (
@@ -245,7 +245,7 @@ func (o *operation) appendAddend(a command.Addend, value string) error {
 	case len(o.Add) == maxAdded:
 		return fault.New(fault.IllegalArgument, `"add" must contain at most %d properties`, maxAdded)
 	}
-	folded := keys.Fold(path)
+	folded := casefold.String(path)
 	for _, other := range o.addedPaths {
 		if entities.PathsOverlap(other, folded) {
 			return fault.New(fault.IllegalArgument, `property %.100s in "add" duplicates or overlaps %.100s`, path, other)

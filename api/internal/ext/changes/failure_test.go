@@ -152,7 +152,7 @@ func TestShedSparesLightClients(t *testing.T) {
 		h, kept := feedWithoutCluster(t).h, 2000
 		for i := range kept {
 			client, app := i%tc.clients, entity.AppID(16+i%tc.apps)
-			f := &feed{app: &wire.Application{Number: app}, client: fairshare.ID(entity.ID{byte(client), byte(client >> 8)}).In(app)}
+			f := &feed{app: &wire.Application{Number: app}, client: fairshare.ID(entity.ID{byte(client), byte(client >> 8)}).In(uint32(app))}
 			h.mu.subscribers[f] = func(error) { kept-- }
 		}
 		if h.shed(); kept != tc.want {

@@ -109,7 +109,7 @@ type feed struct {
 // setClient sets the client and the caller that are charged for the feed's CPU time and
 // memory. The caller is the zero Identity if the subscriber is a guest or the server itself.
 func (f *feed) setClient(client fairshare.Client, caller auth.Identity) {
-	f.client = client.In(f.app.Number)
+	f.client = client.In(uint32(f.app.Number))
 	f.message = f.h.messages.Reserve(f.client.As(caller.Key()), freeBytes)
 	f.conditions = f.h.conditions.Reserve(f.client.As(caller.Key()), freeBytes)
 }

@@ -32,7 +32,7 @@ func (h *Handlers) shed() {
 	byAddress, byApp := map[fairshare.Client]int{}, map[entity.AppID]int{}
 	kept := map[*feed]context.CancelCauseFunc{}
 	for f, cancel := range h.mu.subscribers {
-		address, app := f.client.In(entity.NoApp), f.app.Number
+		address, app := f.client.In(uint32(entity.NoApp)), f.app.Number
 		if byAddress[address] == lowMemoryPerAddress || byApp[app] == lowMemoryPerApp || len(kept) == lowMemoryTotal {
 			cancel(errLowMemory)
 			continue

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -193,7 +194,7 @@ func (f *feed) watchReads(v *storage.View, i int, set *entities.ReadSet, r *resu
 			x.keys = append(x.keys, stringKey("uuid", id.String()))
 		}
 		for _, alias := range d.Target.Aliases {
-			x.keys = append(x.keys, stringKey(keys.Fold(alias.Property), keys.Fold(alias.Value)))
+			x.keys = append(x.keys, stringKey(casefold.String(alias.Property), casefold.String(alias.Value)))
 		}
 	}
 	if set.Deployment != 0 {

@@ -1,15 +1,11 @@
-// Package client embeds and serves the JavaScript and TypeScript client library, as an ES module
-// for pages without a build step and as an npm package. Both always match the server's version.
-//
-// The .js, .js.map and .d.ts files are generated from src by `make client`. They are committed so
-// that building the server requires only Go.
+// Package client serves the JavaScript and TypeScript client library of package sdk, as an ES
+// module for pages without a build step and as an npm package.
 package client
 
 import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
-	"embed"
 	"errors"
 	"io/fs"
 	"strings"
@@ -19,34 +15,23 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/static"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/sdk"
 )
-
-// files holds the contents of the npm package. It must match "files" in package.json.
-//
-//go:embed package.json README.md LICENSE client.js client.js.map client.d.ts react.js react.js.map react.d.ts
-//go:embed offline.js offline.js.map offline.d.ts
-var files embed.FS
-
-// Declarations returns the TypeScript declarations of the client library.
-func Declarations() ([]byte, error) { return files.ReadFile("client.d.ts") }
-
-// Module returns the client library as one ES module.
-func Module() ([]byte, error) { return files.ReadFile("client.js") }
 
 // Routes returns the routes that serve the client library. They require no authentication.
 func Routes() []route.Route {
 	return []route.Route{
 		// Deno locates a module's type declarations through the X-TypeScript-Types header.
 		fileRoute("client.js", "Returns the client library for JavaScript and TypeScript.",
-			files.ReadFile, "text/javascript; charset=utf-8", static.Header{Name: "X-TypeScript-Types", Value: "/client.d.ts"}),
+			sdk.Files.ReadFile, "text/javascript; charset=utf-8", static.Header{Name: "X-TypeScript-Types", Value: "/client.d.ts"}),
 		fileRoute("client.js.map", "Returns the source map of the client library.",
-			files.ReadFile, "application/json"),
+			sdk.Files.ReadFile, "application/json"),
 		fileRoute("client.d.ts", "Returns the TypeScript declarations of the client library.",
-			files.ReadFile, "application/typescript; charset=utf-8"),
+			sdk.Files.ReadFile, "application/typescript; charset=utf-8"),
 		fileRoute("offline.js", "Returns the offline support of the client library.",
-			files.ReadFile, "text/javascript; charset=utf-8"),
+			sdk.Files.ReadFile, "text/javascript; charset=utf-8"),
 		fileRoute("offline.js.map", "Returns the source map of the offline support.",
-			files.ReadFile, "application/json"),
+			sdk.Files.ReadFile, "application/json"),
 		fileRoute("client.tgz", "Returns the client library and its React hooks as an npm package.",
 			func(string) ([]byte, error) { return tarball() }, "application/gzip"),
 	}
@@ -75,7 +60,7 @@ func fileRoute(name, doc string, load func(name string) ([]byte, error), content
 // tarball returns the npm package. All nodes that run the same binary return the same bytes, which
 // the checksums in lock files require.
 func tarball() ([]byte, error) {
-	entries, err := fs.ReadDir(files, ".")
+	entries, err := fs.ReadDir(sdk.Files, ".")
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +69,7 @@ func tarball() ([]byte, error) {
 	archive := tar.NewWriter(compressed)
 	modified := time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
 	for _, entry := range entries {
-		content, err := files.ReadFile(entry.Name())
+		content, err := sdk.Files.ReadFile(entry.Name())
 		if err != nil {
 			return nil, err
 		}

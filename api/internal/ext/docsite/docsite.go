@@ -3,16 +3,13 @@
 //
 // Each page is rendered on its first request and then kept. The files are fixed at build time, so
 // requests cannot grow that cache beyond one copy of the site.
-//
-// The directory web/lib contains highlight.js, MiniSearch and RapiDoc, with their licenses. "make
-// portal" builds them from their npm releases.
 package docsite
 
 import (
 	"bytes"
 	"cmp"
 	"crypto/rand"
-	"embed"
+	_ "embed"
 	"fmt"
 	"html/template"
 	"io/fs"
@@ -24,10 +21,11 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/static"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/web"
 )
 
-//go:embed web layout.html
-var assets embed.FS
+//go:embed layout.html
+var layoutText string
 
 const (
 	rootURL = "/docs"
@@ -93,15 +91,15 @@ type site struct {
 }
 
 func newSite(cfg Config) (*site, error) {
-	layout, err := template.ParseFS(assets, "layout.html")
+	layout, err := template.New("layout.html").Parse(layoutText)
 	if err != nil {
 		return nil, err
 	}
 	s := &site{Config: cfg, layout: layout, pages: map[string]func() (*page, error){}, files: map[string]wire.Handler{}}
 	s.files[rootURL+"/search.json"] = serveLazily("application/json", s.searchIndex)
-	err = fs.WalkDir(assets, "web", func(name string, entry fs.DirEntry, err error) error {
+	err = fs.WalkDir(web.Files, "docs", func(name string, entry fs.DirEntry, err error) error {
 		if err == nil && !entry.IsDir() {
-			s.files[rootURL+"/"+name] = serveFile(assets, name, assetTypes)
+			s.files[rootURL+"/web"+strings.TrimPrefix(name, "docs")] = serveFile(web.Files, name, assetTypes)
 		}
 		return err
 	})
@@ -131,7 +129,11 @@ func (s *site) add(name string, entry fs.DirEntry, err error) error {
 
 // urlOf returns the URL path for a path in the repository.
 func urlOf(name string) string {
-	if !strings.HasPrefix(name+"/", "docs/") {
+	switch dir, _, _ := strings.Cut(name, "/"); dir {
+	case "docs":
+	case "examples":
+		name = "docs/" + name
+	default:
 		name = "docs/repository/" + name
 	}
 	return path.Clean("/" + strings.TrimSuffix(strings.TrimSuffix(name, "/README.md"), ".md"))

@@ -188,7 +188,7 @@ func (s *Service) serveAction(req *wire.Request, r *run) (*command.FunctionResul
 	}
 	// The arguments stay in memory for minutes. Limit them by caller, so that one caller cannot take
 	// the organization's whole share. The request also keeps its body, which can be far larger.
-	size, from := int64(len(r.args)+max(len(r.args), req.BodyMemory())), fairshare.Address(req.Address()).In(req.App.Number)
+	size, from := int64(len(r.args)+max(len(r.args), req.BodyMemory())), fairshare.Address(req.Address()).In(uint32(req.App.Number))
 	if !s.actionArgs.Take(from, size) {
 		return nil, errNoMemory()
 	}

@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // maxHeldQueues is the maximum number of queues that a call joins. An entity can have two.
@@ -78,7 +78,7 @@ func describeRead(r *command.Read) string {
 }
 
 func describeName(r *command.Read) string {
-	return fmt.Sprintf("entity %.200q in collection %s", keys.Fold(r.Target.Aliases[0].Value), r.Collection)
+	return fmt.Sprintf("entity %.200q in collection %s", casefold.String(r.Target.Aliases[0].Value), r.Collection)
 }
 
 // queueNames returns the queues for the first reads of a list. An entity that was found by name has

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
@@ -201,7 +202,7 @@ func (tx *transaction) runConnected(call *entities.Call, c *collection, in *requ
 	case tx.isMutation() && (!entities.IsFirstPage(req) || req.Query.Where != nil || req.Query.Order != nil):
 		return nil, invalid("a mutation cannot count, filter or skip connections; use first, take or all")
 	}
-	verb, edges := keys.Fold(in.Verb), &query.Edges{Direction: keys.Outbound}
+	verb, edges := casefold.String(in.Verb), &query.Edges{Direction: keys.Outbound}
 	if m := call.Kind.Membership(verb); m != nil && m.Verb == entity.VerbGroups {
 		verb, edges.Direction = m.Verb, m.Direction
 	} else if !tx.data.IsCustomVerb(c.Type, verb) {

@@ -127,7 +127,7 @@ func (s *Service) maskRecord(app *wire.Application, rec *logRecord, secrets map[
 	ctx, cancel := context.WithTimeout(context.Background(), maxMaskingWait)
 	defer cancel()
 	var err error
-	client := fairshare.Client{}.In(app.Number)
+	client := fairshare.Client{}.In(uint32(app.Number))
 	size := secretBytes(secrets) // The charge of the run has ended.
 	reserved := size > 0 && s.engine.Reserve(app.Organization, size)
 	if reserved {

@@ -133,8 +133,8 @@ func loadLibraries() (libraries [programKinds]sandbox.Library, err error) {
 		modules[name] = string(text)
 	}
 	libraries[basicProgram].Modules = maps.Clone(modules)
-	sdk, err := client.Module()
-	modules["trellis:client"] = string(sdk)
+	library, err := sdk.Files.ReadFile("client.js")
+	modules["trellis:client"] = string(library)
 	libraries[actionProgram].Modules = modules
 	return libraries, err
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // writeOps are the host operations that buffer writes.
@@ -193,7 +193,7 @@ func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) (
 		if !isText {
 			name = string(m.Value)
 		}
-		if named && !keys.SameFold(name, in.ID) {
+		if named && !casefold.Equal(name, in.ID) {
 			return nil, invalid("invalid name %.100q: must be %.100q; use update to rename", name, in.ID)
 		}
 	}
@@ -283,14 +283,14 @@ func link(method string) func(*transaction, context.Context, *collection, *reque
 		if err != nil {
 			return nil, err
 		}
-		if !tx.data.IsCustomVerb(c.Type, keys.Fold(in.Verb)) {
+		if !tx.data.IsCustomVerb(c.Type, casefold.String(in.Verb)) {
 			return nil, invalid("%.100q is not a valid connection verb in a mutation", in.Verb)
 		}
 		op, err := tx.data.Build(c.Type, &entities.Operation{Method: method, Segments: []string{in.ID, in.Verb, to.Collection, in.To}})
 		if err != nil {
 			return nil, err
 		}
-		tx.written[writtenKey{command.ReadEdges, keys.Fold(in.Verb)}] = true
+		tx.written[writtenKey{command.ReadEdges, casefold.String(in.Verb)}] = true
 		return nil, tx.buffer(op)
 	}
 }

@@ -2,14 +2,10 @@
 // cluster. The portal consists of static files that every node serves at /portal/. It uses only the
 // public REST API, so any program can do what the portal does. It sends its requests to
 // /portal/api/, where a session cookie replaces the access token; see wire.Session.
-//
-// The directory web/lib contains Preact, htm, CodeMirror and Lucide icons, with their licenses.
-// "make portal" builds them from their npm releases. "make client" adds the passkey prompt.
 package portal
 
 import (
 	"crypto/rand"
-	"embed"
 	"fmt"
 	"io/fs"
 	"mime"
@@ -21,10 +17,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/static"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/web"
 )
-
-//go:embed web
-var files embed.FS
 
 // Path is the URL path of the portal. It ends with a slash because the portal's files use relative
 // URLs.
@@ -38,15 +32,16 @@ var routes = sync.OnceValue(newRoutes)
 
 func newRoutes() []route.Route {
 	handlers := map[string]wire.Handler{}
-	err := fs.WalkDir(files, "web", func(name string, entry fs.DirEntry, err error) error {
+	err := fs.WalkDir(web.Files, "portal", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}
-		content, err := files.ReadFile(name)
+		content, err := web.Files.ReadFile(name)
 		if err != nil {
 			return err
 		}
-		if name = name[len("web/"):]; name == "index.html" {
+		name = strings.TrimPrefix(name, "portal/")
+		if name == "index.html" {
 			handlers[""] = index(content)
 		} else {
 			handlers[name] = static.Serve(content, mime.TypeByExtension(path.Ext(name)))

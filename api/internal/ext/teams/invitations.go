@@ -12,13 +12,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -37,7 +37,7 @@ func appendInvitation(out listWriter, i *entity.Invitation, teamName string) err
 // visibleName returns the name of a team, or "" if the name is hidden from users.
 func (c *call) visibleName(v *storage.View, t *team) (string, error) {
 	settings, err := storage.ReadSettings(v, c.app, t.collection)
-	if err != nil || keys.AnyFold(settings.Model.Hidden, "name") {
+	if err != nil || casefold.Contains(settings.Model.Hidden, "name") {
 		return "", err
 	}
 	name, _ := jsontext.FindText(t.JSON, "name")

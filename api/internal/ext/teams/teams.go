@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/internal/usergrid/roles"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -40,7 +41,7 @@ func parseTeam(c *entities.Call, text []byte, id entity.ID, purpose document.Pur
 	// An update may repeat these properties, because clients send back whole entities.
 	for property, assigned := range map[string]string{"uuid": id.String(), "path": pathOf(id)} {
 		if m, sent := jsontext.Find(text, property); sent {
-			if value, _ := m.Text(); purpose == document.ForCreate || !keys.SameFold(value, assigned) {
+			if value, _ := m.Text(); purpose == document.ForCreate || !casefold.Equal(value, assigned) {
 				return nil, fault.New(fault.IllegalArgument, "uuid and path of a team are assigned by the server")
 			}
 		}

@@ -21,13 +21,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -314,7 +314,7 @@ func rejectsName(v *storage.View, app entity.AppID, s *entity.Settings, op *comm
 				value = string(hash[:])
 			}
 		} else if name, named := jsontext.FindText(object, "name"); named && !s.Plan.OrdinaryName {
-			value = keys.Fold(name)
+			value = casefold.String(name)
 		}
 		if value == "" {
 			continue
@@ -493,7 +493,7 @@ func newUser(typ *schema.Type, object []byte) ([]byte, error) {
 		if typ.Secret(m.Name()) && !jsontext.IsEmpty(m.Value) {
 			return nil, fault.New(fault.IllegalArgument, "passwords cannot be imported from a file; omit property %.40q", m.Name())
 		}
-		members, hasActivated = members+1, hasActivated || keys.SameFold(m.Name(), "activated")
+		members, hasActivated = members+1, hasActivated || casefold.Equal(m.Name(), "activated")
 	}
 	if hasActivated || members == 0 {
 		return object, nil

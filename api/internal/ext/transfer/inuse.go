@@ -11,12 +11,12 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/export"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -145,7 +145,7 @@ func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err e
 	// A job imports its file in several steps, so it cannot distinguish an application that is
 	// in use from one that it has filled itself.
 	isJob := p.o.batchSize != nil
-	if isJob || !keys.AnyFold(directory.PublicRoles(), name) {
+	if isJob || !casefold.Contains(directory.PublicRoles(), name) {
 		return false, nil
 	}
 	keeps, _, err := p.o.keepsSettings()

@@ -5,11 +5,11 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // originalPrefix is prepended to the name of an imported column that collides with a server-managed
@@ -29,7 +29,7 @@ func keepOriginals(object []byte, declared *model.Paths) (row []byte, renamed bo
 	}
 	hasMisspelled := declared != nil && isMisspelled(object)
 	collides := func(m jsontext.Member) bool {
-		if parent, _, dotted := strings.Cut(m.Name(), "."); dotted && keys.SameFold(parent, command.FileMetadata) {
+		if parent, _, dotted := strings.Cut(m.Name(), "."); dotted && casefold.Equal(parent, command.FileMetadata) {
 			return true
 		}
 		return !isExported && schema.Dropped(m.Name()) || hasMisspelled && isMisspelled(model.With([]byte("{}"), m.Name(), m.Value))
@@ -54,11 +54,11 @@ func keepOriginals(object []byte, declared *model.Paths) (row []byte, renamed bo
 			kept.Key(m.Key).Raw(m.Value)
 			continue
 		}
-		for base, folded := name, keys.Fold(name); taken[keys.Fold(name)]; {
+		for base, folded := name, casefold.String(name); taken[casefold.String(name)]; {
 			last[folded] = max(last[folded], 1) + 1
 			name = base + "_" + strconv.Itoa(last[folded])
 		}
-		taken[keys.Fold(name)] = true
+		taken[casefold.String(name)] = true
 		kept.Name(name).Raw(m.Value)
 	}
 	return kept.Finish(), true

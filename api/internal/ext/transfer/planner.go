@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/usergrid/notifications"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/notifier"
@@ -710,7 +711,7 @@ func (p *planner) addFeed(b *batch, line *transfer.Line) error {
 func (p *planner) addCounter(b *batch, line *transfer.Line) error {
 	c := line.Counter
 	part := command.CounterPart{
-		Name: keys.Fold(c.Name), Named: c.Named, Resets: c.Resets, Dimensions: c.Dimensions, Cells: c.Cells, Line: line.Number,
+		Name: casefold.String(c.Name), Named: c.Named, Resets: c.Resets, Dimensions: c.Dimensions, Cells: c.Cells, Line: line.Number,
 	}
 	if err := part.Valid(); err != nil {
 		return err

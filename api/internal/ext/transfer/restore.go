@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/rule"
@@ -166,9 +167,9 @@ func (p *planner) restoredEntity(typ *schema.Type, e *transfer.Entity) (item com
 		}
 		seen[m.Folded()] = true
 		switch name := m.Name(); {
-		case keys.SameFold(name, command.FileMetadata):
+		case casefold.Equal(name, command.FileMetadata):
 			m.Value = restoredMetadata(m.Value, p.o.now)
-		case schema.Dropped(name), typ.Secret(name), keys.AnyFold(typ.Sealed, name):
+		case schema.Dropped(name), typ.Secret(name), casefold.Contains(typ.Sealed, name):
 			continue
 		case typ.Class(name) != schema.Integer || !isNumber(m.Value): // An increment can store a fraction.
 			if m.Value, err = schema.Convert(name, typ.Class(name), m.Value); err != nil {

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const (
@@ -90,7 +90,7 @@ func (w *writeSet) addTarget(collection string, t *command.Target) {
 		name string
 	}{collectionKey: collectionKey{w.app, collection}, id: t.ID}
 	if t.ID.IsZero() && len(t.Aliases) > 0 {
-		key.name = keys.Fold(t.Aliases[0].Value)
+		key.name = casefold.String(t.Aliases[0].Value)
 	}
 	w.keys = append(w.keys, maphash.Comparable(w.seed, key))
 }

@@ -16,10 +16,10 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Limits on a schema, in addition to the size limit [entity.MaxSchema].
@@ -476,7 +476,7 @@ func findContradiction(s *jsonschema.Schema, known map[*jsonschema.Schema]string
 		return "an entity is an object, but the type of the schema does not allow objects"
 	}
 	for _, name := range s.Required {
-		if schema.Dropped(name) && !keys.SameFold(name, command.FileMetadata) {
+		if schema.Dropped(name) && !casefold.Equal(name, command.FileMetadata) {
 			return fmt.Sprintf("it requires %q, which is a system property that the schema never sees; use another name", name)
 		}
 		if s.AdditionalProperties == false && s.Properties[name] == nil && len(s.PatternProperties) == 0 {

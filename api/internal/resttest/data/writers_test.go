@@ -18,10 +18,10 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 var (
@@ -284,7 +284,7 @@ func (r *writerTrial) checkStored(s drawnSettings, w logicalWrite) {
 	for _, e := range r.entitiesOf(r.try(apitest.Call{Path: resttest.ShopPath + "/singles/" + w.Name, Token: r.AdminToken})) {
 		for _, path := range s.declared {
 			var flattened scalarCounter
-			flattened.path = keys.Fold(path)
+			flattened.path = casefold.String(path)
 			if err := index.FlattenPaths([]byte(encodeSorted(e)), []string{flattened.path}, &flattened, nil); err != nil {
 				r.T.Error(err)
 			}

@@ -64,7 +64,7 @@ func TestLargestOperationsSucceedWithASmallBudget(t *testing.T) {
 		const columns = wire.MaxResponseBytes/size - 2
 		wantOK(columns*size, "GET", "/notes?ql=select+b"+strings.Repeat(",b", columns-1), "")
 
-		if !s.QueryMemory.Take(fairshare.Address(netip.Addr{}).In(entity.FirstApp), query.MaxMemory) {
+		if !s.QueryMemory.Take(fairshare.Address(netip.Addr{}).In(uint32(entity.FirstApp)), query.MaxMemory) {
 			t.Error("the memory for the largest query was denied")
 		}
 	})

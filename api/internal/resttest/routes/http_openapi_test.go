@@ -223,12 +223,11 @@ func TestHandlersReadDeclaredParameters(t *testing.T) {
 		"confirm_application_id", // Usergrid's other spelling
 	}
 	read := regexp.MustCompile(`(?:[rR]eq\.(?:Query|QueryAll|BoolQuery|Param|LookupParam|Millis)|\b(?:a|args)\.(?:Get|Exact))\("(\w+)"\)`)
-	files, err := filepath.Glob("../../*/*.go")
+	files, err := filepath.Glob("../../*/*/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found %d source files: %v", len(files), err)
 	}
-	// The packages below accounts share the token endpoints, so they count as one feature.
-	nested, err := filepath.Glob("../../usergrid/accounts/*/*.go")
+	nested, err := filepath.Glob("../../*/*/*/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,7 +240,9 @@ func TestHandlersReadDeclaredParameters(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sources[strings.Split(filepath.ToSlash(file), "/")[1]] += string(text)
+		// The sign-in methods share the token endpoints of accounts, so they count as one feature.
+		feature := strings.Replace(strings.Split(filepath.ToSlash(file), "/")[3], "signin", "accounts", 1)
+		sources[feature] += string(text)
 	}
 	// These packages embed or serve the types of another package.
 	related := map[string]string{"accounts": "entities", "management": "accounts", "notifications": "entities", "route": "management"}

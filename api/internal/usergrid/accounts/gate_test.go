@@ -34,11 +34,11 @@ func TestTokensAreIssuedOnlyBehindTheGate(t *testing.T) {
 		"startSession":     {"IssueToken"},
 		"TakeCode":         {"codeGrant"},
 	}
-	files, err := filepath.Glob("../../*/*.go")
+	files, err := filepath.Glob("../../*/*/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
-	nested, err := filepath.Glob("../accounts/*/*.go")
+	nested, err := filepath.Glob("../../*/*/*/*.go")
 	if err != nil || len(nested) == 0 {
 		t.Fatal(nested, err)
 	}
@@ -50,7 +50,7 @@ func TestTokensAreIssuedOnlyBehindTheGate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		inAccounts := strings.HasPrefix(filepath.ToSlash(name), "../accounts/")
+		inAccounts := strings.Contains(name, "/usergrid/accounts/") || strings.Contains(name, "/ext/signin/")
 		for _, decl := range file.Decls {
 			f, ok := decl.(*ast.FuncDecl)
 			if !ok || f.Body == nil {

@@ -13,10 +13,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/email"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Outbox collects the commands that send emails about a change, so that they can be committed
@@ -191,7 +191,7 @@ func RecipientsOf(accounts []*directory.Account) []Recipient {
 		if name == a.Email {
 			name = ""
 		}
-		list = append(list, Recipient{Name: name, Address: a.DeliveryEmail, proven: a.Proven, named: keys.SameFold(a.Email, a.DeliveryEmail)})
+		list = append(list, Recipient{Name: name, Address: a.DeliveryEmail, proven: a.Proven, named: casefold.Equal(a.Email, a.DeliveryEmail)})
 	}
 	return list
 }
@@ -236,7 +236,7 @@ func (o *Outbox) ResetMail(p *MailSubject) {
 // change is pending, because the email would go to the previous address and so could not confirm
 // the new one.
 func (o *Outbox) Confirmation(p *MailSubject) {
-	if !keys.SameFold(strings.TrimSpace(p.Email), p.DeliveryEmail) {
+	if !casefold.Equal(strings.TrimSpace(p.Email), p.DeliveryEmail) {
 		return
 	}
 	variables := map[string]string{"confirm_email": p.DeliveryEmail, "confirmation_url": o.LinkTo(p, entity.TokenConfirm, "_confirm", p.DeliveryEmail)}

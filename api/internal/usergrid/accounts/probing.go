@@ -8,8 +8,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // MayRename applies the rate limit of [Accounts.MayClaim] to a change of username or email address,
@@ -17,7 +17,7 @@ import (
 // exempt. The account being renamed may be nil if it is unknown.
 func (s *Accounts) MayRename(req *wire.Request, app entity.AppID, a *directory.Account, names ...string) error {
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return name == "" || a != nil && (keys.SameFold(name, a.Username) || keys.SameFold(name, a.Email))
+		return name == "" || a != nil && (casefold.Equal(name, a.Username) || casefold.Equal(name, a.Email))
 	})
 	if len(names) == 0 {
 		return nil

@@ -12,12 +12,12 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/password"
 	"github.com/trellisdb/trellis/api/internal/base/records"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const maxPin = 128 // maximum PIN length, in bytes
@@ -127,7 +127,7 @@ func AccountOf(app entity.AppID, out *command.Outcome) (*directory.Account, erro
 // CheckAdminUsername returns an error if an admin username is reserved by a management route or
 // cannot be used in a URL path. [Change.Prepare] checks the usernames of application users.
 func CheckAdminUsername(username string) error {
-	if keys.AnyFold([]string{"me", "resetpw", ".", ".."}, username) {
+	if casefold.Contains([]string{"me", "resetpw", ".", ".."}, username) {
 		return fault.New(fault.IllegalArgument, "username %q is reserved", username).WithProperty("username")
 	}
 	return directory.CheckName("username", username)

@@ -15,12 +15,12 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/records"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/legacyhash"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -57,7 +57,7 @@ func (s *Accounts) CheckCanSignIn(a *directory.Account) error {
 	confirmed := a.Confirmed || a.Activated && a.Proven
 	switch {
 	case s.Directory.CanAlwaysSignIn(a):
-	case a.App == entity.Management && s.Config.Registration.ConfirmAdmins && !confirmed && (a.DeliveryEmail == "" || keys.SameFold(a.Email, a.DeliveryEmail)):
+	case a.App == entity.Management && s.Config.Registration.ConfirmAdmins && !confirmed && (a.DeliveryEmail == "" || casefold.Equal(a.Email, a.DeliveryEmail)):
 		return &wire.OAuthError{Status: 403, Code: fault.InvalidGrant, Description: "User must be confirmed to authenticate"}
 	case a.Disabled:
 		return fault.New(fault.InvalidGrant, "user disabled")

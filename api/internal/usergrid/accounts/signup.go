@@ -12,13 +12,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // SignUpRules specifies the steps that a new account must complete before it can sign in, and the
@@ -118,7 +118,7 @@ func (c *Call) CheckCreateRule(a *directory.Account, patch []byte) error {
 // in which case the server must not add it.
 func Declares(m *entity.Model, property string) bool {
 	_, hasDefault := jsontext.Find([]byte(m.Defaults), property)
-	return hasDefault || keys.AnyFold(m.ReadOnly, property) || keys.AnyFold(m.Hidden, property)
+	return hasDefault || casefold.Contains(m.ReadOnly, property) || casefold.Contains(m.Hidden, property)
 }
 
 // maxProfile is the maximum size of the profile in a release or an upgrade, in bytes.
@@ -151,7 +151,7 @@ func (c *Call) ParseProfile(text []byte) (fields directory.Fields, username stri
 	}
 	fields = directory.Fields{}
 	for m := range jsontext.Members(text) {
-		if name := jsontext.Unquote(m.Key); !model.IsAccountState(keys.Fold(name)) {
+		if name := jsontext.Unquote(m.Key); !model.IsAccountState(casefold.String(name)) {
 			fields[name] = json.RawMessage(m.Value)
 		}
 	}

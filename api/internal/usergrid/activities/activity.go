@@ -5,13 +5,13 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // immutableProperties lists the properties that cannot be changed after an activity is posted.
@@ -165,13 +165,13 @@ type normalizer struct {
 // argument names the fields, in addition to "author", whose values are nested objects.
 func (n *normalizer) member(name string, text []byte, objects ...string) int {
 	switch {
-	case text[0] == '{' && (keys.AnyFold(objects, name) || keys.SameFold(name, "author")):
+	case text[0] == '{' && (casefold.Contains(objects, name) || casefold.Equal(name, "author")):
 		return n.object(text)
-	case text[0] == '{' && keys.AnyFold([]string{"image", "icon"}, name):
+	case text[0] == '{' && casefold.Contains([]string{"image", "icon"}, name):
 		link := firstValue(text)
 		n.out.Raw(normalizeLink(link))
 		return len(link)
-	case text[0] == '[' && keys.SameFold(name, "attachments"):
+	case text[0] == '[' && casefold.Equal(name, "attachments"):
 		n.out.StartArray()
 		defer n.out.EndArray()
 		return jsontext.Walk(text, func(_, element []byte) int {

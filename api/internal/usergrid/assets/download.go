@@ -13,13 +13,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/visible"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -121,7 +121,7 @@ func findFile(v *storage.View, app entity.AppID, e *entity.Entity) (h storedFile
 	var m metadata
 	withMetadata := e.JSON
 	for member := range jsontext.Members(e.JSON) {
-		if keys.SameFold(member.Name(), command.FileMetadata) {
+		if casefold.Equal(member.Name(), command.FileMetadata) {
 			withMetadata = member.Value
 		}
 	}

@@ -5,9 +5,9 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Kinds returns the entity kinds for the assets and folders collections.
@@ -47,7 +47,7 @@ func (hooks) Aliases(_ *entities.Call, path string) []command.Alias {
 // KeepsName reports whether the path in a request body and the path in the URL are the same,
 // ignoring case and redundant slashes.
 func (hooks) KeepsName(inBody, inPath string) bool {
-	return keys.SameFold(document.CleanPath(inBody), document.CleanPath(inPath))
+	return casefold.Equal(document.CleanPath(inBody), document.CleanPath(inPath))
 }
 
 // validateAsset checks that the owner of an asset or folder is a UUID, and removes redundant

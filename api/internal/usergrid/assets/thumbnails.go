@@ -67,7 +67,7 @@ func (m memoryQueue) reserve(ctx context.Context, req *wire.Request, n int64, pu
 	if n > m.maxJob {
 		return nil, fault.New(fault.IllegalArgument, "image is too large for a thumbnail: %s needs %d MiB of memory, which exceeds the limit of %d MiB", purpose, n>>20+1, m.maxJob>>20)
 	}
-	client := fairshare.Address(req.Address()).In(req.App.Number)
+	client := fairshare.Address(req.Address()).In(uint32(req.App.Number))
 	if !m.queue.Enter(ctx, client, int(n)) {
 		return nil, errThumbnailsBusy()
 	}

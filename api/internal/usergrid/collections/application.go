@@ -12,12 +12,12 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const (
@@ -119,16 +119,16 @@ func (h *Handlers) updateApplication(c *entities.Call) error {
 	for m := range jsontext.Members(text) {
 		name := m.Name()
 		switch {
-		case keys.SameFold(name, "metadata"):
+		case casefold.Equal(name, "metadata"):
 			if names, err = collectionNames(m.Value); err != nil {
 				return err
 			}
 			continue
 		case directory.IsServerProperty(name):
 			continue
-		case keys.AnyFold(directory.ApplicationSettings(), name) && !c.Req.Access.Everything():
+		case casefold.Contains(directory.ApplicationSettings(), name) && !c.Req.Access.Everything():
 			return fault.New(fault.Unauthorized, "only administrators of the application may set %s", strings.ToLower(name))
-		case keys.AnyFold(directory.SignInKeys(), name) && !jsontext.IsEmpty(m.Value):
+		case casefold.Contains(directory.SignInKeys(), name) && !jsontext.IsEmpty(m.Value):
 			return fault.New(fault.IllegalArgument, `%s must be inside %s, as in {%[2]q: {%[1]q: ...}}`, name, directory.SignInProperty)
 		}
 		if m.Value, err = directory.CheckSetting(name, m.Value); err != nil {
@@ -138,7 +138,7 @@ func (h *Handlers) updateApplication(c *entities.Call) error {
 		if jsontext.IsEmpty(value) {
 			value = []byte("null")
 		}
-		if keys.SameFold(name, directory.SignInProperty) {
+		if casefold.Equal(name, directory.SignInProperty) {
 			if signIn = nil; !jsontext.IsEmpty(m.Value) {
 				signIn = m.Value
 			}
@@ -154,11 +154,11 @@ func (h *Handlers) updateApplication(c *entities.Call) error {
 // names of custom properties and all values except the scalar values of the sign-in settings.
 func auditProperty(a *wire.Audit, name string, value []byte) {
 	switch {
-	case !keys.AnyFold(directory.ApplicationSettings(), name):
+	case !casefold.Contains(directory.ApplicationSettings(), name):
 		a.AddDetail("custom_properties")
 	case jsontext.IsEmpty(value):
 		a.AddDetail(strings.ToLower(name) + "=null")
-	case keys.SameFold(name, directory.SignInProperty):
+	case casefold.Equal(name, directory.SignInProperty):
 		for m := range jsontext.Members(value) {
 			if first := jsontext.First(m.Value); first == '{' || first == '[' {
 				a.AddDetail(m.Name())

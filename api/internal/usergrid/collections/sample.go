@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/openapi"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
@@ -272,7 +273,7 @@ func (s *sample) add(e *entity.Entity) error {
 		s.shape.Add(value, &s.remaining.shapes)
 		for name := range value {
 			if s.shape.Has(name) {
-				s.names[keys.Fold(name)] = true
+				s.names[casefold.String(name)] = true
 			}
 		}
 		return s.req.Reserve(shapeBytes * (before - s.remaining.shapes))
@@ -307,6 +308,6 @@ func modeledProperties(s *entity.Settings, mask *model.Mask) map[string]openapi.
 		property.Target = model.TargetOf(s, name)
 		all[name] = property
 	}
-	maps.DeleteFunc(all, func(name string, _ openapi.Property) bool { return mask.Hides(keys.Fold(name)) })
+	maps.DeleteFunc(all, func(name string, _ openapi.Property) bool { return mask.Hides(casefold.String(name)) })
 	return all
 }

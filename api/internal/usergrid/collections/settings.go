@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
@@ -18,7 +19,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // serveSettings handles /{collection}/_settings.
@@ -153,7 +153,7 @@ func (h *Handlers) parseSettingsUpdate(c *entities.Call) (change command.Collect
 		return change, err
 	}
 	replace := c.Req.Query("replace_all")
-	if !keys.AnyFold([]string{"", "true", "false"}, replace) {
+	if !casefold.Contains([]string{"", "true", "false"}, replace) {
 		return change, fault.New(fault.IllegalArgument, "parameter replace_all must be true or false (got %.100q)", replace)
 	}
 	text, err := c.Req.JSON()
@@ -228,7 +228,7 @@ func keepImplicitFields(c *entities.Call, fields *command.Fields) error {
 		return err
 	}
 	plan := &current.Plan
-	if !plan.All && !plan.None && len(plan.Declared) <= entity.MaxFields && slices.EqualFunc(fields.List, plan.Fields, keys.SameFold) {
+	if !plan.All && !plan.None && len(plan.Declared) <= entity.MaxFields && slices.EqualFunc(fields.List, plan.Fields, casefold.Equal) {
 		fields.Declared = plan.Declared
 	}
 	return nil

@@ -8,12 +8,12 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -153,10 +153,10 @@ func checkFunctionRoles(c *entities.Call, v *storage.View, names []string) error
 	allowed := map[string]bool{}
 	for i := range manifest.Functions {
 		for _, name := range manifest.Functions[i].Roles {
-			allowed[keys.Fold(strings.TrimSpace(name))] = true
+			allowed[casefold.String(strings.TrimSpace(name))] = true
 		}
 	}
-	if slices.ContainsFunc(names, func(name string) bool { return allowed[keys.Fold(strings.TrimSpace(name))] }) {
+	if slices.ContainsFunc(names, func(name string) bool { return allowed[casefold.String(strings.TrimSpace(name))] }) {
 		return fault.New(fault.Unauthorized, "only administrators may assign a role that a function allows, or a group that has such a role")
 	}
 	return nil

@@ -6,10 +6,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Handler implements [entities.Connections].
@@ -28,7 +28,7 @@ func (*Handler) AppendPathElements(c *entities.Call, v *storage.View, elements [
 
 // IsCustomVerb implements [entities.Connections].
 func (*Handler) IsCustomVerb(c *entities.Call, word string) bool {
-	if word == "" || checkVerb(word) != nil || entities.HiddenVerb(word) || keys.AnyFold([]string{"connections", "connected", "connecting"}, word) {
+	if word == "" || checkVerb(word) != nil || entities.HiddenVerb(word) || casefold.Contains([]string{"connections", "connected", "connecting"}, word) {
 		return false
 	}
 	return !declares(c, word)

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/inflect"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -107,7 +108,7 @@ const maxSteps = 8
 func parseRelation(c *entities.Call, v *storage.View, source *schema.Type, segments []string) (r relation, rest []string, err error) {
 	name, own := entities.CutParams(segments[0])
 	r = relation{direction: keys.Outbound, params: own, selectsMany: own != nil}
-	word := keys.Fold(name)
+	word := casefold.String(name)
 	segments = segments[1:]
 	if source != nil {
 		if done, rest, err := parseDeclared(c, v, &r, source, word, segments); done || err != nil {
@@ -133,7 +134,7 @@ func parseRelation(c *entities.Call, v *storage.View, source *schema.Type, segme
 		return parseTargets(c, v, r, segments)
 	}
 	verb, own := entities.CutParams(segments[0])
-	r.verb, r.verbOffset = keys.Fold(verb), 1
+	r.verb, r.verbOffset = casefold.String(verb), 1
 	r.params, r.selectsMany = append(own, r.params...), r.selectsMany || own != nil
 	r.displayPath += "/" + r.verb
 	if r.direction == keys.Outbound {
@@ -162,9 +163,9 @@ func parseDeclared(c *entities.Call, v *storage.View, r *relation, source *schem
 	}
 	collection := inflect.Collection(word)
 	switch {
-	case keys.AnyFold(kind.Commands, word):
+	case casefold.Contains(kind.Commands, word):
 		return false, nil, fault.New(fault.UnsupportedAction, "%s must directly follow a %s in the path", word, source.Name)
-	case keys.AnyFold(kind.Unimplemented, collection), keys.AnyFold(kind.Unimplemented, word):
+	case casefold.Contains(kind.Unimplemented, collection), casefold.Contains(kind.Unimplemented, word):
 		return false, nil, entities.NotImplemented(source.Collection + " " + word)
 	}
 	if list := listOf(kind, word); list != nil {
@@ -190,7 +191,7 @@ func parseDeclared(c *entities.Call, v *storage.View, r *relation, source *schem
 // Such segments are handled by [parseDeclared].
 func declares(c *entities.Call, word string) bool {
 	collection := inflect.Collection(word)
-	return dictionaryOf(c.Type, word) != "" || keys.AnyFold(c.Kind.Commands, word) || keys.AnyFold(c.Kind.Unimplemented, collection) || keys.AnyFold(c.Kind.Unimplemented, word) ||
+	return dictionaryOf(c.Type, word) != "" || casefold.Contains(c.Kind.Commands, word) || casefold.Contains(c.Kind.Unimplemented, collection) || casefold.Contains(c.Kind.Unimplemented, word) ||
 		listOf(c.Kind, word) != nil || c.Kind.Membership(collection) != nil
 }
 

@@ -12,13 +12,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Limits and constants for counter queries.
@@ -170,7 +170,7 @@ func parseSeries(text string, rest [3]string) *series {
 			parts[i+1] = ""
 		}
 	}
-	return &series{name: keys.Fold(parts[0]), user: parts[1], group: parts[2], category: parts[3]}
+	return &series{name: casefold.String(parts[0]), user: parts[1], group: parts[2], category: parts[3]}
 }
 
 func (s *series) countsRequests() bool {

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
@@ -18,7 +19,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // queueLimit is the default number of events returned by a read of the event queue. It is 1 so that
@@ -318,7 +318,7 @@ func parseIncrements(value []byte, zeroResets bool) (object []byte, list []comma
 
 // counterName validates a counter name and returns its case-folded form for storage.
 func counterName(text string) (string, error) {
-	name := keys.Fold(text)
+	name := casefold.String(text)
 	switch {
 	case strings.Contains(name, ":"):
 		return "", fault.New(fault.IllegalArgument, "counter name %.100q must not contain a colon", text)

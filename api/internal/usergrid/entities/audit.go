@@ -7,10 +7,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/inflect"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // auditCommand classifies a request for the application itself or for a reserved word.
@@ -31,7 +31,7 @@ func auditCommand(req *wire.Request) {
 // uses only the path, so that it also classifies requests that are then denied.
 func auditAction(c *Call) string {
 	r, method, grantee := &c.resource, c.Req.Method(), c.Type.Grantee
-	if grantee == schema.User && len(r.segments) == 3 && keys.AnyFold(c.Kind.Commands, r.segments[2]) {
+	if grantee == schema.User && len(r.segments) == 3 && casefold.Contains(c.Kind.Commands, r.segments[2]) {
 		return "user." + strings.ToLower(r.segments[2])
 	}
 	switch {

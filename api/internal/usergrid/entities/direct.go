@@ -8,13 +8,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Direct resolves names and builds batch operations without an HTTP request. It has the rights of
@@ -100,7 +100,7 @@ func (d Direct) IsCustomVerb(typ *schema.Type, verb string) bool {
 func HasAlias(s *entity.Settings, a command.Alias, object []byte) bool {
 	if !s.Model.OrdinaryName {
 		value, ok := jsontext.FindText(object, a.Property)
-		return ok && keys.SameFold(strings.TrimSpace(value), a.Value)
+		return ok && casefold.Equal(strings.TrimSpace(value), a.Value)
 	}
 	key, hash, err := model.NameKey(s, a.Value, true, entity.ID{})
 	if err != nil {

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Limits on the parameter expand.
@@ -129,12 +129,12 @@ func (s *expandStep) parseName() error {
 	if at := strings.LastIndexByte(s.name, '@'); at >= 0 {
 		s.kind, s.property, s.collection = explicitStep, s.name[:at], s.name[at+1:]
 	} else if before, after, ok := strings.Cut(s.name, ":"); ok {
-		s.kind, s.collection, s.property = reverseStep, keys.Fold(before), after
+		s.kind, s.collection, s.property = reverseStep, casefold.String(before), after
 		if s.collection == "connections" || s.collection == "connecting" {
 			s.kind = connectionStep
 		}
 	}
-	if s.property = keys.Fold(s.property); s.property == "" || s.kind != declaredStep && s.collection == "" || strings.ContainsAny(s.name, ")\x00") {
+	if s.property = casefold.String(s.property); s.property == "" || s.kind != declaredStep && s.collection == "" || strings.ContainsAny(s.name, ")\x00") {
 		return errExpand("step %.100q must have the form author, labels@tags, comments:issue or connections:likes", s.name)
 	}
 	return nil

@@ -10,11 +10,11 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Cluster is the part of a node that the handlers use.
@@ -130,7 +130,7 @@ func serve(c *Call) (*wire.Response, error) {
 		if err := validateConditional(c); err != nil {
 			return nil, err
 		}
-		if segments := c.Segments(); len(segments) == 3 && keys.AnyFold(c.Kind.Commands, segments[2]) {
+		if segments := c.Segments(); len(segments) == 3 && casefold.Contains(c.Kind.Commands, segments[2]) {
 			// The path would be authorized as a relation of the entities that the parameters select.
 			if len(c.CollectionParams()) > 0 {
 				return nil, fault.New(fault.IllegalArgument, "operation %s applies to one entity, so the collection must not have parameters", segments[2])

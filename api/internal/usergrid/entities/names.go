@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
@@ -15,7 +16,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // isAddressable reports whether a path can identify an entity of type t by name.
@@ -26,7 +26,7 @@ func (h *Handlers) isAddressable(t *schema.Type, name string) bool {
 	if t.Default {
 		// Names are case-insensitive, so a user named "ALL" would make /users/all ambiguous for
 		// every caller; see [Call.RejectAmbiguous].
-		name = keys.Fold(name)
+		name = casefold.String(name)
 	}
 	segments := []string{name}
 	if h.kindOf(t).Paths != nil {
@@ -111,7 +111,7 @@ func (c *Call) hasEntityNamed(v *storage.View, name string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	named := &ql.Compare{Property: "name", Op: ql.Equal, Literal: true, Value: entity.Value{Class: entity.StringClass, String: keys.Fold(name)}}
+	named := &ql.Compare{Property: "name", Op: ql.Equal, Literal: true, Value: entity.Value{Class: entity.StringClass, String: casefold.String(name)}}
 	page, err := c.Run(v, &query.Request{App: c.Req.App.Number, From: from, Query: &ql.Query{Where: named, IndexedOnly: true}, Limit: 1, Transient: true})
 	if fault.Is(err, fault.Unauthorized) { // Names are hidden from the caller.
 		return false, nil

@@ -7,11 +7,11 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Operation is one element of an atomic batch. It has the same effect as a standalone request with
@@ -257,7 +257,7 @@ func validateIncremented(c *Call, t command.Target, body []byte, name, sample st
 	if _, both := jsontext.Find(body, name); both {
 		return fault.New(fault.IllegalArgument, `property %.100s must not appear in both "body" and "add"`, name)
 	}
-	if keys.AnyFold(c.Type.Unique, name) {
+	if casefold.Contains(c.Type.Unique, name) {
 		return fault.New(fault.IllegalArgument, "cannot increment unique property %.100s", name).WithProperty(name)
 	}
 	var patch jsontext.Builder
@@ -285,7 +285,7 @@ func PathsOverlap(a, b string) bool {
 // standalone request, it leaves existence checks to the state machine, because earlier operations
 // in the batch may create the entities.
 func connectOperation(c *Call) (command.Op, error) {
-	verb := keys.Fold(c.Segments()[2])
+	verb := casefold.String(c.Segments()[2])
 	if !c.isPlainSegment(verb) || !c.h.parts.Connections.IsCustomVerb(c, verb) {
 		return nil, fault.New(fault.IllegalArgument, "%.100s is not a valid connection verb for a batch operation", c.Segments()[2])
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/inflect"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Form identifies the kind of resource that a data API path refers to.
@@ -228,7 +228,7 @@ func findCollection(c *Call) error {
 	last, own := CutParams(segments[len(segments)-1])
 	var candidates []string
 	for _, kind := range c.h.order {
-		if keys.AnyFold(kind.AfterUUID, inflect.Collection(last)) {
+		if casefold.Contains(kind.AfterUUID, inflect.Collection(last)) {
 			candidates = append(candidates, kind.Collection)
 		}
 	}

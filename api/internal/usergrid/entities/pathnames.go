@@ -4,13 +4,13 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -56,7 +56,7 @@ func (c *Call) PathNamed(v *storage.View, segments []string) (t command.Target, 
 // endsPath reports whether a segment terminates the slash-separated name of an entity of the call's
 // type.
 func endsPath(c *Call, segment string) bool {
-	if _, isID := entity.ParseID(segment); isID || keys.AnyFold(c.Kind.Paths.Terminators, segment) {
+	if _, isID := entity.ParseID(segment); isID || casefold.Contains(c.Kind.Paths.Terminators, segment) {
 		return true
 	}
 	every, _, err := c.Selection(segment)
@@ -74,7 +74,7 @@ func groupByName(c *Call, v *storage.View, name string) (entity.ID, bool, error)
 	if err != nil {
 		return entity.ID{}, false, err
 	}
-	named := &ql.Compare{Property: "name", Op: ql.Equal, Value: entity.Value{Class: entity.StringClass, String: keys.Fold(strings.TrimSpace(name))}}
+	named := &ql.Compare{Property: "name", Op: ql.Equal, Value: entity.Value{Class: entity.StringClass, String: casefold.String(strings.TrimSpace(name))}}
 	for _, limit := range []int{1, MaxLimit} { // The newest group is almost never a team.
 		page, err := c.Run(v, &query.Request{App: c.Req.App.Number, From: from, Query: &ql.Query{Where: named}, Limit: limit, Transient: true})
 		if fault.Is(err, fault.Unauthorized) { // The name is hidden from the caller.
@@ -98,7 +98,7 @@ func groupByName(c *Call, v *storage.View, name string) (entity.ID, bool, error)
 // JoinPath merges the path segments that form an entity's name into a single segment. The
 // collection must have a [PathSyntax], and the path must have at least two segments.
 func JoinPath(c *Call) error {
-	if every, _, err := c.Selection(c.Segments()[1]); every || err != nil || strings.HasPrefix(c.Segments()[1], "_") || keys.AnyFold([]string{"indexes"}, c.Segments()[1]) {
+	if every, _, err := c.Selection(c.Segments()[1]); every || err != nil || strings.HasPrefix(c.Segments()[1], "_") || casefold.Contains([]string{"indexes"}, c.Segments()[1]) {
 		return err
 	}
 	return c.Read(func(v *storage.View) error {

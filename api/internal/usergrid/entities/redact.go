@@ -5,10 +5,10 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/document"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // The code in this file ensures that permission to write an entity cannot be used to read it (see
@@ -130,8 +130,8 @@ func authorizeBlindAdd(c *Call, add []command.Addend) error {
 		}
 		properties := r.Properties()
 		constrained = constrained || slices.ContainsFunc(add, func(a command.Addend) bool {
-			path := keys.Fold(a.Path())
-			return slices.ContainsFunc(properties, func(p string) bool { return PathsOverlap(keys.Fold(p), path) })
+			path := casefold.String(a.Path())
+			return slices.ContainsFunc(properties, func(p string) bool { return PathsOverlap(casefold.String(p), path) })
 		})
 	}
 	if constrained {

@@ -5,12 +5,12 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Target returns the command target for a path segment, which is a UUID or an alias. In the users
@@ -36,7 +36,7 @@ func (c *Call) Target(segment string) (command.Target, error) {
 		return command.Target{ID: id}, nil
 	}
 	value := strings.TrimSpace(segment)
-	if user, ok := c.Req.User(); ok && c.Type.Grantee == schema.User && keys.SameFold(value, c.Req.Principal.Username) {
+	if user, ok := c.Req.User(); ok && c.Type.Grantee == schema.User && casefold.Equal(value, c.Req.Principal.Username) {
 		// Use the caller's UUID, so that the request cannot affect another user who later takes the
 		// same username.
 		return command.Target{ID: user}, nil

@@ -6,11 +6,11 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // serveUpdate handles a PUT of one entity by merging the body into it. If the entity does not
@@ -187,7 +187,7 @@ func (c *Call) Patch(t *command.Target) (patch []byte, unique string, err error)
 func allowsEqualNames(c *Call) (allowed bool, err error) {
 	err = c.ReadLatest(func(v *storage.View) error {
 		s, _, err := storage.SettingsByName(v, c.Req.App.Number, c.Type.Collection)
-		allowed = s.Model.OrdinaryName && !slices.ContainsFunc(s.Model.Keys, func(key []string) bool { return keys.AnyFold(key, "name") })
+		allowed = s.Model.OrdinaryName && !slices.ContainsFunc(s.Model.Keys, func(key []string) bool { return casefold.Contains(key, "name") })
 		return err
 	})
 	return allowed, err

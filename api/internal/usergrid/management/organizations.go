@@ -11,10 +11,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/activation"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/adminusers"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 func showOrganization(c *route.Call) (*wire.Response, error) {
@@ -29,7 +29,7 @@ func showOrganization(c *route.Call) (*wire.Response, error) {
 // of their data.
 func (h *Handlers) deleteOrganization(c *route.Call) (*wire.Response, error) {
 	confirmation := c.Req.Query("confirm_organization_identifier")
-	if !keys.SameFold(confirmation, c.Org.Name) && !strings.EqualFold(confirmation, c.Org.ID.String()) {
+	if !casefold.Equal(confirmation, c.Org.Name) && !strings.EqualFold(confirmation, c.Org.ID.String()) {
 		return nil, illegalArgument("confirm_organization_identifier must be the name or UUID of organization %q", c.Org.Name)
 	}
 	lock, err := h.restoreLockOp(c, command.Organizations(), c.Org.ID)

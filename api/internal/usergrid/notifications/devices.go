@@ -9,12 +9,12 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // checkTokens validates each push token in a device document against its provider's requirements
@@ -46,7 +46,7 @@ func (c *call) checkTokens(doc *document.Document) error {
 		for _, p := range tokens {
 			if token, ok := tokenIdentity(p.Value); ok {
 				c.AfterSuccess(maxTokens, func(i int) error {
-					return c.claimToken(keys.Fold(p.Key), token, entities.Step{Phase: entities.PhaseTokens, Item: i})
+					return c.claimToken(casefold.String(p.Key), token, entities.Step{Phase: entities.PhaseTokens, Item: i})
 				})
 			}
 		}

@@ -11,9 +11,9 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Limits on a request that creates or updates a notifier.
@@ -61,12 +61,12 @@ func (c *call) notifierInput() (in NotifierInput, err error) {
 // add adds a property to the input, replacing any earlier property with the same name.
 func (in *NotifierInput) add(name string, value []byte) error {
 	for _, secret := range in.secrets {
-		if keys.SameFold(secret, name) {
+		if casefold.Equal(secret, name) {
 			name = secret // Secret names are case-insensitive, so use the canonical spelling.
 		}
 	}
 	for i := range in.Members {
-		if keys.SameFold(in.Members[i].Name, name) {
+		if casefold.Equal(in.Members[i].Name, name) {
 			in.Members[i].Value = value
 			return nil
 		}

@@ -6,13 +6,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -246,7 +246,7 @@ const tokenSuffix = ".notifier.id"
 // notifierOfToken returns the notifier name or UUID from the name of a push token property. It
 // returns false for any other property.
 func notifierOfToken(property string) (string, bool) {
-	name, ok := strings.CutSuffix(keys.Fold(property), tokenSuffix)
+	name, ok := strings.CutSuffix(casefold.String(property), tokenSuffix)
 	return name, ok && name != ""
 }
 

@@ -11,12 +11,12 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const (
@@ -37,10 +37,10 @@ var serverManagedProperties = []string{
 // clientProperties lists the notification properties with which clients control delivery.
 var clientProperties = []string{"payloads", "canceled", "deliver", "expire", "filters", "priority", "useGraph", "debug", "saveReceipts"}
 
-// isAmbiguous reports whether encoding/json, which decodes stored notifications, and [keys.Fold]
+// isAmbiguous reports whether encoding/json, which decodes stored notifications, and [casefold.String]
 // disagree on whether key names a predefined property. An example is "ſtarted".
 func isAmbiguous(key string) bool {
-	differs := func(name string) bool { return strings.EqualFold(key, name) != keys.SameFold(key, name) }
+	differs := func(name string) bool { return strings.EqualFold(key, name) != casefold.Equal(key, name) }
 	return slices.ContainsFunc(serverManagedProperties, differs) || slices.ContainsFunc(clientProperties, differs)
 }
 
@@ -61,7 +61,7 @@ func (c *call) parseInput(text []byte, p document.Purpose) (*notificationInput, 
 	var err error
 	for m := range jsontext.Members(text) {
 		key := m.Name()
-		switch name := keys.Fold(key); {
+		switch name := casefold.String(key); {
 		case isAmbiguous(key):
 			err = fault.New(fault.IllegalArgument, "property %.100q must be spelled with ASCII letters", key)
 		case name == "payloads":
@@ -70,7 +70,7 @@ func (c *call) parseInput(text []byte, p document.Purpose) (*notificationInput, 
 			a.canceled = m.Value
 		case name == "restart":
 			a.restart = m.Value[0] == 't' || m.Value[0] == '"' && strings.EqualFold(jsontext.Unquote(m.Value), "restart")
-		case keys.AnyFold(serverManagedProperties, key):
+		case casefold.Contains(serverManagedProperties, key):
 		case name == "deliver":
 			a.deliver, err = parseTimestamp("deliver", m.Value)
 		case name == "expire" || name == "expired":

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
@@ -13,7 +14,6 @@ import (
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const (
@@ -297,7 +297,7 @@ func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (map[string][
 			}
 			seen[n.Seq] = true
 			name, _ := jsontext.FindText(n.JSON, "name")
-			for _, key := range []string{n.ID.String(), keys.Fold(name)} {
+			for _, key := range []string{n.ID.String(), casefold.String(name)} {
 				notifiers[key] = append(notifiers[key], n.JSON)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
@@ -390,7 +391,7 @@ func (w *walk) matchesFilters(device []byte) bool {
 // case-insensitively and numbers by numeric value.
 func sameValue(a, b []byte) bool {
 	if a[0] == '"' && b[0] == '"' {
-		return keys.SameFold(strings.TrimSpace(jsontext.Unquote(a)), strings.TrimSpace(jsontext.Unquote(b)))
+		return casefold.Equal(strings.TrimSpace(jsontext.Unquote(a)), strings.TrimSpace(jsontext.Unquote(b)))
 	}
 	x, isNumber := entity.ParseNumber(string(a))
 	y, yIsNumber := entity.ParseNumber(string(b))
@@ -405,7 +406,7 @@ func sameValue(a, b []byte) bool {
 // encoded as a string) whose endpoint is the token. The devices are returned without their JSON.
 func (r Recipients) DevicesWithToken(ctx context.Context, v *storage.View, app entity.AppID, property, token string, limit int) ([]entity.Entity, error) {
 	typ := schema.Default(deviceCollection)
-	property, token = keys.Fold(property), strings.TrimSpace(token)
+	property, token = casefold.String(property), strings.TrimSpace(token)
 	if _, ok := notifierOfToken(property); token == "" || !ok {
 		return nil, nil
 	}
@@ -413,7 +414,7 @@ func (r Recipients) DevicesWithToken(ctx context.Context, v *storage.View, app e
 	if err != nil || !ok {
 		return nil, err
 	}
-	text := entity.Value{Class: entity.StringClass, String: keys.Fold(token)}
+	text := entity.Value{Class: entity.StringClass, String: casefold.String(token)}
 	where := &ql.Or{}
 	for _, name := range []string{property, property + ".endpoint", registrationProperty(property) + ".endpoint"} {
 		where.List = append(where.List, &ql.Compare{Property: name, Op: ql.Equal, Value: text})

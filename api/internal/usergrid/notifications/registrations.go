@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // registrationSuffix is the name suffix of the device properties that record when each push token
@@ -19,7 +19,7 @@ const registrationSuffix = ".notifier.registration"
 // name of the property that records when the token was registered. It preserves the case of the
 // notifier name where possible.
 func registrationProperty(property string) string {
-	if start := len(property) - len(tokenSuffix); start > 0 && keys.Fold(property[start:]) == tokenSuffix {
+	if start := len(property) - len(tokenSuffix); start > 0 && casefold.String(property[start:]) == tokenSuffix {
 		return property[:start] + registrationSuffix
 	}
 	name, _ := notifierOfToken(property)
@@ -36,7 +36,7 @@ func recordRegistrations(doc *document.Document, now int64) error {
 	var list []registration
 	for i := range doc.Properties {
 		p := &doc.Properties[i]
-		if strings.HasSuffix(keys.Fold(p.Key), registrationSuffix) {
+		if strings.HasSuffix(casefold.String(p.Key), registrationSuffix) {
 			p.Value = nil
 			continue
 		}

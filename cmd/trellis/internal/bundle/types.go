@@ -22,7 +22,7 @@ func WriteTypes(dir string) error {
 	if _, err := entryPoint(dir); err != nil {
 		return err
 	}
-	clientDeclarations, err := client.Declarations()
+	clientDeclarations, err := sdk.Files.ReadFile("client.d.ts")
 	if err != nil {
 		return err
 	}

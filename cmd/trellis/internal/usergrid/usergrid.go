@@ -22,10 +22,10 @@ import (
 
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/legacyhash"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -297,7 +297,7 @@ func (r *reader) recordName(e *transfer.Entity) {
 	if !isString { // The server converts a number or a boolean to a string.
 		name = string(m.Value)
 	}
-	sum := sha256.Sum256([]byte(t.Collection + "\x00" + keys.Fold(strings.TrimSpace(name))))
+	sum := sha256.Sum256([]byte(t.Collection + "\x00" + casefold.String(strings.TrimSpace(name))))
 	hash := [16]byte(sum[:])
 	if r.names[hash] {
 		r.spool.RepeatedNames = append(r.spool.RepeatedNames, t.Collection)

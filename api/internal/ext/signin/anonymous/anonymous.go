@@ -59,7 +59,7 @@ func newCreator(maxTracked int) *creator {
 // update the same counter. Applications must not share a lock, because f waits for a write, which
 // its application can delay.
 func (cr *creator) serialize(ctx context.Context, app entity.AppID, f func() error) error {
-	client := fairshare.Client{}.In(app)
+	client := fairshare.Client{}.In(uint32(app))
 	if !cr.locks.Enter(ctx, client, 1) {
 		return fault.Wrap(ctx.Err(), fault.Overloaded, "too many concurrent anonymous sign-ins; retry later")
 	}

@@ -16,12 +16,12 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/activation"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const (
@@ -82,7 +82,7 @@ func readAddressee(c *accounts.Call, address string) (a *directory.Account, r re
 	if a, err = c.Directory.FindAccount(accounts.Latest(c.Req.Context()), c.AppNumber(), address); err != nil {
 		return nil, r, err
 	}
-	if a != nil && (a.Superuser() || !keys.SameFold(a.DeliveryEmail, address) || c.Accounts.CheckCanSignIn(a) != nil) {
+	if a != nil && (a.Superuser() || !casefold.Equal(a.DeliveryEmail, address) || c.Accounts.CheckCanSignIn(a) != nil) {
 		a = nil
 	}
 	r, err = emailCodeRecords.Get(c.SignInRecords(), c.AppNumber(), activation.AccountID(a).String())

@@ -12,11 +12,11 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -102,10 +102,10 @@ func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Applicat
 	names := slices.Sorted(maps.Keys(a.Properties))
 	imported := make(map[string]bool, len(names))
 	for _, name := range names {
-		imported[keys.Fold(name)] = true
+		imported[casefold.String(name)] = true
 	}
 	for name := range former.Properties {
-		if !imported[keys.Fold(name)] {
+		if !imported[casefold.String(name)] {
 			patch[name] = []byte("null")
 		}
 	}

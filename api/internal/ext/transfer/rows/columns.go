@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Column describes the property that a CSV column is imported as.
@@ -78,7 +78,7 @@ func (r *Reader) nameColumns(seen []evidence) error {
 			}
 			c.Name, _ = unescape(strings.TrimSpace(c.Name))
 		}
-		switch folded := keys.Fold(c.Name); {
+		switch folded := casefold.String(c.Name); {
 		case c.Name == "" && !verbatim:
 			unnamed = append(unnamed, i)
 		case taken[folded]:
@@ -91,7 +91,7 @@ func (r *Reader) nameColumns(seen []evidence) error {
 	// for the same prefix, because repeating the search would take quadratic time.
 	next := map[string]int{}
 	rename := func(i int, prefix string, n int, warning string) {
-		folded := keys.Fold(prefix)
+		folded := casefold.String(prefix)
 		for n = max(n, next[folded]); taken[folded+strconv.Itoa(n)]; n++ {
 		}
 		r.columns[i].Name, next[folded] = prefix+strconv.Itoa(n), n+1

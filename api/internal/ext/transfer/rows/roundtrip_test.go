@@ -13,8 +13,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // awkwardText generates strings that resemble other types, formulas, escapes and CSV syntax.
@@ -49,7 +49,7 @@ func checkRoundTrip(t *rapid.T) {
 	for i := range want {
 		want[i] = map[string]any{}
 	}
-	for _, name := range rapid.SliceOfNDistinct(rapid.OneOf(awkwardText, rapid.Just("")), 0, 6, keys.Fold).Draw(t, "names") {
+	for _, name := range rapid.SliceOfNDistinct(rapid.OneOf(awkwardText, rapid.Just("")), 0, 6, casefold.String).Draw(t, "names") {
 		column := rapid.SampledFrom(append(values, rapid.OneOf(values...))).Draw(t, "type")
 		for _, row := range want {
 			if rapid.IntRange(0, 3).Draw(t, "presence") < 3 {

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/query/ql"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 var numRandomEntities = flag.Int("anything", testscale.Pick(20, 60), "number of random entities to store and query")
@@ -152,7 +152,7 @@ func isQueryablePath(path string) bool {
 		return false
 	}
 	c, is := q.Where.(*ql.Compare)
-	return is && c.Property == keys.Fold(path)
+	return is && c.Property == casefold.String(path)
 }
 
 type generator struct {
@@ -203,10 +203,10 @@ func (g *generator) entity() map[string]any {
 	e, folded := map[string]any{}, map[string]bool{}
 	for range 1 + g.IntN(12) {
 		name := g.name()
-		if folded[keys.Fold(name)] {
+		if folded[casefold.String(name)] {
 			continue // Property names are case-insensitive, so skip duplicates.
 		}
-		folded[keys.Fold(name)] = true
+		folded[casefold.String(name)] = true
 		e[name] = g.value(g.IntN(5))
 	}
 	switch g.IntN(8) {

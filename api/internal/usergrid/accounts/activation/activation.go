@@ -12,12 +12,12 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/emailaddress"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // readLink stores the request's token in l, and notes whether the request only opens the form.
@@ -291,7 +291,7 @@ func restartActivation(c *accounts.Call, a *directory.Account) error {
 	// sign-up. Send a verification link now, because the user has no other way to verify the
 	// address.
 	unverified := a.App != entity.Management && a.Activated && !a.Confirmed && !t.Confirm
-	if auth.IsPlausibleEmail(a.Email) && (unverified || !keys.SameFold(a.Email, a.DeliveryEmail)) {
+	if auth.IsPlausibleEmail(a.Email) && (unverified || !casefold.Equal(a.Email, a.DeliveryEmail)) {
 		emailaddress.VerificationMail(o, p, a.Email)
 	}
 	if a.App != entity.Management {

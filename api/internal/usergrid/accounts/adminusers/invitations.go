@@ -10,9 +10,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // describeByName returns a user object that contains only the identifier from the request, so that
@@ -180,7 +180,7 @@ func serveRemoveMember(c *accounts.Call) (*wire.Response, error) {
 		}
 		return adminResponse(c, action, c.Admin)
 	}
-	withdrawn, err := withdraw(c, func(i directory.Invitation) bool { return keys.SameFold(i.InvitedAs, c.Who) })
+	withdrawn, err := withdraw(c, func(i directory.Invitation) bool { return casefold.Equal(i.InvitedAs, c.Who) })
 	if err == nil && !withdrawn && c.Admin == nil {
 		_, err = c.Directory.Account(c.Req.Context(), entity.Management, c.Who)
 	}

@@ -13,13 +13,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/legacyhash"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -51,7 +51,7 @@ const maxSecret = 4096 // maximum length of an imported password hash, in bytes
 // serveUserCommand handles the deactivate, setpin, sendpin and credentials endpoints of a user. The
 // boolean result is false if the request is for none of these endpoints.
 func serveUserCommand(s *accounts.Accounts, c *entities.Call) (resp *wire.Response, done bool, err error) {
-	if len(c.Segments()) != 3 || !keys.AnyFold(c.Kind.Commands, c.Segments()[2]) {
+	if len(c.Segments()) != 3 || !casefold.Contains(c.Kind.Commands, c.Segments()[2]) {
 		return nil, false, nil
 	}
 	word, method := strings.ToLower(c.Segments()[2]), c.Req.Method()

@@ -11,12 +11,12 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // edit describes a write of the names of an account.
@@ -140,7 +140,7 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 	if err != nil {
 		return err
 	}
-	changes := sent && (a == nil || !keys.SameFold(email, a.Email))
+	changes := sent && (a == nil || !casefold.Equal(email, a.Email))
 	if changes || explicit {
 		accounts.AuditUserUpdate(c.Req, "email")
 	}
@@ -257,9 +257,9 @@ func OpenPasswordLink(c *accounts.Call, a *directory.Account, text string) (Pass
 	if err != nil || !ok || p.Address == "" {
 		return PasswordLink{}, false, err
 	}
-	isDeliveryAddress := keys.SameFold(p.Address, a.DeliveryEmail)
+	isDeliveryAddress := casefold.Equal(p.Address, a.DeliveryEmail)
 	o := PasswordLink{p, isDeliveryAddress && !a.Superuser() && p.Created >= a.Password.Changed}
-	return o, o.CanSetPassword || (p.Purpose == entity.TokenVerifyEmail && (isDeliveryAddress || keys.SameFold(p.Address, a.Email))), nil
+	return o, o.CanSetPassword || (p.Purpose == entity.TokenVerifyEmail && (isDeliveryAddress || casefold.Equal(p.Address, a.Email))), nil
 }
 
 // PasswordLinkPage returns the page that a reset or verification link opens, or nil if its token is

@@ -13,11 +13,11 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/records"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // openMailboxLink validates the token of a reset or verification link as evidence of a mailbox. It
@@ -145,7 +145,7 @@ func readRelease(c *accounts.Call, address string, anyClient bool) (records.Reco
 	if !anyClient {
 		address += " " + c.Req.Address().String()
 	}
-	return releases.Get(c.SignInRecords(), c.AppNumber(), fmt.Sprintf("%x", sha256.Sum256([]byte(keys.Fold(address)))))
+	return releases.Get(c.SignInRecords(), c.AppNumber(), fmt.Sprintf("%x", sha256.Sum256([]byte(casefold.String(address)))))
 }
 
 // rememberRelease records a release for [RepeatRelease]. It is for releases that create no account,

@@ -13,11 +13,11 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/emailaddress"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const actionReset = "reset user password"
@@ -121,7 +121,7 @@ func sendToMailbox(c *accounts.Call, holder *directory.Account, address string) 
 	if ok, err := emailaddress.CanRelease(c, holder, address); err != nil || !ok {
 		return err
 	}
-	return activation.SendUnauthenticatedEmail(c, "release "+keys.Fold(address), holder.ID, func() error {
+	return activation.SendUnauthenticatedEmail(c, "release "+casefold.String(address), holder.ID, func() error {
 		o := c.Outbox()
 		emailaddress.VerificationMail(o, c.MailSubject(holder, c.Workflow()), address)
 		return o.Flush()

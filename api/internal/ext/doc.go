@@ -1,0 +1,30 @@
+// Package ext groups the features that Trellis adds to Usergrid. Only api/server and other
+// extensions may import an extension.
+//
+// Data:
+//
+//   - validation checks entities against the JSON Schemas of their collections.
+//   - batches applies several operations atomically.
+//   - teams lets users create teams and invite members.
+//   - changes serves live queries, and webhooks posts their changes to a URL.
+//   - functions runs server-side JavaScript: queries, mutations, hooks, triggers and cron jobs.
+//   - thumbnail scales the images that are attached to entities.
+//   - transfer exports and imports applications and CSV files.
+//   - appconfig reads and applies the declarative configuration of an application.
+//
+// Access:
+//
+//   - signin has the further sign-in methods: anonymous users, emailed codes, second factors,
+//     passkeys and identity providers.
+//   - apikeys creates and revokes API keys.
+//   - audit records administrative actions.
+//   - quotas sets storage quotas and reports usage.
+//
+// Hosting:
+//
+//   - sites hosts static front ends.
+//   - certificates obtains TLS certificates with ACME.
+//   - portal and docsite serve the admin portal and the documentation; their sources are in the
+//     top-level directory web.
+//   - client serves the JavaScript client, whose sources are in the top-level directory sdk.
+package ext
