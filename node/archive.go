@@ -118,13 +118,13 @@ func (h archiveHost) FetchLog(ctx context.Context, r *replica.Replica, from uint
 
 // fetchLog requests applied log entries from another node.
 func (n *Node) fetchLog(ctx context.Context, from entity.NodeID, q rpc.LogRequest) ([]*raft.Log, error) {
-	k, err := n.links.to(from)
+	client, err := n.links.Client(from)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, fetchLogTimeout)
 	defer cancel()
-	list, err := k.client.LogEntries(ctx, q)
+	list, err := client.LogEntries(ctx, q)
 	if err != nil {
 		return nil, err
 	}

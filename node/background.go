@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -210,7 +211,7 @@ func (n *Node) Tasks(ctx context.Context) (TaskList, error) {
 	if err != nil {
 		return TaskList{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -218,13 +219,13 @@ func (n *Node) Tasks(ctx context.Context) (TaskList, error) {
 		if m.ID == n.ID() || m.State == entity.Removed || !n.alive(m.ID) {
 			continue
 		}
-		k, err := n.links.to(m.ID)
+		client, err := n.links.Client(m.ID)
 		if err != nil {
 			continue
 		}
 		wg.Go(func() {
 			var list TaskList
-			if k.client.Tasks(ctx, &list) != nil {
+			if client.Tasks(ctx, &list) != nil {
 				return
 			}
 			mu.Lock()

@@ -200,11 +200,11 @@ func (b *backupReader) section(p entity.Partition) (archive.Section, error) {
 		if r.Node == b.node.ID() || !b.node.alive(r.Node) {
 			continue
 		}
-		k, err := b.node.links.to(r.Node)
+		client, err := b.node.links.Client(r.Node)
 		if err != nil {
 			return archive.Section{}, err
 		}
-		s, err := k.client.Spool(b.ctx, p)
+		s, err := client.Spool(b.ctx, p)
 		if err == nil {
 			return archive.Section(s), nil
 		}

@@ -264,7 +264,7 @@ func (c *campaign) awaitSettled() {
 		if len(hosts) != 3 || c.failureTolerance(0, 1) == 0 {
 			return false
 		}
-		digests, agree, _ := c.nodes[0].Verify(c.t.Context(), 1)
+		digests, agree, _ := c.nodes[0].Verifier().Verify(c.t.Context(), 1)
 		v := c.verification(0, 1)
 		if c.changed == "" && v.Mismatches != c.mismatches || c.verification(0, 0).Mismatches != 0 {
 			c.t.Fatalf("false mismatch: %+v, %+v", v, digests)
@@ -296,13 +296,13 @@ func (c *campaign) hasPlantedValue(i int) bool {
 func (c *campaign) resolve(i int) {
 	c.t.Logf("keeping the state of node %d", i+1)
 	n := c.nodes[i]
-	digests, err := n.Resolve(c.t.Context(), 1, n.ID(), true)
+	digests, err := n.Verifier().Resolve(c.t.Context(), 1, n.ID(), true)
 	if rejected := slices.DeleteFunc(digests, func(d node.ReplicaDigest) bool { return !d.Rejected }); err != nil || len(rejected) < 2 {
 		return
 	}
 	waittest.Until(c.t, "the partition is repaired", func() bool {
 		time.Sleep(time.Second)
-		_, err := n.Repair(c.t.Context(), 1, accept)
+		_, err := n.Repairer().Repair(c.t.Context(), 1, accept)
 		return err == nil
 	})
 }

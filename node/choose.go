@@ -1,20 +1,12 @@
 package node
 
 import (
-	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"sync"
 
-	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/node/internal/placement"
-	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // ChoosePartition returns a partition without a [Restriction] for a new application. It prefers the
@@ -22,7 +14,7 @@ import (
 // applications other than sandboxes, and then the fewest applications in total. A sandbox skips the
 // third criterion, because all sandboxes would otherwise be assigned to the same partition.
 func (n *Node) ChoosePartition(sandbox bool) (entity.Partition, error) {
-	counts, countErr := n.appCounter.count(n.store.State())
+	counts, countErr := n.load.CountApplications()
 	table, tableErr := n.placements() // Read it first, so that the restrictions cover all of its partitions.
 	restricted, err := n.Restrictions()
 	if err = cmp.Or(countErr, tableErr, err); err != nil {
@@ -30,17 +22,17 @@ func (n *Node) ChoosePartition(sandbox bool) (entity.Partition, error) {
 	}
 	var candidates []entity.Partition // includes at least the cluster's initial partitions
 	var sum placement.Weight
-	known, led := *n.weights.Load(), map[entity.Partition]bool{}
+	known, led := n.load.Weights(), map[entity.Partition]bool{}
 	for i := range table {
 		if p := table[i].Partition; p != entity.System && restricted[p] == (Restriction{}) {
-			candidates, led[p] = append(candidates, p), n.mayHaveLeader(&table[i])
+			candidates, led[p] = append(candidates, p), n.links.MayHaveLeader(&table[i])
 			sum += known[p]
 		}
 	}
 	isLight := func(p entity.Partition) bool { return known[p]*placement.Weight(len(candidates)) <= sum }
 	return slices.MinFunc(candidates, func(a, b entity.Partition) int {
-		regular := counts[appClass{a, false}] - counts[appClass{b, false}]
-		total := regular + counts[appClass{a, true}] - counts[appClass{b, true}]
+		regular := counts.Regular(a) - counts.Regular(b)
+		total := regular + counts.Sandboxes(a) - counts.Sandboxes(b)
 		if sandbox {
 			regular = 0
 		}
@@ -48,81 +40,5 @@ func (n *Node) ChoosePartition(sandbox bool) (entity.Partition, error) {
 	}), nil
 }
 
-// appsPerBlock is the maximum number of applications in an [appBlock].
-const appsPerBlock = 64
-
-// appClass is the key by which applications are counted.
-type appClass struct {
-	partition entity.Partition
-	sandbox   bool
-}
-
-// appBlock caches the classes of consecutive application records.
-type appBlock struct {
-	start []byte // lower bound of the records' keys
-	apps  []appClass
-}
-
-// appCounter counts the applications that are not deleted. After its first use, its cost does not
-// depend on their number: it reads the first block, which has the newest records, and two other
-// blocks in rotation. With more than three blocks, deletions and moves are therefore counted late.
-type appCounter struct {
-	mu     sync.Mutex
-	blocks []appBlock
-	older  int // index of the block that the rotation has read last
-	counts map[appClass]int
-}
-
-func (c *appCounter) count(state *storage.State) (_ map[appClass]int, err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	view := state.View(entity.System)
-	defer func() { err = errors.Join(err, view.Close()) }()
-	records, found, err := storage.ReadCollectionID(view, entity.Management, command.Applications().Collection)
-	if err != nil || !found {
-		return nil, err
-	}
-	lower, upper := keys.EntityRange(entity.System, entity.Management, records)
-	if c.blocks == nil {
-		c.blocks, c.counts = []appBlock{{start: lower}}, map[appClass]int{}
-	}
-	err = c.reread(view, 0, upper)
-	for i := 0; err == nil && i < min(2, len(c.blocks)-1); i++ {
-		c.older = c.older%(len(c.blocks)-1) + 1
-		err = c.reread(view, c.older, upper)
-	}
-	return maps.Clone(c.counts), err
-}
-
-// reread reads block i again, and splits it in half whenever it is full. upper is the upper bound
-// of all records.
-func (c *appCounter) reread(view *storage.View, i int, upper []byte) error {
-	if i+1 < len(c.blocks) {
-		upper = c.blocks[i+1].start
-	}
-	for _, class := range c.blocks[i].apps {
-		c.counts[class]--
-	}
-	c.blocks[i].apps = c.blocks[i].apps[:0]
-	var middle []byte // key at which the second half of the block starts
-	return view.Each(c.blocks[i].start, upper, func(key, value []byte) error {
-		record, err := entity.DecodeRecord(value)
-		if err != nil {
-			return err
-		}
-		if apps := c.blocks[i].apps; len(apps) == appsPerBlock {
-			c.blocks[i].apps = apps[:appsPerBlock/2]
-			i++
-			c.blocks = slices.Insert(c.blocks, i, appBlock{middle, slices.Clone(apps[appsPerBlock/2:])})
-		}
-		if len(c.blocks[i].apps) == appsPerBlock/2 {
-			middle = bytes.Clone(key)
-		}
-		a, err := command.ApplicationOf(&record)
-		open, _ := jsontext.Find(record.JSON, "open")
-		class := appClass{a.Partition, string(open.Value) == "true"}
-		c.blocks[i].apps = append(c.blocks[i].apps, class)
-		c.counts[class]++
-		return err
-	})
-}
+// trueFirst is a comparison function that orders true before false.
+func trueFirst(a, b bool) int { return cmp.Compare(toFloat(b), toFloat(a)) }

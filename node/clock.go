@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -107,7 +108,7 @@ func (n *Node) clockOrigin() time.Time {
 // poll that was sent at the given time.
 func (n *Node) recordPeerClock(id entity.NodeID, reported int64, sent time.Time) {
 	now := time.Now()
-	if now.Sub(sent) > rpcTimeout {
+	if now.Sub(sent) > rpc.CallTimeout {
 		return // This process was paused, so the age of the reading is unknown.
 	}
 	peer := peerClock{polled: now}

@@ -255,7 +255,7 @@ func (c *cluster) verifyReplicas(through int, partitions ...entity.Partition) {
 	c.t.Helper()
 	for _, p := range partitions {
 		waittest.Until(c.t, fmt.Sprintf("replicas of partition %d agree", p), func() bool {
-			digests, agree, err := c.nodes[through].Verify(c.t.Context(), p)
+			digests, agree, err := c.nodes[through].Verifier().Verify(c.t.Context(), p)
 			if err == nil && len(digests) > 1 && !agree && digests[0].Applied == digests[1].Applied && digests[0].Sum != digests[1].Sum && digests[0].Sum != "" && digests[1].Sum != "" {
 				c.t.Fatalf("replicas of partition %d differ: %+v", p, digests)
 			}

@@ -34,6 +34,20 @@
 // is never authoritative. The code in background.go runs the tasks of the partitions led by the
 // node, unless its membership or its clock is in doubt (suspension.go and clock.go).
 //
+// # Components
+//
+// The following packages in node/internal own their state, and reach the node only through a Host
+// interface that each declares. [Start] runs their loops, and [Node.Close] waits for them.
+//
+//   - links holds the connections to other nodes and monitors their health.
+//   - outages tracks for how long members have been down.
+//   - load measures partitions and applications; see [Node.Load].
+//   - verifier compares the replicas of a partition; see [Node.Verifier].
+//   - integrity stops replicas that have bad data; see [Node.Integrity].
+//   - repairer rebuilds a partition that cannot elect a leader; see [Node.Repairer].
+//   - mover moves applications between partitions.
+//   - archiver copies the Raft logs to the backup store.
+//
 // # Locking
 //
 // The package needs no lock order, because no lock is held during Raft, disk or network calls or

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -111,3 +112,6 @@ func (n *Node) StoredReplica(p entity.Partition) (uint32, error) { return n.stor
 func (n *Node) ServeHasReplica(ctx context.Context, p entity.Partition, r entity.Replica) (bool, error) {
 	return n.serveHasReplica(ctx, rpc.Replica{Partition: p, Server: r.ServerID()})
 }
+
+// Store returns the node's store, so that tests can change it without a command.
+func (n *Node) Store() *storage.Store { return n.store }

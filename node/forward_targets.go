@@ -28,7 +28,7 @@ func (n *Node) CheckLocal(app entity.AppID) error {
 	switch r := n.hosted(p); {
 	case r == nil || p != entity.System && (n.unavailable(r) || n.CheckClock() != nil):
 		return forApplication(replica.NotHere(p), app)
-	case n.isCutOff(r):
+	case n.links.IsCutOff(r):
 		return forApplication(replica.LeaderUnreachable(p), app)
 	}
 	return nil
@@ -38,7 +38,7 @@ func (n *Node) CheckLocal(app entity.AppID) error {
 // and is believed to be able to serve requests.
 func (n *Node) CheckLeader(ctx context.Context, app entity.AppID) error {
 	if p, err := n.partitionOf(ctx, app); err == nil {
-		if leader := n.remoteLeader(n.hosted(p)); leader != "" && n.mayServe(leader, p) {
+		if leader := n.remoteLeader(n.hosted(p)); leader != "" && n.links.MayServe(leader, p) {
 			return forApplication(replica.NotHere(p), app)
 		}
 	}
@@ -79,9 +79,9 @@ func (n *Node) ForwardTargets(err error) []string {
 		case r.Node == n.ID() && moved:
 			up = append(up, string(r.Node))
 		case r.Node == n.ID():
-		case !n.alive(r.Node) || n.links.hasFailed(r.Node):
+		case !n.alive(r.Node) || n.links.HasFailed(r.Node):
 			down = append(down, string(r.Node))
-		case !n.mayServe(r.Node, a.Partition):
+		case !n.links.MayServe(r.Node, a.Partition):
 			leaderless = append(leaderless, string(r.Node))
 		case r.Node == leader:
 			up = slices.Insert(up, 0, string(r.Node))
@@ -137,11 +137,11 @@ func (n *Node) HandleAPICalls(handle APIHandler) { n.apiHandler.Store(&handle) }
 // CallAPI runs another node's [APIHandler], over a connection that never carries a client's
 // request.
 func (n *Node) CallAPI(ctx context.Context, node, path string, body []byte) ([]byte, error) {
-	k, err := n.links.to(entity.NodeID(node))
+	client, err := n.links.Client(entity.NodeID(node))
 	if err != nil {
 		return nil, err
 	}
-	return k.client.API(ctx, rpc.APICall{Path: path, Body: body})
+	return client.API(ctx, rpc.APICall{Path: path, Body: body})
 }
 
 func (n *Node) serveAPICall(_ context.Context, call rpc.APICall) ([]byte, error) {

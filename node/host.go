@@ -67,11 +67,11 @@ func (n *Node) setHosted(p entity.Partition, r *replica.Replica) {
 // openReplica starts a replica of partition p. See [replica.Open].
 func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []raft.Server) (*replica.Replica, error) {
 	return replica.Open(replica.Config{
-		Partition: p, Replica: self, Store: n.store, Network: n.network, Peers: peers{n}, Space: replicaSpace{n}, Metrics: n.counters.replicas,
+		Partition: p, Replica: self, Store: n.store, Network: n.network, Peers: peers{n.links, n}, Space: replicaSpace{n}, Metrics: n.counters.replicas,
 		QueueCommands: n.cfg.QueueCommands, QueueBytes: n.cfg.QueueBytes, EntryCommands: n.cfg.EntryCommands, EntryBytes: n.cfg.EntryBytes,
 		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, SlowApply: n.cfg.StallLimit,
 		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
-		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
+		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.Rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
 		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener, Organization: n.Organization, Permits: n.permits,
 		BeforeCommand: n.cfg.BeforeCommand, Transfers: n.transfers, ApplicationName: n.ApplicationName,
 	}, bootstrap)
@@ -288,18 +288,18 @@ func (n *Node) removalFailed(p entity.Partition) bool { return slices.Contains(n
 // from the Raft group. After a repair, the leader of the new group responds, so the other survivors
 // are kept until the repair has succeeded.
 func (n *Node) released(ctx context.Context, pl *entity.Placement, old entity.Replica) (bool, error) {
-	callCtx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	defer cancel()
 	req := rpc.Replica{Partition: pl.Partition, Server: old.ServerID()}
 	for _, r := range pl.Replicas {
 		if r.Node == n.ID() {
 			continue
 		}
-		k, err := n.links.to(r.Node)
+		client, err := n.links.Client(r.Node)
 		if err != nil {
 			return false, err
 		}
-		if placed, err := k.client.HasReplica(callCtx, req); err == nil {
+		if placed, err := client.HasReplica(callCtx, req); err == nil {
 			return !placed, nil
 		}
 	}

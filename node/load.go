@@ -6,58 +6,32 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/trellisdb/trellis/node/internal/load"
 	"github.com/trellisdb/trellis/node/internal/placement"
-	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-const (
-	// measureInterval is the interval at which a node measures its replicas and collects the
-	// measurements of the other nodes.
-	measureInterval = 10 * time.Second
-	// applyWindow is the period over which apply time is averaged.
-	applyWindow = time.Hour
-	// minApplyWindow is the shortest period over which apply time is averaged, so that a replica
-	// that has just replayed its log does not appear busy.
-	minApplyWindow = 10 * time.Minute
-)
+// MaxTrafficMinutes is the longest period for which request rates are available.
+const MaxTrafficMinutes = load.MaxTrafficMinutes
 
 // Loads holds the measurements of partitions.
-type Loads = map[entity.Partition]placement.Load
+type Loads = load.Loads
 
-// weights holds the weights of application partitions.
-type weights = map[entity.Partition]placement.Weight
+// ApplicationLoad describes the size and the recent requests of an application.
+type ApplicationLoad = load.ApplicationLoad
 
-// applySample is a replica's cumulative apply time at one moment.
-type applySample struct {
-	at        time.Time
-	total     time.Duration
-	expensive time.Duration // see [replica.Replica.ExpensiveTime]
-}
+// Load returns the component that measures partitions and applications.
+func (n *Node) Load() *load.Tracker { return n.load }
 
-// applyHistory holds a replica's samples of the last applyWindow, oldest first.
-type applyHistory []applySample
-
-// add records a sample and returns the fraction of the window that was spent applying entries.
-func (h *applyHistory) add(s applySample) float64 {
-	*h = append(*h, s)
-	for s.at.Sub((*h)[0].at) > applyWindow {
-		*h = (*h)[1:]
-	}
-	oldest := (*h)[0]
-	return float64(s.total-oldest.total) / float64(max(minApplyWindow, s.at.Sub(oldest.at)))
-}
-
-// measureLoop keeps n.loads, n.weights, n.keys, n.zoneAtRisk and n.reportedVoters up to date until
-// ctx is canceled.
+// measureLoop keeps n.load, n.keys, n.zoneAtRisk and n.reportedVoters up to date until ctx is
+// canceled.
 func (n *Node) measureLoop(ctx context.Context) {
-	tick := time.NewTicker(n.cfg.interval(measureInterval))
+	tick := time.NewTicker(n.cfg.interval(load.MeasureInterval))
 	defer tick.Stop()
-	var histories map[*replica.Replica]*applyHistory
 	for {
-		histories = n.measureReplicas(histories)
+		n.load.Measure()
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -67,34 +41,11 @@ func (n *Node) measureLoop(ctx context.Context) {
 		if s, err := n.ClusterStatus(ctx); err == nil {
 			zones, _ := s.CriticalZones()
 			n.zoneAtRisk.Store(len(zones) > 0)
-			n.weights.Store(&s.Weights)
+			n.load.SetWeights(s.Weights)
 			n.keys.status.Store(&s.Reseal)
 			n.recordVoters(s.Members)
 		}
 	}
-}
-
-// measureReplicas measures the running replicas and returns their updated histories.
-func (n *Node) measureReplicas(previous map[*replica.Replica]*applyHistory) map[*replica.Replica]*applyHistory {
-	histories, loads := map[*replica.Replica]*applyHistory{}, Loads{}
-	writeLoads := map[entity.Partition]WriteLoad{}
-	for _, r := range n.running() {
-		if histories[r] = previous[r]; histories[r] == nil {
-			histories[r] = new(applyHistory)
-		}
-		size, err := r.Size()
-		if err != nil {
-			n.log.Debug("failed to measure replica", "partition", r.Partition(), "error", err)
-			continue
-		}
-		loads[r.Partition()] = placement.Load{Bytes: size, Apply: histories[r].add(applySample{time.Now(), r.ApplyTime(), r.ExpensiveTime()})}
-		if r.IsLeader() && r.Partition() != entity.System {
-			writeLoads[r.Partition()] = measureWriteLoad(r, histories[r])
-		}
-	}
-	n.loads.Store(&loads)
-	n.writeLoads.Store(&writeLoads)
-	return histories
 }
 
 // mergeLoads returns the highest measurements that any replica of each partition reported. Unlike
@@ -102,8 +53,8 @@ func (n *Node) measureReplicas(previous map[*replica.Replica]*applyHistory) map[
 func mergeLoads(reports []Report) Loads {
 	merged := Loads{}
 	for i := range reports {
-		for p, load := range reports[i].Loads {
-			merged[p] = placement.Load{Bytes: max(merged[p].Bytes, load.Bytes), Apply: max(merged[p].Apply, load.Apply)}
+		for p, measured := range reports[i].Loads {
+			merged[p] = placement.Load{Bytes: max(merged[p].Bytes, measured.Bytes), Apply: max(merged[p].Apply, measured.Apply)}
 		}
 	}
 	return merged
@@ -114,8 +65,8 @@ func mergeLoads(reports []Report) Loads {
 func (n *Node) addLoads(in *placement.Cluster, reports []Report) {
 	loads := mergeLoads(reports)
 	in.Bytes = make(map[entity.Partition]uint64, len(loads))
-	for p, load := range loads {
-		in.Bytes[p] = load.Bytes
+	for p, measured := range loads {
+		in.Bytes[p] = measured.Bytes
 	}
 	reported := map[entity.NodeID]*Report{}
 	for i := range reports {

@@ -47,7 +47,7 @@ func (n *Node) manageLoop(ctx context.Context) {
 		system := n.hosted(entity.System)
 		known := system.Leader()
 		if !system.IsLeader() {
-			clear(n.seenDown)
+			n.outages.Reset()
 			clear(n.converged)
 			if leader, _ := known.Replica(); leader.Node == n.ID() { // The term is about to start.
 				delay = manageFastInterval
@@ -97,7 +97,10 @@ func (n *Node) manageOnce(ctx context.Context) (placed bool, err error) {
 	if formed := n.newlyFormed(table, reports); len(formed) > 0 {
 		return true, n.setPlacements(ctx, formed)
 	}
-	if err := errors.Join(n.openPartitions(ctx, table, reports), n.recordOutages(ctx, members, reports), n.replan(ctx, members, table, reports)); err != nil {
+	hasReported := func(id entity.NodeID) bool {
+		return slices.ContainsFunc(reports, func(r Report) bool { return r.Node == id })
+	}
+	if err := errors.Join(n.openPartitions(ctx, table, reports), n.outages.Update(ctx, members, hasReported), n.replan(ctx, members, table, reports)); err != nil {
 		return true, err
 	}
 	return true, n.removeExpired(ctx, members, table, reports)
@@ -206,13 +209,13 @@ func (n *Node) fetchReports(ctx context.Context, members []entity.Member) []Repo
 		if m.State == entity.Removed || m.ID == n.ID() || !n.alive(m.ID) {
 			continue
 		}
-		k, err := n.links.to(m.ID)
+		client, err := n.links.Client(m.ID)
 		if err != nil {
 			continue
 		}
 		wg.Go(func() {
 			var r Report
-			if k.client.Report(ctx, &r) == nil {
+			if client.Report(ctx, &r) == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				reports = append(reports, r)
@@ -255,9 +258,9 @@ func (n *Node) replan(ctx context.Context, members []entity.Member, table []enti
 	in := placement.Cluster{Placements: table, Unsettled: map[entity.Partition]bool{}, Replication: replication, SystemVoters: systemVoters}
 	receiving := countIncoming(table, reports)
 	for _, m := range members {
-		_, down := n.seenDown[m.ID]
+		down := n.outages.IsDown(m.ID)
 		in.Nodes = append(in.Nodes, placement.Node{
-			Member: m, Down: down, Dead: n.downtime(&m) > n.cfg.ReplaceAfter, Receiving: receiving[m.ID],
+			Member: m, Down: down, Dead: n.outages.Downtime(&m) > n.cfg.ReplaceAfter, Receiving: receiving[m.ID],
 			Departing: m.State == entity.Removed && !down,
 		})
 	}

@@ -19,11 +19,10 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// Retry intervals and timeouts for operations that depend on other nodes.
+// Retry intervals for operations that depend on other nodes.
 const (
 	joinPollInterval   = 100 * time.Millisecond
 	registerRetryDelay = time.Second
-	rpcTimeout         = 3 * time.Second
 )
 
 // handOverTimeout limits how long a removed node waits for other nodes to take over its replicas.
@@ -204,12 +203,12 @@ func (n *Node) bootstrap(ctx context.Context, nodes []entity.NodeID) (*replica.R
 		if id == n.ID() {
 			continue
 		}
-		k, err := n.links.to(id)
+		client, err := n.links.Client(id)
 		if err != nil {
 			return nil, err
 		}
-		callCtx, cancel := context.WithTimeout(ctx, rpcTimeout)
-		err = k.client.Bootstrap(callCtx, rpc.Bootstrap{Cluster: cluster, Nodes: nodes})
+		callCtx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
+		err = client.Bootstrap(callCtx, rpc.Bootstrap{Cluster: cluster, Nodes: nodes})
 		cancel()
 		if err != nil {
 			n.log.Warn("node did not accept bootstrap request; retrying", "node", id, "error", err)
@@ -279,11 +278,11 @@ func (n *Node) join(ctx context.Context, members []gossip.Peer) (*replica.Replic
 		return nil, err
 	}
 	for _, m := range members {
-		client, err := n.links.at(m.ClusterAddr)
+		client, err := n.links.ClientAt(m.ClusterAddr)
 		if err != nil {
 			return nil, err
 		}
-		callCtx, cancel := context.WithTimeout(ctx, rpcTimeout)
+		callCtx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 		a, err := client.Join(callCtx, rpc.Join{Member: n.localMember(), Cluster: n.store.Identity().Cluster, Replaces: true, Share: share})
 		cancel()
 		client.Close()
@@ -462,7 +461,7 @@ func (n *Node) keepRegistered(ctx context.Context) {
 // registerSelf writes this node's record to the member table. If the local system replica cannot
 // reach a quorum, registerSelf registers through another node.
 func (n *Node) registerSelf(ctx context.Context) error {
-	callCtx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	err := n.register(callCtx, n.localMember(), false)
 	cancel()
 	if err == nil || fault.Is(err, fault.Conflict) || n.gossip == nil {
@@ -472,12 +471,12 @@ func (n *Node) registerSelf(ctx context.Context) error {
 		if p.ID == n.ID() || p.Cluster.IsZero() {
 			continue
 		}
-		k, err := n.links.to(p.ID)
+		client, err := n.links.Client(p.ID)
 		if err != nil {
 			return err
 		}
-		callCtx, cancel := context.WithTimeout(ctx, rpcTimeout)
-		joined, err := k.client.Join(callCtx, rpc.Join{Member: n.localMember(), Cluster: n.store.Identity().Cluster, ReportRemoval: true})
+		callCtx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
+		joined, err := client.Join(callCtx, rpc.Join{Member: n.localMember(), Cluster: n.store.Identity().Cluster, ReportRemoval: true})
 		cancel()
 		if err == nil && joined.Removed {
 			return ErrRemoved

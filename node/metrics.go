@@ -37,11 +37,10 @@ func newCounters(reg prometheus.Registerer) counters {
 // collect reports the metrics that are read from the node's state at each scrape.
 func (n *Node) collect(out metrics.Scrape) {
 	n.collectPartitions(out)
-	n.collectLoads(out)
+	n.load.Collect(out)
 	n.collectMoves(out)
-	n.collectApplications(out)
 	n.collectStorage(out)
-	n.collectIntegrity(out)
+	n.integrity.Collect(out)
 	n.collectCluster(out)
 	n.collectTasks(out)
 	if n.archiver != nil {
@@ -73,18 +72,6 @@ func (n *Node) collectPartitions(out metrics.Scrape) {
 		out.Counter("trellis_apply_over_allowance_total", "Commands rejected because they exceeded an allowance for data that a storage quota does not count.", float64(p.OverAllowance), "partition", label)
 		out.Counter("trellis_apply_deferred_total", "Commands deferred to a later log entry because earlier commands exhausted the entry's work budget.", float64(p.Deferred), "partition", label)
 		out.Counter("trellis_apply_throttled_total", "Attempts of expensive writes that were postponed because the partition was congested or other large writes were in flight.", float64(p.Throttled), "partition", label)
-	}
-}
-
-func (n *Node) collectLoads(out metrics.Scrape) {
-	loads, weights := *n.loads.Load(), *n.weights.Load()
-	for _, r := range n.running() {
-		p := r.Partition()
-		label := fmt.Sprint(p)
-		out.Gauge("trellis_partition_bytes", "Estimated disk space used by the replica's state, in bytes. Recent writes are included after a delay.", float64(loads[p].Bytes), "partition", label)
-		out.Counter("trellis_partition_apply_seconds_total", "Time that the replica's state machine has spent applying entries. A rate near 1 means that the partition cannot accept more writes.", r.ApplyTime().Seconds(), "partition", label)
-		out.Gauge("trellis_partition_utilization", "Fraction of the last 30 seconds for which writes occupied an application partition, or 0 on a follower. From 0.5, the partition is saturated.", (*n.writeLoads.Load())[p].Utilization, "partition", label)
-		out.Gauge("trellis_partition_weight", "The partition's share of all data plus its share of all apply time in the last hour. Replicas are moved to balance the sums of the nodes' weights.", weights[p].Float(), "partition", label)
 	}
 }
 
@@ -141,7 +128,7 @@ func (n *Node) collectCluster(out metrics.Scrape) {
 	if members, err := n.Members(); err == nil {
 		for _, m := range members {
 			out.Gauge("trellis_cluster_member_up", "1 if gossip reports the member as alive, otherwise 0.", toFloat(m.Alive), "node", string(m.ID))
-			out.Gauge("trellis_cluster_link_up", "0 if the member's cluster port has not responded to this node for 3 seconds, otherwise 1. At 0, this node rejects the member's Raft messages.", toFloat(!n.links.hasFailed(m.ID)), "node", string(m.ID))
+			out.Gauge("trellis_cluster_link_up", "0 if the member's cluster port has not responded to this node for 3 seconds, otherwise 1. At 0, this node rejects the member's Raft messages.", toFloat(!n.links.HasFailed(m.ID)), "node", string(m.ID))
 			for _, kind := range []DiskFault{RolledBack, OtherCluster} {
 				out.Gauge("trellis_cluster_member_disk_fault", "1 if the member started from an old copy of its disk (rolled_back), or if a node of another cluster has its address (other_cluster), otherwise 0.", toFloat(faults[m.ID] == kind), "fault", string(kind), "node", string(m.ID))
 			}

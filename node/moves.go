@@ -112,13 +112,13 @@ func (h moveHost) Progress(ctx context.Context, p entity.Partition) (lowest, hig
 	indexes := make(chan uint64, len(pl.Replicas)) // 0 if the replica does not respond
 	for _, r := range pl.Replicas {
 		switch local := h.n.hosted(p); {
-		case !h.n.alive(r.Node) || h.n.links.hasFailed(r.Node):
+		case !h.n.alive(r.Node) || h.n.links.HasFailed(r.Node):
 			indexes <- 0
 		case h.n.tierOf(r.Node) > command.TierOrdinary:
 			// A majority could continue, but this node would soon reject even the deletion of the copy.
 			return 0, 0, fault.New(fault.DiskFull, "disk of node %s is nearly full", r.Node)
 		case r.Node != h.n.ID():
-			peers{h.n}.Progress(p, r, func(s rpc.ReplicaProgress, _ error) { indexes <- s.Held })
+			h.n.links.Progress(p, r, func(s rpc.ReplicaProgress, _ error) { indexes <- s.Held })
 		case local != nil:
 			indexes <- local.Progress(r.ServerID()).Held
 		default:

@@ -367,7 +367,7 @@ func TestRepairDuringAMove(t *testing.T) {
 			})
 			c.moveUntil(&gate, app, 2, tc.step)()
 			time.Sleep(20 * time.Second)
-			if _, err := c.nodes[0].Repair(t.Context(), tc.broken, accept); err != nil {
+			if _, err := c.nodes[0].Repairer().Repair(t.Context(), tc.broken, accept); err != nil {
 				t.Fatal(err)
 			}
 			if m := c.awaitMove(); m.State != tc.want {
@@ -402,7 +402,7 @@ func TestMoveIsRevertedIfTheTargetIsLost(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		if _, err := c.nodes[0].Repair(t.Context(), 2, node.RepairOptions{AcceptDataLoss: true, Empty: true}); err != nil {
+		if _, err := c.nodes[0].Repairer().Repair(t.Context(), 2, node.RepairOptions{AcceptDataLoss: true, Empty: true}); err != nil {
 			t.Fatal(err)
 		}
 		if m := c.awaitMove(); m.State != entity.MoveAborted || count(t, c.nodes[0], app) != 1 {

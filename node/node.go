@@ -14,10 +14,16 @@ import (
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/node/internal/archiver"
 	"github.com/trellisdb/trellis/node/internal/gossip"
+	"github.com/trellisdb/trellis/node/internal/integrity"
+	"github.com/trellisdb/trellis/node/internal/links"
+	"github.com/trellisdb/trellis/node/internal/load"
 	"github.com/trellisdb/trellis/node/internal/mover"
+	"github.com/trellisdb/trellis/node/internal/outages"
 	"github.com/trellisdb/trellis/node/internal/peer"
+	"github.com/trellisdb/trellis/node/internal/repairer"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/verifier"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -38,7 +44,7 @@ type Node struct {
 	rpc        *rpc.Server                // nil on a standalone node
 	forwarded  net.Listener               // nil on a standalone node
 	apiHandler atomic.Pointer[APIHandler] // set by HandleAPICalls
-	links      *links
+	links      *links.Set
 	advertised struct{ cluster, gossip string }
 
 	largeApplies chan struct{} // see [replica.Config.LargeApplies]
@@ -56,7 +62,6 @@ type Node struct {
 	// leaderHints stores the last known leader of each partition that has no local replica. It maps
 	// an entity.Partition to an entity.NodeID.
 	leaderHints sync.Map
-	rebuilds    sync.Map // maps an entity.Partition to its running or failed *rebuild
 
 	placementCache    tableCache[[]entity.Placement]
 	memberCache       tableCache[[]entity.Member]
@@ -73,28 +78,16 @@ type Node struct {
 	withdrawn   atomic.Bool // whether Withdraw has marked the node as not ready
 	diskHung    atomic.Bool // whether watchDisk has detected a hung disk
 	backups     backups
-	saver       saver
 	shares      shareAssembly
 
-	space     atomic.Pointer[DiskSpace] // latest measurement; nil until one has succeeded
-	fullPeers atomic.Pointer[fullPeers] // never nil
-	peerSpace sync.Map                  // maps the ID of each live peer to its latest DiskSpace
-	// peerLeaderless maps the ID of each peer that responded to the last poll to its leaderlessTimes.
-	peerLeaderless sync.Map
-	peerCorrupt    sync.Map // maps the ID of each peer to the partitions of its corrupt replicas
-	peerResponded  sync.Map // maps the ID of each peer to the time of its last response to a poll
+	space       atomic.Pointer[DiskSpace] // latest measurement; nil until one has succeeded
+	fullPeers   atomic.Pointer[fullPeers] // never nil
+	peerSpace   sync.Map                  // maps the ID of each live peer to its latest DiskSpace
+	peerCorrupt sync.Map                  // maps the ID of each peer to the partitions of its corrupt replicas
 
-	connectivity atomic.Pointer[connectivity] // never nil
+	keys keyState
 
-	loads   atomic.Pointer[Loads]   // latest measurements of the local replicas
-	weights atomic.Pointer[weights] // latest weights of all application partitions
-	keys    keyState
-	traffic traffic
-	ranking applicationRanking
-
-	appCounter     appCounter
-	partitionCount atomic.Uint32                                  // number of application partitions that Cluster has last read
-	writeLoads     atomic.Pointer[map[entity.Partition]WriteLoad] // see [Report.WriteLoads]
+	partitionCount atomic.Uint32 // number of application partitions that Cluster has last read
 
 	clock         clockState
 	lastConfirmed atomic.Pointer[time.Time] // see isConfirmedMember
@@ -106,16 +99,18 @@ type Node struct {
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
 
-	tasks    *tasks.Runner
-	mover    *mover.Mover
-	archiver *archiver.Archiver // nil if Config.Archive is nil
+	tasks     *tasks.Runner
+	mover     *mover.Mover
+	archiver  *archiver.Archiver // nil if Config.Archive is nil
+	verifier  *verifier.Verifier
+	integrity *integrity.Guard
+	repairer  *repairer.Repairer
+	outages   *outages.Tracker
+	load      *load.Tracker
 
 	listener     atomic.Pointer[func(entity.AppID, entity.CollectionID)] // change listener registered by Listen
 	callListener atomic.Pointer[func(entity.AppID)]                      // see ListenForCalls
 
-	// seenDown holds the outages that this node observes as the leader of the system partition. It is
-	// used only by manageLoop.
-	seenDown map[entity.NodeID]outage
 	// converged holds, for each partition, the latest placement version that the partition's Raft
 	// configuration is known to have matched. It is used only by manageLoop.
 	converged map[entity.Partition]uint64
@@ -153,7 +148,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), seenDown: map[entity.NodeID]outage{}, converged: map[entity.Partition]uint64{}}
+	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), converged: map[entity.Partition]uint64{}}
 	n.counters = newCounters(cfg.Metrics)
 	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, cfg.LargeSlots)
 	n.mover = n.newMover()
@@ -161,11 +156,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.permits = replica.NewPermits(cfg.LargeSlots)
 	n.replicas.Store(&[]*replica.Replica{})
 	n.leaving.Store(&[]entity.Partition{})
-	n.connectivity.Store(&connectivity{})
 	n.clock.peers.Store(&peerClocks{})
-	n.loads.Store(&Loads{})
-	n.writeLoads.Store(&map[entity.Partition]WriteLoad{})
-	n.weights.Store(&weights{})
 	n.movedForWeight = map[entity.Partition]time.Time{}
 	n.replacedFailed = map[entity.Partition]time.Time{}
 	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
@@ -186,6 +177,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, errors.Join(fmt.Errorf("open data directory: %w", err), store.Close())
 	}
 	n.store = store
+	n.createComponents()
 	if cfg.Archive != nil {
 		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
 	}
@@ -212,14 +204,17 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		err = n.startReplicas(ctx)
 	}
 	if err != nil {
-		n.stopWork()
-		n.work.Wait()
+		n.stopWorkers()
 		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), n.closeStore())
 	}
 	n.awaitClaims(ctx)
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
-	for _, job := range []func(context.Context){n.watchPeerSpace, n.watchSuspension, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic, n.logOutages, n.verifyLoop, n.watchIntegrity, n.mover.Run} {
+	jobs := []func(context.Context){
+		n.watchPeerSpace, n.watchSuspension, n.reclaimSpace, n.refreshLoop, n.measureLoop,
+		n.load.Run, n.outages.Run, n.verifier.Run, n.integrity.Run, n.mover.Run,
+	}
+	for _, job := range jobs {
 		n.work.Go(func() { job(n.workCtx) })
 	}
 	if n.archiver != nil {
@@ -243,7 +238,7 @@ func (n *Node) connect(ctx context.Context) error {
 			return fmt.Errorf("listen on cluster port: %w", err)
 		}
 	}
-	n.links = newLinks(n.network, n.addressOf)
+	n.links = links.New(links.Config{Network: n.network, Log: n.log, Failures: n.counters.linkFailures}, linksHost{baseHost{n}})
 	if n.network == nil {
 		return nil
 	}
@@ -277,7 +272,7 @@ func (n *Node) connect(ctx context.Context) error {
 		return fmt.Errorf("start gossip: %w", err)
 	}
 	n.advertised.gossip = n.gossip.Addr()
-	n.work.Go(func() { n.watchLinks(n.workCtx) })
+	n.work.Go(func() { n.links.Run(n.workCtx) })
 	return nil
 }
 
@@ -443,11 +438,11 @@ func (n *Node) awaitFresh(ctx context.Context, r *replica.Replica) error {
 	if f.Stale || r.IsFreshAsOf(f.Since) {
 		return nil
 	}
-	if !f.Wrote && n.isCutOff(r) {
+	if !f.Wrote && n.links.IsCutOff(r) {
 		return replica.LeaderUnreachable(r.Partition())
 	}
 	err := r.AwaitWithin(ctx, n.cfg.ReadTimeout, f.Since)
-	if p := r.Partition(); err != nil && p != entity.System && (n.hosted(p) != r || n.unavailable(r) || !f.Wrote && n.isCutOff(r)) {
+	if p := r.Partition(); err != nil && p != entity.System && (n.hosted(p) != r || n.unavailable(r) || !f.Wrote && n.links.IsCutOff(r)) {
 		return replica.NotHere(p)
 	}
 	return err
@@ -609,8 +604,7 @@ func (n *Node) halt(err error) {
 // canceled. Leadership is transferred before this wait. Close may be called more than once.
 func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() {
-		n.stopWork()
-		n.work.Wait()
+		n.stopWorkers()
 		drain, cancel := context.WithTimeout(ctx, n.cfg.DrainTimeout)
 		defer cancel()
 		list := n.running()
@@ -631,6 +625,15 @@ func (n *Node) Close(ctx context.Context) error {
 	return n.closeErr
 }
 
+// stopWorkers cancels n.workCtx and waits for the goroutines in n.work, and for those that they have
+// started in the components.
+func (n *Node) stopWorkers() {
+	n.stopWork()
+	n.work.Wait()
+	n.integrity.Wait()
+	n.repairer.Wait()
+}
+
 // disconnect closes all connections to other nodes except the Raft connections, which the replicas
 // close.
 func (n *Node) disconnect(ctx context.Context) error {
@@ -648,7 +651,7 @@ func (n *Node) disconnect(ctx context.Context) error {
 		errs = append(errs, n.rpc.Close(stop))
 	}
 	if n.links != nil {
-		n.links.close()
+		n.links.Close()
 	}
 	if n.network != nil {
 		errs = append(errs, n.network.Close())

@@ -70,7 +70,7 @@ func TestUnformedPartitionIsRepaired(t *testing.T) {
 		}
 		remove(0)
 		time.Sleep(15 * time.Second)
-		if _, err := n.Repair(t.Context(), 2, node.RepairOptions{AcceptDataLoss: true, Empty: true}); err != nil {
+		if _, err := n.Repairer().Repair(t.Context(), 2, node.RepairOptions{AcceptDataLoss: true, Empty: true}); err != nil {
 			t.Fatal(err)
 		}
 		waittest.Until(t, "partition 2 is chosen", func() bool { return choosePartition(t, n) == 2 })

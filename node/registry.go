@@ -2,13 +2,18 @@ package node
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // The registry is the management application, which stores organizations, applications,
@@ -43,9 +48,9 @@ func (n *Node) publish(ctx context.Context) {
 			continue
 		}
 		wg.Go(func() {
-			k, err := n.links.to(to.Node)
+			client, err := n.links.Client(to.Node)
 			if err == nil {
-				err = k.client.SyncRegistry(ctx)
+				err = client.SyncRegistry(ctx)
 			}
 			if err != nil {
 				missed.Store(true)
@@ -82,4 +87,24 @@ func (n *Node) serveSyncRegistry(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
 	return r.Await(ctx, time.Now())
+}
+
+// ApplicationName returns the name of an application, which may be deleted, or its number if the
+// name is unavailable. It returns "" for [entity.NoApp].
+func (n *Node) ApplicationName(app entity.AppID) string {
+	if app == entity.NoApp {
+		return ""
+	}
+	view := n.store.State().View(entity.System)
+	defer func() { _ = view.Close() }()
+	route, routed, _ := tables.Routes.Get(view, app)
+	for _, rules := range []command.Rules{command.Applications(), command.DeletedApplications()} {
+		if records, found, _ := storage.ReadCollectionID(view, entity.Management, rules.Collection); found && routed {
+			if record, found, _ := storage.ReadEntityByID(view, entity.Management, records, route.ID); found {
+				name, _ := jsontext.FindText(record.JSON, "name")
+				return strings.Clone(name)
+			}
+		}
+	}
+	return fmt.Sprint(app)
 }

@@ -164,3 +164,27 @@ func (n *Node) removalRequestID(members []entity.Member) (id command.RequestID) 
 	copy(id[:], mac.Sum(nil))
 	return id
 }
+
+// removeExpired removes one member that has been down for [Config.RemoveAfter] and has no vote in
+// any partition. It does nothing unless every partition has a leader and matches its placement.
+func (n *Node) removeExpired(ctx context.Context, members []entity.Member, table []entity.Placement, reports []Report) error {
+	for _, m := range members {
+		// A removal is permanent, so this leader must also have observed the outage itself for a while.
+		// Otherwise, a jump of the clock could remove a node that is only restarting. The time before
+		// this process started does not count, because the whole cluster may have been stopped.
+		if n.cfg.RemoveAfter <= 0 || m.State == entity.Removed || min(n.outages.Downtime(&m), time.Since(n.started)) <= n.cfg.RemoveAfter ||
+			time.Since(n.outages.FirstSeen(m.ID)) <= min(n.cfg.ReplaceAfter, n.cfg.RemoveAfter) {
+			continue
+		}
+		leaders := reportedLeaders(reports)
+		if slices.ContainsFunc(table, func(pl entity.Placement) bool {
+			r, _ := pl.Replica(m.ID)
+			return r.Voter || leaders[pl.Partition] == nil || n.converged[pl.Partition] != pl.Version
+		}) {
+			continue
+		}
+		n.log.Warn("removing node that has been down for longer than remove-after", "node", m.ID, "down", n.outages.Downtime(&m))
+		return n.removeMember(ctx, m.ID, false)
+	}
+	return nil
+}

@@ -70,7 +70,7 @@ func (c *cluster) wantRedundant(through int, app entity.AppID, entities uint64) 
 
 func wantObstacle(t *testing.T, n *node.Node, opts node.RepairOptions, want string) {
 	t.Helper()
-	if _, err := n.Repair(t.Context(), 1, opts); !fault.Is(err, fault.Conflict) || !strings.Contains(err.Error(), want) {
+	if _, err := n.Repairer().Repair(t.Context(), 1, opts); !fault.Is(err, fault.Conflict) || !strings.Contains(err.Error(), want) {
 		t.Fatalf("repair returned %v, want a conflict with %q", err, want)
 	}
 }
@@ -79,7 +79,7 @@ func mustRepair(t *testing.T, n *node.Node, opts node.RepairOptions) node.Repair
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	plan, err := n.Repair(ctx, 1, opts)
+	plan, err := n.Repairer().Repair(ctx, 1, opts)
 	if err != nil || !plan.Repaired {
 		t.Fatalf("repair: %v; plan %+v", err, plan)
 	}
@@ -199,7 +199,7 @@ func TestRepairKeepsTheWritesOfTheSurvivor(t *testing.T) {
 		remove(through)
 		wantObstacle(t, c.nodes[through], accept, "try again in")
 		waittest.Pass(15 * time.Second)
-		if plan, err := c.nodes[through].Repair(t.Context(), 1, node.RepairOptions{}); err != nil || len(plan.Losses) == 0 || failureOf(c.nodes[hosts[2]], 1) != nil {
+		if plan, err := c.nodes[through].Repairer().Repair(t.Context(), 1, node.RepairOptions{}); err != nil || len(plan.Losses) == 0 || failureOf(c.nodes[hosts[2]], 1) != nil {
 			t.Fatalf("the dry run returned %+v, %v; it must report a loss and stop no replica", plan, err)
 		}
 		if plan := mustRepair(t, c.nodes[through], accept); plan.Node != c.nodes[hosts[2]].ID() || plan.Discarded != "" {

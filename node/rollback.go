@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -104,7 +105,7 @@ func (n *Node) dialMembers(ctx context.Context, members []entity.Member) {
 		}
 		dialed[addr] = true
 		dials.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+			ctx, cancel := context.WithTimeout(ctx, links.DialTimeout)
 			defer cancel()
 			if conn, err := n.network.Dial(ctx, addr, peer.StreamRPC); err == nil {
 				conn.Close()
@@ -118,7 +119,7 @@ func (n *Node) dialMembers(ctx context.Context, members []entity.Member) {
 	}
 	select {
 	case <-n.gossip.Seeded():
-	case <-time.After(dialTimeout):
+	case <-time.After(links.DialTimeout):
 	case <-ctx.Done():
 	}
 	for _, p := range n.gossip.Peers() {
@@ -192,9 +193,9 @@ func (n *Node) diskFaults() map[entity.NodeID]DiskFault {
 	members, _, _ := n.readMembers() // Other readers of the system partition report the error.
 	for _, m := range members {
 		_, rolledBack := n.rollback.peers.Load(m.ID)
-		switch k := n.links.existing(m.ID); {
+		switch {
 		case m.State == entity.Removed:
-		case k != nil && k.otherCluster.Load():
+		case n.links.ReachedOtherCluster(m.ID):
 			faults[m.ID] = OtherCluster
 		case rolledBack:
 			faults[m.ID] = RolledBack

@@ -157,7 +157,7 @@ func (n *Node) proposeOnce(ctx context.Context, proposal rpc.Proposal, attempt i
 	if to == n.ID() {
 		return command.Outcome{}, changed, retryableError{fault.New(fault.NoQuorum, "new leader of partition %d is not ready yet; try again", p)}
 	}
-	k, err := n.links.to(to)
+	k, err := n.links.To(to)
 	if err != nil {
 		return command.Outcome{}, changed, retryableError{fault.Wrap(err, fault.NoQuorum, "leader of partition %d is unreachable", p)}
 	}
@@ -165,7 +165,7 @@ func (n *Node) proposeOnce(ctx context.Context, proposal rpc.Proposal, attempt i
 	if span := trace.SpanFromContext(ctx); span.IsRecording() {
 		span.SetAttributes(attribute.String("trellis.leader", string(to)))
 	}
-	result, err := k.propose.forward(ctx, changed, proposal)
+	result, err := k.Forward(ctx, changed, proposal)
 	switch {
 	case err != nil:
 		n.setLeaderHint(p, "")
@@ -229,26 +229,26 @@ func (n *Node) services() rpc.Services {
 		ReadIndex:    n.serveReadIndex,
 		Progress:     n.serveProgress,
 		Heartbeat:    n.serveHeartbeats,
-		Rejects:      n.links.rejectsConn,
+		Rejects:      n.links.RejectsConn,
 		Join:         n.serveJoin,
 		Bootstrap:    n.serveBootstrap,
 		HasReplica:   n.serveHasReplica,
 		SyncRegistry: n.serveSyncRegistry,
-		Digest:       func(ctx context.Context, q rpc.Digest) (any, error) { return n.serveDigest(ctx, q) },
+		Digest:       func(ctx context.Context, q rpc.Digest) (any, error) { return n.verifier.ServeDigest(ctx, q) },
 		Spool:        n.serveSpool,
 		LogEntries:   n.serveLogEntries,
 		API:          n.serveAPICall,
 		Report:       func() any { return n.Report() },
-		Applications: func(_ context.Context, q rpc.Applications) (any, error) { return n.reportApplications(q) },
+		Applications: func(_ context.Context, q rpc.Applications) (any, error) { return n.load.ReportApplications(q) },
 		Space: func() any {
 			corrupt := slices.Collect(maps.Keys(n.store.Corrupt()))
 			return spaceResponse{
 				DiskSpace: n.DiskSpace(), Leaderless: n.leaderlessTimes(), Node: n.ID(), Generation: n.store.Generations().Current(),
-				Delays: n.responseDelays(), Corrupt: corrupt, Time: n.wallClock(time.Now()).UnixMilli(),
+				Delays: n.links.Delays(), Corrupt: corrupt, Time: n.wallClock(time.Now()).UnixMilli(),
 			}
 		},
 		Tasks:  func() (any, error) { return n.localTasks() },
-		Survey: func(ctx context.Context, q rpc.Survey) (any, error) { return n.serveSurvey(ctx, q) },
+		Survey: func(ctx context.Context, q rpc.Survey) (any, error) { return n.repairer.ServeSurvey(ctx, q) },
 	}
 }
 

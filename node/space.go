@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -11,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -183,7 +183,7 @@ func (n *Node) watchPeerSpace(ctx context.Context) {
 	n.everySpaceInterval(ctx, func() {
 		n.pollPeerSpace(ctx)
 		n.avoidWrongClock(ctx)
-		n.avoidBrokenLinks(ctx)
+		n.links.AvoidBrokenLinks(ctx)
 		own := n.DiskSpace().minTier()
 		if own == command.TierOrdinary {
 			return
@@ -202,19 +202,19 @@ func (n *Node) watchPeerSpace(ctx context.Context) {
 // spaceResponse is the response to the call with which nodes poll each other.
 type spaceResponse struct {
 	DiskSpace
-	Leaderless leaderlessTimes `json:"leaderless,omitempty"` // omitted by release 0.2.0
+	Leaderless links.LeaderlessTimes `json:"leaderless,omitempty"` // omitted by release 0.2.0
 	// Generation belongs to Node, which is not the polled node if the address has been reassigned.
 	// Release 0.2 omits both fields.
 	Node       entity.NodeID      `json:"node"`
 	Generation storage.Generation `json:"generation"`
 
-	Delays  responseDelays     `json:"delays"` // nil in release 0.2
-	Corrupt []entity.Partition `json:"corrupt,omitempty"`
+	Delays  links.ResponseDelays `json:"delays"` // nil in release 0.2
+	Corrupt []entity.Partition   `json:"corrupt,omitempty"`
 
 	Time int64 `json:"time,omitempty"` // wall clock, in Unix milliseconds; omitted before release 0.3.1
 }
 
-// pollPeerSpace updates n.fullPeers, n.peerSpace, n.peerLeaderless, n.connectivity and n.clock. A
+// pollPeerSpace updates the records of the other nodes' disk space, links, leaders and clocks. A
 // live node that does not respond keeps its previous disk space.
 func (n *Node) pollPeerSpace(ctx context.Context) {
 	members, _, err := n.readMembers()
@@ -224,7 +224,7 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	tiers := make([]command.Tier, len(members))
-	delays := make([]responseDelays, len(members))
+	delays := make([]links.ResponseDelays, len(members))
 	var wg sync.WaitGroup
 	// Raft works without gossip, so the first comparison of clocks must not depend on it either.
 	pollsAll := !n.hasComparedClock() && n.hosted(entity.System).Current()
@@ -235,22 +235,22 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 		}
 		if m.State == entity.Removed || m.ID == n.ID() || !n.alive(m.ID) && !pollsAll {
 			n.peerSpace.Delete(m.ID)
-			n.peerLeaderless.Delete(m.ID)
+			n.links.ForgetLeaderless(m.ID)
 			continue
 		}
 		tiers[i] = n.tierOf(m.ID)
 		wg.Go(func() {
 			var s spaceResponse
-			if k, err := n.links.to(m.ID); err == nil && k.client.Space(ctx, &s) == nil {
+			if client, err := n.links.Client(m.ID); err == nil && client.Space(ctx, &s) == nil {
 				tiers[i], delays[i] = s.minTier(), s.Delays
-				n.peerResponded.Store(m.ID, time.Now())
+				n.outages.RecordResponse(m.ID)
 				n.peerCorrupt.Store(m.ID, s.Corrupt)
 				n.peerSpace.Store(m.ID, s.DiskSpace)
-				n.peerLeaderless.Store(m.ID, s.Leaderless)
+				n.links.RecordLeaderless(m.ID, s.Leaderless)
 				n.store.Generations().Observe(s.Node, s.Generation)
 				n.recordPeerClock(m.ID, s.Time, sent)
 			} else {
-				n.peerLeaderless.Delete(m.ID)
+				n.links.ForgetLeaderless(m.ID)
 			}
 		})
 	}
@@ -262,18 +262,7 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 		}
 	}
 	n.fullPeers.Store(&full)
-
-	links := connectivity{}
-	for i, d := range delays {
-		if members[i].ID == n.ID() {
-			d = n.responseDelays()
-		}
-		if d != nil {
-			maps.DeleteFunc(d, func(id entity.NodeID, _ time.Duration) bool { return !n.alive(id) })
-			links[members[i].ID] = d
-		}
-	}
-	n.connectivity.Store(&links)
+	n.links.RecordDelays(members, delays)
 }
 
 // replicaSpace implements [replica.Space].

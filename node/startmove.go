@@ -8,11 +8,8 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/placement"
-	"github.com/trellisdb/trellis/node/internal/replica"
-	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -71,7 +68,13 @@ func (s *ClusterStatus) dedicatedPlacement(source *entity.Placement) (entity.Pla
 // checkMoveSpace returns a Conflict error if a responding node of the target lacks twice the size
 // of the application, whose copy is written to both the log and the state.
 func (n *Node) checkMoveSpace(ctx context.Context, s *ClusterStatus, app entity.AppID, source, target *entity.Placement) error {
-	size, err := n.fetchApplicationSize(ctx, s, source, app)
+	var others []entity.NodeID // responding nodes that have a replica of source
+	for _, m := range s.Members {
+		if _, isHost := source.Replica(m.ID); isHost && m.Report != nil && m.ID != n.ID() {
+			others = append(others, m.ID)
+		}
+	}
+	size, err := n.load.ApplicationSize(ctx, source.Partition, app, others)
 	if err != nil {
 		return err
 	}
@@ -84,36 +87,4 @@ func (n *Node) checkMoveSpace(ctx context.Context, s *ClusterStatus, app entity.
 		}
 	}
 	return nil
-}
-
-// fetchApplicationSize returns the largest size that a replica of source reports for app. A single
-// replica is not enough, because it may not have received its data yet.
-func (n *Node) fetchApplicationSize(ctx context.Context, s *ClusterStatus, source *entity.Placement, app entity.AppID) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
-	defer cancel()
-	size, err := n.applicationSize(source.Partition, app)
-	known := err == nil
-	for _, m := range s.Members {
-		if _, isHost := source.Replica(m.ID); !isHost || m.Report == nil || m.ID == n.ID() {
-			continue
-		}
-		var report applicationReport
-		if k, err := n.links.to(m.ID); err == nil && k.client.Applications(ctx, rpc.Applications{Partition: source.Partition, SizeOf: app}, &report) == nil {
-			size, known = max(size, report.Size), true
-		}
-	}
-	if !known {
-		return 0, fault.New(fault.NoQuorum, "no replica of partition %d has reported the application's size", source.Partition)
-	}
-	return size, nil
-}
-
-// applicationSize estimates the disk usage of app in the local replica of partition p.
-func (n *Node) applicationSize(p entity.Partition, app entity.AppID) (uint64, error) {
-	if n.hosted(p) == nil {
-		return 0, replica.NotHere(p)
-	}
-	view := n.store.State().View(p)
-	size, err := view.Estimate(keys.AppRange(p, app))
-	return size, errors.Join(err, view.Close())
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/load"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -42,8 +43,8 @@ type Report struct {
 	SavedStates []storage.SavedState        `json:"savedStates,omitempty"`
 	BackingUp   bool                        `json:"backingUp,omitempty"` // whether the node is creating a backup
 	// WriteLoads describes the application partitions that the node led at its last measurement.
-	WriteLoads map[entity.Partition]WriteLoad `json:"writeLoads,omitempty"`
-	Clock      ClockStatus                    `json:"clock,omitzero"`
+	WriteLoads map[entity.Partition]load.WriteLoad `json:"writeLoads,omitempty"`
+	Clock      ClockStatus                         `json:"clock,omitzero"`
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -62,13 +63,13 @@ func (n *Node) Report() Report {
 		Ready: n.Healthy(context.Background()) == nil, Serving: n.Serving(context.Background()) == nil, Partitions: n.Partitions(),
 		Archive:     n.archiveStatus(),
 		Keys:        n.keys.report.Load(),
-		Loads:       *n.loads.Load(),
-		WriteLoads:  *n.writeLoads.Load(),
-		Unreachable: n.unreachablePeers(),
+		Loads:       n.load.Loads(),
+		WriteLoads:  n.load.WriteLoads(),
+		Unreachable: n.links.UnreachablePeers(),
 		DiskFaults:  n.diskFaults(),
 		Claimed:     n.checkUnclaimed() != nil,
 		Corrupt:     n.store.Corrupt(),
-		SavedStates: n.savedStates(),
+		SavedStates: n.integrity.SavedStates(),
 		BackingUp:   n.backups.creating.Load(),
 		Clock:       n.clockStatus(),
 	}
@@ -317,7 +318,7 @@ func (n *Node) Serving(context.Context) error {
 	if !n.hosted(entity.System).Current() {
 		return fault.New(fault.NoQuorum, "local replica of the system partition is not in sync with a leader")
 	}
-	if err := n.checkReachable(); err != nil {
+	if err := n.links.CheckReachable(); err != nil {
 		return err
 	}
 	_, err := n.store.State().Applied(entity.System)
@@ -351,4 +352,28 @@ func (n *Node) Healthy(ctx context.Context) error {
 		}
 	}
 	return n.checkReplacement(table)
+}
+
+// healthyReplicas returns the leader of partition p, which may be nil, and its replicas that are
+// ready and have no corrupt file, by server ID.
+func (s *ClusterStatus) healthyReplicas(p entity.Partition) (leader *replica.Status, healthy map[string]replica.Status) {
+	healthy = map[string]replica.Status{}
+	for _, m := range s.Members {
+		if m.Report == nil {
+			continue
+		}
+		for i := range m.Report.Partitions {
+			r := &m.Report.Partitions[i]
+			if r.Partition != p || !r.Ready {
+				continue
+			}
+			if r.Role == replica.RoleLeader && (leader == nil || r.Term > leader.Term) {
+				leader = r
+			}
+			if m.Report.Corrupt[p] == "" {
+				healthy[r.Server] = *r
+			}
+		}
+	}
+	return leader, healthy
 }

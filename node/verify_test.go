@@ -102,7 +102,7 @@ func TestVerifyAgreesDuringWrites(t *testing.T) {
 		for _, n := range c.nodes {
 			verifying.Go(func() {
 				for range 5 {
-					if digests, agree, err := n.Verify(t.Context(), 1); !agree {
+					if digests, agree, err := n.Verifier().Verify(t.Context(), 1); !agree {
 						t.Errorf("got %+v and error %v, want agreement", digests, err)
 					}
 				}
@@ -150,7 +150,7 @@ func TestChangedLeaderIsSavedAndReplaced(t *testing.T) {
 		if v := c.verification(bad, 1); len(saved) != 1 || v.Mismatches != 1 {
 			t.Fatalf("got saved states %v and record %+v, want one state and one mismatch", saved, v)
 		}
-		file, err := n.OpenSavedState(saved[0].Name)
+		file, err := n.Integrity().OpenSavedState(saved[0].Name)
 		c.mustSucceed(err)
 		in, err := archive.NewReader(file)
 		c.mustSucceed(err)
@@ -162,10 +162,10 @@ func TestChangedLeaderIsSavedAndReplaced(t *testing.T) {
 		if _, found, err := view.Get(nil, plantedKey(1)); !found {
 			t.Errorf("the saved state lacks the changed value: %v", err)
 		}
-		if err := n.DeleteSavedState("../identity"); !fault.Is(err, fault.EntityNotFound) {
+		if err := n.Integrity().DeleteSavedState("../identity"); !fault.Is(err, fault.EntityNotFound) {
 			t.Errorf("deleting another file returned %v", err)
 		}
-		if c.mustSucceed(n.DeleteSavedState(saved[0].Name)); len(n.Report().SavedStates) != 0 {
+		if c.mustSucceed(n.Integrity().DeleteSavedState(saved[0].Name)); len(n.Report().SavedStates) != 0 {
 			t.Error("the deleted state is still listed")
 		}
 	})
@@ -192,14 +192,14 @@ func TestCopyOfChangedLeaderDoesNotOutvoteCorrectReplica(t *testing.T) {
 		waittest.Until(t, "the snapshot causes a verification", func() bool { return c.verification(good, 1).Mismatches > 0 })
 		c.stop(copied)
 		c.start(3, copied)
-		_, _, err := c.nodes[good].Verify(t.Context(), 1)
+		_, _, err := c.nodes[good].Verifier().Verify(t.Context(), 1)
 		c.mustSucceed(err)
 		for _, confirmed := range []bool{false, true} {
 			waittest.Pass(time.Second)
 			if v := c.verification(good, 1); !v.NoMajority || len(v.Rejected) > 0 {
 				t.Fatalf("got %+v, want no majority", v)
 			}
-			_, err = c.nodes[good].Resolve(t.Context(), 1, c.nodes[good].ID(), confirmed)
+			_, err = c.nodes[good].Verifier().Resolve(t.Context(), 1, c.nodes[good].ID(), confirmed)
 			c.mustSucceed(err)
 		}
 		waittest.Pass(2 * time.Second)
@@ -213,7 +213,7 @@ func TestCopyOfChangedLeaderDoesNotOutvoteCorrectReplica(t *testing.T) {
 			t.Error("a replica that has not started is applying an entry")
 		}
 		waittest.Pass(17 * time.Second)
-		_, err = c.nodes[good].Repair(t.Context(), 1, node.RepairOptions{AcceptDataLoss: true})
+		_, err = c.nodes[good].Repairer().Repair(t.Context(), 1, node.RepairOptions{AcceptDataLoss: true})
 		c.mustSucceed(err)
 		for _, i := range []int{bad, copied} {
 			c.awaitRebuilt(i)
@@ -231,7 +231,7 @@ func TestDisputedReplicaIsSavedWhenItMoves(t *testing.T) {
 		c.plantValue(1, 1, 1)
 		c.plantValue(2, 1, 2)
 		n := c.nodes[0]
-		_, _, err := n.Verify(t.Context(), 1)
+		_, _, err := n.Verifier().Verify(t.Context(), 1)
 		c.mustSucceed(errors.Join(err, n.SetMemberState(t.Context(), n.ID(), entity.Draining, false)))
 		c.start(1, 3)
 		waittest.Until(t, "the replica is saved and deleted", func() bool { return len(n.Partitions()) == 1 && len(n.Report().SavedStates) == 1 })
@@ -316,7 +316,7 @@ func TestDisputedReplicaIsSavedIfReplacedWhileDown(t *testing.T) {
 		c.start(3, 0, 1, 2)
 		c.plantValue(1, 1, 1)
 		c.plantValue(2, 1, 2)
-		_, _, err := c.nodes[0].Verify(t.Context(), 1)
+		_, _, err := c.nodes[0].Verifier().Verify(t.Context(), 1)
 		c.mustSucceed(err)
 		c.stop(0)
 		c.start(1, 3)

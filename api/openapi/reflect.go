@@ -189,6 +189,10 @@ func typeName(t reflect.Type) string {
 		if path := t.PkgPath() + m[0]; strings.Contains(path, "/usergrid/accounts/") || strings.Contains(path, "/ext/signin/") {
 			pkg = "accounts"
 		}
+		// Package node exports the types of these packages as aliases.
+		if pkg == "verifier" || pkg == "repairer" {
+			pkg = "node"
+		}
 		name = word + name
 		if pkg != "" && pkg != "route" {
 			prefix = pkg

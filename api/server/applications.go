@@ -120,7 +120,7 @@ func (s *Server) listApplications(c *route.Call) (*wire.Response, error) {
 	if err := cmp.Or(partitionErr, minutesErr, limitErr, cursorErr); err != nil {
 		return nil, err
 	}
-	list, missing, err := s.Node.Applications(c.Req.Context(), entity.Partition(partition), minutes)
+	list, missing, err := s.Node.Load().Applications(c.Req.Context(), entity.Partition(partition), minutes)
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ func (s *Server) repair(c *route.Call) (*wire.Response, error) {
 	c.Req.Audit.Detail = fmt.Sprintf("acceptDataLoss=%t empty=%t", opts.AcceptDataLoss, opts.Empty)
 	ctx, cancel := context.WithTimeout(c.Req.StreamContext(), node.RepairTimeout)
 	defer cancel()
-	plan, err := s.Node.Repair(ctx, p, opts)
+	plan, err := s.Node.Repairer().Repair(ctx, p, opts)
 	if err != nil {
 		return nil, err
 	}

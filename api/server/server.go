@@ -454,7 +454,7 @@ func (s *Server) installAPI(features []feature) error {
 		Collections:  collections.Describer(s.Data),
 		CountTraffic: s.requests.Counting,
 		UploadBytes:  s.Assets.Spool().UploadBytes(),
-		CountRequest: s.Node.CountRequest,
+		CountRequest: s.Node.Load().CountRequest,
 		Cluster:      s.Node,
 		Replay:       s.Data.Replay,
 		Healthy:      s.Node.Serving,

@@ -63,7 +63,7 @@ func compareReplicas(c *route.Call, action string, compare func(context.Context,
 
 func (s *Server) verify(c *route.Call) (*wire.Response, error) {
 	return compareReplicas(c, "verify replicas", func(ctx context.Context, p entity.Partition) (any, error) {
-		replicas, agree, err := s.Node.Verify(ctx, p)
+		replicas, agree, err := s.Node.Verifier().Verify(ctx, p)
 		return Verification{Partition: uint32(p), Agree: agree, Replicas: replicas}, err
 	})
 }
@@ -82,12 +82,12 @@ func (s *Server) resolve(c *route.Call) (*wire.Response, error) {
 	}
 	c.Req.Audit.Detail = "keep=" + string(keep.ID) + " confirm=" + strconv.FormatBool(confirmed)
 	return compareReplicas(c, "resolve replicas", func(ctx context.Context, p entity.Partition) (any, error) {
-		return s.Node.Resolve(ctx, p, keep.ID, confirmed)
+		return s.Node.Verifier().Resolve(ctx, p, keep.ID, confirmed)
 	})
 }
 
 func (s *Server) sendSavedState(c *route.Call) (*wire.Response, error) {
-	file, err := s.Node.OpenSavedState(c.Segment("name"))
+	file, err := s.Node.Integrity().OpenSavedState(c.Segment("name"))
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (s *Server) sendSavedState(c *route.Call) (*wire.Response, error) {
 }
 
 func (s *Server) deleteSavedState(c *route.Call) (*wire.Response, error) {
-	if err := s.Node.DeleteSavedState(c.Segment("name")); err != nil {
+	if err := s.Node.Integrity().DeleteSavedState(c.Segment("name")); err != nil {
 		return nil, err
 	}
 	return wire.Management("delete saved state").Field("status", "ok"), nil

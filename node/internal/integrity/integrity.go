@@ -1,10 +1,16 @@
-package node
+// Package integrity stops the local replicas that have bad data: those that a verification has
+// rejected, and those that have a corrupt file and can be rebuilt. It also saves the state of a
+// disputed replica before the node deletes it, because that state may be the correct one.
+package integrity
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,59 +18,116 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/verifier"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// integrityInterval is the interval at which a node checks whether its replicas have bad data.
-const integrityInterval = 500 * time.Millisecond
+// checkInterval is the interval at which a node checks whether its replicas have bad data.
+const checkInterval = 500 * time.Millisecond
 
-// watchIntegrity stops the local replicas that have bad data, until ctx is canceled.
-func (n *Node) watchIntegrity(ctx context.Context) {
-	for !n.stopping.Load() {
-		if err := errors.Join(ignoreNoQuorum(n.stopRejected()), n.stopCorrupt(ctx), n.listSavedStates()); err != nil && ctx.Err() == nil {
-			n.log.Warn("failed to check the integrity of local replicas; retrying", "error", err)
+// Host is the interface through which a [Guard] accesses its node.
+type Host interface {
+	// ID returns the node's ID.
+	ID() entity.NodeID
+	// Cluster returns the cluster record as it was at startup.
+	Cluster() entity.Cluster
+	// Partitions returns the current number of application partitions.
+	Partitions() uint32
+	// Replicas returns the node's running replicas.
+	Replicas() []*replica.Replica
+	// Replica returns the running local replica of partition p, or nil.
+	Replica(p entity.Partition) *replica.Replica
+	// LocalReplica is like Replica, but also returns a failed replica.
+	LocalReplica(p entity.Partition) *replica.Replica
+	// Alive reports whether gossip considers a node to be alive.
+	Alive(entity.NodeID) bool
+	// Verifications returns the local copies of the verification records.
+	Verifications() (map[entity.Partition]entity.Verification, error)
+	// Status collects the reports of all members.
+	Status(context.Context) (verifier.Status, error)
+	// Stopping reports whether the node is shutting down or has halted.
+	Stopping() bool
+}
+
+// Config configures a [Guard].
+type Config struct {
+	Store        *storage.Store
+	Log          *slog.Logger
+	Version      string      // release that the manifest of a saved state names
+	MinFreeBytes uint64      // disk space that must remain free after a state is saved
+	Halt         func(error) // stops the node
+}
+
+// Guard protects a node from the bad data of its replicas. It is safe for concurrent use.
+type Guard struct {
+	cfg  Config
+	host Host
+
+	saved   atomic.Pointer[[]storage.SavedState] // cached, so that a report does not wait for the disk
+	saving  atomic.Bool                          // whether a state is being saved
+	running sync.WaitGroup                       // tracks the goroutine that saves a state
+}
+
+// New returns a Guard. Call [Guard.Run] to start it.
+func New(cfg Config, host Host) *Guard { return &Guard{cfg: cfg, host: host} }
+
+// Wait blocks until the work that [Guard.EnsureSaved] has started is finished. The caller must
+// first cancel that work's context, and must not call EnsureSaved concurrently.
+func (g *Guard) Wait() { g.running.Wait() }
+
+// Run stops the local replicas that have bad data, until ctx is canceled.
+func (g *Guard) Run(ctx context.Context) {
+	for !g.host.Stopping() {
+		err := g.StopRejected()
+		if fault.Is(err, fault.NoQuorum) { // The system partition is installing a snapshot.
+			err = nil
+		}
+		err = errors.Join(err, g.stopCorrupt(ctx), g.listSavedStates())
+		if err != nil && ctx.Err() == nil {
+			g.cfg.Log.Warn("failed to check the integrity of local replicas; retrying", "error", err)
 		}
 		select {
-		case <-time.After(integrityInterval):
+		case <-time.After(checkInterval):
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// stopRejected stops the local replicas that a verification has rejected.
-func (n *Node) stopRejected() error {
-	all, err := n.verifications()
+// StopRejected stops the local replicas that a verification has rejected.
+func (g *Guard) StopRejected() error {
+	all, err := g.host.Verifications()
 	for p, v := range all {
-		if r := n.local(p); r != nil && !r.Failure().HasBadData() && slices.Contains(v.Rejected, n.serverID(r.Number())) {
-			err = errors.Join(err, n.stopBadReplica(r, Failure{Cause: replica.CauseMismatch, Index: v.Index, Error: "state differs from that of other replicas"}))
+		if r := g.host.LocalReplica(p); r != nil && !r.Failure().HasBadData() && slices.Contains(v.Rejected, g.serverID(r.Number())) {
+			err = errors.Join(err, g.stopBadReplica(r, replica.Failure{Cause: replica.CauseMismatch, Index: v.Index, Error: "state differs from that of other replicas"}))
 		}
 	}
 	return err
 }
 
-func (n *Node) serverID(number uint32) string {
-	return entity.Replica{Node: n.ID(), Number: number}.ServerID()
+func (g *Guard) serverID(number uint32) string {
+	return entity.Replica{Node: g.host.ID(), Number: number}.ServerID()
 }
 
 // stopCorrupt stops the local replicas that have a corrupt file and can be rebuilt. A node reports
 // its own corruption before it reads the other reports, so two nodes cannot rely on each other.
-func (n *Node) stopCorrupt(ctx context.Context) error {
-	corrupt := n.store.Corrupt()
-	affected := slices.DeleteFunc(n.running(), func(r *replica.Replica) bool { return corrupt[r.Partition()] == "" })
+func (g *Guard) stopCorrupt(ctx context.Context) error {
+	corrupt := g.cfg.Store.Corrupt()
+	affected := slices.DeleteFunc(g.host.Replicas(), func(r *replica.Replica) bool { return corrupt[r.Partition()] == "" })
 	if len(affected) == 0 {
 		return nil
 	}
-	s, err := n.ClusterStatus(ctx)
+	s, err := g.host.Status(ctx)
 	if fault.Is(err, fault.Corrupt) { // The node cannot work without its member and placement tables.
-		return n.stopBadReplica(n.hosted(entity.System), Failure{Cause: replica.CauseCorrupt, Error: err.Error()})
+		return g.stopBadReplica(g.host.Replica(entity.System), replica.Failure{Cause: replica.CauseCorrupt, Error: err.Error()})
 	}
-	isNeeded := func(r *replica.Replica) bool { return !s.hasMajorityWithout(r.Partition(), n.serverID(r.Number())) }
+	isNeeded := func(r *replica.Replica) bool { return !hasMajorityWithout(&s, r.Partition(), g.serverID(r.Number())) }
 	for _, r := range affected {
-		if p := r.Partition(); !isNeeded(r) && (p != entity.System || !slices.ContainsFunc(n.running(), isNeeded)) {
-			err = errors.Join(err, n.stopBadReplica(r, Failure{Cause: replica.CauseCorrupt, Error: corrupt[p]}))
+		if p := r.Partition(); !isNeeded(r) && (p != entity.System || !slices.ContainsFunc(g.host.Replicas(), isNeeded)) {
+			err = errors.Join(err, g.stopBadReplica(r, replica.Failure{Cause: replica.CauseCorrupt, Error: corrupt[p]}))
 		} else if r.IsLeader() {
-			n.handOverCorrupt(ctx, &s, r)
+			g.handOverCorrupt(ctx, &s, r)
 		}
 	}
 	return err
@@ -72,13 +135,13 @@ func (n *Node) stopCorrupt(ctx context.Context) error {
 
 // handOverCorrupt transfers leadership to an intact voter if a live replica lags, because a corrupt
 // leader cannot send a snapshot.
-func (n *Node) handOverCorrupt(ctx context.Context, s *ClusterStatus, leader *replica.Replica) {
-	_, healthy := s.healthyReplicas(leader.Partition())
+func (g *Guard) handOverCorrupt(ctx context.Context, s *verifier.Status, leader *replica.Replica) {
+	_, healthy := s.HealthyReplicas(leader.Partition())
 	var intact raft.ServerID
 	lagging := false
 	for _, server := range leader.Servers() {
 		if other, _ := entity.ParseServerID(string(server.ID)); !healthy[string(server.ID)].Ready {
-			lagging = lagging || other.Node != n.ID() && n.alive(other.Node)
+			lagging = lagging || other.Node != g.host.ID() && g.host.Alive(other.Node)
 		} else if server.Suffrage == raft.Voter {
 			intact = server.ID
 		}
@@ -90,8 +153,8 @@ func (n *Node) handOverCorrupt(ctx context.Context, s *ClusterStatus, leader *re
 
 // hasMajorityWithout reports whether a majority of the voters of partition p are healthy and not
 // known to differ, excluding the given server.
-func (s *ClusterStatus) hasMajorityWithout(p entity.Partition, server string) bool {
-	leader, healthy := s.healthyReplicas(p)
+func hasMajorityWithout(s *verifier.Status, p entity.Partition, server string) bool {
+	leader, healthy := s.HealthyReplicas(p)
 	v := s.Verifications[p]
 	if leader == nil || v.NoMajority {
 		return false
@@ -101,7 +164,8 @@ func (s *ClusterStatus) hasMajorityWithout(p entity.Partition, server string) bo
 		if !other.Voter {
 			continue
 		}
-		if voters++; other.ID != server && healthy[other.ID].Ready && !slices.Contains(v.Rejected, other.ID) {
+		voters++
+		if other.ID != server && healthy[other.ID].Ready && !slices.Contains(v.Rejected, other.ID) {
 			others++
 		}
 	}
@@ -110,27 +174,32 @@ func (s *ClusterStatus) hasMajorityWithout(p entity.Partition, server string) bo
 
 // stopBadReplica durably stops a replica. Every request needs the system partition, so for that
 // partition it quarantines the data directory and halts the node.
-func (n *Node) stopBadReplica(r *replica.Replica, f Failure) error {
+func (g *Guard) stopBadReplica(r *replica.Replica, f replica.Failure) error {
 	if r.Partition() != entity.System {
 		return r.Fail(f)
 	}
 	reason := fmt.Sprintf("replica of the system partition has bad data (%s); see docs/operations/runbooks/node-is-quarantined.md", f.Error)
-	n.halt(errors.Join(errors.New("data directory is quarantined: "+reason), n.store.Quarantine(reason)))
+	g.cfg.Halt(errors.Join(errors.New("data directory is quarantined: "+reason), g.cfg.Store.Quarantine(reason)))
 	return nil
 }
 
-func (n *Node) collectIntegrity(out metrics.Scrape) {
-	out.Gauge("trellis_corrupt_replicas", "Number of local replicas that have a file with a bad checksum.", float64(len(n.store.Corrupt())))
-	out.Counter("trellis_corruptions_total", "Number of times that a local replica was found to have a corrupt file.", float64(n.store.Corruptions()))
-	out.Gauge("trellis_saved_states", "Number of saved states of deleted replicas on this node. See trellis cluster saved.", float64(len(n.savedStates())))
-	all, err := n.verifications()
+// Collect reports the metrics of corruption, saved states and verifications.
+func (g *Guard) Collect(out metrics.Scrape) {
+	out.Gauge("trellis_corrupt_replicas", "Number of local replicas that have a file with a bad checksum.", float64(len(g.cfg.Store.Corrupt())))
+	out.Counter("trellis_corruptions_total", "Number of times that a local replica was found to have a corrupt file.", float64(g.cfg.Store.Corruptions()))
+	out.Gauge("trellis_saved_states", "Number of saved states of deleted replicas on this node. See trellis cluster saved.", float64(len(g.SavedStates())))
+	all, err := g.host.Verifications()
 	if err != nil {
 		return
 	}
-	for p := range entity.Partition(n.Cluster().Partitions + 1) {
+	for p := range entity.Partition(g.host.Partitions() + 1) {
 		v, label := all[p], fmt.Sprint(p)
+		noMajority := 0.0
+		if v.NoMajority {
+			noMajority = 1
+		}
 		out.Counter("trellis_verify_mismatches_total", "Number of verifications that found different states. The count is replicated, so every node reports it.", float64(v.Mismatches), "partition", label)
-		out.Gauge("trellis_verify_no_majority", "1 if the replicas differ and an operator must choose the state to keep, otherwise 0.", toFloat(v.NoMajority), "partition", label)
+		out.Gauge("trellis_verify_no_majority", "1 if the replicas differ and an operator must choose the state to keep, otherwise 0.", noMajority, "partition", label)
 		out.Gauge("trellis_verify_last_timestamp_seconds", "Time of the last verification, in seconds since the Unix epoch, or 0 if there was none.", float64(v.Time/1000), "partition", label)
 	}
 }

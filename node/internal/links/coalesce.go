@@ -1,4 +1,4 @@
-package node
+package links
 
 import (
 	"context"
@@ -146,14 +146,16 @@ func (c *coalescer[Q, A]) take(wake chan struct{}) []pendingRequest[Q, A] {
 	n, size := 0, 0
 	for n < len(c.mu.waiting) && n < c.maxBatch {
 		if c.size != nil {
-			if size += c.size(c.mu.waiting[n].q); n > 0 && size > c.maxSize {
+			size += c.size(c.mu.waiting[n].q)
+			if n > 0 && size > c.maxSize {
 				break
 			}
 		}
 		n++
 	}
 	if n == 0 {
-		if c.mu.calling--; c.mu.closed {
+		c.mu.calling--
+		if c.mu.closed {
 			close(wake)
 		} else {
 			c.mu.parked = append(c.mu.parked, wake)

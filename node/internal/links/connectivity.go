@@ -1,7 +1,8 @@
-package node
+package links
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,22 +23,39 @@ import (
 // old. Otherwise, the crash of any node would make the candidate appear better than the leader.
 const suspectTimeout = 2 * linkCheckInterval
 
-// responseDelays maps each peer that has not responded to a node for suspectTimeout to the duration
+// ResponseDelays maps each peer that has not responded to a node for suspectTimeout to the duration
 // of that state.
-type responseDelays map[entity.NodeID]time.Duration
+type ResponseDelays map[entity.NodeID]time.Duration
 
-// connectivity holds the responseDelays of this node and of the peers that responded to its last
+// connectivity holds the ResponseDelays of this node and of the peers that responded to its last
 // poll. It omits peers of release 0.2, and links to nodes that gossip reports as down.
-type connectivity map[entity.NodeID]responseDelays
+type connectivity map[entity.NodeID]ResponseDelays
 
-func (n *Node) responseDelays() responseDelays {
-	delays := responseDelays{}
-	for id, k := range n.links.all() {
+// Delays returns the peers that have recently not responded to this node.
+func (s *Set) Delays() ResponseDelays {
+	delays := ResponseDelays{}
+	for id, k := range s.all() {
 		if d := k.health.delay(); d >= suspectTimeout {
 			delays[id] = d
 		}
 	}
 	return delays
+}
+
+// RecordDelays stores the result of a poll, and takes ownership of delays. delays[i] is the
+// response of members[i], or nil if that member has not responded.
+func (s *Set) RecordDelays(members []entity.Member, delays []ResponseDelays) {
+	c := connectivity{}
+	for i, d := range delays {
+		if members[i].ID == s.host.ID() {
+			d = s.Delays()
+		}
+		if d != nil {
+			maps.DeleteFunc(d, func(id entity.NodeID, _ time.Duration) bool { return !s.host.Alive(id) })
+			c[members[i].ID] = d
+		}
+	}
+	s.connectivity.Store(&c)
 }
 
 // brokenLinks returns the number of peers whose link with a node has had no response for timeout,
@@ -56,56 +74,56 @@ func (c connectivity) brokenLinks(id entity.NodeID, timeout time.Duration) (coun
 	return count
 }
 
-// hasWorseLinks reports whether a peer is known to have more broken links than this node.
-func (n *Node) hasWorseLinks(id entity.NodeID) bool {
-	c := *n.connectivity.Load()
-	return c.brokenLinks(id, suspectTimeout) > c.brokenLinks(n.ID(), suspectTimeout)
+// HasWorseLinks reports whether a peer is known to have more broken links than this node.
+func (s *Set) HasWorseLinks(id entity.NodeID) bool {
+	c := *s.connectivity.Load()
+	return c.brokenLinks(id, suspectTimeout) > c.brokenLinks(s.host.ID(), suspectTimeout)
 }
 
-// avoidBrokenLinks transfers leadership of the system partition if this node leads it and another
+// AvoidBrokenLinks transfers leadership of the system partition if this node leads it and another
 // voter has fewer broken links.
-func (n *Node) avoidBrokenLinks(ctx context.Context) {
-	system, c := n.hosted(entity.System), *n.connectivity.Load()
-	fewest := c.brokenLinks(n.ID(), linkTimeout)
+func (s *Set) AvoidBrokenLinks(ctx context.Context) {
+	system, c := s.host.Replica(entity.System), *s.connectivity.Load()
+	fewest := c.brokenLinks(s.host.ID(), linkTimeout)
 	if fewest == 0 || !system.IsLeader() {
 		return
 	}
 	var best raft.ServerID
-	for _, s := range system.Servers() {
-		voter, _ := entity.ParseServerID(string(s.ID))
+	for _, server := range system.Servers() {
+		voter, _ := entity.ParseServerID(string(server.ID))
 		_, responded := c[voter.Node]
-		if !responded || s.Suffrage != raft.Voter || !n.mayServe(voter.Node, entity.System) || (replicaSpace{n}).Fuller(voter.Node) {
+		if !responded || server.Suffrage != raft.Voter || !s.MayServe(voter.Node, entity.System) || s.host.HasFullerDisk(voter.Node) {
 			continue
 		}
 		if broken := c.brokenLinks(voter.Node, suspectTimeout); broken < fewest {
-			best, fewest = s.ID, broken
+			best, fewest = server.ID, broken
 		}
 	}
 	if best == "" {
 		return
 	}
-	n.log.Warn("transferring leadership to a node with fewer broken links", "partition", entity.System, "server", string(best))
+	s.cfg.Log.Warn("transferring leadership to a node with fewer broken links", "partition", entity.System, "server", string(best))
 	ctx, cancel := context.WithTimeout(ctx, replica.ChangeTimeout)
 	defer cancel()
 	system.TransferLeadershipTo(ctx, best)
 }
 
-// checkReachable returns a NoQuorum error if broken links keep this node from both serving and
+// CheckReachable returns a NoQuorum error if broken links keep this node from both serving and
 // forwarding the requests of a partition. It returns nil unless some peer reaches all live nodes,
 // so that it never removes all nodes from a load balancer.
-func (n *Node) checkReachable() error {
-	c := *n.connectivity.Load()
-	own, hasConnectedPeer := c[n.ID()], false
+func (s *Set) CheckReachable() error {
+	c := *s.connectivity.Load()
+	own, hasConnectedPeer := c[s.host.ID()], false
 	for _, delays := range c {
 		hasConnectedPeer = hasConnectedPeer || len(delays) == 0
 	}
 	if len(own) == 0 || !hasConnectedPeer {
 		return nil
 	}
-	table, err := n.placements()
+	table, err := s.host.Placements()
 	for _, pl := range table {
 		reachable := slices.DeleteFunc(slices.Clone(pl.Replicas), func(r entity.Replica) bool { return own[r.Node] >= linkTimeout })
-		if 2*len(reachable) < len(pl.Replicas) && !n.mayHaveLeader(&pl) {
+		if 2*len(reachable) < len(pl.Replicas) && !s.MayHaveLeader(&pl) {
 			return fault.New(fault.NoQuorum, "this node cannot reach the replicas of partition %d", pl.Partition)
 		}
 	}

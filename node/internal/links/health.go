@@ -1,4 +1,4 @@
-package node
+package links
 
 import (
 	"context"
@@ -63,7 +63,7 @@ func (h *linkHealth) check(alive bool) bool {
 
 // probe sends an empty call in the background. Every release responds to it without using its disk
 // or a replica, so a peer whose other calls are slow is not mistaken for an unreachable one.
-func (l *link) probe() {
+func (l *Link) probe() {
 	l.health.probing.Add(1)
 	l.probes.Go(func() {
 		defer l.health.probing.Add(-1)
@@ -73,15 +73,15 @@ func (l *link) probe() {
 	})
 }
 
-// hasFailed reports whether calls to a node have had no response for linkTimeout.
-func (l *links) hasFailed(id entity.NodeID) bool {
-	k := l.existing(id)
+// HasFailed reports whether calls to a node have had no response for linkTimeout.
+func (s *Set) HasFailed(id entity.NodeID) bool {
+	k := s.existing(id)
 	return k != nil && k.health.hasFailed()
 }
 
-// rejects reports whether a Raft message from a node must be rejected. If so, it schedules a probe.
-func (l *links) rejects(id entity.NodeID) bool {
-	k := l.existing(id)
+// Rejects reports whether a Raft message from a node must be rejected. If so, it schedules a probe.
+func (s *Set) Rejects(id entity.NodeID) bool {
+	k := s.existing(id)
 	if k == nil || !k.health.hasFailed() {
 		return false
 	}
@@ -89,16 +89,16 @@ func (l *links) rejects(id entity.NodeID) bool {
 	return true
 }
 
-// rejectsConn is like rejects for the node that dialed conn.
-func (l *links) rejectsConn(conn net.Conn) bool {
+// RejectsConn is like [Set.Rejects] for the node that dialed conn.
+func (s *Set) RejectsConn(conn net.Conn) bool {
 	id, ok := peer.RemoteID(conn)
-	return ok && l.rejects(id)
+	return ok && s.Rejects(id)
 }
 
-// unreachablePeers returns the sorted IDs of the live nodes whose links have failed.
-func (n *Node) unreachablePeers() (ids []entity.NodeID) {
-	for id, k := range n.links.all() {
-		if k.health.hasFailed() && n.alive(id) {
+// UnreachablePeers returns the sorted IDs of the live nodes whose links have failed.
+func (s *Set) UnreachablePeers() (ids []entity.NodeID) {
+	for id, k := range s.all() {
+		if k.health.hasFailed() && s.host.Alive(id) {
 			ids = append(ids, id)
 		}
 	}
@@ -106,8 +106,8 @@ func (n *Node) unreachablePeers() (ids []entity.NodeID) {
 	return ids
 }
 
-// watchLinks checks all links, and logs their failure and recovery, until ctx is canceled.
-func (n *Node) watchLinks(ctx context.Context) {
+// Run checks all links, and logs their failure and recovery, until ctx is canceled.
+func (s *Set) Run(ctx context.Context) {
 	tick := time.NewTicker(linkCheckInterval)
 	defer tick.Stop()
 	hadFailed := map[entity.NodeID]bool{}
@@ -117,18 +117,19 @@ func (n *Node) watchLinks(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for id, k := range n.links.all() {
-			probe, failed := k.health.check(n.alive(id)), k.health.hasFailed()
+		for id, k := range s.all() {
+			probe, failed := k.health.check(s.host.Alive(id)), k.health.hasFailed()
 			switch {
-			case failed && !hadFailed[id] && !n.wasRemoved(id):
+			case failed && !hadFailed[id] && !s.host.WasRemoved(id):
 				k.closeIdle() // Otherwise, a probe would have to time out on each idle connection.
-				n.counters.linkFailures.Inc()
-				address, _ := n.addressOf(id) // An unknown address is logged as empty.
-				n.log.Warn("cluster port of node is not responding; rejecting its Raft messages", "node", id, "address", address)
+				s.cfg.Failures.Inc()
+				address, _ := s.host.Address(id) // An unknown address is logged as empty.
+				s.cfg.Log.Warn("cluster port of node is not responding; rejecting its Raft messages", "node", id, "address", address)
 			case !failed && hadFailed[id]:
-				n.log.Info("cluster port of node is responding again", "node", id)
+				s.cfg.Log.Info("cluster port of node is responding again", "node", id)
 			}
-			if hadFailed[id] = failed; probe {
+			hadFailed[id] = failed
+			if probe {
 				k.probe()
 			}
 		}

@@ -1,4 +1,4 @@
-package node
+package links
 
 import (
 	"context"
@@ -55,11 +55,11 @@ func TestOverloadedPeerIsNotRejected(t *testing.T) {
 
 func TestFailedLinkIsProbedWhenThePeerReturns(t *testing.T) {
 	t.Parallel()
-	l := newLinks(nil, nil)
-	l.mu.to["a"] = &link{}
+	l := New(Config{}, nil)
+	l.mu.to["a"] = &Link{}
 	h := &l.existing("a").health
 	for range failedAge {
-		if h.check(true) || l.rejects("a") {
+		if h.check(true) || l.Rejects("a") {
 			t.Fatal("an idle link is probed or has failed")
 		}
 	}
@@ -71,7 +71,7 @@ func TestFailedLinkIsProbedWhenThePeerReturns(t *testing.T) {
 		t.Error("a peer that sends nothing must be probed only if gossip reports it as alive")
 	}
 	h.probing.Add(1)
-	if !l.rejects("a") || !h.check(false) {
+	if !l.Rejects("a") || !h.check(false) {
 		t.Error("a rejected message did not cause a probe")
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package links
 
 import (
 	"context"
@@ -12,16 +12,10 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-const (
-	// heartbeatBatchInterval is the interval at which the heartbeats of all partitions are sent as
-	// one batch. Every node sends when its clock reaches a multiple of this interval, which reduces
-	// the number of times that idle nodes wake up.
-	heartbeatBatchInterval = 80 * time.Millisecond
-	// heartbeatHandleTimeout limits how long a replica may take to handle a heartbeat in Raft's
-	// main loop. The limit is needed because a slow replica delays the responses to all other
-	// heartbeats in the same batch.
-	heartbeatHandleTimeout = 40 * time.Millisecond
-)
+// heartbeatBatchInterval is the interval at which the heartbeats of all partitions are sent as
+// one batch. Every node sends when its clock reaches a multiple of this interval, which reduces
+// the number of times that idle nodes wake up.
+const heartbeatBatchInterval = 80 * time.Millisecond
 
 // heartbeats batches the heartbeats that all partitions send to one other node. It is safe for
 // concurrent use.
@@ -81,7 +75,7 @@ func (b *heartbeats) flush() {
 	}
 	timeout := replica.HeartbeatTimeout
 	if !b.connected.Load() {
-		timeout += dialTimeout // On a slow network, the handshake would use up the timeout.
+		timeout += DialTimeout // On a slow network, the handshake would use up the timeout.
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -104,29 +98,9 @@ func (b *heartbeats) close() {
 	b.running.Wait()
 }
 
-// serveHeartbeats delivers each heartbeat to its target replica and returns the responses.
-func (n *Node) serveHeartbeats(ctx context.Context, list []rpc.Heartbeat) []rpc.HeartbeatResponse {
-	ctx, cancel := context.WithTimeout(ctx, heartbeatHandleTimeout)
-	defer cancel()
-	responses := make([]rpc.HeartbeatResponse, len(list))
-	var slow sync.WaitGroup
-	for i := range list {
-		r := n.hosted(list[i].Partition)
-		if r == nil {
-			continue
-		}
-		var ok bool
-		if responses[i], ok = r.TryHeartbeat(&list[i]); !ok {
-			slow.Go(func() { responses[i] = r.HandleHeartbeat(ctx, &list[i]) })
-		}
-	}
-	slow.Wait()
-	return responses
-}
-
 // Heartbeat implements [replica.Peers].
-func (o peers) Heartbeat(ctx context.Context, to entity.NodeID, h rpc.Heartbeat) (rpc.HeartbeatResponse, error) {
-	k, err := o.n.links.to(to)
+func (s *Set) Heartbeat(ctx context.Context, to entity.NodeID, h rpc.Heartbeat) (rpc.HeartbeatResponse, error) {
+	k, err := s.To(to)
 	if err != nil {
 		return rpc.HeartbeatResponse{}, err
 	}

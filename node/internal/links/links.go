@@ -1,35 +1,38 @@
-package node
+package links
 
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
+
+// DialTimeout is the timeout for connecting to another node.
+const DialTimeout = time.Second
 
 // These constants are the timeouts and concurrency limits for RPCs to another node. An RPC that
 // forwards proposals lasts until its commands are committed, whereas the other RPCs are served
 // quickly from memory.
 const (
-	dialTimeout    = time.Second
 	proposeCalls   = 8 // maximum number of concurrent RPCs that forward one application's proposals
 	proposeTimeout = 5 * time.Second
 	indexCalls     = 2
 	progressCalls  = 2
 )
 
-// link holds the RPC client and the request queues for one other node.
-type link struct {
+// Link holds the RPC client and the request queues for one other node.
+type Link struct {
 	client   *rpc.Client
 	propose  forwarder
 	index    coalescer[rpc.ReadIndexRequest, rpc.Index]
@@ -47,7 +50,7 @@ type link struct {
 }
 
 // newClient returns a client that reports its calls and responses to l.health.
-func (l *link) newClient(dial func(context.Context) (net.Conn, error)) *rpc.Client {
+func (l *Link) newClient(dial func(context.Context) (net.Conn, error)) *rpc.Client {
 	c := rpc.NewClient(func(ctx context.Context) (net.Conn, error) {
 		conn, err := dial(ctx)
 		l.otherCluster.Store(peer.IsOtherCluster(err))
@@ -55,13 +58,13 @@ func (l *link) newClient(dial func(context.Context) (net.Conn, error)) *rpc.Clie
 			l.health.recordResponse()
 		}
 		return conn, err
-	}, dialTimeout)
+	}, DialTimeout)
 	c.OnCall, c.OnResponse = l.health.recordCall, l.health.recordResponse
 	return c
 }
 
-func newLink(dial func(context.Context) (net.Conn, error)) *link {
-	l := &link{}
+func newLink(dial func(context.Context) (net.Conn, error)) *Link {
+	l := &Link{}
 	l.client, l.heartbeatClient = l.newClient(dial), l.newClient(dial)
 	l.propose.call = l.client.Propose
 	l.index = coalescer[rpc.ReadIndexRequest, rpc.Index]{call: l.client.ReadIndex, maxCalls: indexCalls, maxBatch: 1024, timeout: replica.IndexTimeout}
@@ -70,7 +73,13 @@ func newLink(dial func(context.Context) (net.Conn, error)) *link {
 	return l
 }
 
-func (l *link) close() {
+// Forward sends a proposal to the link's node and waits for the result. It returns early if ctx is
+// canceled or leaderChanged is closed.
+func (l *Link) Forward(ctx context.Context, leaderChanged <-chan struct{}, p rpc.Proposal) (rpc.ProposalResult, error) {
+	return l.propose.forward(ctx, leaderChanged, p)
+}
+
+func (l *Link) close() {
 	l.heartbeats.close()
 	l.propose.close()
 	l.index.close()
@@ -80,110 +89,144 @@ func (l *link) close() {
 }
 
 // closeIdle closes the connections that no call is using.
-func (l *link) closeIdle() {
+func (l *Link) closeIdle() {
 	l.client.Close()
 	l.heartbeatClient.Close()
 }
 
-// links holds one link per remote node. Links are created on first use.
-type links struct {
-	network *peer.Network // nil on a standalone node
-	address func(entity.NodeID) (string, error)
+// Host is the interface through which a [Set] accesses its node.
+type Host interface {
+	// ID returns the node's ID.
+	ID() entity.NodeID
+	// Address returns the current cluster address of a node.
+	Address(entity.NodeID) (string, error)
+	// Alive reports whether gossip considers a node to be alive.
+	Alive(entity.NodeID) bool
+	// WasRemoved reports whether the local member table lists a node as removed.
+	WasRemoved(entity.NodeID) bool
+	// HasFullerDisk reports whether a node rejects writes for which this node has enough space.
+	HasFullerDisk(entity.NodeID) bool
+	// Replica returns the running local replica of partition p, or nil.
+	Replica(p entity.Partition) *replica.Replica
+	// Placements returns the local copy of the placement table.
+	Placements() ([]entity.Placement, error)
+}
+
+// Config configures a [Set].
+type Config struct {
+	Network  *peer.Network // nil on a standalone node
+	Log      *slog.Logger
+	Failures prometheus.Counter // counts the links that stop responding
+}
+
+// Set holds one link per remote node. Links are created on first use. A Set is safe for concurrent
+// use.
+type Set struct {
+	cfg  Config
+	host Host
+
+	connectivity atomic.Pointer[connectivity] // never nil
+	// peerLeaderless maps the ID of each peer that responded to the last poll to its LeaderlessTimes.
+	peerLeaderless sync.Map
 
 	mu struct {
 		sync.RWMutex
-		to     map[entity.NodeID]*link
+		to     map[entity.NodeID]*Link
 		closed bool
 	}
 }
 
-func newLinks(network *peer.Network, address func(entity.NodeID) (string, error)) *links {
-	l := &links{network: network, address: address}
-	l.mu.to = make(map[entity.NodeID]*link)
-	return l
+// New returns an empty Set. Call [Set.Run] to monitor its links, and [Set.Close] to close them.
+func New(cfg Config, host Host) *Set {
+	s := &Set{cfg: cfg, host: host}
+	s.connectivity.Store(&connectivity{})
+	s.mu.to = make(map[entity.NodeID]*Link)
+	return s
 }
 
 // existing returns the link to the given node, or nil if there is none.
-func (l *links) existing(id entity.NodeID) *link {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.mu.to[id]
+func (s *Set) existing(id entity.NodeID) *Link {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.mu.to[id]
 }
 
 // all returns the existing links.
-func (l *links) all() map[entity.NodeID]*link {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return maps.Clone(l.mu.to)
+func (s *Set) all() map[entity.NodeID]*Link {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return maps.Clone(s.mu.to)
 }
 
-// to returns the link to the given node, creating it if necessary.
-func (l *links) to(id entity.NodeID) (*link, error) {
-	if k := l.existing(id); k != nil {
+// To returns the link to the given node, creating it if necessary.
+func (s *Set) To(id entity.NodeID) (*Link, error) {
+	if k := s.existing(id); k != nil {
 		return k, nil
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if k, ok := l.mu.to[id]; ok {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if k, ok := s.mu.to[id]; ok {
 		return k, nil
 	}
-	if l.mu.closed {
+	if s.mu.closed {
 		return nil, replica.Stopping()
 	}
-	if l.network == nil {
+	if s.cfg.Network == nil {
 		return nil, fmt.Errorf("cannot connect to node %s: no cluster secret is configured", id)
 	}
 	k := newLink(func(ctx context.Context) (net.Conn, error) {
-		address, err := l.address(id)
+		address, err := s.host.Address(id)
 		if err != nil {
 			return nil, err
 		}
-		return l.network.Dial(ctx, address, peer.StreamRPC)
+		return s.cfg.Network.Dial(ctx, address, peer.StreamRPC)
 	})
-	l.mu.to[id] = k
+	s.mu.to[id] = k
 	return k, nil
 }
 
-// at returns a new RPC client for the node at address. It is used when the node's ID is not known.
-func (l *links) at(address string) (*rpc.Client, error) {
-	if l.network == nil {
+// Client returns the RPC client for the given node.
+func (s *Set) Client(id entity.NodeID) (*rpc.Client, error) {
+	k, err := s.To(id)
+	if err != nil {
+		return nil, err
+	}
+	return k.client, nil
+}
+
+// ReachedOtherCluster reports whether the last dial of a node's address reached a node of another
+// cluster.
+func (s *Set) ReachedOtherCluster(id entity.NodeID) bool {
+	k := s.existing(id)
+	return k != nil && k.otherCluster.Load()
+}
+
+// ClientAt returns a new RPC client for the node at address. It is used when the node's ID is not
+// known.
+func (s *Set) ClientAt(address string) (*rpc.Client, error) {
+	if s.cfg.Network == nil {
 		return nil, fmt.Errorf("cannot connect to %s: no cluster secret is configured", address)
 	}
 	return rpc.NewClient(func(ctx context.Context) (net.Conn, error) {
-		return l.network.Dial(ctx, address, peer.StreamRPC)
-	}, dialTimeout), nil
+		return s.cfg.Network.Dial(ctx, address, peer.StreamRPC)
+	}, DialTimeout), nil
 }
 
-func (l *links) close() {
-	l.mu.Lock()
-	l.mu.closed = true
-	all := l.mu.to
-	l.mu.to = nil
-	l.mu.Unlock()
+// Close closes all links and waits for their calls to finish.
+func (s *Set) Close() {
+	s.mu.Lock()
+	s.mu.closed = true
+	all := s.mu.to
+	s.mu.to = nil
+	s.mu.Unlock()
 	for _, k := range all {
 		k.close()
 	}
 }
 
-// peers implements [replica.Peers] using the node's links.
-type peers struct{ n *Node }
-
-// Address implements [replica.Peers].
-func (o peers) Address(id entity.NodeID) (string, error) { return o.n.addressOf(id) }
-
-// Alive implements [replica.Peers].
-func (o peers) Alive(id entity.NodeID) bool { return o.n.alive(id) }
-
-// IsWorseLeader implements [replica.Peers].
-func (o peers) IsWorseLeader(p entity.Partition, id entity.NodeID) bool {
-	stored, _ := o.n.peerCorrupt.Load(id)
-	corrupt, _ := stored.([]entity.Partition)
-	return slices.Contains(corrupt, p) || o.n.hasWorseLinks(id) || o.n.hasWrongClock(id)
-}
-
 // ReadIndex implements [replica.Peers].
-func (o peers) ReadIndex(ctx context.Context, leaderChanged <-chan struct{}, at entity.NodeID, q rpc.ReadIndexRequest) (rpc.Index, error) {
-	k, err := o.n.links.to(at)
+func (s *Set) ReadIndex(ctx context.Context, leaderChanged <-chan struct{}, at entity.NodeID, q rpc.ReadIndexRequest) (rpc.Index, error) {
+	k, err := s.To(at)
 	if err != nil {
 		return rpc.Index{}, err
 	}
@@ -191,33 +234,11 @@ func (o peers) ReadIndex(ctx context.Context, leaderChanged <-chan struct{}, at 
 }
 
 // Progress implements [replica.Peers].
-func (o peers) Progress(p entity.Partition, of entity.Replica, callback func(rpc.ReplicaProgress, error)) {
-	k, err := o.n.links.to(of.Node)
+func (s *Set) Progress(p entity.Partition, of entity.Replica, callback func(rpc.ReplicaProgress, error)) {
+	k, err := s.To(of.Node)
 	if err != nil {
 		callback(rpc.ReplicaProgress{}, err)
 		return
 	}
 	k.progress.submit(rpc.Replica{Partition: p, Server: of.ServerID()}, nil, callback)
-}
-
-// addressOf returns the cluster address of a node. It prefers the address from gossip, which is the
-// most recent, and falls back to the member table.
-func (n *Node) addressOf(id entity.NodeID) (string, error) {
-	if n.gossip != nil {
-		if p, ok := n.gossip.Peer(id); ok && p.ClusterAddr != "" {
-			return p.ClusterAddr, nil
-		}
-	}
-	view := n.store.State().View(entity.System)
-	m, ok, err := tables.Members.Get(view, id)
-	if closed := view.Close(); err == nil {
-		err = closed
-	}
-	if err != nil {
-		return "", fmt.Errorf("look up address of node %s: %w", id, err)
-	}
-	if !ok || m.ClusterAddr == "" {
-		return "", fmt.Errorf("address of node %s is unknown", id)
-	}
-	return m.ClusterAddr, nil
 }

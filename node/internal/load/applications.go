@@ -1,4 +1,4 @@
-package node
+package load
 
 import (
 	"cmp"
@@ -54,20 +54,20 @@ type Requests struct {
 	PerSecond float64
 }
 
-// applicationReport holds one node's share of the application statistics. Nodes exchange it as
+// ApplicationReport holds one node's share of the application statistics. Nodes exchange it as
 // JSON.
-type applicationReport struct {
+type ApplicationReport struct {
 	Usage    map[entity.AppID]ApplicationUsage `json:"usage"`
 	Requests map[entity.AppID]requestCounts    `json:"requests"`
 	Period   time.Duration                     `json:"period"`         // period that Requests covers
 	Size     uint64                            `json:"size,omitempty"` // see [rpc.Applications.SizeOf]
 }
 
-// listApplications returns the applications in partition p, or all applications if p is 0, from the
+// ListApplications returns the applications in partition p, or all applications if p is 0, from the
 // local replica of the registry. It includes deleted applications, and sets only the fields that
 // are stored in an application's record.
-func (n *Node) listApplications(p entity.Partition) (list []ApplicationLoad, err error) {
-	view := n.store.State().View(entity.System)
+func (t *Tracker) ListApplications(p entity.Partition) (list []ApplicationLoad, err error) {
+	view := t.cfg.Store.State().View(entity.System)
 	defer func() { err = errors.Join(err, view.Close()) }()
 	for i, rules := range []command.Rules{command.Applications(), command.DeletedApplications()} {
 		records, found, err := storage.ReadCollectionID(view, entity.Management, rules.Collection)
@@ -94,34 +94,11 @@ func (n *Node) listApplications(p entity.Partition) (list []ApplicationLoad, err
 	return list, nil
 }
 
-// ApplicationName returns the name of an application, which may be deleted, or its number if the
-// name is unavailable. It returns "" for [entity.NoApp].
-func (n *Node) ApplicationName(app entity.AppID) string {
-	if app == entity.NoApp {
-		return ""
-	}
-	view := n.store.State().View(entity.System)
-	defer func() { _ = view.Close() }()
-	route, routed, _ := tables.Routes.Get(view, app)
-	for _, rules := range []command.Rules{command.Applications(), command.DeletedApplications()} {
-		if records, found, _ := storage.ReadCollectionID(view, entity.Management, rules.Collection); found && routed {
-			if record, found, _ := storage.ReadEntityByID(view, entity.Management, records, route.ID); found {
-				name, _ := jsontext.FindText(record.JSON, "name")
-				return strings.Clone(name)
-			}
-		}
-	}
-	return fmt.Sprint(app)
-}
-
-// trueFirst is a comparison function that orders true before false.
-func trueFirst(a, b bool) int { return cmp.Compare(toFloat(b), toFloat(a)) }
-
 // readUsage sets the Usage of each application that has a local replica for which use returns true.
 // It skips a replica that is being replaced or removed.
-func (n *Node) readUsage(list []ApplicationLoad, use func(*replica.Replica) bool) error {
+func (t *Tracker) readUsage(list []ApplicationLoad, use func(*replica.Replica) bool) error {
 	for i := range list {
-		r := n.hosted(list[i].Partition)
+		r := t.host.Replica(list[i].Partition)
 		if r == nil || !use(r) || !r.Machine().Residences()[list[i].Number].IsActive() {
 			continue
 		}
@@ -130,9 +107,10 @@ func (n *Node) readUsage(list []ApplicationLoad, use func(*replica.Replica) bool
 			continue
 		}
 		usage, err := readApplicationUsage(view, list[i].Number)
-		if err = errors.Join(err, view.Close()); err == nil {
+		err = errors.Join(err, view.Close())
+		if err == nil {
 			list[i].Usage = &usage
-		} else if ignoreNoQuorum(err) != nil {
+		} else if !fault.Is(err, fault.NoQuorum) {
 			return fmt.Errorf("read usage of application %s: %w", list[i].Name, err)
 		}
 	}
@@ -153,21 +131,21 @@ func readApplicationUsage(view *storage.View, app entity.AppID) (ApplicationUsag
 	return ApplicationUsage{Counting: hasData}, errors.Join(it.Err(), it.Close())
 }
 
-// reportApplications returns the requests that this node has served, and the usage of the
+// ReportApplications returns the requests that this node has served, and the usage of the
 // applications for which it has an up-to-date replica.
-func (n *Node) reportApplications(q rpc.Applications) (applicationReport, error) {
+func (t *Tracker) ReportApplications(q rpc.Applications) (ApplicationReport, error) {
 	if q.SizeOf != entity.NoApp {
-		size, err := n.applicationSize(q.Partition, q.SizeOf)
-		return applicationReport{Size: size}, err
+		size, err := t.localSize(q.Partition, q.SizeOf)
+		return ApplicationReport{Size: size}, err
 	}
-	report := applicationReport{Usage: map[entity.AppID]ApplicationUsage{}}
+	report := ApplicationReport{Usage: map[entity.AppID]ApplicationUsage{}}
 	if q.Minutes < 1 || q.Minutes > MaxTrafficMinutes {
 		return report, fault.New(fault.IllegalArgument, "minutes must be between 1 and %d (got %d)", MaxTrafficMinutes, q.Minutes)
 	}
-	report.Requests, report.Period = n.traffic.recent(time.Now(), q.Minutes)
-	list, err := n.listApplications(q.Partition)
+	report.Requests, report.Period = t.traffic.recent(time.Now(), q.Minutes)
+	list, err := t.ListApplications(q.Partition)
 	if err == nil {
-		err = n.readUsage(list, (*replica.Replica).Current)
+		err = t.readUsage(list, (*replica.Replica).Current)
 	}
 	for i := range list {
 		if list[i].Usage != nil {
@@ -182,35 +160,36 @@ func (n *Node) reportApplications(q rpc.Applications) (applicationReport, error)
 // not respond, whose requests are not included. It does not require a quorum.
 //
 // It returns an IllegalArgument error if p does not exist.
-func (n *Node) Applications(ctx context.Context, p entity.Partition, minutes int) (list []ApplicationLoad, missing []entity.NodeID, err error) {
-	if total := n.Cluster().Partitions; uint32(p) > total {
+func (t *Tracker) Applications(ctx context.Context, p entity.Partition, minutes int) (list []ApplicationLoad, missing []entity.NodeID, err error) {
+	if total := t.host.Partitions(); uint32(p) > total {
 		return nil, nil, fault.New(fault.IllegalArgument, "partition must be between 1 and %d (got %d)", total, p)
 	}
-	if list, err = n.listApplications(p); err != nil {
+	list, err = t.ListApplications(p)
+	if err != nil {
 		return nil, nil, err
 	}
 	q := rpc.Applications{Partition: p, Minutes: minutes}
-	local, err := n.reportApplications(q)
+	local, err := t.ReportApplications(q)
 	if err != nil {
 		return nil, nil, err
 	}
 	local.addTo(list)
-	members, _, err := n.readMembers()
+	members, err := t.host.Members()
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range members {
-		if m.ID == n.ID() || m.State == entity.Removed {
+		if m.ID == t.host.ID() || m.State == entity.Removed {
 			continue
 		}
 		wg.Go(func() {
-			var report applicationReport
-			k, err := n.links.to(m.ID)
-			ok := err == nil && n.alive(m.ID) && k.client.Applications(ctx, q, &report) == nil
+			var report ApplicationReport
+			client, err := t.host.Client(m.ID)
+			ok := err == nil && t.host.Alive(m.ID) && client.Applications(ctx, q, &report) == nil
 			mu.Lock()
 			defer mu.Unlock()
 			if ok {
@@ -225,7 +204,7 @@ func (n *Node) Applications(ctx context.Context, p entity.Partition, minutes int
 	return list, missing, nil
 }
 
-func (r *applicationReport) addTo(list []ApplicationLoad) {
+func (r *ApplicationReport) addTo(list []ApplicationLoad) {
 	for i := range list {
 		a := &list[i]
 		if usage, ok := r.Usage[a.Number]; ok && a.Usage == nil {
@@ -256,33 +235,33 @@ type applicationRanking struct {
 
 // rankedApplications returns the largest applications that have a local replica, and the
 // applications for which this node has served the most requests.
-func (n *Node) rankedApplications() ([]ApplicationLoad, error) {
-	n.ranking.mu.Lock()
-	defer n.ranking.mu.Unlock()
-	if len(n.ranking.apps) >= topApplications && time.Since(n.ranking.at) < topApplicationsAge {
-		return slices.Clone(n.ranking.apps), nil
+func (t *Tracker) rankedApplications() ([]ApplicationLoad, error) {
+	t.ranking.mu.Lock()
+	defer t.ranking.mu.Unlock()
+	if len(t.ranking.apps) >= topApplications && time.Since(t.ranking.at) < topApplicationsAge {
+		return slices.Clone(t.ranking.apps), nil
 	}
-	list, err := n.listApplications(entity.System)
+	list, err := t.ListApplications(entity.System)
 	if err == nil {
 		list = slices.DeleteFunc(list, func(a ApplicationLoad) bool { return a.Deleted }) // Their names can be reused.
-		err = n.readUsage(list, (*replica.Replica).Current)
+		err = t.readUsage(list, (*replica.Replica).Current)
 	}
 	if err != nil {
 		return nil, err
 	}
 	slices.SortStableFunc(list, func(a, b ApplicationLoad) int { return cmp.Compare(b.Used(), a.Used()) })
 	largest, others := list[:min(len(list), topApplications)], list[min(len(list), topApplications):]
-	counts, _ := n.traffic.recent(time.Now(), MaxTrafficMinutes)
+	counts, _ := t.traffic.recent(time.Now(), MaxTrafficMinutes)
 	others = slices.DeleteFunc(others, func(a ApplicationLoad) bool { return counts[a.Number].sum() == 0 })
 	slices.SortStableFunc(others, func(a, b ApplicationLoad) int { return cmp.Compare(counts[b.Number].sum(), counts[a.Number].sum()) })
-	n.ranking.at, n.ranking.apps = time.Now(), slices.Concat(largest, others[:min(len(others), topApplications)])
-	return slices.Clone(n.ranking.apps), nil
+	t.ranking.at, t.ranking.apps = time.Now(), slices.Concat(largest, others[:min(len(others), topApplications)])
+	return slices.Clone(t.ranking.apps), nil
 }
 
-func (n *Node) collectApplications(out metrics.Scrape) {
-	list, err := n.rankedApplications()
+func (t *Tracker) collectApplications(out metrics.Scrape) {
+	list, err := t.rankedApplications()
 	if err != nil {
-		n.log.Debug("failed to collect application metrics", "error", err)
+		t.cfg.Log.Debug("failed to collect application metrics", "error", err)
 		return
 	}
 	for i := range list {
@@ -290,7 +269,7 @@ func (n *Node) collectApplications(out metrics.Scrape) {
 		if a.Usage != nil {
 			out.Gauge("trellis_application_used_bytes", "Storage usage of the largest and busiest applications that have a replica on this node, as counted for quotas. It can be up to a minute old.", float64(a.Used()), "application", a.Name)
 		}
-		totals := n.traffic.totals(a.Number)
+		totals := t.traffic.totals(a.Number)
 		for kind, label := range [...]string{readRequests: "read", writeRequests: "write", limitedRequests: "rate_limited"} {
 			out.Counter("trellis_application_requests_total", "Requests that this node served for the largest and busiest applications.", float64(totals[kind]), "application", a.Name, "kind", label)
 		}

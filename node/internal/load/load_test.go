@@ -1,11 +1,10 @@
-package node
+package load
 
 import (
 	"math"
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -25,32 +24,6 @@ func TestApplyTimeIsAveragedOverAnHour(t *testing.T) {
 		if math.Abs(got-step.want) > 1e-9 || len(h) > 61 {
 			t.Errorf("after %+v: got %v from %d samples", step, got, len(h))
 		}
-	}
-}
-
-func TestPlannerInputFromReports(t *testing.T) {
-	n := &Node{movedForWeight: map[entity.Partition]time.Time{1: time.Now(), 2: time.Now().Add(-2 * placement.MoveInterval)}}
-	reports := []Report{
-		{Node: "a", Loads: Loads{1: {Bytes: 300}, 2: {Bytes: 50}}, Space: &DiskSpace{Free: 700, Reserve: 500}},
-		{Node: "b", Loads: Loads{1: {Bytes: 1}, 2: {Bytes: 100}}, Space: &DiskSpace{Free: 400, Reserve: 500}},
-	}
-	input := func(reports []Report) placement.Cluster {
-		in := placement.Cluster{
-			Nodes:      []placement.Node{{Member: entity.Member{ID: "a"}}, {Member: entity.Member{ID: "b"}}, {Member: entity.Member{ID: "c"}, Dead: true}},
-			Placements: []entity.Placement{{Partition: 1}, {Partition: 2}},
-		}
-		n.addLoads(&in, reports)
-		return in
-	}
-	in := input(reports)
-	if in.Incomplete || in.Weights[1].Float() != 0.75 || in.Bytes[2] != 100 || !in.RecentlyMoved[1] || in.RecentlyMoved[2] {
-		t.Errorf("with all reports: %+v", in)
-	}
-	if a, b := *in.Nodes[0].SpareBytes, *in.Nodes[1].SpareBytes; a != 200 || b != 0 {
-		t.Errorf("spare space is %d and %d, want 200 and 0", a, b)
-	}
-	if !input(reports[:1]).Incomplete || !input([]Report{{Node: "a"}, {Node: "b"}}).Incomplete {
-		t.Error("the input is complete without a report or without measurements")
 	}
 }
 
@@ -105,9 +78,9 @@ func TestQuietApplicationsDoNotHideBusyOne(t *testing.T) {
 }
 
 func BenchmarkCountRequest(b *testing.B) {
-	var n Node
+	var t Tracker
 	b.ReportAllocs()
 	for b.Loop() {
-		n.CountRequest(1000, true, false)
+		t.CountRequest(1000, true, false)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package load
 
 import (
 	"slices"
@@ -30,7 +30,7 @@ func (l WriteLoad) IsSaturated() bool { return l.Utilization >= saturatedUtiliza
 // load, which the scheduler slows down while its neighbors write. h must not be empty.
 func (h *applyHistory) utilization() float64 {
 	last := (*h)[len(*h)-1]
-	first := (*h)[slices.IndexFunc(*h, func(s applySample) bool { return last.at.Sub(s.at) < utilizationWindow+measureInterval/2 })]
+	first := (*h)[slices.IndexFunc(*h, func(s applySample) bool { return last.at.Sub(s.at) < utilizationWindow+MeasureInterval/2 })]
 	busy := max(last.total-first.total, last.expensive-first.expensive)
 	return min(1, float64(busy)/float64(max(utilizationWindow, last.at.Sub(first.at))))
 }

@@ -1,4 +1,4 @@
-package node
+package load
 
 import (
 	"cmp"
@@ -71,7 +71,8 @@ func (t *traffic) count(app entity.AppID, kind int) {
 		if t.size.Load() >= maxTrafficApps {
 			return // The next sample frees entries.
 		}
-		if entry, ok = t.apps.LoadOrStore(app, new(appTraffic)); !ok {
+		entry, ok = t.apps.LoadOrStore(app, new(appTraffic))
+		if !ok {
 			t.size.Add(1)
 		}
 	}
@@ -139,29 +140,29 @@ func (t *traffic) totals(app entity.AppID) (counts requestCounts) {
 	return counts
 }
 
-// sampleTraffic samples the request counters until ctx is canceled.
-func (n *Node) sampleTraffic(ctx context.Context) {
+// Run samples the request counters until ctx is canceled.
+func (t *Tracker) Run(ctx context.Context) {
 	tick := time.NewTicker(trafficInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case now := <-tick.C:
-			n.traffic.sample(now)
+			t.traffic.sample(now)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// CountRequest counts a request to app for [Node.Applications]. A request that a rate limit has
+// CountRequest counts a request to app for [Tracker.Applications]. A request that a rate limit has
 // rejected counts as neither a read nor a write. CountRequest does not block.
-func (n *Node) CountRequest(app entity.AppID, write, rateLimited bool) {
+func (t *Tracker) CountRequest(app entity.AppID, write, rateLimited bool) {
 	switch {
 	case rateLimited:
-		n.traffic.count(app, limitedRequests)
+		t.traffic.count(app, limitedRequests)
 	case write:
-		n.traffic.count(app, writeRequests)
+		t.traffic.count(app, writeRequests)
 	default:
-		n.traffic.count(app, readRequests)
+		t.traffic.count(app, readRequests)
 	}
 }

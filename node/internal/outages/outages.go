@@ -1,21 +1,61 @@
-package node
+// Package outages tracks for how long members have been down. The leader of the system partition
+// stores the start of each outage in the member table, so that an election does not delay the
+// replacement of a member. Every node also logs the loss of members and of partition leaders.
+package outages
 
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// outageInterval is the interval at which a node checks for outages in order to log them.
-const outageInterval = 5 * time.Second
-
 // startupGrace is the time after its start for which a node ignores recorded outages. If the whole
 // cluster was stopped, they include that time, and the other members are probably starting as well.
 const startupGrace = 30 * time.Second
+
+// Host is the interface through which a [Tracker] accesses its node.
+type Host interface {
+	// Replicas returns the node's running replicas.
+	Replicas() []*replica.Replica
+	// Members returns the local copy of the member table.
+	Members() ([]entity.Member, error)
+	// Alive reports whether gossip considers a node to be alive.
+	Alive(entity.NodeID) bool
+	// ProposeSystem replicates op in the system partition, and returns a rejection as an error.
+	ProposeSystem(ctx context.Context, op command.Op) error
+}
+
+// Config configures a [Tracker].
+type Config struct {
+	Log         *slog.Logger
+	Started     time.Time     // time at which the node started
+	LogInterval time.Duration // interval at which [Tracker.Run] checks for outages
+}
+
+// Tracker measures the outages of members. Run and RecordResponse are safe for concurrent use. Only
+// the goroutine that manages the cluster may call the other methods.
+type Tracker struct {
+	cfg           Config
+	host          Host
+	peerResponded sync.Map // maps the ID of each peer to the time of its last response to a poll
+	// seenDown holds the outages that this node observes as the leader of the system partition.
+	seenDown map[entity.NodeID]outage
+}
+
+// New returns a Tracker. Call [Tracker.Run] to start logging.
+func New(cfg Config, host Host) *Tracker {
+	return &Tracker{cfg: cfg, host: host, seenDown: map[entity.NodeID]outage{}}
+}
+
+// RecordResponse records that a peer has just responded to a poll.
+func (t *Tracker) RecordResponse(id entity.NodeID) { t.peerResponded.Store(id, time.Now()) }
 
 // outage holds monotonic times, so that a jump of the clock does not change its duration.
 type outage struct {
@@ -24,80 +64,69 @@ type outage struct {
 }
 
 // newOutage returns the outage of a member that this leader has just found to be down.
-func (n *Node) newOutage(m *entity.Member) outage {
+func (t *Tracker) newOutage(m *entity.Member) outage {
 	now := time.Now()
 	if m.DownSince == 0 {
 		return outage{now, now}
 	}
 	// The clock of the previous leader may differ from the local one in either direction.
 	elapsed := now.Sub(time.UnixMilli(m.DownSince))
-	if responded, ok := n.peerResponded.Load(m.ID); ok {
+	if responded, ok := t.peerResponded.Load(m.ID); ok {
 		elapsed = min(elapsed, now.Sub(responded.(time.Time)))
 	}
 	return outage{now, now.Add(-max(0, elapsed))}
 }
 
-// recordOutages updates n.seenDown, and stores the start and the end of each outage in the member
-// table. A member is down if gossip reports it as down or if its report is missing.
-func (n *Node) recordOutages(ctx context.Context, members []entity.Member, reports []Report) (err error) {
+// Update records which members are down, and stores the start and the end of each outage in the
+// member table. A member is down if gossip reports it as down or if its report is missing.
+func (t *Tracker) Update(ctx context.Context, members []entity.Member, hasReported func(entity.NodeID) bool) (err error) {
 	for _, m := range members {
-		reported := slices.ContainsFunc(reports, func(r Report) bool { return r.Node == m.ID })
 		op := command.SetMemberDown{ID: m.ID}
-		if reported || m.State == entity.Removed && n.alive(m.ID) { // Removed members are not polled.
-			delete(n.seenDown, m.ID)
+		if hasReported(m.ID) || m.State == entity.Removed && t.host.Alive(m.ID) { // Removed members are not polled.
+			delete(t.seenDown, m.ID)
 		} else {
-			if _, known := n.seenDown[m.ID]; !known {
-				n.seenDown[m.ID] = n.newOutage(&m)
+			if _, known := t.seenDown[m.ID]; !known {
+				t.seenDown[m.ID] = t.newOutage(&m)
 			}
-			op.Since = n.seenDown[m.ID].start.UnixMilli()
+			op.Since = t.seenDown[m.ID].start.UnixMilli()
 		}
 		if (op.Since == 0) != (m.DownSince == 0) {
-			err = errors.Join(err, n.proposeSystem(ctx, op))
+			err = errors.Join(err, t.host.ProposeSystem(ctx, op))
 		}
 	}
 	return err
 }
 
-// downtime returns the duration of a member's current outage, or 0 if the member is up.
-func (n *Node) downtime(m *entity.Member) time.Duration {
-	o, down := n.seenDown[m.ID]
+// Reset forgets the observed outages. The node calls it while it does not lead the system
+// partition.
+func (t *Tracker) Reset() { clear(t.seenDown) }
+
+// IsDown reports whether a member was down at the last [Tracker.Update].
+func (t *Tracker) IsDown(id entity.NodeID) bool {
+	_, down := t.seenDown[id]
+	return down
+}
+
+// FirstSeen returns the time at which this leader first found a member down, or the zero time if
+// the member is up.
+func (t *Tracker) FirstSeen(id entity.NodeID) time.Time { return t.seenDown[id].seen }
+
+// Downtime returns the duration of a member's current outage, or 0 if the member is up.
+func (t *Tracker) Downtime(m *entity.Member) time.Duration {
+	o, down := t.seenDown[m.ID]
 	switch {
 	case !down:
 		return 0
-	case time.Since(n.started) < startupGrace:
+	case time.Since(t.cfg.Started) < startupGrace:
 		return time.Since(o.seen)
 	}
 	return time.Since(o.start)
 }
 
-// removeExpired removes one member that has been down for [Config.RemoveAfter] and has no vote in
-// any partition. It does nothing unless every partition has a leader and matches its placement.
-func (n *Node) removeExpired(ctx context.Context, members []entity.Member, table []entity.Placement, reports []Report) error {
-	for _, m := range members {
-		// A removal is permanent, so this leader must also have observed the outage itself for a while.
-		// Otherwise, a jump of the clock could remove a node that is only restarting. The time before
-		// this process started does not count, because the whole cluster may have been stopped.
-		if n.cfg.RemoveAfter <= 0 || m.State == entity.Removed || min(n.downtime(&m), time.Since(n.started)) <= n.cfg.RemoveAfter ||
-			time.Since(n.seenDown[m.ID].seen) <= min(n.cfg.ReplaceAfter, n.cfg.RemoveAfter) {
-			continue
-		}
-		leaders := reportedLeaders(reports)
-		if slices.ContainsFunc(table, func(pl entity.Placement) bool {
-			r, _ := pl.Replica(m.ID)
-			return r.Voter || leaders[pl.Partition] == nil || n.converged[pl.Partition] != pl.Version
-		}) {
-			continue
-		}
-		n.log.Warn("removing node that has been down for longer than remove-after", "node", m.ID, "down", n.downtime(&m))
-		return n.removeMember(ctx, m.ID, false)
-	}
-	return nil
-}
-
-// logOutages logs the loss and the return of members and of partition leaders until ctx is
-// canceled. The Raft and gossip libraries' own messages are too frequent for the default log level.
-func (n *Node) logOutages(ctx context.Context) {
-	tick := time.NewTicker(n.cfg.interval(outageInterval))
+// Run logs the loss and the return of members and of partition leaders until ctx is canceled. The
+// Raft and gossip libraries' own messages are too frequent for the default log level.
+func (t *Tracker) Run(ctx context.Context) {
+	tick := time.NewTicker(t.cfg.LogInterval)
 	defer tick.Stop()
 	var down []entity.NodeID
 	var leaderless []entity.Partition
@@ -107,24 +136,28 @@ func (n *Node) logOutages(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		down, leaderless = n.logDownMembers(down), n.logLeaderless(leaderless)
+		down, leaderless = t.logDownMembers(down), t.logLeaderless(leaderless)
 	}
 }
 
 // logDownMembers returns the unreachable members, and logs the differences from the previous list.
-func (n *Node) logDownMembers(previous []entity.NodeID) (down []entity.NodeID) {
-	members, err := n.Members()
+func (t *Tracker) logDownMembers(previous []entity.NodeID) (down []entity.NodeID) {
+	members, err := t.host.Members()
 	if err != nil {
 		return previous // Other readers of the system partition report the error.
 	}
 	for _, m := range members {
-		switch wasDown := slices.Contains(previous, m.ID); {
-		case !m.Alive && !wasDown:
-			n.log.Warn("node is unreachable", "node", m.ID, "address", m.GossipAddr)
-		case m.Alive && wasDown:
-			n.log.Info("node is reachable again", "node", m.ID)
+		if m.State == entity.Removed {
+			continue
 		}
-		if !m.Alive {
+		alive := t.host.Alive(m.ID)
+		switch wasDown := slices.Contains(previous, m.ID); {
+		case !alive && !wasDown:
+			t.cfg.Log.Warn("node is unreachable", "node", m.ID, "address", m.GossipAddr)
+		case alive && wasDown:
+			t.cfg.Log.Info("node is reachable again", "node", m.ID)
+		}
+		if !alive {
 			down = append(down, m.ID)
 		}
 	}
@@ -133,8 +166,8 @@ func (n *Node) logDownMembers(previous []entity.NodeID) (down []entity.NodeID) {
 
 // logLeaderless returns the partitions whose local replicas are out of date and have no leader. It
 // logs them if they differ from the previous list.
-func (n *Node) logLeaderless(previous []entity.Partition) (leaderless []entity.Partition) {
-	for _, r := range n.running() {
+func (t *Tracker) logLeaderless(previous []entity.Partition) (leaderless []entity.Partition) {
+	for _, r := range t.host.Replicas() {
 		if !r.Current() && !r.Behind() {
 			leaderless = append(leaderless, r.Partition())
 		}
@@ -142,9 +175,9 @@ func (n *Node) logLeaderless(previous []entity.Partition) (leaderless []entity.P
 	switch {
 	case slices.Equal(leaderless, previous):
 	case len(leaderless) > 0:
-		n.log.Warn("partitions have no reachable leader; waiting for a quorum", "partitions", leaderless)
+		t.cfg.Log.Warn("partitions have no reachable leader; waiting for a quorum", "partitions", leaderless)
 	default:
-		n.log.Info("partitions have a leader again", "partitions", previous)
+		t.cfg.Log.Info("partitions have a leader again", "partitions", previous)
 	}
 	return leaderless
 }

@@ -1,4 +1,4 @@
-package node
+package repairer
 
 import (
 	"strings"
@@ -9,7 +9,7 @@ import (
 )
 
 func TestRepairChoosesTheBestSurvivor(t *testing.T) {
-	failed := &Failure{Cause: replica.CauseApply, Index: 8}
+	failed := &replica.Failure{Cause: replica.CauseApply, Index: 8}
 	best := Survivor{Node: "b", Number: 5, LastTerm: 3, LastIndex: 9, Applied: 8, Group: []entity.NodeID{"a", "b"}}
 	for name, tc := range map[string]struct {
 		other Survivor
@@ -19,11 +19,11 @@ func TestRepairChoosesTheBestSurvivor(t *testing.T) {
 		"older term":    {Survivor{Number: 6, LastTerm: 2, LastIndex: 20}, ""},
 		"earlier group": {Survivor{Number: 1, LastTerm: 7, LastIndex: 5}, ""},
 		"empty":         {Survivor{Number: 6}, "stored only on a"},
-		"mismatch":      {Survivor{Number: 6, LastTerm: 3, LastIndex: 20, Failure: &Failure{Cause: replica.CauseMismatch}}, "stored only on a"},
+		"mismatch":      {Survivor{Number: 6, LastTerm: 3, LastIndex: 20, Failure: &replica.Failure{Cause: replica.CauseMismatch}}, "stored only on a"},
 		"corrupt file":  {Survivor{Number: 6, LastTerm: 3, LastIndex: 20, Corrupt: true}, "stored only on a"},
 		"failed repair": {Survivor{Number: 6, LastTerm: 4, LastIndex: 8, FailedRepair: 7}, "stored only on a"},
 		"local failure": {Survivor{Number: 6, LastTerm: 3, LastIndex: 20, Failure: failed}, "stored only on a"},
-		"later failure": {Survivor{Number: 6, LastTerm: 3, LastIndex: 9, Failure: &Failure{Cause: replica.CauseApply, Index: 9}}, "may have been acknowledged"},
+		"later failure": {Survivor{Number: 6, LastTerm: 3, LastIndex: 9, Failure: &replica.Failure{Cause: replica.CauseApply, Index: 9}}, "may have been acknowledged"},
 	} {
 		tc.other.Node = "a"
 		s := survey{
@@ -46,8 +46,8 @@ func TestRepeatedRepairKeepsAppliedEntries(t *testing.T) {
 		"short alternative":    {Survivor{LastIndex: 50, Applied: 50}, Survivor{LastIndex: 100, Applied: 100, FailedRepair: 5}, "b", ""},
 		"complete alternative": {Survivor{LastIndex: 100, Applied: 50}, Survivor{LastIndex: 110, Applied: 100, FailedRepair: 5}, "a", "stored only on b"},
 		"failures in one batch": {
-			Survivor{LastIndex: 120, Applied: 90, Failure: &Failure{Cause: replica.CauseApply, Index: 91}},
-			Survivor{LastIndex: 120, Applied: 90, Failure: &Failure{Cause: replica.CauseApply, Index: 101}}, "b", "",
+			Survivor{LastIndex: 120, Applied: 90, Failure: &replica.Failure{Cause: replica.CauseApply, Index: 91}},
+			Survivor{LastIndex: 120, Applied: 90, Failure: &replica.Failure{Cause: replica.CauseApply, Index: 101}}, "b", "",
 		},
 	} {
 		tc.a.Node, tc.a.Number, tc.b.Node, tc.b.Number = "a", 1, "b", 2

@@ -1,10 +1,15 @@
-package node
+// Package repairer rebuilds an application partition that can no longer elect a leader. The node
+// that receives the request surveys all replicas, chooses the most complete one and writes a
+// placement that requests the repair. The chosen node then rebuilds the partition from its replica.
+// See docs/decisions/0134.
+package repairer
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -14,21 +19,77 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const (
-	// RepairTimeout is a timeout for [Node.Repair] that allows for the replay of a long log.
-	RepairTimeout = 10 * time.Minute
-	// repairIndexGap is the number of log indexes that a repair skips, so that it reuses no index
+	// Timeout is a timeout for [Repairer.Repair] that allows for the replay of a long log.
+	Timeout = 10 * time.Minute
+	// indexGap is the number of log indexes that a repair skips, so that it reuses no index
 	// that only the lost replicas had.
-	repairIndexGap = 1 << 32
+	indexGap = 1 << 32
 	// surveyTimeout is the time that a node has to stop its replica and to read its log.
 	surveyTimeout = 10 * time.Second
 )
 
-// RepairOptions are the parameters of [Node.Repair].
-type RepairOptions struct {
+// Host is the interface through which a [Repairer] accesses its node.
+type Host interface {
+	// ID returns the node's ID.
+	ID() entity.NodeID
+	// LocalReplica returns the local replica of partition p, even if it has failed, or nil.
+	LocalReplica(p entity.Partition) *replica.Replica
+	// Members returns the local copy of the member table.
+	Members() ([]entity.Member, error)
+	// Alive reports whether gossip considers a node to be alive.
+	Alive(entity.NodeID) bool
+	// Client returns the RPC client for another node.
+	Client(entity.NodeID) (*rpc.Client, error)
+	// Placement reads the placement of partition p from the local table.
+	Placement(p entity.Partition) (entity.Placement, error)
+	// CurrentPlacement is like Placement, but its read is linearizable.
+	CurrentPlacement(ctx context.Context, p entity.Partition) (entity.Placement, error)
+	// SetPlacements writes placements to the placement table.
+	SetPlacements(context.Context, []entity.Placement) error
+	// Verifications returns the local copies of the verification records.
+	Verifications() (map[entity.Partition]entity.Verification, error)
+	// ApplyVerdicts waits for the latest verification of partition p, and then stops the local
+	// replicas that have been rejected.
+	ApplyVerdicts(ctx context.Context, p entity.Partition) error
+	// ApplicationNames returns the names of the applications in partition p.
+	ApplicationNames(p entity.Partition) ([]string, error)
+	// Stopping reports whether the node is shutting down or has halted.
+	Stopping() bool
+}
+
+// Config configures a [Repairer].
+type Config struct {
+	Store         *storage.Store
+	Dir           string // the data directory
+	Log           *slog.Logger
+	Poll          time.Duration          // interval at which the progress of a repair is checked
+	MinLeaderless time.Duration          // time for which a partition must have had no leader
+	BeforeCommand func(*command.Command) // see [recovery.Survivor.BeforeCommand]
+}
+
+// Repairer carries out a node's share of the repairs. It is safe for concurrent use.
+type Repairer struct {
+	cfg      Config
+	host     Host
+	rebuilds sync.Map       // maps an entity.Partition to its running or failed *rebuild
+	running  sync.WaitGroup // tracks the running rebuilds
+}
+
+// New returns a Repairer.
+func New(cfg Config, host Host) *Repairer { return &Repairer{cfg: cfg, host: host} }
+
+// Wait blocks until all rebuilds have stopped. The caller must first cancel their context, and must
+// not call [Repairer.StartRebuild] concurrently.
+func (rp *Repairer) Wait() { rp.running.Wait() }
+
+// Options are the parameters of [Repairer.Repair].
+type Options struct {
 	AcceptDataLoss bool // if false, Repair only returns its plan
 	Empty          bool // whether to recreate a partition that has no usable replica
 }
@@ -46,29 +107,30 @@ type RepairPlan struct {
 }
 
 // Repair rebuilds an application partition that cannot elect a leader from its most complete
-// replica, and waits until the partition has a leader. See docs/decisions/0134.
+// replica, and waits until the partition has a leader.
 //
 // It returns a Conflict error if the plan has obstacles, an EntityNotFound error if the partition
 // does not exist, and a Timeout error if ctx expires while the repair continues. After an
 // error, replicas may remain stopped until Repair is called again.
-func (n *Node) Repair(ctx context.Context, p entity.Partition, opts RepairOptions) (RepairPlan, error) {
+func (rp *Repairer) Repair(ctx context.Context, p entity.Partition, opts Options) (RepairPlan, error) {
 	if p == entity.System {
 		return RepairPlan{}, fault.New(fault.IllegalArgument, `the system partition cannot be repaired; use "trellis recover" or restore a backup`)
 	}
-	pl, err := n.currentPlacement(ctx, p)
+	pl, err := rp.host.CurrentPlacement(ctx, p)
 	if err != nil {
 		return RepairPlan{}, err
 	}
 	if len(pl.Replicas) == 0 {
 		return RepairPlan{}, fault.New(fault.EntityNotFound, "partition %d does not exist", p)
 	}
-	plan, err := n.planRepair(ctx, &pl, opts.Empty, false)
+	plan, err := rp.planRepair(ctx, &pl, opts.Empty, false)
 	if err != nil || !opts.AcceptDataLoss {
 		return plan, err
 	}
 	// Plan again with stopped replicas, because their logs can grow until then.
 	if len(plan.Obstacles) == 0 {
-		if plan, err = n.planRepair(ctx, &pl, opts.Empty, true); err != nil {
+		plan, err = rp.planRepair(ctx, &pl, opts.Empty, true)
+		if err != nil {
 			return plan, err
 		}
 		if len(plan.Obstacles) > 0 {
@@ -79,21 +141,13 @@ func (n *Node) Repair(ctx context.Context, p entity.Partition, opts RepairOption
 		return plan, fault.New(fault.Conflict, "cannot repair partition %d: %s", p, strings.Join(plan.Obstacles, "; "))
 	}
 	next := repairedPlacement(&pl, &plan, opts.Empty)
-	n.log.Warn("repairing partition", "partition", p, "node", plan.Node, "empty", opts.Empty, "index", next.Repair.Index)
-	if err := n.setPlacements(ctx, []entity.Placement{next}); err != nil {
+	rp.cfg.Log.Warn("repairing partition", "partition", p, "node", plan.Node, "empty", opts.Empty, "index", next.Repair.Index)
+	if err := rp.host.SetPlacements(ctx, []entity.Placement{next}); err != nil {
 		return plan, err
 	}
-	plan.Discarded, err = n.awaitRepair(ctx, &next)
+	plan.Discarded, err = rp.awaitRepair(ctx, &next)
 	plan.Repaired = err == nil
 	return plan, err
-}
-
-// currentPlacement performs a linearizable read of a partition's placement.
-func (n *Node) currentPlacement(ctx context.Context, p entity.Partition) (entity.Placement, error) {
-	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
-		return entity.Placement{}, err
-	}
-	return n.placement(p)
 }
 
 // repairedPlacement returns the placement that requests the repair.
@@ -110,7 +164,7 @@ func repairedPlacement(old *entity.Placement, plan *RepairPlan, empty bool) enti
 			repair.Keep = max(repair.Keep, s.lastSuccess())
 		}
 	}
-	repair.Index += repairIndexGap
+	repair.Index += indexGap
 	return entity.Placement{
 		Partition: old.Partition, Version: old.Version + 1, Next: repair.Number + 1, Repair: repair,
 		Replicas: []entity.Replica{{Node: plan.Node, Number: repair.Number, Voter: true}},
@@ -119,10 +173,10 @@ func repairedPlacement(old *entity.Placement, plan *RepairPlan, empty bool) enti
 
 // awaitRepair waits until the repair that pl requests is complete, and returns the path of the file
 // with the discarded entries, if any.
-func (n *Node) awaitRepair(ctx context.Context, pl *entity.Placement) (string, error) {
+func (rp *Repairer) awaitRepair(ctx context.Context, pl *entity.Placement) (string, error) {
 	p, target := pl.Partition, pl.Replicas[0].Node
-	for backoff.Sleep(ctx, n.cfg.interval(reconcileInterval)) && !n.stopping.Load() {
-		s, err := n.surveyNode(ctx, target, rpc.Survey{Partition: p})
+	for backoff.Sleep(ctx, rp.cfg.Poll) && !rp.host.Stopping() {
+		s, err := rp.surveyNode(ctx, target, rpc.Survey{Partition: p})
 		if err != nil {
 			continue
 		}
@@ -132,7 +186,7 @@ func (n *Node) awaitRepair(ctx context.Context, pl *entity.Placement) (string, e
 		if s.Number == pl.Repair.Number && s.Failure != nil {
 			return "", fault.New(fault.Conflict, `the replica of partition %d on node %s has failed again; see "trellis cluster status"`, p, target)
 		}
-		if now, err := n.placement(p); err == nil && now.Version > pl.Version && s.Number >= pl.Repair.Number {
+		if now, err := rp.host.Placement(p); err == nil && now.Version > pl.Version && s.Number >= pl.Repair.Number {
 			return s.Discarded, nil
 		}
 	}
@@ -148,11 +202,12 @@ type survey struct {
 
 // planRepair queries all members, because the placement may have changed since the group lost its
 // leader. If stop is set, each replica first stops durably.
-func (n *Node) planRepair(ctx context.Context, pl *entity.Placement, empty, stop bool) (RepairPlan, error) {
-	members, _, err := n.readMembers()
-	apps, appsErr := n.listApplications(pl.Partition)
-	verified, verifiedErr := n.verifications()
-	if err = errors.Join(err, appsErr, verifiedErr); err != nil {
+func (rp *Repairer) planRepair(ctx context.Context, pl *entity.Placement, empty, stop bool) (RepairPlan, error) {
+	members, err := rp.host.Members()
+	apps, appsErr := rp.host.ApplicationNames(pl.Partition)
+	verified, verifiedErr := rp.host.Verifications()
+	err = errors.Join(err, appsErr, verifiedErr)
+	if err != nil {
 		return RepairPlan{}, err
 	}
 	q := rpc.Survey{Partition: pl.Partition}
@@ -163,13 +218,13 @@ func (n *Node) planRepair(ctx context.Context, pl *entity.Placement, empty, stop
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range members {
-		if m.State == entity.Removed && !n.alive(m.ID) {
+		if m.State == entity.Removed && !rp.host.Alive(m.ID) {
 			continue
 		}
 		wg.Go(func() {
-			response, err := n.surveyNode(ctx, m.ID, q)
+			response, err := rp.surveyNode(ctx, m.ID, q)
 			if err != nil {
-				n.log.Warn("failed to query replica for a repair", "partition", pl.Partition, "node", m.ID, "error", err)
+				rp.cfg.Log.Warn("failed to query replica for a repair", "partition", pl.Partition, "node", m.ID, "error", err)
 				return
 			}
 			mu.Lock()
@@ -178,25 +233,23 @@ func (n *Node) planRepair(ctx context.Context, pl *entity.Placement, empty, stop
 		})
 	}
 	wg.Wait()
-	plan := s.plan(empty, n.cfg.ProposeTimeout)
+	plan := s.plan(empty, rp.cfg.MinLeaderless)
 	if verified[pl.Partition].NoMajority {
 		plan.Losses = append(plan.Losses, "Possibly the correct state, because the replicas differ. The other states are saved.")
 	}
-	for _, a := range apps {
-		plan.Applications = append(plan.Applications, a.Name)
-	}
+	plan.Applications = append(plan.Applications, apps...)
 	return plan, nil
 }
 
-func (n *Node) surveyNode(ctx context.Context, id entity.NodeID, q rpc.Survey) (s Survivor, err error) {
+func (rp *Repairer) surveyNode(ctx context.Context, id entity.NodeID, q rpc.Survey) (s Survivor, err error) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	if id == n.ID() {
-		return n.serveSurvey(ctx, q)
+	if id == rp.host.ID() {
+		return rp.ServeSurvey(ctx, q)
 	}
-	k, err := n.links.to(id)
+	client, err := rp.host.Client(id)
 	if err == nil {
-		err = k.client.Survey(ctx, q, &s)
+		err = client.Survey(ctx, q, &s)
 	}
 	if err == nil && s.Node != id {
 		err = fmt.Errorf("node %s has responded at the address of node %s", s.Node, id)
@@ -223,7 +276,7 @@ func (s *survey) plan(empty bool, minLeaderless time.Duration) RepairPlan {
 		if r.LastIndex > 0 {
 			leaderless = min(leaderless, time.Duration(r.LeaderlessMs)*time.Millisecond)
 		}
-		if isRemoved(s.members, r.Node) {
+		if s.isRemoved(r.Node) {
 			obstacle("removed node %s is still running; stop it", r.Node)
 		}
 	}
@@ -237,13 +290,14 @@ func (s *survey) plan(empty bool, minLeaderless time.Duration) RepairPlan {
 	}
 	group := s.group(source)
 	for _, id := range group {
-		if _, responded := s.responses[id]; !responded && !isRemoved(s.members, id) {
+		if _, responded := s.responses[id]; !responded && !s.isRemoved(id) {
 			obstacle(`node %s does not respond; start it, or stop it permanently and run "trellis cluster remove --force %[1]s"`, id)
 		}
 	}
 	switch {
 	case source != nil:
-		if plan.Node, plan.Losses = source.Node, s.losses(source, group); empty {
+		plan.Node, plan.Losses = source.Node, s.losses(source, group)
+		if empty {
 			obstacle("node %s has a usable replica, so the partition must be repaired without --empty", source.Node)
 		}
 	case !empty:
@@ -253,11 +307,16 @@ func (s *survey) plan(empty bool, minLeaderless time.Duration) RepairPlan {
 		if slices.ContainsFunc(plan.Replicas, func(r Survivor) bool { return r.Corrupt }) {
 			plan.Losses = append(plan.Losses, "The readable parts of the corrupt replicas. To keep them, first stop their nodes and copy the data directories.")
 		}
-		if plan.Node = s.emptyTarget(); plan.Node == "" {
+		plan.Node = s.emptyTarget()
+		if plan.Node == "" {
 			obstacle("no active node responds")
 		}
 	}
 	return plan
+}
+
+func (s *survey) isRemoved(id entity.NodeID) bool {
+	return slices.ContainsFunc(s.members, func(m entity.Member) bool { return m.ID == id && m.State == entity.Removed })
 }
 
 // rank returns the replicas, best first.
@@ -296,6 +355,17 @@ func (s *survey) rank() []Survivor {
 			trueFirst(a.failedIndex() == 0, b.failedIndex() == 0), cmp.Compare(a.Node, b.Node))
 	})
 	return list
+}
+
+// trueFirst is a comparison function that orders true before false.
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
 }
 
 // group returns the nodes in the placement and in the configuration of source. If source is nil, it

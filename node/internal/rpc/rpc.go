@@ -18,6 +18,9 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
+// CallTimeout is the usual timeout for a call that is not on the path of client requests.
+const CallTimeout = 3 * time.Second
+
 // Join is a request from a node to become a cluster member, or to update its member record after a
 // restart.
 type Join struct {

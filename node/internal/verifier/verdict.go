@@ -1,4 +1,4 @@
-package node
+package verifier
 
 import (
 	"cmp"
@@ -36,7 +36,8 @@ func (c *comparison) judge(previous entity.Verification, keep entity.NodeID) ent
 				r.Number = old.Number // It may still substitute for the planned replica.
 			}
 		}
-		if d.Rejected = slices.Contains(previous.Rejected, r.ServerID()); d.Sum != "" && !d.Rejected {
+		d.Rejected = slices.Contains(previous.Rejected, r.ServerID())
+		if d.Sum != "" && !d.Rejected {
 			sums[d.Sum], v.Index = true, d.Applied
 		} else {
 			v.Complete = false
@@ -46,7 +47,8 @@ func (c *comparison) judge(previous entity.Verification, keep entity.NodeID) ent
 	for i, r := range c.replicas {
 		d := &c.digests[i]
 		differs := correct != "" && d.Sum != "" && d.Sum != correct
-		if d.Rejected = d.Rejected || differs || keep != "" && d.Corrupt; d.Rejected {
+		d.Rejected = d.Rejected || differs || keep != "" && d.Corrupt
+		if d.Rejected {
 			v.Rejected = append(v.Rejected, r.ServerID())
 		} else if r.Voter && d.Sum == "" {
 			allVoted = false
@@ -88,8 +90,10 @@ func (c *comparison) majority(agreed uint64) string {
 		if !c.replicas[i].Voter {
 			continue
 		}
-		if voters++; d.Sum != "" && !d.Rejected {
-			if votes[d.Sum]++; d.Copied <= agreed {
+		voters++
+		if d.Sum != "" && !d.Rejected {
+			votes[d.Sum]++
+			if d.Copied <= agreed {
 				witnesses[d.Sum]++
 			}
 		}

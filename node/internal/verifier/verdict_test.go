@@ -1,16 +1,12 @@
-package node
+package verifier
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
-
-// Store returns the node's store, so that tests can change it without a command.
-func (n *Node) Store() *storage.Store { return n.store }
 
 func TestVerdicts(t *testing.T) {
 	// Each letter is a voter's hash. Uppercase marks an unverified copy, and "-" a missing hash.

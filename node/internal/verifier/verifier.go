@@ -1,4 +1,7 @@
-package node
+// Package verifier checks that the replicas of a partition store the same data. It compares their
+// state hashes at one log index, and records in the system partition which replicas a majority has
+// outvoted. Package integrity stops those replicas.
+package verifier
 
 import (
 	"cmp"
@@ -6,6 +9,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -20,16 +24,65 @@ import (
 )
 
 const (
-	// VerifyTimeout is a timeout for [Node.Verify] that is long enough to read a large partition.
-	VerifyTimeout = 24 * time.Hour
+	// Timeout is a timeout for [Verifier.Verify] that is long enough to read a large partition.
+	Timeout = 24 * time.Hour
 	// digestAttempts is the number of consecutive failed requests after which a replica that is
 	// lagging or unreachable gets no verdict.
 	digestAttempts = 5
-	// verifyPollInterval is the interval at which the system leader checks for due verifications.
-	verifyPollInterval = 5 * time.Second
-	// verifyRetryDelay is the minimum time before an incomplete verification is repeated.
-	verifyRetryDelay = time.Minute
+	// pollInterval is the interval at which the system leader checks for due verifications.
+	pollInterval = 5 * time.Second
+	// retryDelay is the minimum time before an incomplete verification is repeated.
+	retryDelay = time.Minute
 )
+
+// Host is the interface through which a [Verifier] accesses its node.
+type Host interface {
+	// ID returns the node's ID.
+	ID() entity.NodeID
+	// Cluster returns the cluster record as it was at startup.
+	Cluster() entity.Cluster
+	// Replica returns the running local replica of partition p, or nil.
+	Replica(p entity.Partition) *replica.Replica
+	// Alive reports whether gossip considers a node to be alive.
+	Alive(entity.NodeID) bool
+	// Client returns the RPC client for another node.
+	Client(entity.NodeID) (*rpc.Client, error)
+	// Placement reads the placement of partition p from the local table.
+	Placement(p entity.Partition) (entity.Placement, error)
+	// Status collects the reports of all members.
+	Status(context.Context) (Status, error)
+	// AwaitSystem waits until the local replica of the system partition is up to date.
+	AwaitSystem(context.Context) error
+	// ProposeIn replicates cmd in partition p.
+	ProposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error)
+	// ProposeSystem replicates op in the system partition, and returns a rejection as an error.
+	ProposeSystem(ctx context.Context, op command.Op) error
+}
+
+// Status describes the replicas of all partitions, according to the members' reports.
+type Status struct {
+	Placements    []entity.Placement
+	Verifications map[entity.Partition]entity.Verification
+	// HealthyReplicas returns the leader of a partition, which may be nil, and its replicas that are
+	// ready and have no corrupt file, by server ID.
+	HealthyReplicas func(entity.Partition) (leader *replica.Status, healthy map[string]replica.Status)
+}
+
+// Config configures a [Verifier].
+type Config struct {
+	Store    *storage.Store
+	Log      *slog.Logger
+	Interval time.Duration // interval between the verifications of a partition; 0 disables the schedule
+}
+
+// Verifier compares replicas on request and on a schedule. It is safe for concurrent use.
+type Verifier struct {
+	cfg  Config
+	host Host
+}
+
+// New returns a Verifier. Call [Verifier.Run] to start its schedule.
+func New(cfg Config, host Host) *Verifier { return &Verifier{cfg: cfg, host: host} }
 
 // ReplicaDigest holds the hash of a replica's state.
 type ReplicaDigest struct {
@@ -48,12 +101,12 @@ type ReplicaDigest struct {
 // Verify compares the state hashes of all replicas of partition p at one log index, and reports
 // whether they are equal. It records the result, which stops the replicas that a majority outvotes.
 //
-// Each replica reads its entire state, so ctx should allow for [VerifyTimeout]. Verify returns an
-// EntityNotFound error if the partition does not exist, and the errors of [Node.Propose].
-func (n *Node) Verify(ctx context.Context, p entity.Partition) (digests []ReplicaDigest, agree bool, err error) {
-	c, err := n.compare(ctx, p)
+// Each replica reads its entire state, so ctx should allow for [Timeout]. Verify returns an
+// EntityNotFound error if the partition does not exist, and the errors of a proposal.
+func (v *Verifier) Verify(ctx context.Context, p entity.Partition) (digests []ReplicaDigest, agree bool, err error) {
+	c, err := v.compare(ctx, p)
 	if err == nil {
-		err = n.recordVerification(ctx, c, "")
+		err = v.storeRecord(ctx, c, "")
 	}
 	if err != nil {
 		return nil, false, err
@@ -61,11 +114,11 @@ func (n *Node) Verify(ctx context.Context, p entity.Partition) (digests []Replic
 	return c.digests, !slices.ContainsFunc(c.digests, func(d ReplicaDigest) bool { return d.Sum == "" || d.Sum != c.digests[0].Sum }), nil
 }
 
-// Resolve is like [Node.Verify], but rejects the replicas that are corrupt or differ from the one
-// on the node keep, even if they are a majority. Unless confirmed is set, it only marks them in the
-// result. It returns a Conflict error if that node returns no hash.
-func (n *Node) Resolve(ctx context.Context, p entity.Partition, keep entity.NodeID, confirmed bool) ([]ReplicaDigest, error) {
-	c, err := n.compare(ctx, p)
+// Resolve is like [Verifier.Verify], but rejects the replicas that are corrupt or differ from the
+// one on the node keep, even if they are a majority. Unless confirmed is set, it only marks them in
+// the result. It returns a Conflict error if that node returns no hash.
+func (v *Verifier) Resolve(ctx context.Context, p entity.Partition, keep entity.NodeID, confirmed bool) ([]ReplicaDigest, error) {
+	c, err := v.compare(ctx, p)
 	switch {
 	case err != nil:
 		return nil, err
@@ -75,16 +128,16 @@ func (n *Node) Resolve(ctx context.Context, p entity.Partition, keep entity.Node
 		c.judge(c.before, keep)
 		return c.digests, nil
 	}
-	return c.digests, n.recordVerification(ctx, c, keep)
+	return c.digests, v.storeRecord(ctx, c, keep)
 }
 
 // compare fetches the digests of all replicas of partition p.
-func (n *Node) compare(ctx context.Context, p entity.Partition) (*comparison, error) {
-	before, err := n.currentVerification(ctx, p)
+func (v *Verifier) compare(ctx context.Context, p entity.Partition) (*comparison, error) {
+	before, err := v.CurrentRecord(ctx, p)
 	if err != nil {
 		return nil, err
 	}
-	pl, err := n.placement(p)
+	pl, err := v.host.Placement(p)
 	if err != nil {
 		return nil, err
 	}
@@ -93,15 +146,16 @@ func (n *Node) compare(ctx context.Context, p entity.Partition) (*comparison, er
 	}
 	c := &comparison{before: before, replicas: pl.Replicas, digests: make([]ReplicaDigest, len(pl.Replicas))}
 	q := rpc.Digest{Partition: p, Checksum: entity.NewID()}
-	_, err = n.proposeIn(ctx, p, command.Command{Op: command.Checksum{ID: q.Checksum}})
+	_, err = v.host.ProposeIn(ctx, p, command.Command{Op: command.Checksum{ID: q.Checksum}})
 	if err != nil {
 		return nil, err
 	}
 	var wg sync.WaitGroup
 	for i, r := range pl.Replicas {
 		wg.Go(func() {
-			d, err := n.awaitDigest(ctx, r, q)
-			if d.Node = r.Node; err != nil {
+			d, err := v.awaitDigest(ctx, r, q)
+			d.Node = r.Node
+			if err != nil {
 				d.Error, d.Corrupt = err.Error(), fault.Is(err, fault.Corrupt)
 			}
 			// An older voter on the same node can substitute for the planned replica.
@@ -113,35 +167,35 @@ func (n *Node) compare(ctx context.Context, p entity.Partition) (*comparison, er
 }
 
 // awaitDigest polls a replica until it returns its hash.
-func (n *Node) awaitDigest(ctx context.Context, r entity.Replica, q rpc.Digest) (ReplicaDigest, error) {
+func (v *Verifier) awaitDigest(ctx context.Context, r entity.Replica, q rpc.Digest) (ReplicaDigest, error) {
 	for failures := 0; ctx.Err() == nil; {
-		d, err := n.fetchDigest(ctx, r.Node, q)
+		d, err := v.fetchDigest(ctx, r.Node, q)
 		transient := fault.Is(err, fault.NoQuorum) || fault.Is(err, fault.Uncaught)
 		if err == nil && d.Sum == "" {
 			failures = 0
-		} else if failures++; !transient || failures == digestAttempts || !n.alive(r.Node) {
+		} else if failures++; !transient || failures == digestAttempts || !v.host.Alive(r.Node) {
 			return d, err
 		}
 	}
 	return ReplicaDigest{}, ctx.Err()
 }
 
-func (n *Node) fetchDigest(ctx context.Context, from entity.NodeID, q rpc.Digest) (d ReplicaDigest, err error) {
-	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+func (v *Verifier) fetchDigest(ctx context.Context, from entity.NodeID, q rpc.Digest) (d ReplicaDigest, err error) {
+	ctx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	defer cancel()
-	if from == n.ID() {
-		return n.serveDigest(ctx, q)
+	if from == v.host.ID() {
+		return v.ServeDigest(ctx, q)
 	}
-	k, err := n.links.to(from)
+	client, err := v.host.Client(from)
 	if err == nil {
-		err = k.client.Digest(ctx, q, &d)
+		err = client.Digest(ctx, q, &d)
 	}
 	return d, err
 }
 
-// serveDigest returns the state hash of a local replica, or a zero value if it is not ready yet.
-func (n *Node) serveDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDigest, err error) {
-	r := n.hosted(q.Partition)
+// ServeDigest returns the state hash of a local replica, or a zero value if it is not ready yet.
+func (v *Verifier) ServeDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDigest, err error) {
+	r := v.host.Replica(q.Partition)
 	if r == nil {
 		return ReplicaDigest{}, fault.New(fault.NoReplica, "replica of partition %d has stopped or is not open yet", q.Partition)
 	}
@@ -149,87 +203,79 @@ func (n *Node) serveDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDigest, 
 	if !q.Checksum.IsZero() {
 		d, done, err = r.Checksum(ctx, q.Checksum)
 	} else if err = r.Machine().WaitApplied(ctx, q.MinIndex); err == nil {
-		d, err = n.store.State().Digest(ctx, q.Partition)
+		d, err = v.cfg.Store.State().Digest(ctx, q.Partition)
 	}
 	if err != nil || !done {
 		return ReplicaDigest{}, err
 	}
-	return ReplicaDigest{Node: n.ID(), Applied: d.Applied, Keys: d.Keys, Sum: hex.EncodeToString(d.Sum[:]), Copied: r.Status().Copied, Number: r.Number()}, nil
+	return ReplicaDigest{Node: v.host.ID(), Applied: d.Applied, Keys: d.Keys, Sum: hex.EncodeToString(d.Sum[:]), Copied: r.Status().Copied, Number: r.Number()}, nil
 }
 
-// recordVerification stores the result of [comparison.judge], unless a later comparison has
+// storeRecord stores the result of [comparison.judge], unless a later comparison has
 // finished first.
-func (n *Node) recordVerification(ctx context.Context, c *comparison, keep entity.NodeID) error {
+func (v *Verifier) storeRecord(ctx context.Context, c *comparison, keep entity.NodeID) error {
 	for {
-		previous, err := n.currentVerification(ctx, c.before.Partition)
+		previous, err := v.CurrentRecord(ctx, c.before.Partition)
 		if err != nil {
 			return err
 		}
-		v := c.judge(previous, keep)
+		record := c.judge(previous, keep)
 		if slices.ContainsFunc(c.digests, func(d ReplicaDigest) bool { return d.Node == keep && d.Rejected }) {
 			return fault.New(fault.Conflict, "the replica on node %s has already been rejected", keep)
 		}
-		if keep == "" && previous.Version != c.before.Version && previous.Index >= v.Index {
+		if keep == "" && previous.Version != c.before.Version && previous.Index >= record.Index {
 			return nil
 		}
-		if v.Mismatches > previous.Mismatches {
-			n.log.Error("replicas differ", "partition", v.Partition, "index", v.Index, "noMajority", v.NoMajority, "digests", c.digests)
+		if record.Mismatches > previous.Mismatches {
+			v.cfg.Log.Error("replicas differ", "partition", record.Partition, "index", record.Index, "noMajority", record.NoMajority, "digests", c.digests)
 		}
-		v.Time = time.Now().UnixMilli()
-		if err := n.proposeSystem(ctx, command.PutVerification{Record: v}); !fault.Is(err, fault.Conflict) {
+		record.Time = time.Now().UnixMilli()
+		if err := v.host.ProposeSystem(ctx, command.PutVerification{Record: record}); !fault.Is(err, fault.Conflict) {
 			return err
 		}
 	}
 }
 
-// verifications returns the local copies of the verification records. The caller must not modify
-// the result.
-func (n *Node) verifications() (map[entity.Partition]entity.Verification, error) {
-	return n.verificationCache.get(n.store.State(), func(view *storage.View) (map[entity.Partition]entity.Verification, error) {
-		all := map[entity.Partition]entity.Verification{}
-		return all, tables.Each(view, tables.Verifications, func(p entity.Partition, v entity.Verification) { all[p] = v })
-	})
-}
-
-// currentVerification performs a linearizable read of a record. A missing record has version 0.
-func (n *Node) currentVerification(ctx context.Context, p entity.Partition) (entity.Verification, error) {
-	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
+// CurrentRecord performs a linearizable read of a record. A missing record has version 0.
+func (v *Verifier) CurrentRecord(ctx context.Context, p entity.Partition) (entity.Verification, error) {
+	if err := v.host.AwaitSystem(ctx); err != nil {
 		return entity.Verification{}, err
 	}
-	view := n.store.State().View(entity.System)
-	v, _, err := tables.Verifications.Get(view, p)
-	v.Partition = p
-	return v, errors.Join(err, view.Close())
+	view := v.cfg.Store.State().View(entity.System)
+	record, _, err := tables.Verifications.Get(view, p)
+	record.Partition = p
+	return record, errors.Join(err, view.Close())
 }
 
-// verifyLoop verifies one partition at a time while this node leads the system partition. The
-// schedule follows from the replicated records, so elections and restarts do not delay it.
-func (n *Node) verifyLoop(ctx context.Context) {
-	for n.cfg.VerifyEvery > 0 {
+// Run verifies one partition at a time while this node leads the system partition, until ctx is
+// canceled. The schedule follows from the replicated records, so elections and restarts do not
+// delay it.
+func (v *Verifier) Run(ctx context.Context) {
+	for v.cfg.Interval > 0 {
 		select {
-		case <-time.After(min(verifyPollInterval, max(n.cfg.VerifyEvery/4, 100*time.Millisecond))):
+		case <-time.After(min(pollInterval, max(v.cfg.Interval/4, 100*time.Millisecond))):
 		case <-ctx.Done():
 			return
 		}
-		if err := n.verifyDue(ctx); err != nil && ctx.Err() == nil {
-			n.log.Warn("failed to verify replicas; retrying", "error", err)
+		if err := v.verifyDue(ctx); err != nil && ctx.Err() == nil {
+			v.cfg.Log.Warn("failed to verify replicas; retrying", "error", err)
 		}
 	}
 }
 
-func (n *Node) verifyDue(ctx context.Context) error {
-	system := n.hosted(entity.System)
+func (v *Verifier) verifyDue(ctx context.Context) error {
+	system := v.host.Replica(entity.System)
 	if !system.IsLeader() {
 		return nil
 	}
-	s, err := n.ClusterStatus(ctx)
+	s, err := v.host.Status(ctx)
 	// Start with the oldest result, so that frequent elections cannot starve a partition.
 	slices.SortStableFunc(s.Placements, func(a, b entity.Placement) int {
 		return cmp.Compare(s.Verifications[a.Partition].Time, s.Verifications[b.Partition].Time)
 	})
 	for _, pl := range s.Placements {
-		if ctx.Err() == nil && system.IsLeader() && n.isVerificationDue(&s, &pl) {
-			if _, _, failure := n.Verify(ctx, pl.Partition); failure != nil {
+		if ctx.Err() == nil && system.IsLeader() && v.isDue(&s, &pl) {
+			if _, _, failure := v.Verify(ctx, pl.Partition); failure != nil {
 				err = errors.Join(err, fmt.Errorf("partition %d: %w", pl.Partition, failure))
 			}
 		}
@@ -237,41 +283,17 @@ func (n *Node) verifyDue(ctx context.Context) error {
 	return err
 }
 
-// isVerificationDue reports whether the interval has passed. Once all replicas are healthy, a
+// isDue reports whether the interval has passed. Once all replicas are healthy, a
 // verification is also due if the last one was incomplete or a replica has since copied a state.
-func (n *Node) isVerificationDue(s *ClusterStatus, pl *entity.Placement) bool {
-	v, verified := s.Verifications[pl.Partition]
+func (v *Verifier) isDue(s *Status, pl *entity.Placement) bool {
+	record, verified := s.Verifications[pl.Partition]
 	// A time in the future results from a wrong clock, and must not suspend verification.
-	age := time.Since(time.UnixMilli(cmp.Or(v.Time, n.cluster.Created))).Abs()
-	leader, healthy := s.healthyReplicas(pl.Partition)
-	early := verified && !v.Complete && age >= verifyRetryDelay
+	age := time.Since(time.UnixMilli(cmp.Or(record.Time, v.host.Cluster().Created))).Abs()
+	leader, healthy := s.HealthyReplicas(pl.Partition)
+	early := verified && !record.Complete && age >= retryDelay
 	all := len(healthy) == len(pl.Replicas)
 	for _, status := range healthy {
-		early = early || status.Copied > v.Index
+		early = early || status.Copied > record.Index
 	}
-	return leader != nil && (age >= n.cfg.VerifyEvery || all && early)
-}
-
-// healthyReplicas returns the leader of partition p, which may be nil, and its replicas that are
-// ready and have no corrupt file, by server ID.
-func (s *ClusterStatus) healthyReplicas(p entity.Partition) (leader *replica.Status, healthy map[string]replica.Status) {
-	healthy = map[string]replica.Status{}
-	for _, m := range s.Members {
-		if m.Report == nil {
-			continue
-		}
-		for i := range m.Report.Partitions {
-			r := &m.Report.Partitions[i]
-			if r.Partition != p || !r.Ready {
-				continue
-			}
-			if r.Role == replica.RoleLeader && (leader == nil || r.Term > leader.Term) {
-				leader = r
-			}
-			if m.Report.Corrupt[p] == "" {
-				healthy[r.Server] = *r
-			}
-		}
-	}
-	return leader, healthy
+	return leader != nil && (age >= v.cfg.Interval || all && early)
 }

@@ -427,7 +427,7 @@ func TestApplicationIsDeletedDuringAMove(t *testing.T) {
 		m.moveTo("clean up")
 		m.OK(apitest.Call{Method: "DELETE", Path: apps + "shop?confirm_application_identifier=shop&purge=true", Token: m.Login(apitest.SuperuserName, apitest.SuperuserPassword)})
 		isPurged := func() bool {
-			list, _, err := m.Node.Applications(t.Context(), 0, 1)
+			list, _, err := m.Node.Load().Applications(t.Context(), 0, 1)
 			return err == nil && !slices.ContainsFunc(list, func(a node.ApplicationLoad) bool { return a.Number == m.number })
 		}
 		if time.Sleep(10 * time.Second); isPurged() {

@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/trellisdb/trellis/node/internal/integrity"
+	"github.com/trellisdb/trellis/node/internal/load"
+	"github.com/trellisdb/trellis/node/internal/outages"
+	"github.com/trellisdb/trellis/node/internal/repairer"
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/verifier"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// outageInterval is the interval at which a node checks for outages in order to log them.
+const outageInterval = 5 * time.Second
+
+// createComponents creates the components that need the store, but not the network. It starts no
+// goroutine.
+func (n *Node) createComponents() {
+	host := baseHost{n}
+	n.outages = outages.New(outages.Config{Log: n.log, Started: n.started, LogInterval: n.cfg.interval(outageInterval)}, host)
+	n.load = load.New(load.Config{Store: n.store, Log: n.log}, host)
+	n.verifier = verifier.New(verifier.Config{Store: n.store, Log: n.log, Interval: n.cfg.VerifyEvery}, verifyHost{host})
+	n.integrity = integrity.New(integrity.Config{
+		Store: n.store, Log: n.log, Version: n.cfg.Version, MinFreeBytes: n.cfg.MinFreeBytes, Halt: n.halt,
+	}, verifyHost{host})
+	n.repairer = repairer.New(repairer.Config{
+		Store: n.store, Dir: n.cfg.Storage.Dir, Log: n.log, Poll: n.cfg.interval(reconcileInterval),
+		MinLeaderless: n.cfg.ProposeTimeout, BeforeCommand: n.cfg.BeforeCommand,
+	}, repairHost{host})
+}
+
+// baseHost implements the methods that the Host interfaces of several components share. Those
+// interfaces document the methods.
+type baseHost struct{ n *Node }
+
+func (h baseHost) ID() entity.NodeID { return h.n.ID() }
+
+func (h baseHost) Stopping() bool { return h.n.stopping.Load() }
+
+func (h baseHost) Partitions() uint32 { return h.n.Cluster().Partitions }
+
+func (h baseHost) Replicas() []*replica.Replica { return h.n.running() }
+
+func (h baseHost) Replica(p entity.Partition) *replica.Replica { return h.n.hosted(p) }
+
+func (h baseHost) LocalReplica(p entity.Partition) *replica.Replica { return h.n.local(p) }
+
+func (h baseHost) Alive(id entity.NodeID) bool { return h.n.alive(id) }
+
+func (h baseHost) Client(id entity.NodeID) (*rpc.Client, error) { return h.n.links.Client(id) }
+
+func (h baseHost) Members() ([]entity.Member, error) {
+	members, _, err := h.n.readMembers()
+	return members, err
+}
+
+func (h baseHost) Placement(p entity.Partition) (entity.Placement, error) { return h.n.placement(p) }
+
+func (h baseHost) Verifications() (map[entity.Partition]entity.Verification, error) {
+	return h.n.verifications()
+}
+
+func (h baseHost) ProposeSystem(ctx context.Context, op command.Op) error {
+	return h.n.proposeSystem(ctx, op)
+}

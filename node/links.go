@@ -1,0 +1,124 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/trellisdb/trellis/node/internal/links"
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// linksHost adapts a Node to the [links.Host] interface.
+type linksHost struct{ baseHost }
+
+func (h linksHost) Address(id entity.NodeID) (string, error) { return h.n.addressOf(id) }
+
+func (h linksHost) WasRemoved(id entity.NodeID) bool { return h.n.wasRemoved(id) }
+
+func (h linksHost) HasFullerDisk(id entity.NodeID) bool { return replicaSpace{h.n}.Fuller(id) }
+
+func (h linksHost) Placements() ([]entity.Placement, error) { return h.n.placements() }
+
+// peers implements [replica.Peers] using the node's links.
+type peers struct {
+	*links.Set
+	n *Node
+}
+
+// Address implements [replica.Peers].
+func (o peers) Address(id entity.NodeID) (string, error) { return o.n.addressOf(id) }
+
+// Alive implements [replica.Peers].
+func (o peers) Alive(id entity.NodeID) bool { return o.n.alive(id) }
+
+// IsWorseLeader implements [replica.Peers].
+func (o peers) IsWorseLeader(p entity.Partition, id entity.NodeID) bool {
+	stored, _ := o.n.peerCorrupt.Load(id)
+	corrupt, _ := stored.([]entity.Partition)
+	return slices.Contains(corrupt, p) || o.HasWorseLinks(id) || o.n.hasWrongClock(id)
+}
+
+// addressOf returns the cluster address of a node. It prefers the address from gossip, which is the
+// most recent, and falls back to the member table.
+func (n *Node) addressOf(id entity.NodeID) (string, error) {
+	if n.gossip != nil {
+		if p, ok := n.gossip.Peer(id); ok && p.ClusterAddr != "" {
+			return p.ClusterAddr, nil
+		}
+	}
+	view := n.store.State().View(entity.System)
+	m, ok, err := tables.Members.Get(view, id)
+	if closed := view.Close(); err == nil {
+		err = closed
+	}
+	if err != nil {
+		return "", fmt.Errorf("look up address of node %s: %w", id, err)
+	}
+	if !ok || m.ClusterAddr == "" {
+		return "", fmt.Errorf("address of node %s is unknown", id)
+	}
+	return m.ClusterAddr, nil
+}
+
+// heartbeatHandleTimeout limits how long a replica may take to handle a heartbeat in Raft's
+// main loop. The limit is needed because a slow replica delays the responses to all other
+// heartbeats in the same batch.
+const heartbeatHandleTimeout = 40 * time.Millisecond
+
+// serveHeartbeats delivers each heartbeat to its target replica and returns the responses.
+func (n *Node) serveHeartbeats(ctx context.Context, list []rpc.Heartbeat) []rpc.HeartbeatResponse {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatHandleTimeout)
+	defer cancel()
+	responses := make([]rpc.HeartbeatResponse, len(list))
+	var slow sync.WaitGroup
+	for i := range list {
+		r := n.hosted(list[i].Partition)
+		if r == nil {
+			continue
+		}
+		var ok bool
+		if responses[i], ok = r.TryHeartbeat(&list[i]); !ok {
+			slow.Go(func() { responses[i] = r.HandleHeartbeat(ctx, &list[i]) })
+		}
+	}
+	slow.Wait()
+	return responses
+}
+
+// leaderlessTimes returns the local replicas that know no leader. A node with a wrong clock reports
+// the system partition, so that no request is forwarded to it.
+func (n *Node) leaderlessTimes() links.LeaderlessTimes {
+	if !n.opened.Load() {
+		return links.LeaderlessTimes{entity.System: 0}
+	}
+	if n.CheckClock() != nil {
+		return links.LeaderlessTimes{entity.System: links.LeaderlessTimeout}
+	}
+	times := links.LeaderlessTimes{}
+	for _, r := range n.localReplicas() {
+		if d, ok := r.Leaderless(); r.Failure() != nil {
+			times[r.Partition()] = max(d, links.LeaderlessTimeout)
+		} else if ok {
+			times[r.Partition()] = d
+		}
+	}
+	return times
+}
+
+// CheckForwarded returns a NotHere error if this node should decline forwarded requests because it
+// cannot reach the leader of the system partition, or because its clock is wrong.
+func (n *Node) CheckForwarded() error {
+	if n.CheckClock() != nil {
+		return replica.NotHere(entity.System)
+	}
+	if d, _ := n.hosted(entity.System).Leaderless(); d >= links.LeaderlessTimeout {
+		return replica.LeaderUnreachable(entity.System)
+	}
+	return nil
+}
