@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/trellisdb/trellis/node/internal/clock"
+	"github.com/trellisdb/trellis/node/internal/diskspace"
 	"github.com/trellisdb/trellis/node/internal/integrity"
 	"github.com/trellisdb/trellis/node/internal/load"
 	"github.com/trellisdb/trellis/node/internal/outages"
@@ -22,6 +24,10 @@ const outageInterval = 5 * time.Second
 // goroutine.
 func (n *Node) createComponents() {
 	host := baseHost{n}
+	n.clock = clock.New(clock.Config{Store: n.store, Started: n.started, Offset: n.cfg.ClockOffset}, clockHost{host})
+	n.disk = diskspace.New(diskspace.Config{
+		Store: n.store, Log: n.log, Reserve: n.cfg.MinFreeBytes, Interval: n.cfg.SpaceInterval, Rejections: n.counters.diskFull,
+	}, host)
 	n.outages = outages.New(outages.Config{Log: n.log, Started: n.started, LogInterval: n.cfg.interval(outageInterval)}, host)
 	n.load = load.New(load.Config{Store: n.store, Log: n.log}, host)
 	n.verifier = verifier.New(verifier.Config{Store: n.store, Log: n.log, Interval: n.cfg.VerifyEvery}, verifyHost{host})

@@ -32,7 +32,7 @@
 // assigned to the node, and manage.go updates the placement table and the Raft configurations using
 // the pure functions of node/internal/placement. Gossip provides node addresses and liveness, but
 // is never authoritative. The code in background.go runs the tasks of the partitions led by the
-// node, unless its membership or its clock is in doubt (suspension.go and clock.go).
+// node, unless its membership or its clock is in doubt (suspension.go).
 //
 // # Components
 //
@@ -41,12 +41,16 @@
 //
 //   - links holds the connections to other nodes and monitors their health.
 //   - outages tracks for how long members have been down.
+//   - clock compares the node's clock with those of its peers; see [Node.Clock].
+//   - diskspace rejects writes while disks are nearly full.
 //   - load measures partitions and applications; see [Node.Load].
 //   - verifier compares the replicas of a partition; see [Node.Verifier].
 //   - integrity stops replicas that have bad data; see [Node.Integrity].
 //   - repairer rebuilds a partition that cannot elect a leader; see [Node.Repairer].
 //   - mover moves applications between partitions.
 //   - archiver copies the Raft logs to the backup store.
+//
+// One periodic call to each peer (poll.go) provides the input for the first four.
 //
 // # Locking
 //

@@ -26,7 +26,7 @@ func (n *Node) CheckLocal(app entity.AppID) error {
 		return nil
 	}
 	switch r := n.hosted(p); {
-	case r == nil || p != entity.System && (n.unavailable(r) || n.CheckClock() != nil):
+	case r == nil || p != entity.System && (n.unavailable(r) || n.clock.Check() != nil):
 		return forApplication(replica.NotHere(p), app)
 	case n.links.IsCutOff(r):
 		return forApplication(replica.LeaderUnreachable(p), app)

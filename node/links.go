@@ -21,7 +21,7 @@ func (h linksHost) Address(id entity.NodeID) (string, error) { return h.n.addres
 
 func (h linksHost) WasRemoved(id entity.NodeID) bool { return h.n.wasRemoved(id) }
 
-func (h linksHost) HasFullerDisk(id entity.NodeID) bool { return replicaSpace{h.n}.Fuller(id) }
+func (h linksHost) HasFullerDisk(id entity.NodeID) bool { return h.n.disk.Fuller(id) }
 
 func (h linksHost) Placements() ([]entity.Placement, error) { return h.n.placements() }
 
@@ -41,7 +41,7 @@ func (o peers) Alive(id entity.NodeID) bool { return o.n.alive(id) }
 func (o peers) IsWorseLeader(p entity.Partition, id entity.NodeID) bool {
 	stored, _ := o.n.peerCorrupt.Load(id)
 	corrupt, _ := stored.([]entity.Partition)
-	return slices.Contains(corrupt, p) || o.HasWorseLinks(id) || o.n.hasWrongClock(id)
+	return slices.Contains(corrupt, p) || o.HasWorseLinks(id) || o.n.clock.IsPeerWrong(id)
 }
 
 // addressOf returns the cluster address of a node. It prefers the address from gossip, which is the
@@ -97,7 +97,7 @@ func (n *Node) leaderlessTimes() links.LeaderlessTimes {
 	if !n.opened.Load() {
 		return links.LeaderlessTimes{entity.System: 0}
 	}
-	if n.CheckClock() != nil {
+	if n.clock.Check() != nil {
 		return links.LeaderlessTimes{entity.System: links.LeaderlessTimeout}
 	}
 	times := links.LeaderlessTimes{}
@@ -114,7 +114,7 @@ func (n *Node) leaderlessTimes() links.LeaderlessTimes {
 // CheckForwarded returns a NotHere error if this node should decline forwarded requests because it
 // cannot reach the leader of the system partition, or because its clock is wrong.
 func (n *Node) CheckForwarded() error {
-	if n.CheckClock() != nil {
+	if n.clock.Check() != nil {
 		return replica.NotHere(entity.System)
 	}
 	if d, _ := n.hosted(entity.System).Leaderless(); d >= links.LeaderlessTimeout {

@@ -122,7 +122,7 @@ func (n *Node) collectStorage(out metrics.Scrape) {
 func (n *Node) collectCluster(out metrics.Scrape) {
 	out.Gauge("trellis_cluster_zone_at_risk", "1 if zones are set and the loss of one zone would leave a partition without a majority, otherwise 0.", toFloat(n.zoneAtRisk.Load()))
 	out.Gauge("trellis_cluster_claimed", "1 while this single-node cluster rejects writes because another cluster dials it as a member, otherwise 0.", toFloat(n.checkUnclaimed() != nil))
-	out.Gauge("trellis_clock_disagrees", "1 while this node's clock does not agree with a majority of the nodes within a minute, otherwise 0.", toFloat(n.clockStatus().Problem() != ""))
+	out.Gauge("trellis_clock_disagrees", "1 while this node's clock does not agree with a majority of the nodes within a minute, otherwise 0.", toFloat(n.clock.Status().Problem() != ""))
 	out.Gauge("trellis_tasks_suspended", "1 while this node runs no background tasks, because of its clock or because its membership is not confirmed, otherwise 0.", toFloat(n.Suspended()))
 	faults := n.diskFaults()
 	if members, err := n.Members(); err == nil {

@@ -114,7 +114,7 @@ func (h moveHost) Progress(ctx context.Context, p entity.Partition) (lowest, hig
 		switch local := h.n.hosted(p); {
 		case !h.n.alive(r.Node) || h.n.links.HasFailed(r.Node):
 			indexes <- 0
-		case h.n.tierOf(r.Node) > command.TierOrdinary:
+		case h.n.disk.TierOf(r.Node) > command.TierOrdinary:
 			// A majority could continue, but this node would soon reject even the deletion of the copy.
 			return 0, 0, fault.New(fault.DiskFull, "disk of node %s is nearly full", r.Node)
 		case r.Node != h.n.ID():

@@ -13,6 +13,8 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/node/internal/archiver"
+	"github.com/trellisdb/trellis/node/internal/clock"
+	"github.com/trellisdb/trellis/node/internal/diskspace"
 	"github.com/trellisdb/trellis/node/internal/gossip"
 	"github.com/trellisdb/trellis/node/internal/integrity"
 	"github.com/trellisdb/trellis/node/internal/links"
@@ -79,18 +81,11 @@ type Node struct {
 	diskHung    atomic.Bool // whether watchDisk has detected a hung disk
 	backups     backups
 	shares      shareAssembly
+	keys        keyState
 
-	space       atomic.Pointer[DiskSpace] // latest measurement; nil until one has succeeded
-	fullPeers   atomic.Pointer[fullPeers] // never nil
-	peerSpace   sync.Map                  // maps the ID of each live peer to its latest DiskSpace
-	peerCorrupt sync.Map                  // maps the ID of each peer to the partitions of its corrupt replicas
-
-	keys keyState
-
-	partitionCount atomic.Uint32 // number of application partitions that Cluster has last read
-
-	clock         clockState
-	lastConfirmed atomic.Pointer[time.Time] // see isConfirmedMember
+	peerCorrupt    sync.Map                  // maps the ID of each peer to the partitions of its corrupt replicas
+	partitionCount atomic.Uint32             // number of application partitions that Cluster has last read
+	lastConfirmed  atomic.Pointer[time.Time] // see isConfirmedMember
 
 	rollback   rollbackGuard
 	lastClaim  atomic.Pointer[time.Time] // see recordClaim
@@ -107,6 +102,8 @@ type Node struct {
 	repairer  *repairer.Repairer
 	outages   *outages.Tracker
 	load      *load.Tracker
+	disk      *diskspace.Monitor
+	clock     *clock.Monitor
 
 	listener     atomic.Pointer[func(entity.AppID, entity.CollectionID)] // change listener registered by Listen
 	callListener atomic.Pointer[func(entity.AppID)]                      // see ListenForCalls
@@ -156,7 +153,6 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.permits = replica.NewPermits(cfg.LargeSlots)
 	n.replicas.Store(&[]*replica.Replica{})
 	n.leaving.Store(&[]entity.Partition{})
-	n.clock.peers.Store(&peerClocks{})
 	n.movedForWeight = map[entity.Partition]time.Time{}
 	n.replacedFailed = map[entity.Partition]time.Time{}
 	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
@@ -181,16 +177,15 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Archive != nil {
 		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
 	}
-	n.fullPeers.Store(&fullPeers{})
-	_ = n.measureSpace() // watchSpace repeats the measurement and logs a failure.
+	_ = n.disk.Measure() // n.disk.Run repeats the measurement and logs a failure.
 	n.workCtx, n.stopWork = context.WithCancel(context.Background())
 	// Start the watchdogs for a hung disk and for slow commands before opening the replicas,
 	// because replaying the log can be slow.
 	n.work.Go(func() { n.watchDisk(n.workCtx) })
 	n.work.Go(func() { n.logSlowApplies(n.workCtx) })
-	n.work.Go(func() { n.watchSpace(n.workCtx) })
+	n.work.Go(func() { n.disk.Run(n.workCtx) })
 	tc := cfg.Tasks
-	tc.Log, tc.Paused, tc.Protocol, tc.ClockJump = cfg.Log, n.Paused, n.Protocol, n.ClockJump
+	tc.Log, tc.Paused, tc.Protocol, tc.ClockJump = cfg.Log, n.Paused, n.Protocol, n.clock.Jump
 	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
 		err = n.loadShare()
 	}
@@ -211,7 +206,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
 	jobs := []func(context.Context){
-		n.watchPeerSpace, n.watchSuspension, n.reclaimSpace, n.refreshLoop, n.measureLoop,
+		n.watchPeerSpace, n.watchSuspension, n.disk.Reclaim, n.refreshLoop, n.measureLoop,
 		n.load.Run, n.outages.Run, n.verifier.Run, n.integrity.Run, n.mover.Run,
 	}
 	for _, job := range jobs {

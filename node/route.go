@@ -51,7 +51,7 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	if cmd.Time == 0 {
 		cmd.Time = time.Now().UnixMilli()
 	}
-	if err := n.CheckClock(); err != nil {
+	if err := n.clock.Check(); err != nil {
 		return command.Outcome{}, err
 	}
 	if n.cfg.WriteScheduler != nil {
@@ -138,7 +138,7 @@ func (n *Node) proposeOnce(ctx context.Context, proposal rpc.Proposal, attempt i
 	p, data := proposal.Partition, proposal.Data
 	r := n.hosted(p)
 	if r != nil && r.IsLeader() {
-		if full := n.checkSpace(r, data); full != nil {
+		if full := n.disk.CheckProposal(r, data); full != nil {
 			return command.Outcome{}, nil, full
 		}
 		if n.mover.Delays(p, data) {
@@ -244,7 +244,7 @@ func (n *Node) services() rpc.Services {
 			corrupt := slices.Collect(maps.Keys(n.store.Corrupt()))
 			return spaceResponse{
 				DiskSpace: n.DiskSpace(), Leaderless: n.leaderlessTimes(), Node: n.ID(), Generation: n.store.Generations().Current(),
-				Delays: n.links.Delays(), Corrupt: corrupt, Time: n.wallClock(time.Now()).UnixMilli(),
+				Delays: n.links.Delays(), Corrupt: corrupt, Time: n.clock.WallClock(time.Now()).UnixMilli(),
 			}
 		},
 		Tasks:  func() (any, error) { return n.localTasks() },
@@ -270,7 +270,7 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 			results[i] = n.notLeaderResult(r)
 			continue
 		}
-		if results[i].Fault = n.checkSpace(r, list[i].Data); results[i].Fault != nil {
+		if results[i].Fault = n.disk.CheckProposal(r, list[i].Data); results[i].Fault != nil {
 			continue
 		}
 		if n.mover.Delays(list[i].Partition, list[i].Data) {
@@ -380,7 +380,7 @@ func (n *Node) serveProgress(list []rpc.Replica) []rpc.ReplicaProgress {
 		}
 		// Report no progress if this node may reject entries, so that leaders neither rely on its
 		// replicas nor keep their logs for them.
-		if n.DiskSpace().minTier() == command.TierAlways {
+		if n.DiskSpace().MinTier() == command.TierAlways {
 			out[i].Held = 0
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/clock"
 	"github.com/trellisdb/trellis/node/internal/load"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -44,7 +45,7 @@ type Report struct {
 	BackingUp   bool                        `json:"backingUp,omitempty"` // whether the node is creating a backup
 	// WriteLoads describes the application partitions that the node led at its last measurement.
 	WriteLoads map[entity.Partition]load.WriteLoad `json:"writeLoads,omitempty"`
-	Clock      ClockStatus                         `json:"clock,omitzero"`
+	Clock      clock.Status                        `json:"clock,omitzero"`
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -59,7 +60,7 @@ func (n *Node) Partitions() []replica.Status {
 // Report returns the current status of this node.
 func (n *Node) Report() Report {
 	return Report{
-		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.DiskFull(), Space: n.space.Load(),
+		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.DiskFull(), Space: n.disk.Measured(),
 		Ready: n.Healthy(context.Background()) == nil, Serving: n.Serving(context.Background()) == nil, Partitions: n.Partitions(),
 		Archive:     n.archiveStatus(),
 		Keys:        n.keys.report.Load(),
@@ -71,7 +72,7 @@ func (n *Node) Report() Report {
 		Corrupt:     n.store.Corrupt(),
 		SavedStates: n.integrity.SavedStates(),
 		BackingUp:   n.backups.creating.Load(),
-		Clock:       n.clockStatus(),
+		Clock:       n.clock.Status(),
 	}
 }
 
@@ -306,7 +307,7 @@ func (n *Node) Serving(context.Context) error {
 	if err := n.checkUnclaimed(); err != nil {
 		return err
 	}
-	if err := n.CheckClock(); err != nil {
+	if err := n.clock.Check(); err != nil {
 		return err
 	}
 	if err := n.checkKeys(); err != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/clock"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -52,10 +53,10 @@ func (n *Node) checkBackgroundWork() error {
 	if !n.isConfirmedMember() {
 		return errUnconfirmedMember
 	}
-	if !n.hasComparedClock() {
+	if !n.clock.HasCompared() {
 		return errUncomparedClock
 	}
-	if problem := n.clockStatus().Problem(); problem != "" {
+	if problem := n.clock.Status().Problem(); problem != "" {
 		return fault.New(fault.NoQuorum, "%s", problem)
 	}
 	return nil
@@ -67,7 +68,7 @@ func (n *Node) Suspended() bool { return n.checkBackgroundWork() != nil }
 
 // MayExpire reports whether this node may delete data because of its age. A caller must read the
 // clock before the call, not afterward.
-func (n *Node) MayExpire() bool { return !n.Suspended() && n.ClockJump().IsZero() }
+func (n *Node) MayExpire() bool { return !n.Suspended() && n.clock.Jump().IsZero() }
 
 // watchSuspension logs the changes of the suspension and of the clock, and wakes the background
 // work after each, until ctx is canceled.
@@ -79,26 +80,26 @@ func (n *Node) watchSuspension(ctx context.Context) {
 	last := state{suspended: true}
 	var logged error // reason for the suspension, if it was logged
 	for {
-		if n.network != nil && !n.hasComparedClock() {
+		if n.network != nil && !n.clock.HasCompared() {
 			n.pollPeerSpace(ctx)
 		}
 		err := n.checkBackgroundWork()
-		to, jumps := n.detectJump()
+		to, jumps := n.clock.DetectJump()
 		now := state{err != nil, !to.IsZero(), jumps}
-		switch clock := n.clockStatus().Problem(); {
+		switch problem := n.clock.Status().Problem(); {
 		case err == nil && logged != nil:
 			logged = nil
 			n.log.Info("background tasks resumed")
 		case logged != nil:
-		case clock != "":
+		case problem != "":
 			logged = err
-			n.log.Error("clock disagrees with other nodes; suspending background tasks", "error", clock)
+			n.log.Error("clock disagrees with other nodes; suspending background tasks", "error", problem)
 		case now.suspended && !last.suspended:
 			logged = err
 			n.log.Warn("suspending background tasks", "error", err)
 		}
 		if now.delayed && now.jumps != last.jumps {
-			n.log.Warn("clock jumped ahead, or the node was stopped or asleep; delaying expiry and scheduled work", "delay", jumpDelay)
+			n.log.Warn("clock jumped ahead, or the node was stopped or asleep; delaying expiry and scheduled work", "delay", clock.JumpDelay)
 		}
 		if now != last {
 			last = now

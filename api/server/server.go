@@ -281,7 +281,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		Email: s.functionEmailSender(), Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
 		Cluster: data, Node: string(s.Node.ID()), Directory: s.Directory, Data: s.Data, Validator: s.validator, CallPeer: s.front.CallPeer, Log: cfg.Log, Metrics: reg,
 		ServeAction: s.ServeAction, Hold: proposer.Hold, Paused: s.Node.Paused, LowMemory: cfg.API.LowMemory,
-		HasAdminMFAToken: s.Accounts.HasAdminMFAToken, ClockJump: s.Node.ClockJump,
+		HasAdminMFAToken: s.Accounts.HasAdminMFAToken, ClockJump: s.Node.Clock().Jump,
 	})
 	if err != nil {
 		return err
@@ -470,7 +470,7 @@ func (s *Server) installAPI(features []feature) error {
 	if peers != nil {
 		parts.ForwardTargets, parts.CheckLocal, parts.Dial, parts.Peers = s.Node.ForwardTargets, s.Node.CheckLocal, s.Node.DialAPI, s.Node.LivePeers
 		parts.CheckForwarded, parts.Call = s.Node.CheckForwarded, s.Node.CallAPI
-		parts.PartitionOf, parts.SyncRoutes, parts.CheckClock = s.Node.FirstPartition, s.Node.SyncRoutes, s.Node.CheckClock
+		parts.PartitionOf, parts.SyncRoutes, parts.CheckClock = s.Node.FirstPartition, s.Node.SyncRoutes, s.Node.Clock().Check
 		parts.EnvelopeKey = envelopeKey(s.cfg.Node.Secret)
 		if secondary := s.cfg.Node.SecondarySecret; len(secondary) > 0 {
 			parts.SecondaryEnvelopeKey = new(envelopeKey(secondary))

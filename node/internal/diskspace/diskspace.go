@@ -1,44 +1,89 @@
-package node
+// Package diskspace tracks the free disk space of a node and of its peers, and decides which writes
+// a leader may still accept. As a disk fills, commands are rejected tier by tier, so that an
+// operator can still sign in and delete data.
+package diskspace
 
 import (
 	"context"
+	"log/slog"
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// DiskSpace describes the file system of a node's data directory. Nodes exchange it as JSON.
-type DiskSpace struct {
+// Host is the interface through which a [Monitor] accesses its node.
+type Host interface {
+	// ID returns the node's ID.
+	ID() entity.NodeID
+	// Replicas returns the node's running replicas.
+	Replicas() []*replica.Replica
+	// Alive reports whether gossip considers a node to be alive.
+	Alive(entity.NodeID) bool
+}
+
+// Config configures a [Monitor].
+type Config struct {
+	Store      *storage.Store
+	Log        *slog.Logger
+	Reserve    uint64             // free space, in bytes, below which most writes are rejected
+	Interval   time.Duration      // interval between measurements
+	Rejections prometheus.Counter // counts the rejected commands
+}
+
+// Monitor tracks the free disk space of a node and of its peers. It implements [replica.Space], and
+// is safe for concurrent use.
+type Monitor struct {
+	cfg  Config
+	host Host
+
+	space     atomic.Pointer[Space]     // latest measurement; nil until one has succeeded
+	fullPeers atomic.Pointer[fullPeers] // never nil
+	peerSpace sync.Map                  // maps the ID of each live peer to its latest Space
+}
+
+// New returns a Monitor. Call [Monitor.Run] and [Monitor.Reclaim] to start it.
+func New(cfg Config, host Host) *Monitor {
+	m := &Monitor{cfg: cfg, host: host}
+	m.fullPeers.Store(&fullPeers{})
+	return m
+}
+
+// Space describes the file system of a node's data directory. Nodes exchange it as JSON.
+type Space struct {
 	Free    uint64 `json:"free"`    // available space in bytes, including the reserve
-	Reserve uint64 `json:"reserve"` // the node's [Config.MinFreeBytes]
+	Reserve uint64 `json:"reserve"` // the node's [Config.Reserve]
 }
 
 // Low reports whether free space is below twice the reserve. Optional uses of the disk, such as
 // keeping log entries for a stalled archive, must then stop.
-func (s DiskSpace) Low() bool { return s.Free/2 < s.Reserve }
+func (s Space) Low() bool { return s.Free/2 < s.Reserve }
 
-// DiskSpace returns the latest measurement of free disk space, which is taken every
-// [Config.SpaceInterval]. It does not block. Until a measurement has succeeded, free space is
+// Measured returns the latest measurement, or nil if none has succeeded.
+func (m *Monitor) Measured() *Space { return m.space.Load() }
+
+// Current returns the latest measurement of free disk space, which is taken every
+// [Config.Interval]. It does not block. Until a measurement has succeeded, free space is
 // reported as unlimited.
-func (n *Node) DiskSpace() DiskSpace {
-	if s := n.space.Load(); s != nil {
+func (m *Monitor) Current() Space {
+	if s := m.space.Load(); s != nil {
 		return *s
 	}
-	return DiskSpace{Free: math.MaxInt64, Reserve: n.cfg.MinFreeBytes}
+	return Space{Free: math.MaxInt64, Reserve: m.cfg.Reserve}
 }
 
-// minTier returns the lowest tier of commands for which there is enough free space.
-func (s DiskSpace) minTier() command.Tier {
+// MinTier returns the lowest tier of commands for which there is enough free space.
+func (s Space) MinTier() command.Tier {
 	switch {
 	case s.Free >= s.Reserve:
 		return command.TierOrdinary
@@ -52,7 +97,7 @@ func (s DiskSpace) minTier() command.Tier {
 
 // Accepts describes the writes for which there is enough free space: "all", "sign-ins and deletes",
 // "deletes" or "none".
-func (s DiskSpace) Accepts() string { return acceptedWrites[s.minTier()] }
+func (s Space) Accepts() string { return acceptedWrites[s.MinTier()] }
 
 var acceptedWrites = map[command.Tier]string{
 	command.TierOrdinary: "all", command.TierSignIn: "sign-ins and deletes", command.TierRecovery: "deletes", command.TierAlways: "none",
@@ -70,24 +115,24 @@ func diskFull(required command.Tier) *fault.Error {
 	return fault.New(fault.DiskFull, "disk is nearly full; only sign-ins, deletes and revocations are accepted until space is freed")
 }
 
-// DiskFull reports whether this node's free disk space is below its reserve.
-func (n *Node) DiskFull() bool { return n.DiskSpace().minTier() > command.TierOrdinary }
+// IsFull reports whether this node's free disk space is below its reserve.
+func (m *Monitor) IsFull() bool { return m.Current().MinTier() > command.TierOrdinary }
 
 // fullPeers maps the other nodes that are below their reserve to the lowest tier that they accept.
 type fullPeers map[entity.NodeID]command.Tier
 
-// tierOf returns the lowest tier that a node accepts. It assumes that a node has enough space
+// TierOf returns the lowest tier that a node accepts. It assumes that a node has enough space
 // unless the node has reported otherwise.
-func (n *Node) tierOf(id entity.NodeID) command.Tier {
-	if id == n.ID() {
-		return n.DiskSpace().minTier()
+func (m *Monitor) TierOf(id entity.NodeID) command.Tier {
+	if id == m.host.ID() {
+		return m.Current().MinTier()
 	}
-	return max(command.TierOrdinary, (*n.fullPeers.Load())[id])
+	return max(command.TierOrdinary, (*m.fullPeers.Load())[id])
 }
 
 // majorityTier returns the lowest tier that a majority of the voters of r accept, and the voter
 // that accepts the lowest tier. Nodes that are down cannot be part of the majority.
-func (n *Node) majorityTier(r *replica.Replica) (tier command.Tier, best raft.ServerID) {
+func (m *Monitor) majorityTier(r *replica.Replica) (tier command.Tier, best raft.ServerID) {
 	var live []command.Tier
 	voters := 0
 	for _, s := range r.Servers() {
@@ -95,10 +140,11 @@ func (n *Node) majorityTier(r *replica.Replica) (tier command.Tier, best raft.Se
 		if !ok || s.Suffrage != raft.Voter {
 			continue
 		}
-		if voters++; !n.alive(voter.Node) {
+		voters++
+		if !m.host.Alive(voter.Node) {
 			continue
 		}
-		t := n.tierOf(voter.Node)
+		t := m.TierOf(voter.Node)
 		if len(live) == 0 || t < slices.Min(live) {
 			best = s.ID
 		}
@@ -111,12 +157,13 @@ func (n *Node) majorityTier(r *replica.Replica) (tier command.Tier, best raft.Se
 	return live[voters/2], best
 }
 
-// checkSpace returns a DiskFull error if the leader r must not propose an encoded command, because
-// its own disk or the disks of a majority of the voters are too full for the command's tier.
-func (n *Node) checkSpace(r *replica.Replica, data []byte) *fault.Error {
-	required := n.DiskSpace().minTier()
-	if len(*n.fullPeers.Load()) > 0 {
-		majority, _ := n.majorityTier(r)
+// CheckProposal returns a DiskFull error if the leader r must not propose an encoded command,
+// because its own disk or the disks of a majority of the voters are too full for the command's
+// tier.
+func (m *Monitor) CheckProposal(r *replica.Replica, data []byte) *fault.Error {
+	required := m.Current().MinTier()
+	if len(*m.fullPeers.Load()) > 0 {
+		majority, _ := m.majorityTier(r)
 		required = max(required, majority)
 	}
 	if required == command.TierOrdinary {
@@ -126,31 +173,31 @@ func (n *Node) checkSpace(r *replica.Replica, data []byte) *fault.Error {
 	if err == nil && cmds[0].Tier() >= required {
 		return nil
 	}
-	n.counters.diskFull.Inc()
+	m.cfg.Rejections.Inc()
 	return diskFull(required)
 }
 
-// measureSpace measures the free disk space, and logs a change of the accepted writes.
-func (n *Node) measureSpace() error {
-	free, err := n.store.FreeBytes()
+// Measure measures the free disk space, and logs a change of the accepted writes.
+func (m *Monitor) Measure() error {
+	free, err := m.cfg.Store.FreeBytes()
 	if err != nil {
 		return err
 	}
-	before, now := n.DiskSpace().minTier(), DiskSpace{Free: free, Reserve: n.cfg.MinFreeBytes}
-	n.space.Store(&now)
-	switch tier := now.minTier(); {
+	before, now := m.Current().MinTier(), Space{Free: free, Reserve: m.cfg.Reserve}
+	m.space.Store(&now)
+	switch tier := now.MinTier(); {
 	case tier == before:
 	case tier == command.TierOrdinary:
-		n.log.Info("disk space recovered; accepting writes", "free", free)
+		m.cfg.Log.Info("disk space recovered; accepting writes", "free", free)
 	default:
-		n.log.Error("disk is nearly full; rejecting writes", "free", free, "reserve", now.Reserve, "accepted", now.Accepts())
+		m.cfg.Log.Error("disk is nearly full; rejecting writes", "free", free, "reserve", now.Reserve, "accepted", now.Accepts())
 	}
 	return nil
 }
 
-// everySpaceInterval calls f at every [Config.SpaceInterval] until ctx is canceled.
-func (n *Node) everySpaceInterval(ctx context.Context, f func()) {
-	tick := time.NewTicker(n.cfg.SpaceInterval)
+// everyInterval calls f at every [Config.Interval] until ctx is canceled.
+func (m *Monitor) everyInterval(ctx context.Context, f func()) {
+	tick := time.NewTicker(m.cfg.Interval)
 	defer tick.Stop()
 	for {
 		select {
@@ -162,127 +209,70 @@ func (n *Node) everySpaceInterval(ctx context.Context, f func()) {
 	}
 }
 
-// watchSpace keeps [Node.DiskSpace] up to date.
-func (n *Node) watchSpace(ctx context.Context) {
+// Run keeps [Monitor.Current] up to date until ctx is canceled.
+func (m *Monitor) Run(ctx context.Context) {
 	failed := false
-	n.everySpaceInterval(ctx, func() {
-		err := n.measureSpace()
+	m.everyInterval(ctx, func() {
+		err := m.Measure()
 		if err != nil && !failed { // Log only the first of consecutive failures.
-			n.log.Warn("failed to read free disk space; cannot detect a full disk", "error", err)
+			m.cfg.Log.Warn("failed to read free disk space; cannot detect a full disk", "error", err)
 		}
 		failed = err != nil
 	})
 }
 
-// watchPeerSpace polls the free disk space of the other nodes. It transfers the leadership of the
-// partitions that would accept more writes under another leader.
-func (n *Node) watchPeerSpace(ctx context.Context) {
-	if n.network == nil {
+// AvoidFullDisk transfers the leadership of the partitions that would accept more writes under
+// another leader.
+func (m *Monitor) AvoidFullDisk(ctx context.Context) {
+	own := m.Current().MinTier()
+	if own == command.TierOrdinary {
 		return
 	}
-	n.everySpaceInterval(ctx, func() {
-		n.pollPeerSpace(ctx)
-		n.avoidWrongClock(ctx)
-		n.links.AvoidBrokenLinks(ctx)
-		own := n.DiskSpace().minTier()
-		if own == command.TierOrdinary {
-			return
-		}
-		wait, cancel := context.WithTimeout(ctx, replica.ChangeTimeout)
-		defer cancel()
-		_ = forEachReplica(n.running(), func(r *replica.Replica) error {
-			if majority, best := n.majorityTier(r); best != "" && majority < own {
+	wait, cancel := context.WithTimeout(ctx, replica.ChangeTimeout)
+	defer cancel()
+	var transfers sync.WaitGroup
+	for _, r := range m.host.Replicas() {
+		transfers.Go(func() {
+			if majority, best := m.majorityTier(r); best != "" && majority < own {
 				r.TransferLeadershipTo(wait, best)
 			}
-			return nil
-		})
-	})
-}
-
-// spaceResponse is the response to the call with which nodes poll each other.
-type spaceResponse struct {
-	DiskSpace
-	Leaderless links.LeaderlessTimes `json:"leaderless,omitempty"` // omitted by release 0.2.0
-	// Generation belongs to Node, which is not the polled node if the address has been reassigned.
-	// Release 0.2 omits both fields.
-	Node       entity.NodeID      `json:"node"`
-	Generation storage.Generation `json:"generation"`
-
-	Delays  links.ResponseDelays `json:"delays"` // nil in release 0.2
-	Corrupt []entity.Partition   `json:"corrupt,omitempty"`
-
-	Time int64 `json:"time,omitempty"` // wall clock, in Unix milliseconds; omitted before release 0.3.1
-}
-
-// pollPeerSpace updates the records of the other nodes' disk space, links, leaders and clocks. A
-// live node that does not respond keeps its previous disk space.
-func (n *Node) pollPeerSpace(ctx context.Context) {
-	members, _, err := n.readMembers()
-	if err != nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	tiers := make([]command.Tier, len(members))
-	delays := make([]links.ResponseDelays, len(members))
-	var wg sync.WaitGroup
-	// Raft works without gossip, so the first comparison of clocks must not depend on it either.
-	pollsAll := !n.hasComparedClock() && n.hosted(entity.System).Current()
-	sent := time.Now()
-	for i, m := range members {
-		if m.State == entity.Removed {
-			n.forgetPeerClock(m.ID)
-		}
-		if m.State == entity.Removed || m.ID == n.ID() || !n.alive(m.ID) && !pollsAll {
-			n.peerSpace.Delete(m.ID)
-			n.links.ForgetLeaderless(m.ID)
-			continue
-		}
-		tiers[i] = n.tierOf(m.ID)
-		wg.Go(func() {
-			var s spaceResponse
-			if client, err := n.links.Client(m.ID); err == nil && client.Space(ctx, &s) == nil {
-				tiers[i], delays[i] = s.minTier(), s.Delays
-				n.outages.RecordResponse(m.ID)
-				n.peerCorrupt.Store(m.ID, s.Corrupt)
-				n.peerSpace.Store(m.ID, s.DiskSpace)
-				n.links.RecordLeaderless(m.ID, s.Leaderless)
-				n.store.Generations().Observe(s.Node, s.Generation)
-				n.recordPeerClock(m.ID, s.Time, sent)
-			} else {
-				n.links.ForgetLeaderless(m.ID)
-			}
 		})
 	}
-	wg.Wait()
+	transfers.Wait()
+}
+
+// RecordPeer stores the disk space with which a peer has responded to a poll.
+func (m *Monitor) RecordPeer(id entity.NodeID, space Space) { m.peerSpace.Store(id, space) }
+
+// ForgetPeer discards the disk space of a node that is down or has been removed.
+func (m *Monitor) ForgetPeer(id entity.NodeID) { m.peerSpace.Delete(id) }
+
+// RecordTiers stores the result of a poll. tiers[i] is the lowest tier that members[i] accepts.
+func (m *Monitor) RecordTiers(members []entity.Member, tiers []command.Tier) {
 	full := fullPeers{}
 	for i, t := range tiers {
 		if t > command.TierOrdinary {
 			full[members[i].ID] = t
 		}
 	}
-	n.fullPeers.Store(&full)
-	n.links.RecordDelays(members, delays)
+	m.fullPeers.Store(&full)
 }
 
-// replicaSpace implements [replica.Space].
-type replicaSpace struct{ n *Node }
-
 // Remote implements [replica.Space].
-func (s replicaSpace) Remote(id entity.NodeID) (free, floor uint64, known bool) {
-	stored, _ := s.n.peerSpace.Load(id)
-	space, known := stored.(DiskSpace)
+func (m *Monitor) Remote(id entity.NodeID) (free, floor uint64, known bool) {
+	stored, _ := m.peerSpace.Load(id)
+	space, known := stored.(Space)
 	return space.Free, space.Reserve / 4, known
 }
 
 // Fuller implements [replica.Space].
-func (s replicaSpace) Fuller(id entity.NodeID) bool {
-	return s.n.tierOf(id) > s.n.DiskSpace().minTier()
+func (m *Monitor) Fuller(id entity.NodeID) bool {
+	return m.TierOf(id) > m.Current().MinTier()
 }
 
 // Local implements [replica.Space].
-func (s replicaSpace) Local() (free, floor uint64) {
-	space := s.n.DiskSpace()
+func (m *Monitor) Local() (free, floor uint64) {
+	space := m.Current()
 	return space.Free, space.Reserve / 4
 }
 
@@ -290,18 +280,19 @@ func (s replicaSpace) Local() (free, floor uint64) {
 // deleted data, while the disk has enough space.
 const reclaimIntervals = 30
 
-// reclaimSpace frees the disk space of deleted data. While space is low, it does so without delay.
-func (n *Node) reclaimSpace(ctx context.Context) {
+// Reclaim frees the disk space of deleted data until ctx is canceled. While space is low, it does
+// so without delay.
+func (m *Monitor) Reclaim(ctx context.Context) {
 	var next time.Time
-	n.everySpaceInterval(ctx, func() {
-		start, urgent := time.Now(), n.DiskSpace().Low()
+	m.everyInterval(ctx, func() {
+		start, urgent := time.Now(), m.Current().Low()
 		if !urgent && start.Before(next) {
 			return
 		}
-		if err := n.store.Reclaim(ctx, urgent); err != nil && ctx.Err() == nil {
-			n.log.Warn("failed to free the space of deleted data; retrying", "error", err)
+		if err := m.cfg.Store.Reclaim(ctx, urgent); err != nil && ctx.Err() == nil {
+			m.cfg.Log.Warn("failed to free the space of deleted data; retrying", "error", err)
 		}
 		// Spend at most a fifth of the time on these compactions.
-		next = time.Now().Add(max(reclaimIntervals*n.cfg.SpaceInterval, 4*time.Since(start)))
+		next = time.Now().Add(max(reclaimIntervals*m.cfg.Interval, 4*time.Since(start)))
 	})
 }
