@@ -1,67 +1,99 @@
 package main
 
 import (
-	"log/slog"
+	"encoding/json"
+	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
+	"syscall"
 	"testing"
 
-	"github.com/spf13/pflag"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
-// configure loads the serve configuration from a file with the given contents and from the given
-// environment variables.
-func configure(t *testing.T, text string, environment ...string) (serveConfig, error) {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "trellis.yaml")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+// TestConfirmationEmailIsDelivered registers an administrator on a server that requires email
+// confirmation, and follows the link in the resulting email. An email that cannot be written to the
+// spool directory must stay queued, even across a restart.
+func TestConfirmationEmailIsDelivered(t *testing.T) {
+	t.Parallel()
+	dir, spool := t.TempDir(), filepath.Join(t.TempDir(), "spool")
+	if err := os.Mkdir(spool, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for _, e := range environment {
-		name, value, _ := strings.Cut(e, "=")
-		t.Setenv(name, value)
+	environment := []string{
+		"TRELLIS_PUBLIC_REGISTRATION=true", "TRELLIS_CONFIRM_ADMINS=true",
+		"TRELLIS_MAIL_SPOOL=" + spool, "TRELLIS_MAIL_FROM=Acme <noreply@example.org>", "TRELLIS_BASE_URL=https://api.example.org",
 	}
-	fs := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	addServeFlags(fs)
-	if err := fs.Parse([]string{"--config", path}); err != nil {
+	p := launch(t, dir, environment...)
+	if err := os.Rename(spool, spool+"-gone"); err != nil {
 		t.Fatal(err)
 	}
-	return loadConfig(fs)
-}
-
-func TestAccountsConfig(t *testing.T) {
-	cfg, err := configure(t, "confirm-admins: true\npassword-min-length: 9\nviews: [management.users.user.activate=https://x.example/a]\n",
-		"TRELLIS_APPROVE_ORGANIZATIONS=true", "TRELLIS_PUBLIC_REGISTRATION=false", "TRELLIS_OPERATOR_EMAIL=ops@example.org",
-		"TRELLIS_ALLOW_REDIRECTS=a.example,b.example")
+	body := `{"organization":"acme","username":"dana","email":"dana@example.org","password":"pw4dana-long"}`
+	req, err := http.NewRequest("POST", p.url+"/management/orgs", strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, r := cfg.Accounts, cfg.Accounts.Registration
-	if !r.ConfirmAdmins || !r.ApproveOrganizations || a.PublicRegistration || r.Operator != "ops@example.org" || a.Policy.MinLength != 9 || a.AdminPolicy.MinLength != 4 {
-		t.Errorf("%+v, %v", a, err)
+	var made struct {
+		Data struct {
+			Owner struct {
+				Activated bool `json:"activated"`
+			} `json:"owner"`
+		} `json:"data"`
 	}
-	want := a.Redirects
-	if err := want.ParseList([]string{"a.example", "b.example"}); err != nil {
+	if decode(t, req, &made); made.Data.Owner.Activated {
+		t.Error("account is active before confirmation")
+	}
+	if err := p.stop(syscall.SIGTERM); err != nil {
+		t.Fatalf("stop: %v\n%s", err, p.out)
+	}
+	if file := findFileContaining(t, dir, "ZW0t"); file != "" {
+		t.Errorf("found a token in %s", file)
+	}
+	if err := os.Rename(spool+"-gone", spool); err != nil {
 		t.Fatal(err)
 	}
-	if !reflect.DeepEqual(a.Redirects, want) || cfg.Email.Port != 587 || r.ApproveAdmins {
-		t.Errorf("%+v", a)
-	}
-	if sc, err := cfg.Resolve(slog.New(slog.DiscardHandler)); err != nil || sc.Accounts.Views["management.users.user.activate"] != "https://x.example/a" {
-		t.Errorf("%v, %v", sc.Accounts.Views, err)
-	}
-	for _, text := range []string{
-		"views: [x]", "views: ['x=javascript:y']", "login-url: x\nviews: ['=https://x.example']", "password-min-length: -1", "recaptcha-public-key: x",
-		"smtp-host: mail.example", "mail-from: a@b.example\nsmtp-host: mail.example", "smtp-host: mail.example\nmail-spool: /x\nmail-from: a@b.example\nbase-url: https://x",
-		"confirm-admin: true", "foursquare-url: https://x.example", "pingident-url: https://x.example",
-	} {
-		if _, err := configure(t, text, "TRELLIS_ALLOW_REDIRECTS="); err == nil {
-			t.Errorf("invalid setting %q was accepted", text)
+	p = launch(t, dir, environment...)
+	link := ""
+	waittest.Until(t, "the email is delivered", func() bool {
+		names, err := filepath.Glob(filepath.Join(spool, "*.eml"))
+		if err != nil {
+			t.Fatal(err)
 		}
+		for _, name := range names {
+			text, err := os.ReadFile(name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			plain := strings.ReplaceAll(strings.ReplaceAll(strings.ReplaceAll(string(text), "=\r\n", ""), "=3D", "="), "=\n", "")
+			if _, after, ok := strings.Cut(plain, "https://api.example.org/management/users/"); ok {
+				link, _, _ = strings.Cut(after, "\r")
+				link = strings.Fields(link)[0]
+			}
+		}
+		return link != ""
+	}, p.out)
+	resp, err := http.Get(p.url + "/management/users/" + strings.Replace(link, "/_confirm?", "/confirm?", 1))
+	if err != nil {
+		t.Fatal(err)
 	}
-	if _, err := configure(t, "foursquare-url: https://x.example\naccept-foreign-tokens: true"); err != nil {
-		t.Error(err)
+	defer resp.Body.Close()
+	var a map[string]any
+	if err := json.NewDecoder(resp.Body).Decode(&a); err != nil || resp.StatusCode != 200 || fmt.Sprint(a["action"]) != "confirm user" {
+		t.Errorf("%d %v, %v", resp.StatusCode, a, err)
+	}
+	req, err = http.NewRequest("POST", p.url+"/management/token", strings.NewReader(`{"grant_type":"password","username":"dana","password":"pw4dana-long"}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var signed struct {
+		Token string `json:"access_token"`
+	}
+	if decode(t, req, &signed); len(signed.Token) != 63 {
+		t.Errorf("no token: %+v", signed)
+	}
+	if err := p.stop(syscall.SIGTERM); err != nil {
+		t.Errorf("stop: %v\n%s", err, p.out)
 	}
 }
