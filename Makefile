@@ -42,7 +42,7 @@ E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceR
 NODE_BIN = sdk/node_modules/.bin
 JS_SOURCES = 'web/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
 	cmd/trellis/testdata/paste.mjs sdk/build.js 'api/internal/ext/functions/sandbox/**/*.{js,mjs}' 'api/internal/ext/functions/js/**/*.js' \
-	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/starter/*/*.{js,ts}' 'bench/**/*.js' \
+	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/internal/app/starter/*/*.{js,ts}' 'bench/**/*.js' \
 	'api/internal/ext/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
 	'examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}' \
 	'examples/chat/{public/*.js,test/*.mjs,functions/index.ts}' \

@@ -2,16 +2,14 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
-
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 func TestPullDiffAndApply(t *testing.T) {
@@ -19,7 +17,7 @@ func TestPullDiffAndApply(t *testing.T) {
 	t.Setenv("TRELLIS_TOKEN", s.Admin)
 	t.Setenv("APP_URL", "https://app.example.org")
 	file := filepath.Join(t.TempDir(), "app.yaml")
-	run := func(cmd *cobra.Command, config string, args ...string) (string, error) {
+	run := func(name, config string, args ...string) (string, error) {
 		if config != "" {
 			if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 				t.Fatal(err)
@@ -27,11 +25,11 @@ func TestPullDiffAndApply(t *testing.T) {
 			args = append(args, file)
 		}
 		var out bytes.Buffer
+		cmd := newRoot()
 		cmd.SetOut(&out)
 		cmd.SetErr(new(bytes.Buffer))
 		cmd.SetIn(strings.NewReader("yes\n"))
-		cmd.SilenceUsage = true
-		cmd.SetArgs(append([]string{"--url", s.URL, "--org", "acme", "--app", "sandbox"}, args...))
+		cmd.SetArgs(append([]string{name, "--url", s.URL, "--org", "acme", "--app", "sandbox"}, args...))
 		err := cmd.Execute()
 		return out.String(), err
 	}
@@ -47,30 +45,30 @@ collections:
     defaults: {count: 1, label: "007", literal: "$${env:UNSET}"}
     hidden: [cost]
 `
-	if out, err := run(newDiff(), config); !errors.Is(err, errReported) || !strings.Contains(out, `~ access: "open" -> "owner"`) {
+	if out, err := run("diff", config); !errors.Is(err, client.ErrReported) || !strings.Contains(out, `~ access: "open" -> "owner"`) {
 		t.Errorf("diff: %v\n%s", err, out)
 	}
 	// Making the names of existing entities ordinary is destructive.
-	if _, err := run(newApply(), config); err == nil || !strings.Contains(err.Error(), "--yes") {
+	if _, err := run("apply", config); err == nil || !strings.Contains(err.Error(), "--yes") {
 		t.Errorf("apply without a terminal: %v", err)
 	}
-	if out, err := run(newApply(), config, "--yes"); err != nil {
+	if out, err := run("apply", config, "--yes"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
-	if _, err := run(newApply(), config, "--app", "fresh"); err == nil || !strings.Contains(err.Error(), "--create") {
+	if _, err := run("apply", config, "--app", "fresh"); err == nil || !strings.Contains(err.Error(), "--create") {
 		t.Errorf("apply to a missing application: %v", err)
 	}
 	for _, creates := range []bool{true, false} {
-		if out, err := run(newApply(), config, "--app", "fresh", "--create"); err != nil || strings.Contains(out, "Created application") != creates {
+		if out, err := run("apply", config, "--app", "fresh", "--create"); err != nil || strings.Contains(out, "Created application") != creates {
 			t.Errorf("apply --create: %v\n%s", err, out)
 		}
 	}
-	pulled, err := run(newPull(), "")
+	pulled, err := run("pull", "")
 	if err != nil || !strings.Contains(pulled, "invitationUrl: https://app.example.org/join") {
 		t.Fatalf("pull: %v\n%s", err, pulled)
 	}
 	for _, same := range []string{config, pulled} {
-		if out, err := run(newDiff(), same); err != nil || out != "" {
+		if out, err := run("diff", same); err != nil || out != "" {
 			t.Errorf("diff after apply: %v\n%s", err, out)
 		}
 	}
@@ -81,20 +79,8 @@ collections:
 		config + "groups: [\"${env:UNSET}\"]\n": "app.yaml:9: environment variable UNSET is not set",
 		config + "    unique: [[sku]]\n":        "collection items has duplicates",
 	} {
-		if _, err := run(newApply(), broken); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := run("apply", broken); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got error %v, want %q", err, want)
 		}
 	}
-}
-
-func FuzzConfigFile(f *testing.F) {
-	for _, seed := range []string{"version: 1\nx: [a, {b: ~}, 0x1f, 1e3]", "a: &a [*a]", `{"a": "${env:A}"}`, "a: .inf", "<<: {a: 1}", "", "a: 1\n---\nb: 2"} {
-		f.Add([]byte(seed))
-	}
-	f.Fuzz(func(t *testing.T, text []byte) {
-		file, err := parseConfigFile("fuzz.yaml", text, func(string) (string, bool) { return `"`, true })
-		if err == nil && !json.Valid(file.json) {
-			t.Errorf("%q was converted to invalid JSON: %s", text, file.json)
-		}
-	})
 }

@@ -18,11 +18,10 @@ func TestAuditCommand(t *testing.T) {
 	}
 	run := func(args ...string) (string, error) {
 		var out bytes.Buffer
-		cmd := newAudit()
+		cmd := newRoot()
 		cmd.SetOut(&out)
 		cmd.SetErr(new(bytes.Buffer))
-		cmd.SilenceUsage = true
-		cmd.SetArgs(append([]string{"--url", s.URL}, args...))
+		cmd.SetArgs(append([]string{"audit", "--url", s.URL}, args...))
 		err := cmd.Execute()
 		return out.String(), err
 	}

@@ -38,13 +38,10 @@ func TestFunctionCommandsExplainErrors(t *testing.T) {
 		"pass the directory": {"deploy", file},
 		"npm install":        {"deploy", filepath.Dir(file)},
 	} {
-		cmd := newCall()
-		if args[0] == "deploy" {
-			cmd = newDeploy()
-		}
+		cmd := newRoot()
 		cmd.SetOut(io.Discard)
 		cmd.SetErr(io.Discard)
-		cmd.SetArgs(append(args[1:], "--url", server.URL, "--org", "acme", "--app", "shop"))
+		cmd.SetArgs(append(args, "--url", server.URL, "--org", "acme", "--app", "shop"))
 		if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\x1b") {
 			t.Errorf("%v: got %v, want %q", args, err, want)
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/acmetest"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
 )
@@ -116,7 +117,7 @@ func TestInterruptedOrderIsTakenOver(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		req.SetBasicAuth(defaults.Accounts.SuperuserName, clusterPassword)
+		req.SetBasicAuth(serve.Defaults.Accounts.SuperuserName, clusterPassword)
 		resp, err := http.DefaultClient.Do(req)
 		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
 	})

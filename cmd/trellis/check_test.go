@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"log/slog"
@@ -89,21 +88,21 @@ func TestCheckAcceptsSubsetOfPartitions(t *testing.T) {
 	}
 
 	for range 2 {
-		var out bytes.Buffer
-		if err := check(context.Background(), dir, &out); err != nil {
-			t.Errorf("%v\n%s", err, &out)
+		out, err := execute(t, "check", "--data-dir", dir)
+		if err != nil {
+			t.Errorf("%v\n%s", err, out)
 		}
 		for _, want := range []string{
 			"partition 0: replica 1, applied 4, log 1 to 5,",
 			"partition 70: replica 4, applied 5000, log 1 to 5001,",
 			"\nclean\n",
 		} {
-			if !strings.Contains(out.String(), want) {
-				t.Errorf("report does not contain %q:\n%s", want, &out)
+			if !strings.Contains(out, want) {
+				t.Errorf("report does not contain %q:\n%s", want, out)
 			}
 		}
-		if n := strings.Count(out.String(), ": replica"); n != 2 {
-			t.Errorf("the report lists %d partitions:\n%s", n, &out)
+		if n := strings.Count(out, ": replica"); n != 2 {
+			t.Errorf("the report lists %d partitions:\n%s", n, out)
 		}
 	}
 }

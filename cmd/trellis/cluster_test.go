@@ -239,25 +239,3 @@ func TestClusterCommandsPrintJSON(t *testing.T) {
 		t.Errorf("activate prints %s", out)
 	}
 }
-
-// TestDevUsesPasswordFromEnvironment verifies that a development cluster uses the superuser
-// password from the environment and does not write it to disk.
-func TestDevUsesPasswordFromEnvironment(t *testing.T) {
-	var out strings.Builder
-	d := &devCluster{dataDir: t.TempDir(), out: &out}
-	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", clusterPassword)
-	if password, passwordFile, err := d.password(); password != clusterPassword || passwordFile != "" || err != nil {
-		t.Errorf("%q, %q, %v", password, passwordFile, err)
-	}
-	if files, err := os.ReadDir(d.dataDir); len(files) > 0 || err != nil {
-		t.Errorf("%v, %v", files, err)
-	}
-	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", "")
-	generated, passwordFile, err := d.password()
-	if text, readErr := os.ReadFile(passwordFile); err != nil || readErr != nil || generated == "" || strings.TrimSpace(string(text)) != generated {
-		t.Errorf("%q in %s: %v, %v", generated, passwordFile, err, readErr)
-	}
-	if d.printReady(passwordFile); !strings.Contains(out.String(), passwordFile) {
-		t.Errorf("unexpected output: %s", &out)
-	}
-}

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	"github.com/trellisdb/trellis/api/server"
 )
 
 func TestScaleOutCommands(t *testing.T) {
@@ -39,17 +37,4 @@ func TestScaleOutCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	launch(t, dir, "TRELLIS_PARTITIONS=1") // The initial number remains valid.
-}
-
-func TestStatusNamesSaturatedAndPendingPartitions(t *testing.T) {
-	var out strings.Builder
-	printSummary(&out, &server.ClusterView{Partitions: []server.PartitionView{
-		{Partition: 1, Saturated: true, Utilization: 0.9, Heaviest: []server.ApplicationShare{{Application: "a/b", Share: 0.7}, {Application: "c/d", Share: 0.2}}},
-		{Partition: 2, Pending: true},
-	}})
-	for _, want := range []string{"saturated: partition 1 is 90% utilized by a/b (70%), c/d (20%);", "pending: partition 2 "} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("got %q, want %q", out.String(), want)
-		}
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
@@ -72,7 +73,7 @@ func TestDevProject(t *testing.T) {
 
 	saveFile(t, "functions/index.ts", "export * from './more'")
 	await(`Could not resolve "./more"`)
-	saveFile(t, localSecretsFile, "WORD=sesame")
+	saveFile(t, client.LocalSecretsFile, "WORD=sesame")
 	saveFile(t, "functions/more.ts", `import { action, mutation } from 'trellis'
 export const word = action(ctx => ctx.secrets.WORD)
 export const add = mutation(async ctx => {
@@ -88,11 +89,11 @@ export const add = mutation(async ctx => {
 	await("added a note")
 	await("Email to <ana@example.org>: Café\n    a=b")
 
-	settings := read(projectFileName)
-	saveFile(t, projectFileName, "collections: [")
+	settings := read(client.ProjectFileName)
+	saveFile(t, client.ProjectFileName, "collections: [")
 	await("trellis.yaml: invalid configuration")
-	saveFile(t, projectFileName, strings.Replace(settings, "properties:", "properties:\n        pinned: { type: boolean }", 1))
-	waittest.Until(t, "the types are updated", func() bool { return strings.Contains(read(appTypesFile), "pinned?: boolean") }, dev.out)
+	saveFile(t, client.ProjectFileName, strings.Replace(settings, "properties:", "properties:\n        pinned: { type: boolean }", 1))
+	waittest.Until(t, "the types are updated", func() bool { return strings.Contains(read("trellis-app.d.ts"), "pinned?: boolean") }, dev.out)
 
 	saveFile(t, "functions/index.ts", `import { migration } from 'trellis'
 export const erase = migration({ collection: 'notes' }, (ctx, note) => ({ ...note, text: 'erased' }))`)
@@ -102,11 +103,11 @@ export const erase = migration({ collection: 'notes' }, (ctx, note) => ({ ...not
 		t.Fatal(err)
 	}
 	saveFile(t, "functions/index.ts", "export * from './more'")
-	saveFile(t, projectFileName, strings.Replace(settings, "[text]", "[title]", 1))
+	saveFile(t, client.ProjectFileName, strings.Replace(settings, "[text]", "[title]", 1))
 	start()
 	await("trellis deploy --yes")
 	expectCommand(t, "", "pull", "required: [text]")
-	saveFile(t, projectFileName, settings+"environments: {local: {org: other, app: blog}}")
+	saveFile(t, client.ProjectFileName, settings+"environments: {local: {org: other, app: blog}}")
 	await(`restart "trellis dev"`)
 	if err := dev.stop(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
@@ -176,7 +177,7 @@ func TestDevTrustsOnlyItsProject(t *testing.T) {
 		return password
 	}
 
-	old := launch(t, filepath.Join(devDir, "node-1"), "TRELLIS_NODE_ID=node-1", "TRELLIS_PARTITIONS=1")
+	old := launch(t, filepath.Join(client.DevDir, "node-1"), "TRELLIS_NODE_ID=node-1", "TRELLIS_PARTITIONS=1")
 	url = old.url
 	register("acme", "dana")
 	oldToken := signIn("dana", published, 200)
@@ -191,7 +192,7 @@ func TestDevTrustsOnlyItsProject(t *testing.T) {
 	if runDev(func() {}) != first {
 		t.Error("a restart changed the password")
 	}
-	if err := os.RemoveAll(devDir); err != nil {
+	if err := os.RemoveAll(client.DevDir); err != nil {
 		t.Fatal(err)
 	}
 	if runDev(func() {}) == first {
@@ -204,12 +205,12 @@ func TestDevTrustsOnlyItsProject(t *testing.T) {
 func TestDevRejectsAnOrganizationThatAnotherClientHasRegistered(t *testing.T) {
 	enterProject(t, "")
 	expectCommand(t, "", "init", "Created")
-	first := launch(t, filepath.Join(devDir, "node-1"), "TRELLIS_NODE_ID=node-1", "TRELLIS_PARTITIONS=1")
+	first := launch(t, filepath.Join(client.DevDir, "node-1"), "TRELLIS_NODE_ID=node-1", "TRELLIS_PARTITIONS=1")
 	resp, err := http.Post(first.url+"/management/orgs", "application/json", strings.NewReader(`{"organization":"acme","username":"eve","email":"eve@example.org","password":"s3same-open"}`))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(resp.Body.Close(), first.stop(syscall.SIGTERM), os.WriteFile(filepath.Join(devDir, devPasswordFile), nil, 0o600)); err != nil {
+	if err := errors.Join(resp.Body.Close(), first.stop(syscall.SIGTERM), os.WriteFile(filepath.Join(client.DevDir, "admin-password"), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

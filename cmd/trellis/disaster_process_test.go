@@ -250,8 +250,12 @@ func testCorruptBackups(t *testing.T, raw []byte) {
 				continue
 			}
 			dir := filepath.Join(t.TempDir(), "d")
-			if err := restore(context.Background(), "-", recoveryConfig(dir, "restore"), bytes.NewReader(b), io.Discard); err == nil {
-				t.Errorf("%s at %d: corrupt backup was restored", what, at)
+			cmd := newRoot()
+			cmd.SetArgs([]string{"restore", "--from", "-", "--data-dir", dir})
+			cmd.SetIn(bytes.NewReader(b))
+			cmd.SetOut(io.Discard)
+			if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.HasPrefix(err.Error(), "restore backup: ") {
+				t.Errorf("%s at %d: corrupt backup was not rejected: %v", what, at, err)
 			}
 			if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 				t.Errorf("%s at %d: failed restore left its directory behind: %v", what, at, err)

@@ -3,18 +3,21 @@ package main
 import (
 	"log/slog"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 )
 
 // startConfigured starts an in-process server with the settings that serve would read from a
 // configuration file with the given contents.
 func startConfigured(t *testing.T, dir, file string) (*apitest.Server, error) {
 	t.Helper()
-	cfg, err := configure(t, file+"\ncache-mb: 8\nsuperuser-name: "+apitest.SuperuserName+"\nsuperuser-password: "+apitest.SuperuserPassword, "TRELLIS_DATA_DIR="+dir)
+	cfg, err := loadSettings(t, file+"\ncache-mb: 8\nsuperuser-name: "+apitest.SuperuserName+"\nsuperuser-password: "+apitest.SuperuserPassword, "TRELLIS_DATA_DIR="+dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +62,7 @@ func TestDefaultsDependOnExposure(t *testing.T) {
 			if name, value, ok := strings.Cut(tc.variable, "="); ok {
 				t.Setenv(name, value)
 			}
-			cfg, err := configure(t, tc.file)
+			cfg, err := loadSettings(t, tc.file)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -196,4 +199,23 @@ func TestDocumentationUsesThePathOfTheBaseURL(t *testing.T) {
 	if !strings.Contains(page, `src="/v1/docs/web/main.js"`) || strings.Contains(page, `"/docs`) || strings.Contains(page, `"/portal`) {
 		t.Errorf("some links lack the prefix: %s", page)
 	}
+}
+
+// loadSettings loads the serve configuration from a file with the given contents and from the given
+// environment variables.
+func loadSettings(t *testing.T, text string, environment ...string) (serve.Config, error) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "trellis.yaml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range environment {
+		name, value, _ := strings.Cut(e, "=")
+		t.Setenv(name, value)
+	}
+	fs := serve.Command().Flags()
+	if err := fs.Parse([]string{"--config", path}); err != nil {
+		t.Fatal(err)
+	}
+	return serve.LoadSelectedConfig(fs, func(string) bool { return true })
 }

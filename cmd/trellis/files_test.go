@@ -113,14 +113,14 @@ func TestMoveFilesToObjectStore(t *testing.T) {
 		_, err := runCommand(t, "backup", "--url", nodes[0].url, "--out", backup)
 		return err == nil
 	})
-	if out := mustRun(t, "restore", "--from", backup, "--data-dir", dir, "--node-id", "restored"); !strings.Contains(out, pausedNotice) {
+	if out := mustRun(t, "restore", "--from", backup, "--data-dir", dir, "--node-id", "restored"); !strings.Contains(out, "The cluster is paused:") {
 		t.Errorf("restore does not mention the pause:\n%s", out)
 	}
 	mustRun(t, "check", "--data-dir", dir)
 	restored := joinWithEnv(t, env, dir, "restored", nodetest.FreeAddr(t), 1)
 	restored.awaitServing()
 	for _, paused := range []bool{true, false} {
-		if out := mustRun(t, "cluster", "status", "--url", restored.url); strings.Contains(out, pausedNotice) != paused {
+		if out := mustRun(t, "cluster", "status", "--url", restored.url); strings.Contains(out, "The cluster is paused:") != paused {
 			t.Errorf("want paused %t:\n%s", paused, out)
 		}
 		mustRun(t, "cluster", "resume", "--url", restored.url)

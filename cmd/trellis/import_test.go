@@ -19,7 +19,8 @@ func TestImportRestoresInSeveralRequests(t *testing.T) {
 	t.Setenv("TRELLIS_URL", s.URL)
 	r := &apitest.Rest{T: t, Server: s, Token: s.Admin}
 	var users, members strings.Builder
-	for i := range maxBatchLines + 10 {
+	const linesPerRequest = 3000
+	for i := range linesPerRequest + 10 {
 		fmt.Fprintf(&users, `{"kind":"entity","collection":"users","uuid":"10000000-0000-4000-8000-%012d","data":{"username":"u%d"}}`+"\n", i+1, i)
 		fmt.Fprintf(&members, `{"kind":"membership","verb":"roles","source":["users","u%d"],"target":["roles","admin"]}`+"\n", i)
 	}

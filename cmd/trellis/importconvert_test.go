@@ -19,6 +19,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/internal/buildinfo"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/transfer"
@@ -91,7 +92,7 @@ func fakeConverter(t *testing.T, script string) (dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink(launcher, filepath.Join(dir, converterName)); err != nil {
+	if err := os.Symlink(launcher, filepath.Join(dir, "trellis-import")); err != nil {
 		t.Fatal(err)
 	}
 	prependToPath(t, dir)
@@ -191,7 +192,7 @@ func TestImportReadsSavedConversion(t *testing.T) {
 	}
 
 	out, err := execute(t, args...)
-	if !errors.Is(err, errReported) || !strings.Contains(out, "rules of notes: administrators only") || !strings.Contains(out, "data not imported: a lost file") {
+	if !errors.Is(err, client.ErrReported) || !strings.Contains(out, "rules of notes: administrators only") || !strings.Contains(out, "data not imported: a lost file") {
 		t.Errorf("%v\n%s", err, out)
 	}
 	if a := w.OK(notes); !strings.Contains(a.Text, "s3cret") {

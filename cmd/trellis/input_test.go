@@ -1,7 +1,6 @@
 package main
 
 import (
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -79,34 +78,9 @@ func TestCommandsRejectInputWithoutEffect(t *testing.T) {
 		})
 	}
 	for _, file := range []string{"config: other.yaml", "zone: a\n---\nportal: false", "superuser-password: ' '"} {
-		if _, err := configure(t, file); err == nil {
+		if _, err := loadSettings(t, file); err == nil {
 			t.Errorf("%q was accepted", file)
 		}
-	}
-}
-
-func TestSettingsWithoutEffectAreLogged(t *testing.T) {
-	cfg, err := configure(t, "backup-keep: 3\nsmtp-port: 25\ntraces-to: http://127.0.0.1:4318\ntraces-share: 0.5")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var log strings.Builder
-	if _, err := cfg.Resolve(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))); err != nil {
-		t.Fatal(err)
-	}
-	if got := log.String(); strings.Count(got, "\n") != 2 || !strings.Contains(got, "backup-keep") || !strings.Contains(got, "smtp-port") {
-		t.Errorf("log:\n%s", got)
-	}
-}
-
-func TestWildcardClusterAddressIsNotAdvertised(t *testing.T) {
-	cfg, err := configure(t, "cluster-addr: 0.0.0.0:8081\ngossip-addr: ':8082'\ngossip-advertise: node-1:8082")
-	if err != nil {
-		t.Fatal(err)
-	}
-	sc, err := cfg.Resolve(slog.New(slog.DiscardHandler))
-	if got := sc.Node.ClusterAdvertise; err != nil || got != "node-1:8081" {
-		t.Errorf("got %q, %v", got, err)
 	}
 }
 
@@ -147,28 +121,5 @@ func TestCommandsUseTheNodesEnvironment(t *testing.T) {
 	}
 	if _, err := execute(t, "cluster", "status", "--url", s.URL); err == nil {
 		t.Error("the generated password was sent to an explicit URL")
-	}
-}
-
-func TestLogArchivingSettings(t *testing.T) {
-	for _, c := range []struct {
-		settings, wantError string
-		wantEnabled         bool
-	}{
-		{"", "", true},
-		{"backup-log-every: 0s", "", false},
-		{"backup-log-every: 0", "", false},
-		{"backup-log-every: 999ms", "--backup-log-every must be at least 1s", false},
-		{"backup-log-hold-mb: 0", "--backup-log-hold-mb must be between", false},
-	} {
-		settings, err := configure(t, "backup-to: backups\n"+c.settings)
-		enabled := false
-		if err == nil {
-			cfg, configErr := settings.Resolve(slog.New(slog.DiscardHandler))
-			enabled, err = cfg.Node.Archive != nil, configErr
-		}
-		if enabled != c.wantEnabled || (err != nil) != (c.wantError != "") || err != nil && !strings.Contains(err.Error(), c.wantError) {
-			t.Errorf("%q: archiving is enabled: %v, error: %v", c.settings, enabled, err)
-		}
 	}
 }

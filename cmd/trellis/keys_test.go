@@ -5,59 +5,58 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
-
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
 func TestKeysCommands(t *testing.T) {
 	s := apitest.Start(t)
-	run := func(cmd *cobra.Command, token, args string) (string, error) {
+	run := func(name, token, args string) (string, error) {
 		t.Setenv("TRELLIS_TOKEN", token)
 		var out bytes.Buffer
+		cmd := newRoot()
 		cmd.SetOut(&out)
 		cmd.SetErr(&out)
-		cmd.SetArgs(append(strings.Fields(args), "--url", s.URL, "--org", "acme"))
+		cmd.SetArgs(append(strings.Fields(name+" "+args), "--url", s.URL, "--org", "acme"))
 		err := cmd.Execute()
 		return strings.TrimSpace(out.String()), err
 	}
-	must := func(cmd *cobra.Command, token, args string) string {
+	must := func(name, token, args string) string {
 		t.Helper()
-		out, err := run(cmd, token, args)
+		out, err := run(name, token, args)
 		if err != nil {
 			t.Fatalf("%s: %v", args, err)
 		}
 		return out
 	}
 	for _, owner := range []string{"", " --app sandbox"} {
-		key := must(newKeys(), s.Admin, "create ci --full-access --expires-in 30d"+owner)
-		must(newTypes(), key, "--app sandbox")
-		must(newSecrets(), key, "list --app sandbox")
+		key := must("keys", s.Admin, "create ci --full-access --expires-in 30d"+owner)
+		must("types", key, "--app sandbox")
+		must("secrets", key, "list --app sandbox")
 		_, call := startMCP(t, s, key)
 		if text, failed := call("collections", map[string]any{}); failed {
 			t.Errorf("MCP with a key: %s", text)
 		}
-		_, row, _ := strings.Cut(must(newKeys(), s.Admin, "list"+owner), "\n")
-		must(newKeys(), s.Admin, "revoke "+strings.Fields(row)[0]+owner)
-		if _, err := run(newTypes(), key, "--app sandbox"); err == nil {
+		_, row, _ := strings.Cut(must("keys", s.Admin, "list"+owner), "\n")
+		must("keys", s.Admin, "revoke "+strings.Fields(row)[0]+owner)
+		if _, err := run("types", key, "--app sandbox"); err == nil {
 			t.Error("a revoked key was accepted")
 		}
 	}
-	limited := must(newKeys(), s.Admin, "create reports --app sandbox --permission get:/orders")
-	if _, err := run(newPull(), limited, "--app sandbox"); err == nil || !strings.Contains(err.Error(), "has full access") {
+	limited := must("keys", s.Admin, "create reports --app sandbox --permission get:/orders")
+	if _, err := run("pull", limited, "--app sandbox"); err == nil || !strings.Contains(err.Error(), "has full access") {
 		t.Errorf("pull with a limited key: %v", err)
 	}
-	_, row, _ := strings.Cut(must(newKeys(), s.Admin, "list --app sandbox"), "\n")
+	_, row, _ := strings.Cut(must("keys", s.Admin, "list --app sandbox"), "\n")
 	id := strings.Fields(row)[0]
-	if _, err := run(newKeys(), s.Admin, "revoke "+id); err == nil || !strings.Contains(err.Error(), "specify --app") {
+	if _, err := run("keys", s.Admin, "revoke "+id); err == nil || !strings.Contains(err.Error(), "specify --app") {
 		t.Errorf("revoke without --app: %v", err)
 	}
-	must(newKeys(), s.Admin, "revoke --app sandbox "+id)
-	events := must(newAudit(), s.Admin, "--app sandbox --since 7d")
+	must("keys", s.Admin, "revoke --app sandbox "+id)
+	events := must("audit", s.Admin, "--app sandbox --since 7d")
 	if strings.Count(events, `target="`+id+`" detail="reports: get:/orders"`) != 2 || !strings.Contains(events, "signin success by=api_key") {
 		t.Errorf("events of the key:\n%s", events)
 	}
-	if _, err := run(newKeys(), s.Admin, "create ci --full-access --app="); err == nil {
+	if _, err := run("keys", s.Admin, "create ci --full-access --app="); err == nil {
 		t.Error("an empty --app was accepted")
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
 )
@@ -181,7 +182,7 @@ func TestKubernetesManifests(t *testing.T) {
 			t.Fatal(err)
 		}
 		if password != "" {
-			req.SetBasicAuth(defaults.Accounts.SuperuserName, password)
+			req.SetBasicAuth(serve.Defaults.Accounts.SuperuserName, password)
 		}
 		res, err := http.DefaultClient.Do(req)
 		if err != nil && !exits.IsZero() && time.Now().After(exits) {

@@ -132,7 +132,7 @@ func TestNodeRemovedWhileDownExitsCleanly(t *testing.T) {
 		return err == nil && len(v.Partitions) > 0 && len(v.Partitions[0].Replicas) == 2
 	})
 	m := join(t, nodes[2].dir, "n3", nodes[2].gossip, 3)
-	if err := m.cmd.Wait(); err != nil || !strings.Contains(m.out.String(), removedMessage) {
+	if err := m.cmd.Wait(); err != nil || !strings.Contains(m.out.String(), "can rejoin only with an empty data directory; stopping") {
 		t.Errorf("exit: %v\n%s", err, m.out)
 	}
 }

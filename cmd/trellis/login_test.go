@@ -1,6 +1,8 @@
 package main
 
 import (
+	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -13,6 +15,8 @@ import (
 	"github.com/pquerna/otp/totp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 )
 
 // enterProject changes to a new directory, as a user without credentials. Unless text is empty, it
@@ -21,11 +25,11 @@ func enterProject(t *testing.T, text string) {
 	t.Chdir(t.TempDir())
 	os.Chmod(".", 0o700) // The umask could make the project shared.
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
-	for _, key := range append([]string{"superuser-password"}, commandVariables...) {
-		t.Setenv(variableOf(key), "")
+	for _, key := range []string{"superuser-password", "env", "url", "token", "client-id", "client-secret", "mfa-code"} {
+		t.Setenv(serve.VariableOf(key), "")
 	}
 	if text != "" {
-		saveFile(t, projectFileName, text)
+		saveFile(t, client.ProjectFileName, text)
 	}
 }
 
@@ -60,6 +64,24 @@ func expectCommand(t *testing.T, stdin, line, want string) string {
 	return got
 }
 
+// loginPath returns the path of the file in which "trellis login" stores a server's credential.
+func loginPath(url string) string {
+	return filepath.Join(os.Getenv("XDG_CONFIG_HOME"), "trellis", fmt.Sprintf("login-%.16x.json", sha256.Sum256([]byte(url))))
+}
+
+func readLogin(t *testing.T, path string) *client.Credential {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var c client.Credential
+	if err := json.Unmarshal(text, &c); err != nil {
+		t.Fatal(err)
+	}
+	return &c
+}
+
 func TestLoginAndLogout(t *testing.T) {
 	w := apitest.NewWorld(t)
 	enterProject(t, fmt.Sprintf("environments: {local: {url: %q, app: shop}, other: {url: %[1]q, org: acme, app: sandbox}}", w.URL))
@@ -75,16 +97,16 @@ func TestLoginAndLogout(t *testing.T) {
 	expectCommand(t, "", "pull", "!trellis login")
 	expectCommand(t, username+"\nwrong\n", "login", "!invalid_grant")
 	expectCommand(t, input, "login", "Signed in")
-	path, _ := loginFile(w.URL)
+	path := loginPath(w.URL)
 	if file, dir := modeOf(t, path), modeOf(t, filepath.Dir(path)); file != 0o600 || dir != 0o700 {
 		t.Errorf("got modes %04o and %04o", file, dir)
 	}
 
-	old, _ := readCredential(path)
-	old.Issued = old.Issued.Add(-2 * renewalAge)
-	old.write(path)
+	old := readLogin(t, path)
+	old.Issued = old.Issued.Add(-48 * time.Hour) // A token is renewed after one day.
+	old.Write(path)
 	expectCommand(t, "", "pull", "version: 1")
-	renewed, _ := readCredential(path)
+	renewed := readLogin(t, path)
 	if left := w.OK(apitest.Call{Path: "/management/me", Token: renewed.Token}).Get("expires_in").(float64); renewed.Token == old.Token || left < 29*24*3600 {
 		t.Errorf("the token was not renewed, or expires in %v s", left)
 	}
@@ -96,7 +118,7 @@ func TestLoginAndLogout(t *testing.T) {
 	expectCommand(t, "", "logout", "Signed out")
 	wantRevoked(token)
 	expectCommand(t, "", "logout", "Not signed in")
-	old.write(path)
+	old.Write(path)
 	expectCommand(t, "", "pull", "!to sign in again")
 	expectCommand(t, "", "logout", "Signed out")
 
@@ -132,8 +154,8 @@ func TestCredentialsStayOnTheirServer(t *testing.T) {
   path: {url: '%[1]s/other', org: a, app: b}
   port: {url: '%s', org: a, app: b}
   remote: {url: 'http://thief.invalid', org: a, app: b}`, own.URL, thief.URL))
-	path, _ := loginFile(own.URL)
-	(&credential{URL: own.URL, Token: "stored", Issued: time.Now()}).write(path)
+	path := loginPath(own.URL)
+	(&client.Credential{URL: own.URL, Token: "stored", Issued: time.Now()}).Write(path)
 	expectCommand(t, "", "pull", "!redirects to")
 	expectCommand(t, "ann\npassword", "login", "!redirects to")
 	expectCommand(t, "", "logout", "!still signed in")
@@ -149,7 +171,7 @@ func TestCredentialsStayOnTheirServer(t *testing.T) {
 	t.Setenv("TRELLIS_URL", "http://THIEF.invalid:80/")
 	expectCommand(t, "", "token --env remote", "variable")
 	for _, name := range []string{"TOKEN", "SUPERUSER_PASSWORD"} {
-		saveFile(t, projectFileName, "branding:\n  displayName: ${env:TRELLIS_"+name+"}")
+		saveFile(t, client.ProjectFileName, "branding:\n  displayName: ${env:TRELLIS_"+name+"}")
 		expectCommand(t, "", "diff trellis.yaml", "!is a credential")
 	}
 }

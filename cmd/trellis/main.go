@@ -1,5 +1,6 @@
 // Package main implements the trellis command, which runs a node and provides the tools for
-// operating a cluster.
+// operating a cluster and developing applications. It only assembles the commands of the packages
+// serve, admin, app and client.
 package main
 
 import (
@@ -9,18 +10,19 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 	_ "golang.org/x/crypto/x509roots/fallback" // authorities for machines and images that have none
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/admin"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/app"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/internal/buildinfo"
 	"github.com/trellisdb/trellis/storage/entity"
 )
-
-// errReported indicates that a command has already printed its errors. The process exits with
-// status 1 without printing another message.
-var errReported = errors.New("error already reported")
 
 func main() { os.Exit(run()) }
 
@@ -33,11 +35,11 @@ func run() int {
 	switch {
 	case err == nil:
 		return 0
-	case errors.Is(err, errReported):
+	case errors.Is(err, client.ErrReported):
 		return 1
 	}
 	fmt.Fprintln(os.Stderr, "trellis:", err)
-	if cmd.Annotations[errorStatusAnnotation] != "" {
+	if cmd.Annotations[app.ErrorStatusAnnotation] != "" {
 		return 2
 	}
 	return 1
@@ -53,9 +55,10 @@ func newRoot() *cobra.Command {
 	// Define --version explicitly, because Cobra's built-in version flag would silently ignore
 	// extra arguments.
 	root.Flags().BoolP("version", "v", false, "print the version")
-	root.AddCommand(newServe(), newDev(), newCluster(), newCertificates(), newCheck(), newBackup(), newRestore(), newRecover(), newExport(), newImport(), newPull(), newDiff(), newApply(), newTypes(),
-		newDeploy(), newUndeploy(), newSite(), newHosts(), newQuota(), newAdvice(), newCall(), newLogs(), newCalls(), newMigrations(), newSecrets(), newKeys(), newAudit(), newMCP(), newVersion())
-	root.AddCommand(newInit(), newLogin(), newLogout(), newToken())
+	root.AddCommand(serve.Command(), newVersion())
+	root.AddCommand(admin.Commands()...)
+	root.AddCommand(app.Commands()...)
+	root.AddCommand(client.Commands()...)
 	rejectUnknownInput(root)
 	return root
 }
@@ -76,4 +79,35 @@ func newVersion() *cobra.Command {
 			return err
 		},
 	}
+}
+
+// rejectUnknownInput makes every command fail on input that it would otherwise ignore. By default,
+// cobra prints help and succeeds for an unknown subcommand or help topic.
+func rejectUnknownInput(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	for _, c := range root.Commands() {
+		switch {
+		case c.Name() == "help":
+			c.Args = func(_ *cobra.Command, topic []string) error {
+				if _, rest, err := root.Find(topic); err != nil || len(rest) > 0 {
+					return fmt.Errorf("unknown help topic %q", strings.Join(topic, " "))
+				}
+				return nil
+			}
+		case !c.Runnable():
+			c.Args, c.RunE = cobra.ArbitraryArgs, client.RequireSubcommand
+		}
+	}
+	root.RunE = func(c *cobra.Command, args []string) error {
+		switch {
+		case len(args) > 0:
+			return client.RequireSubcommand(c, args)
+		case c.Flags().Changed("version"):
+			_, err := fmt.Fprintln(c.OutOrStdout(), "trellis", fullVersion())
+			return err
+		}
+		return c.Help()
+	}
+	root.PersistentPreRunE = client.CheckInput
 }

@@ -41,7 +41,7 @@ func startMCP(t *testing.T, s *apitest.Server, token string, flags ...string) (t
 			t.Fatalf("%s: %d contents", tool, len(result.Content))
 		}
 		text, ok := result.Content[0].(*mcp.TextContent)
-		if !ok || len(text.Text) > maxToolResultBytes+1000 {
+		if !ok || len(text.Text) > 32<<10+1000 { // A result is truncated to 32 KiB.
 			t.Fatalf("%s returned %T with %d bytes", tool, result.Content[0], len(text.Text))
 		}
 		return text.Text, result.IsError

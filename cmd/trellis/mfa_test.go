@@ -25,10 +25,10 @@ func TestCommandsNeedTheSuperusersSecondFactor(t *testing.T) {
 		ok   bool
 	}{{"", false}, {recovery, true}, {recovery, false}} {
 		t.Setenv("TRELLIS_MFA_CODE", c.code)
-		cmd := newAudit()
+		cmd := newRoot()
 		cmd.SetOut(io.Discard)
 		cmd.SetErr(io.Discard)
-		cmd.SetArgs([]string{"--url", w.URL, "--superuser", apitest.SuperuserName})
+		cmd.SetArgs([]string{"audit", "--url", w.URL, "--superuser", apitest.SuperuserName})
 		if err := cmd.Execute(); (err == nil) != c.ok {
 			t.Errorf("attempt %d: got error %v, want success = %v", i, err, c.ok)
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/node/nodetest"
 )
 
@@ -17,7 +18,7 @@ func httpGet(url, password string) (int, string, error) {
 		return 0, "", err
 	}
 	if password != "" {
-		req.SetBasicAuth(defaults.Accounts.SuperuserName, password)
+		req.SetBasicAuth(serve.Defaults.Accounts.SuperuserName, password)
 	}
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {

@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,7 +18,7 @@ import (
 func TestScheduledBackup(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "backups")
-	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_BACKUP_TO="+dir)
+	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+testPassword, "TRELLIS_BACKUP_TO="+dir)
 	var status struct {
 		Status struct {
 			Node struct {
@@ -28,7 +27,7 @@ func TestScheduledBackup(t *testing.T) {
 		}
 	}
 	waittest.Until(t, "a backup is created", func() bool {
-		_, body, err := httpGet(url+"/status", clusterPassword)
+		_, body, err := httpGet(url+"/status", testPassword)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -42,11 +41,11 @@ func TestScheduledBackup(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Size() != last.Bytes || modeOf(t, path) != 0o600 {
 		t.Errorf("%+v: %v", last, err)
 	}
-	if err := restore(t.Context(), path, recoveryConfig(filepath.Join(t.TempDir(), "restored"), "restore"), nil, io.Discard); err != nil {
+	if _, err := execute(t, "restore", "--from", path, "--data-dir", filepath.Join(t.TempDir(), "restored")); err != nil {
 		t.Error(err)
 	}
 	checkBackupRetention(t, path)
-	_, metrics := mustGet(t, url+"/metrics", clusterPassword)
+	_, metrics := mustGet(t, url+"/metrics", testPassword)
 	if want := fmt.Sprintf("trellis_backup_last_bytes %g\n", float64(last.Bytes)); !strings.Contains(metrics, want) || !strings.Contains(metrics, "trellis_backup_interval_seconds 86400\n") {
 		t.Errorf("/metrics lacks %s", want)
 	}
@@ -55,12 +54,12 @@ func TestScheduledBackup(t *testing.T) {
 	var cluster struct{ Data server.ClusterView }
 	var summary strings.Builder
 	waittest.Until(t, "cluster status reports the log archive", func() bool {
-		_, body := mustGet(t, url+"/system/cluster", clusterPassword)
+		_, body := mustGet(t, url+"/system/cluster", testPassword)
 		if err := json.Unmarshal([]byte(body), &cluster); err != nil {
 			t.Fatalf("%s %v", body, err)
 		}
 		summary.Reset()
-		printSummary(&summary, &cluster.Data)
+		summary.WriteString(mustRun(t, "cluster", "status", "--url", url))
 		return strings.Contains(summary.String(), fmt.Sprintf("log archive: %d of %[1]d partitions", len(cluster.Data.Partitions)))
 	}, &summary)
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -82,7 +83,7 @@ func checkMonitoredMetricsExist(t *testing.T, exposed string) {
 // TestInstallFilesUseKnownSettings verifies that every flag and environment variable in
 // docs/install is a valid server setting.
 func TestInstallFilesUseKnownSettings(t *testing.T) {
-	known := serveSettings.Keys()
+	known := serve.Settings.Keys()
 	set := 0
 	for file, pattern := range map[string]string{
 		"kubernetes.yaml":         `- --([a-z-]+)|\b(TRELLIS_[A-Z0-9_]+)`,
@@ -98,8 +99,8 @@ func TestInstallFilesUseKnownSettings(t *testing.T) {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(text), -1) {
 			set++
 			key := strings.Join(m[1:], "")
-			if strings.HasPrefix(key, envPrefix) {
-				key = keyOf(key)
+			if strings.HasPrefix(key, serve.EnvPrefix) {
+				key = serve.KeyOf(key)
 			}
 			if !slices.Contains(known, key) {
 				t.Errorf("%s sets %q, which the server does not have", file, key)

@@ -59,7 +59,7 @@ func TestProjectIsDeployedOnSave(t *testing.T) {
 	}
 	await("/functions", "hello")
 	f.write("shared.ts", "export const a = ;")
-	time.Sleep(2 * watchInterval) // Give the build a chance to fail.
+	time.Sleep(500 * time.Millisecond) // Give the build a chance to fail.
 	f.write("shared.ts", strings.Replace(helloFunction, "hello", "goodbye", 1))
 	await("/functions", "goodbye")
 	f.writeSchema("{required: [title]}", "")

@@ -249,17 +249,3 @@ func TestDeployOnePartWithoutSpace(t *testing.T) {
 	f.expect(`without the deployment lock.*ok$`, "apply", "trellis.yaml", "--prune")
 	f.expect(`Release 1 .*ok$`, "deploy", "public", "--site")
 }
-
-func TestOnlyLoopbackServerIsLocal(t *testing.T) {
-	t.Chdir(t.TempDir())
-	f := &deployFixture{t: t}
-	f.writeSchema("{title: '${env:LOCAL_TITLE}'}", "")
-	f.write(localSecretsFile, "LOCAL_TITLE=draft")
-	for address, want := range map[string]bool{"http://localhost:8080": true, "https://api.example.org": false} {
-		d := newDeployment(nil, new(functionsClient))
-		d.url, d.env = address, localEnvironment
-		if err := d.addProject(&project{dir: "."}, false); d.create != want || (err == nil) != want {
-			t.Errorf("%s: got create = %t and error %v", address, d.create, err)
-		}
-	}
-}

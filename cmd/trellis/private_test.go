@@ -5,6 +5,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,7 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/backup"
 )
@@ -26,7 +28,7 @@ import (
 func TestHelpDoesNotLeakEnvironment(t *testing.T) {
 	const mark = "only-the-environment-knows"
 	for _, name := range []string{"SUPERUSER_NAME", "SUPERUSER_PASSWORD", "CLUSTER_SECRET", "URL", "TOKEN", "CLIENT_ID", "CLIENT_SECRET", "ASSET_S3_SECRET_KEY"} {
-		t.Setenv(envPrefix+name, mark)
+		t.Setenv(serve.EnvPrefix+name, mark)
 	}
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
@@ -38,17 +40,18 @@ func TestHelpDoesNotLeakEnvironment(t *testing.T) {
 		}
 	}
 	visit(newRoot())
-	t.Setenv("TRELLIS_URL", "http://example.org")
-	o, c := &apiClient{}, &cobra.Command{}
-	o.addFlags(c)
-	if err := o.configure(c.Flags()); err != nil || o.url != "http://example.org" || o.name != mark {
-		t.Errorf("the environment was ignored: %q, %q, %v", o.url, o.name, err)
-	}
+	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		name, _, _ := req.BasicAuth()
+		http.Error(w, "user "+name, http.StatusTeapot)
+	}))
+	defer echo.Close()
+	t.Setenv("TRELLIS_URL", echo.URL)
+	expectCommand(t, "", "cluster status", "!user "+mark)
 }
 
 func TestClusterSecretIsLong(t *testing.T) {
 	for secret, accepted := range map[string]bool{"": true, "a": false, strings.Repeat("a", 31): false, testSecret: true} {
-		_, err := configure(t, "", "TRELLIS_CLUSTER_SECRET="+secret)
+		_, err := loadSettings(t, "", "TRELLIS_CLUSTER_SECRET="+secret)
 		if accepted != (err == nil) || !accepted && !strings.Contains(err.Error(), "TRELLIS_CLUSTER_SECRET") {
 			t.Errorf("%q: %v", secret, err)
 		}
@@ -118,26 +121,6 @@ func TestDevDataIsOwnerOnly(t *testing.T) {
 	}
 }
 
-// TestDevDividesMemory starts a node with a script that records its memory limit.
-func TestDevDividesMemory(t *testing.T) {
-	script := filepath.Join(t.TempDir(), "node")
-	if err := os.WriteFile(script, []byte("#!/bin/sh\necho $GOMEMLIMIT > \"$0.limit\"\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	d := &devCluster{nodes: 3}
-	cmd, err := d.startNode(t.Context(), script, 0, "secret", "password")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Wait(); err != nil {
-		t.Fatal(err)
-	}
-	got, err := os.ReadFile(script + ".limit")
-	if want := strconv.FormatInt(server.ProcessMemory().Bytes/3, 10); err != nil || strings.TrimSpace(string(got)) != want {
-		t.Errorf("got GOMEMLIMIT %q, %v; want %s", got, err, want)
-	}
-}
-
 // TestDevFailsWhenAllNodesExit verifies that the dev command fails if no node can start, in this
 // case because the cluster secret is too short.
 func TestDevFailsWhenAllNodesExit(t *testing.T) {
@@ -161,7 +144,7 @@ func devPort(t *testing.T) string {
 	for range 100 {
 		port := 9100 + rand.N(800)
 		free := true
-		for _, above := range []int{0, 1, devClusterPortOffset, devClusterPortOffset + 1, devGossipPortOffset, devGossipPortOffset + 1} {
+		for _, above := range []int{0, 1, 1000, 1001, 2000, 2001} {
 			l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port+above)))
 			if free = free && err == nil; err == nil {
 				_ = l.Close() // the listener was never used

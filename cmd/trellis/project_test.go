@@ -2,15 +2,14 @@ package main
 
 import (
 	"fmt"
-	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 func TestEnvironmentsReplaceFlags(t *testing.T) {
@@ -21,10 +20,10 @@ func TestEnvironmentsReplaceFlags(t *testing.T) {
 	t.Setenv("TRELLIS_URL", echo.URL+"/variable")
 	expectCommand(t, "", "pull", `!"app", "org" not set`)
 	expectCommand(t, "", "pull --env live", "!trellis init")
-	saveFile(t, projectFileName, fmt.Sprintf("environments: {live: {url: %q, org: o, app: a}}", echo.URL))
+	saveFile(t, client.ProjectFileName, fmt.Sprintf("environments: {live: {url: %q, org: o, app: a}}", echo.URL))
 	os.Mkdir("server", 0o700)
 	t.Chdir("server")
-	saveFile(t, projectFileName, "functions: false\ndata-dir: /data")
+	saveFile(t, client.ProjectFileName, "functions: false\ndata-dir: /data")
 	for line, want := range map[string]string{
 		"pull":                    `"/variable/management/orgs/acme/apps/demo/config`,
 		"pull --env live":         `"/management/orgs/o/apps/a/config`,
@@ -44,12 +43,12 @@ func TestEnvironmentsReplaceFlags(t *testing.T) {
 func TestUnrelatedFileIsNotAProject(t *testing.T) {
 	enterProject(t, "")
 	for text, want := range map[string]bool{"domain: a.example": false, "functions: false": false, "functions: src": true, "version: 1\nbase-url: a": true} {
-		saveFile(t, projectFileName, text)
-		if p, err := findProject(); err != nil || (p != nil) != want {
+		saveFile(t, client.ProjectFileName, text)
+		if p, err := client.FindProject(); err != nil || (p != nil) != want {
 			t.Errorf("%q: got %v, %v", text, p, err)
 		}
 	}
-	saveFile(t, projectFileName, "- hosts: all")
+	saveFile(t, client.ProjectFileName, "- hosts: all")
 	t.Setenv("TRELLIS_URL", "https://a.invalid")
 	expectCommand(t, "", "cluster status", "!missing credentials")
 	expectCommand(t, "", "pull --org a --app b", "!missing credentials")
@@ -70,56 +69,6 @@ func TestDevRejectsExposingSettings(t *testing.T) {
 		saveFile(t, "server.yaml", text)
 		expectCommand(t, "", "dev --port 0", "!must not be set")
 	}
-}
-
-var invalidProjects = map[string]string{
-	"environments: [a]":                                       "must be a mapping",
-	"environments: {a: {url: 'https://a'}}":                   "must have the keys",
-	"environments: {local: {token: a}}":                       `unknown key "token"`,
-	"environments: {local: {url: 'https://a'}}":               "must be a loopback address",
-	"environments: {local: {app: '${env:A}'}}":                "without ${env:NAME}",
-	"environments: {local: {org: ..}}":                        "invalid name",
-	"environments: {local: {}, local: {}}":                    "only once",
-	"environments: {a: {url: 'https://a@b', org: a, app: a}}": "must have the form",
-	"secrets: {A: b}":                                         "list of names",
-	"functions: ../a":                                         "inside the project",
-	"site: {dir: .}":                                          "subdirectory",
-}
-
-func TestInvalidProjectKeysAreRejected(t *testing.T) {
-	for text, want := range invalidProjects {
-		if _, err := parseProject(".", []byte("version: 1\n"+text)); err == nil || !strings.HasPrefix(err.Error(), "trellis.yaml:2: ") || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want %q", text, err, want)
-		}
-	}
-}
-
-func TestLocalSecrets(t *testing.T) {
-	enterProject(t, "secrets: [PLAIN]\naccess: ${env:PLAIN}\nsite: {dir: a}\nteams: {site: 1}")
-	saveFile(t, localSecretsFile, "# comment\nPLAIN = a=b#c # comment\r\nexport DOUBLE=\"a\\nb\"\nSINGLE='a\\n #'")
-	p := &project{dir: "."}
-	if got, err := p.localSecrets(); !maps.Equal(got, map[string]string{"PLAIN": "a=b#c", "DOUBLE": "a\nb", "SINGLE": `a\n #`}) {
-		t.Errorf("got %q, %v", got, err)
-	}
-	if got, err := p.settings(true); err != nil || string(got.json) != `{"access":"a=b#c","teams":{"site":1}}` {
-		t.Errorf("got %v, %v", got, err)
-	}
-	if _, err := p.settings(false); err == nil {
-		t.Error("a local secret was used for another environment")
-	}
-}
-
-func FuzzProjectFiles(f *testing.F) {
-	for text := range invalidProjects {
-		f.Add(text)
-	}
-	f.Add("A='b'\nC=\"d")
-	f.Fuzz(func(t *testing.T, text string) {
-		parseSecrets("", text)
-		if p, err := parseProject(".", []byte(text)); err == nil && (!filepath.IsLocal(p.path(p.Functions)) || !filepath.IsLocal(p.path(p.Site.Dir))) {
-			t.Errorf("a directory is outside of the project: %+v", p)
-		}
-	})
 }
 
 func TestInitNeverOverwrites(t *testing.T) {
@@ -214,10 +163,4 @@ func TestLoopbackServerTrustsOnlyApprovedOrganizations(t *testing.T) {
 	first.Body.(apitest.Object)["properties"] = apitest.Object{"createdBySuperuser": true}
 	w.OK(first)
 	want("first", 403)
-}
-
-func TestExposedServerRequiresBaseURLForEmail(t *testing.T) {
-	if _, err := configure(t, "http-addr: ':8080'\nmail-spool: .\nmail-from: a@example.org"); err == nil {
-		t.Error("an exposed server spools emails without a base URL")
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/internal/testutil/goldentest"
 )
 
@@ -53,8 +54,8 @@ func TestSettingsReferenceIsCurrent(t *testing.T) {
 	page.WriteString("Each setting is a key in the configuration file and an environment variable: `data-dir` is `TRELLIS_DATA_DIR`. " +
 		"Some settings are also flags of `trellis serve`. See [Server configuration](configuration.md).\n\n" +
 		"| Setting | Flag | Default | Description |\n| --- | --- | --- | --- |\n")
-	for _, key := range serveSettings.Keys() {
-		s := serveSettings.Lookup(key)
+	for _, key := range serve.Settings.Keys() {
+		s := serve.Settings.Lookup(key)
 		isFlag, value, text := "", fmt.Sprint(s.Default), s.Help
 		if s.HasFlag {
 			isFlag = "Yes"
@@ -87,7 +88,7 @@ func TestEveryDeclaredSettingIsReachable(t *testing.T) {
 		}
 	}
 	slices.Sort(declared)
-	if diff := cmp.Diff(declared, serveSettings.Keys()); diff != "" {
+	if diff := cmp.Diff(declared, serve.Settings.Keys()); diff != "" {
 		t.Errorf("settings differ (-declared +reachable from server.Config):\n%s", diff)
 	}
 }

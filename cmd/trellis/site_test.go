@@ -30,29 +30,6 @@ func writeSite(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-func TestSiteArchiveRejectsSecrets(t *testing.T) {
-	t.Parallel()
-	const begin = "-----BEGIN " + "PRIVATE KEY-----"
-	for _, c := range []struct {
-		want  string
-		files map[string]string
-	}{
-		{"symbolic link must", map[string]string{"../secret": "x", "a": "->../secret"}},
-		{"symbolic link must", map[string]string{"../outside/b": "x", "a": "->../outside"}},
-		{"symbolic link must", map[string]string{".env": "x", "a": "->.env"}},
-		{"symbolic link must", map[string]string{".git/b": "x", "a": "->.git"}},
-		{"cycle", map[string]string{"a/b": "->../b", "b/a": "->../a"}},
-		{"cycle", map[string]string{"a": "->."}},
-		{"private key", map[string]string{"tls.pem": begin + "\nMIIE"}},
-		{"private key", map[string]string{"account.json": `{"private_key": "` + begin + `\nMIIE"}`}},
-		{"node_modules", map[string]string{"node_modules/a.js": "x", "package.json": "{}"}},
-	} {
-		if err := writeSiteArchive(io.Discard, writeSite(t, c.files), func(string) {}); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%v: got %v, want %q", c.files, err, c.want)
-		}
-	}
-}
-
 func TestSiteCommands(t *testing.T) {
 	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_PARTITIONS=1")
 	cli := func(want string, args ...string) {

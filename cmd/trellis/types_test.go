@@ -24,10 +24,10 @@ func TestTypesCommandGeneratesEntityTypes(t *testing.T) {
 		"ts": {"export interface Item extends Entity {", "price?: number;", "total: number;"},
 		"go": {"type Item struct {", "Total int64 `json:\"total\"`"},
 	} {
-		cmd := newTypes()
+		cmd := newRoot()
 		var out bytes.Buffer
 		cmd.SetOut(&out)
-		cmd.SetArgs([]string{"--url", s.URL, "--org", "acme", "--app", "sandbox", "--lang", lang})
+		cmd.SetArgs([]string{"types", "--url", s.URL, "--org", "acme", "--app", "sandbox", "--lang", lang})
 		if err := cmd.Execute(); err != nil {
 			t.Fatal(err)
 		}

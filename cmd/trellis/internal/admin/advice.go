@@ -1,13 +1,13 @@
-package main
+package admin
 
 import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"net/url"
 
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/query"
 )
 
@@ -20,17 +20,17 @@ with the indexes to add. Each node keeps a query in memory for 24 hours after
 its last run, without its values.`,
 		Args: cobra.NoArgs,
 	}
-	return newFunctionsCommand(cmd, func(c *functionsClient, _ []string) error {
+	c := &client.AppClient{}
+	return c.Command(cmd, func([]string) error {
 		var list struct {
 			Data    []query.InefficientQuery
 			Missing []struct{ Node string }
 		}
-		path := fmt.Sprintf("/management/orgs/%s/apps/%s/advice", url.PathEscape(c.org), url.PathEscape(c.app))
-		if err := c.exchange(cmd.Context(), requestTimeout, http.MethodGet, path, nil, &list); err != nil {
+		if err := c.Exchange(cmd.Context(), client.RequestTimeout, http.MethodGet, c.AppPath("/advice"), nil, &list); err != nil {
 			return err
 		}
 		for _, m := range list.Missing {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning: the queries of this unreachable node are missing:", escapeLine(m.Node))
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning: the queries of this unreachable node are missing:", client.EscapeLine(m.Node))
 		}
 		if len(list.Data) == 0 {
 			fmt.Fprintln(cmd.OutOrStdout(), "No inefficient queries.")
@@ -41,7 +41,7 @@ its last run, without its values.`,
 				source += " (under the read rule)"
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "%s\n  runs=%d examined=%d returned=%d last=%s\n  %s\n",
-				escapeLine(source+": "+q.Query), q.Runs, q.Examined, q.Returned, formatMillis(q.LastRun), escapeLine(q.Advice.Message))
+				client.EscapeLine(source+": "+q.Query), q.Runs, q.Examined, q.Returned, client.FormatMillis(q.LastRun), client.EscapeLine(q.Advice.Message))
 		}
 		return nil
 	})

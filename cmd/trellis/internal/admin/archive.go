@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"context"
@@ -14,13 +14,14 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// storeHelp is the help text for commands that read a store.
-const storeHelp = `A store is a value of backup-to: a directory or s3://BUCKET/PREFIX. The command never
+// StoreHelp is the help text for commands that read a store.
+const StoreHelp = `A store is a value of backup-to: a directory or s3://BUCKET/PREFIX. The command never
 writes to it. The backup-s3-… and asset-s3-… settings and the keys are read from the
 environment or from --config. A time is an RFC 3339 time, such as
 2027-01-05T09:41:07Z, or a duration before now, such as 10m.`
@@ -139,7 +140,7 @@ func (s *archiveSource) isFile() (bool, error) {
 func (s *archiveSource) settings() (*server.Config, error) {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.String("config", s.config, "")
-	cfg, err := loadSelectedConfig(flags, func(key string) bool {
+	cfg, err := serve.LoadSelectedConfig(flags, func(key string) bool {
 		return strings.HasPrefix(key, "backup-s3-") || strings.HasPrefix(key, "asset-s3-") || key == "secret-key-file" || strings.HasPrefix(key, "cluster-secret")
 	})
 	return cfg.Config, err

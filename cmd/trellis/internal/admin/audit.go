@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"cmp"
@@ -13,18 +13,20 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 // auditCommand holds the options of "trellis audit".
 type auditCommand struct {
-	apiClient
+	client.Client
 	org    string
 	limit  int
 	asJSON bool
 }
 
 func newAudit() *cobra.Command {
-	c := &auditCommand{apiClient: apiClient{allowTokenAuth: true}}
+	c := &auditCommand{Client: client.Client{AllowTokenAuth: true}}
 	cmd := &cobra.Command{
 		Use:   "audit",
 		Short: "Print the audit log, newest event first",
@@ -33,10 +35,10 @@ events of all organizations and of the cluster, which requires the superuser.
 
   trellis audit --org acme --action signin --result failure --since 24h
 
-` + credentialsHelpWithoutKeys,
+` + client.CredentialsHelpWithoutKeys,
 		Args: cobra.NoArgs,
 	}
-	c.addFlags(cmd)
+	c.AddFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&c.org, "org", "", "name of the organization")
 	flags.IntVar(&c.limit, "limit", 100, "maximum number of events; 0 prints all")
@@ -76,7 +78,7 @@ events of all organizations and of the cluster, which requires the superuser.
 // auditTime converts an age or an RFC 3339 time to milliseconds since the Unix epoch.
 func auditTime(flag, value string) (string, error) {
 	t, err := time.Parse(time.RFC3339, value)
-	if age, invalid := parseDuration(value); invalid == nil && age >= 0 {
+	if age, invalid := client.ParseDuration(value); invalid == nil && age >= 0 {
 		t, err = time.Now().Add(-age), nil
 	}
 	if err != nil {
@@ -128,22 +130,22 @@ func (c *auditCommand) checkApplication(ctx context.Context, name string) error 
 	}
 	name = name[strings.LastIndex(name, "/")+1:] // The filter also accepts "organization/application".
 	var ignored any
-	if err := c.do(ctx, http.MethodGet, "/management/orgs/"+url.PathEscape(c.org)+"/apps/"+url.PathEscape(name), &ignored); err != nil {
+	if err := c.Do(ctx, http.MethodGet, "/management/orgs/"+url.PathEscape(c.org)+"/apps/"+url.PathEscape(name), &ignored); err != nil {
 		return fmt.Errorf("no events match; look up application %q: %w", name, err)
 	}
 	return nil
 }
 
 func (c *auditCommand) fetch(ctx context.Context, path string) (page auditPage, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, client.RequestTimeout)
 	defer cancel()
-	resp, err := c.send(ctx, http.MethodGet, path, nil)
+	resp, err := c.Send(ctx, http.MethodGet, path, nil)
 	if err != nil {
 		return page, err
 	}
 	defer resp.Body.Close()
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(&page); err != nil {
-		return page, fmt.Errorf("decode response from %s: %w", c.url, err)
+		return page, fmt.Errorf("decode response from %s: %w", c.URL, err)
 	}
 	return page, nil
 }

@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"bufio"
@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/backup"
 )
@@ -19,7 +20,7 @@ import (
 const backupPath = "/system/backup"
 
 func newBackup() *cobra.Command {
-	o := &apiClient{}
+	o := &client.Client{}
 	cmd := &cobra.Command{
 		Use:   "backup",
 		Short: "Back up a running cluster",
@@ -33,7 +34,7 @@ A backup contains the cluster's keys, so store it securely. Use "trellis restore
 to create a cluster from a backup.`,
 		Args: cobra.NoArgs,
 	}
-	o.addFlags(cmd)
+	o.AddFlags(cmd)
 	cmd.AddCommand(newBackupList(), newBackupLog())
 	out := cmd.Flags().String("out", "", "path of the backup file, which must not exist, or - for standard output")
 	_ = cmd.MarkFlagRequired("out") // cannot fail, because the flag is defined above
@@ -44,9 +45,9 @@ to create a cluster from a backup.`,
 }
 
 // backUp downloads a backup to the file at path, or to stdout if path is "-".
-func backUp(ctx context.Context, o *apiClient, path string, stdout, stderr io.Writer) error {
+func backUp(ctx context.Context, o *client.Client, path string, stdout, stderr io.Writer) error {
 	if path == "-" {
-		if isTerminal(stdout) {
+		if client.IsTerminal(stdout) {
 			return errors.New("cannot write a backup to a terminal; redirect standard output (and omit -t with docker exec or kubectl exec)")
 		}
 		return fetchBackup(ctx, o, stdout, stderr)
@@ -55,9 +56,9 @@ func backUp(ctx context.Context, o *apiClient, path string, stdout, stderr io.Wr
 }
 
 // fetchBackup streams a backup to w while verifying it, and prints a summary to stderr.
-func fetchBackup(ctx context.Context, o *apiClient, w io.Writer, stderr io.Writer) error {
+func fetchBackup(ctx context.Context, o *client.Client, w io.Writer, stderr io.Writer) error {
 	startTime := time.Now()
-	resp, err := o.send(ctx, http.MethodGet, backupPath, nil) // no timeout, because a backup can be arbitrarily large
+	resp, err := o.Send(ctx, http.MethodGet, backupPath, nil) // no timeout, because a backup can be arbitrarily large
 	if err != nil {
 		return err
 	}
@@ -66,36 +67,17 @@ func fetchBackup(ctx context.Context, o *apiClient, w io.Writer, stderr io.Write
 		fmt.Fprintln(stderr, "warning:", warning)
 	}
 	buffered := bufio.NewWriterSize(w, 1<<20)
-	counted := &countingReader{r: io.TeeReader(resp.Body, buffered)}
+	counted := &client.CountingReader{Source: io.TeeReader(resp.Body, buffered)}
 	manifest, err := backup.Verify(ctx, counted)
 	if fault.Is(err, fault.Corrupt) {
-		return fmt.Errorf(`back up %s: %w; if the node aborted the backup, it logged the cause as "backup failed"`, o.url, err)
+		return fmt.Errorf(`back up %s: %w; if the node aborted the backup, it logged the cause as "backup failed"`, o.URL, err)
 	}
 	if err == nil {
 		err = buffered.Flush()
 	}
 	if err != nil {
-		return fmt.Errorf("back up %s: %w", o.url, err)
+		return fmt.Errorf("back up %s: %w", o.URL, err)
 	}
-	fmt.Fprintf(stderr, "backed up cluster %s: %d partitions, %s\n", manifest.Cluster, manifest.Partitions+1, counted.throughput(startTime))
+	fmt.Fprintf(stderr, "backed up cluster %s: %d partitions, %s\n", manifest.Cluster, manifest.Partitions+1, counted.Throughput(startTime))
 	return nil
-}
-
-// countingReader counts the bytes read from the underlying reader.
-type countingReader struct {
-	r io.Reader
-	n int64
-}
-
-// Read implements [io.Reader].
-func (c *countingReader) Read(b []byte) (int, error) {
-	n, err := c.r.Read(b)
-	c.n += int64(n)
-	return n, err
-}
-
-// throughput formats the number of bytes read and the average transfer rate since the given time.
-func (c *countingReader) throughput(since time.Time) string {
-	elapsed := time.Since(since)
-	return fmt.Sprintf("%d bytes in %s (%.1f MB/s)", c.n, elapsed.Round(time.Millisecond), float64(c.n)/1e6/elapsed.Seconds())
 }

@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"bufio"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -26,7 +27,7 @@ const scratchUsage = "directory for the temporarily restored data (default: the 
 func newStoreCommand(cmd *cobra.Command) *archiveSource {
 	source := &archiveSource{}
 	source.addFlags(cmd, "store to read")
-	_ = cmd.MarkFlagRequired("from") // cannot fail, because addFlags defines the flag
+	_ = cmd.MarkFlagRequired("from") // cannot fail, because AddFlags defines the flag
 	cmd.Args, cmd.PersistentPreRunE = cobra.NoArgs, checkOfflineInput
 	return source
 }
@@ -36,7 +37,7 @@ func checkOfflineInput(cmd *cobra.Command, args []string) error {
 	if cmd.Flags().Changed("url") || cmd.Flags().Changed("superuser") {
 		return errors.New("--url and --superuser cannot be used with --from")
 	}
-	return checkInput(cmd, args)
+	return client.CheckInput(cmd, args)
 }
 
 func newBackupList() *cobra.Command {
@@ -47,7 +48,7 @@ func newBackupList() *cobra.Command {
 partitions can be restored. The command needs no running node. It detects missing
 log segments, but only a restore verifies their contents.
 
-` + storeHelp,
+` + StoreHelp,
 	}
 	source := newStoreCommand(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -128,7 +129,7 @@ each partition.
 The list contains no contents and no callers. It includes commands that were
 rejected, so it is not an audit log. The command needs no running node.
 
-` + storeHelp,
+` + StoreHelp,
 	}
 	source := newStoreCommand(cmd)
 	org := cmd.Flags().String("org", "", "name of the organization")

@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"fmt"
@@ -11,16 +11,17 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 func newCertificates() *cobra.Command {
-	var client apiClient
+	var client client.Client
 	var asJSON bool
 	list := &cobra.Command{
 		Use: "list", Short: "List the host names with their certificate's expiry and last error", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var statuses []server.CertificateStatus
-			if err := client.do(c.Context(), http.MethodGet, "/system/certificates", &statuses); err != nil {
+			if err := client.Do(c.Context(), http.MethodGet, "/system/certificates", &statuses); err != nil {
 				return err
 			}
 			if asJSON {
@@ -35,15 +36,15 @@ func newCertificates() *cobra.Command {
 		Long: `Retry a failed order immediately instead of waiting for the backoff. Fix the
 cause first, because failed orders count toward the CA's rate limits.`,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := client.do(c.Context(), http.MethodPut, "/system/certificates/"+url.PathEscape(args[0])+"/retry", nil); err != nil {
+			if err := client.Do(c.Context(), http.MethodPut, "/system/certificates/"+url.PathEscape(args[0])+"/retry", nil); err != nil {
 				return err
 			}
-			fmt.Fprintf(c.OutOrStdout(), "retrying the order for %s; \"trellis certificates list%s\" shows the result\n", args[0], client.serverFlags)
+			fmt.Fprintf(c.OutOrStdout(), "retrying the order for %s; \"trellis certificates list%s\" shows the result\n", args[0], client.ServerFlags)
 			return nil
 		},
 	}
 	cmd := &cobra.Command{Use: "certificates", Short: "Inspect automatic TLS certificates"}
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	cmd.AddCommand(list, retry)
 	return cmd
 }

@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
@@ -32,7 +34,7 @@ if it finds a problem. It does not repair corruption, but it completes operation
 that were in progress when the node stopped, as the next start would.`,
 		Args: cobra.NoArgs,
 	}
-	dir := cmd.Flags().String("data-dir", defaults.Node.Storage.Dir, "data directory of the node to verify (env: TRELLIS_DATA_DIR)")
+	dir := cmd.Flags().String("data-dir", serve.Defaults.Node.Storage.Dir, "data directory of the node to verify (env: TRELLIS_DATA_DIR)")
 	cmd.PreRunE = defaultToNodeSettings("data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return check(cmd.Context(), *dir, cmd.OutOrStdout())
@@ -40,8 +42,8 @@ that were in progress when the node stopped, as the next start would.`,
 	return cmd
 }
 
-// check verifies a data directory and writes a report to out. It returns errReported if the report
-// lists any problems.
+// check verifies a data directory and writes a report to out. It returns client.ErrReported if the
+// report lists any problems.
 func check(ctx context.Context, dir string, out io.Writer) (err error) {
 	if _, err := os.Stat(dir); err != nil {
 		return fmt.Errorf("check data directory: %w", err)
@@ -104,7 +106,7 @@ func check(ctx context.Context, dir string, out io.Writer) (err error) {
 	}
 	if problems > 0 {
 		report("found %d problems", problems)
-		return errReported
+		return client.ErrReported
 	}
 	report("clean")
 	return nil
@@ -134,7 +136,7 @@ func checkPartition(ctx context.Context, store *storage.Store, p entity.Partitio
 		return 0, err
 	}
 	report("partition %d: replica %d, applied %d, log %d to %d, %d keys, %s, digest %x",
-		p, replica, applied, log.First, log.Last, digest.Keys, formatCount(rep.Applications, "application"), digest.Sum[:8])
+		p, replica, applied, log.First, log.Last, digest.Keys, client.FormatCount(rep.Applications, "application"), digest.Sum[:8])
 	for _, problem := range rep.Problems {
 		report("partition %d: %s", p, problem)
 	}

@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"encoding/json"
@@ -7,26 +7,26 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // clusterCommand holds the state shared by the subcommands of "trellis cluster".
 type clusterCommand struct {
-	apiClient
+	client.Client
 	json bool // print JSON instead of human-readable text
 }
 
 func newCluster() *cobra.Command {
 	o := &clusterCommand{}
 	c := &cobra.Command{Use: "cluster", Short: "Inspect a cluster and manage its nodes"}
-	o.addFlags(c)
+	o.AddFlags(c)
 	c.PersistentFlags().BoolVar(&o.json, "json", false, "print the output as JSON")
 	c.AddCommand(
 		o.newViewCommand("status", "Show a summary of the cluster, its nodes and its partitions", func(w io.Writer, v *server.ClusterView) {
@@ -68,7 +68,7 @@ active and alive, and no partition may lose its working majority.`,
 func (o *clusterCommand) newViewCommand(use, short string, printText func(io.Writer, *server.ClusterView), jsonPart func(*server.ClusterView) any) *cobra.Command {
 	return &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs, RunE: func(c *cobra.Command, _ []string) error {
 		var v server.ClusterView
-		if err := o.do(c.Context(), http.MethodGet, "/system/cluster", &v); err != nil {
+		if err := o.Do(c.Context(), http.MethodGet, "/system/cluster", &v); err != nil {
 			return err
 		}
 		if o.json {
@@ -89,7 +89,7 @@ func (o *clusterCommand) newStateCommand(use, short, long, method, suffix, doneF
 			path += "?force=true"
 		}
 		var respBody server.StateChange
-		if err := o.do(c.Context(), method, path, &respBody); err != nil {
+		if err := o.Do(c.Context(), method, path, &respBody); err != nil {
 			return err
 		}
 		if o.json {
@@ -99,7 +99,7 @@ func (o *clusterCommand) newStateCommand(use, short, long, method, suffix, doneF
 		if len(respBody.Stuck) > 0 {
 			fmt.Fprintf(c.OutOrStdout(), `Cannot move the node's replicas of %s: every other node already has a replica or cannot accept one.
 They remain on the node until a new node joins ("trellis serve --join"). To cancel the drain, run "trellis cluster activate %s%s".
-`, formatCount(len(respBody.Stuck), "partition"), respBody.Node, o.serverFlags)
+`, client.FormatCount(len(respBody.Stuck), "partition"), respBody.Node, o.ServerFlags)
 		}
 		return nil
 	}}
@@ -118,13 +118,13 @@ majority is stopped, saved and replaced.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var all server.ClusterView
-			if err := o.do(c.Context(), http.MethodGet, "/system/cluster", &all); err != nil {
+			if err := o.Do(c.Context(), http.MethodGet, "/system/cluster", &all); err != nil {
 				return err
 			}
 			results, mismatches := []server.Verification{}, 0
 			for _, p := range all.Partitions {
 				var v server.Verification
-				if err := o.doWithTimeout(c.Context(), node.VerifyTimeout, http.MethodGet, fmt.Sprintf("/system/cluster/verify/%d", p.Partition), nil, &v); c.Context().Err() != nil {
+				if err := o.DoWithTimeout(c.Context(), node.VerifyTimeout, http.MethodGet, fmt.Sprintf("/system/cluster/verify/%d", p.Partition), nil, &v); c.Context().Err() != nil {
 					return c.Context().Err()
 				} else if err != nil { // An unavailable partition must not hide the results of the others.
 					fmt.Fprintf(c.ErrOrStderr(), "partition %d: replicas could not be compared: %v\n", p.Partition, err)
@@ -144,7 +144,7 @@ majority is stopped, saved and replaced.`,
 				}
 			}
 			if mismatches > 0 {
-				return fmt.Errorf("replicas of %s differ or could not be compared", formatCount(mismatches, "partition"))
+				return fmt.Errorf("replicas of %s differ or could not be compared", client.FormatCount(mismatches, "partition"))
 			}
 			return nil
 		},
@@ -272,36 +272,13 @@ func redundancy(list []server.PartitionView) string {
 		return fmt.Sprintf("no redundancy: %d partitions are unavailable until they elect a leader", leaderless)
 	}
 	if atRisk > 0 {
-		return fmt.Sprintf("no redundancy: a single node failure could make %s unavailable", formatCount(atRisk, "partition"))
+		return fmt.Sprintf("no redundancy: a single node failure could make %s unavailable", client.FormatCount(atRisk, "partition"))
 	}
-	return fmt.Sprintf("node fault tolerance: every partition can survive %s", formatCount(minTolerance, "node failure"))
-}
-
-// formatCount formats a number with a regular noun, such as "1 partition" or "2 partitions".
-func formatCount[N int | int64 | uint64](n N, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-// printTable prints a table with aligned columns. The rows callback supplies the contents by
-// calling add once per row.
-func printTable(w io.Writer, rows func(add func(cells ...any))) {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	rows(func(cells ...any) {
-		text := make([]string, len(cells))
-		for i, c := range cells {
-			text[i] = fmt.Sprint(c)
-		}
-		fmt.Fprintln(t, strings.Join(text, "\t"))
-	})
-	_ = t.Flush() // There is nowhere to report a failure to write the output.
-	fmt.Fprintln(w)
+	return fmt.Sprintf("node fault tolerance: every partition can survive %s", client.FormatCount(minTolerance, "node failure"))
 }
 
 func printNodes(w io.Writer, v *server.ClusterView) {
-	printTable(w, func(add func(...any)) {
+	client.PrintTable(w, func(add func(...any)) {
 		add("NODE", "STATE", "ALIVE", "READY", "REPLICAS", "LEADS", "SIZE", "WEIGHT", "FREE", "ZONE", "VERSION", "CLUSTER ADDRESS", "API", "JOINED")
 		for _, n := range v.Nodes {
 			free := "unknown"
@@ -314,7 +291,7 @@ func printNodes(w io.Writer, v *server.ClusterView) {
 }
 
 func printPartitions(w io.Writer, v *server.ClusterView) {
-	printTable(w, func(add func(...any)) {
+	client.PrintTable(w, func(add func(...any)) {
 		add("PARTITION", "NODE", "ROLE", "APPLIED", "LAG", "SURVIVES", "SIZE", "BUSY", "WEIGHT", "")
 		for _, p := range v.Partitions {
 			for _, r := range p.Replicas {
@@ -322,7 +299,7 @@ func printPartitions(w io.Writer, v *server.ClusterView) {
 				if !r.Wanted {
 					note = "leaving"
 				}
-				add(p.Partition, r.Node, r.Role, r.Applied, r.Lag, formatCount(p.Survives, "node failure"), formatBytes(p.Bytes), fmt.Sprintf("%.0f%%", 100*p.Apply), fmt.Sprintf("%.2f", p.Weight), note)
+				add(p.Partition, r.Node, r.Role, r.Applied, r.Lag, client.FormatCount(p.Survives, "node failure"), formatBytes(p.Bytes), fmt.Sprintf("%.0f%%", 100*p.Apply), fmt.Sprintf("%.2f", p.Weight), note)
 			}
 		}
 	})

@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node/backup"
 )
 
@@ -23,10 +24,10 @@ addresses or documents.`,
 	out := cmd.Flags().String("out", "", "path of the .tar.gz file, which must not exist")
 	_ = cmd.MarkFlagRequired("out") // cannot fail, because the flag is defined above
 	cmd.RunE = func(c *cobra.Command, _ []string) error {
-		ctx, cancel := context.WithTimeout(c.Context(), 2*requestTimeout)
+		ctx, cancel := context.WithTimeout(c.Context(), 2*client.RequestTimeout)
 		defer cancel()
 		err := backup.WriteFile(*out, func(w io.Writer) error {
-			resp, err := o.send(ctx, http.MethodGet, "/system/cluster/debug", nil)
+			resp, err := o.Send(ctx, http.MethodGet, "/system/cluster/debug", nil)
 			if err != nil {
 				return err
 			}

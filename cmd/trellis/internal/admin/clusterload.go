@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node"
 )
 
@@ -64,7 +65,7 @@ func (o *clusterCommand) fetchApplications(ctx context.Context, query url.Values
 		}
 		query.Set("limit", strconv.Itoa(size))
 		var page server.ApplicationPage
-		if err := o.do(ctx, http.MethodGet, "/system/applications?"+query.Encode(), &page); err != nil {
+		if err := o.Do(ctx, http.MethodGet, "/system/applications?"+query.Encode(), &page); err != nil {
 			return nil, err
 		}
 		for _, a := range page.Applications {
@@ -84,7 +85,7 @@ func (o *clusterCommand) fetchApplications(ctx context.Context, query url.Values
 
 func printApplications(w io.Writer, page *server.ApplicationPage) {
 	rate := func(perSecond float64) string { return fmt.Sprintf("%.1f", perSecond) }
-	printTable(w, func(add func(...any)) {
+	client.PrintTable(w, func(add func(...any)) {
 		add("APPLICATION", "PARTITION", "USED", "QUOTA", "READS/S", "WRITES/S", "LIMITED/S")
 		for _, a := range page.Applications {
 			name, used, quota := a.Name, "unknown", "unknown"
@@ -106,7 +107,7 @@ func printApplications(w io.Writer, page *server.ApplicationPage) {
 }
 
 func (o *clusterCommand) newSetCommand() *cobra.Command {
-	set := &cobra.Command{Use: "set", Short: "Change a setting of the whole cluster", Args: cobra.ArbitraryArgs, RunE: requireSubcommand}
+	set := &cobra.Command{Use: "set", Short: "Change a setting of the whole cluster", Args: cobra.ArbitraryArgs, RunE: client.RequireSubcommand}
 	set.AddCommand(o.newSetPartitionsCommand(), &cobra.Command{
 		Use: "replicas 3|5", Short: "Set the number of replicas of each application partition",
 		Long: `Set the number of replicas of each application partition. Three replicas

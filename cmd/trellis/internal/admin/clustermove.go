@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -26,14 +27,14 @@ const (
 	movePollTimeout = 30 * time.Second
 )
 
-// sendJSON is like [apiClient.do], but sends a JSON body.
+// sendJSON is like [client.Client.Do], but sends a JSON body.
 func (o *clusterCommand) sendJSON(ctx context.Context, method, path string, body, data any) error {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return err
 	}
-	o.contentType = "application/json"
-	return o.doWithTimeout(ctx, requestTimeout, method, path, bytes.NewReader(text), data)
+	o.ContentType = "application/json"
+	return o.DoWithTimeout(ctx, client.RequestTimeout, method, path, bytes.NewReader(text), data)
 }
 
 func (o *clusterCommand) newSetPartitionsCommand() *cobra.Command {
@@ -83,7 +84,7 @@ cancel the move; "trellis cluster moves cancel" does.`,
 			}
 			if !noWait {
 				if err := o.awaitSwitch(c.Context(), c.ErrOrStderr(), &m); err != nil {
-					return fmt.Errorf(`stopped waiting for move %d, which continues (see "trellis cluster moves%s"): %w`, m.ID, o.serverFlags, err)
+					return fmt.Errorf(`stopped waiting for move %d, which continues (see "trellis cluster moves%s"): %w`, m.ID, o.ServerFlags, err)
 				}
 			}
 			if m.State == entity.MoveAborted.String() {
@@ -108,7 +109,7 @@ func (o *clusterCommand) awaitSwitch(ctx context.Context, progress io.Writer, m 
 			return ctx.Err()
 		}
 		var list []server.MoveView
-		err := o.do(ctx, http.MethodGet, movesPath, &list)
+		err := o.Do(ctx, http.MethodGet, movesPath, &list)
 		if i := slices.IndexFunc(list, func(other server.MoveView) bool { return other.ID == m.ID }); err == nil && i >= 0 {
 			*m, responded = list[i], time.Now()
 		} else if err == nil {
@@ -141,13 +142,13 @@ func (o *clusterCommand) newMovesCommand() *cobra.Command {
 		Use: "moves", Short: "List the running moves of applications and the last 100 finished ones", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var list []server.MoveView
-			if err := o.do(c.Context(), http.MethodGet, movesPath, &list); err != nil {
+			if err := o.Do(c.Context(), http.MethodGet, movesPath, &list); err != nil {
 				return err
 			}
 			if o.json {
 				return printJSON(c.OutOrStdout(), list)
 			}
-			printTable(c.OutOrStdout(), func(add func(...any)) {
+			client.PrintTable(c.OutOrStdout(), func(add func(...any)) {
 				add("ID", "APPLICATION", "FROM", "TO", "STATE", "PROGRESS", "COPIED", "ATTEMPTS", "STARTED", "CHANGED", "REASON")
 				for _, m := range list {
 					add(m.ID, m.Application, m.From, m.To, m.State, fmt.Sprint(m.Percent, "%"), formatBytes(m.Bytes), m.Attempts, fmt.Sprint(since(m.Started), " ago"), fmt.Sprint(since(m.Changed), " ago"), m.Error)
@@ -160,7 +161,7 @@ func (o *clusterCommand) newMovesCommand() *cobra.Command {
 		Use: "cancel ID", Short: "Cancel a move that is still copying", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			var m server.MoveView
-			if err := o.do(c.Context(), http.MethodDelete, movesPath+"/"+url.PathEscape(args[0]), &m); err != nil {
+			if err := o.Do(c.Context(), http.MethodDelete, movesPath+"/"+url.PathEscape(args[0]), &m); err != nil {
 				return err
 			}
 			return o.printMove(c.OutOrStdout(), &m)

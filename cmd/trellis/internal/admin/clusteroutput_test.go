@@ -1,11 +1,10 @@
-package main
+package admin
 
 import (
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node"
 )
 
@@ -60,9 +59,15 @@ func TestResolveWarnsBeforeRejectingAMajority(t *testing.T) {
 	}
 }
 
-func TestCorruptionAtStartupNamesTheRunbook(t *testing.T) {
-	err := explainCorruption(fault.New(fault.Corrupt, "bad block\n<corruption detail carrier>"))
-	if want := "bad block; see docs/operations/runbooks/corrupt-file.md"; !strings.HasSuffix(err.Error(), want) {
-		t.Errorf("got %q, want the suffix %q", err, want)
+func TestStatusNamesSaturatedAndPendingPartitions(t *testing.T) {
+	var out strings.Builder
+	printSummary(&out, &server.ClusterView{Partitions: []server.PartitionView{
+		{Partition: 1, Saturated: true, Utilization: 0.9, Heaviest: []server.ApplicationShare{{Application: "a/b", Share: 0.7}, {Application: "c/d", Share: 0.2}}},
+		{Partition: 2, Pending: true},
+	}})
+	for _, want := range []string{"saturated: partition 1 is 90% utilized by a/b (70%), c/d (20%);", "pending: partition 2 "} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("got %q, want %q", out.String(), want)
+		}
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node"
 )
 
@@ -32,7 +33,7 @@ affected applications and the data that can be lost, and changes nothing.`,
 	cmd.RunE = func(c *cobra.Command, args []string) error {
 		request := func(accept bool) (plan node.RepairPlan, err error) {
 			path := fmt.Sprintf("/system/cluster/repair/%s?empty=%t&acceptDataLoss=%t", url.PathEscape(args[0]), *empty, accept)
-			err = o.doWithTimeout(c.Context(), node.RepairTimeout+time.Minute, http.MethodPost, path, nil, &plan)
+			err = o.DoWithTimeout(c.Context(), node.RepairTimeout+time.Minute, http.MethodPost, path, nil, &plan)
 			return plan, err
 		}
 		w := c.OutOrStdout()
@@ -66,7 +67,7 @@ affected applications and the data that can be lost, and changes nothing.`,
 
 func printRepairPlan(w io.Writer, plan *node.RepairPlan) {
 	fmt.Fprintf(w, "applications of partition %d: %s\n\n", plan.Partition, cmp.Or(strings.Join(plan.Applications, ", "), "none"))
-	printTable(w, func(add func(...any)) {
+	client.PrintTable(w, func(add func(...any)) {
 		add("NODE", "LAST TERM", "LAST INDEX", "LAST ENTRY", "APPLIED", "ACTION", "STATE")
 		for _, r := range plan.Replicas {
 			action, state, last := "delete", "running", "unknown"

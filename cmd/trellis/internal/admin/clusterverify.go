@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/storage"
@@ -33,13 +34,13 @@ from the one on the node --keep. Without --yes, only print what would happen.`,
 	cmd.RunE = func(c *cobra.Command, args []string) error {
 		var replicas []node.ReplicaDigest
 		path := fmt.Sprintf("/system/cluster/resolve/%s?keep=%s&confirm=%t", url.PathEscape(args[0]), url.QueryEscape(*keep), *confirmed)
-		if err := o.doWithTimeout(c.Context(), node.VerifyTimeout, http.MethodPost, path, nil, &replicas); err != nil {
+		if err := o.DoWithTimeout(c.Context(), node.VerifyTimeout, http.MethodPost, path, nil, &replicas); err != nil {
 			return err
 		}
 		if o.json {
 			return printJSON(c.OutOrStdout(), replicas)
 		}
-		printResolution(c.OutOrStdout(), args[0], o.serverFlags, replicas, *confirmed)
+		printResolution(c.OutOrStdout(), args[0], o.ServerFlags, replicas, *confirmed)
 		return nil
 	}
 	return cmd
@@ -85,7 +86,7 @@ func printDigests(w io.Writer, replicas []node.ReplicaDigest) {
 
 func (o *clusterCommand) saved() *cobra.Command {
 	cmd := o.newViewCommand("saved", "List the saved states of replicas that differed", func(w io.Writer, v *server.ClusterView) {
-		printTable(w, func(add func(...any)) {
+		client.PrintTable(w, func(add func(...any)) {
 			add("NAME", "NODE", "API", "SIZE", "SAVED")
 			for _, n := range v.Nodes {
 				for _, s := range n.SavedStates {
@@ -102,7 +103,7 @@ func (o *clusterCommand) saved() *cobra.Command {
 	})
 	download := &cobra.Command{Use: "download NAME FILE", Short: `Download a saved state from the node at --url, for "trellis export --from"`, Args: cobra.ExactArgs(2)}
 	download.RunE = func(c *cobra.Command, args []string) error {
-		resp, err := o.send(c.Context(), http.MethodGet, savedStatesPath+url.PathEscape(args[0]), nil)
+		resp, err := o.Send(c.Context(), http.MethodGet, savedStatesPath+url.PathEscape(args[0]), nil)
 		if err != nil {
 			return err
 		}
@@ -115,7 +116,7 @@ func (o *clusterCommand) saved() *cobra.Command {
 		if !*confirmed {
 			return errors.New("deleting " + args[0] + " permanently loses any data that only this replica had; pass --yes to confirm")
 		}
-		return o.do(c.Context(), http.MethodDelete, savedStatesPath+url.PathEscape(args[0]), nil)
+		return o.Do(c.Context(), http.MethodDelete, savedStatesPath+url.PathEscape(args[0]), nil)
 	}
 	cmd.AddCommand(download, remove)
 	return cmd

@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"fmt"
@@ -33,7 +33,7 @@ and a deleted application have the name, the command fails and prints their UUID
 				return fmt.Errorf("purging %s cannot be undone; add --yes to confirm", args[0])
 			}
 			query := url.Values{"confirm_application_identifier": {app}, "purge": {"true"}}
-			resp, err := o.send(c.Context(), http.MethodDelete, "/management/orgs/"+url.PathEscape(org)+"/apps/"+url.PathEscape(app)+"?"+query.Encode(), nil)
+			resp, err := o.Send(c.Context(), http.MethodDelete, "/management/orgs/"+url.PathEscape(org)+"/apps/"+url.PathEscape(app)+"?"+query.Encode(), nil)
 			if err != nil {
 				return err
 			}

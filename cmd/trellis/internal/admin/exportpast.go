@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"bufio"
@@ -15,20 +15,32 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// pastExport implements "trellis export --from". It restores the system partition and the
+// PastExport implements "trellis export --from". It restores the system partition and the
 // application's partition temporarily, and exports the application from them.
-type pastExport struct {
+type PastExport struct {
 	archiveSource
-	client    *transferClient
+	target    *client.AppClient
 	before    indexFlag
 	partition uint32
 	scratch   string
 }
+
+// NewPastExport adds the flags of "trellis export --from" to cmd. The flags of target, which
+// selects the application, must already be added.
+func NewPastExport(cmd *cobra.Command, target *client.AppClient) *PastExport {
+	e := &PastExport{target: target}
+	e.addFlags(cmd)
+	return e
+}
+
+// Source returns the value of --from, which is empty for an export from a running node.
+func (e *PastExport) Source() string { return e.from }
 
 // indexFlag is a flag whose value is a log index.
 type indexFlag uint64
@@ -52,8 +64,7 @@ func (*indexFlag) Type() string { return "uint" }
 // errNoApplication reports that the restored system partition has no record of an application.
 var errNoApplication = errors.New("did not exist")
 
-// addFlags must be called after the client has added its flags.
-func (e *pastExport) addFlags(cmd *cobra.Command) {
+func (e *PastExport) addFlags(cmd *cobra.Command) {
 	e.archiveSource.addFlags(cmd, "store or backup file to export from, instead of a running node")
 	e.addTimeFlag(cmd)
 	cmd.Flags().Var(&e.before, "before", "export the state just before the log entry with this index, instead of using --at")
@@ -81,8 +92,8 @@ func (e *pastExport) addFlags(cmd *cobra.Command) {
 	}
 }
 
-// write writes the export to w, and prints the restored times and a summary to stderr.
-func (e *pastExport) write(ctx context.Context, o server.ExportOptions, w, stderr io.Writer) error {
+// Stream passes the export to consume, and prints the restored times to stderr.
+func (e *PastExport) Stream(ctx context.Context, o server.ExportOptions, stderr io.Writer, consume func(io.Reader) error) error {
 	settings, err := e.settings()
 	if err != nil {
 		return err
@@ -100,19 +111,18 @@ func (e *pastExport) write(ctx context.Context, o server.ExportOptions, w, stder
 		if err != nil {
 			return fmt.Errorf("export from %s: %w", e.from, err)
 		}
-		// Verify and summarize the export in the same way as one that a node sends.
 		r, pipe := io.Pipe()
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			buffered := bufio.NewWriterSize(pipe, 64<<10)
-			err := settings.ExportState(ctx, scratch.State(), e.client.org, e.client.app, at, o, buffered)
+			err := settings.ExportState(ctx, scratch.State(), e.target.Org, e.target.App, at, o, buffered)
 			if err == nil {
 				err = buffered.Flush()
 			}
 			pipe.CloseWithError(err)
 		}()
-		err = e.client.copyExport(r, e.from, o, w, stderr)
+		err = consume(r)
 		r.CloseWithError(err)
 		<-done
 		return err
@@ -121,9 +131,9 @@ func (e *pastExport) write(ctx context.Context, o server.ExportOptions, w, stder
 
 // application looks up the application in the system partition, which was restored to the given
 // time.
-func (e *pastExport) application(scratch *recovery.Scratch, at time.Time) (recovery.Application, error) {
-	app, found, err := scratch.FindApplication(e.client.org, e.client.app)
-	switch name := e.client.org + "/" + e.client.app; {
+func (e *PastExport) application(scratch *recovery.Scratch, at time.Time) (recovery.Application, error) {
+	app, found, err := scratch.FindApplication(e.target.Org, e.target.App)
+	switch name := e.target.Org + "/" + e.target.App; {
 	case err != nil:
 		return app, err
 	case !found:
@@ -134,15 +144,15 @@ func (e *pastExport) application(scratch *recovery.Scratch, at time.Time) (recov
 	return app, nil
 }
 
-func (e *pastExport) deletedError(app recovery.Application) error {
-	return fmt.Errorf("application %s/%s was deleted at %s; choose an earlier time", e.client.org, e.client.app, backup.FormatTime(app.Deleted))
+func (e *PastExport) deletedError(app recovery.Application) error {
+	return fmt.Errorf("application %s/%s was deleted at %s; choose an earlier time", e.target.Org, e.target.App, backup.FormatTime(app.Deleted))
 }
 
 // explainMissing returns the error for an application that was purged before the given time, or
 // missing if the archive has no such application.
-func (e *pastExport) explainMissing(ctx context.Context, archive *backup.Archive, at time.Time, missing error) error {
+func (e *PastExport) explainMissing(ctx context.Context, archive *backup.Archive, at time.Time, missing error) error {
 	// A failed search only makes the message less specific.
-	apps, _ := findApplications(ctx, archive, e.scratch, e.client.org, e.client.app, time.Time{}, io.Discard)
+	apps, _ := findApplications(ctx, archive, e.scratch, e.target.Org, e.target.App, time.Time{}, io.Discard)
 	for _, app := range slices.Backward(apps) {
 		if !app.Deleted.IsZero() && !app.Deleted.After(at) {
 			return e.deletedError(app)
@@ -155,8 +165,8 @@ func (e *pastExport) explainMissing(ctx context.Context, archive *backup.Archive
 // partition, so planBefore tries each partition of each application that has had the name, and
 // prefers the one whose entry has a command of the application.
 // It also returns the applications that the plan's partition has stored.
-func (e *pastExport) planBefore(ctx context.Context, archive *backup.Archive, stderr io.Writer) (plan *backup.Plan, at time.Time, owners []entity.ID, err error) {
-	apps, err := findApplications(ctx, archive, e.scratch, e.client.org, e.client.app, time.Time{}, stderr)
+func (e *PastExport) planBefore(ctx context.Context, archive *backup.Archive, stderr io.Writer) (plan *backup.Plan, at time.Time, owners []entity.ID, err error) {
+	apps, err := findApplications(ctx, archive, e.scratch, e.target.Org, e.target.App, time.Time{}, stderr)
 	if err != nil {
 		return nil, at, nil, err
 	}
@@ -181,14 +191,14 @@ func (e *pastExport) planBefore(ctx context.Context, archive *backup.Archive, st
 	case len(matches) > 1:
 		return nil, at, nil, fmt.Errorf("index %d is ambiguous; pass a UUID to --app, or use --partition, to select one of: %s", e.before, strings.Join(matches, ", "))
 	case err != nil:
-		return nil, at, nil, fmt.Errorf(`%w; take the index from "trellis backup log" for %s/%s`, err, e.client.org, e.client.app)
+		return nil, at, nil, fmt.Errorf(`%w; take the index from "trellis backup log" for %s/%s`, err, e.target.Org, e.target.App)
 	}
 	return plan, at, stored[plan.Partition()], nil
 }
 
 // loadFile restores the two partitions from a backup file and returns the time of the backup. It
 // reads the file twice, because the system partition is stored last.
-func (e *pastExport) loadFile(ctx context.Context, scratch *recovery.Scratch, stderr io.Writer) (at time.Time, err error) {
+func (e *PastExport) loadFile(ctx context.Context, scratch *recovery.Scratch, stderr io.Writer) (at time.Time, err error) {
 	if e.before != 0 {
 		return at, errors.New("--before requires --from to be a store, not a backup file")
 	}
@@ -215,7 +225,7 @@ func (e *pastExport) loadFile(ctx context.Context, scratch *recovery.Scratch, st
 }
 
 // loadArchive restores the two partitions from a store and returns the time that they reflect.
-func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch, stderr io.Writer) (at time.Time, err error) {
+func (e *PastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch, stderr io.Writer) (at time.Time, err error) {
 	archive, err := e.open(ctx, stderr)
 	if err != nil {
 		return at, err

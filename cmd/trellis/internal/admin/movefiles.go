@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 func (o *clusterCommand) moveFiles() *cobra.Command {
@@ -21,13 +22,13 @@ It is safe to repeat the command. Doing so also retries a move that has failed.`
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var move server.FileMove
-			if err := o.do(c.Context(), http.MethodPost, "/system/files/move", &move); err != nil {
+			if err := o.Do(c.Context(), http.MethodPost, "/system/files/move", &move); err != nil {
 				return err
 			}
 			if o.json {
 				return printJSON(c.OutOrStdout(), move)
 			}
-			fmt.Fprintf(c.OutOrStdout(), "moving files in %s; GET /system/tasks lists a move-files task for each until it finishes\n", formatCount(len(move.Tasks), "partition"))
+			fmt.Fprintf(c.OutOrStdout(), "moving files in %s; GET /system/tasks lists a move-files task for each until it finishes\n", client.FormatCount(len(move.Tasks), "partition"))
 			return nil
 		},
 	}

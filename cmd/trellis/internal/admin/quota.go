@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -21,10 +22,6 @@ type quotaState struct {
 	Bytes, UserBytes, Used, UsedByFiles uint64
 	Counting                            bool
 	Allowances                          map[string]struct{ Bytes, Used uint64 }
-}
-
-func (c *functionsClient) quotaPath() string {
-	return fmt.Sprintf("/management/orgs/%s/apps/%s/quota", url.PathEscape(c.org), url.PathEscape(c.app))
 }
 
 func newQuota() *cobra.Command {
@@ -36,18 +33,19 @@ func newQuota() *cobra.Command {
 func newQuotaShow() *cobra.Command {
 	cmd := &cobra.Command{Use: "show", Short: "Show the storage quotas and usage of an application", Args: cobra.NoArgs}
 	user := cmd.Flags().String("user", "", "also show the usage of the user with this username, email address or UUID")
-	return newFunctionsCommand(cmd, func(c *functionsClient, _ []string) error {
+	c := &client.AppClient{}
+	return c.Command(cmd, func([]string) error {
 		var quota, ofUser quotaState
-		err := c.do(cmd.Context(), http.MethodGet, c.quotaPath(), &quota)
+		err := c.Do(cmd.Context(), http.MethodGet, c.AppPath("/quota"), &quota)
 		if err == nil && *user != "" {
-			err = c.do(cmd.Context(), http.MethodGet, c.quotaPath()+"/users/"+url.PathEscape(*user), &ofUser)
+			err = c.Do(cmd.Context(), http.MethodGet, c.AppPath("/quota/users/"+url.PathEscape(*user)), &ofUser)
 		}
 		if err != nil {
 			return err
 		}
 		printQuota(cmd, &quota)
 		if *user != "" {
-			fmt.Fprintf(cmd.OutOrStdout(), "Used by %s: %s\n", escapeLine(*user), formatBytes(ofUser.Used))
+			fmt.Fprintf(cmd.OutOrStdout(), "Used by %s: %s\n", client.EscapeLine(*user), formatBytes(ofUser.Used))
 		}
 		printAllowances(cmd, &quota)
 		return nil
@@ -64,7 +62,8 @@ integer with an optional unit: KiB, MiB, GiB or TiB. The size 0 removes a quota.
 	}
 	cmd.Flags().String("bytes", "", "quota of the application, such as 10GiB; only the superuser can set it")
 	cmd.Flags().String("user-bytes", "", "quota of each user, such as 100MiB")
-	return newFunctionsCommand(cmd, func(c *functionsClient, _ []string) error {
+	c := &client.AppClient{}
+	return c.Command(cmd, func([]string) error {
 		request := map[string]uint64{}
 		for _, quota := range [...]struct{ flag, field string }{{"bytes", "bytes"}, {"user-bytes", "userBytes"}} {
 			if flag := cmd.Flag(quota.flag); flag.Changed {
@@ -79,7 +78,7 @@ integer with an optional unit: KiB, MiB, GiB or TiB. The size 0 removes a quota.
 			return errors.New("missing --bytes or --user-bytes")
 		}
 		var response struct{ Data quotaState }
-		if err := c.exchange(cmd.Context(), requestTimeout, http.MethodPut, c.quotaPath(), request, &response); err != nil {
+		if err := c.Exchange(cmd.Context(), client.RequestTimeout, http.MethodPut, c.AppPath("/quota"), request, &response); err != nil {
 			return err
 		}
 		printQuota(cmd, &response.Data)
@@ -125,7 +124,7 @@ func printAllowances(cmd *cobra.Command, q *quotaState) {
 	fullestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(percent(b), percent(a)), cmp.Compare(a, b)) }
 	for _, name := range slices.SortedFunc(maps.Keys(q.Allowances), fullestFirst) {
 		if a := q.Allowances[name]; a.Used > 0 {
-			fmt.Fprintf(cmd.OutOrStdout(), "Allowance for %s: %s of %s (%.0f%%)\n", escapeLine(name), formatBytes(a.Used), formatBytes(a.Bytes), percent(name))
+			fmt.Fprintf(cmd.OutOrStdout(), "Allowance for %s: %s of %s (%.0f%%)\n", client.EscapeLine(name), formatBytes(a.Used), formatBytes(a.Bytes), percent(name))
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node/recovery"
 )
 
@@ -39,7 +40,7 @@ start new nodes with --join. If recovery is interrupted, run the command again.`
 	cmd.PreRunE = defaultToNodeSettings("data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		defer func() {
-			if err != nil && !errors.Is(err, errReported) {
+			if err != nil && !errors.Is(err, client.ErrReported) {
 				err = fmt.Errorf("recover node: %w", err)
 			}
 		}()

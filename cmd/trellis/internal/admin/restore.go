@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"bufio"
@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/internal/buildinfo"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/recovery"
@@ -63,7 +65,7 @@ fails or is interrupted, a node will not start from the incomplete directory.
 The restored cluster is paused, so that it cannot repeat or undo the work of the
 original. See "trellis cluster resume".
 
-` + storeHelp,
+` + StoreHelp,
 		Args: cobra.NoArgs,
 	}
 	source := &archiveSource{}
@@ -98,21 +100,21 @@ original. See "trellis cluster resume".
 // or "-" for stdin.
 func restore(ctx context.Context, from string, cfg recovery.Config, stdin io.Reader, out io.Writer) error {
 	startTime := time.Now()
-	in := &countingReader{r: stdin}
+	in := &client.CountingReader{Source: stdin}
 	if from != "-" {
 		f, err := os.Open(from)
 		if err != nil {
 			return fmt.Errorf("open backup: %w", err)
 		}
 		defer f.Close()
-		in.r = f
+		in.Source = f
 	}
 	result, err := recovery.Restore(ctx, cfg, bufio.NewReaderSize(in, 1<<20))
 	if err != nil {
 		return fmt.Errorf("restore backup: %w", err)
 	}
 	fmt.Fprintf(out, "Restored %d partitions of cluster %s as of %s: %s\n",
-		result.Manifest.Partitions+1, result.Manifest.Cluster, result.Manifest.Created.Format(time.RFC3339), in.throughput(startTime))
+		result.Manifest.Partitions+1, result.Manifest.Cluster, result.Manifest.Created.Format(time.RFC3339), in.Throughput(startTime))
 	printRestored(out, &result, cfg.Storage.Dir)
 	return nil
 }
@@ -174,4 +176,18 @@ func recoveryConfig(dir, command string) recovery.Config {
 		os.Exit(1)
 	}
 	return cfg
+}
+
+// defaultToNodeSettings returns a PreRunE function that sets each named flag to the node's setting
+// of the same name, unless the flag was given on the command line.
+func defaultToNodeSettings(flags ...string) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, _ []string) error {
+		values, err := serve.NodeSettings(flags...)
+		for name, value := range values {
+			if value != "" && !c.Flags().Changed(name) {
+				err = errors.Join(err, c.Flags().Set(name, value))
+			}
+		}
+		return err
+	}
 }

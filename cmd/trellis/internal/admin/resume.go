@@ -1,4 +1,4 @@
-package main
+package admin
 
 import (
 	"fmt"
@@ -28,11 +28,11 @@ for files. A cluster cannot be paused again.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var before server.ClusterView
-			if err := o.do(c.Context(), http.MethodGet, "/system/cluster", &before); err != nil {
+			if err := o.Do(c.Context(), http.MethodGet, "/system/cluster", &before); err != nil {
 				return err
 			}
 			// Send the request in any case, because the node's view may be out of date.
-			if err := o.do(c.Context(), http.MethodPut, "/system/cluster/resume", nil); err != nil {
+			if err := o.Do(c.Context(), http.MethodPut, "/system/cluster/resume", nil); err != nil {
 				return err
 			}
 			if o.json {

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"bufio"
@@ -16,6 +16,8 @@ import (
 
 	"github.com/mattn/go-isatty"
 	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 // buildPollInterval is the interval at which "trellis apply" checks whether keys, references and
@@ -27,7 +29,7 @@ func newPull() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pull",
 		Short: "Print the configuration of an application as YAML",
-		Long:  "Print the configuration of an application as YAML, without defaults and secrets.\n\n" + credentialsHelp,
+		Long:  "Print the configuration of an application as YAML, without defaults and secrets.\n\n" + client.CredentialsHelp,
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			config, _, err := c.fetchConfig(cmd.Context())
@@ -37,13 +39,13 @@ func newPull() *cobra.Command {
 			return writeConfigYAML(cmd.OutOrStdout(), config)
 		},
 	}
-	c.addAppFlags(cmd)
+	c.AddAppFlags(cmd)
 	return cmd
 }
 
-// errorStatusAnnotation marks a command that exits with status 2 for any error other than
-// errReported, because status 1 is one of its results.
-const errorStatusAnnotation = "exit-2-on-error"
+// ErrorStatusAnnotation marks a command that exits with status 2 for any error other than
+// client.ErrReported, because status 1 is one of its results.
+const ErrorStatusAnnotation = "exit-2-on-error"
 
 func newDiff() *cobra.Command {
 	cmd := &cobra.Command{
@@ -53,13 +55,13 @@ func newDiff() *cobra.Command {
 FILE, show the changes that "trellis apply" would make. The exit status is 0 if
 there are none, 1 if there are changes, and 2 after an error.`,
 		Args:        cobra.MaximumNArgs(1),
-		Annotations: map[string]string{errorStatusAnnotation: "true"},
+		Annotations: map[string]string{ErrorStatusAnnotation: "true"},
 	}
 	prune := cmd.Flags().Bool("prune", false, "include the changes that --prune would make")
 	return newFunctionsCommand(cmd, func(c *functionsClient, args []string) (err error) {
 		d := newDeployment(cmd, c)
 		if d.prune = *prune; len(args) == 0 {
-			err = d.addProject(c.project, true)
+			err = d.addProject(c.Project, true)
 		} else {
 			d.settings, err = readConfigFile(args[0])
 		}
@@ -90,18 +92,13 @@ must be confirmed.`,
 	})
 }
 
-// appPath returns the management path of the application, followed by suffix.
-func (c *functionsClient) appPath(suffix string) string {
-	return fmt.Sprintf("/management/orgs/%s/apps/%s%s", url.PathEscape(c.org), url.PathEscape(c.app), suffix)
-}
-
 // fetchConfig returns the application's configuration and its ETag header.
 func (c *functionsClient) fetchConfig(ctx context.Context) (config json.RawMessage, etag string, err error) {
 	var body struct {
 		Data json.RawMessage
 		ETag string
 	}
-	err = c.exchange(ctx, requestTimeout, http.MethodGet, c.appPath("/config"), nil, &body)
+	err = c.Exchange(ctx, client.RequestTimeout, http.MethodGet, c.AppPath("/config"), nil, &body)
 	return body.Data, `"` + body.ETag + `"`, err
 }
 
@@ -156,7 +153,7 @@ func (c *functionsClient) waitForBuilds(cmd *cobra.Command, file *configFile, al
 // waitForBuild waits until a collection is built, and returns the UUIDs of some entities that
 // violate a unique key.
 func (c *functionsClient) waitForBuild(cmd *cobra.Command, collection string) ([]string, error) {
-	ctx, path := cmd.Context(), fmt.Sprintf("/%s/%s/%s", url.PathEscape(c.org), url.PathEscape(c.app), url.PathEscape(collection))
+	ctx, path := cmd.Context(), fmt.Sprintf("/%s/%s/%s", url.PathEscape(c.Org), url.PathEscape(c.App), url.PathEscape(collection))
 	for waited := false; ; waited = true {
 		type status struct {
 			State    string
@@ -166,7 +163,7 @@ func (c *functionsClient) waitForBuild(cmd *cobra.Command, collection string) ([
 			Status  status
 			Indexes []status
 		}
-		if err := c.do(ctx, http.MethodGet, path+"/_settings", &settings); err != nil {
+		if err := c.Do(ctx, http.MethodGet, path+"/_settings", &settings); err != nil {
 			return nil, err
 		}
 		if !slices.ContainsFunc(append(settings.Indexes, settings.Status), func(s status) bool { return s.State == "building" }) {
@@ -188,7 +185,7 @@ func (c *functionsClient) waitForBuild(cmd *cobra.Command, collection string) ([
 
 // checkReindexing returns an error if the task that builds a collection has failed.
 func (c *functionsClient) checkReindexing(ctx context.Context, path, collection string) error {
-	resp, err := c.send(ctx, http.MethodGet, path+"/_reindex", nil)
+	resp, err := c.Send(ctx, http.MethodGet, path+"/_reindex", nil)
 	if err != nil {
 		return err
 	}

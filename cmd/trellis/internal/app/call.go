@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"bytes"
@@ -17,10 +17,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 const (
-	callTimeout      = 5*time.Minute + requestTimeout // an action can run for 5 minutes
+	callTimeout      = 5*time.Minute + client.RequestTimeout // an action can run for 5 minutes
 	callAttempts     = 3
 	maxArgumentBytes = 4 << 20 // the server's limit for an action, which is the highest
 )
@@ -76,26 +78,26 @@ func readArguments(args []string, stdin io.Reader) (arguments json.RawMessage, e
 
 // call runs a function as user, or with the command's own credentials if user is empty.
 func (c *functionsClient) call(ctx context.Context, name string, arguments json.RawMessage, user string) (json.RawMessage, error) {
-	caller, app := *c, fmt.Sprintf("/%s/%s", url.PathEscape(c.org), url.PathEscape(c.app))
+	caller, app := *c, fmt.Sprintf("/%s/%s", url.PathEscape(c.Org), url.PathEscape(c.App))
 	if user != "" {
 		var grant struct {
 			Token string `json:"access_token"`
 		}
-		err := c.exchange(ctx, requestTimeout, http.MethodGet, app+"/users/"+url.PathEscape(user)+"/token", nil, &grant)
-		if failed, ok := errors.AsType[*requestError](err); ok && failed.status == http.StatusNotFound {
-			return nil, fmt.Errorf("--as: user %q not found in %s/%s: %w", user, c.org, c.app, err)
+		err := c.Exchange(ctx, client.RequestTimeout, http.MethodGet, app+"/users/"+url.PathEscape(user)+"/token", nil, &grant)
+		if failed, ok := errors.AsType[*client.RequestError](err); ok && failed.Status == http.StatusNotFound {
+			return nil, fmt.Errorf("--as: user %q not found in %s/%s: %w", user, c.Org, c.App, err)
 		} else if err != nil {
 			return nil, fmt.Errorf("obtain a token for user %q: %w", user, err)
 		}
 		if grant.Token == "" {
 			return nil, fmt.Errorf("obtain a token for user %q: the response has no access_token", user)
 		}
-		caller.userToken = grant.Token
+		caller.UserToken = grant.Token
 	}
-	caller.idempotencyKey = rand.Text()
+	caller.IdempotencyKey = rand.Text()
 	for attempt := 1; ; attempt++ {
 		var response struct{ Data json.RawMessage }
-		err := caller.exchange(ctx, callTimeout, http.MethodPost, app+"/_functions/"+url.PathEscape(name), arguments, &response)
+		err := caller.Exchange(ctx, callTimeout, http.MethodPost, app+"/_functions/"+url.PathEscape(name), arguments, &response)
 		if !isTransient(err) || errors.Is(err, context.DeadlineExceeded) || attempt == callAttempts || !waitFor(ctx, time.Second) {
 			if user != "" {
 				err = c.explainUserError(ctx, name, err)
@@ -107,18 +109,18 @@ func (c *functionsClient) call(ctx context.Context, name string, arguments json.
 
 // explainUserError extends a call's error with details that the server does not reveal to users.
 func (c *functionsClient) explainUserError(ctx context.Context, name string, err error) error {
-	failed, ok := errors.AsType[*requestError](err)
+	failed, ok := errors.AsType[*client.RequestError](err)
 	switch {
-	case ok && failed.status == http.StatusUnauthorized:
+	case ok && failed.Status == http.StatusUnauthorized:
 		return fmt.Errorf("%w\ncheck the function's allow option, such as { allow: 'users' }; without it, only administrators can call a function", err)
-	case !ok || failed.run == "":
+	case !ok || failed.Run == "":
 		return err
 	}
 	page, logErr := c.logFetcher(name)(ctx, url.Values{"limit": {strconv.Itoa(maxLogPage)}})
 	if logErr != nil {
 		return fmt.Errorf("%w\nfailed to read the log: %w", err, logErr)
 	}
-	at := slices.IndexFunc(page.Data, func(run functionRun) bool { return run.ID == failed.run })
+	at := slices.IndexFunc(page.Data, func(run functionRun) bool { return run.ID == failed.Run })
 	if at < 0 {
 		return err
 	}
@@ -133,7 +135,7 @@ func printResult(w io.Writer, result json.RawMessage) error {
 	}
 	lines := strings.Split(indented.String(), "\n")
 	for i, line := range lines {
-		lines[i] = escapeLine(line)
+		lines[i] = client.EscapeLine(line)
 	}
 	_, err := fmt.Fprintln(w, strings.Join(lines, "\n"))
 	return err
@@ -186,12 +188,12 @@ func (c *functionsClient) listCalls(cmd *cobra.Command, query url.Values) error 
 		if err := c.manage(cmd.Context(), http.MethodGet, "/calls?"+query.Encode(), nil, &page); err != nil {
 			return err
 		}
-		printTable(cmd.OutOrStdout(), func(add func(...any)) {
+		client.PrintTable(cmd.OutOrStdout(), func(add func(...any)) {
 			if !query.Has("cursor") {
 				add("ID", "FUNCTION", "STATE", "DUE", "ATTEMPTS", "LAST ERROR")
 			}
 			for _, q := range page.Data {
-				add(escapeLine(q.ID), escapeLine(q.Function), escapeLine(q.State), formatMillis(q.Due), q.Attempts, escapeLine(q.LastError))
+				add(client.EscapeLine(q.ID), client.EscapeLine(q.Function), client.EscapeLine(q.State), client.FormatMillis(q.Due), q.Attempts, client.EscapeLine(q.LastError))
 			}
 		})
 		if page.Cursor == "" {

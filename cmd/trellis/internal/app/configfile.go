@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"bytes"
@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -14,6 +15,9 @@ import (
 	"unicode"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 )
 
 // maxConfigBytes is the maximum size of a configuration as JSON. It also bounds the expansion of
@@ -34,42 +38,28 @@ type configKey struct {
 	line int
 }
 
-// envReference matches a reference to an environment variable. A second dollar sign escapes it.
-var envReference = regexp.MustCompile(`\$?\$\{env:([^}]*)\}`)
-
 // isCredentialVariable reports whether an environment variable holds a credential of a client or a
 // secret setting of a server. A file from an untrusted source could send it to a webhook.
 func isCredentialVariable(name string) bool {
 	name = strings.ToUpper(name)
-	key := keyOf(name)
-	s := serveSettings.Lookup(key)
-	return strings.HasPrefix(name, envPrefix) && (key == "token" || key == "client-secret" || key == "mfa-code" || s != nil && !s.HasFlag)
+	key := serve.KeyOf(name)
+	s := serve.Settings.Lookup(key)
+	return strings.HasPrefix(name, serve.EnvPrefix) && (key == "token" || key == "client-secret" || key == "mfa-code" || s != nil && !s.HasFlag)
 }
 
 // parseConfigFile converts a configuration to JSON and expands ${env:NAME} in its string values,
-// using lookup. It omits the [projectKeys]. name is the file name for error messages.
+// using lookup. It omits the [client.ProjectKeys]. name is the file name for error messages.
 func parseConfigFile(name string, text []byte, lookup func(variable string) (string, bool)) (*configFile, error) {
 	var root yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	if err := decoder.Decode(&root); err != nil {
-		return nil, explainYAMLError(name, text, err)
+		return nil, client.ExplainYAMLError(name, text, err)
 	}
 	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s: file must contain exactly one YAML document", name)
 	}
 	f := &configFile{name: name, lookup: lookup}
 	return f, f.convert(root.Content[0], "", 0)
-}
-
-// unquotedVariable matches an unquoted value with a variable inside YAML's braces or brackets.
-var unquotedVariable = regexp.MustCompile(`(?m)^[^#\n]*[^$#][{\[,][^'"#\n]*?(\$\{[\w:.,]+\})`)
-
-// explainYAMLError wraps a syntax error in the text of the named file.
-func explainYAMLError(name string, text []byte, err error) error {
-	if m := unquotedVariable.FindSubmatch(text); m != nil && strings.Contains(err.Error(), "expected ','") {
-		err = fmt.Errorf("%w; inside { } or [ ], quote a value that contains a variable, as in '%s'", err, m[1])
-	}
-	return fmt.Errorf("%s: invalid configuration: %w", name, err)
 }
 
 func (f *configFile) errorAt(n *yaml.Node, format string, args ...any) error {
@@ -111,7 +101,7 @@ func (f *configFile) convertMapping(n *yaml.Node, path string, depth int) error 
 		if key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge" || seen[key.Value] {
 			return f.errorAt(key, "key %.100q must be a string that appears only once; merge keys are not supported", key.Value)
 		}
-		if seen[key.Value] = true; depth == 0 && slices.Contains(projectKeys, key.Value) {
+		if seen[key.Value] = true; depth == 0 && slices.Contains(client.ProjectKeys, key.Value) {
 			continue
 		}
 		if f.json[len(f.json)-1] != '{' {
@@ -131,11 +121,11 @@ func (f *configFile) convertMapping(n *yaml.Node, path string, depth int) error 
 func (f *configFile) convertScalar(n *yaml.Node) (err error) {
 	switch tag := n.ShortTag(); {
 	case tag == "!!str", tag == "!!timestamp":
-		f.json = appendJSONString(f.json, envReference.ReplaceAllStringFunc(n.Value, func(reference string) string {
+		f.json = appendJSONString(f.json, client.EnvReference.ReplaceAllStringFunc(n.Value, func(reference string) string {
 			if strings.HasPrefix(reference, "$$") {
 				return reference[1:]
 			}
-			variable := envReference.FindStringSubmatch(reference)[1]
+			variable := client.EnvReference.FindStringSubmatch(reference)[1]
 			value, set := f.lookup(variable)
 			if isCredentialVariable(variable) {
 				err = f.errorAt(n, "environment variable %s is a credential of Trellis, and must not be used in settings", variable)
@@ -168,13 +158,13 @@ func appendJSONString(dst []byte, text string) []byte {
 // locate adds the file name and line to an error from the server. The server starts its message
 // with the path of the invalid setting, and quotes an unknown key below that path.
 func (f *configFile) locate(err error) error {
-	rejected, ok := errors.AsType[*requestError](err)
+	rejected, ok := errors.AsType[*client.RequestError](err)
 	if !ok {
 		return err
 	}
 	var found configKey
 	for _, key := range f.keys {
-		if len(key.path) > len(found.path) && strings.HasPrefix(rejected.description, key.path+": ") {
+		if len(key.path) > len(found.path) && strings.HasPrefix(rejected.Description, key.path+": ") {
 			found = key
 		}
 	}
@@ -183,12 +173,12 @@ func (f *configFile) locate(err error) error {
 	}
 	for _, key := range f.keys {
 		name := key.path[strings.LastIndexByte(key.path, '.')+1:]
-		if strings.HasPrefix(key.path, found.path+".") && unknownKey(rejected.description) == name {
+		if strings.HasPrefix(key.path, found.path+".") && unknownKey(rejected.Description) == name {
 			found.line = key.line
 			break
 		}
 	}
-	return fmt.Errorf("%s:%d: %s", f.name, found.line, rejected.description)
+	return fmt.Errorf("%s:%d: %s", f.name, found.line, rejected.Description)
 }
 
 var unknownKeyMessage = regexp.MustCompile(`unknown [a-z ]+("(?:[^"\\]|\\.)*")`)
@@ -235,7 +225,7 @@ func yamlNode(value any) *yaml.Node {
 		return n
 	case string:
 		// A stored value must not be able to read the environment of whoever applies the file.
-		return yamlString(envReference.ReplaceAllString(value, "$$$0"))
+		return yamlString(client.EnvReference.ReplaceAllString(value, "$$$0"))
 	case nil:
 		return &yaml.Node{Kind: yaml.ScalarNode, Value: "null"}
 	}
@@ -248,4 +238,23 @@ func yamlString(value string) *yaml.Node {
 		n.Style = yaml.DoubleQuotedStyle
 	}
 	return n
+}
+
+// projectSettings reads the application settings of the project file. If local is true, the local
+// secrets supply the variables that the process's environment lacks.
+func projectSettings(p *client.Project, local bool) (*configFile, error) {
+	var secrets map[string]string
+	text, err := os.ReadFile(p.File())
+	if err == nil && local {
+		secrets, err = p.LocalSecrets()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return parseConfigFile(p.File(), text, func(name string) (value string, ok bool) {
+		if value, ok = os.LookupEnv(name); !ok {
+			value, ok = secrets[name]
+		}
+		return value, ok
+	})
 }

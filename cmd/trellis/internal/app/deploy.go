@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"bytes"
@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/bundle"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 func newDeploy() *cobra.Command {
@@ -56,7 +57,7 @@ keys and symbolic links that leave DIR are rejected.`,
 		case len(args) == 0 && *watch:
 			return c.watchProject(cmd, nil, nil)
 		case len(args) == 0:
-			err = d.addProject(c.project, true)
+			err = d.addProject(c.Project, true)
 		case isFrontEnd(args[0]):
 			return fmt.Errorf("%s contains index.html; to deploy a front end, add --site", args[0])
 		case *watch:
@@ -88,10 +89,10 @@ func newUndeploy() *cobra.Command {
 		if *site {
 			what, path = "site", c.sitePath()
 		}
-		if err := c.exchange(cmd.Context(), requestTimeout, http.MethodDelete, path, nil, nil); err != nil {
+		if err := c.Exchange(cmd.Context(), client.RequestTimeout, http.MethodDelete, path, nil, nil); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "Removed the %s of %s/%s\n", what, c.org, c.app)
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "Removed the %s of %s/%s\n", what, c.Org, c.App)
 		return err
 	})
 }
@@ -120,7 +121,7 @@ func (d *deployment) addFunctions(dir string) (err error) {
 
 func (d *deployment) uploadFunctions(ctx context.Context, method, suffix string) error {
 	var response struct{ Data bundleInfo }
-	err := d.exchange(ctx, callTimeout, method, d.functionsPath(suffix), d.functions, &response)
+	err := d.Exchange(ctx, callTimeout, method, d.functionsPath(suffix), d.functions, &response)
 	d.bundle = response.Data
 	return err
 }
@@ -173,8 +174,8 @@ func (d *deployment) deployFunctions(ctx context.Context) error {
 	} else if d.functions == nil || d.isProject {
 		return nil
 	}
-	fmt.Fprintf(d.cmd.OutOrStdout(), "Deployment %d of %s/%s is active\n", d.bundle.Number, d.org, d.app)
-	printTable(d.cmd.OutOrStdout(), func(add func(...any)) {
+	fmt.Fprintf(d.cmd.OutOrStdout(), "Deployment %d of %s/%s is active\n", d.bundle.Number, d.Org, d.App)
+	client.PrintTable(d.cmd.OutOrStdout(), func(add func(...any)) {
 		for _, f := range d.bundle.Functions {
 			detail := "allow: administrators"
 			if f.Collection != "" {
@@ -188,7 +189,7 @@ func (d *deployment) deployFunctions(ctx context.Context) error {
 			if f.Paths != nil {
 				detail += fmt.Sprint("; path: ", f.Paths)
 			}
-			add("  "+escapeLine(f.Name), escapeLine(f.Kind), escapeLine(detail))
+			add("  "+client.EscapeLine(f.Name), client.EscapeLine(f.Kind), client.EscapeLine(detail))
 		}
 	})
 	return nil

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"context"
@@ -22,6 +22,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 )
 
 // These constants are added to a development node's API port to obtain its cluster and gossip
@@ -75,7 +77,7 @@ is not set, a password is generated and saved to a file.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			d.out = c.OutOrStdout()
-			if p, err := findProject(); err != nil {
+			if p, err := client.FindProject(); err != nil {
 				return err
 			} else if p != nil {
 				return d.runProject(c, p)
@@ -86,7 +88,7 @@ is not set, a password is generated and saved to a file.`,
 	c.Flags().IntVar(&d.nodes, "nodes", 3, "number of nodes in the cluster, from 1 to 5; a new project has 1")
 	c.Flags().StringVar(&d.dataDir, "data-dir", "trellis-dev", "parent directory of the nodes' data directories; a project uses .trellis")
 	c.Flags().IntVar(&d.port, "port", 8080, "API port of the first node; the other nodes use the following ports, and each node also uses its API port plus 1000 and plus 2000")
-	webhooks := serveSettings.Lookup("webhooks-allow-localhost")
+	webhooks := serve.Settings.Lookup("webhooks-allow-localhost")
 	c.Flags().BoolVar(&d.localWebhooks, webhooks.Key, false, webhooks.Help)
 	c.Flags().StringSliceVar(&d.functionsOrgs, "functions-orgs", nil, "names or UUIDs of the organizations that may run functions, in addition to that of the project")
 	return c
@@ -110,8 +112,8 @@ func (d *devCluster) run(ctx context.Context) error {
 		return err
 	}
 	for _, key := range devOverrides {
-		if os.Getenv(variableOf(key)) != "" {
-			fmt.Fprintf(d.out, "Ignoring %s: trellis dev chooses this setting for each node.\n", variableOf(key))
+		if os.Getenv(serve.VariableOf(key)) != "" {
+			fmt.Fprintf(d.out, "Ignoring %s: trellis dev chooses this setting for each node.\n", serve.VariableOf(key))
 		}
 	}
 	binary, err := os.Executable()
@@ -189,7 +191,7 @@ func (d *devCluster) checkPorts(offsets []int) error {
 // password returns the superuser password from the environment. If none is set, it returns a
 // generated password and the path of the file that stores it.
 func (d *devCluster) password() (password, passwordFile string, err error) {
-	if password = os.Getenv(envPrefix + "SUPERUSER_PASSWORD"); password != "" {
+	if password = os.Getenv(serve.EnvPrefix + "SUPERUSER_PASSWORD"); password != "" {
 		return password, "", nil
 	}
 	const name = "superuser-password"
@@ -205,7 +207,7 @@ func (d *devCluster) printReady(passwordFile string) {
 		where, set = "in TRELLIS_SUPERUSER_PASSWORD", ""
 	}
 	fmt.Fprintf(d.out, "The cluster is ready. The password of the superuser %q is %s\nShow the cluster status: %strellis cluster status --url http://%s\n",
-		defaults.Accounts.SuperuserName, where, set, d.addr(0, 0))
+		serve.Defaults.Accounts.SuperuserName, where, set, d.addr(0, 0))
 }
 
 var errAllNodesExited = errors.New("all nodes have exited")
@@ -249,12 +251,12 @@ func (d *devCluster) startNode(ctx context.Context, binary string, i int, secret
 	if d.localWebhooks {
 		cmd.Args = append(cmd.Args, "--webhooks-allow-localhost")
 	}
-	cmd.Env = append(slices.Concat(d.env, os.Environ()), envPrefix+"JOIN="+strings.Join(others, ","), envPrefix+"CLUSTER_SECRET="+secret,
-		envPrefix+"SUPERUSER_NAME="+defaults.Accounts.SuperuserName, envPrefix+"SUPERUSER_PASSWORD="+password,
+	cmd.Env = append(slices.Concat(d.env, os.Environ()), serve.EnvPrefix+"JOIN="+strings.Join(others, ","), serve.EnvPrefix+"CLUSTER_SECRET="+secret,
+		serve.EnvPrefix+"SUPERUSER_NAME="+serve.Defaults.Accounts.SuperuserName, serve.EnvPrefix+"SUPERUSER_PASSWORD="+password,
 		fmt.Sprintf("GOMEMLIMIT=%d", server.ProcessMemory().Bytes/int64(d.nodes)))
 	cmd.Stderr = os.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = 2 * shutdownTimeout
+	cmd.WaitDelay = 2 * serve.ShutdownTimeout
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start node-%d: %w", i+1, err)
 	}
@@ -263,9 +265,9 @@ func (d *devCluster) startNode(ctx context.Context, binary string, i int, secret
 
 // awaitReady waits until every node can serve requests. It returns false if ctx is canceled first.
 func (d *devCluster) awaitReady(ctx context.Context) bool {
-	client := &http.Client{Timeout: time.Second}
+	httpClient := &http.Client{Timeout: time.Second}
 	for i := range d.nodes {
-		for !respondsOK(ctx, client, "http://"+d.addr(0, i)+"/status?caught_up=true") {
+		for !respondsOK(ctx, httpClient, "http://"+d.addr(0, i)+"/status?caught_up=true") {
 			select {
 			case <-time.After(100 * time.Millisecond):
 			case <-ctx.Done():
@@ -276,12 +278,12 @@ func (d *devCluster) awaitReady(ctx context.Context) bool {
 	return true
 }
 
-func respondsOK(ctx context.Context, client *http.Client, url string) bool {
+func respondsOK(ctx context.Context, httpClient *http.Client, url string) bool {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return false
 	}
-	resp, err := client.Do(req)
+	resp, err := httpClient.Do(req)
 	if err != nil {
 		return false
 	}

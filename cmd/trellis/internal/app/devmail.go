@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"bytes"
@@ -13,6 +13,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 // followEmails returns a function that prints the emails that are added to a spool directory from
@@ -36,7 +38,7 @@ func followEmails(ctx context.Context, dir string, out io.Writer) func() {
 				if err != nil {
 					text = fmt.Sprintf("error: read email %s: %v", path, err)
 				}
-				fmt.Fprintln(out, escapeLines(text))
+				fmt.Fprintln(out, client.EscapeLines(text))
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"context"
@@ -14,19 +14,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/openapi"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 )
 
 const (
-	// devDir is the directory in a project in which "trellis dev" stores its data.
-	devDir = ".trellis"
-	// devServerFile is the file in devDir through which other commands find the running server.
-	devServerFile = "server.json"
 	// appTypesFile is the file in a project that receives the generated types.
 	appTypesFile = "trellis-app.d.ts"
 
@@ -38,29 +35,12 @@ const (
 	devAdminEmail = devAdmin + "@example.org"
 )
 
-// devServer returns the URL and a token of the project's running development server. It returns nil
-// if there is none, or if p is nil.
-func (p *project) devServer() *credential {
-	if p == nil {
-		return nil
-	}
-	// The file can be left over from a crash, or come from a cloned repository.
-	c, _ := readCredential(p.path(devDir, devServerFile))
-	if c == nil || c.PID <= 0 || !isLoopbackURL(c.URL) {
-		return nil
-	}
-	if process, err := os.FindProcess(c.PID); err != nil || process.Signal(syscall.Signal(0)) != nil {
-		return nil
-	}
-	return c
-}
-
 // runProject runs the nodes and keeps p deployed on them, until the command is interrupted.
-func (d *devCluster) runProject(cmd *cobra.Command, p *project) error {
-	if running := p.devServer(); running != nil && respondsOK(cmd.Context(), &http.Client{Timeout: requestTimeout}, running.URL+"/status") {
+func (d *devCluster) runProject(cmd *cobra.Command, p *client.Project) error {
+	if running := p.DevServer(); running != nil && respondsOK(cmd.Context(), &http.Client{Timeout: client.RequestTimeout}, running.URL+"/status") {
 		return fmt.Errorf(`"trellis dev" already runs this project at %s (process %d)`, running.URL, running.PID)
 	}
-	settings, err := nodeSettings("base-url", "domain", "trusted-proxies", "metrics-addr", "mail-spool")
+	settings, err := serve.NodeSettings("base-url", "domain", "trusted-proxies", "metrics-addr", "mail-spool")
 	if err != nil {
 		return err
 	}
@@ -68,22 +48,22 @@ func (d *devCluster) runProject(cmd *cobra.Command, p *project) error {
 		return errors.New(`base-url, domain, trusted-proxies and a non-loopback metrics-addr must not be set, because this server lets functions and webhooks reach this machine; to expose a server, use "trellis serve" and "trellis deploy --watch"`)
 	}
 	if !cmd.Flags().Changed("data-dir") {
-		d.dataDir = p.path(devDir)
+		d.dataDir = p.Path(client.DevDir)
 	}
 	existing, _ := fs.Glob(os.DirFS(d.dataDir), "node-[1-5]") // The pattern is valid.
 	if !cmd.Flags().Changed("nodes") {
 		d.nodes = max(1, len(existing))
 	} else if len(existing) > 0 && len(existing) != d.nodes {
-		return fmt.Errorf("--nodes must be %d for the data in %s; to start another cluster, add --data-dir %s", len(existing), d.dataDir, p.path(devDir, "cluster"))
+		return fmt.Errorf("--nodes must be %d for the data in %s; to start another cluster, add --data-dir %s", len(existing), d.dataDir, p.Path(client.DevDir, "cluster"))
 	}
-	target, err := p.environment(localEnvironment)
+	target, err := p.Environment(client.LocalEnvironment)
 	if err != nil {
 		return err
 	}
 	if strings.ContainsAny(target.Org, `*,"`) { // These characters have a meaning in --functions-orgs.
 		return fmt.Errorf("the organization of the local environment must not contain an asterisk, a comma or a quote (got %q)", target.Org)
 	}
-	s := &devSession{cmd: cmd, mailDir: p.path(devDir, "mail"), projectOrg: target.Org, passwordFile: filepath.Join(d.dataDir, devPasswordFile)}
+	s := &devSession{cmd: cmd, mailDir: p.Path(client.DevDir, "mail"), projectOrg: target.Org, passwordFile: filepath.Join(d.dataDir, devPasswordFile)}
 	// An empty password file marks a data directory whose setup has not finished. Until then, any
 	// client could register the project's organization, so its name must not be approved. It may run
 	// functions anyway, because the superuser creates it as the first one.
@@ -97,15 +77,15 @@ func (d *devCluster) runProject(cmd *cobra.Command, p *project) error {
 	if !s.isNew {
 		d.functionsOrgs = append(d.functionsOrgs, target.Org)
 	}
-	if err := errors.Join(os.MkdirAll(s.mailDir, 0o700), os.WriteFile(p.path(devDir, ".gitignore"), []byte("*\n"), 0o600)); err != nil {
+	if err := errors.Join(os.MkdirAll(s.mailDir, 0o700), os.WriteFile(p.Path(client.DevDir, ".gitignore"), []byte("*\n"), 0o600)); err != nil {
 		return err
 	}
 	if settings["mail-spool"] != "" {
 		s.mailDir = settings["mail-spool"]
 	}
-	s.apiClient = apiClient{url: "http://" + d.addr(0, 0), contentType: "application/json", project: p, env: localEnvironment}
+	s.Client = client.Client{URL: "http://" + d.addr(0, 0), ContentType: "application/json", Project: p, Env: client.LocalEnvironment}
 	d.standalone, d.localWebhooks, d.onReady = d.nodes == 1, true, s.run
-	d.env = []string{variableOf("mail-spool") + "=" + s.mailDir, variableOf("mail-from") + "=noreply@example.org"}
+	d.env = []string{serve.VariableOf("mail-spool") + "=" + s.mailDir, serve.VariableOf("mail-from") + "=noreply@example.org"}
 	return d.run(cmd.Context())
 }
 
@@ -128,23 +108,23 @@ func (s *devSession) run(ctx context.Context, superuserPassword string) (err err
 	defer mailer.Wait()
 	defer cancel()
 	s.cmd.SetContext(ctx)
-	if s.userToken, err = s.signIn(ctx, defaults.Accounts.SuperuserName, superuserPassword, url.Values{"renewable": {"true"}}); err != nil {
+	if s.UserToken, err = s.SignIn(ctx, serve.Defaults.Accounts.SuperuserName, superuserPassword, url.Values{"renewable": {"true"}}); err != nil {
 		return fmt.Errorf("sign in as the superuser: %w", err)
 	}
 	if err := s.ensureAdmin(ctx); err != nil {
 		return fmt.Errorf("set up the administrator %s: %w", devAdmin, err)
 	}
-	path := s.project.path(devDir, devServerFile)
-	if err := (&credential{URL: s.url, Token: s.userToken, PID: os.Getpid()}).write(path); err != nil {
+	path := s.Project.Path(client.DevDir, client.DevServerFile)
+	if err := (&client.Credential{URL: s.URL, Token: s.UserToken, PID: os.Getpid()}).Write(path); err != nil {
 		return err
 	}
 	defer os.Remove(path) //nolint:errcheck // Other commands ignore a leftover file.
 	mailer.Go(followEmails(ctx, s.mailDir, s.cmd.OutOrStdout()))
 
 	// The watcher reads the application's logs first. It repeats this call, and prints its error.
-	_ = s.prepare(s.project)
+	_ = s.prepare(s.Project)
 	ready, problems := false, errorPrinter{out: s.cmd.ErrOrStderr()}
-	return s.watchProject(s.cmd, s.prepare, func(p *project, err error) {
+	return s.watchProject(s.cmd, s.prepare, func(p *client.Project, err error) {
 		if err == nil || !ready {
 			problems.print(ctx, s.writeTypes(p))
 		}
@@ -167,7 +147,7 @@ func (s *devSession) ensureAdmin(ctx context.Context) error {
 	exists, err := s.replacePassword(ctx)
 	if err == nil && !exists {
 		admin := map[string]string{"username": devAdmin, "name": "Dana Roe", "email": devAdminEmail, "password": s.password}
-		err = s.exchange(ctx, requestTimeout, http.MethodPost, "/management/users", admin, nil)
+		err = s.Exchange(ctx, client.RequestTimeout, http.MethodPost, "/management/users", admin, nil)
 	}
 	if err == nil && s.isNew {
 		err = s.createOrganization(s.projectOrg)
@@ -188,7 +168,7 @@ func (s *devSession) replacePassword(ctx context.Context) (exists bool, err erro
 		return false, nil
 	}
 	for _, name := range []string{devAdmin, devAdminEmail} { // The developer may have changed one of them.
-		err := s.exchange(ctx, requestTimeout, http.MethodPut, "/management/users/"+name+"/password", map[string]string{"newpassword": s.password}, nil)
+		err := s.Exchange(ctx, client.RequestTimeout, http.MethodPut, "/management/users/"+name+"/password", map[string]string{"newpassword": s.password}, nil)
 		if !hasStatus(err, http.StatusNotFound) {
 			return true, err
 		}
@@ -197,12 +177,12 @@ func (s *devSession) replacePassword(ctx context.Context) (exists bool, err erro
 }
 
 func (s *devSession) createOrganization(name string) error {
-	return s.exchange(s.cmd.Context(), requestTimeout, http.MethodPost, "/management/users/"+devAdmin+"/orgs", map[string]string{"organization": name}, nil)
+	return s.Exchange(s.cmd.Context(), client.RequestTimeout, http.MethodPost, "/management/users/"+devAdmin+"/orgs", map[string]string{"organization": name}, nil)
 }
 
 // ensureOrganization creates the named organization for devAdmin, unless it exists.
 func (s *devSession) ensureOrganization(name string) error {
-	err := s.do(s.cmd.Context(), http.MethodGet, "/management/orgs/"+url.PathEscape(name), nil)
+	err := s.Do(s.cmd.Context(), http.MethodGet, "/management/orgs/"+url.PathEscape(name), nil)
 	if hasStatus(err, http.StatusBadRequest) { // As in Usergrid, the status is not 404.
 		err = s.createOrganization(name)
 	}
@@ -213,23 +193,23 @@ func (s *devSession) ensureOrganization(name string) error {
 }
 
 // prepare creates the local environment's application if necessary, and stores its secrets.
-func (s *devSession) prepare(p *project) error {
-	target, err := p.environment(localEnvironment)
+func (s *devSession) prepare(p *client.Project) error {
+	target, err := p.Environment(client.LocalEnvironment)
 	if err != nil {
 		return err
 	}
 	if target.Org != s.projectOrg {
 		return fmt.Errorf(`the organization of the local environment has changed from %s to %s; restart "trellis dev" to use it`, s.projectOrg, target.Org)
 	}
-	if target.Org != s.org || target.App != s.app {
-		s.org, s.app, s.secrets = target.Org, target.App, nil
+	if target.Org != s.Org || target.App != s.App {
+		s.Org, s.App, s.secrets = target.Org, target.App, nil
 	}
-	if err := s.ensureOrganization(s.org); err != nil {
+	if err := s.ensureOrganization(s.Org); err != nil {
 		return err
 	}
 	d := newDeployment(s.cmd, &s.functionsClient)
 	d.create = true
-	if d.settings, err = p.settings(true); err != nil {
+	if d.settings, err = projectSettings(p, true); err != nil {
 		return err
 	}
 	if err := d.ensureApplication(s.cmd.Context()); err != nil {
@@ -240,8 +220,8 @@ func (s *devSession) prepare(p *project) error {
 
 // storeSecrets applies the changes to the file of local secrets. It keeps secrets that were set in
 // another way. An empty value counts as missing.
-func (s *devSession) storeSecrets(p *project) error {
-	secrets, err := p.localSecrets()
+func (s *devSession) storeSecrets(p *client.Project) error {
+	secrets, err := p.LocalSecrets()
 	if err != nil {
 		return err
 	}
@@ -267,7 +247,7 @@ func (s *devSession) storeSecrets(p *project) error {
 
 // writeTypes updates the types of the application's entities and functions. It does not touch a
 // file that is up to date, so that it does not trigger file watchers.
-func (s *devSession) writeTypes(p *project) error {
+func (s *devSession) writeTypes(p *client.Project) error {
 	document, err := s.fetchOpenAPI(s.cmd.Context())
 	if err != nil {
 		return fmt.Errorf("generate types: %w", err)
@@ -276,10 +256,10 @@ func (s *devSession) writeTypes(p *project) error {
 	if err != nil {
 		return fmt.Errorf("generate types: %w", err)
 	}
-	if dir, err := filepath.Rel(p.dir, p.functionsDir()); err == nil && p.functionsDir() != "" {
+	if dir, err := filepath.Rel(p.Dir, p.FunctionsDir()); err == nil && p.FunctionsDir() != "" {
 		text += fmt.Sprintf("\n/** Usage with the client: new App<Collections, Functions>(address) */\nexport type Functions = typeof import(%q);\n", "./"+filepath.ToSlash(dir)+"/index.js")
 	}
-	path := p.path(appTypesFile)
+	path := p.Path(appTypesFile)
 	switch old, _ := os.ReadFile(path); {
 	case string(old) == text:
 		return nil
@@ -289,13 +269,13 @@ func (s *devSession) writeTypes(p *project) error {
 	return os.WriteFile(path, []byte(text), 0o644)
 }
 
-func (s *devSession) printReady(p *project) {
-	base := strings.Replace(s.url, "127.0.0.1", "localhost", 1)
+func (s *devSession) printReady(p *client.Project) {
+	base := strings.Replace(s.URL, "127.0.0.1", "localhost", 1)
 	text := "\n"
-	if p.siteDir() != "" {
-		text += "  Site    " + strings.Replace(base, "//", "//"+s.app+"."+s.org+".", 1) + "/\n"
+	if p.SiteDir() != "" {
+		text += "  Site    " + strings.Replace(base, "//", "//"+s.App+"."+s.Org+".", 1) + "/\n"
 	}
-	text += fmt.Sprintf("  API     %s/%s/%s\n  Guides  %[1]s/docs\n", base, s.org, s.app)
-	text += fmt.Sprintf("  Portal  %s%s#/%s/%s (username %s, password %s)\n", base, server.PortalPath, s.org, s.app, devAdmin, s.password)
+	text += fmt.Sprintf("  API     %s/%s/%s\n  Guides  %[1]s/docs\n", base, s.Org, s.App)
+	text += fmt.Sprintf("  Portal  %s%s#/%s/%s (username %s, password %s)\n", base, server.PortalPath, s.Org, s.App, devAdmin, s.password)
 	fmt.Fprintln(s.cmd.OutOrStdout(), text+"\nReady. Save a file to deploy it, or press Ctrl-C to stop.")
 }

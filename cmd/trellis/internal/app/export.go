@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"bufio"
@@ -15,6 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/admin"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -40,7 +42,7 @@ application from a backup file, or from a store as it was at the time --at, just
 before the log entry --before, or by default at the end of the archive. Use
 "trellis backup log" to find the entry.
 
-` + storeHelp + "\n\n" + credentialsHelp,
+` + admin.StoreHelp + "\n\n" + client.CredentialsHelp,
 		Args: cobra.NoArgs,
 	}
 	c.addFlags(cmd)
@@ -49,16 +51,18 @@ before the log entry --before, or by default at the end of the archive. Use
 	cmd.Flags().StringVar(&o.Collection, "collection", "", "export only this collection")
 	cmd.Flags().BoolVar(&o.Connections, "connections", false, "also export the connections and memberships from and to the collection (requires --collection)")
 	cmd.Flags().BoolVar(&o.NoData, "without-data", false, "omit the files that were uploaded to entities")
-	past := &pastExport{client: c}
-	past.addFlags(cmd)
+	past := admin.NewPastExport(cmd, &c.AppClient)
 	_ = cmd.MarkFlagRequired("output") // cannot fail, because the flag is defined above
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.Credentials = c.credentials; o.Connections && o.Collection == "" {
 			return errors.New("--connections requires --collection; an export of all collections always includes the connections")
 		}
 		fetch := func(w io.Writer) error {
-			if past.from != "" {
-				return past.write(cmd.Context(), o, w, cmd.ErrOrStderr())
+			if past.Source() != "" {
+				// Verify and summarize the export in the same way as one that a node sends.
+				return past.Stream(cmd.Context(), o, cmd.ErrOrStderr(), func(r io.Reader) error {
+					return c.copyExport(r, past.Source(), o, w, cmd.ErrOrStderr())
+				})
 			}
 			return c.fetchExport(cmd.Context(), o, w, cmd.ErrOrStderr())
 		}
@@ -128,13 +132,13 @@ func (c *transferClient) fetchExport(ctx context.Context, o server.ExportOptions
 	if o.Connections {
 		query.Set("connections", "true")
 	}
-	path := fmt.Sprintf("/%s/%s/export?%s", url.PathEscape(c.org), url.PathEscape(c.app), query.Encode())
-	resp, err := c.send(ctx, http.MethodGet, path, nil) // no timeout, because an export can be arbitrarily large
+	path := fmt.Sprintf("/%s/%s/export?%s", url.PathEscape(c.Org), url.PathEscape(c.App), query.Encode())
+	resp, err := c.Send(ctx, http.MethodGet, path, nil) // no timeout, because an export can be arbitrarily large
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	return c.copyExport(resp.Body, c.url, o, w, stderr)
+	return c.copyExport(resp.Body, c.URL, o, w, stderr)
 }
 
 // copyExport copies an export from r to w while verifying it, and prints a summary to stderr. The
@@ -142,21 +146,21 @@ func (c *transferClient) fetchExport(ctx context.Context, o server.ExportOptions
 func (c *transferClient) copyExport(r io.Reader, origin string, o server.ExportOptions, w, stderr io.Writer) error {
 	startTime := time.Now()
 	buffered := bufio.NewWriterSize(w, 1<<20)
-	counted := &countingReader{r: io.TeeReader(r, buffered)}
+	counted := &client.CountingReader{Source: io.TeeReader(r, buffered)}
 	header, end, err := transfer.Verify(counted)
 	if err == nil {
 		err = buffered.Flush()
 	}
 	if err != nil {
-		return fmt.Errorf("export %s/%s from %s: %w", c.org, c.app, origin, err)
+		return fmt.Errorf("export %s/%s from %s: %w", c.Org, c.App, origin, err)
 	}
 	if o.Connections && !header.Connections {
 		return fmt.Errorf("%s does not support --connections; upgrade all nodes, or export the whole application", origin)
 	}
 	if o.Collection != "" && end.Collections == 0 {
-		return fmt.Errorf("application %s/%s has no collection %q", c.org, c.app, o.Collection)
+		return fmt.Errorf("application %s/%s has no collection %q", c.Org, c.App, o.Collection)
 	}
 	_, err = fmt.Fprintf(stderr, "exported %s/%s: %s, %d entities, %d connections and memberships, %d file chunks, %d feed records, %d counter records, %s\n",
-		c.org, c.app, formatCount(end.Collections, "collection"), end.Entities, end.Edges, end.Chunks, end.Feeds, end.Counters, counted.throughput(startTime))
+		c.Org, c.App, client.FormatCount(end.Collections, "collection"), end.Entities, end.Edges, end.Chunks, end.Feeds, end.Counters, counted.Throughput(startTime))
 	return errors.Join(err, reportMissingFiles(stderr, end.Missing))
 }

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/usergrid"
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/storage/transfer"
@@ -59,7 +60,7 @@ source system did. If that would change the settings of a collection that alread
 has entities or settings, it stops without changing anything, unless --replace is
 set. It exits with status 1 if any data could not be imported.
 
-` + credentialsHelp,
+` + client.CredentialsHelp,
 		Args: cobra.MinimumNArgs(1),
 	}
 	im.addFlags(cmd)
@@ -97,7 +98,7 @@ type importCommand struct {
 	warned   map[string]bool
 	batch    lineBatch
 	total    transfer.Result
-	progress progress
+	progress client.Progress
 }
 
 // lineSource provides the lines to import.
@@ -149,7 +150,7 @@ func (im *importCommand) run(ctx context.Context, args []string) (err error) {
 				im.printf("skipped: %s", passwordsNeedFlag)
 			}
 		}
-		if err = im.send(ctx, e); err != nil && !errors.Is(err, errReported) && !hasStatus(err, http.StatusNotFound) {
+		if err = im.send(ctx, e); err != nil && !errors.Is(err, client.ErrReported) && !hasStatus(err, http.StatusNotFound) {
 			im.printf("note: collections may be locked for users until this import has been repeated successfully")
 		}
 		return err
@@ -159,20 +160,20 @@ func (im *importCommand) run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, spool.Close()) }()
-	im.progress.start(im.stderr, 0)
+	im.progress.Start(im.stderr, 0)
 	spool.OnProgress = func(lines uint64) error {
-		im.progress.add(lines)
+		im.progress.Add(lines)
 		return ctx.Err()
 	}
 	switch {
 	case isConversion:
 		err = im.loadConversion(files.List[0], spool)
 	case im.from == "usergrid":
-		err = usergrid.Read(files.List, usergrid.Options{App: im.app, Salt: im.salt}, spool)
+		err = usergrid.Read(files.List, usergrid.Options{App: im.App, Salt: im.salt}, spool)
 	default:
 		err = im.convert(ctx, args, spool)
 	}
-	im.progress.clear()
+	im.progress.Clear()
 	if err != nil {
 		return err
 	}
@@ -181,19 +182,19 @@ func (im *importCommand) run(ctx context.Context, args []string) (err error) {
 	}
 	im.total.Failed = uint64(len(spool.Rejections()))
 	err = im.send(ctx, spool)
-	if err != nil && !errors.Is(err, errReported) {
+	if err != nil && !errors.Is(err, client.ErrReported) {
 		return err
 	}
 	for _, r := range spool.Restrictions() {
 		if r.Rules.NamesGroups() {
 			if failed := im.putSettings(ctx, r); failed != nil {
 				im.printf("error: %s; it remains locked", failed)
-				err = errReported
+				err = client.ErrReported
 			}
 		}
 	}
 	if !im.report(spool) {
-		return errReported
+		return client.ErrReported
 	}
 	return err
 }
@@ -234,7 +235,7 @@ func (im *importCommand) restrict(ctx context.Context, spool *importer.Spool) er
 		}
 	}
 	if reason := spool.OwnerModeReason(); reason != "" {
-		path := fmt.Sprintf("/management/orgs/%s/apps/%s/access", url.PathEscape(im.org), url.PathEscape(im.app))
+		path := fmt.Sprintf("/management/orgs/%s/apps/%s/access", url.PathEscape(im.Org), url.PathEscape(im.App))
 		var access struct {
 			Open []string `json:"open"`
 		}
@@ -267,7 +268,7 @@ func (im *importCommand) restrict(ctx context.Context, spool *importer.Spool) er
 
 // putSettings applies a restriction to its collection.
 func (im *importCommand) putSettings(ctx context.Context, r importer.Restriction) error {
-	path := fmt.Sprintf("/%s/%s/%s/_settings", url.PathEscape(im.org), url.PathEscape(im.app), url.PathEscape(r.Collection))
+	path := fmt.Sprintf("/%s/%s/%s/_settings", url.PathEscape(im.Org), url.PathEscape(im.App), url.PathEscape(r.Collection))
 	var current schema.Model
 	if r.Model != nil {
 		if err := im.requestJSON(ctx, http.MethodGet, path, nil, &current); err != nil {
@@ -286,20 +287,20 @@ func (im *importCommand) putSettings(ctx context.Context, r importer.Restriction
 
 // requestJSON sends an idempotent request with a JSON body.
 func (im *importCommand) requestJSON(ctx context.Context, method, path string, body []byte, got any) error {
-	api := im.apiClient
-	api.contentType = "application/json"
+	api := im.Client
+	api.ContentType = "application/json"
 	return im.retry(ctx, &api, method, path, body, got)
 }
 
-// send imports all lines from the source and prints a summary. It returns errReported if any line
-// failed.
+// send imports all lines from the source and prints a summary. It returns client.ErrReported if any
+// line failed.
 func (im *importCommand) send(ctx context.Context, from lineSource) error {
 	var total uint64
 	for _, part := range from.Parts() {
 		total += from.Count(part)
 	}
-	im.progress.start(im.stderr, total)
-	defer im.progress.clear()
+	im.progress.Start(im.stderr, total)
+	defer im.progress.Clear()
 	put := func(at importer.Location, line []byte) error { return im.put(ctx, at, line) }
 	im.warned = map[string]bool{}
 	im.part, im.guarding = transfer.Entities, true
@@ -330,13 +331,13 @@ func (im *importCommand) send(ctx context.Context, from lineSource) error {
 		"%d feed activities and %d counter records; %d lines failed",
 		verb, im.total.Imported, im.total.Existing, skipped, im.total.Linked, im.total.Attached, im.total.AlreadyAttached, im.total.Listed, im.total.Counted, im.total.Failed)
 	if im.total.Failed > 0 {
-		return errReported
+		return client.ErrReported
 	}
 	return nil
 }
 
 func (im *importCommand) printf(format string, args ...any) {
-	im.progress.clear()
+	im.progress.Clear()
 	fmt.Fprintf(im.stderr, format+"\n", args...)
 }
 
@@ -356,7 +357,7 @@ func (im *importCommand) put(ctx context.Context, at importer.Location, line []b
 	if len(p.locations) == 0 && im.header != nil {
 		p.add(importer.Location{File: at.File, Line: 1}, im.header)
 	}
-	im.progress.add(1)
+	im.progress.Add(1)
 	if p.add(at, line); p.body.Len() >= maxBatchBytes || len(p.locations) >= maxBatchLines {
 		return im.flush(ctx)
 	}
@@ -393,7 +394,7 @@ func (im *importCommand) flush(ctx context.Context) error {
 	if im.credentials {
 		query.Set("credentials", "true")
 	}
-	path := fmt.Sprintf("/management/orgs/%s/apps/%s/import?%s", url.PathEscape(im.org), url.PathEscape(im.app), query.Encode())
+	path := fmt.Sprintf("/management/orgs/%s/apps/%s/import?%s", url.PathEscape(im.Org), url.PathEscape(im.App), query.Encode())
 	var got transfer.Result
 	if err := im.post(ctx, path, p.body.Bytes(), &got); err != nil {
 		return err
@@ -450,23 +451,23 @@ const (
 // isRetryable reports whether a failed request may succeed when retried. That is the case after a
 // network error or an HTTP status that indicates a temporary failure.
 func isRetryable(err error) bool {
-	var r *requestError
+	var r *client.RequestError
 	return !errors.As(err, &r) || slices.Contains([]int{
 		http.StatusServiceUnavailable, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusGatewayTimeout,
-	}, r.status)
+	}, r.Status)
 }
 
 // post sends a batch, retrying until the server accepts or permanently rejects it. Importing a
 // batch is idempotent.
 func (im *importCommand) post(ctx context.Context, path string, body []byte, got *transfer.Result) error {
-	return im.retry(ctx, &im.apiClient, http.MethodPost, path, body, got)
+	return im.retry(ctx, &im.Client, http.MethodPost, path, body, got)
 }
 
 // retry sends an idempotent request until it succeeds or fails permanently.
-func (im *importCommand) retry(ctx context.Context, api *apiClient, method, path string, body []byte, got any) error {
+func (im *importCommand) retry(ctx context.Context, api *client.Client, method, path string, body []byte, got any) error {
 	deadline := time.Now().Add(retryTimeout)
 	for n := 0; ; n++ {
-		err := api.doWithTimeout(ctx, batchTimeout, method, path, bytes.NewReader(body), got)
+		err := api.DoWithTimeout(ctx, batchTimeout, method, path, bytes.NewReader(body), got)
 		if err == nil || !isRetryable(err) || ctx.Err() != nil || time.Now().After(deadline) {
 			return err
 		}

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"fmt"
@@ -9,8 +9,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
+
+func tokenClient(url string) client.AppClient {
+	return client.AppClient{Client: client.Client{URL: url, AllowTokenAuth: true}}
+}
 
 // TestImportRetriesTemporaryErrors verifies that a batch is retried after a temporary error, but
 // not after a permanent error.
@@ -36,7 +43,7 @@ func TestImportRetriesTemporaryErrors(t *testing.T) {
 			w.WriteHeader(status)
 			fmt.Fprint(w, `{"data":{"imported":3},"error":"code","error_description":"text"}`)
 		}))
-		im := &importCommand{transferClient: transferClient{apiClient: apiClient{url: node.URL + "/", allowTokenAuth: true}}, stderr: t.Output()}
+		im := &importCommand{transferClient: transferClient{AppClient: tokenClient(node.URL + "/")}, stderr: t.Output()}
 		var sum transfer.Result
 		err := im.post(t.Context(), "/import", []byte("{}\n"), &sum)
 		node.Close()
@@ -53,20 +60,30 @@ func TestImportRetriesTemporaryErrors(t *testing.T) {
 // and that TRELLIS_TOKEN is used by the superuser's commands only if there is no password.
 func TestCommandsRequireCredentials(t *testing.T) {
 	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", "")
-	im := &importCommand{transferClient: transferClient{apiClient: apiClient{url: "http://127.0.0.1:1", allowTokenAuth: true}}, stderr: t.Output()}
+	im := &importCommand{transferClient: transferClient{AppClient: tokenClient("http://127.0.0.1:1")}, stderr: t.Output()}
 	if err := im.post(t.Context(), "/", nil, nil); err == nil || !strings.Contains(err.Error(), "set TRELLIS_TOKEN") {
 		t.Errorf("import without credentials: %v", err)
 	}
-	o := &apiClient{url: "http://127.0.0.1:1"}
-	if err := o.do(t.Context(), http.MethodGet, "/", nil); err == nil || !strings.Contains(err.Error(), "set TRELLIS_SUPERUSER_PASSWORD") {
+	o := &client.Client{URL: "http://127.0.0.1:1"}
+	if err := o.Do(t.Context(), http.MethodGet, "/", nil); err == nil || !strings.Contains(err.Error(), "set TRELLIS_SUPERUSER_PASSWORD") {
 		t.Errorf("superuser request without credentials: %v", err)
 	}
 	t.Setenv("TRELLIS_TOKEN", "secret")
+	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		fmt.Fprintf(w, `{"data":%q}`, req.Header.Get("Authorization"))
+	}))
+	defer echo.Close()
+	t.Setenv("TRELLIS_URL", echo.URL)
 	for password, want := range map[string]string{"": "Bearer secret", "password": "Basic "} {
-		o.password = password
-		req := &http.Request{Header: http.Header{}}
-		if err := o.authorize(req); err != nil || !strings.HasPrefix(req.Header.Get("Authorization"), want) {
-			t.Errorf("password %q: got %v and error %v, want %q", password, req.Header, err, want)
+		t.Setenv("TRELLIS_SUPERUSER_PASSWORD", password)
+		cmd := &cobra.Command{}
+		o.AddFlags(cmd)
+		if err := cmd.PersistentPreRunE(cmd, nil); err != nil {
+			t.Fatal(err)
+		}
+		var got string
+		if err := o.Do(t.Context(), http.MethodGet, "/", &got); err != nil || !strings.HasPrefix(got, want) {
+			t.Errorf("password %q: got %q and error %v, want %q", password, got, err, want)
 		}
 	}
 }

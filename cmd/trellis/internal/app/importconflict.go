@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -29,8 +30,8 @@ type listedEntity struct {
 
 // get reads a path below the application. It leaves got unchanged if the path does not exist.
 func (im *importCommand) get(ctx context.Context, path string, got any) error {
-	err := im.requestJSON(ctx, http.MethodGet, fmt.Sprintf("/%s/%s/%s", url.PathEscape(im.org), url.PathEscape(im.app), path), nil, got)
-	if r, ok := errors.AsType[*requestError](err); err == nil || ok && r.status == http.StatusNotFound {
+	err := im.requestJSON(ctx, http.MethodGet, fmt.Sprintf("/%s/%s/%s", url.PathEscape(im.Org), url.PathEscape(im.App), path), nil, got)
+	if r, ok := errors.AsType[*client.RequestError](err); err == nil || ok && r.Status == http.StatusNotFound {
 		return nil
 	}
 	return fmt.Errorf("read %s: %w", path, err)
@@ -61,7 +62,7 @@ func (im *importCommand) checkExisting(ctx context.Context, spool *importer.Spoo
 func (im *importCommand) changedSettings(ctx context.Context, spool *importer.Spool, r importer.Restriction) ([]string, error) {
 	collection := url.PathEscape(r.Collection)
 	var page entityPage
-	if err := im.get(ctx, collection+"?limit=1", &page); err != nil {
+	if err := im.get(ctx, collection+"?limit=1", client.WholeBody{Value: &page}); err != nil {
 		return nil, err
 	}
 	var stored struct {
@@ -87,7 +88,7 @@ func (im *importCommand) changedSettings(ctx context.Context, spool *importer.Sp
 	// The server returns rules with the paths of groups instead of their UUIDs.
 	for _, id := range r.Rules.Groups() {
 		var group entityPage
-		if err := im.get(ctx, "groups/"+id, &group); err != nil {
+		if err := im.get(ctx, "groups/"+id, client.WholeBody{Value: &group}); err != nil {
 			return nil, err
 		}
 		for _, e := range group.Entities {
@@ -102,7 +103,7 @@ func (im *importCommand) hasOnlyImported(ctx context.Context, spool *importer.Sp
 	imported := spool.IDs()
 	for query := (url.Values{"limit": {"1000"}}); ; {
 		var page entityPage
-		if err := im.get(ctx, collection+"?"+query.Encode(), &page); err != nil {
+		if err := im.get(ctx, collection+"?"+query.Encode(), client.WholeBody{Value: &page}); err != nil {
 			return false, err
 		}
 		for _, e := range page.Entities {
@@ -130,7 +131,7 @@ func (im *importCommand) noteExistingRoles(ctx context.Context, spool *importer.
 		}
 		var page entityPage
 		// A failed lookup must not stop the import, because not every name is a valid path segment.
-		if im.get(ctx, "roles/"+url.PathEscape(role.Name), &page) == nil && len(page.Entities) == 1 && page.Entities[0].UUID != line.Entity.ID.String() {
+		if im.get(ctx, "roles/"+url.PathEscape(role.Name), client.WholeBody{Value: &page}) == nil && len(page.Entities) == 1 && page.Entities[0].UUID != line.Entity.ID.String() {
 			spool.Note("role %s already existed; unless it had members, the imported role has replaced it and has none of its permissions", role.Name)
 		}
 		return ctx.Err()
@@ -142,7 +143,7 @@ func (im *importCommand) noteExistingRoles(ctx context.Context, spool *importer.
 func (im *importCommand) allowRepeatedNames(ctx context.Context, name string) error {
 	collection := url.PathEscape(name)
 	var page entityPage
-	if err := im.get(ctx, collection+"?limit=1", &page); err != nil || len(page.Entities) > 0 {
+	if err := im.get(ctx, collection+"?limit=1", client.WholeBody{Value: &page}); err != nil || len(page.Entities) > 0 {
 		return err
 	}
 	var current struct {
@@ -154,7 +155,7 @@ func (im *importCommand) allowRepeatedNames(ctx context.Context, name string) er
 	}
 	isNameKey := func(key []string) bool { return slices.Equal(key, []string{"owner", "name"}) }
 	body := transfer.MustMarshal(map[string]any{"uniqueName": false, "unique": slices.DeleteFunc(current.Unique, isNameKey)})
-	path := fmt.Sprintf("/%s/%s/%s/_settings?replace_all=false", url.PathEscape(im.org), url.PathEscape(im.app), collection)
+	path := fmt.Sprintf("/%s/%s/%s/_settings?replace_all=false", url.PathEscape(im.Org), url.PathEscape(im.App), collection)
 	if err := im.requestJSON(ctx, http.MethodPut, path, body, nil); err != nil {
 		return fmt.Errorf("allow repeated names in collection %s: %w", name, err)
 	}

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"embed"
@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/bundle"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 //go:embed starter
@@ -20,7 +21,7 @@ var starterFiles embed.FS
 
 // ignoredFiles lists the patterns that a project's .gitignore must have. The last one is the
 // default data directory of "trellis serve".
-var ignoredFiles = []string{devDir + "/", localSecretsFile, "node_modules/", "trellis.d.ts", "trellis-client.d.ts", "trellis-data/"}
+var ignoredFiles = []string{client.DevDir + "/", client.LocalSecretsFile, "node_modules/", "trellis.d.ts", "trellis-client.d.ts", "trellis-data/"}
 
 func newInit() *cobra.Command {
 	return &cobra.Command{
@@ -46,7 +47,7 @@ nothing. It adds its patterns to an existing .gitignore.`,
 
 func initProject(dir string) error {
 	// Existing directories also conflict, because their files would be deployed with the new ones.
-	for _, name := range []string{projectFileName, "functions", "public"} {
+	for _, name := range []string{client.ProjectFileName, "functions", "public"} {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
 			return fmt.Errorf(`%s already exists, so nothing was changed; use a new directory, as in "trellis init backend"`, filepath.Join(dir, name))
 		}

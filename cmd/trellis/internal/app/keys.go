@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"context"
@@ -8,13 +8,13 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -49,7 +49,7 @@ func newKeys() *cobra.Command {
 				return errors.New(`the argument must be an ID that "trellis keys list" prints`)
 			}
 			err := c.manageKeys(revoke.Context(), http.MethodDelete, "/"+args[0], nil, nil)
-			if r := (*requestError)(nil); c.app == "" && errors.As(err, &r) && r.status == http.StatusNotFound {
+			if r := (*client.RequestError)(nil); c.App == "" && errors.As(err, &r) && r.Status == http.StatusNotFound {
 				return fmt.Errorf("%w; if the key belongs to an application, specify --app", err)
 			}
 			return err
@@ -76,7 +76,7 @@ func newKeysCreate() *cobra.Command {
 	create.Flags().StringVar(&expiresIn, "expires-in", "", "lifetime of the key, such as 12h or 30d (default: no expiry)")
 	return newKeysCommand(create, func(c *functionsClient, args []string) error {
 		if key.Name = args[0]; create.Flags().Changed("expires-in") {
-			lifetime, err := parseDuration(expiresIn)
+			lifetime, err := client.ParseDuration(expiresIn)
 			if err != nil || lifetime <= 0 {
 				return fmt.Errorf("--expires-in must be a positive duration such as 12h or 30d (got %q)", expiresIn)
 			}
@@ -86,35 +86,21 @@ func newKeysCreate() *cobra.Command {
 		if err := c.manageKeys(create.Context(), http.MethodPost, "", key, &response); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintln(create.OutOrStdout(), escapeLine(response.Data.Key))
+		_, err := fmt.Fprintln(create.OutOrStdout(), client.EscapeLine(response.Data.Key))
 		return err
 	})
-}
-
-// credentialsHelpWithoutKeys is the credentialsHelp of commands that reject API keys.
-var credentialsHelpWithoutKeys = strings.Replace(credentialsHelp,
-	"an API key, or an access token of an administrator of the application", "an access token of an administrator (not an API key)", 1)
-
-// parseDuration is like [time.ParseDuration], but also accepts a number of days, such as 30d.
-func parseDuration(s string) (time.Duration, error) {
-	days, ok := strings.CutSuffix(s, "d")
-	if !ok {
-		return time.ParseDuration(s)
-	}
-	n, err := strconv.ParseUint(days, 10, 16)
-	return time.Duration(n) * 24 * time.Hour, err
 }
 
 // newKeysCommand completes cmd with the flags that select the owner of the keys, and with run.
 func newKeysCommand(cmd *cobra.Command, run func(c *functionsClient, args []string) error) *cobra.Command {
 	app := newFunctionsCommand(cmd, func(c *functionsClient, args []string) error {
 		// An unset shell variable must not create a key for the whole organization.
-		if c.app == "" && cmd.Flags().Changed("app") {
+		if c.App == "" && cmd.Flags().Changed("app") {
 			return errors.New("--app must not be empty")
 		}
 		return run(c, args)
 	}).Flags().Lookup("app")
-	cmd.Long = strings.Replace(cmd.Long, credentialsHelp, credentialsHelpWithoutKeys, 1)
+	cmd.Long = strings.Replace(cmd.Long, client.CredentialsHelp, client.CredentialsHelpWithoutKeys, 1)
 	app.Usage += "; pass only --org for the keys of the organization"
 	delete(app.Annotations, cobra.BashCompOneRequiredFlag)
 	return cmd
@@ -122,11 +108,11 @@ func newKeysCommand(cmd *cobra.Command, run func(c *functionsClient, args []stri
 
 // manageKeys sends a request to the keys of the selected application or organization.
 func (c *functionsClient) manageKeys(ctx context.Context, method, suffix string, request, response any) error {
-	path := "/management/orgs/" + url.PathEscape(c.org)
-	if c.app != "" {
-		path += "/apps/" + url.PathEscape(c.app)
+	path := "/management/orgs/" + url.PathEscape(c.Org)
+	if c.App != "" {
+		path += "/apps/" + url.PathEscape(c.App)
 	}
-	return c.exchange(ctx, requestTimeout, method, path+"/keys"+suffix, request, response)
+	return c.Exchange(ctx, client.RequestTimeout, method, path+"/keys"+suffix, request, response)
 }
 
 func printKeys(out io.Writer, keys []apiKey) error {
@@ -147,7 +133,7 @@ func printKeys(out io.Writer, keys []apiKey) error {
 		if k.FullAccess {
 			access = []string{"full"}
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", escapeLine(k.ID), escapeLine(k.Name), escapeLine(k.Suffix), when(k.Expires), when(k.LastUsed), escapeLine(strings.Join(access, "; ")))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", client.EscapeLine(k.ID), client.EscapeLine(k.Name), client.EscapeLine(k.Suffix), when(k.Expires), when(k.LastUsed), client.EscapeLine(strings.Join(access, "; ")))
 	}
 	return w.Flush()
 }

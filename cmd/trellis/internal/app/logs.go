@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"context"
@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 const (
@@ -132,7 +134,7 @@ func (f *logFollower) poll(ctx context.Context) error {
 			break
 		}
 		if newest <= since && len(fresh) > 0 {
-			fmt.Fprintf(f.stderr, "warning: some runs at %s may be missing, because too many ended in the same millisecond\n", formatMillis(since))
+			fmt.Fprintf(f.stderr, "warning: some runs at %s may be missing, because too many ended in the same millisecond\n", client.FormatMillis(since))
 		}
 		since = max(newest, since+1)
 	}
@@ -154,12 +156,12 @@ func (f *logFollower) poll(ctx context.Context) error {
 func (f *logFollower) print(runs []functionRun, unreachable []string) error {
 	unreachable = slices.Compact(slices.Sorted(slices.Values(unreachable)))
 	if len(unreachable) > 0 && !slices.Equal(unreachable, f.unreachable) {
-		fmt.Fprintln(f.stderr, "warning: the runs of these unreachable nodes are missing:", escapeLine(strings.Join(unreachable, ", ")))
+		fmt.Fprintln(f.stderr, "warning: the runs of these unreachable nodes are missing:", client.EscapeLine(strings.Join(unreachable, ", ")))
 	}
 	f.unreachable = unreachable
 	for i := range runs {
 		if _, err := io.WriteString(f.stdout, runs[i].format()); err != nil {
-			return &requestError{message: err.Error()} // not transient
+			return &client.RequestError{Message: err.Error()} // not transient
 		}
 	}
 	return nil
@@ -167,16 +169,16 @@ func (f *logFollower) print(runs []functionRun, unreachable []string) error {
 
 // format returns a summary line, followed by the indented console output and error.
 func (r *functionRun) format() string {
-	summary := fmt.Sprintf("%s %s %s %.0fms caller=%s node=%s run=%s", formatMillis(r.Time), r.Function, r.Outcome, r.DurationMs, r.Caller, r.Node, r.ID)
+	summary := fmt.Sprintf("%s %s %s %.0fms caller=%s node=%s run=%s", client.FormatMillis(r.Time), r.Function, r.Outcome, r.DurationMs, r.Caller, r.Node, r.ID)
 	if r.Attempts > 1 {
 		summary += fmt.Sprint(" attempts=", r.Attempts)
 	}
-	lines := []string{escapeLine(summary)}
+	lines := []string{client.EscapeLine(summary)}
 	for _, line := range r.Console {
-		lines = append(lines, escapeLines(line.Level+": "+line.Text))
+		lines = append(lines, client.EscapeLines(line.Level+": "+line.Text))
 	}
 	if r.Error != "" || r.Stack != "" {
-		lines = append(lines, escapeLines(r.Error+"\n"+r.Stack))
+		lines = append(lines, client.EscapeLines(r.Error+"\n"+r.Stack))
 	}
 	return strings.Join(lines, "\n  ") + "\n"
 }
@@ -194,6 +196,6 @@ func (p *errorPrinter) print(ctx context.Context, err error) {
 		p.last = ""
 	case !errors.Is(ctx.Err(), context.Canceled) && err.Error() != p.last:
 		p.last = err.Error()
-		fmt.Fprintln(p.out, "error:", escapeLines(p.last))
+		fmt.Fprintln(p.out, "error:", client.EscapeLines(p.last))
 	}
 }

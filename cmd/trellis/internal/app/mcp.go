@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"bytes"
@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/openapi"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/internal/buildinfo"
 )
 
@@ -26,11 +27,11 @@ import (
 const maxToolResultBytes = 32 << 10
 
 // mcpBridge exposes one application to an AI assistant through the Model Context Protocol.
-type mcpBridge struct{ transferClient }
+type mcpBridge struct{ functionsClient }
 
 func newMCP() *cobra.Command {
 	a := &mcpBridge{}
-	a.contentType = "application/json"
+	a.ContentType = "application/json"
 	c := &cobra.Command{
 		Use:   "mcp",
 		Short: "Run an MCP server that gives an AI assistant access to an application",
@@ -39,10 +40,10 @@ application and, with --write, modify its data. The assistant starts this comman
 and communicates with it over standard input and output. Its access is limited
 to the permissions of the credentials described below.
 
-` + credentialsHelp,
+` + client.CredentialsHelp,
 		Args: cobra.NoArgs,
 	}
-	a.addAppFlags(c)
+	a.AddAppFlags(c)
 	write := c.Flags().Bool("write", false, "allow the assistant to create, update, delete and connect entities")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		err := a.server(*write).Run(c.Context(), &mcp.StdioTransport{})
@@ -304,9 +305,9 @@ func convertOperation(op map[string]json.RawMessage) error {
 
 // request sends a request to the application and decodes the JSON response into respBody.
 func (a *mcpBridge) request(ctx context.Context, method, path string, body io.Reader, respBody any) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, client.RequestTimeout)
 	defer cancel()
-	resp, err := a.send(ctx, method, "/"+url.PathEscape(a.org)+"/"+url.PathEscape(a.app)+path, body)
+	resp, err := a.Send(ctx, method, "/"+url.PathEscape(a.Org)+"/"+url.PathEscape(a.App)+path, body)
 	if err != nil {
 		return err
 	}

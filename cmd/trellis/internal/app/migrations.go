@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/bundle"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 const (
@@ -65,7 +66,7 @@ func (m *migrationStatus) err(flags string) error {
 // retry is true, it repeats the request during a failover.
 func (c *functionsClient) readMigrations(ctx context.Context, retry bool, method, suffix string, request, data any) error {
 	for start := time.Now(); ; {
-		err := c.exchange(ctx, callTimeout, method, c.functionsPath("/migrations"+suffix), request, &struct{ Data any }{data})
+		err := c.Exchange(ctx, callTimeout, method, c.functionsPath("/migrations"+suffix), request, &struct{ Data any }{data})
 		if !retry || !isTransient(err) || time.Since(start) > migrationOutage || !waitFor(ctx, time.Second) {
 			return err
 		}
@@ -82,15 +83,15 @@ func (c *functionsClient) printMigrations(cmd *cobra.Command, _ []string) error 
 	if err != nil {
 		return err
 	}
-	printTable(cmd.OutOrStdout(), func(add func(...any)) {
+	client.PrintTable(cmd.OutOrStdout(), func(add func(...any)) {
 		add("NAME", "COLLECTION", "STATE", "PROCESSED", "CHANGED")
 		for _, m := range list {
-			add(escapeLine(m.Name), escapeLine(m.Collection), escapeLine(m.State), fmt.Sprintf("%d of %d", m.Processed, m.Total), m.Changed)
+			add(client.EscapeLine(m.Name), client.EscapeLine(m.Collection), client.EscapeLine(m.State), fmt.Sprintf("%d of %d", m.Processed, m.Total), m.Changed)
 		}
 	})
 	for _, m := range list {
-		if err := m.err(c.appFlags); err != nil {
-			fmt.Fprintln(cmd.OutOrStdout(), escapeLines(err.Error()))
+		if err := m.err(c.AppFlags); err != nil {
+			fmt.Fprintln(cmd.OutOrStdout(), client.EscapeLines(err.Error()))
 		}
 	}
 	return nil
@@ -133,9 +134,9 @@ func (c *functionsClient) followMigrations(ctx context.Context, stdout, stderr i
 	for _, name := range expected {
 		awaited[name] = true
 	}
-	var bar progress
-	defer bar.clear()
-	for shown, delay := "", 10*time.Millisecond; ; delay = min(2*delay, terminalProgressInterval) {
+	var bar client.Progress
+	defer bar.Clear()
+	for shown, delay := "", 10*time.Millisecond; ; delay = min(2*delay, client.TerminalProgressInterval) {
 		list, err := c.listMigrations(ctx, len(awaited) > 0)
 		if err != nil {
 			return err
@@ -145,8 +146,8 @@ func (c *functionsClient) followMigrations(ctx context.Context, stdout, stderr i
 				return fmt.Errorf("migration %s was removed before it finished", m.Name)
 			}
 			if awaited[m.Name] && m.State == "finished" {
-				bar.clear()
-				fmt.Fprintf(stdout, "Migration %s changed %d of %d entities\n", escapeLine(m.Name), m.Changed, m.Processed)
+				bar.Clear()
+				fmt.Fprintf(stdout, "Migration %s changed %d of %d entities\n", client.EscapeLine(m.Name), m.Changed, m.Processed)
 			}
 			awaited[m.Name] = m.State != "finished" && m.State != "removed"
 		}
@@ -155,15 +156,15 @@ func (c *functionsClient) followMigrations(ctx context.Context, stdout, stderr i
 			return nil
 		}
 		m := &list[at]
-		if err := m.err(c.appFlags); err != nil {
+		if err := m.err(c.AppFlags); err != nil {
 			return err
 		}
-		if m.Name != shown || m.Processed < bar.done {
-			bar.clear()
-			bar.startEntities(stderr, escapeLine(m.Name), m.Processed)
+		if m.Name != shown || m.Processed < bar.Done {
+			bar.Clear()
+			bar.StartEntities(stderr, client.EscapeLine(m.Name), m.Processed)
 		}
-		shown, bar.total = m.Name, m.Total
-		if bar.add(m.Processed - bar.done); !waitFor(ctx, delay) {
+		shown, bar.Total = m.Name, m.Total
+		if bar.Add(m.Processed - bar.Done); !waitFor(ctx, delay) {
 			return fmt.Errorf("migration %s continues on the server: %w", m.Name, context.Cause(ctx))
 		}
 	}
@@ -192,9 +193,9 @@ func (c *functionsClient) dryRunMigrations(ctx context.Context, stderr io.Writer
 		Cursor      string                    `json:"cursor,omitempty"`
 	}{Bundle: b, Collections: collections}
 	plan := new(migrationPlan)
-	var bar progress
-	defer bar.clear()
-	for bar.startEntities(stderr, "dry run", 0); ; {
+	var bar client.Progress
+	defer bar.Clear()
+	for bar.StartEntities(stderr, "dry run", 0); ; {
 		var page struct {
 			migratedCollection
 			Migrations []migrationStatus
@@ -213,11 +214,11 @@ func (c *functionsClient) dryRunMigrations(ctx context.Context, stderr io.Writer
 		} else if page.Collection != "" {
 			plan.Collections = append(plan.Collections, page.migratedCollection)
 		}
-		if page.Cursor == "" || plan.err(c.appFlags) != nil {
+		if page.Cursor == "" || plan.err(c.AppFlags) != nil {
 			return plan, nil
 		}
-		bar.total = plan.entities()
-		bar.add(page.Processed)
+		bar.Total = plan.entities()
+		bar.Add(page.Processed)
 	}
 }
 
@@ -245,10 +246,10 @@ func (p *migrationPlan) err(flags string) error {
 // print lists the migrations, and the number of entities that they would change.
 func (p *migrationPlan) print(w io.Writer) {
 	for _, m := range p.Migrations {
-		fmt.Fprintf(w, "+ migrations.%s: %s\n", escapeLine(m.Name), escapeLine(m.Collection))
+		fmt.Fprintf(w, "+ migrations.%s: %s\n", client.EscapeLine(m.Name), client.EscapeLine(m.Collection))
 	}
 	for _, c := range p.Collections {
-		fmt.Fprintf(w, "~ %s: migrations would change %d of %d entities\n", escapeLine(c.Collection), c.Changed, c.Processed)
+		fmt.Fprintf(w, "~ %s: migrations would change %d of %d entities\n", client.EscapeLine(c.Collection), c.Changed, c.Processed)
 	}
 }
 
@@ -263,7 +264,7 @@ func (c *functionsClient) printDryRun(cmd *cobra.Command, args []string) (err er
 	if err != nil {
 		return err
 	}
-	if err := plan.err(c.appFlags); err != nil {
+	if err := plan.err(c.AppFlags); err != nil {
 		return err
 	}
 	if plan.print(cmd.OutOrStdout()); len(plan.Migrations) == 0 {
@@ -273,11 +274,11 @@ func (c *functionsClient) printDryRun(cmd *cobra.Command, args []string) (err er
 	for _, result := range plan.Collections {
 		invalid += result.Invalid
 		for _, v := range result.Violations {
-			fmt.Fprintln(cmd.OutOrStdout(), escapeLine(fmt.Sprintf("! %s/%s: %s", result.Collection, v.UUID, v.Reason)))
+			fmt.Fprintln(cmd.OutOrStdout(), client.EscapeLine(fmt.Sprintf("! %s/%s: %s", result.Collection, v.UUID, v.Reason)))
 		}
 	}
 	if invalid > 0 {
-		return fmt.Errorf(`%d entities would violate the stored schema; "trellis diff%s" uses the project's schema instead`, invalid, c.appFlags)
+		return fmt.Errorf(`%d entities would violate the stored schema; "trellis diff%s" uses the project's schema instead`, invalid, c.AppFlags)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"cmp"
@@ -17,6 +17,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/bundle"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 )
 
 // deployOptions holds the flags that the commands apply and deploy share.
@@ -66,14 +68,14 @@ func newDeployment(cmd *cobra.Command, c *functionsClient) *deployment {
 }
 
 // addProject adds all parts of a project. If build is true, it runs the site's build command.
-func (d *deployment) addProject(p *project, build bool) (err error) {
+func (d *deployment) addProject(p *client.Project, build bool) (err error) {
 	if p == nil {
-		return cmp.Or(d.projectErr, errNoProject)
+		return cmp.Or(d.ProjectErr, client.ErrNoProject)
 	}
-	local := d.env == localEnvironment && isLoopbackURL(d.url) // TRELLIS_URL can name any server.
-	d.isProject, d.create, d.secrets, d.site = true, d.create || local, p.Secrets, p.siteDir()
-	if d.settings, err = p.settings(local); err == nil && p.functionsDir() != "" {
-		err = d.addFunctions(p.functionsDir())
+	local := d.Env == client.LocalEnvironment && client.IsLoopbackURL(d.URL) // TRELLIS_URL can name any server.
+	d.isProject, d.create, d.secrets, d.site = true, d.create || local, p.Secrets, p.SiteDir()
+	if d.settings, err = projectSettings(p, local); err == nil && p.FunctionsDir() != "" {
+		err = d.addFunctions(p.FunctionsDir())
 	}
 	if err != nil || !build || p.Site.Build == "" {
 		return err
@@ -83,9 +85,9 @@ func (d *deployment) addProject(p *project, build bool) (err error) {
 		shell, flag = "cmd", "/C"
 	}
 	builder := exec.CommandContext(d.cmd.Context(), shell, flag, p.Site.Build)
-	builder.Dir, builder.Stdout, builder.Stderr = p.dir, d.cmd.ErrOrStderr(), d.cmd.ErrOrStderr()
+	builder.Dir, builder.Stdout, builder.Stderr = p.Dir, d.cmd.ErrOrStderr(), d.cmd.ErrOrStderr()
 	// Build tools can copy variables into public files, so they get no credentials.
-	builder.Env = slices.DeleteFunc(builder.Environ(), func(v string) bool { return strings.HasPrefix(v, envPrefix) })
+	builder.Env = slices.DeleteFunc(builder.Environ(), func(v string) bool { return strings.HasPrefix(v, serve.EnvPrefix) })
 	if err := builder.Run(); err != nil {
 		return fmt.Errorf("build the site with %q: %w", p.Site.Build, err)
 	}
@@ -95,17 +97,17 @@ func (d *deployment) addProject(p *project, build bool) (err error) {
 // report prints a line of the plan. A deployment of only functions or a site prints no plan.
 func (d *deployment) report(format string, args ...any) {
 	if d.differs = true; d.settings != nil {
-		fmt.Fprintln(d.cmd.OutOrStdout(), escapeLine(fmt.Sprintf(format, args...)))
+		fmt.Fprintln(d.cmd.OutOrStdout(), client.EscapeLine(fmt.Sprintf(format, args...)))
 	}
 }
 
 func (d *deployment) warn(warnings ...string) {
 	for _, warning := range warnings {
-		fmt.Fprintln(d.cmd.ErrOrStderr(), "warning:", escapeLines(warning))
+		fmt.Fprintln(d.cmd.ErrOrStderr(), "warning:", client.EscapeLines(warning))
 	}
 }
 
-// diff prints the plan, and returns errReported if it is not empty.
+// diff prints the plan, and returns client.ErrReported if it is not empty.
 func (d *deployment) diff(ctx context.Context) error {
 	remove, err := d.archiveSite()
 	defer remove()
@@ -113,16 +115,16 @@ func (d *deployment) diff(ctx context.Context) error {
 		return err
 	}
 	if _, _, err = d.fetchConfig(ctx); d.create && hasStatus(err, http.StatusNotFound) {
-		d.report("+ application %s/%s", d.org, d.app)
+		d.report("+ application %s/%s", d.Org, d.App)
 		d.warn("the server has not validated the project, because the application does not exist yet")
-		return errReported
+		return client.ErrReported
 	} else if hasStatus(err, http.StatusNotFound) && d.isProject {
 		return d.explainMissingApplication(err)
 	} else if err != nil {
 		return err
 	}
 	if err = d.plan(ctx); err == nil && d.differs {
-		return errReported
+		return client.ErrReported
 	}
 	return err
 }
@@ -144,7 +146,7 @@ func (d *deployment) run(ctx context.Context) error {
 		if d.risky && !d.confirmed() {
 			hint := d.confirmationHint()
 			if d.config != nil && slices.ContainsFunc(d.config.Invalidated, func(e invalidatedEntities) bool { return e.Count > 0 }) {
-				hint = "convert the invalid entities with a data migration (see the guides at " + strings.TrimSuffix(d.url, "/") + "/docs), or " + hint
+				hint = "convert the invalid entities with a data migration (see the guides at " + strings.TrimSuffix(d.URL, "/") + "/docs), or " + hint
 			}
 			return fmt.Errorf("destructive changes were not confirmed, so nothing was changed; %s to apply the changes", hint)
 		}
@@ -152,7 +154,7 @@ func (d *deployment) run(ctx context.Context) error {
 		if d.isProject && err != nil {
 			return fmt.Errorf("%w\nThe deployment is incomplete. It is safe to deploy again", err)
 		} else if d.isProject {
-			fmt.Fprintf(d.cmd.OutOrStdout(), "%s/%s is up to date\n", d.org, d.app)
+			fmt.Fprintf(d.cmd.OutOrStdout(), "%s/%s is up to date\n", d.Org, d.App)
 		}
 		return err
 	})
@@ -162,7 +164,7 @@ func (d *deployment) confirmed() bool { return d.yes || !d.unattended && confirm
 
 func (d *deployment) confirmationHint() string {
 	if d.unattended {
-		return `run "trellis deploy --yes` + d.appFlags + `"`
+		return `run "trellis deploy --yes` + d.AppFlags + `"`
 	}
 	return "use --yes"
 }
@@ -178,11 +180,11 @@ func (d *deployment) ensureApplication(ctx context.Context) error {
 	if json.Unmarshal(d.settings.json, &config) != nil || config.Access == "" {
 		return fmt.Errorf("%s: access must be open or owner", d.settings.name)
 	}
-	body := map[string]string{"name": d.app, "access": config.Access}
-	if err := d.exchange(ctx, requestTimeout, http.MethodPost, "/management/orgs/"+url.PathEscape(d.org)+"/apps", body, nil); err != nil {
+	body := map[string]string{"name": d.App, "access": config.Access}
+	if err := d.Exchange(ctx, client.RequestTimeout, http.MethodPost, "/management/orgs/"+url.PathEscape(d.Org)+"/apps", body, nil); err != nil {
 		return fmt.Errorf("create application: %w", err)
 	}
-	fmt.Fprintf(d.cmd.OutOrStdout(), "Created application %s/%s\n", d.org, d.app)
+	fmt.Fprintf(d.cmd.OutOrStdout(), "Created application %s/%s\n", d.Org, d.App)
 	return nil
 }
 
@@ -190,11 +192,11 @@ func (d *deployment) ensureApplication(ctx context.Context) error {
 func (d *deployment) explainMissingApplication(err error) error {
 	remedy := "use --create"
 	if len(d.secrets) > 0 { // A deployment would create the application, and then fail without them.
-		remedy = fmt.Sprintf(`run "trellis secrets set %s --create%s"`, d.secrets[0], d.appFlags)
+		remedy = fmt.Sprintf(`run "trellis secrets set %s --create%s"`, d.secrets[0], d.AppFlags)
 	} else if d.isProject {
-		remedy = fmt.Sprintf(`run "trellis deploy --create%s"`, d.appFlags)
+		remedy = fmt.Sprintf(`run "trellis deploy --create%s"`, d.AppFlags)
 	}
-	return fmt.Errorf("%w; check the name %s/%s, or %s to create the application", err, d.org, d.app, remedy)
+	return fmt.Errorf("%w; check the name %s/%s, or %s to create the application", err, d.Org, d.App, remedy)
 }
 
 // plan validates all parts and prints their differences. It changes nothing. Each check requires
@@ -216,13 +218,13 @@ func (d *deployment) checkSecrets(ctx context.Context) error {
 		return nil
 	}
 	var stored []string
-	if err := d.do(ctx, http.MethodGet, d.functionsPath("/secrets"), &stored); err != nil {
+	if err := d.Do(ctx, http.MethodGet, d.functionsPath("/secrets"), &stored); err != nil {
 		return err
 	}
 	if missing := slices.DeleteFunc(slices.Clone(d.secrets), func(name string) bool { return slices.Contains(stored, name) }); len(missing) > 0 {
-		remedy := fmt.Sprintf(`set each as in "trellis secrets set %s%s < file"`, missing[0], d.appFlags)
-		if dev := d.project.devServer(); dev != nil && dev.URL == d.url {
-			remedy = fmt.Sprintf("add a line such as %s=value to %s", missing[0], localSecretsFile)
+		remedy := fmt.Sprintf(`set each as in "trellis secrets set %s%s < file"`, missing[0], d.AppFlags)
+		if dev := d.Project.DevServer(); dev != nil && dev.URL == d.URL {
+			remedy = fmt.Sprintf("add a line such as %s=value to %s", missing[0], client.LocalSecretsFile)
 		}
 		return fmt.Errorf("missing secrets: %s; %s", strings.Join(missing, ", "), remedy)
 	}

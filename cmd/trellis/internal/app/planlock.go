@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"sync"
 	"time"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 const (
@@ -20,35 +22,35 @@ const (
 
 // hasStatus reports whether err is an error response with the given status.
 func hasStatus(err error, status int) bool {
-	rejected, ok := errors.AsType[*requestError](err)
-	return ok && rejected.status == status
+	rejected, ok := errors.AsType[*client.RequestError](err)
+	return ok && rejected.Status == status
 }
 
 // isUnavailable is like [isTransient], but is false for an error that no request has caused.
 func isUnavailable(err error) bool {
-	return errors.As(err, new(*url.Error)) || errors.As(err, new(*requestError)) && isTransient(err)
+	return errors.As(err, new(*url.Error)) || errors.As(err, new(*client.RequestError)) && isTransient(err)
 }
 
 // isOutOfSpace reports whether a full disk or a quota caused err.
 func isOutOfSpace(err error) bool {
-	rejected, ok := errors.AsType[*requestError](err)
-	return ok && (rejected.code == "disk_full" || rejected.code == "quota_exceeded")
+	rejected, ok := errors.AsType[*client.RequestError](err)
+	return ok && (rejected.Code == "disk_full" || rejected.Code == "quota_exceeded")
 }
 
 // withLock calls f while it holds the application's deployment lock. It cancels the context of f if
 // the lock is lost.
 func (d *deployment) withLock(parent context.Context, f func(context.Context) error) error {
-	path := d.appPath("/deploy-lock?id=" + rand.Text())
+	path := d.AppPath("/deploy-lock?id=" + rand.Text())
 	defer func() {
 		// A failed request may have acquired the lock. If the release fails, the lock expires.
-		_ = d.exchange(context.WithoutCancel(parent), lockRenewInterval, http.MethodDelete, path, nil, nil)
+		_ = d.Exchange(context.WithoutCancel(parent), lockRenewInterval, http.MethodDelete, path, nil, nil)
 	}()
-	err := d.do(parent, http.MethodPut, path, nil)
+	err := d.Do(parent, http.MethodPut, path, nil)
 	if hasStatus(err, http.StatusConflict) {
 		fmt.Fprintln(d.cmd.ErrOrStderr(), "Waiting for another deployment to finish")
 	}
 	for start := time.Now(); hasStatus(err, http.StatusConflict) && time.Since(start) < lockWait && waitFor(parent, lockPollInterval); {
-		err = d.do(parent, http.MethodPut, path, nil)
+		err = d.Do(parent, http.MethodPut, path, nil)
 	}
 	if isOutOfSpace(err) { // The deployment may be the way to free space.
 		d.warn("continuing without the deployment lock: " + err.Error())
@@ -61,10 +63,10 @@ func (d *deployment) withLock(parent context.Context, f func(context.Context) er
 	defer renewer.Wait()
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	client := d.apiClient
+	api := d.Client
 	renewer.Go(func() {
 		for waitFor(ctx, lockRenewInterval) {
-			if err := client.doWithTimeout(ctx, lockRenewInterval, http.MethodPut, path+"&renew=true", nil, nil); hasStatus(err, http.StatusConflict) {
+			if err := api.DoWithTimeout(ctx, lockRenewInterval, http.MethodPut, path+"&renew=true", nil, nil); hasStatus(err, http.StatusConflict) {
 				cancel(fmt.Errorf("lost the deployment lock: %w", err))
 			}
 		}

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 // collectionsOf decodes a valid configuration. It also returns the settings of its collections by
@@ -88,7 +89,7 @@ func (d *deployment) planMigrations(ctx context.Context) error {
 	_, collections := collectionsOf(d.settings.json)
 	plan, err := d.dryRunMigrations(ctx, d.cmd.ErrOrStderr(), d.functions, collections)
 	if err == nil {
-		err = plan.err(d.appFlags)
+		err = plan.err(d.AppFlags)
 	}
 	if err != nil {
 		return err
@@ -155,7 +156,7 @@ func (d *deployment) checkMigrationOrder() {
 
 // accepts reports whether the server considers a configuration valid.
 func (d *deployment) accepts(ctx context.Context, config map[string]any) (bool, error) {
-	err := d.exchange(ctx, requestTimeout, http.MethodPut, d.appPath("/config?dryRun=true"), config, nil)
+	err := d.Exchange(ctx, client.RequestTimeout, http.MethodPut, d.AppPath("/config?dryRun=true"), config, nil)
 	if hasStatus(err, http.StatusBadRequest) {
 		return false, nil
 	}
@@ -354,7 +355,7 @@ func (d *deployment) explainLateWrites(collection string) error {
 	var commands []string
 	for _, f := range d.bundle.Functions {
 		if f.Collection == collection && slices.Contains(d.migrations, f.Name) {
-			commands = append(commands, fmt.Sprintf(`"trellis migrations rerun %s%s"`, f.Name, d.appFlags))
+			commands = append(commands, fmt.Sprintf(`"trellis migrations rerun %s%s"`, f.Name, d.AppFlags))
 		}
 	}
 	remedy := "correct the entities"

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"bytes"
@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 // maxInvalidExamples is the number of invalid entities that a plan lists for each collection.
@@ -65,9 +67,9 @@ func encodeValue(value any) json.RawMessage {
 
 // putConfig submits a configuration with the given query string.
 func (d *deployment) putConfig(ctx context.Context, config []byte, etag, query string) (result configPlan, err error) {
-	client := d.apiClient
-	client.contentType, client.ifMatch = "application/json", etag
-	err = client.doWithTimeout(ctx, requestTimeout, http.MethodPut, d.appPath("/config?"+query), bytes.NewReader(config), &result)
+	api := d.Client
+	api.ContentType, api.IfMatch = "application/json", etag
+	err = api.DoWithTimeout(ctx, client.RequestTimeout, http.MethodPut, d.AppPath("/config?"+query), bytes.NewReader(config), &result)
 	if hasStatus(err, http.StatusPreconditionFailed) {
 		return result, fmt.Errorf("the settings were changed concurrently: %w", err)
 	}
@@ -113,7 +115,7 @@ func (d *deployment) planSettings(ctx context.Context) (err error) {
 		d.risky = d.risky || change.Destructive
 	}
 	for _, path := range d.config.Unmanaged {
-		fmt.Fprintln(d.cmd.ErrOrStderr(), "unmanaged:", escapeLine(path))
+		fmt.Fprintln(d.cmd.ErrOrStderr(), "unmanaged:", client.EscapeLine(path))
 	}
 	d.warn(d.config.Warnings...)
 	if err := d.checkBindings(); err != nil {

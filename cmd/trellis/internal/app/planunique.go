@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -64,11 +65,11 @@ func uniqueKeysOf(collection map[string]any) (list [][]string) {
 // checkUniqueKey reads a collection until it finds a duplicate. It runs in the client, because it
 // needs memory for every entity.
 func (d *deployment) checkUniqueKey(ctx context.Context, collection string, properties []string) error {
-	path := fmt.Sprintf("/%s/%s/%s?", url.PathEscape(d.org), url.PathEscape(d.app), url.PathEscape(collection))
+	path := fmt.Sprintf("/%s/%s/%s?", url.PathEscape(d.Org), url.PathEscape(d.App), url.PathEscape(collection))
 	key, holders := &entity.Constraint{Properties: properties}, map[keys.KeyHash]entity.ID{}
 	for query := (url.Values{"limit": {"1000"}}); ; {
 		var page rawEntityPage
-		if err := d.do(ctx, http.MethodGet, path+query.Encode(), &page); err != nil && !hasStatus(err, http.StatusNotFound) {
+		if err := d.Do(ctx, http.MethodGet, path+query.Encode(), client.WholeBody{Value: &page}); err != nil && !hasStatus(err, http.StatusNotFound) {
 			return fmt.Errorf("check the new unique key of collection %s: %w", collection, err)
 		}
 		for _, e := range page.Entities {

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"cmp"
@@ -6,16 +6,15 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 const maxFunctionSecretBytes = 8 << 10 // the server's limit
-
-var functionSecretName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,63}$`)
 
 func newSecrets() *cobra.Command {
 	set := &cobra.Command{
@@ -47,7 +46,7 @@ the value from ctx.secrets.NAME.
 			var response struct{ Data []string }
 			err := c.manage(list.Context(), http.MethodGet, "/secrets", nil, &response)
 			for _, name := range response.Data {
-				fmt.Fprintln(list.OutOrStdout(), escapeLine(name))
+				fmt.Fprintln(list.OutOrStdout(), client.EscapeLine(name))
 			}
 			return err
 		}),
@@ -59,10 +58,10 @@ the value from ctx.secrets.NAME.
 func (c *functionsClient) setSecret(cmd *cobra.Command, name, value string, create bool) (err error) {
 	d := newDeployment(cmd, c)
 	if d.create = create; create {
-		if c.project == nil {
-			return fmt.Errorf("--create requires a project: %w", cmp.Or(c.projectErr, errNoProject))
+		if c.Project == nil {
+			return fmt.Errorf("--create requires a project: %w", cmp.Or(c.ProjectErr, client.ErrNoProject))
 		}
-		if d.settings, err = c.project.settings(c.isLocalProject()); err != nil {
+		if d.settings, err = projectSettings(c.Project, c.IsLocalProject()); err != nil {
 			return err
 		}
 		if err := d.ensureApplication(cmd.Context()); err != nil {
@@ -70,7 +69,7 @@ func (c *functionsClient) setSecret(cmd *cobra.Command, name, value string, crea
 		}
 	}
 	err = c.manage(cmd.Context(), http.MethodPut, "/secrets/"+name, map[string]string{"value": value}, nil)
-	if hasStatus(err, http.StatusNotFound) && c.project != nil && !create {
+	if hasStatus(err, http.StatusNotFound) && c.Project != nil && !create {
 		return d.explainMissingApplication(err)
 	}
 	return err
@@ -79,7 +78,7 @@ func (c *functionsClient) setSecret(cmd *cobra.Command, name, value string, crea
 // checkSecretName requires one valid name. Its errors omit the arguments, which may contain the
 // value by mistake.
 func checkSecretName(_ *cobra.Command, args []string) error {
-	if len(args) != 1 || !functionSecretName.MatchString(args[0]) {
+	if len(args) != 1 || !client.SecretName.MatchString(args[0]) {
 		return errors.New("the only argument must be a name of 1 to 64 letters, digits and underscores that does not start with a digit; values are read from standard input")
 	}
 	return nil

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"cmp"
@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 // siteUploadTimeout is the timeout for uploading and storing a release.
@@ -37,7 +39,7 @@ type siteState struct {
 
 // sitePath returns the management path of the application's site.
 func (c *functionsClient) sitePath() string {
-	return c.appPath("/site")
+	return c.AppPath("/site")
 }
 
 // archiveSite writes the site to a temporary file, so that the files that are deployed are those
@@ -57,9 +59,9 @@ func (d *deployment) archiveSite() (remove func(), err error) {
 }
 
 func (d *deployment) uploadSite(ctx context.Context, method, suffix string) (site siteState, err error) {
-	client := d.apiClient
-	client.contentType = "application/gzip"
-	err = client.doWithTimeout(ctx, siteUploadTimeout, method, d.sitePath()+suffix, io.NewSectionReader(d.archive, 0, math.MaxInt64), &site)
+	api := d.Client
+	api.ContentType = "application/gzip"
+	err = api.DoWithTimeout(ctx, siteUploadTimeout, method, d.sitePath()+suffix, io.NewSectionReader(d.archive, 0, math.MaxInt64), &site)
 	return site, err
 }
 
@@ -98,7 +100,7 @@ func (d *deployment) deploySite(ctx context.Context) error {
 	}
 	d.printActiveRelease(d.cmd, d.release)
 	var site siteState
-	if err := d.do(ctx, http.MethodGet, d.sitePath(), &site); err != nil {
+	if err := d.Do(ctx, http.MethodGet, d.sitePath(), &site); err != nil {
 		d.warn("failed to list the site's host names: " + err.Error())
 		return nil
 	}
@@ -107,15 +109,15 @@ func (d *deployment) deploySite(ctx context.Context) error {
 }
 
 func (c *functionsClient) printActiveRelease(cmd *cobra.Command, number uint64) {
-	fmt.Fprintf(cmd.OutOrStdout(), "Release %d of the site of %s/%s is active\n", number, c.org, c.app)
+	fmt.Fprintf(cmd.OutOrStdout(), "Release %d of the site of %s/%s is active\n", number, c.Org, c.App)
 }
 
 // printSiteURLs prints the URL of each host name, with the scheme and port of the API's public URL.
 func (c *functionsClient) printSiteURLs(cmd *cobra.Command, site *siteState) {
 	if len(site.Hosts) == 0 {
-		fmt.Fprintf(cmd.OutOrStdout(), "The site has no host name yet. The superuser can approve one:\n  trellis hosts approve HOST%s\n", c.appFlags)
+		fmt.Fprintf(cmd.OutOrStdout(), "The site has no host name yet. The superuser can approve one:\n  trellis hosts approve HOST%s\n", c.AppFlags)
 	}
-	api, err := url.Parse(cmp.Or(site.BaseURL, c.url))
+	api, err := url.Parse(cmp.Or(site.BaseURL, c.URL))
 	for _, host := range site.Hosts {
 		if err == nil {
 			if api.Port() != "" {
@@ -123,7 +125,7 @@ func (c *functionsClient) printSiteURLs(cmd *cobra.Command, site *siteState) {
 			}
 			host = api.Scheme + "://" + host + "/"
 		}
-		fmt.Fprintln(cmd.OutOrStdout(), " ", escapeLine(host))
+		fmt.Fprintln(cmd.OutOrStdout(), " ", client.EscapeLine(host))
 	}
 }
 
@@ -145,7 +147,7 @@ given number.`,
 				path += "?release=" + url.QueryEscape(args[0])
 			}
 			var site siteState
-			if err := c.do(rollback.Context(), http.MethodPost, path, &site); err != nil {
+			if err := c.Do(rollback.Context(), http.MethodPost, path, &site); err != nil {
 				return err
 			}
 			c.printActiveRelease(rollback, site.Active)
@@ -157,10 +159,10 @@ given number.`,
 
 func (c *functionsClient) listReleases(cmd *cobra.Command) error {
 	var site siteState
-	if err := c.do(cmd.Context(), http.MethodGet, c.sitePath(), &site); err != nil {
+	if err := c.Do(cmd.Context(), http.MethodGet, c.sitePath(), &site); err != nil {
 		return err
 	}
-	printTable(cmd.OutOrStdout(), func(add func(...any)) {
+	client.PrintTable(cmd.OutOrStdout(), func(add func(...any)) {
 		add("RELEASE", "DEPLOYED", "FILES", "BYTES", "STATE")
 		for _, r := range site.Releases {
 			state := "stored"
@@ -178,16 +180,16 @@ func hostPath(host string) string { return "/system/hosts/" + url.PathEscape(hos
 
 func (c *functionsClient) approveHost(cmd *cobra.Command, host string) error {
 	var response struct{ Data struct{ Host string } }
-	err := c.exchange(cmd.Context(), requestTimeout, http.MethodPut, hostPath(host), map[string]string{"application": c.org + "/" + c.app}, &response)
+	err := c.Exchange(cmd.Context(), client.RequestTimeout, http.MethodPut, hostPath(host), map[string]string{"application": c.Org + "/" + c.App}, &response)
 	if err == nil {
-		fmt.Fprintf(cmd.OutOrStdout(), "Approved %s for the site of %s/%s\n", escapeLine(response.Data.Host), c.org, c.app)
+		fmt.Fprintf(cmd.OutOrStdout(), "Approved %s for the site of %s/%s\n", client.EscapeLine(response.Data.Host), c.Org, c.App)
 	}
 	return explainHostsError(err)
 }
 
 // explainHostsError adds the required credentials to an error with status 401.
 func explainHostsError(err error) error {
-	if r := (*requestError)(nil); errors.As(err, &r) && r.status == http.StatusUnauthorized {
+	if r := (*client.RequestError)(nil); errors.As(err, &r) && r.Status == http.StatusUnauthorized {
 		return fmt.Errorf("%w; only the superuser can manage host names, so set TRELLIS_SUPERUSER_PASSWORD and unset TRELLIS_TOKEN and TRELLIS_CLIENT_ID", err)
 	}
 	return err
@@ -203,23 +205,23 @@ API or the portal. Only the superuser can approve a name.`,
 	}
 	cmd := &cobra.Command{Use: "hosts", Short: "Manage the host names of static sites"}
 	cmd.AddCommand(newFunctionsCommand(approve, func(c *functionsClient, args []string) error { return c.approveHost(approve, args[0]) }), newHostsList(), newHostsRevoke())
-	approve.Long = strings.TrimSuffix(approve.Long, "\n\n"+credentialsHelp)
+	approve.Long = strings.TrimSuffix(approve.Long, "\n\n"+client.CredentialsHelp)
 	return cmd
 }
 
 func newHostsList() *cobra.Command {
-	c := &apiClient{allowTokenAuth: true}
+	c := &client.Client{AllowTokenAuth: true}
 	cmd := &cobra.Command{Use: "list", Short: "List the approved and revoked host names", Args: cobra.NoArgs}
-	c.addFlags(cmd)
+	c.AddFlags(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		var hosts []struct {
 			Host, Application string
 			Revoked           bool
 		}
-		if err := c.do(cmd.Context(), http.MethodGet, "/system/hosts", &hosts); err != nil {
+		if err := c.Do(cmd.Context(), http.MethodGet, "/system/hosts", &hosts); err != nil {
 			return explainHostsError(err)
 		}
-		printTable(cmd.OutOrStdout(), func(add func(...any)) {
+		client.PrintTable(cmd.OutOrStdout(), func(add func(...any)) {
 			add("HOST", "APPLICATION", "STATE")
 			for _, h := range hosts {
 				state := "approved"
@@ -229,7 +231,7 @@ func newHostsList() *cobra.Command {
 				if h.Application == "" {
 					h.Application = "(deleted)"
 				}
-				add(escapeLine(h.Host), escapeLine(h.Application), state)
+				add(client.EscapeLine(h.Host), client.EscapeLine(h.Application), state)
 			}
 		})
 		return nil
@@ -238,7 +240,7 @@ func newHostsList() *cobra.Command {
 }
 
 func newHostsRevoke() *cobra.Command {
-	c := &apiClient{allowTokenAuth: true}
+	c := &client.Client{AllowTokenAuth: true}
 	cmd := &cobra.Command{
 		Use:   "revoke HOST",
 		Short: "Stop serving a site on a host name",
@@ -247,14 +249,14 @@ tells browsers to delete the site's service workers and stored data. It serves
 neither the API nor another application until you revoke it with --forget.`,
 		Args: cobra.ExactArgs(1),
 	}
-	c.addFlags(cmd)
+	c.AddFlags(cmd)
 	forget := cmd.Flags().Bool("forget", false, "release the name for other uses, although browsers may still have the site's scripts")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		var data struct{ Host string }
-		if err := c.do(cmd.Context(), http.MethodDelete, hostPath(args[0])+"?forget="+strconv.FormatBool(*forget), &data); err != nil {
+		if err := c.Do(cmd.Context(), http.MethodDelete, hostPath(args[0])+"?forget="+strconv.FormatBool(*forget), &data); err != nil {
 			return explainHostsError(err)
 		}
-		_, err := fmt.Fprintln(cmd.OutOrStdout(), "Revoked", escapeLine(data.Host))
+		_, err := fmt.Fprintln(cmd.OutOrStdout(), "Revoked", client.EscapeLine(data.Host))
 		return err
 	}
 	return cmd

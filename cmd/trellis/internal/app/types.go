@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"context"
@@ -11,13 +11,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/api/openapi"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 // maxOpenAPIBytes is the maximum size of an application's OpenAPI document.
 const maxOpenAPIBytes = 64 << 20
 
 func newTypes() *cobra.Command {
-	c := &transferClient{}
+	c := &functionsClient{}
 	cmd := &cobra.Command{
 		Use:   "types",
 		Short: "Generate TypeScript or Go types for an application's entities",
@@ -28,10 +29,10 @@ inferred from the stored entities.
   trellis types --org acme --app shop > shop.d.ts
   trellis types --org acme --app shop --lang go --package shop > shop/types.go
 
-` + credentialsHelp,
+` + client.CredentialsHelp,
 		Args: cobra.NoArgs,
 	}
-	c.addAppFlags(cmd)
+	c.AddAppFlags(cmd)
 	lang := cmd.Flags().String("lang", "ts", "language of the generated types: ts or go")
 	pkg := cmd.Flags().String("package", "types", "package name of the generated Go file (requires --lang go)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -61,14 +62,14 @@ inferred from the stored entities.
 }
 
 // fetchOpenAPI downloads the application's OpenAPI document.
-func (c *transferClient) fetchOpenAPI(ctx context.Context) (text []byte, err error) {
-	resp, err := c.send(ctx, http.MethodGet, fmt.Sprintf("/%s/%s/openapi.json", url.PathEscape(c.org), url.PathEscape(c.app)), nil)
+func (c *functionsClient) fetchOpenAPI(ctx context.Context) (text []byte, err error) {
+	resp, err := c.Send(ctx, http.MethodGet, fmt.Sprintf("/%s/%s/openapi.json", url.PathEscape(c.Org), url.PathEscape(c.App)), nil)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
 	if text, err = io.ReadAll(io.LimitReader(resp.Body, maxOpenAPIBytes)); err != nil {
-		return nil, fmt.Errorf("read OpenAPI document of %s/%s: %w", c.org, c.app, err)
+		return nil, fmt.Errorf("read OpenAPI document of %s/%s: %w", c.Org, c.App, err)
 	}
 	return text, nil
 }

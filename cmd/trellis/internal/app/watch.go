@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/bundle"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 const (
@@ -62,24 +63,24 @@ func fingerprintFiles(root string) string {
 
 // watchProject deploys the project after every change, until the command is interrupted. It calls
 // before and after, which may be nil, around each attempt.
-func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*project) error, after func(*project, error)) error {
-	p := c.project
+func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*client.Project) error, after func(*client.Project, error)) error {
+	p := c.Project
 	if p == nil {
-		return cmp.Or(c.projectErr, errNoProject)
+		return cmp.Or(c.ProjectErr, client.ErrNoProject)
 	}
 	c.watch(cmd, func(d *deployment, files watchedFiles) error {
-		files.add(p.file(), p.path(".env.local"), p.path("functions"), p.path("package.json"))
-		loaded, err := loadProject(p.dir)
+		files.add(p.File(), p.Path(".env.local"), p.Path("functions"), p.Path("package.json"))
+		loaded, err := client.LoadProject(p.Dir)
 		if err != nil {
 			return err
 		}
 		p = loaded
-		if files.add(p.functionsDir(), p.siteDir()); before != nil {
+		if files.add(p.FunctionsDir(), p.SiteDir()); before != nil {
 			if err := before(p); err != nil {
 				return err
 			}
 		}
-		_, missing := os.Stat(p.siteDir())
+		_, missing := os.Stat(p.SiteDir())
 		return d.addProject(p, missing != nil)
 	}, func(err error) {
 		if after != nil {

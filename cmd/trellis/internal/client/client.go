@@ -1,6 +1,10 @@
-package main
+// Package client contains the code that the commands of trellis share: the client of the REST API,
+// its credentials and flags, the project file that selects a server, and helpers for input, output
+// and progress. It also implements the commands that manage stored credentials.
+package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/x509"
@@ -21,55 +25,57 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
-// apiClient sends requests to a node's REST API. By default, it authenticates as the superuser.
-type apiClient struct {
-	url  string
-	name string
+// Client sends requests to a node's REST API. By default, it authenticates as the superuser.
+type Client struct {
+	URL  string // base URL of the node
+	name string // name of the superuser
 	// password is the superuser's password from the local node's configuration or data directory.
 	password string
-	// allowTokenAuth permits authentication with TRELLIS_TOKEN, or with TRELLIS_CLIENT_ID and
+	// AllowTokenAuth permits authentication with TRELLIS_TOKEN, or with TRELLIS_CLIENT_ID and
 	// TRELLIS_CLIENT_SECRET, instead of the superuser's password. If it is false, TRELLIS_TOKEN is
 	// used only without a password, because it usually belongs to another administrator.
-	allowTokenAuth bool
-	// contentType is the media type of request bodies. If it is empty, bodies are sent as JSON
+	AllowTokenAuth bool
+	// ContentType is the media type of request bodies. If it is empty, bodies are sent as JSON
 	// Lines.
-	contentType string
-	ifMatch     string // value of the If-Match header; empty means no header
-	// idempotencyKey is the value of the Idempotency-Key header; empty means no header.
-	idempotencyKey string
-	// userToken is an access token that replaces all other credentials, if it is not empty.
-	userToken string
+	ContentType string
+	IfMatch     string // value of the If-Match header; empty means no header
+	// IdempotencyKey is the value of the Idempotency-Key header; empty means no header.
+	IdempotencyKey string
+	// UserToken is an access token that replaces all other credentials, if it is not empty.
+	UserToken string
 	anonymous bool // whether requests have no credentials
 
-	project *project // the project that contains the working directory, or nil
-	env     string   // name of the selected environment
-	// projectErr is the reason why project is nil, if a project file exists.
-	projectErr error
+	Project *Project // the project that contains the working directory, or nil
+	Env     string   // name of the selected environment
+	// ProjectErr is the reason why Project is nil, if a project file exists.
+	ProjectErr error
 	// untrustedURL is true for a URL that only the project specifies, if the URL is remote or the
 	// project is shared. Credentials from environment variables are not sent to it, because the
 	// project may come from an attacker.
 	untrustedURL bool
-	// serverFlags and appFlags repeat the user's selection of a target in suggested commands. Each
-	// flag has a leading space. appFlags includes serverFlags.
-	serverFlags, appFlags string
+	// ServerFlags and AppFlags repeat the user's selection of a target in suggested commands. Each
+	// flag has a leading space. AppFlags includes ServerFlags.
+	ServerFlags, AppFlags string
 }
 
-const requestTimeout = 30 * time.Second
+// RequestTimeout is the timeout for a request that does not transfer much data.
+const RequestTimeout = 30 * time.Second
 
-// addFlags adds the flags for the node's URL and the superuser's name. The password is read from
+// AddFlags adds the flags for the node's URL and the superuser's name. The password is read from
 // the environment, because other users can see command lines. It must not be a flag's default
 // value, because --help prints defaults.
-func (o *apiClient) addFlags(c *cobra.Command) {
-	c.PersistentFlags().StringVar(&o.url, "url", "http://"+defaults.Addr, "URL of any node's REST API (env: TRELLIS_URL; otherwise from --env, or derived from TRELLIS_HTTP_ADDR)")
-	c.PersistentFlags().StringVar(&o.env, "env", localEnvironment, "environment in the project's trellis.yaml that supplies the URL, organization and application (env: TRELLIS_ENV)")
-	c.PersistentFlags().StringVar(&o.name, "superuser", defaults.Accounts.SuperuserName, "name of the superuser (env: TRELLIS_SUPERUSER_NAME); the password is read from TRELLIS_SUPERUSER_PASSWORD, and a one-time code from TRELLIS_MFA_CODE")
+func (o *Client) AddFlags(c *cobra.Command) {
+	c.PersistentFlags().StringVar(&o.URL, "url", "http://"+serve.Defaults.Addr, "URL of any node's REST API (env: TRELLIS_URL; otherwise from --env, or derived from TRELLIS_HTTP_ADDR)")
+	c.PersistentFlags().StringVar(&o.Env, "env", LocalEnvironment, "environment in the project's trellis.yaml that supplies the URL, organization and application (env: TRELLIS_ENV)")
+	c.PersistentFlags().StringVar(&o.name, "superuser", serve.Defaults.Accounts.SuperuserName, "name of the superuser (env: TRELLIS_SUPERUSER_NAME); the password is read from TRELLIS_SUPERUSER_PASSWORD, and a one-time code from TRELLIS_MFA_CODE")
 	c.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
-		// Call checkInput here, because Cobra runs this hook instead of the root command's
+		// Call CheckInput here, because Cobra runs this hook instead of the root command's
 		// PersistentPreRunE hook, which normally calls it.
-		if err := checkInput(cmd, args); err != nil {
+		if err := CheckInput(cmd, args); err != nil {
 			return err
 		}
 		return o.configure(cmd.Flags())
@@ -78,38 +84,38 @@ func (o *apiClient) addFlags(c *cobra.Command) {
 
 // configure fills in unset flags from the environment and validates them. If no URL is given, it
 // derives one from the local node's settings, so that commands work inside the node's container.
-func (o *apiClient) configure(addFlags *pflag.FlagSet) error {
-	node, err := nodeSettings("http-addr", "tls-cert", "data-dir", "superuser-name", "superuser-password")
+func (o *Client) configure(addFlags *pflag.FlagSet) error {
+	node, err := serve.NodeSettings("http-addr", "tls-cert", "data-dir", "superuser-name", "superuser-password")
 	if err != nil {
 		return err
 	}
-	token, id := os.Getenv(envPrefix+"TOKEN"), os.Getenv(envPrefix+"CLIENT_ID")
+	token, id := os.Getenv(serve.EnvPrefix+"TOKEN"), os.Getenv(serve.EnvPrefix+"CLIENT_ID")
 	switch {
-	case o.allowTokenAuth && token == "" && (id == "") != (os.Getenv(envPrefix+"CLIENT_SECRET") == ""):
+	case o.AllowTokenAuth && token == "" && (id == "") != (os.Getenv(serve.EnvPrefix+"CLIENT_SECRET") == ""):
 		return errors.New("TRELLIS_CLIENT_ID and TRELLIS_CLIENT_SECRET must be set together")
 	case !addFlags.Changed("superuser"):
 		o.name = cmp.Or(node["superuser-name"], o.name)
-	case o.allowTokenAuth && cmp.Or(token, id) != "":
+	case o.AllowTokenAuth && cmp.Or(token, id) != "":
 		return errors.New("--superuser cannot be used while TRELLIS_TOKEN or TRELLIS_CLIENT_ID is set")
 	}
 	o.password = node["superuser-password"]
-	o.serverFlags, o.appFlags = formatFlags(addFlags, "env", "url"), formatFlags(addFlags, "env", "url", "org", "app")
+	o.ServerFlags, o.AppFlags = formatFlags(addFlags, "env", "url"), formatFlags(addFlags, "env", "url", "org", "app")
 	target, err := o.selectEnvironment(addFlags)
 	if err != nil {
 		return err
 	}
-	if dev := o.project.devServer(); dev != nil && o.env == localEnvironment {
+	if dev := o.Project.DevServer(); dev != nil && o.Env == LocalEnvironment {
 		target.URL = dev.URL
 	}
-	switch url := os.Getenv(envPrefix + "URL"); {
+	switch url := os.Getenv(serve.EnvPrefix + "URL"); {
 	case addFlags.Changed("url"):
-	case o.env == localEnvironment && url != "":
-		o.url = url
+	case o.Env == LocalEnvironment && url != "":
+		o.URL = url
 	case target.URL != "":
-		o.url = target.URL
-		o.untrustedURL = (!isLoopbackURL(o.url) || o.project.isShared()) && serverID(o.url) != serverID(url)
+		o.URL = target.URL
+		o.untrustedURL = (!IsLoopbackURL(o.URL) || o.Project.isShared()) && serverID(o.URL) != serverID(url)
 	default:
-		if o.url, err = localURL(cmp.Or(node["http-addr"], defaults.Addr), node["tls-cert"] != ""); err != nil {
+		if o.URL, err = localURL(cmp.Or(node["http-addr"], serve.Defaults.Addr), node["tls-cert"] != ""); err != nil {
 			return err
 		}
 		if o.password == "" && node["data-dir"] != "" {
@@ -118,7 +124,7 @@ func (o *apiClient) configure(addFlags *pflag.FlagSet) error {
 			o.password = strings.TrimSpace(string(text))
 		}
 	}
-	if err := server.CheckHTTPURL(o.url); err != nil {
+	if err := server.CheckHTTPURL(o.URL); err != nil {
 		return fmt.Errorf("invalid --url or TRELLIS_URL: %w", err)
 	}
 	return nil
@@ -135,19 +141,19 @@ func formatFlags(flags *pflag.FlagSet, names ...string) string {
 	return text.String()
 }
 
-// isLocalProject reports whether the client addresses a project's server on this machine.
-func (o *apiClient) isLocalProject() bool {
-	return o.project != nil && o.env == localEnvironment && isLoopbackURL(o.url)
+// IsLocalProject reports whether the client addresses a project's server on this machine.
+func (o *Client) IsLocalProject() bool {
+	return o.Project != nil && o.Env == LocalEnvironment && IsLoopbackURL(o.URL)
 }
 
 // targetHint names the application in path if the project has selected it, and is otherwise empty.
-func (o *apiClient) targetHint(path string) string {
-	if o.project == nil {
+func (o *Client) targetHint(path string) string {
+	if o.Project == nil {
 		return ""
 	}
-	target, err := o.project.environment(o.env)
+	target, err := o.Project.Environment(o.Env)
 	if name := target.Org + "/" + target.App; err == nil && strings.Contains(strings.Replace(path, "/apps/", "/", 1), "/"+name+"/") {
-		return fmt.Sprintf("; the target is %s of the environment %q, and --env selects another", name, o.env)
+		return fmt.Sprintf("; the target is %s of the environment %q, and --env selects another", name, o.Env)
 	}
 	return ""
 }
@@ -157,23 +163,23 @@ const environmentAnnotation = "default-from-environment"
 
 // selectEnvironment finds the project, and sets the missing --org and --app flags from the selected
 // environment, which it returns. Outside of a project, it returns the zero value.
-func (o *apiClient) selectEnvironment(flags *pflag.FlagSet) (target environment, err error) {
+func (o *Client) selectEnvironment(flags *pflag.FlagSet) (target Environment, err error) {
 	if !flags.Changed("env") {
-		o.env = cmp.Or(os.Getenv(envPrefix+"ENV"), localEnvironment)
+		o.Env = cmp.Or(os.Getenv(serve.EnvPrefix+"ENV"), LocalEnvironment)
 	}
 	app := flags.Lookup("app")
 	hasApp := app != nil && app.Annotations[environmentAnnotation] != nil
-	hasURL := flags.Changed("url") || os.Getenv(envPrefix+"URL") != ""
-	switch o.project, err = findProject(); {
-	case o.project == nil && o.env != localEnvironment:
-		return target, fmt.Errorf("select environment %q: %w", o.env, cmp.Or(err, errNoProject))
-	case o.project == nil && (!hasApp || flags.Changed("org")) && (hasURL || errors.Is(err, os.ErrPermission)):
-		o.projectErr = err // The file may be unrelated, so only a command that needs it fails.
+	hasURL := flags.Changed("url") || os.Getenv(serve.EnvPrefix+"URL") != ""
+	switch o.Project, err = FindProject(); {
+	case o.Project == nil && o.Env != LocalEnvironment:
+		return target, fmt.Errorf("select environment %q: %w", o.Env, cmp.Or(err, ErrNoProject))
+	case o.Project == nil && (!hasApp || flags.Changed("org")) && (hasURL || errors.Is(err, os.ErrPermission)):
+		o.ProjectErr = err // The file may be unrelated, so only a command that needs it fails.
 		return target, nil
-	case o.project == nil:
+	case o.Project == nil:
 		return target, err
 	}
-	if target, err = o.project.environment(o.env); err != nil || !hasApp {
+	if target, err = o.Project.Environment(o.Env); err != nil || !hasApp {
 		return target, err
 	}
 	// If --app is optional, --org without --app selects the whole organization.
@@ -202,25 +208,25 @@ func localURL(addr string, useTLS bool) (string, error) {
 }
 
 // authorize adds credentials to req. It returns an error if none are configured.
-func (o *apiClient) authorize(req *http.Request) error {
-	token, id, password := os.Getenv(envPrefix+"TOKEN"), os.Getenv(envPrefix+"CLIENT_ID"), o.password
+func (o *Client) authorize(req *http.Request) error {
+	token, id, password := os.Getenv(serve.EnvPrefix+"TOKEN"), os.Getenv(serve.EnvPrefix+"CLIENT_ID"), o.password
 	switch {
 	case o.anonymous:
-	case o.userToken != "":
-		req.Header.Set("Authorization", "Bearer "+o.userToken)
+	case o.UserToken != "":
+		req.Header.Set("Authorization", "Bearer "+o.UserToken)
 	case o.untrustedURL:
 		return o.authorizeWithStoredToken(req)
-	case token != "" && (o.allowTokenAuth || password == ""):
+	case token != "" && (o.AllowTokenAuth || password == ""):
 		req.Header.Set("Authorization", "Bearer "+token)
-	case o.allowTokenAuth && id != "":
-		req.SetBasicAuth(id, os.Getenv(envPrefix+"CLIENT_SECRET"))
-	case password != "" && os.Getenv(envPrefix+"MFA_CODE") != "":
+	case o.AllowTokenAuth && id != "":
+		req.SetBasicAuth(id, os.Getenv(serve.EnvPrefix+"CLIENT_SECRET"))
+	case password != "" && os.Getenv(serve.EnvPrefix+"MFA_CODE") != "":
 		// Keep the token for later requests, because a code can be used only once.
 		var err error
-		if o.userToken, err = o.signIn(req.Context(), o.name, password, url.Values{"mfa_code": {os.Getenv(envPrefix + "MFA_CODE")}, "ttl": {"3600000"}}); err != nil {
+		if o.UserToken, err = o.SignIn(req.Context(), o.name, password, url.Values{"mfa_code": {os.Getenv(serve.EnvPrefix + "MFA_CODE")}, "ttl": {"3600000"}}); err != nil {
 			return fmt.Errorf("sign in with TRELLIS_MFA_CODE: %w", err)
 		}
-		req.Header.Set("Authorization", "Bearer "+o.userToken)
+		req.Header.Set("Authorization", "Bearer "+o.UserToken)
 	case password != "":
 		req.SetBasicAuth(o.name, password)
 	default:
@@ -229,7 +235,7 @@ func (o *apiClient) authorize(req *http.Request) error {
 	return nil
 }
 
-func (o *apiClient) authorizeWithStoredToken(req *http.Request) error {
+func (o *Client) authorizeWithStoredToken(req *http.Request) error {
 	switch token, err := o.storedToken(req.Context()); {
 	case err != nil:
 		return err
@@ -237,50 +243,50 @@ func (o *apiClient) authorizeWithStoredToken(req *http.Request) error {
 		req.Header.Set("Authorization", "Bearer "+token)
 		return nil
 	case o.untrustedURL:
-		return fmt.Errorf("missing credentials for %s: if you trust this server, run %s, or set both TRELLIS_TOKEN and TRELLIS_URL=%[1]s", o.url, o.loginCommand())
-	case !o.allowTokenAuth:
+		return fmt.Errorf("missing credentials for %s: if you trust this server, run %s, or set both TRELLIS_TOKEN and TRELLIS_URL=%[1]s", o.URL, o.loginCommand())
+	case !o.AllowTokenAuth:
 		return fmt.Errorf("missing credentials: set TRELLIS_SUPERUSER_PASSWORD (a generated password is stored in DATA-DIR/superuser-password), set TRELLIS_TOKEN to an access token of the superuser, or run %s", o.loginCommand())
-	case o.isLocalProject():
+	case o.IsLocalProject():
 		return fmt.Errorf(`missing credentials: start "trellis dev", or run %s to use another server`, o.loginCommand())
 	}
 	return fmt.Errorf("missing credentials: run %s, or set TRELLIS_TOKEN, or TRELLIS_CLIENT_ID and TRELLIS_CLIENT_SECRET, or TRELLIS_SUPERUSER_PASSWORD", o.loginCommand())
 }
 
-// requestError describes an error response from a node, or a request that could not be built.
-type requestError struct {
-	status      int // HTTP status code, or 0 if the request was not sent
-	message     string
-	description string // the error_description field of the response, if any
-	run         string // ID of the function run that failed, if any
-	code        string // the error field of the response, if any
+// RequestError describes an error response from a node, or a request that could not be built.
+type RequestError struct {
+	Status      int // HTTP status code, or 0 if the request was not sent
+	Message     string
+	Description string // the error_description field of the response, if any
+	Run         string // ID of the function run that failed, if any
+	Code        string // the error field of the response, if any
 }
 
 // Error implements the error interface.
-func (r *requestError) Error() string { return r.message }
+func (r *RequestError) Error() string { return r.Message }
 
-// send sends a request and returns the response. The caller must close the response body. If the
-// status is not 200 OK, send returns a *requestError.
-func (o *apiClient) send(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(o.url, "/")+path, body)
+// Send sends a request and returns the response. The caller must close the response body. If the
+// status is not 200 OK, Send returns a *RequestError.
+func (o *Client) Send(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(o.URL, "/")+path, body)
 	if err == nil {
 		err = o.authorize(req)
 	}
 	if err != nil {
-		return nil, &requestError{message: err.Error()}
+		return nil, &RequestError{Message: err.Error()}
 	}
 	if body != nil {
-		req.Header.Set("Content-Type", cmp.Or(o.contentType, transfer.MediaType))
+		req.Header.Set("Content-Type", cmp.Or(o.ContentType, transfer.MediaType))
 	}
-	if o.ifMatch != "" {
-		req.Header.Set("If-Match", o.ifMatch)
+	if o.IfMatch != "" {
+		req.Header.Set("If-Match", o.IfMatch)
 	}
-	if o.idempotencyKey != "" {
-		req.Header.Set("Idempotency-Key", o.idempotencyKey)
+	if o.IdempotencyKey != "" {
+		req.Header.Set("Idempotency-Key", o.IdempotencyKey)
 	}
 	client := *http.DefaultClient
 	client.CheckRedirect = rejectRedirect
 	resp, err := client.Do(req)
-	if errors.Is(err, syscall.ECONNREFUSED) && o.isLocalProject() {
+	if errors.Is(err, syscall.ECONNREFUSED) && o.IsLocalProject() {
 		return nil, fmt.Errorf(`%w; start "trellis dev", or select another server with --env or --url`, err)
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) {
@@ -297,7 +303,7 @@ func (o *apiClient) send(ctx context.Context, method, path string, body io.Reade
 	}
 	defer resp.Body.Close()
 	if to := resp.Header.Get("Location"); to != "" && resp.StatusCode/100 == 3 {
-		return nil, &requestError{status: resp.StatusCode, message: fmt.Sprintf("%s redirects to %.200q; credentials are not sent after a redirect, so use the final URL of the server", o.url, to)}
+		return nil, &RequestError{Status: resp.StatusCode, Message: fmt.Sprintf("%s redirects to %.200q; credentials are not sent after a redirect, so use the final URL of the server", o.URL, to)}
 	}
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 1<<16))
 	var respBody struct {
@@ -307,11 +313,11 @@ func (o *apiClient) send(ctx context.Context, method, path string, body io.Reade
 		Run         string `json:"run"`    // the ID of a function's failed run
 	}
 	if err != nil || json.Unmarshal(text, &respBody) != nil {
-		return nil, &requestError{status: resp.StatusCode, message: fmt.Sprintf("%s returned status %s: %.200q", o.url, resp.Status, text)}
+		return nil, &RequestError{Status: resp.StatusCode, Message: fmt.Sprintf("%s returned status %s: %.200q", o.URL, resp.Status, text)}
 	}
 	if resp.StatusCode == http.StatusUnauthorized && strings.HasPrefix(path, "/management/") && strings.HasPrefix(req.Header.Get("Authorization"), "Bearer trellis_") {
 		respBody.Description += " (this command requires an API key that is valid and has full access)"
-	} else if resp.StatusCode == http.StatusUnauthorized && !o.anonymous && cmp.Or(o.userToken, o.credentialVariable()) == "" && strings.HasPrefix(req.Header.Get("Authorization"), "Bearer ") {
+	} else if resp.StatusCode == http.StatusUnauthorized && !o.anonymous && cmp.Or(o.UserToken, o.credentialVariable()) == "" && strings.HasPrefix(req.Header.Get("Authorization"), "Bearer ") {
 		respBody.Description += " (to sign in again, run " + o.loginCommand() + ")"
 	}
 	if resp.StatusCode == http.StatusUnauthorized {
@@ -324,18 +330,23 @@ func (o *apiClient) send(ctx context.Context, method, path string, body io.Reade
 	if respBody.Run != "" {
 		respBody.Error += " (run " + respBody.Run + ")"
 	}
-	return nil, &requestError{resp.StatusCode, fmt.Sprintf("%s returned status %s: %s: %s", o.url, resp.Status, respBody.Error, respBody.Description), respBody.Description, respBody.Run, code}
+	return nil, &RequestError{resp.StatusCode, fmt.Sprintf("%s returned status %s: %s: %s", o.URL, resp.Status, respBody.Error, respBody.Description), respBody.Description, respBody.Run, code}
 }
 
-// do sends a request without a body and decodes the "data" field of the response into data.
-func (o *apiClient) do(ctx context.Context, method, path string, data any) error {
-	return o.doWithTimeout(ctx, requestTimeout, method, path, nil, data)
+// WholeBody wraps the data argument of [Client.Do] or [Client.DoWithTimeout], so that Value
+// receives the whole response body. Entities, for example, are not inside the "data" field.
+type WholeBody struct{ Value any }
+
+// Do sends a request without a body and decodes the "data" field of the response into data.
+func (o *Client) Do(ctx context.Context, method, path string, data any) error {
+	return o.DoWithTimeout(ctx, RequestTimeout, method, path, nil, data)
 }
 
-func (o *apiClient) doWithTimeout(ctx context.Context, timeout time.Duration, method, path string, body io.Reader, data any) error {
+// DoWithTimeout is like [Client.Do], with a timeout and a request body, which may be nil.
+func (o *Client) DoWithTimeout(ctx context.Context, timeout time.Duration, method, path string, body io.Reader, data any) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	resp, err := o.send(ctx, method, path, body)
+	resp, err := o.Send(ctx, method, path, body)
 	if err != nil {
 		return err
 	}
@@ -343,12 +354,40 @@ func (o *apiClient) doWithTimeout(ctx context.Context, timeout time.Duration, me
 	var respBody any = &struct {
 		Data any `json:"data"`
 	}{data}
-	switch data.(type) {
-	case *entityPage, *rawEntityPage: // Entities are not inside the "data" field.
-		respBody = data
+	if whole, ok := data.(WholeBody); ok {
+		respBody = whole.Value
 	}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(respBody); err != nil {
-		return fmt.Errorf("decode response from %s: %w", o.url, err)
+		return fmt.Errorf("decode response from %s: %w", o.URL, err)
+	}
+	return nil
+}
+
+// Exchange sends request as JSON, unless it is nil, and decodes the whole response body into
+// response, unless that is nil.
+func (o *Client) Exchange(ctx context.Context, timeout time.Duration, method, path string, request, response any) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var body io.Reader
+	if request != nil {
+		var text bytes.Buffer
+		encoder := json.NewEncoder(&text)
+		encoder.SetEscapeHTML(false) // Escapes would count toward the server's size limits.
+		if err := encoder.Encode(request); err != nil {
+			return err
+		}
+		body = &text
+	}
+	resp, err := o.Send(ctx, method, path, body)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if response == nil {
+		response = &struct{}{}
+	}
+	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(response); err != nil {
+		return fmt.Errorf("decode response from %s: %w", o.URL, err)
 	}
 	return nil
 }

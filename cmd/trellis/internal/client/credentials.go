@@ -1,4 +1,4 @@
-package main
+package client
 
 import (
 	"context"
@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 )
 
 const (
@@ -22,15 +24,15 @@ const (
 	renewalAge = 24 * time.Hour
 )
 
-// credential is a stored access token or API key. It is sent only to its URL.
-type credential struct {
+// Credential is a stored access token or API key. It is sent only to its URL.
+type Credential struct {
 	URL    string    `json:"url"`
 	Token  string    `json:"token"`
 	Issued time.Time `json:"issued,omitzero"`
 	PID    int       `json:"pid,omitempty"` // process ID of "trellis dev", if it wrote the credential
 }
 
-func (c *credential) isAPIKey() bool { return strings.HasPrefix(c.Token, apiKeyPrefix) }
+func (c *Credential) isAPIKey() bool { return strings.HasPrefix(c.Token, apiKeyPrefix) }
 
 // serverID returns the same string for equivalent URLs of a server. It includes the path, because
 // other paths of the same origin can belong to other services.
@@ -62,32 +64,32 @@ func loginFile(serverURL string) (string, error) {
 
 // keyFile is like [loginFile] for an API key. In a project, each environment's application has its
 // own file, because a key may be valid for only one application.
-func (o *apiClient) keyFile() (string, error) {
-	path, err := loginFile(o.url)
-	if err != nil || o.project == nil {
+func (o *Client) keyFile() (string, error) {
+	path, err := loginFile(o.URL)
+	if err != nil || o.Project == nil {
 		return path, err
 	}
-	e, err := o.project.environment(o.env)
+	e, err := o.Project.Environment(o.Env)
 	return fmt.Sprintf("%s-%.8x.json", strings.TrimSuffix(path, ".json"), sha256.Sum256([]byte(e.Org+"/"+e.App))), err
 }
 
 // readCredential reads a credential file. It returns nil if the file does not exist.
-func readCredential(path string) (*credential, error) {
+func readCredential(path string) (*Credential, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
-	var c credential
+	var c Credential
 	if json.Unmarshal(text, &c) != nil || c.Token == "" {
 		return nil, fmt.Errorf(`%s is corrupt; run "trellis login" to replace it`, path)
 	}
 	return &c, nil
 }
 
-// write replaces the file at path atomically. Only the user can access the file and its directory.
-func (c *credential) write(path string) error {
+// Write replaces the file at path atomically. Only the user can access the file and its directory.
+func (c *Credential) Write(path string) error {
 	dir := filepath.Dir(path)
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o700)); err != nil {
 		return err
@@ -105,11 +107,11 @@ func (c *credential) write(path string) error {
 
 // storedToken returns the token of the project's development server or of "trellis login", or "" if
 // neither has one for the client's URL.
-func (o *apiClient) storedToken(ctx context.Context) (string, error) {
-	if dev := o.project.devServer(); dev != nil && serverID(dev.URL) == serverID(o.url) {
+func (o *Client) storedToken(ctx context.Context) (string, error) {
+	if dev := o.Project.DevServer(); dev != nil && serverID(dev.URL) == serverID(o.URL) {
 		return dev.Token, nil
 	}
-	path, err := loginFile(o.url)
+	path, err := loginFile(o.URL)
 	if err != nil {
 		return "", nil // A user without a home directory cannot have signed in.
 	}
@@ -126,7 +128,7 @@ func (o *apiClient) storedToken(ctx context.Context) (string, error) {
 		// Renewal does not revoke the old token, so a later command can retry after any failure.
 		if token, err := o.withToken(c.Token).requestToken(ctx, url.Values{}); err == nil {
 			c.Token, c.Issued = token, time.Now()
-			_ = c.write(path)
+			_ = c.Write(path)
 		}
 	}
 	return c.Token, nil
@@ -134,52 +136,52 @@ func (o *apiClient) storedToken(ctx context.Context) (string, error) {
 
 // withToken returns a client for the same server that sends only the given token, or no credentials
 // if it is empty.
-func (o *apiClient) withToken(token string) *apiClient {
-	return &apiClient{url: o.url, userToken: token, anonymous: token == ""}
+func (o *Client) withToken(token string) *Client {
+	return &Client{URL: o.URL, UserToken: token, anonymous: token == ""}
 }
 
 // postForm sends a form and decodes the whole response body into response.
-func (o *apiClient) postForm(ctx context.Context, path string, form url.Values, response any) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+func (o *Client) postForm(ctx context.Context, path string, form url.Values, response any) error {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	client := *o
-	client.contentType = "application/x-www-form-urlencoded"
-	resp, err := client.send(ctx, http.MethodPost, path, strings.NewReader(form.Encode()))
+	client.ContentType = "application/x-www-form-urlencoded"
+	resp, err := client.Send(ctx, http.MethodPost, path, strings.NewReader(form.Encode()))
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(response); err != nil {
-		return fmt.Errorf("decode response from %s: %w", o.url, err)
+		return fmt.Errorf("decode response from %s: %w", o.URL, err)
 	}
 	return nil
 }
 
 // requestToken obtains an access token from the token endpoint for administrators.
-func (o *apiClient) requestToken(ctx context.Context, form url.Values) (string, error) {
+func (o *Client) requestToken(ctx context.Context, form url.Values) (string, error) {
 	var response struct {
 		Token string `json:"access_token"`
 	}
 	err := o.postForm(ctx, "/management/token", form, &response)
 	if err == nil && response.Token == "" {
-		err = fmt.Errorf("%s returned no access token", o.url)
+		err = fmt.Errorf("%s returned no access token", o.URL)
 	}
 	return response.Token, err
 }
 
-// signIn obtains an access token with a password and the other parameters in form.
-func (o *apiClient) signIn(ctx context.Context, username, password string, form url.Values) (string, error) {
+// SignIn obtains an access token with a password and the other parameters in form.
+func (o *Client) SignIn(ctx context.Context, username, password string, form url.Values) (string, error) {
 	form["grant_type"], form["username"], form["password"] = []string{"password"}, []string{username}, []string{password}
 	return o.withToken("").requestToken(ctx, form)
 }
 
 // loginCommand returns the quoted command that signs in to the client's server.
-func (o *apiClient) loginCommand() string {
+func (o *Client) loginCommand() string {
 	switch {
-	case o.env != "" && o.env != localEnvironment:
-		return `"trellis login --env ` + o.env + `"`
-	case o.url != "http://"+defaults.Addr:
-		return `"trellis login --url ` + o.url + `"`
+	case o.Env != "" && o.Env != LocalEnvironment:
+		return `"trellis login --env ` + o.Env + `"`
+	case o.URL != "http://"+serve.Defaults.Addr:
+		return `"trellis login --url ` + o.URL + `"`
 	}
 	return `"trellis login"`
 }

@@ -1,51 +1,22 @@
-package main
+package client
 
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"go.yaml.in/yaml/v3"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 )
 
-// rejectUnknownInput makes every command fail on input that it would otherwise ignore. By default,
-// cobra prints help and succeeds for an unknown subcommand or help topic.
-func rejectUnknownInput(root *cobra.Command) {
-	root.InitDefaultHelpCmd()
-	root.InitDefaultCompletionCmd()
-	for _, c := range root.Commands() {
-		switch {
-		case c.Name() == "help":
-			c.Args = func(_ *cobra.Command, topic []string) error {
-				if _, rest, err := root.Find(topic); err != nil || len(rest) > 0 {
-					return fmt.Errorf("unknown help topic %q", strings.Join(topic, " "))
-				}
-				return nil
-			}
-		case !c.Runnable():
-			c.Args, c.RunE = cobra.ArbitraryArgs, requireSubcommand
-		}
-	}
-	root.RunE = func(c *cobra.Command, args []string) error {
-		switch {
-		case len(args) > 0:
-			return requireSubcommand(c, args)
-		case c.Flags().Changed("version"):
-			_, err := fmt.Fprintln(c.OutOrStdout(), "trellis", fullVersion())
-			return err
-		}
-		return c.Help()
-	}
-	root.PersistentPreRunE = checkInput
-}
-
-// requireSubcommand returns the error for a command group that was run without a valid subcommand.
-func requireSubcommand(c *cobra.Command, args []string) error {
+// RequireSubcommand returns the error for a command group that was run without a valid subcommand.
+func RequireSubcommand(c *cobra.Command, args []string) error {
 	var names []string
 	for _, sub := range c.Commands() {
 		if sub.IsAvailableCommand() {
@@ -59,10 +30,10 @@ func requireSubcommand(c *cobra.Command, args []string) error {
 	return fmt.Errorf("%s for %q; must be one of: %s", problem, c.CommandPath(), strings.Join(names, ", "))
 }
 
-// checkInput rejects unknown TRELLIS_ variables, empty arguments and empty flag values. An empty
+// CheckInput rejects unknown TRELLIS_ variables, empty arguments and empty flag values. An empty
 // value usually results from an unset shell variable, and would otherwise silently select a
 // default.
-func checkInput(c *cobra.Command, args []string) error {
+func CheckInput(c *cobra.Command, args []string) error {
 	// Skip the serve command, which validates its own input, and the commands that read no
 	// settings.
 	exempt := []string{"serve", "version", "help", cobra.ShellCompRequestCmd}
@@ -70,7 +41,7 @@ func checkInput(c *cobra.Command, args []string) error {
 	if isGroup || slices.Contains(exempt, c.Name()) || c.HasParent() && c.Parent().Name() == "completion" {
 		return nil
 	}
-	errs := []error{checkVariables(os.Environ(), serveSettings.Keys())}
+	errs := []error{serve.CheckVariables(os.Environ(), serve.Settings.Keys())}
 	if slices.Contains(args, "") {
 		errs = append(errs, errors.New("arguments must not be empty"))
 	}
@@ -82,57 +53,16 @@ func checkInput(c *cobra.Command, args []string) error {
 	return errors.Join(errs...)
 }
 
-// nodeSettings looks up the given settings in the environment and in the TRELLIS_CONFIG file, as
-// the serve command does. Commands that run in a node's container use the values to locate the
-// node.
-func nodeSettings(keys ...string) (map[string]string, error) {
-	var file map[string]yaml.Node
-	if path := os.Getenv(variableOf("config")); path != "" {
-		text, err := os.ReadFile(path)
-		if err == nil {
-			err = yaml.Unmarshal(text, &file)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("load file named by TRELLIS_CONFIG: %w", err)
-		}
-	}
-	values := map[string]string{}
-	for _, key := range keys {
-		values[key] = os.Getenv(variableOf(key))
-		if node, ok := file[key]; ok && values[key] == "" && node.ShortTag() != "!!null" {
-			values[key] = node.Value
-			if list := []string{}; node.Decode(&list) == nil {
-				values[key] = strings.Join(list, ",")
-			}
-		}
-	}
-	return values, nil
-}
+// ErrReported indicates that a command has already printed its errors. The process exits with
+// status 1 without printing another message.
+var ErrReported = errors.New("error already reported")
 
-// defaultToNodeSettings returns a PreRunE function that sets each named flag to the node's setting
-// of the same name, unless the flag was given on the command line.
-func defaultToNodeSettings(flags ...string) func(*cobra.Command, []string) error {
-	return func(c *cobra.Command, _ []string) error {
-		values, err := nodeSettings(flags...)
-		for name, value := range values {
-			if value != "" && !c.Flags().Changed(name) {
-				err = errors.Join(err, c.Flags().Set(name, value))
-			}
-		}
-		return err
-	}
-}
-
-// isTerminal reports whether w is a character device other than the null device.
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
+// ParseDuration is like [time.ParseDuration], but also accepts a number of days, such as 30d.
+func ParseDuration(s string) (time.Duration, error) {
+	days, ok := strings.CutSuffix(s, "d")
 	if !ok {
-		return false
+		return time.ParseDuration(s)
 	}
-	info, err := f.Stat()
-	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
-		return false
-	}
-	null, err := os.Stat(os.DevNull)
-	return err != nil || !os.SameFile(info, null)
+	n, err := strconv.ParseUint(days, 10, 16)
+	return time.Duration(n) * 24 * time.Hour, err
 }

@@ -1,4 +1,4 @@
-package main
+package client
 
 import (
 	"bufio"
@@ -15,12 +15,19 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 )
 
+// Commands returns the commands that manage stored credentials.
+func Commands() []*cobra.Command {
+	return []*cobra.Command{newLogin(), newLogout(), newToken()}
+}
+
 // newAccountCommand completes cmd with the flags that select a server, and with run.
-func newAccountCommand(cmd *cobra.Command, run func(c *apiClient) error) *cobra.Command {
-	c := &apiClient{allowTokenAuth: true}
-	c.addFlags(cmd)
+func newAccountCommand(cmd *cobra.Command, run func(c *Client) error) *cobra.Command {
+	c := &Client{AllowTokenAuth: true}
+	c.AddFlags(cmd)
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) > 0 { // Do not print them, because they may be credentials.
 			return errors.New("unexpected argument; select the server with --env or --url")
@@ -29,7 +36,7 @@ func newAccountCommand(cmd *cobra.Command, run func(c *apiClient) error) *cobra.
 	}
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if err := run(c); err != nil {
-			return errors.New(escapeLines(err.Error()))
+			return errors.New(EscapeLines(err.Error()))
 		}
 		return nil
 	}
@@ -51,19 +58,19 @@ sent only to this server. It expires after 30 days without use.`,
 	apiKey := cmd.Flags().Bool("api-key", false, "prompt for an API key instead, for example if your account has no password")
 	allowHTTP := cmd.Flags().Bool("allow-http", false, "allow a URL on another machine without TLS, which exposes the credential to the network")
 	cmd.MarkFlagsMutuallyExclusive("username", "api-key")
-	return newAccountCommand(cmd, func(c *apiClient) error {
-		if !strings.HasPrefix(serverID(c.url), "https:") && !isLoopbackURL(c.url) && !*allowHTTP {
-			return fmt.Errorf("%s does not use TLS; use an https:// URL, or pass --allow-http if you trust the network", c.url)
+	return newAccountCommand(cmd, func(c *Client) error {
+		if !strings.HasPrefix(serverID(c.URL), "https:") && !IsLoopbackURL(c.URL) && !*allowHTTP {
+			return fmt.Errorf("%s does not use TLS; use an https:// URL, or pass --allow-http if you trust the network", c.URL)
 		}
-		path, err := loginFile(c.url)
+		path, err := loginFile(c.URL)
 		keyPath, keyErr := c.keyFile()
 		if err := cmp.Or(err, keyErr); err != nil {
 			return err
 		}
 		ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
-		fmt.Fprintln(stderr, "Signing in to", c.url)
+		fmt.Fprintln(stderr, "Signing in to", c.URL)
 		in := &prompter{in: cmd.InOrStdin(), lines: bufio.NewScanner(cmd.InOrStdin()), out: stderr}
-		login := credential{URL: c.url, Issued: time.Now()}
+		login := Credential{URL: c.URL, Issued: time.Now()}
 		if cmd.Flags().Changed("superuser") {
 			*username = cmp.Or(*username, c.name)
 		}
@@ -77,7 +84,7 @@ sent only to this server. It expires after 30 days without use.`,
 			return err
 		}
 		previous, _ := readCredential(path) // A corrupt file is replaced.
-		if err := login.write(path); err != nil {
+		if err := login.Write(path); err != nil {
 			return fmt.Errorf("store credential: %w", err)
 		}
 		if path != keyPath { // A stored key would take precedence over the session.
@@ -87,30 +94,30 @@ sent only to this server. It expires after 30 days without use.`,
 		}
 		if previous != nil && !previous.isAPIKey() {
 			if err := c.revokeSession(ctx, previous.Token); err != nil {
-				fmt.Fprintln(stderr, "warning: failed to revoke the previous session:", escapeLines(err.Error()))
+				fmt.Fprintln(stderr, "warning: failed to revoke the previous session:", EscapeLines(err.Error()))
 			}
 		}
 		if name := c.credentialVariable(); name != "" {
 			fmt.Fprintf(stderr, "warning: %s takes precedence over this sign-in until you unset it\n", name)
 		}
-		fmt.Fprintln(cmd.OutOrStdout(), "Signed in to", c.url)
+		fmt.Fprintln(cmd.OutOrStdout(), "Signed in to", c.URL)
 		return nil
 	})
 }
 
 // credentialVariable returns the name of the environment variable that supplies the client's
 // credentials, or "" if there is none.
-func (o *apiClient) credentialVariable() string {
+func (o *Client) credentialVariable() string {
 	for _, key := range []string{"token", "client-id", "superuser-password"} {
-		if os.Getenv(variableOf(key)) != "" && !o.untrustedURL {
-			return variableOf(key)
+		if os.Getenv(serve.VariableOf(key)) != "" && !o.untrustedURL {
+			return serve.VariableOf(key)
 		}
 	}
 	return ""
 }
 
 // promptForSession signs in with the user's input, and returns the token of a renewable session.
-func (o *apiClient) promptForSession(ctx context.Context, in *prompter, username string) (token string, err error) {
+func (o *Client) promptForSession(ctx context.Context, in *prompter, username string) (token string, err error) {
 	if username == "" {
 		if username, err = in.read(ctx, "Username or email address", false); err != nil {
 			return "", err
@@ -121,38 +128,38 @@ func (o *apiClient) promptForSession(ctx context.Context, in *prompter, username
 		return "", err
 	}
 	form := url.Values{"renewable": {"true"}}
-	token, err = o.signIn(ctx, username, password, form)
-	if rejected, ok := errors.AsType[*requestError](err); !ok || rejected.code != "mfa_required" {
+	token, err = o.SignIn(ctx, username, password, form)
+	if rejected, ok := errors.AsType[*RequestError](err); !ok || rejected.Code != "mfa_required" {
 		return token, err
 	}
-	code := os.Getenv(envPrefix + "MFA_CODE")
+	code := os.Getenv(serve.EnvPrefix + "MFA_CODE")
 	if code == "" || o.untrustedURL {
 		if code, err = in.read(ctx, "One-time code or recovery code", true); err != nil {
 			return "", err
 		}
 	}
 	form.Set("mfa_code", code)
-	return o.signIn(ctx, username, password, form)
+	return o.SignIn(ctx, username, password, form)
 }
 
 // promptForKey reads an API key, and verifies that the server accepts it.
-func (o *apiClient) promptForKey(ctx context.Context, in *prompter) (string, error) {
+func (o *Client) promptForKey(ctx context.Context, in *prompter) (string, error) {
 	key, err := in.read(ctx, "API key", true)
 	if key = strings.TrimSpace(key); err != nil || !strings.HasPrefix(key, apiKeyPrefix) {
 		return "", cmp.Or(err, errors.New("API key must start with "+apiKeyPrefix))
 	}
 	// No key may use this route, but an invalid key fails earlier, with another error code.
-	err = o.withToken(key).do(ctx, http.MethodGet, "/management/orgs", nil)
-	if rejected, ok := errors.AsType[*requestError](err); ok && rejected.code == "forbidden_service_operation" {
+	err = o.withToken(key).Do(ctx, http.MethodGet, "/management/orgs", nil)
+	if rejected, ok := errors.AsType[*RequestError](err); ok && rejected.Code == "forbidden_service_operation" {
 		err = nil
 	}
 	return key, err
 }
 
 // revokeSession revokes all tokens of a session. It succeeds if the session has already ended.
-func (o *apiClient) revokeSession(ctx context.Context, token string) error {
+func (o *Client) revokeSession(ctx context.Context, token string) error {
 	err := o.withToken(token).postForm(ctx, "/management/users/me/revoketoken", url.Values{"token": {token}}, &struct{}{})
-	if rejected, ok := errors.AsType[*requestError](err); ok && rejected.status == http.StatusUnauthorized && rejected.code != "" {
+	if rejected, ok := errors.AsType[*RequestError](err); ok && rejected.Status == http.StatusUnauthorized && rejected.Code != "" {
 		return nil
 	}
 	return err
@@ -160,8 +167,8 @@ func (o *apiClient) revokeSession(ctx context.Context, token string) error {
 
 func newLogout() *cobra.Command {
 	cmd := &cobra.Command{Use: "logout", Short: "Revoke and delete the stored credential for a server"}
-	return newAccountCommand(cmd, func(c *apiClient) error {
-		sessionPath, err := loginFile(c.url)
+	return newAccountCommand(cmd, func(c *Client) error {
+		sessionPath, err := loginFile(c.URL)
 		keyPath, keyErr := c.keyFile()
 		if err := cmp.Or(err, keyErr); err != nil {
 			return err
@@ -185,7 +192,7 @@ func newLogout() *cobra.Command {
 			}
 			result = "Signed out of"
 		}
-		fmt.Fprintln(cmd.OutOrStdout(), result, c.url)
+		fmt.Fprintln(cmd.OutOrStdout(), result, c.URL)
 		return nil
 	})
 }
@@ -199,21 +206,21 @@ or comes from TRELLIS_TOKEN, print it unchanged.
 
   curl -H "Authorization: Bearer $(trellis token)" http://localhost:8080/acme/demo/notes
 
-` + credentialsHelp,
+` + CredentialsHelp,
 	}
-	return newAccountCommand(cmd, func(c *apiClient) error {
+	return newAccountCommand(cmd, func(c *Client) error {
 		req := (&http.Request{Header: http.Header{}}).WithContext(cmd.Context())
 		err := c.authorize(req)
 		token, source := strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer "), c.credentialVariable()
-		if err == nil && !strings.HasPrefix(token, apiKeyPrefix) && source != variableOf("token") {
+		if err == nil && !strings.HasPrefix(token, apiKeyPrefix) && source != serve.VariableOf("token") {
 			form := url.Values{"ttl": {fmt.Sprint((24 * time.Hour).Milliseconds())}}
-			if source == variableOf("client-id") {
+			if source == serve.VariableOf("client-id") {
 				form.Set("grant_type", "client_credentials")
 			}
 			token, err = c.requestToken(cmd.Context(), form)
 		}
 		if err == nil {
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), escapeLine(token))
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), EscapeLine(token))
 		}
 		return err
 	})

@@ -1,4 +1,4 @@
-package main
+package client
 
 import (
 	"fmt"
@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// progress reports the progress of a command. On a terminal, it redraws a single line. Otherwise,
+// Progress reports the progress of a command. On a terminal, it redraws a single line. Otherwise,
 // it periodically prints a new line.
-type progress struct {
+type Progress struct {
 	out       io.Writer
 	terminal  bool
 	task      string // if not empty, the progress counts entities instead of lines, and has a bar
-	skipped   uint64 // initial value of done, which does not count toward the rate
-	total     uint64
-	done      uint64
+	skipped   uint64 // initial value of Done, which does not count toward the rate
+	Total     uint64 // number of items, or 0 if it is not yet known
+	Done      uint64 // number of processed items
 	startTime time.Time
 	next      time.Time // time of the next update
 	drawn     bool      // whether a progress line is currently displayed on the terminal
@@ -23,32 +23,32 @@ type progress struct {
 
 // Intervals between progress updates.
 const (
-	terminalProgressInterval = 200 * time.Millisecond
+	TerminalProgressInterval = 200 * time.Millisecond
 	logProgressInterval      = 10 * time.Second
 )
 
-// start resets the progress counter. A total of 0 means that the total is not yet known.
-func (p *progress) start(out io.Writer, total uint64) {
-	*p = progress{out: out, total: total, terminal: isTerminal(out), startTime: time.Now()}
+// Start resets the progress counter. A total of 0 means that the total is not yet known.
+func (p *Progress) Start(out io.Writer, total uint64) {
+	*p = Progress{out: out, Total: total, terminal: IsTerminal(out), startTime: time.Now()}
 	p.next = p.startTime.Add(p.interval())
 }
 
-// startEntities is like start for a named task that has already processed some entities.
-func (p *progress) startEntities(out io.Writer, task string, done uint64) {
-	p.start(out, 0)
-	p.task, p.done, p.skipped = task, done, done
+// StartEntities is like [Progress.Start] for a named task that has already processed some entities.
+func (p *Progress) StartEntities(out io.Writer, task string, done uint64) {
+	p.Start(out, 0)
+	p.task, p.Done, p.skipped = task, done, done
 }
 
-func (p *progress) interval() time.Duration {
+func (p *Progress) interval() time.Duration {
 	if p.terminal {
-		return terminalProgressInterval
+		return TerminalProgressInterval
 	}
 	return logProgressInterval
 }
 
-// add records n more processed items, and prints an update if one is due.
-func (p *progress) add(n uint64) {
-	p.done += n
+// Add records n more processed items, and prints an update if one is due.
+func (p *Progress) Add(n uint64) {
+	p.Done += n
 	now := time.Now()
 	if now.Before(p.next) {
 		return
@@ -65,8 +65,8 @@ func (p *progress) add(n uint64) {
 
 // format formats the number of items processed, the processing rate and the estimated
 // remaining time.
-func (p *progress) format(elapsed time.Duration) string {
-	done, total, prefix, unit := p.done, p.total, "", " lines"
+func (p *Progress) format(elapsed time.Duration) string {
+	done, total, prefix, unit := p.Done, p.Total, "", " lines"
 	rate := float64(done-p.skipped) / max(elapsed.Seconds(), 1e-3)
 	if p.task != "" { // A line that is wider than the terminal cannot be redrawn.
 		const width = 10
@@ -83,10 +83,29 @@ func (p *progress) format(elapsed time.Duration) string {
 	return fmt.Sprintf("%s%d of %d%s (%d%%), %.0f/s, %s", prefix, done, total, unit, 100*done/total, rate, remaining)
 }
 
-// clear erases the progress line from the terminal, so that other output can be printed.
-func (p *progress) clear() {
+// Clear erases the progress line from the terminal, so that other output can be printed.
+func (p *Progress) Clear() {
 	if p.drawn {
 		fmt.Fprint(p.out, "\r\x1b[K")
 		p.drawn = false
 	}
+}
+
+// CountingReader counts the bytes read from Source.
+type CountingReader struct {
+	Source io.Reader
+	n      int64
+}
+
+// Read implements [io.Reader].
+func (c *CountingReader) Read(b []byte) (int, error) {
+	n, err := c.Source.Read(b)
+	c.n += int64(n)
+	return n, err
+}
+
+// Throughput formats the number of bytes read and the average transfer rate since the given time.
+func (c *CountingReader) Throughput(since time.Time) string {
+	elapsed := time.Since(since)
+	return fmt.Sprintf("%d bytes in %s (%.1f MB/s)", c.n, elapsed.Round(time.Millisecond), float64(c.n)/1e6/elapsed.Seconds())
 }

@@ -1,4 +1,4 @@
-package main
+package client
 
 import (
 	"testing"
@@ -15,14 +15,14 @@ func TestFormatProgress(t *testing.T) {
 		"1000 of 1000 lines (100%), 1000/s, almost done":    {1000, 1000, time.Second},
 		"2000 lines read, 1000/s":                           {2000, 0, 2 * time.Second},
 	} {
-		if got := (&progress{done: tc.done, total: tc.total}).format(tc.elapsed); got != want {
+		if got := (&Progress{Done: tc.done, Total: tc.total}).format(tc.elapsed); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
 }
 
 func TestProgressBarOfResumedTask(t *testing.T) {
-	p := progress{task: "rename", skipped: 400, done: 500, total: 1000}
+	p := Progress{task: "rename", skipped: 400, Done: 500, Total: 1000}
 	if got, want := p.format(time.Second), "rename [=====     ] 500 of 1000 (50%), 100/s, 5s left"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -1,4 +1,4 @@
-package main
+package client
 
 import (
 	"cmp"
@@ -10,50 +10,61 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 )
 
 const (
-	projectFileName  = "trellis.yaml"
-	localSecretsFile = ".env.local"
+	// ProjectFileName is the name of the file that makes a directory a project.
+	ProjectFileName = "trellis.yaml"
+	// LocalSecretsFile is the file in a project that holds the secrets of the local environment.
+	LocalSecretsFile = ".env.local"
+	// DevDir is the directory in a project in which "trellis dev" stores its data.
+	DevDir = ".trellis"
+	// DevServerFile is the file in DevDir through which other commands find the running server.
+	DevServerFile = "server.json"
 
-	// localEnvironment is the name of the default environment. Unless the project file specifies
+	// LocalEnvironment is the name of the default environment. Unless the project file specifies
 	// otherwise, it is the application localOrg/localApp.
-	localEnvironment = "local"
+	LocalEnvironment = "local"
 	localOrg         = "acme"
 	localApp         = "demo"
 )
 
-// projectKeys lists the top-level keys of a project file that are not application settings.
-var projectKeys = []string{"environments", "secrets", "functions", "site"}
+// ProjectKeys lists the top-level keys of a project file that are not application settings.
+var ProjectKeys = []string{"environments", "secrets", "functions", "site"}
 
 var (
-	errNoProject    = errors.New(`no trellis.yaml in this directory or its parents; run "trellis init" to create a project`)
+	// ErrNoProject reports that the working directory is not inside a project.
+	ErrNoProject = errors.New(`no trellis.yaml in this directory or its parents; run "trellis init" to create a project`)
+
 	errServerConfig = errors.New("file contains server settings, which are not allowed in a project")
 )
 
-// project is a directory with a project file. The exported fields hold the [projectKeys].
-type project struct {
-	dir string
+// Project is a directory with a project file. All fields but Dir hold the [ProjectKeys].
+type Project struct {
+	Dir string
 
-	Environments map[string]environment
+	Environments map[string]Environment
 	Secrets      []string // names of the secrets that a deployment requires
 	Functions    string
 	Site         struct{ Dir, Build string }
 }
 
-// environment is an application to which a project is deployed.
-type environment struct{ URL, Org, App string }
+// Environment is an application to which a project is deployed.
+type Environment struct{ URL, Org, App string }
 
-// findProject loads the project that contains the working directory. It returns nil if there is
+// FindProject loads the project that contains the working directory. It returns nil if there is
 // none. It skips a server's configuration file, which often has the same name.
-func findProject() (*project, error) {
+func FindProject() (*Project, error) {
 	var child fs.FileInfo
 	for dir := "."; ; dir = filepath.Join(dir, "..") {
 		// Stop below a shared directory such as /tmp, in which any user could create the file.
@@ -61,27 +72,27 @@ func findProject() (*project, error) {
 		if err != nil || child != nil && (os.SameFile(info, child) || info.Mode()&fs.ModeSticky != 0) {
 			return nil, nil
 		}
-		if p, err := loadProject(dir); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errServerConfig) {
+		if p, err := LoadProject(dir); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errServerConfig) {
 			return p, err
 		}
 		child = info
 	}
 }
 
-// loadProject reads the project keys of the project file in dir.
-func loadProject(dir string) (*project, error) {
-	text, err := os.ReadFile(filepath.Join(dir, projectFileName))
+// LoadProject reads the project keys of the project file in dir.
+func LoadProject(dir string) (*Project, error) {
+	text, err := os.ReadFile(filepath.Join(dir, ProjectFileName))
 	if err != nil {
 		return nil, err
 	}
 	return parseProject(dir, text)
 }
 
-func parseProject(dir string, text []byte) (*project, error) {
-	p := &project{dir: dir, Environments: map[string]environment{}}
+func parseProject(dir string, text []byte) (*Project, error) {
+	p := &Project{Dir: dir, Environments: map[string]Environment{}}
 	var document yaml.Node
 	if err := yaml.Unmarshal(text, &document); err != nil {
-		return nil, explainYAMLError(p.file(), text, err)
+		return nil, ExplainYAMLError(p.File(), text, err)
 	}
 	if len(document.Content) == 0 {
 		return p, nil
@@ -92,8 +103,8 @@ func parseProject(dir string, text []byte) (*project, error) {
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		// Both kinds of file have the key "functions", which is a Boolean for a server.
 		key := root.Content[i].Value
-		if !hasVersion && serveSettings.Lookup(key) != nil && (key != "functions" || root.Content[i+1].ShortTag() == "!!bool") {
-			return nil, fmt.Errorf("%s: %w", p.file(), errServerConfig)
+		if !hasVersion && serve.Settings.Lookup(key) != nil && (key != "functions" || root.Content[i+1].ShortTag() == "!!bool") {
+			return nil, fmt.Errorf("%s: %w", p.File(), errServerConfig)
 		}
 	}
 	if err := p.eachKey(root, "the file", p.parseKey); err != nil {
@@ -102,12 +113,12 @@ func parseProject(dir string, text []byte) (*project, error) {
 	return p, nil
 }
 
-func (p *project) errorAt(n *yaml.Node, format string, args ...any) error {
-	return fmt.Errorf("%s:%d: %s", p.file(), n.Line, escapeLine(fmt.Sprintf(format, args...)))
+func (p *Project) errorAt(n *yaml.Node, format string, args ...any) error {
+	return fmt.Errorf("%s:%d: %s", p.File(), n.Line, EscapeLine(fmt.Sprintf(format, args...)))
 }
 
 // eachKey calls visit for each entry of the mapping n, which error messages call name.
-func (p *project) eachKey(n *yaml.Node, name string, visit func(key string, value *yaml.Node) error) error {
+func (p *Project) eachKey(n *yaml.Node, name string, visit func(key string, value *yaml.Node) error) error {
 	if n.Kind != yaml.MappingNode && n.ShortTag() != "!!null" {
 		return p.errorAt(n, "%s must be a mapping of keys to values", name)
 	}
@@ -126,24 +137,24 @@ func (p *project) eachKey(n *yaml.Node, name string, visit func(key string, valu
 }
 
 // parseStrings stores the values of the mapping n in fields, and rejects other keys.
-func (p *project) parseStrings(n *yaml.Node, name string, fields map[string]*string) error {
+func (p *Project) parseStrings(n *yaml.Node, name string, fields map[string]*string) error {
 	return p.eachKey(n, name, func(key string, value *yaml.Node) error {
 		switch {
 		case fields[key] == nil:
 			return p.errorAt(value, "%s: unknown key %.100q; must be one of: %s", name, key, strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
-		case value.Decode(fields[key]) != nil || *fields[key] == "" || envReference.MatchString(*fields[key]):
+		case value.Decode(fields[key]) != nil || *fields[key] == "" || EnvReference.MatchString(*fields[key]):
 			return p.errorAt(value, "%s.%s must be a non-empty string without ${env:NAME}", name, key)
 		}
 		return nil
 	})
 }
 
-func (p *project) parseKey(key string, n *yaml.Node) error {
+func (p *Project) parseKey(key string, n *yaml.Node) error {
 	switch key {
 	case "environments":
 		return p.eachKey(n, key, p.parseEnvironment)
 	case "secrets":
-		if n.Decode(&p.Secrets) != nil || slices.ContainsFunc(p.Secrets, func(name string) bool { return !functionSecretName.MatchString(name) }) {
+		if n.Decode(&p.Secrets) != nil || slices.ContainsFunc(p.Secrets, func(name string) bool { return !SecretName.MatchString(name) }) {
 			return p.errorAt(n, "secrets must be a list of names, such as [STRIPE_KEY], without values")
 		}
 	case "functions":
@@ -161,97 +172,78 @@ func (p *project) parseKey(key string, n *yaml.Node) error {
 	return nil
 }
 
-func (p *project) parseEnvironment(name string, n *yaml.Node) error {
-	var e environment
+func (p *Project) parseEnvironment(name string, n *yaml.Node) error {
+	var e Environment
 	path := "environments." + name
 	switch err := p.parseStrings(n, path, map[string]*string{"url": &e.URL, "org": &e.Org, "app": &e.App}); {
 	case err != nil:
 		return err
-	case name != localEnvironment && (e.URL == "" || e.Org == "" || e.App == ""):
+	case name != LocalEnvironment && (e.URL == "" || e.Org == "" || e.App == ""):
 		return p.errorAt(n, "%s must have the keys url, org and app", path)
 	case e.URL != "" && (server.CheckHTTPURL(e.URL) != nil || strings.ContainsFunc(e.URL, func(r rune) bool { return r == '@' || r <= ' ' || r > '~' })):
 		return p.errorAt(n, "%s.url must have the form https://HOST[:PORT][/PATH], in ASCII", path)
-	case name == localEnvironment && e.URL != "" && !isLoopbackURL(e.URL):
+	case name == LocalEnvironment && e.URL != "" && !IsLoopbackURL(e.URL):
 		return p.errorAt(n, "%s.url must be a loopback address such as http://127.0.0.1:8080; use another environment for a remote server", path)
-	case strings.Contains(e.Org+e.App, "/") || e.Org == ".." || e.App == ".." || escapeLine(e.Org+e.App) != e.Org+e.App:
+	case strings.Contains(e.Org+e.App, "/") || e.Org == ".." || e.App == ".." || EscapeLine(e.Org+e.App) != e.Org+e.App:
 		return p.errorAt(n, "%s: invalid name in org or app", path)
 	}
 	p.Environments[name] = e
 	return nil
 }
 
-// isLoopbackURL reports whether text is the root URL of a server on this machine.
-func isLoopbackURL(text string) bool {
+// IsLoopbackURL reports whether text is the root URL of a server on this machine.
+func IsLoopbackURL(text string) bool {
 	u, err := url.Parse(text)
 	return err == nil && (u.Path == "" || u.Path == "/") && server.IsLoopback(net.JoinHostPort(u.Hostname(), "0"))
 }
 
-// environment returns the named environment. The URL of the local environment can be empty.
-func (p *project) environment(name string) (environment, error) {
-	all := map[string]environment{localEnvironment: {}}
+// Environment returns the named environment. The URL of the local environment can be empty.
+func (p *Project) Environment(name string) (Environment, error) {
+	all := map[string]Environment{LocalEnvironment: {}}
 	maps.Copy(all, p.Environments)
 	e, ok := all[name]
 	if !ok {
-		return e, fmt.Errorf("unknown environment %q; the environments of %s are: %s", name, p.file(), escapeLine(strings.Join(slices.Sorted(maps.Keys(all)), ", ")))
+		return e, fmt.Errorf("unknown environment %q; the environments of %s are: %s", name, p.File(), EscapeLine(strings.Join(slices.Sorted(maps.Keys(all)), ", ")))
 	}
-	return environment{e.URL, cmp.Or(e.Org, localOrg), cmp.Or(e.App, localApp)}, nil
+	return Environment{e.URL, cmp.Or(e.Org, localOrg), cmp.Or(e.App, localApp)}, nil
 }
 
 // isShared reports whether another user of this machine could have created the project's files.
-func (p *project) isShared() bool {
-	info, err := os.Stat(p.dir)
+func (p *Project) isShared() bool {
+	info, err := os.Stat(p.Dir)
 	return err != nil || isWritableByOthers(info)
 }
 
-// path returns the path of a file in the project.
-func (p *project) path(elem ...string) string { return filepath.Join(p.dir, filepath.Join(elem...)) }
+// Path returns the path of a file in the project.
+func (p *Project) Path(elem ...string) string { return filepath.Join(p.Dir, filepath.Join(elem...)) }
 
-// file returns the path of the project file.
-func (p *project) file() string { return p.path(projectFileName) }
+// File returns the path of the project file.
+func (p *Project) File() string { return p.Path(ProjectFileName) }
 
-// functionsDir returns the directory of the functions, or "" if the project has none.
-func (p *project) functionsDir() string {
-	dir := p.path(cmp.Or(p.Functions, "functions"))
+// FunctionsDir returns the directory of the functions, or "" if the project has none.
+func (p *Project) FunctionsDir() string {
+	dir := p.Path(cmp.Or(p.Functions, "functions"))
 	if _, err := os.Stat(dir); p.Functions == "" && errors.Is(err, fs.ErrNotExist) {
 		return ""
 	}
 	return dir
 }
 
-// siteDir returns the directory of the built site, or "" if the project has none.
-func (p *project) siteDir() string {
+// SiteDir returns the directory of the built site, or "" if the project has none.
+func (p *Project) SiteDir() string {
 	if p.Site.Dir == "" {
 		return ""
 	}
-	return p.path(p.Site.Dir)
+	return p.Path(p.Site.Dir)
 }
 
-// settings reads the application settings of the project file. If local is true, the local secrets
-// supply the variables that the process's environment lacks.
-func (p *project) settings(local bool) (*configFile, error) {
-	var secrets map[string]string
-	text, err := os.ReadFile(p.file())
-	if err == nil && local {
-		secrets, err = p.localSecrets()
-	}
-	if err != nil {
-		return nil, err
-	}
-	return parseConfigFile(p.file(), text, func(name string) (value string, ok bool) {
-		if value, ok = os.LookupEnv(name); !ok {
-			value, ok = secrets[name]
-		}
-		return value, ok
-	})
-}
-
-// localSecrets returns the secrets of the local environment. Their file need not exist.
-func (p *project) localSecrets() (map[string]string, error) {
-	text, err := os.ReadFile(p.path(localSecretsFile))
+// LocalSecrets returns the secrets of the local environment. Their file need not exist.
+func (p *Project) LocalSecrets() (map[string]string, error) {
+	text, err := os.ReadFile(p.Path(LocalSecretsFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	return parseSecrets(p.path(localSecretsFile), string(text))
+	return parseSecrets(p.Path(LocalSecretsFile), string(text))
 }
 
 // parseSecrets parses lines of the form NAME=value. Its errors never quote the text.
@@ -273,10 +265,44 @@ func parseSecrets(file, text string) (map[string]string, error) {
 			value, _, _ = strings.Cut(value, " #")
 			value = strings.TrimSpace(value)
 		}
-		if !ok || err != nil || !functionSecretName.MatchString(name) {
+		if !ok || err != nil || !SecretName.MatchString(name) {
 			return nil, fmt.Errorf(`%s:%d: line must have the form NAME=value or NAME="value"`, file, i+1)
 		}
 		secrets[name] = value
 	}
 	return secrets, nil
+}
+
+// DevServer returns the URL and a token of the project's running development server. It returns nil
+// if there is none, or if p is nil.
+func (p *Project) DevServer() *Credential {
+	if p == nil {
+		return nil
+	}
+	// The file can be left over from a crash, or come from a cloned repository.
+	c, _ := readCredential(p.Path(DevDir, DevServerFile))
+	if c == nil || c.PID <= 0 || !IsLoopbackURL(c.URL) {
+		return nil
+	}
+	if process, err := os.FindProcess(c.PID); err != nil || process.Signal(syscall.Signal(0)) != nil {
+		return nil
+	}
+	return c
+}
+
+// SecretName matches the valid names of secrets.
+var SecretName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,63}$`)
+
+// EnvReference matches a reference to an environment variable. A second dollar sign escapes it.
+var EnvReference = regexp.MustCompile(`\$?\$\{env:([^}]*)\}`)
+
+// unquotedVariable matches an unquoted value with a variable inside YAML's braces or brackets.
+var unquotedVariable = regexp.MustCompile(`(?m)^[^#\n]*[^$#][{\[,][^'"#\n]*?(\$\{[\w:.,]+\})`)
+
+// ExplainYAMLError wraps a syntax error in the text of the named file.
+func ExplainYAMLError(name string, text []byte, err error) error {
+	if m := unquotedVariable.FindSubmatch(text); m != nil && strings.Contains(err.Error(), "expected ','") {
+		err = fmt.Errorf("%w; inside { } or [ ], quote a value that contains a variable, as in '%s'", err, m[1])
+	}
+	return fmt.Errorf("%s: invalid configuration: %w", name, err)
 }

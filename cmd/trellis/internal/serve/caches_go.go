@@ -1,6 +1,6 @@
 //go:build !cgo
 
-package main
+package serve
 
 // cachesInHeap reports whether Pebble allocates its memtables and block cache on the Go heap, which
 // it does without cgo.

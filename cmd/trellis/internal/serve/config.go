@@ -1,4 +1,4 @@
-package main
+package serve
 
 import (
 	"fmt"
@@ -21,9 +21,9 @@ import (
 	"github.com/trellisdb/trellis/internal/setting"
 )
 
-// envPrefix is the prefix of all environment variables that configure a node. For example,
+// EnvPrefix is the prefix of all environment variables that configure a node. For example,
 // TRELLIS_DATA_DIR corresponds to --data-dir.
-const envPrefix = "TRELLIS_"
+const EnvPrefix = "TRELLIS_"
 
 // processConfig holds the settings that apply to the process rather than to the server that it
 // runs.
@@ -35,8 +35,8 @@ type processConfig struct {
 	LogFormat     string        `key:"log-format" default:"text" choices:"text,json" help:"log format: text or json"`
 }
 
-// serveConfig is the configuration of the serve command.
-type serveConfig struct {
+// Config is the configuration of the serve command.
+type Config struct {
 	processConfig
 	*server.Config                // parsed and validated server settings
 	values         map[string]any // explicitly configured server settings, by key
@@ -44,24 +44,24 @@ type serveConfig struct {
 
 // loadConfig merges the configuration file, the environment and the flags, in increasing order of
 // precedence, and validates the result.
-func loadConfig(fs *pflag.FlagSet) (serveConfig, error) {
-	return loadSelectedConfig(fs, func(string) bool { return true })
+func loadConfig(fs *pflag.FlagSet) (Config, error) {
+	return LoadSelectedConfig(fs, func(string) bool { return true })
 }
 
-// loadSelectedConfig is like [loadConfig], but uses the default for each server setting whose key
-// is not selected.
-func loadSelectedConfig(fs *pflag.FlagSet, selected func(key string) bool) (serveConfig, error) {
-	var cfg serveConfig
+// LoadSelectedConfig merges and validates the settings as the serve command does, but uses the
+// default for each server setting whose key is not selected. fs must have the flag "config".
+func LoadSelectedConfig(fs *pflag.FlagSet, selected func(key string) bool) (Config, error) {
+	var cfg Config
 	k := koanf.New("\x00") // Setting keys are flat, so use a path delimiter that never occurs in a key.
 	path, err := fs.GetString("config")
 	if err != nil {
 		return cfg, err
 	}
 	if path == "" {
-		path = os.Getenv(envPrefix + "CONFIG")
+		path = os.Getenv(EnvPrefix + "CONFIG")
 	}
-	known := serveSettings.Keys()
-	if err := checkVariables(os.Environ(), known); err != nil {
+	known := Settings.Keys()
+	if err := CheckVariables(os.Environ(), known); err != nil {
 		return cfg, err
 	}
 	origins := settingOrigins{}
@@ -73,8 +73,8 @@ func loadSelectedConfig(fs *pflag.FlagSet, selected func(key string) bool) (serv
 			return cfg, fmt.Errorf("load configuration file %s: %w", path, err)
 		}
 	}
-	environment := env.Provider("\x00", env.Opt{Prefix: envPrefix, TransformFunc: func(name, value string) (string, any) {
-		key := keyOf(name)
+	environment := env.Provider("\x00", env.Opt{Prefix: EnvPrefix, TransformFunc: func(name, value string) (string, any) {
+		key := KeyOf(name)
 		if !slices.Contains(known, key) || isServiceVariable(name, value) {
 			return "", nil
 		}

@@ -1,4 +1,4 @@
-package main
+package serve
 
 import (
 	"bytes"
@@ -34,31 +34,31 @@ func isServiceVariable(name, value string) bool {
 	return serviceVariable.MatchString(name) && (!strings.HasSuffix(name, "_PORT") || strings.Contains(value, "://"))
 }
 
-// keyOf returns the setting key for an environment variable, such as data-dir for TRELLIS_DATA_DIR.
-func keyOf(variable string) string {
-	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(variable, envPrefix)), "_", "-")
+// KeyOf returns the setting key for an environment variable, such as data-dir for TRELLIS_DATA_DIR.
+func KeyOf(variable string) string {
+	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(variable, EnvPrefix)), "_", "-")
 }
 
-// variableOf returns the name of the environment variable for a setting key.
-func variableOf(key string) string {
-	return envPrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))
+// VariableOf returns the name of the environment variable for a setting key.
+func VariableOf(key string) string {
+	return EnvPrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))
 }
 
-// checkVariables returns an error for each unknown environment variable with the TRELLIS_ prefix. A
+// CheckVariables returns an error for each unknown environment variable with the TRELLIS_ prefix. A
 // misspelled variable would otherwise silently leave the default in effect.
-func checkVariables(environment, known []string) error {
+func CheckVariables(environment, known []string) error {
 	known = slices.Concat(known, commandVariables)
 	var errs []error
 	for _, e := range slices.Sorted(slices.Values(environment)) {
 		name, value, _ := strings.Cut(e, "=")
-		if !strings.HasPrefix(name, envPrefix) || isServiceVariable(name, value) {
+		if !strings.HasPrefix(name, EnvPrefix) || isServiceVariable(name, value) {
 			continue
 		}
-		key := keyOf(name)
+		key := KeyOf(name)
 		if err := server.CheckNotRemoved(key); err != nil {
 			errs = append(errs, fmt.Errorf("environment variable %s: %w", name, err))
-		} else if !slices.Contains(known, key) || name != variableOf(key) {
-			errs = append(errs, fmt.Errorf("unknown environment variable %s%s", name, suggest(variableOf(key), known, variableOf)))
+		} else if !slices.Contains(known, key) || name != VariableOf(key) {
+			errs = append(errs, fmt.Errorf("unknown environment variable %s%s", name, suggest(VariableOf(key), known, VariableOf)))
 		}
 	}
 	return errors.Join(errs...)
@@ -141,7 +141,7 @@ func (p settingOrigins) annotate(err error) error {
 	for _, key := range slices.Sorted(maps.Keys(p)) {
 		// Match the setting's key in any of the ways that an error message can mention it: as a
 		// flag, in quotes, as an environment variable, or as the first word.
-		pattern := `(^|--|')` + regexp.QuoteMeta(key) + `($|[^-a-z0-9])|\b` + variableOf(key) + `\b`
+		pattern := `(^|--|')` + regexp.QuoteMeta(key) + `($|[^-a-z0-9])|\b` + VariableOf(key) + `\b`
 		if !strings.Contains(err.Error(), p[key]) && regexp.MustCompile(pattern).MatchString(err.Error()) {
 			notes = append(notes, fmt.Sprintf("%s is set at %s", key, p[key]))
 		}
@@ -150,4 +150,31 @@ func (p settingOrigins) annotate(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w (%s)", err, strings.Join(notes, ", "))
+}
+
+// NodeSettings looks up the given settings in the environment and in the TRELLIS_CONFIG file, as
+// the serve command does. Commands that run in a node's container use the values to locate the
+// node.
+func NodeSettings(keys ...string) (map[string]string, error) {
+	var file map[string]yaml.Node
+	if path := os.Getenv(VariableOf("config")); path != "" {
+		text, err := os.ReadFile(path)
+		if err == nil {
+			err = yaml.Unmarshal(text, &file)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("load file named by TRELLIS_CONFIG: %w", err)
+		}
+	}
+	values := map[string]string{}
+	for _, key := range keys {
+		values[key] = os.Getenv(VariableOf(key))
+		if node, ok := file[key]; ok && values[key] == "" && node.ShortTag() != "!!null" {
+			values[key] = node.Value
+			if list := []string{}; node.Decode(&list) == nil {
+				values[key] = strings.Join(list, ",")
+			}
+		}
+	}
+	return values, nil
 }

@@ -1,4 +1,4 @@
-package main
+package serve
 
 import (
 	"strings"
@@ -56,9 +56,12 @@ func TestRemovedSettingsNameTheAlternative(t *testing.T) {
 		"push-workers-apple": "push-in-flight",
 	} {
 		t.Run(key, func(t *testing.T) {
-			_, flagErr := execute(t, "serve", "--"+key+"=1")
+			cmd := Command()
+			cmd.SetArgs([]string{"--" + key + "=1"})
+			cmd.SilenceUsage, cmd.SilenceErrors = true, true
+			flagErr := cmd.ExecuteContext(t.Context())
 			_, fileErr := configure(t, key+": 1\n")
-			_, variableErr := configure(t, "", variableOf(key)+"=1")
+			_, variableErr := configure(t, "", VariableOf(key)+"=1")
 			for source, err := range map[string]error{"flag": flagErr, "file": fileErr, "variable": variableErr} {
 				if err == nil || !strings.Contains(err.Error(), key+`" was removed`) || !strings.Contains(err.Error(), alternative) {
 					t.Errorf("%s: got %v, want an error that names the setting and %q", source, err, alternative)
@@ -80,7 +83,7 @@ func TestUnrelatedVariablesAreIgnored(t *testing.T) {
 }
 
 func TestOneTimeCodeVariableIsAccepted(t *testing.T) {
-	if err := checkVariables([]string{"TRELLIS_MFA_CODE=123456"}, nil); err != nil {
+	if err := CheckVariables([]string{"TRELLIS_MFA_CODE=123456"}, nil); err != nil {
 		t.Error(err)
 	}
 }

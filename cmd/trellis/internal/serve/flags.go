@@ -1,4 +1,4 @@
-package main
+package serve
 
 import (
 	"cmp"
@@ -13,15 +13,15 @@ import (
 )
 
 var (
-	// defaults holds the default settings of a server.
-	defaults = server.DefaultConfig("")
-	// serveSettings describes all settings of the serve command.
-	serveSettings = setting.Of(new(processConfig), new(server.Config))
+	// Defaults holds the default settings of a server.
+	Defaults = server.DefaultConfig("")
+	// Settings describes all settings of the serve command.
+	Settings = setting.Of(new(processConfig), new(server.Config))
 )
 
 // addServeFlags defines the flags of the serve command.
 func addServeFlags(fs *pflag.FlagSet) {
-	for _, s := range serveSettings {
+	for _, s := range Settings {
 		if !s.HasFlag {
 			continue
 		}

@@ -1,4 +1,6 @@
-package main
+// Package serve implements "trellis serve", which runs a node. It loads the node's settings from
+// flags, environment variables and a file, and the other commands use it to read the same settings.
+package serve
 
 import (
 	"context"
@@ -24,15 +26,16 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 )
 
-// shutdownTimeout is the time allowed for in-flight requests and writes to finish during shutdown.
-const shutdownTimeout = 15 * time.Second
+// ShutdownTimeout is the time allowed for in-flight requests and writes to finish during shutdown.
+const ShutdownTimeout = 15 * time.Second
 
 // forcedExitTimeout is the time that a graceful shutdown may take, not counting the configured
 // shutdown delay, before the process is forced to exit. Without this limit, a slow state machine
 // command or a hung disk could block the shutdown forever.
-const forcedExitTimeout = 3 * shutdownTimeout / 2
+const forcedExitTimeout = 3 * ShutdownTimeout / 2
 
-func newServe() *cobra.Command {
+// Command returns the serve command.
+func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run a node",
@@ -89,7 +92,7 @@ func explainCorruption(err error) error {
 }
 
 // serve runs a node until ctx is canceled. It writes the startup banner to out.
-func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
+func serve(ctx context.Context, cfg Config, out io.Writer) (err error) {
 	log := cfg.logger(os.Stderr)
 	defer tuneGC(newGCPolicy(server.ProcessMemory(), cfg.Node.Storage.PebbleBytes(), cachesInHeap))()
 	if os.Getenv("GOMAXPROCS") == "" {
@@ -123,7 +126,7 @@ func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 	}
 	defer func() {
 		startShutdown()
-		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
+		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), ShutdownTimeout)
 		defer cancel()
 		err = errors.Join(err, s.Close(stop))
 	}()
@@ -174,7 +177,7 @@ func exitIfShutdownHangs(ctx context.Context, timeout time.Duration, log *slog.L
 }
 
 // printBanner prints the URL of the API and instructions for signing in.
-func printBanner(ctx context.Context, out io.Writer, cfg serveConfig, s *trellis.Server) error {
+func printBanner(ctx context.Context, out io.Writer, cfg Config, s *trellis.Server) error {
 	dir, err := filepath.Abs(cfg.Node.Storage.Dir)
 	if err != nil {
 		dir = cfg.Node.Storage.Dir
