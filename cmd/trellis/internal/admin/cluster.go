@@ -1,0 +1,309 @@
+package admin
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// clusterCommand holds the state shared by the subcommands of "trellis cluster".
+type clusterCommand struct {
+	client.Client
+	json bool // print JSON instead of human-readable text
+}
+
+func newCluster() *cobra.Command {
+	o := &clusterCommand{}
+	c := &cobra.Command{Use: "cluster", Short: "Inspect a cluster and manage its nodes"}
+	o.AddFlags(c)
+	c.PersistentFlags().BoolVar(&o.json, "json", false, "print the output as JSON")
+	c.AddCommand(
+		o.newViewCommand("status", "Show a summary of the cluster, its nodes and its partitions", func(w io.Writer, v *server.ClusterView) {
+			printSummary(w, v)
+			printNodes(w, v)
+			printPartitions(w, v)
+		}, func(v *server.ClusterView) any { return v }),
+		o.newViewCommand("nodes", "List the nodes with their state, replicas, weight and free disk space", printNodes, func(v *server.ClusterView) any { return v.Nodes }),
+		o.newViewCommand("partitions", "List the partitions with their size, weight, leaders and replication progress", printPartitions, func(v *server.ClusterView) any { return v.Partitions }),
+		o.newApplicationsCommand(),
+		o.newSetCommand(),
+		o.newMoveCommand(),
+		o.newMovesCommand(),
+		o.verify(),
+		o.resolve(),
+		o.saved(),
+		o.purge(),
+		o.repair(),
+		o.resume(),
+		o.moveFiles(),
+		o.newDebugCommand(),
+		o.newStateCommand("drain", "Move a node's replicas to other nodes", `Move a node's replicas to other nodes. The node keeps serving requests while it
+is drained. You can remove or stop it once "trellis cluster nodes" shows that it
+has only a replica of the system partition.`,
+			http.MethodPut, "/drain", "draining node %s"),
+		o.newStateCommand("activate", "Return a drained node to service", "Return a drained node to service, so that it can receive replicas again.",
+			http.MethodPut, "/activate", "node %s is active"),
+		o.newStateCommand("remove", "Permanently remove a node from the cluster", `Permanently remove a node from the cluster. A removed node can rejoin only as a
+new node, with an empty data directory. Even with --force, another node must be
+active and alive, and no partition may lose its working majority.`,
+			http.MethodDelete, "", "removed node %s"),
+	)
+	return c
+}
+
+// newViewCommand returns a command that fetches the cluster status and prints it by calling
+// printText. If --json is set, the command instead calls jsonPart to select part of the status, and
+// prints that part as JSON.
+func (o *clusterCommand) newViewCommand(use, short string, printText func(io.Writer, *server.ClusterView), jsonPart func(*server.ClusterView) any) *cobra.Command {
+	return &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs, RunE: func(c *cobra.Command, _ []string) error {
+		var v server.ClusterView
+		if err := o.Do(c.Context(), http.MethodGet, "/system/cluster", &v); err != nil {
+			return err
+		}
+		if o.json {
+			return printJSON(c.OutOrStdout(), jsonPart(&v))
+		}
+		printText(c.OutOrStdout(), &v)
+		return nil
+	}}
+}
+
+// newStateCommand returns a command that changes the state of a node. On success, the command
+// prints a message built from the format string doneFormat and the node's ID.
+func (o *clusterCommand) newStateCommand(use, short, long, method, suffix, doneFormat string) *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{Use: use + " NODE", Short: short, Long: long, Args: cobra.ExactArgs(1), RunE: func(c *cobra.Command, args []string) error {
+		path := "/system/cluster/nodes/" + url.PathEscape(args[0]) + suffix
+		if force {
+			path += "?force=true"
+		}
+		var respBody server.StateChange
+		if err := o.Do(c.Context(), method, path, &respBody); err != nil {
+			return err
+		}
+		if o.json {
+			return printJSON(c.OutOrStdout(), respBody)
+		}
+		fmt.Fprintf(c.OutOrStdout(), doneFormat+"\n", respBody.Node)
+		if len(respBody.Stuck) > 0 {
+			fmt.Fprintf(c.OutOrStdout(), `Cannot move the node's replicas of %s: every other node already has a replica or cannot accept one.
+They remain on the node until a new node joins ("trellis serve --join"). To cancel the drain, run "trellis cluster activate %s%s".
+`, client.FormatCount(len(respBody.Stuck), "partition"), respBody.Node, o.ServerFlags)
+		}
+		return nil
+	}}
+	if method == http.MethodDelete {
+		cmd.Flags().BoolVar(&force, "force", false, "remove the node even if it still has replicas; they are rebuilt from the remaining replicas")
+	}
+	return cmd
+}
+
+func (o *clusterCommand) verify() *cobra.Command {
+	return &cobra.Command{
+		Use: "verify", Short: "Compare the state hashes of all replicas",
+		Long: `Compare the state hashes of all replicas, one partition at a time. Each replica
+reads its entire state to compute the hash. A replica that differs from a
+majority is stopped, saved and replaced.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			var all server.ClusterView
+			if err := o.Do(c.Context(), http.MethodGet, "/system/cluster", &all); err != nil {
+				return err
+			}
+			results, mismatches := []server.Verification{}, 0
+			for _, p := range all.Partitions {
+				var v server.Verification
+				if err := o.DoWithTimeout(c.Context(), node.VerifyTimeout, http.MethodGet, fmt.Sprintf("/system/cluster/verify/%d", p.Partition), nil, &v); c.Context().Err() != nil {
+					return c.Context().Err()
+				} else if err != nil { // An unavailable partition must not hide the results of the others.
+					fmt.Fprintf(c.ErrOrStderr(), "partition %d: replicas could not be compared: %v\n", p.Partition, err)
+					mismatches++
+					continue
+				}
+				if !v.Agree {
+					mismatches++
+				}
+				if results = append(results, v); !o.json {
+					printVerification(c.OutOrStdout(), &v)
+				}
+			}
+			if o.json {
+				if err := printJSON(c.OutOrStdout(), results); err != nil {
+					return err
+				}
+			}
+			if mismatches > 0 {
+				return fmt.Errorf("replicas of %s differ or could not be compared", client.FormatCount(mismatches, "partition"))
+			}
+			return nil
+		},
+	}
+}
+
+func printVerification(w io.Writer, v *server.Verification) {
+	if v.Agree {
+		fmt.Fprintf(w, "partition %d: %d replicas agree at log index %d, %d keys\n", v.Partition, len(v.Replicas), v.Replicas[0].Applied, v.Replicas[0].Keys)
+		return
+	}
+	fmt.Fprintf(w, "partition %d: %s\n", v.Partition, describeMismatch(v.Replicas))
+	printDigests(w, v.Replicas)
+}
+
+// describeMismatch explains a failed verification. Only different hashes at the same log index show
+// that replicas have diverged.
+func describeMismatch(replicas []node.ReplicaDigest) string {
+	reason := "they are at different log indexes; retry when there are no writes"
+	sums := map[uint64]string{}
+	for _, r := range replicas {
+		if r.Error != "" {
+			reason = "a node did not return its hash"
+			continue
+		}
+		if sum, seen := sums[r.Applied]; seen && sum != r.Sum {
+			return "replicas do NOT agree"
+		}
+		sums[r.Applied] = r.Sum
+	}
+	return "replicas could not be compared, because " + reason
+}
+
+func printJSON(w io.Writer, v any) error {
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	return e.Encode(v)
+}
+
+func printSummary(w io.Writer, v *server.ClusterView) {
+	ready, members, leaderless := 0, 0, 0
+	for _, n := range v.Nodes {
+		if n.Ready {
+			ready++
+		}
+		if n.State != entity.Removed.String() {
+			members++
+		}
+	}
+	for _, p := range v.Partitions {
+		if p.Leader == "" {
+			leaderless++
+		}
+	}
+	fmt.Fprintf(w, "cluster %s, protocol %d: %d of %d nodes ready, %d partitions, %d without a leader\n%s\n",
+		v.Cluster, v.Protocol, ready, members, len(v.Partitions), leaderless, redundancy(v.Partitions))
+	fmt.Fprintf(w, "replicas per application partition: up to %d\n", v.Replicas)
+	if v.Paused {
+		fmt.Fprint(w, pausedNotice)
+	}
+	printResealed(w, v)
+	printArchive(w, v.Partitions)
+	printFullDisks(w, v.Nodes)
+	printFailures(w, v.Partitions)
+	printIntegrity(w, v)
+	printScaling(w, v.Partitions)
+	if len(v.Missing) > 0 {
+		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
+	}
+	printMembership(w, v)
+	for _, link := range v.Unreachable {
+		fmt.Fprintf(w, "broken link: %s cannot reach %s\n", link.From, link.To)
+	}
+	if len(v.Partitions) > 0 && v.Partitions[0].Leader == "" {
+		fmt.Fprintln(w, "no quorum: the system partition has no leader, so the following tables may be out of date; start the missing nodes, or see docs/operations/disaster-recovery.md")
+	}
+	fmt.Fprintln(w)
+}
+
+// printMembership prints the outages, clocks and disk faults of nodes, and whether a zone may fail.
+func printMembership(w io.Writer, v *server.ClusterView) {
+	for _, n := range v.Nodes {
+		if n.DownSince != 0 {
+			fmt.Fprintf(w, "outage: %s has been down for %v; after replace-after, its replicas are rebuilt on other nodes if possible\n", n.ID, since(n.DownSince))
+		}
+		if n.ClockProblem != "" {
+			fmt.Fprintf(w, "wrong clock: %s: %s\n", n.ID, n.ClockProblem)
+		}
+		switch n.DiskFault {
+		case node.RolledBack:
+			fmt.Fprintf(w, "rolled-back disk: %s started from an old copy of its data and was stopped; see docs/operations/runbooks/disk-was-rolled-back.md\n", n.ID)
+		case node.OtherCluster:
+			fmt.Fprintf(w, "lost disk: two clusters have a member at the address of %s; see docs/operations/runbooks/node-lost-its-disk.md\n", n.ID)
+		}
+	}
+	if len(v.CriticalZones) > 0 {
+		fmt.Fprintf(w, "no zone redundancy: a partition has no majority without any one of the zones %q; see docs/operations/runbooks/zone-loss-would-stop-a-partition.md\n", v.CriticalZones)
+	} else if v.SurvivesZoneLoss != nil {
+		fmt.Fprintln(w, "zone fault tolerance: every partition can survive the loss of any one zone")
+	}
+}
+
+// redundancy returns a sentence that describes how many node failures the cluster can currently
+// tolerate.
+func redundancy(list []server.PartitionView) string {
+	minTolerance, atRisk, leaderless := 0, 0, 0
+	for i, p := range list {
+		if p.Pending {
+			continue // It has no applications yet.
+		}
+		if i == 0 || p.Survives < minTolerance {
+			minTolerance = p.Survives
+		}
+		if p.Survives == 0 {
+			atRisk++
+		}
+		if p.Leader == "" {
+			leaderless++
+		}
+	}
+	if leaderless == 1 {
+		return "no redundancy: 1 partition is unavailable until it elects a leader"
+	}
+	if leaderless > 0 {
+		return fmt.Sprintf("no redundancy: %d partitions are unavailable until they elect a leader", leaderless)
+	}
+	if atRisk > 0 {
+		return fmt.Sprintf("no redundancy: a single node failure could make %s unavailable", client.FormatCount(atRisk, "partition"))
+	}
+	return fmt.Sprintf("node fault tolerance: every partition can survive %s", client.FormatCount(minTolerance, "node failure"))
+}
+
+func printNodes(w io.Writer, v *server.ClusterView) {
+	client.PrintTable(w, func(add func(...any)) {
+		add("NODE", "STATE", "ALIVE", "READY", "REPLICAS", "LEADS", "SIZE", "WEIGHT", "FREE", "ZONE", "VERSION", "CLUSTER ADDRESS", "API", "JOINED")
+		for _, n := range v.Nodes {
+			free := "unknown"
+			if n.FreeBytes != nil {
+				free = formatBytes(*n.FreeBytes)
+			}
+			add(n.ID, n.State, n.Alive, n.Ready, n.Replicas, n.Leads, formatBytes(n.Bytes), fmt.Sprintf("%.2f", n.Weight), free, n.Zone, n.Version, n.ClusterAddr, n.HTTPAddr, since(n.Joined).String()+" ago")
+		}
+	})
+}
+
+func printPartitions(w io.Writer, v *server.ClusterView) {
+	client.PrintTable(w, func(add func(...any)) {
+		add("PARTITION", "NODE", "ROLE", "APPLIED", "LAG", "SURVIVES", "SIZE", "BUSY", "WEIGHT", "")
+		for _, p := range v.Partitions {
+			for _, r := range p.Replicas {
+				note := ""
+				if !r.Wanted {
+					note = "leaving"
+				}
+				add(p.Partition, r.Node, r.Role, r.Applied, r.Lag, client.FormatCount(p.Survives, "node failure"), formatBytes(p.Bytes), fmt.Sprintf("%.0f%%", 100*p.Apply), fmt.Sprintf("%.2f", p.Weight), note)
+			}
+		}
+	})
+}
+
+// since returns the time elapsed since ms, a Unix time in milliseconds, rounded to seconds.
+func since(ms int64) time.Duration { return time.Since(time.UnixMilli(ms)).Round(time.Second) }
