@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/plan"
 )
 
@@ -97,7 +98,7 @@ func TestAlerts(t *testing.T) {
 				}
 			}
 			waiting.Wait()
-			must(t, w.start(t.Context()), w.await(t.Context(), alerts, false))
+			must(t, w.Start(t.Context()), w.await(t.Context(), alerts, false))
 		})
 	}
 	for _, m := range regexp.MustCompile(`alert: Trellis(\w+)`).FindAllStringSubmatch(w.rules, -1) {
@@ -109,7 +110,7 @@ func TestAlerts(t *testing.T) {
 
 // monitoredCluster is a cluster and the Prometheus server that scrapes it.
 type monitoredCluster struct {
-	testCluster
+	harness.TestCluster
 	partition  int // partition that stores the application
 	rules      string
 	prometheus string // address of the Prometheus server
@@ -117,31 +118,31 @@ type monitoredCluster struct {
 
 func newMonitoredCluster(t *testing.T) *monitoredCluster {
 	t.Chdir("..")
-	w := &monitoredCluster{testCluster: testCluster{nodes: 3, netns: true, disks: true, ready: 2 * time.Minute, org: "bench", app: "load", out: t.Output()}}
-	must(t, w.createScratchDir())
-	t.Cleanup(func() { must(t, w.close(t.Failed())) })
+	w := &monitoredCluster{TestCluster: harness.TestCluster{Nodes: 3, Netns: true, Disks: true, Ready: 2 * time.Minute, Org: "bench", App: "load", Out: t.Output()}}
+	must(t, w.CreateScratchDir())
+	t.Cleanup(func() { must(t, w.Close(t.Failed())) })
 	cert := w.file("node.pem")
-	w.args = []string{"--config", w.file("trellis.yaml"), "--metrics-addr", "0.0.0.0:8083", "--partitions", "2",
+	w.Args = []string{"--config", w.file("trellis.yaml"), "--metrics-addr", "0.0.0.0:8083", "--partitions", "2",
 		"--backup-to", w.file("backups"), "--backup-every", "1m", "--cluster-cert", cert, "--cluster-key", cert, "--cluster-ca", cert}
-	must(t, w.put("trellis.yaml", "portal: false"), w.installCertificate(365), w.open(t.Context()))
+	must(t, w.put("trellis.yaml", "portal: false"), w.installCertificate(365), w.Open(t.Context()))
 	var err error
-	w.partition, err = w.findPartition(w.apps[0])
+	w.partition, err = w.FindPartition(w.Apps[0])
 	must(t, err)
 	w.startPrometheus(t)
 	var writing sync.WaitGroup
 	t.Cleanup(writing.Wait)
-	for _, addr := range w.cluster.Addrs() {
+	for _, addr := range w.Cluster.Addrs() {
 		writing.Go(func() {
 			for client.Sleep(t.Context(), 100*time.Millisecond) == nil {
 				// Ignore the error, because writes are expected to fail while a fault is active.
-				_ = callAPI(w.apps[0].At(addr), "PUT", w.apps[0].Path("probes", "probe"), map[string]any{"at": time.Now()}, nil)
+				_ = callAPI(w.Apps[0].At(addr), "PUT", w.Apps[0].Path("probes", "probe"), map[string]any{"at": time.Now()}, nil)
 			}
 		})
 	}
 	return w
 }
 
-func (w *monitoredCluster) file(name string) string { return filepath.Join(w.scratch, name) }
+func (w *monitoredCluster) file(name string) string { return filepath.Join(w.Scratch, name) }
 
 func (w *monitoredCluster) put(name, text string) error {
 	return os.WriteFile(w.file(name), []byte(text), 0o600)
@@ -149,7 +150,7 @@ func (w *monitoredCluster) put(name, text string) error {
 
 // port returns the address of the given port on a node's host.
 func (w *monitoredCluster) port(node int, port string) string {
-	host, _, _ := net.SplitHostPort(w.cluster.Addr(node))
+	host, _, _ := net.SplitHostPort(w.Cluster.Addr(node))
 	return net.JoinHostPort(host, port)
 }
 
@@ -216,7 +217,7 @@ func (w *monitoredCluster) faultFunc(name string, duration time.Duration) func(c
 	all := plan.Faults()
 	s := plan.Injection{Fault: all[slices.IndexFunc(all, func(f plan.Fault) bool { return f.Name == name })], For: duration}
 	return func(ctx context.Context) error {
-		return s.Run(ctx, w.cluster, s.ChooseTargets(w.cluster.Replicas(), w.partition))
+		return s.Run(ctx, w.Cluster, s.ChooseTargets(w.Cluster.Replicas(), w.partition))
 	}
 }
 
@@ -231,7 +232,7 @@ func holdFault(ctx context.Context, errs ...error) error {
 }
 
 func (w *monitoredCluster) killTwo(ctx context.Context) error {
-	return holdFault(ctx, w.cluster.Kill(1), w.cluster.Kill(2))
+	return holdFault(ctx, w.Cluster.Kill(1), w.Cluster.Kill(2))
 }
 
 // connectUnauthenticated connects to a node's cluster port without credentials.
@@ -264,7 +265,7 @@ func (w *monitoredCluster) blockBackups(ctx context.Context) error {
 
 // blockPush sends notifications through a push service that hangs for a minute on each request.
 func (w *monitoredCluster) blockPush(ctx context.Context) error {
-	app := w.apps[0]
+	app := w.Apps[0]
 	var devices []map[string]string
 	for i := range 1000 {
 		devices = append(devices, map[string]string{"bell.notifier.id": fmt.Sprint("slow:", 60_000+i)})
@@ -278,7 +279,7 @@ func (w *monitoredCluster) blockPush(ctx context.Context) error {
 
 // rejectEmail triggers an email and runs an SMTP server that rejects every recipient.
 func (w *monitoredCluster) rejectEmail(ctx context.Context) error {
-	conn, err := net.Dial("tcp", w.cluster.Addr(0))
+	conn, err := net.Dial("tcp", w.Cluster.Addr(0))
 	if err != nil {
 		return err
 	}
@@ -303,7 +304,7 @@ func (w *monitoredCluster) rejectEmail(ctx context.Context) error {
 		}
 	}()
 	config := fmt.Sprintf("{smtp-host: %s, smtp-port: %d, smtp-security: none, mail-from: a@example.org, base-url: 'http://example.org'}", here, l.Addr().(*net.TCPAddr).Port)
-	root, superuser := client.Target{Addr: w.cluster.Addr(0)}, client.Basic(w.superuser, w.password)
+	root, superuser := client.Target{Addr: w.Cluster.Addr(0)}, client.Basic(w.Superuser, w.Password)
 	var tasks struct {
 		Data struct{ Tasks []struct{ ID, State string } }
 	}
@@ -316,4 +317,11 @@ func (w *monitoredCluster) rejectEmail(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -270,7 +270,7 @@ func TestCorruptionCanPreventStartup(t *testing.T) {
 	// Ignore the error: the command may fail because the fake server cannot detect a truncated
 	// journal.
 	out, _ := bench(t, fake.None, "damage", "--trials", "6", "--clients", "4", "--write", "50ms", "--seed", "1")
-	if !strings.Contains(out, outcomeStartFailed) {
+	if !strings.Contains(out, "server failed to start") {
 		t.Errorf("printed:\n%s", out)
 	}
 }

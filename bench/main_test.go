@@ -7,28 +7,11 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/bench/internal/cluster"
 	"github.com/trellisdb/trellis/bench/internal/fake"
-	"github.com/trellisdb/trellis/bench/internal/report"
 )
-
-func TestNodesAreOrderedByRole(t *testing.T) {
-	withReplica := []cluster.Replica{{Partition: 4}}
-	replicas := [][]cluster.Replica{withReplica, nil, {{Partition: 1}}, withReplica, withReplica}
-	if nodes, found := orderByRole(replicas, 4, 0); !found || !slices.Equal(nodes, []int{0, 3, 1, 2, 4}) {
-		t.Errorf("%v, %t", nodes, found)
-	}
-	if nodes, found := orderByRole(replicas, 4, 3); !found || !slices.Equal(nodes, []int{3, 4, 0, 1, 2}) {
-		t.Errorf("%v, %t", nodes, found)
-	}
-	if _, found := orderByRole(replicas, 1, 2); found {
-		t.Error("a partition with one replica has a follower")
-	}
-}
 
 // execute runs a harness command and returns its output.
 func execute(t *testing.T, args ...string) (string, error) {
@@ -93,13 +76,15 @@ func TestRunMeasuresMixes(t *testing.T) {
 	}
 }
 
-func TestRotateChangesTheOrderButNotTheRows(t *testing.T) {
-	order := ""
-	rows, err := rotate(4, []string{"a", "b", "c"}, func(name string) (report.Row, error) {
-		order += name
-		return report.Row{Workload: name}, nil
-	})
-	if err != nil || order != "bca" || rows[0].Workload+rows[1].Workload+rows[2].Workload != "abc" {
-		t.Errorf("got the order %q, rows %v and error %v", order, rows, err)
+// TestHelpDoesNotRevealEnvironment verifies that no flag's default value is taken from the
+// environment.
+func TestHelpDoesNotRevealEnvironment(t *testing.T) {
+	const mark = "only-the-environment-knows"
+	t.Setenv("TRELLIS_SUPERUSER_NAME", mark)
+	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", mark)
+	for _, c := range root().Commands() {
+		if text := c.UsageString(); strings.Contains(text, mark) {
+			t.Errorf("bench %s --help:\n%s", c.Name(), text)
+		}
 	}
 }

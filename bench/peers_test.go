@@ -3,13 +3,22 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/bench/internal/server"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
+
+// peerWorkloads lists the workloads of each data set.
+var peerWorkloads = map[string]string{
+	"items":     "get query page update create",
+	"issues":    "null max week offset search-letter search-word order count team-list team-sorted",
+	"documents": "update-text",
+	"blog":      "feed-few feed-many action",
+	"chat":      "room-few room-many post-few post-many live-post live-join",
+	"records":   "list range sorted intersection union pattern function mutation stream window",
+}
 
 // TestPeersReturnCorrectResultsAndReuseData includes PostgreSQL if Debian's package is installed.
 // The command fails if any response is wrong.
@@ -35,9 +44,9 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	}
 	wantRows := func(out string, sets []string) {
 		t.Helper()
-		for _, set := range peerSets {
-			for _, name := range set.workloads {
-				if slices.Contains(sets, set.name) && !strings.Contains(out, "| "+name+" | 1 |") {
+		for _, set := range sets {
+			for name := range strings.FieldsSeq(peerWorkloads[set]) {
+				if !strings.Contains(out, "| "+name+" | 1 |") {
 					t.Errorf("report has no row for %s:\n%s", name, out)
 				}
 			}

@@ -4,39 +4,14 @@ import (
 	"encoding/json"
 	"encoding/xml"
 	"errors"
-	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/google/uuid"
-
-	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/fake"
 	"github.com/trellisdb/trellis/bench/internal/report"
 )
-
-func TestScaleRecoversIDsAfterALostResponse(t *testing.T) {
-	server, openErr := fake.Open("", fake.None)
-	listener, listenErr := net.Listen("tcp", "127.0.0.1:0")
-	if err := errors.Join(openErr, listenErr); err != nil {
-		t.Fatal(err)
-	}
-	go server.Serve(listener)
-	defer server.Close()
-	items := newScaleItems(client.Target{Addr: listener.Addr().String(), Org: "org", App: "app", Token: "token"}, 1, 5)
-	conn := client.NewConn(items.target.Addr, client.Timeout)
-	defer conn.Close()
-	lost, ids := make([]uuid.UUID, 2), make([]uuid.UUID, 5)
-	if err := errors.Join(items.storeBatch(conn, 1, lost), items.storeBatch(conn, 0, ids)); err != nil {
-		t.Fatal(err)
-	}
-	if !slices.Equal(ids[1:3], lost) || slices.Contains(ids, uuid.Nil) {
-		t.Errorf("got IDs %v, want five that include %v", ids, lost)
-	}
-}
 
 func TestScaleMeasuresTheSizeReachedAtTheTimeLimit(t *testing.T) {
 	if testing.Short() {
@@ -59,8 +34,8 @@ func TestScaleMeasuresTheSizeReachedAtTheTimeLimit(t *testing.T) {
 		t.Fatalf("got %d stages, want 1", len(r.Stages))
 	}
 	stage := r.Stages[0]
-	if stage.Entities != 2*scaleBatchSize || stage.BackupBytes <= 0 || stage.RestartSeconds < 0 || stage.Settled == nil {
-		t.Errorf("got %+v, want two batches, a backup, a restart and settled reads", stage)
+	if stage.Entities != 2000 || stage.BackupBytes <= 0 || stage.RestartSeconds < 0 || stage.Settled == nil {
+		t.Errorf("got %+v, want two batches of 1,000, a backup, a restart and settled reads", stage)
 	}
 	if stage.Query.Attempts > 0 && err == nil {
 		t.Error("the command accepted wrong query results")

@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/report"
 	"github.com/trellisdb/trellis/bench/internal/server"
@@ -42,7 +43,7 @@ const (
 // an idle cluster and then while clients attack another tenant's applications in the same
 // partition.
 type attack struct {
-	*testCluster
+	*harness.TestCluster
 	names     []string
 	clients   int
 	addresses int
@@ -69,7 +70,7 @@ type nodeResult struct {
 	exited    bool
 }
 
-func (a *attack) flags(f *pflag.FlagSet) {
+func (a *attack) Flags(f *pflag.FlagSet) {
 	names := make([]string, len(attackCases))
 	for i, c := range attackCases {
 		names[i] = c.name
@@ -83,21 +84,21 @@ func (a *attack) flags(f *pflag.FlagSet) {
 	f.IntVar(&a.clients, "attackers", 30, "number of attacking clients, among which the attacks are divided")
 	f.IntVar(&a.addresses, "addresses", 30, "number of loopback source addresses that the attackers share")
 	f.IntVar(&a.nice, "nice", 19, "nice level of the attacker process")
-	f.IntVar(&a.nodes, "nodes", a.nodes, "number of nodes")
-	f.Int64Var(&a.memoryMB, "memory-mb", 0, "run each node in a cgroup with this memory limit, in MiB, instead of setting GOMEMLIMIT (requires root)")
+	f.IntVar(&a.Nodes, "nodes", a.Nodes, "number of nodes")
+	f.Int64Var(&a.MemoryMB, "memory-mb", 0, "run each node in a cgroup with this memory limit, in MiB, instead of setting GOMEMLIMIT (requires root)")
 	f.DurationVar(&a.duration, "duration", time.Minute, "duration of the attack")
 }
 
 // prepare validates the flags and configures the nodes to use a single application partition, run
 // under a memory limit and write their emails to a directory.
-func (a *attack) prepare(context.Context) error {
+func (a *attack) Prepare(context.Context) error {
 	switch {
 	case a.clients < 1:
 		return fmt.Errorf("--attackers must be at least 1 (got %d)", a.clients)
 	case a.duration <= 0:
 		return fmt.Errorf("--duration must be positive (got %s)", a.duration)
-	case a.memoryMB < 0:
-		return fmt.Errorf("--memory-mb must not be negative (got %d)", a.memoryMB)
+	case a.MemoryMB < 0:
+		return fmt.Errorf("--memory-mb must not be negative (got %d)", a.MemoryMB)
 	case len(a.names) == 0:
 		return errors.New("--attacks must not be empty")
 	case a.addresses < 1 || a.addresses > maxAddresses:
@@ -109,36 +110,36 @@ func (a *attack) prepare(context.Context) error {
 			return fmt.Errorf("unknown attack %q; --help lists the attacks", name)
 		}
 		a.cases = append(a.cases, attackCases[i])
-		a.tls = a.tls || strings.HasPrefix(name, http2AttackPrefix)
+		a.TLS = a.TLS || strings.HasPrefix(name, http2AttackPrefix)
 	}
-	if a.tls {
-		args, err := a.tlsArguments()
+	if a.TLS {
+		args, err := a.TLSArguments()
 		if err != nil {
 			return err
 		}
-		a.args = append(a.args, args...)
+		a.Args = append(a.Args, args...)
 	}
 	memoryLimit := attackMemoryLimit
-	if a.memoryMB != 0 {
+	if a.MemoryMB != 0 {
 		memoryLimit = "GOMEMLIMIT=" // The nodes must derive their budget from the cgroup.
 	}
-	a.args = append(a.args, "--partitions", "1", "--base-url", "http://127.0.0.1")
-	a.env = []string{memoryLimit, "TRELLIS_FUNCTIONS_ORGS=attackers", "TRELLIS_MAIL_SPOOL=" + a.mailDir(), "TRELLIS_MAIL_FROM=bench@example.com"}
+	a.Args = append(a.Args, "--partitions", "1", "--base-url", "http://127.0.0.1")
+	a.Env = []string{memoryLimit, "TRELLIS_FUNCTIONS_ORGS=attackers", "TRELLIS_MAIL_SPOOL=" + a.mailDir(), "TRELLIS_MAIL_FROM=bench@example.com"}
 	return os.MkdirAll(a.mailDir(), 0o700)
 }
 
-func (a *attack) mailDir() string { return filepath.Join(a.scratch, "mail") }
+func (a *attack) mailDir() string { return filepath.Join(a.Scratch, "mail") }
 
-func (a *attack) run(ctx context.Context) error {
-	victim, err := a.newTenant(ctx, "victim")
+func (a *attack) Run(ctx context.Context) error {
+	victim, err := a.NewTenant(ctx, "victim")
 	if err == nil {
-		err = createVictimData(ctx, victim.user)
+		err = createVictimData(ctx, victim.User)
 	}
 	if err != nil {
 		return fmt.Errorf("set up victim tenant: %w", err)
 	}
 	r := &attackReport{names: a.names}
-	if r.baseline, err = measureVictim(ctx, victim.user, baselineDuration, "idle"); err != nil {
+	if r.baseline, err = measureVictim(ctx, victim.User, baselineDuration, "idle"); err != nil {
 		return err
 	}
 	// The setup follows the baseline, because it leaves background work, such as triggers.
@@ -146,12 +147,12 @@ func (a *attack) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := a.measureAttack(ctx, job, victim.user, r); err != nil {
+	if err := a.measureAttack(ctx, job, victim.User, r); err != nil {
 		return err
 	}
-	fmt.Fprint(a.out, r)
-	missed := append(r.missedGoals(), a.exitError())
-	if a.exitError() == nil {
+	fmt.Fprint(a.Out, r)
+	missed := append(r.missedGoals(), a.ExitError())
+	if a.ExitError() == nil {
 		for _, check := range env.checks {
 			missed = append(missed, check())
 		}
@@ -159,26 +160,26 @@ func (a *attack) run(ctx context.Context) error {
 	if err := errors.Join(missed...); err != nil {
 		return fmt.Errorf("benchmark missed its goals:\n%w", err)
 	}
-	fmt.Fprintln(a.out, "\nAll goals are met.")
+	fmt.Fprintln(a.Out, "\nAll goals are met.")
 	return nil
 }
 
 // setUpAttacks creates the attackers' organization and the data of the selected attacks.
 func (a *attack) setUpAttacks(ctx context.Context) (*attackEnv, *attackJob, error) {
-	t, err := a.newTenant(ctx, "attackers")
+	t, err := a.NewTenant(ctx, "attackers")
 	if err != nil {
 		return nil, nil, fmt.Errorf("set up attackers: %w", err)
 	}
-	env := &attackEnv{tenant: t, testCluster: a.testCluster, sandbox: t.user}
+	env := &attackEnv{Tenant: t, testCluster: a.TestCluster, sandbox: t.User}
 	env.sandbox.App, env.sandbox.Token = "sandbox", ""
-	job := &attackJob{Nodes: a.cluster.Addrs(), Clients: a.clients, Addresses: a.addresses}
+	job := &attackJob{Nodes: a.Cluster.Addrs(), Clients: a.clients, Addresses: a.addresses}
 	var failures error
 	for _, c := range a.cases {
 		plan, err := c.setUp(ctx, env)
 		if err == nil {
-			err = plan.verify(ctx, t.user.Addr)
+			err = plan.verify(ctx, t.User.Addr)
 		}
-		if exited := a.exitError(); exited != nil {
+		if exited := a.ExitError(); exited != nil {
 			return nil, nil, fmt.Errorf("set up attack %s: %w", c.name, exited)
 		}
 		if err != nil {
@@ -206,7 +207,7 @@ func (a *attack) measureAttack(ctx context.Context, job *attackJob, victim clien
 	}
 	// Sample the nodes throughout the attack, because a node's peak memory use can no longer be
 	// read if the node exits.
-	r.nodes = make([]nodeResult, a.nodes)
+	r.nodes = make([]nodeResult, a.Nodes)
 	sampleCtx, stopSampling := context.WithCancel(ctx)
 	var sampling sync.WaitGroup
 	sampling.Go(func() {
@@ -224,7 +225,7 @@ func (a *attack) measureAttack(ctx context.Context, job *attackJob, victim clien
 	}
 	termsAfter, termsErr := a.sumOfTerms(ctx)
 	a.sampleNodes(r.nodes)
-	if termsErr != nil && a.exitError() == nil {
+	if termsErr != nil && a.ExitError() == nil {
 		return termsErr
 	}
 	r.elections = max(termsAfter, termsBefore) - termsBefore
@@ -236,10 +237,10 @@ func (a *attack) measureAttack(ctx context.Context, job *attackJob, victim clien
 // sampleNodes updates the peak memory and the exit status of each node.
 func (a *attack) sampleNodes(nodes []nodeResult) {
 	for i := range nodes {
-		if usage, err := a.cluster.Usage(i, ""); err == nil { // Usage fails if the node has exited.
+		if usage, err := a.Cluster.Usage(i, ""); err == nil { // Usage fails if the node has exited.
 			nodes[i].peakBytes = max(nodes[i].peakBytes, usage.PeakBytes)
 		}
-		nodes[i].exited = a.cluster.Died(i)
+		nodes[i].exited = a.Cluster.Died(i)
 	}
 }
 
@@ -247,9 +248,9 @@ func (a *attack) sampleNodes(nodes []nodeResult) {
 // Every change of leader increases the sum.
 func (a *attack) sumOfTerms(ctx context.Context) (sum uint64, err error) {
 	terms := map[int]uint64{}
-	err = client.Retry(ctx, a.ready, func() (err error) {
-		for i, replicas := range a.cluster.Replicas() {
-			if len(replicas) == 0 && !a.cluster.Died(i) {
+	err = client.Retry(ctx, a.Ready, func() (err error) {
+		for i, replicas := range a.Cluster.Replicas() {
+			if len(replicas) == 0 && !a.Cluster.Died(i) {
 				err = fmt.Errorf("node %d does not report its partitions", i)
 			}
 			for _, r := range replicas {
@@ -276,10 +277,10 @@ func measureVictim(ctx context.Context, user client.Application, duration time.D
 			// provided that the server meets its latency goal.
 			connections := max(len(user.Nodes), int(op.rate*maxVictimP99.Seconds())+1)
 			plan := load.Plan{Connections: connections, Rate: op.rate, Duration: duration, Grace: 10 * time.Second}
-			rows[i], _, errs[i] = measure(ctx, op.name, plan, func() []server.Usage { return nil }, func(worker int) (load.Worker, error) {
+			rows[i], _, errs[i] = harness.Measure(ctx, op.name, plan, func() []server.Usage { return nil }, func(worker int) (load.Worker, error) {
 				return op.newWorker(user.At(user.Nodes[worker%len(user.Nodes)])), nil
 			})
-			printProgress(rows[i], phase)
+			harness.PrintProgress(rows[i], phase)
 		})
 	}
 	running.Wait()

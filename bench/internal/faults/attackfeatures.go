@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"archive/tar"
@@ -16,6 +16,7 @@ import (
 	"testing/fstest"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 )
 
 //go:embed attacks.js
@@ -68,12 +69,12 @@ func probing(connections int, probes ...probe) attackPlan {
 
 // query returns a probe for a query of the tenant's user.
 func (e *attackEnv) query(collection, ql, text string) probe {
-	return succeeds(e.user, http.MethodGet, collection+"?ql="+url.QueryEscape(ql), "", text)
+	return succeeds(e.User, http.MethodGet, collection+"?ql="+url.QueryEscape(ql), "", text)
 }
 
 // asSuperuser returns a probe for a PUT request of the superuser.
 func (e *attackEnv) asSuperuser(path string, body []byte) probe {
-	return probe{request: e.sandbox.Request(http.MethodPut, path, body, client.Basic(e.testCluster.superuser, e.testCluster.password)), status: http.StatusOK}
+	return probe{request: e.sandbox.Request(http.MethodPut, path, body, client.Basic(e.testCluster.Superuser, e.testCluster.Password)), status: http.StatusOK}
 }
 
 func managementPath(app client.Application, resource string) string {
@@ -84,7 +85,7 @@ func managementPath(app client.Application, resource string) string {
 func (e *attackEnv) createSlabs(ctx context.Context) (err error) {
 	for len(e.slabs) < slabs && err == nil {
 		var page struct{ Entities [1]struct{ UUID string } }
-		err = send(ctx, e.user, http.MethodPost, "slabs", largeEntity(fmt.Sprint("slab", len(e.slabs)), largeString), &page)
+		err = harness.Send(ctx, e.User, http.MethodPost, "slabs", largeEntity(fmt.Sprint("slab", len(e.slabs)), largeString), &page)
 		e.slabs = append(e.slabs, page.Entities[0].UUID)
 	}
 	return err
@@ -98,17 +99,17 @@ func compressedUpdateAttack(ctx context.Context, e *attackEnv) (attackPlan, erro
 
 func largeReadsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	return probing(200,
-		succeeds(e.user, http.MethodGet, "slabs/slab0", "", `"b":"xxx`),
-		succeeds(e.user, http.MethodGet, "slabs/slab1/likes", "", `"entities":[]`),
+		succeeds(e.User, http.MethodGet, "slabs/slab0", "", `"b":"xxx`),
+		succeeds(e.User, http.MethodGet, "slabs/slab1/likes", "", `"entities":[]`),
 		e.query("slabs", "select name", "slab3"),
 	), e.createSlabs(ctx)
 }
 
 func largeWritesAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	plan := probing(200,
-		succeeds(e.user, http.MethodPut, "slabs/slab1", `{"n":"`+uniquePlaceholder+`"}`, `"b":"xxx`),
-		succeeds(e.user, http.MethodPost, "slabs/slab2/likes/slabs/slab3", "", "slab3"),
-		succeeds(e.user, http.MethodPost, "_batch", `{"operations":[{"method":"PUT","path":"/slabs/slab2","add":{"n":1}}]}`, "uuid"),
+		succeeds(e.User, http.MethodPut, "slabs/slab1", `{"n":"`+uniquePlaceholder+`"}`, `"b":"xxx`),
+		succeeds(e.User, http.MethodPost, "slabs/slab2/likes/slabs/slab3", "", "slab3"),
+		succeeds(e.User, http.MethodPost, "_batch", `{"operations":[{"method":"PUT","path":"/slabs/slab2","add":{"n":1}}]}`, "uuid"),
 	)
 	plan.Unique = true
 	return plan, e.createSlabs(ctx)
@@ -116,13 +117,13 @@ func largeWritesAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 
 // deployFunctions deploys attackModule.
 func (e *attackEnv) deployFunctions(ctx context.Context) error {
-	return e.testCluster.functions(e.admin.Target).Deploy(ctx, attackModule, e.testCluster.ready)
+	return e.testCluster.Functions(e.Admin.Target).Deploy(ctx, attackModule, e.testCluster.Ready)
 }
 
 // call returns a probe that calls a function of attackModule. The caller is an administrator,
 // because other callers do not learn why a function has failed.
 func (e *attackEnv) call(function, args string, status int, text string) probe {
-	return probe{e.admin.Request(http.MethodPost, e.admin.Path("_functions", function), []byte(args)), status, text}
+	return probe{e.Admin.Request(http.MethodPost, e.Admin.Path("_functions", function), []byte(args)), status, text}
 }
 
 func functionLimitsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
@@ -137,28 +138,28 @@ func functionLimitsAttack(ctx context.Context, e *attackEnv) (attackPlan, error)
 func functionWritesAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	return probing(10,
 		e.call("write", "{}", http.StatusOK, "written"),
-		succeeds(e.user, http.MethodPost, "balloons", "["+repeatJSON("{}", 20)+"]", `"b":"xxx`),
+		succeeds(e.User, http.MethodPost, "balloons", "["+repeatJSON("{}", 20)+"]", `"b":"xxx`),
 	), e.deployFunctions(ctx)
 }
 
 // searchAttack indexes many distinct words, and searches for a prefix of all of them, both with and
 // without a search index.
 func searchAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
-	article := fmt.Sprintf(`{"title":%[1]q,"body":%[1]q}`, numberedJSON(" wörd%d", 4000))
+	article := fmt.Sprintf(`{"title":%[1]q,"body":%[1]q}`, harness.NumberedJSON(" wörd%d", 4000))
 	plan := probing(20,
 		e.query("articles", "search('word1 word2 word3 wor', title)", "wörd0"),
 		e.query("articles", "search('word1 word2 word3 wor', title, body)", "wörd0"),
-		succeeds(e.user, http.MethodPost, "articles", article, "wörd0"))
+		succeeds(e.User, http.MethodPost, "articles", article, "wörd0"))
 	return plan, errors.Join(e.configure(ctx, "articles", `{"search":["title"]}`), e.create(ctx, "articles", "["+repeatJSON(article, 30)+"]"))
 }
 
 func aggregatesAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	err := e.createSlabs(ctx)
 	for i := 0; i < 10 && err == nil; i++ {
-		err = e.create(ctx, "sales", "["+numberedJSON(`{"n":%[1]d,"g":"%[1]d`+strings.Repeat(rand.Text(), 8)+`"}`, maxEntities)+"]")
+		err = e.create(ctx, "sales", "["+harness.NumberedJSON(`{"n":%[1]d,"g":"%[1]d`+strings.Repeat(rand.Text(), 8)+`"}`, maxEntities)+"]")
 	}
 	return probing(30,
-		e.query("sales", "select g, "+numberedJSON("sum(n) as s%d", 16)+" group by g order by s0 desc", `"more":true`),
+		e.query("sales", "select g, "+harness.NumberedJSON("sum(n) as s%d", 16)+" group by g order by s0 desc", `"more":true`),
 		e.query("slabs", "select name, sum(b) as total group by name", "slab3"),
 	), err
 }
@@ -167,37 +168,37 @@ func aggregatesAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 // sequences and references. The references point to large entities.
 func constraintsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	settings := fmt.Sprintf(`{"immutable":["r0"],"unique":[%s],"sequences":{"number":{},"serial":{"per":"r0"}},"references":{%s}}`,
-		numberedJSON(`["number","r%d"]`, 8), numberedJSON(`"r%d":{"collection":"slabs"}`, 8))
+		harness.NumberedJSON(`["number","r%d"]`, 8), harness.NumberedJSON(`"r%d":{"collection":"slabs"}`, 8))
 	err := errors.Join(e.createSlabs(ctx), e.configure(ctx, "links", settings))
-	link := "{" + numberedJSON(`"r%d":"`+e.slabs[0]+`"`, 8) + "}"
+	link := "{" + harness.NumberedJSON(`"r%d":"`+e.slabs[0]+`"`, 8) + "}"
 	return probing(30,
-		succeeds(e.user, http.MethodPost, "links", "["+repeatJSON(link, 200)+"]", `"serial":200`),
-		succeeds(e.user, http.MethodGet, "links?limit=100&expand=r0,r1", "", "slab0"),
-		probe{e.user.Request(http.MethodDelete, e.user.Path("slabs", "slab0"), nil), http.StatusConflict, "entity_referenced"},
+		succeeds(e.User, http.MethodPost, "links", "["+repeatJSON(link, 200)+"]", `"serial":200`),
+		succeeds(e.User, http.MethodGet, "links?limit=100&expand=r0,r1", "", "slab0"),
+		probe{e.User.Request(http.MethodDelete, e.User.Path("slabs", "slab0"), nil), http.StatusConflict, "entity_referenced"},
 	), err
 }
 
 // teamsAttack sends small requests that load a large profile or a large team. The write changes
 // nothing, but its outcome is kept for each idempotency key.
 func teamsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
-	t, err := e.testCluster.newTenant(ctx, "teams")
+	t, err := e.testCluster.NewTenant(ctx, "teams")
 	if err != nil {
 		return attackPlan{}, err
 	}
 	var page struct{ Entities [1]struct{ UUID string } }
 	err = errors.Join(
-		e.asSuperuser(managementPath(t.admin, "config"), []byte(fixtureConfig)).check(t.admin.Addr),
-		send(ctx, t.user, http.MethodPost, "_teams", `{"name":"crew"}`, &page))
+		e.asSuperuser(managementPath(t.Admin, "config"), []byte(fixtureConfig)).check(t.Admin.Addr),
+		harness.Send(ctx, t.User, http.MethodPost, "_teams", `{"name":"crew"}`, &page))
 	id, padding := page.Entities[0].UUID, fmt.Sprintf(`{"b":%q}`, strings.Repeat("x", largeString))
-	promote := t.user.Request(http.MethodPut, t.user.Path("_teams", id, "members", "me"), []byte(`{"role":"admin"}`), "Idempotency-Key: "+uniquePlaceholder)
+	promote := t.User.Request(http.MethodPut, t.User.Path("_teams", id, "members", "me"), []byte(`{"role":"admin"}`), "Idempotency-Key: "+uniquePlaceholder)
 	plan := probing(100,
 		probe{promote, http.StatusOK, `"role":"admin"`},
-		succeeds(t.user, http.MethodGet, "_teams/"+id+"/members", "", `"role":"admin"`),
-		succeeds(t.user, http.MethodGet, "_teams", "", "crew"))
+		succeeds(t.User, http.MethodGet, "_teams/"+id+"/members", "", `"role":"admin"`),
+		succeeds(t.User, http.MethodGet, "_teams", "", "crew"))
 	plan.Unique = true
 	return plan, errors.Join(err,
-		send(ctx, t.admin, http.MethodPut, "users/user", padding, nil),
-		send(ctx, t.admin, http.MethodPut, "groups/"+id, padding, nil))
+		harness.Send(ctx, t.Admin, http.MethodPut, "users/user", padding, nil),
+		harness.Send(ctx, t.Admin, http.MethodPut, "groups/"+id, padding, nil))
 }
 
 // thumbnailsAttack requests thumbnails of a small file that decodes to 64 MB. It also keeps
@@ -206,11 +207,11 @@ func thumbnailsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	var file bytes.Buffer
 	err := png.Encode(&file, image.NewNRGBA(image.Rect(0, 0, 4000, 4000)))
 	file.WriteString(uniquePlaceholder) // Decoders ignore data after the image.
-	upload := e.user.Request(http.MethodPut, e.user.Path("photos", "one"), nil, "Content-Type: image/png", fmt.Sprint("Content-Length: ", file.Len()))
+	upload := e.User.Request(http.MethodPut, e.User.Path("photos", "one"), nil, "Content-Type: image/png", fmt.Sprint("Content-Length: ", file.Len()))
 	plan := probing(30,
 		probe{append(upload, file.Bytes()...), http.StatusOK, ""},
-		succeeds(e.user, http.MethodGet, "photos/one/_file?thumb=1024x1024", "", "IHDR\x00\x00\x04\x00"),
-		succeeds(e.user, http.MethodGet, "photos/one/_file?thumb=256x256f", "", "IHDR\x00\x00\x01\x00"))
+		succeeds(e.User, http.MethodGet, "photos/one/_file?thumb=1024x1024", "", "IHDR\x00\x00\x04\x00"),
+		succeeds(e.User, http.MethodGet, "photos/one/_file?thumb=256x256f", "", "IHDR\x00\x00\x01\x00"))
 	plan.Unique = true
 	return plan, errors.Join(err, e.configure(ctx, "photos", `{"thumbnails":["1024x1024","256x256f"]}`), e.create(ctx, "photos", `{"name":"one"}`))
 }
@@ -235,9 +236,9 @@ func siteDeploysAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
 
 func siteDownloadsAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
 	const host = "site.example.com"
-	deploy, err := e.siteDeployment(e.admin, 0)
-	approve := e.asSuperuser("/system/hosts/"+host, fmt.Appendf(nil, `{"application":"%s/%s"}`, e.admin.Org, e.admin.App))
+	deploy, err := e.siteDeployment(e.Admin, 0)
+	approve := e.asSuperuser("/system/hosts/"+host, fmt.Appendf(nil, `{"application":"%s/%s"}`, e.Admin.Org, e.Admin.App))
 	plan := probing(200, probe{client.AppendRequest(nil, http.MethodGet, "/large.js", host, "", nil), http.StatusOK, "go();"})
 	plan.Read, plan.Hold = readHeader, unreadHold
-	return plan, errors.Join(err, deploy.check(e.admin.Addr), approve.check(e.admin.Addr))
+	return plan, errors.Join(err, deploy.check(e.Admin.Addr), approve.check(e.Admin.Addr))
 }

@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 )
 
 // attackCase is one attack of the attack command.
@@ -66,8 +67,8 @@ var attackCases = []attackCase{
 
 // attackEnv holds the attackers' organization and the state that the attacks share during setup.
 type attackEnv struct {
-	*tenant
-	testCluster *testCluster
+	*harness.Tenant
+	testCluster *harness.TestCluster
 	sandbox     client.Application // sandbox application, accessed without a token
 
 	hasPages bool           // whether createPages has run
@@ -92,12 +93,12 @@ func largeEntity(name string, size int) string {
 
 // configure changes the settings of a collection, as the tenant's administrator.
 func (e *attackEnv) configure(ctx context.Context, collection, settings string) error {
-	return send(ctx, e.admin, http.MethodPut, collection+"/_settings", settings, nil)
+	return harness.Send(ctx, e.Admin, http.MethodPut, collection+"/_settings", settings, nil)
 }
 
 // create creates entities in a collection as the tenant's regular user.
 func (e *attackEnv) create(ctx context.Context, collection, body string) error {
-	return send(ctx, e.user, http.MethodPost, collection, body, nil)
+	return harness.Send(ctx, e.User, http.MethodPost, collection, body, nil)
 }
 
 func rejectedUpdateAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
@@ -123,18 +124,18 @@ const threeArrays = `"a":[0,1,2,3,4,5,6,7,8,9],"b":[0,1,2,3,4,5,6,7,8,9],"c":[0,
 
 func compositeIndexAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	body := "[" + repeatJSON("{"+threeArrays+"}", 1000) + "]"
-	return repeating(compressedRequest(e.user, http.MethodPost, e.user.Path("grids"), body)), e.configure(ctx, "grids", compositeIndexes())
+	return repeating(compressedRequest(e.User, http.MethodPost, e.User.Path("grids"), body)), e.configure(ctx, "grids", compositeIndexes())
 }
 
 func singleBatchAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
-	body := fmt.Sprintf(`{"operations":[{"method":"POST","path":"/cubes","body":{%s,"map":{%s}}}]}`, threeArrays, numberedJSON(`"m%d":0`, 300_000))
-	return repeating(compressedRequest(e.user, http.MethodPost, e.user.Path("_batch"), body)), e.configure(ctx, "cubes", compositeIndexes())
+	body := fmt.Sprintf(`{"operations":[{"method":"POST","path":"/cubes","body":{%s,"map":{%s}}}]}`, threeArrays, harness.NumberedJSON(`"m%d":0`, 300_000))
+	return repeating(compressedRequest(e.User, http.MethodPost, e.User.Path("_batch"), body)), e.configure(ctx, "cubes", compositeIndexes())
 }
 
 func schemaBatchAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
-	body := `{"operations":[` + numberedJSON(`{"method":"PUT","path":"/forms/wide","body":{"n":%d}}`, 500) + `]}`
-	return repeating(compressedRequest(e.user, http.MethodPost, e.user.Path("_batch"), body)), errors.Join(
-		e.create(ctx, "forms", `{"name":"wide",`+numberedJSON(`"m%d":0`, 100_000)+`}`),
+	body := `{"operations":[` + harness.NumberedJSON(`{"method":"PUT","path":"/forms/wide","body":{"n":%d}}`, 500) + `]}`
+	return repeating(compressedRequest(e.User, http.MethodPost, e.User.Path("_batch"), body)), errors.Join(
+		e.create(ctx, "forms", `{"name":"wide",`+harness.NumberedJSON(`"m%d":0`, 100_000)+`}`),
 		e.configure(ctx, "forms", `{"schema":{"type":"object"}}`))
 }
 
@@ -150,20 +151,20 @@ func deepJSONAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
 	return repeating(
 		compressedRequest(e.sandbox, http.MethodPost, "/management/users", body),
 		compressedRequest(e.sandbox, http.MethodPost, "/management/orgs", body),
-		compressedRequest(e.sandbox, http.MethodPost, e.user.Path("users"), body),
+		compressedRequest(e.sandbox, http.MethodPost, e.User.Path("users"), body),
 	), nil
 }
 
 func repeatedSelectAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
-	path := e.user.Path("blobs") + "?ql=" + url.QueryEscape("select "+repeatJSON("b", 300))
-	return repeating(e.user.Request(http.MethodGet, path, nil)), e.create(ctx, "blobs", largeEntity("one", 1_000_000))
+	path := e.User.Path("blobs") + "?ql=" + url.QueryEscape("select "+repeatJSON("b", 300))
+	return repeating(e.User.Request(http.MethodGet, path, nil)), e.create(ctx, "blobs", largeEntity("one", 1_000_000))
 }
 
 // connectionPagesAttack connects several source entities to target entities that total 300 MB, and
 // then repeatedly lists those connections.
 func connectionPagesAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	const boxes, parts = 10, 100
-	if err := e.create(ctx, "boxes", "["+numberedJSON(`{"name":"box%d"}`, boxes)+"]"); err != nil {
+	if err := e.create(ctx, "boxes", "["+harness.NumberedJSON(`{"name":"box%d"}`, boxes)+"]"); err != nil {
 		return attackPlan{}, err
 	}
 	for part := range parts {
@@ -171,11 +172,11 @@ func connectionPagesAttack(ctx context.Context, e *attackEnv) (attackPlan, error
 		if err := e.create(ctx, "parts", largeEntity(name, 3_000_000)); err != nil {
 			return attackPlan{}, err
 		}
-		if err := send(ctx, e.user, http.MethodPost, fmt.Sprintf("boxes/box%d/has/parts/%s", part%boxes, name), "", nil); err != nil {
+		if err := harness.Send(ctx, e.User, http.MethodPost, fmt.Sprintf("boxes/box%d/has/parts/%s", part%boxes, name), "", nil); err != nil {
 			return attackPlan{}, err
 		}
 	}
-	return repeating(e.user.Request(http.MethodGet, e.user.Path("boxes")+"/*/has?limit=1000", nil)), nil
+	return repeating(e.User.Request(http.MethodGet, e.User.Path("boxes")+"/*/has?limit=1000", nil)), nil
 }
 
 func updateResponseAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
@@ -184,7 +185,7 @@ func updateResponseAttack(ctx context.Context, e *attackEnv) (attackPlan, error)
 }
 
 func unreadStreamsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
-	plan := repeating(e.user.Request(http.MethodGet, e.user.Path("posters", "_changes"), nil, acceptEventStream))
+	plan := repeating(e.User.Request(http.MethodGet, e.User.Path("posters", "_changes"), nil, acceptEventStream))
 	plan.Connections, plan.Read, plan.Hold = 150, readHeader, 30*time.Second
 	return plan, e.create(ctx, "posters", largeEntity("one", 4_900_000))
 }
@@ -195,12 +196,12 @@ func schemaErrorsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	schema := fmt.Sprintf(`{"schema":{"$defs":{"s":{"allOf":[%s]}},"properties":{"a":{"items":{"allOf":[%s]}}}}}`,
 		repeatJSON(`{"type":"string"}`, 50), repeatJSON(`{"$ref":"#/$defs/s"}`, 40))
 	body := `{"a":[` + repeatJSON("0", 2000) + `]}`
-	return repeating(e.user.Request(http.MethodPost, e.user.Path("lists"), []byte(body))), e.configure(ctx, "lists", schema)
+	return repeating(e.User.Request(http.MethodPost, e.User.Path("lists"), []byte(body))), e.configure(ctx, "lists", schema)
 }
 
 func schemaPatternsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	body := fmt.Sprintf(`{"b":%q}`, strings.Repeat("x", 450_000))
-	return repeating(compressedRequest(e.user, http.MethodPost, e.user.Path("texts"), body)),
+	return repeating(compressedRequest(e.User, http.MethodPost, e.User.Path("texts"), body)),
 		e.configure(ctx, "texts", `{"schema":{"properties":{"b":{"pattern":"[a-x]{450}[yz]"}}}}`)
 }
 
@@ -209,13 +210,13 @@ func schemaPatternsAttack(ctx context.Context, e *attackEnv) (attackPlan, error)
 // depends. After the attack, a second user must still be able to list the collection.
 func unindexedRuleAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	e.checks = append(e.checks, func() error {
-		if err := send(ctx, e.other, http.MethodGet, "todos", "", nil); err != nil {
+		if err := harness.Send(ctx, e.Other, http.MethodGet, "todos", "", nil); err != nil {
 			return fmt.Errorf("set up unindexed-rule attack: list collection as another user: %w", err)
 		}
 		return nil
 	})
-	body := fmt.Sprintf(`{"shared":false,%s,"b":%q}`, numberedJSON(`"m%d":0`, 1001), strings.Repeat("x", 4_900_000))
-	return repeating(compressedRequest(e.user, http.MethodPost, e.user.Path("todos"), body)),
+	body := fmt.Sprintf(`{"shared":false,%s,"b":%q}`, harness.NumberedJSON(`"m%d":0`, 1001), strings.Repeat("x", 4_900_000))
+	return repeating(compressedRequest(e.User, http.MethodPost, e.User.Path("todos"), body)),
 		e.configure(ctx, "todos", `{"rules":{"read":"owner = ${user} or shared = true","update":"owner = ${user}","delete":"owner = ${user}"}}`)
 }
 
@@ -226,7 +227,7 @@ func (e *attackEnv) createPages(ctx context.Context) error {
 		return nil
 	}
 	e.hasPages = true
-	return send(ctx, e.sandbox, http.MethodPost, "pages", "["+numberedJSON(`{"n":%d,"text":"`+strings.Repeat("x ", 20<<10)+`"}`, 200)+"]", nil)
+	return harness.Send(ctx, e.sandbox, http.MethodPost, "pages", "["+harness.NumberedJSON(`{"n":%d,"text":"`+strings.Repeat("x ", 20<<10)+`"}`, 200)+"]", nil)
 }
 
 // costlyStreamsAttack opens event streams that each have 32 live queries, the maximum allowed, and
@@ -237,15 +238,15 @@ func costlyStreamsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) 
 	for i := range 32 {
 		queries.Add("on", fmt.Sprintf("maps:m%d = 1", i))
 	}
-	plan := repeating(e.user.Request(http.MethodGet, e.user.Path("_changes")+"?"+queries.Encode(), nil, acceptEventStream))
+	plan := repeating(e.User.Request(http.MethodGet, e.User.Path("_changes")+"?"+queries.Encode(), nil, acceptEventStream))
 	plan.Connections, plan.Read = 60, readEvent
-	return plan, e.create(ctx, "maps", "["+repeatJSON("{"+numberedJSON(`"m%d":0`, 2000)+"}", 100)+"]")
+	return plan, e.create(ctx, "maps", "["+repeatJSON("{"+harness.NumberedJSON(`"m%d":0`, 2000)+"}", 100)+"]")
 }
 
 func streamSlotsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	plan := attackPlan{Connections: 10_000, Read: readEvent, Hold: time.Hour, Concentrated: true, Early: true}
 	for i := range 20 {
-		user, _, err := signUp(ctx, e.user, fmt.Sprint("listener", i))
+		user, _, err := harness.SignUp(ctx, e.User, fmt.Sprint("listener", i))
 		if err != nil {
 			return plan, err
 		}
@@ -262,7 +263,7 @@ func invitationsAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
 		Token string `json:"access_token"`
 	}
 	owner := e.sandbox.Target
-	signIn := map[string]string{"grant_type": "password", "username": owner.Org + "-owner", "password": "owner-" + e.testCluster.password}
+	signIn := map[string]string{"grant_type": "password", "username": owner.Org + "-owner", "password": "owner-" + e.testCluster.Password}
 	invitee := map[string]string{"username": "invitee", "name": "Invitee", "email": "invitee@example.com", "password": "secret-invitee"}
 	err := errors.Join(owner.Call(conn, http.MethodPost, "/management/token", signIn, &grant),
 		owner.Call(conn, http.MethodPost, "/management/users", invitee, nil))
@@ -274,14 +275,14 @@ func invitationsAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
 // signUpEmailsAttack registers 300 users per unauthenticated request, in an application that sends
 // a confirmation email to each new user.
 func signUpEmailsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
-	target, err := client.Prepare(client.Setup{Addr: e.admin.Addr, Org: e.admin.Org, App: "confirming", Superuser: e.testCluster.superuser, Password: e.testCluster.password})
+	target, err := client.Prepare(client.Setup{Addr: e.Admin.Addr, Org: e.Admin.Org, App: "confirming", Superuser: e.testCluster.Superuser, Password: e.testCluster.Password})
 	if err != nil {
 		return attackPlan{}, err
 	}
-	app := client.Application{Target: target, Nodes: e.admin.Nodes}
-	err = send(ctx, app, http.MethodPut, "", `{"registration_requires_email_confirmation":true}`, nil)
+	app := client.Application{Target: target, Nodes: e.Admin.Nodes}
+	err = harness.Send(ctx, app, http.MethodPut, "", `{"registration_requires_email_confirmation":true}`, nil)
 	app.Token = ""
-	body := "[" + numberedJSON(`{"username":"u%[1]d-`+uniquePlaceholder+`","email":"u%[1]d-`+uniquePlaceholder+`@example.com"}`, 300) + "]"
+	body := "[" + harness.NumberedJSON(`{"username":"u%[1]d-`+uniquePlaceholder+`","email":"u%[1]d-`+uniquePlaceholder+`@example.com"}`, 300) + "]"
 	plan := repeating(app.Request(http.MethodPost, app.Path("users"), []byte(body)))
 	plan.Unique = true
 	return plan, err
@@ -289,7 +290,7 @@ func signUpEmailsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 
 func contendedAddAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	body := `{"operations":[{"method":"PUT","path":"/scores/total","add":{"n":1}}]}`
-	plan := repeating(e.user.Request(http.MethodPost, e.user.Path("_batch"), []byte(body)))
+	plan := repeating(e.User.Request(http.MethodPost, e.User.Path("_batch"), []byte(body)))
 	plan.Connections = 64
 	return plan, errors.Join(e.configure(ctx, "scores", `{"schema":{"type":"object"}}`), e.create(ctx, "scores", `{"name":"total","n":0}`))
 }
@@ -327,7 +328,7 @@ func queryFloodAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 }
 
 func signInFloodAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
-	return repeating(e.sandbox.Request(http.MethodPost, e.sandbox.Path("token"), []byte(signInBody("unknown")))), nil
+	return repeating(e.sandbox.Request(http.MethodPost, e.sandbox.Path("token"), []byte(harness.SignInBody("unknown")))), nil
 }
 
 func idleConnectionsAttack(context.Context, *attackEnv) (attackPlan, error) {

@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/cluster"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/history"
 	"github.com/trellisdb/trellis/bench/internal/server"
 )
@@ -24,7 +25,7 @@ import (
 // directory, one corruption per copy. The server must either report an error or return exactly the
 // correct data.
 type corruptionTest struct {
-	*testCluster
+	*harness.TestCluster
 	trials  int
 	clients int
 	write   time.Duration
@@ -44,19 +45,19 @@ const (
 	outcomeWrongData     = "SERVED WRONG DATA"
 )
 
-func (d *corruptionTest) flags(f *pflag.FlagSet) {
+func (d *corruptionTest) Flags(f *pflag.FlagSet) {
 	f.IntVar(&d.trials, "trials", 40, "number of corrupted copies to test")
 	f.IntVar(&d.clients, "clients", 64, "number of clients that write the initial data")
 	f.DurationVar(&d.write, "write", 2*time.Second, "duration of each of the two write phases, before and after the restart that precedes the kill")
 }
 
-func (d *corruptionTest) prepare(context.Context) error {
-	d.rng = rand.New(rand.NewPCG(d.seed, 1))
+func (d *corruptionTest) Prepare(context.Context) error {
+	d.rng = rand.New(rand.NewPCG(d.Seed, 1))
 	return nil
 }
 
-func (d *corruptionTest) run(ctx context.Context) error {
-	fmt.Fprintf(d.out, "seed %d\n", d.seed)
+func (d *corruptionTest) Run(ctx context.Context) error {
+	fmt.Fprintf(d.Out, "seed %d\n", d.Seed)
 	if err := d.fill(ctx); err != nil {
 		return err
 	}
@@ -71,13 +72,13 @@ func (d *corruptionTest) run(ctx context.Context) error {
 			return fmt.Errorf("run trial %d (%s): %w", trial, w, err)
 		}
 		counts[outcome]++
-		fmt.Fprintf(d.out, "trial %d: %s: %s (%s)\n", trial, w, outcome, detail)
+		fmt.Fprintf(d.Out, "trial %d: %s: %s (%s)\n", trial, w, outcome, detail)
 	}
 	for _, outcome := range slices.Sorted(maps.Keys(counts)) {
-		fmt.Fprintf(d.out, "%d × %s\n", counts[outcome], outcome)
+		fmt.Fprintf(d.Out, "%d × %s\n", counts[outcome], outcome)
 	}
 	if counts[outcomeWrongData] > 0 {
-		return fmt.Errorf("server returned corrupt data in %d trials (seed %d)", counts[outcomeWrongData], d.seed)
+		return fmt.Errorf("server returned corrupt data in %d trials (seed %d)", counts[outcomeWrongData], d.Seed)
 	}
 	return nil
 }
@@ -87,7 +88,7 @@ func (d *corruptionTest) run(ctx context.Context) error {
 // and verifies that the data is intact.
 func (d *corruptionTest) fill(ctx context.Context) error {
 	cfg := history.DefaultConfig()
-	cfg.Apps, cfg.Nodes, cfg.Collection, cfg.Clients, cfg.Seed = d.apps, d.cluster.Addrs(), "records", d.clients, d.seed
+	cfg.Apps, cfg.Nodes, cfg.Collection, cfg.Clients, cfg.Seed = d.Apps, d.Cluster.Addrs(), "records", d.clients, d.Seed
 	cfg.HotKeys, cfg.PerKey, cfg.Page = 1000, 10, 1000
 	cfg.Mix = history.Mix{Create: 5, Batch: 1, Update: 2, Delete: 1}
 	var err error
@@ -95,21 +96,21 @@ func (d *corruptionTest) fill(ctx context.Context) error {
 		return err
 	}
 	if err := d.recorder.RunWhile(ctx, func() error {
-		return errors.Join(client.Sleep(ctx, d.write), d.cluster.StopAll(), d.start(ctx), client.Sleep(ctx, d.write), d.exitError(), d.cluster.Kill(0))
+		return errors.Join(client.Sleep(ctx, d.write), d.Cluster.StopAll(), d.Start(ctx), client.Sleep(ctx, d.write), d.ExitError(), d.Cluster.Kill(0))
 	}); err != nil {
 		return err
 	}
-	d.original = filepath.Join(d.scratch, "original")
-	if err := errors.Join(os.CopyFS(d.original, os.DirFS(d.cluster.DataDir(0))), d.start(ctx)); err != nil {
+	d.original = filepath.Join(d.Scratch, "original")
+	if err := errors.Join(os.CopyFS(d.original, os.DirFS(d.Cluster.DataDir(0))), d.Start(ctx)); err != nil {
 		return err
 	}
 	if d.listing, err = d.recorder.Verify(0, 0); err != nil {
 		return err
 	}
 	h := d.recorder.History()
-	fmt.Fprintf(d.out, "%d writes acknowledged, %d with unknown outcome, %d entities\n", len(h.Acks), h.Counts.Unknown, len(d.listing))
-	_, err = checkHistory(h, append(h.Violations, h.CheckStale()...), time.Minute, d.scratch)
-	return errors.Join(err, d.cluster.StopAll())
+	fmt.Fprintf(d.Out, "%d writes acknowledged, %d with unknown outcome, %d entities\n", len(h.Acks), h.Counts.Unknown, len(d.listing))
+	_, err = checkHistory(h, append(h.Violations, h.CheckStale()...), time.Minute, d.Scratch)
+	return errors.Join(err, d.Cluster.StopAll())
 }
 
 // corruption describes a modified byte or a truncation in one file.
@@ -176,20 +177,20 @@ func (d *corruptionTest) randomCorruption() (corruption, error) {
 // runTrial runs "trellis check" on one corrupted copy of the data and starts a server on a second,
 // identical copy.
 func (d *corruptionTest) runTrial(ctx context.Context, w corruption) (outcome, detail string, err error) {
-	b := *d.testCluster
-	b.scratch, b.clusters = filepath.Join(d.scratch, "trial"), 0
-	if b.cluster, err = cluster.New(ctx, b.config()); err != nil {
+	b := *d.TestCluster
+	b.Scratch, b.Clusters = filepath.Join(d.Scratch, "trial"), 0
+	if b.Cluster, err = cluster.New(ctx, b.Config()); err != nil {
 		return "", "", err
 	}
-	defer func() { err = errors.Join(err, b.cluster.Close()) }()
-	dir := b.cluster.DataDir(0)
+	defer func() { err = errors.Join(err, b.Cluster.Close()) }()
+	dir := b.Cluster.DataDir(0)
 	prepareCopy := func() error {
 		return errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(d.original)), w.apply(dir))
 	}
 	if err := prepareCopy(); err != nil {
 		return "", "", err
 	}
-	check, err := b.cluster.Check(ctx, 0)
+	check, err := b.Cluster.Check(ctx, 0)
 	if err = errors.Join(err, prepareCopy()); err != nil {
 		return "", "", err
 	}
@@ -204,18 +205,18 @@ func (d *corruptionTest) runTrial(ctx context.Context, w corruption) (outcome, d
 }
 
 // serve starts the server on a corrupted copy and compares its responses with the expected data.
-func (d *corruptionTest) serve(ctx context.Context, b *testCluster) (outcome, detail string, err error) {
-	if err := b.start(ctx); errors.Is(err, server.ErrExited) {
-		return outcomeStartFailed, lastLine(b.cluster.LogTail(0)), nil
+func (d *corruptionTest) serve(ctx context.Context, b *harness.TestCluster) (outcome, detail string, err error) {
+	if err := b.Start(ctx); errors.Is(err, server.ErrExited) {
+		return outcomeStartFailed, lastLine(b.Cluster.LogTail(0)), nil
 	} else if err != nil {
 		return "", "", err
 	}
-	listing, violations, err := d.recorder.Inspect(0, b.cluster.Addr(0))
+	listing, violations, err := d.recorder.Inspect(0, b.Cluster.Addr(0))
 	violations = append(violations, history.Differences(d.listing, listing)...)
 	switch {
 	case ctx.Err() != nil:
 		return "", "", ctx.Err()
-	case err != nil && (client.StatusOf(err) >= 500 || b.cluster.Died(0)):
+	case err != nil && (client.StatusOf(err) >= 500 || b.Cluster.Died(0)):
 		return outcomeDetected, err.Error(), nil
 	case err != nil:
 		return outcomeWrongData, err.Error(), nil

@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"bytes"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/data"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/workload"
 )
 
@@ -249,7 +250,7 @@ type importWork struct {
 	client.Application
 	to          client.Application
 	cities      []data.City
-	testCluster *testCluster
+	testCluster *harness.TestCluster
 }
 
 // errRejected indicates that an import or export failed with a 4xx status, so retrying would not
@@ -270,14 +271,14 @@ func (w *importWork) prepare(ctx context.Context) error {
 }
 
 func (w *importWork) file(name string) string {
-	return filepath.Join(w.testCluster.scratch, name+".ndjson")
+	return filepath.Join(w.testCluster.Scratch, name+".ndjson")
 }
 
 // runImportExport runs "trellis export" or "trellis import" against the given node.
 func (w *importWork) runImportExport(ctx context.Context, app client.Application, node int, command string, args ...string) error {
 	args = append([]string{command, "--url", (&url.URL{Scheme: "http", Host: w.Nodes[node]}).String(), "--org", app.Org, "--app", app.App}, args...)
-	cmd := exec.CommandContext(ctx, w.testCluster.binary, args...)
-	cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+w.testCluster.password)
+	cmd := exec.CommandContext(ctx, w.testCluster.Binary, args...)
+	cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+w.testCluster.Password)
 	output, err := cmd.CombinedOutput()
 	switch {
 	case err == nil:

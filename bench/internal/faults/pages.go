@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/data"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/workload"
 )
 
@@ -20,7 +21,7 @@ const citiesCollection = "places"
 // Every city that is not deleted must be returned exactly once and unmodified.
 type pagesWork struct {
 	client.Application
-	testCluster *testCluster
+	testCluster *harness.TestCluster
 	cities      []data.City
 }
 
@@ -89,8 +90,8 @@ func (w *pagesWork) verify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, end := range []func() error{w.testCluster.cluster.StopAll, w.testCluster.cluster.KillAll} {
-		if err := errors.Join(end(), w.testCluster.start(ctx)); err != nil {
+	for _, end := range []func() error{w.testCluster.Cluster.StopAll, w.testCluster.Cluster.KillAll} {
+		if err := errors.Join(end(), w.testCluster.Start(ctx)); err != nil {
 			return err
 		}
 		after, err := w.scan(ctx, w.Caller(0), false)

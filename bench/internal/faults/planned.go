@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/cluster"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 )
 
 const (
@@ -32,7 +33,7 @@ const (
 // Like a load balancer, the clients send requests only to nodes whose /status check succeeds. They
 // never retry.
 type plannedChanges struct {
-	*testCluster
+	*harness.TestCluster
 	clients int
 	delay   time.Duration
 
@@ -47,25 +48,25 @@ type plannedChanges struct {
 	}
 }
 
-func (p *plannedChanges) flags(f *pflag.FlagSet) {
+func (p *plannedChanges) Flags(f *pflag.FlagSet) {
 	f.IntVar(&p.clients, "clients", 6, "number of concurrent clients")
 	f.DurationVar(&p.delay, "shutdown-delay", 3*time.Second, "shutdown delay of the nodes")
 }
 
-func (p *plannedChanges) prepare(context.Context) error {
+func (p *plannedChanges) Prepare(context.Context) error {
 	if p.clients < 1 {
 		return fmt.Errorf("--clients must be at least 1 (got %d)", p.clients)
 	}
-	p.args = append([]string{"--partitions=3", "--cache-mb=16", "--shutdown-delay=" + p.delay.String()}, p.args...)
+	p.Args = append([]string{"--partitions=3", "--cache-mb=16", "--shutdown-delay=" + p.delay.String()}, p.Args...)
 	return nil
 }
 
-func (p *plannedChanges) run(ctx context.Context) error {
+func (p *plannedChanges) Run(ctx context.Context) error {
 	p.members = []int{0}
 	p.healthy[0].Store(true)
 	traffic, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	for node, addr := range p.cluster.Addrs() {
+	for node, addr := range p.Cluster.Addrs() {
 		running.Go(func() { p.checkHealth(traffic, node, addr) })
 	}
 	for i := range p.clients {
@@ -104,7 +105,7 @@ func (p *plannedChanges) changeCluster(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("run step %q: %w", step.name, err)
 		}
-		fmt.Fprintf(p.out, "%s: %s, %d requests, %d failed\n",
+		fmt.Fprintf(p.Out, "%s: %s, %d requests, %d failed\n",
 			step.name, time.Since(start).Round(time.Second), p.requests.Load()-requests, len(p.failures())-failures)
 	}
 	return nil
@@ -114,7 +115,7 @@ func (p *plannedChanges) changeCluster(ctx context.Context) error {
 func (p *plannedChanges) add(ctx context.Context, nodes []int) error {
 	for _, node := range nodes {
 		p.retiring[node].Store(false)
-		if err := errors.Join(p.cluster.Wipe(node), p.cluster.Start(node)); err != nil {
+		if err := errors.Join(p.Cluster.Wipe(node), p.Cluster.Start(node)); err != nil {
 			return err
 		}
 	}
@@ -140,7 +141,7 @@ func (p *plannedChanges) remove(ctx context.Context, nodes []int) error {
 		}
 	}
 	for _, node := range nodes {
-		if err := p.waitForExit(ctx, node); err != nil {
+		if err := waitForExit(ctx, p.TestCluster, node); err != nil {
 			return err
 		}
 	}
@@ -151,11 +152,11 @@ func (p *plannedChanges) remove(ctx context.Context, nodes []int) error {
 func (p *plannedChanges) restart(ctx context.Context, nodes []int) error {
 	for _, node := range nodes {
 		p.retiring[node].Store(true)
-		if err := p.cluster.Stop(node); err != nil {
+		if err := p.Cluster.Stop(node); err != nil {
 			return err
 		}
 		p.retiring[node].Store(false)
-		if err := errors.Join(p.cluster.Start(node), p.waitBalanced(ctx)); err != nil {
+		if err := errors.Join(p.Cluster.Start(node), p.waitBalanced(ctx)); err != nil {
 			return err
 		}
 	}
@@ -164,7 +165,7 @@ func (p *plannedChanges) restart(ctx context.Context, nodes []int) error {
 
 // clusterRequest sends a request to a path under /system/cluster as the superuser.
 func (p *plannedChanges) clusterRequest(method, path string, out any) error {
-	return p.superuserRequest(p.cluster.Addr(p.members[0]), method, "/system/cluster"+path, out)
+	return p.SuperuserRequest(p.Cluster.Addr(p.members[0]), method, "/system/cluster"+path, out)
 }
 
 // waitBalanced waits until all members receive traffic, every partition tolerates a failure, and
@@ -235,7 +236,7 @@ func (p *plannedChanges) checkHealth(ctx context.Context, node int, addr string)
 // sendRequests creates, reads, updates, connects, queries and deletes entities until ctx is
 // canceled. Each request goes to the next healthy node.
 func (p *plannedChanges) sendRequests(ctx context.Context, number int) {
-	app, addrs := p.apps[number%len(p.apps)], p.cluster.Addrs()
+	app, addrs := p.Apps[number%len(p.Apps)], p.Cluster.Addrs()
 	conns := make([]*client.Conn, len(addrs))
 	for node, addr := range addrs {
 		conns[node] = client.NewConn(addr, client.Timeout)

@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/cluster"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/ledger"
 	"github.com/trellisdb/trellis/bench/internal/server"
 )
@@ -28,7 +29,7 @@ const archiveTimeout = 3 * time.Minute
 // the cluster's archive to past times, and compares the results with the recorded history. On a
 // nil restoreCheck, runWhile only calls its argument and checkpoint does nothing.
 type restoreCheck struct {
-	*testCluster
+	*harness.TestCluster
 	binary string // binary that restores the archive and serves the result
 	store  string // value of the cluster's backup-to setting
 
@@ -40,17 +41,17 @@ type restoreCheck struct {
 }
 
 // storeDir returns the directory for the backups and archived logs of the cluster.
-func (b *testCluster) storeDir() string { return filepath.Join(b.scratch, "store") }
+func storeDir(b *harness.TestCluster) string { return filepath.Join(b.Scratch, "store") }
 
 // newRestoreCheck waits until the store can be restored, and creates the ledgers in the given
 // collection. The store must contain no other cluster.
-func newRestoreCheck(ctx context.Context, b *testCluster, binary, collection string) (*restoreCheck, error) {
-	r := &restoreCheck{testCluster: b, binary: binary, store: b.storeDir(), digests: liveDigests{}}
-	if err := b.waitForTimelines(ctx, b.storedTimelines); err != nil {
+func newRestoreCheck(ctx context.Context, b *harness.TestCluster, binary, collection string) (*restoreCheck, error) {
+	r := &restoreCheck{TestCluster: b, binary: binary, store: storeDir(b), digests: liveDigests{}}
+	if err := waitForTimelines(ctx, b); err != nil {
 		return nil, err
 	}
-	for i := range b.apps {
-		l, err := ledger.New(ctx, b.application(i), collection)
+	for i := range b.Apps {
+		l, err := ledger.New(ctx, b.Application(i), collection)
 		if err != nil {
 			return nil, err
 		}
@@ -63,18 +64,18 @@ func newRestoreCheck(ctx context.Context, b *testCluster, binary, collection str
 const timelineFile = "timeline.json"
 
 // storedTimelines returns the paths of the timeline files in the store directory.
-func (b *testCluster) storedTimelines() ([]string, error) {
-	return filepath.Glob(filepath.Join(b.storeDir(), "log-*", "*", "*", timelineFile))
+func storedTimelines(b *harness.TestCluster) ([]string, error) {
+	return filepath.Glob(filepath.Join(storeDir(b), "log-*", "*", "*", timelineFile))
 }
 
-// waitForTimelines waits until list returns the path of a timeline file for every partition.
-func (b *testCluster) waitForTimelines(ctx context.Context, list func() ([]string, error)) error {
+// waitForTimelines waits until the store has a timeline file for every partition.
+func waitForTimelines(ctx context.Context, b *harness.TestCluster) error {
 	return client.Retry(ctx, archiveTimeout, func() error {
-		view, err := b.clusterView()
+		view, err := b.ClusterView()
 		if err != nil {
 			return err
 		}
-		paths, err := list()
+		paths, err := storedTimelines(b)
 		started := map[string]bool{}
 		for _, path := range paths {
 			if filepath.Base(path) == timelineFile {
@@ -106,14 +107,14 @@ func (r *restoreCheck) checkpoint(ctx context.Context, omitted ...int) error {
 	if r == nil {
 		return nil
 	}
-	var view clusterView
-	err := client.Retry(ctx, archiveTimeout, func() (err error) { view, err = r.clusterView(); return err })
+	var view harness.ClusterView
+	err := client.Retry(ctx, archiveTimeout, func() (err error) { view, err = r.ClusterView(); return err })
 	for p := 1; p < len(view.Partitions) && err == nil; p++ {
 		err = client.Retry(ctx, archiveTimeout, func() error {
 			var v struct {
 				Data struct{ Replicas []server.Digest }
 			}
-			err := r.clusterRequest(http.MethodGet, fmt.Sprintf("/verify/%d", p), &v)
+			err := r.ClusterRequest(http.MethodGet, fmt.Sprintf("/verify/%d", p), &v)
 			for _, d := range v.Data.Replicas {
 				if d.Sum != "" && !slices.Contains(omitted, p) {
 					r.digests[logPosition{p, d.Applied}] = d.Sum
@@ -162,7 +163,7 @@ func (r *restoreCheck) verify(ctx context.Context, rng *rand.Rand, n int, inspec
 			return fmt.Errorf("wait until all batches are archived: %w", err)
 		}
 	}
-	listing, err := r.offlineTool(ctx, r.binary, "backup", "list", "--from", r.store)
+	listing, err := offlineTool(ctx, r.TestCluster, r.binary, "backup", "list", "--from", r.store)
 	if err != nil {
 		return err
 	}
@@ -185,7 +186,7 @@ func (r *restoreCheck) verify(ctx context.Context, rng *rand.Rand, n int, inspec
 		return errors.New("no restored partition was at the index of a live digest")
 	}
 	backups, err := filepath.Glob(filepath.Join(r.store, "*.tar"))
-	fmt.Fprintf(r.out, "restored to %d times in a history of %d batches and %d backups in %s; %d restored partitions had the live digest\n",
+	fmt.Fprintf(r.Out, "restored to %d times in a history of %d batches and %d backups in %s; %d restored partitions had the live digest\n",
 		len(times), batches, len(backups), time.Since(start).Round(time.Second), r.compared)
 	return err
 }
@@ -194,7 +195,7 @@ func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
 // verifyExport exports a ledger from the archive as of the given time, and checks its state.
 func (r *restoreCheck) verifyExport(ctx context.Context, l *ledger.Ledger, at time.Time) error {
-	export, err := r.offlineTool(ctx, r.binary, "export", "--from", r.store, "--at", formatTime(at),
+	export, err := offlineTool(ctx, r.TestCluster, r.binary, "export", "--from", r.store, "--at", formatTime(at),
 		"--org", l.App.Org, "--app", l.App.App, "--collection", l.Collection, "-o", "-")
 	if err != nil {
 		return err
@@ -218,8 +219,8 @@ func (r *restoreCheck) verifyExport(ctx context.Context, l *ledger.Ledger, at ti
 // verifyRestore restores the cluster to the given time, and checks its data directory, digests and
 // ledgers. It keeps the directory if a check fails.
 func (r *restoreCheck) verifyRestore(ctx context.Context, at time.Time, inspect func(addr string) error) (err error) {
-	dir := filepath.Join(r.scratch, "point-in-time")
-	restored, err := r.restoreNode(ctx, r.binary, dir, "--from", r.store, "--at", formatTime(at))
+	dir := filepath.Join(r.Scratch, "point-in-time")
+	restored, err := restoreNode(ctx, r.TestCluster, r.binary, dir, "--from", r.store, "--at", formatTime(at))
 	if err != nil {
 		return err
 	}
@@ -260,15 +261,15 @@ func (r *restoreCheck) verifyRestore(ctx context.Context, at time.Time, inspect 
 // restoreNode runs "trellis restore" with the given arguments, and returns the result as a stopped
 // single-node cluster in dir. The node does not inherit the serve arguments of the original
 // cluster, so it does not write to the store. The caller must close the cluster.
-func (b *testCluster) restoreNode(ctx context.Context, binary, dir string, args ...string) (*cluster.Cluster, error) {
-	cfg := b.config()
+func restoreNode(ctx context.Context, b *harness.TestCluster, binary, dir string, args ...string) (*cluster.Cluster, error) {
+	cfg := b.Config()
 	cfg.Nodes, cfg.Binary, cfg.Dir, cfg.Args, cfg.Network, cfg.Disks = 1, binary, dir, nil, false, false
 	restored, err := cluster.New(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
 	if err = errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Dir(restored.DataDir(0)), 0o755)); err == nil {
-		_, err = b.offlineTool(ctx, binary, append([]string{"restore", "--data-dir", restored.DataDir(0), "--node-id", "node0"}, args...)...)
+		_, err = offlineTool(ctx, b, binary, append([]string{"restore", "--data-dir", restored.DataDir(0), "--node-id", "node0"}, args...)...)
 	}
 	if err != nil {
 		return nil, errors.Join(err, restored.Close())
@@ -278,6 +279,6 @@ func (b *testCluster) restoreNode(ctx context.Context, binary, dir string, args 
 
 // offlineTool runs a subcommand that needs the cluster's secret but no running node, and returns
 // its standard output.
-func (b *testCluster) offlineTool(ctx context.Context, binary string, args ...string) ([]byte, error) {
-	return toolOutput(ctx, binary, []string{"TRELLIS_CLUSTER_SECRET=" + b.secret()}, args...)
+func offlineTool(ctx context.Context, b *harness.TestCluster, binary string, args ...string) ([]byte, error) {
+	return harness.ToolOutput(ctx, binary, []string{"TRELLIS_CLUSTER_SECRET=" + b.Secret()}, args...)
 }

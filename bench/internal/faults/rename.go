@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/workload"
 )
 
@@ -30,7 +31,7 @@ const (
 // It changes the schema in the same stages as "trellis deploy".
 type renameWork struct {
 	client.Application
-	testCluster *testCluster
+	testCluster *harness.TestCluster
 	entities    int
 	views       []atomic.Int32 // acknowledged increments of each entity
 	// milestones schedules the kills by progress. A fixed interval could prevent all progress,
@@ -48,7 +49,7 @@ func (w *renameWork) setSchema(ctx context.Context, schema string) error {
 }
 
 func (w *renameWork) functions(node int) client.Functions {
-	return w.testCluster.functions(w.At(w.Nodes[node%len(w.Nodes)]))
+	return w.testCluster.Functions(w.At(w.Nodes[node%len(w.Nodes)]))
 }
 
 func (w *renameWork) prepare(ctx context.Context) error {
@@ -103,7 +104,7 @@ func (w *renameWork) await(ctx context.Context) error {
 		}
 		if len(list) == 1 && time.Since(reported) > 10*time.Second {
 			reported = time.Now()
-			fmt.Fprintf(w.testCluster.out, "rename: %d entities migrated\n", list[0].Processed)
+			fmt.Fprintf(w.testCluster.Out, "rename: %d entities migrated\n", list[0].Processed)
 		}
 		if stopped := client.Sleep(ctx, 500*time.Millisecond); stopped != nil {
 			return errors.Join(stopped, err)
@@ -150,6 +151,6 @@ func (w *renameWork) verify(ctx context.Context) error {
 	if err := errors.Join(err, q.Close()); err != nil {
 		return err
 	}
-	fmt.Fprintf(w.testCluster.out, "rename: checked %d entities and %d concurrent writes\n", count, writes)
+	fmt.Fprintf(w.testCluster.Out, "rename: checked %d entities and %d concurrent writes\n", count, writes)
 	return checkCount(w.Target, "listings", count, w.entities)
 }

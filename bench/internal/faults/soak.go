@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/cluster"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/history"
 	"github.com/trellisdb/trellis/bench/internal/plan"
 )
@@ -22,7 +23,7 @@ import (
 // soaker implements the soak command. It runs random fault schedules under load and verifies the
 // cluster after each schedule.
 type soaker struct {
-	*testCluster
+	*harness.TestCluster
 	schedules       int
 	first           int
 	duration        time.Duration
@@ -51,13 +52,13 @@ type soaker struct {
 	pairs         int // number of replica pairs compared by digest
 }
 
-func (s *soaker) flags(f *pflag.FlagSet) {
+func (s *soaker) Flags(f *pflag.FlagSet) {
 	f.IntVar(&s.schedules, "schedules", 20, "number of fault schedules to run")
 	f.IntVar(&s.first, "first", 0, "index of the first schedule; combine with --schedules 1 and --seed to reproduce one schedule")
 	f.DurationVar(&s.duration, "duration", 20*time.Second, "duration of each schedule, excluding verification")
 	f.StringSliceVar(&s.only, "faults", nil, "inject only these faults, such as kill-leader,pause-leader")
 	f.BoolVar(&s.wipe, "wipe", false, "also inject faults that delete a node's data directory")
-	f.IntVar(&s.numApps, "apps", 2, "number of applications")
+	f.IntVar(&s.NumApps, "apps", 2, "number of applications")
 	f.IntVar(&s.clients, "clients", 9, "number of concurrent clients")
 	f.DurationVar(&s.think, "think", 6*time.Millisecond, "maximum client delay between operations, which leaves CPU time for the nodes")
 	f.DurationVar(&s.checkTimeout, "decide", 20*time.Second, "time limit of the linearizability checker for each key")
@@ -67,10 +68,10 @@ func (s *soaker) flags(f *pflag.FlagSet) {
 	f.IntVar(&s.restores, "restores", 20, fmt.Sprintf("number of random times to restore from the log archive, after every %d schedules and after the last; 0, --single and --clock disable archiving", schedulesPerRound))
 	f.IntVar(&s.moveEvery, "move-every", 2, "move each application about once in this many schedules, and then wait for the cleanup; 0 and --single disable moves and new partitions")
 	f.BoolVar(&s.strict, "strict", false, "fail if a period without acknowledged writes exceeds its goal")
-	f.DurationVar(&s.verifyEvery, "verify-every", 10*time.Second, "interval at which the cluster compares its replicas; any mismatch fails the run")
+	f.DurationVar(&s.VerifyEvery, "verify-every", 10*time.Second, "interval at which the cluster compares its replicas; any mismatch fails the run")
 }
 
-func (s *soaker) prepare(context.Context) (err error) {
+func (s *soaker) Prepare(context.Context) (err error) {
 	switch {
 	case s.schedules < 1:
 		return fmt.Errorf("--schedules must be at least 1 (got %d)", s.schedules)
@@ -78,8 +79,8 @@ func (s *soaker) prepare(context.Context) (err error) {
 		return fmt.Errorf("--first must not be negative (got %d)", s.first)
 	case s.duration <= 0:
 		return fmt.Errorf("--duration must be positive (got %s)", s.duration)
-	case s.numApps < 1:
-		return fmt.Errorf("--apps must be at least 1 (got %d)", s.numApps)
+	case s.NumApps < 1:
+		return fmt.Errorf("--apps must be at least 1 (got %d)", s.NumApps)
 	case s.clients < 1:
 		return fmt.Errorf("--clients must be at least 1 (got %d)", s.clients)
 	case s.restores < 0:
@@ -91,20 +92,20 @@ func (s *soaker) prepare(context.Context) (err error) {
 		s.moveEvery = 0
 	}
 	// With --clock, the clients cannot tell which writes precede a time in the leader's log.
-	if s.single || s.clock {
+	if s.single || s.Clock {
 		s.restores = 0
 	}
 	if s.restores > 0 {
 		// Retain the backups of more than one round, because a round restores only its own history.
-		s.args = append([]string{"--backup-to=" + s.storeDir(), "--backup-log-every=1s",
-			"--backup-every=" + max(time.Minute, s.duration).String(), fmt.Sprintf("--backup-keep=%d", 3*schedulesPerRound)}, s.args...)
+		s.Args = append([]string{"--backup-to=" + storeDir(s.TestCluster), "--backup-log-every=1s",
+			"--backup-every=" + max(time.Minute, s.duration).String(), fmt.Sprintf("--backup-keep=%d", 3*schedulesPerRound)}, s.Args...)
 	}
 	s.only, err = plan.Parse(s.only)
 	return err
 }
 
-func (s *soaker) run(ctx context.Context) error {
-	fmt.Fprintf(s.out, "seed %d\n", s.seed)
+func (s *soaker) Run(ctx context.Context) error {
+	fmt.Fprintf(s.Out, "seed %d\n", s.Seed)
 	if err := errors.Join(s.findPartitions(), s.deployFunctions(ctx)); err != nil {
 		return err
 	}
@@ -120,20 +121,20 @@ func (s *soaker) run(ctx context.Context) error {
 		if err == nil {
 			continue
 		}
-		failures = errors.Join(failures, fmt.Errorf("run fault schedule %d (reproduce with --seed %d --first %d --schedules 1): %w", i, s.seed, i, err))
+		failures = errors.Join(failures, fmt.Errorf("run fault schedule %d (reproduce with --seed %d --first %d --schedules 1): %w", i, s.Seed, i, err))
 		if !s.keepGoing || ctx.Err() != nil {
 			break
 		}
-		fmt.Fprintf(s.out, "schedule %d FAILED: %v\n", i, err)
+		fmt.Fprintf(s.Out, "schedule %d FAILED: %v\n", i, err)
 		s.archive, s.cleanedMoves = nil, 0
-		if err := errors.Join(s.retireStore(), s.recreateCluster(ctx), s.findPartitions(), s.deployFunctions(ctx)); err != nil {
+		if err := errors.Join(s.retireStore(), s.RecreateCluster(ctx), s.findPartitions(), s.deployFunctions(ctx)); err != nil {
 			failures = errors.Join(failures, err)
 			break
 		}
 	}
 	s.printTotals()
 	if s.strict {
-		failures = errors.Join(failures, s.gaps.checkGoals(s.nodes))
+		failures = errors.Join(failures, s.gaps.checkGoals(s.Nodes))
 	}
 	return failures
 }
@@ -146,7 +147,7 @@ const schedulesPerRound = 20
 // disabled.
 func (s *soaker) startRound(ctx context.Context, schedule int) (err error) {
 	if s.restores > 0 && s.archive == nil {
-		s.archive, err = newRestoreCheck(ctx, s.testCluster, s.binary, fmt.Sprintf("ledger%ds", schedule))
+		s.archive, err = newRestoreCheck(ctx, s.TestCluster, s.Binary, fmt.Sprintf("ledger%ds", schedule))
 	}
 	return err
 }
@@ -157,7 +158,7 @@ func (s *soaker) finishRound(ctx context.Context, schedule int) error {
 		return nil
 	}
 	defer func() { s.archive = nil }()
-	if s.nodes >= 3 && s.nodes < grownNodes && !s.netns {
+	if s.Nodes >= 3 && s.Nodes < grownNodes && !s.Netns {
 		if err := s.archive.runWhile(ctx, func() error { return s.growAndShrink(ctx) }); err != nil {
 			return fmt.Errorf("grow and shrink the cluster: %w", err)
 		}
@@ -165,7 +166,7 @@ func (s *soaker) finishRound(ctx context.Context, schedule int) error {
 	if err := s.checkpoint(ctx); err != nil {
 		return err
 	}
-	return s.archive.verify(ctx, rand.New(rand.NewPCG(uint64(schedule), s.seed)), s.restores, nil)
+	return s.archive.verify(ctx, rand.New(rand.NewPCG(uint64(schedule), s.Seed)), s.restores, nil)
 }
 
 // retireStore kills the cluster and moves its store into the cluster's directory, so that the next
@@ -174,14 +175,14 @@ func (s *soaker) retireStore() error {
 	if s.restores == 0 {
 		return nil
 	}
-	return errors.Join(s.cluster.KillAll(), os.Rename(s.storeDir(), filepath.Join(s.dir(), "store")))
+	return errors.Join(s.Cluster.KillAll(), os.Rename(storeDir(s.TestCluster), filepath.Join(s.Dir(), "store")))
 }
 
 // findPartitions determines the partition of each application.
 func (s *soaker) findPartitions() error {
 	s.partitions = nil
-	for _, app := range s.apps {
-		p, err := s.findPartition(app)
+	for _, app := range s.Apps {
+		p, err := s.FindPartition(app)
 		if err != nil {
 			return err
 		}
@@ -195,8 +196,8 @@ func (s *soaker) deployFunctions(ctx context.Context) error {
 	if s.single {
 		return nil
 	}
-	for _, app := range s.apps {
-		if err := s.functions(app).Deploy(ctx, history.FunctionsModule, s.ready); err != nil {
+	for _, app := range s.Apps {
+		if err := s.Functions(app).Deploy(ctx, history.FunctionsModule, s.Ready); err != nil {
 			return fmt.Errorf("deploy functions: %w", err)
 		}
 	}
@@ -210,8 +211,8 @@ func (s *soaker) warmUpFunctions(ctx context.Context) (time.Duration, error) {
 	if !s.deployed {
 		return 0, nil
 	}
-	start, app := time.Now(), s.application(0)
-	err := app.Each(ctx, s.nodes, func(ctx context.Context, c *client.Caller, _ int) error {
+	start, app := time.Now(), s.Application(0)
+	err := app.Each(ctx, s.Nodes, func(ctx context.Context, c *client.Caller, _ int) error {
 		return c.Call(ctx, http.MethodPost, app.Path("_functions", "read"), map[string]string{"collection": "probes", "name": "probe"}, "", nil)
 	})
 	return time.Since(start), err
@@ -220,9 +221,9 @@ func (s *soaker) warmUpFunctions(ctx context.Context) (time.Duration, error) {
 // historyConfig returns the configuration of the clients for one collection.
 func (s *soaker) historyConfig(collection string, seed uint64) history.Config {
 	cfg := history.DefaultConfig()
-	cfg.Apps, cfg.Nodes, cfg.Clients, cfg.Seed, cfg.Think, cfg.Collection = s.apps, s.cluster.Addrs(), s.clients, seed, s.think, collection
+	cfg.Apps, cfg.Nodes, cfg.Clients, cfg.Seed, cfg.Think, cfg.Collection = s.Apps, s.Cluster.Addrs(), s.clients, seed, s.think, collection
 	if s.deployed {
-		cfg.FunctionClients = s.nodes
+		cfg.FunctionClients = s.Nodes
 	}
 	return cfg
 }
@@ -232,7 +233,7 @@ func (s *soaker) historyConfig(collection string, seed uint64) history.Config {
 func (s *soaker) settle(ctx context.Context, others []sideWorkload) error {
 	for _, o := range others {
 		if effects, ok := o.(*history.EffectWorkload); ok {
-			return effects.Settle(ctx, s.convergeTimeout, func() error { return s.functions(s.apps[0]).WaitForQueue(ctx, s.convergeTimeout) })
+			return effects.Settle(ctx, s.convergeTimeout, func() error { return s.Functions(s.Apps[0]).WaitForQueue(ctx, s.convergeTimeout) })
 		}
 	}
 	return nil
@@ -240,15 +241,15 @@ func (s *soaker) settle(ctx context.Context, others []sideWorkload) error {
 
 // runSchedule runs one fault schedule under load and then verifies the cluster.
 func (s *soaker) runSchedule(ctx context.Context, number int) error {
-	rng := rand.New(rand.NewPCG(s.seed, uint64(number)))
-	injections, err := plan.Generate(rng, plan.Config{Nodes: s.nodes, Duration: s.duration, Network: s.netns, Wipe: s.wipe,
-		Disks: s.disks, Clock: s.clock, Only: s.only})
+	rng := rand.New(rand.NewPCG(s.Seed, uint64(number)))
+	injections, err := plan.Generate(rng, plan.Config{Nodes: s.Nodes, Duration: s.duration, Network: s.Netns, Wipe: s.wipe,
+		Disks: s.Disks, Clock: s.Clock, Only: s.only})
 	if err != nil {
 		return err
 	}
 	// Request each node's status now, because the first status request is slow and would otherwise
 	// delay the first fault.
-	s.cluster.Replicas()
+	s.Cluster.Replicas()
 	warmUp, err := s.warmUpFunctions(ctx)
 	if err != nil {
 		return fmt.Errorf("call a function before the first fault: %w", err)
@@ -291,7 +292,7 @@ func (s *soaker) runSchedule(ctx context.Context, number int) error {
 	if err := s.checkpoint(ctx); err != nil {
 		return err
 	}
-	check := s.checkStopped
+	check := s.CheckStopped
 	if s.moveEvery > 0 && ((number+1)%s.moveEvery == 0 || number+1 == s.first+s.schedules) {
 		check = s.finishMoves
 	}
@@ -299,7 +300,7 @@ func (s *soaker) runSchedule(ctx context.Context, number int) error {
 	if s.pairs += pairs; err != nil {
 		return err
 	}
-	if err := s.start(ctx); err != nil {
+	if err := s.Start(ctx); err != nil {
 		return err
 	}
 	if err := s.verifyAfterRestart(recorder, listings, number); err != nil {
@@ -307,10 +308,10 @@ func (s *soaker) runSchedule(ctx context.Context, number int) error {
 	}
 	n := h.Counts
 	s.total.Add(n)
-	fmt.Fprintf(s.out, "schedule %d: %d operations, %d acknowledged writes, %d unknown, %d retried, %d stale reads, %d other 5xx; all nodes ready after %s, writable after %s\n",
+	fmt.Fprintf(s.Out, "schedule %d: %d operations, %d acknowledged writes, %d unknown, %d retried, %d stale reads, %d other 5xx; all nodes ready after %s, writable after %s\n",
 		number, n.Operations, len(h.Acks), n.Unknown, n.Retried, n.Stale, n.ServerErrors, times.ready.Round(time.Millisecond), times.writing.Round(time.Millisecond))
 	for _, serverErr := range h.ErrorSamples {
-		fmt.Fprintf(s.out, "  5xx: %s\n", serverErr)
+		fmt.Fprintf(s.Out, "  5xx: %s\n", serverErr)
 	}
 	return nil
 }
@@ -339,8 +340,8 @@ func (s *soaker) runFaults(ctx context.Context, recorder *history.Recorder, inje
 	h := recorder.History()
 	for _, w := range windows {
 		w.to = min(w.to, end)
-		fmt.Fprintf(s.out, "  %6.2fs to %6.2fs  %-36s longest write gap %s\n",
-			w.injected.Seconds(), w.healed.Seconds(), w.description, s.gaps.add(h, w, len(s.apps)))
+		fmt.Fprintf(s.Out, "  %6.2fs to %6.2fs  %-36s longest write gap %s\n",
+			w.injected.Seconds(), w.healed.Seconds(), w.description, s.gaps.add(h, w, len(s.Apps)))
 	}
 	return times, err
 }
@@ -357,7 +358,7 @@ func (s *soaker) injectFaults(ctx context.Context, recorder *history.Recorder, i
 		} else {
 			windows[len(windows)-1].to = recorder.Now()
 		}
-		replicas := s.cluster.Replicas() // This can take longer than a move.
+		replicas := s.Cluster.Replicas() // This can take longer than a move.
 		partition, err := s.startMoves(ctx, injection.Seed, len(injections)-i)
 		if err != nil {
 			return windows, fmt.Errorf("start moves: %w", err)
@@ -370,7 +371,7 @@ func (s *soaker) injectFaults(ctx context.Context, recorder *history.Recorder, i
 		case plan.Follower:
 			w.led = s.ledBy(replicas, v.Follower)
 		}
-		err = injection.Run(ctx, s.cluster, v)
+		err = injection.Run(ctx, s.Cluster, v)
 		w.description, w.healed, w.from = injection.Describe(v), recorder.Now(), w.injected
 		if partition != cluster.AnyPartition {
 			w.Fault, w.description = faultDuringMove(), w.description+" during a move"
@@ -379,10 +380,10 @@ func (s *soaker) injectFaults(ctx context.Context, recorder *history.Recorder, i
 			w.from = w.healed
 		}
 		windows = append(windows, w)
-		if err := errors.Join(err, s.exitError()); err != nil {
+		if err := errors.Join(err, s.ExitError()); err != nil {
 			return windows, fmt.Errorf("inject fault %s: %w", injection, err)
 		}
-		if err := s.cluster.WaitAllReady(ctx); err != nil { // Wait for recovery so that faults do not overlap.
+		if err := s.Cluster.WaitAllReady(ctx); err != nil { // Wait for recovery so that faults do not overlap.
 			return windows, fmt.Errorf("wait for recovery after %s: %w", injection, err)
 		}
 	}
@@ -409,24 +410,24 @@ func warmUpEnd(until time.Duration) time.Duration { return until / 4 }
 // healed.
 func (s *soaker) waitForRecovery(ctx context.Context) (recovery, error) {
 	startTime := time.Now()
-	if err := s.start(ctx); err != nil {
+	if err := s.Start(ctx); err != nil {
 		return recovery{}, fmt.Errorf("start cluster after the last fault: %w", err)
 	}
 	times := recovery{ready: time.Since(startTime)}
-	for i, addr := range s.cluster.Addrs() {
+	for i, addr := range s.Cluster.Addrs() {
 		if err := client.Retry(ctx, s.convergeTimeout-time.Since(startTime), func() error { return s.writeThrough(addr) }); err != nil {
 			return times, fmt.Errorf("node %d does not accept writes %s after the last fault: %w", i, s.convergeTimeout, err)
 		}
 	}
 	times.writing = time.Since(startTime)
-	return times, s.exitError()
+	return times, s.ExitError()
 }
 
 // writeThrough sends one write for each application to the node at addr.
 func (s *soaker) writeThrough(addr string) error {
 	conn := client.NewConn(addr, 2*time.Second)
 	defer conn.Close() //nolint:errcheck // there are no pending writes
-	for _, app := range s.apps {
+	for _, app := range s.Apps {
 		t := app.At(addr)
 		if err := t.Call(conn, "PUT", t.Path("probes", "probe"), map[string]int64{"at": time.Now().UnixNano()}, nil); err != nil {
 			return err
@@ -438,9 +439,9 @@ func (s *soaker) writeThrough(addr string) error {
 // compareNodes scans every application through every node and returns an error if the results
 // differ.
 func (s *soaker) compareNodes(recorder *history.Recorder) ([]history.Listing, error) {
-	listings := make([]history.Listing, len(s.apps))
+	listings := make([]history.Listing, len(s.Apps))
 	for app := range listings {
-		for node := range s.nodes {
+		for node := range s.Nodes {
 			l, err := recorder.Verify(app, node)
 			if err != nil {
 				return nil, err
@@ -496,7 +497,7 @@ func (s *soaker) sideWorkloads(ctx context.Context, cfg history.Config) ([]sideW
 	}
 	constraints, err := history.NewConstraintWorkload(cfg)
 	// A call that is queued under a fast clock stays queued until its due time, an hour later.
-	if err != nil || s.clock {
+	if err != nil || s.Clock {
 		return []sideWorkload{ruled, transfers, constraints}, err
 	}
 	effects, err := history.NewEffectWorkload(cfg)
@@ -505,16 +506,16 @@ func (s *soaker) sideWorkloads(ctx context.Context, cfg history.Config) ([]sideW
 
 // checkHistories checks all histories of a schedule for consistency violations.
 func (s *soaker) checkHistories(h *history.History, others []sideWorkload, number int) error {
-	dir := filepath.Join(s.scratch, fmt.Sprintf("schedule%d", number))
+	dir := filepath.Join(s.Scratch, fmt.Sprintf("schedule%d", number))
 	v, err := checkHistory(h, append(h.Violations, h.CheckStale()...), s.checkTimeout, dir)
 	for _, o := range others {
-		fmt.Fprintf(s.out, "  %s\n", o.Summary())
+		fmt.Fprintf(s.Out, "  %s\n", o.Summary())
 		more, wrong := checkHistory(o, o.Violations(), s.checkTimeout, dir)
 		v.Keys, v.TimedOut, err = v.Keys+more.Keys, append(v.TimedOut, more.TimedOut...), errors.Join(err, wrong)
 	}
 	s.keys, s.undecidedKeys = s.keys+v.Keys, s.undecidedKeys+len(v.TimedOut)
 	for _, key := range v.TimedOut {
-		fmt.Fprintf(s.out, "  checker timed out on %s after %s\n", key, s.checkTimeout)
+		fmt.Fprintf(s.Out, "  checker timed out on %s after %s\n", key, s.checkTimeout)
 	}
 	return err
 }
@@ -563,15 +564,15 @@ func (s *soaker) verifyAfterRestart(recorder *history.Recorder, before []history
 	if slices.EqualFunc(before, after, slices.Equal) {
 		return joinViolations(h.Violations)
 	}
-	fmt.Fprintln(s.out, "  a key with a write of unknown outcome changed after the final scan; checking the history again")
+	fmt.Fprintln(s.Out, "  a key with a write of unknown outcome changed after the final scan; checking the history again")
 	return s.checkHistories(h, nil, number)
 }
 
 // printTotals prints the totals of all fault schedules, and a table of the periods in which no
 // write was acknowledged.
 func (s *soaker) printTotals() {
-	fmt.Fprintf(s.out, "\n%d operations on %d keys (checker timed out on %d), %d unknown, %d retried, %d stale reads, %d other 5xx; %d replica pairs had matching digests\n",
+	fmt.Fprintf(s.Out, "\n%d operations on %d keys (checker timed out on %d), %d unknown, %d retried, %d stale reads, %d other 5xx; %d replica pairs had matching digests\n",
 		s.total.Operations, s.keys, s.undecidedKeys, s.total.Unknown, s.total.Retried, s.total.Stale, s.total.ServerErrors, s.pairs)
-	fmt.Fprintf(s.out, "%d moves finished and left no copy\n", s.doneMoves)
-	s.gaps.writeMarkdown(s.out, s.nodes)
+	fmt.Fprintf(s.Out, "%d moves finished and left no copy\n", s.doneMoves)
+	s.gaps.writeMarkdown(s.Out, s.Nodes)
 }

@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/cluster"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/server"
 )
 
@@ -32,40 +33,23 @@ func (m move) isRunning() bool   { return m.State == "copying" || m.State == "mo
 
 func qualifiedName(app client.Target) string { return app.Org + "/" + app.App }
 
-// operatorCall sends a request to the first node with a token of the superuser. A password would be
-// hashed again after each change of the registry, which takes longer than a small move.
-func (b *testCluster) operatorCall(method, path string, in, out any) error {
-	conn := client.NewConn(b.cluster.Addr(0), client.Timeout)
-	defer conn.Close() //nolint:errcheck // no request is in flight
-	if b.operator.Token == "" {
-		if err := b.operator.SignIn(conn, b.superuser, b.password); err != nil {
-			return err
-		}
-	}
-	err := b.operator.Call(conn, method, path, in, out)
-	if client.StatusOf(err) == http.StatusUnauthorized {
-		b.operator.Token = "" // It has expired.
-	}
-	return err
-}
-
 // startMove requests a move to a partition number or to "new", and returns its ID.
-func (b *testCluster) startMove(app client.Target, to any) (int, error) {
+func (s *soaker) startMove(app client.Target, to any) (int, error) {
 	var v struct{ Data move }
-	err := b.operatorCall(http.MethodPost, "/system/cluster/moves", map[string]any{"application": qualifiedName(app), "to": to}, &v)
+	err := s.OperatorCall(http.MethodPost, "/system/cluster/moves", map[string]any{"application": qualifiedName(app), "to": to}, &v)
 	return v.Data.ID, err
 }
 
 // listMoves returns the moves with an ID greater than after, oldest first.
-func (b *testCluster) listMoves(ctx context.Context, after int) ([]move, error) {
+func (s *soaker) listMoves(ctx context.Context, after int) ([]move, error) {
 	var v struct{ Data []move }
-	err := client.Retry(ctx, b.ready, func() error { return b.operatorCall(http.MethodGet, "/system/cluster/moves", nil, &v) })
+	err := client.Retry(ctx, s.Ready, func() error { return s.OperatorCall(http.MethodGet, "/system/cluster/moves", nil, &v) })
 	slices.SortFunc(v.Data, func(a, b move) int { return a.ID - b.ID })
 	return slices.DeleteFunc(v.Data, func(m move) bool { return m.ID <= after }), err
 }
 
 // routes returns the partition of every application, by its qualified name.
-func (b *testCluster) routes(ctx context.Context) (map[string]int, error) {
+func (s *soaker) routes(ctx context.Context) (map[string]int, error) {
 	var v struct {
 		Data struct {
 			Applications []struct {
@@ -74,8 +58,8 @@ func (b *testCluster) routes(ctx context.Context) (map[string]int, error) {
 			}
 		}
 	}
-	err := client.Retry(ctx, b.ready, func() error {
-		return b.operatorCall(http.MethodGet, "/system/applications?limit=1000", nil, &v)
+	err := client.Retry(ctx, s.Ready, func() error {
+		return s.OperatorCall(http.MethodGet, "/system/applications?limit=1000", nil, &v)
 	})
 	routes := map[string]int{}
 	for _, a := range v.Data.Applications {
@@ -91,8 +75,8 @@ func (s *soaker) startMoves(ctx context.Context, seed uint64, odds int) (int, er
 	if s.moveEvery == 0 {
 		return cluster.AnyPartition, nil
 	}
-	var view clusterView
-	viewErr := client.Retry(ctx, s.ready, func() (err error) { view, err = s.clusterView(); return err })
+	var view harness.ClusterView
+	viewErr := client.Retry(ctx, s.Ready, func() (err error) { view, err = s.ClusterView(); return err })
 	moves, listErr := s.listMoves(ctx, s.cleanedMoves)
 	routes, err := s.routes(ctx)
 	if err := errors.Join(viewErr, listErr, err); err != nil {
@@ -100,7 +84,7 @@ func (s *soaker) startMoves(ctx context.Context, seed uint64, odds int) (int, er
 	}
 	rng, count := rand.New(rand.NewPCG(seed, 1)), len(view.Partitions)-1
 	var involved []int
-	for i, app := range slices.Backward(s.apps) { // The first has the most workloads, so it is closest to the fault.
+	for i, app := range slices.Backward(s.Apps) { // The first has the most workloads, so it is closest to the fault.
 		from := routes[qualifiedName(app)]
 		s.partitions[i] = from
 		if rng.IntN(odds) > 0 || slices.ContainsFunc(moves, func(m move) bool { return m.Application == qualifiedName(app) && m.isRunning() }) {
@@ -112,7 +96,7 @@ func (s *soaker) startMoves(ctx context.Context, seed uint64, odds int) (int, er
 		switch {
 		case count >= maxSoakPartitions:
 		case s.requestedMoves%8 == 1:
-			if err = s.operatorCall(http.MethodPut, "/system/cluster/settings", map[string]int{"partitions": count + 1}, nil); err == nil {
+			if err = s.OperatorCall(http.MethodPut, "/system/cluster/settings", map[string]int{"partitions": count + 1}, nil); err == nil {
 				count++
 			}
 		case s.requestedMoves%8 == 0:
@@ -123,7 +107,7 @@ func (s *soaker) startMoves(ctx context.Context, seed uint64, odds int) (int, er
 		}
 		// A partition may be copying another application, or recovering from the previous fault.
 		if status := client.StatusOf(err); status == http.StatusConflict || status == http.StatusServiceUnavailable {
-			fmt.Fprintf(s.out, "  skipped a move of %s: %v\n", app.App, err)
+			fmt.Fprintf(s.Out, "  skipped a move of %s: %v\n", app.App, err)
 			continue
 		} else if err != nil {
 			return 0, err
@@ -139,7 +123,7 @@ func (s *soaker) startMoves(ctx context.Context, seed uint64, odds int) (int, er
 	return involved[rng.IntN(len(involved))], client.Sleep(ctx, time.Duration(rng.Int64N(int64(moveWindow))))
 }
 
-// finishMoves waits until all moves have ended. It then calls [testCluster.checkStopped], and
+// finishMoves waits until all moves have ended. It then calls CheckStopped, and
 // checks that each application has only one copy.
 func (s *soaker) finishMoves(ctx context.Context) (pairs int, err error) {
 	var moves []move
@@ -152,7 +136,7 @@ func (s *soaker) finishMoves(ctx context.Context) (pairs int, err error) {
 		return 0, err
 	}
 	for _, m := range moves {
-		fmt.Fprintf(s.out, "  move of %s from partition %d to %d: %s %s\n", m.Application, m.From, m.To, m.State, m.Error)
+		fmt.Fprintf(s.Out, "  move of %s from partition %d to %d: %s %s\n", m.Application, m.From, m.To, m.State, m.Error)
 		if s.cleanedMoves = m.ID; m.hasSwitched() {
 			s.doneMoves++
 		}
@@ -160,13 +144,13 @@ func (s *soaker) finishMoves(ctx context.Context) (pairs int, err error) {
 	routes, err := s.routes(ctx)
 	// The copies are deleted after a move has ended, so the nodes may have been stopped too early.
 	for end := time.Now().Add(s.convergeTimeout); err == nil; {
-		if pairs, err = s.checkStopped(ctx); err != nil {
+		if pairs, err = s.CheckStopped(ctx); err != nil {
 			break
 		}
-		if err = checkCopies(routes, s.checked); err == nil || time.Now().After(end) {
+		if err = checkCopies(routes, s.Checked); err == nil || time.Now().After(end) {
 			break
 		}
-		err = errors.Join(s.start(ctx), client.Sleep(ctx, 2*time.Second))
+		err = errors.Join(s.Start(ctx), client.Sleep(ctx, 2*time.Second))
 	}
 	return pairs, err
 }

@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"context"
@@ -16,12 +16,13 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/cluster"
 	"github.com/trellisdb/trellis/bench/internal/data"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 )
 
 // survivalTest implements the survive command. It repeatedly kills a partition's leader while a
 // long-running job is in progress, and verifies that the job's result is exactly correct.
 type survivalTest struct {
-	*testCluster
+	*harness.TestCluster
 	names        []string
 	followers    int
 	entities     int
@@ -52,7 +53,7 @@ var workNames = []string{"counters", "stock", "transfers", "feed", "clear", "ren
 // newWork returns the named job and the application whose partition leader should be killed while
 // it runs.
 func (s *survivalTest) newWork(name string) (work, client.Application) {
-	first, second, third := s.application(0), s.application(1), s.application(2)
+	first, second, third := s.Application(0), s.Application(1), s.Application(2)
 	switch name {
 	case "counters":
 		return &countWork{first, s.counts}, first
@@ -65,20 +66,20 @@ func (s *survivalTest) newWork(name string) (work, client.Application) {
 	case "clear":
 		return &clearWork{first, s.entities}, first
 	case "rename":
-		return &renameWork{Application: first, testCluster: s.testCluster, entities: s.listings, milestones: make(chan time.Time, renameKills)}, first
+		return &renameWork{Application: first, testCluster: s.TestCluster, entities: s.listings, milestones: make(chan time.Time, renameKills)}, first
 	case "pages":
-		return &pagesWork{Application: first, testCluster: s.testCluster, cities: s.cities}, first
+		return &pagesWork{Application: first, testCluster: s.TestCluster, cities: s.cities}, first
 	case "import":
-		return &importWork{Application: third, to: second, cities: s.cities, testCluster: s.testCluster}, second
+		return &importWork{Application: third, to: second, cities: s.cities, testCluster: s.TestCluster}, second
 	case "broadcast":
-		return &broadcastWork{Application: first, provider: "noop", devices: s.devices, out: s.out}, first
+		return &broadcastWork{Application: first, provider: "noop", devices: s.devices, out: s.Out}, first
 	case "apns":
-		return &broadcastWork{Application: second, provider: "apple", devices: s.devices / 10, out: s.out, apple: s.apple}, second
+		return &broadcastWork{Application: second, provider: "apple", devices: s.devices / 10, out: s.Out, apple: s.apple}, second
 	}
-	panic("unknown job " + name) // The names were validated by prepare.
+	panic("unknown job " + name) // The names were validated by Prepare.
 }
 
-func (s *survivalTest) flags(f *pflag.FlagSet) {
+func (s *survivalTest) Flags(f *pflag.FlagSet) {
 	f.StringSliceVar(&s.names, "works", workNames, "jobs to run: "+strings.Join(workNames, ", "))
 	f.IntVar(&s.followers, "followers", 100_000, "number of followers in the feed job")
 	f.IntVar(&s.entities, "entities", 1_000_000, "number of entities in the collection that is cleared")
@@ -92,7 +93,7 @@ func (s *survivalTest) flags(f *pflag.FlagSet) {
 	f.DurationVar(&s.timeout, "patience", 20*time.Minute, "timeout for each job")
 }
 
-func (s *survivalTest) prepare(ctx context.Context) (err error) {
+func (s *survivalTest) Prepare(ctx context.Context) (err error) {
 	for _, name := range s.names {
 		if !slices.Contains(workNames, name) {
 			return fmt.Errorf("unknown job %q; valid jobs are %s", name, strings.Join(workNames, ", "))
@@ -130,27 +131,27 @@ func (s *survivalTest) startFakeAPNs() (err error) {
 	if s.apple, err = apns.Start(); err != nil {
 		return err
 	}
-	s.cleanups = append(s.cleanups, s.apple.Close)
-	ca, config := filepath.Join(s.scratch, "ca.pem"), filepath.Join(s.scratch, "trellis.yaml")
+	s.Cleanups = append(s.Cleanups, s.apple.Close)
+	ca, config := filepath.Join(s.Scratch, "ca.pem"), filepath.Join(s.Scratch, "trellis.yaml")
 	text := fmt.Sprintf("push-apns-production: %s\npush-ca-file: %s\n", s.apple.URL(), ca)
 	if err := errors.Join(os.WriteFile(ca, s.apple.CA(), 0o600), os.WriteFile(config, []byte(text), 0o600)); err != nil {
 		return fmt.Errorf("configure push service: %w", err)
 	}
-	s.args = append(s.args, "--config", config)
+	s.Args = append(s.Args, "--config", config)
 	return nil
 }
 
-func (s *survivalTest) run(ctx context.Context) error {
+func (s *survivalTest) Run(ctx context.Context) error {
 	for _, name := range s.names {
 		if err := s.runWork(ctx, name); err != nil {
 			return fmt.Errorf("run job %s: %w", name, err)
 		}
 	}
-	pairs, err := s.checkStopped(ctx)
+	pairs, err := s.CheckStopped(ctx)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(s.out, "%d replica pairs are identical and all data directory checks passed\n", pairs)
+	fmt.Fprintf(s.Out, "%d replica pairs are identical and all data directory checks passed\n", pairs)
 	return nil
 }
 
@@ -160,8 +161,8 @@ func (s *survivalTest) runWork(ctx context.Context, name string) error {
 	if err := w.prepare(ctx); err != nil {
 		return fmt.Errorf("prepare job: %w", err)
 	}
-	fmt.Fprintf(s.out, "%s: prepared in %s\n", name, time.Since(startTime).Round(time.Second))
-	partition, err := s.findPartition(target.Target)
+	fmt.Fprintf(s.Out, "%s: prepared in %s\n", name, time.Since(startTime).Round(time.Second))
+	partition, err := s.FindPartition(target.Target)
 	if err != nil {
 		return err
 	}
@@ -176,13 +177,13 @@ func (s *survivalTest) runWork(ctx context.Context, name string) error {
 		return errors.Join(err, drain(done))
 	}
 	s.samplePeakMemory()
-	fmt.Fprintf(s.out, "%s: finished in %s with %d leader kills; peak node memory %d MiB\n",
+	fmt.Fprintf(s.Out, "%s: finished in %s with %d leader kills; peak node memory %d MiB\n",
 		name, time.Since(startTime).Round(100*time.Millisecond), kills, s.peak>>20)
 	startTime = time.Now()
 	if err := w.verify(ctx); err != nil {
 		return err
 	}
-	fmt.Fprintf(s.out, "%s: verified in %s\n", name, time.Since(startTime).Round(time.Second))
+	fmt.Fprintf(s.Out, "%s: verified in %s\n", name, time.Since(startTime).Round(time.Second))
 	return nil
 }
 
@@ -198,7 +199,7 @@ func drain(done <-chan error) error {
 // killLeaders repeatedly kills and restarts the leader of a partition until the job finishes. On
 // success, all nodes are running when it returns.
 func (s *survivalTest) killLeaders(ctx context.Context, w work, partition int, done chan error) (kills int, err error) {
-	c := s.cluster
+	c := s.Cluster
 	for ; ; kills++ {
 		wait := time.After(s.killInterval / time.Duration(min(2, kills+1)))
 		if s.kills > 0 && kills == s.kills {
@@ -232,11 +233,11 @@ func (s *survivalTest) killLeaders(ctx context.Context, w work, partition int, d
 // restartNodes starts all stopped nodes. This includes nodes that the watchdog stopped because the
 // test machine's disk stalled, since such an exit is correct behavior and not a failure.
 func (s *survivalTest) restartNodes(ctx context.Context) error {
-	c := s.cluster
+	c := s.Cluster
 	for retries := 3; ; retries-- {
-		err := s.exitError()
+		err := s.ExitError()
 		if err == nil {
-			err = s.start(ctx)
+			err = s.Start(ctx)
 		}
 		if err == nil || retries == 0 {
 			return err
@@ -244,7 +245,7 @@ func (s *survivalTest) restartNodes(ctx context.Context) error {
 		stalled := false
 		for i := range c.Nodes() {
 			if c.Died(i) && stoppedByWatchdog(c.LogTail(i)) {
-				fmt.Fprintf(s.out, "node %d exited because the disk stalled\n", i)
+				fmt.Fprintf(s.Out, "node %d exited because the disk stalled\n", i)
 				stalled = true
 				if err := c.Reap(i); err != nil {
 					return err
@@ -259,8 +260,8 @@ func (s *survivalTest) restartNodes(ctx context.Context) error {
 
 // samplePeakMemory updates s.peak with the peak resident memory of each running node.
 func (s *survivalTest) samplePeakMemory() {
-	for i := range s.cluster.Nodes() {
-		if u, err := s.cluster.Usage(i, ""); err == nil { // Usage fails for a node that is down.
+	for i := range s.Cluster.Nodes() {
+		if u, err := s.Cluster.Usage(i, ""); err == nil { // Usage fails for a node that is down.
 			s.peak = max(s.peak, u.PeakBytes)
 		}
 	}

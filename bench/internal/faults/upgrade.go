@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/history"
 	"github.com/trellisdb/trellis/bench/internal/server"
 )
@@ -30,19 +31,19 @@ type upgrader struct {
 	fixture *upgradeFixture
 }
 
-func (u *upgrader) flags(f *pflag.FlagSet) {
+func (u *upgrader) Flags(f *pflag.FlagSet) {
 	f.StringVar(&u.from, "from", "", "binary of the older version; --server is the newer one")
 }
 
-func (u *upgrader) prepare(ctx context.Context) (err error) {
+func (u *upgrader) Prepare(ctx context.Context) (err error) {
 	if u.from == "" {
 		return errors.New("missing --from, the binary of the older version")
 	}
-	if u.to = u.binary; u.to == "" {
-		u.to, err = server.Find(ctx, u.scratch)
+	if u.to = u.Binary; u.to == "" {
+		u.to, err = server.Find(ctx, u.Scratch)
 	}
-	u.binary = u.from // The cluster starts with the older binary.
-	u.args = append([]string{"--backup-to=" + u.storeDir()}, u.args...)
+	u.Binary = u.from // The cluster starts with the older binary.
+	u.Args = append([]string{"--backup-to=" + storeDir(u.TestCluster)}, u.Args...)
 	u.clients, u.think, u.checkTimeout, u.convergeTimeout = 6, 20*time.Millisecond, 20*time.Second, time.Minute
 	return err
 }
@@ -50,33 +51,33 @@ func (u *upgrader) prepare(ctx context.Context) (err error) {
 // run upgrades the nodes one at a time under load and verifies that the data is
 // unchanged. It then tests downgrading a node, restoring the log archive, and loading a backup and
 // an export that the older version created.
-func (u *upgrader) run(ctx context.Context) error {
+func (u *upgrader) Run(ctx context.Context) error {
 	oldProtocol, err := u.protocol()
 	if err != nil {
 		return err
 	}
-	last := len(u.apps) - 1 // Reserve the last application for the fixture data, so that the load clients do not modify it.
-	home := u.application(last)
-	u.apps = u.apps[:last]
-	if u.fixture, err = createFixture(ctx, home, client.Basic(u.superuser, u.password)); err != nil {
+	last := len(u.Apps) - 1 // Reserve the last application for the fixture data, so that the load clients do not modify it.
+	home := u.Application(last)
+	u.Apps = u.Apps[:last]
+	if u.fixture, err = createFixture(ctx, home, client.Basic(u.Superuser, u.Password)); err != nil {
 		return fmt.Errorf("create fixture on the older version: %w", err)
 	}
-	addr := u.cluster.Addr(0)
-	if err := errors.Join(runTool(ctx, u.from, u.password, addr, "backup", "--out", u.file("backup.tar")),
-		runTool(ctx, u.from, u.password, addr, "export", "--org", home.Org, "--app", home.App, "-o", u.file("old.ndjson"))); err != nil {
+	addr := u.Cluster.Addr(0)
+	if err := errors.Join(harness.RunTool(ctx, u.from, u.Password, addr, "backup", "--out", u.file("backup.tar")),
+		harness.RunTool(ctx, u.from, u.Password, addr, "export", "--org", home.Org, "--app", home.App, "-o", u.file("old.ndjson"))); err != nil {
 		return err
 	}
-	for i := range u.nodes {
+	for i := range u.Nodes {
 		if err := u.upgrade(ctx, i); err != nil {
-			return fmt.Errorf("upgrade node %d of %d: %w", i+1, u.nodes, err)
+			return fmt.Errorf("upgrade node %d of %d: %w", i+1, u.Nodes, err)
 		}
-		if i == 0 && u.nodes > 1 { // The protocol is unchanged, so the node can be rolled back.
+		if i == 0 && u.Nodes > 1 { // The protocol is unchanged, so the node can be rolled back.
 			if err := errors.Join(u.replace(ctx, 0, u.from), u.replace(ctx, 0, u.to)); err != nil {
 				return fmt.Errorf("roll back the first node: %w", err)
 			}
 		}
 	}
-	for _, addr := range u.cluster.Addrs() {
+	for _, addr := range u.Cluster.Addrs() {
 		if err := u.fixture.compare(ctx, addr); err != nil {
 			return fmt.Errorf("verify data through %s after the upgrade: %w", addr, err)
 		}
@@ -96,39 +97,20 @@ func (u *upgrader) run(ctx context.Context) error {
 	if err := u.verifyPointInTimeRestore(ctx); err != nil {
 		return fmt.Errorf("restore the upgraded cluster to a point in time: %w", err)
 	}
-	pairs, err := u.checkStopped(ctx)
+	pairs, err := u.CheckStopped(ctx)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(u.out, "%d operations on %d keys; %d responses unchanged on every node; %d replica pairs had matching digests\n",
+	fmt.Fprintf(u.Out, "%d operations on %d keys; %d responses unchanged on every node; %d replica pairs had matching digests\n",
 		u.total.Operations, u.keys, len(u.fixture.responses), u.pairs+pairs)
 	return u.restore(ctx)
 }
 
-func (u *upgrader) file(name string) string { return filepath.Join(u.scratch, name) }
-
-// runTool runs a client subcommand of the given binary against the node at addr.
-func runTool(ctx context.Context, binary, password, addr string, args ...string) error {
-	_, err := toolOutput(ctx, binary, []string{"TRELLIS_SUPERUSER_PASSWORD=" + password, "TRELLIS_URL=http://" + addr}, args...)
-	return err
-}
-
-// toolOutput runs a subcommand of the given binary with additional environment variables, and
-// returns its standard output.
-func toolOutput(ctx context.Context, binary string, env []string, args ...string) ([]byte, error) {
-	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("trellis %s: %w: %.1500s", args[0], err, stderr.Bytes())
-	}
-	return out, nil
-}
+func (u *upgrader) file(name string) string { return filepath.Join(u.Scratch, name) }
 
 // protocol returns the protocol version that the cluster currently uses.
 func (u *upgrader) protocol() (uint32, error) {
-	view, err := u.clusterView()
+	view, err := u.ClusterView()
 	return view.Protocol, err
 }
 
@@ -137,8 +119,8 @@ func (u *upgrader) protocol() (uint32, error) {
 // node's data and checks that the older binary can restore its replicas from the upgraded nodes.
 func (u *upgrader) upgrade(ctx context.Context, node int) error {
 	return u.underLoad(ctx, node, func() error {
-		if node > 0 && node == u.nodes-1 {
-			if err := errors.Join(u.cluster.Kill(node), u.cluster.Wipe(node), u.start(ctx)); err != nil {
+		if node > 0 && node == u.Nodes-1 {
+			if err := errors.Join(u.Cluster.Kill(node), u.Cluster.Wipe(node), u.Start(ctx)); err != nil {
 				return err
 			}
 		}
@@ -158,13 +140,13 @@ func (u *upgrader) verifyFunctions(ctx context.Context) error {
 	if _, err := u.warmUpFunctions(ctx); err != nil {
 		return err
 	}
-	return u.underLoad(ctx, u.nodes, func() error { return client.Sleep(ctx, time.Second) })
+	return u.underLoad(ctx, u.Nodes, func() error { return client.Sleep(ctx, time.Second) })
 }
 
 // underLoad runs one numbered step of the upgrade while the clients run. It then checks their
 // histories and compares the digests of the replicas.
 func (u *upgrader) underLoad(ctx context.Context, step int, do func() error) error {
-	cfg := u.historyConfig(fmt.Sprintf("upgrade%ds", step), rand.New(rand.NewPCG(u.seed, uint64(step))).Uint64())
+	cfg := u.historyConfig(fmt.Sprintf("upgrade%ds", step), rand.New(rand.NewPCG(u.Seed, uint64(step))).Uint64())
 	recorder, err := history.NewRecorder(cfg)
 	if err != nil {
 		return err
@@ -187,7 +169,7 @@ func (u *upgrader) underLoad(ctx context.Context, step int, do func() error) err
 	}
 	u.total.Add(recorder.History().Counts)
 	return client.Retry(ctx, u.convergeTimeout, func() error { // Retry, because a replica may still be catching up.
-		pairs, err := u.compareReplicas()
+		pairs, err := u.CompareReplicas()
 		u.pairs += pairs
 		return err
 	})
@@ -195,14 +177,14 @@ func (u *upgrader) underLoad(ctx context.Context, step int, do func() error) err
 
 // replace restarts a node with the given binary.
 func (u *upgrader) replace(ctx context.Context, node int, binary string) error {
-	if err := u.cluster.Stop(node); err != nil {
+	if err := u.Cluster.Stop(node); err != nil {
 		return err
 	}
-	u.cluster.SetBinary(binary)
-	if err := u.cluster.Start(node); err != nil {
+	u.Cluster.SetBinary(binary)
+	if err := u.Cluster.Start(node); err != nil {
 		return err
 	}
-	return u.cluster.WaitAllReady(ctx)
+	return u.Cluster.WaitAllReady(ctx)
 }
 
 // verifyDowngrade restarts a node with the older binary. The node must start if the cluster's
@@ -238,14 +220,14 @@ func (u *upgrader) verifyDowngrade(ctx context.Context, oldProtocol uint32) erro
 	case now == oldProtocol && err != nil:
 		return fmt.Errorf("downgrade node while the cluster still uses protocol %d: %w", oldProtocol, err)
 	case now == oldProtocol:
-		fmt.Fprintf(u.out, "protocol is still %d: the downgrade to the older version succeeded\n", oldProtocol)
+		fmt.Fprintf(u.Out, "protocol is still %d: the downgrade to the older version succeeded\n", oldProtocol)
 		return u.replace(ctx, 0, u.to)
 	case !errors.Is(err, server.ErrExited):
 		return fmt.Errorf("binary with protocol %d did not exit on a cluster with protocol %d: %w", oldProtocol, now, err)
 	}
-	fmt.Fprintf(u.out, "protocol was raised to %d: the older version exits at startup, as expected\n", now)
-	u.cluster.SetBinary(u.to)
-	return errors.Join(u.cluster.Reap(0), u.start(ctx))
+	fmt.Fprintf(u.Out, "protocol was raised to %d: the older version exits at startup, as expected\n", now)
+	u.Cluster.SetBinary(u.to)
+	return errors.Join(u.Cluster.Reap(0), u.Start(ctx))
 }
 
 // protocolInVersion matches the supported protocol version in the output of "trellis --version".
@@ -254,20 +236,20 @@ var protocolInVersion = regexp.MustCompile(`protocol (\d+)`)
 // restore uses the newer binary to create a cluster from the older version's backup, and imports
 // the older version's export into it.
 func (u *upgrader) restore(ctx context.Context) error {
-	restored, err := u.restoreNode(ctx, u.to, u.file("restored"), "--from", u.file("backup.tar"))
+	restored, err := restoreNode(ctx, u.TestCluster, u.to, u.file("restored"), "--from", u.file("backup.tar"))
 	if err != nil {
 		return fmt.Errorf("restore the older version's backup: %w", err)
 	}
 	defer func() { _ = restored.Close() }() // A cleanup error does not affect the test result.
 	addr := restored.Addr(0)
-	tool := func(args ...string) error { return runTool(ctx, u.to, u.password, addr, args...) }
+	tool := func(args ...string) error { return harness.RunTool(ctx, u.to, u.Password, addr, args...) }
 	if err := errors.Join(restored.Start(0), restored.WaitReady(ctx, 0)); err != nil {
 		return fmt.Errorf("start a node from the older version's backup: %w", err)
 	}
 	if err := u.fixture.compare(ctx, addr); err != nil {
 		return fmt.Errorf("verify data after restoring the older version's backup: %w", err)
 	}
-	copied, err := client.Prepare(client.Setup{Addr: addr, Org: u.fixture.app.Org, App: "copy", Superuser: u.superuser, Password: u.password})
+	copied, err := client.Prepare(client.Setup{Addr: addr, Org: u.fixture.app.Org, App: "copy", Superuser: u.Superuser, Password: u.Password})
 	if err != nil {
 		return err
 	}
@@ -286,6 +268,6 @@ func (u *upgrader) restore(ctx context.Context) error {
 	if err := compareExports(before, after); err != nil {
 		return fmt.Errorf("compare the older version's export with its re-export: %w", err)
 	}
-	fmt.Fprintf(u.out, "restored the older version's backup and imported its export of %d lines\n", bytes.Count(before, []byte{'\n'}))
+	fmt.Fprintf(u.Out, "restored the older version's backup and imported its export of %d lines\n", bytes.Count(before, []byte{'\n'}))
 	return nil
 }

@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"context"
@@ -21,7 +21,7 @@ type quota struct {
 func (u *upgrader) fixtureQuota() (quota, error) {
 	var v struct{ Data quota }
 	path := fmt.Sprintf("/management/orgs/%s/apps/%s/quota", u.fixture.app.Org, u.fixture.app.App)
-	err := u.superuserRequest(u.cluster.Addr(0), http.MethodGet, path, &v)
+	err := u.SuperuserRequest(u.Cluster.Addr(0), http.MethodGet, path, &v)
 	return v.Data, err
 }
 
@@ -41,20 +41,20 @@ func (u *upgrader) verifyUsage(ctx context.Context) error {
 // verifyPointInTimeRestore restores the upgraded cluster from its archive. The result must be
 // paused, and must contain the fixture.
 func (u *upgrader) verifyPointInTimeRestore(ctx context.Context) error {
-	check, err := newRestoreCheck(ctx, u.testCluster, u.to, "ledgers")
+	check, err := newRestoreCheck(ctx, u.TestCluster, u.to, "ledgers")
 	if err != nil {
 		return err
 	}
 	fixture := *u.fixture // Record the responses again, because verifyResume changed the data.
-	if fixture.responses, err = fixture.readAll(ctx, u.cluster.Addr(0)); err != nil {
+	if fixture.responses, err = fixture.readAll(ctx, u.Cluster.Addr(0)); err != nil {
 		return err
 	}
 	if err := errors.Join(check.runWhile(ctx, func() error { return client.Sleep(ctx, 2*time.Second) }), check.checkpoint(ctx)); err != nil {
 		return err
 	}
-	return check.verify(ctx, rand.New(rand.NewPCG(u.seed, 0)), 1, func(addr string) error {
+	return check.verify(ctx, rand.New(rand.NewPCG(u.Seed, 0)), 1, func(addr string) error {
 		var v struct{ Data struct{ Paused bool } }
-		if err := u.superuserRequest(addr, http.MethodGet, "/system/cluster", &v); err != nil || !v.Data.Paused {
+		if err := u.SuperuserRequest(addr, http.MethodGet, "/system/cluster", &v); err != nil || !v.Data.Paused {
 			return errors.Join(errors.New("restored cluster is not paused"), err)
 		}
 		return fixture.compare(ctx, addr)

@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"bufio"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/workload"
 )
@@ -37,14 +38,14 @@ var victimOperations = []victimOperation{
 		return &eventWaiter{subscriber: subscriber{user: user}, writes: client.NewConn(user.Addr, client.Timeout)}
 	}},
 	// Sign-in is exempt from the latency goal, because password hashing is deliberately slow.
-	{name: "sign-in", rate: 1, slow: true, newWorker: requestWorker(http.MethodPost, "token", signInBody("user"))},
+	{name: "sign-in", rate: 1, slow: true, newWorker: requestWorker(http.MethodPost, "token", harness.SignInBody("user"))},
 }
 
 // createVictimData stores the entities that victimOperations use.
 func createVictimData(ctx context.Context, user client.Application) error {
 	return errors.Join(
-		send(ctx, user, http.MethodPost, "items", "["+numberedJSON(`{"name":"item%d","price":3}`, 10)+"]", nil),
-		send(ctx, user, http.MethodPost, "messages", `{"text":"hello"}`, nil))
+		harness.Send(ctx, user, http.MethodPost, "items", "["+harness.NumberedJSON(`{"name":"item%d","price":3}`, 10)+"]", nil),
+		harness.Send(ctx, user, http.MethodPost, "messages", `{"text":"hello"}`, nil))
 }
 
 // requestWorker returns a function that creates workers that send the same request repeatedly.

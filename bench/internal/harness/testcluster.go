@@ -1,4 +1,4 @@
-package main
+package harness
 
 import (
 	"cmp"
@@ -25,100 +25,100 @@ import (
 
 const metricsPath = "/metrics"
 
-// testCluster holds the servers under test and their applications. It is either a cluster of one or
+// TestCluster holds the servers under test and their applications. It is either a cluster of one or
 // more nodes that the harness starts and stops, or a single server that is already running.
-type testCluster struct {
-	nodes         int
-	numApps       int    // number of applications to create
-	seed          uint64 // seed for all random choices
-	allowExternal bool   // whether the command can use a server that is already running
-	injectsFaults bool   // whether the command accepts the fault injection flags
-	skipsMetrics  bool   // whether usage omits the allocations, because reporting them costs CPU time
-	growing       bool   // whether only the first node is started initially; see cluster.Config.Growing
+type TestCluster struct {
+	Nodes         int    // number of nodes
+	NumApps       int    // number of applications to create
+	Seed          uint64 // seed for all random choices
+	AllowExternal bool   // whether the command can use a server that is already running
+	InjectsFaults bool   // whether the command accepts the fault injection flags
+	SkipsMetrics  bool   // whether Usage omits the allocations, because reporting them costs CPU time
+	Growing       bool   // whether only the first node is started initially; see cluster.Config.Growing
 
-	binary   string
-	args     []string
-	env      []string // extra environment variables for each node
-	ready    time.Duration
-	dataDir  string
-	url      string
-	pid      int
-	org, app string
-	token    string
-	netns    bool
-	disks    bool
-	clock    bool
-	tls      bool  // whether args enable TLS
-	memoryMB int64 // memory limit of each node's cgroup, in MiB; 0 for none
+	Binary      string        // path of the server binary
+	Args        []string      // extra arguments for "trellis serve"
+	Env         []string      // extra environment variables for each node
+	Ready       time.Duration // timeout for a started server to become ready
+	URL         string        // URL of a server that is already running, or empty
+	Org, App    string        // names of the organization and its first application
+	Netns       bool          // whether each node has its own network namespace
+	Disks       bool          // whether each node has its own file system
+	Clock       bool          // whether the nodes have an adjustable wall clock
+	TLS         bool          // whether Args enable TLS
+	MemoryMB    int64         // memory limit of each node's cgroup, in MiB; 0 for none
+	VerifyEvery time.Duration // verify-every of the nodes; 0 keeps their default
 
-	verifyEvery time.Duration // verify-every of the nodes; 0 keeps their default
+	Out       io.Writer        // receives the command's report
+	Scratch   string           // directory for all files that the run writes
+	Clusters  int              // number of clusters created so far
+	Superuser string           // name of the superuser
+	Password  string           // password of the superuser
+	Cluster   *cluster.Cluster // nil when using a server that is already running
+	Apps      []client.Target  // applications, with their tokens
+	Checked   []server.Digest  // replicas of all nodes, as of the last call of CheckStopped
+	Cleanups  []func()         // additional cleanup functions that Close runs
 
-	out       io.Writer
-	scratch   string
-	clusters  int // number of clusters created so far
-	superuser string
-	password  string
-	cluster   *cluster.Cluster // nil when using a server that is already running
-	apps      []client.Target
-	operator  client.Target   // see operatorCall
-	checked   []server.Digest // replicas of all nodes, as of the last call of checkStopped
-	cleanups  []func()        // additional cleanup functions that close runs
-	siblings  []*testCluster  // further clusters that close stops
+	dataDir  string         // value of --data-dir
+	pid      int            // process ID of the server at URL, or 0
+	token    string         // bearer token for the server at URL
+	operator client.Target  // see OperatorCall
+	siblings []*TestCluster // further clusters that Close stops
 }
 
 // flags registers the flags that configure the servers under test.
-func (b *testCluster) flags(f *pflag.FlagSet) {
-	f.StringVar(&b.binary, "server", "", "server binary (default: build ./cmd/trellis, or use \"trellis\" from PATH outside the source tree)")
-	f.StringArrayVar(&b.args, "server-arg", nil, "extra argument for \"serve\"; may be repeated")
-	f.DurationVar(&b.ready, "ready", 30*time.Second, "timeout for a started server to become ready")
+func (b *TestCluster) flags(f *pflag.FlagSet) {
+	f.StringVar(&b.Binary, "server", "", "server binary (default: build ./cmd/trellis, or use \"trellis\" from PATH outside the source tree)")
+	f.StringArrayVar(&b.Args, "server-arg", nil, "extra argument for \"serve\"; may be repeated")
+	f.DurationVar(&b.Ready, "ready", 30*time.Second, "timeout for a started server to become ready")
 	f.StringVar(&b.dataDir, "data-dir", "", "directory for server data and logs (default: a temporary directory, removed unless the run fails)")
-	f.Uint64Var(&b.seed, "seed", b.seed, "seed for all random choices")
-	b.org, b.app = "bench", "load"
-	if b.allowExternal {
-		f.StringVar(&b.org, "org", b.org, "organization")
-		f.StringVar(&b.app, "app", b.app, "application")
-		f.StringVar(&b.url, "url", "", "use the server running at this URL instead of starting one; requires --token or TRELLIS_SUPERUSER_PASSWORD")
+	f.Uint64Var(&b.Seed, "seed", b.Seed, "seed for all random choices")
+	b.Org, b.App = "bench", "load"
+	if b.AllowExternal {
+		f.StringVar(&b.Org, "org", b.Org, "organization")
+		f.StringVar(&b.App, "app", b.App, "application")
+		f.StringVar(&b.URL, "url", "", "use the server running at this URL instead of starting one; requires --token or TRELLIS_SUPERUSER_PASSWORD")
 		f.IntVar(&b.pid, "pid", 0, "process ID of the server at --url, if it is local; enables CPU and memory measurements")
 		f.StringVar(&b.token, "token", "", "bearer token for --org and --app (default: create both as the superuser and request a token)")
 	}
-	if b.injectsFaults {
-		f.IntVar(&b.nodes, "nodes", b.nodes, fmt.Sprintf("number of nodes, 1 to %d", cluster.MaxNodes))
-		f.BoolVar(&b.netns, "netns", false, "run each node in its own network namespace to enable network faults (requires root, iproute2 and /dev/net/tun)")
-		f.BoolVar(&b.disks, "disks", false, "give each node its own file system to enable disk faults (requires root, loop devices, e2fsprogs and util-linux)")
-		f.BoolVar(&b.clock, "clock", false, "build the server with an adjustable wall clock to enable clock faults (recompiles the standard library)")
+	if b.InjectsFaults {
+		f.IntVar(&b.Nodes, "nodes", b.Nodes, fmt.Sprintf("number of nodes, 1 to %d", cluster.MaxNodes))
+		f.BoolVar(&b.Netns, "netns", false, "run each node in its own network namespace to enable network faults (requires root, iproute2 and /dev/net/tun)")
+		f.BoolVar(&b.Disks, "disks", false, "give each node its own file system to enable disk faults (requires root, loop devices, e2fsprogs and util-linux)")
+		f.BoolVar(&b.Clock, "clock", false, "build the server with an adjustable wall clock to enable clock faults (recompiles the standard library)")
 	}
 }
 
-// open connects to the server at --url, or builds the server and starts a cluster. It then creates
+// Open connects to the server at --url, or builds the server and starts a cluster. It then creates
 // the applications.
-func (b *testCluster) open(ctx context.Context) error {
-	b.superuser = cmp.Or(os.Getenv("TRELLIS_SUPERUSER_NAME"), "superuser")
-	b.password = cmp.Or(b.password, os.Getenv("TRELLIS_SUPERUSER_PASSWORD"))
-	if b.url != "" {
-		return b.useExternalServer(ctx)
+func (b *TestCluster) Open(ctx context.Context) error {
+	b.Superuser = cmp.Or(os.Getenv("TRELLIS_SUPERUSER_NAME"), "superuser")
+	b.Password = cmp.Or(b.Password, os.Getenv("TRELLIS_SUPERUSER_PASSWORD"))
+	if b.URL != "" {
+		return b.UseExternalServer(ctx)
 	}
-	b.password = cmp.Or(b.password, rand.Text())
+	b.Password = cmp.Or(b.Password, rand.Text())
 	var err error
 	switch {
-	case b.clock && b.binary != "":
+	case b.Clock && b.Binary != "":
 		return errors.New("--clock cannot be combined with --server")
-	case b.clock:
-		b.binary, err = server.BuildClock(ctx, b.scratch)
-	case b.binary == "":
-		b.binary, err = server.Find(ctx, b.scratch)
+	case b.Clock:
+		b.Binary, err = server.BuildClock(ctx, b.Scratch)
+	case b.Binary == "":
+		b.Binary, err = server.Find(ctx, b.Scratch)
 	}
 	if err != nil {
 		return err
 	}
-	return b.recreateCluster(ctx)
+	return b.RecreateCluster(ctx)
 }
 
-// createScratchDir creates the directory for all files that the run writes.
-func (b *testCluster) createScratchDir() (err error) {
-	if b.scratch = b.dataDir; b.scratch != "" {
-		err = os.MkdirAll(b.scratch, 0o755)
+// CreateScratchDir creates the directory for all files that the run writes.
+func (b *TestCluster) CreateScratchDir() (err error) {
+	if b.Scratch = b.dataDir; b.Scratch != "" {
+		err = os.MkdirAll(b.Scratch, 0o755)
 	} else {
-		b.scratch, err = os.MkdirTemp("", "trellis-bench-")
+		b.Scratch, err = os.MkdirTemp("", "trellis-bench-")
 	}
 	if err != nil {
 		return fmt.Errorf("create data directory: %w", err)
@@ -126,111 +126,111 @@ func (b *testCluster) createScratchDir() (err error) {
 	return nil
 }
 
-// useExternalServer prepares the applications on the server that is already running at --url.
-func (b *testCluster) useExternalServer(ctx context.Context) error {
-	addr, err := client.AddrOf(b.url)
+// UseExternalServer prepares the applications on the server that is already running at --url.
+func (b *TestCluster) UseExternalServer(ctx context.Context) error {
+	addr, err := client.AddrOf(b.URL)
 	if err != nil {
 		return err
 	}
 	if b.token != "" {
-		b.apps = []client.Target{{Addr: addr, Org: b.org, App: b.app, Token: b.token}}
+		b.Apps = []client.Target{{Addr: addr, Org: b.Org, App: b.App, Token: b.token}}
 		return nil
 	}
-	if b.password == "" {
+	if b.Password == "" {
 		return errors.New("--url requires --token or the TRELLIS_SUPERUSER_PASSWORD environment variable")
 	}
 	return b.createApps(ctx, addr)
 }
 
-// recreateCluster closes the current cluster, if any, starts a new one and creates the
+// RecreateCluster closes the current cluster, if any, starts a new one and creates the
 // applications.
-func (b *testCluster) recreateCluster(ctx context.Context) error {
-	if b.cluster != nil {
-		if err := b.cluster.Close(); err != nil {
+func (b *TestCluster) RecreateCluster(ctx context.Context) error {
+	if b.Cluster != nil {
+		if err := b.Cluster.Close(); err != nil {
 			return err
 		}
 	}
-	b.clusters++
+	b.Clusters++
 	var err error
-	if b.cluster, err = cluster.New(ctx, b.config()); err != nil && b.netns {
-		fmt.Fprintf(b.out, "\nNETWORK FAULTS DISABLED: %v\nContinuing without them.\n\n", err)
-		b.netns = false
-		b.cluster, err = cluster.New(ctx, b.config())
+	if b.Cluster, err = cluster.New(ctx, b.Config()); err != nil && b.Netns {
+		fmt.Fprintf(b.Out, "\nNETWORK FAULTS DISABLED: %v\nContinuing without them.\n\n", err)
+		b.Netns = false
+		b.Cluster, err = cluster.New(ctx, b.Config())
 	}
 	if err != nil {
 		return err
 	}
-	if b.growing {
-		err = errors.Join(b.cluster.Start(0), b.cluster.WaitReady(ctx, 0))
+	if b.Growing {
+		err = errors.Join(b.Cluster.Start(0), b.Cluster.WaitReady(ctx, 0))
 	} else {
-		err = b.start(ctx)
+		err = b.Start(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	b.operator = client.Target{Addr: b.cluster.Addr(0)}
-	return b.createApps(ctx, b.cluster.Addr(0))
+	b.operator = client.Target{Addr: b.Cluster.Addr(0)}
+	return b.createApps(ctx, b.Cluster.Addr(0))
 }
 
-// startSibling starts another cluster in a subdirectory. It has the configuration of b, as changed
+// StartSibling starts another cluster in a subdirectory. It has the configuration of b, as changed
 // by configure, and is closed together with b. All other clusters must be running, because the new
 // one could otherwise take their ports.
-func (b *testCluster) startSibling(ctx context.Context, dir string, configure func(*testCluster)) (*testCluster, error) {
+func (b *TestCluster) StartSibling(ctx context.Context, dir string, configure func(*TestCluster)) (*TestCluster, error) {
 	s := *b
-	s.cluster, s.cleanups, s.siblings, s.dataDir = nil, nil, nil, filepath.Join(b.scratch, dir)
+	s.Cluster, s.Cleanups, s.siblings, s.dataDir = nil, nil, nil, filepath.Join(b.Scratch, dir)
 	configure(&s)
 	b.siblings = append(b.siblings, &s)
-	if err := s.createScratchDir(); err != nil {
+	if err := s.CreateScratchDir(); err != nil {
 		return nil, err
 	}
-	return &s, s.recreateCluster(ctx)
+	return &s, s.RecreateCluster(ctx)
 }
 
-// dir returns the directory that holds the current cluster's data and logs.
-func (b *testCluster) dir() string {
-	return filepath.Join(b.scratch, fmt.Sprintf("cluster%d", b.clusters))
+// Dir returns the directory that holds the current cluster's data and logs.
+func (b *TestCluster) Dir() string {
+	return filepath.Join(b.Scratch, fmt.Sprintf("cluster%d", b.Clusters))
 }
 
-func (b *testCluster) config() cluster.Config {
-	env := b.env
+func (b *TestCluster) Config() cluster.Config {
+	env := b.Env
 	// Disable the shutdown delay, because there is no load balancer to wait for. An explicit
 	// --shutdown-delay flag takes precedence over this environment variable.
-	if server.HasFlag(b.binary, "--shutdown-delay") {
+	if server.HasFlag(b.Binary, "--shutdown-delay") {
 		env = append([]string{"TRELLIS_SHUTDOWN_DELAY=0s"}, env...)
 	}
-	if b.verifyEvery > 0 && server.HasFlag(b.binary, "--verify-every") {
-		env = append([]string{"TRELLIS_VERIFY_EVERY=" + b.verifyEvery.String()}, env...)
+	if b.VerifyEvery > 0 && server.HasFlag(b.Binary, "--verify-every") {
+		env = append([]string{"TRELLIS_VERIFY_EVERY=" + b.VerifyEvery.String()}, env...)
 	}
-	return cluster.Config{Nodes: b.nodes, Growing: b.growing, Binary: b.binary, Dir: b.dir(), Superuser: b.superuser, Password: b.password,
-		Secret: b.secret(), Args: b.args, TLS: b.tls, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, MemoryBytes: b.memoryMB << 20, Seed: b.seed}
+	return cluster.Config{Nodes: b.Nodes, Growing: b.Growing, Binary: b.Binary, Dir: b.Dir(), Superuser: b.Superuser, Password: b.Password,
+		Secret: b.Secret(), Args: b.Args, TLS: b.TLS, Env: env, Ready: b.Ready, Network: b.Netns, Disks: b.Disks, MemoryBytes: b.MemoryMB << 20, Seed: b.Seed}
 }
 
-// secret returns the cluster secret. It is derived from the password, so that a later run can reuse
+// Secret returns the cluster secret. It is derived from the password, so that a later run can reuse
 // the same --data-dir.
-func (b *testCluster) secret() string {
-	return "the secret of the harness, whose password is " + b.password
+func (b *TestCluster) Secret() string {
+	return "the secret of the harness, whose password is " + b.Password
 }
 
-// start starts all stopped nodes and waits until every node is ready.
-func (b *testCluster) start(ctx context.Context) error {
-	if err := b.cluster.StartAll(); err != nil {
+// Start starts all stopped nodes and waits until every node is ready.
+func (b *TestCluster) Start(ctx context.Context) error {
+	if err := b.Cluster.StartAll(); err != nil {
 		return err
 	}
-	return b.cluster.WaitAllReady(ctx)
+	return b.Cluster.WaitAllReady(ctx)
 }
 
 // createApps creates the applications. It retries on status 503, which a newly formed cluster may
 // return.
-func (b *testCluster) createApps(ctx context.Context, addr string) error {
-	b.apps = make([]client.Target, max(1, b.numApps))
-	for i := range b.apps {
-		name := b.app
+func (b *TestCluster) createApps(ctx context.Context, addr string) error {
+	b.Apps = make([]client.Target, max(1, b.NumApps))
+	for i := range b.Apps {
+		name := b.App
 		if i > 0 {
 			name += strconv.Itoa(i)
 		}
 		var permanentErr error
-		err := client.Retry(ctx, b.ready, func() (err error) {
-			b.apps[i], err = client.Prepare(client.Setup{Addr: addr, Org: b.org, App: name, Superuser: b.superuser, Password: b.password})
+		err := client.Retry(ctx, b.Ready, func() (err error) {
+			b.Apps[i], err = client.Prepare(client.Setup{Addr: addr, Org: b.Org, App: name, Superuser: b.Superuser, Password: b.Password})
 			if client.StatusOf(err) != http.StatusServiceUnavailable {
 				permanentErr, err = err, nil
 			}
@@ -243,27 +243,27 @@ func (b *testCluster) createApps(ctx context.Context, addr string) error {
 	return nil
 }
 
-// application returns the i'th application with the addresses of all nodes.
-func (b *testCluster) application(i int) client.Application {
-	a := client.Application{Target: b.apps[i], Nodes: []string{b.apps[i].Addr}}
-	if b.cluster != nil {
-		a.Nodes = b.cluster.Addrs()
+// Application returns the i'th application with the addresses of all nodes.
+func (b *TestCluster) Application(i int) client.Application {
+	a := client.Application{Target: b.Apps[i], Nodes: []string{b.Apps[i].Addr}}
+	if b.Cluster != nil {
+		a.Nodes = b.Cluster.Addrs()
 	}
 	return a
 }
 
-// usage returns the resource usage of the given nodes, or nil if it is unavailable for any of them.
-func (b *testCluster) usage(nodes ...int) []server.Usage {
+// Usage returns the resource usage of the given nodes, or nil if it is unavailable for any of them.
+func (b *TestCluster) Usage(nodes ...int) []server.Usage {
 	var all []server.Usage
 	for _, i := range nodes {
 		var u server.Usage
 		err := errors.New("server process ID is unknown")
-		if b.skipsMetrics {
-			u, err = b.cluster.Usage(i, "")
-		} else if b.cluster != nil {
-			u, err = b.cluster.Usage(i, metricsPath)
+		if b.SkipsMetrics {
+			u, err = b.Cluster.Usage(i, "")
+		} else if b.Cluster != nil {
+			u, err = b.Cluster.Usage(i, metricsPath)
 		} else if b.pid != 0 {
-			u, err = server.Read(b.pid, b.apps[0].Addr, metricsPath, client.Basic(b.superuser, b.password))
+			u, err = server.Read(b.pid, b.Apps[0].Addr, metricsPath, client.Basic(b.Superuser, b.Password))
 		}
 		if err != nil {
 			return nil
@@ -273,63 +273,63 @@ func (b *testCluster) usage(nodes ...int) []server.Usage {
 	return all
 }
 
-// allNodes returns the indexes of all nodes.
-func (b *testCluster) allNodes() []int {
-	nodes := make([]int, b.nodes)
+// AllNodes returns the indexes of all nodes.
+func (b *TestCluster) AllNodes() []int {
+	nodes := make([]int, b.Nodes)
 	for i := range nodes {
 		nodes[i] = i
 	}
 	return nodes
 }
 
-// firstNodeUsage returns the resource usage of node 0, or nil if it is unavailable.
-func (b *testCluster) firstNodeUsage() []server.Usage { return b.usage(0) }
+// FirstNodeUsage returns the resource usage of node 0, or nil if it is unavailable.
+func (b *TestCluster) FirstNodeUsage() []server.Usage { return b.Usage(0) }
 
-// diskBytes returns the disk space used by the first node's data directory, or -1 if it is unknown.
-func (b *testCluster) diskBytes() int64 {
-	if b.cluster == nil {
+// DiskBytes returns the disk space used by the first node's data directory, or -1 if it is unknown.
+func (b *TestCluster) DiskBytes() int64 {
+	if b.Cluster == nil {
 		return -1
 	}
-	n, err := server.DiskBytes(b.cluster.DataDir(0))
+	n, err := server.DiskBytes(b.Cluster.DataDir(0))
 	if err != nil {
 		return -1
 	}
 	return n
 }
 
-// exitError returns an error that lists the nodes that exited unexpectedly, or nil if there are
+// ExitError returns an error that lists the nodes that exited unexpectedly, or nil if there are
 // none.
-func (b *testCluster) exitError() error {
+func (b *TestCluster) ExitError() error {
 	var err error
-	for i := range b.nodes {
-		if b.cluster.Died(i) {
-			err = errors.Join(err, fmt.Errorf("node %d exited unexpectedly; log tail: %s", i, b.cluster.LogTail(i)))
+	for i := range b.Nodes {
+		if b.Cluster.Died(i) {
+			err = errors.Join(err, fmt.Errorf("node %d exited unexpectedly; log tail: %s", i, b.Cluster.LogTail(i)))
 		}
 	}
 	return err
 }
 
-// checkStopped compares all replicas, stops all nodes and runs "trellis check" on their data. It
+// CheckStopped compares all replicas, stops all nodes and runs "trellis check" on their data. It
 // returns the number of replica pairs compared. The caller must ensure that no writes are in
 // progress.
-func (b *testCluster) checkStopped(ctx context.Context) (pairs int, err error) {
+func (b *TestCluster) CheckStopped(ctx context.Context) (pairs int, err error) {
 	// Retry, because the nodes also write in the background. Replicas that differ never converge.
-	if err := client.Retry(ctx, time.Minute, func() (err error) { pairs, err = b.compareReplicas(); return err }); err != nil {
+	if err := client.Retry(ctx, time.Minute, func() (err error) { pairs, err = b.CompareReplicas(); return err }); err != nil {
 		return pairs, err
 	}
-	if err := errors.Join(b.checkNoMismatch(), b.cluster.StopAll()); err != nil {
+	if err := errors.Join(b.checkNoMismatch(), b.Cluster.StopAll()); err != nil {
 		return pairs, err
 	}
-	digests := make([][]server.Digest, b.nodes)
-	for i := range b.nodes {
-		r, checkErr := b.cluster.Check(ctx, i)
+	digests := make([][]server.Digest, b.Nodes)
+	for i := range b.Nodes {
+		r, checkErr := b.Cluster.Check(ctx, i)
 		if checkErr == nil && !r.Clean {
 			checkErr = fmt.Errorf("check of node %d failed: %s", i, r.Output)
 		}
 		err = errors.Join(err, checkErr)
 		digests[i] = r.Digests
 	}
-	b.checked = slices.Concat(digests...)
+	b.Checked = slices.Concat(digests...)
 	differences, compared := server.CompareDigests(digests)
 	if len(differences) > 0 {
 		err = errors.Join(err, errors.New("replicas differ: "+strings.Join(differences, "; ")))
@@ -337,12 +337,12 @@ func (b *testCluster) checkStopped(ctx context.Context) (pairs int, err error) {
 	return pairs + compared, err
 }
 
-// compareReplicas requests a comparison of the state hashes of each partition's replicas. It
+// CompareReplicas requests a comparison of the state hashes of each partition's replicas. It
 // returns the number of comparisons, where a partition with n replicas counts as n-1 comparisons.
-func (b *testCluster) compareReplicas() (compared int, err error) {
-	conn := client.NewConn(b.cluster.Addr(0), client.Timeout)
+func (b *TestCluster) CompareReplicas() (compared int, err error) {
+	conn := client.NewConn(b.Cluster.Addr(0), client.Timeout)
 	defer conn.Close() //nolint:errcheck // there are no pending writes
-	superuser := "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(b.superuser+":"+b.password))
+	superuser := "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(b.Superuser+":"+b.Password))
 	for p := 0; ; p++ {
 		var result struct {
 			Data struct {
@@ -355,7 +355,7 @@ func (b *testCluster) compareReplicas() (compared int, err error) {
 				}
 			}
 		}
-		err := client.Target{Addr: b.cluster.Addr(0)}.CallWith(conn, http.MethodGet, fmt.Sprintf("/system/cluster/verify/%d", p), nil, &result, superuser)
+		err := client.Target{Addr: b.Cluster.Addr(0)}.CallWith(conn, http.MethodGet, fmt.Sprintf("/system/cluster/verify/%d", p), nil, &result, superuser)
 		switch {
 		case client.StatusOf(err) == http.StatusNotFound:
 			return compared, nil // All partitions have been compared.
@@ -368,58 +368,58 @@ func (b *testCluster) compareReplicas() (compared int, err error) {
 	}
 }
 
-// findPartition returns the partition that stores an application. It writes to the application and
+// FindPartition returns the partition that stores an application. It writes to the application and
 // observes which partition's applied index grows the most.
-func (b *testCluster) findPartition(app client.Target) (int, error) {
+func (b *TestCluster) FindPartition(app client.Target) (int, error) {
 	conn := client.NewConn(app.Addr, client.Timeout)
 	defer conn.Close() //nolint:errcheck // there are no pending writes
-	before := b.cluster.Replicas()
+	before := b.Cluster.Replicas()
 	const writes = 40
 	for i := range writes {
 		if err := app.Call(conn, http.MethodPut, app.Path("probes", "probe"), map[string]int{"n": i}, nil); err != nil {
 			return 0, err
 		}
 	}
-	if p, known := cluster.BusiestPartition(before, b.cluster.Replicas()); known {
+	if p, known := cluster.BusiestPartition(before, b.Cluster.Replicas()); known {
 		return p, nil
 	}
 	return cluster.AnyPartition, nil
 }
 
-// close stops the servers and removes their data. The data is kept if --data-dir was set or the run
+// Close stops the servers and removes their data. The data is kept if --data-dir was set or the run
 // failed.
-func (b *testCluster) close(failed bool) error {
+func (b *TestCluster) Close(failed bool) error {
 	var err error
-	if b.cluster != nil {
-		err = b.cluster.Close()
+	if b.Cluster != nil {
+		err = b.Cluster.Close()
 	}
 	for _, s := range b.siblings {
-		err = errors.Join(err, s.close(failed))
+		err = errors.Join(err, s.Close(failed))
 	}
-	for _, cleanup := range b.cleanups {
+	for _, cleanup := range b.Cleanups {
 		cleanup()
 	}
-	if b.scratch == "" || b.dataDir != "" {
+	if b.Scratch == "" || b.dataDir != "" {
 		return err
 	}
-	if b.cluster != nil && (failed || err != nil) {
-		fmt.Fprintln(os.Stderr, "bench: data and logs kept in", b.scratch)
+	if b.Cluster != nil && (failed || err != nil) {
+		fmt.Fprintln(os.Stderr, "bench: data and logs kept in", b.Scratch)
 		return err
 	}
-	return os.RemoveAll(b.scratch)
+	return os.RemoveAll(b.Scratch)
 }
 
-// functions returns the management interface for the functions of an application.
-func (b *testCluster) functions(app client.Target) client.Functions {
-	return client.Functions{App: app, Authorization: client.Basic(b.superuser, b.password)}
+// Functions returns the management interface for the functions of an application.
+func (b *TestCluster) Functions(app client.Target) client.Functions {
+	return client.Functions{App: app, Authorization: client.Basic(b.Superuser, b.Password)}
 }
 
 // checkNoMismatch returns an error if a verification has ever found different replicas. A later
 // comparison would not reveal that, because the cluster replaces such replicas.
-func (b *testCluster) checkNoMismatch() error {
-	view, err := b.clusterView()
+func (b *TestCluster) checkNoMismatch() error {
+	view, err := b.ClusterView()
 	if client.StatusOf(err) == http.StatusNotFound {
-		return nil // The server has no cluster API; see compareReplicas.
+		return nil // The server has no cluster API; see CompareReplicas.
 	}
 	for _, p := range view.Partitions {
 		if p.Verification.Mismatches > 0 {

@@ -1,27 +1,28 @@
-package main
+package measure
 
 import (
 	"context"
 	"errors"
 	"fmt"
 
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/report"
 )
 
 // compareBuilds implements run --against. It measures two builds alternately.
 func (r *runner) compareBuilds(ctx context.Context) (err error) {
-	if r.set, err = r.fill(ctx, r.testCluster); err != nil {
+	if r.set, err = r.fill(ctx, r.TestCluster); err != nil {
 		return err
 	}
-	other, err := r.deploy(ctx, "against", func(b *testCluster) { b.binary = r.against })
+	other, err := r.deploy(ctx, "against", func(b *harness.TestCluster) { b.Binary = r.against })
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.cluster.StopAll(), other.cluster.StopAll()); err != nil {
+	if err := errors.Join(r.Cluster.StopAll(), other.Cluster.StopAll()); err != nil {
 		return err
 	}
-	sides := []*deployment{{r.testCluster, r.set}, other}
-	comparison := &report.Comparison{Head: r.head("this", r.binary, "against", r.against, "rounds", r.rounds, "nodes", r.nodes, "entities", r.entities)}
+	sides := []*deployment{{r.TestCluster, r.set}, other}
+	comparison := &report.Comparison{Head: r.head("this", r.Binary, "against", r.against, "rounds", r.rounds, "nodes", r.Nodes, "entities", r.entities)}
 	for round := range r.rounds {
 		if err := r.compareRound(ctx, sides, round, comparison); err != nil {
 			return fmt.Errorf("run round %d: %w", round+1, err)
@@ -35,20 +36,20 @@ func (r *runner) compareBuilds(ctx context.Context) (err error) {
 // from one start to the next.
 func (r *runner) compareRound(ctx context.Context, sides []*deployment, round int, comparison *report.Comparison) (err error) {
 	for _, s := range sides {
-		if err := s.start(ctx); err != nil {
+		if err := s.Start(ctx); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, s.exitError(), s.cluster.StopAll()) }()
+		defer func() { err = errors.Join(err, s.ExitError(), s.Cluster.StopAll()) }()
 	}
 	offset := round
 	for _, n := range r.connections {
 		for _, kind := range r.kinds {
 			rows, err := rotate(offset, sides, func(s *deployment) (report.Row, error) {
-				m := measurement{name: string(kind), label: "this", plan: r.plan(n), worker: workers(s.set, kind, s.cluster.Addrs()...)}
+				m := measurement{name: string(kind), label: "this", plan: r.plan(n), worker: workers(s.set, kind, s.Cluster.Addrs()...)}
 				if s != sides[0] {
 					m.label = "against"
 				}
-				row, err := r.measureNodes(ctx, m, s.testCluster, s.allNodes())
+				row, err := r.measureNodes(ctx, m, s.TestCluster, s.AllNodes())
 				return row.Row, err
 			})
 			if err != nil {

@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"bufio"
@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/limit"
 	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/report"
@@ -21,10 +22,10 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/workload"
 )
 
-// driver runs the measurements of every benchmark command. A command is a scenario: a [job] that
-// embeds the driver, loads its data and describes each [measurement].
+// driver runs the measurements of every benchmark command. A command is a scenario: a
+// [harness.Job] that embeds the driver, loads its data and describes each [measurement].
 type driver struct {
-	*testCluster
+	*harness.TestCluster
 	connections []int
 	duration    time.Duration
 	warmUp      time.Duration
@@ -47,14 +48,14 @@ type measurement struct {
 }
 
 // measure runs a measurement and prints a summary.
-func (d *driver) measure(ctx context.Context, m measurement) (report.Row, usageSpan, error) {
+func (d *driver) measure(ctx context.Context, m measurement) (report.Row, harness.UsageSpan, error) {
 	if m.usage == nil {
-		m.usage = d.firstNodeUsage
+		m.usage = d.FirstNodeUsage
 	}
-	row, spent, err := measure(ctx, m.name, m.plan, m.usage, func(i int) (load.Worker, error) { return m.worker(i), nil })
+	row, spent, err := harness.Measure(ctx, m.name, m.plan, m.usage, func(i int) (load.Worker, error) { return m.worker(i), nil })
 	if err == nil {
 		row.CompareWithLimit(m.baseline)
-		printProgress(row, m.label)
+		harness.PrintProgress(row, m.label)
 	}
 	return row, spent, err
 }
@@ -70,11 +71,11 @@ func (d *driver) measureStrictly(ctx context.Context, m measurement) (report.Row
 
 // measureNodes is like [driver.measure], but reports the resource usage of the given nodes of a
 // cluster, and their sum.
-func (d *driver) measureNodes(ctx context.Context, m measurement, c *testCluster, nodes []int) (report.ClusterRow, error) {
-	m.usage = func() []server.Usage { return c.usage(nodes...) }
+func (d *driver) measureNodes(ctx context.Context, m measurement, c *harness.TestCluster, nodes []int) (report.ClusterRow, error) {
+	m.usage = func() []server.Usage { return c.Usage(nodes...) }
 	row, spent, err := d.measure(ctx, m)
 	result := report.ClusterRow{Row: row}
-	result.SetUsage(nodes, spent.before, spent.after, spent.client)
+	result.SetUsage(nodes, spent.Before, spent.After, spent.Client)
 	return result, err
 }
 
@@ -156,7 +157,7 @@ func (d *driver) head(settings ...any) report.Head {
 // writeReport prints a report and writes it to the files requested by --json, --markdown and
 // --html.
 func (d *driver) writeReport(r interface{ WriteMarkdown(io.Writer) error }) error {
-	if err := r.WriteMarkdown(d.out); err != nil {
+	if err := r.WriteMarkdown(d.Out); err != nil {
 		return err
 	}
 	return errors.Join(writeToFile(d.jsonFile, func(w io.Writer) error { return report.WriteJSON(w, r) }), writeToFile(d.mdFile, r.WriteMarkdown),
@@ -172,48 +173,6 @@ func writeToFile(name string, write func(io.Writer) error) error {
 		return fmt.Errorf("write report: %w", err)
 	}
 	return errors.Join(write(f), f.Close())
-}
-
-// usageSpan holds the servers' resource usage before and after a measurement, and the CPU time that
-// this process used during it. The slices are nil if server usage is unavailable.
-type usageSpan struct {
-	before, after []server.Usage
-	client        time.Duration
-}
-
-// measure runs a load plan and returns the result as a report row. The row includes resource usage
-// only if the usage callback returns data for exactly one server.
-func measure(ctx context.Context, name string, plan load.Plan, usage func() []server.Usage, worker func(int) (load.Worker, error)) (report.Row, usageSpan, error) {
-	var s usageSpan
-	plan.Watch = progressPrinter(name, plan.Connections)
-	result, err := load.Run(ctx, plan, worker, func() { s.before, s.client = usage(), server.SelfCPUTime() })
-	if err != nil {
-		return report.Row{}, s, fmt.Errorf("run workload %s with %d connections: %w", name, plan.Connections, err)
-	}
-	s.client = server.SelfCPUTime() - s.client
-	s.after = usage()
-	row := report.NewRow(name, plan, result)
-	if len(s.before) == 1 && len(s.after) == 1 {
-		row.SetUsage(s.before[0], s.after[0], s.client)
-	}
-	return row, s, nil
-}
-
-// progressPrinter returns a function that displays live statistics on a single terminal line. It
-// returns nil if standard error is not a terminal.
-func progressPrinter(name string, connections int) func(load.Sample) {
-	if info, err := os.Stderr.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
-		return nil
-	}
-	return func(m load.Sample) {
-		fmt.Fprintf(os.Stderr, "%-40s %3d connections %9.0f/s  p99 %6.0f µs  %d failed\x1b[K\r", name, connections, m.Throughput, m.P99, m.Failed)
-	}
-}
-
-// printProgress prints a one-line summary of a finished measurement to standard error.
-func printProgress(row report.Row, label string) {
-	fmt.Fprintf(os.Stderr, "%-40s %-8s %3d connections %9.0f/s  p50 %6.0f µs  p99 %6.0f µs  errors %v\n",
-		row.Workload, label, row.Connections, row.Throughput, row.Latency.P50, row.Latency.P99, row.Errors)
 }
 
 // startBaseline runs this binary's limit subcommand as a child process.
@@ -260,7 +219,7 @@ func startHandler(ctx context.Context, args ...string) (addr string, pid int, st
 // measureBareHandler measures a minimal HTTP handler in a separate process. The handler's responses
 // have the same size as the server's response for path.
 func (d *driver) measureBareHandler(ctx context.Context, connections int, name, path string) (report.Row, error) {
-	target := d.apps[0]
+	target := d.Apps[0]
 	bytes, err := workload.ResponseSize(target, path)
 	if err != nil {
 		return report.Row{}, err

@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"context"
@@ -27,7 +27,7 @@ type failover struct {
 	injections []plan.Injection
 }
 
-func (f *failover) flags(s *pflag.FlagSet) {
+func (f *failover) Flags(s *pflag.FlagSet) {
 	f.measureFlags(s, 40*time.Second, 2*time.Second, 16)
 	s.StringSliceVar(&f.faults, "faults", []string{"kill-leader@10s"}, "faults to inject and their offsets into the measurement, such as kill-leader@10s,rolling-restart@40s")
 	s.DurationVar(&f.faultDuration, "lasting", 10*time.Second, "duration of each fault; a killed node is restarted afterward")
@@ -37,7 +37,7 @@ func (f *failover) flags(s *pflag.FlagSet) {
 	s.IntVar(&f.pageSize, "page", 100, "page size of the list workload")
 }
 
-func (f *failover) prepare(context.Context) (err error) {
+func (f *failover) Prepare(context.Context) (err error) {
 	switch {
 	case f.rate <= 0:
 		return fmt.Errorf("--rate must be positive (got %v)", f.rate)
@@ -46,17 +46,17 @@ func (f *failover) prepare(context.Context) (err error) {
 	case len(f.connections) != 1:
 		return fmt.Errorf("--connections must be a single number (got %v)", f.connections)
 	}
-	f.injections, err = plan.Schedule(f.faults, f.faultDuration, plan.Config{Nodes: f.nodes, Duration: f.duration, Network: f.netns, Wipe: true, Disks: f.disks, Clock: f.clock})
+	f.injections, err = plan.Schedule(f.faults, f.faultDuration, plan.Config{Nodes: f.Nodes, Duration: f.duration, Network: f.Netns, Wipe: true, Disks: f.Disks, Clock: f.Clock})
 	return errors.Join(err, f.selectWorkloads())
 }
 
-func (f *failover) run(ctx context.Context) error {
-	r := &report.Failover{Head: f.head("nodes", strconv.Itoa(f.nodes), "entities", strconv.Itoa(f.entities))}
+func (f *failover) Run(ctx context.Context) error {
+	r := &report.Failover{Head: f.head("nodes", strconv.Itoa(f.Nodes), "entities", strconv.Itoa(f.entities))}
 	var err error
-	if f.set, err = f.fill(ctx, f.testCluster); err != nil {
+	if f.set, err = f.fill(ctx, f.TestCluster); err != nil {
 		return err
 	}
-	partition, err := f.findPartition(f.apps[0])
+	partition, err := f.FindPartition(f.Apps[0])
 	if err != nil {
 		return err
 	}
@@ -122,18 +122,18 @@ func (f *failover) inject(ctx context.Context, s plan.Injection, partition int, 
 	if err := client.Sleep(ctx, s.At-time.Since(startTime)); err != nil {
 		return report.Fault{}, err
 	}
-	v := s.ChooseTargets(f.cluster.Replicas(), partition)
+	v := s.ChooseTargets(f.Cluster.Replicas(), partition)
 	fault := report.Fault{Name: s.Describe(v), At: time.Since(startTime).Seconds()}
-	err := s.Run(ctx, f.cluster, v)
+	err := s.Run(ctx, f.Cluster, v)
 	fault.Healed = time.Since(startTime).Seconds()
-	return fault, errors.Join(err, f.exitError())
+	return fault, errors.Join(err, f.ExitError())
 }
 
 // worker returns a client that switches to the next node after a failure, like a client that is
 // configured with all nodes or connects through a proxy.
 func (f *failover) worker(kind workload.Kind, connection int, times *successLog) load.Worker {
-	r := &failoverWorker{current: connection % f.nodes, times: times}
-	for _, addr := range f.cluster.Addrs() {
+	r := &failoverWorker{current: connection % f.Nodes, times: times}
+	for _, addr := range f.Cluster.Addrs() {
 		r.nodes = append(r.nodes, f.set.Worker(addr, kind, connection))
 	}
 	return r

@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"encoding/json"
@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/bench/internal/data"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/limit"
 	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/postgres"
@@ -56,7 +57,7 @@ func commitEntries(c *cobra.Command, args []string) (err error) {
 	}
 	defer func() { err = errors.Join(err, g.Close()) }()
 	ownUsage := processUsage(os.Getpid())
-	row, _, err := measure(c.Context(), fmt.Sprintf("limit: %s, %d bytes", commitLimitName(nodes), data.EntityBytes), plan, ownUsage, g.Proposer(data.EntityBytes))
+	row, _, err := harness.Measure(c.Context(), fmt.Sprintf("limit: %s, %d bytes", commitLimitName(nodes), data.EntityBytes), plan, ownUsage, g.Proposer(data.EntityBytes))
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/cluster"
 	"github.com/trellisdb/trellis/bench/internal/data"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/report"
 	"github.com/trellisdb/trellis/bench/internal/workload"
 )
@@ -24,19 +25,19 @@ type clusterBench struct {
 
 // startCluster starts and populates the cluster, finds its partition and then stops the nodes.
 func (r *runner) startCluster(ctx context.Context) (*clusterBench, error) {
-	d, err := r.deploy(ctx, "several", func(c *testCluster) { c.nodes = r.clusterNodes })
+	d, err := r.deploy(ctx, "several", func(c *harness.TestCluster) { c.Nodes = r.clusterNodes })
 	if err != nil {
 		return nil, err
 	}
-	partition, err := d.findPartition(d.apps[0])
+	partition, err := d.FindPartition(d.Apps[0])
 	if err != nil {
 		return nil, err
 	}
 	if partition == cluster.AnyPartition {
 		return nil, errors.New("cannot determine the application's partition from GET /status")
 	}
-	r.table.Cluster = &report.Cluster{Nodes: d.nodes}
-	return &clusterBench{d, r, partition}, d.cluster.StopAll()
+	r.table.Cluster = &report.Cluster{Nodes: d.Nodes}
+	return &clusterBench{d, r, partition}, d.Cluster.StopAll()
 }
 
 // measureAll measures all selected workloads with the given number of connections. The map holds
@@ -44,18 +45,18 @@ func (r *runner) startCluster(ctx context.Context) (*clusterBench, error) {
 func (s *clusterBench) measureAll(ctx context.Context, connections int, limits map[workload.Kind]report.Limit) (err error) {
 	of := map[workload.Kind]report.Limit{workload.GetID: limits[workload.GetID], workload.GetIDStale: limits[workload.GetID]}
 	if s.parent.limits {
-		row, err := s.parent.measureCommitLimit(ctx, connections, s.nodes)
+		row, err := s.parent.measureCommitLimit(ctx, connections, s.Nodes)
 		if err != nil {
 			return err
 		}
-		limit := row.AsLimit(commitLimitName(s.nodes))
+		limit := row.AsLimit(commitLimitName(s.Nodes))
 		of[workload.Create], of[workload.Update] = limit, limit
 		s.addRow(report.ClusterRow{Row: row}, fmt.Sprintf("limit: %s, %d bytes", commitLimitName(1), data.EntityBytes))
 	}
-	if err := s.start(ctx); err != nil {
+	if err := s.Start(ctx); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, s.exitError(), s.cluster.StopAll()) }()
+	defer func() { err = errors.Join(err, s.ExitError(), s.Cluster.StopAll()) }()
 	for _, kind := range workload.ClusterKinds() {
 		if !s.isSelected(kind) {
 			continue
@@ -107,12 +108,12 @@ func (s *clusterBench) measure(ctx context.Context, kind workload.Kind, through 
 		if err != nil {
 			return report.ClusterRow{}, err
 		}
-		addr := s.cluster.Addr(nodes[0])
+		addr := s.Cluster.Addr(nodes[0])
 		if through == report.Follower {
-			addr = s.cluster.Addr(nodes[1])
+			addr = s.Cluster.Addr(nodes[1])
 		}
 		m.worker = workers(s.set, kind, addr)
-		row, err := s.parent.measureNodes(ctx, m, s.testCluster, nodes)
+		row, err := s.parent.measureNodes(ctx, m, s.TestCluster, nodes)
 		if err != nil {
 			return row, err
 		}
@@ -130,8 +131,8 @@ func (s *clusterBench) measure(ctx context.Context, kind workload.Kind, through 
 // nodesByRole waits until the partition has a leader. It returns the leader, then a follower, then
 // the remaining nodes.
 func (s *clusterBench) nodesByRole(ctx context.Context) (nodes []int, err error) {
-	err = client.Retry(ctx, s.ready, func() error {
-		replicas := s.cluster.Replicas()
+	err = client.Retry(ctx, s.Ready, func() error {
+		replicas := s.Cluster.Replicas()
 		leader, known := cluster.FindLeader(replicas, s.partition)
 		found := false
 		if nodes, found = orderByRole(replicas, s.partition, leader); !known || !found {

@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/data"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 )
 
 const (
@@ -66,26 +67,26 @@ type issue struct {
 // openTracker creates the application if necessary, and signs in.
 func (b *peerBench) openTracker(ctx context.Context) (t issueTracker, err error) {
 	if t.teams, err = loadOnce(b, "teams", func() ([]storedEntity, error) {
-		app, err := b.newTenant(ctx, b.org)
+		app, err := b.NewTenant(ctx, b.Org)
 		if err != nil {
 			return nil, err
 		}
 		var created struct{ Entities []storedEntity }
-		if err := send(ctx, app.admin, http.MethodPost, "groups", "["+numberedJSON(`{"path":"team%d"}`, issueTeams)+"]", &created); err != nil {
+		if err := harness.Send(ctx, app.Admin, http.MethodPost, "groups", "["+harness.NumberedJSON(`{"path":"team%d"}`, issueTeams)+"]", &created); err != nil {
 			return nil, err
 		}
-		return created.Entities, send(ctx, app.admin, http.MethodPost, "groups/team0/users/user", "", nil)
+		return created.Entities, harness.Send(ctx, app.Admin, http.MethodPost, "groups/team0/users/user", "", nil)
 	}); err != nil {
 		return t, err
 	}
-	t.admin = b.application(0)
-	if t.admin.Target, err = client.Prepare(client.Setup{Addr: t.admin.Addr, Org: b.org, App: "owned", Superuser: b.superuser, Password: b.password}); err != nil {
+	t.admin = b.Application(0)
+	if t.admin.Target, err = client.Prepare(client.Setup{Addr: t.admin.Addr, Org: b.Org, App: "owned", Superuser: b.Superuser, Password: b.Password}); err != nil {
 		return t, err
 	}
 	if t.words, err = data.NewZipf(data.Vocabulary, data.Theta); err != nil {
 		return t, err
 	}
-	user, _, err := signInAs(ctx, t.admin, "user")
+	user, _, err := harness.SignInAs(ctx, t.admin, "user")
 	t.user = user.Target
 	return t, err
 }

@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/data"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 )
 
 const (
@@ -61,7 +62,7 @@ func queryRequest(t client.Target, collection, ql, params string) []byte {
 
 // openItems returns the simple requests of an administrator.
 func (b *peerBench) openItems(ctx context.Context) (map[string]peerWorkload, error) {
-	app := b.application(0)
+	app := b.Application(0)
 	items, err := b.load(ctx, app, peerCollection{name: "items", settings: itemSettings, count: b.entities, connections: 4, script: itemScript,
 		entity: func(dst []byte, n uint64) []byte { return appendItem(dst, itemJSON, int(n)) },
 		row:    func(dst []byte, n int) []byte { return appendItem(dst, itemCSV, n) }})
@@ -141,7 +142,7 @@ func (b *peerBench) openItems(ctx context.Context) (map[string]peerWorkload, err
 			baseline: create(func(body []byte) []byte { return sqlRequest(body) }),
 			sql:      "insert into arrivals as t (" + itemColumns + ") select " + itemColumns + " from json_populate_record(null::arrivals, $1) returning row_to_json(t)",
 		},
-	}, send(ctx, app, http.MethodPut, "arrivals/_settings", itemSettings, nil)
+	}, harness.Send(ctx, app, http.MethodPut, "arrivals/_settings", itemSettings, nil)
 }
 
 // priceUpdates returns requests that set the price of a random entity.

@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"context"
@@ -19,7 +19,7 @@ export const write = mutation(ctx => ctx.collection('visits').create({ number: 0
 // openRecords returns one workload for each basic query plan, kind of transactional function and
 // kind of stream. Their only baseline is the build that --against names.
 func (b *peerBench) openRecords(ctx context.Context) (map[string]peerWorkload, error) {
-	app := b.application(0)
+	app := b.Application(0)
 	if _, err := b.load(ctx, app, peerCollection{name: "records", settings: `{"fields":"all"}`, count: b.entities,
 		entity: func(dst []byte, n uint64) []byte {
 			return fmt.Appendf(dst, `{"number":%d,"title":"Day %d","a":%d,"b":%d}`, n, n%365, n%8, n%13)
@@ -55,7 +55,7 @@ func (b *peerBench) openRecords(ctx context.Context) (map[string]peerWorkload, e
 				return measure()
 			}}
 	}
-	functions := b.functions(app.Target)
+	functions := b.Functions(app.Target)
 	return map[string]peerWorkload{
 		"list":         query("select *", func(int) bool { return true }),
 		"range":        query("number < 500 order by number desc", func(n int) bool { return n < 500 }),
@@ -67,5 +67,5 @@ func (b *peerBench) openRecords(ctx context.Context) (map[string]peerWorkload, e
 		"mutation":     call("write", expectedValues{"number": {0}}),
 		"stream":       live(""),
 		"window":       live(fmt.Sprint(" limit ", issuePage)),
-	}, functions.Deploy(ctx, recordFunctions, b.ready)
+	}, functions.Deploy(ctx, recordFunctions, b.Ready)
 }

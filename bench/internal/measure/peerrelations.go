@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 )
 
 const (
@@ -41,22 +42,22 @@ type community struct {
 
 // openCommunity creates the application if necessary, and signs in.
 func (b *peerBench) openCommunity(ctx context.Context) (c community, err error) {
-	org := b.org + communitySuffix
+	org := b.Org + communitySuffix
 	if _, err = loadOnce(b, "community", func() (bool, error) {
-		app, err := b.newTenant(ctx, org)
+		app, err := b.NewTenant(ctx, org)
 		if err != nil {
 			return false, err
 		}
-		users := numberedJSON(`{"username":"user%d","password":"secret-user%[1]d"}`, len(c.users))
-		return true, send(ctx, app.admin, http.MethodPost, "users", "["+users+"]", nil)
+		users := harness.NumberedJSON(`{"username":"user%d","password":"secret-user%[1]d"}`, len(c.users))
+		return true, harness.Send(ctx, app.Admin, http.MethodPost, "users", "["+users+"]", nil)
 	}); err != nil {
 		return c, err
 	}
-	c.admin = b.application(0)
-	c.admin.Target, err = client.Prepare(client.Setup{Addr: c.admin.Addr, Org: org, App: "owned", Superuser: b.superuser, Password: b.password})
+	c.admin = b.Application(0)
+	c.admin.Target, err = client.Prepare(client.Setup{Addr: c.admin.Addr, Org: org, App: "owned", Superuser: b.Superuser, Password: b.Password})
 	for i := 0; i < len(c.users) && err == nil; i++ {
 		var user client.Application
-		user, c.ids[i], err = signInAs(ctx, c.admin, fmt.Sprint("user", i))
+		user, c.ids[i], err = harness.SignInAs(ctx, c.admin, fmt.Sprint("user", i))
 		c.users[i] = user.Target
 	}
 	return c, err
@@ -112,12 +113,12 @@ func (b *peerBench) openBlog(ctx context.Context) (map[string]peerWorkload, erro
 	call := func(name string) peerRequests {
 		return constantRequests(c.users[0].Request(http.MethodPost, c.admin.Path("_functions", name), []byte("{}")), newest)
 	}
-	functions := b.functions(c.admin.Target)
+	functions := b.Functions(c.admin.Target)
 	return map[string]peerWorkload{
 		"feed-few":  feed(0, fewAuthors),
 		"feed-many": feed(1, manyAuthors),
 		"action":    {trellis: call("asAction"), baseline: call("asQuery"), description: "a query function"},
-	}, functions.Deploy(ctx, blogFunctions, b.ready)
+	}, functions.Deploy(ctx, blogFunctions, b.Ready)
 }
 
 // chat has messages under a membership rule, and the same data as notes under an owner rule.
@@ -227,7 +228,7 @@ func (c *chat) withSubscribers(ctx context.Context, isBaseline bool, measure fun
 	}
 	// The result is meaningful only if the subscribers still receive messages.
 	group.received.Store(0)
-	err := send(ctx, c.admin, http.MethodPost, "messages", string(c.appendMessage(nil, 1, fewRooms+others-1, 0)), nil)
+	err := harness.Send(ctx, c.admin, http.MethodPost, "messages", string(c.appendMessage(nil, 1, fewRooms+others-1, 0)), nil)
 	return errors.Join(err, client.Retry(ctx, time.Minute, func() error {
 		if received := group.received.Load(); received < roomSize {
 			return fmt.Errorf("only %d of %d subscribers received a message", received, roomSize)

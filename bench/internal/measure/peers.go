@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"bytes"
@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/postgres"
 	"github.com/trellisdb/trellis/bench/internal/report"
@@ -70,7 +71,7 @@ type peerWorkload struct {
 // response on the same connection, or nil.
 type peerRequests func(rng *rand.Rand, previous []byte) ([]byte, expectedValues)
 
-func (b *peerBench) flags(f *pflag.FlagSet) {
+func (b *peerBench) Flags(f *pflag.FlagSet) {
 	b.measureFlags(f, 3*time.Second, time.Second, 64)
 	f.StringVar(&b.postgresBin, "postgres", "", "directory that contains the programs initdb and postgres (default: measure only Trellis)")
 	f.StringVar(&b.against, "against", "", "server binary that replaces the baseline of every workload")
@@ -81,7 +82,7 @@ func (b *peerBench) flags(f *pflag.FlagSet) {
 	f.Uint64Var(&b.operations, "operations", 0, "maximum number of requests in each measurement (default: no limit)")
 }
 
-func (b *peerBench) prepare(context.Context) error {
+func (b *peerBench) Prepare(context.Context) error {
 	var names []string
 	for _, set := range peerSets {
 		names = append(append(names, set.name), set.workloads...)
@@ -94,15 +95,15 @@ func (b *peerBench) prepare(context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.env = append(b.env, "TRELLIS_FUNCTIONS_ORGS="+b.org+","+b.org+communitySuffix)
-	b.password, err = loadOnce(b, "password", func() (string, error) { return cryptorand.Text(), nil })
+	b.Env = append(b.Env, "TRELLIS_FUNCTIONS_ORGS="+b.Org+","+b.Org+communitySuffix)
+	b.Password, err = loadOnce(b, "password", func() (string, error) { return cryptorand.Text(), nil })
 	return err
 }
 
 // loadOnce returns the result of a setup step. It saves the result in the data directory, so that
 // later runs skip the step.
 func loadOnce[T any](b *peerBench, name string, step func() (T, error)) (result T, err error) {
-	file := filepath.Join(b.scratch, name+".json")
+	file := filepath.Join(b.Scratch, name+".json")
 	saved, err := os.ReadFile(file)
 	if err == nil {
 		err = json.Unmarshal(saved, &result)
@@ -119,10 +120,10 @@ func loadOnce[T any](b *peerBench, name string, step func() (T, error)) (result 
 	return result, os.WriteFile(file, saved, 0o600)
 }
 
-func (b *peerBench) run(ctx context.Context) (err error) {
-	b.table.Head = b.head("entities", b.entities, "rounds", b.rounds, "seed", b.seed)
+func (b *peerBench) Run(ctx context.Context) (err error) {
+	b.table.Head = b.head("entities", b.entities, "rounds", b.rounds, "seed", b.Seed)
 	if b.postgresBin != "" {
-		if b.postgres, err = postgres.Start(ctx, b.postgresBin, filepath.Join(b.scratch, "postgres"), b.ready); err != nil {
+		if b.postgres, err = postgres.Start(ctx, b.postgresBin, filepath.Join(b.Scratch, "postgres"), b.Ready); err != nil {
 			return fmt.Errorf("start PostgreSQL: %w", err)
 		}
 		defer b.postgres.Stop()
@@ -130,7 +131,7 @@ func (b *peerBench) run(ctx context.Context) (err error) {
 	}
 	if b.against != "" {
 		other := *b
-		if other.testCluster, err = b.startSibling(ctx, "against", func(c *testCluster) { c.binary = b.against }); err != nil {
+		if other.TestCluster, err = b.StartSibling(ctx, "against", func(c *harness.TestCluster) { c.Binary = b.against }); err != nil {
 			return err
 		}
 		b.other = &other
@@ -174,14 +175,14 @@ func (b *peerBench) compare(ctx context.Context, r *report.Peers, name string, w
 		requests    peerRequests
 		usage       func() []server.Usage
 	}
-	sides := []side{{"Trellis", b.apps[0].Addr, w.trellis, nil}}
+	sides := []side{{"Trellis", b.Apps[0].Addr, w.trellis, nil}}
 	switch {
 	case b.other != nil:
-		sides = append(sides, side{"against", b.other.apps[0].Addr, other.trellis, b.other.firstNodeUsage})
+		sides = append(sides, side{"against", b.other.Apps[0].Addr, other.trellis, b.other.FirstNodeUsage})
 	case w.baseline == nil:
 	case w.sql == "":
 		b.note("baseline of "+name, "Trellis, %s", w.description)
-		sides = append(sides, side{"baseline", b.apps[0].Addr, w.baseline, nil})
+		sides = append(sides, side{"baseline", b.Apps[0].Addr, w.baseline, nil})
 	case b.postgres != nil:
 		addr, pid, stop, err := startHandler(ctx, "postgres", b.postgres.Dir, w.sql)
 		if err != nil {
@@ -194,9 +195,9 @@ func (b *peerBench) compare(ctx context.Context, r *report.Peers, name string, w
 	}
 	for _, connections := range b.connections {
 		for round := range b.rounds + 1 {
-			b.seed++ // Repeated keys would be cached, so each round has its own seed.
+			b.Seed++ // Repeated keys would be cached, so each round has its own seed.
 			rows, err := rotate(round, sides, func(s side) (row report.Row, err error) {
-				m := measurement{name: name, label: s.label, plan: b.plan(connections), usage: s.usage, worker: s.requests.workers(s.addr, b.seed)}
+				m := measurement{name: name, label: s.label, plan: b.plan(connections), usage: s.usage, worker: s.requests.workers(s.addr, b.Seed)}
 				m.plan.Rate = w.rate
 				measure := func() (err error) {
 					if err = b.waitUntilIdle(ctx); err == nil {
@@ -275,7 +276,7 @@ type peerCollection struct {
 // load stores a collection in each system that does not have it from an earlier run.
 func (b *peerBench) load(ctx context.Context, app client.Application, c peerCollection) ([]storedEntity, error) {
 	stored, err := loadOnce(b, c.name, func() ([]storedEntity, error) {
-		defer b.noteLoad(c, b.binary)()
+		defer b.noteLoad(c, b.Binary)()
 		return c.fill(ctx, app)
 	})
 	if err == nil && len(stored) != c.count {
@@ -307,7 +308,7 @@ func (b *peerBench) noteLoad(c peerCollection, system string) func() {
 // fill creates the collection and its entities in Trellis.
 func (c peerCollection) fill(ctx context.Context, app client.Application) ([]storedEntity, error) {
 	var existing client.Page
-	if err := errors.Join(send(ctx, app, http.MethodPut, c.name+"/_settings", c.settings, nil), send(ctx, app, http.MethodGet, c.name, "", &existing)); err != nil {
+	if err := errors.Join(harness.Send(ctx, app, http.MethodPut, c.name+"/_settings", c.settings, nil), harness.Send(ctx, app, http.MethodGet, c.name, "", &existing)); err != nil {
 		return nil, err
 	}
 	if len(existing.Entities) > 0 {

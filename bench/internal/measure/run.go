@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/cluster"
 	"github.com/trellisdb/trellis/bench/internal/data"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/report"
 	"github.com/trellisdb/trellis/bench/internal/workload"
@@ -43,7 +44,7 @@ type runner struct {
 	set   *workload.Set
 }
 
-func (r *runner) flags(f *pflag.FlagSet) {
+func (r *runner) Flags(f *pflag.FlagSet) {
 	r.measureFlags(f, 5*time.Second, 2*time.Second, 1, 16, 64)
 	f.StringSliceVar(&r.workloads, "workloads", nil, fmt.Sprintf("workloads to run, from %v and %s (default: all but the last)", workload.Kinds(), workload.GetIDStale))
 	f.StringVar(&r.mixFile, "mixes", "", "YAML file with custom workloads, which run after those selected by --workloads, or instead of the default workloads")
@@ -59,17 +60,17 @@ func (r *runner) flags(f *pflag.FlagSet) {
 	f.IntVar(&r.rounds, "rounds", 8, "with --against, the number of times both builds are started and measured; a confidence interval requires at least 6")
 }
 
-func (r *runner) prepare(context.Context) error {
+func (r *runner) Prepare(context.Context) error {
 	switch n := r.clusterNodes; {
-	case n > 1 && r.url != "":
+	case n > 1 && r.URL != "":
 		return fmt.Errorf("--nodes must be 1 when --url is set (got %d)", n)
-	case r.withTLS && r.url != "":
+	case r.withTLS && r.URL != "":
 		return errors.New("--tls cannot be combined with --url")
-	case r.against != "" && (r.url != "" || r.withTLS || r.mixFile != "" || r.rate > 0 || r.openLoopFraction > 0):
+	case r.against != "" && (r.URL != "" || r.withTLS || r.mixFile != "" || r.rate > 0 || r.openLoopFraction > 0):
 		return errors.New("--against cannot be combined with --url, --tls, --mixes, --rate or --open")
 	}
 	if r.against != "" {
-		r.nodes = r.clusterNodes
+		r.Nodes = r.clusterNodes
 	}
 	return errors.Join(between("nodes", r.clusterNodes, 1, cluster.MaxNodes), atLeast("rounds", r.rounds, 1), r.selectWorkloads())
 }
@@ -95,13 +96,13 @@ func (r *runner) selectWorkloads() (err error) {
 	return r.validate()
 }
 
-func (r *runner) run(ctx context.Context) (err error) {
+func (r *runner) Run(ctx context.Context) (err error) {
 	if r.against != "" {
 		return r.compareBuilds(ctx)
 	}
-	r.table.Head = r.head("entities", fmt.Sprintf("%d of %d bytes", r.entities, data.EntityBytes), "page", r.pageSize, "seed", r.seed)
+	r.table.Head = r.head("entities", fmt.Sprintf("%d of %d bytes", r.entities, data.EntityBytes), "page", r.pageSize, "seed", r.Seed)
 	startTime := time.Now()
-	if r.set, err = r.fill(ctx, r.testCluster); err != nil {
+	if r.set, err = r.fill(ctx, r.TestCluster); err != nil {
 		return err
 	}
 	if err := r.recordFootprint("filled", time.Since(startTime)); err != nil {
@@ -146,7 +147,7 @@ func (r *runner) run(ctx context.Context) (err error) {
 func (r *runner) measurements(connections int, limits map[workload.Kind]report.Limit, encrypted *deployment) (list []measurement) {
 	plan := r.plan(connections)
 	for _, kind := range r.kinds {
-		list = append(list, measurement{name: string(kind), plan: plan, worker: workers(r.set, kind, r.apps[0].Addr), baseline: limits[kind]})
+		list = append(list, measurement{name: string(kind), plan: plan, worker: workers(r.set, kind, r.Apps[0].Addr), baseline: limits[kind]})
 		if encrypted != nil {
 			list = append(list, protocolMeasurements(encrypted, kind, plan)...)
 		}
@@ -166,13 +167,13 @@ func workers(set *workload.Set, kind workload.Kind, addrs ...string) func(int) l
 
 // deployment is a cluster with the data of the built-in workloads.
 type deployment struct {
-	*testCluster
+	*harness.TestCluster
 	set *workload.Set
 }
 
-// deploy starts another cluster with [testCluster.startSibling], and populates it.
-func (r *runner) deploy(ctx context.Context, dir string, configure func(*testCluster)) (*deployment, error) {
-	sibling, err := r.startSibling(ctx, dir, configure)
+// deploy starts another cluster with [harness.TestCluster.StartSibling], and populates it.
+func (r *runner) deploy(ctx context.Context, dir string, configure func(*harness.TestCluster)) (*deployment, error) {
+	sibling, err := r.StartSibling(ctx, dir, configure)
 	if err != nil {
 		return nil, err
 	}
@@ -181,22 +182,22 @@ func (r *runner) deploy(ctx context.Context, dir string, configure func(*testClu
 }
 
 // fill populates the benchmark collection on a single node or a cluster.
-func (r *runner) fill(ctx context.Context, b *testCluster) (*workload.Set, error) {
-	return workload.Prepare(ctx, b.application(0), workload.Config{Seed: r.seed, Entities: r.entities, PageSize: r.pageSize,
+func (r *runner) fill(ctx context.Context, b *harness.TestCluster) (*workload.Set, error) {
+	return workload.Prepare(ctx, b.Application(0), workload.Config{Seed: r.Seed, Entities: r.entities, PageSize: r.pageSize,
 		Progress: fillProgress()})
 }
 
 // restart restarts the server and records its memory and disk usage before and after. It does
 // nothing if the harness did not start the server.
 func (r *runner) restart(ctx context.Context) error {
-	if r.cluster == nil {
+	if r.Cluster == nil {
 		return nil
 	}
-	if err := errors.Join(r.recordFootprint("at the end", time.Since(r.table.Started)), r.cluster.StopAll()); err != nil {
+	if err := errors.Join(r.recordFootprint("at the end", time.Since(r.table.Started)), r.Cluster.StopAll()); err != nil {
 		return err
 	}
 	startTime := time.Now()
-	if err := r.start(ctx); err != nil {
+	if err := r.Start(ctx); err != nil {
 		return err
 	}
 	return r.recordFootprint("restarted", time.Since(startTime))
@@ -205,11 +206,11 @@ func (r *runner) restart(ctx context.Context) error {
 // recordFootprint adds the duration of a phase, and the server's memory and disk usage after it, to
 // the report.
 func (r *runner) recordFootprint(what string, took time.Duration) error {
-	used, disk := r.firstNodeUsage(), r.diskBytes()
+	used, disk := r.FirstNodeUsage(), r.DiskBytes()
 	if len(used) == 0 || disk < 0 {
 		return nil
 	}
-	entities, err := countEntities(r.apps[0])
+	entities, err := countEntities(r.Apps[0])
 	if err != nil {
 		return err
 	}
@@ -260,7 +261,7 @@ func (r *runner) measureLimits(ctx context.Context, connections int) (map[worklo
 // measureCommitLimit measures the write baseline: a bare Raft group on Pebble with the given number
 // of nodes. Its data is stored next to the server's, so that both use the same disk.
 func (r *runner) measureCommitLimit(ctx context.Context, connections, nodes int) (report.Row, error) {
-	dir, err := os.MkdirTemp(r.scratch, "limit-")
+	dir, err := os.MkdirTemp(r.Scratch, "limit-")
 	if err != nil {
 		return report.Row{}, fmt.Errorf("create baseline directory: %w", err)
 	}
@@ -278,7 +279,7 @@ func (r *runner) measureCommitLimit(ctx context.Context, connections, nodes int)
 	if err = errors.Join(cmd.Wait(), err); err != nil {
 		return row, fmt.Errorf("measure Raft and Pebble baseline with %d nodes: %w", nodes, err)
 	}
-	printProgress(row, "")
+	harness.PrintProgress(row, "")
 	return row, nil
 }
 

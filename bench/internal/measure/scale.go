@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/report"
 )
@@ -38,7 +39,7 @@ type scaleBench struct {
 	report report.Scale
 }
 
-func (s *scaleBench) flags(f *pflag.FlagSet) {
+func (s *scaleBench) Flags(f *pflag.FlagSet) {
 	s.measureFlags(f, 3*time.Second, time.Second, 64)
 	f.Lookup("connections").Usage = "number of connections for measuring throughput"
 	f.IntVar(&s.entities, "entities", 1_000_000, "number of entities to load")
@@ -51,17 +52,17 @@ func (s *scaleBench) flags(f *pflag.FlagSet) {
 	f.StringVar(&s.svgFile, "svg", "", "write plots of throughput and latency by data size to this file")
 }
 
-func (s *scaleBench) prepare(context.Context) error {
+func (s *scaleBench) Prepare(context.Context) error {
 	return s.validate(atLeast("entities", s.entities, scaleBatchSize), atLeast("loaders", s.loaders, 1),
 		checkFlag("connections", s.connections, len(s.connections) == 1, "a single number"),
 		checkFlag("replace-rate", s.replaceRate, s.replaceRate > 0, "positive"), s.replacementPlan().Validate())
 }
 
-func (s *scaleBench) run(ctx context.Context) error {
-	s.report.Head = s.head("server arguments", s.args, "load", fmt.Sprintf("arrays of %d over %d connections", scaleBatchSize, s.loaders),
+func (s *scaleBench) Run(ctx context.Context) error {
+	s.report.Head = s.head("server arguments", s.Args, "load", fmt.Sprintf("arrays of %d over %d connections", scaleBatchSize, s.loaders),
 		"get throughput", fmt.Sprintf("%d connections", s.connections[0]), "page", fmt.Sprintf("%d entities", scalePageSize),
 		"query", fmt.Sprintf(scaleQuery+", limit %d", "…", scaleQuerySize))
-	s.items = newScaleItems(s.apps[0], s.seed, s.entities)
+	s.items = newScaleItems(s.Apps[0], s.Seed, s.entities)
 	if err := s.items.declareIndex(ctx); err != nil {
 		return err
 	}
@@ -72,7 +73,7 @@ func (s *scaleBench) run(ctx context.Context) error {
 	if len(s.report.Failures) > 0 {
 		err = errors.Join(err, errors.New(strings.Join(s.report.Failures, "\n")))
 	}
-	return errors.Join(err, s.exitError())
+	return errors.Join(err, s.ExitError())
 }
 
 // runStages alternates between loading and measuring until it reaches --entities or --time-limit.
@@ -112,7 +113,7 @@ func (s *scaleBench) recordFailure(step string, err error) {
 // measureStage measures the node at its current size. It returns an error only if the run cannot
 // continue.
 func (s *scaleBench) measureStage(ctx context.Context, stage *report.ScaleStage, settle bool) error {
-	stage.LoadedDiskBytes = s.diskBytes()
+	stage.LoadedDiskBytes = s.DiskBytes()
 	if err := s.measureReads(ctx, &stage.ScaleReads); err != nil {
 		return err
 	}
@@ -122,20 +123,20 @@ func (s *scaleBench) measureStage(ctx context.Context, stage *report.ScaleStage,
 			return err
 		}
 	}
-	if usage := s.firstNodeUsage(); usage != nil {
+	if usage := s.FirstNodeUsage(); usage != nil {
 		stage.ResidentBytes, stage.PeakBytes = usage[0].ResidentBytes, usage[0].PeakBytes
 	}
 	s.recordFailure("backup", s.measureBackup(ctx, stage))
 	if err := s.measureRestart(ctx, stage); err != nil {
 		return err
 	}
-	s.recordFailure("count", s.items.checkCount(s.cluster.Addr(0)))
+	s.recordFailure("count", s.items.checkCount(s.Cluster.Addr(0)))
 	return nil
 }
 
 // readers returns a constructor for workers that send the generator's requests to the first node.
 func (s *scaleBench) readers(request scaleGenerator) func(int) load.Worker {
-	return func(int) load.Worker { return s.items.worker(s.cluster.Addr(0), request) }
+	return func(int) load.Worker { return s.items.worker(s.Cluster.Addr(0), request) }
 }
 
 func (s *scaleBench) measureReads(ctx context.Context, reads *report.ScaleReads) error {
@@ -169,7 +170,7 @@ func (s *scaleBench) measureSettledReads(ctx context.Context, reads *report.Scal
 	const idleBytes = 1 << 20 // an idle node writes less than this between two polls
 	previous := int64(-2 * idleBytes)
 	if err := s.waitFor(ctx, "compaction", min(s.settle, 5*time.Second), func() error {
-		usage := s.firstNodeUsage()
+		usage := s.FirstNodeUsage()
 		if usage == nil {
 			return errors.New("cannot read the node's resource usage")
 		}
@@ -192,8 +193,8 @@ func (s *scaleBench) measureSettledReads(ctx context.Context, reads *report.Scal
 func (s *scaleBench) measureBackup(ctx context.Context, stage *report.ScaleStage) error {
 	ctx, cancel := context.WithTimeout(ctx, s.stepTimeout)
 	defer cancel()
-	file, start := filepath.Join(s.scratch, "backup.tar"), time.Now()
-	if err := runTool(ctx, s.binary, s.password, s.cluster.Addr(0), "backup", "--out", file); err != nil {
+	file, start := filepath.Join(s.Scratch, "backup.tar"), time.Now()
+	if err := harness.RunTool(ctx, s.Binary, s.Password, s.Cluster.Addr(0), "backup", "--out", file); err != nil {
 		return errors.Join(err, os.RemoveAll(file+".partial"))
 	}
 	info, err := os.Stat(file)
@@ -208,13 +209,13 @@ func (s *scaleBench) measureBackup(ctx context.Context, stage *report.ScaleStage
 // because no compaction has temporary files at that time.
 func (s *scaleBench) measureRestart(ctx context.Context, stage *report.ScaleStage) error {
 	start := time.Now()
-	s.recordFailure("shutdown", s.cluster.Stop(0))
-	stage.StopSeconds, stage.DiskBytes = time.Since(start).Seconds(), s.diskBytes()
+	s.recordFailure("shutdown", s.Cluster.Stop(0))
+	stage.StopSeconds, stage.DiskBytes = time.Since(start).Seconds(), s.DiskBytes()
 	start = time.Now()
-	if err := s.cluster.Start(0); err != nil {
+	if err := s.Cluster.Start(0); err != nil {
 		return err
 	}
-	reader := s.items.worker(s.cluster.Addr(0), s.items.get)
+	reader := s.items.worker(s.Cluster.Addr(0), s.items.get)
 	defer reader.Close() //nolint:errcheck // no request is in flight
 	if err := s.waitFor(ctx, "the restart", 10*time.Millisecond, func() error {
 		if o := reader.Do(); o.Class() != "" {
@@ -242,7 +243,7 @@ func (s *scaleBench) waitFor(ctx context.Context, event string, interval time.Du
 			printed = time.Now()
 			fmt.Fprintf(os.Stderr, "waiting for %s: %v\n", event, err)
 		}
-		if stopErr := client.Sleep(ctx, interval); stopErr != nil || s.exitError() != nil {
+		if stopErr := client.Sleep(ctx, interval); stopErr != nil || s.ExitError() != nil {
 			return fmt.Errorf("wait for %s: %w", event, errors.Join(err, stopErr))
 		}
 	}

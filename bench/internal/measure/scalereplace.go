@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/bench/internal/cluster"
+	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/report"
 )
@@ -26,16 +27,16 @@ const (
 // growAndReplace grows the single node to a cluster of three, replaces the application's leader and
 // verifies the new node. It saves the report after each step.
 func (s *scaleBench) growAndReplace(ctx context.Context) error {
-	partition, err := s.findPartition(s.apps[0])
+	partition, err := s.FindPartition(s.Apps[0])
 	if err != nil {
 		return err
 	}
-	if err := s.cluster.Resize(replacementNode + 1); err != nil {
+	if err := s.Cluster.Resize(replacementNode + 1); err != nil {
 		return err
 	}
-	s.nodes = s.cluster.Nodes()
+	s.Nodes = s.Cluster.Nodes()
 	start := time.Now()
-	if err := errors.Join(s.cluster.Start(1), s.cluster.Start(2)); err != nil {
+	if err := errors.Join(s.Cluster.Start(1), s.Cluster.Start(2)); err != nil {
 		return err
 	}
 	if err := s.waitForVoters(ctx, 0, 1, 2); err != nil {
@@ -45,7 +46,7 @@ func (s *scaleBench) growAndReplace(ctx context.Context) error {
 	if err := s.save(); err != nil {
 		return err
 	}
-	leader, _ := cluster.FindLeader(s.cluster.Replicas(), partition) // During an election, node 0 is killed instead.
+	leader, _ := cluster.FindLeader(s.Cluster.Replicas(), partition) // During an election, node 0 is killed instead.
 	if err := errors.Join(s.replaceUnderLoad(ctx, leader), s.save()); err != nil {
 		return err
 	}
@@ -61,7 +62,7 @@ func (s *scaleBench) replacementPlan() load.Plan {
 // replaceUnderLoad replaces a node while clients send requests to the other two, without retries.
 func (s *scaleBench) replaceUnderLoad(ctx context.Context, node int) error {
 	survivors := slices.Delete([]int{0, 1, 2}, node, node+1)
-	plan, addrs := s.replacementPlan(), s.cluster.Addrs()
+	plan, addrs := s.replacementPlan(), s.Cluster.Addrs()
 	traffic, stop := context.WithCancel(ctx)
 	defer stop()
 	var replacing sync.WaitGroup
@@ -90,14 +91,14 @@ func (s *scaleBench) replaceUnderLoad(ctx context.Context, node int) error {
 
 // replaceNode kills a node and follows "Replace a failed node" in docs/operations/nodes.md.
 func (s *scaleBench) replaceNode(ctx context.Context, node int, survivors []int) error {
-	if err := errors.Join(s.cluster.Kill(node), s.cluster.Start(replacementNode)); err != nil {
+	if err := errors.Join(s.Cluster.Kill(node), s.Cluster.Start(replacementNode)); err != nil {
 		return err
 	}
 	if err := s.waitFor(ctx, "the removal", membershipPollInterval, func() error {
-		if err := s.superuserRequest(s.cluster.Addr(replacementNode), http.MethodGet, "/status", nil); err != nil {
+		if err := s.SuperuserRequest(s.Cluster.Addr(replacementNode), http.MethodGet, "/status", nil); err != nil {
 			return err // The new node has not joined yet.
 		}
-		return s.superuserRequest(s.cluster.Addr(survivors[0]), http.MethodDelete, fmt.Sprintf("/system/cluster/nodes/node%d?force=true", node), nil)
+		return s.SuperuserRequest(s.Cluster.Addr(survivors[0]), http.MethodDelete, fmt.Sprintf("/system/cluster/nodes/node%d?force=true", node), nil)
 	}); err != nil {
 		return err
 	}
@@ -119,7 +120,7 @@ func (s *scaleBench) waitForVoters(ctx context.Context, nodes ...int) error {
 				}
 			}
 		}
-		if err := s.superuserRequest(s.cluster.Addr(nodes[0]), http.MethodGet, "/system/cluster", &view); err != nil {
+		if err := s.SuperuserRequest(s.Cluster.Addr(nodes[0]), http.MethodGet, "/system/cluster", &view); err != nil {
 			return err
 		}
 		for _, node := range nodes {
@@ -131,7 +132,7 @@ func (s *scaleBench) waitForVoters(ctx context.Context, nodes ...int) error {
 					return fmt.Errorf("partition %d is not fully replicated: %+v", p.Partition, p.Replicas)
 				}
 			}
-			if err := s.superuserRequest(s.cluster.Addr(node), http.MethodGet, "/status?caught_up=true", nil); err != nil {
+			if err := s.SuperuserRequest(s.Cluster.Addr(node), http.MethodGet, "/status?caught_up=true", nil); err != nil {
 				return fmt.Errorf("node %d: %w", node, err)
 			}
 		}
@@ -143,8 +144,8 @@ func (s *scaleBench) waitForVoters(ctx context.Context, nodes ...int) error {
 func (s *scaleBench) verifyReplacement(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.stepTimeout)
 	defer cancel()
-	addr, start := s.cluster.Addr(replacementNode), time.Now()
-	if err := errors.Join(s.items.checkCount(addr), runTool(ctx, s.binary, s.password, addr, "cluster", "verify")); err != nil {
+	addr, start := s.Cluster.Addr(replacementNode), time.Now()
+	if err := errors.Join(s.items.checkCount(addr), harness.RunTool(ctx, s.Binary, s.Password, addr, "cluster", "verify")); err != nil {
 		return fmt.Errorf("verify the new node: %w", err)
 	}
 	s.report.VerifySeconds = time.Since(start).Seconds()
