@@ -32,12 +32,14 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	binary, err := server.Build(t.Context(), dir)
+	// Omit the debug information, which slows down the link.
+	binary, err := server.Build(t.Context(), dir, "-buildvcs=false", "-ldflags=-w")
 	if err != nil {
 		t.Fatal(err)
 	}
+	entities := testscale.Pick("1001", "10001")
 	allSets := []string{"items", "issues", "documents", "blog", "chat", "records"}
-	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", "1001",
+	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", entities,
 		"--rounds", "1", "--connections", "1", "--operations", "3", "--duration", "0", "--warm-up", "0", "--settle", "0"}
 	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(found) > 0 {
 		args = append(args, "--postgres", filepath.Dir(found[0]))
@@ -73,7 +75,7 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	if _, row, _ := strings.Cut(out, "| "+lastWorkload+" | 1 |"); err != nil || !strings.Contains(row, "×") {
 		t.Errorf("got error %v, want a ratio to the other build:\n%s", err, out)
 	}
-	if _, err := execute(t, append(args, "--entities", "2000")...); err == nil || !strings.Contains(err.Error(), "--entities must be 1001") {
+	if _, err := execute(t, append(args, "--entities", "2000")...); err == nil || !strings.Contains(err.Error(), "--entities must be "+entities) {
 		t.Errorf("got error %v, want a rejection of the different size", err)
 	}
 }

@@ -66,6 +66,9 @@ type issue struct {
 
 // openTracker creates the application if necessary, and signs in.
 func (b *peerBench) openTracker(ctx context.Context) (t issueTracker, err error) {
+	if b.tracker != nil {
+		return *b.tracker, nil
+	}
 	if t.teams, err = loadOnce(b, "teams", func() ([]storedEntity, error) {
 		app, err := b.NewTenant(ctx, b.Org)
 		if err != nil {
@@ -87,8 +90,12 @@ func (b *peerBench) openTracker(ctx context.Context) (t issueTracker, err error)
 		return t, err
 	}
 	user, _, err := harness.SignInAs(ctx, t.admin, "user")
+	if err != nil {
+		return t, err
+	}
 	t.user = user.Target
-	return t, err
+	b.tracker = &t
+	return t, nil
 }
 
 // text returns Zipf-distributed words of equal length.

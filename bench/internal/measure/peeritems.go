@@ -161,7 +161,7 @@ func (b *peerBench) openDocuments(ctx context.Context) (map[string]peerWorkload,
 	}
 	var updates []peerRequests
 	for _, c := range [][2]string{{"documents", `"search":["text"]`}, {"drafts", `"fields":["team","owner","seq","price"]`}} {
-		stored, err := b.load(ctx, t.admin, peerCollection{name: c[0], settings: "{" + teamSettings + "," + c[1] + "}", count: 100,
+		stored, err := b.load(ctx, t.admin, peerCollection{name: c[0], settings: "{" + teamSettings + "," + c[1] + "}", count: min(100, b.entities/100),
 			entity: func(dst []byte, n uint64) []byte {
 				text := t.text(rand.New(rand.NewPCG(2, n)), 20_000/len(data.Word(0)+" "))
 				return fmt.Appendf(dst, `{"team":%q,"seq":%d,"price":0,"text":%q}`, t.teams[0].UUID, n, text)

@@ -42,6 +42,9 @@ type community struct {
 
 // openCommunity creates the application if necessary, and signs in.
 func (b *peerBench) openCommunity(ctx context.Context) (c community, err error) {
+	if b.community != nil {
+		return *b.community, nil
+	}
 	org := b.Org + communitySuffix
 	if _, err = loadOnce(b, "community", func() (bool, error) {
 		app, err := b.NewTenant(ctx, org)
@@ -60,7 +63,11 @@ func (b *peerBench) openCommunity(ctx context.Context) (c community, err error) 
 		user, c.ids[i], err = harness.SignInAs(ctx, c.admin, fmt.Sprint("user", i))
 		c.users[i] = user.Target
 	}
-	return c, err
+	if err != nil {
+		return c, err
+	}
+	b.community = &c
+	return c, nil
 }
 
 func appendTitled(dst []byte, n uint64) []byte { return fmt.Appendf(dst, `{"title":"Number %d"}`, n) }

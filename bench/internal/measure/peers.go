@@ -54,6 +54,11 @@ type peerBench struct {
 
 	postgres *postgres.Server // nil without --postgres
 	other    *peerBench       // nil without --against
+
+	// Several data sets share these applications. They are opened once, because each sign-in hashes
+	// a password.
+	tracker   *issueTracker
+	community *community
 }
 
 // peerWorkload is a workload of Trellis and its baseline. The baseline requests go to PostgreSQL if
