@@ -3,13 +3,22 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/bench/internal/server"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
+
+// peerWorkloads lists the workloads of each data set.
+var peerWorkloads = map[string]string{
+	"items":     "get query page update create",
+	"issues":    "null max week offset search-letter search-word order count team-list team-sorted",
+	"documents": "update-text",
+	"blog":      "feed-few feed-many action",
+	"chat":      "room-few room-many post-few post-many live-post live-join",
+	"records":   "list range sorted intersection union pattern function mutation stream window",
+}
 
 // TestPeersReturnCorrectResultsAndReuseData includes PostgreSQL if Debian's package is installed.
 // The command fails if any response is wrong.
@@ -23,21 +32,23 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	binary, err := server.Build(t.Context(), dir)
+	// Omit the debug information, which slows down the link.
+	binary, err := server.Build(t.Context(), dir, "-buildvcs=false", "-ldflags=-w")
 	if err != nil {
 		t.Fatal(err)
 	}
+	entities := testscale.Pick("1001", "10001")
 	allSets := []string{"items", "issues", "documents", "blog", "chat", "records"}
-	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", "1001",
+	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", entities,
 		"--rounds", "1", "--connections", "1", "--operations", "3", "--duration", "0", "--warm-up", "0", "--settle", "0"}
 	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(found) > 0 {
 		args = append(args, "--postgres", filepath.Dir(found[0]))
 	}
 	wantRows := func(out string, sets []string) {
 		t.Helper()
-		for _, set := range peerSets {
-			for _, name := range set.workloads {
-				if slices.Contains(sets, set.name) && !strings.Contains(out, "| "+name+" | 1 |") {
+		for _, set := range sets {
+			for name := range strings.FieldsSeq(peerWorkloads[set]) {
+				if !strings.Contains(out, "| "+name+" | 1 |") {
 					t.Errorf("report has no row for %s:\n%s", name, out)
 				}
 			}
@@ -64,7 +75,7 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	if _, row, _ := strings.Cut(out, "| "+lastWorkload+" | 1 |"); err != nil || !strings.Contains(row, "×") {
 		t.Errorf("got error %v, want a ratio to the other build:\n%s", err, out)
 	}
-	if _, err := execute(t, append(args, "--entities", "2000")...); err == nil || !strings.Contains(err.Error(), "--entities must be 1001") {
+	if _, err := execute(t, append(args, "--entities", "2000")...); err == nil || !strings.Contains(err.Error(), "--entities must be "+entities) {
 		t.Errorf("got error %v, want a rejection of the different size", err)
 	}
 }
