@@ -48,7 +48,7 @@ JS_SOURCES = 'web/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
 	'examples/chat/{public/*.js,test/*.mjs,functions/index.ts}' \
 	'examples/clients/{*.js,example.ts,functions/index.ts}'
 
-.PHONY: portal polyfills build release check format lint layers test test-short e2e forwarded http2 race alerts alerts-faults \
+.PHONY: portal polyfills build release check format lint layers test test-short e2e core forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
 	campaign cost upgrade proxies test-example test-generated race-build test-server
 
@@ -90,6 +90,10 @@ test-short:
 e2e:
 	$(GO) test -tags e2e -vet=off -p 1 -timeout 60m $(call short_run,$(SHORT_E2E)) \
 		$(if $(SHORT),./cmd/trellis,$(E2E))
+
+# Runs the tests of the Usergrid API against a server without extensions.
+core:
+	APITEST_CORE=1 $(GO) test -vet=off $(if $(SHORT),-short) -count 1 ./api/internal/resttest/usergrid/...
 
 # Runs the API tests with every request sent to a node that has no replica of the application.
 forwarded:

@@ -40,7 +40,7 @@ func TestClientAddress(t *testing.T) {
 		{"127.0.0.0/8", []string{"evil"}, "127.0.0.1"},
 		{"127.0.0.0/8", []string{"::ffff:198.51.100.1"}, "198.51.100.1"},
 	} {
-		ts := start(t, func(c *Config, p *Parts) {
+		ts := start(t, func(c *Config, p *stubs) {
 			p.Routes = []route.Route{stubRoute("GET /management/x", 0, handler)}
 			if tc.trusted != "" {
 				c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix(tc.trusted)}
@@ -63,7 +63,7 @@ func TestClientAddress(t *testing.T) {
 		}
 		// An envelope is trusted only between nodes.
 		forged := envelope{address: netip.MustParseAddr("192.0.2.200")}
-		req.Header.Set(envelopeHeader, forged.sign(stubParts().EnvelopeKey, []byte(req.Method), []byte(req.URL.RequestURI())))
+		req.Header.Set(envelopeHeader, forged.sign(stubParts().parts().EnvelopeKey, []byte(req.Method), []byte(req.URL.RequestURI())))
 		res, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
@@ -103,7 +103,7 @@ func TestTrustedProxyHeadersDetermineBaseURL(t *testing.T) {
 		{true, "X-Forwarded-For: 198.51.100.1\nForwarded: proto=https;host=evil.example", "http://own.example"},
 		{true, "Forwarded: for=_hidden;proto=https", "https://own.example"},
 	} {
-		ts := start(t, func(c *Config, _ *Parts) {
+		ts := start(t, func(c *Config, _ *stubs) {
 			if tc.trusted {
 				c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 			}
@@ -177,7 +177,7 @@ func TestForwardedOverTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		req.Close = true
-		req.Header.Set(envelopeHeader, (&envelope{secure: true}).sign(stubParts().EnvelopeKey, []byte("GET"), []byte(req.URL.Path)))
+		req.Header.Set(envelopeHeader, (&envelope{secure: true}).sign(stubParts().parts().EnvelopeKey, []byte("GET"), []byte(req.URL.Path)))
 		res, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)

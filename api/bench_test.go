@@ -95,8 +95,8 @@ func benchmarkGet(b *testing.B, wrap func(wire.Handler) wire.Handler) {
 	get := func(req *wire.Request) (*wire.Response, error) {
 		return req.Entities("/items").Append(item, &shape, nil), nil
 	}
-	setData(&parts, wrap(get))
-	s, err := New(DefaultConfig(), parts, slog.New(slog.DiscardHandler))
+	setData(parts, wrap(get))
+	s, err := New(DefaultConfig(), parts.parts(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -34,7 +34,7 @@ func (s *Server) checkLength(h *fasthttp.RequestHeader) error {
 		inMemory := e.bodyLimit(method)
 		limit = min(limit, int64(inMemory))
 		if e.has(method, route.Upload) || inMemory == route.LargeBody && parts.tables.mayBeUpload(h.ContentType(), data) {
-			limit = max(limit, parts.UploadBytes)
+			limit = max(limit, parts.UploadBytes())
 		}
 	}
 	if length > limit {

@@ -32,7 +32,7 @@ func gzipped(s string) string {
 // TestDeclaredLengthIsRejectedImmediately verifies that the server rejects an excessive
 // Content-Length without waiting for the body, which the test never sends.
 func TestDeclaredLengthIsRejectedImmediately(t *testing.T) {
-	ts := start(t, func(c *Config, _ *Parts) { c.BodyTimeout = time.Hour })
+	ts := start(t, func(c *Config, _ *stubs) { c.BodyTimeout = time.Hour })
 	for _, head := range []string{
 		"POST /acme/shop/items HTTP/1.1\r\nContent-Length: 10000000000000",
 		"POST /acme/shop/items HTTP/1.0\r\nContent-Length: 10000000000000",
@@ -54,7 +54,7 @@ func TestDeclaredLengthIsRejectedImmediately(t *testing.T) {
 }
 
 func TestLargeBodiesWaitForCapacityAndSmallOnesDoNot(t *testing.T) {
-	ts := start(t, func(c *Config, _ *Parts) { c.RequestTimeout = 50 * time.Millisecond })
+	ts := start(t, func(c *Config, _ *stubs) { c.RequestTimeout = 50 * time.Millisecond })
 	large := `["` + strings.Repeat("x", 300<<10) + `"]`
 	for name, queue := range map[string]*fairshare.Queue{"CPU": ts.limits.CPU, "working memory": ts.limits.Processing} {
 		const all = 1 << 30
@@ -89,7 +89,7 @@ func largeResponse(size int) wire.Handler {
 
 func TestLargeResponseIsComplete(t *testing.T) {
 	const size = 300 << 10
-	ts := start(t, func(_ *Config, p *Parts) { setData(p, largeResponse(size)) })
+	ts := start(t, func(_ *Config, p *stubs) { setData(p, largeResponse(size)) })
 	for _, headers := range []string{"", "Accept-Encoding: gzip\r\n"} {
 		text := ts.send(t, "GET", "/acme/shop/x?callback=f", headers, "").body
 		if headers != "" {
@@ -115,9 +115,9 @@ func TestLargeResponseIsComplete(t *testing.T) {
 func TestForwardedResponseIsBudgeted(t *testing.T) {
 	t.Parallel()
 	const size = 2 << 20
-	there := start(t, func(_ *Config, p *Parts) { setData(p, largeResponse(size)) })
+	there := start(t, func(_ *Config, p *stubs) { setData(p, largeResponse(size)) })
 	for _, budget := range []int64{1 << 20, 16 << 20} {
-		here := start(t, func(c *Config, p *Parts) {
+		here := start(t, func(c *Config, p *stubs) {
 			c.ResponsesBytes, c.RequestTimeout = budget, time.Minute
 			p.CheckLocal = func(entity.AppID) error { return fault.New(fault.NoReplica, "not here") }
 			p.ForwardTargets = func(error) []string { return []string{"other"} }
@@ -147,7 +147,7 @@ func TestFormBodyCountsForItsOrganization(t *testing.T) {
 	cancel()
 	var ts *testServer
 	var limited atomic.Bool
-	ts = start(t, func(cfg *Config, p *Parts) {
+	ts = start(t, func(cfg *Config, p *stubs) {
 		cfg.WorkingBytes = 1 << 20
 		app, _ := p.ResolveID(t.Context(), shopID)
 		app.Organization = organization
@@ -165,7 +165,7 @@ func TestFormBodyCountsForItsOrganization(t *testing.T) {
 func TestDescriptionWaitsForCPUWithoutItsSlot(t *testing.T) {
 	var ts *testServer
 	var held atomic.Bool
-	ts = start(t, func(cfg *Config, _ *Parts) {
+	ts = start(t, func(cfg *Config, _ *stubs) {
 		cfg.Urgent = func() bool { // A request calls it before it waits for a CPU slot.
 			held.CompareAndSwap(false, len(ts.parts.Load().describing) > 0)
 			return false

@@ -3,162 +3,14 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
-	"github.com/trellisdb/trellis/api/internal/base/cluster"
-	"github.com/trellisdb/trellis/api/internal/base/directory"
-	"github.com/trellisdb/trellis/api/internal/base/requestlog"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/audit"
-	"github.com/trellisdb/trellis/api/internal/ext/sites"
-	"github.com/trellisdb/trellis/api/openapi"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
-
-// Parts holds the handlers and dependencies that a [Server] needs to serve requests.
-type Parts struct {
-	// Authenticate identifies the caller and sets Request.Principal, even if the request has no
-	// credentials. It returns an error if the credentials are invalid.
-	Authenticate func(*wire.Request, directory.Credentials) error
-	// Resolve looks up an application within an organization. Each can be given as a name or a
-	// UUID. ResolveID looks up an application by its UUID. Both return an
-	// OrganizationApplicationNotFound error if the application does not exist.
-	Resolve   func(ctx context.Context, organization, application string) (*wire.Application, error)
-	ResolveID func(ctx context.Context, id entity.ID) (*wire.Application, error)
-
-	Routes []route.Route // all routes except the built-in ones
-	// Serve enforces the policy of a route and calls its handler; see [route.Resolver.Serve].
-	Serve func(*route.Entry, *wire.Request) (*wire.Response, error)
-	// CountTraffic, which may be nil, wraps the routes that have the flag [route.AppTraffic].
-	CountTraffic func(wire.Handler) wire.Handler
-
-	// UploadBytes is the maximum Content-Length of a file upload. Uploads are not held in memory.
-	UploadBytes int64
-
-	// Collections returns the collections that the caller may see in the request's application.
-	Collections func(*wire.Request) ([]openapi.Collection, error)
-
-	// Replay responds to a retry on the application data route with the recorded entities.
-	Replay func(*wire.Request, *command.Record) (*wire.Response, error)
-
-	Cluster cluster.Node                // used to record and look up the outcomes of requests with an idempotency key
-	Healthy func(context.Context) error // returns nil if the node can serve requests
-	// CaughtUp returns nil if the node is healthy and all of its replicas are up to date. The field
-	// may be nil.
-	CaughtUp func(context.Context) error
-	// Starting, which may be nil, reports whether the node is still waiting for a quorum. A
-	// starting node serves only diagnostics and stale reads.
-	Starting func() bool
-	Metrics  func() (contentType string, body []byte)
-	// Status returns the node-specific part of the /status response. Its argument is true if the
-	// caller is an operator and may see details. The field may be nil.
-	Status func(details bool) any
-
-	// Access returns the permissions of a principal in an application. It returns an error if the
-	// credentials belong to another application.
-	Access func(context.Context, *auth.Principal, *wire.Application) (auth.Access, error)
-
-	// IsHostedForm reports whether a request submits one of the server's own forms with a valid
-	// token. It is required if [Config.LocalOnly] is set.
-	IsHostedForm func(*wire.Request) bool
-
-	// EnvelopeKey authenticates forwarded requests. All nodes must use the same key, and it must not
-	// be derivable from a backup.
-	EnvelopeKey auth.Key
-	// SecondaryEnvelopeKey, if not nil, is also accepted, so that the key can be rotated.
-	SecondaryEnvelopeKey *auth.Key
-
-	// Sites, which may be nil, handles all requests for the host names of static sites.
-	Sites *sites.Service
-	// EndpointAt returns the name of the function that serves a path of an application's site, or "".
-	// It is required if Sites is set.
-	EndpointAt func(ctx context.Context, app *wire.Application, path string) (string, error)
-
-	// Audit, which may be nil, receives each request that this node responds to, with its error.
-	Audit func(*wire.Request, error)
-
-	// Requests, which may be nil, records the API requests that this node responds to.
-	Requests *requestlog.Log
-
-	// CountRequest, which may be nil, is called for each request to an application that this node
-	// serves or rejects because of a rate limit. It must not block.
-	CountRequest func(app entity.AppID, write, rateLimited bool)
-
-	// Peers returns the other live nodes. The server exchanges request counts with them to enforce
-	// rate limits across the cluster.
-	Peers func() []string
-
-	// ForwardTargets returns the nodes to which a failed request can be forwarded, in order of
-	// preference. Its argument is the request's error. The result is empty unless that error means
-	// that another node must handle the request.
-	//
-	// CheckLocal returns an error if this node cannot serve an application. It is called before the
-	// request body is read.
-	//
-	// Dial connects to the API of another node.
-	//
-	// All three fields are nil on a standalone node.
-	ForwardTargets func(error) (nodes []string)
-	CheckLocal     func(entity.AppID) error
-	Dial           func(ctx context.Context, node string) (net.Conn, error)
-
-	// PartitionOf returns an application's partition, or 0 if it is unknown. SyncRoutes waits briefly
-	// for this node to learn of recent moves. Both may be nil.
-	PartitionOf func(context.Context, entity.AppID) entity.Partition
-	SyncRoutes  func(context.Context)
-
-	// CheckForwarded, which may be nil, returns an error if this node should decline the forwarded
-	// requests that need a quorum.
-	CheckForwarded func() error
-
-	// CheckClock, which may be nil, returns an error if this node's clock is wrong. The node would
-	// then accept expired credentials or reject valid ones, so it serves only diagnostics.
-	CheckClock func() error
-
-	// PreferLeader returns a [wire.PreferLeaderError] if a POST to the given path under an
-	// application should be forwarded to the partition's leader. The field may be nil.
-	PreferLeader func(ctx context.Context, app *wire.Application, segments []string) error
-	// Call, which is nil on a standalone node, runs [Server.ServeCall] on another node.
-	Call func(ctx context.Context, node, path string, body []byte) ([]byte, error)
-	// PeerCalls holds the handlers for [Server.CallPeer], by path.
-	PeerCalls map[string]func(body []byte) ([]byte, error)
-
-	tables     tables
-	apiDoc     *openapi.API
-	describing chan struct{}    // semaphore for application documents, which can take 60 MB to build
-	meter      *fairshare.Meter // request counters for rate limiting
-}
-
-func (p *Parts) validate() error {
-	for _, field := range []struct {
-		name    string
-		missing bool
-	}{
-		{"Authenticate", p.Authenticate == nil},
-		{"Resolve", p.Resolve == nil},
-		{"ResolveID", p.ResolveID == nil},
-		{"Routes", len(p.Routes) == 0},
-		{"Access", p.Access == nil},
-		{"Serve", p.Serve == nil},
-		{"Cluster", p.Cluster == nil},
-		{"Collections", p.Collections == nil},
-		{"Healthy", p.Healthy == nil},
-	} {
-		if field.missing {
-			return fmt.Errorf("api: missing required field Parts.%s", field.name)
-		}
-	}
-	return nil
-}
-
-func (p *Parts) starting() bool { return p.Starting != nil && p.Starting() }
 
 func errStarting() error {
 	return fault.New(fault.NoQuorum, "this node is starting or waiting for a majority of the nodes; retry later")
@@ -198,13 +50,13 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Response, error) {
 		req.IgnoreStale()
 	}
 	diagnostic := req.Method() == "GET" && e.has("GET", route.Diagnostic)
-	if parts.starting() && !diagnostic && !req.Stale() {
+	if parts.Starting() && !diagnostic && !req.Stale() {
 		return nil, errStarting()
 	}
 	if err := checkLocal(req, parts, e.neededApplication(req.Method(), segments)); err != nil {
 		return nil, err
 	}
-	if parts.CheckClock != nil && !diagnostic {
+	if parts.Peers != nil && !diagnostic {
 		if err := parts.CheckClock(); err != nil {
 			return nil, err
 		}
@@ -273,7 +125,7 @@ func (s *Server) authenticate(req *wire.Request, parts *Parts) error {
 // authenticateWithoutQuorum is like authenticate, but falls back to the local, possibly stale
 // replica of the registry if the node cannot reach a quorum.
 func (s *Server) authenticateWithoutQuorum(req *wire.Request, parts *Parts) error {
-	if !fault.Is(parts.Healthy(req.Context()), fault.NoQuorum) {
+	if !fault.Is(parts.Serving(req.Context()), fault.NoQuorum) {
 		if err := s.authenticate(req, parts); !fault.Is(err, fault.NoQuorum) {
 			return err
 		}
@@ -313,7 +165,7 @@ func (p *Parts) application(req *wire.Request, segments []string) (*wire.Respons
 		req.Access = access // If looking up the caller's permissions failed, req.Access stays zero and grants nothing.
 	}
 	if err != nil && !open {
-		req.Audit.Action = audit.AccessDenied
+		req.Audit.Action = wire.AccessDenied
 		return nil, err
 	}
 	resp, err := p.applicationRoute(req, path)
@@ -355,13 +207,13 @@ func (e *endpoint) neededApplication(method string, segments []string) []string 
 // checkLocal verifies, before the body is read, that this node can serve the application named in
 // segments, which may be nil. It ignores other errors in the path, which are reported later.
 func checkLocal(req *wire.Request, parts *Parts, segments []string) error {
-	if parts.CheckLocal != nil && req.InSession() && parts.CheckLocal(entity.Management) != nil {
+	if parts.Peers != nil && req.InSession() && parts.CheckLocal(entity.Management) != nil {
 		// Do not forward a request that was authenticated by the portal's session cookie. The
 		// access token in that cookie must never appear in a response body, but the other node
 		// would treat it as an ordinary token and could return it.
 		return errStarting()
 	}
-	if parts.CheckLocal == nil || segments == nil {
+	if parts.Peers == nil || segments == nil {
 		return nil
 	}
 	app, rest, err := parts.resolve(req.Context(), segments)
@@ -369,11 +221,11 @@ func checkLocal(req *wire.Request, parts *Parts, segments []string) error {
 		return nil
 	}
 	req.SetLocalApplication(app.Number)
-	if m := &req.Mutation; m.IsCall && m.Partition == 0 && parts.PartitionOf != nil {
-		m.Partition = parts.PartitionOf(req.Context(), app.Number)
+	if m := &req.Mutation; m.IsCall && m.Partition == 0 {
+		m.Partition = parts.FirstPartition(req.Context(), app.Number)
 	}
 	err = parts.CheckLocal(app.Number)
-	if err != nil && req.Forwarded && parts.SyncRoutes != nil && !errors.Is(err, entity.ErrLeaderUnreachable) {
+	if err != nil && req.Forwarded && !errors.Is(err, entity.ErrLeaderUnreachable) {
 		parts.SyncRoutes(req.Context()) // The sender may already know of a move to this node.
 		err = parts.CheckLocal(app.Number)
 	}

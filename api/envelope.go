@@ -104,7 +104,7 @@ func (p *Parts) admitForwarded(h *fasthttp.RequestHeader) (envelope, error) {
 	if !e.mutation.IsZero() && time.Since(time.UnixMilli(e.sent)) > maxMutationAge {
 		return e, fault.New(fault.NoReplica, "the forwarded request has expired")
 	}
-	if p.CheckForwarded != nil {
+	if p.Peers != nil {
 		if err := p.CheckForwarded(); err != nil && !p.worksWithoutQuorum(h) {
 			return e, err
 		}

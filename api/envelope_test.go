@@ -119,15 +119,15 @@ func FuzzForwarding(f *testing.F) {
 			}
 		}
 	}
-	s, err := New(DefaultConfig(), stubParts(), slog.New(slog.DiscardHandler))
+	parts := stubParts()
+	parts.ForwardTargets = func(error) []string { return []string{"other"} }
+	s, err := New(DefaultConfig(), parts.parts(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		f.Fatal(err)
 	}
 	defer s.Shutdown(f.Context())
 	var current *wire.Request
 	var attempts []*forwardAttempt
-	parts := s.parts.Load()
-	parts.ForwardTargets = func(error) []string { return []string{"other"} }
 	parts.Dial = func(context.Context, string) (net.Conn, error) {
 		a := &forwardAttempt{request: describeRequest(current), mutation: current.Mutation.ID}
 		a.conn.Writer, a.conn.input = &a.sent, strings.NewReader("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")

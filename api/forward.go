@@ -238,7 +238,7 @@ func (s *Server) declines(req *wire.Request, err error) bool {
 		return errors.As(err, new(wire.PreferLeaderError))
 	}
 	parts := s.parts.Load()
-	return fault.Is(err, fault.NoReplica) || parts != nil && parts.starting() && fault.Is(err, fault.NoQuorum)
+	return fault.Is(err, fault.NoReplica) || parts != nil && parts.Starting() && fault.Is(err, fault.NoQuorum)
 }
 
 // forward sends a request that failed locally with a NoReplica error to another node. It returns
@@ -246,7 +246,7 @@ func (s *Server) declines(req *wire.Request, err error) bool {
 // forwarded if it has already proposed a write or if its body cannot be restored.
 func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Span, err error) error {
 	parts := s.parts.Load()
-	if parts == nil || parts.ForwardTargets == nil || !fault.Is(err, fault.NoReplica) || req.Wrote() || req.Forwarded && !req.MayForwardAgain {
+	if parts == nil || parts.Peers == nil || !fault.Is(err, fault.NoReplica) || req.Wrote() || req.Forwarded && !req.MayForwardAgain {
 		return err
 	}
 	if req.Function && !errors.As(err, new(wire.PreferLeaderError)) {
@@ -386,9 +386,7 @@ func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts 
 		case <-req.Context().Done():
 			return notHereErr
 		}
-		if parts.SyncRoutes != nil {
-			parts.SyncRoutes(req.Context())
-		}
+		parts.SyncRoutes(req.Context())
 	}
 }
 
@@ -416,12 +414,12 @@ func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, out *fast
 	switch {
 	case parts.tables.isStream(fh, req):
 		release()
-		return s.forwardStream(fh, req, out, node, parts.Dial)
+		return s.forwardStream(fh, req, out, node, parts.DialAPI)
 	// Most reads of a site are for small files, which are not worth a new connection.
 	case req.Long() && (!req.IsSite() || req.Method() != "GET") || parts.tables.isBulk(fh, req):
-		return s.forwardBulk(fh, req, out, node, parts.Dial, release)
+		return s.forwardBulk(fh, req, out, node, parts.DialAPI, release)
 	}
-	return s.forwardPooled(fh, req, out, node, parts.Dial, release)
+	return s.forwardPooled(fh, req, out, node, parts.DialAPI, release)
 }
 
 // forwardPooled sends a request with a small body to another node over a pooled connection and

@@ -25,7 +25,7 @@ var errNotHere = fault.New(fault.NoReplica, "not on this node")
 func TestRequestsAreForwardedOnce(t *testing.T) {
 	t.Parallel()
 	has := true
-	there := start(t, func(_ *Config, p *Parts) {
+	there := start(t, func(_ *Config, p *stubs) {
 		p.CheckLocal = func(entity.AppID) error {
 			if !has {
 				return errNotHere
@@ -57,7 +57,7 @@ func TestRequestsAreForwardedOnce(t *testing.T) {
 		}
 		<-served // Wait for ServePeers, which returns when its listener is closed.
 	})
-	here := start(t, func(_ *Config, p *Parts) {
+	here := start(t, func(_ *Config, p *stubs) {
 		p.CheckLocal = func(entity.AppID) error { return errNotHere }
 		p.ForwardTargets = func(error) []string { return []string{"other"} }
 		p.Dial = func(ctx context.Context, node string) (net.Conn, error) {
@@ -133,7 +133,7 @@ func TestStreamsAreRelayed(t *testing.T) {
 
 func testStreamIsRelayed(t *testing.T, path string) {
 	resume := make(chan struct{})
-	there := start(t, func(_ *Config, p *Parts) {
+	there := start(t, func(_ *Config, p *stubs) {
 		p.Routes = append(p.Routes, stubRoute("GET "+route.InApp+"/{collection}/_changes", route.ReserveExact, func(*wire.Request) (*wire.Response, error) {
 			return wire.Takeover(wire.EventStream, func(conn net.Conn, head []byte) {
 				defer func() { _ = conn.Close() }()
@@ -146,7 +146,7 @@ func testStreamIsRelayed(t *testing.T, path string) {
 			}), nil
 		}))
 	})
-	here := start(t, func(_ *Config, p *Parts) {
+	here := start(t, func(_ *Config, p *stubs) {
 		p.CheckLocal = func(entity.AppID) error { return errNotHere }
 		p.ForwardTargets = func(error) []string { return []string{"other"} }
 		p.Dial = func(context.Context, string) (net.Conn, error) { return there.ln.Dial() }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"path"
 	"sync"
 	"time"
 
@@ -13,7 +14,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/sites"
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 )
 
@@ -35,7 +35,7 @@ func (t *tables) isBulk(fh *fasthttp.RequestCtx, req *wire.Request) bool {
 		return true
 	}
 	if req.IsSite() {
-		return sites.MayBeLarge(req.Path())
+		return mayBeLargeFile(req.Path())
 	}
 	return req.Method() == "GET" && (t.mayTransfer(route.Download, req.Segments()) || assets.WantsData(req.Header("Accept")))
 }
@@ -167,4 +167,14 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, out *fa
 		return nil
 	}
 	return req.Relay(relayed, max(size, -1))
+}
+
+// mayBeLargeFile reports whether a path on a site may name a file that takes long to download, as
+// opposed to a page, a script or a style sheet.
+func mayBeLargeFile(requestPath string) bool {
+	switch path.Ext(requestPath) {
+	case "", ".html", ".js", ".mjs", ".css":
+		return false
+	}
+	return true
 }

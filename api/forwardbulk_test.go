@@ -40,7 +40,7 @@ func startServerPair(t *testing.T, change func(*Config), data wire.Handler) *ser
 func startServerPairOn(t *testing.T, network sockets, change func(*Config), data wire.Handler) *serverPair {
 	t.Helper()
 	f := &serverPair{}
-	f.target = start(t, func(c *Config, p *Parts) {
+	f.target = start(t, func(c *Config, p *stubs) {
 		change(c)
 		setData(p, data)
 	})
@@ -57,7 +57,7 @@ func startServerPairOn(t *testing.T, network sockets, change func(*Config), data
 		<-served // Wait for ServePeers, which returns when its listener is closed.
 	})
 	elsewhere := fault.New(fault.NoReplica, "not on this node")
-	f.origin = start(t, func(c *Config, p *Parts) {
+	f.origin = start(t, func(c *Config, p *stubs) {
 		change(c)
 		p.CheckLocal = func(entity.AppID) error { return elsewhere }
 		p.ForwardTargets = func(error) []string { return []string{"other"} }

@@ -47,7 +47,7 @@ func (s *Server) dispatchMutation(fh *fasthttp.RequestCtx, req *wire.Request, sp
 // forwardToLeader reports whether the leader's response has been relayed.
 func (s *Server) forwardToLeader(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Span, leader wire.PreferLeaderError) bool {
 	parts := s.parts.Load()
-	if parts.ForwardTargets == nil {
+	if parts.Peers == nil {
 		return false
 	}
 	nodes := parts.ForwardTargets(leader.Err)
@@ -70,7 +70,7 @@ func (s *Server) forwardToLeader(fh *fasthttp.RequestCtx, req *wire.Request, spa
 	}
 	out := parts.outgoingRequest(fh, req, span, true)
 	resp := &peerResponse{newPeerResponse(), func() { s.forwarding.Release(from, 1) }}
-	err := doWhile(req.Context(), s.peers.client(node, parts.Dial), out, resp, func() bool {
+	err := doWhile(req.Context(), s.peers.client(node, parts.DialAPI), out, resp, func() bool {
 		return leader.IsRemote() && slices.Index(parts.ForwardTargets(leader.Err), node) == 0
 	})
 	if err == nil {

@@ -23,7 +23,7 @@ func TestMutationRunsLocallyWithoutLeader(t *testing.T) {
 	for _, leader := range []string{"unreachable", "paused"} {
 		peers, resume := testPeers{}, make(chan struct{})
 		var remote, local atomic.Pointer[wire.Mutation]
-		peers.add(t, "paused", func(p *Parts) {
+		peers.add(t, "paused", func(p *stubs) {
 			setData(p, func(req *wire.Request) (*wire.Response, error) {
 				m := req.Mutation
 				remote.Store(&m)
@@ -32,7 +32,7 @@ func TestMutationRunsLocallyWithoutLeader(t *testing.T) {
 			})
 		})
 		t.Cleanup(func() { close(resume) })
-		here := start(t, func(_ *Config, p *Parts) {
+		here := start(t, func(_ *Config, p *stubs) {
 			p.CheckLocal = func(entity.AppID) error { return nil }
 			p.PreferLeader = func(context.Context, *wire.Application, []string) error {
 				return wire.PreferLeaderError{Err: errNotHere, IsRemote: func() bool { return remote.Load() == nil }}
@@ -57,7 +57,7 @@ func TestMutationRunsLocallyWithoutLeader(t *testing.T) {
 		}}
 		req, _ := http.NewRequestWithContext(t.Context(), "POST", "http://localhost/acme/shop/things/_functions/f", strings.NewReader("[4711]"))
 		forged := entity.NewID()
-		req.Header.Set(envelopeHeader, (&envelope{mutation: forged, repeated: true}).sign(stubParts().EnvelopeKey, []byte("POST"), []byte(req.URL.Path)))
+		req.Header.Set(envelopeHeader, (&envelope{mutation: forged, repeated: true}).sign(stubParts().parts().EnvelopeKey, []byte("POST"), []byte(req.URL.Path)))
 		resp, err := client.Do(req)
 		if err != nil {
 			t.Fatal(err)

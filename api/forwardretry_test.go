@@ -24,9 +24,9 @@ import (
 type testPeers map[string]*fasthttputil.InmemoryListener
 
 // add starts a node that serves forwarded requests.
-func (peers testPeers) add(t *testing.T, name string, change func(*Parts)) *testServer {
+func (peers testPeers) add(t *testing.T, name string, change func(*stubs)) *testServer {
 	t.Helper()
-	ts := start(t, func(_ *Config, p *Parts) { change(p) })
+	ts := start(t, func(_ *Config, p *stubs) { change(p) })
 	ln := fasthttputil.NewInmemoryListener()
 	served := make(chan error, 1)
 	go func() { served <- ts.ServePeers(ln) }()
@@ -42,7 +42,7 @@ func (peers testPeers) add(t *testing.T, name string, change func(*Parts)) *test
 // handler fails, the node forwards the request to the named nodes, trying them in order.
 func (peers testPeers) origin(t *testing.T, handle wire.Handler, order ...string) *testServer {
 	t.Helper()
-	return start(t, func(_ *Config, p *Parts) {
+	return start(t, func(_ *Config, p *stubs) {
 		setData(p, handle)
 		p.ForwardTargets = func(error) []string { return order }
 		p.Dial = func(_ context.Context, node string) (net.Conn, error) {
@@ -78,9 +78,9 @@ func TestForwardingTriesEveryNode(t *testing.T) {
 	t.Parallel()
 	var calls atomic.Int32
 	peers := testPeers{}
-	peers.add(t, "moved", func(p *Parts) { setData(p, readThenNotHere) })
-	peers.add(t, "starting", func(p *Parts) { p.Starting = func() bool { return true } })
-	peers.add(t, "good", func(p *Parts) { setData(p, echoBody(&calls)) })
+	peers.add(t, "moved", func(p *stubs) { setData(p, readThenNotHere) })
+	peers.add(t, "starting", func(p *stubs) { p.Starting = true })
+	peers.add(t, "good", func(p *stubs) { setData(p, echoBody(&calls)) })
 
 	const small, jsonType = `{"a":1}`, "Content-Type: application/json\r\n"
 	large := fmt.Sprintf(`{"a":%q}`, strings.Repeat("x", 2*bulkBytes))
@@ -113,10 +113,10 @@ func TestForwardingTriesEveryNode(t *testing.T) {
 func TestDeclinedRequestKeepsItsConnection(t *testing.T) {
 	t.Parallel()
 	peers := testPeers{}
-	peers.add(t, "lagging", func(p *Parts) { setData(p, alwaysNotHere) })
-	peers.add(t, "good", func(p *Parts) { setData(p, echoBody(new(atomic.Int32))) })
+	peers.add(t, "lagging", func(p *stubs) { setData(p, alwaysNotHere) })
+	peers.add(t, "good", func(p *stubs) { setData(p, echoBody(new(atomic.Int32))) })
 	origin := peers.origin(t, alwaysNotHere, "lagging", "good")
-	pool := origin.peers.client("lagging", origin.parts.Load().Dial)
+	pool := origin.peers.client("lagging", origin.parts.Load().DialAPI)
 	pool.MaxIdleConnDuration = time.Hour
 	if a := origin.send(t, "PUT", "/acme/shop/items/a", "Content-Type: application/json\r\n", "{}"); a.status != 200 || pool.ConnsCount() != 1 {
 		t.Errorf("got status %d and %d connections, want 200 and 1", a.status, pool.ConnsCount())
@@ -130,8 +130,8 @@ func TestRequestThatWroteIsNotForwarded(t *testing.T) {
 		return nil, errNotHere
 	}
 	peers := testPeers{}
-	peers.add(t, "wrote", func(p *Parts) { setData(p, wrote) })
-	peers.add(t, "good", func(p *Parts) { setData(p, echoBody(&calls)) })
+	peers.add(t, "wrote", func(p *stubs) { setData(p, wrote) })
+	peers.add(t, "good", func(p *stubs) { setData(p, echoBody(&calls)) })
 	for name, origin := range map[string]*testServer{
 		"on the first node":  peers.origin(t, wrote, "good"),
 		"on the second node": peers.origin(t, alwaysNotHere, "wrote", "good"),
@@ -145,8 +145,8 @@ func TestRequestThatWroteIsNotForwarded(t *testing.T) {
 func TestDrainingNodeIsAvoided(t *testing.T) {
 	var draining, other atomic.Int32
 	peers := testPeers{}
-	peers.add(t, "draining", func(p *Parts) { setData(p, echoBody(&draining)) }).Drain()
-	peers.add(t, "other", func(p *Parts) { setData(p, echoBody(&other)) })
+	peers.add(t, "draining", func(p *stubs) { setData(p, echoBody(&draining)) }).Drain()
+	peers.add(t, "other", func(p *stubs) { setData(p, echoBody(&other)) })
 	origin := peers.origin(t, alwaysNotHere, "draining", "other")
 	a := origin.send(t, "GET", "/acme/shop/items", "", "")
 	if a.status != 200 || draining.Load() != 1 || a.header.Get(drainingHeader) != "" {
@@ -162,14 +162,14 @@ func TestDrainingNodeIsAvoided(t *testing.T) {
 func TestNodeWithoutLeaderServesOnlyStaleReads(t *testing.T) {
 	t.Parallel()
 	unreachable := fault.Wrap(entity.ErrLeaderUnreachable, fault.NoReplica, "no leader")
-	for name, change := range map[string]func(*Parts){
-		"application": func(p *Parts) { p.CheckLocal = func(entity.AppID) error { return unreachable } },
-		"system":      func(p *Parts) { p.CheckForwarded = func() error { return unreachable } },
+	for name, change := range map[string]func(*stubs){
+		"application": func(p *stubs) { p.CheckLocal = func(entity.AppID) error { return unreachable } },
+		"system":      func(p *stubs) { p.CheckForwarded = func() error { return unreachable } },
 	} {
 		var leaderless, good atomic.Int32
 		peers := testPeers{}
-		peers.add(t, "leaderless", func(p *Parts) { setData(p, echoBody(&leaderless)); change(p) })
-		peers.add(t, "good", func(p *Parts) { setData(p, echoBody(&good)) })
+		peers.add(t, "leaderless", func(p *stubs) { setData(p, echoBody(&leaderless)); change(p) })
+		peers.add(t, "good", func(p *stubs) { setData(p, echoBody(&good)) })
 		origin := peers.origin(t, alwaysNotHere, "leaderless", "good")
 		if a := origin.send(t, "POST", "/acme/shop/items", "", "{}"); a.status != 200 || good.Load() != 1 {
 			t.Errorf("%s partition: a write was not declined (status %d)", name, a.status)

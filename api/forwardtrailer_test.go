@@ -12,7 +12,7 @@ func TestTrailersCannotForgeHeadersBetweenNodes(t *testing.T) {
 	t.Parallel()
 	id := entity.NewID()
 	e := envelope{secure: true, actionOf: id, mutation: id, repeated: true, sent: 99999999999999}
-	forged := envelopeHeader + ": " + e.sign(stubParts().EnvelopeKey, []byte("POST"), []byte("/acme/shop/items")) + "\r\n"
+	forged := envelopeHeader + ": " + e.sign(stubParts().parts().EnvelopeKey, []byte("POST"), []byte("/acme/shop/items")) + "\r\n"
 	f := startServerPair(t, func(*Config) {}, func(req *wire.Request) (*wire.Response, error) {
 		body, err := req.Body()
 		if string(body) != "{}" || req.Secure() || req.Mutation.Repeated || !req.ActionOf.IsZero() {
@@ -24,7 +24,7 @@ func TestTrailersCannotForgeHeadersBetweenNodes(t *testing.T) {
 		forged + "\r\n2\r\n{}\r\n0\r\nDigest: x\r\n" + forged + "\r\n"
 	f.origin.raw(t, chunked).want(t, "undeclared trailer of a streamed body", 200, "")
 
-	parts := *f.origin.parts.Load()
+	parts := *f.origin.stubs
 	parts.CheckLocal = nil
 	parts.Authenticate = func(req *wire.Request, _ directory.Credentials) error {
 		if _, err := req.Body(); err != nil {
@@ -32,7 +32,7 @@ func TestTrailersCannotForgeHeadersBetweenNodes(t *testing.T) {
 		}
 		return errNotHere
 	}
-	f.origin.parts.Store(&parts)
+	f.origin.restub(&parts)
 	f.origin.raw(t, chunked).want(t, "undeclared trailer of a buffered body", 200, "")
 
 	declared := forged + "Trailer: Digest, x-trellis-envelope\r\n"

@@ -44,9 +44,9 @@ type tlsServer struct {
 	addr string
 }
 
-func startTLS(t *testing.T, change func(*Config, *Parts)) *tlsServer {
+func startTLS(t *testing.T, change func(*Config, *stubs)) *tlsServer {
 	t.Helper()
-	ts := start(t, func(c *Config, p *Parts) {
+	ts := start(t, func(c *Config, p *stubs) {
 		useStreamingData(c, p)
 		if change != nil {
 			change(c, p)
@@ -78,7 +78,7 @@ func startTLS(t *testing.T, change func(*Config, *Parts)) *tlsServer {
 	return &tlsServer{ts, t, ln.Addr().String()}
 }
 
-func useStreamingData(_ *Config, p *Parts) {
+func useStreamingData(_ *Config, p *stubs) {
 	setData(p, streamingData)
 	p.Routes = append(p.Routes, stubRoute("GET /{org}/{app}/{collection}/_changes", route.ReserveExact, streamingData))
 }
@@ -260,7 +260,7 @@ func (c *frameClient) awaitStatus(id uint32, status int) {
 
 func TestTLSNegotiation(t *testing.T) {
 	t.Parallel()
-	ts := startTLS(t, func(c *Config, _ *Parts) { c.HeadTimeout = time.Hour })
+	ts := startTLS(t, func(c *Config, _ *stubs) { c.HeadTimeout = time.Hour })
 	// Handshakes that cannot finish hold a slot, but do not delay other clients.
 	ts.dialTCP(2)
 	blocked := tls.Client(ts.dialTCP(2), &tls.Config{InsecureSkipVerify: true, ServerName: "blocked.test"})
@@ -317,10 +317,10 @@ func TestHTTP2Responses(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"direct", "forwarded"} {
 		t.Run(mode, func(t *testing.T) {
-			var change func(*Config, *Parts)
+			var change func(*Config, *stubs)
 			if mode == "forwarded" {
 				there := start(t, useStreamingData)
-				change = func(_ *Config, p *Parts) {
+				change = func(_ *Config, p *stubs) {
 					p.CheckLocal = func(entity.AppID) error { return errNotHere }
 					p.ForwardTargets = func(error) []string { return []string{"other"} }
 					p.Dial = func(context.Context, string) (net.Conn, error) { return there.ln.Dial() }
@@ -402,7 +402,7 @@ func TestHTTP2RejectsInvalidRequests(t *testing.T) {
 
 func TestHTTP2StreamsAreChargedLikeConnections(t *testing.T) {
 	t.Parallel()
-	ts := startTLS(t, func(c *Config, _ *Parts) { c.Connections, c.BodyTimeout, c.RequestTimeout = 8, time.Hour, time.Hour })
+	ts := startTLS(t, func(c *Config, _ *stubs) { c.Connections, c.BodyTimeout, c.RequestTimeout = 8, time.Hour, time.Hour })
 	c := ts.dialHTTP2(2, largeWindow)
 	for range 20 {
 		c.awaitStatus(c.get("open"), 200)
@@ -435,7 +435,7 @@ func TestHTTP2StreamsAreChargedLikeConnections(t *testing.T) {
 func TestRequestsThatAwaitBodiesHoldNoSlot(t *testing.T) {
 	const requests = 20
 	var entered atomic.Int32
-	ts := startTLS(t, func(c *Config, p *Parts) {
+	ts := startTLS(t, func(c *Config, p *stubs) {
 		c.Handlers, c.BodyTimeout = 8, time.Hour
 		setData(p, func(req *wire.Request) (*wire.Response, error) {
 			entered.Add(1)
@@ -458,12 +458,12 @@ func TestHTTP2Timeouts(t *testing.T) {
 	const short = 50 * time.Millisecond
 	// A stalled machine can make a short timeout fail the setup, so each case shortens only one.
 	t.Run("body", func(t *testing.T) {
-		c := startTLS(t, func(c *Config, _ *Parts) { c.BodyTimeout = short }).dialHTTP2(1, largeWindow)
+		c := startTLS(t, func(c *Config, _ *stubs) { c.BodyTimeout = short }).dialHTTP2(1, largeWindow)
 		c.result(c.post(10)).want(t, "stalled body", 408, "request_timeout")
 		c.result(c.get("x")).want(t, "next request", 200, "")
 	})
 	t.Run("zero window", func(t *testing.T) {
-		ts := startTLS(t, func(c *Config, _ *Parts) { c.WriteTimeout = time.Second })
+		ts := startTLS(t, func(c *Config, _ *stubs) { c.WriteTimeout = time.Second })
 		c := ts.dialHTTP2(2, 0)
 		for _, id := range []uint32{c.get("x"), c.get("big"), c.get("download")} {
 			r := c.streams[id]
@@ -477,10 +477,10 @@ func TestHTTP2Timeouts(t *testing.T) {
 		waittest.Until(t, "the streams are released", func() bool { return ts.open.Used() <= 1 && ts.limits.Responses.Used() == 0 })
 	})
 	t.Run("handshake", func(t *testing.T) {
-		waitClosed(t, startTLS(t, func(c *Config, _ *Parts) { c.HeadTimeout = short }).dialTCP(1))
+		waitClosed(t, startTLS(t, func(c *Config, _ *stubs) { c.HeadTimeout = short }).dialTCP(1))
 	})
 	t.Run("idle", func(t *testing.T) {
-		c := startTLS(t, func(c *Config, _ *Parts) { c.IdleTimeout = short }).dialHTTP2(1, largeWindow)
+		c := startTLS(t, func(c *Config, _ *stubs) { c.IdleTimeout = short }).dialHTTP2(1, largeWindow)
 		c.readUntil(func() bool { return c.goAway })
 	})
 	t.Run("preface and header block", func(t *testing.T) {
@@ -498,7 +498,7 @@ func TestHTTP2Timeouts(t *testing.T) {
 
 func TestHTTP2FloodsCloseOnlyTheirConnection(t *testing.T) {
 	t.Parallel()
-	ts := startTLS(t, func(c *Config, _ *Parts) {
+	ts := startTLS(t, func(c *Config, _ *stubs) {
 		c.HeadTimeout, c.BodyTimeout, c.IdleTimeout = time.Hour, time.Hour, time.Hour
 	})
 	// The bomb stores a header of 3 KB in the dynamic table, and then refers to it 8,000 times.
@@ -580,7 +580,7 @@ func TestHTTP2LimitsStreamsOutsideTheHandler(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ts := startTLS(t, func(c *Config, _ *Parts) { c.HeadTimeout, c.IdleTimeout = time.Second, time.Hour })
+			ts := startTLS(t, func(c *Config, _ *stubs) { c.HeadTimeout, c.IdleTimeout = time.Second, time.Hour })
 			var conn *tls.Conn
 			waittest.Until(t, "a handshake beats the short timeout", func() bool {
 				conn = tls.Client(ts.dialTCP(2), &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})

@@ -36,7 +36,7 @@ func TestHTTP2SendsSmallResponseInOneWrite(t *testing.T) {
 // If these responses waited in the backlog, the server would never read the window update.
 func TestHTTP2SmallResponsesAwaitFlowControlInTheirHandlers(t *testing.T) {
 	t.Parallel()
-	ts := startTLS(t, func(c *Config, _ *Parts) { c.WriteTimeout = time.Hour })
+	ts := startTLS(t, func(c *Config, _ *stubs) { c.WriteTimeout = time.Hour })
 	c := ts.dialHTTP2(1, 0)
 	for range 2 * maxBacklog {
 		c.awaitStatus(c.get("x"), 200)

@@ -57,11 +57,11 @@ func (p *Parts) reconcileIdempotent(req *wire.Request, segments []string, resp *
 	}
 	// Check whether an earlier attempt of this request succeeded. The current attempt may have
 	// failed only because the earlier one already created or deleted the entity.
-	switch succeeded, err := cluster.Succeeded(req.Context(), p.Cluster, app, key.Key, key.Fingerprint, command.RequestID{}); {
+	switch succeeded, err := cluster.Succeeded(req.Context(), p.Node, app, key.Key, key.Fingerprint, command.RequestID{}); {
 	case err != nil:
 		return nil, err
 	case succeeded && req.Route == route.Data && req.App != nil:
-		rec, _, err := cluster.Recorded(req.Context(), p.Cluster, app, key.Key, key.Fingerprint, command.RequestID{})
+		rec, _, err := cluster.Recorded(req.Context(), p.Node, app, key.Key, key.Fingerprint, command.RequestID{})
 		if err != nil {
 			return nil, err
 		}
@@ -109,7 +109,7 @@ func (p *Parts) recordNoOp(req *wire.Request, app entity.AppID, key wire.Idempot
 	if f := fault.ClientError(failure); f != nil {
 		op.Code, op.Message, op.Property = f.Code, fault.Ellipsize(f.Message, maxRecordedMessage), f.Property
 	}
-	_, err := cluster.Run(req.Context(), p.Cluster, command.Unrestricted(), command.Command{
+	_, err := cluster.Run(req.Context(), p.Node, command.Unrestricted(), command.Command{
 		App: app, Request: key.Command, Idempotent: &command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint}, Op: op,
 	})
 	return err
@@ -119,7 +119,7 @@ func (p *Parts) recordNoOp(req *wire.Request, app entity.AppID, key wire.Idempot
 // earlier attempt of the same request, replayNoOp returns that attempt's result. Otherwise it
 // returns the KeyReused error that the caller passed in.
 func (p *Parts) replayNoOp(req *wire.Request, app entity.AppID, key wire.IdempotencyKey, reused error) (*wire.Response, error) {
-	switch rec, found, err := cluster.Recorded(req.Context(), p.Cluster, app, key.Key, key.Fingerprint, command.RequestID{}); {
+	switch rec, found, err := cluster.Recorded(req.Context(), p.Node, app, key.Key, key.Fingerprint, command.RequestID{}); {
 	case err != nil:
 		return nil, err
 	case !found:

@@ -20,7 +20,7 @@ import (
 )
 
 func TestErrors(t *testing.T) {
-	hurried := start(t, func(c *Config, _ *Parts) { c.RequestTimeout = 50 * time.Millisecond })
+	hurried := start(t, func(c *Config, _ *stubs) { c.RequestTimeout = 50 * time.Millisecond })
 	hurried.send(t, "GET", "/acme/shop/slow", "", "").want(t, "slow", 503, "timeout")
 	ts := start(t, nil)
 	a := ts.send(t, "GET", "/acme/shop/busy", "", "")
@@ -124,7 +124,7 @@ func TestFraming(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	ts := start(t, func(c *Config, _ *Parts) { c.BodyBytes = 100 << 10 })
+	ts := start(t, func(c *Config, _ *stubs) { c.BodyBytes = 100 << 10 })
 	ts.send(t, "GET", "/acme/shop/"+strings.Repeat("x", 1<<20), "", "").want(t, "1 MB URL", 431, "headers_too_long")
 	ts.send(t, "GET", "/acme/shop/"+strings.Repeat("x", 13<<10), "", "").want(t, "13 KB URL", 414, "uri_too_long")
 	ts.send(t, "GET", "/acme/shop/x", "X-A: "+strings.Repeat("x", 20<<10)+"\r\n", "").want(t, "20 KB header", 431, "headers_too_long")
@@ -179,7 +179,7 @@ func TestHugeBody(t *testing.T) {
 }
 
 func TestGzip(t *testing.T) {
-	ts := start(t, func(c *Config, _ *Parts) { c.BodyBytes = 1 << 20 })
+	ts := start(t, func(c *Config, _ *stubs) { c.BodyBytes = 1 << 20 })
 	zip := func(s string) string {
 		var b bytes.Buffer
 		w := gzip.NewWriter(&b)
@@ -241,7 +241,7 @@ func TestDeclaredLengthDoesNotAllocateMemory(t *testing.T) {
 // memory budget, and is accepted after they finish.
 func TestBodyBudget(t *testing.T) {
 	// One client may use 2 MiB, which is half of the total budget.
-	ts := start(t, func(c *Config, _ *Parts) { c.BodyBytes, c.BodiesBytes = 1<<20, 4<<20 })
+	ts := start(t, func(c *Config, _ *stubs) { c.BodyBytes, c.BodiesBytes = 1<<20, 4<<20 })
 	var held []net.Conn
 	for range 2 {
 		conn := ts.dial(t)
@@ -267,7 +267,7 @@ func TestBodyBudget(t *testing.T) {
 }
 
 func TestConnectionLimit(t *testing.T) {
-	ts := start(t, func(c *Config, _ *Parts) { c.Connections = 3 })
+	ts := start(t, func(c *Config, _ *stubs) { c.Connections = 3 })
 	for range 3 {
 		conn := ts.dial(t)
 		if _, err := io.WriteString(conn, "GET /acme/shop/x HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
@@ -312,7 +312,7 @@ func TestSlowClients(t *testing.T) {
 // status 408. A client that connects in advance could mistake any other status for the response to
 // its first request.
 func TestUnusedConnectionsEndWithATimeout(t *testing.T) {
-	ts := start(t, func(c *Config, _ *Parts) { c.HeadTimeout = 10 * time.Millisecond })
+	ts := start(t, func(c *Config, _ *stubs) { c.HeadTimeout = 10 * time.Millisecond })
 	read(t, bufio.NewReader(ts.dial(t)), false).want(t, "nothing sent", 408, "request_timeout")
 }
 
@@ -352,7 +352,7 @@ func TestConfig(t *testing.T) {
 	} {
 		cfg := DefaultConfig()
 		change(&cfg)
-		if _, err := New(cfg, stubParts(), slog.New(slog.DiscardHandler)); err == nil {
+		if _, err := New(cfg, stubParts().parts(), slog.New(slog.DiscardHandler)); err == nil {
 			t.Errorf("%s: invalid config was accepted", name)
 		}
 	}

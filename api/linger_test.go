@@ -14,7 +14,7 @@ import (
 // TestClientReadsRejectionAfterSendingBody sends more data than the server reads and only then
 // reads the response. A TCP reset would discard that response.
 func TestClientReadsRejectionAfterSendingBody(t *testing.T) {
-	ts := start(t, func(c *Config, _ *Parts) { c.BodyBytes = 1 << 20 })
+	ts := start(t, func(c *Config, _ *stubs) { c.BodyBytes = 1 << 20 })
 	pair := httptest.NewUnstartedServer(nil)
 	pair.StartTLS() // The server is started only to obtain its certificate.
 	cert := pair.TLS.Certificates[0]

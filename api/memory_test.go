@@ -63,7 +63,7 @@ func TestHeaderFieldsAreLimited(t *testing.T) {
 func TestLowMemoryStopsRunningRequests(t *testing.T) {
 	var low atomic.Bool
 	entered, finish := make(chan struct{}), make(chan struct{})
-	ts := start(t, func(c *Config, p *Parts) {
+	ts := start(t, func(c *Config, p *stubs) {
 		c.LowMemory, c.Handlers, c.RequestTimeout = low.Load, 10, time.Hour
 		setData(p, func(req *wire.Request) (*wire.Response, error) {
 			if req.Segments()[0] == "held" {
@@ -97,7 +97,7 @@ func TestLowMemoryStopsRunningRequests(t *testing.T) {
 
 func TestResponseIsChargedWhileTheBodyIsDiscarded(t *testing.T) {
 	const size = 1 << 20
-	ts := start(t, func(c *Config, p *Parts) {
+	ts := start(t, func(c *Config, p *stubs) {
 		c.BodyTimeout = time.Hour
 		setData(p, func(*wire.Request) (*wire.Response, error) {
 			return wire.Raw(200, "image/png", make([]byte, size)), nil

@@ -14,12 +14,12 @@ const peerCallTimeout = 5 * time.Second
 // must be small.
 func (s *Server) CallPeer(ctx context.Context, node, path string, body []byte) ([]byte, error) {
 	parts := s.parts.Load()
-	if parts == nil || parts.Call == nil {
+	if parts == nil || parts.Peers == nil {
 		return nil, errors.New("this node cannot reach other nodes")
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
-	return parts.Call(ctx, node, path, body)
+	return parts.CallAPI(ctx, node, path, body)
 }
 
 // ServeCall handles another node's [Server.CallPeer]. The handlers trust their caller, so a

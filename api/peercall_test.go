@@ -14,14 +14,14 @@ import (
 func TestForwardedRequestsCannotReachPeerHandlers(t *testing.T) {
 	t.Parallel()
 	f := startServerPair(t, func(*Config) {}, func(*wire.Request) (*wire.Response, error) { return wire.Management("ok"), nil })
-	origin, target := *f.origin.parts.Load(), *f.target.parts.Load()
+	origin, target := *f.origin.stubs, *f.target.parts.Load()
 	// A node forwards a request for any path if it has no replica of the token's application.
 	origin.Authenticate = func(*wire.Request, directory.Credentials) error { return errNotHere }
 	target.PeerCalls = map[string]func([]byte) ([]byte, error){"/call": func([]byte) ([]byte, error) { return nil, nil }}
 	origin.Call = func(_ context.Context, _, path string, body []byte) ([]byte, error) {
 		return f.target.ServeCall(path, body)
 	}
-	f.origin.parts.Store(&origin)
+	f.origin.restub(&origin)
 	f.target.parts.Store(&target)
 
 	limits := []fairshare.Limit{{Owner: fairshare.ID(entity.NewID()), Rate: 1}}

@@ -18,13 +18,13 @@ import (
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
-func withoutTimeouts(c *Config, _ *Parts) {
+func withoutTimeouts(c *Config, _ *stubs) {
 	c.HeadTimeout, c.BodyTimeout, c.IdleTimeout, c.WriteTimeout, c.RequestTimeout = time.Hour, time.Hour, time.Hour, time.Hour, time.Hour
 }
 
 func TestLowMemoryLimitsConnections(t *testing.T) {
 	var low atomic.Bool
-	ts := startTLS(t, func(c *Config, p *Parts) {
+	ts := startTLS(t, func(c *Config, p *stubs) {
 		withoutTimeouts(c, p)
 		c.LowMemory = low.Load
 	})
@@ -94,7 +94,7 @@ func TestResetStreamsFreeTheirBodies(t *testing.T) {
 	var entered atomic.Int64
 	finish := make(chan struct{})
 	defer close(finish)
-	c := startTLS(t, func(c *Config, p *Parts) {
+	c := startTLS(t, func(c *Config, p *stubs) {
 		withoutTimeouts(c, p)
 		setData(p, func(req *wire.Request) (*wire.Response, error) {
 			entered.Add(1)

@@ -67,9 +67,7 @@ func policies(req *wire.Request, app *wire.Application) (all []policy) {
 // application's statistics.
 func (p *Parts) admit(req *wire.Request, app *wire.Application) error {
 	err := p.checkRateLimits(req, app)
-	if p.CountRequest != nil {
-		p.CountRequest(app.Number, req.Method() != "GET", err != nil)
-	}
+	p.CountRequest(app.Number, req.Method() != "GET", err != nil)
 	return err
 }
 
@@ -138,7 +136,7 @@ func (s *Server) broadcastRateCounts(ctx context.Context) {
 			continue
 		}
 		var wg sync.WaitGroup
-		for _, node := range parts.Peers() {
+		for _, node := range parts.LivePeers() {
 			wg.Go(func() { s.sendRateCounts(ctx, node, counts) })
 		}
 		wg.Wait()

@@ -13,8 +13,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/client"
-	"github.com/trellisdb/trellis/api/internal/ext/portal"
 )
 
 // tables holds all routes of the API. A path that matches no route refers to application data or is
@@ -31,10 +29,7 @@ type tables struct {
 // newTables validates and registers the built-in routes and the routes of parts.
 func (s *Server) newTables(parts *Parts) (t tables, err error) {
 	t = tables{top: newTable(1), applications: newTable(0), reserved: newReservedWords(), data: newEndpoint()}
-	routes := slices.Concat(parts.Routes, s.builtinRoutes(parts), client.Routes())
-	if s.cfg.Portal {
-		routes = append(routes, portal.Routes()...)
-	}
+	routes := slices.Concat(parts.Routes, s.builtinRoutes(parts))
 	if t.entries, err = route.Entries(routes); err != nil {
 		return t, err
 	}
@@ -93,7 +88,7 @@ func (p *Parts) handlerOf(e *route.Entry) wire.Handler {
 	switch {
 	case e.Allow.Has(route.Operators):
 		return p.operatorsOnly(serve)
-	case e.InApp && e.Flags.Has(route.AppTraffic) && p.CountTraffic != nil:
+	case e.InApp && e.Flags.Has(route.AppTraffic):
 		return p.CountTraffic(serve)
 	}
 	return serve

@@ -222,7 +222,7 @@ func TestIncompleteRouteFailsAtStartup(t *testing.T) {
 		r.Needs = route.AppData
 		tc.change(&r)
 		parts.Routes = append(parts.Routes, r)
-		_, err := New(DefaultConfig(), parts, slog.New(slog.DiscardHandler))
+		_, err := New(DefaultConfig(), parts.parts(), slog.New(slog.DiscardHandler))
 		if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%+v: got error %v, want %q", r, err, tc.want)
 		}

@@ -20,7 +20,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/requestlog"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/sites"
 	"github.com/trellisdb/trellis/api/openapi"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -220,7 +219,7 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 		return
 	}
 	t := s.findTarget(fh)
-	isAPI := t.err == nil && t.host.Kind == sites.APIHost
+	isAPI := t.err == nil && t.hosted == nil
 	var session *wire.Session
 	if s.cfg.Portal && isAPI {
 		if session = wire.OpenSession(fh); session != nil {

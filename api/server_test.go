@@ -24,7 +24,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
-	"github.com/trellisdb/trellis/api/openapi"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/testutil/leaktest"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
@@ -63,20 +62,21 @@ var shopID, _ = entity.ParseID("2a7d31e4-5c31-41ee-8c99-0242ac120002")
 // testServer is a server on an in-memory listener.
 type testServer struct {
 	*Server
-	ln   *fasthttputil.InmemoryListener
-	logs *bytes.Buffer
-	done chan error
+	stubs *stubs
+	ln    *fasthttputil.InmemoryListener
+	logs  *bytes.Buffer
+	done  chan error
 }
 
-func start(t *testing.T, change func(*Config, *Parts)) *testServer {
+func start(t *testing.T, change func(*Config, *stubs)) *testServer {
 	t.Helper()
 	cfg, parts := DefaultConfig(), stubParts()
 	if change != nil {
-		change(&cfg, &parts)
+		change(&cfg, parts)
 	}
-	ts := &testServer{ln: fasthttputil.NewInmemoryListener(), logs: &bytes.Buffer{}, done: make(chan error, 1)}
+	ts := &testServer{stubs: parts, ln: fasthttputil.NewInmemoryListener(), logs: &bytes.Buffer{}, done: make(chan error, 1)}
 	var err error
-	ts.Server, err = New(cfg, parts, slog.New(slog.NewTextHandler(&lockedWriter{w: ts.logs}, nil)))
+	ts.Server, err = New(cfg, parts.parts(), slog.New(slog.NewTextHandler(&lockedWriter{w: ts.logs}, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,10 +107,10 @@ func (l *lockedWriter) Write(p []byte) (int, error) {
 }
 
 // stubParts returns stub implementations of the server's dependencies.
-func stubParts() Parts {
+func stubParts() *stubs {
 	app := &wire.Application{Application: auth.Application{ID: shopID, Open: true}, Number: 16, Name: "shop", OrganizationName: "acme"}
 	unknown := fault.New(fault.OrganizationApplicationNotFound, "Could not find application")
-	return Parts{
+	return &stubs{
 		Authenticate: func(req *wire.Request, _ directory.Credentials) error {
 			req.Principal = auth.Guest()
 			switch req.Header("Authorization") {
@@ -141,7 +141,6 @@ func stubParts() Parts {
 			}
 			return p.Permissions([]*auth.Set{auth.NewSet([]*auth.Permission{everything})}), nil
 		},
-		Collections: func(*wire.Request) ([]openapi.Collection, error) { return nil, nil },
 		Routes: append([]route.Route{
 			dataRoute("GET,DELETE", 0, data),
 			dataRoute("POST,PUT", route.LargeBody, data),
@@ -156,10 +155,6 @@ func stubParts() Parts {
 			{Pattern: "GET /{org}/{app}/_changes", Flags: route.Stream, Doc: "A stub.", Response: route.Envelope{}},
 			assets.Routes()[0],
 		})...),
-		Serve:       new(route.Resolver).Serve,
-		UploadBytes: 1 << 30,
-		Cluster:     emptyCluster{},
-		Healthy:     func(context.Context) error { return nil },
 	}
 }
 
@@ -182,7 +177,7 @@ func dataRoute(methods string, bodyBytes int, handle wire.Handler) route.Route {
 }
 
 // setData replaces the handler of the data route in the result of stubParts.
-func setData(p *Parts, handle wire.Handler) {
+func setData(p *stubs, handle wire.Handler) {
 	p.Routes[0], p.Routes[1] = dataRoute("GET,DELETE", 0, handle), dataRoute("POST,PUT", route.LargeBody, handle)
 }
 
@@ -319,7 +314,7 @@ func (a testResponse) want(t *testing.T, what string, status int, code string) {
 func TestDispatch(t *testing.T) {
 	t.Run("alone", func(t *testing.T) { testDispatch(t, start(t, nil)) })
 	t.Run("in a cluster", func(t *testing.T) {
-		testDispatch(t, start(t, func(_ *Config, p *Parts) { p.CheckLocal = func(entity.AppID) error { return nil } }))
+		testDispatch(t, start(t, func(_ *Config, p *stubs) { p.CheckLocal = func(entity.AppID) error { return nil } }))
 	})
 }
 
@@ -418,10 +413,7 @@ func testDispatch(t *testing.T, ts *testServer) {
 }
 
 func TestRootEndpoints(t *testing.T) {
-	ts := start(t, func(_ *Config, p *Parts) {
-		p.Metrics = func() (string, []byte) { return "text/plain", []byte("up 1\n") }
-		p.Status = func(details bool) any { return details }
-	})
+	ts := start(t, nil)
 	if a := ts.send(t, "GET", "/", "", ""); a.status != 307 || a.header.Get("Location") != "/status" {
 		t.Errorf("/: %d %s", a.status, a.header.Get("Location"))
 	}
@@ -460,8 +452,8 @@ func TestRootEndpoints(t *testing.T) {
 }
 
 func TestUnhealthy(t *testing.T) {
-	ts := start(t, func(_ *Config, p *Parts) {
-		p.Healthy = func(context.Context) error { return errors.New("store is gone") }
+	ts := start(t, func(_ *Config, p *stubs) {
+		p.Failure = errors.New("store is gone")
 	})
 	a := ts.send(t, "GET", "/status", "", "")
 	if status, _ := a.fields["status"].(map[string]any); a.status != 200 || status["cassandraStatus"] != "RED" {

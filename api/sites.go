@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/sites"
 	"github.com/trellisdb/trellis/internal/fault"
 )
 
@@ -20,9 +19,9 @@ const siteRoute = "site"
 
 // target describes the client of a request and what its host name serves.
 type target struct {
-	parts *Parts // nil while the server is starting
-	host  sites.Host
-	err   error // if not nil, neither the API nor a site may handle the request
+	parts  *Parts // nil while the server is starting
+	hosted Site   // nil if the host name serves the API
+	err    error  // if not nil, neither the API nor a site may handle the request
 
 	endpoint []string // API path of the function that serves a request for a site, or nil
 
@@ -69,17 +68,17 @@ func (s *Server) findTarget(fh *fasthttp.RequestCtx) (t target) {
 	}
 	localOnly := s.cfg.LocalOnly && !t.forwarded // The node that the client contacted checks the name.
 	mayBeStale := func() bool { return t.parts.worksWithoutQuorum(&fh.Request.Header) }
-	t.host, t.err = t.parts.Sites.Classify(s.ctx, fh.Host(), mayBeStale)
+	t.hosted, t.err = t.parts.Sites.Resolve(s.ctx, fh.Host(), mayBeStale)
 	switch {
 	case t.err != nil:
-	case t.site && t.host.Kind == sites.APIHost:
+	case t.site && t.hosted == nil:
 		t.err = fault.New(fault.NoReplica, "this node does not know the host name of the site; retry later")
-	case localOnly && t.host.Kind == sites.APIHost && wire.IsRebindable(string(fh.Host())):
+	case localOnly && t.hosted == nil && wire.IsRebindable(string(fh.Host())):
 		t.err = fault.New(fault.ForbiddenOperation, "host name %.300q is not allowed on a loopback server; use localhost or an IP address, or set --base-url", string(fh.Host()))
-	case localOnly && t.host.Kind == sites.APIHost && isProxiedManagement(&fh.Request.Header):
+	case localOnly && t.hosted == nil && isProxiedManagement(&fh.Request.Header):
 		t.err = fault.New(fault.ForbiddenOperation, "a loopback server does not accept management requests from other machines or over HTTP/1.0; behind a proxy or tunnel, set --base-url or --trusted-proxies")
 	case len(header) > 0 && !bytes.EqualFold(header, fh.Host()):
-		t.err = checkReplacedHost(s.ctx, t.parts.Sites, string(header), t.host, mayBeStale)
+		t.err = checkReplacedHost(s.ctx, t.parts.Sites, string(header), t.hosted, mayBeStale)
 	}
 	return t
 }
@@ -123,9 +122,9 @@ func sentHost(h *fasthttp.RequestHeader) []byte {
 // checkReplacedHost rejects a request whose Host header was overridden so as to cross the boundary
 // of a site. Otherwise, a script could send X-Forwarded-Host through a proxy that passes it on, and
 // store a response in the cache of another origin.
-func checkReplacedHost(ctx context.Context, service *sites.Service, header string, effective sites.Host, mayBeStale func() bool) error {
-	original, err := service.Classify(ctx, []byte(header), mayBeStale)
-	if err == nil && original != effective && (original.Kind != sites.APIHost || service.IsAPIName([]byte(header))) {
+func checkReplacedHost(ctx context.Context, sites Sites, header string, effective Site, mayBeStale func() bool) error {
+	original, err := sites.Resolve(ctx, []byte(header), mayBeStale)
+	if err == nil && original != effective && (original != nil || sites.IsAPIName([]byte(header))) {
 		err = fault.New(fault.BadRequest, "the Host header conflicts with the forwarded host or the request target")
 	}
 	return err
@@ -158,10 +157,10 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 	id, method, attrs := req.ID(), req.Method(), s.logAttrs(req)
 	defer func() { span.End(method, siteRoute, id, fh.Response.StatusCode()) }()
 	resp, err := req.Run(func(req *wire.Request) (_ *wire.Response, err error) {
-		if t.endpoint, err = t.parts.findEndpoint(req, t.host); err != nil || t.endpoint != nil {
+		if t.endpoint, err = t.parts.findEndpoint(req, t.hosted); err != nil || t.endpoint != nil {
 			return nil, err
 		}
-		return t.parts.Sites.Serve(req, t.host, func(app *wire.Application) error { return t.parts.admitSite(req, app) })
+		return t.hosted.Serve(req, func(app *wire.Application) error { return t.parts.admitSite(req, app) })
 	})
 	if t.endpoint != nil {
 		req.Abandon()
@@ -198,26 +197,30 @@ func retireMissingWorker(fh *fasthttp.RequestCtx) {
 	h.Set("Cache-Control", "no-store")
 	h.Del("Content-Encoding")
 	h.Del("ETag")
-	fh.SuccessString("text/javascript", sites.RetiredWorker)
+	fh.SuccessString("text/javascript", wire.RetiredWorker)
 }
 
 // findEndpoint checks that this node can serve a request for a site, and returns the API path of
 // the function that serves it, or nil if there is none.
-func (p *Parts) findEndpoint(req *wire.Request, host sites.Host) ([]string, error) {
-	app, err := p.Sites.Application(req, host)
+func (p *Parts) findEndpoint(req *wire.Request, site Site) ([]string, error) {
+	app, err := site.Application(req)
 	if app == nil || err != nil {
 		return nil, err
 	}
-	if req.App = app; p.starting() {
+	req.App = app
+	if p.Starting() {
 		return nil, errStarting()
 	}
-	if p.CheckLocal != nil {
+	if p.Peers != nil {
 		req.SetLocalApplication(app.Number)
 		if err := p.CheckLocal(app.Number); err != nil {
 			return nil, err
 		}
 	}
-	name, err := p.EndpointAt(req.Context(), app, sites.DecodePath(req.Path()))
+	if p.EndpointAt == nil {
+		return nil, nil
+	}
+	name, err := p.EndpointAt(req.Context(), app, req.Path())
 	if name == "" || err != nil {
 		return nil, err
 	}

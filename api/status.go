@@ -9,7 +9,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/portal"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fault"
 )
@@ -57,10 +56,14 @@ func (s *Server) builtinRoutes(parts *Parts) []route.Route {
 	}}
 }
 
+// PortalPath is the URL path of the admin portal. It ends with a slash because the portal's files use
+// relative URLs.
+const PortalPath = "/portal/"
+
 // root redirects browsers to the portal and other clients to /status.
 func (s *Server) root(c *route.Call) (*wire.Response, error) {
 	if s.cfg.Portal && pages.WantsHTML(c.Req.Header("Accept")) {
-		return wire.Redirect(portal.Path), nil
+		return wire.Redirect(PortalPath), nil
 	}
 	return wire.Redirect("/status"), nil
 }
@@ -94,10 +97,10 @@ func (p *Parts) operatorsOnly(handle wire.Handler) wire.Handler {
 
 // ready returns nil if the node can serve or forward requests.
 func (p *Parts) ready(req *wire.Request) error {
-	if p.starting() {
+	if p.Starting() {
 		return errStarting()
 	}
-	return p.Healthy(req.Context())
+	return p.Serving(req.Context())
 }
 
 // loadBalancerStatus responds with 200 if the node accepts requests, and with 503 otherwise.
@@ -122,9 +125,6 @@ func queueStatus(*route.Call) (*wire.Response, error) {
 }
 
 func (p *Parts) metrics(*route.Call) (*wire.Response, error) {
-	if p.Metrics == nil {
-		return nil, wire.NoRoute(false)
-	}
 	contentType, body := p.Metrics()
 	return wire.Raw(200, contentType, body).Unbudgeted(), nil
 }
@@ -138,8 +138,8 @@ func (s *Server) health(c *route.Call) (*wire.Response, error) {
 		return nil, fault.New(fault.IllegalArgument, "caught_up must be true or false (got %.100q)", c.Req.Query("caught_up"))
 	}
 	err := parts.ready(c.Req)
-	if err == nil && caughtUp && parts.CaughtUp != nil {
-		err = parts.CaughtUp(c.Req.Context())
+	if err == nil && caughtUp {
+		err = parts.Healthy(c.Req.Context())
 	}
 	color := "GREEN"
 	if err != nil {
@@ -153,11 +153,9 @@ func (s *Server) health(c *route.Call) (*wire.Response, error) {
 		Started: s.started.UnixMilli(), Uptime: now.Sub(s.started).Milliseconds(), Version: s.cfg.Version,
 		Available: err == nil, Store: color, Index: color,
 	}
-	if parts.Status != nil {
-		// A caller with invalid credentials gets the status without details. It must not get an
-		// error, which would make the node appear unhealthy.
-		status.Node = parts.Status(parts.requireOperator(c.Req) == nil)
-	}
+	// A caller with invalid credentials gets the status without details. It must not get an
+	// error, which would make the node appear unhealthy.
+	status.Node = parts.Status(parts.requireOperator(c.Req) == nil)
 	resp := wire.Management("").Field("status", status)
 	if fault.Is(err, fault.NoQuorum) || fault.Is(err, fault.Stopping) {
 		resp.Unavailable() // Load balancers must stop routing requests to this node.
@@ -178,7 +176,7 @@ type healthStatus struct {
 
 // applicationStatus handles /{org}/{app}/status. It is called only if the application exists.
 func (p *Parts) applicationStatus(c *route.Call) (*wire.Response, error) {
-	if err := p.Healthy(c.Req.Context()); err != nil {
+	if err := p.Serving(c.Req.Context()); err != nil {
 		return nil, fmt.Errorf("check health of application %s: %w", c.Req.App.ID, err)
 	}
 	return wire.Management("get application status").Field("status", "ok"), nil

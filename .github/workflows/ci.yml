@@ -36,6 +36,7 @@ jobs:
           - test
           - short
           - e2e
+          - core
           - forwarded
           - http2
           - race

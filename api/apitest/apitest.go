@@ -153,7 +153,7 @@ const startStopTimeout = time.Minute
 // config returns a fast, small test configuration that contacts no external services.
 func config(dir string, mailbox *Mailbox) server.Config {
 	cfg := server.DefaultConfig(dir)
-	cfg.Addr = "127.0.0.1:0"
+	cfg.Addr, cfg.WithoutExtensions = "127.0.0.1:0", WithoutExtensions()
 	if HTTP2() {
 		cfg.TLS, _ = testTLS()
 	}

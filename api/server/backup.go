@@ -45,10 +45,10 @@ func (s *Server) backUp(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 	}
 	created, err := s.runBackup(ctx)
 	if created == nil {
-		s.AuditLog.RecordBackup("")
+		s.auditBackup("")
 		return tasks.Step{}, err
 	}
-	s.AuditLog.RecordBackup(created.Name)
+	s.auditBackup(created.Name)
 	log := s.log.With("name", created.Name, "bytes", created.Bytes)
 	if err != nil {
 		// Old files are removed after the next backup instead.
@@ -139,4 +139,11 @@ func (s *Server) backupStatus() (status *backupStatus, err error) {
 		status.Error = t.LastError
 	}
 	return status, err
+}
+
+// auditBackup records a scheduled backup in the audit log. The name is empty if the backup failed.
+func (s *Server) auditBackup(name string) {
+	if s.AuditLog != nil {
+		s.AuditLog.RecordBackup(name)
+	}
 }

@@ -4,10 +4,8 @@ import (
 	"crypto/tls"
 	"io/fs"
 	"log/slog"
-	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/api"
@@ -15,12 +13,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/email"
 	"github.com/trellisdb/trellis/api/internal/base/redact"
-	"github.com/trellisdb/trellis/api/internal/ext/changes"
-	"github.com/trellisdb/trellis/api/internal/ext/functions"
-	"github.com/trellisdb/trellis/api/internal/ext/sites"
-	"github.com/trellisdb/trellis/api/internal/ext/transfer"
-	"github.com/trellisdb/trellis/api/internal/ext/validation"
-	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
@@ -72,18 +64,11 @@ type Config struct {
 	Directory      directory.Config
 	Accounts       accounts.Config
 	Management     management.Config
-	Transfer       transfer.Config
 	RequestCounter requests.Config
-	Changes        changes.Config
-	Validation     validation.Config
 	Push           push.Config
-	Webhooks       webhooks.Config
-	Functions      functions.Config
-	Sites          sites.Config // Start adds HTTPS.Domains and the host of API.BaseURL to Sites.APINames
-	HTTPS          HTTPSConfig  // with a domain, Start sets TLS to serve automatic certificates at Addr
+	HTTPS          HTTPSConfig // with a domain, Start sets TLS to serve automatic certificates at Addr
 	Traces         tracing.Config
 	Uploads        assets.SpoolConfig
-	Thumbnails     assets.ThumbnailConfig
 	Bucket         assets.BucketConfig
 	Counters       counters.Config
 	Notifications  notifications.Config
@@ -93,6 +78,8 @@ type Config struct {
 	TestAccount    management.TestAccount
 	Identity       IdentityConfig
 	BackupStore    BackupConfig
+
+	Extensions
 
 	Services []accounts.Service // server-wide identity providers; may be empty
 	// IdentityProviders is the client used to contact the identity providers that individual
@@ -153,34 +140,17 @@ func DefaultConfig(dir string) Config {
 		Directory:      directory.DefaultConfig(),
 		Accounts:       accounts.DefaultConfig(),
 		Management:     management.DefaultConfig(),
-		Transfer:       transfer.DefaultConfig(),
 		RequestCounter: requests.DefaultConfig(),
-		Changes:        changes.DefaultConfig(),
 		ReadBytes:      128 << 20,
 		QueryBytes:     160 << 20,
-		Validation:     validation.DefaultConfig(),
 		Push:           push.DefaultConfig(),
-		Webhooks:       webhooks.DefaultConfig(),
 		PushServices:   provider.DefaultConfig(),
 		Email:          email.Config{SMTPConfig: email.DefaultSMTPConfig()},
 		Recaptcha:      challenge.DefaultServiceConfig("", ""),
-		Functions:      functions.DefaultConfig(),
-		Sites:          sites.Config{Development: true, CacheBytes: 32 << 20},
 		Uploads:        assets.DefaultSpoolConfig(filepath.Join(dir, uploadsName)),
-		Thumbnails:     assets.DefaultThumbnailConfig(),
+		Extensions:     defaultExtensions(),
 		CountTimeout:   3 * time.Second,
 	})
-}
-
-// sitesConfig returns c.Sites with all configured host names of the API.
-func (c *Config) sitesConfig() sites.Config {
-	sc := c.Sites
-	sc.BaseURL = c.API.BaseURL
-	if base, err := url.Parse(c.API.BaseURL); err == nil && base.Host != "" {
-		sc.APINames = append(slices.Clone(sc.APINames), base.Host)
-	}
-	sc.APINames = slices.Concat(sc.APINames, c.HTTPS.Domains)
-	return sc
 }
 
 // teeLog sets c.Log to a logger that writes to log and to the log of the support bundle.

@@ -1,15 +1,21 @@
 package server
 
 import (
+	"context"
+	"net/url"
 	"slices"
 
-	"github.com/trellisdb/trellis/api/internal/base/background"
-	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/api/internal/ext/apikeys"
 	"github.com/trellisdb/trellis/api/internal/ext/appconfig"
+	"github.com/trellisdb/trellis/api/internal/ext/audit"
 	"github.com/trellisdb/trellis/api/internal/ext/batches"
 	"github.com/trellisdb/trellis/api/internal/ext/certificates"
+	"github.com/trellisdb/trellis/api/internal/ext/changes"
+	"github.com/trellisdb/trellis/api/internal/ext/client"
 	"github.com/trellisdb/trellis/api/internal/ext/docsite"
+	"github.com/trellisdb/trellis/api/internal/ext/functions"
+	"github.com/trellisdb/trellis/api/internal/ext/portal"
 	"github.com/trellisdb/trellis/api/internal/ext/quotas"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/anonymous"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/branding"
@@ -17,80 +23,85 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/signin/mfa"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/passkeys"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
+	"github.com/trellisdb/trellis/api/internal/ext/sites"
 	"github.com/trellisdb/trellis/api/internal/ext/teams"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/activation"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/adminusers"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/appusers"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/authorize"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/passwords"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/sessions"
-	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
-	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
-	"github.com/trellisdb/trellis/api/internal/usergrid/connections"
-	"github.com/trellisdb/trellis/api/internal/usergrid/counters"
-	"github.com/trellisdb/trellis/api/internal/usergrid/notifications"
-	"github.com/trellisdb/trellis/api/internal/usergrid/roles"
+	"github.com/trellisdb/trellis/api/internal/ext/thumbnail"
+	"github.com/trellisdb/trellis/api/internal/ext/transfer"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
+	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/internal/buildinfo"
 )
 
-// feature holds the routes and the kinds of background tasks that one package declares.
-type feature struct {
-	routes []route.Route
-	tasks  []background.Kind
+// Extensions holds the configuration of each extension.
+type Extensions struct {
+	Changes    changes.Config
+	Functions  functions.Config
+	Sites      sites.Config // Start adds HTTPS.Domains and the host of API.BaseURL to Sites.APINames
+	Thumbnails thumbnail.Config
+	Transfer   transfer.Config
+	Validation validation.Config
+	Webhooks   webhooks.Config
+
+	// WithoutExtensions starts only the Usergrid API, to test that it needs no extension. It is not a
+	// setting, because the data of an ordinary server depends on the extensions.
+	WithoutExtensions bool
 }
 
-// features lists every feature of the server. It is called once, after the node and the shared
-// services have started.
-func (s *Server) features() []feature {
-	config := appconfig.Service{Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Webhooks: s.webhooks, Schemas: s.validator}
-	return []feature{
-		{routes: s.Accounts.Routes()},
-		{routes: activation.Routes(s.Accounts)},
-		{routes: adminusers.Routes(s.Accounts)},
-		{routes: anonymous.Routes(s.Accounts)},
-		{routes: appusers.Routes()},
-		{routes: authorize.Routes(s.Accounts)},
-		{routes: branding.Routes(s.Accounts)},
-		{routes: emailcode.Routes(s.Accounts)},
-		{routes: mfa.Routes(s.Accounts)},
-		{routes: passkeys.Routes(s.Accounts)},
-		{routes: passwords.Routes(s.Accounts)},
-		{routes: providers.Routes(s.Accounts)},
-		{routes: sessions.Routes(s.Accounts)},
-		{routes: apikeys.Routes()},
-		{routes: config.Routes()},
-		{routes: assets.Routes()},
-		{routes: s.AuditLog.Routes()},
-		{routes: batches.New(s.Data).Routes()},
-		{routes: certificates.Routes(s.certificateManager())},
-		{routes: s.changes.Routes()},
-		{routes: s.clusterRoutes()},
-		{routes: s.verifyRoutes()},
-		{routes: collections.Routes()},
-		{routes: connections.Routes(s.Data.Kinds())},
-		{routes: counters.Routes()},
-		{routes: notifications.Routes()},
-		{routes: s.Data.Routes()},
-		{routes: s.diagnostics.routes()},
-		{routes: docsite.Routes(docsite.Config{Files: s.cfg.Docs, Version: buildinfo.Version, Portal: s.cfg.API.Portal})},
-		{routes: s.functions.Routes(), tasks: s.functions.Tasks()},
-		{routes: s.management.Routes()},
-		{routes: quotas.Routes()},
-		{routes: roles.Routes(s.Data.Kinds())},
-		{routes: s.Sites.Routes()},
-		{routes: teams.New(s.Data, s.Accounts).Routes()},
-		{routes: s.transfer.Routes(), tasks: s.transfer.Tasks()},
-		{routes: s.webhooks.Routes(), tasks: s.webhooks.Tasks()},
+// defaultExtensions returns the defaults of the fields that are not settings.
+func defaultExtensions() Extensions {
+	return Extensions{
+		Changes:    changes.DefaultConfig(),
+		Functions:  functions.DefaultConfig(),
+		Sites:      sites.Config{Development: true, CacheBytes: 32 << 20},
+		Thumbnails: thumbnail.DefaultConfig(),
+		Transfer:   transfer.DefaultConfig(),
+		Validation: validation.DefaultConfig(),
+		Webhooks:   webhooks.DefaultConfig(),
 	}
 }
 
-// grantTypes lists the grant types of every sign-in method.
-func (s *Server) grantTypes() []accounts.GrantType {
-	return slices.Concat(
-		anonymous.GrantTypes(&s.cfg.Accounts), emailcode.GrantTypes(), mfa.GrantTypes(), passkeys.GrantTypes(), passwords.GrantTypes(),
-	)
+// installExtensions installs every extension, each after those that it depends on.
+func (s *Server) installExtensions(ctx context.Context, h *ext.Host) error {
+	cfg := &s.cfg
+
+	apikeys.Install(h)
+	s.AuditLog = audit.Install(h)
+	quotas.Install(h)
+	h.AddRoutes(slices.Concat(anonymous.Routes(h.Accounts), branding.Routes(h.Accounts), emailcode.Routes(h.Accounts),
+		mfa.Routes(h.Accounts), passkeys.Routes(h.Accounts), providers.Routes(h.Accounts))...)
+	stopExpiry := anonymous.StartExpiring(h.Accounts, h.Cluster, h.Node.MayExpire)
+	h.OnClose(func(context.Context) { stopExpiry() })
+
+	batches.Install(h)
+	teams.Install(h)
+	thumbnail.Install(h, cfg.Thumbnails)
+	schemas, writes := validation.Install(h, cfg.Validation)
+	runner, err := functions.Install(h, cfg.Functions, schemas, writes)
+	if err != nil {
+		return err
+	}
+	feeds := changes.Install(h, cfg.Changes, runner)
+	hooks := webhooks.Install(h, cfg.Webhooks, feeds)
+	appconfig.Install(h, hooks, schemas)
+	transfer.Install(h, cfg.Transfer, providers.Settings{Accounts: h.Accounts}, schemas)
+
+	s.Sites = sites.Install(h, cfg.sitesConfig())
+	certificates.Install(ctx, h, s.certificateManager(), s.Sites)
+	client.Install(h)
+	docsite.Install(h, docsite.Config{Files: cfg.Docs, Version: buildinfo.Version, Portal: cfg.API.Portal})
+	if cfg.API.Portal {
+		portal.Install(h)
+	}
+	return nil
 }
 
-// Routes returns the server's complete route table, including the operations of the data route.
-func (s *Server) Routes() []*route.Entry { return s.front.Routes() }
+// sitesConfig returns c.Sites with all configured host names of the API.
+func (c *Config) sitesConfig() sites.Config {
+	sc := c.Sites
+	sc.BaseURL = c.API.BaseURL
+	if base, err := url.Parse(c.API.BaseURL); err == nil && base.Host != "" {
+		sc.APINames = append(slices.Clone(sc.APINames), base.Host)
+	}
+	sc.APINames = slices.Concat(sc.APINames, c.HTTPS.Domains)
+	return sc
+}

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -82,13 +81,6 @@ func explainListenError(err error) error {
 		return fmt.Errorf("%w; ports below 1024 require the capability CAP_NET_BIND_SERVICE (see docs/operations/https.md)", err)
 	}
 	return err
-}
-
-// startCertificates starts serving and renewing certificates. It does not need a quorum.
-func (s *Server) startCertificates(ctx context.Context) {
-	if s.https != nil {
-		s.https.manager.Start(ctx, certificates.Parts{Node: s.Node, Sealer: s.Directory, Names: s.Sites.Hosts, Paused: s.Node.Paused})
-	}
 }
 
 func (h *automaticHTTPS) close() {

@@ -12,17 +12,15 @@ import (
 )
 
 // tasks returns the kinds of background tasks and their handlers.
-func (s *Server) tasks(features []feature) []tasks.Kind {
+func (s *Server) tasks() []tasks.Kind {
 	kinds := append(tasks.Kinds(s.newFiles()),
 		tasks.TrimJournals(s.cfg.Changes.Retention, s.cfg.Changes.JournalBytes),
 		tasks.SendEmail(emailDeliverer{s.cfg.EmailSender, s.Directory, s.cfg.Log.With("part", "mail")}),
 	)
 	bodies := map[string]func(*entity.Task) ([]byte, bool, error){entity.TaskEmail: mailer{s.Directory}.reseal}
-	for _, f := range features {
-		for _, k := range f.tasks {
-			kinds = append(kinds, s.taskKind(k))
-			bodies[k.Name] = k.Reseal
-		}
+	for _, k := range s.host.Tasks() {
+		kinds = append(kinds, s.taskKind(k))
+		bodies[k.Name] = k.Reseal
 	}
 	kinds = append(kinds, s.Node.ResealTask(s.Directory.KeyID(), tasks.Resealer{Value: s.Directory.Reseal, Bodies: bodies}))
 	if s.cfg.Backups != nil {

@@ -2,10 +2,12 @@
 // the same Server with different configurations.
 //
 // Server.start initializes the components in dependency order. The node first joins its cluster,
-// because the other components need the cluster's keys. Background tasks start once their handlers
-// exist, and the API serves requests once everything is ready. The port is open from the outset;
-// until startup completes, all requests except diagnostics and stale reads receive status 503.
-// Server.Close stops the components in reverse order.
+// because the other components need the cluster's keys. The Usergrid core follows (core.go),
+// and then the extensions (extensions.go). Background tasks start once their handlers exist, and
+// the API serves requests once everything is ready.
+//
+// The port is open from the outset; until startup completes, all requests except diagnostics and
+// stale reads receive status 503. Server.Close stops the components in reverse order.
 //
 // [Config] holds the components' configurations, and [ParseSettings] stores the operator's settings
 // in them. The package reads no flags or environment variables.
@@ -17,9 +19,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,44 +27,22 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api"
-	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
-	"github.com/trellisdb/trellis/api/internal/base/password"
 	"github.com/trellisdb/trellis/api/internal/base/readbudget"
-	"github.com/trellisdb/trellis/api/internal/base/requestlog"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/api/internal/ext/audit"
-	"github.com/trellisdb/trellis/api/internal/ext/changes"
-	"github.com/trellisdb/trellis/api/internal/ext/functions"
-	"github.com/trellisdb/trellis/api/internal/ext/portal"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/anonymous"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/ext/sites"
-	"github.com/trellisdb/trellis/api/internal/ext/transfer"
-	"github.com/trellisdb/trellis/api/internal/ext/validation"
-	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/appusers"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/authorize"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
-	"github.com/trellisdb/trellis/api/internal/usergrid/activities"
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
-	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
-	"github.com/trellisdb/trellis/api/internal/usergrid/connections"
-	"github.com/trellisdb/trellis/api/internal/usergrid/counters"
 	"github.com/trellisdb/trellis/api/internal/usergrid/counters/requests"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
-	"github.com/trellisdb/trellis/api/internal/usergrid/management"
 	"github.com/trellisdb/trellis/api/internal/usergrid/notifications"
-	"github.com/trellisdb/trellis/api/internal/usergrid/roles"
 	"github.com/trellisdb/trellis/internal/fairshare"
-	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/internal/tracing"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/push"
-	"github.com/trellisdb/trellis/query"
-	"github.com/trellisdb/trellis/query/cursor"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -76,35 +54,29 @@ type Server struct {
 	Node       *node.Node
 	Directory  *directory.Directory
 	Accounts   *accounts.Accounts
-	AuditLog   *audit.Log
 	Assets     *assets.Store
-	Sites      *sites.Service
 	Data       *entities.Handlers
 	Recipients notifications.Recipients
 	Push       *push.Engine // nil if Config.CheckPush is set
 	Password   string       // path of the file that holds the superuser's password, if it was generated
 
+	// These are nil if Config.WithoutExtensions is set.
+	AuditLog *audit.Log
+	Sites    *sites.Service
+
 	QueryMemory *fairshare.Pool  // working memory of queries, in bytes
 	ReadMemory  *readbudget.Pool // memory for large stored values
 
 	cfg             Config
+	host            ext.Host
 	stopUses        func() // stops the writer of last-use times
-	stopExpiry      func() // stops the deletion of unused anonymous users
 	log             *slog.Logger
 	registry        *prometheus.Registry
 	front           *api.Server
 	listener        net.Listener
 	metricsListener net.Listener // nil if Config.MetricsAddr is empty
 	requests        *requests.Counter
-	changes         *changes.Handlers
-	transfer        *transfer.Handlers
-	functions       *functions.Service
-	management      *management.Handlers
 	diagnostics     diagnostics
-	webhooks        *webhooks.Service
-	sender          *webhooks.Sender // posts webhook messages
-
-	validator *validation.Validator
 
 	started   atomic.Bool // whether startup is complete
 	serving   sync.WaitGroup
@@ -119,7 +91,7 @@ type Server struct {
 var ErrRemoved = node.ErrRemoved
 
 // PortalPath is the URL path of the admin portal.
-const PortalPath = portal.Path
+const PortalPath = api.PortalPath
 
 // maxListeners is the number of listeners that can report to Server.failed: the API, its local and
 // redirect ports, metrics, and other nodes.
@@ -154,10 +126,33 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	return s, nil
 }
 
-func (s *Server) start(ctx context.Context) (err error) {
+func (s *Server) start(ctx context.Context) error {
+	if err := s.startNode(ctx); err != nil {
+		return err
+	}
+	if err := s.startCore(); err != nil {
+		return err
+	}
+	if !s.cfg.WithoutExtensions {
+		if err := s.installExtensions(ctx, &s.host); err != nil {
+			return err
+		}
+	}
+	s.warnIfBackupsShareDisk(ctx)
+	s.warnIfBackupsRevealSecrets()
+	if err := s.Node.RunTasks(s.tasks()); err != nil {
+		return err
+	}
+	if err := s.installAPI(); err != nil {
+		return err
+	}
+	return s.finishStart(ctx)
+}
+
+// startNode opens the ports and starts the node, which joins its cluster.
+func (s *Server) startNode(ctx context.Context) (err error) {
 	cfg, reg := &s.cfg, s.registry
 	cfg.API.Metrics, cfg.Node.Metrics, cfg.RequestCounter.Metrics, cfg.Query.Metrics, cfg.Push.Metrics = reg, reg, reg, reg, reg
-	cfg.Transfer.Metrics = reg
 	var started atomic.Pointer[node.Node]
 	var overload fairshare.Overload
 	cfg.API.Urgent = func() bool {
@@ -170,7 +165,6 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if cfg.API.LowMemory == nil {
 		cfg.API.LowMemory = fairshare.NewMemoryPressure(ProcessMemory().Bytes).Active
 	}
-	cfg.Changes.LowMemory, cfg.Validation.LowMemory = cfg.API.LowMemory, cfg.API.LowMemory
 	cfg.Node.Tasks.LowMemory, cfg.Push.LowMemory = cfg.API.LowMemory, cfg.API.LowMemory
 	s.newHTTPS()
 	if err := s.listen(ctx); err != nil {
@@ -199,123 +193,12 @@ func (s *Server) start(ctx context.Context) (err error) {
 			return fmt.Errorf(`--partitions must be at most %d for the existing cluster (got %d); to add partitions, run "trellis cluster set partitions"`, actual, wanted)
 		}
 	}
-	if s.requests, err = requests.Start(cfg.RequestCounter, s.Node, cfg.Log); err != nil {
-		return err
-	}
+	return nil
+}
 
-	uploads, err := assets.OpenSpool(cfg.Uploads)
-	if err != nil {
-		return err
-	}
-	s.validator = validation.NewValidator(cfg.Validation, reg)
-	s.validator.GiveWayTo(cfg.API.Urgent)
-	proposer := validation.NewProposer(s.Node, s.validator, s.ReadMemory, s.Node.LivePeers)
-	data := dataNode{s.Node, proposer}
-	if cfg.Proposer != nil {
-		data.writes = cfg.Proposer(data.writes)
-	}
-	data.writes = functions.Meter(data.writes)
-	s.Assets = assets.New(data, uploads, reg)
-	if cfg.Objects != nil {
-		s.Assets.WithObjects(cfg.Objects, cfg.NewObjects)
-	}
-	cfg.Accounts.Overloaded = cfg.API.Urgent
-	passwords, err := password.New(cfg.Accounts.Config)
-	if err != nil {
-		return err
-	}
-	if s.Directory, err = s.openDirectory(passwords); err != nil {
-		return err
-	}
-	s.stopUses = s.Directory.StartRecordingUses(cfg.Log.With("part", "directory"), reg)
-	s.AuditLog = audit.Start(s.Node, s.Directory, s.Node.MayExpire, cfg.Log, reg)
-	s.Sites = sites.New(cfg.sitesConfig(), sites.Parts{Cluster: s.Node, Directory: s.Directory, Assets: s.Assets, Metrics: reg})
-	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
-	scheduler := newQueryScheduler(cfg.API.Connections + cfg.API.Streams)
-	scheduler.queue.AddSpareSlots(reg, "queries")
-	scheduler.queue.GiveWayTo(cfg.API.Urgent)
-	s.QueryMemory = fairshare.NewPoolWithMinShare(cfg.QueryBytes, minQueryShare).Export(reg, "query_bytes")
-	s.QueryMemory.SuspendWhile(cfg.API.LowMemory)
-	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.QueryMemory}
-	cfg.Query.Log = cfg.Log.With("part", "query")
-	cfg.Query.Pages = wire.PagesIn
-	queries := query.New(cfg.Query)
-	signing, err := s.signingKeys()
-	if err != nil {
-		return err
-	}
-	if s.Accounts, err = s.openAccounts(proposer, passwords, signing); err != nil {
-		return err
-	}
-	s.stopExpiry = anonymous.StartExpiring(s.Accounts, data, s.Node.MayExpire)
-	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, providers.Settings{Accounts: s.Accounts}, queries, s.validator)
-	s.Recipients = notifications.NewRecipients(queries)
-	pushes, err := s.startPush()
-	if err != nil {
-		return err
-	}
-	cfg.Notifications.Push, cfg.Notifications.Secrets, cfg.Notifications.Engine = pushes, s.Directory, queries
-	kinds := slices.Concat(
-		roles.Kinds(),
-		appusers.Kinds(s.Accounts),
-		activities.Kinds(),
-		assets.Kinds(),
-		counters.Kinds(s.requests, cfg.Counters),
-		notifications.Kinds(cfg.Notifications),
-	)
-	roleHandlers := roles.New(s.Directory)
-	collectionHandlers := collections.New(data, s.Directory, s.validator)
-	files := assets.NewFiles(s.Assets, assets.FilesConfig{
-		Thumbnails: cfg.Thumbnails, Keys: signing.Derive("file URL"), Metrics: reg,
-	})
-	s.Data = entities.New(entities.Parts{
-		Cluster:      data,
-		Engine:       queries,
-		Blobs:        files,
-		Connections:  &connections.Handler{Dictionary: roleHandlers.Dictionary},
-		Root:         collectionHandlers.Root,
-		Commands:     roleHandlers.Commands(),
-		Subresources: append(collectionHandlers.Subresources(), files.Subresource()),
-	}, kinds...)
-	s.functions, err = functions.New(cfg.Functions, functions.Parts{
-		Email: s.functionEmailSender(), Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
-		Cluster: data, Node: string(s.Node.ID()), Directory: s.Directory, Data: s.Data, Validator: s.validator, CallPeer: s.front.CallPeer, Log: cfg.Log, Metrics: reg,
-		ServeAction: s.ServeAction, Hold: proposer.Hold, Paused: s.Node.Paused, LowMemory: cfg.API.LowMemory,
-		HasAdminMFAToken: s.Accounts.HasAdminMFAToken, ClockJump: s.Node.Clock().Jump,
-	})
-	if err != nil {
-		return err
-	}
-	proposer.SetHooks(s.functions)
-	s.changes = changes.New(cfg.Changes, changes.Parts{
-		Cluster: s.Node, ID: s.Node.Cluster().ID, Directory: s.Directory, Engine: queries, Queue: scheduler.queue, Log: cfg.Log, Metrics: reg,
-		Data: s.Data, Functions: s.functions,
-	})
-	s.sender = webhooks.NewSender(cfg.Webhooks)
-	s.webhooks = webhooks.New(webhooks.Parts{
-		Cluster: s.Node, Directory: s.Directory, Feeds: s.changes, Sender: s.sender,
-		Key: s.Node.Cluster().Key, Keep: cfg.Changes.Retention, LowMemory: cfg.API.LowMemory,
-		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff, Metrics: reg,
-	})
-	s.management = management.New(cfg.Management, management.Parts{
-		Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Passwords: passwords, Engine: queries,
-		CancelTask: s.transfer.Cancel, CheckAPIName: s.Sites.CheckAPIName, Log: cfg.Log,
-	})
-	s.startCertificates(ctx)
-	s.Node.ListenForCalls(s.functions.WakeQueue)
-	s.warnIfBackupsShareDisk(ctx)
-	s.warnIfBackupsRevealSecrets()
-	s.diagnostics = diagnostics{server: s, queries: queries, requests: new(requestlog.Log)}
-	features := s.features()
-	if err := s.Node.RunTasks(s.tasks(features)); err != nil {
-		return err
-	}
-	if err := s.installAPI(features); err != nil {
-		return err
-	}
-
-	// The remaining steps wait for a quorum. Cancel them if the node is removed from the cluster,
-	// because they would otherwise block forever.
+// finishStart runs the steps that wait for a quorum. It cancels them if the node is removed from the
+// cluster, because they would otherwise block forever.
+func (s *Server) finishStart(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s.serving.Go(func() {
@@ -331,12 +214,12 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err := s.ensureSuperuser(ctx); err != nil {
 		return err
 	}
-	if err := s.management.Prepare(ctx); err != nil {
+	if err := s.host.Management.Prepare(ctx); err != nil {
 		return err
 	}
 	s.Node.VerifyKeys(ctx) // The previous step has brought the registry of a joining node up to date.
-	if cfg.TestAccount.Enabled {
-		if err := s.management.SetUpTestAccount(ctx, cfg.TestAccount); err != nil {
+	if s.cfg.TestAccount.Enabled {
+		if err := s.host.Management.SetUpTestAccount(ctx, s.cfg.TestAccount); err != nil {
 			return err
 		}
 	}
@@ -355,14 +238,17 @@ func requestOf(ctx context.Context) node.Request {
 	return nil
 }
 
-// dataNode wraps the node for components that write application data, which must be validated
-// against the collections' schemas.
+// dataNode is a node whose commands take the given path, such as through the checks of the
+// extensions.
 type dataNode struct {
 	*node.Node
 	writes cluster.Proposer
 }
 
-// Propose validates a command's entities against their schemas and then proposes the command.
+// ClockJump implements [ext.Cluster].
+func (n dataNode) ClockJump() time.Time { return n.Clock().Jump() }
+
+// Propose implements [cluster.Proposer].
 func (n dataNode) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	return n.writes.Propose(ctx, app, cmd)
 }
@@ -398,93 +284,6 @@ func (s *Server) listen(ctx context.Context) (err error) {
 		return fmt.Errorf("listen on metrics address: %w", err)
 	}
 	s.serving.Go(func() { s.failed <- s.front.ServeMonitors(s.metricsListener) })
-	return nil
-}
-
-func (s *Server) openDirectory(passwords *password.Checker) (*directory.Directory, error) {
-	dc := s.cfg.Directory
-	if s.cfg.TestAccount.Enabled {
-		dc.TestUsername = s.cfg.TestAccount.Username
-	}
-	dc.Warn = func(app entity.ID) {
-		s.cfg.Log.Warn("default role grants unrestricted access to all users of the application", "part", "directory", "application", app.String())
-	}
-	return directory.New(dc, s.Node.Cluster().Key, s.Node, passwords)
-}
-
-// openAccounts creates the account service and its HTML pages.
-func (s *Server) openAccounts(proposer cluster.Proposer, passwords *password.Checker, signing auth.SigningKeys) (*accounts.Accounts, error) {
-	pc := pages.DefaultConfig(signing.Derive("form"))
-	if s.cfg.Challenge != nil {
-		pc.Challenge = s.cfg.Challenge
-	}
-	site, err := pages.New(pc)
-	if err != nil {
-		return nil, err
-	}
-	if s.cfg.AccountProposer != nil {
-		proposer = s.cfg.AccountProposer(proposer)
-	}
-	return accounts.New(s.cfg.Accounts, accounts.Parts{
-		Cluster: dataNode{s.Node, proposer}, Key: s.Node.Cluster().Key, SigningKeys: signing,
-		Directory: s.Directory, Passwords: passwords, Mailer: mailer{s.Directory}, Pages: site,
-		Services: s.cfg.Services, IdentityProviders: s.cfg.IdentityProviders, Log: s.cfg.Log, Metrics: s.registry,
-		BaseURL: s.cfg.API.BaseURL, AuditMFAReset: s.AuditLog.RecordSuperuserMFAReset,
-		GrantTypes: s.grantTypes(), Forms: authorize.Forms(),
-		// s.Data is created later, because it depends on the accounts.
-		CheckUsername: func(username string) error { return s.Data.CheckUsername(username) },
-	})
-}
-
-// installAPI installs the request handlers, after which the API serves requests.
-func (s *Server) installAPI(features []feature) error {
-	metrics.OnScrape(s.registry, s.collect)
-	resolver := s.Accounts.Resolver()
-	parts := api.Parts{
-		Authenticate: resolver.Authenticate,
-		Resolve:      resolver.Resolve,
-		ResolveID:    resolver.ResolveID,
-		Access:       resolver.Access,
-		IsHostedForm: s.Accounts.IsHostedForm,
-		Audit:        s.AuditLog.Observe,
-		Requests:     s.diagnostics.requests,
-		Sites:        s.Sites,
-		EndpointAt:   s.functions.EndpointAt,
-		Serve:        resolver.Serve,
-		Collections:  collections.Describer(s.Data),
-		CountTraffic: s.requests.Counting,
-		UploadBytes:  s.Assets.Spool().UploadBytes(),
-		CountRequest: s.Node.Load().CountRequest,
-		Cluster:      s.Node,
-		Replay:       s.Data.Replay,
-		Healthy:      s.Node.Serving,
-		CaughtUp:     s.Node.Healthy,
-		Starting:     func() bool { return !s.started.Load() },
-		Metrics:      s.renderMetrics,
-		Status:       s.status,
-	}
-	for _, f := range features {
-		parts.Routes = append(parts.Routes, f.routes...)
-	}
-	peers := s.Node.ForwardListener()
-	if peers != nil {
-		parts.ForwardTargets, parts.CheckLocal, parts.Dial, parts.Peers = s.Node.ForwardTargets, s.Node.CheckLocal, s.Node.DialAPI, s.Node.LivePeers
-		parts.CheckForwarded, parts.Call = s.Node.CheckForwarded, s.Node.CallAPI
-		parts.PartitionOf, parts.SyncRoutes, parts.CheckClock = s.Node.FirstPartition, s.Node.SyncRoutes, s.Node.Clock().Check
-		parts.EnvelopeKey = envelopeKey(s.cfg.Node.Secret)
-		if secondary := s.cfg.Node.SecondarySecret; len(secondary) > 0 {
-			parts.SecondaryEnvelopeKey = new(envelopeKey(secondary))
-		}
-		parts.PreferLeader, parts.PeerCalls = s.functions.PreferLeader, s.functions.PeerCalls()
-		maps.Copy(parts.PeerCalls, s.diagnostics.peerCalls())
-	}
-	if err := s.front.Install(parts); err != nil {
-		return err
-	}
-	if peers != nil {
-		s.Node.HandleAPICalls(s.front.ServeCall)
-		s.serving.Go(func() { s.failed <- s.front.ServePeers(peers) })
-	}
 	return nil
 }
 
@@ -525,15 +324,7 @@ func (s *Server) Close(ctx context.Context) error {
 
 func (s *Server) close(ctx context.Context) error {
 	var errs []error
-	if s.changes != nil {
-		// Close the change feeds before shutting down the HTTP server. The shutdown would otherwise
-		// wait for long polls to finish. It would also leave event streams open, because the HTTP
-		// server does not track them.
-		s.changes.Close()
-	}
-	if s.functions != nil {
-		s.functions.StopActions()
-	}
+	s.host.Shutdown()
 	if s.listener != nil {
 		errs = append(errs, s.front.Shutdown(ctx))
 		// Shutdown normally closes the listener, but it can miss the listener if Serve has only
@@ -548,18 +339,13 @@ func (s *Server) close(ctx context.Context) error {
 		s.https.close()
 	}
 	var flushes sync.WaitGroup // Without a quorum, each flush takes until its timeout.
-	if s.AuditLog != nil {
-		flushes.Go(func() {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.CountTimeout)
-			defer cancel()
-			s.AuditLog.Close(ctx)
-		})
-	}
+	flushes.Go(func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.CountTimeout)
+		defer cancel()
+		s.host.Close(ctx)
+	})
 	if s.requests != nil {
 		s.flushRequestCounts(ctx)
-	}
-	if s.stopExpiry != nil {
-		s.stopExpiry()
 	}
 	if s.stopUses != nil {
 		s.stopUses()
@@ -571,12 +357,7 @@ func (s *Server) close(ctx context.Context) error {
 	if s.Node != nil {
 		errs = append(errs, s.Node.Close(ctx))
 	}
-	if s.functions != nil {
-		s.functions.Close()
-	}
-	if s.sender != nil {
-		s.sender.Close()
-	}
+	s.host.Release()
 	s.serving.Wait()
 	return errors.Join(errs...)
 }

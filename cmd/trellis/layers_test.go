@@ -27,7 +27,7 @@ var layers = map[string][]string{
 	"api/server":         {"api/...", "node/...", "push/...", "query/...", "raftfsm/command", "storage/..."},
 	// Within the API, imports point from ext to usergrid to base.
 	"api/internal/ext":      below("api", "api/sitefile", "api/internal/usergrid/...", "api/internal/base/...", "sdk", "web"),
-	"api":                   below("api/internal/usergrid/...", "api/internal/base/...", "api/internal/ext/..."),
+	"api":                   below("api/internal/usergrid/...", "api/internal/base/..."),
 	"api/internal/usergrid": below("api/openapi", "api/internal/base/..."),
 	"api/internal/base":     below(),
 	"push":                  {"raftfsm/command", "storage/..."},
@@ -207,6 +207,7 @@ func TestLayersKeepConvertersOutOfServer(t *testing.T) {
 func TestLayersRejectForbiddenImports(t *testing.T) {
 	for _, p := range []pkg{
 		{name: "util/brandnew"},
+		{name: "api", imports: []string{module + "api/internal/ext/sites"}},
 		{name: "api/internal/base/wire", imports: []string{module + "api/internal/usergrid/entities"}},
 		{name: "api/internal/usergrid/assets", imports: []string{module + "api/internal/ext/thumbnail"}},
 		{name: "internal/jsontext", imports: []string{module + "storage/keys"}},

@@ -1,5 +1,6 @@
-// Package ext groups the features that Trellis adds to Usergrid. Only api/server and other
-// extensions may import an extension.
+// Package ext groups the features that Trellis adds to Usergrid, and defines the [Host] into which
+// they install themselves. Each extension has a function Install, which api/server/extensions.go
+// calls. Only api/server and other extensions may import an extension.
 //
 // Data:
 //

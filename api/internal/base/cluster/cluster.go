@@ -26,6 +26,12 @@ type Proposer interface {
 	Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error)
 }
 
+// Chain is a [Proposer] to which further steps can be added before it is first used.
+type Chain struct{ Proposer }
+
+// Wrap adds a step that receives each command first. The step must pass the commands on to next.
+func (c *Chain) Wrap(step func(next Proposer) Proposer) { c.Proposer = step(c.Proposer) }
+
 // ErrNotProposed is the cause of a rejection that a [Proposer] made without the state machine. An
 // earlier attempt of the same request may nevertheless have succeeded.
 var ErrNotProposed = errors.New("command was not proposed")

@@ -70,3 +70,6 @@ func Describe(err error) (status int, code fault.Code) {
 	p := toProblem(err)
 	return p.status, p.code
 }
+
+// AccessDenied is the audit action of a denied request whose route has no action of its own.
+const AccessDenied = "access"

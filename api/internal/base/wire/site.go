@@ -32,3 +32,10 @@ func (r *Request) IsSite() bool { return r.site }
 
 // Host returns the host that the client requested, including the port if the client sent one.
 func (r *Request) Host() string { return string(r.fh.Host()) }
+
+// RetiredWorker replaces a service worker whose file no longer exists. Browsers keep running a
+// worker if the check for an update fails, so an error response would not remove it.
+const RetiredWorker = `console.warn("The script of this service worker does not exist. Unregistering the worker.");
+self.addEventListener("install", () => self.skipWaiting());
+self.addEventListener("activate", (event) => event.waitUntil(self.registration.unregister()));
+`

@@ -14,14 +14,18 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Routes returns the routes that manage API keys. They are closed to the keys themselves.
-func Routes() []route.Route {
+// Install adds the routes for API keys.
+func Install(h *ext.Host) { h.AddRoutes(routes()...) }
+
+// routes returns the routes that manage API keys. They are closed to the keys themselves.
+func routes() []route.Route {
 	return []route.Route{{
 		Pattern: "GET " + route.Org + "/keys", Aliases: []string{route.App + "/keys"}, Handle: listAPIKeys, Needs: route.Registry,
 		Allow: route.Members, Audit: route.NotAudited,

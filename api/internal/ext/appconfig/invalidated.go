@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
@@ -50,7 +51,7 @@ func (s *Service) countInvalidated(st *state, t *target, cursor string, res *Res
 	if err != nil {
 		return err
 	}
-	scan := collections.NewScan(st.req, s.Schemas, st.app.Number)
+	scan := validation.NewScan(st.req, s.Schemas, st.app.Number)
 	for _, name := range slices.Sorted(maps.Keys(t.changes)) {
 		stored, next := st.settings[name], settingsOf(t.changes[name])
 		if name < from.collection || st.counts[name] == 0 || next.Schema == "" || equal(t.Collections[name], st.Collections[name]) {

@@ -126,8 +126,8 @@ type Log struct {
 	failing bool
 }
 
-// Start returns a running log. The caller must call [Log.Close] before it closes the node.
-func Start(node cluster.Node, dir *directory.Directory, mayExpire func() bool, log *slog.Logger, reg prometheus.Registerer) *Log {
+// start returns a running log. The caller must call [Log.Close] before it closes the node.
+func start(node cluster.Node, dir *directory.Directory, mayExpire func() bool, log *slog.Logger, reg prometheus.Registerer) *Log {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &Log{
 		cluster: node, dir: dir, mayExpire: mayExpire, log: log.With("part", "audit"), wake: make(chan struct{}, 1), stop: stop, done: make(chan struct{}),

@@ -34,7 +34,7 @@ func (n *fakeNode) Propose(_ context.Context, _ entity.AppID, cmd command.Comman
 func TestEventsAreKeptWhileStoringFails(t *testing.T) {
 	n := &fakeNode{err: fault.New(fault.NoQuorum, "no quorum"), requests: map[command.RequestID]int{}}
 	reg := prometheus.NewRegistry()
-	l := Start(n, nil, func() bool { return true }, slog.New(slog.DiscardHandler), reg)
+	l := start(n, nil, func() bool { return true }, slog.New(slog.DiscardHandler), reg)
 	l.RecordBackup("first")
 	l.Wait(t.Context()) // Returns because storing fails.
 	for i := range maxQueuedPerPool + 3 {

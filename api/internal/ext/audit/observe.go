@@ -15,9 +15,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// AccessDenied is the action of a denied request whose route has no action of its own.
-const AccessDenied = "access"
-
 // Results of an event.
 const (
 	success = "success"
@@ -49,7 +46,7 @@ func (l *Log) Observe(req *wire.Request, err error) {
 		if result != denied || a.SignIn.Method != "" {
 			return
 		}
-		action = AccessDenied
+		action = wire.AccessDenied
 	}
 	e := newEntry(req, action, result, code)
 	setTarget(&e, req)

@@ -15,11 +15,15 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/static"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/sdk"
 )
 
-// Routes returns the routes that serve the client library. They require no authentication.
-func Routes() []route.Route {
+// Install adds the routes that serve the client library.
+func Install(h *ext.Host) { h.AddRoutes(routes()...) }
+
+// routes returns the routes that serve the client library. They require no authentication.
+func routes() []route.Route {
 	return []route.Route{
 		// Deno locates a module's type declarations through the X-TypeScript-Types header.
 		fileRoute("client.js", "Returns the client library for JavaScript and TypeScript.",

@@ -21,6 +21,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/static"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/web"
 )
 
@@ -61,8 +62,10 @@ type pageParams struct {
 	Raw string `json:"raw,omitempty" doc:"if present, return the source of the page as plain text"`
 }
 
-// Routes returns the routes of the site. They read no file before the first request.
-func Routes(cfg Config) []route.Route {
+// Install adds the routes of the site. They read no file before the first request.
+func Install(h *ext.Host, cfg Config) { h.AddRoutes(routes(cfg)...) }
+
+func routes(cfg Config) []route.Route {
 	load := sync.OnceValues(func() (*site, error) { return newSite(cfg) })
 	serve := func(c *route.Call) (*wire.Response, error) {
 		s, err := load()

@@ -10,25 +10,22 @@ import (
 	"io/fs"
 	"mime"
 	"path"
-	"slices"
 	"strings"
 	"sync"
 
+	"github.com/trellisdb/trellis/api"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/static"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/web"
 )
 
-// Path is the URL path of the portal. It ends with a slash because the portal's files use relative
-// URLs.
-const Path = "/portal/"
+// Install adds the routes that serve the portal's files. They require no authentication, because the
+// files contain no user data.
+func Install(h *ext.Host) { h.AddRoutes(allRoutes()...) }
 
-// Routes returns the routes that serve the portal's files. They require no authentication, because
-// the files contain no user data.
-func Routes() []route.Route { return slices.Clone(routes()) }
-
-var routes = sync.OnceValue(newRoutes)
+var allRoutes = sync.OnceValue(newRoutes)
 
 func newRoutes() []route.Route {
 	handlers := map[string]wire.Handler{}
@@ -78,7 +75,7 @@ func newRoutes() []route.Route {
 func index(page []byte) wire.Handler {
 	return func(req *wire.Request) (*wire.Response, error) {
 		if req.Path() == "/portal" { // Relative URLs need the trailing slash.
-			return wire.Redirect(Path), nil
+			return wire.Redirect(api.PortalPath), nil
 		}
 		nonce := rand.Text()
 		policy := fmt.Sprintf("default-src 'none'; script-src 'nonce-%[1]s'; style-src 'nonce-%[1]s'; connect-src 'self'; frame-src 'self'; img-src 'self' data:; "+

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -19,8 +20,11 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// Routes returns the routes for quotas and usage.
-func Routes() []route.Route {
+// Install adds the routes for quotas and usage.
+func Install(h *ext.Host) { h.AddRoutes(routes()...) }
+
+// routes returns the routes for quotas and usage.
+func routes() []route.Route {
 	return []route.Route{{
 		Pattern: "GET " + route.App + "/quota", Handle: showQuota, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,

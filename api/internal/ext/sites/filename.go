@@ -169,13 +169,3 @@ func typeOf(name string) (fileType, bool) {
 	}
 	return fileType{media: binaryType}, false
 }
-
-// MayBeLarge reports whether a request path may name a file that takes long to download, as opposed
-// to a page, a script or a style sheet.
-func MayBeLarge(requestPath string) bool {
-	switch path.Ext(requestPath) {
-	case "", ".html", ".js", ".mjs", ".css":
-		return false
-	}
-	return true
-}

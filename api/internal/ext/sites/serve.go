@@ -27,13 +27,6 @@ const (
 	notFoundPage = "404.html"
 )
 
-// RetiredWorker replaces a service worker whose file no longer exists. Browsers keep running a
-// worker if the check for an update fails, so an error response would not remove it.
-const RetiredWorker = `console.warn("The script of this service worker does not exist. Unregistering the worker.");
-self.addEventListener("install", () => self.skipWaiting());
-self.addEventListener("activate", (event) => event.waitUntil(self.registration.unregister()));
-`
-
 // plain returns a response that consists of the text of a status code.
 func plain(status int) *wire.Response {
 	return wire.Raw(status, textType, []byte(http.StatusText(status)+"\n")).Header("Cache-Control", "no-store")
@@ -44,7 +37,7 @@ func wantsWorker(req *wire.Request) bool { return req.Header("Service-Worker") =
 // missing returns the response for a file that does not exist.
 func missing(req *wire.Request, status int) *wire.Response {
 	if wantsWorker(req) {
-		return wire.Raw(http.StatusOK, scriptType, []byte(RetiredWorker)).Header("Cache-Control", "no-store")
+		return wire.Raw(http.StatusOK, scriptType, []byte(wire.RetiredWorker)).Header("Cache-Control", "no-store")
 	}
 	return plain(status)
 }

@@ -1,10 +1,9 @@
-package assets
+package thumbnail
 
 import (
 	"context"
 	"sync"
 
-	"github.com/trellisdb/trellis/api/internal/ext/thumbnail"
 	"github.com/trellisdb/trellis/internal/bytecache"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -26,7 +25,7 @@ type thumbnailEntry struct {
 	// reusable reports whether image and err are the result for every request. It is false after a
 	// failure that is specific to one attempt, such as a timeout.
 	reusable bool
-	image    thumbnail.Image
+	image    Image
 	err      error
 }
 
@@ -58,13 +57,13 @@ func newThumbnailCache(limit int) *thumbnailCache {
 // get returns the cached result for a key, waits for the request that is creating it, or calls
 // admit and then create. Other requests start to wait only after admit has returned, so that a
 // client with a long queue cannot delay the same thumbnail for everyone else.
-func (c *thumbnailCache) get(ctx context.Context, key thumbnailKey, admit func() (release func(), err error), create func() (thumbnail.Image, error)) (thumbnail.Image, error) {
+func (c *thumbnailCache) get(ctx context.Context, key thumbnailKey, admit func() (release func(), err error), create func() (Image, error)) (Image, error) {
 	for {
 		e, _ := c.find(key, false)
 		if e == nil {
 			release, err := admit()
 			if err != nil {
-				return thumbnail.Image{}, err
+				return Image{}, err
 			}
 			var claimed bool
 			if e, claimed = c.find(key, true); claimed {
@@ -75,7 +74,7 @@ func (c *thumbnailCache) get(ctx context.Context, key thumbnailKey, admit func()
 		select {
 		case <-e.done:
 		case <-ctx.Done():
-			return thumbnail.Image{}, errThumbnailsBusy()
+			return Image{}, errThumbnailsBusy()
 		}
 		if e.reusable {
 			return e.image, e.err
@@ -84,7 +83,7 @@ func (c *thumbnailCache) get(ctx context.Context, key thumbnailKey, admit func()
 }
 
 // run completes a claimed entry. It releases the entry and the admission even if create panics.
-func (c *thumbnailCache) run(key thumbnailKey, e *thumbnailEntry, release func(), create func() (thumbnail.Image, error)) (thumbnail.Image, error) {
+func (c *thumbnailCache) run(key thumbnailKey, e *thumbnailEntry, release func(), create func() (Image, error)) (Image, error) {
 	defer release()
 	defer c.finish(key, e)
 	e.image, e.err = create()

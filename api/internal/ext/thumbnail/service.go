@@ -1,43 +1,34 @@
-package assets
+package thumbnail
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"fmt"
-	"io"
-	"path"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/thumbnail"
+	"github.com/trellisdb/trellis/api/internal/ext"
+	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// ThumbnailConfig limits the memory that a node uses for thumbnails.
-type ThumbnailConfig struct {
+// Config limits the memory that a node uses for thumbnails.
+type Config struct {
 	CacheBytes int `key:"thumbnail-cache-mb" unit:"MiB" range:"1,16384" help:"size of the in-memory thumbnail cache, in MiB; 0 derives the size from the available memory"`
 	// MemoryBytes limits the memory for creating thumbnails. A quarter holds files, and the rest
 	// holds decoded images. One image can use at most half of each part.
 	MemoryBytes int `key:"thumbnail-memory-mb" unit:"MiB" range:"32,16384" help:"maximum memory for creating thumbnails, in MiB; decoding one image can use at most 3/8 of it; 0 derives the size from the available memory"`
 }
 
-// DefaultThumbnailConfig returns limits that are sufficient for photos of 48 megapixels.
-func DefaultThumbnailConfig() ThumbnailConfig {
-	return ThumbnailConfig{CacheBytes: 64 << 20, MemoryBytes: 512 << 20}
+// DefaultConfig returns limits that are sufficient for photos of 48 megapixels.
+func DefaultConfig() Config {
+	return Config{CacheBytes: 64 << 20, MemoryBytes: 512 << 20}
 }
 
 const (
-	// MaxThumbnailWait is the maximum time that a request waits for memory, or for another request
-	// that creates the same thumbnail. It exceeds the request timeout, because a gallery requests
-	// all of its thumbnails concurrently, and browsers do not retry images.
-	MaxThumbnailWait = time.Minute
 	// maxQueuedThumbnails is the maximum number of requests that wait for memory.
 	maxQueuedThumbnails = 2048
 	// minFileCharge is the minimum memory that is reserved for a file. It limits the number of
@@ -80,7 +71,6 @@ func errThumbnailsBusy() error {
 
 // thumbnailer creates and caches thumbnails. It is safe for concurrent use.
 type thumbnailer struct {
-	store *Store
 	cache *thumbnailCache
 	// A request reserves from files before it reserves from pixels, so it cannot deadlock.
 	files, pixels memoryQueue
@@ -89,9 +79,12 @@ type thumbnailer struct {
 	duration metrics.Timer
 }
 
-func newThumbnailer(store *Store, cfg ThumbnailConfig, reg prometheus.Registerer) *thumbnailer {
+// Install enables thumbnails in file URLs.
+func Install(h *ext.Host, cfg Config) { h.Files.UseThumbnailer(newThumbnailer(cfg, h.Metrics)) }
+
+func newThumbnailer(cfg Config, reg prometheus.Registerer) *thumbnailer {
 	t := &thumbnailer{
-		store: store, cache: newThumbnailCache(cfg.CacheBytes),
+		cache: newThumbnailCache(cfg.CacheBytes),
 		files: newMemoryQueue(cfg.MemoryBytes / 4), pixels: newMemoryQueue(cfg.MemoryBytes / 4 * 3),
 		requests: metrics.CounterVec(reg, "trellis_thumbnails_total",
 			"Total number of requests for thumbnails, by result: cached, created, rejected (the file is not a supported image or is too large) or failed (for example, because of overload).", "result"),
@@ -106,52 +99,19 @@ func newThumbnailer(store *Store, cfg ThumbnailConfig, reg prometheus.Registerer
 	return t
 }
 
-// sendThumbnail responds with a thumbnail of a file.
-func (f *Files) sendThumbnail(req *wire.Request, original storedFile, size entity.ThumbnailSize) (*wire.Response, error) {
-	file := original
-	file.etag, file.mediaType = `"`+original.id.String()+"-"+size.String()+"-"+thumbnail.Revision+`"`, ""
-	file.modified = time.Time{} // The original's date would validate thumbnails of other revisions.
-	if file.isCachedBy(req) {
-		file.name, file.attachment = "", false // The client keeps its Content-Disposition header.
-		return withMetadata(wire.Raw(304, "", nil), &file), nil
-	}
-	image, err := f.thumbnails.get(req, &original, size)
-	if err != nil {
-		return nil, err
-	}
-	file.mediaType, file.name = image.MediaType, thumbnailName(file.name, image.MediaType)
-	return file.respond(req, int64(len(image.Data)), func(status int, part Range) (*wire.Response, error) {
-		data := image.Data[part.Offset:][:part.Size]
-		if len(data) < len(image.Data)/2 {
-			data = bytes.Clone(data) // Only the range is charged while it is sent.
-		}
-		return wire.Raw(status, image.MediaType, data), nil
-	})
-}
+// Revision implements [assets.Thumbnailer].
+func (*thumbnailer) Revision() string { return Revision }
 
-// thumbnailName returns a file name with the extension of a thumbnail's media type.
-func thumbnailName(name, mediaType string) string {
-	if name == "" {
-		return ""
-	}
-	name = strings.TrimSuffix(name, path.Ext(name))
-	if mediaType == "image/jpeg" {
-		return name + ".jpg"
-	}
-	return name + ".png"
-}
-
-// get returns a thumbnail from the cache, or creates it.
-func (t *thumbnailer) get(req *wire.Request, file *storedFile, size entity.ThumbnailSize) (thumbnail.Image, error) {
-	ctx, cancel := context.WithTimeout(req.StreamContext(), MaxThumbnailWait)
+// Thumbnail implements [assets.Thumbnailer]. It returns a cached thumbnail if there is one.
+func (t *thumbnailer) Thumbnail(req *wire.Request, file assets.Original, size entity.ThumbnailSize) (data []byte, mediaType string, err error) {
+	ctx, cancel := context.WithTimeout(req.StreamContext(), assets.MaxThumbnailWait)
 	defer cancel()
-	key := thumbnailKey{app: req.App.ID, blob: file.id, modified: file.modified.UnixMilli(), size: size}
+	key := thumbnailKey{app: req.App.ID, blob: file.ID, modified: file.Modified.UnixMilli(), size: size}
 	created := false
 	admit := func() (func(), error) {
-		n := int64(file.blob.Size) // #nosec G115 -- at most entity.MaxBlobChunk × entity.MaxBlobChunks
-		return t.files.reserve(ctx, req, max(n, minFileCharge), "its file")
+		return t.files.reserve(ctx, req, max(file.Size, minFileCharge), "its file")
 	}
-	image, err := t.cache.get(ctx, key, admit, func() (thumbnail.Image, error) {
+	image, err := t.cache.get(ctx, key, admit, func() (Image, error) {
 		created = true
 		return t.create(ctx, req, file, size)
 	})
@@ -165,19 +125,19 @@ func (t *thumbnailer) get(req *wire.Request, file *storedFile, size entity.Thumb
 		result = "created"
 	}
 	t.requests.WithLabelValues(result).Inc()
-	return image, err
+	return image.Data, image.MediaType, err
 }
 
 // create loads and decodes a file. The caller must have reserved the memory for the file, and ctx
 // limits the wait for the remaining memory. Each wait restarts the request's timeout.
-func (t *thumbnailer) create(ctx context.Context, req *wire.Request, file *storedFile, size entity.ThumbnailSize) (image thumbnail.Image, err error) {
+func (t *thumbnailer) create(ctx context.Context, req *wire.Request, file assets.Original, size entity.ThumbnailSize) (image Image, err error) {
 	req.ResetDeadline()
-	data, err := t.load(req, file)
+	data, err := file.Load()
 	if err != nil {
 		return image, err
 	}
-	var source *thumbnail.Source
-	if err := req.Compute(len(data), func() (err error) { source, err = thumbnail.Inspect(data); return err }); err != nil {
+	var source *Source
+	if err := req.Compute(len(data), func() (err error) { source, err = Inspect(data); return err }); err != nil {
 		return image, err
 	}
 	memory := source.Memory(size)
@@ -191,21 +151,4 @@ func (t *thumbnailer) create(ctx context.Context, req *wire.Request, file *store
 	err = req.Compute(int(memory), func() (err error) { image, err = source.Render(size, req.Yield); return err })
 	t.duration.Observe(time.Since(start))
 	return image, err
-}
-
-// load reads a whole file, so that the decoder never blocks while it has a CPU slot.
-func (t *thumbnailer) load(req *wire.Request, file *storedFile) ([]byte, error) {
-	data := make([]byte, file.blob.Size)
-	if len(data) == 0 {
-		return data, nil
-	}
-	body, err := t.store.Open(req.Context(), req.App.Number, file.id, &file.blob, 0, int64(len(data)))
-	if err != nil {
-		return nil, err
-	}
-	_, err = io.ReadFull(body, data)
-	if err = errors.Join(err, body.Close()); err != nil {
-		return nil, fmt.Errorf("read file %s: %w", file.id, err)
-	}
-	return data, nil
 }

@@ -1,4 +1,4 @@
-package collections
+package validation
 
 import (
 	"context"
@@ -6,9 +6,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/base/compiled"
+	compiledsettings "github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/validation"
+	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/model"
@@ -17,14 +17,14 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// addValidationReport validates the collection's entities against its schema and its declared
+// AddReport validates the collection's entities against its schema and its declared
 // paths, newest first, and adds the result to the response. Invalid entities are not modified.
-func (h *Handlers) addValidationReport(c *entities.Call, v *storage.View, resp *wire.Response) error {
-	col, ok, err := storage.ReadCollectionID(v, c.Req.App.Number, c.Type.Collection)
+func (v *Validator) AddReport(c *entities.Call, view *storage.View, resp *wire.Response) error {
+	col, ok, err := storage.ReadCollectionID(view, c.Req.App.Number, c.Type.Collection)
 	if err != nil || !ok {
 		return err
 	}
-	settings, err := storage.ReadSettings(v, c.Req.App.Number, col)
+	settings, err := storage.ReadSettings(view, c.Req.App.Number, col)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (h *Handlers) addValidationReport(c *entities.Call, v *storage.View, resp *
 		}
 		after = entity.Seq(binary.BigEndian.Uint64(position))
 	}
-	found, last, err := NewScan(c.Req, h.schemas, c.Req.App.Number).Validate(v, c.Type.Collection, &settings, nil, after)
+	found, last, err := NewScan(c.Req, v, c.Req.App.Number).Validate(view, c.Type.Collection, &settings, nil, after)
 	if err != nil {
 		return err
 	}
@@ -60,30 +60,17 @@ const (
 	maxReportedViolations = 10 // maximum number of invalid entities listed in a response
 )
 
-// ValidationReport is the result of validating stored entities against a schema. Entities can be
-// invalid if they were written before the schema was set or replaced.
-type ValidationReport struct {
-	Compared int               `json:"compared"`
-	Count    int               `json:"count"`
-	First    []schemaViolation `json:"first"`
-}
-
-type schemaViolation struct {
-	UUID   string `json:"uuid"`
-	Reason string `json:"reason"`
-}
-
 // Scan validates the stored entities of one or more collections within the limits of one request.
 type Scan struct {
 	req      *wire.Request
-	schemas  *validation.Validator
+	schemas  *Validator
 	app      entity.AppID
 	deadline time.Time
 	compared int
 }
 
 // NewScan returns a scan whose time limit starts now.
-func NewScan(req *wire.Request, schemas *validation.Validator, app entity.AppID) *Scan {
+func NewScan(req *wire.Request, schemas *Validator, app entity.AppID) *Scan {
 	return &Scan{req: req, schemas: schemas, app: app, deadline: time.Now().Add(validationTimeLimit)}
 }
 
@@ -95,23 +82,23 @@ func (s *Scan) Exhausted() bool {
 // Validate validates the entities that follow the given sequence number against settings. If
 // previous is not nil, it ignores the entities that also violate those settings. If it stops before
 // the end of the collection, it returns the sequence number of the last entity that it validated.
-func (s *Scan) Validate(v *storage.View, collection string, settings, previous *entity.Settings, after entity.Seq) (found ValidationReport, last entity.Seq, err error) {
-	found.First = []schemaViolation{}
+func (s *Scan) Validate(v *storage.View, collection string, settings, previous *entity.Settings, after entity.Seq) (found collections.ValidationReport, last entity.Seq, err error) {
+	found.First = []collections.SchemaViolation{}
 	col, exists, err := storage.ReadCollectionID(v, s.app, collection)
 	if err != nil || !exists {
 		return found, 0, err
 	}
 	var inner []model.RulePath
 	if previous == nil { // Otherwise the settings are not stored yet, so their dependents are unknown.
-		inner, err = compiled.InnerPaths(v, s.app, collection, settings)
+		inner, err = compiledsettings.InnerPaths(v, s.app, collection, settings)
 		if err != nil {
 			return found, 0, err
 		}
 	}
 	var previousPaths *model.Paths
-	paths, err := compiled.Paths(s.req, collection, settings, inner...)
+	paths, err := compiledsettings.Paths(s.req, collection, settings, inner...)
 	if err == nil && previous != nil {
-		previousPaths, err = compiled.Paths(s.req, collection, previous)
+		previousPaths, err = compiledsettings.Paths(s.req, collection, previous)
 	}
 	if err != nil {
 		return found, 0, err
@@ -151,7 +138,7 @@ func (s *Scan) Validate(v *storage.View, collection string, settings, previous *
 		}
 		if reason != "" && previousReason == "" {
 			if found.Count++; len(found.First) < maxReportedViolations {
-				found.First = append(found.First, schemaViolation{e.ID.String(), reason})
+				found.First = append(found.First, collections.SchemaViolation{UUID: e.ID.String(), Reason: reason})
 			}
 		}
 	}

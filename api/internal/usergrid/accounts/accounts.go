@@ -185,9 +185,6 @@ type Parts struct {
 	// CheckUsername returns an error if the data API reserves a username of application users.
 	CheckUsername func(username string) error
 
-	// AuditMFAReset, if not nil, is called after a setting has removed the superuser's second factor.
-	AuditMFAReset func()
-
 	// Metrics is the registry for the package's metrics. It may be nil.
 	Metrics prometheus.Registerer
 }
@@ -216,6 +213,7 @@ type Accounts struct {
 
 	// The subpackages share these dependencies, most of which come from [Parts]. They must not be
 	// replaced after New.
+	// AuditMFAReset, if not nil, is called after a setting has removed the superuser's second factor.
 	AuditMFAReset func()
 	CheckUsername func(username string) error
 	Cluster       cluster.Node
@@ -265,7 +263,7 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 	}
 	return &Accounts{
 		grantTypes: grantTypes, forms: p.Forms, CheckUsername: p.CheckUsername,
-		Config: cfg, Cluster: p.Cluster, AuditMFAReset: p.AuditMFAReset, Directory: p.Directory, tokenKey: auth.DeriveKey(p.Key, "token"), Passwords: p.Passwords,
+		Config: cfg, Cluster: p.Cluster, Directory: p.Directory, tokenKey: auth.DeriveKey(p.Key, "token"), Passwords: p.Passwords,
 		MailThrottle: throttle.New(mailsPerAccount, mailsPerClientIP, time.Hour, cfg.MaxTracked),
 		CodeGuesses:  throttle.NewWindow(cfg.AddressAfter, time.Hour, cfg.MaxTracked),
 		NameProbes:   throttle.NewWindow(maxTakenNames, time.Minute, cfg.MaxTracked),

@@ -19,8 +19,8 @@
 // # File URLs and thumbnails
 //
 // [Files.ServeURL] serves /{collection}/{entity}/_file to callers that may read the entity, and to
-// requests with a signature from [Files.Subresource]. It creates thumbnails on demand with package
-// thumbnail, and caches them in memory.
+// requests with a signature from [Files.Subresource]. A [Thumbnailer] creates thumbnails on
+// demand.
 //
 // The package also parses multipart forms and the Range and Accept headers, independently of the
 // HTTP server library.

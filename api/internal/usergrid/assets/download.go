@@ -27,7 +27,7 @@ import (
 // implements entities.Blobs, and is safe for concurrent use.
 type Files struct {
 	store      *Store
-	thumbnails *thumbnailer
+	thumbnails Thumbnailer // nil without the extension
 	keys       auth.SigningKeys
 
 	signedURLs   prometheus.Counter
@@ -36,15 +36,14 @@ type Files struct {
 
 // FilesConfig holds the settings and dependencies of [Files].
 type FilesConfig struct {
-	Thumbnails ThumbnailConfig
-	Keys       auth.SigningKeys      // keys for file URLs; must be the same on all nodes
-	Metrics    prometheus.Registerer // may be nil
+	Keys    auth.SigningKeys      // keys for file URLs; must be the same on all nodes
+	Metrics prometheus.Registerer // may be nil
 }
 
 // NewFiles returns a Files that is backed by store.
 func NewFiles(store *Store, cfg FilesConfig) *Files {
 	f := &Files{
-		store: store, thumbnails: newThumbnailer(store, cfg.Thumbnails, cfg.Metrics), keys: cfg.Keys,
+		store: store, keys: cfg.Keys,
 		signedURLs:   metrics.Counter(cfg.Metrics, "trellis_file_urls_signed_total", "Total number of signed file URLs issued."),
 		rejectedURLs: metrics.CounterVec(cfg.Metrics, "trellis_file_urls_rejected_total", "Total number of requests with a signed file URL that were rejected, by reason: invalid or expired.", "reason"),
 	}

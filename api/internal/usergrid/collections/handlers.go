@@ -7,7 +7,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/route"
-	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -32,12 +31,12 @@ type Directory interface {
 type Handlers struct {
 	cluster   cluster.Node
 	directory Directory
-	schemas   *validation.Validator
+	schemas   Schemas
 }
 
 // New returns handlers with the given dependencies.
-func New(node cluster.Node, dir Directory, schemas *validation.Validator) *Handlers {
-	return &Handlers{cluster: node, directory: dir, schemas: schemas}
+func New(node cluster.Node, dir Directory) *Handlers {
+	return &Handlers{cluster: node, directory: dir, schemas: noSchemas{}}
 }
 
 // Subresources returns the endpoints that every collection has.

@@ -82,7 +82,7 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 			resp.Field("warnings", append(warnings, more...))
 		}
 		if err == nil && validate {
-			err = h.addValidationReport(c, v, resp)
+			err = h.schemas.AddReport(c, v, resp)
 		}
 		if err != nil || stamp == "" {
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/internal/setting"
 	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -52,22 +53,27 @@ type Parts struct {
 	Passwords *password.Checker // verifies the restore passwords of deleted applications
 	Engine    *query.Engine     // runs feed queries
 	Log       *slog.Logger
-
-	// CancelTask cancels a task, together with the import or export that it belongs to.
-	CancelTask func(context.Context, *entity.Task) error
-	// CheckAPIName returns an error if a host name must not appear in the base URL of the API.
-	CheckAPIName func(ctx context.Context, host string) error
 }
 
 // Handlers serves management requests. It is safe for concurrent use.
 type Handlers struct {
 	Parts
 	cfg Config
+
+	// CancelTask cancels a task. An extension can replace it, to end the job that the task belongs to.
+	CancelTask func(context.Context, *entity.Task) error
+	// CheckAPIName, if not nil, returns an error if a host name must not appear in the base URL of the
+	// API.
+	CheckAPIName func(ctx context.Context, host string) error
 }
 
 // New creates the management handlers.
 func New(cfg Config, parts Parts) *Handlers {
 	h := &Handlers{Parts: parts, cfg: cfg}
 	h.Log = parts.Log.With("part", "management")
+	h.CancelTask = func(ctx context.Context, t *entity.Task) error {
+		_, err := cluster.Do(ctx, h.Cluster, command.Unrestricted(), t.App, command.CancelTask{ID: t.ID})
+		return err
+	}
 	return h
 }

@@ -99,7 +99,7 @@ func (h *Handlers) changeSettings(c *route.Call) (*wire.Response, error) {
 	if len(sent)+len(c.Org.Settings) > maxSettings {
 		return nil, illegalArgument("organization must have at most %d settings", maxSettings)
 	}
-	if base, err := url.Parse(sent[directory.SettingBaseURL]); err == nil {
+	if base, err := url.Parse(sent[directory.SettingBaseURL]); err == nil && h.CheckAPIName != nil {
 		if err := h.CheckAPIName(c.Req.Context(), base.Host); err != nil {
 			return nil, err
 		}

@@ -1,0 +1,15 @@
+package transfer
+
+import (
+	"github.com/trellisdb/trellis/api/internal/ext"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
+)
+
+// Install adds the routes and tasks for exports and imports.
+func Install(h *ext.Host, cfg Config, apps Settings, schemas *validation.Validator) {
+	cfg.Metrics = h.Metrics
+	t := New(cfg, h.Cluster, h.Directory, h.Assets, apps, h.Queries, schemas)
+	h.AddRoutes(t.Routes()...)
+	h.AddTasks(t.Tasks()...)
+	h.Management.CancelTask = t.Cancel
+}
