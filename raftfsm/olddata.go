@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -30,11 +31,11 @@ func hasOldCommand(cmds []command.Command) bool {
 // or an unapplied old command. It does not modify the store. It skips data that it cannot read,
 // because corruption must stop only the affected replica.
 func CheckStore(store *storage.Store) error {
-	partitions, err := store.Partitions()
+	replicas, err := store.Replicas() // Unlike Store.Partitions, it reads no corrupt state.
 	if err != nil {
-		return fmt.Errorf("list partitions: %w", err)
+		return fmt.Errorf("list replicas: %w", err)
 	}
-	for _, p := range partitions {
+	for _, p := range slices.Sorted(maps.Keys(replicas)) {
 		for _, err := range []error{checkLog(store, p), CheckSearchIndexes(store.State(), p)} {
 			if errors.Is(err, entity.ErrOldData) {
 				return err
