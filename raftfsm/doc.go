@@ -26,4 +26,23 @@
 //
 // The state DB has no write-ahead log. A snapshot is therefore only a marker (see snapshot.go):
 // taking it flushes the state to disk but does not copy the state.
+//
+// # Adding a command
+//
+// The encoding of a command is frozen once it is released, so add one only if the records of
+// api/internal/base/records are not enough.
+//
+//  1. Declare the operation in package command. Its fields method both encodes and decodes it.
+//     Include every value that replicas must not choose themselves, such as IDs and settings.
+//  2. Add a kind and a row to command/kinds.go, with the unreleased protocol as since. Describe the
+//     encoding in docs/format/log.md.
+//  3. Write the handler in an internal package, and add it to the table in handlers.go. Use tx.Time
+//     instead of the clock. Reject invalid input with command.Reject; any other error is treated as
+//     a storage failure. Call tx.Charge before work that grows with the input.
+//  4. Declare any new table in storage/tables, and describe it in docs/format/state.md.
+//  5. Append a sample to command/codec_test.go, and add an example to handlers_test.go and a
+//     workload to workloadfeatures_test.go. Then run "make upgrade".
+//
+// A command of a released protocol must keep its writes, its outcome and its cost. Put new
+// behavior, including any additional read, behind a check of tx.Protocol; see docs/versions.md.
 package raftfsm

@@ -45,6 +45,8 @@ type Extensions struct {
 	// WithoutExtensions starts only the Usergrid API, to test that it needs no extension. It is not a
 	// setting, because the data of an ordinary server depends on the extensions.
 	WithoutExtensions bool
+	// TestExtension, if not nil, installs a further extension for a test.
+	TestExtension func(*ext.Host)
 }
 
 // defaultExtensions returns the defaults of the fields that are not settings.
@@ -91,6 +93,9 @@ func (s *Server) installExtensions(ctx context.Context, h *ext.Host) error {
 	docsite.Install(h, docsite.Config{Files: cfg.Docs, Version: buildinfo.Version, Portal: cfg.API.Portal})
 	if cfg.API.Portal {
 		portal.Install(h)
+	}
+	if cfg.TestExtension != nil {
+		cfg.TestExtension(h)
 	}
 	return nil
 }

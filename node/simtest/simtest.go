@@ -3,6 +3,19 @@
 //
 // The clock advances only while all goroutines of the test are blocked, so timeouts do not depend
 // on the load of the machine. Goroutines are scheduled as usual, so a run is not deterministic.
+//
+// The simulation has these limits:
+//
+//   - Computation and disk writes take no time. Overload and paused processes need tests with real
+//     processes.
+//   - A real socket, a loop that never sleeps, or a goroutine that waits for a mutex stops the
+//     clock. Block with nodetest.Gate instead of a mutex. [Run] reports such a mutex.
+//   - Channels and timers belong to the test that created them. Initialize process-wide ones in
+//     TestMain.
+//   - The clock starts in the year 2000.
+//
+// The helpers for cluster tests are in node/cluster_test.go. A failed test prints the end of each
+// node's log, or all of it with NODE_TEST_LOG=1.
 package simtest
 
 import (

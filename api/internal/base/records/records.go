@@ -13,6 +13,22 @@
 // [entity.Management]. It is deleted with its application, with its owner, or after it expires.
 // Records are included in backups, but not in exports. Under a storage quota, those with an owner
 // are charged to [tables.AccountBytes].
+//
+// # Rules
+//
+//   - A value has at most 8 KiB. The prefix and the key together have at most 255 bytes, and are
+//     case-sensitive. The prefix and the JSON field names cannot change after a release.
+//   - The limit of [Declare] counts the records per owner, or per application if they have no
+//     owner. An owner has at most 128 records of all types.
+//   - Start the key with the owner's UUID to keep users or tenants apart. All owners in an
+//     application, and all organizations in the registry, share one set of keys.
+//   - [Type.Update] calls its function again after a concurrent change, so the function must have
+//     no side effects.
+//   - Store a secret with the record's Seal method, so that key rotation covers it.
+//   - To change several records atomically, pass the results of their Put, Remove and Unchanged
+//     methods to [Change], and propose it inside [Retry].
+//
+// Add a command to the state machine instead for an invariant on entities or a frequent write.
 package records
 
 import (

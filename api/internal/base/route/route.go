@@ -1,9 +1,3 @@
-// Package route defines the declaration of an API endpoint, and enforces its access policy.
-//
-// A feature returns a [Route] for each of its endpoints. The router, the forwarding of requests,
-// the audit log and the OpenAPI document all read that declaration. For each request,
-// [Resolver.Serve] looks up the names in the path, authorizes the caller and passes a [Call] to the
-// route's handler.
 package route
 
 import (
