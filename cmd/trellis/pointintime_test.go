@@ -31,7 +31,7 @@ import (
 )
 
 // The tests in this file check point-in-time restore from the outside. These environment variables
-// extend them; see "Tests" in CONTRIBUTING.md.
+// extend them.
 const (
 	// allStoresVariable runs every test with all combinations of cluster size and store.
 	allStoresVariable = "TEST_ALL_STORES"
