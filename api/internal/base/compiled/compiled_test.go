@@ -56,9 +56,9 @@ func TestDeepModelIsNotCompiled(t *testing.T) {
 
 func TestHandlersCompileOnlyThroughThisPackage(t *testing.T) {
 	direct := regexp.MustCompile(`\b(model\.Compile(Paths)?|revision\.New|schema\.CheckPaths)\(`)
-	handlers := os.DirFS("..")
+	handlers := os.DirFS("../..")
 	err := fs.WalkDir(handlers, ".", func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "compiled/") {
+		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "base/compiled/") {
 			return err
 		}
 		source, err := fs.ReadFile(handlers, path)
