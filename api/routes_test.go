@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"log/slog"
 	"maps"
 	"slices"
@@ -10,13 +11,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/api/internal/ext/batches"
 	"github.com/trellisdb/trellis/api/internal/ext/changes"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/anonymous"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/branding"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/emailcode"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/mfa"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/passkeys"
+	"github.com/trellisdb/trellis/api/internal/ext/signin"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
@@ -81,9 +79,11 @@ type sample struct {
 // Their handlers must not be called.
 func featureTables() *tables {
 	a := new(accounts.Accounts)
+	h := &ext.Host{Accounts: a}
+	signin.Install(h, providers.Config{})
+	h.Close(context.Background())
 	t, err := new(Server).newTables(&Parts{Routes: slices.Concat(
-		a.Routes(), activation.Routes(a), adminusers.Routes(a), anonymous.Routes(a), authorize.Routes(a), branding.Routes(a),
-		emailcode.Routes(a), mfa.Routes(a), passkeys.Routes(a), passwords.Routes(a), providers.Routes(a), sessions.Routes(a),
+		a.Routes(), activation.Routes(a), adminusers.Routes(a), authorize.Routes(a), passwords.Routes(a), sessions.Routes(a), h.Routes(),
 		new(management.Handlers).Routes(), new(transfer.Handlers).Routes(),
 		new(batches.Handlers).Routes(), new(changes.Handlers).Routes(), assets.Routes(),
 	)})

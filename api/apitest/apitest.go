@@ -21,7 +21,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/api/server"
@@ -170,7 +170,7 @@ func config(dir string, mailbox *Mailbox) server.Config {
 	cfg.Accounts.SuperuserName, cfg.SuperuserPassword = SuperuserName, SuperuserPassword
 	cfg.Uploads.FileBytes = assets.MinFileBytes
 	cfg.Bucket.Keep, cfg.Query.SlowAfter = 0, 0
-	cfg.Services = []accounts.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_"}}
+	cfg.Identity.Services = []providers.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_"}}
 	cfg.Challenge = challenge.None{}
 	cfg.EmailSender, cfg.CheckPush = mailbox, Providers{}
 	return cfg

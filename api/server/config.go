@@ -76,15 +76,10 @@ type Config struct {
 	Email          email.Config
 	Recaptcha      challenge.ServiceConfig
 	TestAccount    management.TestAccount
-	Identity       IdentityConfig
 	BackupStore    BackupConfig
 
 	Extensions
 
-	Services []accounts.Service // server-wide identity providers; may be empty
-	// IdentityProviders is the client used to contact the identity providers that individual
-	// applications configure. If it is nil, those providers are disabled.
-	IdentityProviders accounts.IdentityProviders
 	// Challenge is the CAPTCHA that protects forms that send emails. If it is nil, the forms show a
 	// simple arithmetic question instead.
 	Challenge   pages.Challenge

@@ -10,10 +10,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/requestlog"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/anonymous"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/emailcode"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/mfa"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/passkeys"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/activation"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/adminusers"
@@ -98,7 +94,8 @@ func (s *Server) startAccounts(signing auth.SigningKeys) error {
 	if err != nil {
 		return err
 	}
-	h.Directory, h.Accounts = s.Directory, s.Accounts
+	s.Accounts.AddGrantTypes(passwords.GrantTypes()...)
+	h.Directory, h.Accounts, h.SigningKeys = s.Directory, s.Accounts, signing
 	h.Management = management.New(cfg.Management, management.Parts{
 		Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Passwords: checker, Engine: h.Queries, Log: cfg.Log,
 	})
@@ -197,9 +194,7 @@ func (s *Server) openAccounts(proposer cluster.Proposer, checker *password.Check
 	return accounts.New(s.cfg.Accounts, accounts.Parts{
 		Cluster: dataNode{s.Node, proposer}, Key: s.Node.Cluster().Key, SigningKeys: signing,
 		Directory: s.Directory, Passwords: checker, Mailer: mailer{s.Directory}, Pages: site,
-		Services: s.cfg.Services, IdentityProviders: s.cfg.IdentityProviders, Log: s.cfg.Log, Metrics: s.registry,
-		BaseURL:    s.cfg.API.BaseURL,
-		GrantTypes: slices.Concat(anonymous.GrantTypes(&s.cfg.Accounts), emailcode.GrantTypes(), mfa.GrantTypes(), passkeys.GrantTypes(), passwords.GrantTypes()), Forms: authorize.Forms(),
+		Log: s.cfg.Log, Metrics: s.registry, BaseURL: s.cfg.API.BaseURL,
 		// s.Data is created later, because it depends on the accounts.
 		CheckUsername: func(username string) error { return s.Data.CheckUsername(username) },
 	})

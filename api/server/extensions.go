@@ -17,11 +17,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/functions"
 	"github.com/trellisdb/trellis/api/internal/ext/portal"
 	"github.com/trellisdb/trellis/api/internal/ext/quotas"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/anonymous"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/branding"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/emailcode"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/mfa"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/passkeys"
+	"github.com/trellisdb/trellis/api/internal/ext/signin"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/ext/sites"
 	"github.com/trellisdb/trellis/api/internal/ext/teams"
@@ -36,6 +32,7 @@ import (
 type Extensions struct {
 	Changes    changes.Config
 	Functions  functions.Config
+	Identity   providers.Config
 	Sites      sites.Config // Start adds HTTPS.Domains and the host of API.BaseURL to Sites.APINames
 	Thumbnails thumbnail.Config
 	Transfer   transfer.Config
@@ -67,10 +64,7 @@ func (s *Server) installExtensions(ctx context.Context, h *ext.Host) error {
 	apikeys.Install(h)
 	s.AuditLog = audit.Install(h)
 	quotas.Install(h)
-	h.AddRoutes(slices.Concat(anonymous.Routes(h.Accounts), branding.Routes(h.Accounts), emailcode.Routes(h.Accounts),
-		mfa.Routes(h.Accounts), passkeys.Routes(h.Accounts), providers.Routes(h.Accounts))...)
-	stopExpiry := anonymous.StartExpiring(h.Accounts, h.Cluster, h.Node.MayExpire)
-	h.OnClose(func(context.Context) { stopExpiry() })
+	settings := signin.Install(h, cfg.Identity)
 
 	batches.Install(h)
 	teams.Install(h)
@@ -82,8 +76,8 @@ func (s *Server) installExtensions(ctx context.Context, h *ext.Host) error {
 	}
 	feeds := changes.Install(h, cfg.Changes, runner)
 	hooks := webhooks.Install(h, cfg.Webhooks, feeds)
-	appconfig.Install(h, hooks, schemas)
-	transfer.Install(h, cfg.Transfer, providers.Settings{Accounts: h.Accounts}, schemas)
+	appconfig.Install(h, hooks, schemas, settings)
+	transfer.Install(h, cfg.Transfer, settings, schemas)
 
 	s.Sites = sites.Install(h, cfg.sitesConfig())
 	certificates.Install(ctx, h, s.certificateManager(), s.Sites)

@@ -146,10 +146,9 @@ func (c *Config) checkAccounts() error {
 		return errors.New("--base-url must be set when email is enabled")
 	case (c.Recaptcha.PublicKey == "") != (c.Recaptcha.PrivateKey == ""):
 		return errors.New("recaptcha-public-key and recaptcha-private-key must be set together")
-	case c.Identity.FoursquareURL != "" && !c.Identity.ForeignTokens:
-		return errors.New("foursquare-url requires accept-foreign-tokens to be enabled (insecure: other Foursquare apps can impersonate users)")
-	case c.Identity.PingURL != "" && !c.Identity.ForeignTokens:
-		return errors.New("pingident-url requires accept-foreign-tokens to be enabled (insecure: other PingIdentity apps can impersonate users)")
+	}
+	if err := c.Identity.Check(); err != nil {
+		return err
 	}
 	if c.TestAccount.Enabled {
 		if err := c.TestAccount.Check(); err != nil {
@@ -271,11 +270,7 @@ func (c *Config) resolveAccounts() (err error) {
 			return err
 		}
 	}
-	if c.Services, err = c.Identity.services(c.Log); err != nil {
-		return err
-	}
-	c.IdentityProviders, err = c.Identity.tenantProviders(c.Log)
-	return err
+	return c.Identity.Resolve(c.Log)
 }
 
 // clusterAdvertise returns the cluster address to advertise, or "" to use the listener's address.

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api"
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/background"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
@@ -51,6 +52,9 @@ type Host struct {
 	Files       *assets.Files
 	Queries     *query.Engine
 	Email       email.Sender
+
+	// SigningKeys are the root keys for signatures. Derive separate keys for each purpose.
+	SigningKeys auth.SigningKeys
 
 	API   API
 	Hooks api.Hooks

@@ -21,6 +21,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/idp"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/server"
 )
 
@@ -186,7 +187,7 @@ func NewProviderFixture(t *testing.T, provider *httptest.Server, allowPrivate bo
 	}
 	t.Cleanup(all.Close)
 	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
-		c.IdentityProviders = server.NewIdentityProviders(all, slog.New(slog.DiscardHandler))
+		c.Identity.Client = providers.NewClient(all, slog.New(slog.DiscardHandler))
 	}})
 	f := &ProviderFixture{&apitest.Rest{T: t, Server: s}, cfg.HTTP.RootCAs}
 	f.As(f.Admin).OK("PUT", "", fmt.Sprintf(`{"redirect_uris":[%q]}`, LandingURL))

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
@@ -39,6 +40,7 @@ type Service struct {
 	Cluster   cluster.Node
 	Directory *directory.Directory
 	Accounts  *accounts.Accounts
+	Providers providers.Settings
 	Webhooks  *webhooks.Service
 	Schemas   *validation.Validator
 }

@@ -198,7 +198,7 @@ func (s *Service) checkProvider(ctx context.Context, st *state, name string, set
 	if err != nil || equal(settings, st.Auth.Providers[name]) {
 		return err
 	}
-	return providers.CheckProvider(ctx, s.Accounts, p)
+	return s.Providers.CheckProvider(ctx, p)
 }
 
 // withSecrets returns the settings of a provider together with the secrets in its stored settings.

@@ -27,6 +27,7 @@ import (
 	"github.com/trellisdb/trellis/api/browsertest"
 	"github.com/trellisdb/trellis/api/internal/base/redirect"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/idp"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -114,7 +115,7 @@ type browserCluster struct {
 // startBrowserCluster starts a cluster that trusts the certificate of the fake identity providers.
 // The cluster and the front end use the host localhost. The providers use 127.0.0.1, which the
 // browser treats as a different site.
-func startBrowserCluster(t *testing.T, providers *x509.Certificate) *browserCluster {
+func startBrowserCluster(t *testing.T, providerCert *x509.Certificate) *browserCluster {
 	t.Helper()
 	c := &browserCluster{configs: map[string]server.Config{}}
 	serve := func(handler http.Handler) string {
@@ -131,7 +132,7 @@ func startBrowserCluster(t *testing.T, providers *x509.Certificate) *browserClus
 	}
 	cfg := idp.DefaultTenantsConfig()
 	cfg.AllowPrivate, cfg.HTTP.RootCAs, cfg.HTTP.Timeout = true, x509.NewCertPool(), time.Minute
-	cfg.HTTP.RootCAs.AddCert(providers)
+	cfg.HTTP.RootCAs.AddCert(providerCert)
 	tenants, err := idp.NewTenants(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +147,7 @@ func startBrowserCluster(t *testing.T, providers *x509.Certificate) *browserClus
 		}
 		cfg.Node.ClusterAdvertise = c.network.relay(t, cfg.Node.ClusterAddr)
 		cfg.EmailSender, cfg.API.BaseURL, cfg.Accounts.Redirects = c.mailbox, c.baseURL, redirects
-		cfg.IdentityProviders = server.NewIdentityProviders(tenants, cfg.Log)
+		cfg.Identity.Client = providers.NewClient(tenants, cfg.Log)
 		c.configs[cfg.Node.Name] = *cfg
 	})
 	c.use(c.cluster.Servers[:])

@@ -219,7 +219,7 @@ func TestOpenAPIDeclaresTypes(t *testing.T) {
 func TestHandlersReadDeclaredParameters(t *testing.T) {
 	undeclared := []string{
 		"access_token", "client_id", "client_secret", // credentials, which every route accepts
-		"send_code", "add_passkey", "passkey_token", // fields of the hosted sign-in pages
+		"add_passkey",            // field of the hosted sign-in page
 		"confirm_application_id", // Usergrid's other spelling
 	}
 	read := regexp.MustCompile(`(?:[rR]eq\.(?:Query|QueryAll|BoolQuery|Param|LookupParam|Millis)|\b(?:a|args)\.(?:Get|Exact))\("(\w+)"\)`)

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/idp"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
@@ -74,15 +75,15 @@ func startExampleServer(t *testing.T, opts apitest.Options) *exampleServer {
 	cfg := idp.DefaultTenantsConfig()
 	cfg.AllowPrivate, cfg.HTTP.RootCAs, cfg.HTTP.Timeout = true, x509.NewCertPool(), time.Minute
 	cfg.HTTP.RootCAs.AddCert(s.provider.Certificate())
-	providers, err := idp.NewTenants(cfg)
+	tenants, err := idp.NewTenants(cfg)
 	if err = cmp.Or(err, resttest.CompileEngine()); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(providers.Close)
+	t.Cleanup(tenants.Close)
 	localAddr := ""
 	s.Server = apitest.StartWith(t, apitest.Options{Empty: true, Direct: opts.Direct, Config: func(c *server.Config) {
 		resttest.AllowRedirects(t, resttest.LandingURL).Config(c)
-		c.IdentityProviders = server.NewIdentityProviders(providers, slog.New(slog.DiscardHandler))
+		c.Identity.Client = providers.NewClient(tenants, slog.New(slog.DiscardHandler))
 		c.API.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 		c.Functions.Organizations, c.Accounts.TemplateOrganizations = []string{"*"}, []string{"*"}
 		c.Accounts.MailLimits.PerApplication = 0

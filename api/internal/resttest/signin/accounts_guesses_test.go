@@ -8,8 +8,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -79,7 +79,7 @@ func TestRejectedProfileDoesNotPreventSignIn(t *testing.T) {
 	t.Parallel()
 	var rejected atomic.Bool
 	w := newProviderWorld(t, func(c *server.Config) {
-		c.Services = []accounts.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_", Check: facebook}}
+		c.Identity.Services = []providers.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_", Check: facebook}}
 	}, filterAccountCommands(func(cmd *command.Command) error {
 		if op, ok := cmd.Op.(command.UpdateEntity); ok && op.Rules.Collection == "users" {
 			rejected.Store(true)

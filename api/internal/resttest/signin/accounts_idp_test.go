@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/idp"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 )
@@ -139,7 +140,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 	google, other := resttest.StartFakeProvider(t), resttest.StartFakeProvider(t)
 	trusted := x509.NewCertPool()
 	trusted.AddCert(google.Certificate())
-	providers := func(c *server.Config) {
+	configure := func(c *server.Config) {
 		cfg := idp.DefaultTenantsConfig()
 		cfg.AllowPrivate, cfg.HTTP.RootCAs = true, trusted
 		all, err := idp.NewTenants(cfg)
@@ -148,9 +149,9 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 			return
 		}
 		t.Cleanup(all.Close)
-		c.IdentityProviders = server.NewIdentityProviders(all, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})))
+		c.Identity.Client = providers.NewClient(all, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})))
 	}
-	cluster, err := apitest.OpenCluster(t, t.TempDir(), providers)
+	cluster, err := apitest.OpenCluster(t, t.TempDir(), configure)
 	if err != nil {
 		t.Fatal(err)
 	}

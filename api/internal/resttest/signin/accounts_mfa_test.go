@@ -239,3 +239,27 @@ func TestOrganizationCannotImposeFactorOnUnwillingMember(t *testing.T) {
 	w.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/acme?confirm_organization_identifier=acme", Token: w.Super})
 	w.OK(remove)
 }
+
+// TestHostedPageFailsClosedWithoutForms verifies that the sign-in gate does not rely on the
+// extensions that render its forms.
+func TestHostedPageFailsClosedWithoutForms(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	w.Accounts.SetSecondFactorForms(nil)
+	w.Accounts.SetPasskeyForm(nil)
+	signIn := func(pairs ...string) apitest.Call {
+		pairs = append(pairs, "client_id", apitest.ClientID(w.Acme.App), "redirect_uri", "https://app.example/cb", "username", "lee", "password", "pw4lee")
+		return apitest.Call{Method: "POST", Path: "/acme/shop/authorize", Type: resttest.FormType, Body: apitest.Form(pairs...)}
+	}
+	resttest.SetSignIn(w, apitest.Object{"requireMfa": true})
+	w.Rejected("403 mfa_required", signIn())
+
+	resttest.SetSignIn(w, apitest.Object{"requireMfa": false})
+	if a := w.Request(signIn("add_passkey", "true")); a.Status != 302 {
+		t.Errorf("sign-in without a second factor: got %d %s, want a redirect", a.Status, a.Text)
+	}
+
+	resttest.Enroll(w, resttest.MyFactor, w.Acme.User, "pw4lee")
+	w.Rejected("403 mfa_required", signIn())
+	w.Rejected("403 mfa_required", signIn("add_passkey", "true", "mfa_token", "forged", "mfa_code", "123456"))
+}

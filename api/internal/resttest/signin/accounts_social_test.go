@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // facebook is a fake identity provider that maps fixed tokens to identities.
-func facebook(_ context.Context, token string) (accounts.ExternalIdentity, error) {
-	people := map[string]accounts.ExternalIdentity{
+func facebook(_ context.Context, token string) (providers.ExternalIdentity, error) {
+	people := map[string]providers.ExternalIdentity{
 		"of-ann":      {ID: "100", Name: "Ann", Email: "ann@example.test", Picture: "https://example.test/ann.png", Profile: []byte(`{"id":"100","ID":"x","likes":[1,null,{"a":1e400}]}`)},
 		"of-bob":      {ID: "200", Name: "Bob", Email: "ann@example.test", Profile: []byte(`{"id":"200"}`)},
 		"of-mallory":  {ID: "300", Profile: []byte(`{"id":"300"}`)},
@@ -24,15 +24,15 @@ func facebook(_ context.Context, token string) (accounts.ExternalIdentity, error
 	case ok:
 		return p, nil
 	case token == "down":
-		return accounts.ExternalIdentity{}, fault.New(fault.InvalidRequest, "")
+		return providers.ExternalIdentity{}, fault.New(fault.InvalidRequest, "")
 	}
-	return accounts.ExternalIdentity{}, fault.New(fault.InvalidRequest, "invalid access token")
+	return providers.ExternalIdentity{}, fault.New(fault.InvalidRequest, "invalid access token")
 }
 
 func TestSignInWithIdentityProvider(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewEmptyWorldWith(t, t.TempDir(), apitest.Options{Config: func(c *server.Config) {
-		c.Services = []accounts.Service{
+		c.Identity.Services = []providers.Service{
 			{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_", Check: facebook}, {Name: "foursquare", Parameter: "fq_access_token", Prefix: "fq_"},
 		}
 	}})
@@ -92,11 +92,11 @@ func TestSignInWithIdentityProvider(t *testing.T) {
 
 // fakeProviders verifies tokens by calling check. It does not support browser sign-in.
 type fakeProviders struct {
-	accounts.IdentityProviders
-	check func(ctx context.Context, p *accounts.Provider, token string) (accounts.ExternalIdentity, error)
+	providers.Client
+	check func(ctx context.Context, p *providers.Provider, token string) (providers.ExternalIdentity, error)
 }
 
-func (o fakeProviders) Check(ctx context.Context, p *accounts.Provider, token string) (accounts.ExternalIdentity, error) {
+func (o fakeProviders) Check(ctx context.Context, p *providers.Provider, token string) (providers.ExternalIdentity, error) {
 	return o.check(ctx, p, token)
 }
 
@@ -106,10 +106,10 @@ func (o fakeProviders) Check(ctx context.Context, p *accounts.Provider, token st
 func TestPerApplicationFacebookSettings(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewEmptyWorldWith(t, t.TempDir(), apitest.Options{Config: func(c *server.Config) {
-		c.Services = []accounts.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_", Check: facebook}}
-		c.IdentityProviders = fakeProviders{check: func(ctx context.Context, p *accounts.Provider, token string) (accounts.ExternalIdentity, error) {
+		c.Identity.Services = []providers.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_", Check: facebook}}
+		c.Identity.Client = fakeProviders{check: func(ctx context.Context, p *providers.Provider, token string) (providers.ExternalIdentity, error) {
 			if p.Issuer != "" || p.AppID != "4711" || p.AppSecret != "s3same" || token != "own-of-ann" {
-				return accounts.ExternalIdentity{}, fault.New(fault.InvalidRequest, "invalid access token")
+				return providers.ExternalIdentity{}, fault.New(fault.InvalidRequest, "invalid access token")
 			}
 			return facebook(ctx, "of-ann")
 		}}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/server"
@@ -22,13 +23,13 @@ const issuerURL = "https://id.example"
 // plainProvider is an identity provider whose tokens have the form "subject,verified address".
 // The check of the subject "slow" receives twice from pause.
 type plainProvider struct {
-	accounts.IdentityProviders
+	providers.Client
 	pause chan struct{}
 }
 
-func (plainProvider) Acceptable(context.Context, *accounts.Provider) error { return nil }
+func (plainProvider) Acceptable(context.Context, *providers.Provider) error { return nil }
 
-func (p plainProvider) Check(ctx context.Context, _ *accounts.Provider, token string) (accounts.ExternalIdentity, error) {
+func (p plainProvider) Check(ctx context.Context, _ *providers.Provider, token string) (providers.ExternalIdentity, error) {
 	subject, email, _ := strings.Cut(token, ",")
 	for i := 0; i < 2 && subject == "slow"; i++ {
 		select {
@@ -36,7 +37,7 @@ func (p plainProvider) Check(ctx context.Context, _ *accounts.Provider, token st
 		case <-ctx.Done():
 		}
 	}
-	return accounts.ExternalIdentity{ID: subject, Email: email, Profile: []byte("{}")}, nil
+	return providers.ExternalIdentity{ID: subject, Email: email, Profile: []byte("{}")}, nil
 }
 
 // providerWorld is a world whose shop has all sign-in methods and a trusted provider named "id".
@@ -49,7 +50,7 @@ func newProviderWorld(t *testing.T, configure ...func(*server.Config)) providerW
 	t.Helper()
 	pause := make(chan struct{})
 	w := providerWorld{apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) {
-		c.IdentityProviders = plainProvider{pause: pause}
+		c.Identity.Client = plainProvider{pause: pause}
 		for _, apply := range configure {
 			apply(c)
 		}
@@ -396,7 +397,7 @@ func TestRecoveryOfSuperuser(t *testing.T) {
 func TestIdentityWithoutARecordIsALink(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
-		c.Services = []accounts.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_", Check: facebook}}
+		c.Identity.Services = []providers.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_", Check: facebook}}
 	}})
 	ann := apitest.Call{Path: "/acme/sandbox/auth/facebook?fb_access_token=of-ann"}
 	id := w.OK(ann).Str("user", "uuid")

@@ -167,43 +167,21 @@ const (
 
 // Parts holds the dependencies of [Accounts]. All fields are required unless noted otherwise.
 type Parts struct {
-	Cluster           cluster.Node     // must validate schemas and run hooks
-	Key               [32]byte         // cluster master key
-	SigningKeys       auth.SigningKeys // keys for sign-in challenges and emailed codes
-	Directory         *directory.Directory
-	Passwords         *password.Checker
-	Mailer            Mailer
-	Pages             *pages.Site
-	Services          []Service         // server-wide identity providers; may be empty
-	IdentityProviders IdentityProviders // client for per-application identity providers; nil disables them
-	Log               *slog.Logger
-	BaseURL           string // configured public URL of the server; may be empty
-
-	GrantTypes []GrantType // declared by the sign-in methods
-	Forms      Forms
+	Cluster     cluster.Node     // must validate schemas and run hooks
+	Key         [32]byte         // cluster master key
+	SigningKeys auth.SigningKeys // keys for sign-in challenges
+	Directory   *directory.Directory
+	Passwords   *password.Checker
+	Mailer      Mailer
+	Pages       *pages.Site
+	Log         *slog.Logger
+	BaseURL     string // configured public URL of the server; may be empty
 
 	// CheckUsername returns an error if the data API reserves a username of application users.
 	CheckUsername func(username string) error
 
 	// Metrics is the registry for the package's metrics. It may be nil.
 	Metrics prometheus.Registerer
-}
-
-// IdentityProviders communicates with the identity providers that applications have configured. It
-// accepts only tokens issued for one of the application's client IDs. Unless noted otherwise, its
-// methods return the same errors as [Service.Check].
-type IdentityProviders interface {
-	// Check verifies a token with the provider and returns the identity of its owner.
-	Check(ctx context.Context, p *Provider, token string) (ExternalIdentity, error)
-	// Acceptable returns an IllegalArgument error if the server is not allowed to connect to the
-	// provider's address.
-	Acceptable(ctx context.Context, p *Provider) error
-	// Address returns the provider's authorization URL. After sign-in, the provider redirects the
-	// browser to redirectURI.
-	Address(ctx context.Context, p *Provider, redirectURI string, a *pages.AuthRequest) (string, error)
-	// Exchange exchanges an authorization code for the identity of the user who signed in. code and
-	// iss are the callback parameters; iss is empty if the provider did not send it.
-	Exchange(ctx context.Context, p *Provider, redirectURI string, a *pages.AuthRequest, code, iss string) (ExternalIdentity, error)
 }
 
 // Accounts creates and updates accounts and serves the account endpoints. It is safe for concurrent
@@ -218,13 +196,9 @@ type Accounts struct {
 	CheckUsername func(username string) error
 	Cluster       cluster.Node
 	Directory     *directory.Directory
-	CodeKeys      auth.SigningKeys
 	Passwords     *password.Checker
 	MailThrottle  *throttle.Throttle // limits emails requested by unauthenticated clients
 	NameProbes    *throttle.Window   // counts, per IP address, attempts to register a name that is already in use
-	CodeGuesses   *throttle.Window   // counts, per IP address, wrong emailed codes
-	Services      []Service
-	Providers     IdentityProviders
 	Log           *slog.Logger
 	BaseURL       string
 
@@ -234,8 +208,12 @@ type Accounts struct {
 	mailer        Mailer
 	pages         *pages.Site
 	signIns       *prometheus.CounterVec
-	grantTypes    map[string]GrantType
-	forms         Forms
+
+	// The sign-in methods register these before the server serves requests; see methods.go.
+	grantTypes        map[string]GrantType
+	pageMethods       []PageMethod
+	secondFactorForms *SecondFactorForms // may be nil
+	passkeyForm       PasskeyForm        // may be nil
 }
 
 // These constants limit the number of emails that unauthenticated clients can request before they
@@ -254,22 +232,13 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 	if cfg.MaxTokenMillis < 1 {
 		return nil, fmt.Errorf("accounts: maximum token lifetime must be at least 1ms (got %dms)", cfg.MaxTokenMillis)
 	}
-	grantTypes := map[string]GrantType{}
-	for _, t := range p.GrantTypes {
-		if _, exists := grantTypes[t.Name]; exists {
-			return nil, fmt.Errorf("accounts: grant type %q is declared twice", t.Name)
-		}
-		grantTypes[t.Name] = t
-	}
 	return &Accounts{
-		grantTypes: grantTypes, forms: p.Forms, CheckUsername: p.CheckUsername,
 		Config: cfg, Cluster: p.Cluster, Directory: p.Directory, tokenKey: auth.DeriveKey(p.Key, "token"), Passwords: p.Passwords,
 		MailThrottle: throttle.New(mailsPerAccount, mailsPerClientIP, time.Hour, cfg.MaxTracked),
-		CodeGuesses:  throttle.NewWindow(cfg.AddressAfter, time.Hour, cfg.MaxTracked),
 		NameProbes:   throttle.NewWindow(maxTakenNames, time.Minute, cfg.MaxTracked),
 		mailLimiter:  newMailLimiter(maxBuckets, p.Metrics),
-		mailer:       p.Mailer, pages: p.Pages, Services: p.Services, Providers: p.IdentityProviders, Log: p.Log.With("part", "accounts"),
-		challengeKeys: p.SigningKeys.Derive("sign-in challenge"), CodeKeys: p.SigningKeys.Derive("emailed code"),
+		mailer:       p.Mailer, pages: p.Pages, Log: p.Log.With("part", "accounts"),
+		challengeKeys: p.SigningKeys.Derive("sign-in challenge"), CheckUsername: p.CheckUsername,
 		BaseURL: p.BaseURL, signIns: newSignInCounter(p.Metrics),
 	}, nil
 }

@@ -15,7 +15,8 @@
 //   - codes.go issues authorization codes and exchanges them for access tokens.
 //   - outbox.go composes emails and selects their recipients.
 //
-// The sign-in methods are in the subpackages passwords, passkeys, emailcode, providers, mfa and
-// anonymous. Like the other account features, they import this package and declare their own
-// routes. This package calls them only through [GrantType] and [Forms].
+// The subpackage passwords implements Usergrid's sign-in with a password or a PIN, and the other
+// sign-in methods are extensions in ext/signin. This package calls a method only through the
+// functions that the method has registered; see methods.go. The checks that deny access, including
+// the verification of second factors, are in this package and apply without any extension.
 package accounts

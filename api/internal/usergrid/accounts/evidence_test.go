@@ -13,17 +13,17 @@ import (
 // event. The state machine trusts them, so each new one needs a review.
 func TestOnlyVerifiersAddEvidence(t *testing.T) {
 	want := map[string]int{
-		"accounts/anonymous/anonymous.go":  1,
-		"accounts/core.go":                 3,
-		"accounts/emailaddress/address.go": 1,
-		"accounts/gate.go":                 1,
-		"accounts/mfa/enrollment.go":       1,
-		"accounts/passkeys/passkeys.go":    1,
-		"accounts/passwords/change.go":     1,
-		"accounts/reauth.go":               3,
-		"accounts/totp.go":                 1,
+		"ext/signin/anonymous/anonymous.go":         1,
+		"ext/signin/mfa/enrollment.go":              1,
+		"ext/signin/passkeys/passkeys.go":           1,
+		"usergrid/accounts/core.go":                 3,
+		"usergrid/accounts/emailaddress/address.go": 1,
+		"usergrid/accounts/gate.go":                 1,
+		"usergrid/accounts/passwords/change.go":     1,
+		"usergrid/accounts/reauth.go":               3,
+		"usergrid/accounts/totp.go":                 1,
 	}
-	assignment, got, root := regexp.MustCompile(`\w\.Evidence(, [\w.]+)* [|+^]?= `), map[string]int{}, os.DirFS("..")
+	assignment, got, root := regexp.MustCompile(`\w\.Evidence(, [\w.]+)* [|+^]?= `), map[string]int{}, os.DirFS("../..")
 	err := fs.WalkDir(root, ".", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err

@@ -55,16 +55,6 @@ func (d Destination) Purpose() string {
 	return fmt.Sprintf("mfa page %q %q %q", d.Page.ClientID, d.Page.RedirectURI, d.Page.CodeChallenge)
 }
 
-// Forms renders the hosted pages that continue a sign-in after its first factor.
-type Forms struct {
-	// CodeForm asks for a one-time code.
-	CodeForm func(c *Call, w *Authorization, token, message string) *wire.Response
-	// EnrollmentForm sets up a required second factor.
-	EnrollmentForm func(c *Call, w *Authorization, a *directory.Account, token, message string) (*wire.Response, error)
-	// AddPasskeyForm creates a passkey for an account that has passed all of its factors.
-	AddPasskeyForm func(c *Call, w *Authorization, a *directory.Account) (*wire.Response, error)
-}
-
 // CompleteSignIn continues a sign-in whose first factor has been verified. Every sign-in method
 // must end by calling it, with the account as it was read for that verification. It returns the
 // token or the redirect if no second factor is needed, and otherwise asks the client for the next
@@ -106,14 +96,16 @@ func (c *Call) CompleteSignIn(a *directory.Account, to Destination) (*wire.Respo
 		return c.FinishSignIn(a, to)
 	}
 	c.Req.Audit.SignIn.Failure, c.Result = fault.MFARequired, resultSecondFactor
+	forms := c.Accounts.secondFactorForms
+	if to.Page != nil && forms == nil {
+		return nil, &wire.OAuthError{Status: 403, Code: fault.MFARequired, Description: "account requires a second factor, which the sign-in page does not support"}
+	}
 	token, err := c.NewPending(a, step, to)
 	switch {
 	case err != nil:
 		return nil, err
-	case to.Page != nil && step == StepEnroll:
-		return c.Accounts.forms.EnrollmentForm(c, to.Page, a, token, "")
 	case to.Page != nil:
-		return c.Accounts.forms.CodeForm(c, to.Page, token, ""), nil
+		return forms.Render(c, to.Page, a, step, token)
 	case step == StepEnroll:
 		return nil, &wire.OAuthError{Status: 403, Code: fault.MFAEnrollmentRequired, MFAToken: token, Description: "application requires two-factor authentication; send mfa_token to POST /users/me/_mfa"}
 	}
@@ -127,9 +119,9 @@ func (c *Call) FinishSignIn(a *directory.Account, to Destination) (*wire.Respons
 		return nil, err
 	}
 	c.Result = resultSuccess
-	if to.Page != nil && to.Page.AddPasskey {
+	if to.Page != nil && to.Page.AddPasskey && c.Accounts.passkeyForm != nil {
 		c.Req.Audit.SignIn.Granted = true
-		return c.Accounts.forms.AddPasskeyForm(c, to.Page, a)
+		return c.Accounts.passkeyForm(c, to.Page, a)
 	}
 	if to.Page != nil {
 		return c.redirectWithCode(to.Page, a)

@@ -19,10 +19,10 @@ import (
 func TestTokensAreIssuedOnlyBehindTheGate(t *testing.T) {
 	t.Parallel()
 	allowed := map[string][]string{
-		"FinishSignIn":     {"CompleteSignIn", "mfa.secondFactorGrant", "authorize.secondFactorPage", "mfa.serveConfirmMFA", "authorize.addPasskeyPage"},
-		"addPasskeyForm":   {"authorize.Forms"},
-		"AddPasskeyForm":   {"FinishSignIn", "authorize.Forms"},
-		"CreationOptions":  {"authorize.addPasskeyForm", "passkeys.serveStartPasskey"},
+		"FinishSignIn":     {"CompleteSignIn", "mfa.secondFactorGrant", "mfa.secondFactorPage", "mfa.serveConfirmMFA", "passkeys.addPasskeyPage"},
+		"addPasskeyForm":   {"passkeys.Install"},
+		"passkeyForm":      {"FinishSignIn", "SetPasskeyForm"},
+		"creationOptions":  {"passkeys.addPasskeyForm", "passkeys.serveStartPasskey"},
 		"IssueToken":       {"FinishSignIn", "adminusers.serveShowAdmin"},
 		"redirectWithCode": {"FinishSignIn"},
 		"putCode":          {"redirectWithCode", "SetupCode"},

@@ -16,14 +16,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// GrantType declares a value of the grant_type parameter of the token endpoints.
-type GrantType struct {
-	Name      string
-	UsersOnly bool // whether the endpoint for administrators rejects the grant
-	// SignIn verifies the request's credentials and passes the account to the sign-in gate.
-	SignIn func(*Call, Destination) (*wire.Response, error)
-}
-
 // grantRequest holds the parameters of a request to a token endpoint.
 type grantRequest struct {
 	grant, username, password, pin, clientID, clientSecret, ttl string

@@ -17,9 +17,6 @@ var FactorRecords = records.Declare[FactorState](entity.SecondFactorRecordPrefix
 // pinRecords holds the counts of wrong PINs, keyed by account UUID.
 var pinRecords = records.Declare[pinState]("pin/", records.Unlimited)
 
-// PasskeyIndexes holds the lists of passkeys, keyed by account UUID.
-var PasskeyIndexes = records.Declare[stored.PasskeyIndex](stored.PasskeyIndexPrefix, records.Unlimited)
-
 // ManualLinks holds the markers that stop automatic linking, keyed by account UUID.
 var ManualLinks = records.Declare[struct{}](entity.ManualLinksRecordPrefix, records.Unlimited)
 

@@ -245,7 +245,7 @@ func upgrade(c *accounts.Call, a *directory.Account, e account.Event, properties
 	ch.Keyed = true
 	ch.Entity = func(next *account.State) (command.Op, error) {
 		patch := accounts.WithProfile(properties, next).JSON()
-		return command.UpdateEntity{Rules: accounts.UserRealm.Rules, Target: command.Target{ID: a.ID}, Patch: patch}, c.CheckCreateRule(a, patch)
+		return command.UpdateEntity{Rules: accounts.UserRealm.Rules, Target: command.Target{ID: a.ID}, Patch: patch}, checkCreateRule(c, a, patch)
 	}
 	ch.Add(credential)
 	ch.Add(command.ChangeRecords{Changes: []command.RecordChange{marker.Remove(), fenced}, Invalidate: true})
@@ -253,12 +253,6 @@ func upgrade(c *accounts.Call, a *directory.Account, e account.Event, properties
 		return nil, err
 	}
 	return c.Directory.Account(accounts.Latest(c.Req.Context()), a.App, a.ID.String())
-}
-
-// GrantTypes returns the grant type that creates anonymous users. Each call has its own rate limit.
-func GrantTypes(cfg *accounts.Config) []accounts.GrantType {
-	cr := newCreator(cfg.MaxTracked)
-	return []accounts.GrantType{{Name: "anonymous", UsersOnly: true, SignIn: cr.anonymousGrant}}
 }
 
 // ProviderSignUp returns the event of a sign-up with an identity. email is the address that the

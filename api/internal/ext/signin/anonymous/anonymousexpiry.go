@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/records"
+	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -21,9 +22,9 @@ const (
 	anonymousPage          = 256 // number of markers read at a time
 )
 
-// StartExpiring starts a goroutine that calls [Expire] every hour, unless mayExpire reports that
-// the clock is in doubt. The returned function stops it and waits for it to exit.
-func StartExpiring(s *accounts.Accounts, data cluster.Proposer, mayExpire func() bool) (stop func()) {
+// startExpiring starts a goroutine that calls [Expire] every hour, unless the node's clock is in
+// doubt. Closing the host stops the goroutine and waits for it to exit.
+func startExpiring(h *ext.Host) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -32,16 +33,19 @@ func StartExpiring(s *accounts.Accounts, data cluster.Proposer, mayExpire func()
 			case <-ctx.Done():
 				return
 			case now := <-time.After(anonymousSweepInterval):
-				if !mayExpire() {
+				if !h.Node.MayExpire() {
 					continue
 				}
-				if err := Expire(ctx, s, data, now); err != nil && ctx.Err() == nil {
-					s.Log.Warn("failed to expire anonymous users; retrying in an hour", "error", err)
+				if err := Expire(ctx, h.Accounts, h.Cluster, now); err != nil && ctx.Err() == nil {
+					h.Accounts.Log.Warn("failed to expire anonymous users; retrying in an hour", "error", err)
 				}
 			}
 		}
 	})
-	return func() { cancel(); wg.Wait() }
+	h.OnClose(func(context.Context) {
+		cancel()
+		wg.Wait()
+	})
 }
 
 // Expire deletes the anonymous users of all applications that have expired at the given

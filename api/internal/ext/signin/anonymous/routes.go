@@ -5,8 +5,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 )
 
-// Routes returns the routes that upgrade anonymous users.
-func Routes(s *accounts.Accounts) []route.Route {
+// routes returns the routes that upgrade anonymous users.
+func routes(s *accounts.Accounts) []route.Route {
 	return []route.Route{{
 		Pattern: "POST " + route.User + "/_upgrade", Handle: s.Handle(serveUpgrade),
 		Allow: route.Self | route.AnonymousUsers, Audit: "user.upgrade",

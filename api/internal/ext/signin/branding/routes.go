@@ -6,8 +6,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 )
 
-// Routes returns the routes for an application's branding.
-func Routes(s *accounts.Accounts) []route.Route {
+// routes returns the routes for an application's branding.
+func routes(s *accounts.Accounts) []route.Route {
 	const aBranding = `{"displayName": "Todo", "returnUrl": "https://todo.example/", "templates": {"user-pin": {"subject": "Your PIN", "text": "It is ${pin}.", "html": "<p>It is ${pin}.</p>"}}}`
 	return []route.Route{{
 		Pattern: "GET " + route.App + "/branding", Handle: showBranding, Needs: route.Registry,

@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	// TokenParam is the parameter that carries the token returned by the request for a code.
-	TokenParam = "email_token"
+	// tokenParam is the parameter that carries the token returned by the request for a code.
+	tokenParam = "email_token"
 
 	// A code belongs to a time step, and is valid for emailCodeSteps steps including that one.
 	emailCodeStep     = 5 * time.Minute
@@ -57,8 +57,8 @@ func emailCodes(key auth.Key, a *directory.Account, generation string, at time.T
 }
 
 // matchesEmailCode reports whether a normalized code is valid at the given time.
-func matchesEmailCode(s *accounts.Accounts, a *directory.Account, state *emailCodeState, code string, now time.Time) (right bool) {
-	for _, key := range s.CodeKeys {
+func (s *service) matchesEmailCode(a *directory.Account, state *emailCodeState, code string, now time.Time) (right bool) {
+	for _, key := range s.keys {
 		for age := range time.Duration(emailCodeSteps) {
 			short, long := emailCodes(key, a, state.Generation, now.Add(-age*emailCodeStep))
 			right = right || auth.SecretsEqual(long, code) || len(state.Failures) < maxGuesses && auth.SecretsEqual(short, code)
@@ -67,8 +67,8 @@ func matchesEmailCode(s *accounts.Accounts, a *directory.Account, state *emailCo
 	return right
 }
 
-// CheckEnabled returns an error unless the request may sign in with an emailed code.
-func CheckEnabled(c *accounts.Call) error {
+// checkEnabled returns an error unless the request may sign in with an emailed code.
+func checkEnabled(c *accounts.Call) error {
 	settings, err := c.SignInSettings()
 	if err == nil && !settings.EmailCode {
 		err = fault.New(fault.ForbiddenOperation, "sign-in by emailed code is not enabled; set emailCode in the application's sign_in_settings")
@@ -92,21 +92,21 @@ func readAddressee(c *accounts.Call, address string) (a *directory.Account, r re
 
 // serveRequestEmailCode emails a sign-in code. The response does not depend on whether the account
 // exists.
-func serveRequestEmailCode(c *accounts.Call) (*wire.Response, error) {
+func (s *service) serveRequestEmailCode(c *accounts.Call) (*wire.Response, error) {
 	args := wire.Args{Req: c.Req}
 	address := args.Get("email")
 	if args.Err != nil {
 		return nil, args.Err
 	}
-	token, err := Send(c, address, accounts.Destination{})
+	token, err := s.send(c, address, accounts.Destination{})
 	data := emailChallenge{EmailToken: token, ExpiresIn: int(emailCodeLifetime.Seconds())}
 	return wire.Management("send sign-in code").Field("data", data).Header("Cache-Control", "no-store"), err
 }
 
-// Send emails a code, unless the address is unknown or a limit is exceeded. In every case,
+// send emails a code, unless the address is unknown or a limit is exceeded. In every case,
 // it proposes one command and returns an email_token.
-func Send(c *accounts.Call, address string, to accounts.Destination) (string, error) {
-	if err := CheckEnabled(c); err != nil {
+func (s *service) send(c *accounts.Call, address string, to accounts.Destination) (string, error) {
+	if err := checkEnabled(c); err != nil {
 		return "", err
 	}
 	if len(address) > 254 || !auth.IsPlausibleEmail(address) {
@@ -125,7 +125,7 @@ func Send(c *accounts.Call, address string, to accounts.Destination) (string, er
 	if a != nil && throttled != nil {
 		activation.LogUnsent(c, a.ID, throttled)
 	} else if a != nil {
-		code, long := emailCodes(c.Accounts.CodeKeys[0], a, state.Generation, time.Now())
+		code, long := emailCodes(s.keys[0], a, state.Generation, time.Now())
 		if len(state.Failures) >= longCodeGuesses {
 			code = long
 		}
@@ -144,15 +144,15 @@ func Send(c *accounts.Call, address string, to accounts.Destination) (string, er
 
 func badEmailCode() error { return fault.New(fault.InvalidGrant, "invalid or expired code") }
 
-// SignIn signs in with the request's email_token and code.
-func SignIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
+// signIn signs in with the request's email_token and code.
+func (s *service) signIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 	args := wire.Args{Req: c.Req}
-	token, code := args.Get(TokenParam), args.Get("code")
-	if err := cmp.Or(args.Err, CheckEnabled(c)); err != nil {
+	token, code := args.Get(tokenParam), args.Get("code")
+	if err := cmp.Or(args.Err, checkEnabled(c)); err != nil {
 		return nil, err
 	}
 	if token == "" {
-		return nil, accounts.OAuthError(fault.New(fault.InvalidGrant, "missing parameter %s, which the request for the code returns", TokenParam))
+		return nil, accounts.OAuthError(fault.New(fault.InvalidGrant, "missing parameter %s, which the request for the code returns", tokenParam))
 	}
 	c.StartAttempt("email_code")
 	var address string
@@ -160,19 +160,19 @@ func SignIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 		return nil, accounts.OAuthError(badEmailCode())
 	}
 	// The limit of each account does not stop a client that tries many accounts.
-	if err := c.Accounts.CodeGuesses.Check(c.Req.Context()); err != nil {
+	if err := s.guesses.Check(c.Req.Context()); err != nil {
 		return nil, err
 	}
 	var a *directory.Account
 	err := records.Retry(func() (err error) {
-		a, err = useEmailCode(c, address, accounts.NormalizeCode(code))
+		a, err = s.useEmailCode(c, address, accounts.NormalizeCode(code))
 		return err
 	})
 	if fault.Is(err, fault.TooManyRequests) { // Conflicts would reveal that the account exists.
 		err = badEmailCode()
 	}
 	if fault.Is(err, fault.InvalidGrant) {
-		c.Accounts.CodeGuesses.Count(c.Req.Context())
+		s.guesses.Count(c.Req.Context())
 	}
 	if err != nil {
 		return nil, accounts.OAuthError(err)
@@ -183,7 +183,7 @@ func SignIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 
 // useEmailCode verifies and uses up a code. Like useCode, it reports the result only after a
 // compare-and-swap has recorded the attempt.
-func useEmailCode(c *accounts.Call, address, code string) (*directory.Account, error) {
+func (s *service) useEmailCode(c *accounts.Call, address, code string) (*directory.Account, error) {
 	ctx, now := c.Req.Context(), time.Now()
 	a, record, err := readAddressee(c, address)
 	if err != nil {
@@ -192,7 +192,7 @@ func useEmailCode(c *accounts.Call, address, code string) (*directory.Account, e
 	accounts.AuditAttempt(ctx, c.AppNumber(), "email_code", a)
 	state := record.Value
 	owner := cmp.Or(a, &directory.Account{})
-	right := matchesEmailCode(c.Accounts, owner, &state, code, now) && a != nil
+	right := s.matchesEmailCode(owner, &state, code, now) && a != nil
 	if right {
 		state.Generation = entity.NewID().String()
 	} else {
@@ -240,9 +240,4 @@ func claim(c *accounts.Call, a *directory.Account, use command.Op) (*directory.A
 		return nil, cmp.Or(err, badEmailCode())
 	}
 	return claimed, nil
-}
-
-// GrantTypes returns the grant type for emailed codes.
-func GrantTypes() []accounts.GrantType {
-	return []accounts.GrantType{{Name: "email_code", SignIn: SignIn}}
 }

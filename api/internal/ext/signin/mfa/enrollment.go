@@ -43,9 +43,9 @@ func readSetup(c *accounts.Call, a *directory.Account) (record records.Record[se
 	return record, string(plain), err
 }
 
-// StartSetup generates and stores an unconfirmed TOTP secret, which replaces any earlier one. An
+// startSetup generates and stores an unconfirmed TOTP secret, which replaces any earlier one. An
 // enabled factor stays in effect until the new one is confirmed.
-func StartSetup(c *accounts.Call, a *directory.Account) (*pages.Authenticator, error) {
+func startSetup(c *accounts.Call, a *directory.Account) (*pages.Authenticator, error) {
 	key, err := totp.Generate(totp.GenerateOpts{Issuer: "Trellis", AccountName: a.ID.String()})
 	if err != nil {
 		return nil, fmt.Errorf("accounts: generate TOTP secret: %w", err)
@@ -61,9 +61,9 @@ func StartSetup(c *accounts.Call, a *directory.Account) (*pages.Authenticator, e
 	return authenticatorSetup(c, a, key.Secret())
 }
 
-// ConfirmSetup enables the unconfirmed secret if code matches it, and revokes all of the account's
+// confirmSetup enables the unconfirmed secret if code matches it, and revokes all of the account's
 // tokens. It returns the updated account and the recovery codes.
-func ConfirmSetup(c *accounts.Call, a *directory.Account, code string) (updated *directory.Account, codes []string, err error) {
+func confirmSetup(c *accounts.Call, a *directory.Account, code string) (updated *directory.Account, codes []string, err error) {
 	ctx := c.Req.Context()
 	codes, hashes := accounts.NewRecoveryCodes(a.ID)
 	err = records.Retry(func() error {

@@ -22,8 +22,3 @@ func secondFactorGrant(c *accounts.Call, to accounts.Destination) (*wire.Respons
 	}
 	return c.FinishSignIn(a, to)
 }
-
-// GrantTypes returns the grant type for the second step of a sign-in.
-func GrantTypes() []accounts.GrantType {
-	return []accounts.GrantType{{Name: "mfa", SignIn: secondFactorGrant}}
-}

@@ -59,7 +59,7 @@ func serveStartMFA(c *accounts.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	setup, err := StartSetup(c, a)
+	setup, err := startSetup(c, a)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func serveConfirmMFA(c *accounts.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	a, codes, err := ConfirmSetup(c, a, code)
+	a, codes, err := confirmSetup(c, a, code)
 	if err != nil {
 		return nil, err
 	}

@@ -1,13 +1,21 @@
-package authorize
+package mfa
 
 import (
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/mfa"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/authorize"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fault"
 )
+
+// stepForm implements [accounts.SecondFactorForms.Render].
+func stepForm(c *accounts.Call, w *accounts.Authorization, a *directory.Account, step accounts.SignInStep, token string) (*wire.Response, error) {
+	if step == accounts.StepEnroll {
+		return enrollmentForm(c, w, a, token, "")
+	}
+	return codeForm(c, w, token, ""), nil
+}
 
 // codeForm renders the form that asks for a one-time code, with an optional error message.
 func codeForm(c *accounts.Call, w *accounts.Authorization, token, message string) *wire.Response {
@@ -18,7 +26,7 @@ func codeForm(c *accounts.Call, w *accounts.Authorization, token, message string
 // enrollmentForm starts to set up an authenticator app and renders its form. It never displays a
 // stored secret again, because the secret may belong to a setup that another client started.
 func enrollmentForm(c *accounts.Call, w *accounts.Authorization, a *directory.Account, token, message string) (*wire.Response, error) {
-	setup, err := mfa.StartSetup(c, a)
+	setup, err := startSetup(c, a)
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +44,7 @@ func secondFactorPage(c *accounts.Call, w *accounts.Authorization, token string)
 	to := accounts.Destination{Page: w}
 	p, err := c.OpenPending(token, to)
 	if err == nil && p.Step == accounts.StepEnroll {
-		a, codes, err := mfa.ConfirmSetup(c, p.Account, code)
+		a, codes, err := confirmSetup(c, p.Account, code)
 		switch {
 		case fault.Is(err, fault.MFAInvalidCode):
 			return codeForm(c, w, token, wrongCode), nil
@@ -60,8 +68,8 @@ func secondFactorPage(c *accounts.Call, w *accounts.Authorization, token string)
 	case fault.Is(err, fault.TooManyRequests):
 		w.Status, c.Result = 429, accounts.ResultThrottled
 		return codeForm(c, w, token, "Too many incorrect codes. Please try again later or use a recovery code."), nil
-	case signInMessage(err) != "":
-		return signInForm(c, w, "This sign-in has expired. Please sign in again.")
+	case authorize.SignInMessage(err) != "":
+		return authorize.SignInForm(c, w, "This sign-in has expired. Please sign in again.")
 	}
 	return nil, err
 }

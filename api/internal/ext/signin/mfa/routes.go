@@ -9,9 +9,9 @@ import (
 
 const exampleCode = `{"mfa_code": "123456"}`
 
-// Routes returns the routes that require and manage second factors. A user who must enroll in order
+// routes returns the routes that require and manage second factors. A user who must enroll in order
 // to sign in presents an mfa_token instead of credentials.
-func Routes(s *accounts.Accounts) []route.Route {
+func routes(s *accounts.Accounts) []route.Route {
 	const policy = `{"required": true}`
 	return slices.Concat([]route.Route{{
 		Pattern: "GET " + route.Org + "/_mfa", Handle: s.Handle(serveShowMFAPolicy), Allow: route.Members, Audit: route.NotAudited,

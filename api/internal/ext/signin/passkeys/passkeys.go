@@ -52,7 +52,7 @@ func readPasskey(c *accounts.Call, id string) (records.Record[passkey], error) {
 
 // ReadIndex returns the record that lists the passkeys of the account with the UUID owner.
 func ReadIndex(c *accounts.Call, owner string) (records.Record[stored.PasskeyIndex], error) {
-	return accounts.PasskeyIndexes.Get(c.SignInRecords(), c.AppNumber(), owner)
+	return passkeyIndexes.Get(c.SignInRecords(), c.AppNumber(), owner)
 }
 
 func passkeysOf(c *accounts.Call, a *directory.Account) (list []passkey, err error) {
@@ -97,13 +97,13 @@ func serveStartPasskey(c *accounts.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	// Check the configuration first, because reauthentication can use up a one-time code.
-	if _, err := RelyingPartyOf(c, accounts.Destination{}); err != nil {
+	if _, err := relyingPartyOf(c, accounts.Destination{}); err != nil {
 		return nil, err
 	}
 	if err := c.RequireRecentAuth(a); err != nil {
 		return nil, err
 	}
-	options, err := CreationOptions(c, a, accounts.Destination{})
+	options, err := creationOptions(c, a, accounts.Destination{})
 	if err != nil {
 		return nil, err
 	}
@@ -132,9 +132,9 @@ func serveAddPasskey(c *accounts.Call) (*wire.Response, error) {
 	return wire.Management("add passkey").Field("data", p.passkeyInfo), nil
 }
 
-// OpenCreation validates a registration challenge. It returns the account as it is now, and the
+// openCreation validates a registration challenge. It returns the account as it is now, and the
 // change that marks the challenge as used.
-func OpenCreation(c *accounts.Call, challenge string, to accounts.Destination) (*directory.Account, command.RecordChange, error) {
+func openCreation(c *accounts.Call, challenge string, to accounts.Destination) (*directory.Account, command.RecordChange, error) {
 	var payload accounts.PendingSignIn
 	var a *directory.Account
 	use, ok, err := c.Accounts.OpenChallenge(c.Req.Context(), c.AppNumber(), "passkey create "+to.Purpose(), challenge, &payload)
@@ -151,15 +151,8 @@ func OpenCreation(c *accounts.Call, challenge string, to accounts.Destination) (
 	return a, use, c.Accounts.CheckCanSignIn(a)
 }
 
-// Register verifies the request's registration response and stores the passkey.
-// It returns the passkey's account.
-func Register(c *accounts.Call, to accounts.Destination) (*directory.Account, error) {
-	a, _, err := register(c, to)
-	return a, err
-}
-
 func register(c *accounts.Call, to accounts.Destination) (a *directory.Account, p passkey, err error) {
-	rp, err := RelyingPartyOf(c, to)
+	rp, err := relyingPartyOf(c, to)
 	if err != nil {
 		return nil, p, err
 	}
@@ -175,7 +168,7 @@ func register(c *accounts.Call, to accounts.Destination) (a *directory.Account, 
 		return nil, p, err
 	}
 	p.Created = c.Now()
-	if a, _, err = OpenCreation(c, challenge, to); err != nil {
+	if a, _, err = openCreation(c, challenge, to); err != nil {
 		return nil, p, err
 	}
 	if err := records.Retry(func() error { return storePasskey(c, a.ID.String(), &p, challenge, to) }); err != nil {
@@ -189,7 +182,7 @@ func storePasskey(c *accounts.Call, owner string, p *passkey, challenge string, 
 	if err != nil {
 		return err
 	}
-	a, use, err := OpenCreation(c, challenge, to)
+	a, use, err := openCreation(c, challenge, to)
 	if err != nil {
 		return err
 	}

@@ -15,11 +15,11 @@ import (
 
 // servePasskeyChallenge responds with the options for signing in with a passkey.
 func servePasskeyChallenge(c *accounts.Call) (*wire.Response, error) {
-	rp, err := RelyingPartyOf(c, accounts.Destination{})
+	rp, err := relyingPartyOf(c, accounts.Destination{})
 	if err != nil {
 		return nil, err
 	}
-	options, err := RequestOptions(c, rp, accounts.Destination{})
+	options, err := requestOptions(c, rp, accounts.Destination{})
 	return optionsResponse("start passkey sign-in", options), err
 }
 
@@ -27,9 +27,9 @@ func badAssertion() error {
 	return fault.New(fault.InvalidGrant, "passkey is invalid or not registered; sign in with another method and add it again")
 }
 
-// SignIn signs in with the request's WebAuthn assertion.
-func SignIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
-	rp, err := RelyingPartyOf(c, to)
+// signIn signs in with the request's WebAuthn assertion.
+func signIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
+	rp, err := relyingPartyOf(c, to)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func replacesCode(c *accounts.Call, a *directory.Account, id string) (bool, erro
 
 // useAssertion verifies an assertion, and atomically uses up its challenge and stores its counter.
 // It writes nothing unless the signature is valid.
-func useAssertion(c *accounts.Call, rp *RelyingParty, r *protocol.ParsedCredentialAssertionData, to accounts.Destination) (*directory.Account, error) {
+func useAssertion(c *accounts.Call, rp *relyingParty, r *protocol.ParsedCredentialAssertionData, to accounts.Destination) (*directory.Account, error) {
 	ctx := c.Req.Context()
 	use, ok, err := c.Accounts.OpenChallenge(ctx, c.AppNumber(), "passkey get "+to.Purpose(), directory.ToBase64URL(r.Response.CollectedClientData.Challenge), new(int))
 	if !ok {
@@ -116,9 +116,4 @@ func useAssertion(c *accounts.Call, rp *RelyingParty, r *protocol.ParsedCredenti
 		_, err = c.Accounts.Do(ctx, a.App, records.Change(use, change))
 	}
 	return a, err
-}
-
-// GrantTypes returns the grant type for passkeys.
-func GrantTypes() []accounts.GrantType {
-	return []accounts.GrantType{{Name: "passkey", SignIn: SignIn}}
 }

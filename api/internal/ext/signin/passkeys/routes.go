@@ -7,8 +7,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 )
 
-// Routes returns the routes that manage passkeys and start a sign-in with one.
-func Routes(s *accounts.Accounts) []route.Route {
+// routes returns the routes that manage passkeys and start a sign-in with one.
+func routes(s *accounts.Accounts) []route.Route {
 	return slices.Concat([]route.Route{{
 		Pattern: "POST /management/_passkeys", Aliases: []string{route.InApp + "/_passkeys"},
 		Handle: s.Handle(servePasskeyChallenge), Allow: route.Public, Audit: route.NotAudited,

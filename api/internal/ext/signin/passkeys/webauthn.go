@@ -26,8 +26,8 @@ const (
 	maxCredential    = 16 << 10         // maximum size of a WebAuthn response, in bytes
 	maxPublicKey     = 1100             // maximum size of a COSE key in bytes, which allows 8192-bit RSA
 
-	// CredentialParam is the parameter that carries a WebAuthn response.
-	CredentialParam = "credential"
+	// credentialParam is the parameter that carries a WebAuthn response.
+	credentialParam = "credential"
 )
 
 // passkeyAlgorithms lists the accepted signature algorithms in order of preference.
@@ -37,15 +37,15 @@ var passkeyAlgorithms = []protocol.CredentialParameter{
 	{Type: protocol.PublicKeyCredentialType, Algorithm: webauthncose.AlgRS256},
 }
 
-// RelyingParty is the WebAuthn relying party of a request. It never depends on request headers.
-type RelyingParty struct {
+// relyingParty is the WebAuthn relying party of a request. It never depends on request headers.
+type relyingParty struct {
 	id, name string
-	Host     string   // host name of the hosted pages
+	host     string   // host name of the hosted pages
 	origins  []string // nil if base-url is not set, which allows localhost on any port
 }
 
 // allowedOrigins returns the origins against which to verify a response from the claimed origin.
-func (rp *RelyingParty) allowedOrigins(claimed string) []string {
+func (rp *relyingParty) allowedOrigins(claimed string) []string {
 	if u, err := url.Parse(claimed); rp.origins == nil && err == nil && u.Hostname() == "localhost" {
 		return []string{claimed}
 	}
@@ -57,7 +57,7 @@ func (rp *RelyingParty) allowedOrigins(claimed string) []string {
 
 // diagnose returns an error that explains how to correct a response that verification would reject
 // because of a misconfiguration. The error does not depend on any account.
-func (rp *RelyingParty) diagnose(client *protocol.CollectedClientData, data *protocol.AuthenticatorData) error {
+func (rp *relyingParty) diagnose(client *protocol.CollectedClientData, data *protocol.AuthenticatorData) error {
 	switch hash := sha256.Sum256([]byte(rp.id)); {
 	case !protocol.IsOriginInHaystack(client.Origin, rp.allowedOrigins(client.Origin)):
 		return fmt.Errorf("origin %.100q must be listed in sign_in_settings.passkeys.origins (or match base-url, for hosted pages and administrators)", client.Origin)
@@ -71,9 +71,9 @@ func (rp *RelyingParty) diagnose(client *protocol.CollectedClientData, data *pro
 	return nil
 }
 
-// RelyingPartyOf returns the relying party for the hosted page or for the API. It returns a
+// relyingPartyOf returns the relying party for the hosted page or for the API. It returns a
 // ForbiddenOperation error if passkeys are not available.
-func RelyingPartyOf(c *accounts.Call, to accounts.Destination) (*RelyingParty, error) {
+func relyingPartyOf(c *accounts.Call, to accounts.Destination) (*relyingParty, error) {
 	settings, err := c.SignInSettings()
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func RelyingPartyOf(c *accounts.Call, to accounts.Destination) (*RelyingParty, e
 	if own == nil {
 		return nil, fault.New(fault.ForbiddenOperation, "passkeys are not enabled; set passkeys in the application's sign_in_settings")
 	}
-	rp, base := &RelyingParty{name: "Trellis", Host: "localhost"}, c.Accounts.BaseURL
+	rp, base := &relyingParty{name: "Trellis", host: "localhost"}, c.Accounts.BaseURL
 	if app := c.Req.App; app != nil {
 		rp.name, base = cmp.Or(app.DisplayName, app.Name), cmp.Or(app.BaseURL, base)
 	}
@@ -95,12 +95,12 @@ func RelyingPartyOf(c *accounts.Call, to accounts.Destination) (*RelyingParty, e
 		if err != nil {
 			return nil, fmt.Errorf("accounts: parse base URL: %w", err)
 		}
-		rp.Host, rp.origins = u.Hostname(), []string{u.Scheme + "://" + u.Host}
+		rp.host, rp.origins = u.Hostname(), []string{u.Scheme + "://" + u.Host}
 	}
-	if _, err := netip.ParseAddr(rp.Host); err == nil {
+	if _, err := netip.ParseAddr(rp.host); err == nil {
 		return nil, fault.New(fault.ForbiddenOperation, "passkeys require a base-url with a host name instead of an IP address")
 	}
-	if rp.id = rp.Host; own.Covers(rp.Host) {
+	if rp.id = rp.host; own.Covers(rp.host) {
 		rp.id = own.RPID
 	}
 	return rp, nil
@@ -135,9 +135,9 @@ func credentialJSON(c *accounts.Call) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		text = body.Get(CredentialParam)
+		text = body.Get(credentialParam)
 	} else {
-		param, err := c.Req.Param(CredentialParam)
+		param, err := c.Req.Param(credentialParam)
 		if err != nil {
 			return nil, err
 		}
@@ -149,17 +149,17 @@ func credentialJSON(c *accounts.Call) ([]byte, error) {
 	return text, nil
 }
 
-// RequestOptions returns the PublicKeyCredentialRequestOptionsJSON for a sign-in. It stores
+// requestOptions returns the PublicKeyCredentialRequestOptionsJSON for a sign-in. It stores
 // nothing.
-func RequestOptions(c *accounts.Call, rp *RelyingParty, to accounts.Destination) (map[string]any, error) {
+func requestOptions(c *accounts.Call, rp *relyingParty, to accounts.Destination) (map[string]any, error) {
 	challenge, err := c.Accounts.SealChallenge(c.AppNumber(), "passkey get "+to.Purpose(), ceremonyLifetime, 0)
 	return map[string]any{"challenge": challenge, "rpId": rp.id, "timeout": ceremonyLifetime.Milliseconds(), "userVerification": "required"}, err
 }
 
-// CreationOptions returns the PublicKeyCredentialCreationOptionsJSON for a new passkey. The caller
+// creationOptions returns the PublicKeyCredentialCreationOptionsJSON for a new passkey. The caller
 // must have verified all factors of the account, because the challenge authorizes the registration.
-func CreationOptions(c *accounts.Call, a *directory.Account, to accounts.Destination) (map[string]any, error) {
-	rp, err := RelyingPartyOf(c, to)
+func creationOptions(c *accounts.Call, a *directory.Account, to accounts.Destination) (map[string]any, error) {
+	rp, err := relyingPartyOf(c, to)
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +189,7 @@ func CreationOptions(c *accounts.Call, a *directory.Account, to accounts.Destina
 
 // verifyCreation verifies a registration response, and returns the passkey and the challenge that
 // the response answers. The caller must validate the challenge.
-func (rp *RelyingParty) verifyCreation(text []byte) (p passkey, challenge string, err error) {
+func (rp *relyingParty) verifyCreation(text []byte) (p passkey, challenge string, err error) {
 	r, err := parseCreation(text)
 	if err == nil {
 		err = rp.diagnose(&r.Response.CollectedClientData, &r.Response.AttestationObject.AuthData)
@@ -218,7 +218,7 @@ func (rp *RelyingParty) verifyCreation(text []byte) (p passkey, challenge string
 
 // verifyAssertion reports whether a response was signed by p, with user verification, on an allowed
 // origin and outside a cross-origin frame. The caller must validate the challenge.
-func (rp *RelyingParty) verifyAssertion(r *protocol.ParsedCredentialAssertionData, p *passkey) bool {
+func (rp *relyingParty) verifyAssertion(r *protocol.ParsedCredentialAssertionData, p *passkey) bool {
 	client := &r.Response.CollectedClientData
 	return p.RPID == rp.id && r.Verify(client.Challenge, rp.id, "", rp.allowedOrigins(client.Origin), nil, nil, protocol.TopOriginExplicitVerificationMode,
 		false, true, true, p.PublicKey, protocol.SignaturePolicy{}) == nil

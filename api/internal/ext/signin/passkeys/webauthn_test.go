@@ -6,7 +6,7 @@ import (
 
 func FuzzWebAuthnResponse(f *testing.F) {
 	f.Add([]byte(`{"id":"AA","rawId":"AA","type":"public-key","response":{"clientDataJSON":"e30","attestationObject":"oA","authenticatorData":"AA"}}`))
-	rp := RelyingParty{id: "localhost"}
+	rp := relyingParty{id: "localhost"}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if p, _, err := rp.verifyCreation(text); err == nil && len(p.PublicKey) > maxPublicKey {
 			t.Errorf("accepted %q", text)

@@ -2,8 +2,8 @@ package providers
 
 import "github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 
-// CallbackParams declares the parameters of the redirect from an identity provider.
-type CallbackParams struct {
+// callbackParams declares the parameters of the redirect from an identity provider.
+type callbackParams struct {
 	Code  string `json:"code,omitempty" doc:"authorization code issued by the provider"`
 	State string `json:"state,omitempty" doc:"value that was sent to the provider"`
 	Iss   string `json:"iss,omitempty" doc:"issuer of the code"`
@@ -12,7 +12,7 @@ type CallbackParams struct {
 }
 
 type callbackRequest struct {
-	CallbackParams
+	callbackParams
 	User string `json:"user,omitempty" doc:"profile of the user as JSON, from Apple"`
 }
 

@@ -1,4 +1,4 @@
-package server
+package providers
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -14,14 +13,14 @@ import (
 )
 
 func TestProviderCallsNeedSlot(t *testing.T) {
-	all, err := new(IdentityConfig).tenantProviders(slog.New(slog.DiscardHandler))
+	all, err := new(Config).newClient(slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	all.(*tenants).calls.Enter(t.Context(), clientOf(t.Context(), 1), maxProviderCalls)
+	all.(*tenants).calls.Enter(t.Context(), fairshare.Client{}.In(1), maxProviderCalls)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	p := &accounts.Provider{Issuer: "https://issuer.example", ClientIDs: []string{"client"}}
+	p := &Provider{Issuer: "https://issuer.example", ClientIDs: []string{"client"}}
 	_, check := all.Check(ctx, p, "token")
 	_, address := all.Address(ctx, p, "", &pages.AuthRequest{})
 	_, exchange := all.Exchange(ctx, p, "", &pages.AuthRequest{}, "code", "")
@@ -33,7 +32,7 @@ func TestProviderCallsNeedSlot(t *testing.T) {
 }
 
 func TestSlowProviderLeavesSlotsForOthers(t *testing.T) {
-	calls, organization := NewIdentityProviders(nil, nil).(*tenants).calls, entity.NewID()
+	calls, organization := NewClient(nil, nil).(*tenants).calls, entity.NewID()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // Fail instead of waiting.
 	for i := range byte(maxProviderCalls) {

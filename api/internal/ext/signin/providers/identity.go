@@ -28,7 +28,7 @@ import (
 )
 
 // identityKey returns the credential value that links a user to this external identity.
-func identityKey(p *accounts.ExternalIdentity) []byte {
+func identityKey(p *ExternalIdentity) []byte {
 	if p.Issuer != "" {
 		return []byte(p.Service + "\x00" + p.Issuer + "\x00" + p.ID)
 	}
@@ -37,16 +37,16 @@ func identityKey(p *accounts.ExternalIdentity) []byte {
 
 // derivedID returns the UUID of the application user for this identity. The UUID is derived from
 // the identity, so the user is still found after a change of username.
-func derivedID(p *accounts.ExternalIdentity, app entity.AppID) entity.ID {
+func derivedID(p *ExternalIdentity, app entity.AppID) entity.ID {
 	return entity.ID(uuid.NewHash(sha256.New(), uuid.Nil, fmt.Appendf(nil, "%d\x00%s", app, identityKey(p)), 8))
 }
 
-// FindOrCreateExternalUser returns the application user for an external identity, creating the user
+// findOrCreateExternalUser returns the application user for an external identity, creating the user
 // on first sign-in. If the identity can join an existing account, it also returns the link, which
 // must be stored only after the account's second factor. It returns an AccountExists error if
 // another account has the address and cannot be joined, and an InvalidRequest error if the profile
 // is invalid.
-func FindOrCreateExternalUser(c *accounts.Call, p *accounts.ExternalIdentity) (*directory.Account, *entity.IdentityLink, error) {
+func findOrCreateExternalUser(c *accounts.Call, p *ExternalIdentity) (*directory.Account, *entity.IdentityLink, error) {
 	ctx, app := accounts.Latest(c.Req.Context()), c.AppNumber()
 	profile, err := normalizeProfile(p.Profile)
 	if err != nil {
@@ -92,7 +92,7 @@ func FindOrCreateExternalUser(c *accounts.Call, p *accounts.ExternalIdentity) (*
 }
 
 // updateProfile stores the provider's profile if the user was created from the identity p.
-func updateProfile(c *accounts.Call, u *directory.Account, p *accounts.ExternalIdentity, profile json.RawMessage) (*directory.Account, error) {
+func updateProfile(c *accounts.Call, u *directory.Account, p *ExternalIdentity, profile json.RawMessage) (*directory.Account, error) {
 	ctx := c.Req.Context()
 	if first, err := hasIdentity(ctx, c.Accounts, u.App, u, p); err != nil || !first {
 		return u, err
@@ -114,7 +114,7 @@ func updateProfile(c *accounts.Call, u *directory.Account, p *accounts.ExternalI
 // identity if they are free, and are otherwise random, because anyone can predict and take them.
 // They are also random after a collision. If the identity was removed by a recovery of its account,
 // it returns an AccountExists error, so that a legitimate user does not get an empty account.
-func newExternalName(c *accounts.Call, p *accounts.ExternalIdentity, collided bool) (entity.ID, string, error) {
+func newExternalName(c *accounts.Call, p *ExternalIdentity, collided bool) (entity.ID, string, error) {
 	ctx, id, random := accounts.Latest(c.Req.Context()), derivedID(p, c.AppNumber()), entity.NewID()
 	randomName := "user-" + random.String()
 	u, err := c.Directory.FindAccount(ctx, c.AppNumber(), id.String())
@@ -145,7 +145,7 @@ func checkNotRecovered(c *accounts.Call, u *directory.Account) error {
 // findExternalUser looks up the user linked to an external identity. If no user is linked, it
 // returns the unrelated user who has the same username, or nil. The boolean result reports whether
 // the returned user is linked to the identity.
-func findExternalUser(ctx context.Context, s *accounts.Accounts, app entity.AppID, p *accounts.ExternalIdentity) (u *directory.Account, matches bool, err error) {
+func findExternalUser(ctx context.Context, s *accounts.Accounts, app entity.AppID, p *ExternalIdentity) (u *directory.Account, matches bool, err error) {
 	if u, err = s.Directory.FindAccount(ctx, app, derivedID(p, app).String()); err == nil && u != nil {
 		matches, err = hasIdentity(ctx, s, app, u, p)
 	}
@@ -160,7 +160,7 @@ func findExternalUser(ctx context.Context, s *accounts.Accounts, app entity.AppI
 }
 
 // hasIdentity reports whether user u was created from the external identity p.
-func hasIdentity(ctx context.Context, s *accounts.Accounts, app entity.AppID, u *directory.Account, p *accounts.ExternalIdentity) (matches bool, err error) {
+func hasIdentity(ctx context.Context, s *accounts.Accounts, app entity.AppID, u *directory.Account, p *ExternalIdentity) (matches bool, err error) {
 	err = cluster.Read(ctx, s.Cluster, app, func(v *storage.View) error {
 		c, _, err := tables.Credentials.In(app).Of(u.ID).Get(v, entity.CredentialIdentity)
 		matches = bytes.Equal(c.Value, identityKey(p))
@@ -171,7 +171,7 @@ func hasIdentity(ctx context.Context, s *accounts.Accounts, app entity.AppID, u 
 
 // createExternalUser creates the user for an external identity, under the same registration
 // settings as any other sign-up. email is an address that the provider has verified, or empty.
-func createExternalUser(c *accounts.Call, p *accounts.ExternalIdentity, profile json.RawMessage, email string, release *accounts.Change, collided bool) (*directory.Account, error) {
+func createExternalUser(c *accounts.Call, p *ExternalIdentity, profile json.RawMessage, email string, release *accounts.Change, collided bool) (*directory.Account, error) {
 	t, err := c.SignUpRules()
 	if err != nil {
 		return nil, err

@@ -12,7 +12,7 @@ import (
 )
 
 // trustsEmail reports whether the provider's verification proves that the user owns p.Email.
-func trustsEmail(p *accounts.ExternalIdentity, trustedIssuers []string) bool {
+func trustsEmail(p *ExternalIdentity, trustedIssuers []string) bool {
 	switch {
 	case p.Email == "" || p.Issuer == "":
 		return false
@@ -28,8 +28,8 @@ func trustsEmail(p *accounts.ExternalIdentity, trustedIssuers []string) bool {
 	return false
 }
 
-// Identify completes an identity that the provider with the given name has authenticated.
-func Identify(c *accounts.Call, p *accounts.ExternalIdentity, name string, s *accounts.Service) error {
+// identify completes an identity that the provider with the given name has authenticated.
+func identify(c *accounts.Call, p *ExternalIdentity, name string, s *Service) error {
 	settings, err := c.ApplicationSignIn()
 	p.Service, p.Username, p.Issuer = s.Name, s.Prefix+p.ID, s.Issuer
 	p.Link = entity.IdentityLink{Identity: string(identityKey(p)), Provider: name, Email: p.Email, Trusted: trustsEmail(p, settings.TrustedEmailIssuers), Created: c.Now()}
@@ -37,7 +37,7 @@ func Identify(c *accounts.Call, p *accounts.ExternalIdentity, name string, s *ac
 }
 
 // linkedUser returns the user that an identity is linked to, or nil.
-func linkedUser(c *accounts.Call, p *accounts.ExternalIdentity) (*directory.Account, error) {
+func linkedUser(c *accounts.Call, p *ExternalIdentity) (*directory.Account, error) {
 	ctx := accounts.Latest(c.Req.Context())
 	r, err := accounts.LinkRecords.Get(c.SignInRecords(), c.AppNumber(), p.Link.Key())
 	if err != nil {

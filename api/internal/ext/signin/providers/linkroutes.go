@@ -42,8 +42,8 @@ type linkObject struct {
 }
 
 // identityOf reverses [identityKey].
-func identityOf(link *entity.IdentityLink) *accounts.ExternalIdentity {
-	p := &accounts.ExternalIdentity{Link: *link}
+func identityOf(link *entity.IdentityLink) *ExternalIdentity {
+	p := &ExternalIdentity{Link: *link}
 	p.Service, p.ID, _ = strings.Cut(link.Identity, "\x00")
 	if issuer, id, ok := strings.Cut(p.ID, "\x00"); ok {
 		p.Issuer, p.ID = issuer, id
@@ -70,10 +70,10 @@ func serveListLinks(c *accounts.Call) (*wire.Response, error) {
 	return wire.Management("get providers").Field("data", objects), err
 }
 
-// RedirectWithLinkCode ends the browser's part of linking a provider. It links nothing, because the
+// redirectWithLinkCode ends the browser's part of linking a provider. It links nothing, because the
 // browser may be following an attacker's URL. The client must redeem the code with the user's token
 // and the PKCE verifier.
-func RedirectWithLinkCode(c *accounts.Call, w *accounts.Authorization, p *accounts.ExternalIdentity) (*wire.Response, error) {
+func redirectWithLinkCode(c *accounts.Call, w *accounts.Authorization, p *ExternalIdentity) (*wire.Response, error) {
 	code, err := c.Accounts.SealChallenge(c.AppNumber(), linkCodePurpose, linkCodeLifetime, linkCode{p.Link, w.CodeChallenge})
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func RedirectWithLinkCode(c *accounts.Call, w *accounts.Authorization, p *accoun
 
 // identityToLink verifies the provider token or the link_code of a request. It also returns the
 // change that uses up a link_code.
-func identityToLink(c *accounts.Call) (*accounts.ExternalIdentity, []command.RecordChange, error) {
+func (h *handlers) identityToLink(c *accounts.Call) (*ExternalIdentity, []command.RecordChange, error) {
 	args := wire.Args{Req: c.Req}
 	name, token, text, verifier := strings.ToLower(args.Get("provider")), args.Get("token"), args.Get("link_code"), args.Get("code_verifier")
 	byCode := text != "" && verifier != "" && name == "" && token == ""
@@ -102,7 +102,7 @@ func identityToLink(c *accounts.Call) (*accounts.ExternalIdentity, []command.Rec
 		if !ok || !auth.SecretsEqual(code.Challenge, auth.CodeChallenge(verifier)) {
 			return nil, nil, wire.OAuth(fault.New(fault.InvalidGrant, "invalid or expired link_code"))
 		}
-		s, err := linkableService(c, code.Link.Provider)
+		s, err := h.linkableService(c, code.Link.Provider)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -110,7 +110,7 @@ func identityToLink(c *accounts.Call) (*accounts.ExternalIdentity, []command.Rec
 		p.Username = s.Prefix + p.ID
 		return p, []command.RecordChange{use}, nil
 	}
-	s, err := linkableService(c, name)
+	s, err := h.linkableService(c, name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -118,13 +118,13 @@ func identityToLink(c *accounts.Call) (*accounts.ExternalIdentity, []command.Rec
 	if err != nil {
 		return nil, nil, err
 	}
-	return &p, nil, Identify(c, &p, name, s)
+	return &p, nil, identify(c, &p, name, s)
 }
 
 // linkableService returns the provider with the given name if it checks the audience of its tokens.
 // Otherwise a token that was issued to any other application could be linked.
-func linkableService(c *accounts.Call, name string) (*accounts.Service, error) {
-	s, err := findService(c, name)
+func (h *handlers) linkableService(c *accounts.Call, name string) (*Service, error) {
+	s, err := h.findService(c, name)
 	if err == nil && (s == nil || s.Check == nil || s.Issuer == "" && s.Name != facebookName) {
 		err = accounts.BadRequest("provider %.40q is not configured or cannot be linked", name)
 	}
@@ -133,12 +133,12 @@ func linkableService(c *accounts.Call, name string) (*accounts.Service, error) {
 
 // serveLink adds an identity provider to the caller's account. An anonymous user becomes a full
 // user.
-func serveLink(c *accounts.Call) (*wire.Response, error) {
+func (h *handlers) serveLink(c *accounts.Call) (*wire.Response, error) {
 	a, err := c.CredentialOwner(false)
 	if err != nil {
 		return nil, err
 	}
-	p, use, err := identityToLink(c)
+	p, use, err := h.identityToLink(c)
 	if err == nil && !a.Anonymous {
 		err = c.RequireRecentAuth(a)
 	}

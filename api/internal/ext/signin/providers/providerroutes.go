@@ -13,12 +13,12 @@ import (
 )
 
 // showProviders lists the identity providers of an application, without their secrets.
-func showProviders(s *accounts.Accounts, c *route.Call) (*wire.Response, error) {
-	all, _, err := ProviderSettings(c.Req.Context(), s, c.App.ID)
+func (h *handlers) showProviders(c *route.Call) (*wire.Response, error) {
+	all, _, err := ProviderSettings(c.Req.Context(), h.Accounts, c.App.ID)
 	if err != nil {
 		return nil, err
 	}
-	parsed := map[string]*accounts.Provider{}
+	parsed := map[string]*Provider{}
 	for name, settings := range all {
 		if parsed[name], err = readProvider(c, name, settings); err != nil {
 			return nil, err
@@ -29,7 +29,7 @@ func showProviders(s *accounts.Accounts, c *route.Call) (*wire.Response, error) 
 
 // setProvider stores an application's settings for an identity provider. The settings do not appear
 // in the application entity.
-func setProvider(s *accounts.Accounts, c *route.Call) (*wire.Response, error) {
+func (h *handlers) setProvider(c *route.Call) (*wire.Response, error) {
 	name, err := ProviderName(c.Req.Query("provider_key"))
 	if err != nil {
 		return nil, err
@@ -40,12 +40,12 @@ func setProvider(s *accounts.Accounts, c *route.Call) (*wire.Response, error) {
 	}
 	parsed, err := readProvider(c, name, settings)
 	if err == nil {
-		err = CheckProvider(c.Req.Context(), s, parsed)
+		err = h.CheckProvider(c.Req.Context(), parsed)
 	}
 	if err != nil {
 		return nil, err
 	}
-	err = changeProviders(s, c, func(all directory.Fields) error {
+	err = h.changeProviders(c, func(all directory.Fields) error {
 		all[name] = settings
 		return nil
 	})
@@ -53,15 +53,15 @@ func setProvider(s *accounts.Accounts, c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	c.Req.Audit.Detail = name
-	return wire.Management("post signin provider configuration").Field("status", "ok").Field("data", map[string]*accounts.Provider{name: parsed}), nil
+	return wire.Management("post signin provider configuration").Field("status", "ok").Field("data", map[string]*Provider{name: parsed}), nil
 }
 
 // readProvider parses a provider's settings and adds the redirect URI that administrators must
 // register with the provider.
-func readProvider(c *route.Call, name string, settings []byte) (*accounts.Provider, error) {
+func readProvider(c *route.Call, name string, settings []byte) (*Provider, error) {
 	p, err := ReadProvider(name, settings)
 	if err == nil && p.Issuer != "" {
-		p.RedirectURI = ReturnAddress(cmp.Or(c.App.BaseURL, c.Req.BaseURL()), c.App.OrganizationName, c.App.Name, name)
+		p.RedirectURI = returnAddress(cmp.Or(c.App.BaseURL, c.Req.BaseURL()), c.App.OrganizationName, c.App.Name, name)
 	}
 	return p, err
 }
@@ -89,12 +89,12 @@ func providerFromBody(c *route.Call) (json.RawMessage, error) {
 
 // removeProvider deletes an application's settings for a provider, so that the server-wide settings
 // apply again.
-func removeProvider(s *accounts.Accounts, c *route.Call) (*wire.Response, error) {
+func (h *handlers) removeProvider(c *route.Call) (*wire.Response, error) {
 	name, err := ProviderName(c.Req.Query("provider_key"))
 	if err != nil {
 		return nil, err
 	}
-	err = changeProviders(s, c, func(all directory.Fields) error {
+	err = h.changeProviders(c, func(all directory.Fields) error {
 		if all[name] == nil {
 			return fault.New(fault.EntityNotFound, "identity provider %s is not configured for this application", name)
 		}
@@ -108,8 +108,8 @@ func removeProvider(s *accounts.Accounts, c *route.Call) (*wire.Response, error)
 	return wire.Management("delete signin provider configuration").Field("status", "ok"), nil
 }
 
-func changeProviders(s *accounts.Accounts, c *route.Call, edit func(all directory.Fields) error) error {
-	return ChangeProviders(c.Req.Context(), s, c.App.ID, func(op command.Op) error {
+func (h *handlers) changeProviders(c *route.Call, edit func(all directory.Fields) error) error {
+	return ChangeProviders(c.Req.Context(), h.Accounts, c.App.ID, func(op command.Op) error {
 		_, err := c.Propose(op)
 		return err
 	}, edit)

@@ -37,7 +37,7 @@ const (
 )
 
 // settingsOf returns pointers to the provider's string settings, keyed by JSON name.
-func settingsOf(p *accounts.Provider) map[string]*string {
+func settingsOf(p *Provider) map[string]*string {
 	return map[string]*string{
 		"issuer": &p.Issuer, "app_id": &p.AppID, "app_secret": &p.AppSecret, "button": &p.Button, "scope": &p.Scope, "client_secret": &p.ClientSecret,
 		"type": &p.Type, "base_url": &p.BaseURL, "team_id": &p.TeamID, "key_id": &p.KeyID, "private_key": &p.PrivateKey,
@@ -46,7 +46,7 @@ func settingsOf(p *accounts.Provider) map[string]*string {
 
 // ReadProvider parses and validates a provider's JSON settings. It returns an IllegalArgument error
 // if they are incomplete or inconsistent, and an EntityTooLarge error if they exceed 16 KiB.
-func ReadProvider(name string, settings []byte) (*accounts.Provider, error) {
+func ReadProvider(name string, settings []byte) (*Provider, error) {
 	if len(settings) > maxProviderBytes {
 		return nil, fault.New(fault.EntityTooLarge, "provider settings must be at most %d bytes long (got %d)", maxProviderBytes, len(settings))
 	}
@@ -54,7 +54,7 @@ func ReadProvider(name string, settings []byte) (*accounts.Provider, error) {
 	if err := json.Unmarshal(settings, &all); err != nil {
 		return nil, fault.Wrap(err, fault.IllegalArgument, "provider settings must be a JSON object")
 	}
-	p := &accounts.Provider{ClientIDs: stringList(all["client_ids"])}
+	p := &Provider{ClientIDs: stringList(all["client_ids"])}
 	fields := settingsOf(p)
 	// Settings in Usergrid's format may use these names for values that have no effect.
 	if all["client_ids"] == nil && slices.Contains(usergridProviders(), name) {
@@ -117,7 +117,7 @@ func ReadProvider(name string, settings []byte) (*accounts.Provider, error) {
 
 // checkIssuer validates the OpenID Connect settings. The issuer's IP address is checked later, on
 // each connection.
-func checkIssuer(p *accounts.Provider) error {
+func checkIssuer(p *Provider) error {
 	u, err := url.Parse(p.Issuer)
 	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
 		return fault.New(fault.IllegalArgument, "issuer must be an https URL without user information, query or fragment")
@@ -140,11 +140,11 @@ func checkIssuer(p *accounts.Provider) error {
 
 // CheckProvider returns an IllegalArgument error if the server is not allowed to connect to the
 // address of the provider's issuer.
-func CheckProvider(ctx context.Context, s *accounts.Accounts, p *accounts.Provider) error {
-	if p.Issuer == "" || s.Providers == nil {
+func (s Settings) CheckProvider(ctx context.Context, p *Provider) error {
+	if p.Issuer == "" || s.client == nil {
 		return nil
 	}
-	return s.Providers.Acceptable(ctx, p)
+	return s.client.Acceptable(ctx, p)
 }
 
 // stringList decodes a JSON string, a number (for numeric IDs) or an array of these. It returns nil
@@ -231,20 +231,20 @@ func ChangeProviders(ctx context.Context, s *accounts.Accounts, app entity.ID, p
 
 // findService returns the identity provider that handles /auth/{name}, or nil if there is none. The
 // application's own provider takes precedence over the server-wide one.
-func findService(c *accounts.Call, name string) (*accounts.Service, error) {
-	p, err := Find(c, name)
+func (h *handlers) findService(c *accounts.Call, name string) (*Service, error) {
+	p, err := findProvider(c, name)
 	if err != nil {
 		return nil, err
 	}
 	if p != nil && p.Active {
-		return ApplicationService(c.Accounts, p), nil
+		return h.applicationService(p), nil
 	}
-	return serverService(c.Accounts, name), nil
+	return h.serverService(name), nil
 }
 
-// Find returns the application's identity provider with the given name, or nil if there is
+// findProvider returns the application's identity provider with the given name, or nil if there is
 // none.
-func Find(c *accounts.Call, name string) (*accounts.Provider, error) {
+func findProvider(c *accounts.Call, name string) (*Provider, error) {
 	settings, _, err := ProviderSettings(c.Req.Context(), c.Accounts, c.Req.App.ID)
 	if err != nil || settings[name] == nil {
 		return nil, err
@@ -252,28 +252,28 @@ func Find(c *accounts.Call, name string) (*accounts.Provider, error) {
 	return ReadProvider(name, settings[name])
 }
 
-func serverService(s *accounts.Accounts, name string) *accounts.Service {
-	if i := slices.IndexFunc(s.Services, func(s accounts.Service) bool { return s.Name == name }); i >= 0 {
-		return &s.Services[i]
+func (h *handlers) serverService(name string) *Service {
+	if i := slices.IndexFunc(h.services, func(s Service) bool { return s.Name == name }); i >= 0 {
+		return &h.services[i]
 	}
 	return nil
 }
 
-// ApplicationService returns the Service for an application's identity provider. Identities are
+// applicationService returns the Service for an application's identity provider. Identities are
 // scoped by issuer, so the same subject ID from two issuers identifies two different users, even if
 // the provider name is the same.
-func ApplicationService(s *accounts.Accounts, p *accounts.Provider) *accounts.Service {
-	svc := accounts.Service{Name: facebookName, Parameter: "fb_access_token", Prefix: "fb_"}
+func (h *handlers) applicationService(p *Provider) *Service {
+	svc := Service{Name: facebookName, Parameter: "fb_access_token", Prefix: "fb_"}
 	if p.Issuer != "" {
 		sum := sha256.Sum256([]byte(p.Issuer))
-		svc = accounts.Service{Name: "oidc", Parameter: "id_token", Prefix: "oidc_" + hex.EncodeToString(sum[:6]) + "_", Issuer: p.Issuer}
-		if p.Type == ProviderGitHub {
-			svc.Name, svc.Parameter, svc.Prefix = ProviderGitHub, "github_access_token", "github_"+hex.EncodeToString(sum[:6])+"_"
+		svc = Service{Name: "oidc", Parameter: "id_token", Prefix: "oidc_" + hex.EncodeToString(sum[:6]) + "_", Issuer: p.Issuer}
+		if p.Type == providerGitHub {
+			svc.Name, svc.Parameter, svc.Prefix = providerGitHub, "github_access_token", "github_"+hex.EncodeToString(sum[:6])+"_"
 		}
 	}
-	if s.Providers != nil {
-		svc.Check = func(ctx context.Context, token string) (accounts.ExternalIdentity, error) {
-			return s.Providers.Check(ctx, p, token)
+	if h.client != nil {
+		svc.Check = func(ctx context.Context, token string) (ExternalIdentity, error) {
+			return h.client.Check(ctx, p, token)
 		}
 	}
 	return &svc
@@ -295,14 +295,14 @@ func ProviderName(name string) (string, error) {
 	return name, nil
 }
 
-// ReturnAddress returns the callback URL to which an identity provider redirects the browser after
+// returnAddress returns the callback URL to which an identity provider redirects the browser after
 // sign-in. Each provider has a separate URL to prevent mix-up attacks, in which one provider's
 // response is passed off as another's.
-func ReturnAddress(base, organization, application, provider string) string {
+func returnAddress(base, organization, application, provider string) string {
 	return base + "/" + url.PathEscape(organization) + "/" + url.PathEscape(application) + "/authorize/" + provider
 }
 
-// CallbackURL returns the [ReturnAddress] of a provider in the request's application.
-func CallbackURL(c *accounts.Call, provider string) string {
-	return ReturnAddress(c.Req.BaseURL(), c.Req.App.OrganizationName, c.Req.App.Name, provider)
+// callbackURL returns the [returnAddress] of a provider in the request's application.
+func callbackURL(c *accounts.Call, provider string) string {
+	return returnAddress(c.Req.BaseURL(), c.Req.App.OrganizationName, c.Req.App.Name, provider)
 }

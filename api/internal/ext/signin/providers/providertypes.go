@@ -16,19 +16,19 @@ import (
 
 // Values of [Provider.Type].
 const (
-	ProviderGitHub = "github"
-	ProviderApple  = "apple"
+	providerGitHub = "github"
+	providerApple  = "apple"
 )
 
 // checkTyped validates the settings of a provider that has a type, and fills in its issuer. sent
 // holds the settings as they were submitted.
-func checkTyped(p *accounts.Provider, sent map[string]json.RawMessage) error {
+func checkTyped(p *Provider, sent map[string]json.RawMessage) error {
 	var required, optional []string
 	switch p.Type {
-	case ProviderGitHub:
+	case providerGitHub:
 		required, optional = []string{"client_ids", "client_secret"}, []string{"base_url"}
 		p.Issuer = strings.ToLower(strings.TrimRight(cmp.Or(p.BaseURL, idp.GitHubURL), "/"))
-	case ProviderApple:
+	case providerApple:
 		required, optional = []string{"client_ids", "team_id", "key_id", "private_key"}, []string{"issuer"}
 		p.Issuer = cmp.Or(p.Issuer, idp.AppleIssuer)
 	default:
@@ -44,8 +44,8 @@ func checkTyped(p *accounts.Provider, sent map[string]json.RawMessage) error {
 			return fault.New(fault.IllegalArgument, "provider of type %s requires the setting %s", p.Type, key)
 		}
 	}
-	if p.Type == ProviderApple {
-		if err := AppleKey(p).Check(); err != nil {
+	if p.Type == providerApple {
+		if err := appleKey(p).Check(); err != nil {
 			return fault.New(fault.IllegalArgument, "%v", err)
 		}
 		return checkIssuer(p)
@@ -59,22 +59,22 @@ func checkTyped(p *accounts.Provider, sent map[string]json.RawMessage) error {
 	return checkIssuer(p)
 }
 
-// AppleKey returns the signing key of a provider of type apple, and nil for any other provider.
-func AppleKey(p *accounts.Provider) *idp.AppleKey {
-	if p.Type != ProviderApple {
+// appleKey returns the signing key of a provider of type apple, and nil for any other provider.
+func appleKey(p *Provider) *idp.AppleKey {
+	if p.Type != providerApple {
 		return nil
 	}
 	return &idp.AppleKey{TeamID: p.TeamID, KeyID: p.KeyID, PEM: p.PrivateKey}
 }
 
-// AppleNameField is the callback parameter in which [serveRelayCallback] passes on a user's name.
-const AppleNameField = "name"
+// appleNameField is the callback parameter in which [serveRelayCallback] passes on a user's name.
+const appleNameField = "name"
 
 // maxCallbackQuery is the maximum length of the query that [serveRelayCallback] builds.
 const maxCallbackQuery = 6 << 10
 
 // serveRelayCallback handles a provider's callback in the form_post response mode by redirecting
-// the browser to authorize.serveReturn. Browsers do not send the SameSite=Lax sign-in cookie with a
+// the browser to the GET route. Browsers do not send the SameSite=Lax sign-in cookie with a
 // cross-site POST, but they do send it with the GET that follows. The handler trusts and changes
 // nothing, so a forged POST achieves no more than a link to the callback URL.
 func serveRelayCallback(c *accounts.Call) (*wire.Response, error) {
@@ -91,7 +91,7 @@ func serveRelayCallback(c *accounts.Call) (*wire.Response, error) {
 		}
 	}
 	if fullName := idp.AppleName(a.Get("user")); fullName != "" {
-		query.Set(AppleNameField, fullName)
+		query.Set(appleNameField, fullName)
 	}
 	if a.Err != nil {
 		return nil, a.Err
@@ -100,5 +100,5 @@ func serveRelayCallback(c *accounts.Call) (*wire.Response, error) {
 	if !query.Has("state") || len(encoded) > maxCallbackQuery {
 		return accounts.Page(c.Pages.InvalidCallback()), nil
 	}
-	return wire.Found(CallbackURL(c, name)+"?"+encoded).Header("Referrer-Policy", "no-referrer"), nil
+	return wire.Found(callbackURL(c, name)+"?"+encoded).Header("Referrer-Policy", "no-referrer"), nil
 }

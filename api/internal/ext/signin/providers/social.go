@@ -10,10 +10,10 @@ import (
 
 // serveSocial handles /{org}/{app}/auth/{service}, which exchanges an identity provider's token for
 // an access token.
-func serveSocial(c *accounts.Call) (*wire.Response, error) {
+func (h *handlers) serveSocial(c *accounts.Call) (*wire.Response, error) {
 	service := c.Segment("service")
 	c.StartAttempt("provider")
-	s, err := findService(c, strings.ToLower(service))
+	s, err := h.findService(c, strings.ToLower(service))
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func serveSocial(c *accounts.Call) (*wire.Response, error) {
 	return resp, accounts.OAuthError(err)
 }
 
-func socialGrant(c *accounts.Call, name string, s *accounts.Service) (*wire.Response, error) {
+func socialGrant(c *accounts.Call, name string, s *Service) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
 	token, ttl := a.Get(s.Parameter), a.Get("ttl")
 	if a.Err != nil {
@@ -47,10 +47,10 @@ func socialGrant(c *accounts.Call, name string, s *accounts.Service) (*wire.Resp
 	if err != nil {
 		return nil, err
 	}
-	if err := Identify(c, &person, name, s); err != nil {
+	if err := identify(c, &person, name, s); err != nil {
 		return nil, err
 	}
-	user, link, err := FindOrCreateExternalUser(c, &person)
+	user, link, err := findOrCreateExternalUser(c, &person)
 	if err != nil {
 		return nil, err
 	}

@@ -24,8 +24,12 @@ import (
 // exports that also include password hashes.
 var providerSecrets = []string{"client_secret", "app_secret", "private_key"}
 
-// Settings exports and imports the settings of applications.
-type Settings struct{ Accounts *accounts.Accounts }
+// Settings checks, exports and imports the settings of applications, including their identity
+// providers. [Install] returns the server's value. For an export, only Accounts must be set.
+type Settings struct {
+	Accounts *accounts.Accounts
+	client   Client // nil if applications cannot use their own providers
+}
 
 // Carried returns an application's settings for an export: its properties, rate limits and identity
 // providers. Provider secrets are included only if secrets is true.
@@ -155,7 +159,7 @@ func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Applicat
 	err := ChangeProviders(ctx, s.Accounts, app, propose, func(all directory.Fields) error {
 		maps.DeleteFunc(all, func(name string, _ json.RawMessage) bool { return exact && a.Providers[name] == nil })
 		for _, name := range slices.Sorted(maps.Keys(a.Providers)) {
-			settings, err := importedProvider(ctx, s.Accounts, name, a.Providers[name], all[name])
+			settings, err := s.importedProvider(ctx, name, a.Providers[name], all[name])
 			switch {
 			case errors.Is(err, errSecretOmitted):
 				warn("identity provider " + name + " was not imported, because the export omits its secret; configure the provider again")
@@ -181,13 +185,13 @@ func lacksSecret(name string, settings map[string]json.RawMessage) bool {
 		return name == facebookName && settings["app_id"] != nil && settings["app_secret"] == nil
 	}
 	typ := stringList(settings["type"])
-	return slices.Contains(typ, ProviderGitHub) && settings["client_secret"] == nil ||
-		slices.Contains(typ, ProviderApple) && settings["private_key"] == nil
+	return slices.Contains(typ, providerGitHub) && settings["client_secret"] == nil ||
+		slices.Contains(typ, providerApple) && settings["private_key"] == nil
 }
 
 // importedProvider validates and returns the settings of an imported identity provider. If the
 // import omits the secrets, the stored ones are kept.
-func importedProvider(ctx context.Context, s *accounts.Accounts, name string, settings, stored json.RawMessage) (json.RawMessage, error) {
+func (s Settings) importedProvider(ctx context.Context, name string, settings, stored json.RawMessage) (json.RawMessage, error) {
 	if folded, err := ProviderName(name); err != nil || folded != name {
 		return nil, fault.New(fault.IllegalArgument, "invalid identity provider name %.100q", name)
 	}
@@ -216,7 +220,7 @@ func importedProvider(ctx context.Context, s *accounts.Accounts, name string, se
 	text := directory.Fields(sent).JSON()
 	p, err := ReadProvider(name, text)
 	if err == nil {
-		err = CheckProvider(ctx, s, p)
+		err = s.CheckProvider(ctx, p)
 	}
 	return text, err
 }

@@ -27,13 +27,13 @@ func readAuthorization(c *accounts.Call) (w accounts.Authorization, rejection *w
 	if a.Err != nil {
 		return w, nil, a.Err
 	}
-	rejection, err = checkAuthorization(c, &w)
+	rejection, err = CheckRequest(c, &w)
 	return w, rejection, err
 }
 
-// checkAuthorization validates an authorization request and sets w.Target if the redirect URI is
+// CheckRequest validates an authorization request and sets w.Target if the redirect URI is
 // allowed. It returns an error page if the request is invalid.
-func checkAuthorization(c *accounts.Call, w *accounts.Authorization) (rejection *wire.Response, err error) {
+func CheckRequest(c *accounts.Call, w *accounts.Authorization) (rejection *wire.Response, err error) {
 	if requestError := requestError(c, w); requestError != "" {
 		return accounts.Page(c.Pages.AuthorizeFailed(requestError)), nil
 	}
@@ -87,8 +87,8 @@ func redirects(c *accounts.Call) (redirect.Allow, error) {
 	return app.Redirects()
 }
 
-// serveAuthorizeForm serves the sign-in form, or redirects to an identity provider if the request
-// selects one.
+// serveAuthorizeForm serves the sign-in form, unless the request selects a sign-in method that
+// starts elsewhere, such as an identity provider.
 func serveAuthorizeForm(c *accounts.Call) (*wire.Response, error) {
 	w, rejection, err := readAuthorization(c)
 	if err != nil || rejection != nil {
@@ -98,20 +98,16 @@ func serveAuthorizeForm(c *accounts.Call) (*wire.Response, error) {
 		return wire.Found(customURL), nil
 	}
 	w.Username = "" // Do not let a link prefill the form.
-	if provider := c.Req.Query(pages.ProviderField); provider != "" && c.Req.App != nil {
-		return redirectToProvider(c, &w, provider)
+	if resp, err := c.StartPageMethod(&w); resp != nil || err != nil {
+		return resp, err
 	}
-	return signInForm(c, &w, "")
+	return SignInForm(c, &w, "")
 }
 
-// signInForm renders the sign-in form with an optional error message.
-func signInForm(c *accounts.Call, w *accounts.Authorization, message string) (*wire.Response, error) {
+// SignInForm renders the sign-in form with an optional error message.
+func SignInForm(c *accounts.Call, w *accounts.Authorization, message string) (*wire.Response, error) {
 	w.Message = message
-	var err error
-	if w.Providers, err = buttons(c); err != nil {
-		return nil, err
-	}
-	if err := offerPasswordless(c, w); err != nil {
+	if err := c.OfferPageMethods(w); err != nil {
 		return nil, err
 	}
 	return accounts.Page(c.Pages.SignIn(c.Visit(), w.SignIn)), nil
@@ -132,24 +128,21 @@ func serveAuthorize(c *accounts.Call) (*wire.Response, error) {
 	if message, err := accounts.UserMessage(c.Pages.VerifyForm(c.Visit(), pages.ForSignIn, token)); err != nil {
 		return nil, err
 	} else if message != "" {
-		return signInForm(c, &w, message)
+		return SignInForm(c, &w, message)
 	}
 	noTarget := w.Target == redirect.Target{}
 	if cancel != "" && !noTarget {
 		return wire.Found(w.Target.Denied(w.State)), nil
 	}
-	if pending := a.Get(accounts.MFATokenParam); pending != "" && !noTarget {
-		return secondFactorPage(c, &w, pending)
-	}
 	if !noTarget {
-		if resp, err := passwordlessPage(c, &w); resp != nil || err != nil {
+		if resp, err := c.SubmitPageMethod(&w); resp != nil || err != nil {
 			return resp, err
 		}
 	}
 	c.StartAttempt("password")
 	who, err := c.Accounts.SignIn(c.Req.Context(), c.AppNumber(), w.Username, entity.CredentialPassword, w.Password)
-	if message := signInMessage(err); message != "" {
-		return signInForm(c, &w, message)
+	if message := SignInMessage(err); message != "" {
+		return SignInForm(c, &w, message)
 	}
 	if err != nil {
 		return nil, err
@@ -160,9 +153,9 @@ func serveAuthorize(c *accounts.Call) (*wire.Response, error) {
 	return c.CompleteSignIn(who, accounts.Destination{Page: &w})
 }
 
-// signInMessage returns the message that the form displays for a rejected sign-in. It returns "" if
+// SignInMessage returns the message that the form displays for a rejected sign-in. It returns "" if
 // err is nil or is a different kind of error.
-func signInMessage(err error) string {
+func SignInMessage(err error) string {
 	var o *wire.OAuthError
 	if errors.As(err, &o) {
 		return o.Description
@@ -177,9 +170,4 @@ func signInMessage(err error) string {
 		return pages.WrongPassword
 	}
 	return ""
-}
-
-// Forms returns the hosted pages that the sign-in gate shows.
-func Forms() accounts.Forms {
-	return accounts.Forms{CodeForm: codeForm, EnrollmentForm: enrollmentForm, AddPasskeyForm: addPasskeyForm}
 }

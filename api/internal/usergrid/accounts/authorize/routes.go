@@ -2,13 +2,11 @@ package authorize
 
 import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
-	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 )
 
 // Routes returns the routes of the hosted sign-in page.
 func Routes(s *accounts.Accounts) []route.Route {
-	placeholders := map[string]string{"provider": "name of the identity provider", "service": "name of the identity provider"}
 	return []route.Route{{
 		Pattern: "GET /management/authorize", Handle: s.Handle(serveAuthorizeForm),
 		Allow: route.Public, Audit: route.AuditedByHandler,
@@ -27,10 +25,5 @@ func Routes(s *accounts.Accounts) []route.Route {
 		Allow: route.Public, Audit: route.NotAudited, Flags: route.OAuth,
 		Doc:    "Processes the sign-in form and redirects the browser with an authorization code.",
 		Params: oauthParams{}, Request: route.Form(authorizeRequest{}), Response: route.Media("text/html"),
-	}, {
-		Pattern: "GET " + route.InApp + "/authorize/{provider}", Handle: s.Handle(serveReturn),
-		Allow: route.Public, Audit: route.NotAudited, Flags: route.ActsOnGet,
-		Doc: "Handles the redirect from an identity provider.", Placeholders: placeholders,
-		Params: providers.CallbackParams{}, Response: route.Media("text/html"),
 	}}
 }
