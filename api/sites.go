@@ -19,9 +19,9 @@ const siteRoute = "site"
 
 // target describes the client of a request and what its host name serves.
 type target struct {
-	parts  *Parts // nil while the server is starting
-	hosted Site   // nil if the host name serves the API
-	err    error  // if not nil, neither the API nor a site may handle the request
+	parts  *Parts     // nil while the server is starting
+	hosted route.Site // nil if the host name serves the API
+	err    error      // if not nil, neither the API nor a site may handle the request
 
 	endpoint []string // API path of the function that serves a request for a site, or nil
 
@@ -122,7 +122,7 @@ func sentHost(h *fasthttp.RequestHeader) []byte {
 // checkReplacedHost rejects a request whose Host header was overridden so as to cross the boundary
 // of a site. Otherwise, a script could send X-Forwarded-Host through a proxy that passes it on, and
 // store a response in the cache of another origin.
-func checkReplacedHost(ctx context.Context, sites Sites, header string, effective Site, mayBeStale func() bool) error {
+func checkReplacedHost(ctx context.Context, sites route.Sites, header string, effective route.Site, mayBeStale func() bool) error {
 	original, err := sites.Resolve(ctx, []byte(header), mayBeStale)
 	if err == nil && original != effective && (original != nil || sites.IsAPIName([]byte(header))) {
 		err = fault.New(fault.BadRequest, "the Host header conflicts with the forwarded host or the request target")
@@ -202,7 +202,7 @@ func retireMissingWorker(fh *fasthttp.RequestCtx) {
 
 // findEndpoint checks that this node can serve a request for a site, and returns the API path of
 // the function that serves it, or nil if there is none.
-func (p *Parts) findEndpoint(req *wire.Request, site Site) ([]string, error) {
+func (p *Parts) findEndpoint(req *wire.Request, site route.Site) ([]string, error) {
 	app, err := site.Application(req)
 	if app == nil || err != nil {
 		return nil, err

@@ -56,14 +56,10 @@ func (s *Server) builtinRoutes(parts *Parts) []route.Route {
 	}}
 }
 
-// PortalPath is the URL path of the admin portal. It ends with a slash because the portal's files use
-// relative URLs.
-const PortalPath = "/portal/"
-
 // root redirects browsers to the portal and other clients to /status.
 func (s *Server) root(c *route.Call) (*wire.Response, error) {
 	if s.cfg.Portal && pages.WantsHTML(c.Req.Header("Accept")) {
-		return wire.Redirect(PortalPath), nil
+		return wire.Redirect(route.PortalPath), nil
 	}
 	return wire.Redirect("/status"), nil
 }

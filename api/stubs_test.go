@@ -17,7 +17,7 @@ import (
 // stubs holds the behavior of a test server's dependencies. The server is a standalone node
 // unless CheckLocal, CheckForwarded or ForwardTargets is set.
 type stubs struct {
-	Hooks
+	route.Hooks
 	Routes []route.Route
 
 	Authenticate func(*wire.Request, directory.Credentials) error

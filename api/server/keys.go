@@ -64,6 +64,10 @@ func (s *Server) signingKeys() (auth.SigningKeys, error) {
 func loadOrCreateKeys(path string) ([][]byte, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
+		// The directory is missing if the databases are in memory.
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			return nil, err
+		}
 		text = []byte(rand.Text() + rand.Text() + "\n")
 		err = backup.WriteFile(path, func(w io.Writer) error {
 			_, err := w.Write(text)

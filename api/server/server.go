@@ -30,6 +30,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/readbudget"
+	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/api/internal/ext/audit"
@@ -91,7 +92,7 @@ type Server struct {
 var ErrRemoved = node.ErrRemoved
 
 // PortalPath is the URL path of the admin portal.
-const PortalPath = api.PortalPath
+const PortalPath = route.PortalPath
 
 // maxListeners is the number of listeners that can report to Server.failed: the API, its local and
 // redirect ports, metrics, and other nodes.

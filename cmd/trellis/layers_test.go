@@ -26,7 +26,7 @@ var layers = map[string][]string{
 	".":                  {"api/server"},
 	"api/server":         {"api/...", "node/...", "push/...", "query/...", "raftfsm/command", "storage/..."},
 	// Within the API, imports point from ext to usergrid to base.
-	"api/internal/ext":      below("api", "api/sitefile", "api/internal/usergrid/...", "api/internal/base/...", "sdk", "web"),
+	"api/internal/ext":      below("api/sitefile", "api/internal/usergrid/...", "api/internal/base/...", "sdk", "web"),
 	"api":                   below("api/internal/usergrid/...", "api/internal/base/..."),
 	"api/internal/usergrid": below("api/openapi", "api/internal/base/..."),
 	"api/internal/base":     below(),

@@ -9,7 +9,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/trellisdb/trellis/api"
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/background"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
@@ -57,7 +56,7 @@ type Host struct {
 	SigningKeys auth.SigningKeys
 
 	API   API
-	Hooks api.Hooks
+	Hooks route.Hooks
 
 	QueryCPU   *fairshare.Queue // CPU scheduler for queries
 	ReadMemory *readbudget.Pool // memory for large stored values
@@ -105,7 +104,7 @@ type Cluster interface {
 
 // API sends requests that do not come from a client.
 type API interface {
-	// CallPeer calls a handler in the [api.Hooks.PeerCalls] of another node.
+	// CallPeer calls a handler in the [route.Hooks.PeerCalls] of another node.
 	CallPeer(ctx context.Context, node, path string, body []byte) ([]byte, error)
 	// ServeAction serves a request in process, with full access to the application app. If app is
 	// zero, the request has only the rights of its own credentials.

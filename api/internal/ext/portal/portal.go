@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/trellisdb/trellis/api"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/static"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
@@ -75,7 +74,7 @@ func newRoutes() []route.Route {
 func index(page []byte) wire.Handler {
 	return func(req *wire.Request) (*wire.Response, error) {
 		if req.Path() == "/portal" { // Relative URLs need the trailing slash.
-			return wire.Redirect(api.PortalPath), nil
+			return wire.Redirect(route.PortalPath), nil
 		}
 		nonce := rand.Text()
 		policy := fmt.Sprintf("default-src 'none'; script-src 'nonce-%[1]s'; style-src 'nonce-%[1]s'; connect-src 'self'; frame-src 'self'; img-src 'self' data:; "+

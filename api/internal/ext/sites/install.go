@@ -3,7 +3,7 @@ package sites
 import (
 	"context"
 
-	"github.com/trellisdb/trellis/api"
+	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext"
 )
@@ -17,8 +17,8 @@ func Install(h *ext.Host, cfg Config) *Service {
 	return s
 }
 
-// Resolve implements [api.Sites].
-func (s *Service) Resolve(ctx context.Context, header []byte, mayBeStale func() bool) (api.Site, error) {
+// Resolve implements [route.Sites].
+func (s *Service) Resolve(ctx context.Context, header []byte, mayBeStale func() bool) (route.Site, error) {
 	host, err := s.Classify(ctx, header, mayBeStale)
 	if err != nil || host.Kind == APIHost {
 		return nil, err
@@ -26,7 +26,7 @@ func (s *Service) Resolve(ctx context.Context, header []byte, mayBeStale func() 
 	return hostedSite{s, host}, nil
 }
 
-// hostedSite implements [api.Site].
+// hostedSite implements [route.Site].
 type hostedSite struct {
 	service *Service
 	host    Host
