@@ -140,7 +140,7 @@ func TestDocumentationSite(t *testing.T) {
 		}{
 			{"/docs/", 200, "text/html", strict, "<summary>Tutorials</summary>"},
 			{"/docs/guides/crud.md", 200, "text/html", strict, `href="/docs/guides/crud" aria-current="page"`},
-			{"/docs/repository/CONTRIBUTING", 200, "text/html", strict, `In the source repository">internal/setting/setting.go<`},
+			{"/docs/repository/CONTRIBUTING", 200, "text/html", strict, `In the source repository">api/internal/resttest/operations/contributing_test.go<`},
 			{"/docs/examples/todo.html", 200, "text/html", strict, "&lt;script"},
 			{"/docs/examples/todo.html?raw", 200, "text/plain", "sandbox", "<script"},
 			{"/docs/api/viewer", 200, "text/html", "sandbox allow-scripts; default-src 'none'", "<rapi-doc"},

@@ -47,7 +47,7 @@ func TestReservedWords(t *testing.T) {
 }
 
 func TestCallsAreClassifiedAsTheyAreRouted(t *testing.T) {
-	routes, err := new(Server).newTables(&Parts{Routes: new(functions.Service).Routes()})
+	routes, err := new(Server).newTables(&Parts{Core: stubbed{}, Routes: new(functions.Service).Routes()})
 	if err != nil {
 		t.Fatal(err)
 	}

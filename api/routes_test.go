@@ -82,7 +82,7 @@ func featureTables() *tables {
 	h := &ext.Host{Accounts: a}
 	signin.Install(h, providers.Config{})
 	h.Close(context.Background())
-	t, err := new(Server).newTables(&Parts{Routes: slices.Concat(
+	t, err := new(Server).newTables(&Parts{Core: stubbed{}, Routes: slices.Concat(
 		a.Routes(), activation.Routes(a), adminusers.Routes(a), authorize.Routes(a), passwords.Routes(a), sessions.Routes(a), h.Routes(),
 		new(management.Handlers).Routes(), new(transfer.Handlers).Routes(),
 		new(batches.Handlers).Routes(), new(changes.Handlers).Routes(), assets.Routes(),
@@ -184,7 +184,7 @@ func TestDuplicateRoutePanics(t *testing.T) {
 			t.Error("registering a duplicate route did not panic")
 		}
 	}()
-	new(Server).newTables(&Parts{Routes: []route.Route{stubRoute("GET /orgs/{a}", 0, nil), stubRoute("GET /organizations/{b}", 0, nil)}})
+	new(Server).newTables(&Parts{Core: stubbed{}, Routes: []route.Route{stubRoute("GET /orgs/{a}", 0, nil), stubRoute("GET /organizations/{b}", 0, nil)}})
 }
 
 func TestIncompleteRouteFailsAtStartup(t *testing.T) {

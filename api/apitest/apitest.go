@@ -46,6 +46,8 @@ type Server struct {
 	// forwarder is an additional node that forwards all requests to the embedded Server. It is nil
 	// unless request forwarding is enabled. If it is set, the URL field holds its address.
 	forwarder *server.Server
+
+	hasTestExtension bool
 }
 
 // Credentials of the superuser on every test server.
@@ -114,6 +116,7 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 	if opts.Config != nil {
 		opts.Config(&cfg)
 	}
+	s.hasTestExtension = cfg.TestExtension != nil
 	ctx, cancel := context.WithTimeout(context.Background(), startStopTimeout)
 	defer cancel()
 	defer s.watchdog.Watch("the start of a server", startStopTimeout/2)()

@@ -254,6 +254,9 @@ var described struct {
 
 // Description returns the server's OpenAPI description, which the caller must not modify.
 func (s *Server) Description() (*Description, error) {
+	if s.hasTestExtension { // Its routes differ from those of all other servers.
+		return FetchDescription(s.client, s.URL)
+	}
 	described.Do(func() { described.by, described.err = FetchDescription(s.client, s.URL) })
 	return described.by, described.err
 }

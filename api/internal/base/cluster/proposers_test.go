@@ -39,9 +39,9 @@ func TestCommandsAreProposedThroughThisPackage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Outside this package, only wrappers that forward the commands that they receive may call
-	// Propose directly, such as schema validation and metering.
-	if want := []string{"base/cluster/cluster.go", "ext/functions/throttle.go", "ext/validation/proposer.go", "usergrid/entities/propose.go", "../../../server/server.go"}; !slices.Equal(proposers, want) {
+	// Outside this package, only two kinds of code may call Propose directly: wrappers that forward
+	// the commands that they receive, such as schema validation and metering, and background tasks.
+	if want := []string{"base/cluster/cluster.go", "ext/functions/throttle.go", "ext/transfer/storejobs.go", "ext/validation/proposer.go", "usergrid/entities/propose.go", "../../../server/server.go"}; !slices.Equal(proposers, want) {
 		t.Errorf("commands are proposed by %v, want %v", proposers, want)
 	}
 }

@@ -46,7 +46,7 @@ func TestHookVerdictsReachEveryRoute(t *testing.T) {
 	var proposer *validation.Proposer
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer {
-			proposer = p.(*validation.Proposer)
+			proposer = p.(*cluster.Chain).Proposer.(*validation.Proposer)
 			return p
 		}
 	}})
