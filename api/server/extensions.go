@@ -12,11 +12,11 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/batches"
 	"github.com/trellisdb/trellis/api/internal/ext/certificates"
 	"github.com/trellisdb/trellis/api/internal/ext/changes"
-	"github.com/trellisdb/trellis/api/internal/ext/client"
 	"github.com/trellisdb/trellis/api/internal/ext/docsite"
 	"github.com/trellisdb/trellis/api/internal/ext/functions"
 	"github.com/trellisdb/trellis/api/internal/ext/portal"
 	"github.com/trellisdb/trellis/api/internal/ext/quotas"
+	"github.com/trellisdb/trellis/api/internal/ext/sdkfiles"
 	"github.com/trellisdb/trellis/api/internal/ext/signin"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/ext/sites"
@@ -84,7 +84,7 @@ func (s *Server) installExtensions(ctx context.Context, h *ext.Host) error {
 
 	s.Sites = sites.Install(h, cfg.sitesConfig())
 	certificates.Install(ctx, h, s.certificateManager(), s.Sites)
-	client.Install(h)
+	sdkfiles.Install(h)
 	docsite.Install(h, docsite.Config{Files: cfg.Docs, Version: buildinfo.Version, Portal: cfg.API.Portal})
 	if cfg.API.Portal {
 		portal.Install(h)

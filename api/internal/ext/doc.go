@@ -4,10 +4,11 @@
 //
 // Data:
 //
-//   - validation checks entities against the JSON Schemas of their collections.
+//   - validation checks entities against the JSON Schemas of their collections. The state machine
+//     enforces unique keys, references and sequence numbers; see raftfsm/internal/data.
 //   - batches applies several operations atomically.
 //   - teams lets users create teams and invite members.
-//   - changes serves live queries, and webhooks posts their changes to a URL.
+//   - changes serves live queries (realtime updates), and webhooks posts their changes to a URL.
 //   - functions runs server-side JavaScript: queries, mutations, hooks, triggers and cron jobs.
 //   - thumbnail scales the images that are attached to entities.
 //   - transfer exports and imports applications and CSV files.
@@ -27,5 +28,5 @@
 //   - certificates obtains TLS certificates with ACME.
 //   - portal and docsite serve the admin portal and the documentation; their sources are in the
 //     top-level directory web.
-//   - client serves the JavaScript client, whose sources are in the top-level directory sdk.
+//   - sdkfiles serves the JavaScript client, whose sources are in the top-level directory sdk.
 package ext

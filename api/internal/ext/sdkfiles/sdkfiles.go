@@ -1,6 +1,6 @@
-// Package client serves the JavaScript and TypeScript client library of package sdk, as an ES
+// Package sdkfiles serves the JavaScript and TypeScript client library of package sdk, as an ES
 // module for pages without a build step and as an npm package.
-package client
+package sdkfiles
 
 import (
 	"archive/tar"
