@@ -1,7 +1,7 @@
 // Package data applies the commands that change entities, together with their index entries,
 // connections, files and permissions. It also enforces everything that constrains such a change:
-// row-level rules, schemas, hooks, unique keys, references and teams. These parts share a package
-// because they call each other.
+// row-level rules, schemas, hooks, unique keys, references, sequence numbers and teams. These parts
+// share a package because they call each other.
 //
 // Each entity record identifies the index plan that produced its index entries, so an update can
 // determine which entries to remove. Changing the index settings creates a new plan, and a

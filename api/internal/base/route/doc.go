@@ -11,8 +11,9 @@
 //
 //   - Pattern is the method and the path. [Org] and [App] start management paths, and [InApp]
 //     starts the paths inside an application.
-//   - Allow is one class of callers, such as [Members] or [Superuser]. Add [APIKeys], [Actions] or
-//     [AnonymousUsers] to admit those callers.
+//   - Allow is one class of callers, such as [Members] or [Superuser], or below [InApp] also
+//     [Public], [Users], [Permitted] or [FullAccess]. Add [APIKeys], [Actions] or [AnonymousUsers]
+//     to admit those callers.
 //   - Audit names the action, or is [NotAudited].
 //   - Needs, only below [App], is [AppData] if the handler uses the application's partition, so
 //     that other nodes forward the request. Otherwise, it is [Registry].
@@ -28,10 +29,11 @@
 // # Writing a handler
 //
 // When the handler runs, the caller is authorized, and {org}, {app} and {user} in a management
-// path are resolved to the fields Org, App and Admin of [Call].
+// path are resolved to the fields Org, App and Admin of [Call]. Below [InApp], the application is
+// Req.App instead, and a response starts with Req.Entities.
 //
 //   - Read input with [Call.Segment], Req.Query and Req.Object. The server does not check the body
-//     against Request, so the handler must validate it.
+//     against Request, so the handler must validate it. Req.CheckBodyFields rejects unknown fields.
 //   - Read data with [Call.Read], and write it with [Call.Apply], [Call.Propose] or package
 //     records. These honor Idempotency-Key, and return a rejection as an error.
 //   - Fail with fault.New. Package wire maps the code to a status, and any other error to 500.

@@ -42,6 +42,9 @@ func Install(h *ext.Host, cfg Config) {
 }
 
 func (cfg Config) putNote(c *route.Call) (*wire.Response, error) {
+	if err := c.Req.CheckBodyFields("text"); err != nil {
+		return nil, err
+	}
 	body, err := c.Req.Object()
 	if err != nil {
 		return nil, err
