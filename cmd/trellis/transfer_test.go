@@ -186,13 +186,14 @@ func difference(a, b []string) (list []string) {
 	return list
 }
 
-// TestLargeFileTransferUsesBoundedMemory exports and imports an application with a 200 MiB file,
+// TestLargeFileTransferUsesBoundedMemory exports and imports an application with a large file,
 // and verifies that neither the node nor the commands hold the whole file in memory.
 func TestLargeFileTransferUsesBoundedMemory(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("writes a gigabyte")
+		t.Skip("exports and imports a file of at least 64 MiB")
 	}
+	size := testscale.Pick(64<<20, 200<<20)
 	p := launch(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_MAX_ASSET_MB=256", "TRELLIS_CACHE_MB=8", "GOMEMLIMIT=150MiB")
 	send := func(method, path, kind string, body []byte) {
 		t.Helper()
@@ -216,7 +217,7 @@ func TestLargeFileTransferUsesBoundedMemory(t *testing.T) {
 	send("POST", "/management/orgs/acme/apps", "application/json", []byte(`{"name":"copy"}`))
 	send("POST", "/acme/sandbox/items", "application/json", []byte(`{"name":"large"}`))
 	sum := func() []byte {
-		data := fakeJPEG(3, 200<<20)
+		data := fakeJPEG(3, size)
 		send("PUT", "/acme/sandbox/items/large", "image/jpeg", data)
 		return md5Of(data)
 	}()
@@ -280,7 +281,7 @@ func TestLargeFileTransferUsesBoundedMemory(t *testing.T) {
 	}
 	defer res.Body.Close()
 	got := md5.New()
-	if n, err := io.Copy(got, res.Body); err != nil || n != 200<<20 || !bytes.Equal(got.Sum(nil), sum) {
+	if n, err := io.Copy(got, res.Body); err != nil || n != int64(size) || !bytes.Equal(got.Sum(nil), sum) {
 		t.Errorf("the copy: %v, %d bytes", err, n)
 	}
 }
