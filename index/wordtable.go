@@ -2,8 +2,8 @@ package index
 
 // wordRunes lists the ranges of non-ASCII letters and numbers (general categories L and N) in
 // Unicode 15.0.0. A segment that contains no letter or number is not a word. Like the table used by
-// casefold.String, this table is part of the on-disk format and must not be regenerated without a new
-// format version.
+// casefold.String, this table is part of the on-disk format and must not be regenerated without a
+// new format version.
 var wordRunes = [...][2]rune{
 	{0xaa, 0xaa}, {0xb2, 0xb3}, {0xb5, 0xb5}, {0xb9, 0xba}, {0xbc, 0xbe}, {0xc0, 0xd6},
 	{0xd8, 0xf6}, {0xf8, 0x2c1}, {0x2c6, 0x2d1}, {0x2e0, 0x2e4}, {0x2ec, 0x2ec}, {0x2ee, 0x2ee},

@@ -620,8 +620,8 @@ func (n *Node) Close(ctx context.Context) error {
 	return n.closeErr
 }
 
-// stopWorkers cancels n.workCtx and waits for the goroutines in n.work, and for those that they have
-// started in the components.
+// stopWorkers cancels n.workCtx and waits for the goroutines in n.work, and for those that they
+// have started in the components.
 func (n *Node) stopWorkers() {
 	n.stopWork()
 	n.work.Wait()

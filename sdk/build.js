@@ -82,7 +82,10 @@ outputs['../api/internal/ext/functions/js/sdk.js'] = sandboxFiles[0].text
 // The portal and the hosted pages use the client's passkey prompt.
 for (const [outfile, options] of [
   ['../web/portal/lib/webauthn.js', { format: 'esm' }],
-  ['../api/internal/usergrid/accounts/pages/webauthn.js', { format: 'iife', globalName: 'webauthn' }],
+  [
+    '../api/internal/usergrid/accounts/pages/webauthn.js',
+    { format: 'iife', globalName: 'webauthn' },
+  ],
 ]) {
   const { code } = await transform(readFileSync('src/webauthn.ts', 'utf8'), {
     ...options,

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// WithoutExtensions reports whether test servers have only the Usergrid API. This mode is enabled by
-// "make core".
+// WithoutExtensions reports whether test servers have only the Usergrid API. This mode is enabled
+// by "make core".
 func WithoutExtensions() bool { return os.Getenv("APITEST_CORE") != "" }
 
 // RequireExtension skips a test if servers have no extensions. It is for the tests below

@@ -19,8 +19,8 @@ import (
 // looks it up with the given [GroupFinder].
 //
 // In the result, a setting that the body omits is nil, and a setting that is JSON null has its
-// default value. The collection's JSON Schema is ignored, because api/internal/ext/validation handles
-// it.
+// default value. The collection's JSON Schema is ignored, because api/internal/ext/validation
+// handles it.
 //
 // ParseSettings returns a NullArgument, JSONMapping or IllegalArgument error for invalid settings,
 // or an error from [Type.ParseRules] or [Type.ParseStamp].

@@ -197,8 +197,8 @@ func (s *Server) startNode(ctx context.Context) (err error) {
 	return nil
 }
 
-// finishStart runs the steps that wait for a quorum. It cancels them if the node is removed from the
-// cluster, because they would otherwise block forever.
+// finishStart runs the steps that wait for a quorum. It cancels them if the node is removed from
+// the cluster, because they would otherwise block forever.
 func (s *Server) finishStart(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -12,8 +12,8 @@ import (
 // one of them yields its lowercase form.
 type foldRange struct{ lo, hi, stride, delta rune }
 
-// String returns s with every rune replaced by its simple lowercase mapping, using a table pinned to
-// one Unicode version. It returns s itself if nothing changes. Invalid UTF-8 bytes are left
+// String returns s with every rune replaced by its simple lowercase mapping, using a table pinned
+// to one Unicode version. It returns s itself if nothing changes. Invalid UTF-8 bytes are left
 // unchanged.
 func String(s string) string {
 	for i := 0; i < len(s); i++ {

@@ -6,9 +6,9 @@ import { start } from './server.js'
 
 test('ErrorCode lists every server error code', () => {
   const read = (path) => readFileSync(new URL(path, import.meta.url), 'utf8')
-  const codes = [
-    ...read('../../internal/fault/fault.go').matchAll(/^\t\w+ +Code = "(\w+)"/gm),
-  ].map(([, code]) => code)
+  const codes = [...read('../../internal/fault/fault.go').matchAll(/^\t\w+ +Code = "(\w+)"/gm)].map(
+    ([, code]) => code,
+  )
   assert.ok(codes.length > 50)
   const known = read('../src/errors.ts')
   assert.deepEqual(

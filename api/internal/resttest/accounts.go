@@ -104,7 +104,7 @@ func RegisterUser(w *apitest.World, name string) apitest.Result {
 // SetShopProperties updates the properties of the shop application.
 func SetShopProperties(w *apitest.World, properties apitest.Object) {
 	w.T.Helper()
-	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: properties})
+	_ = w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: properties})
 }
 
 // AllowRedirects returns options that allow the given redirect URIs at /management/authorize.
@@ -150,7 +150,7 @@ func Enroll(w *apitest.World, path, token, pw string) (string, apitest.Result) {
 // SetSignIn replaces the sign-in settings and the redirect URIs of acme/shop.
 func SetSignIn(w *apitest.World, settings apitest.Object) {
 	w.T.Helper()
-	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: apitest.Object{"sign_in_settings": settings, "redirect_uris": []string{"app.example"}}})
+	_ = w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: apitest.Object{"sign_in_settings": settings, "redirect_uris": []string{"app.example"}}})
 }
 
 // ClientOf returns the credentials in a response as "id:secret".

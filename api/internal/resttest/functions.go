@@ -61,7 +61,7 @@ func (s *Shop) Deployment(code string) apitest.Call {
 }
 
 // Deploy deploys code, preceded by [Prelude].
-func (s *Shop) Deploy(code string) { s.T.Helper(); s.OK(s.Deployment(code)) }
+func (s *Shop) Deploy(code string) { s.T.Helper(); _ = s.OK(s.Deployment(code)) }
 
 // AsAdmin sends a request under the application as an administrator.
 func (s *Shop) AsAdmin(method, path string, body any) apitest.Result {
@@ -128,7 +128,7 @@ func (s *Shop) CreateCubes(count int) {
 	for i := range list {
 		list[i] = apitest.Object{"name": fmt.Sprint("c", i), "n": 1}
 	}
-	s.AsAdmin("POST", "/cubes", list)
+	_ = s.AsAdmin("POST", "/cubes", list)
 }
 
 // WantCubesTotal checks the sum of the property n of all cubes. [Evaluators] must be deployed.

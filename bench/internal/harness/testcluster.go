@@ -191,6 +191,7 @@ func (b *TestCluster) Dir() string {
 	return filepath.Join(b.Scratch, fmt.Sprintf("cluster%d", b.Clusters))
 }
 
+// Config returns the configuration for starting the nodes that the flags select.
 func (b *TestCluster) Config() cluster.Config {
 	env := b.Env
 	// Disable the shutdown delay, because there is no load balancer to wait for. An explicit

@@ -23,8 +23,8 @@ type subscriberGroup struct {
 	reading  sync.WaitGroup
 }
 
-// open opens a stream and returns after receiving the initial query result. On loopback, each client
-// uses its own source address, because the server limits the number of streams per client.
+// open opens a stream and returns after receiving the initial query result. On loopback, each
+// client uses its own source address, because the server limits the number of streams per client.
 func (a *subscriberGroup) open(at client.Target, path string) error {
 	dialer := net.Dialer{Timeout: client.Timeout}
 	if to, err := netip.ParseAddrPort(at.Addr); err == nil && to.Addr().IsLoopback() && to.Addr().Is4() {

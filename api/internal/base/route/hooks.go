@@ -42,6 +42,6 @@ type Site interface {
 	Serve(req *wire.Request, admit func(*wire.Application) error) (*wire.Response, error)
 }
 
-// PortalPath is the URL path of the admin portal. It ends with a slash because the portal's files use
-// relative URLs.
+// PortalPath is the URL path of the admin portal. It ends with a slash because the portal's files
+// use relative URLs.
 const PortalPath = "/portal/"

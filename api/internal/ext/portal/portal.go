@@ -20,8 +20,8 @@ import (
 	"github.com/trellisdb/trellis/web"
 )
 
-// Install adds the routes that serve the portal's files. They require no authentication, because the
-// files contain no user data.
+// Install adds the routes that serve the portal's files. They require no authentication, because
+// the files contain no user data.
 func Install(h *ext.Host) { h.AddRoutes(allRoutes()...) }
 
 var allRoutes = sync.OnceValue(newRoutes)

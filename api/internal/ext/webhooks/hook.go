@@ -34,8 +34,8 @@ type hook struct {
 
 	Secret          uint64 `json:"secret"`                // version number of the current secret, starting at 1
 	OldSecretExpiry int64  `json:"formerUntil,omitempty"` // time until which messages are also signed with the previous secret
-	// SealedSecret and SealedOldSecret are nil for a secret from release 0.2 or earlier, which is derived
-	// from the master key and its version number.
+	// SealedSecret and SealedOldSecret are nil for a secret from release 0.2 or earlier, which is
+	// derived from the master key and its version number.
 	SealedSecret    []byte `json:"sealedSecret,omitempty"`
 	SealedOldSecret []byte `json:"sealedOldSecret,omitempty"`
 

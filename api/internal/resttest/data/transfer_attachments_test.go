@@ -122,7 +122,7 @@ func TestClientDisconnectDuringExport(t *testing.T) {
 			t.Errorf("HEAD: %v %d", err, a.Status)
 		}
 		ctx, cancel := context.WithCancel(w.Context())
-		abortExport(w, ctx, cancel)
+		abortExport(ctx, w, cancel)
 	}
 	waittest.Until(t, "others can export", func() bool {
 		a, err := w.Do("GET", "/acme/shop/export?format=ndjson", w.Admin, "")

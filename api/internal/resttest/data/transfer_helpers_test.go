@@ -38,7 +38,7 @@ func unzip(t *testing.T, b []byte) string {
 }
 
 // abortExport starts an export and disconnects after reading a few bytes.
-func abortExport(w *resttest.TransferEnv, ctx context.Context, cancel func()) {
+func abortExport(ctx context.Context, w *resttest.TransferEnv, cancel func()) {
 	w.Helper()
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, w.URL+"/acme/shop/export?format=ndjson", nil)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -45,10 +46,7 @@ func TestHookVerdictsReachEveryRoute(t *testing.T) {
 	var hook fakeHook
 	var proposer *validation.Proposer
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Direct: true, Config: func(c *server.Config) {
-		c.Proposer = func(p cluster.Proposer) cluster.Proposer {
-			proposer = p.(*cluster.Chain).Proposer.(*validation.Proposer)
-			return p
-		}
+		c.TestExtension = func(h *ext.Host) { proposer = h.Writes.Proposer.(*validation.Proposer) }
 	}})
 	if err != nil {
 		t.Fatal(err)

@@ -37,8 +37,8 @@ var serverManagedProperties = []string{
 // clientProperties lists the notification properties with which clients control delivery.
 var clientProperties = []string{"payloads", "canceled", "deliver", "expire", "filters", "priority", "useGraph", "debug", "saveReceipts"}
 
-// isAmbiguous reports whether encoding/json, which decodes stored notifications, and [casefold.String]
-// disagree on whether key names a predefined property. An example is "ſtarted".
+// isAmbiguous reports whether encoding/json, which decodes stored notifications, and
+// [casefold.String] disagree on whether key names a predefined property. An example is "ſtarted".
 func isAmbiguous(key string) bool {
 	differs := func(name string) bool { return strings.EqualFold(key, name) != casefold.Equal(key, name) }
 	return slices.ContainsFunc(serverManagedProperties, differs) || slices.ContainsFunc(clientProperties, differs)

@@ -50,7 +50,8 @@ func (w *pushWorld) reachedDevices(id string, names map[string]string) string {
 }
 
 // targets is a subtest that sends a notification to each kind of target, such as a device, a user
-// or a group. Alternative path syntaxes are covered by TestTargets in api/internal/usergrid/notifications.
+// or a group. Alternative path syntaxes are covered by TestTargets in
+// api/internal/usergrid/notifications.
 func targets(t *testing.T, w *pushWorld) {
 	names := w.createUsersAndDevices()
 	const everyone, users, team = "ana0 ana1 bo0 bo1 cy0 cy1 lone", "ana0 ana1 bo0 bo1 cy0 cy1", "ana0 ana1 bo0 bo1"
