@@ -165,6 +165,7 @@ func TestSignInWithPin(t *testing.T) {
 
 // TestAudit verifies that each account operation is logged once and without secrets.
 func TestAudit(t *testing.T) {
+	apitest.RequireExtension(t, "audit")
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	w.OK(apitest.Call{Method: "POST", Path: "/management/orgs/acme/apps", Token: w.Acme.Owner, Body: apitest.Object{"name": "noted"}, Header: map[string]string{"X-Request-Id": "req-1"}})

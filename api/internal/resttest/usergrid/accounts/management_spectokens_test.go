@@ -91,8 +91,6 @@ func TestExamplesOfTokens(t *testing.T) {
 		// Section 7 of the token specification: other ways to obtain a user's token.
 		{"GET", "/acme/shop/users/lee/token?ttl=5000", acme.AppToken, nil, "200", "access_token expires_in=5 user.username=lee"},
 		{"GET", "/acme/shop/users/lee/token", acme.User, nil, "403 unauthorized_client", "!exception"},
-		{"GET", "/acme/shop/auth/facebook", "", nil, "401 unauthorized", ""},
-		{"GET", "/acme/sandbox/auth/facebook", "", nil, "400 invalid_request", "error_description=missing_access_token !exception"},
 		// Section 8 of the token specification: revoking tokens.
 		{"PUT", "/acme/shop/users/lee/revoketoken", acme.User, nil, resttest.IllegalArgument, ""},
 		{"PUT", "/acme/shop/users/lee/revoketoken?token=" + spare, "", nil, "200", "action=revoked_user_token timestamp duration !params"},
@@ -165,4 +163,13 @@ func TestExamplesOfTokens(t *testing.T) {
 	if a := w.Rejected("401 unauthorized", apitest.Call{Path: "/apps", Basic: apitest.SuperuserName + ":x"}); a.Header.Get("WWW-Authenticate") != `Basic realm="Usergrid Authentication"` {
 		t.Errorf("%v", a.Header)
 	}
+}
+
+func TestExamplesOfSignInWithFacebook(t *testing.T) {
+	apitest.RequireExtension(t, "signin/providers")
+	t.Parallel()
+	runExamples(apitest.NewWorld(t), []specExample{
+		{"GET", "/acme/shop/auth/facebook", "", nil, "401 unauthorized", ""},
+		{"GET", "/acme/sandbox/auth/facebook", "", nil, "400 invalid_request", "error_description=missing_access_token !exception"},
+	})
 }

@@ -89,6 +89,7 @@ func TestFilesInObjectStore(t *testing.T) {
 // TestFileIsMovedDeletedAndImportedAgain follows a file from the cluster to the object store, while
 // it is being read, and then through a deletion, an import and the loss of its object.
 func TestFileIsMovedDeletedAndImportedAgain(t *testing.T) {
+	apitest.RequireExtension(t, "transfer")
 	t.Parallel()
 	store := objectstest.Start(t, "data")
 	bucket, err := objects.Open(store.Config("data"))

@@ -106,6 +106,7 @@ func TestFileURLAndName(t *testing.T) {
 }
 
 func TestFileURLsFollowAccessRules(t *testing.T) {
+	apitest.RequireExtension(t, "thumbnail")
 	g, a := apitest.NewPrivateApp(t)
 	guest, admin := &assetClient{g}, &assetClient{a}
 	admin.OK("DELETE", "/roles/default/permissions?permission="+url.QueryEscape("get,post,put,delete:/**"), "")
@@ -153,6 +154,7 @@ func TestFileURLsFollowAccessRules(t *testing.T) {
 }
 
 func TestSignedURLs(t *testing.T) {
+	apitest.RequireExtension(t, "thumbnail")
 	runAssetTest(t, func(t *testing.T, r *assetClient) {
 		r.as(r.Admin).OK("PUT", "/docs/_settings", `{"thumbnails":["8x8","4x4"]}`)
 		file := photo(t, 16, 16)
@@ -189,6 +191,7 @@ func TestSignedURLs(t *testing.T) {
 }
 
 func TestThumbnails(t *testing.T) {
+	apitest.RequireExtension(t, "thumbnail")
 	t.Parallel()
 	var log apitest.LogBuffer
 	r := newClientWithOptions(t, apitest.Options{Log: &log, Direct: true, Config: func(c *server.Config) { c.API.LogRequests = true }})
@@ -271,8 +274,10 @@ func TestFileMetadataCannotBeForged(t *testing.T) {
 		guest.upload("PUT", "/docs/d", part{"file", "a.jpg", "", jpeg(500)})
 		guest.Fails("POST", "/docs", `{"File-Metadata.content-type":"image/png"}`, 400, "illegal_argument")
 		guest.Fails("PUT", "/docs/d", `{"file-metadata.content-length":1}`, 400, "illegal_argument")
-		for _, add := range []string{`{"file-metadata.content-length":-1}`, `{"file-metadata":{"content-length":-1}}`} {
-			guest.Fails("POST", "/_batch", `{"operations":[{"method":"PUT","path":"/docs/d","add":`+add+`}]}`, 400, "illegal_argument")
+		if !apitest.WithoutExtensions() {
+			for _, add := range []string{`{"file-metadata.content-length":-1}`, `{"file-metadata":{"content-length":-1}}`} {
+				guest.Fails("POST", "/_batch", `{"operations":[{"method":"PUT","path":"/docs/d","add":`+add+`}]}`, 400, "illegal_argument")
+			}
 		}
 		guest.OK("PUT", "/docs/d", `{"file-metadata.content-length":null,"file-metadata2.a":1}`)
 	})
@@ -293,6 +298,7 @@ func (b vanishingBucket) Get(ctx context.Context, key string, offset, size int64
 }
 
 func TestThumbnailOfFileThatIsBeingReplaced(t *testing.T) {
+	apitest.RequireExtension(t, "thumbnail")
 	t.Parallel()
 	bucket, err := objects.Open(objectstest.Start(t, "data").Config("data"))
 	if err != nil {

@@ -48,10 +48,12 @@ func TestUnevaluableConditionsAreRejected(t *testing.T) {
 	rejected("DELETE", "/users?ql=not+activated='true'", "")
 	rejected("GET", "/books?ql=select+author.country,count(*)+group+by+author.country", "")
 	rejected("POST", "/devices;ql=not%20created='x'/notifications", `{"payloads":{"web":"x"}}`)
-	for condition, want := range map[string]string{"not author.country = 'NO'": "through a reference", "not created > '2020'": "cannot evaluate"} {
-		a := r.Fails("POST", "/_batch", `{"operations":[{"method":"DELETE","path":"/books/b","if":"`+condition+`"}]}`, 400, "illegal_argument")
-		if !strings.Contains(a.Body, want) {
-			t.Errorf("batch with %s: %s", condition, a.Body)
+	if !apitest.WithoutExtensions() {
+		for condition, want := range map[string]string{"not author.country = 'NO'": "through a reference", "not created > '2020'": "cannot evaluate"} {
+			a := r.Fails("POST", "/_batch", `{"operations":[{"method":"DELETE","path":"/books/b","if":"`+condition+`"}]}`, 400, "illegal_argument")
+			if !strings.Contains(a.Body, want) {
+				t.Errorf("batch with %s: %s", condition, a.Body)
+			}
 		}
 	}
 	r.OK("GET", "/books?ql=select+keep,count(*)+group+by+keep", "")

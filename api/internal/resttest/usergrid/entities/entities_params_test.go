@@ -26,8 +26,10 @@ func TestUnknownParameterRejectsBulkWrite(t *testing.T) {
 		r.Fails("PUT", path, `{"changed":true}`, 400, "illegal_argument")
 		r.Fails("DELETE", path, "", 400, "illegal_argument")
 	}
-	for _, path := range []string{"/cats?name=x&limit=1", "/cats;limit=1", "/cats/*", "/cats"} {
-		r.Fails("POST", "/_batch", `{"operations":[{"method":"DELETE","path":"`+path+`"}]}`, 400, "illegal_argument")
+	if !apitest.WithoutExtensions() {
+		for _, path := range []string{"/cats?name=x&limit=1", "/cats;limit=1", "/cats/*", "/cats"} {
+			r.Fails("POST", "/_batch", `{"operations":[{"method":"DELETE","path":"`+path+`"}]}`, 400, "illegal_argument")
+		}
 	}
 	for _, query := range []string{"ql=name='x'", "name=x", "updatedBefore=1"} {
 		r.Fails("POST", "/cats/_clear?"+query, "", 400, "illegal_argument")

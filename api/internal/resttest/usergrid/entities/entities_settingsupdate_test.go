@@ -35,6 +35,9 @@ func TestSettingsUpdateKeepsUnnamedSettings(t *testing.T) {
 		"fields": `["a","b"]`, "indexes": `[["a","b desc"]]`, "queueIndex": `"async"`, "indexConsistency": `"latest"`,
 		"rules": `{"update":"false"}`, "stamp": `{"a":1}`, "schema": `{"type":"object"}`,
 	}
+	if apitest.WithoutExtensions() {
+		delete(updates, "schema")
+	}
 	var wg sync.WaitGroup
 	for name, value := range updates {
 		wg.Go(func() {

@@ -39,9 +39,11 @@ func TestTimesDoNotComeFromChosenUUID(t *testing.T) {
 				wantServerTime(path, e, "published")
 			}
 		}
-		path := "/memos/" + newID()
-		r.OK("POST", "/_batch"+tc.query, `{"operations":[{"method":"PUT","path":"`+path+`","body":{"n":1}}]}`)
-		wantServerTime("batch "+path, r.OK("GET", path, "").Entity(), "created", "modified")
+		if !apitest.WithoutExtensions() {
+			path := "/memos/" + newID()
+			r.OK("POST", "/_batch"+tc.query, `{"operations":[{"method":"PUT","path":"`+path+`","body":{"n":1}}]}`)
+			wantServerTime("batch "+path, r.OK("GET", path, "").Entity(), "created", "modified")
+		}
 
 		e := r.OK("PUT", "/memos/"+newID()+tc.query, `{"created":1000}`).Entity()
 		wantServerTime("with created", e, "modified")

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/push"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/push/providertest"
@@ -416,11 +417,13 @@ func TestNotifierSecretsStaySecret(t *testing.T) {
 	if n := len(w.ok("GET", "/notifiers?ql=apiKey='legacy-server-key'%20or%20apiKey%20contains%20'legacy'", "").Entities()); n != 0 {
 		t.Errorf("query by secret returned %d notifiers, want 0", n)
 	}
-	a, err := w.Do("GET", w.App+"/export?format=ndjson", w.Admin, "")
-	if err != nil || a.Status != http.StatusOK || !strings.Contains(a.Body, `"droid"`) {
-		t.Fatalf("export: %v %d %.300s", err, a.Status, a.Body)
+	if !apitest.WithoutExtensions() {
+		a, err := w.Do("GET", w.App+"/export?format=ndjson", w.Admin, "")
+		if err != nil || a.Status != http.StatusOK || !strings.Contains(a.Body, `"droid"`) {
+			t.Fatalf("export: %v %d %.300s", err, a.Status, a.Body)
+		}
+		clean("the export", a.Body, secrets...)
 	}
-	clean("the export", a.Body, secrets...)
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
