@@ -438,7 +438,7 @@ func TestNotifierSecretsStaySecret(t *testing.T) {
 	// Search the data files for secrets. To prove that the search works, also look for a value that
 	// is known to be stored in them.
 	found := false
-	err = filepath.WalkDir(w.dir, func(path string, d os.DirEntry, err error) error {
+	err := filepath.WalkDir(w.dir, func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
