@@ -78,7 +78,7 @@ test('the React and offline guides compile against the installed package', () =>
     'guides/offline.md',
     'guides/optimistic-ui.md',
   ]) {
-    const text = readFileSync(join(here, '../../docs', page), 'utf8')
+    const text = readFileSync(join(here, '../docs', page), 'utf8')
     const files = [...text.matchAll(/^```tsx?\n\/\/ (src\/\S+)\n(.*?)^```/gms)]
     assert.ok(files.length >= (page.includes('optimistic') ? 1 : 2), page)
     for (const [, name, code] of files) write(name, code)

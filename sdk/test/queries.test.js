@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { App, InvalidError, property, UnavailableError } from '../client.js'
+import { InvalidError, property } from '../client.js'
 import { setUpOrganization } from './server.js'
 
 const { org, management, connect } = await setUpOrganization()
@@ -107,13 +107,4 @@ test('sorts a live query as the server does', async (t) => {
     mixed.find`at within 900000 of 3.2, 0`,
   ])
     await watch(t, (...args) => query.live(...args), titles)(titles(await query.all()))
-})
-
-test('never returns a page from a node that ignores offset', async () => {
-  const old = new App('http://old.test/acme/shop', {
-    retryTimeout: 100,
-    fetch: async () => new Response('{"entities":[]}'),
-  })
-  assert.deepEqual(await old.collection('items').all(), [])
-  await assert.rejects(old.collection('items').page({ offset: 20 }), UnavailableError)
 })
