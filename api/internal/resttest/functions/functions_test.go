@@ -207,7 +207,7 @@ func TestContentionOnThreeNodes(t *testing.T) {
 			if (all.some(e => e.name === 'a' + i)) await ctx.collection('accounts').delete('a' + i)
 		})`)
 	s.AsAdmin("PUT", "/checks/_settings", `{"schema":{"properties":{"n":{"type":"integer"}}}}`)
-	clients, sourceMapBytes := testscale.Pick(16, 64), testscale.Pick(1<<10, 5<<20)
+	clients := testscale.Pick(16, 64)
 	for _, name := range []string{"plains", "checks"} {
 		s.AsAdmin("POST", "/"+name, `{"name":"a","n":0}`)
 		callConcurrently(s, clients, func(int) apitest.Call { return resttest.FunctionCall(s.AdminToken, "bump", `"`+name+`"`) })
@@ -219,6 +219,15 @@ func TestContentionOnThreeNodes(t *testing.T) {
 	if got := callConcurrently(s, 4, func(i int) apitest.Call { return resttest.FunctionCall(s.AdminToken, "leave", strconv.Itoa(i)) }); got[200] != 3 {
 		t.Errorf("write skew: %v", got)
 	}
+}
+
+func TestLargestBundleRunsOnThreeNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("loads 4 MiB of code on each of three nodes")
+	}
+	t.Parallel()
+	s := resttest.ShopIn(apitest.NewClusterWorld(t))
+	sourceMapBytes := testscale.Pick(1<<10, 5<<20)
 	large := s.Deployment("")
 	large.Body = apitest.Object{"code": resttest.Prelude + "export const one = query(() => 1) //" + strings.Repeat("x", 4<<20-200), "sourceMap": strings.Repeat(" ", sourceMapBytes)}
 	s.OK(large)
