@@ -107,7 +107,9 @@ http2:
 
 # The race detector makes tests CPU-bound, so clusters time out if many tests run in parallel. It
 # needs cgo and compiles every package again.
-RACE_TEST = $(GO) test -race -vet=off $(if $(SHORT),./node $(REST),$(RACE))
+RACE_TEST = $(GO) test -race -vet=off $(if $(SHORT),$(SHORT_RACE_PACKAGES),$(RACE))
+SHORT_RACE_PACKAGES = $(sort $(dir $(shell grep -rlE '^func ($(subst $(space),|,$(strip $(SHORT_RACE))))' \
+	--include='*_test.go' ./node/*_test.go ./api/internal/resttest)))
 race:
 	$(RACE_TEST) -p 1 -parallel 2 -timeout 90m $(call short_run,$(SHORT_RACE)) -skip $(call pattern,$(HEAVY))
 
