@@ -28,8 +28,8 @@ func writeFiles(t *testing.T, dir string, files map[string]string) {
 // TestImportExposesNoData imports from each source system into an application in open access mode,
 // and verifies that an application user cannot access private data.
 func TestImportExposesNoData(t *testing.T) {
+	t.Parallel()
 	s := apitest.Start(t)
-	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", apitest.SuperuserPassword)
 	// start creates an application with one user. It returns the test environment, the user's token
 	// and a function that imports data into the application.
 	start := func(t *testing.T, app, access string) (w *apitest.World, user string, run func(from, dir string, flags ...string) (string, error)) {
@@ -37,7 +37,7 @@ func TestImportExposesNoData(t *testing.T) {
 		w.OK(apitest.Call{Method: "POST", Path: "/management/orgs/acme/apps", Token: s.Admin, Body: apitest.Object{"name": app, "access": access}})
 		w.OK(apitest.Call{Method: "POST", Path: "/acme/" + app + "/users", Body: apitest.Object{"username": "eve", "password": "pw4eve"}})
 		return w, w.UserToken("acme/"+app, "eve", "pw4eve"), func(from, dir string, flags ...string) (string, error) {
-			return execute(t, append([]string{"import", "--url", s.URL, "--superuser", apitest.SuperuserName, "--credentials", "--org", "acme", "--app", app, "--from", from, dir}, flags...)...)
+			return runWithConverter(t, s, append([]string{"import", "--credentials", "--org", "acme", "--app", app, "--from", from, dir}, flags...)...)
 		}
 	}
 	// wantAdminOnly verifies that the test value "s3cret" at each path is visible to an
@@ -57,7 +57,7 @@ func TestImportExposesNoData(t *testing.T) {
 	}
 
 	t.Run("PocketBase", func(t *testing.T) {
-		useConverter(t)
+		buildConverter(t)
 		var archive, compressed bytes.Buffer
 		z, gz := zip.NewWriter(&archive), gzip.NewWriter(&compressed)
 		_, err := z.Create("data.db")
@@ -127,7 +127,7 @@ func TestImportExposesNoData(t *testing.T) {
 	})
 
 	t.Run("Parse", func(t *testing.T) {
-		useConverter(t)
+		buildConverter(t)
 		dir := t.TempDir()
 		const public = `"find":{"*":true},"get":{"*":true}`
 		writeFiles(t, dir, map[string]string{
@@ -154,7 +154,7 @@ func TestImportExposesNoData(t *testing.T) {
 	})
 
 	t.Run("Parse ACLs", func(t *testing.T) {
-		useConverter(t)
+		buildConverter(t)
 		const hash = `"_hashed_password":"$2b$10$YllbNAPTwBtBwukGAWh2du3W7hwTb0x0A3cGcqAu/9lMmsXvfnDHq"`
 		dir := t.TempDir()
 		writeFiles(t, dir, map[string]string{
@@ -209,7 +209,7 @@ func TestImportExposesNoData(t *testing.T) {
 	})
 
 	t.Run("existing collections", func(t *testing.T) {
-		useConverter(t)
+		buildConverter(t)
 		// source creates a PocketBase directory with one record, which has a file.
 		source := func(collection, id, rule string) string {
 			dir, scripts := t.TempDir(), t.TempDir()
@@ -248,7 +248,7 @@ func TestImportExposesNoData(t *testing.T) {
 		w, _, _ := start(t, "source", "owner")
 		w.OK(apitest.Call{Method: "POST", Path: "/acme/source/folders", Token: s.Admin, Body: apitest.Object{"path": "/s3cret", "owner": "0a1b2c33-ad85-11e4-8a6f-0242ac110002"}})
 		file := filepath.Join(t.TempDir(), "export.ndjson")
-		if out, err := execute(t, "export", "--url", s.URL, "--superuser", apitest.SuperuserName, "--org", "acme", "--app", "source", "-o", file); err != nil {
+		if out, err := runWithConverter(t, s, "export", "--org", "acme", "--app", "source", "-o", file); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		w, _, run := start(t, "target", "open")
@@ -275,15 +275,15 @@ func TestImportExposesNoData(t *testing.T) {
 // TestImportKeepsValues verifies that values survive which the server changes or drops in an
 // ordinary write, and that the command fails for input that it does not understand.
 func TestImportKeepsValues(t *testing.T) {
-	useConverter(t)
+	t.Parallel()
+	buildConverter(t)
 	s := apitest.Start(t)
-	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", apitest.SuperuserPassword)
 	w := &apitest.World{T: t, Server: s}
 	w.OK(apitest.Call{Method: "POST", Path: "/management/orgs/acme/apps", Token: s.Admin, Body: apitest.Object{"name": "values", "access": "owner"}})
 	run := func(from string, files map[string]string) (string, error) {
 		dir := t.TempDir()
 		writeFiles(t, dir, files)
-		return execute(t, "import", "--url", s.URL, "--superuser", apitest.SuperuserName, "--org", "acme", "--app", "values", "--replace", "--from", from, dir)
+		return runWithConverter(t, s, "import", "--org", "acme", "--app", "values", "--replace", "--from", from, dir)
 	}
 
 	const id = "0A1B2C33-AD85-11E4-8A6F-0242AC110002"

@@ -50,11 +50,18 @@ func buildConverter(t *testing.T) {
 	}
 }
 
-// useConverter is like buildConverter, and also adds the program to the PATH of this process.
-func useConverter(t *testing.T) {
+// runWithConverter runs a command against s in a child process that has binDir in its PATH. It
+// returns the command's output up to its final error message, and that message as an error.
+func runWithConverter(t *testing.T, s *apitest.Server, args ...string) (string, error) {
 	t.Helper()
-	buildConverter(t)
-	prependToPath(t, binDir)
+	cmd := exec.CommandContext(t.Context(), binary, append(args, "--url", s.URL, "--superuser", apitest.SuperuserName)...)
+	cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+apitest.SuperuserPassword, "PATH="+binDir+string(os.PathListSeparator)+os.Getenv("PATH"))
+	text, err := cmd.CombinedOutput()
+	out := "\n" + string(text)
+	if at := strings.LastIndex(out, "\ntrellis: "); err != nil && at >= 0 {
+		return out[:at], errors.New(out[at+1:])
+	}
+	return out, err
 }
 
 func prependToPath(t *testing.T, dir string) {

@@ -26,6 +26,7 @@ func TestDataModelSurvivesLeaderKills(t *testing.T) {
 	if testing.Short() {
 		t.Skip("kills the leader of a cluster of processes")
 	}
+	t.Parallel()
 	c := startTestCluster(t)
 	client := newClient()
 	defer client.CloseIdleConnections()
