@@ -72,7 +72,7 @@ func (b *builder) build() error {
 		s.sortEntries()
 		return nil
 	}
-	p, app, c := b.c.Partition, b.c.App, b.c.ID
+	p, app, c := b.c.Partition, b.c.App, b.c.Storage
 	start := len(s.arena)
 	s.arena = keys.AppendCreated(s.arena, p, app, c, b.e.Created, b.e.Seq)
 	s.add(start, len(s.arena))
@@ -130,7 +130,7 @@ func (b *builder) addOmissions() {
 	for i := 0; i < len(b.omitted); {
 		bucket := b.omitted[i].bucket()
 		start := len(s.arena)
-		s.arena = keys.AppendTail(keys.AppendLeftOut(s.arena, b.c.Partition, b.c.App, b.c.ID, bucket), b.e.Seq)
+		s.arena = keys.AppendTail(keys.AppendLeftOut(s.arena, b.c.Partition, b.c.App, b.c.Storage, bucket), b.e.Seq)
 		middle := len(s.arena)
 		for ; i < len(b.omitted) && b.omitted[i].bucket() == bucket; i++ {
 			mark := b.omitted[i].mark()
@@ -192,7 +192,7 @@ func (b *builder) Scalar(path []byte, v *entity.Value) {
 	}
 	s := b.set
 	start := len(s.arena)
-	s.arena = keys.AppendOrdered(s.arena, b.c.Partition, b.c.App, b.c.ID, number)
+	s.arena = keys.AppendOrdered(s.arena, b.c.Partition, b.c.App, b.c.Storage, number)
 	s.arena = keys.AppendTail(keys.AppendValue(s.arena, v), b.e.Seq)
 	if b.add(start, len(s.arena)) && v.Class == entity.StringClass {
 		b.addWords(number, v.String)
@@ -214,7 +214,7 @@ func (b *builder) Point(path []byte, lat, lng float64) {
 	}
 	s := b.set
 	start := len(s.arena)
-	s.arena = keys.AppendCell(keys.AppendGeo(s.arena, b.c.Partition, b.c.App, b.c.ID, number), cell)
+	s.arena = keys.AppendCell(keys.AppendGeo(s.arena, b.c.Partition, b.c.App, b.c.Storage, number), cell)
 	s.arena = keys.AppendTail(s.arena, b.e.Seq)
 	middle := len(s.arena)
 	s.arena = keys.AppendPoint(s.arena, lat, lng)
@@ -248,7 +248,7 @@ func (b *builder) addWords(number entity.PropertyID, text string) {
 		}
 		s := b.set
 		start := len(s.arena)
-		s.arena = keys.AppendWords(s.arena, b.c.Partition, b.c.App, b.c.ID, number)
+		s.arena = keys.AppendWords(s.arena, b.c.Partition, b.c.App, b.c.Storage, number)
 		s.arena = keys.AppendTail(keys.AppendWord(s.arena, word), b.e.Seq)
 		if !b.add(start, len(s.arena)) {
 			return
@@ -404,7 +404,7 @@ func (b *builder) combine(c *entity.Composite) {
 	for {
 		s := b.set
 		start := len(s.arena)
-		s.arena = keys.AppendComposite(s.arena, b.c.Partition, b.c.App, b.c.ID, c.Number)
+		s.arena = keys.AppendComposite(s.arena, b.c.Partition, b.c.App, b.c.Storage, c.Number)
 		var flags byte
 		repeated := false
 		for k := range c.Keys {

@@ -150,7 +150,7 @@ func (s *Set) addConstraints(c *Collection, plan *entity.IndexPlan, e *entity.En
 			return work.ErrExceeded
 		}
 		start := len(s.arena)
-		s.arena = keys.AppendTail(keys.AppendConstraint(s.arena, c.Partition, c.App, c.ID, k.Number, value), e.Seq)
+		s.arena = keys.AppendTail(keys.AppendConstraint(s.arena, c.Partition, c.App, c.Storage, k.Number, value), e.Seq)
 		s.add(start, len(s.arena))
 	}
 	return nil

@@ -20,6 +20,7 @@ type Collection struct {
 	Partition  entity.Partition
 	App        entity.AppID
 	ID         entity.CollectionID
+	Storage    entity.StorageID
 	Unique     []entity.Unique
 	Properties Properties
 	Limits     *Limits // indexing limits; nil selects the defaults
@@ -205,7 +206,7 @@ func (s *Set) addUnique(c *Collection, e *entity.Entity) error {
 				continue
 			}
 			start := len(s.arena)
-			s.arena = keys.AppendUnique(s.arena, c.Partition, c.App, c.ID, u.ID, text)
+			s.arena = keys.AppendUnique(s.arena, c.Partition, c.App, c.Storage, u.ID, text)
 			middle := len(s.arena)
 			s.arena = keys.AppendSeq(s.arena, e.Seq)
 			added := s.add(start, middle)

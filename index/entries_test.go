@@ -35,7 +35,7 @@ func (n propertyIDs) Known(path string) (entity.PropertyID, bool) {
 
 func usersCollection(n propertyIDs) Collection {
 	n["username"], n["email"] = 1, 2
-	return Collection{Partition: 1, App: 16, ID: 2, Unique: []entity.Unique{{Name: "username", ID: 1}, {Name: "email", ID: 2}}, Properties: n}
+	return Collection{Partition: 1, App: 16, ID: 2, Storage: 2, Unique: []entity.Unique{{Name: "username", ID: 1}, {Name: "email", ID: 2}}, Properties: n}
 }
 
 // planOf builds an index plan from the "none", "fields" and "composites" arguments of a directive

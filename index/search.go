@@ -113,7 +113,7 @@ func (s *Set) addSearch(c *Collection, k *entity.Constraint, e *entity.Entity) e
 	}
 	for word := range found.words { // The order is irrelevant, because the set is sorted later.
 		start := len(s.arena)
-		s.arena = keys.AppendTail(keys.AppendWord(keys.AppendSearch(s.arena, c.Partition, c.App, c.ID, k.Number), word), e.Seq)
+		s.arena = keys.AppendTail(keys.AppendWord(keys.AppendSearch(s.arena, c.Partition, c.App, c.Storage, k.Number), word), e.Seq)
 		s.add(start, len(s.arena))
 	}
 	return nil

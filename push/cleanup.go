@@ -16,12 +16,16 @@ func findReceipts(v *storage.View, app entity.AppID, notification entity.ID, lim
 	if err != nil || !ok {
 		return nil, err
 	}
-	property, ok, err := storage.PropertyID(v, app, c, "notificationuuid")
+	id, err := v.StorageOf(app, c)
+	if err != nil {
+		return nil, err
+	}
+	property, ok, err := storage.PropertyID(v, app, id, "notificationuuid")
 	if err != nil || !ok {
 		return nil, err
 	}
 	text := notification.String()
-	prefix := keys.AppendValue(keys.AppendOrdered(nil, v.Partition(), app, c, property), &entity.Value{Class: entity.StringClass, String: text})
+	prefix := keys.AppendValue(keys.AppendOrdered(nil, v.Partition(), app, id, property), &entity.Value{Class: entity.StringClass, String: text})
 	it, err := v.Scan(prefix, keys.Successor(prefix))
 	if err != nil {
 		return nil, err

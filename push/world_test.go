@@ -201,7 +201,7 @@ func allOf(v *storage.View, collection string) (list []entity.Entity, err error)
 	if err != nil || !ok {
 		return nil, err
 	}
-	it, err := v.Scan(keys.EntityRange(v.Partition(), app, c))
+	it, err := v.Scan(keys.EntityRange(v.Partition(), app, c.FirstStorage()))
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 type catalog struct {
 	s        *search
 	c        entity.CollectionID
+	storage  entity.StorageID
 	settings *entity.Settings
 	known    map[string]*property
 	counted  bool
@@ -34,7 +35,7 @@ type property struct {
 }
 
 func (s *search) newCatalog(settings *entity.Settings) *catalog {
-	return &catalog{s: s, c: s.req.From.ID, settings: settings, known: make(map[string]*property)}
+	return &catalog{s: s, c: s.req.From.ID, storage: s.storageOf(s.req.From.ID), settings: settings, known: make(map[string]*property)}
 }
 
 // indexed reports whether indexing is enabled for all entities in the collection, so that at least
@@ -63,7 +64,7 @@ func (c *catalog) property(name string) *property {
 	p.usable = c.settings.Usable(name) && !c.s.tooManyUnindexed(name)
 	if p.usable {
 		var err error
-		p.id, p.hasID, err = storage.PropertyID(c.s.view, c.s.req.App, c.c, name)
+		p.id, p.hasID, err = storage.PropertyID(c.s.view, c.s.req.App, c.storage, name)
 		c.s.fail(err)
 		// If no entity has the property and a read rule applies, behave as if the property had an
 		// empty index. Otherwise the choice of query plan would reveal whether an entity that is
@@ -85,7 +86,7 @@ func (c *catalog) loadStats(p *property) {
 		return
 	}
 	var err error
-	p.present, p.multiValued, err = storage.ReadPropertyStats(c.s.view, c.s.req.App, c.c, p.id)
+	p.present, p.multiValued, err = storage.ReadPropertyStats(c.s.view, c.s.req.App, c.storage, p.id)
 	p.counted = true
 	c.s.fail(err)
 }

@@ -357,6 +357,8 @@ type search struct {
 	key, pos        []byte       // scratch buffers
 	offset, skipped int          // number of matches to skip before the page starts, and number skipped so far
 	aggregation     *Aggregation // result of an aggregate query
+
+	storage entity.StorageID // last result of storageOf
 }
 
 // fail records err unless an error is already recorded, and reports whether the search has failed.

@@ -23,7 +23,7 @@ func (s *search) firstRank() (uint64, bool) {
 // resume.
 func (s *search) scanInOrder(l *matcher, from uint64, a attempt) (next uint64, done bool) {
 	c := s.req.From.ID
-	all := s.scan(keys.EntityRange(s.view.Partition(), s.req.App, c))
+	all := s.scan(keys.EntityRange(s.view.Partition(), s.req.App, s.storageOf(c)))
 	defer s.explain(func() *Plan { return s.scanPlan(all, l != nil) })
 	if s.req.Limit == 0 {
 		return 0, true
@@ -84,7 +84,7 @@ func (s *search) seekRank(all *scan, c entity.CollectionID, from uint64) bool {
 		}
 		return all.first()
 	}
-	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, c, s.order.seq(from))
+	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, s.storageOf(c), s.order.seq(from))
 	if !s.order.oldest {
 		return all.seek(s.key)
 	}
@@ -107,7 +107,7 @@ func (s *search) scanForTop(l *matcher) { s.scanRemaining(l, s.newTopK(), nil) }
 // which may be nil.
 func (s *search) scanRemaining(l *matcher, found *topK, seen *seqSet) {
 	c := s.req.From.ID
-	all := s.scan(keys.EntityRange(s.view.Partition(), s.req.App, c))
+	all := s.scan(keys.EntityRange(s.view.Partition(), s.req.App, s.storageOf(c)))
 	defer s.explain(func() *Plan { return parentPlan("sort", s.scanPlan(all, true)) })
 	if s.req.Limit == 0 {
 		return

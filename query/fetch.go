@@ -20,6 +20,16 @@ const (
 	maxAdjacentGap = 16
 )
 
+// storageOf returns the storage of a collection. It fails the search if that cannot be read.
+func (s *search) storageOf(c entity.CollectionID) entity.StorageID {
+	if s.storage.Collection() != c {
+		id, err := s.view.StorageOf(s.req.App, c)
+		s.storage = id
+		s.fail(err)
+	}
+	return s.storage
+}
+
 // get reads an entity without checking the read rule; the viewer must already be known to have
 // access. The entity's JSON remains valid after the call and is shared with other readers.
 func (s *search) get(end entity.End) (e entity.Entity, found bool) {
@@ -42,7 +52,7 @@ func (s *search) getUncharged(end entity.End) (e entity.Entity, found bool) {
 	if s.fail(s.meter.add(1)) {
 		return e, false
 	}
-	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, end.Collection, end.Seq)
+	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, s.storageOf(end.Collection), end.Seq)
 	raw, found, err := s.view.Shared(s.key)
 	if s.fail(err) || !found {
 		return e, false
@@ -151,8 +161,8 @@ func (s *search) scanAdjacent(items []item, order []int) *scan {
 	if jumps > len(items)/2 {
 		return nil
 	}
-	p, app := s.view.Partition(), s.req.App
-	return s.scan(keys.AppendEntity(nil, p, app, c, newest), keys.Successor(keys.AppendEntity(nil, p, app, c, oldest)))
+	p, app, id := s.view.Partition(), s.req.App, s.storageOf(c)
+	return s.scan(keys.AppendEntity(nil, p, app, id, newest), keys.Successor(keys.AppendEntity(nil, p, app, id, oldest)))
 }
 
 // getFrom is like [search.get], but reads through the given iterator unless it is nil.
@@ -160,7 +170,7 @@ func (s *search) getFrom(entities *scan, end entity.End) (e entity.Entity, found
 	if entities == nil {
 		return s.get(end)
 	}
-	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, end.Collection, end.Seq)
+	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, s.storageOf(end.Collection), end.Seq)
 	// A step is cheaper than a seek, unless it passes many old versions of an entity.
 	if entities.seq == end.Seq+1 && entities.skipped == 0 {
 		found = entities.next()
@@ -222,9 +232,9 @@ func (s *search) fetchReadable(end entity.End) (e entity.Entity, ok bool) {
 // entity does not exist.
 func (s *search) seekEntity(end entity.End) bool {
 	if s.entities == nil {
-		s.entities = s.scan(keys.EntityRange(s.view.Partition(), s.req.App, end.Collection))
+		s.entities = s.scan(keys.EntityRange(s.view.Partition(), s.req.App, s.storageOf(end.Collection)))
 	}
-	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, end.Collection, end.Seq)
+	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, s.storageOf(end.Collection), end.Seq)
 	if !s.entities.seek(s.key) || string(s.entities.key()) != string(s.key) {
 		s.fail(fault.New(fault.Corrupt, "partition %d: index of collection %d in application %d refers to missing entity %d",
 			s.view.Partition(), end.Collection, s.req.App, end.Seq))

@@ -123,7 +123,7 @@ func (k *testCollection) Number(path []byte) (entity.PropertyID, error) {
 	}
 	id := entity.PropertyID(len(k.numbers) + 1)
 	k.numbers[string(path)] = id
-	k.batch.Set(keys.AppendName(nil, testPartition, testApp, k.id, string(path)),
+	k.batch.Set(keys.AppendName(nil, testPartition, testApp, k.id.FirstStorage(), string(path)),
 		storage.AppendNumber(nil, uint32(id)))
 	return id, nil
 }
@@ -140,7 +140,7 @@ func (k *testCollection) build(set *index.Set, d *doc) {
 		set.Reset()
 		return
 	}
-	c := index.Collection{Partition: testPartition, App: testApp, ID: k.id, Properties: k, Limits: k.w.limits}
+	c := index.Collection{Partition: testPartition, App: testApp, ID: k.id, Storage: k.id.FirstStorage(), Properties: k, Limits: k.w.limits}
 	if id, ok := k.numbers["name"]; ok {
 		c.Unique = []entity.Unique{{Name: "name", ID: id}}
 	}
@@ -172,9 +172,9 @@ func (k *testCollection) put(b *storage.Batch, before, after *doc) {
 	}
 	if after != nil {
 		k.count(after, k.after.Uses(), true)
-		b.Set(keys.AppendEntity(nil, testPartition, testApp, k.id, after.Seq), entity.AppendRecord(nil, &after.Entity))
+		b.Set(keys.AppendEntity(nil, testPartition, testApp, k.id.FirstStorage(), after.Seq), entity.AppendRecord(nil, &after.Entity))
 	} else {
-		b.Delete(keys.AppendEntity(nil, testPartition, testApp, k.id, before.Seq))
+		b.Delete(keys.AppendEntity(nil, testPartition, testApp, k.id.FirstStorage(), before.Seq))
 	}
 	k.putCounters(b)
 }
@@ -194,8 +194,8 @@ func (k *testCollection) count(d *doc, uses []index.PropertyUse, has bool) {
 		if use.MultiValued {
 			st[1] += step
 		}
-		k.batch.Set(keys.AppendPropertyStats(nil, testPartition, testApp, k.id, use.Property), storage.AppendPropertyStats(nil, st[0], st[1]))
-		k.batch.Merge(keys.AppendPresent(nil, testPartition, testApp, k.id, use.Property, d.Seq), storage.AppendPresence(nil, d.Seq, has))
+		k.batch.Set(keys.AppendPropertyStats(nil, testPartition, testApp, k.id.FirstStorage(), use.Property), storage.AppendPropertyStats(nil, st[0], st[1]))
+		k.batch.Merge(keys.AppendPresent(nil, testPartition, testApp, k.id.FirstStorage(), use.Property, d.Seq), storage.AppendPresence(nil, d.Seq, has))
 	}
 }
 

@@ -106,7 +106,7 @@ func TestSumsDoNotLoadEntities(t *testing.T) {
 		k.putSettings(b)
 		for i := range 4 {
 			d := k.add(b, entity.ID{9, byte(i)}, 1, 1, fmt.Sprintf(`{"owner":%q,"g":true,"n":%d}`, entity.ID{byte(1 + i%2)}, i))
-			b.Delete(keys.AppendEntity(nil, testPartition, testApp, k.id, d.Seq))
+			b.Delete(keys.AppendEntity(nil, testPartition, testApp, k.id.FirstStorage(), d.Seq))
 		}
 	})
 	for _, tc := range []struct {

@@ -24,7 +24,7 @@ func (r *indexRange) isNarrowed() bool { return r.used > r.fixed }
 // at most maxFixed leading properties, and comparisons limit the next one. Every plan that reads a
 // composite index gets its keys from this function.
 func (p *planner) compositeRange(x *entity.Composite, maxFixed int) indexRange {
-	r := indexRange{prefix: keys.AppendComposite(nil, p.s.view.Partition(), p.s.req.App, p.c.c, x.Number), rest: p.factors}
+	r := indexRange{prefix: keys.AppendComposite(nil, p.s.view.Partition(), p.s.req.App, p.c.storage, x.Number), rest: p.factors}
 	for _, key := range x.Keys[:maxFixed] {
 		i := slices.IndexFunc(r.rest, func(f *term) bool { return (f.isEquality() || f.isNullTest()) && f.leaf.property.name == key.Property })
 		if i < 0 {
@@ -47,7 +47,7 @@ func (p *planner) compositeRange(x *entity.Composite, maxFixed int) indexRange {
 
 // propertyRange returns the range of a property's ordered index for the planner's condition.
 func (p *planner) propertyRange(name string, id entity.PropertyID) indexRange {
-	prefix := keys.AppendOrdered(nil, p.s.view.Partition(), p.s.req.App, p.c.c, id)
+	prefix := keys.AppendOrdered(nil, p.s.view.Partition(), p.s.req.App, p.c.storage, id)
 	return p.narrow(indexRange{prefix: prefix, rest: p.factors}, entity.CompositeKey{Property: name})
 }
 

@@ -42,7 +42,7 @@ func rangeCollection(w *fixture, rule string, indexes ...string) *testCollection
 			groups.add(b, rangeTeam(n), 1, 1, "{}")
 			d := users.add(b, memberOfFirst(n+1).User, 1, 1, "{}")
 			d.HasOut = true
-			b.Set(keys.AppendEntity(nil, testPartition, testApp, users.id, d.Seq), entity.AppendRecord(nil, &d.Entity))
+			b.Set(keys.AppendEntity(nil, testPartition, testApp, users.id.FirstStorage(), d.Seq), entity.AppendRecord(nil, &d.Entity))
 			for _, g := range groups.sorted() {
 				w.connect(b, users.end(d), verb, groups.end(g))
 				w.groups[d.ID] = append(w.groups[d.ID], g.ID)

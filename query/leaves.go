@@ -50,7 +50,7 @@ func (c *catalog) compare(n *ql.Compare) *term {
 	if fallback != nil {
 		return fallback
 	}
-	prefix := keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.c, p.id)
+	prefix := keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.storage, p.id)
 	if n.IsPattern() {
 		return c.patternTerm(p, prefix, n.Value.String)
 	}
@@ -210,7 +210,7 @@ func (c *catalog) compareTime(n *ql.Compare, id entity.PropertyID) *term {
 	}
 	l := &leaf{index: p.name, property: p}
 	l.bounds = func(prefix []byte, descending bool) keyRange { return valueRange(prefix, n.Op, &n.Value, descending) }
-	l.ranges = []keyRange{l.bounds(keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.c, id), false)}
+	l.ranges = []keyRange{l.bounds(keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.storage, id), false)}
 	return &term{kind: inRanges, leaf: l}
 }
 
@@ -228,8 +228,8 @@ func (c *catalog) contains(n *ql.Contains) *term {
 	w := wordIndex{
 		property: p.name,
 		name:     p.name + " words",
-		words:    keys.AppendWords(nil, c.s.view.Partition(), c.s.req.App, c.c, p.id),
-		values:   keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.c, p.id),
+		words:    keys.AppendWords(nil, c.s.view.Partition(), c.s.req.App, c.storage, p.id),
+		values:   keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.storage, p.id),
 	}
 	if ql.HasWildcard(n.Text) {
 		return w.patternTerm(n.Text)
@@ -350,7 +350,7 @@ func (c *catalog) within(n *ql.Within) *term {
 // circle returns the index lookup that finds the locations within the given number of meters of the
 // center specified by n.
 func (c *catalog) circle(p *property, n *ql.Within, meters float64) *leaf {
-	prefix := keys.AppendGeo(nil, c.s.view.Partition(), c.s.req.App, c.c, p.id)
+	prefix := keys.AppendGeo(nil, c.s.view.Partition(), c.s.req.App, c.storage, p.id)
 	l := &leaf{index: p.name + " geo", near: n}
 	for _, cells := range index.Cover(n.Lat, n.Lng, meters, coverCells) {
 		l.ranges = append(l.ranges, keyRange{

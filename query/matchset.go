@@ -237,7 +237,7 @@ func (p *planner) aggregateAll(a *Aggregation) {
 	switch {
 	case s.err != nil, set.exact && p.aggregateSet(a, set.members):
 	case set.members == nil:
-		all := s.scan(keys.EntityRange(s.view.Partition(), s.req.App, p.c.c))
+		all := s.scan(keys.EntityRange(s.view.Partition(), s.req.App, p.c.storage))
 		for ok := all.first(); ok; ok = all.next() {
 			_, seq, _ := keys.DecodeEntity(all.key())
 			if e, ok := s.decode(all.value(), seq); !ok || !p.addEntity(a, &e, set.exact) {

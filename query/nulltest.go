@@ -64,7 +64,7 @@ func (f *absenceFilter) lowerBound(rank uint64) uint64 {
 	s := f.c.s
 	seq := s.order.seq(rank)
 	if seq/keys.PresentBlock != f.block {
-		present, err := storage.ReadPresent(s.view, s.req.App, f.c.c, f.property, seq)
+		present, err := storage.ReadPresent(s.view, s.req.App, f.c.storage, f.property, seq)
 		if s.fail(err) || s.fail(s.meter.add(1)) {
 			return endRank
 		}

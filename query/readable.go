@@ -405,7 +405,7 @@ func (c *runCursor) newRun(prefix []byte) *runFilter {
 // newOmittedRun returns the set of entities in which a property was left unindexed. The bucket and
 // mark identify the property; see [keys.AppendLeftOut].
 func (c *runCursor) newOmittedRun(collection entity.CollectionID, bucket uint32, mark index.Mark) *runFilter {
-	r := c.newRun(keys.AppendLeftOut(nil, c.s.view.Partition(), c.s.req.App, collection, bucket))
+	r := c.newRun(keys.AppendLeftOut(nil, c.s.view.Partition(), c.s.req.App, c.s.storageOf(collection), bucket))
 	r.mark = &mark
 	return r
 }

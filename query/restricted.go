@@ -112,7 +112,7 @@ func (p *planner) candidates() superset {
 		set, nulls = b.build(part.condition, false), superset{}
 	}
 	if set = intersect(readable, set, nulls); !set.finite {
-		all, _ := keys.EntityRange(s.view.Partition(), s.req.App, p.c.c)
+		all, _ := keys.EntityRange(s.view.Partition(), s.req.App, p.c.storage)
 		set = intersect(set, b.run(all))
 	}
 	return set
@@ -383,7 +383,7 @@ func (p *planner) newRival(name string) *rival {
 	s.meter.restrict(base.meter.deadline)
 	// Share the base plan's cache of property metadata, because the compiled condition holds
 	// pointers into that cache.
-	c := &catalog{s: s, c: p.c.c, settings: p.c.settings, known: p.c.known}
+	c := &catalog{s: s, c: p.c.c, storage: p.c.storage, settings: p.c.settings, known: p.c.known}
 	return &rival{planner: planner{s: s, c: c, factors: p.factors}, name: name}
 }
 

@@ -48,7 +48,7 @@ func (s *search) newStream(kind, index string, prefix []byte) *stream {
 
 // all returns a stream of every entity in the collection.
 func (s *search) all() *stream {
-	lower, _ := keys.EntityRange(s.view.Partition(), s.req.App, s.req.From.ID)
+	lower, _ := keys.EntityRange(s.view.Partition(), s.req.App, s.storageOf(s.req.From.ID))
 	return s.newStream("scan", "", lower)
 }
 

@@ -282,7 +282,7 @@ func (c *catalog) searchIndex(property string) (searchIndex, bool) {
 	if at < 0 || c.settings.HasOldSearch() || c.settings.Building(c.settings.Plan.Constraints[at].Number) {
 		return searchIndex{}, false
 	}
-	return searchIndex{property + " search", keys.AppendSearch(nil, c.s.view.Partition(), c.s.req.App, c.c, c.settings.Plan.Constraints[at].Number)}, true
+	return searchIndex{property + " search", keys.AppendSearch(nil, c.s.view.Partition(), c.s.req.App, c.storage, c.settings.Plan.Constraints[at].Number)}, true
 }
 
 func (x *searchIndex) lookup(word string, inexact bool) *term {

@@ -111,7 +111,7 @@ func (w *fixture) populate(m *generator, users, groups int) []Viewer {
 		for range users {
 			d := m.add(b, ofUsers)
 			d.HasOut = true
-			b.Set(keys.AppendEntity(nil, testPartition, testApp, ofUsers.id, d.Seq), entity.AppendRecord(nil, &d.Entity))
+			b.Set(keys.AppendEntity(nil, testPartition, testApp, ofUsers.id.FirstStorage(), d.Seq), entity.AppendRecord(nil, &d.Entity))
 			for _, g := range all[:m.IntN(groups+1)] {
 				w.connect(b, ofUsers.end(d), verb, ofGroups.end(g))
 				w.groups[d.ID] = append(w.groups[d.ID], g.ID)

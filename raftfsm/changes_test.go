@@ -99,7 +99,7 @@ func TestJournalReproducesQueryResult(t *testing.T) {
 			}
 			want := map[entity.ID]string{}
 			if known {
-				lower, upper := keys.EntityRange(testPartition, app, id)
+				lower, upper := keys.EntityRange(testPartition, app, id.FirstStorage())
 				if err := v.Each(lower, upper, func(_, value []byte) error {
 					e, err := entity.DecodeRecord(value)
 					if err == nil && matches(&e) {

@@ -65,7 +65,7 @@ func checkIndexesMatchRebuild(t *testing.T, s *storage.State) {
 		if err != nil {
 			return err
 		}
-		settings, err := storage.ReadSettings(v, app, id)
+		settings, err := storage.ReadSettings(v, app, id.Collection())
 		if err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func checkIndexesMatchRebuild(t *testing.T, s *storage.State) {
 		if !ok {
 			return fmt.Errorf("no plan of generation %d", e.Generation)
 		}
-		c := index.Collection{Partition: testPartition, App: app, ID: id, Properties: dictionary{v, app, id}}
+		c := index.Collection{Partition: testPartition, App: app, ID: id.Collection(), Storage: id, Properties: dictionary{v, app, id.Collection()}}
 		var set index.Set
 		if err := set.Build(&c, plan, &e); err != nil {
 			return err
@@ -114,7 +114,7 @@ type dictionary struct {
 }
 
 func (d dictionary) Number(path []byte) (entity.PropertyID, error) {
-	id, ok, err := storage.PropertyID(d.r, d.app, d.c, string(path))
+	id, ok, err := storage.PropertyID(d.r, d.app, d.c.FirstStorage(), string(path))
 	if err == nil && !ok {
 		err = fmt.Errorf("no number of %s", path)
 	}
@@ -122,7 +122,7 @@ func (d dictionary) Number(path []byte) (entity.PropertyID, error) {
 }
 
 func (d dictionary) Known(path string) (entity.PropertyID, bool) {
-	id, ok, _ := storage.PropertyID(d.r, d.app, d.c, path)
+	id, ok, _ := storage.PropertyID(d.r, d.app, d.c.FirstStorage(), path)
 	return id, ok
 }
 
@@ -164,14 +164,14 @@ func TestVerifyFindsCorruptIndexes(t *testing.T) {
 		return &entity.Value{Class: entity.NumberClass, Number: entity.Int(i)}
 	}
 	ordered := func(prop entity.PropertyID, v *entity.Value, seq entity.Seq) []byte {
-		return keys.AppendTail(keys.AppendValue(keys.AppendOrdered(nil, p, app, c, prop), v), seq)
+		return keys.AppendTail(keys.AppendValue(keys.AppendOrdered(nil, p, app, c.FirstStorage(), prop), v), seq)
 	}
 	word := func(prop entity.PropertyID, w string, seq entity.Seq) []byte {
-		return keys.AppendTail(keys.AppendWord(keys.AppendWords(nil, p, app, c, prop), w), seq)
+		return keys.AppendTail(keys.AppendWord(keys.AppendWords(nil, p, app, c.FirstStorage(), prop), w), seq)
 	}
 	cell, _ := index.Cell(1, 2)
-	geo := keys.AppendTail(keys.AppendCell(keys.AppendGeo(nil, p, app, c, at), cell), 1)
-	composite := keys.AppendTail(keys.AppendValue(keys.AppendValue(keys.AppendComposite(nil, p, app, c, 1), str("c")), num(3)), 3)
+	geo := keys.AppendTail(keys.AppendCell(keys.AppendGeo(nil, p, app, c.FirstStorage(), at), cell), 1)
+	composite := keys.AppendTail(keys.AppendValue(keys.AppendValue(keys.AppendComposite(nil, p, app, c.FirstStorage(), 1), str("c")), num(3)), 3)
 	for name, tc := range map[string]struct {
 		what    string
 		corrupt func(b *storage.Batch)
@@ -181,8 +181,8 @@ func TestVerifyFindsCorruptIndexes(t *testing.T) {
 		"superfluous value":    {"superfluous", func(b *storage.Batch) { b.Set(ordered(name, str("z"), 2), []byte{3}) }},
 		"value of no entity":   {"superfluous", func(b *storage.Batch) { b.Set(ordered(name, str("z"), 99), []byte{3}) }},
 		"value of no property": {"superfluous", func(b *storage.Batch) { b.Set(ordered(77, str("z"), 1), []byte{3}) }},
-		"missing created":      {"missing index entry", func(b *storage.Batch) { b.Delete(keys.AppendCreated(nil, p, app, c, 2, 2)) }},
-		"superfluous modified": {"superfluous", func(b *storage.Batch) { b.Set(keys.AppendModified(nil, p, app, c, 7, 7, 2), nil) }},
+		"missing created":      {"missing index entry", func(b *storage.Batch) { b.Delete(keys.AppendCreated(nil, p, app, c.FirstStorage(), 2, 2)) }},
+		"superfluous modified": {"superfluous", func(b *storage.Batch) { b.Set(keys.AppendModified(nil, p, app, c.FirstStorage(), 7, 7, 2), nil) }},
 		"missing word":         {"missing index entry", func(b *storage.Batch) { b.Delete(word(text, "two", 1)) }},
 		"superfluous word":     {"superfluous", func(b *storage.Batch) { b.Set(word(text, "three", 1), nil) }},
 		"word with a value":    {"does not match entity", func(b *storage.Batch) { b.Set(word(text, "two", 1), []byte{1}) }},
@@ -191,18 +191,18 @@ func TestVerifyFindsCorruptIndexes(t *testing.T) {
 		"missing combination":  {"missing index entry", func(b *storage.Batch) { b.Delete(composite) }},
 		"one of an older plan": {"superfluous", func(b *storage.Batch) { b.Set(append(composite[:len(composite)-1:len(composite)-1], 0xfd), []byte{15}) }},
 		"missing bit": {"has property", func(b *storage.Batch) {
-			b.Merge(keys.AppendPresent(nil, p, app, c, n, 2), storage.AppendPresence(nil, 2, false))
+			b.Merge(keys.AppendPresent(nil, p, app, c.FirstStorage(), n, 2), storage.AppendPresence(nil, 2, false))
 		}},
 		"superfluous bit": {"does not have property", func(b *storage.Batch) {
-			b.Merge(keys.AppendPresent(nil, p, app, c, text, 2), storage.AppendPresence(nil, 2, true))
+			b.Merge(keys.AppendPresent(nil, p, app, c.FirstStorage(), text, 2), storage.AppendPresence(nil, 2, true))
 		}},
-		"malformed bitmap": {"malformed bitmap", func(b *storage.Batch) { b.Set(keys.AppendPresent(nil, p, app, c, n, 2), []byte("x")) }},
-		"missing bitmap":   {"has property", func(b *storage.Batch) { b.Delete(keys.AppendPresent(nil, p, app, c, n, 2)) }},
+		"malformed bitmap": {"malformed bitmap", func(b *storage.Batch) { b.Set(keys.AppendPresent(nil, p, app, c.FirstStorage(), n, 2), []byte("x")) }},
+		"missing bitmap":   {"has property", func(b *storage.Batch) { b.Delete(keys.AppendPresent(nil, p, app, c.FirstStorage(), n, 2)) }},
 		"wrong statistics": {"counts 9 entities", func(b *storage.Batch) {
-			b.Set(keys.AppendPropertyStats(nil, p, app, c, n), storage.AppendPropertyStats(nil, 9, 1))
+			b.Set(keys.AppendPropertyStats(nil, p, app, c.FirstStorage(), n), storage.AppendPropertyStats(nil, 9, 1))
 		}},
-		"missing statistics":     {"counts 0 entities", func(b *storage.Batch) { b.Delete(keys.AppendPropertyStats(nil, p, app, c, n)) }},
-		"malformed statistics":   {"statistics of", func(b *storage.Batch) { b.Set(keys.AppendPropertyStats(nil, p, app, c, n), []byte("x")) }},
+		"missing statistics":     {"counts 0 entities", func(b *storage.Batch) { b.Delete(keys.AppendPropertyStats(nil, p, app, c.FirstStorage(), n)) }},
+		"malformed statistics":   {"statistics of", func(b *storage.Batch) { b.Set(keys.AppendPropertyStats(nil, p, app, c.FirstStorage(), n), []byte("x")) }},
 		"malformed settings":     {"settings record", func(b *storage.Batch) { b.Set(keys.AppendSettings(nil, p, app, c), []byte("x")) }},
 		"settings without plans": {"unknown index generation", func(b *storage.Batch) { b.Delete(keys.AppendSettings(nil, p, app, c)) }},
 		"wrong generations": {"is 1 for generation 1, but found 2", func(b *storage.Batch) {
@@ -211,8 +211,8 @@ func TestVerifyFindsCorruptIndexes(t *testing.T) {
 		"no generations": {"missing entity count", func(b *storage.Batch) {
 			b.Set(keys.AppendCollection(nil, p, app, c), storage.AppendCollection(nil, &storage.Collection{NextSeq: 4, Count: 3}))
 		}},
-		"a name without number": {"assigned IDs", func(b *storage.Batch) { b.Delete(keys.AppendName(nil, p, app, c, "n")) }},
-		"truncated key":         {"malformed index key", func(b *storage.Batch) { b.Set(keys.AppendOrdered(nil, p, app, c, 1), nil) }},
+		"a name without number": {"assigned IDs", func(b *storage.Batch) { b.Delete(keys.AppendName(nil, p, app, c.FirstStorage(), "n")) }},
+		"truncated key":         {"malformed index key", func(b *storage.Batch) { b.Set(keys.AppendOrdered(nil, p, app, c.FirstStorage(), 1), nil) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := indexFixture(t)

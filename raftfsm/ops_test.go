@@ -380,7 +380,7 @@ func indexOf(k []byte) (entity.CollectionID, bool) {
 		return 0, false
 	}
 	_, c, _, _, ok := keys.DecodeIndex(k)
-	return c, ok
+	return c.Collection(), ok
 }
 
 func renderIndex(k, v []byte) (string, string) {

@@ -62,8 +62,8 @@ func (f ruleFixture) stored() (s entity.Settings, reindexing bool, shared int) {
 	c, _, err1 := storage.ReadCollection(v, 16, "notes")
 	s, err2 := storage.ReadSettings(v, 16, c.ID)
 	_, reindexing, err3 := tables.Tasks.Get(v, s.Job)
-	property, _, err4 := storage.PropertyID(v, 16, c.ID, "shared")
-	prefix := keys.AppendValue(keys.AppendOrdered(nil, testPartition, 16, c.ID, property), &entity.Value{Class: entity.BoolClass, Bool: true})
+	property, _, err4 := storage.PropertyID(v, 16, c.ID.FirstStorage(), "shared")
+	prefix := keys.AppendValue(keys.AppendOrdered(nil, testPartition, 16, c.ID.FirstStorage(), property), &entity.Value{Class: entity.BoolClass, Bool: true})
 	err5 := v.Each(prefix, keys.Successor(prefix), func(_, _ []byte) error { shared++; return nil })
 	if err := errors.Join(err1, err2, err3, err4, err5, v.Close()); err != nil {
 		f.t.Fatal(err)

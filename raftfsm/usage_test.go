@@ -107,7 +107,7 @@ func (m *usageModel) recount(creator entity.ID, enabled bool) {
 	m.each(keys.KindEdgeIn, func(_, _ []byte) { m.bytes += 128 })
 	m.each(keys.KindEntity, func(k, v []byte) {
 		collection, seq, _ := keys.DecodeEntity(k)
-		end, e := entity.End{Collection: collection, Seq: seq}, valueOrPanic(entity.DecodeRecord(v))
+		end, e := entity.End{Collection: collection.Collection(), Seq: seq}, valueOrPanic(entity.DecodeRecord(v))
 		if _, known := m.creators[end]; !known {
 			m.creators[end], m.ids[end] = creator, e.ID
 		}

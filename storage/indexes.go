@@ -68,7 +68,7 @@ func DecodePropertyStats(b []byte) (with, several uint64, ok bool) {
 
 // ReadPropertyStats returns the number of entities that have at least one value in a property's
 // ordered index, and the number that have multiple values.
-func ReadPropertyStats(r Reader, app entity.AppID, c entity.CollectionID, prop entity.PropertyID) (with, several uint64, err error) {
+func ReadPropertyStats(r Reader, app entity.AppID, c entity.StorageID, prop entity.PropertyID) (with, several uint64, err error) {
 	var buf, val [32]byte
 	raw, ok, err := r.Get(val[:0], keys.AppendPropertyStats(buf[:0], r.Partition(), app, c, prop))
 	if err != nil || !ok {
@@ -82,7 +82,7 @@ func ReadPropertyStats(r Reader, app entity.AppID, c entity.CollectionID, prop e
 
 // ReadPresent returns a property's presence bitmap for the block of entities that contains sequence
 // number seq. Each bit records whether one entity has a value in the property's ordered index.
-func ReadPresent(r Reader, app entity.AppID, c entity.CollectionID, prop entity.PropertyID, seq entity.Seq) (Bitmap, error) {
+func ReadPresent(r Reader, app entity.AppID, c entity.StorageID, prop entity.PropertyID, seq entity.Seq) (Bitmap, error) {
 	var buf [32]byte
 	var val [1 + keys.PresentBlock/8]byte
 	raw, ok, err := r.Get(val[:0], keys.AppendPresent(buf[:0], r.Partition(), app, c, prop, seq))
@@ -108,7 +108,7 @@ type Property struct {
 // Properties returns all properties of a collection, sorted by name. Property IDs are consecutive
 // and start at 1. A collection can have millions of properties, so only consistency checks should
 // call this function.
-func Properties(v *View, app entity.AppID, c entity.CollectionID) (list []Property, err error) {
+func Properties(v *View, app entity.AppID, c entity.StorageID) (list []Property, err error) {
 	assigned := 0
 	lower, upper := keys.NameRange(v.Partition(), app, c)
 	err = v.Each(lower, upper, func(key, value []byte) error {
@@ -168,7 +168,11 @@ const maxScanFactor = 10
 // at least one entity in a collection. If the after argument is not empty, the list starts with the
 // name that follows it. If more names may follow, next is the name to resume from. The built-in
 // properties "created", "modified" and "uuid" are not included.
-func IndexedProperties(v *View, app entity.AppID, c entity.CollectionID, after string, limit int) (names []string, next string, err error) {
+func IndexedProperties(v *View, app entity.AppID, collection entity.CollectionID, after string, limit int) (names []string, next string, err error) {
+	c, err := v.StorageOf(app, collection)
+	if err != nil {
+		return nil, "", err
+	}
 	lower, upper := keys.NameRange(v.Partition(), app, c)
 	if after != "" {
 		lower = append(keys.AppendName(nil, v.Partition(), app, c, after), 0)

@@ -63,7 +63,11 @@ func (v *View) While(lower, upper []byte, visit func(key, value []byte) (bool, e
 // Constrained returns the sequence numbers of at most limit entities, newest first, that have the
 // given value in a constraint's index. If from is not zero, newer entities are skipped.
 func Constrained(v *View, app entity.AppID, c entity.CollectionID, number uint32, value []byte, from entity.Seq, limit int) (seqs []entity.Seq, err error) {
-	lower, upper := keys.ConstraintRange(v.Partition(), app, c, number, value)
+	id, err := v.StorageOf(app, c)
+	if err != nil {
+		return nil, err
+	}
+	lower, upper := keys.ConstraintRange(v.Partition(), app, id, number, value)
 	if from != 0 {
 		lower = keys.AppendTail(lower, from)
 	}

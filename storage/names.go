@@ -5,26 +5,78 @@ import (
 	"sync"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxNames is the maximum number of cached dictionary entries. The cache is cleared when it reaches
 // this size.
 const maxNames = 1 << 16
 
-// name is the key for looking up an ID by name in a [nameCache]. It includes the partition's epoch,
-// a counter that changes when the partition is replaced or dropped.
+// name is the key for looking up an ID by name in a [nameCache]. If text is empty, the ID is the
+// storage that is in use for the collection of owner.
 type name struct {
-	p     entity.Partition
-	epoch uint64
-	app   entity.AppID
-	owner entity.CollectionID
-	text  string
+	p               entity.Partition
+	epoch, switches uint64 // see [statePart]
+	app             entity.AppID
+	owner           entity.StorageID
+	text            string
 }
 
-// nameCache caches the IDs that dictionaries assign to names. The ID of a name never changes, so
-// entries need no invalidation. Replacing or dropping a partition changes its epoch, which makes
-// its old entries unreachable. Entries of a purged application are harmless because their IDs refer
-// to no data.
+// cacheKey returns the key of a name in the [nameCache], and reports whether v may use the cache.
+func (v *View) cacheKey(app entity.AppID, owner entity.StorageID, text string) (name, bool) {
+	s := v.snapshot
+	return name{p: v.p, epoch: s.epoch, switches: s.switches, app: app, owner: owner, text: text}, s.switches%2 == 0
+}
+
+var allSwitched, _ = tables.Switched.In(0).Range(0)
+
+// StorageOf implements [Reader].
+func (v *View) StorageOf(app entity.AppID, c entity.CollectionID) (entity.StorageID, error) {
+	key, cacheable := v.cacheKey(app, c.FirstStorage(), "")
+	if id, ok := v.state.names.get(key); ok {
+		return entity.StorageID(id), nil
+	}
+	id, err := readStorage(v, app, c)
+	if err == nil && cacheable {
+		v.state.names.put(key, uint32(id))
+	}
+	return id, err
+}
+
+// StorageOf implements [Reader].
+func (b *Batch) StorageOf(app entity.AppID, c entity.CollectionID) (entity.StorageID, error) {
+	return readStorage(b, app, c)
+}
+
+func readStorage(r Reader, app entity.AppID, c entity.CollectionID) (entity.StorageID, error) {
+	switched, err := tables.Switched.In(app).Has(r, c)
+	if switched {
+		return c.FirstStorage().Other(), err
+	}
+	return c.FirstStorage(), err
+}
+
+// ScanEntities is like [View.Scan] for the entity records of a collection, which sort newest first.
+// The range has only the sequence numbers above after and below before. Zero means no bound.
+func ScanEntities(v *View, app entity.AppID, c entity.CollectionID, after, before entity.Seq) (*Iterator, error) {
+	id, err := v.StorageOf(app, c)
+	if err != nil {
+		return nil, err
+	}
+	lower, upper := keys.EntityRange(v.p, app, id)
+	if before != 0 {
+		lower = append(keys.AppendEntity(nil, v.p, app, id, before), 0)
+	}
+	if after != 0 {
+		upper = keys.AppendEntity(nil, v.p, app, id, after)
+	}
+	return v.Scan(lower, upper)
+}
+
+// nameCache caches the IDs that dictionaries assign to names. An ID changes only when its partition
+// is replaced or dropped, or when a collection switches its storage. Each of these changes a part
+// of the cache key, so entries need no invalidation.
 type nameCache struct {
 	mu struct {
 		sync.RWMutex

@@ -19,10 +19,10 @@ import (
 func TestPropertiesMatchDictionary(t *testing.T) {
 	const p, app, things = entity.Partition(3), entity.AppID(16), entity.CollectionID(1)
 	number := func(b *storage.Batch, name string, n uint32) {
-		b.Set(keys.AppendName(nil, p, app, things, name), storage.AppendNumber(nil, n))
+		b.Set(keys.AppendName(nil, p, app, things.FirstStorage(), name), storage.AppendNumber(nil, n))
 	}
 	counted := func(b *storage.Batch, id entity.PropertyID) {
-		b.Set(keys.AppendPropertyStats(nil, p, app, things, id), storage.AppendPropertyStats(nil, 7, 2))
+		b.Set(keys.AppendPropertyStats(nil, p, app, things.FirstStorage(), id), storage.AppendPropertyStats(nil, 7, 2))
 	}
 	for name, tc := range map[string]struct {
 		change func(*storage.Batch)
@@ -32,8 +32,8 @@ func TestPropertiesMatchDictionary(t *testing.T) {
 		"a number twice":            {func(b *storage.Batch) { number(b, "age", 1) }, nil},
 		"a number never given":      {func(b *storage.Batch) { number(b, "age", 1<<32-1) }, nil},
 		"more given than names":     {func(b *storage.Batch) { number(b, "", 1<<32-1) }, nil},
-		"no counter":                {func(b *storage.Batch) { b.Delete(keys.AppendName(nil, p, app, things, "")) }, nil},
-		"no number":                 {func(b *storage.Batch) { b.Set(keys.AppendName(nil, p, app, things, "age"), []byte{0}) }, nil},
+		"no counter":                {func(b *storage.Batch) { b.Delete(keys.AppendName(nil, p, app, things.FirstStorage(), "")) }, nil},
+		"no number":                 {func(b *storage.Batch) { b.Set(keys.AppendName(nil, p, app, things.FirstStorage(), "age"), []byte{0}) }, nil},
 		"statistics of no property": {func(b *storage.Batch) { counted(b, 3) }, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -48,7 +48,7 @@ func TestPropertiesMatchDictionary(t *testing.T) {
 				t.Fatal(err)
 			}
 			v := s.View(p)
-			list, err := storage.Properties(v, app, things)
+			list, err := storage.Properties(v, app, things.FirstStorage())
 			if fault.Is(err, fault.Corrupt) != (tc.want == nil) || err != nil && tc.want != nil {
 				t.Errorf("error %v", err)
 			}

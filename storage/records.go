@@ -76,11 +76,11 @@ func DecodeNumber(b []byte) (uint32, bool) {
 }
 
 // readNumber returns the ID that a dictionary has assigned to a name.
-func readNumber(r Reader, app entity.AppID, owner entity.CollectionID, text string) (uint32, bool, error) {
+func readNumber(r Reader, app entity.AppID, owner entity.StorageID, text string) (uint32, bool, error) {
 	view, cacheable := r.(*View) // Cache the ID only if it is read from a view. An ID read from a batch may be rolled back.
 	var cacheKey name
 	if cacheable {
-		cacheKey = name{p: view.p, epoch: view.snapshot.epoch, app: app, owner: owner, text: text}
+		cacheKey, cacheable = view.cacheKey(app, owner, text)
 		if number, ok := view.state.names.get(cacheKey); ok {
 			return number, true, nil
 		}
@@ -184,7 +184,7 @@ func Collections(v *View, app entity.AppID) (list []Collection, err error) {
 }
 
 // PropertyID returns the ID of a collection's property, given its case-folded name.
-func PropertyID(r Reader, app entity.AppID, c entity.CollectionID, name string) (entity.PropertyID, bool, error) {
+func PropertyID(r Reader, app entity.AppID, c entity.StorageID, name string) (entity.PropertyID, bool, error) {
 	if name == "" || c == 0 {
 		return 0, false, nil
 	}
@@ -195,8 +195,12 @@ func PropertyID(r Reader, app entity.AppID, c entity.CollectionID, name string) 
 // ReadEntity returns the entity with the given sequence number. The caller may retain the entity's
 // JSON but must not modify it, because it is shared with other readers.
 func ReadEntity(r Reader, app entity.AppID, c entity.CollectionID, seq entity.Seq) (entity.Entity, bool, error) {
+	id, err := r.StorageOf(app, c)
+	if err != nil {
+		return entity.Entity{}, false, err
+	}
 	var buf [32]byte
-	raw, ok, err := getShared(r, keys.AppendEntity(buf[:0], r.Partition(), app, c, seq))
+	raw, ok, err := getShared(r, keys.AppendEntity(buf[:0], r.Partition(), app, id, seq))
 	if err != nil || !ok {
 		return entity.Entity{}, false, err
 	}
@@ -241,12 +245,16 @@ func ReadEntityByID(r Reader, app entity.AppID, c entity.CollectionID, id entity
 // ReadEntityByAlias returns the entity whose unique property has the given value. The property name
 // must be case-folded; the value is matched case-insensitively.
 func ReadEntityByAlias(r Reader, app entity.AppID, c entity.CollectionID, property, value string) (entity.Entity, bool, error) {
-	prop, ok, err := PropertyID(r, app, c, property)
+	id, err := r.StorageOf(app, c)
+	if err != nil {
+		return entity.Entity{}, false, err
+	}
+	prop, ok, err := PropertyID(r, app, id, property)
 	if err != nil || !ok {
 		return entity.Entity{}, false, err
 	}
 	var val [8]byte
-	raw, ok, err := r.Get(val[:0], keys.AppendUnique(nil, r.Partition(), app, c, prop, value))
+	raw, ok, err := r.Get(val[:0], keys.AppendUnique(nil, r.Partition(), app, id, prop, value))
 	if err != nil || !ok {
 		return entity.Entity{}, false, err
 	}

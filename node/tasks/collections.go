@@ -162,19 +162,13 @@ type walkResult struct {
 // returns the entities for which match returns true.
 func advance(ctx context.Context, view *storage.View, job *Job, c entity.CollectionID, w *entity.Walk, match func(e *entity.Entity) (bool, error)) (found walkResult, err error) {
 	app := job.Task.App
-	it, err := view.Scan(keys.EntityRange(view.Partition(), app, c))
+	it, err := storage.ScanEntities(view, app, c, max(w.Next, 1)-1, 0)
 	if err != nil {
 		return found, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	var ok bool
-	if w.Next == 0 {
-		ok = it.Last()
-	} else { // Resume at sequence number w.Next or the next higher one. Keys are sorted by descending sequence number, so seek backward.
-		ok = it.SeekLT(keys.AppendEntity(nil, view.Partition(), app, c, w.Next-1))
-	}
 	size := 0
-	for ; ok; ok = it.Prev() {
+	for ok := it.Last(); ok; ok = it.Prev() {
 		if found.scanned%1024 == 0 && ctx.Err() != nil {
 			return found, ctx.Err()
 		}

@@ -70,9 +70,13 @@ func existingActivities(v *storage.View, app entity.AppID, list []entity.Activit
 	if err != nil || !known {
 		return nil, err
 	}
+	id, err := v.StorageOf(app, c)
+	if err != nil {
+		return nil, err
+	}
 	var key, value []byte
 	for _, p := range list {
-		key = keys.AppendEntity(key[:0], v.Partition(), app, c, p.Seq)
+		key = keys.AppendEntity(key[:0], v.Partition(), app, id, p.Seq)
 		raw, ok, err := v.Get(value[:0], key)
 		if err != nil {
 			return nil, err

@@ -242,7 +242,7 @@ func (w *fakeHost) stepCounts() map[string]int {
 	if !ok {
 		return seen
 	}
-	it, err := v.Scan(keys.EntityRange(appPartition, someApp, c.ID))
+	it, err := v.Scan(keys.EntityRange(appPartition, someApp, c.ID.FirstStorage()))
 	if err != nil {
 		w.t.Fatal(err)
 	}

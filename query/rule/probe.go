@@ -119,7 +119,7 @@ func Contribution(s *ql.Subquery, e *entity.Entity) (entity.ID, bool) {
 
 // Reader reads a view, or the batch of a command.
 type Reader interface {
-	tables.Reader
+	storage.Reader
 	tables.Scanner
 }
 
@@ -246,7 +246,11 @@ func (src *Source) Find(s *ql.Subquery, user, value entity.ID, accept func(*enti
 	if err != nil {
 		return false, err
 	}
-	lower := keys.AppendConstraint(make([]byte, 0, 64), src.Reader.Partition(), src.App, c, key.Number, hash[:])
+	id, err := src.Reader.StorageOf(src.App, c)
+	if err != nil {
+		return false, err
+	}
+	lower := keys.AppendConstraint(make([]byte, 0, 64), src.Reader.Partition(), src.App, id, key.Number, hash[:])
 	return src.findInRange(c, lower, keys.Successor(lower), func(e *entity.Entity) (bool, error) {
 		// A key ignores white space around a value, but a subquery does not.
 		if id, ok, err := SingleID(src.Meter, e, s.Column); !ok || id != value {

@@ -10,7 +10,7 @@ import (
 
 type collectionKey struct {
 	app entity.AppID
-	id  entity.CollectionID
+	id  entity.StorageID
 }
 
 // collectionStats holds a collection's stored settings, counters and properties, together with the
@@ -51,14 +51,23 @@ func (n *collectionStats) Known(path string) (entity.PropertyID, bool) {
 	return 0, false
 }
 
-// statsOf returns the statistics of a collection, loading its stored metadata on first use.
+// statsOf returns the statistics of the storage that a collection uses.
 func (c *checker) statsOf(app entity.AppID, id entity.CollectionID) (*collectionStats, error) {
-	at := collectionKey{app, id}
+	stored, err := c.view.StorageOf(app, id)
+	if err != nil {
+		return nil, err
+	}
+	return c.storageStats(app, stored)
+}
+
+// storageStats returns the statistics of a storage, loading its metadata on first use.
+func (c *checker) storageStats(app entity.AppID, stored entity.StorageID) (*collectionStats, error) {
+	at, id := collectionKey{app, stored}, stored.Collection()
 	if known := c.collections[at]; known != nil {
 		return known, nil
 	}
 	n := &collectionStats{
-		Collection:  index.Collection{Partition: c.view.Partition(), App: app, ID: id},
+		Collection:  index.Collection{Partition: c.view.Partition(), App: app, ID: id, Storage: stored},
 		generations: make(map[uint32]uint64), sums: make(map[byte]*sum),
 	}
 	n.Properties = n
@@ -69,7 +78,7 @@ func (c *checker) statsOf(app entity.AppID, id entity.CollectionID) (*collection
 	if n.settings, err = storage.ReadSettings(c.view, app, id); err != nil {
 		return nil, err
 	}
-	list, err := storage.Properties(c.view, app, id)
+	list, err := storage.Properties(c.view, app, stored)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +159,7 @@ func (c *checker) name(k, v []byte) error {
 func (c *checker) compareCounters() {
 	for _, at := range c.order {
 		n := c.collections[at]
-		key := keys.AppendCollection(nil, c.view.Partition(), at.app, at.id)
+		key := keys.AppendCollection(nil, c.view.Partition(), at.app, n.ID)
 		switch {
 		case !n.hasCounters:
 			c.problem(key, "collection %d of application %d has no counters", at.id, at.app)

@@ -17,7 +17,7 @@ func (c *checker) entity(k, v []byte) error {
 		return nil
 	}
 	c.report.Entities++
-	n, err := c.statsOf(c.app, id)
+	n, err := c.storageStats(c.app, id)
 	if err != nil {
 		return err
 	}
@@ -57,10 +57,10 @@ func (c *checker) entity(k, v []byte) error {
 	if err := c.constraints(k, n, &e); err != nil {
 		return err
 	}
-	if err := c.hasBlob(k, id, &e); err != nil {
+	if err := c.hasBlob(k, n.ID, &e); err != nil {
 		return err
 	}
-	return c.edgeFlags(k, id, &e)
+	return c.edgeFlags(k, n.ID, &e)
 }
 
 // build fills c.entries with the expected index entries of an entity.
@@ -89,7 +89,11 @@ func (c *checker) where(k, v []byte) error {
 		c.problem(k, "malformed entity ID index entry")
 		return nil
 	}
-	e, err := c.referencedEntity(k, end.Collection, end.Seq)
+	stored, err := c.view.StorageOf(c.app, end.Collection)
+	if err != nil {
+		return err
+	}
+	e, err := c.referencedEntity(k, stored, end.Seq)
 	if err == nil && e != nil && e.ID != id {
 		c.problem(k, "index entry refers to sequence number %d, which is not entity %s", end.Seq, id)
 	}
@@ -98,7 +102,7 @@ func (c *checker) where(k, v []byte) error {
 
 // referencedEntity returns the entity that an index entry refers to. If the entity is missing or
 // malformed, it reports a problem and returns nil.
-func (c *checker) referencedEntity(k []byte, collection entity.CollectionID, seq entity.Seq) (*entity.Entity, error) {
+func (c *checker) referencedEntity(k []byte, collection entity.StorageID, seq entity.Seq) (*entity.Entity, error) {
 	c.key = keys.AppendEntity(c.key[:0], c.view.Partition(), c.app, collection, seq)
 	raw, ok, err := c.get(c.key)
 	if err != nil {
@@ -127,7 +131,7 @@ func (c *checker) unique(k, v []byte) error {
 	if err != nil || e == nil {
 		return err
 	}
-	n, err := c.statsOf(c.app, collection)
+	n, err := c.storageStats(c.app, collection)
 	if err != nil {
 		return err
 	}

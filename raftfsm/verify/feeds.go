@@ -60,8 +60,7 @@ func (c *checker) existsOrPendingCleanup(k []byte, end entity.End) error {
 	if _, pending := c.pendingCleanup[appEnd{c.app, end}]; pending {
 		return nil
 	}
-	c.key = keys.AppendEntity(c.key[:0], c.view.Partition(), c.app, end.Collection, end.Seq)
-	_, ok, err := c.get(c.key)
+	_, ok, err := storage.ReadEntity(c.view, c.app, end.Collection, end.Seq)
 	if err == nil && !ok {
 		c.problem(k, "activity list refers to nonexistent entity %d of collection %d", end.Seq, end.Collection)
 	}

@@ -54,7 +54,7 @@ func (c *checker) indexEntry(k, v []byte) error {
 		c.problem(k, "malformed index key")
 		return nil
 	}
-	n, err := c.statsOf(c.app, id)
+	n, err := c.storageStats(c.app, id)
 	if err == nil {
 		n.sum(kind).found += c.fingerprint(k, v)
 	}
@@ -76,7 +76,7 @@ func (c *checker) eachPresent(k, v []byte, visit func(n *collectionStats, proper
 		c.problem(k, "malformed bitmap")
 		return nil
 	}
-	n, err := c.statsOf(c.app, id)
+	n, err := c.storageStats(c.app, id)
 	if err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (c *checker) compareIndexes(ctx context.Context) error {
 		c.compareGenerations(n)
 		for i, p := range n.numbered {
 			if got := n.uses[i]; p.With != got.with || p.Several != got.several {
-				key := keys.AppendPropertyStats(nil, n.Partition, n.App, n.ID, p.ID)
+				key := keys.AppendPropertyStats(nil, n.Partition, n.App, n.Storage, p.ID)
 				c.problem(key, "statistics record counts %d entities with property %s and %d with multiple values, but found %d and %d", p.With, p.Name, p.Several, got.with, got.several)
 			}
 		}
@@ -152,10 +152,10 @@ var errReportFull = errors.New("maximum number of reported problems reached")
 
 // findMismatches reports the entries of an index that are missing, incorrect or superfluous.
 func (c *checker) findMismatches(ctx context.Context, n *collectionStats, kind byte) error {
-	lower, upper := keys.EntityRange(n.Partition, n.App, n.ID)
+	lower, upper := keys.EntityRange(n.Partition, n.App, n.Storage)
 	err := c.each(ctx, lower, upper, func(k, v []byte) error { return c.findMissing(n, kind, k, v) })
 	if err == nil {
-		lower, upper = keys.IndexRange(n.Partition, n.App, n.ID, kind)
+		lower, upper = keys.IndexRange(n.Partition, n.App, n.Storage, kind)
 		err = c.each(ctx, lower, upper, func(k, v []byte) error { return c.findSuperfluous(n, kind, k, v) })
 	}
 	return err
@@ -187,8 +187,8 @@ func (c *checker) findMissing(n *collectionStats, kind byte, k, v []byte) error 
 	}
 	if kind == keys.KindPresent {
 		for _, u := range c.entries.Uses() {
-			key := keys.AppendPresent(nil, n.Partition, n.App, n.ID, u.Property, e.Seq)
-			bitmap, err := storage.ReadPresent(c.view, n.App, n.ID, u.Property, e.Seq)
+			key := keys.AppendPresent(nil, n.Partition, n.App, n.Storage, u.Property, e.Seq)
+			bitmap, err := storage.ReadPresent(c.view, n.App, n.Storage, u.Property, e.Seq)
 			if err != nil && !fault.Is(err, fault.Corrupt) {
 				return err
 			}
@@ -245,7 +245,7 @@ func (c *checker) findSuperfluous(n *collectionStats, kind byte, k, v []byte) er
 // number. The set is empty if the entity does not exist.
 func (c *checker) entriesOf(n *collectionStats, seq entity.Seq) error {
 	c.entries.Reset()
-	c.key = keys.AppendEntity(c.key[:0], n.Partition, n.App, n.ID, seq)
+	c.key = keys.AppendEntity(c.key[:0], n.Partition, n.App, n.Storage, seq)
 	raw, ok, err := c.get(c.key)
 	if err != nil || !ok {
 		return err

@@ -211,7 +211,11 @@ func (c *checker) visit(k, v []byte) error {
 		return c.present(k, v)
 	case keys.KindProperty:
 		_, id, _, _, ok := keys.DecodeIndex(k)
-		return c.collectionMetadata(k, id, ok)
+		if ok {
+			_, err := c.storageStats(app, id)
+			return err
+		}
+		return c.collectionMetadata(k, 0, ok)
 	case keys.KindSettings:
 		id, ok := keys.DecodeSettings(k)
 		return c.collectionMetadata(k, id, ok)

@@ -46,7 +46,24 @@ var SuperuserID = ID{15: 2}
 // CollectionID identifies a collection within its application.
 type CollectionID uint32
 
-// PropertyID identifies a property within its collection.
+// StorageID identifies the key ranges that hold a collection's entity records, index entries and
+// property names. Each collection has two. One is in use, and a deployment builds its copy of the
+// collection under the other. All other data refers to the [CollectionID], which never changes.
+type StorageID uint32
+
+const alternateBit = 1 << 31
+
+// FirstStorage returns the storage that a new collection uses. The collections of [Management]
+// always keep it.
+func (c CollectionID) FirstStorage() StorageID { return StorageID(c) }
+
+// Other returns the other storage of the same collection.
+func (s StorageID) Other() StorageID { return s ^ alternateBit }
+
+// Collection returns the collection to which the storage belongs.
+func (s StorageID) Collection() CollectionID { return CollectionID(s &^ alternateBit) }
+
+// PropertyID identifies a property within its collection's storage.
 type PropertyID uint32
 
 // Seq is the sequence number of an entity within its collection. The state machine assigns it in

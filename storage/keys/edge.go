@@ -17,9 +17,9 @@ const (
 	KindEdges   = 'e' // single key per application; value: the next edge number to assign
 )
 
-// Verbs is a reserved collection ID. Passing it to [AppendName] selects the dictionary of
+// Verbs is a reserved storage ID. Passing it to [AppendName] selects the dictionary of
 // connection verbs instead of a collection's dictionary of property names.
-const Verbs entity.CollectionID = math.MaxUint32
+const Verbs entity.StorageID = math.MaxUint32
 
 // Edge directions. Each edge is stored twice: as outbound at its source and as inbound at its
 // target.

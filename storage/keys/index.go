@@ -62,13 +62,13 @@ const (
 // that the entity has more than once, as in [5, 5]. See [entity.IndexPlan.MarksRepeats].
 const RepeatMark byte = 1
 
-func appendProperty(dst []byte, p entity.Partition, app entity.AppID, kind byte, c entity.CollectionID, prop entity.PropertyID) []byte {
-	return binary.BigEndian.AppendUint32(appendCollection(dst, p, app, kind, c), uint32(prop))
+func appendProperty(dst []byte, p entity.Partition, app entity.AppID, kind byte, c entity.StorageID, prop entity.PropertyID) []byte {
+	return binary.BigEndian.AppendUint32(appendStorage(dst, p, app, kind, c), uint32(prop))
 }
 
 // AppendOrdered appends the key prefix of a property's ordered index. Complete the key with
 // [AppendValue] and [AppendTail].
-func AppendOrdered(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, prop entity.PropertyID) []byte {
+func AppendOrdered(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, prop entity.PropertyID) []byte {
 	return appendProperty(dst, p, app, KindOrdered, c, prop)
 }
 
@@ -92,14 +92,14 @@ func Tail(k []byte) entity.Seq {
 // AppendCreated appends an entity's key in the creation time index. Unlike most index keys, it does
 // not invert the sequence number. Entities with the same creation time therefore sort in creation
 // order, and the index can be scanned in either direction.
-func AppendCreated(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, ms int64, seq entity.Seq) []byte {
+func AppendCreated(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, ms int64, seq entity.Seq) []byte {
 	dst = AppendNumber(AppendOrdered(dst, p, app, c, PropCreated), entity.Int(ms))
 	return binary.BigEndian.AppendUint64(dst, uint64(seq))
 }
 
 // AppendModified appends an entity's key in the modification time index. Keys sort by time,
 // revision and sequence number, all ascending.
-func AppendModified(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, ms int64, rev, seq entity.Seq) []byte {
+func AppendModified(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, ms int64, rev, seq entity.Seq) []byte {
 	dst = AppendNumber(AppendOrdered(dst, p, app, c, PropModified), entity.Int(ms))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(rev))
 	return binary.BigEndian.AppendUint64(dst, uint64(seq))
@@ -111,25 +111,25 @@ func TimeTail(k []byte) entity.Seq { return entity.Seq(binary.BigEndian.Uint64(k
 // AppendComposite appends the key prefix of a composite index. Complete the key with one value per
 // property, using [AppendValue] or [AppendDescending] according to its declared direction, followed
 // by [AppendTail].
-func AppendComposite(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, number uint32) []byte {
+func AppendComposite(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, number uint32) []byte {
 	return appendProperty(dst, p, app, KindComposite, c, entity.PropertyID(number))
 }
 
 // AppendWords appends the key prefix of a property's word index. Complete the key with [AppendWord]
 // and [AppendTail].
-func AppendWords(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, prop entity.PropertyID) []byte {
+func AppendWords(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, prop entity.PropertyID) []byte {
 	return appendProperty(dst, p, app, KindWord, c, prop)
 }
 
 // AppendSearch appends the key prefix of the search index with the given constraint number.
 // Complete the key with [AppendWord] and [AppendTail].
-func AppendSearch(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, number uint32) []byte {
+func AppendSearch(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, number uint32) []byte {
 	return appendProperty(dst, p, app, KindSearch, c, entity.PropertyID(number))
 }
 
 // AppendGeo appends the key prefix of a property's geo index. Complete the key with an S2 leaf cell
 // (see [AppendCell]) and [AppendTail].
-func AppendGeo(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, prop entity.PropertyID) []byte {
+func AppendGeo(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, prop entity.PropertyID) []byte {
 	return appendProperty(dst, p, app, KindGeo, c, prop)
 }
 
@@ -154,14 +154,14 @@ func DecodePoint(v []byte) (lat, lng float64, ok bool) {
 // AppendPresent appends the key of a property's presence bitmap for the block that contains entity
 // seq. The bitmap records which entities in the block have a value for the property. The newest
 // block sorts first.
-func AppendPresent(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, prop entity.PropertyID, seq entity.Seq) []byte {
+func AppendPresent(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, prop entity.PropertyID, seq entity.Seq) []byte {
 	dst = appendProperty(dst, p, app, KindPresent, c, prop)
 	return binary.BigEndian.AppendUint64(dst, ^(uint64(seq) / PresentBlock))
 }
 
 // DecodePresent is the inverse of [AppendPresent]. It returns the first sequence number of the
 // block.
-func DecodePresent(k []byte) (c entity.CollectionID, prop entity.PropertyID, first entity.Seq, ok bool) {
+func DecodePresent(k []byte) (c entity.StorageID, prop entity.PropertyID, first entity.Seq, ok bool) {
 	kind, c, prop, rest, ok := DecodeIndex(k)
 	if !ok || kind != KindPresent || len(rest) != 8 {
 		return 0, 0, 0, false
@@ -173,18 +173,18 @@ func DecodePresent(k []byte) (c entity.CollectionID, prop entity.PropertyID, fir
 // AppendLeftOut appends the prefix of a key that records that an entity is only partially indexed.
 // Such keys are grouped into numbered buckets; package index chooses the bucket based on which
 // property was omitted from the indexes. Complete the key with [AppendTail].
-func AppendLeftOut(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, bucket uint32) []byte {
+func AppendLeftOut(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, bucket uint32) []byte {
 	return appendProperty(dst, p, app, KindLeftOut, c, entity.PropertyID(bucket))
 }
 
 // AppendPropertyStats appends the key of a property's statistics.
-func AppendPropertyStats(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, prop entity.PropertyID) []byte {
+func AppendPropertyStats(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, prop entity.PropertyID) []byte {
 	return appendProperty(dst, p, app, KindProperty, c, prop)
 }
 
 // PropertyStatsRange returns the key range of the statistics of all properties in a collection.
-func PropertyStatsRange(p entity.Partition, app entity.AppID, c entity.CollectionID) (lower, upper []byte) {
-	return rangeOf(appendCollection(nil, p, app, KindProperty, c))
+func PropertyStatsRange(p entity.Partition, app entity.AppID, c entity.StorageID) (lower, upper []byte) {
+	return rangeOf(appendStorage(nil, p, app, KindProperty, c))
 }
 
 // AppendSettings appends the key of a collection's settings.
@@ -201,13 +201,13 @@ func DecodeSettings(k []byte) (entity.CollectionID, bool) {
 }
 
 // IndexRange returns the key range of all indexes of the given kind in a collection.
-func IndexRange(p entity.Partition, app entity.AppID, c entity.CollectionID, kind byte) (lower, upper []byte) {
-	return rangeOf(appendCollection(nil, p, app, kind, c))
+func IndexRange(p entity.Partition, app entity.AppID, c entity.StorageID, kind byte) (lower, upper []byte) {
+	return rangeOf(appendStorage(nil, p, app, kind, c))
 }
 
 // DecodeIndex returns the kind and collection of an index key, its property ID or composite index
 // number, and the remaining bytes, which alias k.
-func DecodeIndex(k []byte) (kind byte, c entity.CollectionID, prop entity.PropertyID, rest []byte, ok bool) {
+func DecodeIndex(k []byte) (kind byte, c entity.StorageID, prop entity.PropertyID, rest []byte, ok bool) {
 	if len(k) < 9+8 {
 		return 0, 0, 0, nil, false
 	}
@@ -216,5 +216,5 @@ func DecodeIndex(k []byte) (kind byte, c entity.CollectionID, prop entity.Proper
 	default:
 		return 0, 0, 0, nil, false
 	}
-	return k[8], entity.CollectionID(binary.BigEndian.Uint32(k[9:])), entity.PropertyID(binary.BigEndian.Uint32(k[13:])), k[17:], true
+	return k[8], entity.StorageID(binary.BigEndian.Uint32(k[9:])), entity.PropertyID(binary.BigEndian.Uint32(k[13:])), k[17:], true
 }

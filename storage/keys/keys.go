@@ -51,6 +51,15 @@ func appendCollection(dst []byte, p entity.Partition, app entity.AppID, kind byt
 	return binary.BigEndian.AppendUint32(appendApp(dst, p, app, kind), uint32(c))
 }
 
+func appendStorage(dst []byte, p entity.Partition, app entity.AppID, kind byte, s entity.StorageID) []byte {
+	return binary.BigEndian.AppendUint32(appendApp(dst, p, app, kind), uint32(s))
+}
+
+// StorageKinds lists the kinds of the keys in which an [entity.StorageID] follows the kind.
+var StorageKinds = [...]byte{
+	KindEntity, KindUnique, KindName, KindOrdered, KindComposite, KindWord, KindGeo, KindPresent, KindLeftOut, KindSearch, KindConstraint, KindProperty,
+}
+
 // Successor returns the smallest key that is greater than every key with the given prefix. It
 // returns nil if the prefix consists only of 0xff bytes.
 func Successor(prefix []byte) []byte {
@@ -143,21 +152,21 @@ func DedupRange(p entity.Partition, from, to uint64) (lower, upper []byte) {
 // AppendEntity appends the key of an entity record. The key consists of the partition (4 bytes),
 // application (4), 'E', collection (4) and sequence number (8). The sequence number is inverted, so
 // that a forward scan returns the newest entity first.
-func AppendEntity(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, seq entity.Seq) []byte {
-	return binary.BigEndian.AppendUint64(appendCollection(dst, p, app, KindEntity, c), ^uint64(seq))
+func AppendEntity(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, seq entity.Seq) []byte {
+	return binary.BigEndian.AppendUint64(appendStorage(dst, p, app, KindEntity, c), ^uint64(seq))
 }
 
 // EntityRange returns the key range of a collection's entities, which sort newest first.
-func EntityRange(p entity.Partition, app entity.AppID, c entity.CollectionID) (lower, upper []byte) {
-	return rangeOf(appendCollection(nil, p, app, KindEntity, c))
+func EntityRange(p entity.Partition, app entity.AppID, c entity.StorageID) (lower, upper []byte) {
+	return rangeOf(appendStorage(nil, p, app, KindEntity, c))
 }
 
 // DecodeEntity is the inverse of AppendEntity.
-func DecodeEntity(k []byte) (c entity.CollectionID, seq entity.Seq, ok bool) {
+func DecodeEntity(k []byte) (c entity.StorageID, seq entity.Seq, ok bool) {
 	if len(k) != 9+4+8 || k[8] != KindEntity {
 		return 0, 0, false
 	}
-	return entity.CollectionID(binary.BigEndian.Uint32(k[9:])), entity.Seq(^binary.BigEndian.Uint64(k[13:])), true
+	return entity.StorageID(binary.BigEndian.Uint32(k[9:])), entity.Seq(^binary.BigEndian.Uint64(k[13:])), true
 }
 
 // AppendUUID appends the key that maps an entity's UUID to its collection and sequence number.
@@ -197,24 +206,24 @@ func DecodeEnd(v []byte) (entity.End, bool) {
 
 // AppendUnique appends the key of a unique index entry. The property value is normalized by
 // [AppendUniqueString], so values that differ only in case have the same key.
-func AppendUnique(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, prop entity.PropertyID, value string) []byte {
-	dst = appendCollection(dst, p, app, KindUnique, c)
+func AppendUnique(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, prop entity.PropertyID, value string) []byte {
+	dst = appendStorage(dst, p, app, KindUnique, c)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(prop))
 	return AppendUniqueString(dst, value)
 }
 
 // UniqueRange returns the key range of a collection's unique index entries, grouped by property.
-func UniqueRange(p entity.Partition, app entity.AppID, c entity.CollectionID) (lower, upper []byte) {
-	return rangeOf(appendCollection(nil, p, app, KindUnique, c))
+func UniqueRange(p entity.Partition, app entity.AppID, c entity.StorageID) (lower, upper []byte) {
+	return rangeOf(appendStorage(nil, p, app, KindUnique, c))
 }
 
 // DecodeUnique returns the collection, property and encoded value of a unique index key. The value
 // aliases k.
-func DecodeUnique(k []byte) (c entity.CollectionID, prop entity.PropertyID, value []byte, ok bool) {
+func DecodeUnique(k []byte) (c entity.StorageID, prop entity.PropertyID, value []byte, ok bool) {
 	if len(k) <= 9+8 || k[8] != KindUnique {
 		return 0, 0, nil, false
 	}
-	return entity.CollectionID(binary.BigEndian.Uint32(k[9:])), entity.PropertyID(binary.BigEndian.Uint32(k[13:])), k[17:], true
+	return entity.StorageID(binary.BigEndian.Uint32(k[9:])), entity.PropertyID(binary.BigEndian.Uint32(k[13:])), k[17:], true
 }
 
 // AppendSeq appends a sequence number as 8 bytes. Values stored under [AppendUnique] keys have this
@@ -251,22 +260,22 @@ func CollectionRange(p entity.Partition, app entity.AppID) (lower, upper []byte)
 }
 
 // AppendName appends the key of a name in a name-to-ID dictionary. If owner is 0, the dictionary
-// holds the application's collection names. If owner is a collection ID, it holds that collection's
+// holds the application's collection names. If owner is a collection's storage, it holds its
 // property names. Names are compared bytewise, so callers must case-fold them first.
-func AppendName(dst []byte, p entity.Partition, app entity.AppID, owner entity.CollectionID, name string) []byte {
-	return append(appendCollection(dst, p, app, KindName, owner), name...)
+func AppendName(dst []byte, p entity.Partition, app entity.AppID, owner entity.StorageID, name string) []byte {
+	return append(appendStorage(dst, p, app, KindName, owner), name...)
 }
 
 // NameRange returns the key range of the name-to-ID dictionary selected by owner; see [AppendName].
 // The keys are sorted by name.
-func NameRange(p entity.Partition, app entity.AppID, owner entity.CollectionID) (lower, upper []byte) {
-	return rangeOf(appendCollection(nil, p, app, KindName, owner))
+func NameRange(p entity.Partition, app entity.AppID, owner entity.StorageID) (lower, upper []byte) {
+	return rangeOf(appendStorage(nil, p, app, KindName, owner))
 }
 
 // DecodeName is the inverse of AppendName.
-func DecodeName(k []byte) (owner entity.CollectionID, name string, ok bool) {
+func DecodeName(k []byte) (owner entity.StorageID, name string, ok bool) {
 	if len(k) < 9+4 || k[8] != KindName {
 		return 0, "", false
 	}
-	return entity.CollectionID(binary.BigEndian.Uint32(k[9:])), string(k[13:]), true
+	return entity.StorageID(binary.BigEndian.Uint32(k[9:])), string(k[13:]), true
 }

@@ -99,11 +99,11 @@ func TestKeyOrder(t *testing.T) {
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := draw(t, "a"), draw(t, "b")
-		ka, kb := keys.AppendEntity(nil, a.p, a.app, a.c, a.seq), keys.AppendEntity(nil, b.p, b.app, b.c, b.seq)
+		ka, kb := keys.AppendEntity(nil, a.p, a.app, a.c.FirstStorage(), a.seq), keys.AppendEntity(nil, b.p, b.app, b.c.FirstStorage(), b.seq)
 		if got, want := bytes.Compare(ka, kb) < 0, less(a, b); got != want {
 			t.Errorf("%+v before %+v: %v, want %v", a, b, got, want)
 		}
-		lower, upper := keys.EntityRange(a.p, a.app, a.c)
+		lower, upper := keys.EntityRange(a.p, a.app, a.c.FirstStorage())
 		inside := bytes.Compare(lower, kb) <= 0 && bytes.Compare(kb, upper) < 0
 		if same := a.p == b.p && a.app == b.app && a.c == b.c; inside != same {
 			t.Errorf("%+v in the range of %+v: %v", b, a, inside)

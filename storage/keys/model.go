@@ -16,13 +16,13 @@ type KeyHash [32]byte
 
 // AppendConstraint appends the key prefix that all entities with the given value share in a
 // constraint's index. The value is a [KeyHash] or a UUID. Complete the key with [AppendTail].
-func AppendConstraint(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID, number uint32, value []byte) []byte {
+func AppendConstraint(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, number uint32, value []byte) []byte {
 	return append(appendProperty(dst, p, app, KindConstraint, c, entity.PropertyID(number)), value...)
 }
 
 // ConstraintRange returns the key range of the entities that have the given value in a constraint's
 // index, newest first.
-func ConstraintRange(p entity.Partition, app entity.AppID, c entity.CollectionID, number uint32, value []byte) (lower, upper []byte) {
+func ConstraintRange(p entity.Partition, app entity.AppID, c entity.StorageID, number uint32, value []byte) (lower, upper []byte) {
 	return rangeOf(AppendConstraint(nil, p, app, c, number, value))
 }
 

@@ -128,7 +128,7 @@ var bounds = []Bound{
 	// The records of quotas and allowances, per entity or file.
 	{scope: appScope, Prefixes: "vu vr vc vt", Class: Proportional},
 	// Counts, per name of a collection or property.
-	{scope: appScope, Prefixes: "M p vj", Class: Proportional},
+	{scope: appScope, Prefixes: "M p vj Yw", Class: Proportional},
 
 	{scope: appScope, Prefixes: "a\x03 a\x04", Class: Limited, Allowance: OutcomeBytes},
 	{scope: appScope, Prefixes: "a\x00 a\x01 a\x02", Class: Limited, Allowance: IdempotencyBytes},

@@ -129,6 +129,8 @@ var (
 	CollectionDefaults = perApp(row[entity.CollectionDefaults]("r", "collection defaults"))
 	// AppModel holds the application's data modeling settings.
 	AppModel = perApp(row[entity.AppModel]("Ya", "data model"))
+	// Switched lists the collections that do not use their [entity.CollectionID.FirstStorage].
+	Switched = perApp(table[entity.CollectionID, struct{}]("Yw", "switched collection"))
 	// Duplicates lists, for each unique key, the hashes that several entities have.
 	Duplicates = perApp(groups[Constraint, [32]byte, struct{}]("Yd", "duplicate"))
 	// Sequences holds the last number of each sequence, by the UUID of the counter's target. The UUID

@@ -62,6 +62,7 @@ func sampleKeys() map[string][]byte {
 		"OwnedRecords":        OwnedRecords.In(app).Of(a).Key(p, "name"),
 		"CollectionDefaults":  CollectionDefaults.In(app).Key(p),
 		"AppModel":            AppModel.In(app).Key(p),
+		"Switched":            Switched.In(app).Key(p, 300),
 		"Duplicates":          Duplicates.In(app).Of(Constraint{300, 2}).Key(p, hash),
 		"Sequences":           Sequences.In(app).Of(Constraint{300, 2}).Key(p, a),
 		"Cascades":            Cascades.In(app).Of(300).Key(p, a),

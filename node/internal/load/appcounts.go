@@ -63,7 +63,7 @@ func (c *appCounter) count(state *storage.State) (_ AppCounts, err error) {
 	if err != nil || !found {
 		return nil, err
 	}
-	lower, upper := keys.EntityRange(entity.System, entity.Management, records)
+	lower, upper := keys.EntityRange(entity.System, entity.Management, records.FirstStorage())
 	if c.blocks == nil {
 		c.blocks, c.counts = []appBlock{{start: lower}}, AppCounts{}
 	}

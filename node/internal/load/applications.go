@@ -72,7 +72,7 @@ func (t *Tracker) ListApplications(p entity.Partition) (list []ApplicationLoad, 
 	for i, rules := range []command.Rules{command.Applications(), command.DeletedApplications()} {
 		records, found, err := storage.ReadCollectionID(view, entity.Management, rules.Collection)
 		if err == nil && found {
-			lower, upper := keys.EntityRange(entity.System, entity.Management, records)
+			lower, upper := keys.EntityRange(entity.System, entity.Management, records.FirstStorage())
 			err = view.Each(lower, upper, func(_, value []byte) error {
 				record, err := entity.DecodeRecord(value)
 				if err != nil {

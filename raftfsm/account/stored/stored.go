@@ -93,14 +93,14 @@ func Revision(seq entity.Seq, password *entity.Credential) account.Revision {
 }
 
 // Address returns the address that receives an account's emails, and whether it is proven.
-func Address(r tables.Reader, app entity.AppID, id entity.ID) (address string, proven bool, err error) {
+func Address(r storage.Reader, app entity.AppID, id entity.ID) (address string, proven bool, err error) {
 	var s account.State
 	err = readAddress(r, app, id, &s)
 	return s.Address, s.Proven, err
 }
 
 // readAddress sets Address, Proven and Retired.
-func readAddress(r tables.Reader, app entity.AppID, id entity.ID, s *account.State) error {
+func readAddress(r storage.Reader, app entity.AppID, id entity.ID, s *account.State) error {
 	credentials := tables.Credentials.In(app).Of(id)
 	c, _, err := credentials.Get(r, entity.CredentialVerifiedEmail)
 	if s.Proven = len(c.Value) > 0; err == nil && !s.Proven {
@@ -114,7 +114,7 @@ func readAddress(r tables.Reader, app entity.AppID, id entity.ID, s *account.Sta
 }
 
 // Load returns the account that has the entity e. It does not set AddressTaken.
-func Load(r tables.Reader, app entity.AppID, e *entity.Entity) (a Account, err error) {
+func Load(r storage.Reader, app entity.AppID, e *entity.Entity) (a Account, err error) {
 	a.App, a.ID, a.Profile = app, e.ID, ProfileOf(app, e.JSON)
 	credentials := tables.Credentials.In(app).Of(e.ID)
 	password, _, err := credentials.Get(r, entity.CredentialPassword)
@@ -149,7 +149,7 @@ func addressRecord(address string) string {
 
 // Addressee returns the account that still receives its emails at an address after a change of its
 // email property, or the zero ID. It ignores a record that an import has made obsolete.
-func Addressee(r tables.Reader, app entity.AppID, address string) (id entity.ID, proven bool, err error) {
+func Addressee(r storage.Reader, app entity.AppID, address string) (id entity.ID, proven bool, err error) {
 	if !account.IsAddress(strings.TrimSpace(address)) {
 		return id, false, nil
 	}

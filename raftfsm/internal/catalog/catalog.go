@@ -33,7 +33,7 @@ const (
 // Catalog is the collection cache of a partition. It is not safe for concurrent use.
 type Catalog struct {
 	// OnName, if not nil, receives each new collection, property or verb name.
-	OnName func(app entity.AppID, owner entity.CollectionID, name string, number uint32)
+	OnName func(app entity.AppID, owner entity.StorageID, name string, number uint32)
 
 	state *storage.State
 	batch *storage.Batch
@@ -124,6 +124,9 @@ func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection st
 	}
 	c.ID, c.Exists, c.Next, c.Count, c.Older = stored.ID, true, stored.NextSeq, stored.Count, stored.Older
 	c.PartiallyIndexed, c.Dropped = stored.LeftOut, stored.Dropped
+	if c.Storage, err = view.StorageOf(app, c.ID); err != nil {
+		return nil, err
+	}
 	if c.Settings, err = storage.ReadSettings(view, app, c.ID); err != nil {
 		return nil, err
 	}
@@ -131,7 +134,7 @@ func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection st
 		return nil, err
 	}
 	c.Unique = slices.Clip(c.Settings.Unique)
-	next, err := cat.next(app, c.ID)
+	next, err := cat.next(app, c.Storage)
 	if err != nil {
 		return nil, err
 	}
@@ -228,7 +231,7 @@ func (cat *Catalog) NameOf(app entity.AppID, id entity.CollectionID) (string, er
 
 // next returns the ID that will be assigned to the next name added to the given name-to-ID
 // dictionary.
-func (cat *Catalog) next(app entity.AppID, owner entity.CollectionID) (uint32, error) {
+func (cat *Catalog) next(app entity.AppID, owner entity.StorageID) (uint32, error) {
 	cat.key = keys.AppendName(cat.key[:0], cat.batch.Partition(), app, owner, "")
 	raw, ok, err := cat.batch.Get(cat.value[:0], cat.key)
 	if err != nil {
@@ -247,7 +250,7 @@ func (cat *Catalog) next(app entity.AppID, owner entity.CollectionID) (uint32, e
 
 // putNumber stores the ID of a name in a name-to-ID dictionary. The entry for the empty name holds
 // the next ID to assign.
-func (cat *Catalog) putNumber(app entity.AppID, owner entity.CollectionID, text string, number uint32) {
+func (cat *Catalog) putNumber(app entity.AppID, owner entity.StorageID, text string, number uint32) {
 	if text != "" && cat.OnName != nil {
 		cat.OnName(app, owner, text, number)
 	}

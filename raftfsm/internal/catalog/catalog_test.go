@@ -109,7 +109,7 @@ func contentOf(c *Collection) content {
 // properties match.
 func (c *Collection) staleProperty(t *testing.T) *property {
 	view := c.catalog.state.View(partition)
-	list, err := storage.Properties(view, app, c.ID)
+	list, err := storage.Properties(view, app, c.ID.FirstStorage())
 	if err := errors.Join(err, view.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -210,7 +210,7 @@ func TestCacheMatchesStoredState(t *testing.T) {
 			}
 			for seq, has := range entities {
 				for _, u := range has {
-					if bitmap, err := storage.ReadPresent(f.batch, app, stored.ID, u.Property, seq); err != nil || !bitmap.Has(seq) {
+					if bitmap, err := storage.ReadPresent(f.batch, app, stored.ID.FirstStorage(), u.Property, seq); err != nil || !bitmap.Has(seq) {
 						t.Errorf("seed %d: %s: entity %d does not have property %d: %v", seed, name, seq, u.Property, err)
 					}
 				}

@@ -70,7 +70,7 @@ func (c *Collection) Layout() *index.Collection {
 		return &c.Collection
 	}
 	planned := c.Collection
-	planned.ID = c.plannedID
+	planned.ID, planned.Storage = c.plannedID, c.plannedID.FirstStorage()
 	return &planned
 }
 
@@ -151,12 +151,12 @@ func (c *Collection) read(path string) (*property, error) {
 		return nil, nil
 	}
 	batch := c.catalog.batch
-	id, ok, err := storage.PropertyID(batch, c.App, c.ID, path)
+	id, ok, err := storage.PropertyID(batch, c.App, c.Storage, path)
 	if err != nil || !ok {
 		return nil, err
 	}
 	p := &property{name: path, id: id}
-	p.with, p.several, err = storage.ReadPropertyStats(batch, c.App, c.ID, id)
+	p.with, p.several, err = storage.ReadPropertyStats(batch, c.App, c.Storage, id)
 	return p, err
 }
 
@@ -217,6 +217,7 @@ func (c *Collection) Register() error {
 			return err
 		}
 		c.ID, c.Exists = entity.CollectionID(next), true
+		c.Storage = c.ID.FirstStorage()
 		cat.putNumber(c.App, 0, c.Name, next)
 		cat.putNumber(c.App, 0, "", next+1)
 		c.markSettingsChanged()
@@ -232,10 +233,10 @@ func (c *Collection) Register() error {
 	}
 	if len(c.provisional) > 0 {
 		for _, p := range c.provisional {
-			cat.putNumber(c.App, c.ID, p.name, uint32(p.id))
+			cat.putNumber(c.App, c.Storage, p.name, uint32(p.id))
 		}
 		c.last += entity.PropertyID(len(c.provisional))
-		cat.putNumber(c.App, c.ID, "", uint32(c.last)+1)
+		cat.putNumber(c.App, c.Storage, "", uint32(c.last)+1)
 		clear(c.provisional)
 		c.provisional, c.kept = c.provisional[:0], 0
 	}

@@ -47,7 +47,7 @@ func (p *property) merge(c *Collection) {
 	}
 	var buf [32]byte
 	var value [512]byte
-	cat, key := c.catalog, keys.AppendPresent(buf[:0], c.Partition, c.App, c.ID, p.id, p.block)
+	cat, key := c.catalog, keys.AppendPresent(buf[:0], c.Partition, c.App, c.Storage, p.id, p.block)
 	cat.batch.Merge(key, p.present.Append(value[:0]))
 	p.present = nil
 	switch {
@@ -76,7 +76,7 @@ func (cat *Catalog) deleteIfEmpty(key []byte) (err error) {
 func (p *property) flush(c *Collection) {
 	cat := c.catalog
 	p.merge(c)
-	cat.key = keys.AppendPropertyStats(cat.key[:0], c.Partition, c.App, c.ID, p.id)
+	cat.key = keys.AppendPropertyStats(cat.key[:0], c.Partition, c.App, c.Storage, p.id)
 	if p.with == 0 {
 		cat.batch.Delete(cat.key)
 	} else {

@@ -55,7 +55,7 @@ func otherEntities(tx *Tx, c *catalog.Collection, number uint32, value []byte, s
 	if !c.Exists {
 		return nil, nil
 	}
-	lower, upper := keys.ConstraintRange(c.Partition, c.App, c.ID, number, value)
+	lower, upper := keys.ConstraintRange(c.Partition, c.App, c.Storage, number, value)
 	err = tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
 		if seq := keys.Tail(key); seq != self {
 			seqs = append(seqs, seq)

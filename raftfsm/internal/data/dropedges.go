@@ -48,8 +48,7 @@ func DropEdges(tx *Tx, op *command.DropEdges) (txn.Result, error) {
 		if err := tx.Charge(0); err != nil {
 			return txn.Result{}, err
 		}
-		tx.Key = keys.AppendEntity(tx.Key[:0], tx.Partition, tx.App, end.Collection, end.Seq)
-		if _, exists, err := tx.Get(tx.Key); err != nil {
+		if exists, err := entityExists(tx, end); err != nil {
 			return txn.Result{}, err
 		} else if !exists {
 			deleted = append(deleted, end)

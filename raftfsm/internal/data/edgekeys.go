@@ -144,7 +144,9 @@ func hasEdges(tx *Tx, end entity.End, direction byte) (has bool, err error) {
 // setEdgeFlag stores in an entity's record whether the entity has edges in the given direction. It
 // returns the number of bytes written, which is 0 if the entity does not exist.
 func setEdgeFlag(tx *Tx, end entity.End, direction byte, has bool) (int, error) {
-	tx.Key = keys.AppendEntity(tx.Key[:0], tx.Partition, tx.App, end.Collection, end.Seq)
+	if err := setEntityKey(tx, end); err != nil {
+		return 0, err
+	}
 	raw, ok, err := tx.Get(tx.Key)
 	if err != nil || !ok || !entity.SetEdgeFlag(raw, direction == keys.Outbound, has) {
 		return 0, err

@@ -298,7 +298,7 @@ func recordCost(e *entity.Entity) work.Units {
 // putEntity writes an entity's record. The caller must already have charged [recordCost] to the
 // work budget.
 func putEntity(tx *Tx, c *catalog.Collection, e *entity.Entity) {
-	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.ID, e.Seq)
+	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.Storage, e.Seq)
 	tx.Value = entity.AppendRecord(tx.Value[:0], e)
 	tx.Unmetered.Set(tx.Key, tx.Value)
 	tx.batchUsage.bytes += len(tx.Value)
@@ -352,7 +352,7 @@ func findAlias(tx *Tx, c *catalog.Collection, aliases []command.Alias) (entity.E
 		if !ok {
 			continue
 		}
-		tx.Key = keys.AppendUnique(tx.Key[:0], c.Partition, c.App, c.ID, number, alias.Value)
+		tx.Key = keys.AppendUnique(tx.Key[:0], c.Partition, c.App, c.Storage, number, alias.Value)
 		raw, ok, err := tx.Get(tx.Key)
 		if err != nil {
 			return entity.Entity{}, false, err
@@ -399,7 +399,7 @@ func readIndexed(tx *Tx, c *catalog.Collection, seq entity.Seq) (entity.Entity, 
 	if cap(tx.stored) > txn.MaxBuffer {
 		tx.stored = nil
 	}
-	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.ID, seq)
+	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.Storage, seq)
 	raw, ok, err := tx.Batch.Get(tx.stored[:0], tx.Key)
 	if err != nil {
 		return entity.Entity{}, false, err
@@ -699,7 +699,7 @@ func Remove(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 	if err := queueTrigger(tx, c, e, nil); err != nil {
 		return err
 	}
-	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.ID, e.Seq)
+	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.Storage, e.Seq)
 	tx.Batch.Delete(tx.Key)
 	tx.batchUsage.entries += len(tx.before.Entries())
 	for _, entry := range tx.before.Entries() {
@@ -745,10 +745,19 @@ func createAll(tx *Tx, c *catalog.Collection, op *command.CreateEntities, extraC
 // keys and index entries. It affects only the timing of compactions.
 const entityDiskOverhead = 256
 
+// setEntityKey sets tx.Key to the key of an entity's record.
+func setEntityKey(tx *Tx, end entity.End) error {
+	id, err := tx.Batch.StorageOf(tx.App, end.Collection)
+	tx.Key = keys.AppendEntity(tx.Key[:0], tx.Partition, tx.App, id, end.Seq)
+	return err
+}
+
 // entityAt reads an entity by its sequence number. The record is appended to dst, and the entity's
 // JSON aliases that buffer.
 func entityAt(tx *Tx, dst []byte, c entity.CollectionID, seq entity.Seq) (entity.Entity, bool, error) {
-	tx.Key = keys.AppendEntity(tx.Key[:0], tx.Partition, tx.App, c, seq)
+	if err := setEntityKey(tx, entity.End{Collection: c, Seq: seq}); err != nil {
+		return entity.Entity{}, false, err
+	}
 	start := len(dst)
 	raw, ok, err := tx.Batch.Get(dst, tx.Key)
 	if err != nil || !ok {
@@ -764,7 +773,7 @@ func entityAt(tx *Tx, dst []byte, c entity.CollectionID, seq entity.Seq) (entity
 // countEntity reports a change of an entity to the usage counters. old is nil for a creation, and
 // next is nil for a deletion.
 func countEntity(tx *Tx, c *catalog.Collection, old, next *entity.Entity) {
-	change := usage.EntityChange{App: c.App, Collection: c.Name, End: entity.End{Collection: c.ID, Seq: cmp.Or(old, next).Seq}, Old: old, New: next}
+	change := usage.EntityChange{App: c.App, Collection: c.Name, Storage: c.Storage, Seq: cmp.Or(old, next).Seq, Old: old, New: next}
 	switch {
 	case tx.caller.subjectToRules:
 		change.Creator = tx.caller.identity.User

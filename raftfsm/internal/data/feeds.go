@@ -257,7 +257,9 @@ func addToFeeds(tx *Tx, list []entity.ActivityRef, feeds []entity.End) error {
 }
 
 func entityExists(tx *Tx, end entity.End) (bool, error) {
-	tx.Key = keys.AppendEntity(tx.Key[:0], tx.Partition, tx.App, end.Collection, end.Seq)
+	if err := setEntityKey(tx, end); err != nil {
+		return false, err
+	}
 	_, exists, err := tx.Get(tx.Key)
 	return exists, err
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // AttachBlob validates the blob, updates the entity, and then writes the blob. The entity is
@@ -68,7 +67,9 @@ func replaceBlob(tx *Tx, res *txn.Result, blob entity.ID) error {
 		}
 	}
 	e.Blob = blob
-	tx.Key = keys.AppendEntity(tx.Key[:0], tx.Partition, tx.App, res.Where[0], e.Seq)
+	if err := setEntityKey(tx, entity.End{Collection: res.Where[0], Seq: e.Seq}); err != nil {
+		return err
+	}
 	tx.Value = entity.AppendRecord(tx.Value[:0], e)
 	tx.Batch.Set(tx.Key, tx.Value)
 	if cap(tx.Value) > txn.MaxBuffer {

@@ -130,7 +130,7 @@ func isTaken(tx *Tx, c *catalog.Collection, value string) (bool, error) {
 		if err := tx.Charge(work.Of(len(value), txn.PriceUniqueByte)); err != nil {
 			return false, err
 		}
-		tx.Key = keys.AppendUnique(tx.Key[:0], c.Partition, c.App, c.ID, u.ID, value)
+		tx.Key = keys.AppendUnique(tx.Key[:0], c.Partition, c.App, c.Storage, u.ID, value)
 		if _, taken, err := tx.Get(tx.Key); err != nil || taken {
 			return taken, err
 		}

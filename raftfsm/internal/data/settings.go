@@ -371,7 +371,7 @@ func eachEntity(tx *Tx, c *catalog.Collection, seqs []entity.Seq, visit func(i i
 		if cap(tx.stored) > txn.MaxBuffer {
 			tx.stored = nil
 		}
-		tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.ID, seqs[i])
+		tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.Storage, seqs[i])
 		raw, ok, err := tx.Batch.Get(tx.stored[:0], tx.Key)
 		if err != nil || !ok {
 			return err

@@ -69,7 +69,7 @@ func crossPropertyKeys(tx *Tx, c *catalog.Collection, e *index.Entry) iter.Seq[[
 			if u.Name == e.Unique {
 				continue
 			}
-			tx.Key = keys.AppendUnique(tx.Key[:0], c.Partition, c.App, c.Layout().ID, u.ID, e.Text)
+			tx.Key = keys.AppendUnique(tx.Key[:0], c.Partition, c.App, c.Layout().Storage, u.ID, e.Text)
 			tx.Meter.Add(work.Of(len(e.Text), txn.PriceUniqueByte))
 			if !yield(tx.Key) {
 				return

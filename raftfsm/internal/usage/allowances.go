@@ -176,8 +176,8 @@ func (l *Ledger) ChargeJournal(app entity.AppID, c entity.CollectionID, bytes in
 
 // ChargeName charges a name that has received a number in the dictionary of owner. The first names
 // of each dictionary are free, so that writes to one collection cannot block those to another.
-func (l *Ledger) ChargeName(app entity.AppID, owner entity.CollectionID, name string, number uint32) {
-	hasFreeNames := owner <= freeNames || owner == keys.Verbs
+func (l *Ledger) ChargeName(app entity.AppID, owner entity.StorageID, name string, number uint32) {
+	hasFreeNames := owner.Collection() <= freeNames || owner == keys.Verbs
 	// Guests can use up the first names of users, which must not prevent sign-ups.
 	forSignUp := model.IsAccountState(name) || name == "name" || name == "picture"
 	if hasFreeNames && (number <= freeNames && len(name) <= maxFreeName || forSignUp) {

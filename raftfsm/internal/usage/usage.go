@@ -210,7 +210,8 @@ func (l *Ledger) WaiveAccount(write func()) {
 type EntityChange struct {
 	App        entity.AppID
 	Collection string
-	End        entity.End
+	Storage    entity.StorageID
+	Seq        entity.Seq
 	Old, New   *entity.Entity // Old is nil for a creation, and New is nil for a deletion
 	Creator    entity.ID      // application user who creates the entity, if any
 }
@@ -240,17 +241,19 @@ func (l *Ledger) ChangeEntity(c *EntityChange) {
 	if delta == 0 {
 		return
 	}
-	if l.key = keys.AppendEntity(l.key[:0], l.p, c.App, c.End.Collection, c.End.Seq); IsCounted(u, l.key) {
+	l.key = keys.AppendEntity(l.key[:0], l.p, c.App, c.Storage, c.Seq)
+	if IsCounted(u, l.key) {
 		u.Bytes += delta
 	}
+	end := entity.End{Collection: c.Storage.Collection(), Seq: c.Seq}
 	switch {
 	case c.Old != nil:
-		if l.chargeCreator(c.App, u, c.End, delta, growth) && c.New == nil {
-			tables.Creators.In(c.App).Delete(l.batch, c.End)
+		if l.chargeCreator(c.App, u, end, delta, growth) && c.New == nil {
+			tables.Creators.In(c.App).Delete(l.batch, end)
 			u.Creators--
 		}
 	case u.UserQuota != 0 && !c.Creator.IsZero():
-		tables.Creators.In(c.App).Put(l.batch, c.End, c.Creator)
+		tables.Creators.In(c.App).Put(l.batch, end, c.Creator)
 		u.Creators++
 		l.chargeUser(c.App, c.Creator, delta, growth)
 	}

@@ -358,9 +358,9 @@ func scanFrom(v *storage.View, collection string, after entity.Seq, limit int, f
 	if err != nil || !ok {
 		return wrapRead("read collection "+collection, err)
 	}
-	lower, upper := keys.EntityRange(entity.System, entity.Management, c.ID)
+	lower, upper := keys.EntityRange(entity.System, entity.Management, c.ID.FirstStorage())
 	if after > 0 {
-		lower = append(keys.AppendEntity(nil, entity.System, entity.Management, c.ID, after), 0)
+		lower = append(keys.AppendEntity(nil, entity.System, entity.Management, c.ID.FirstStorage(), after), 0)
 	}
 	it, err := v.Streaming().Scan(lower, upper) // Listings keep only names, or call reserveRecord.
 	if err != nil {

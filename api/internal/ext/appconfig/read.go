@@ -190,7 +190,11 @@ func displayedPath(group *entity.Entity) string {
 
 // readRoles reads the application-wide roles. The roles of a group are data, not configuration.
 func (st *state) readRoles(v *storage.View, col entity.CollectionID) error {
-	lower, upper := keys.EntityRange(v.Partition(), st.app.Number, col)
+	id, err := v.StorageOf(st.app.Number, col)
+	if err != nil {
+		return err
+	}
+	lower, upper := keys.EntityRange(v.Partition(), st.app.Number, id)
 	return v.Streaming().Each(lower, upper, func(_, value []byte) error {
 		role, err := entity.DecodeRecord(value)
 		if err != nil {

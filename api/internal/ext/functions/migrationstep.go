@@ -20,7 +20,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/readset"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // A step takes no further entity once it has reached one of these limits. They are far below the
@@ -144,11 +143,7 @@ func (s *migrationStep) load(tx *transaction) (err error) {
 	if err != nil || !exists {
 		return err
 	}
-	lower, upper := keys.EntityRange(tx.view.Partition(), tx.app, id)
-	if s.after != 0 { // The keys sort newest first.
-		upper = keys.AppendEntity(nil, tx.view.Partition(), tx.app, id, s.after)
-	}
-	it, err := tx.view.Scan(lower, upper)
+	it, err := storage.ScanEntities(tx.view, tx.app, id, s.after, 0)
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // AddReport validates the collection's entities against its schema and its declared
@@ -103,11 +102,7 @@ func (s *Scan) Validate(v *storage.View, collection string, settings, previous *
 	if err != nil {
 		return found, 0, err
 	}
-	lower, upper := keys.EntityRange(v.Partition(), s.app, col)
-	if after != 0 {
-		lower = append(keys.AppendEntity(nil, v.Partition(), s.app, col, after), 0)
-	}
-	it, err := v.Streaming().Scan(lower, upper)
+	it, err := storage.ScanEntities(v.Streaming(), s.app, col, 0, after)
 	if err != nil {
 		return found, 0, err
 	}

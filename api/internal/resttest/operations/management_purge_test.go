@@ -116,7 +116,7 @@ func numbers(t *testing.T, s *apitest.Server) map[string]entity.AppID {
 		if !ok {
 			continue
 		}
-		it, err := v.Scan(keys.EntityRange(entity.System, entity.Management, c.ID))
+		it, err := v.Scan(keys.EntityRange(entity.System, entity.Management, c.ID.FirstStorage()))
 		if err != nil {
 			t.Fatal(err)
 		}

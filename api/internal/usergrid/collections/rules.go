@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // groupFinder returns a function that resolves the group names used in a collection's new rules.
@@ -116,7 +115,7 @@ func countUnstamped(c *entities.Call, v *storage.View, stamp string) (missing ma
 	for m := range jsontext.Members([]byte(stamp)) {
 		names = append(names, m.Name())
 	}
-	it, err := v.Streaming().Scan(keys.EntityRange(v.Partition(), c.Req.App.Number, col))
+	it, err := storage.ScanEntities(v.Streaming(), c.Req.App.Number, col, 0, 0)
 	if err != nil {
 		return nil, err
 	}

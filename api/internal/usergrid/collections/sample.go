@@ -205,7 +205,7 @@ func (s *sample) read() error {
 }
 
 func (s *sample) addNewest() (err error) {
-	it, err := s.v.Streaming().Scan(keys.EntityRange(s.v.Partition(), s.app, s.c))
+	it, err := storage.ScanEntities(s.v.Streaming(), s.app, s.c, 0, 0)
 	if err != nil {
 		return err
 	}
@@ -224,12 +224,16 @@ func (s *sample) addNewest() (err error) {
 
 // addByProperty samples the entities with the smallest and largest values of an indexed property.
 func (s *sample) addByProperty(name string) (err error) {
-	id, ok, err := storage.PropertyID(s.v, s.app, s.c, name)
+	stored, err := s.v.StorageOf(s.app, s.c)
+	if err != nil {
+		return err
+	}
+	id, ok, err := storage.PropertyID(s.v, s.app, stored, name)
 	if err != nil || !ok {
 		return err
 	}
-	lower := keys.AppendOrdered(nil, s.v.Partition(), s.app, s.c, id)
-	it, err := s.v.Streaming().Scan(lower, keys.AppendOrdered(nil, s.v.Partition(), s.app, s.c, id+1))
+	lower := keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id)
+	it, err := s.v.Streaming().Scan(lower, keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id+1))
 	if err != nil {
 		return err
 	}

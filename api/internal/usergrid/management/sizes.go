@@ -12,7 +12,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // sizeResponse builds the response of a size endpoint. The size of a collection is the total size
@@ -86,7 +85,7 @@ func (h *Handlers) measureCollections(c *route.Call, wanted func(string) bool) (
 }
 
 func measure(c *route.Call, v *storage.View, col *storage.Collection) (size int64, err error) {
-	it, err := v.Streaming().Scan(keys.EntityRange(v.Partition(), c.App.Number, col.ID))
+	it, err := storage.ScanEntities(v.Streaming(), c.App.Number, col.ID, 0, 0)
 	if err != nil {
 		return 0, err
 	}

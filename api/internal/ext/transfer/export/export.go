@@ -237,7 +237,11 @@ func Settings(s *entity.Settings) *transfer.Settings {
 // entities writes the entities of a collection, oldest first. It iterates backward because the
 // storage keys sort newest first.
 func (e *exporter) entities(c *storage.Collection) (err error) {
-	lower, upper := keys.EntityRange(e.view.Partition(), e.App, c.ID)
+	id, err := e.view.StorageOf(e.App, c.ID)
+	if err != nil {
+		return err
+	}
+	lower, upper := keys.EntityRange(e.view.Partition(), e.App, id)
 	var grants *storage.Iterator // nil unless the collection's entities can have permissions and credentials
 	if typ := schema.Default(c.Name); typ != nil && typ.Grantee != schema.NoGrantee {
 		if grants, err = e.view.Scan(nil, nil); err != nil {
