@@ -38,15 +38,26 @@ const throttledDelay = 2 * time.Second
 // proposeIn is like [Node.Propose], but replicates cmd in partition p, even if the command's
 // application is stored in another partition.
 func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error) {
+	if cmd.Request == (command.RequestID{}) {
+		cmd.Request = command.RequestID(entity.NewID())
+	}
+	for retries := 0; ; retries++ {
+		out, err := n.encodeAndPropose(ctx, p, cmd)
+		if err != nil || !out.IsPaused() || !backoff.Sleep(ctx, backoff.Delay(minRetryDelay, maxMoveDelay, retries)) {
+			return out, err
+		}
+		cmd.Time = 0 // The pause of a deployment expires by the times of the commands.
+	}
+}
+
+// encodeAndPropose is like [Node.proposeIn], but does not wait while a deployment pauses writes.
+func (n *Node) encodeAndPropose(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error) {
 	if n.stopping.Load() {
 		return command.Outcome{}, replica.Stopping()
 	}
 	cmd.Protocol, cmd.Budget = n.Protocol(), command.DefaultBudget
 	if cmd.MinProtocol() > cmd.Protocol {
 		return command.Outcome{}, fault.New(fault.NotImplemented, "operation not supported until all nodes are upgraded")
-	}
-	if cmd.Request == (command.RequestID{}) {
-		cmd.Request = command.RequestID(entity.NewID())
 	}
 	if cmd.Time == 0 {
 		cmd.Time = time.Now().UnixMilli()

@@ -488,6 +488,9 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 			err = data.ReplanOutdated(tx)
 		}
 		if err == nil {
+			err = data.UpdateBuild(tx, op)
+		}
+		if err == nil {
 			err = data.CheckCollectionList(tx)
 		}
 		// Only the net effect of the whole command counts toward a quota, so a batch can delete data

@@ -1,7 +1,9 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/casefold"
@@ -58,6 +60,20 @@ func (v *View) While(lower, upper []byte, visit func(key, value []byte) (bool, e
 		return nil
 	}
 	return err
+}
+
+// Deployments returns an application's recent deployments, including a pending one, newest first.
+func Deployments(v *View, app entity.AppID) ([]entity.Deployment, error) {
+	list, err := tables.Values(v, tables.Deployments.In(app))
+	if err != nil {
+		return nil, err
+	}
+	build, pending, err := tables.Build.In(app).Get(v)
+	if pending {
+		list = append(list, build.Deployment)
+	}
+	slices.SortFunc(list, func(a, b entity.Deployment) int { return cmp.Compare(b.ID, a.ID) })
+	return list, err
 }
 
 // Constrained returns the sequence numbers of at most limit entities, newest first, that have the

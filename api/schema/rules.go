@@ -84,10 +84,25 @@ func CheckPaths(collection string, stored entity.Settings, change *command.Colle
 	return nil
 }
 
+// FailsClosed reports whether the omitted rules of a collection deny access. They do in an owner
+// application, except in a built-in collection that has no rules and is protected by permissions.
+func FailsClosed(collection string, owned bool, rules *entity.RowRules) bool {
+	return owned && (!entity.IsBuiltIn(collection) || *rules != entity.RowRules{})
+}
+
+// CompleteRules closes the omitted rules of new settings if [FailsClosed] is true. It returns
+// warnings about the omitted rules.
+func CompleteRules(collection string, owned bool, rules *entity.RowRules) (warnings []string) {
+	if FailsClosed(collection, owned, rules) {
+		return CloseRules(rules)
+	}
+	return OpenRuleWarnings(rules)
+}
+
 // CloseRules fills in missing rules so that access is denied by default. A missing read, update or
 // delete rule is set to false, and a missing create rule is copied from the update rule. CloseRules
 // returns a warning for each rule that it fills in.
-func CloseRules(rules *entity.RowRules) (warnings []string, err error) {
+func CloseRules(rules *entity.RowRules) (warnings []string) {
 	for _, i := range []int{entity.RuleRead, entity.RuleUpdate, entity.RuleDelete} {
 		if rules[i].Tree == "" {
 			rules[i] = rule.Never()
@@ -98,7 +113,7 @@ func CloseRules(rules *entity.RowRules) (warnings []string, err error) {
 		rules[entity.RuleCreate] = rules[entity.RuleUpdate]
 		warnings = append(warnings, "the rule create is missing and was copied from the rule update")
 	}
-	return warnings, nil
+	return warnings
 }
 
 // OpenRuleWarnings returns a warning for each missing update or delete rule, because a missing rule

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/batches"
 	"github.com/trellisdb/trellis/api/internal/ext/certificates"
 	"github.com/trellisdb/trellis/api/internal/ext/changes"
+	"github.com/trellisdb/trellis/api/internal/ext/deployments"
 	"github.com/trellisdb/trellis/api/internal/ext/docsite"
 	"github.com/trellisdb/trellis/api/internal/ext/functions"
 	"github.com/trellisdb/trellis/api/internal/ext/portal"
@@ -79,10 +80,11 @@ func (s *Server) installExtensions(ctx context.Context, h *ext.Host) error {
 	settings := signin.Install(h, cfg.Identity)
 	feeds := changes.Install(h, cfg.Changes, runner)
 	hooks := webhooks.Install(h, cfg.Webhooks, feeds)
-	appconfig.Install(h, hooks, schemas, settings)
+	config := appconfig.Install(h, hooks, schemas, settings)
 	transfer.Install(h, cfg.Transfer, settings, schemas)
 
 	s.Sites = sites.Install(h, cfg.sitesConfig())
+	deployments.Install(h, deployments.Parts{Config: config, Functions: runner, Sites: s.Sites, Schemas: schemas})
 	certificates.Install(ctx, h, s.certificateManager(), s.Sites)
 	sdkfiles.Install(h)
 	docsite.Install(h, docsite.Config{Files: cfg.Docs, Version: buildinfo.Version, Portal: cfg.API.Portal})

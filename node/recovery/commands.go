@@ -140,6 +140,8 @@ func (s *summary) addOp(op command.Op) {
 		s.add(kind, op.Collection, len(op.Seqs))
 	case command.FinishDrop:
 		s.add(kind, op.Collection, 0)
+	case command.BuildStep:
+		s.add(kind, "", len(op.Items))
 	case command.PutSettings:
 		s.add(kind, op.Collection, 0)
 	case command.Connect:

@@ -13,6 +13,9 @@ var (
 	accountIdentifiers = []string{"email", "username"}
 )
 
+// AccountState returns the properties of a user that hold account state.
+func AccountState() []string { return slices.Concat(accountStatus, accountIdentifiers) }
+
 // IsAccountState reports whether a property of a user holds account state.
 func IsAccountState(name string) bool {
 	return slices.Contains(accountStatus, name) || slices.Contains(accountIdentifiers, name)

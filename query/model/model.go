@@ -168,6 +168,22 @@ func Constraints(m *entity.Model) (list []entity.Constraint) {
 	return list
 }
 
+// AddsConstraint reports whether entities that satisfy the keys, references and sequences of before
+// can violate those of after. Neither needs numbered constraints.
+func AddsConstraint(before, after *entity.Settings) bool {
+	former := Constraints(&before.Model)
+	for _, k := range Constraints(&after.Model) {
+		if k.Kind != entity.SearchConstraint && !slices.ContainsFunc(former, func(o entity.Constraint) bool { return k.Same(&o) }) {
+			return true
+		}
+	}
+	references := Compile(before)
+	return slices.ContainsFunc(Compile(after).References, func(r Reference) bool {
+		matched := references.referenceOn(r.Property).Match
+		return slices.ContainsFunc(r.Match, func(name string) bool { return !slices.Contains(matched, name) })
+	})
+}
+
 func referenceConstraint(r *entity.Reference) entity.Constraint {
 	return entity.Constraint{Kind: entity.ReferenceConstraint, Properties: []string{casefold.String(r.Property)}, Target: r.Collection}
 }

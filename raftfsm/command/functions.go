@@ -5,8 +5,8 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// Deploy replaces an application's deployment, or deletes it if Code is empty. Outcome.Handled is
-// the new deployment number. A function whose schedule is unchanged keeps its queued cron call. The
+// Deploy replaces an application's functions, or deletes them if Code is empty. Outcome.Handled is
+// the new bundle's number. A function whose schedule is unchanged keeps its queued cron call. The
 // command is rejected with Conflict if a new schedule would repeat a time that has already run.
 type Deploy struct {
 	Manifest        entity.Manifest

@@ -151,6 +151,12 @@ const (
 
 	KindAddPartitions  Kind = 163
 	KindOpenPartitions Kind = 164
+
+	KindSubmitDeployment   Kind = 165
+	KindBuildStep          Kind = 166
+	KindActivateDeployment Kind = 167
+	KindEndDeployment      Kind = 168
+	KindStageSite          Kind = 169
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -207,6 +213,12 @@ var specs = [...]spec{
 
 	KindAddPartitions:  {op: AddPartitions{}, scope: ScopeRegistry, tier: TierRecovery},
 	KindOpenPartitions: {op: OpenPartitions{}, scope: ScopeRegistry, tier: TierRecovery},
+
+	KindSubmitDeployment:   {op: SubmitDeployment{}, scope: ScopeConnections, tier: tierByContent, since: 13},
+	KindBuildStep:          {op: BuildStep{}, scope: ScopeConnections, tier: TierOrdinary, since: 13},
+	KindActivateDeployment: {op: ActivateDeployment{}, scope: ScopeConnections, tier: TierOrdinary, since: 13},
+	KindEndDeployment:      {op: EndDeployment{}, scope: ScopeConnections, tier: TierRecovery, since: 13},
+	KindStageSite:          {op: DeploySite{Staged: true}, scope: ScopeFiles, tier: TierOrdinary, since: 13},
 
 	// Deletes, and the task steps that complete them.
 	KindDeleteEntity:        {op: DeleteEntity{}, scope: ScopeApplications, tier: TierRecovery, role: effect | byUsers | batched},

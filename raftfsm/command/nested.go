@@ -20,6 +20,8 @@ func nested(op Op) (main Op, others []Op) {
 		return nil, op.Ops
 	case Configure:
 		return nil, op.Before
+	case SubmitDeployment:
+		return nil, op.Ops
 	}
 	return nil, nil
 }

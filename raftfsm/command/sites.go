@@ -12,9 +12,17 @@ type DeploySite struct {
 	Whole                     bool
 	Data                      []byte
 	Files, Size, ManifestSize uint64 // see [entity.SiteRelease]
+	// Staged stores the release without adding it to the site, and removes any other staged release.
+	// A [RollBackSite] with its number adds and activates it.
+	Staged bool
 }
 
-func (DeploySite) kind() Kind { return KindDeploySite }
+func (o DeploySite) kind() Kind {
+	if o.Staged {
+		return KindStageSite
+	}
+	return KindDeploySite
+}
 
 func (o DeploySite) fields(c *codec) Op {
 	c.Fixed(o.Blob[:])
@@ -24,7 +32,7 @@ func (o DeploySite) fields(c *codec) Op {
 	return o
 }
 
-// RollBackSite activates a stored release of an application's site. If Release is 0, it selects the
+// RollBackSite activates a stored or staged release of an application's site. If Release is 0, it selects the
 // release that the deployment of the active one replaced. Outcome.Handled is the number of the
 // selected release. The command is rejected with EntityNotFound if there is no such release.
 type RollBackSite struct{ Release uint64 }

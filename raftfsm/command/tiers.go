@@ -57,7 +57,7 @@ func tierOf(app entity.AppID, op Op) Tier {
 // uses. It returns 0 for other operations.
 func contentTier(app entity.AppID, op Op) Tier {
 	switch op := op.(type) {
-	case Batch, Configure, StepTask:
+	case Batch, Configure, StepTask, SubmitDeployment:
 		return nestedTier(app, op)
 	case SetMove: // A fence stops reads, so every command that can end it must be accepted.
 		if op.Action == MoveRequest || op.Action == MoveProgress {

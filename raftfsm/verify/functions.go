@@ -6,7 +6,7 @@ import (
 )
 
 // deployment checks that a deployment's header agrees with its manifest, schedules and code.
-func (c *checker) deployment(k []byte, d *entity.Deployment) error {
+func (c *checker) deployment(k []byte, d *entity.Bundle) error {
 	m, _, err := tables.Manifest.In(c.app).Get(c.view)
 	if err != nil {
 		return err
@@ -32,7 +32,7 @@ func (c *checker) deployment(k []byte, d *entity.Deployment) error {
 
 // deployed checks that a part of a bundle belongs to a live deployment.
 func (c *checker) deployed(k []byte, _ tables.Entry) error {
-	d, _, err := tables.Deployment.In(c.app).Get(c.view)
+	d, _, err := tables.Bundle.In(c.app).Get(c.view)
 	return c.require(d.Live, err, k, "function bundle has no live deployment")
 }
 

@@ -18,7 +18,7 @@ func (c *checker) duplicate(k []byte, key tables.Constraint, hash [32]byte, _ *s
 
 func (c *checker) sequence(k []byte, s tables.Constraint, _ entity.ID, _ *entity.Counter) error {
 	n, err := c.statsOf(c.app, s.Collection)
-	if err == nil && n.settings.Plan.Constraint(s.Number) == nil {
+	if err == nil && n.settings.Plan.Constraint(s.Number) == nil && c.pending.Copy(s.Collection) == nil {
 		c.problem(k, "counter belongs to a sequence that collection %d does not have", s.Collection)
 	}
 	return err

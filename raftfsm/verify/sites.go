@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/storage/entity"
@@ -31,7 +32,9 @@ func (c *checker) site(k []byte, s *entity.Site) error {
 // releaseBlob checks that an attached blob without an owning entity belongs to a release.
 func (c *checker) releaseBlob(k []byte, id entity.ID) error {
 	s, _, err := tables.Site.In(c.app).Get(c.view)
-	if err == nil && !slices.ContainsFunc(s.Releases, func(r entity.SiteRelease) bool { return r.Blob == id }) {
+	staged, _, stagedErr := tables.StagedRelease.In(c.app).Get(c.view)
+	err = cmp.Or(err, stagedErr)
+	if err == nil && staged.Blob != id && !slices.ContainsFunc(s.Releases, func(r entity.SiteRelease) bool { return r.Blob == id }) {
 		c.problem(k, "blob is not referenced by an entity or by a release of the site")
 	}
 	return err

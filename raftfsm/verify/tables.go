@@ -49,7 +49,15 @@ func (c *checker) newTableChecks() tableChecks {
 	onGroups(m, tables.Invitations.In(app), c.invitation)
 	onGroups(m, tables.ReceivedInvitations.In(app), c.receivedInvitation)
 
-	onRow(m, tables.Deployment.In(app), c.deployment)
+	onRow(m, tables.Build.In(app), c.buildTask)
+	for _, table := range []*tables.Schema{
+		tables.BuildCommand.Schema, tables.CopySettings.Schema, tables.CopyPartial.Schema, tables.Marks.Schema, tables.MissingTargets.Schema,
+	} {
+		m[table] = func(k []byte, _ tables.Entry) error { return c.inBuild(k) }
+	}
+	onTable(m, tables.UserGrowth.In(app), c.userGrowth)
+
+	onRow(m, tables.Bundle.In(app), c.deployment)
 	m[tables.Manifest.Schema], m[tables.Code.Schema], m[tables.SourceMap.Schema] = c.deployed, c.deployed, c.deployed
 	onRow(m, tables.CallQueue.In(app), c.callQueue)
 	onTable(m, tables.Calls.In(app), c.call)

@@ -54,7 +54,7 @@ func (c *checker) validCount(k []byte, n int64) bool {
 }
 
 func (c *checker) userUsage(k []byte, user entity.ID, n *int64) error {
-	if c.validCount(k, *n) {
+	if c.pending.Activated || c.validCount(k, *n) { // Until the user is charged, a deletion can credit too much.
 		c.usage.users[user] -= *n
 	}
 	return nil

@@ -75,6 +75,7 @@ type checker struct {
 	collections    map[collectionKey]*collectionStats
 	order          []collectionKey
 	app            entity.AppID // application of the most recently visited key
+	pending        entity.Build // pending deployment of app
 	entries        index.Set
 	pendingCleanup map[appEnd]struct{} // deleted entities whose edges a task is removing
 	run            edgeRun
@@ -177,6 +178,7 @@ func (c *checker) visit(k, v []byte) error {
 			return err
 		}
 		c.report.Applications++
+		c.pending, _, _ = tables.Build.In(app).Get(c.view) // The scan reports any error again.
 		purged, err := tables.Purged.Has(c.view, app)
 		if err != nil {
 			return err
@@ -189,6 +191,12 @@ func (c *checker) visit(k, v []byte) error {
 		}
 		if err := c.loadLists(app); err != nil {
 			return err
+		}
+	}
+	if stored := keys.StorageOf(k); stored != 0 && app != entity.NoApp {
+		used, err := c.view.StorageOf(app, stored.Collection())
+		if err != nil || used != stored { // A copy is checked once it is in use.
+			return c.require(c.pending.HasStorage(stored), err, k, "key belongs to a storage that is not in use")
 		}
 	}
 	c.recount(k, v)

@@ -26,7 +26,17 @@ func CallsTask(app AppID) ID {
 	return HashID([]byte(TaskCalls), binary.BigEndian.AppendUint32(nil, uint32(app)))
 }
 
-// MigrationsCall is the function name of the call that runs the next step of an application's
+// TriggerCallID returns the ID of the call that the creation or deletion of a revision queues. A
+// revision is created once and deleted at most once, so it identifies the change.
+func TriggerCallID(app AppID, c CollectionID, rev Seq, deleted bool) ID {
+	label := "trigger-write"
+	if deleted {
+		label = "trigger-delete"
+	}
+	return HashID([]byte(label), binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(app)<<32|uint64(c)), uint64(rev)))
+}
+
+// MigrationsCall is the function name of the call with which protocol 12 runs an application's
 // migrations. An application has at most one such call, and no export can have this name.
 const MigrationsCall = "_migrations"
 

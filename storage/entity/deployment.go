@@ -7,138 +7,174 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// Limits on deployments and secrets. Sizes are in bytes.
+// Limits on deployments. They are part of the replication protocol.
 const (
-	MaxFunctions    = 200
-	MaxFunctionName = 128
-	MaxCode         = 4 << 20
-	MaxSourceMap    = 5 << 20
-	MaxManifest     = 512 << 10 // maximum size of an encoded [Manifest]
-	MaxSecrets      = 100
-	MaxSecretName   = 128
-	MaxSecret       = 8 << 10
-	MaxSealedSecret = MaxSecret + 128 // includes the overhead of sealing
+	MaxDeployments   = 20   // number of deployments that an application remembers
+	MaxViolations    = 10   // number of violations that a deployment lists
+	MaxViolationText = 1000 // length of an error or a reason, in bytes
+	// PauseMillis is the time for which a build can hold back writes in order to catch up with them.
+	PauseMillis = 1000
 )
 
-// FunctionKind specifies how a function is invoked.
-type FunctionKind byte
+// TaskDeploy is the kind of the task that runs a [Build].
+const TaskDeploy = "deploy"
 
-// Function kinds.
-const (
-	FunctionQuery FunctionKind = 1 + iota
-	FunctionMutation
-	FunctionAction
-	FunctionEndpoint
-	FunctionBefore
-	FunctionAfter
-	FunctionMigration
-)
-
-// Allow specifies who, in addition to administrators, may call a function.
-type Allow byte
-
-// Values of [Allow].
-const (
-	AllowAdmins Allow = iota
-	AllowAnyone
-	AllowUsers
-	AllowRoles
-)
-
-// Function describes one export of a deployment.
-type Function struct {
-	Name       string
-	Kind       FunctionKind
-	Allow      Allow
-	Roles      []string // set only for AllowRoles
-	Args       string   // JSON Schema of the arguments; may be empty
-	Collection string   // canonical collection name; set only for hooks, triggers and migrations
-	Cron       string   // schedule of a mutation or an action; may be empty
-	Paths      []string // patterns of the paths that an endpoint serves on the application's site
+// DeployTask returns the ID of the [TaskDeploy] task of a deployment.
+func DeployTask(app AppID, deployment uint64) ID {
+	return HashID([]byte(TaskDeploy), binary.BigEndian.AppendUint32(nil, uint32(app)), binary.BigEndian.AppendUint64(nil, deployment))
 }
 
-// Manifest lists the functions of a deployment.
-type Manifest struct{ Functions []Function }
+// DeploymentState is the state of a [Deployment].
+type DeploymentState byte
 
-// Fields encodes or decodes the manifest.
-func (m *Manifest) Fields(c *record.Codec) {
-	version := byte(1)
-	if m.HasPaths() {
-		version = 2
+// Deployment states. The values are stored.
+const (
+	DeploymentBuilding DeploymentState = 1 + iota
+	DeploymentActive
+	DeploymentFailed
+	DeploymentPassed // a dry run has found no violation
+)
+
+// String returns the name of the state in the REST API.
+func (s DeploymentState) String() string {
+	return [...]string{"", "building", "active", "failed", "passed"}[s]
+}
+
+// Deployment records one change of an application's settings, functions or site.
+type Deployment struct {
+	ID     uint64 // consecutive within the application, starting at 1
+	State  DeploymentState
+	DryRun bool
+	// Incomplete reports that the proposer must apply the settings outside the application's partition,
+	// because another deployment was occupying the task.
+	Incomplete        bool
+	By                string
+	Created, Finished int64    // in Unix milliseconds
+	Collections       []string // collections whose settings or entities it changes
+	Bundle, Release   uint64   // numbers of the activated functions and site release, or 0
+
+	Scanned, Total uint64 // progress of the build, in entities
+	// Error is the cause of a failure. In an active deployment, it names a setting outside the
+	// application's partition that could not be applied.
+	Error      string
+	Violations uint64
+	Tolerable  uint64      // violations that a confirmation would waive
+	Examples   []Violation // the first violations
+}
+
+// Violation describes an entity that does not satisfy the settings of a deployment.
+type Violation struct {
+	Collection string
+	Entity     ID
+	Reason     string
+}
+
+// Fields implements [record.Record].
+func (d *Deployment) Fields(c *record.Codec) {
+	c.Version(1)
+	c.Byte((*byte)(&d.State))
+	c.Check(d.State >= DeploymentBuilding && d.State <= DeploymentPassed)
+	c.Flags(&d.DryRun, &d.Incomplete)
+	c.Uvarint(&d.ID, &d.Bundle, &d.Release, &d.Scanned, &d.Total, &d.Violations, &d.Tolerable)
+	c.Varint(&d.Created, &d.Finished)
+	c.Text(&d.By, &d.Error)
+	c.TextList(&d.Collections)
+	for i := range record.List(c, &d.Examples, len(ID{})) {
+		v := &d.Examples[i]
+		c.Fixed(v.Entity[:])
+		c.Text(&v.Collection, &v.Reason)
 	}
-	c.Byte(&version)
-	for i := range record.List(c, &m.Functions, 7) {
-		f := &m.Functions[i]
-		c.Byte((*byte)(&f.Kind), (*byte)(&f.Allow))
-		c.Text(&f.Name, &f.Args, &f.Collection, &f.Cron)
-		if c.TextList(&f.Roles); version == 2 {
-			c.TextList(&f.Paths)
-		}
-	}
-	c.Check(version == 1 || version == 2 && m.HasPaths())
 }
 
-// HasPaths reports whether any function has paths.
-func (m *Manifest) HasPaths() bool {
-	return slices.ContainsFunc(m.Functions, func(f Function) bool { return len(f.Paths) > 0 })
+// Parts is a set of the parts of an application that a deployment changes, apart from collections.
+type Parts byte
+
+// The parts of an application. The values are stored.
+const (
+	PartApplication Parts = 1 << iota // access mode, roles, teams and other application-wide settings
+	PartFunctions
+	PartSite
+)
+
+// Build is the state of an application's pending deployment. The zero value means that there is
+// none.
+type Build struct {
+	Deployment
+
+	Digest ID // identifies the content of the deployment
+	// Parts and Locked, a sorted list of collections, are what no other deployment may change.
+	Parts  Parts
+	Locked []string
+	Copies []Copy
+	// PausedAt is the time of the last command that has paused the writes to the copied collections,
+	// in Unix milliseconds.
+	PausedAt int64
+	// Activated reports that clients see the deployment, and that only its cleanup remains.
+	Activated bool
+	// Growth and CompositeGrowth are the bytes by which activation will increase the application's
+	// usage and its composite indexes.
+	Growth, CompositeGrowth int64
 }
 
-// HasMigrations reports whether any function is a migration.
-func (m *Manifest) HasMigrations() bool {
-	return slices.ContainsFunc(m.Functions, func(f Function) bool { return f.Kind == FunctionMigration })
+// Copy describes the build of one collection.
+//
+// A scan passes over the entities up to Last. A write to an entity that is not ahead of the scan
+// removes the entity from the copy and marks it. The copy therefore contains only results of
+// current entities, and is complete when the scan has finished and no marks remain.
+type Copy struct {
+	Collection string
+	ID         CollectionID
+	Storage    StorageID // the collection's unused storage; 0 if entities are only validated
+	Migrates   bool
+	Validates  bool // whether unchanged entities that are valid must stay valid under a new schema
+	Cursor     Seq  // last sequence number that the scan has passed
+	Last       Seq
+	Changed    uint64   // number of entities in the copy that a migration has changed
+	Fixed      []string // case-folded properties that a migration must not change
+	Targets    []string // collections that the references of the copy target
 }
 
-// Function returns the function with the given name, or nil if there is none.
-func (m *Manifest) Function(name string) *Function {
-	for i := range m.Functions {
-		if m.Functions[i].Name == name {
-			return &m.Functions[i]
+// IsAhead reports whether the scan has yet to reach a sequence number.
+func (c *Copy) IsAhead(seq Seq) bool { return seq > c.Cursor && seq <= c.Last }
+
+// IsScanned reports whether the scan has finished.
+func (c *Copy) IsScanned() bool { return c.Cursor == c.Last }
+
+// Copy returns the build of a collection, or nil if there is none.
+func (b *Build) Copy(id CollectionID) *Copy {
+	for i := range b.Copies {
+		if b.Copies[i].ID == id {
+			return &b.Copies[i]
 		}
 	}
 	return nil
 }
 
-// Deployment is the header of an application's deployment. It remains after the deployment is
-// deleted, so that numbers are never reused.
-type Deployment struct {
-	Number uint64 // increases with every replacement and deletion; 0 if there has been none
-	Time   int64  // time of the last change, in Unix milliseconds
-	Live   bool   // whether the application has code
-	// Bindings repeats the manifest's hooks and triggers, so that writes need not read the manifest.
-	Bindings []Binding
+// HasStorage reports whether a storage holds one of the build's copies.
+func (b *Build) HasStorage(s StorageID) bool {
+	return s != 0 && slices.ContainsFunc(b.Copies, func(c Copy) bool { return c.Storage == s })
 }
 
-// Binding attaches a hook or a trigger to a collection.
-type Binding struct {
-	Collection string
-	Kind       FunctionKind // FunctionBefore or FunctionAfter
-	Function   string
+// IsPaused reports whether writes are paused at the given time. The pause also covers the time
+// before it, because the clocks of the proposers differ.
+func (b *Build) IsPaused(now int64) bool {
+	return now > b.PausedAt-PauseMillis && now < b.PausedAt+PauseMillis
 }
 
-// Fields encodes or decodes the header.
-func (d *Deployment) Fields(c *record.Codec) {
-	c.Version(1)
-	c.Uvarint(&d.Number)
-	c.Varint(&d.Time)
-	c.Bool(&d.Live)
-	for i := range record.List(c, &d.Bindings, 3) {
-		c.Byte((*byte)(&d.Bindings[i].Kind))
-		c.Text(&d.Bindings[i].Collection, &d.Bindings[i].Function)
+// Fields implements [record.Record].
+func (b *Build) Fields(c *record.Codec) {
+	b.Deployment.Fields(c)
+	c.Fixed(b.Digest[:])
+	c.Byte((*byte)(&b.Parts))
+	c.Flags(&b.Activated)
+	c.Varint(&b.PausedAt, &b.Growth, &b.CompositeGrowth)
+	c.TextList(&b.Locked)
+	for i := range record.List(c, &b.Copies, 9) {
+		cp := &b.Copies[i]
+		c.Text(&cp.Collection)
+		c.Uvarint32((*uint32)(&cp.ID), (*uint32)(&cp.Storage))
+		c.Flags(&cp.Migrates, &cp.Validates)
+		c.Uvarint((*uint64)(&cp.Cursor), (*uint64)(&cp.Last), &cp.Changed)
+		c.TextList(&cp.Fixed, &cp.Targets)
 	}
-}
-
-// Bound returns the name of a collection's hook or trigger, or "" if it has none.
-func (d *Deployment) Bound(collection string, kind FunctionKind) string {
-	for i := range d.Bindings {
-		if b := &d.Bindings[i]; b.Kind == kind && b.Collection == collection {
-			return b.Function
-		}
-	}
-	return ""
-}
-
-// SecretIdentity returns the owner and credential kind with which a function secret is sealed. They
-// bind the ciphertext to the application and the secret's name.
-func SecretIdentity(app AppID, name string) (owner ID, kind byte) {
-	return HashID([]byte("function-secret"), binary.BigEndian.AppendUint32(nil, uint32(app)), []byte(name)), CredentialSecret
 }

@@ -12,7 +12,7 @@ const (
 // Site lists the releases of an application's static site. The record outlives the releases, so
 // that release numbers are never reused.
 type Site struct {
-	Last     uint64        // number of the most recent deployment
+	Last     uint64        // number of the most recent upload
 	Active   uint64        // number of the release that is served; 0 if there are no releases
 	Previous uint64        // number of the release that was served before Active, or 0
 	Releases []SiteRelease // in ascending order of their numbers
@@ -45,11 +45,15 @@ func (s *Site) Fields(c *record.Codec) {
 	c.Version(1)
 	c.Uvarint(&s.Last, &s.Active, &s.Previous)
 	for i := range record.List(c, &s.Releases, len(ID{})) {
-		r := &s.Releases[i]
-		c.Fixed(r.Blob[:])
-		c.Uvarint(&r.Number, &r.Replaced, &r.Files, &r.Size, &r.ManifestSize)
-		c.Varint(&r.Time)
+		s.Releases[i].Fields(c)
 	}
+}
+
+// Fields implements [record.Record].
+func (r *SiteRelease) Fields(c *record.Codec) {
+	c.Fixed(r.Blob[:])
+	c.Uvarint(&r.Number, &r.Replaced, &r.Files, &r.Size, &r.ManifestSize)
+	c.Varint(&r.Time)
 }
 
 // SiteHost records that a host name was approved for an application's site. A revoked name keeps

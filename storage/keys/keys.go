@@ -13,6 +13,8 @@ package keys
 
 import (
 	"encoding/binary"
+	"iter"
+	"slices"
 
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -55,9 +57,32 @@ func appendStorage(dst []byte, p entity.Partition, app entity.AppID, kind byte, 
 	return binary.BigEndian.AppendUint32(appendApp(dst, p, app, kind), uint32(s))
 }
 
-// StorageKinds lists the kinds of the keys in which an [entity.StorageID] follows the kind.
-var StorageKinds = [...]byte{
+// storageKinds lists the kinds of the keys in which an [entity.StorageID] follows the kind.
+var storageKinds = []byte{
 	KindEntity, KindUnique, KindName, KindOrdered, KindComposite, KindWord, KindGeo, KindPresent, KindLeftOut, KindSearch, KindConstraint, KindProperty,
+}
+
+// StorageRanges returns the lower and upper bounds of all key ranges of a storage.
+func StorageRanges(p entity.Partition, app entity.AppID, s entity.StorageID) iter.Seq2[[]byte, []byte] {
+	return func(yield func(lower, upper []byte) bool) {
+		for _, kind := range storageKinds {
+			if !yield(rangeOf(appendStorage(nil, p, app, kind, s))) {
+				return
+			}
+		}
+	}
+}
+
+// StorageOf returns the storage to which an application's key belongs, or 0 if it belongs to none.
+func StorageOf(k []byte) entity.StorageID {
+	if len(k) < 9+4 || !slices.Contains(storageKinds, k[8]) {
+		return 0
+	}
+	s := entity.StorageID(binary.BigEndian.Uint32(k[9:]))
+	if s == Verbs {
+		return 0
+	}
+	return s
 }
 
 // Successor returns the smallest key that is greater than every key with the given prefix. It

@@ -129,6 +129,8 @@ var bounds = []Bound{
 	{scope: appScope, Prefixes: "vu vr vc vt", Class: Proportional},
 	// Counts, per name of a collection or property.
 	{scope: appScope, Prefixes: "M p vj Yw", Class: Proportional},
+	// The state of a build, per collection, entity or user.
+	{scope: appScope, Prefixes: "zs zp zm zt zu", Class: Proportional},
 
 	{scope: appScope, Prefixes: "a\x03 a\x04", Class: Limited, Allowance: OutcomeBytes},
 	{scope: appScope, Prefixes: "a\x00 a\x01 a\x02", Class: Limited, Allowance: IdempotencyBytes},
@@ -150,8 +152,8 @@ var bounds = []Bound{
 	// The tasks that send emails are charged to EmailBytes.
 	{scope: partitionScope, Prefixes: "t q", Class: Limited, Allowance: TaskBytes},
 
-	// Single records, and the deployment with its schedules and secrets.
-	{scope: appScope, Prefixes: "e r w Ya va vb vl ud um uc us uz ur S" + zeroID + "\x00", Class: Capped},
+	// Single records, recent deployments, and the functions with their schedules and secrets.
+	{scope: appScope, Prefixes: "e r w Ya va vb vl zn zd zb zc zr ud um uc us uz ur S" + zeroID + "\x00", Class: Capped},
 
 	// The deduplication window.
 	{scope: partitionScope, Prefixes: "D", Class: Capped},

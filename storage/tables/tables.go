@@ -150,10 +150,32 @@ var (
 	SentInvitations = perApp(table[entity.ID, entity.SentInvitations]("Yl", "sent invitations"))
 )
 
+// Deployments.
+var (
+	// LastDeployment holds the ID of the most recent deployment.
+	LastDeployment = perApp(row[uint64]("zn", "deployment counter"))
+	// Deployments holds the most recent deployments, except for the pending one.
+	Deployments = perApp(keyedTable("zd", "deployment", func(d *entity.Deployment) uint64 { return d.ID }))
+	// Build holds the pending deployment, if there is one. The remaining tables belong to it.
+	Build = perApp(row[entity.Build]("zb", "build"))
+	// BuildCommand holds the encoded command that submitted the deployment.
+	BuildCommand = perApp(row[[]byte]("zc", "build command"))
+	// CopySettings holds the settings that each copied collection will have.
+	CopySettings = perApp(table[entity.CollectionID, entity.Settings]("zs", "copy settings"))
+	// CopyPartial holds the number of partially indexed entities in each copy.
+	CopyPartial = perApp(table[entity.CollectionID, uint64]("zp", "copy counter"))
+	// Marks lists the entities that must be copied again.
+	Marks = perApp(groups[entity.CollectionID, entity.Seq, struct{}]("zm", "mark"))
+	// MissingTargets lists the deleted entities to which a reference of a copy may still point.
+	MissingTargets = perApp(groups[Constraint, entity.ID, struct{}]("zt", "missing target"))
+	// UserGrowth holds the bytes that the migrations add to each user's usage.
+	UserGrowth = perApp(table[entity.ID, int64]("zu", "user growth"))
+)
+
 // Server functions.
 var (
-	// Deployment holds the header of the deployment, if the application has ever had one.
-	Deployment = perApp(row[entity.Deployment]("ud", "deployment"))
+	// Bundle holds the header of the functions, if the application has ever had any.
+	Bundle = perApp(row[entity.Bundle]("ud", "bundle"))
 	// Manifest describes the deployed functions.
 	Manifest = perApp(row[entity.Manifest]("um", "manifest"))
 	// Code holds the source text of the deployed bundle.
@@ -180,6 +202,8 @@ var (
 	Blobs = perApp(table[entity.ID, entity.Blob]("b", "blob"))
 	// Site holds the application's static site, if one was ever deployed.
 	Site = perApp(row[entity.Site]("w", "site"))
+	// StagedRelease holds the most recently uploaded release, unless it has been activated.
+	StagedRelease = perApp(row[entity.SiteRelease]("zr", "staged release"))
 	// SiteHosts holds the approved and revoked host names of all sites.
 	SiteHosts = registry(table[string, entity.SiteHost]("x", "host name"))
 	// SiteHostsHead summarizes [SiteHosts].

@@ -12,7 +12,8 @@
 //   - functions runs server-side JavaScript: queries, mutations, hooks, triggers and cron jobs.
 //   - thumbnail scales the images that are attached to entities.
 //   - transfer exports and imports applications and CSV files.
-//   - appconfig reads and applies the declarative configuration of an application.
+//   - appconfig reads the declarative configuration of an application, and plans its changes.
+//   - deployments changes settings, functions and sites, and builds what stored entities need for that.
 //
 // Access:
 //

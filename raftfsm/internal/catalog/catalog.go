@@ -44,6 +44,7 @@ type Catalog struct {
 	// extended is the serial number of the last command that created a collection that is not built
 	// in.
 	extended uint64
+	ofCopies bool // see [Catalog.ForCopies]
 
 	known   map[name]*Collection
 	changed []*Collection
@@ -103,13 +104,17 @@ func (cat *Catalog) Read(app entity.AppID, collection string) (*Collection, erro
 	return found, err
 }
 
-func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection string) (*Collection, error) {
+func (cat *Catalog) newCollection(layout index.Collection, name string) *Collection {
 	c := &Collection{
-		Collection: index.Collection{Partition: view.Partition(), App: app, Meter: cat.meter},
-		Name:       collection, Next: 1, Settings: entity.DefaultSettings(),
+		Collection: layout, Name: name, Next: 1, Settings: entity.DefaultSettings(),
 		catalog: cat, paths: new(compiledPaths), properties: make(map[string]*property), numbered: make(map[entity.PropertyID]*property),
 	}
-	c.Properties = c
+	c.Properties, c.Meter = c, cat.meter
+	return c
+}
+
+func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection string) (*Collection, error) {
+	c := cat.newCollection(index.Collection{Partition: view.Partition(), App: app}, collection)
 	stored, ok, err := storage.ReadCollection(view, app, collection)
 	if ok && app >= entity.FirstApp { // The committed data does not reflect a purge in the current batch.
 		var purged bool

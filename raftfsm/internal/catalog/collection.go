@@ -297,6 +297,20 @@ func (c *Collection) SetSettings(s entity.Settings, older []storage.GenerationCo
 
 // flush writes the collection's pending changes to the batch.
 func (c *Collection) flush() {
+	if c.catalog.ofCopies {
+		c.flushCopy()
+	} else {
+		c.flushRecords()
+	}
+	for _, p := range c.counted {
+		p.flush(c)
+	}
+	c.counted = c.counted[:0]
+	c.changed, c.settingsChanged = false, false
+}
+
+// flushRecords writes the collection's counters and settings.
+func (c *Collection) flushRecords() {
 	cat := c.catalog
 	cat.key = keys.AppendCollection(cat.key[:0], c.Partition, c.App, c.ID)
 	cat.value = storage.AppendCollection(cat.value[:0], &storage.Collection{NextSeq: c.Next, Count: c.Count, LeftOut: c.PartiallyIndexed, Older: c.Older, Dropped: c.Dropped})
@@ -307,11 +321,6 @@ func (c *Collection) flush() {
 		cat.batch.Set(cat.key, encoded)
 		cat.bytes += c.decodedSize(encoded)
 	}
-	for _, p := range c.counted {
-		p.flush(c)
-	}
-	c.counted = c.counted[:0]
-	c.changed, c.settingsChanged = false, false
 }
 
 // encodeSettings returns the settings as they are stored, in the catalog's reusable buffer.

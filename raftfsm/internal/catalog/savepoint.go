@@ -54,9 +54,9 @@ func (cat *Catalog) MeasureSettings(report func(app entity.AppID, c entity.Colle
 		cat.meter.Add(work.Units(n))
 		return n
 	}
-	for i := range cat.save.collections {
-		if s := &cat.save.collections[i]; s.c.configured == cat.command {
-			report(s.c.App, s.c.ID, size(s.was), size(*s.c))
+	for before, after := range cat.Opened() {
+		if after.IsConfigured() {
+			report(after.App, after.ID, size(*before), size(*after))
 		}
 	}
 }

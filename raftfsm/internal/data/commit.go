@@ -45,7 +45,7 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 		}
 		tx.Calls.Cause, tx.Calls.Background = call.Cause, true
 	}
-	d, err := tx.Deployment(tx.App)
+	d, err := tx.Bundle(tx.App)
 	if err != nil {
 		return txn.Result{}, err
 	}

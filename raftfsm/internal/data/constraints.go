@@ -21,7 +21,7 @@ import (
 
 // This file enforces unique keys and maintains sequence counters.
 //
-// The index of a unique key can hold duplicates, because a key is built online over existing data.
+// The index of a unique key can hold duplicates that were restored or that release 0.3 accepted.
 // Each hash that several entities have is recorded in a marker, so that the state of a key is known
 // without a scan.
 
@@ -147,12 +147,22 @@ func checkKeys(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, be
 	if tx.restoring { // A key may have been declared over entities that violate it.
 		return nil
 	}
-	if key := d.entries.InvalidKey(); key != nil && (before == nil || before.InvalidKey() == nil) {
-		name := model.KeyName(c.Meter, &c.Settings, key)
+	invalid := d.entries.InvalidKey()
+	if before != nil && before.InvalidKey() != nil {
+		invalid = nil
+	}
+	return checkKey(c, rules, invalid, d.violated)
+}
+
+// checkKey returns the rejection for a key that has an array or an object, or for a key that has
+// duplicates. Each may be nil.
+func checkKey(c *catalog.Collection, rules *command.Rules, invalid, violated *entity.Constraint) error {
+	if invalid != nil {
+		name := model.KeyName(c.Meter, &c.Settings, invalid)
 		return command.RejectProperty(name, fault.IllegalArgument, "properties of the unique key (%s) must not be arrays or objects", name)
 	}
-	if d.violated != nil {
-		name := model.KeyName(c.Meter, &c.Settings, d.violated)
+	if violated != nil {
+		name := model.KeyName(c.Meter, &c.Settings, violated)
 		return command.RejectProperty(name, fault.Duplicate, "another %s has the same values for the unique key (%s)", rules.Type, name)
 	}
 	return nil

@@ -1,6 +1,8 @@
 package data
 
 import (
+	"cmp"
+
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -144,7 +146,7 @@ func hasEdges(tx *Tx, end entity.End, direction byte) (has bool, err error) {
 // setEdgeFlag stores in an entity's record whether the entity has edges in the given direction. It
 // returns the number of bytes written, which is 0 if the entity does not exist.
 func setEdgeFlag(tx *Tx, end entity.End, direction byte, has bool) (int, error) {
-	if err := setEntityKey(tx, end); err != nil {
+	if err := cmp.Or(trackWrite(tx, end), setEntityKey(tx, end)); err != nil {
 		return 0, err
 	}
 	raw, ok, err := tx.Get(tx.Key)

@@ -268,7 +268,7 @@ func write(tx *Tx, d *draft, c *catalog.Collection) error {
 	}
 	c.Created()
 	journal(tx, c, d.entity.Seq, nil)
-	if err := queueTrigger(tx, c, nil, &d.entity); err != nil {
+	if err := cmp.Or(queueTrigger(tx, c, nil, &d.entity), trackWrite(tx, entity.End{Collection: c.ID, Seq: d.entity.Seq})); err != nil {
 		return err
 	}
 	putEntity(tx, c, &d.entity)
@@ -586,7 +586,7 @@ func replace(tx *Tx, c *catalog.Collection, old *entity.Entity, d *draft) error 
 	if d.entity.Rev != old.Rev { // An unchanged revision means that the entity is only being reindexed.
 		c.Revised()
 		journal(tx, c, old.Seq, old)
-		if err := queueTrigger(tx, c, old, &d.entity); err != nil {
+		if err := cmp.Or(queueTrigger(tx, c, old, &d.entity), trackChange(tx, c, old, &d.entity)); err != nil {
 			return err
 		}
 	}
@@ -696,7 +696,7 @@ func Remove(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 	}
 	tx.Batch.NoteDeletedEntity(c.App, len(e.JSON)+entityDiskOverhead)
 	journal(tx, c, e.Seq, e)
-	if err := queueTrigger(tx, c, e, nil); err != nil {
+	if err := cmp.Or(queueTrigger(tx, c, e, nil), trackChange(tx, c, e, nil)); err != nil {
 		return err
 	}
 	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.Storage, e.Seq)

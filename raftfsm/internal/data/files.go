@@ -1,6 +1,8 @@
 package data
 
 import (
+	"cmp"
+
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -67,7 +69,8 @@ func replaceBlob(tx *Tx, res *txn.Result, blob entity.ID) error {
 		}
 	}
 	e.Blob = blob
-	if err := setEntityKey(tx, entity.End{Collection: res.Where[0], Seq: e.Seq}); err != nil {
+	end := entity.End{Collection: res.Where[0], Seq: e.Seq}
+	if err := cmp.Or(trackWrite(tx, end), setEntityKey(tx, end)); err != nil {
 		return err
 	}
 	tx.Value = entity.AppendRecord(tx.Value[:0], e)

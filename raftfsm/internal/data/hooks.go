@@ -59,7 +59,7 @@ func hookOf(tx *Tx, c *catalog.Collection) (function string, deployment uint64, 
 	if tx.noTriggers || tx.cascading || tx.validation.hooks.skip {
 		return "", 0, nil
 	}
-	d, err := tx.Deployment(c.App)
+	d, err := tx.Bundle(c.App)
 	if err != nil {
 		return "", 0, err
 	}

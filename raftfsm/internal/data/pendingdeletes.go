@@ -17,13 +17,14 @@ import (
 // acknowledged, so the references that such a task can still reach must not change.
 
 // checkDeleteActions rejects new settings for a collection if they add or remove a reference, or
-// change its delete action, while a deletion is pending in the collection that it targets.
+// change its delete action, while a deletion is pending in the collection that it targets. A
+// deployment waits instead, and may add a reference, because its build verifies the targets.
 func checkDeleteActions(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 	before, after := c.Model().References, model.Compile(next).References
 	var targets []string
 	for _, r := range slices.Concat(before, after) {
 		same := func(o model.Reference) bool { return o.Number == r.Number && o.OnDelete == r.OnDelete }
-		if !slices.ContainsFunc(before, same) || !slices.ContainsFunc(after, same) {
+		if !slices.ContainsFunc(after, same) || !tx.deploying.active && !slices.ContainsFunc(before, same) {
 			targets = append(targets, r.Collection)
 		}
 	}
@@ -31,7 +32,9 @@ func checkDeleteActions(tx *Tx, c *catalog.Collection, next *entity.Settings) er
 		return nil
 	}
 	pending, err := pendingDeletion(tx, targets)
-	if err == nil && pending != "" {
+	if tx.deploying.active {
+		tx.deploying.waits = tx.deploying.waits || pending != ""
+	} else if err == nil && pending != "" {
 		err = command.Reject(fault.Conflict, "cannot change the references of collection %s while a deletion in collection %s is being completed; retry later", c.Name, pending)
 	}
 	return err

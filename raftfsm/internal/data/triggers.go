@@ -1,7 +1,7 @@
 package data
 
 import (
-	"encoding/binary"
+	"cmp"
 
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -29,7 +29,7 @@ func triggerOf(tx *Tx, c *catalog.Collection) (string, error) {
 	if tx.noTriggers || c.Settings.Dropping {
 		return "", nil
 	}
-	d, err := tx.Deployment(c.App)
+	d, err := tx.Bundle(c.App)
 	if err != nil {
 		return "", err
 	}
@@ -68,14 +68,8 @@ func queueTrigger(tx *Tx, c *catalog.Collection, former, next *entity.Entity) er
 	if err != nil || function == "" {
 		return err
 	}
-	// A revision is created once and deleted at most once, so it identifies the change.
-	label, changed := "trigger-write", next
-	if next == nil {
-		label, changed = "trigger-delete", former
-	}
-	unique := binary.BigEndian.AppendUint64(nil, uint64(c.App)<<32|uint64(c.ID))
 	call := entity.Call{
-		ID: entity.HashID([]byte(label), binary.BigEndian.AppendUint64(unique, uint64(changed.Rev))), Kind: entity.CallTrigger, State: entity.CallWaiting,
+		ID: entity.TriggerCallID(c.App, c.ID, cmp.Or(next, former).Rev, next == nil), Kind: entity.CallTrigger, State: entity.CallWaiting,
 		Function: function, Former: triggerVersion(former), Entity: triggerVersion(next), Cause: tx.Calls.Cause, Created: tx.Time, Due: max(tx.Time, 0),
 	}
 	if call.Cause.Depth++; call.Cause.Depth > entity.MaxTriggerDepth {

@@ -27,6 +27,8 @@ type Tx struct {
 	indexing   ruleIndexing
 	referenced referenceCache
 	batchUsage batchUsage
+	builder    *builder // nil unless the command changes the pending deployment
+	deploying  deploying
 	strict     bool // see command.Command.Strict
 	noTriggers bool // whether the command bypasses hooks and triggers
 	restoring  bool // whether the current operation restores an export; see command.ImportEntities.Restore
@@ -43,6 +45,7 @@ type buffers struct {
 	host   writerHost
 	merger jsontext.Merger
 	before index.Set // index entries of the entity being modified
+	copied index.Set // index entries of an entity in the copy of a build
 	drafts []draft
 	stored []byte // stored record of the entity being modified
 	former []byte // previous version of an entity that is being journaled
@@ -67,6 +70,7 @@ func (tx *Tx) EndEntry() {
 	*tx = Tx{Tx: tx.Tx, buffers: tx.buffers}
 	tx.writer, tx.host = revision.Writer{}, writerHost{}
 	tx.before.Reset()
+	tx.copied.Reset()
 	if len(tx.drafts) == 1 {
 		d := &tx.drafts[0]
 		d.entries.Reset()

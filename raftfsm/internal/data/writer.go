@@ -39,7 +39,7 @@ func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 		return w, nil
 	}
 	// A mutation runs the hook itself, so it sends the resulting version.
-	d, err := tx.Deployment(c.App)
+	d, err := tx.Bundle(c.App)
 	if err == nil && d.Bound(c.Name, entity.FunctionBefore) != "" {
 		w.Source = revision.Final
 	}

@@ -147,7 +147,7 @@ func wakeCalls(tx *txn.Tx) error {
 // CheckCallsDone rejects the removal of the task that runs an application's calls if the task is
 // still needed.
 func CheckCallsDone(tx *txn.Tx, app entity.AppID) error {
-	d, err := tx.Deployment(app)
+	d, err := tx.Bundle(app)
 	if err != nil {
 		return err
 	}

@@ -72,6 +72,10 @@ func CountUsage(tx *txn.Tx, op *command.CountUsage) (txn.Result, error) {
 // advances the cursor. It stops early when the command has done enough work, but counts at least
 // one record.
 func countRecords(tx *txn.Tx, app entity.AppID, u *entity.Usage, limit uint32) error {
+	build, err := tx.Build(app)
+	if err != nil {
+		return err
+	}
 	prefix, _ := keys.AppRange(tx.Partition, app)
 	from := slices.Concat(prefix, []byte(u.Cursor))
 	u.Cursor = ""
@@ -84,14 +88,15 @@ func countRecords(tx *txn.Tx, app entity.AppID, u *entity.Usage, limit uint32) e
 		if bytes.Compare(from, lower) > 0 {
 			lower = from
 		}
-		var err error
 		scanned := tx.Batch.Scan(lower, upper, func(key, value []byte) bool {
 			if counted == limit || counted > 0 && tx.Meter.Used >= tx.Slice {
 				u.Cursor = string(key[keys.AppPrefixLen:])
 				return false
 			}
 			var size int64
-			size, err = storage.RecordUsage(key, value)
+			if !build.HasStorage(keys.StorageOf(key)) {
+				size, err = storage.RecordUsage(key, value)
+			}
 			if u.Bytes += size; kind == keys.KindBlob {
 				u.FileBytes += size
 			}

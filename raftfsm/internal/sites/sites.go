@@ -2,6 +2,7 @@
 package sites
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -45,6 +46,21 @@ func Deploy(tx *txn.Tx, op *command.DeploySite) (txn.Result, error) {
 	if err := blobs.PutAttached(tx, &attach, &b); err != nil {
 		return txn.Result{}, err
 	}
+	site.Last++
+	r := entity.SiteRelease{Number: site.Last, Blob: op.Blob, Files: op.Files, Size: op.Size, ManifestSize: op.ManifestSize}
+	if !op.Staged {
+		return addRelease(tx, &site, r)
+	}
+	if err := removeStaged(tx); err != nil {
+		return txn.Result{}, err
+	}
+	tables.StagedRelease.In(tx.App).Put(tx.Batch, r)
+	tables.Site.In(tx.App).Put(tx.Batch, site)
+	return txn.Result{Outcome: command.Outcome{Handled: int(r.Number)}}, nil // #nosec G115 -- counts uploads
+}
+
+// addRelease adds a release to a site and activates it.
+func addRelease(tx *txn.Tx, site *entity.Site, r entity.SiteRelease) (txn.Result, error) {
 	if len(site.Releases) >= entity.MaxSiteReleases {
 		oldest := slices.IndexFunc(site.Releases, func(r entity.SiteRelease) bool { return r.Number != site.Active })
 		if err := blobs.Remove(tx, site.Releases[oldest].Blob); err != nil {
@@ -52,16 +68,42 @@ func Deploy(tx *txn.Tx, op *command.DeploySite) (txn.Result, error) {
 		}
 		site.Releases = slices.Delete(site.Releases, oldest, oldest+1)
 	}
-	site.Last++
-	site.Releases = append(site.Releases, entity.SiteRelease{
-		Number: site.Last, Replaced: site.Active, Time: tx.Time, Blob: op.Blob, Files: op.Files, Size: op.Size, ManifestSize: op.ManifestSize,
-	})
-	site.Active, site.Previous = site.Last, site.Active
-	return store(tx, &site), nil
+	r.Replaced, r.Time = site.Active, tx.Time
+	site.Releases = append(site.Releases, r)
+	slices.SortFunc(site.Releases, func(a, b entity.SiteRelease) int { return cmp.Compare(a.Number, b.Number) })
+	site.Active, site.Previous = r.Number, site.Active
+	return store(tx, site), nil
+}
+
+// stagedRelease returns the staged release, if there is one. The read is not metered, because
+// protocol 12 fixes the price of the commands that call it.
+func stagedRelease(tx *txn.Tx) (entity.SiteRelease, bool, error) {
+	return tables.StagedRelease.In(tx.App).Get(tx.Unmetered)
+}
+
+func removeStaged(tx *txn.Tx) error {
+	staged, found, err := stagedRelease(tx)
+	if !found {
+		return err
+	}
+	tables.StagedRelease.In(tx.App).Delete(tx.Batch)
+	return blobs.Remove(tx, staged.Blob)
 }
 
 // RollBack applies a [command.RollBackSite].
 func RollBack(tx *txn.Tx, op *command.RollBackSite) (txn.Result, error) {
+	staged, found, err := stagedRelease(tx)
+	if err != nil {
+		return txn.Result{}, err
+	}
+	if found && staged.Number == op.Release {
+		site, _, err := tables.Site.In(tx.App).Get(tx.Batch)
+		if err != nil {
+			return txn.Result{}, err
+		}
+		tables.StagedRelease.In(tx.App).Delete(tx.Batch)
+		return addRelease(tx, &site, staged)
+	}
 	site, err := activeSite(tx)
 	if err != nil {
 		return txn.Result{}, err
@@ -92,7 +134,7 @@ func Remove(tx *txn.Tx, _ *command.RemoveSite) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 	}
-	return store(tx, &entity.Site{Last: site.Last}), nil
+	return store(tx, &entity.Site{Last: site.Last}), removeStaged(tx)
 }
 
 // ChangeHost applies a [command.ChangeSiteHost].

@@ -128,10 +128,14 @@ func Cancel(tx *txn.Tx, op *command.CancelTask) (txn.Result, error) {
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if t.Kind == entity.TaskCalls { // Without its task, a queue would stop unnoticed.
+	if t.Kind == entity.TaskCalls || t.Kind == entity.TaskDeploy { // Their work would stop unnoticed.
 		purged, err := tables.Purged.Has(tx.Batch, t.App)
-		if err == nil && !purged {
+		switch {
+		case err != nil || purged:
+		case t.Kind == entity.TaskCalls:
 			err = functions.CheckCallsDone(tx, t.App)
+		default:
+			err = command.Reject(fault.Conflict, "task %s runs a deployment; cancel the deployment instead", op.ID)
 		}
 		if err != nil {
 			return txn.Result{}, err

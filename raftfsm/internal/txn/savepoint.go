@@ -5,10 +5,12 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// savepoint records the changes to the cached task counts that a rollback must revert.
+// savepoint records the cached state that a rollback must restore.
 type savepoint struct {
-	open  bool
-	tasks []taskChange // task count changes since the savepoint
+	open      bool
+	tasks     []taskChange // task count changes since the savepoint
+	journaled uint32
+	changed   Changes
 }
 
 type taskChange struct {
@@ -25,30 +27,46 @@ func (tx *Tx) Atomically(run func() (Result, error)) (Result, error) {
 	if tx.savepoint.open {
 		return run()
 	}
-	journaled, changed := tx.journaled, tx.Changed
-	tx.savepoint = savepoint{open: true, tasks: tx.savepoint.tasks[:0]}
+	tx.save()
+	res, err := run()
+	if err != nil {
+		tx.rollback()
+		return Result{}, err
+	}
+	tx.savepoint.open = false
+	tx.Counters.Keep()
+	tx.Catalog.Keep()
+	tx.Batch.Keep()
+	return res, nil
+}
+
+// Revert reverts everything that the command has done so far, and lets it continue. The work stays
+// charged. Only the command's top-level operation may call it.
+func (tx *Tx) Revert() {
+	tx.rollback()
+	tx.Ledger.StartCommand(tx.App)
+	tx.save()
+}
+
+func (tx *Tx) save() {
+	tx.savepoint = savepoint{open: true, tasks: tx.savepoint.tasks[:0], journaled: tx.journaled, changed: tx.Changed}
 	tx.Batch.Save()
 	tx.Catalog.Save()
 	tx.Counters.Save()
-	res, err := run()
+}
+
+func (tx *Tx) rollback() {
 	tx.savepoint.open = false
-	if err == nil {
-		tx.Counters.Keep()
-		tx.Catalog.Keep()
-		tx.Batch.Keep()
-		return res, nil
-	}
 	tx.Counters.Rollback()
 	tx.Catalog.Rollback()
 	tx.Batch.Rollback()
 	tx.Ledger.Forget(tx.App)
-	tx.ForgetDeployment()
+	tx.ForgetDeployed()
 	for _, t := range tx.savepoint.tasks {
 		t.delta = -t.delta
 		tx.adjustTaskCount(t)
 	}
-	tx.journaled, tx.Changed = journaled, changed
-	return Result{}, err
+	tx.journaled, tx.Changed = tx.savepoint.journaled, tx.savepoint.changed
 }
 
 // IsIrreversible reports whether op purges or moves an application or removes idempotency records,

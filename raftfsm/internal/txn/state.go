@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -43,10 +44,10 @@ type State struct {
 
 	Key, Value []byte // scratch buffers, which any function that receives the Tx may overwrite
 
-	journaled   uint32                              // number of journal entries written by the current log entry
-	deployments map[entity.AppID]*entity.Deployment // cache of [Tx.Deployment]
-	deployed    int                                 // headers and bindings added to deployments
-	savepoint   savepoint
+	journaled     uint32 // number of journal entries written by the current log entry
+	deployed      map[entity.AppID]*deployed
+	deployedItems int // see maxDeployed
+	savepoint     savepoint
 }
 
 // Changes lists the changes that the rest of the node must be notified of after the commit.
@@ -87,7 +88,7 @@ func (s *State) Reset(applied uint64) {
 	s.Counters.Reset()
 	s.Ledger.Reset()
 	s.Idempotency.Reset()
-	s.Index, s.TaskCounts, s.deployments = applied, nil, nil
+	s.Index, s.TaskCounts, s.deployed = applied, nil, nil
 }
 
 // ForgetApplication evicts the command's application from the caches and discards their pending
@@ -97,7 +98,7 @@ func (tx *Tx) ForgetApplication() {
 	tx.Counters.Forget(tx.App)
 	tx.Ledger.Forget(tx.App)
 	tx.Idempotency.Drop(tx.App)
-	tx.ForgetDeployment()
+	tx.ForgetDeployed()
 }
 
 // StartEntry starts the log entry with the given index.
@@ -128,29 +129,51 @@ func (tx *Tx) Peek(name string) (c *catalog.Collection, err error) {
 	return c, err
 }
 
-// maxDeployments limits the cached deployment headers. Each of their bindings also counts as one.
-const maxDeployments = 16384
+// maxDeployed limits the cached records of deployments. Each of their list items also counts as one.
+const maxDeployed = 16384
 
-// Deployment returns an application's cached deployment header, which must not be modified. The
-// read is not metered, because it depends on the cache and happens for every write.
-func (tx *Tx) Deployment(app entity.AppID) (*entity.Deployment, error) {
-	if d := tx.deployments[app]; d != nil {
-		return d, nil
-	}
-	d, _, err := tables.Deployment.In(app).Get(tx.Unmetered)
-	if err != nil {
-		return nil, err
-	}
-	if tx.deployments == nil || tx.deployed >= maxDeployments {
-		tx.deployments, tx.deployed = make(map[entity.AppID]*entity.Deployment), 0
-	}
-	tx.deployed += 1 + len(d.Bindings)
-	tx.deployments[app] = &d
-	return &d, nil
+// deployed holds the records that every write to an application consults.
+type deployed struct {
+	bundle entity.Bundle
+	build  entity.Build
 }
 
-// ForgetDeployment evicts the deployment header of the command's application from the cache.
-func (tx *Tx) ForgetDeployment() { delete(tx.deployments, tx.App) }
+// deployedIn returns an application's cached records. The reads are not metered, because they
+// depend on the cache.
+func (tx *Tx) deployedIn(app entity.AppID) (*deployed, error) {
+	if d := tx.deployed[app]; d != nil {
+		return d, nil
+	}
+	bundle, _, bundleErr := tables.Bundle.In(app).Get(tx.Unmetered)
+	build, _, err := tables.Build.In(app).Get(tx.Unmetered)
+	d := &deployed{bundle, build}
+	if err = cmp.Or(bundleErr, err); err != nil {
+		return d, err
+	}
+	if tx.deployed == nil || tx.deployedItems >= maxDeployed {
+		tx.deployed, tx.deployedItems = make(map[entity.AppID]*deployed), 0
+	}
+	tx.deployedItems += 1 + len(bundle.Bindings) + len(build.Locked)
+	tx.deployed[app] = d
+	return d, nil
+}
+
+// Bundle returns the header of an application's functions, which must not be modified.
+func (tx *Tx) Bundle(app entity.AppID) (*entity.Bundle, error) {
+	d, err := tx.deployedIn(app)
+	return &d.bundle, err
+}
+
+// Build returns an application's pending deployment, which must not be modified. Its ID is 0 if
+// there is none.
+func (tx *Tx) Build(app entity.AppID) (*entity.Build, error) {
+	d, err := tx.deployedIn(app)
+	return &d.build, err
+}
+
+// ForgetDeployed evicts the bundle and the build of the command's application from the cache. Call
+// it after changing either.
+func (tx *Tx) ForgetDeployed() { delete(tx.deployed, tx.App) }
 
 // Get reads a small value from the batch. The value is valid until the next call.
 func (tx *Tx) Get(key []byte) ([]byte, bool, error) {

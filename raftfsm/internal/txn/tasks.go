@@ -34,6 +34,7 @@ const reservedTasks = 1000
 // deletion or a recovery, or exist once per application.
 var unlimitedTasks = []string{
 	entity.TaskDropEdges, entity.TaskUnlinkDevices, entity.TaskDropBlob, entity.TaskDropCollection, entity.TaskCascade, entity.TaskCalls,
+	entity.TaskDeploy,
 }
 
 // TaskCount is the number of an application's tasks. Emails have their own limit, because accounts

@@ -43,7 +43,7 @@ type Tx struct {
 
 	Calls CallContext
 
-	isTaskStep bool
+	IsTaskStep bool
 }
 
 // CallContext holds the state of a command that affects the function calls that it queues.
@@ -78,7 +78,7 @@ func (tx *Tx) Begin(cmd *command.Command) {
 	isTaskStep := cmd.Kind() == command.KindStepTask
 	byAdmin := !cmd.By.SubjectToRules && !isTaskStep
 	*tx = Tx{
-		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol, isTaskStep: isTaskStep,
+		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol, IsTaskStep: isTaskStep,
 		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget}, Slice: command.Slice(cmd.Budget),
 		Unversioned: cmd.Protocol == 0,
 		MayStop:     command.MayStop(cmd.Op),
@@ -93,7 +93,7 @@ func (tx *Tx) ceiling() usage.Ceiling {
 	switch {
 	case tx.Calls.Cause.Admin:
 		return usage.AdminCeiling
-	case tx.Calls.Background || tx.isTaskStep:
+	case tx.Calls.Background || tx.IsTaskStep:
 		return usage.BackgroundCeiling
 	}
 	return usage.UserCeiling
@@ -138,5 +138,5 @@ func (r *Result) Add(c *catalog.Collection, e entity.Entity) {
 // IsFinal reports whether the result should be recorded, so that a retry returns it instead of
 // running the command again.
 func (r *Result) IsFinal() bool {
-	return len(r.Unvalidated) == 0 && len(r.Unhooked) == 0 && !r.Throttled && r.Conflict == nil
+	return len(r.Unvalidated) == 0 && len(r.Unhooked) == 0 && !r.Throttled && r.Conflict == nil && !r.IsPaused()
 }

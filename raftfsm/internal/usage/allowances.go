@@ -140,7 +140,12 @@ func (l *Ledger) DeleteRange(lower, upper []byte) {
 // ChargeComposites charges a change in the size of an entity's composite index entries. The free
 // part does not depend on the entity's size, so that removing other properties is never rejected.
 func (l *Ledger) ChargeComposites(app entity.AppID, before, after int) {
-	l.Charge(app, tables.CompositeBytes, int64(max(after, freeComposites)-max(before, freeComposites)))
+	l.Charge(app, tables.CompositeBytes, CompositeGrowth(before, after))
+}
+
+// CompositeGrowth returns the bytes that [Ledger.ChargeComposites] charges.
+func CompositeGrowth(before, after int) int64 {
+	return int64(max(after, freeComposites) - max(before, freeComposites))
 }
 
 // WaiveDerived runs write, which belongs to a deletion or a recovery, and prevents the composite

@@ -202,6 +202,17 @@ func (e runError) Unwrap() error { return e.error }
 // InRun wraps err so that its response includes the ID of the function run that failed.
 func InRun(run string, err error) error { return runError{err, run} }
 
+// dataError attaches a JSON value to an error.
+type dataError struct {
+	error
+	data []byte
+}
+
+func (e dataError) Unwrap() error { return e.error }
+
+// WithData wraps err so that its response includes a JSON value in the field "data".
+func WithData(data []byte, err error) error { return dataError{err, data} }
+
 // problem holds the contents of an error response.
 type problem struct {
 	errorMapping
@@ -215,6 +226,7 @@ type problem struct {
 	id          entity.ID // value of error_id; omitted if zero
 	part        partError // the part of the request that failed; zero if there is none
 	run         runError  // the function run that failed; zero if there is none
+	detail      dataError
 }
 
 // toProblem converts err to its client-facing form. An internal or unrecognized error becomes
@@ -225,6 +237,7 @@ func toProblem(err error) problem {
 	p.challenge = errors.As(err, &c)
 	p.part, _ = errors.AsType[partError](err)
 	p.run, _ = errors.AsType[runError](err)
+	p.detail, _ = errors.AsType[dataError](err)
 	var o *OAuthError
 	if errors.As(err, &o) {
 		p.errorMapping.status, p.code, p.description, p.oauth = o.Status, o.Code, o.Description, true
@@ -275,6 +288,9 @@ func appendProblem(dst []byte, p *problem, start, duration int64) []byte {
 	}
 	if p.property != "" {
 		b.Name("property").Text(p.property)
+	}
+	if p.detail.data != nil {
+		b.Name("data").Raw(p.detail.data)
 	}
 	if !p.id.IsZero() {
 		b.Name("error_id").Quoted(p.id.AppendText)

@@ -1,4 +1,5 @@
-// Package appconfig reads and applies the declarative configuration of an application.
+// Package appconfig reads the declarative configuration of an application, and plans its changes.
+// Package deployments applies them.
 //
 // Both the stored state and a submitted document are converted to the same canonical [Document], in
 // which every setting is explicit. Their difference is the list of changes, so applying a document
@@ -19,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -35,7 +37,7 @@ const (
 	accessOwner = "owner"
 )
 
-// Service reads and applies configurations. It is safe for concurrent use.
+// Service reads configurations and plans their changes. It is safe for concurrent use.
 type Service struct {
 	Cluster   cluster.Node
 	Directory *directory.Directory
@@ -128,24 +130,22 @@ type Change struct {
 	Destructive bool   `json:"destructive"`
 }
 
-// Result describes the effect of applying a configuration.
-type Result struct {
-	Changes   []Change `json:"changes"`
-	Unmanaged []string `json:"unmanaged" doc:"paths of the objects that the document omits and that are kept"`
-	Warnings  []string `json:"warnings"`
+// Plan describes how to apply a configuration.
+type Plan struct {
+	Changes   []Change
+	Unmanaged []string // paths of the objects that the document omits and that are kept
+	Warnings  []string
 
-	Invalidated []Invalidated `json:"invalidated,omitempty" doc:"valid entities that the changed schemas would make invalid"`
-	Cursor      string        `json:"cursor,omitempty" doc:"present if more entities must be checked; repeat the dry run with it, and add up the counts"`
+	Configure *command.Configure // nil if nothing changes
+	Remaining []byte             // argument of [Service.ApplyRemaining], or nil
+	Digest    entity.ID          // identifies the resulting configuration
 }
 
 // Options controls how a configuration is applied.
 type Options struct {
-	DryRun           bool // validate and report the changes, but do not apply them
-	Prune            bool // drop the collections, roles, providers and webhooks that the document omits
-	AllowDestructive bool
-	Cursor           string // [Result.Cursor] of the previous dry run
-	Condition        wire.Condition
-	By               string // name of the caller, recorded in the settings of changed collections
+	Prune     bool // drop the collections, roles, providers and webhooks that the document omits
+	Condition wire.Condition
+	By        string // name of the caller, recorded in the settings of changed collections
 }
 
 // etag returns the version of a document, which is derived from its content.

@@ -7,8 +7,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 )
 
-// Install adds the routes that read and apply the configuration of an application.
-func Install(h *ext.Host, hooks *webhooks.Service, schemas *validation.Validator, settings providers.Settings) {
+// Install adds the routes that read the configuration of an application and drop its collections.
+func Install(h *ext.Host, hooks *webhooks.Service, schemas *validation.Validator, settings providers.Settings) *Service {
 	s := &Service{Cluster: h.Node, Directory: h.Directory, Accounts: h.Accounts, Providers: settings, Webhooks: hooks, Schemas: schemas}
 	h.AddRoutes(s.Routes()...)
+	return s
 }

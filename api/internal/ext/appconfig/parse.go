@@ -333,13 +333,11 @@ func (t *target) parseCollection(name string, text json.RawMessage, find schema.
 	}
 	op := &change.Settings
 	op.Replace, op.Task, op.Rules, op.Stamp = true, entity.NewID(), cmp.Or(op.Rules, new(entity.RowRules)), cmp.Or(op.Stamp, new(string))
+	warnings := schema.CompleteRules(typ.Collection, t.Access == accessOwner, op.Rules)
 	if t.Access == accessOwner && !typ.Default {
-		if _, err := schema.CloseRules(op.Rules); err != nil {
-			return err
-		}
 		change.Model.OrdinaryName = change.Model.OrdinaryName || given&command.ModelUniqueName == 0
 	} else {
-		t.warn(typ.Collection, schema.OpenRuleWarnings(op.Rules))
+		t.warn(typ.Collection, warnings)
 	}
 	t.changes[typ.Collection] = change
 	return nil

@@ -263,8 +263,8 @@ func (s *Service) readWebhooks(ctx context.Context, st *state) error {
 	return err
 }
 
-// formatCollection returns the canonical form of a collection's settings. In a data collection of
-// an owner application, a missing rule appears as the equivalent rule "true".
+// formatCollection returns the canonical form of a collection's settings. Where an omitted rule
+// would be closed, a missing rule appears as the equivalent rule "true".
 func formatCollection(name string, s *entity.Settings, access string, groupPaths map[entity.ID]string) (*Collection, error) {
 	c := &Collection{
 		Indexes: transfer.SettingsOf(s).Indexes, QueueIndex: s.QueueIndex, IndexConsistency: s.IndexConsistency, Rules: map[string]string{},
@@ -281,7 +281,7 @@ func formatCollection(name string, s *entity.Settings, access string, groupPaths
 	}
 	for i, r := range s.Rules {
 		if r.Tree == "" {
-			if isData && access == accessOwner {
+			if schema.FailsClosed(name, access == accessOwner, &s.Rules) {
 				c.Rules[entity.RuleNames[i]] = "true"
 			}
 			continue

@@ -56,7 +56,7 @@ type watchTarget struct {
 
 func readTarget(v *storage.View, app entity.AppID, name string) (t watchTarget, err error) {
 	if t.name = name; name == wire.FunctionsWord {
-		deployment, _, err := tables.Deployment.In(app).Get(v)
+		deployment, _, err := tables.Bundle.In(app).Get(v)
 		t.version = deployment.Number
 		return t, err
 	}

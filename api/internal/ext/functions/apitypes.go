@@ -4,7 +4,8 @@ import "github.com/trellisdb/trellis/api/internal/base/route"
 
 // This file declares the parameters, requests and responses of the package's routes.
 
-type deployRequest struct {
+// Source is the code of an application's functions.
+type Source struct {
 	Code      string `json:"code" doc:"ES module that exports the functions"`
 	SourceMap string `json:"sourceMap,omitempty" doc:"source map of the module"`
 }

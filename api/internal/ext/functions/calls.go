@@ -104,7 +104,7 @@ func (s *Service) listCalls(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp, err := escapedResponse(req, "get function calls", calls, len(calls)*entity.MaxCallError)
+	resp, err := EscapedResponse(req, "get function calls", calls, len(calls)*entity.MaxCallError)
 	if err == nil && cursor != "" {
 		resp.Field("cursor", cursor)
 	}
@@ -128,9 +128,6 @@ func changeCall(c *route.Call) (*wire.Response, error) {
 	})
 	if err != nil || !found {
 		return nil, cmp.Or[error](err, fault.New(fault.EntityNotFound, "call %.40q not found; it may have completed", id))
-	}
-	if call.Function == entity.MigrationsCall {
-		return nil, invalid("this call runs the migrations; cancel or retry a migration instead")
 	}
 	ref, err := call.ref()
 	if err == nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/history"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -20,11 +21,11 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// deployTimeout is the timeout for loading and checking a new bundle.
-const deployTimeout = 2 * time.Minute
+// loadTimeout is the timeout for loading and checking a new bundle.
+const loadTimeout = 2 * time.Minute
 
-// Deployment is the JSON form of an application's deployment.
-type Deployment struct {
+// Bundle is the JSON form of an application's functions.
+type Bundle struct {
 	Number    uint64     `json:"number"`
 	Deployed  int64      `json:"deployed" doc:"Unix milliseconds"`
 	Functions []Function `json:"functions"`
@@ -38,9 +39,9 @@ func errNoDeployment() error {
 
 // showDeployment returns an application's deployment with its code.
 func (s *Service) showDeployment(c *route.Call) (*wire.Response, error) {
-	var d Deployment
+	var d Bundle
 	err := c.Read(c.App.Number, func(v *storage.View) error {
-		header, _, err := tables.Deployment.In(c.App.Number).Get(v)
+		header, _, err := tables.Bundle.In(c.App.Number).Get(v)
 		if err != nil || !header.Live {
 			return cmp.Or(err, errNoDeployment())
 		}
@@ -49,18 +50,18 @@ func (s *Service) showDeployment(c *route.Call) (*wire.Response, error) {
 			return err
 		}
 		b, err := readBundle(v, c.App.Number)
-		d = Deployment{Number: header.Number, Deployed: header.Time, Functions: describeManifest(&manifest), Code: &b.Code, SourceMap: &b.SourceMap}
+		d = Bundle{Number: header.Number, Deployed: header.Time, Functions: Describe(&manifest), Code: &b.Code, SourceMap: &b.SourceMap}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return escapedResponse(c.Req, "get functions", d, len(*d.Code)+len(*d.SourceMap))
+	return EscapedResponse(c.Req, "get functions", d, len(*d.Code)+len(*d.SourceMap))
 }
 
-// escapedResponse returns a response with data that contains size bytes of arbitrary strings. JSON
+// EscapedResponse returns a response with data that contains size bytes of arbitrary strings. JSON
 // can need six bytes for each of them, and encoding makes several copies.
-func escapedResponse(req *wire.Request, action string, data any, size int) (*wire.Response, error) {
+func EscapedResponse(req *wire.Request, action string, data any, size int) (*wire.Response, error) {
 	if err := req.ReserveResponse(6 * size); err != nil {
 		return nil, err
 	}
@@ -68,77 +69,73 @@ func escapedResponse(req *wire.Request, action string, data any, size int) (*wir
 	return resp, req.Compute(size, func() error { resp.Field("data", data); return nil })
 }
 
-// deploy replaces an application's deployment with the one in the request body.
-func (s *Service) deploy(c *route.Call) (*wire.Response, error) { return s.submit(c, false) }
+// Plan describes the deployment of a bundle.
+type Plan struct {
+	Deploy command.Deploy
+	// History records the pending migrations as finished. It is empty if there are none.
+	History    command.ChangeRecords
+	Migrations []entity.Function // pending migrations, in order
+	Previous   entity.Manifest   // manifest of the active bundle
+	Changed    bool              // whether the code or the source map differs from the active bundle
+}
 
-// submit validates the bundle in the request body, and deploys it unless dryRun is true.
-func (s *Service) submit(c *route.Call, dryRun bool) (*wire.Response, error) {
-	ctx, app := c.Req.Context(), &c.App.Application
-	body, err := c.Req.JSON()
-	if err == nil {
-		err = c.InitializeApp()
+// Reserve reserves the memory for processing a request or a command that contains a bundle. The
+// caller must call release.
+func (s *Service) Reserve(app *wire.Application, bytes int) (release func(), err error) {
+	size := 4 * int64(bytes) // the text, its decoded form, the command and its encoding
+	if !s.engine.Reserve(app.Organization, size) {
+		return nil, errNoMemory()
 	}
-	if err != nil {
-		return nil, err
-	}
+	return func() { s.engine.Release(app.Organization, size) }, nil
+}
+
+// Plan validates a bundle, which is the JSON form of a [Source], and compares it with the active
+// one. It can outlast the timeout of a request, so the request must be parked, and must have called
+// [Service.Reserve].
+func (s *Service) Plan(ctx context.Context, app *wire.Application, source []byte) (*Plan, error) {
 	if err := s.checkEnabled(ctx, app); err != nil {
 		return nil, err
 	}
-	if !s.engine.Reserve(app.Organization, 2*int64(len(body))) {
-		return nil, errNoMemory()
-	}
-	defer s.engine.Release(app.Organization, 2*int64(len(body)))
-	var in deployRequest
-	switch err := decode(body, &in); {
+	var in Source
+	switch err := decode(source, &in); {
 	case err != nil:
-		return nil, invalid("body must be an object with the strings code and sourceMap: %.200s", err.Error())
+		return nil, invalid("functions must be an object with the strings code and sourceMap: %.200s", err.Error())
 	case in.Code == "" || len(in.Code) > entity.MaxCode:
 		return nil, invalid("code must be 1 to %d bytes long (got %d)", entity.MaxCode, len(in.Code))
 	case len(in.SourceMap) > entity.MaxSourceMap:
 		return nil, invalid("sourceMap must be at most %d bytes long (got %d)", entity.MaxSourceMap, len(in.SourceMap))
 	}
-	ctx, release, err := parkForLoad(c.Req)
+	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+	defer cancel()
+	manifest, err := s.loadManifest(ctx, app, sandbox.Bundle(in))
 	if err != nil {
 		return nil, err
 	}
-	defer release()
-	loaded, err := s.loadBundle(ctx, app, sandbox.Bundle{Code: in.Code, SourceMap: in.SourceMap})
-	if err != nil {
-		return nil, err
-	}
-	defer s.unload(loaded)
-	encoded := 2 * int64(len(body)) // the command and its encoding
-	if !s.engine.Reserve(app.Organization, encoded) {
-		return nil, errNoMemory()
-	}
-	defer s.engine.Release(app.Organization, encoded)
-	op := command.Deploy{Manifest: loaded.manifest, Code: []byte(in.Code), SourceMap: []byte(in.SourceMap)}
-	if dryRun {
-		return compareDeployment(c, &op)
-	}
-	if op.FirstDue, err = s.firstDue(ctx, app.Number, &op.Manifest); err != nil {
-		return nil, err
-	}
-	out, err := c.ProposeIn(app.Number, 0, op)
-	if err != nil {
-		return nil, err
-	}
-	d := Deployment{Number: uint64(out.Handled), Deployed: time.Now().UnixMilli(), Functions: describeManifest(&op.Manifest)}
-	// The deployment has succeeded, so keep the local time if the stored time is unavailable.
-	_ = cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) error {
-		header, _, err := tables.Deployment.In(app.Number).Get(v)
-		if err == nil && header.Number == d.Number {
-			d.Deployed = header.Time
+	p := &Plan{Deploy: command.Deploy{Manifest: manifest, Code: []byte(in.Code), SourceMap: []byte(in.SourceMap)}}
+	return p, cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) error {
+		active, err := readBundle(v.Transient(), app.Number)
+		if err != nil {
+			return err
+		}
+		p.Changed = active != sandbox.Bundle(in)
+		p.Previous, _, err = tables.Manifest.In(app.Number).Get(v)
+		if err == nil {
+			p.Migrations, err = pendingMigrations(v, app.Number, &p.Previous, &manifest)
+		}
+		if err == nil {
+			p.History, err = history.Finish(v, app.Number, p.Migrations, &entity.Build{})
+		}
+		if err == nil {
+			p.Deploy.FirstDue, err = firstDue(v, app.Number, &manifest)
 		}
 		return err
 	})
-	return wire.Management("put functions").Field("data", d), nil
 }
 
 // undeploy deletes an application's deployment, and returns the number that the deletion took.
 func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
 	err := c.Read(c.App.Number, func(v *storage.View) error {
-		header, _, err := tables.Deployment.In(c.App.Number).Get(v)
+		header, _, err := tables.Bundle.In(c.App.Number).Get(v)
 		if err == nil && !header.Live {
 			err = errNoDeployment()
 		}
@@ -154,46 +151,25 @@ func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
 	return wire.Management("delete functions").Field("data", deploymentReference{Number: out.Handled}), nil
 }
 
-// parkForLoad prepares a request to load a bundle, which can outlast the request timeout and must
-// not hold the slots of other requests. The caller must call release.
-func parkForLoad(req *wire.Request) (_ context.Context, release func(), _ error) {
-	unpark, err := req.Park()
-	if err != nil {
-		return nil, nil, err
-	}
-	ctx, cancel := context.WithTimeout(req.Context(), deployTimeout)
-	return ctx, func() { cancel(); unpark() }, nil
+// newProgram returns the program of a bundle that is not active. The caller must close it.
+func (s *Service) newProgram(app *wire.Application, bundle func(context.Context) (sandbox.Bundle, error)) *sandbox.Program {
+	return s.engine.NewProgram(sandbox.Source{Org: app.Organization, Library: s.libraries[basicProgram], Bundle: bundle})
 }
 
-// loadBundle validates a bundle, and returns it as an uncached deployment with the number 0. The
-// caller must pass the result to [Service.unload].
-func (s *Service) loadBundle(ctx context.Context, app *wire.Application, b sandbox.Bundle) (_ *deployed, err error) {
-	program := s.engine.NewProgram(sandbox.Source{Org: app.Organization, Library: s.libraries[basicProgram], Bundle: func(context.Context) (sandbox.Bundle, error) { return b, nil }})
-	d := &deployed{app: app.Number, org: app.Organization}
-	d.programs[basicProgram] = program
-	defer func() {
-		if err != nil {
-			s.unload(d)
-		}
-	}()
+// loadManifest validates a bundle and returns its manifest.
+func (s *Service) loadManifest(ctx context.Context, app *wire.Application, b sandbox.Bundle) (entity.Manifest, error) {
+	program := s.newProgram(app, func(context.Context) (sandbox.Bundle, error) { return b, nil })
+	defer program.Close()
 	exports, err := s.listExports(ctx, app, program)
 	if err != nil {
-		return nil, err
+		return entity.Manifest{}, err
 	}
 	size := 24 * int64(len(exports)) // A few bytes of code can generate the longest list.
-	if !s.engine.Reserve(d.org, size) {
-		return nil, errNoMemory()
+	if !s.engine.Reserve(app.Organization, size) {
+		return entity.Manifest{}, errNoMemory()
 	}
-	d.size = size
-	if d.manifest, err = s.parseManifest(ctx, exports); err != nil {
-		return nil, err
-	}
-	return d, s.checkMigrations(ctx, d.app, &d.manifest)
-}
-
-func (s *Service) unload(d *deployed) {
-	d.programs[basicProgram].Close()
-	s.engine.Release(d.org, d.size)
+	defer s.engine.Release(app.Organization, size)
+	return s.parseManifest(ctx, exports)
 }
 
 // listExports loads a program and returns its unvalidated list of definitions.
@@ -225,24 +201,22 @@ func (s *Service) listExports(ctx context.Context, app *wire.Application, progra
 }
 
 // firstDue returns the next time of each function's schedule, or 0 if it has none.
-func (s *Service) firstDue(ctx context.Context, app entity.AppID, m *entity.Manifest) ([]int64, error) {
+func firstDue(v *storage.View, app entity.AppID, m *entity.Manifest) ([]int64, error) {
 	due := make([]int64, len(m.Functions))
-	return due, cluster.Read(ctx, s.parts.Cluster, app, func(v *storage.View) error {
-		for i := range m.Functions {
-			f := &m.Functions[i]
-			if f.Cron == "" {
-				continue
-			}
-			schedule, _, err := tables.Schedules.In(app).Get(v, f.Name)
-			if err == nil {
-				due[i], err = nextScheduleTime(f.Cron, schedule.Previous)
-			}
-			if err != nil {
-				return err
-			}
+	for i := range m.Functions {
+		f := &m.Functions[i]
+		if f.Cron == "" {
+			continue
 		}
-		return nil
-	})
+		schedule, _, err := tables.Schedules.In(app).Get(v, f.Name)
+		if err == nil {
+			due[i], err = nextScheduleTime(f.Cron, schedule.Previous)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return due, nil
 }
 
 // decode parses a JSON value and rejects unknown fields.

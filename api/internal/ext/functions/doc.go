@@ -35,7 +35,7 @@
 //     them, and they never delay a write that does not come from a mutation.
 //   - A queued mutation completes its call in its own commit, so it takes effect exactly once. A
 //     queued action or email can be attempted again after it has taken effect.
-//   - A step of a migration commits its cursor with its writes, so it takes effect exactly once.
+//   - A migration has no effect but its result, because a build runs it again after each write.
 //   - Logs use at most a quarter of the memory pool, and so do the arguments of actions that
 //     requests call.
 //   - [Meter] charges the writes of queued calls to their organization's share of the apply time.
@@ -53,6 +53,6 @@
 //   - Actions and endpoints: action.go, endpoint.go and fetch.go.
 //   - Queued calls: schedule.go adds them, runner.go starts them, queued.go and email.go run them,
 //     throttle.go limits their apply time, and calls.go lists and changes them for administrators.
-//   - Migrations: migrationstep.go runs a step, migrate.go commits it, dryrun.go discards it, and
-//     migrations.go lists and controls migrations.
+//   - Migrations: migrations.go selects and lists them, migrator.go runs them for package
+//     deployments, and edits.go implements those without a handler.
 package functions

@@ -11,7 +11,6 @@ func FuzzGuestInput(f *testing.F) {
 	f.Add("*/5 3 * * MON")
 	f.Fuzz(func(t *testing.T, text string) {
 		_, _ = parseRequest(text)
-		_, _, _ = parseDryRunCursor(text)
 		_, _, _ = parseAllow([]byte(text))
 		if next, err := nextCron(text, 1e12); err == nil && next <= 1e12 {
 			t.Errorf("next time is %d", next)

@@ -28,7 +28,7 @@ const (
 func (r *run) reserveHookTurn(ctx context.Context) (release func(), err error) {
 	d := r.deployment
 	isHook := func(f entity.Function) bool { return f.Kind == entity.FunctionBefore }
-	if r.function.Kind == entity.FunctionQuery || r.step != nil || !slices.ContainsFunc(d.manifest.Functions, isHook) {
+	if isReadOnly(r.function) || !slices.ContainsFunc(d.manifest.Functions, isHook) {
 		return func() {}, nil
 	}
 	d.hookTurnsOnce.Do(func() {
@@ -52,11 +52,8 @@ func thrownResponse(reason, message, property string) string {
 	return fmt.Sprintf("![%s,%s,%s]", jsontext.AppendString(nil, reason), jsontext.AppendString(nil, message), jsontext.AppendString(nil, property))
 }
 
-// hookOf returns the hook of a collection, or nil if it has none. Migrations skip hooks.
+// hookOf returns the hook of a collection, or nil if it has none.
 func (tx *transaction) hookOf(c *collection) *entity.Function {
-	if tx.run.step != nil {
-		return nil
-	}
 	functions := tx.run.deployment.manifest.Functions
 	if at := slices.IndexFunc(functions, func(f entity.Function) bool { return f.Kind == entity.FunctionBefore && f.Collection == c.Collection }); at >= 0 {
 		return &functions[at]

@@ -16,7 +16,7 @@ func Install(h *ext.Host, cfg Config, validator *validation.Validator, proposer 
 	parts := Parts{
 		Cluster: h.Cluster, Node: string(h.Node.ID()), Paused: h.Node.Paused, ClockJump: h.Node.ClockJump,
 		Directory: h.Directory, Data: h.Entities, HasAdminMFAToken: h.Accounts.HasAdminMFAToken,
-		Validator: validator, Hold: proposer.Hold, CallPeer: h.API.CallPeer, ServeAction: h.API.ServeAction,
+		Validator: validator, CallPeer: h.API.CallPeer, ServeAction: h.API.ServeAction,
 		Backoff: h.Backoff, MaxBackoff: h.MaxBackoff, LowMemory: h.LowMemory, Log: h.Log, Metrics: h.Metrics,
 	}
 	// If the server only logs emails, those of functions belong in the function log instead.

@@ -146,7 +146,7 @@ func TestSitesNeedNoMemoryForFunctions(t *testing.T) {
 	defer engine.Close()
 	state, app := storagetest.Open(t, storagetest.NewDisk()).State(), &wire.Application{Number: entity.FirstApp}
 	batch := state.NewBatch(1)
-	tables.Deployment.In(app.Number).Put(batch, entity.Deployment{Number: 1, Live: true})
+	tables.Bundle.In(app.Number).Put(batch, entity.Bundle{Number: 1, Live: true})
 	tables.Manifest.In(app.Number).Put(batch, entity.Manifest{Functions: []entity.Function{{Name: "m", Kind: entity.FunctionMutation}}})
 	if err := batch.Commit(); err != nil {
 		t.Fatal(err)

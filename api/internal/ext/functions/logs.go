@@ -163,7 +163,7 @@ func (l *logs) find(f *logFilter) []logEntry {
 
 // PeerCalls returns the handlers that other nodes call, by path.
 func (s *Service) PeerCalls() map[string]func([]byte) ([]byte, error) {
-	return map[string]func([]byte) ([]byte, error){holdPath: s.serveHold, logsPath: func(body []byte) ([]byte, error) {
+	return map[string]func([]byte) ([]byte, error){logsPath: func(body []byte) ([]byte, error) {
 		var f logFilter
 		if err := json.Unmarshal(body, &f); err != nil {
 			return nil, err

@@ -34,7 +34,7 @@ var (
 		entity.FunctionEndpoint:  {"allow", "path"},
 		entity.FunctionBefore:    {"collection"},
 		entity.FunctionAfter:     {"collection"},
-		entity.FunctionMigration: {"collection"},
+		entity.FunctionMigration: {"collection", "rename", "remove", "set"},
 	}
 )
 
@@ -46,6 +46,8 @@ type export struct {
 	Name    string                     `json:"name"`
 	Kind    string                     `json:"kind"`
 	Options map[string]json.RawMessage `json:"options"`
+	// Declarative reports that a migration has no handler.
+	Declarative bool `json:"declarative"`
 }
 
 // parseManifest validates the exports that a bundle reported.
@@ -111,6 +113,9 @@ func (s *Service) parseExport(ctx context.Context, e *export) (f entity.Function
 	}
 	if slices.Contains(kindOptions[f.Kind], "collection") {
 		f.Collection, err = s.parseCollection(f.Kind, e.Options["collection"])
+	}
+	if err == nil && isMigration(&f) {
+		f.Args, err = s.parseEdits(f.Collection, e)
 	}
 	return f, err
 }
@@ -198,12 +203,13 @@ type Function struct {
 	Kind       string          `json:"kind"`
 	Allow      any             `json:"allow,omitempty" doc:"class of callers, or a list of roles"`
 	Paths      []string        `json:"paths,omitempty" doc:"paths of an endpoint on the application's site"`
-	Args       json.RawMessage `json:"args,omitempty"`
+	Args       json.RawMessage `json:"args,omitempty" doc:"JSON Schema of the arguments, or the changes of a declarative migration"`
 	Collection string          `json:"collection,omitempty"`
 	Cron       string          `json:"cron,omitempty"`
 }
 
-func describeManifest(m *entity.Manifest) []Function {
+// Describe returns the JSON form of a manifest.
+func Describe(m *entity.Manifest) []Function {
 	list := make([]Function, len(m.Functions))
 	for i := range m.Functions {
 		f := &m.Functions[i]

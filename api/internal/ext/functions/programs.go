@@ -59,7 +59,7 @@ type programs struct {
 
 // get returns the deployment in v. If there is none, its manifest is empty.
 func (p *programs) get(v *storage.View, app *wire.Application) (*deployed, error) {
-	header, _, err := tables.Deployment.In(app.Number).Get(v)
+	header, _, err := tables.Bundle.In(app.Number).Get(v)
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +160,7 @@ func (s *Service) program(d *deployed, rt *runtime) (*sandbox.Program, error) {
 	}
 	d.programs[kind] = s.engine.NewProgram(sandbox.Source{Org: d.org, Library: s.libraries[kind], Bundle: func(ctx context.Context) (b sandbox.Bundle, err error) {
 		err = cluster.Read(readbudget.NoWait(ctx), s.parts.Cluster, d.app, func(v *storage.View) error {
-			header, _, err := tables.Deployment.In(d.app).Get(v)
+			header, _, err := tables.Bundle.In(d.app).Get(v)
 			if err != nil || header.Number != d.number {
 				return cmp.Or(err, errReplaced)
 			}

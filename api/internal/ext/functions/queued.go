@@ -94,8 +94,8 @@ func (s *Service) attemptCall(ctx context.Context, app *wire.Application, id ent
 	switch {
 	case call.Kind == entity.CallEmail:
 		change = s.sendEmail(ctx, app, &call.Call)
-	case call.Function == entity.MigrationsCall:
-		change, err = s.migrate(ctx, app)
+	case call.Function == entity.MigrationsCall: // Only protocol 12 queues this call.
+		change.Change = command.FinishCall
 	default:
 		change, err = s.callFunction(ctx, app, d, &call)
 	}
@@ -128,6 +128,15 @@ func (s *Service) callFunction(ctx context.Context, app *wire.Application, d *de
 		by.label = labelCron
 	}
 	f := d.manifest.Function(call.Function)
+	if f != nil && f.Kind == entity.FunctionAfter && call.Kind == entity.CallTrigger {
+		moved, err := s.hasMoved(ctx, app.Number, &call.Call, f)
+		if err != nil {
+			return none, err
+		}
+		if moved {
+			f, kind = nil, "trigger of the same collection"
+		}
+	}
 	if f == nil || call.Kind == entity.CallTrigger && f.Kind != entity.FunctionAfter || call.Kind != entity.CallTrigger && !isSchedulable(f) {
 		// The call is retried like one that throws, because another deployment may restore the function.
 		problem := fmt.Sprintf("the deployment has no %s named %s", kind, call.Function)
@@ -154,6 +163,12 @@ func (s *Service) callFunction(ctx context.Context, app *wire.Application, d *de
 	}
 	r := s.newRun(app, d, f, by, args)
 	r.discardsResult = true
+	r.admit = func(_ context.Context, next *entity.Function) error {
+		if next != nil && next.Collection != f.Collection {
+			return errCallChanged
+		}
+		return nil
+	}
 	var result *command.FunctionResult
 	if f.Kind == entity.FunctionAction {
 		result, err = r.act(ctx, call.ID.String())
@@ -177,6 +192,24 @@ func (s *Service) callFunction(ctx context.Context, app *wire.Application, d *de
 	// Overload, contention and cluster errors are not the function's fault, and count no attempt.
 	s.warnUnlessTransient(ctx, "failed to run queued call; retrying", app.Number, err)
 	return command.ChangeCall{Change: command.PostponeCall, Due: time.Now().Add(s.parts.Backoff + rand.N(s.parts.Backoff)).UnixMilli()}, nil
+}
+
+// hasMoved reports whether a trigger now belongs to another collection than its queued call.
+func (s *Service) hasMoved(ctx context.Context, app entity.AppID, call *entity.Call, trigger *entity.Function) (moved bool, err error) {
+	deleted, version := len(call.Entity) == 0, call.Entity
+	if deleted {
+		version = call.Former
+	}
+	e, err := entity.DecodeRecord(version)
+	if err != nil {
+		return false, err
+	}
+	err = cluster.Read(ctx, s.parts.Cluster, app, func(v *storage.View) error {
+		id, _, err := storage.ReadCollectionID(v, app, trigger.Collection)
+		moved = call.ID != entity.TriggerCallID(app, id, e.Rev, deleted)
+		return err
+	})
+	return moved, err
 }
 
 // failedAttempt returns the change that records a failed attempt.

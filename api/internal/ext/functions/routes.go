@@ -9,9 +9,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Routes returns the routes that call, deploy and inspect functions.
+// Routes returns the routes that call and inspect functions.
 func (s *Service) Routes() []route.Route {
-	migration := map[string]string{"migration": "name of the migration"}
 	return []route.Route{{
 		Pattern: "POST " + route.InApp + "/_functions/{name}", Handle: s.serve, BodyBytes: maxBody,
 		Allow: route.CheckedByHandler | route.AllClients, Audit: route.NotAudited,
@@ -31,19 +30,7 @@ func (s *Service) Routes() []route.Route {
 		Pattern: "GET " + route.App + "/functions", Handle: s.showDeployment, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
 		Doc:      "Returns the deployed functions of an application, with their code.",
-		Response: route.Result[Deployment]{},
-	}, {
-		Pattern: "PUT " + route.App + "/functions", Handle: s.deploy, Needs: route.AppData, BodyBytes: route.LargeBody,
-		Allow: route.Members | route.APIKeys, Audit: "functions.deploy", Flags: route.OpaqueBody,
-		Doc:     "Deploys functions. The code is one ES module that imports only `trellis`. It atomically replaces the previous deployment.",
-		Request: deployRequest{}, Response: route.Result[Deployment]{},
-		Example: `{"code": "import { query } from 'trellis'; export const hello = query(() => 'Hello')", "sourceMap": ""}`,
-	}, {
-		Pattern: "POST " + route.App + "/functions/check", Handle: s.checkBundle, Needs: route.AppData, BodyBytes: route.LargeBody,
-		Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.OpaqueBody,
-		Doc:     "Validates functions and compares them with the active deployment, without deploying them.",
-		Request: deployRequest{}, Response: route.Result[bundleCheck]{},
-		Example: `{"code": "import { query } from 'trellis'; export const hello = query(() => 'Hello')", "sourceMap": ""}`,
+		Response: route.Result[Bundle]{},
 	}, {
 		Pattern: "DELETE " + route.App + "/functions", Handle: s.undeploy, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "functions.undeploy", Flags: route.OpaqueBody,
@@ -67,24 +54,6 @@ func (s *Service) Routes() []route.Route {
 		Pattern: "GET " + route.App + "/functions/migrations", Handle: s.listMigrations, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
 		Doc: "Lists the data migrations of an application with their progress, in the order in which they run.", Response: route.List[Migration]{},
-	}, {
-		Pattern: "POST " + route.App + "/functions/migrations/dry-run", Handle: s.dryRun, Needs: route.AppData, BodyBytes: route.LargeBody,
-		Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.OpaqueBody,
-		Doc:     "Runs the unfinished migrations without writing. Repeat the request with each `cursor`, and add up the counts.",
-		Request: dryRunRequest{}, Response: route.Result[dryRunPage]{},
-		Example: `{"code": "import { migration } from 'trellis'; export const addStock = migration({ collection: 'items' }, (ctx, item) => ({ stock: 0, ...item }))"}`,
-	}, {
-		Pattern: "POST " + route.App + "/functions/migrations/{migration}/retry", Handle: s.changeMigration("retry", retryMigration), Needs: route.AppData,
-		Allow: route.Members | route.APIKeys, Audit: "functions.migration.retry", Flags: route.OpaqueBody,
-		Doc: "Resumes a failed or canceled migration where it stopped.", Placeholders: migration, Response: route.Envelope{},
-	}, {
-		Pattern: "POST " + route.App + "/functions/migrations/{migration}/cancel", Handle: s.changeMigration("cancel", cancelMigration), Needs: route.AppData,
-		Allow: route.Members | route.APIKeys, Audit: "functions.migration.cancel", Flags: route.OpaqueBody,
-		Doc: "Stops a migration. Its changes remain, and later migrations wait.", Placeholders: migration, Response: route.Envelope{},
-	}, {
-		Pattern: "POST " + route.App + "/functions/migrations/{migration}/rerun", Handle: s.changeMigration("rerun", rerunMigration), Needs: route.AppData,
-		Allow: route.Members | route.APIKeys, Audit: "functions.migration.rerun", Flags: route.OpaqueBody,
-		Doc: "Runs a migration again on all entities, including those already migrated.", Placeholders: migration, Response: route.Envelope{},
 	}, {
 		Pattern: "GET " + route.App + "/functions/secrets", Handle: s.listSecrets, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,

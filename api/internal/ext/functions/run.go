@@ -118,7 +118,7 @@ func (s *Service) newRunWith(rt *runtime, app *wire.Application, d *deployed, f 
 
 // refresh switches the run to the deployment in v.
 func (r *run) refresh(ctx context.Context, v *storage.View) error {
-	if r.deployment.number == 0 { // The bundle of a dry run is not deployed.
+	if r.deployment.number == 0 { // The bundle of a build is not active yet.
 		return nil
 	}
 	d, err := r.s.programs.get(v, r.app)
@@ -143,9 +143,6 @@ func (r *run) refresh(ctx context.Context, v *storage.View) error {
 func (r *run) start(ctx context.Context) error {
 	r.record.Attempts++
 	r.record.Console, r.result, r.unhandled = nil, nil, ""
-	if r.step != nil {
-		r.step.stepAttempt = stepAttempt{}
-	}
 	program, err := r.s.program(r.deployment, r.runtime)
 	if err != nil {
 		return err
@@ -202,6 +199,9 @@ func (r *run) host(ctx context.Context, guest *sandbox.Run, op, payload string) 
 			err = sandbox.ThrowError(f.Message)
 		}
 		return result, err
+	}
+	if isMigration(r.function) {
+		return "", sandbox.ThrowError("a migration can only read and return its entity, because it can run several times; use a mutation")
 	}
 	return "", sandbox.ThrowError(fmt.Sprintf("%.40s is not available in a %s; use an action", op, kindNames[r.function.Kind]))
 }

@@ -198,7 +198,7 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 	var late []command.ChangeCall
 	partition := v.Partition()
 	err = cluster.WithView(v, func(v *storage.View) error {
-		header, _, err := tables.Deployment.In(q.app).Get(v)
+		header, _, err := tables.Bundle.In(q.app).Get(v)
 		if err != nil {
 			return err
 		}

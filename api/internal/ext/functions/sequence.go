@@ -45,9 +45,6 @@ func (h mutationHost) RunHook(w *revision.Writer, former, next *entity.Entity) (
 // nothing. former is nil for a new entity. If skipUnchanged is true, a patch that changes nothing
 // is not a write.
 func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, former *version, skipUnchanged bool) (*checkedWrite, error) {
-	if former == nil && tx.run.step != nil && c.Collection == tx.run.function.Collection {
-		return nil, invalid("a migration cannot create entities in its own collection, because it would have to migrate them too")
-	}
 	writer, err := tx.writerOf(c)
 	if err != nil {
 		return nil, err

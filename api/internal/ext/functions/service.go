@@ -64,8 +64,6 @@ type Parts struct {
 	Validator *validation.Validator
 	// CallPeer calls a handler of [Service.PeerCalls] on another node.
 	CallPeer func(ctx context.Context, node, path string, body []byte) ([]byte, error)
-	// Hold is [validation.Proposer.Hold].
-	Hold func(ctx context.Context, app entity.AppID, targets map[string][]string) error
 	// HasAdminMFAToken reports whether text contains the mfa_token of an administrator.
 	HasAdminMFAToken func(text string) bool
 	// Paused reports whether the cluster is a restored copy that must not contact other systems.
@@ -153,8 +151,7 @@ func New(config Config, parts Parts) (*Service, error) {
 	outbound := egress.DefaultConfig()
 	outbound.AllowPrivate = config.AllowPrivate
 	stopping, stopActions := context.WithCancel(context.Background())
-	migrations := metrics.CounterVec(parts.Metrics, "trellis_functions_migrations_total", "Migrations that have stopped, by outcome: finished or failed.", "outcome")
-	migrations.WithLabelValues(stateFailed) // The alert needs a zero to detect the first failure.
+	migrations := metrics.CounterVec(parts.Metrics, "trellis_functions_migrations_total", "Migrations that a build has finished, or whose handler has failed, by outcome: finished or failed.", "outcome")
 	return &Service{
 		egress: egress.NewClient(outbound, egress.ClientOptions{Guarded: true, Connections: 256}), stopping: stopping, stopActions: stopActions,
 		fetches: metrics.CounterVec(parts.Metrics, "trellis_functions_fetches_total", "Outbound requests of functions by outcome: ok, failed or blocked.", "outcome"),
@@ -170,7 +167,7 @@ func New(config Config, parts Parts) (*Service, error) {
 		runs:       metrics.CounterVec(parts.Metrics, "trellis_functions_runs_total", "Function runs by kind and outcome.", "kind", "outcome"),
 		durations:  metrics.Durations(parts.Metrics, "trellis_functions_run_duration_seconds", "Duration of function runs, including all attempts.", "kind"),
 		conflicts:  metrics.Counter(parts.Metrics, "trellis_functions_conflicts_total", "Attempts of mutations that failed validation."),
-		migrated:   metrics.Counter(parts.Metrics, "trellis_functions_migrated_entities_total", "Entities that the committed steps of migrations have processed."),
+		migrated:   metrics.Counter(parts.Metrics, "trellis_functions_migrated_entities_total", "Entities that have passed through migrations, including those of dry runs."),
 		migrations: migrations,
 	}, nil
 }

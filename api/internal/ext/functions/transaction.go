@@ -179,7 +179,9 @@ func (tx *transaction) grow(n int) error {
 	return tx.run.guest.Charge(int64(n))
 }
 
-func (tx *transaction) isMutation() bool { return tx.run.function.Kind != entity.FunctionQuery }
+func (tx *transaction) isMutation() bool { return !isReadOnly(tx.run.function) }
+
+func isReadOnly(f *entity.Function) bool { return f.Kind == entity.FunctionQuery || isMigration(f) }
 
 // countRecorded applies the limits to one more entry of a read set that has n entries.
 func (tx *transaction) countRecorded(kind command.ReadKind, n int) error {

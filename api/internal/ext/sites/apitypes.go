@@ -14,6 +14,11 @@ type siteCheck struct {
 	Removed int `json:"removed" doc:"number of files that only the active release has"`
 }
 
+type stagedRelease struct {
+	Release int `json:"release" doc:"number of the release, for the field site of a deployment"`
+	siteCheck
+}
+
 type rollbackParams struct {
 	Release int64 `json:"release,omitempty" doc:"number of the release; by default, the release that the active one replaced"`
 }

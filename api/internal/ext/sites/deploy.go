@@ -2,6 +2,7 @@ package sites
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"slices"
 
@@ -57,9 +58,18 @@ func (s *Service) showSite(c *route.Call) (*wire.Response, error) {
 	return wire.Management("get site").Field("data", site), nil
 }
 
-// deploySite stores the tar archive in the request body as a release, and activates the release. If
-// it fails, the active release does not change.
-func (s *Service) deploySite(c *route.Call) (*wire.Response, error) {
+// Upload stores the tar archive in the request body, and passes the operation that adds it as a
+// release to propose. It returns the warnings about the archive.
+func (s *Service) Upload(c *route.Call, propose func(command.DeploySite) error) (warnings []string, err error) {
+	p, err := s.upload(c, func(*packer) (bool, error) { return true, nil }, propose)
+	if err != nil {
+		return nil, err
+	}
+	return p.warnings, nil
+}
+
+// upload is like [Service.Upload], but stores the archive only if isNew returns true.
+func (s *Service) upload(c *route.Call, isNew func(*packer) (bool, error), propose func(command.DeploySite) error) (*packer, error) {
 	if err := c.InitializeApp(); err != nil {
 		return nil, err
 	}
@@ -82,6 +92,10 @@ func (s *Service) deploySite(c *route.Call) (*wire.Response, error) {
 	}
 	defer func() { _ = packed.Close() }() // The temporary file is discarded even if Close fails.
 	req.SetDigest([]byte(packed.Checksum))
+	req.ResetDeadline()
+	if ok, err := isNew(p); err != nil || !ok {
+		return p, err
+	}
 	blob, err := store.Put(req.StreamContext(), app.Number, app.ID.String(), packed)
 	if err != nil {
 		return nil, err
@@ -91,13 +105,49 @@ func (s *Service) deploySite(c *route.Call) (*wire.Response, error) {
 	for i := range p.files {
 		op.Size += uint64(p.files[i].size) // #nosec G115 -- not negative
 	}
-	out, err := c.ProposeIn(app.Number, 0, op)
-	if err != nil {
+	if err := propose(op); err != nil {
 		store.DropIfFailed(req.Context(), app.Number, &blob, err)
 		return nil, err
 	}
 	s.deployments.Inc()
-	return releaseResponse(c, "deploy site", out.Handled, nil, p.warnings...)
+	return p, nil
+}
+
+// stageRelease stores the tar archive in the request body as the staged release, unless the active
+// or the staged release has the same files.
+func (s *Service) stageRelease(c *route.Call) (*wire.Response, error) {
+	var result stagedRelease
+	isNew := func(p *packer) (bool, error) {
+		var staged *release
+		err := c.Read(c.App.Number, func(v *storage.View) error {
+			r, found, err := tables.StagedRelease.In(c.App.Number).Get(v)
+			if found {
+				staged, err = readRelease(v, c.App.Number, &r)
+			}
+			return err
+		})
+		if err == nil {
+			result.siteCheck, err = s.compareWithActive(c, p)
+		}
+		if err != nil || result.isSame() {
+			result.Release = result.Active
+			return false, err
+		}
+		check, err := s.compare(c.Req, p, staged)
+		result.Release = check.Active
+		return !check.isSame(), err
+	}
+	_, err := s.upload(c, isNew, func(op command.DeploySite) error {
+		op.Staged = true
+		out, err := c.ProposeIn(c.App.Number, 0, op)
+		result.Release = out.Handled
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.Req.Audit.Detail = fmt.Sprintf("release %d", result.Release)
+	return wire.Management("upload site release").Field("data", result), nil
 }
 
 // checkSite validates the tar archive in the request body, and compares it with the active release.
@@ -118,14 +168,31 @@ func (s *Service) checkSite(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	c.Req.ResetDeadline()
-	check, stored := siteCheck{activeRelease: activeRelease{Warnings: p.warnings}}, new(manifest)
-	active, _, err := s.readReleases(c.Req.Context(), c.App.Number)
-	if err == nil && active != nil {
-		check.Active = int(active.Number) // #nosec G115 -- counts deployments
-		stored, err = s.manifestOf(c.Req, active)
-	}
+	check, err := s.compareWithActive(c, p)
 	if err != nil {
 		return nil, err
+	}
+	return wire.Management("check site").Field("data", check), nil
+}
+
+func (s *Service) compareWithActive(c *route.Call, p *packer) (siteCheck, error) {
+	active, _, err := s.readReleases(c.Req.Context(), c.App.Number)
+	if err != nil {
+		return siteCheck{}, err
+	}
+	return s.compare(c.Req, p, active)
+}
+
+// compare compares the files of an archive with those of a release, which may be nil.
+func (s *Service) compare(req *wire.Request, p *packer, r *release) (check siteCheck, err error) {
+	stored := new(manifest)
+	check.Warnings = p.warnings
+	if r != nil {
+		check.Active = int(r.Number) // #nosec G115 -- counts uploads
+		stored, err = s.manifestOf(req, r)
+	}
+	if err != nil {
+		return check, err
 	}
 	for _, f := range p.files {
 		if old := stored.files[f.path]; old == nil {
@@ -135,8 +202,10 @@ func (s *Service) checkSite(c *route.Call) (*wire.Response, error) {
 		}
 	}
 	check.Removed = len(stored.files) + check.Added - len(p.files)
-	return wire.Management("check site").Field("data", check), nil
+	return check, nil
 }
+
+func (c *siteCheck) isSame() bool { return c.Active != 0 && c.Added+c.Changed+c.Removed == 0 }
 
 // release is a stored release with the record of its blob.
 type release struct {

@@ -20,11 +20,11 @@ func (s *Service) Routes() []route.Route {
 			"`baseUrl` is the configured URL of the API, if any, whose scheme and port the site shares.",
 		Response: route.Result[Site]{},
 	}, {
-		Pattern: "PUT " + route.App + "/site", Handle: s.deploySite, Needs: route.AppData, BodyBytes: route.LargeBody,
-		Allow: route.Members | route.APIKeys, Audit: "site.deploy", Flags: route.Upload,
-		Doc: "Deploys a static site, and atomically activates the new release. The body is a tar archive, optionally compressed with gzip. " +
-			"If `_headers` or `_redirects` has an invalid or unsupported rule, the request fails with the line number.",
-		Request: route.Media("application/x-tar", "application/gzip"), Response: route.Result[activeRelease]{},
+		Pattern: "POST " + route.App + "/site/releases", Handle: s.stageRelease, Needs: route.AppData, BodyBytes: route.LargeBody,
+		Allow: route.Members | route.APIKeys, Audit: "site.upload", Flags: route.Upload,
+		Doc: "Uploads an inactive release for a deployment, and replaces any earlier one. The body is a tar archive, optionally compressed with gzip. " +
+			"If the active or the inactive release has the same files, the response has its number.",
+		Request: route.Media("application/x-tar", "application/gzip"), Response: route.Result[stagedRelease]{},
 	}, {
 		Pattern: "POST " + route.App + "/site/check", Handle: s.checkSite, Needs: route.AppData, BodyBytes: route.LargeBody,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.Upload,
@@ -74,14 +74,14 @@ func removeSite(c *route.Call) (*wire.Response, error) {
 	return releaseResponse(c, "remove site", 0, c.Apply(command.RemoveSite{}))
 }
 
-func releaseResponse(c *route.Call, action string, active int, err error, warnings ...string) (*wire.Response, error) {
+func releaseResponse(c *route.Call, action string, active int, err error) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
 	if active != 0 {
 		c.Req.Audit.Detail = fmt.Sprintf("release %d", active)
 	}
-	return wire.Management(action).Field("data", activeRelease{Active: active, Warnings: warnings}), nil
+	return wire.Management(action).Field("data", activeRelease{Active: active}), nil
 }
 
 func hostResponse(action, host string, err error) (*wire.Response, error) {

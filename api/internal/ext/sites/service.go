@@ -66,7 +66,7 @@ func New(cfg Config, parts Parts) *Service {
 		parts: parts, development: cfg.Development, baseURL: cfg.BaseURL, apiNames: make(map[string]bool),
 		manifests:   bytecache.New[entity.ID, *manifest](int(cfg.CacheBytes)),
 		local:       entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}),
-		deployments: metrics.Counter(parts.Metrics, "trellis_site_deployments_total", "Total number of site releases that were deployed through this node."),
+		deployments: metrics.Counter(parts.Metrics, "trellis_site_deployments_total", "Total number of site releases that were uploaded through this node."),
 	}
 	for _, name := range cfg.APINames {
 		s.apiNames[string(normalizeHost([]byte(name)))] = true

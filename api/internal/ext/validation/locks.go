@@ -5,7 +5,6 @@ import (
 	"hash/maphash"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,7 +42,6 @@ type entityLocks struct {
 	others func() []string
 	seed   maphash.Seed
 	table  fairshare.Locks[uint64]
-	holds  sync.Map // the last *lease of [Proposer.Hold], by application
 	// roundTrip estimates the duration of a cheap proposal, in nanoseconds.
 	roundTrip atomic.Int64
 }
@@ -100,9 +98,7 @@ func (w *writeSet) add(op command.Op) {
 	case command.Together:
 		w.add(op.First)
 	case command.Commit:
-		if op.Progress == nil { // A migration must not wait for its own [Proposer.Hold].
-			w.add(command.Batch{Ops: op.Ops})
-		}
+		w.add(command.Batch{Ops: op.Ops})
 	case command.Batch:
 		for _, one := range op.Ops {
 			w.add(one)
@@ -167,33 +163,6 @@ func (l *entityLocks) join(ctx context.Context, app entity.AppID, op command.Op)
 		return nil, err
 	}
 	return held, err
-}
-
-// Hold delays this node's writes to some entities, except for the steps of migrations. targets
-// lists their UUIDs and names by collection. The delay ends with the next call for the application,
-// or after the term of a lease.
-func (p *Proposer) Hold(ctx context.Context, app entity.AppID, targets map[string][]string) error {
-	if former, ok := p.locks.holds.LoadAndDelete(app); ok {
-		former.(*lease).release()
-	}
-	w := writeSet{seed: p.locks.seed, app: app}
-	for collection, names := range targets {
-		for _, name := range names {
-			target := command.Target{Aliases: []command.Alias{{Value: name}}}
-			if id, ok := entity.ParseID(name); ok {
-				target.ID = id
-			}
-			w.addTarget(collection, &target)
-		}
-	}
-	if slices.Sort(w.keys); len(w.keys) == 0 {
-		return nil
-	}
-	held, err := p.locks.lock(ctx, slices.Compact(w.keys))
-	if err == nil {
-		p.locks.holds.Store(app, held)
-	}
-	return err
 }
 
 // isContended reports whether any entity that a command updates currently has a lock.

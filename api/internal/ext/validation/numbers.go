@@ -46,7 +46,8 @@ func (a longNumber) compare(b longNumber) int {
 	return cmp.Or(cmp.Compare(a.nearest, b.nearest), order)
 }
 
-// maxLongNumbers is the number of long numbers above which a [NumberMap] takes too much memory.
+// maxLongNumbers is the number of long numbers above which a [NumberMap] takes more memory than a
+// hook or a mutation reserves.
 const maxLongNumbers = 50_000
 
 var errDigitsTooLong = fault.New(fault.EntityTooLarge, "value exceeds %d bytes with the stored digits of its numbers", command.MaxEntity)
@@ -83,6 +84,17 @@ func hookNumbers(v *command.HookVersion) (_ *NumberMap, complete bool) {
 		return NewNumberMap(v.Entity), false
 	}
 	return NewNumberMap(v.Entity, v.Former), true
+}
+
+// NumberMapBytes estimates the memory that [NewNumberMap] needs for a document.
+func NumberMapBytes(document []byte) (size int) {
+	const perNumber = 160
+	for _, text := range numbersIn(document) {
+		if _, long := parseLong(text); long {
+			size += perNumber
+		}
+	}
+	return size
 }
 
 // NewNumberMap returns the assignment for the numbers in the given JSON documents.

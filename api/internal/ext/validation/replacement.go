@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // verdictOf converts the result of a hook to the form that the state machine accepts.
@@ -54,7 +55,7 @@ func HookPatch(collection string, v *command.HookVersion, replacement []byte) ([
 	numbers, complete := hookNumbers(v)
 	seen := *v
 	seen.Entity = numbers.ToJavaScript(v.Entity)
-	changes, err := changedProperties(t, &seen, replacement)
+	changes, err := changedProperties(t, &seen, replacement, true)
 	if err != nil || changes == nil {
 		return nil, err
 	}
@@ -71,35 +72,51 @@ func HookPatch(collection string, v *command.HookVersion, replacement []byte) ([
 	return doc.JSON(body.ForUpdate)
 }
 
+// MigrationPatch is like [HookPatch] for the result of a migration, but neither normalizes the
+// patch nor rejects names that differ only in case. offered is the entity as the handler has
+// received it, which numbers has converted.
+func MigrationPatch(t *schema.Type, offered *entity.Entity, numbers *NumberMap, replacement []byte) ([]byte, error) {
+	changes, err := changedProperties(t, new(command.NewHookVersion(nil, offered)), replacement, false)
+	if err != nil || changes == nil {
+		return nil, err
+	}
+	changes = numbers.fromJavaScript(changes)
+	if changes == nil {
+		return nil, errDigitsTooLong
+	}
+	return changes, nil
+}
+
 // changedProperties returns an object with the properties that differ between v.Entity and the
-// replacement, or nil if there are none. A removed property is null.
-func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byte) ([]byte, error) {
+// replacement, or nil if there are none. A removed property is null. If strict is false, the result
+// keeps all spellings of a repeated name.
+func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byte, strict bool) ([]byte, error) {
 	current := map[string][]byte{}
 	for member := range jsontext.Members(v.Entity) {
 		current[member.Folded()] = member.Value
 	}
 	current["uuid"], current["type"] = model.Quote(v.ID.String()), model.Quote(t.Name)
 	current["created"], current["modified"] = strconv.AppendInt(nil, v.Created, 10), strconv.AppendInt(nil, v.Modified, 10)
-	returned := map[string]bool{}
+	returned := map[string]int{}
 	for member := range jsontext.Members(replacement) {
 		name := member.Folded()
-		if returned[name] {
+		returned[name]++
+		if strict && returned[name] > 1 {
 			return nil, body.DuplicateNameError(member.Name())
 		}
-		returned[name] = true
 	}
 	isFixed := func(name string) bool {
 		return schema.Dropped(name) || len(v.Former) > 0 && schema.DroppedOnUpdate(name) || t.Secret(name)
 	}
 	var changes jsontext.Builder
 	for member := range jsontext.Members(v.Entity) {
-		if name := member.Folded(); !returned[name] && !isFixed(name) {
+		if name := member.Folded(); returned[name] == 0 && !isFixed(name) {
 			changes.Key(member.Key).Null()
 		}
 	}
 	for member := range jsontext.Members(replacement) {
 		switch name := member.Folded(); {
-		case isSameValue(current[name], member.Value):
+		case returned[name] == 1 && isSameValue(current[name], member.Value):
 		case isFixed(name):
 			return nil, fault.New(fault.IllegalArgument, "property %.100q is set by the server and must not be changed", member.Name()).WithProperty(member.Name())
 		default:

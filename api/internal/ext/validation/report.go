@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -38,7 +37,7 @@ func (v *Validator) AddReport(c *entities.Call, view *storage.View, resp *wire.R
 		}
 		after = entity.Seq(binary.BigEndian.Uint64(position))
 	}
-	found, last, err := NewScan(c.Req, v, c.Req.App.Number).Validate(view, c.Type.Collection, &settings, nil, after)
+	found, last, err := v.scan(c, view, col, &settings, after)
 	if err != nil {
 		return err
 	}
@@ -59,79 +58,44 @@ const (
 	maxReportedViolations = 10 // maximum number of invalid entities listed in a response
 )
 
-// Scan validates the stored entities of one or more collections within the limits of one request.
-type Scan struct {
-	req      *wire.Request
-	schemas  *Validator
-	app      entity.AppID
-	deadline time.Time
-	compared int
-}
-
-// NewScan returns a scan whose time limit starts now.
-func NewScan(req *wire.Request, schemas *Validator, app entity.AppID) *Scan {
-	return &Scan{req: req, schemas: schemas, app: app, deadline: time.Now().Add(validationTimeLimit)}
-}
-
-// Exhausted reports whether the scan has reached a limit.
-func (s *Scan) Exhausted() bool {
-	return s.compared >= maxValidated || s.compared > 0 && time.Now().After(s.deadline)
-}
-
-// Validate validates the entities that follow the given sequence number against settings. If
-// previous is not nil, it ignores the entities that also violate those settings. If it stops before
-// the end of the collection, it returns the sequence number of the last entity that it validated.
-func (s *Scan) Validate(v *storage.View, collection string, settings, previous *entity.Settings, after entity.Seq) (found collections.ValidationReport, last entity.Seq, err error) {
+// scan validates the entities that follow the given sequence number. If it stops before the end of
+// the collection, it returns the sequence number of the last entity that it validated.
+func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.CollectionID, settings *entity.Settings, after entity.Seq) (found collections.ValidationReport, last entity.Seq, err error) {
+	ctx, app, deadline := c.Req.Context(), c.Req.App.Number, time.Now().Add(validationTimeLimit)
 	found.First = []collections.SchemaViolation{}
-	col, exists, err := storage.ReadCollectionID(v, s.app, collection)
-	if err != nil || !exists {
-		return found, 0, err
-	}
-	var inner []model.RulePath
-	if previous == nil { // Otherwise the settings are not stored yet, so their dependents are unknown.
-		inner, err = compiledsettings.InnerPaths(v, s.app, collection, settings)
-		if err != nil {
-			return found, 0, err
-		}
-	}
-	var previousPaths *model.Paths
-	paths, err := compiledsettings.Paths(s.req, collection, settings, inner...)
-	if err == nil && previous != nil {
-		previousPaths, err = compiledsettings.Paths(s.req, collection, previous)
-	}
+	inner, err := compiledsettings.InnerPaths(view, app, c.Type.Collection, settings)
 	if err != nil {
 		return found, 0, err
 	}
-	it, err := storage.ScanEntities(v.Streaming(), s.app, col, 0, after)
+	paths, err := compiledsettings.Paths(c.Req, c.Type.Collection, settings, inner...)
+	if err != nil {
+		return found, 0, err
+	}
+	it, err := storage.ScanEntities(view.Streaming(), app, col, 0, after)
 	if err != nil {
 		return found, 0, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	session := s.schemas.Start(s.req.Context())
+	session := v.Start(ctx)
 	defer session.Close()
 	for more := it.First(); more; more = it.Next() {
-		if found.Compared > 0 && s.Exhausted() {
+		if found.Compared >= maxValidated || found.Compared > 0 && time.Now().After(deadline) {
 			return found, last, nil
 		}
-		if s.req.Context().Err() != nil {
-			return found, 0, context.Cause(s.req.Context())
+		if ctx.Err() != nil {
+			return found, 0, context.Cause(ctx)
 		}
 		e, err := entity.DecodeRecord(it.Value())
 		if err != nil {
 			return found, 0, err
 		}
 		found.Compared++
-		s.compared++
 		last = e.Seq
-		var previousReason string
 		reason, err := session.ValidateStored(settings, paths, e.JSON)
-		if err == nil && reason != "" && previous != nil {
-			previousReason, err = session.ValidateStored(previous, previousPaths, e.JSON)
-		}
 		if err != nil {
 			return found, 0, err
 		}
-		if reason != "" && previousReason == "" {
+		if reason != "" {
 			if found.Count++; len(found.First) < maxReportedViolations {
 				found.First = append(found.First, collections.SchemaViolation{UUID: e.ID.String(), Reason: reason})
 			}

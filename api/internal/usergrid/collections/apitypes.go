@@ -49,7 +49,8 @@ type showSettingsParams struct {
 }
 
 type changeSettingsParams struct {
-	ReplaceAll bool `json:"replace_all,omitempty" doc:"also reset the index settings that the body omits"`
+	ReplaceAll       bool `json:"replace_all,omitempty" doc:"also reset the index settings that the body omits"`
+	AllowDestructive bool `json:"allowDestructive,omitempty" doc:"allow changes that expose data or make entities invalid; true by default, unless the request is strict"`
 }
 
 type dryRunRequest struct {

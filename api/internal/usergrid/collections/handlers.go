@@ -32,6 +32,7 @@ type Handlers struct {
 	cluster   cluster.Node
 	directory Directory
 	schemas   Schemas
+	deployer  Deployer // nil on a server without the extension
 }
 
 // New returns handlers with the given dependencies.
@@ -77,7 +78,8 @@ func Routes() []route.Route {
 	}, {
 		Pattern: "POST,PUT " + entities.CollectionPath + "/_settings",
 		Doc: "Replaces the settings included in the body; `null` removes a setting. In an `owner` application, a missing rule defaults " +
-			"to `false`, and a missing `create` rule is copied from `update`. Requires administrator access.",
+			"to `false`, and a missing `create` rule is copied from `update`. If the stored entities need a build, `status` reports its " +
+			"progress, and a build of at most 1,000 entities that fails returns 409. Requires administrator access.",
 		Params: changeSettingsParams{}, Request: settingsRequest{}, Response: settingsResult{},
 		Example: settingsRequestExample,
 	}, {

@@ -1,6 +1,7 @@
 package collections
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -51,7 +52,7 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 			return nil, err
 		}
 		warnings = append(warnings, dropped...)
-		if err := proposeSettings(c, &change); err != nil {
+		if err := h.deploySettings(c, &change); err != nil {
 			return nil, err
 		}
 		if op.Rules != nil || change.Changed&command.ModelKeys != 0 {
@@ -67,12 +68,12 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 		validate = op.Schema != nil && *op.Schema != ""
 	}
 	resp := c.Req.Entities(c.Path)
-	allRules, err := failsClosed(c)
+	owned, err := c.IsOwnerApplication()
 	if err != nil {
 		return nil, err
 	}
 	err = c.ReadLatest(func(v *storage.View) error {
-		result, err := settingsResponse(c, v, allRules)
+		result, err := settingsResponse(c, v, owned)
 		if err == nil && result != nil {
 			resp.Field("data", result)
 		}
@@ -149,7 +150,7 @@ func (h *Handlers) parseSettingsUpdate(c *entities.Call) (change command.Collect
 	if err := c.Req.LimitBody(entities.MaxSettingsBody); err != nil {
 		return change, err
 	}
-	if _, err := c.Req.Strict("replace_all"); err != nil {
+	if _, err := c.Req.Strict("replace_all", "allowDestructive"); err != nil {
 		return change, err
 	}
 	replace := c.Req.Query("replace_all")
@@ -188,7 +189,7 @@ func (h *Handlers) parseSettingsUpdate(c *entities.Call) (change command.Collect
 	}
 	// The state machine merges op into the stored settings, so concurrent requests that change
 	// different settings do not overwrite each other.
-	op.Task, op.By, op.Replace = entity.NewID(), callerName(c), strings.EqualFold(replace, "true")
+	op.Task, op.By, op.Replace = entity.NewID(), CallerName(c.Req), strings.EqualFold(replace, "true")
 	return change, nil
 }
 
@@ -234,32 +235,14 @@ func keepImplicitFields(c *entities.Call, fields *command.Fields) error {
 	return nil
 }
 
-// failsClosed reports whether the collection denies access by default. In such a collection, a
-// row-level rule that a settings update omits is set to "false".
-func failsClosed(c *entities.Call) (bool, error) {
-	if c.Type.Default {
-		return false, nil
-	}
-	return c.IsOwnerApplication()
-}
-
-// completeRules sets each rule that a settings update omits to "false" if the collection denies
-// access by default (see [failsClosed]). It returns the warnings to include in the response, as a
-// non-nil slice. A nil rules argument means that the update does not change the rules.
+// completeRules calls [schema.CompleteRules], and returns the warnings as a non-nil slice. A nil
+// rules argument means that the update does not change the rules.
 func completeRules(c *entities.Call, rules *entity.RowRules) ([]string, error) {
-	warnings := []string{}
 	if rules == nil {
-		return warnings, nil
+		return []string{}, nil
 	}
-	closed, err := failsClosed(c)
-	if err != nil {
-		return nil, err
-	}
-	if !closed {
-		return append(warnings, schema.OpenRuleWarnings(rules)...), nil
-	}
-	filled, err := schema.CloseRules(rules)
-	return append(warnings, filled...), err
+	owned, err := c.IsOwnerApplication()
+	return append([]string{}, schema.CompleteRules(c.Type.Collection, owned, rules)...), err
 }
 
 // droppedStampWarnings returns a warning for each property that the server would no longer assign
@@ -281,15 +264,15 @@ func droppedStampWarnings(c *entities.Call, stamp *string) (warnings []string, e
 	return warnings, nil
 }
 
-// callerName returns the name that is recorded as the author of a settings update.
-func callerName(c *entities.Call) string {
-	switch c.Req.Principal.Kind {
+// CallerName returns the name that is recorded as the author of a change of settings.
+func CallerName(req *wire.Request) string {
+	switch req.Principal.Kind {
 	case auth.Admin, auth.Superuser:
-		return c.Req.Principal.Email
+		return req.Principal.Email
 	case auth.AppClient:
 		return "app credentials"
 	case auth.APIKey:
-		return "API key " + c.Req.Principal.Key.Name
+		return "API key " + req.Principal.Key.Name
 	}
 	return "generic credentials"
 }
@@ -301,17 +284,23 @@ type indexResponse struct {
 	Entries    uint64   `json:"entries" doc:"number of entities in the index"`
 }
 
-// settingsResponse returns a collection's settings in their API representation, or nil if there are
-// none. If allRules is true, each unset rule is reported as "true", which is equivalent. This lets
-// a client resubmit the settings safely to a collection in which omitted rules default to "false".
-func settingsResponse(c *entities.Call, v *storage.View, allRules bool) (any, error) {
+// settingsResponse returns a collection's active settings in their API representation, or nil if it
+// has neither settings nor a status. Where an omitted rule would be closed, it reports an unset rule
+// as "true", which is equivalent, so that a client can resubmit the settings.
+func settingsResponse(c *entities.Call, v *storage.View, owned bool) (any, error) {
 	app := c.Req.App.Number
-	col, ok, err := storage.ReadCollection(v, app, c.Type.Collection)
-	if err != nil || !ok || col.Dropped {
+	col, exists, err := storage.ReadCollection(v, app, c.Type.Collection)
+	if err != nil {
 		return nil, err
 	}
-	s, err := storage.ReadSettings(v, app, col.ID)
-	if err != nil || !allRules && !s.Declared && !s.HasRules() && s.Schema == "" {
+	s, _, err := storage.SettingsByName(v, app, c.Type.Collection)
+	if err != nil {
+		return nil, err
+	}
+	status, err := statusOf(v, app, c.Type.Collection, col.ID, &s)
+	allRules := schema.FailsClosed(c.Type.Collection, owned, &s.Rules)
+	hasSettings := exists && !col.Dropped && (allRules || s.Declared || s.HasRules() || s.Schema != "")
+	if err != nil || !hasSettings && (status == nil || status.Deployment == 0) {
 		return nil, err
 	}
 	rules, err := formatRules(c, v, &s)
@@ -327,10 +316,7 @@ func settingsResponse(c *entities.Call, v *storage.View, allRules bool) (any, er
 	result := settingsObject{
 		LastUpdated: s.Updated, LastUpdateBy: s.UpdatedBy, LastReindexed: s.Reindexed,
 		Fields: fields, QueueIndex: s.QueueIndex, IndexConsistency: s.IndexConsistency,
-		Rules: rules, Stamp: json.RawMessage(s.Stamp), Schema: json.RawMessage(s.Schema), Model: schema.FormatModel(&s.Model),
-	}
-	if result.Status, err = statusOf(v, app, col.ID, &s); err != nil {
-		return nil, err
+		Rules: rules, Stamp: json.RawMessage(s.Stamp), Schema: json.RawMessage(s.Schema), Model: schema.FormatModel(&s.Model), Status: status,
 	}
 	for i := range s.Plan.Composites {
 		result.Indexes = append(result.Indexes, describeIndex(&s, &col, &s.Plan.Composites[i]))
@@ -365,31 +351,58 @@ func serveIndexes(c *entities.Call) (*wire.Response, error) {
 	return resp, c.Read(func(v *storage.View) error { return c.WriteIndexNames(resp, v, []string{c.Type.Collection}) })
 }
 
-// proposeSettings checks and applies a settings update.
-func proposeSettings(c *entities.Call, change *command.CollectionChange) error {
+// Deployer applies the settings of collections. An extension implements it.
+type Deployer interface {
+	// DeploySettings applies an update, or starts the build that it needs. Unless allowDestructive is
+	// true, it returns a ConfirmationRequired error for an update that exposes or invalidates entities.
+	DeploySettings(c *entities.Call, change *command.CollectionChange, allowDestructive bool) error
+}
+
+// UseDeployer makes updates of settings deployments. It must be called before the first request.
+func (h *Handlers) UseDeployer(d Deployer) { h.deployer = d }
+
+// deploySettings checks and applies a settings update.
+func (h *Handlers) deploySettings(c *entities.Call, change *command.CollectionChange) error {
 	stored, err := c.CurrentSettings()
 	if err == nil {
 		err = compiled.CheckChange(c.Req, c.Type.Collection, stored, change)
 	}
-	if err != nil {
+	strict, strictErr := c.Req.BoolQuery("strict")
+	allowed, allowedErr := c.Req.BoolQuery("allowDestructive")
+	if err = cmp.Or(err, strictErr, allowedErr); err != nil {
 		return err
+	}
+	if h.deployer != nil {
+		return h.deployer.DeploySettings(c, change, allowed || !strict && !c.Req.HasQuery("allowDestructive"))
 	}
 	_, err = c.Propose(command.Configure{Collections: []command.CollectionChange{*change}})
 	return err
 }
 
-// maxDuplicateExamples is the maximum number of UUIDs in [constraintStatus.Examples].
-const maxDuplicateExamples = 10
-
-// constraintStatus reports whether a collection's keys, references and sequences cover all of its
-// entities.
+// constraintStatus reports the collection's last deployment if that is building or has failed, and
+// otherwise whether its keys, references and sequences hold for all of its entities.
 type constraintStatus struct {
-	State    string   `json:"state" enum:"building,duplicates,ready"`
-	Examples []string `json:"examples,omitempty" doc:"entities that violate a unique key"`
+	State      string   `json:"state" enum:"building,failed,invalid,ready"`
+	Deployment uint64   `json:"deployment,omitempty" doc:"ID of the deployment that is building or has failed"`
+	Examples   []string `json:"examples,omitempty" doc:"UUIDs of entities that violate the settings"`
 }
 
-// statusOf returns the status of a collection's constraints, or nil if it has none.
-func statusOf(v *storage.View, app entity.AppID, col entity.CollectionID, s *entity.Settings) (*constraintStatus, error) {
+// statusOf returns the status of a collection, or nil if there is nothing to report.
+func statusOf(v *storage.View, app entity.AppID, name string, col entity.CollectionID, s *entity.Settings) (*constraintStatus, error) {
+	list, err := storage.Deployments(v, app)
+	if err != nil {
+		return nil, err
+	}
+	last := slices.IndexFunc(list, func(d entity.Deployment) bool { return !d.DryRun && slices.Contains(d.Collections, name) })
+	if last >= 0 && list[last].State != entity.DeploymentActive {
+		status := &constraintStatus{State: list[last].State.String(), Deployment: list[last].ID}
+		for _, example := range list[last].Examples {
+			if example.Collection == name {
+				status.Examples = append(status.Examples, example.Entity.String())
+			}
+		}
+		return status, nil
+	}
 	if len(s.Plan.Constraints) == 0 || s.Dropping {
 		return nil, nil
 	}
@@ -397,12 +410,12 @@ func statusOf(v *storage.View, app entity.AppID, col entity.CollectionID, s *ent
 		return &constraintStatus{State: "building"}, nil
 	}
 	for _, k := range s.Plan.Constraints {
-		ids, err := storage.Duplicates(v, app, col, k.Number, maxDuplicateExamples)
+		ids, err := storage.Duplicates(v, app, col, k.Number, entity.MaxViolations)
 		if err != nil {
 			return nil, err
 		}
 		if len(ids) > 0 {
-			status := &constraintStatus{State: "duplicates"}
+			status := &constraintStatus{State: "invalid"}
 			for _, id := range ids {
 				status.Examples = append(status.Examples, id.String())
 			}

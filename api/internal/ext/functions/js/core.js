@@ -15,6 +15,9 @@ export class Rejection extends Error {
 // Maps each value that define returned to its kind, options and handler.
 export const definitions = new Map()
 
+// The handler of a migration that declares its changes. The server applies them without JavaScript.
+export function declarative() {}
+
 export function define(kind, options, handler) {
   if (!options || typeof options !== 'object' || Array.isArray(options))
     throw new TypeError(`The options of ${kind}() must be an object`)

@@ -1,7 +1,7 @@
 // The entry point. op is "manifest" or the kind of the function that the payload names.
 import { host } from 'trellis:host'
 import * as bundle from 'trellis:bundle'
-import { definitions, encode } from 'trellis:core'
+import { declarative, definitions, encode } from 'trellis:core'
 import { action, endpoint, event } from 'trellis:action'
 import before from 'trellis:before'
 import { toChange } from 'trellis:entity'
@@ -10,7 +10,7 @@ import mutation from 'trellis:mutation'
 import query from 'trellis:query'
 
 const after = (trigger) => mutation((ctx, change) => trigger(ctx, toChange(change)))
-const kinds = { query, mutation, before, after, action, endpoint }
+const kinds = { query, mutation, before, after, action, endpoint, migration }
 
 function manifest() {
   const list = []
@@ -25,12 +25,12 @@ function manifest() {
       )
   }
   // The order of the declarations is the order in which migrations run.
-  for (const [value, { kind, options }] of definitions) {
+  for (const [value, { kind, options, handler }] of definitions) {
     if (kind !== 'migration') continue
     const names = Object.keys(bundle).filter((name) => bundle[name] === value)
     if (names.length !== 1)
       throw new TypeError(`A migration of ${options.collection} must be exported exactly once`)
-    list.push({ name: names[0], kind, options })
+    list.push({ name: names[0], kind, options, declarative: handler === declarative })
   }
   host('manifest', encode(list))
 }
@@ -41,6 +41,5 @@ export default function (op, name) {
   const definition = definitions.get(bundle[name])
   if (definition?.kind !== op)
     throw new TypeError(`Export "${name}" is no longer the ${op} that was deployed`)
-  if (op === 'migration') return migration((name) => definitions.get(bundle[name]).handler)
   return kinds[op](definition.handler)
 }

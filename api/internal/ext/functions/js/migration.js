@@ -1,15 +1,14 @@
 import { host } from 'trellis:host'
-import { encode, respond } from 'trellis:core'
+import { encode } from 'trellis:core'
 import { toBulkEntity } from 'trellis:entity'
-import { context } from 'trellis:mutation'
+import query from 'trellis:query'
 
-// Runs one step. The host selects each migration and entity, because a dry run chains migrations.
-export default (handlerOf) =>
-  respond(async (caller) => {
-    const ctx = context(caller)
+// Passes entities to the handler until the host ends the step.
+export default (handler) =>
+  query(async (ctx) => {
     for (let next; (next = JSON.parse(host('nextEntity', '')));) {
-      const entity = toBulkEntity(next.entity)
-      const replacement = await handlerOf(next.migration)(ctx, entity)
+      const entity = toBulkEntity(next)
+      const replacement = await handler(ctx, entity)
       host('replaceEntity', encode(replacement === undefined ? entity : replacement))
     }
   })

@@ -1,5 +1,5 @@
 // The module that a bundle imports. The server validates the definitions at deployment.
-import { Rejection, define } from 'trellis:core'
+import { Rejection, declarative, define } from 'trellis:core'
 
 const callable = (kind) => (options, handler) =>
   typeof options === 'function' && handler === undefined
@@ -20,4 +20,4 @@ export function before(collection, hook) {
   return define('before', { collection }, hook)
 }
 export const after = (collection, handler) => define('after', { collection }, handler)
-export const migration = (options, handler) => define('migration', options, handler)
+export const migration = (options, handler = declarative) => define('migration', options, handler)

@@ -28,21 +28,21 @@ func Deploy(tx *txn.Tx, op *command.Deploy) (txn.Result, error) {
 	if err := cmp.Or(err, tx.Afford(work.Of(len(manifest)+len(op.Code)+len(op.SourceMap), txn.PriceWriteByte))); err != nil {
 		return txn.Result{}, err
 	}
-	old, _, err := tables.Deployment.In(tx.App).Get(tx.Batch)
+	old, _, err := tables.Bundle.In(tx.App).Get(tx.Batch)
 	if err != nil {
 		return txn.Result{}, err
 	}
-	d := entity.Deployment{Number: old.Number + 1, Time: tx.Time, Live: len(op.Code) > 0, Bindings: bindings}
+	d := entity.Bundle{Number: old.Number + 1, Time: tx.Time, Live: len(op.Code) > 0, Bindings: bindings}
 	if err := deploySchedules(tx, op); err != nil {
 		return txn.Result{}, err
 	}
-	if op.Manifest.HasMigrations() {
+	if tx.Protocol < 13 && op.Manifest.HasMigrations() {
 		if err := QueueMigrations(tx); err != nil {
 			return txn.Result{}, err
 		}
 	}
-	tx.ForgetDeployment()
-	tables.Deployment.In(tx.App).Put(tx.Batch, d)
+	tx.ForgetDeployed()
+	tables.Bundle.In(tx.App).Put(tx.Batch, d)
 	if !d.Live {
 		manifest = nil
 		tx.Notify(entity.CallsChanged) // Wake the subscribers of functions, as wakeCalls does.

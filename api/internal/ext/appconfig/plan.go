@@ -22,33 +22,25 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Apply makes an application match a configuration, given as JSON.
-//
-// It validates the whole document first. The access mode, teams, roles, groups and collections then
-// change in one command. The remaining settings follow in separate commands, so after an error they
-// may be incomplete; applying the document again completes them.
-//
-// Apply returns a PreconditionFailed error if o.Condition does not hold or the configuration
-// changes concurrently, and a ConfirmationRequired error if o does not allow a change that is
-// destructive or may make entities invalid.
-func (s *Service) Apply(req *wire.Request, app *directory.Application, text []byte, o Options) (*Result, error) {
+// Plan validates a configuration, given as JSON, and compares it with the stored one. It returns a
+// PreconditionFailed error if o.Condition does not hold. The state machine validates the rest, and
+// rejects the command if the configuration has changed since.
+func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byte, o Options) (*Plan, error) {
 	if err := req.Reserve(submittedWeight * memoryFactor * len(text)); err != nil {
 		return nil, err
 	}
 	st, err := s.read(req, app, len(text))
+	if err == nil {
+		err = st.check(o.Condition)
+	}
 	if err != nil {
 		return nil, err
-	}
-	if etag, err := st.etag(); err != nil {
-		return nil, err
-	} else if o.Condition.Absent || len(o.Condition.Versions) > 0 && !slices.Contains(o.Condition.Versions, etag) {
-		return nil, fault.New(fault.PreconditionFailed, "configuration is at version %s", etag)
 	}
 	t, err := s.parse(st, text)
 	if err != nil {
 		return nil, err
 	}
-	res := &Result{Unmanaged: t.keepUnmanaged(st, o.Prune)}
+	res := &Plan{Unmanaged: t.keepUnmanaged(st, o.Prune)}
 	err = t.reviewPaths(req, st)
 	if err != nil {
 		return nil, err
@@ -65,51 +57,72 @@ func (s *Service) Apply(req *wire.Request, app *directory.Application, text []by
 		return nil, err
 	}
 	op, err := t.command(req, st, o.By)
+	if err == nil {
+		err = t.checkWebhooks(op)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if err := t.checkWebhooks(op); err != nil {
+	res.Digest, res.Remaining = entity.HashID(mustMarshal(&t.Document), mustMarshal(slices.Sorted(maps.Keys(t.groupIDs)))), t.remaining(st)
+	if res.Remaining != nil || t.changesPartition(op, st) {
+		res.Configure, op.IfRevision = op, &st.model.Revision
+	}
+	return res, nil
+}
+
+// Require returns a PreconditionFailed error unless a condition holds for the stored configuration.
+// The result only checks that the configuration has not changed since.
+func (s *Service) Require(req *wire.Request, app *directory.Application, c wire.Condition) (*command.Configure, error) {
+	st, err := s.read(req, app, 0)
+	if err != nil {
 		return nil, err
 	}
-	if o.DryRun || !o.AllowDestructive {
-		if o.Cursor == "" { // Invalid settings take precedence over a missing confirmation.
-			err = s.dryRun(req.Context(), app.Number, op)
-		}
-		if err == nil {
-			err = s.countInvalidated(st, t, o.Cursor, res)
-		}
-		if err == nil && !o.DryRun {
-			err = res.checkHarmless()
-		}
-		if err != nil || o.DryRun {
-			return res, err
-		}
+	return &command.Configure{IfRevision: &st.model.Revision}, st.check(c)
+}
+
+func (st *state) check(c wire.Condition) error {
+	etag, err := st.etag()
+	if err == nil && (c.Absent || len(c.Versions) > 0 && !slices.Contains(c.Versions, etag)) {
+		err = fault.New(fault.PreconditionFailed, "configuration is at version %s", etag)
 	}
-	if op != nil {
-		op.IfRevision = &st.model.Revision
-		if err := s.propose(req.Context(), app.Number, *op); err != nil {
-			return nil, err
-		}
+	return err
+}
+
+// CompareSettings returns the changes that an update of one collection's settings makes to its
+// protections, so that the caller can tell whether one is destructive.
+func (s *Service) CompareSettings(req *wire.Request, app entity.AppID, owned bool, change *command.CollectionChange) (changes []Change, err error) {
+	name, access := change.Settings.Collection, accessOpen
+	if owned {
+		access = accessOwner
 	}
-	return res, s.applyRemaining(req.Context(), st, t)
+	err = cluster.Read(req.Context(), s.Cluster, app, func(v *storage.View) error {
+		col, _, err := storage.ReadCollection(v, app, name)
+		if err != nil || col.Count == 0 {
+			return err
+		}
+		stored, err := storage.ReadSettings(v, app, col.ID)
+		if err != nil {
+			return err
+		}
+		next := stored
+		change.ApplyTo(&next.Model)
+		next.Rules, next.Stamp = *cmp.Or(change.Settings.Rules, &stored.Rules), *cmp.Or(change.Settings.Stamp, &stored.Stamp)
+		from, fromErr := formatCollection(name, &stored, access, nil)
+		to, err := formatCollection(name, &next, access, nil)
+		if err = cmp.Or(fromErr, err); err != nil {
+			return err
+		}
+		d := differ{st: &state{counts: map[string]uint64{name: col.Count}}, target: &target{changes: map[string]*command.CollectionChange{name: change}}}
+		d.compare([]string{"collections", name}, mustMarshal(from), mustMarshal(to))
+		changes = d.changes
+		return nil
+	})
+	return changes, err
 }
 
 func (s *Service) propose(ctx context.Context, app entity.AppID, op command.Op) error {
 	_, err := cluster.Do(ctx, s.Cluster, command.Unrestricted(), app, op)
 	return err
-}
-
-// dryRun lets the state machine validate a command, which may be nil, without applying it.
-func (s *Service) dryRun(ctx context.Context, app entity.AppID, op *command.Configure) error {
-	if op == nil {
-		return nil
-	}
-	trial := *op
-	trial.DryRun = true
-	if err := s.propose(ctx, app, trial); !fault.Is(err, fault.PreconditionFailed) {
-		return err
-	}
-	return nil
 }
 
 // keep copies the entries of stored that declared lacks to declared, unless drop returns true for
@@ -173,8 +186,12 @@ func (t *target) enablesNameKeys(st *state) bool {
 	return t.Access == accessOwner && !st.model.NameKeys
 }
 
-// command returns the command that changes the application's partition, or nil if nothing changes
-// there.
+// changesPartition reports whether op, a result of [target.command], changes anything.
+func (t *target) changesPartition(op *command.Configure, st *state) bool {
+	return len(op.Before)+len(op.Collections)+len(op.Drop) > 0 || *t.AutoCreate != *st.AutoCreate || !equal(t.Teams, st.Teams) || t.enablesNameKeys(st)
+}
+
+// command returns the command that changes the application's partition.
 func (t *target) command(req *wire.Request, st *state, by string) (*command.Configure, error) {
 	app := st.app.Application.Application
 	app.Owned = t.Access == accessOwner
@@ -204,9 +221,6 @@ func (t *target) command(req *wire.Request, st *state, by string) (*command.Conf
 	}
 	if len(op.Collections)+len(op.Drop) > command.MaxConfigured {
 		return nil, invalid("one request can change or drop at most %d collections", command.MaxConfigured)
-	}
-	if len(op.Before)+len(op.Collections)+len(op.Drop) == 0 && *t.AutoCreate == *st.AutoCreate && equal(t.Teams, st.Teams) && !t.enablesNameKeys(st) {
-		return nil, nil
 	}
 	return op, nil
 }
@@ -239,13 +253,13 @@ func (t *target) addRoles(op *command.Configure, st *state, app auth.Application
 }
 
 // checkWebhooks rejects a target with too many webhooks, or with a webhook on a collection that op
-// drops. op may be nil.
+// drops.
 func (t *target) checkWebhooks(op *command.Configure) error {
 	if len(t.Webhooks) > webhooks.MaxHooks {
 		return at(invalid("application must have at most %d webhooks, including unmanaged ones", webhooks.MaxHooks), "webhooks")
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Webhooks)) {
-		if typ, err := schema.Of(t.Webhooks[name].Collection); err == nil && op != nil && slices.Contains(op.Drop, typ.Collection) {
+		if typ, err := schema.Of(t.Webhooks[name].Collection); err == nil && slices.Contains(op.Drop, typ.Collection) {
 			return errWebhookExists(typ.Collection, name)
 		}
 	}
@@ -256,18 +270,52 @@ func errWebhookExists(collection, webhook string) error {
 	return fault.New(fault.Conflict, "cannot drop collection %s, because the webhook %.100q names it", collection, webhook)
 }
 
-// applyRemaining applies the settings that are not part of the [command.Configure].
-func (s *Service) applyRemaining(ctx context.Context, st *state, t *target) error {
-	if patch := t.recordPatch(st); len(patch) > 0 {
-		err := s.propose(ctx, entity.Management, command.UpdateEntity{Rules: command.Applications(), Target: command.Target{ID: st.app.ID}, Patch: patch.JSON()})
-		if err != nil {
+// remaining holds the changed settings that are not part of the [command.Configure]. Its JSON form
+// is stored while a deployment builds.
+type remaining struct {
+	Record    directory.Fields             `json:"record,omitempty"` // patch for the application's record
+	Providers *map[string]directory.Fields `json:"providers,omitempty"`
+	Webhooks  map[string]*Webhook          `json:"webhooks,omitempty"` // null removes a webhook
+}
+
+// remaining returns the argument for [Service.ApplyRemaining], or nil if it has nothing to do.
+func (t *target) remaining(st *state) []byte {
+	r := remaining{Record: t.recordPatch(st), Webhooks: map[string]*Webhook{}}
+	if len(t.Auth.Providers)+len(st.Auth.Providers) > 0 && !equal(t.Auth.Providers, st.Auth.Providers) {
+		r.Providers = &map[string]directory.Fields{}
+		maps.Copy(*r.Providers, t.Auth.Providers)
+	}
+	for name := range st.Webhooks {
+		r.Webhooks[name] = nil
+	}
+	for name, w := range t.Webhooks {
+		r.Webhooks[name] = &w
+		if stored, exists := st.Webhooks[name]; exists && equal(stored, w) {
+			delete(r.Webhooks, name)
+		}
+	}
+	if len(r.Record)+len(r.Webhooks) == 0 && r.Providers == nil {
+		return nil
+	}
+	return mustMarshal(r)
+}
+
+// ApplyRemaining applies [Plan.Remaining], in several commands. It is idempotent.
+func (s *Service) ApplyRemaining(ctx context.Context, app *directory.Application, text []byte) error {
+	var r remaining
+	if err := json.Unmarshal(text, &r); err != nil {
+		return fault.Wrap(err, fault.Corrupt, "decode the remaining settings of a deployment")
+	}
+	propose := func(op command.Op) error { return s.propose(ctx, entity.Management, op) }
+	if len(r.Record) > 0 {
+		if err := propose(command.UpdateEntity{Rules: command.Applications(), Target: command.Target{ID: app.ID}, Patch: r.Record.JSON()}); err != nil {
 			return err
 		}
 	}
-	if len(t.Auth.Providers)+len(st.Auth.Providers) > 0 && !equal(t.Auth.Providers, st.Auth.Providers) {
-		err := providers.ChangeProviders(ctx, s.Accounts, st.app.ID, func(op command.Op) error { return s.propose(ctx, entity.Management, op) }, func(all directory.Fields) error {
-			maps.DeleteFunc(all, func(name string, _ json.RawMessage) bool { _, kept := t.Auth.Providers[name]; return !kept })
-			for name, settings := range t.Auth.Providers {
+	if r.Providers != nil {
+		err := providers.ChangeProviders(ctx, s.Accounts, app.ID, propose, func(all directory.Fields) error {
+			maps.DeleteFunc(all, func(name string, _ json.RawMessage) bool { _, kept := (*r.Providers)[name]; return !kept })
+			for name, settings := range *r.Providers {
 				complete, err := withSecrets(settings, all[name]) // The secret may have been stored since the check.
 				if err != nil {
 					return err
@@ -280,7 +328,7 @@ func (s *Service) applyRemaining(ctx context.Context, st *state, t *target) erro
 			return err
 		}
 	}
-	return s.applyWebhooks(ctx, st, t)
+	return s.applyWebhooks(ctx, app, r.Webhooks)
 }
 
 // recordPatch returns the changes to the application's record in the registry.
@@ -315,23 +363,29 @@ func rate(perSecond int) any {
 	return perSecond
 }
 
-func (s *Service) applyWebhooks(ctx context.Context, st *state, t *target) error {
-	app, propose := &st.app.Application, func(op command.Op) error { return s.propose(ctx, st.app.Number, op) }
-	for _, name := range slices.Sorted(maps.Keys(st.Webhooks)) {
-		if _, kept := t.Webhooks[name]; !kept {
-			if _, err := s.Webhooks.Remove(ctx, app, st.hooks[name].UUID, propose); err != nil {
-				return err
+// applyWebhooks gives webhooks new settings, or removes those whose settings are nil.
+func (s *Service) applyWebhooks(ctx context.Context, app *directory.Application, changes map[string]*Webhook) error {
+	st, propose := &state{app: app}, func(op command.Op) error { return s.propose(ctx, app.Number, op) }
+	if err := s.readWebhooks(ctx, st); err != nil {
+		return err
+	}
+	for name, w := range changes { // Remove first, because the number of webhooks is limited.
+		if w == nil && st.hooks[name] != nil {
+			if _, err := s.Webhooks.Remove(ctx, &app.Application, st.hooks[name].UUID, propose); err != nil {
+				return at(err, "webhooks", name)
 			}
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(t.Webhooks)) {
-		w, err := t.Webhooks[name], error(nil)
-		change := w.change()
-		if stored, exists := st.Webhooks[name]; !exists {
+	for _, name := range slices.Sorted(maps.Keys(changes)) {
+		var err error
+		switch w, stored := changes[name], st.hooks[name]; {
+		case w == nil:
+		case stored == nil:
+			change := w.change()
 			change.Name = &name
-			_, err = s.Webhooks.Create(ctx, app, entity.NewID(), change, propose)
-		} else if !equal(stored, w) {
-			_, err = s.Webhooks.Edit(ctx, app, st.hooks[name].UUID, change, propose)
+			_, err = s.Webhooks.Create(ctx, &app.Application, entity.NewID(), change, propose)
+		case !equal(st.Webhooks[name], w):
+			_, err = s.Webhooks.Edit(ctx, &app.Application, stored.UUID, w.change(), propose)
 		}
 		if err != nil {
 			return at(err, "webhooks", name)

@@ -1,0 +1,414 @@
+package deployments
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/background"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/ext/functions"
+	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+const (
+	// A step takes no further entity once it has reached one of these limits.
+	stepEntities = 256
+	stepBytes    = 512 << 10
+
+	// maxStall is the time after which a build fails if it has not come closer to its activation.
+	maxStall = 10 * time.Minute
+	// A build pauses writes only if it has just copied all marked entities within maxCatchUp. The
+	// interval between pauses doubles from minPauseInterval up to maxPauseInterval.
+	maxCatchUp       = entity.PauseMillis * time.Millisecond / 4
+	minPauseInterval = 3 * time.Second
+	maxPauseInterval = time.Minute
+	// idleDelay is the delay between attempts to activate while writes are not paused.
+	idleDelay = 50 * time.Millisecond
+)
+
+// errEnded means that the deployment is no longer pending.
+var errEnded = errors.New("the build has ended")
+
+// builder advances one deployment. The state machine holds its progress and verifies each step, so
+// another node can take over at any time.
+type builder struct {
+	s    *service
+	task *entity.Task
+	entity.Build
+
+	// The following fields are set by the first step.
+	app       *directory.Application
+	migrator  *functions.Migrator
+	remaining []byte
+	check     *schemaCheck // belongs to the collection of the last step
+
+	progressed time.Time // last time at which the scan has advanced or the backlog has shrunk
+	backlog    int       // smallest number of marks since the scan
+	pauses     int
+	nextPause  time.Time
+}
+
+// runBuild runs the task of a deployment until the deployment has ended, or until this node must
+// stop.
+func (s *service) runBuild(ctx context.Context, t *entity.Task, host background.Host) (background.Step, error) {
+	host.Release()
+	b := &builder{s: s, task: t, progressed: time.Now(), backlog: math.MaxInt}
+	defer func() {
+		if b.migrator != nil {
+			b.migrator.Close()
+		}
+	}()
+	for ctx.Err() == nil {
+		local, err := host.View() // It fails if the application has moved.
+		if err != nil {
+			return background.Step{}, err
+		}
+		err = cmp.Or(local.Close(), b.advance(ctx))
+		if errors.Is(err, errEnded) {
+			break
+		}
+		if err != nil && ctx.Err() == nil {
+			b.handle(ctx, err)
+		}
+	}
+	return background.Step{Idle: true, NotBefore: time.Now()}, nil // The state machine removes the task.
+}
+
+// handle ends the deployment if a retry would not help, and otherwise waits before the retry.
+func (b *builder) handle(ctx context.Context, cause error) {
+	var reason string
+	f := fault.ClientError(cause)
+	switch {
+	case errors.As(cause, new(*functions.MigrationError)):
+		reason = cause.Error()
+	case fault.Is(cause, fault.DiskFull) && !b.Activated:
+		reason = "the disk is too full for a copy of the collections"
+	case fault.Is(cause, fault.Conflict), fault.Is(cause, fault.TooManyRequests):
+	case f != nil:
+		reason = f.Message
+	}
+	if reason == "" && time.Since(b.progressed) > maxStall {
+		b.s.log.Warn("build made no progress; ending it", "app", b.task.App, "deployment", b.ID, "error", cause)
+		reason = fmt.Sprintf("no progress for %v: %s", maxStall, cmp.Or(f, &fault.Error{Message: string(fault.CodeOf(cause))}).Message)
+	}
+	if reason != "" && b.ID != 0 {
+		cause = b.end(ctx, reason)
+	}
+	if cause != nil {
+		b.s.log.Debug("build step failed; retrying", "app", b.task.App, "deployment", b.ID, "error", cause)
+		backoff.Sleep(ctx, min(b.s.backoff, time.Second))
+	}
+}
+
+func (b *builder) propose(ctx context.Context, op command.Op) error {
+	_, err := cluster.Do(ctx, b.s.cluster, command.Unrestricted(), b.task.App, op)
+	return err
+}
+
+// read refreshes b.Build, and calls f with the same view.
+func (b *builder) read(ctx context.Context, f func(*storage.View) error) error {
+	return cluster.Read(ctx, b.s.cluster, b.task.App, func(v *storage.View) error {
+		build, _, err := tables.Build.In(b.task.App).Get(v)
+		if err != nil {
+			return err
+		}
+		if entity.DeployTask(b.task.App, build.ID) != b.task.ID {
+			return errEnded
+		}
+		b.Build = build
+		return f(v)
+	})
+}
+
+// advance does the next piece of work.
+func (b *builder) advance(ctx context.Context) error {
+	if b.migrator == nil {
+		return b.load(ctx)
+	}
+	if err := b.read(ctx, func(*storage.View) error { return nil }); err != nil {
+		return err
+	}
+	switch unscanned := slices.IndexFunc(b.Copies, func(c entity.Copy) bool { return !c.IsScanned() }); {
+	case b.Activated:
+		return b.finish(ctx)
+	case unscanned >= 0:
+		b.backlog = math.MaxInt
+		err := b.step(ctx, b.Copies[unscanned], nil)
+		if err == nil {
+			b.progressed = time.Now()
+		}
+		return err
+	case b.DryRun || b.Violations > 0:
+		return b.activate(ctx, false)
+	}
+	return b.catchUp(ctx)
+}
+
+// load reads the deployment's command.
+func (b *builder) load(ctx context.Context) error {
+	var op command.SubmitDeployment
+	err := b.read(ctx, func(v *storage.View) (err error) {
+		op, err = functions.ReadSubmission(v, b.task.App)
+		return err
+	})
+	if err == nil {
+		b.app, err = b.s.directory.ApplicationByNumber(ctx, b.task.App)
+	}
+	if err == nil {
+		b.remaining = op.Remaining
+		b.migrator, err = b.s.Functions.NewMigrator(ctx, &b.app.Application, &op)
+	}
+	return err
+}
+
+// catchUp copies the marked entities, and then tries to activate the deployment.
+func (b *builder) catchUp(ctx context.Context) error {
+	const maxListed = 100_000
+	start, backlog := time.Now(), 0
+	for _, cp := range b.Copies {
+		var marked []entity.Seq
+		err := b.read(ctx, func(v *storage.View) error {
+			return tables.Each(v.Streaming(), tables.Marks.In(b.task.App).Of(cp.ID), func(seq entity.Seq, _ struct{}) {
+				backlog++
+				if len(marked) < maxListed {
+					marked = append(marked, seq)
+				}
+			})
+		})
+		for err == nil && len(marked) > 0 {
+			err = b.step(ctx, cp, &marked)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if backlog < b.backlog {
+		b.backlog, b.progressed = backlog, time.Now()
+	}
+	pause := time.Since(start) < maxCatchUp && time.Now().After(b.nextPause)
+	err := b.activate(ctx, pause)
+	if err == nil && !b.Activated && time.Since(b.progressed) > maxStall {
+		return b.end(ctx, fmt.Sprintf("clients have changed entities faster than the build could copy them for %v", maxStall))
+	}
+	if err == nil && !b.Activated && !b.IsPaused(time.Now().UnixMilli()) {
+		backoff.Sleep(ctx, idleDelay)
+	}
+	return err
+}
+
+// activate proposes a [command.ActivateDeployment], and refreshes b.Build.
+func (b *builder) activate(ctx context.Context, pause bool) error {
+	op, pausedAt := command.ActivateDeployment{Deployment: b.ID, Pause: pause}, b.PausedAt
+	err := b.read(ctx, func(v *storage.View) error { return b.migrator.PrepareActivation(v, &b.Build, &op) })
+	if err == nil {
+		err = b.propose(ctx, op)
+	}
+	if err != nil {
+		return err
+	}
+	err = b.read(ctx, func(*storage.View) error { return nil })
+	switch {
+	case errors.Is(err, errEnded):
+		b.count(ctx)
+	case b.Activated:
+		b.migrator.CountFinished()
+		b.progressed = time.Now()
+	case b.PausedAt != pausedAt:
+		b.s.pauses.Inc()
+		b.pauses, b.nextPause = b.pauses+1, time.Now().Add(backoff.Delay(minPauseInterval, maxPauseInterval, b.pauses))
+	}
+	return err
+}
+
+// finish completes an activated deployment.
+func (b *builder) finish(ctx context.Context) error {
+	if len(b.remaining) > 0 {
+		if err := b.s.Config.ApplyRemaining(ctx, b.app, b.remaining); err != nil {
+			return err
+		}
+		b.remaining = nil
+	}
+	return b.end(ctx, "")
+}
+
+// end ends the deployment, which fails unless it has been activated.
+func (b *builder) end(ctx context.Context, reason string) error {
+	for {
+		err := b.propose(ctx, command.EndDeployment{Deployment: b.ID, Activated: b.Activated, Error: reason})
+		if err == nil {
+			err = b.read(ctx, func(*storage.View) error { return nil })
+		}
+		if errors.Is(err, errEnded) {
+			b.count(ctx)
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// count records the result of a deployment that this node has ended.
+func (b *builder) count(ctx context.Context) {
+	if d, err := b.s.read(ctx, b.task.App, b.ID); err == nil && d.Total > 0 {
+		b.s.builds.WithLabelValues(d.State.String()).Inc()
+		b.s.log.Info("build ended", "app", b.task.App, "deployment", d.ID, "state", d.State.String(), "entities", d.Total, "violations", d.Violations)
+	}
+}
+
+// step migrates, validates and copies the next entities of the scan. If marked is not nil, it takes
+// the leading entities of that list instead, and removes them from it.
+func (b *builder) step(ctx context.Context, cp entity.Copy, marked *[]entity.Seq) error {
+	client := fairshare.ID(b.app.Organization)
+	if !b.s.steps.Enter(ctx, client, 1) {
+		return context.Cause(ctx)
+	}
+	defer b.s.steps.Leave(client, 1)
+	var stored []entity.Entity
+	err := b.read(ctx, func(v *storage.View) (err error) {
+		if marked == nil {
+			stored, err = readUnscanned(v, b.task.App, &cp)
+		} else {
+			stored, err = readListed(v, b.task.App, cp.ID, *marked)
+		}
+		if err == nil && (b.check == nil || b.check.collection != cp.ID) {
+			b.check, err = newSchemaCheck(v, b.task.App, &cp)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	op := command.BuildStep{Deployment: b.ID, Collection: cp.ID, Scans: marked == nil, After: cp.Cursor}
+	op.Items, err = b.process(ctx, &cp, stored)
+	if failed, ok := errors.AsType[*functions.MigrationError](err); ok {
+		return b.reportFailure(ctx, op, stored[:failed.Index+1], failed)
+	}
+	if err != nil {
+		return err
+	}
+	if marked != nil {
+		*marked = (*marked)[len(op.Items):]
+	}
+	return b.propose(ctx, op)
+}
+
+// reportFailure records the last of the entities, for which a migration has failed, as a violation.
+// It returns the error that ends the build.
+func (b *builder) reportFailure(ctx context.Context, op command.BuildStep, list []entity.Entity, failed *functions.MigrationError) error {
+	for i := range list {
+		op.Items = append(op.Items, command.BuildItem{Seq: list[i].Seq}) // Without a revision, the entity is only marked.
+	}
+	last := &op.Items[len(list)-1]
+	last.Rev, last.Violation = list[len(list)-1].Rev, failed.Message
+	return cmp.Or[error](b.propose(ctx, op), failed)
+}
+
+// readUnscanned returns the entities for the next step of a scan. The last step ends with the
+// sequence number cp.Last, which has only a placeholder if no entity has it.
+func readUnscanned(v *storage.View, app entity.AppID, cp *entity.Copy) (list []entity.Entity, err error) {
+	it, err := storage.ScanEntities(v.Streaming(), app, cp.ID, cp.Cursor, cp.Last+1)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = cmp.Or(err, it.Close()) }()
+	more := it.Last()
+	for size := 0; more && len(list) < stepEntities && size < stepBytes; more = it.Prev() {
+		e, err := entity.DecodeRecord(bytes.Clone(it.Value()))
+		if err != nil {
+			return nil, err
+		}
+		list, size = append(list, e), size+len(e.JSON)
+	}
+	if !more && (len(list) == 0 || list[len(list)-1].Seq != cp.Last) {
+		list = append(list, entity.Entity{Seq: cp.Last})
+	}
+	return list, it.Err()
+}
+
+// readListed returns the entities for the leading sequence numbers, and placeholders for those that
+// no entity has.
+func readListed(v *storage.View, app entity.AppID, c entity.CollectionID, seqs []entity.Seq) (list []entity.Entity, err error) {
+	for size := 0; len(list) < min(len(seqs), stepEntities) && size < stepBytes && err == nil; {
+		var e entity.Entity
+		e, _, err = storage.ReadEntity(v.Transient(), app, c, seqs[len(list)])
+		e.Seq = seqs[len(list)]
+		list, size = append(list, e), size+len(e.JSON)
+	}
+	return list, err
+}
+
+// process returns the items for at least one of the leading entities.
+func (b *builder) process(ctx context.Context, cp *entity.Copy, stored []entity.Entity) ([]command.BuildItem, error) {
+	// A step ends before a placeholder, unless it starts with one.
+	n := slices.IndexFunc(stored, func(e entity.Entity) bool { return e.Rev == 0 })
+	if n == 0 {
+		return []command.BuildItem{{Seq: stored[0].Seq}}, nil
+	}
+	if n < 0 {
+		n = len(stored)
+	}
+	results := slices.Clone(stored[:n])
+	if cp.Migrates {
+		n, err := b.migrator.Migrate(ctx, cp.Collection, results, 2*stepBytes)
+		if err != nil {
+			return nil, err
+		}
+		results = results[:n]
+	}
+	session := b.s.Schemas.Start(ctx)
+	defer session.Close()
+	check, items := b.check, make([]command.BuildItem, len(results))
+	for i := range results {
+		item, text := &items[i], results[i].JSON
+		item.Seq, item.Rev = stored[i].Seq, stored[i].Rev
+		if !bytes.Equal(text, stored[i].JSON) {
+			item.JSON = text
+		} else if !cp.Validates {
+			continue
+		}
+		reason, err := session.ValidateStored(&check.next, check.nextPaths, text)
+		item.Violation = fault.Ellipsize(reason, entity.MaxViolationText)
+		if err == nil && reason != "" && item.JSON == nil { // An entity that is invalid already can stay so.
+			reason, err = session.ValidateStored(&check.active, check.activePaths, text)
+			item.Tolerable = reason == ""
+			if !item.Tolerable {
+				item.Violation = ""
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return items, nil
+}
+
+// schemaCheck holds the settings against which a collection's entities are validated.
+type schemaCheck struct {
+	collection             entity.CollectionID
+	active, next           entity.Settings
+	activePaths, nextPaths *model.Paths
+}
+
+func newSchemaCheck(v *storage.View, app entity.AppID, cp *entity.Copy) (*schemaCheck, error) {
+	active, activeErr := storage.ReadSettings(v, app, cp.ID)
+	next, _, err := tables.CopySettings.In(app).Get(v, cp.ID)
+	if err = cmp.Or(activeErr, err); err != nil {
+		return nil, err
+	}
+	return &schemaCheck{cp.ID, active, next, model.CompilePaths(cp.Collection, &active), model.CompilePaths(cp.Collection, &next)}, nil
+}

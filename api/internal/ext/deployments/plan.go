@@ -1,0 +1,347 @@
+package deployments
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/appconfig"
+	"github.com/trellisdb/trellis/api/internal/ext/functions"
+	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
+	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// A request waits for a build of at most maxAwaited entities, but not for longer than maxWait.
+const (
+	maxAwaited = 1000
+	maxWait    = 20 * time.Second
+)
+
+// plan collects the parts of one request's deployment, and submits them.
+type plan struct {
+	s       *service
+	req     *wire.Request
+	app     entity.AppID
+	propose func(command.Op) (command.Outcome, error) // uses the request's idempotency key
+	options appconfig.Options
+
+	op            command.SubmitDeployment
+	result        deploymentResult
+	manifestBytes int // size of the manifests that result.Changes may repeat
+
+	parked  bool
+	release []func()
+}
+
+// newPlan returns an empty plan. The caller must close it.
+func (s *service) newPlan(c *route.Call) *plan {
+	by := collections.CallerName(c.Req)
+	return &plan{
+		s: s, req: c.Req, app: c.App.Number, options: appconfig.Options{By: by}, op: command.SubmitDeployment{By: by},
+		propose: func(op command.Op) (command.Outcome, error) { return c.ProposeIn(c.App.Number, 0, op) },
+		result:  deploymentResult{Changes: []appconfig.Change{}, Unmanaged: []string{}, Warnings: []string{}},
+	}
+}
+
+func (p *plan) close() {
+	for _, release := range p.release {
+		release()
+	}
+}
+
+// park lets the request outlast its timeout without holding the slots of other requests.
+func (p *plan) park() error {
+	if p.parked {
+		return nil
+	}
+	release, err := p.req.Park()
+	if err == nil {
+		p.parked, p.release = true, append(p.release, release)
+	}
+	return err
+}
+
+// add adds an operation. content must be equal for two operations exactly if their effects are.
+func (p *plan) add(op command.Op, content ...[]byte) {
+	p.op.Ops = append(p.op.Ops, op)
+	p.op.Digest = entity.HashID(append(content, p.op.Digest[:], []byte{byte(command.KindOf(op))}, strconv.AppendBool(nil, p.op.AllowDestructive))...)
+}
+
+// addParts adds the parts that differ from the active ones.
+func (p *plan) addParts(c *route.Call, in parts) error {
+	if in.config == nil && p.options.Prune {
+		return invalid("parameter prune requires config")
+	}
+	var err error
+	if in.config != nil {
+		err = p.addConfig(c, in.config)
+	}
+	if err == nil && in.site != nil {
+		err = p.addSite(c, in.site)
+	}
+	var unchanged *command.Configure
+	if condition := p.options.Condition; err == nil && in.config == nil && (condition.Absent || len(condition.Versions) > 0) {
+		unchanged, err = p.s.Config.Require(p.req, c.App, condition)
+	}
+	if err == nil && in.functions != nil {
+		_, err = p.addFunctions(c, in.functions, false)
+	}
+	if err == nil && unchanged != nil && len(p.op.Ops) > 0 {
+		p.add(*unchanged)
+	}
+	return err
+}
+
+func (p *plan) addConfig(c *route.Call, text []byte) error {
+	if len(text) > appconfig.MaxBytes {
+		return fault.New(fault.RequestTooLarge, "config must be at most %d bytes long (got %d)", appconfig.MaxBytes, len(text))
+	}
+	config, err := p.s.Config.Plan(p.req, c.App, text, p.options)
+	if err != nil {
+		return err
+	}
+	p.result.Changes, p.result.Unmanaged, p.result.Warnings = config.Changes, config.Unmanaged, config.Warnings
+	if config.Configure != nil {
+		p.op.Remaining = config.Remaining
+		p.add(*config.Configure, config.Digest[:])
+	}
+	return nil
+}
+
+func (p *plan) addSite(c *route.Call, text []byte) error {
+	release, err := strconv.ParseUint(string(text), 10, 63)
+	if err != nil || release == 0 {
+		return invalid("site must be the number of a release (got %.40s); upload one with POST site/releases", text)
+	}
+	return c.Read(p.app, func(v *storage.View) error {
+		site, _, err := tables.Site.In(p.app).Get(v)
+		if err != nil || site.Active == release {
+			return err
+		}
+		change := appconfig.Change{Path: "site", To: release}
+		if site.Active != 0 {
+			change.From = site.Active
+		}
+		p.result.Changes = append(p.result.Changes, change)
+		p.add(command.RollBackSite{Release: release}, text)
+		return nil
+	})
+}
+
+// addFunctions adds a bundle if it has changed or has pending migrations, or if always is true. It
+// returns the bundle's manifest.
+func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.Manifest, error) {
+	release, err := p.s.Functions.Reserve(&c.App.Application, len(source))
+	if err != nil {
+		return nil, err
+	}
+	p.release = append(p.release, release)
+	if err := cmp.Or(c.InitializeApp(), p.park()); err != nil {
+		return nil, err
+	}
+	bundle, err := p.s.Functions.Plan(p.req.Context(), &c.App.Application, source)
+	if err != nil {
+		return nil, err
+	}
+	manifest := &bundle.Deploy.Manifest
+	if bundle.Changed {
+		p.manifestBytes = len(record.Append(record.Append(nil, manifest), &bundle.Previous))
+		p.result.Changes = append(p.result.Changes, compareFunctions(functions.Describe(&bundle.Previous), functions.Describe(manifest))...)
+	}
+	if bundle.Changed || always || len(bundle.Migrations) > 0 {
+		code := entity.HashID(bundle.Deploy.Code)
+		p.add(bundle.Deploy, code[:], bundle.Deploy.SourceMap)
+	}
+	if len(bundle.Migrations) > 0 {
+		p.add(bundle.History)
+	}
+	for i := range bundle.Migrations {
+		m := &bundle.Migrations[i]
+		p.op.Migrated, p.result.Migrations = append(p.op.Migrated, m.Collection), append(p.result.Migrations, migration{m.Name, m.Collection})
+	}
+	return manifest, nil
+}
+
+// compareFunctions returns a change for the code, and one for each changed declaration.
+func compareFunctions(before, after []functions.Function) []appconfig.Change {
+	changes := []appconfig.Change{{Path: "functions"}}
+	find := func(list []functions.Function, name string) any {
+		if at := slices.IndexFunc(list, func(f functions.Function) bool { return f.Name == name }); at >= 0 {
+			return list[at]
+		}
+		return nil
+	}
+	var names []string
+	for _, f := range slices.Concat(before, after) {
+		names = append(names, f.Name)
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		if from, to := find(before, name), find(after, name); !reflect.DeepEqual(from, to) {
+			changes = append(changes, appconfig.Change{Path: "functions." + name, From: from, To: to})
+		}
+	}
+	return changes
+}
+
+// submit proposes the deployment, waits for a small build, and sets p.result. It returns an error
+// if the deployment fails while it waits.
+func (p *plan) submit() error {
+	if err := p.checkConfirmed(); err != nil {
+		return err
+	}
+	d := &entity.Deployment{State: entity.DeploymentActive, DryRun: p.op.DryRun}
+	if d.DryRun {
+		d.State = entity.DeploymentPassed
+	}
+	var out command.Outcome
+	var err error
+	if len(p.op.Ops) > 0 {
+		out, err = p.propose(p.op)
+	}
+	switch {
+	case fault.Is(err, fault.NotImplemented):
+		err = p.submitDuringUpgrade(d)
+	case err == nil && out.Handled > 0:
+		d, err = p.await(uint64(out.Handled))
+	}
+	if err != nil {
+		return err
+	}
+	if d.Incomplete {
+		app, err := p.s.directory.ApplicationByNumber(p.req.Context(), p.app)
+		if err == nil {
+			err = p.s.Config.ApplyRemaining(p.req.Context(), app, p.op.Remaining)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	p.result.deployment = describe(d)
+	return p.failure()
+}
+
+// checkConfirmed returns a ConfirmationRequired error if a change is destructive and not allowed.
+func (p *plan) checkConfirmed() error {
+	at := slices.IndexFunc(p.result.Changes, func(c appconfig.Change) bool { return c.Destructive })
+	if at < 0 || p.op.AllowDestructive || p.op.DryRun {
+		return nil
+	}
+	if err := p.validateSettings(); err != nil { // Invalid settings take precedence.
+		return err
+	}
+	return fault.New(fault.ConfirmationRequired, "change of %.300s is destructive; %s", p.result.Changes[at].Path, confirmAdvice)
+}
+
+const confirmAdvice = "set allowDestructive=true to apply it (nothing was changed)"
+
+// validateSettings lets the state machine validate the settings without applying them.
+func (p *plan) validateSettings() error {
+	for _, op := range p.op.Ops {
+		if trial, ok := op.(command.Configure); ok {
+			trial.DryRun, trial.IfRevision = true, nil
+			if _, err := cluster.Do(p.req.Context(), p.s.cluster, command.Unrestricted(), p.app, trial); !fault.Is(err, fault.PreconditionFailed) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// await returns a deployment when it has ended, or as soon as the request need not wait for it.
+func (p *plan) await(id uint64) (*entity.Deployment, error) {
+	start := time.Now()
+	for polls := 0; ; polls++ {
+		d, err := p.s.read(p.req.Context(), p.app, id)
+		if err != nil || d.State != entity.DeploymentBuilding || d.Total > maxAwaited || time.Since(start) > maxWait {
+			return d, err
+		}
+		if p.park() != nil || !backoff.Sleep(p.req.Context(), backoff.Delay(2*time.Millisecond, 100*time.Millisecond, polls/2)) {
+			return d, nil //nolint:nilerr // The deployment continues, and the client can poll it.
+		}
+	}
+}
+
+// failure returns the error for p.result, or nil if the deployment has not failed.
+func (p *plan) failure() error {
+	d := &p.result.deployment
+	if d.Error == "" {
+		return nil
+	}
+	code, message := fault.Conflict, fmt.Sprintf("deployment %d failed, and nothing was changed: %s", d.ID, d.Error)
+	if d.State == entity.DeploymentActive.String() {
+		message = fmt.Sprintf("deployment %d is active, but a setting could not be applied: %s", d.ID, d.Error)
+	}
+	if v := d.Violations; v != nil {
+		message += fmt.Sprintf("; see entity %s in collection %s", v.First[0].UUID, v.First[0].Collection)
+		if v.First[0].Reason != d.Error {
+			message += fmt.Sprintf(" (%.300s)", v.First[0].Reason)
+		}
+		if v.Tolerable == v.Count {
+			code, message = fault.ConfirmationRequired, message+"; migrate or repair them, or set allowDestructive=true to keep them as they are"
+		}
+	}
+	data, err := json.Marshal(p.result)
+	return cmp.Or(err, wire.WithData(data, fault.New(code, "%s", message)))
+}
+
+// submitDuringUpgrade applies a deployment while some nodes support only protocol 12, and completes
+// d. That is possible if the deployment has one operation and needs no build.
+func (p *plan) submitDuringUpgrade(d *entity.Deployment) error {
+	builds, err := p.needsBuild(p.req.Context())
+	if err != nil {
+		return err
+	}
+	if builds || len(p.op.Ops) > 1 {
+		return fault.New(fault.Overloaded, "a deployment that has several parts or must check entities needs protocol 13; retry when all nodes are upgraded")
+	}
+	if d.DryRun {
+		return p.validateSettings()
+	}
+	out, err := p.propose(p.op.Ops[0])
+	number := uint64(out.Handled) // #nosec G115 -- not negative
+	switch p.op.Ops[0].(type) {
+	case command.Deploy:
+		d.Bundle = number
+	case command.DeploySite, command.RollBackSite:
+		d.Release = number
+	}
+	d.Finished, d.Incomplete = time.Now().UnixMilli(), p.op.Remaining != nil
+	return err
+}
+
+// needsBuild estimates whether new constraints or schemas concern stored entities. From protocol 13,
+// the state machine decides instead.
+func (p *plan) needsBuild(ctx context.Context) (builds bool, err error) {
+	op, _ := p.op.Ops[0].(command.Configure)
+	err = cluster.Read(ctx, p.s.cluster, p.app, func(v *storage.View) error {
+		for i := range op.Collections {
+			change := &op.Collections[i]
+			col, _, err := storage.ReadCollection(v, p.app, change.Settings.Collection)
+			stored, _, settingsErr := storage.SettingsByName(v, p.app, change.Settings.Collection)
+			if err = cmp.Or(err, settingsErr); err != nil {
+				return err
+			}
+			next, schema := stored, *cmp.Or(change.Settings.Schema, new(string))
+			change.ApplyTo(&next.Model)
+			validates := !p.op.AllowDestructive && schema != "" && schema != stored.Schema
+			builds = builds || col.Count > 0 && (validates || model.AddsConstraint(&stored, &next))
+		}
+		return nil
+	})
+	return builds, err
+}

@@ -1,0 +1,132 @@
+package functions
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/api/internal/base/document"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// maxEdits is the maximum number of properties that a declarative migration names in one option.
+const maxEdits = 100
+
+// edits holds the changes of a declarative migration. They all refer to the entity as it was before
+// the migration, so two renames can swap values.
+type edits struct {
+	Rename map[string]string          `json:"rename,omitempty"` // new names by old name
+	Remove []string                   `json:"remove,omitempty"`
+	Set    map[string]json.RawMessage `json:"set,omitempty"`
+}
+
+// parseEdits validates the options of a migration, and returns its [edits] as JSON, or "" if it has
+// a handler.
+func (s *Service) parseEdits(collection string, e *export) (string, error) {
+	options := maps.Clone(e.Options)
+	delete(options, "collection")
+	if !e.Declarative {
+		if len(options) > 0 {
+			return "", invalid("a migration must have either a handler or the options rename, remove and set, not both; declare two migrations")
+		}
+		return "", nil
+	}
+	var in edits
+	text, err := json.Marshal(options)
+	if err != nil || json.Unmarshal(text, &in) != nil {
+		return "", invalid("rename must map names to names, remove must be an array of names, and set must be an object")
+	}
+	if n := max(len(in.Rename), len(in.Remove), len(in.Set)); n == 0 || n > maxEdits {
+		return "", invalid("a migration without a handler must rename, remove or set 1 to %d properties", maxEdits)
+	}
+	typ, err := s.parts.Data.Type(collection)
+	if err != nil {
+		return "", err
+	}
+	written := slices.Concat(slices.Sorted(maps.Values(in.Rename)), in.Remove, slices.Sorted(maps.Keys(in.Set)))
+	for _, names := range [][]string{slices.Sorted(maps.Keys(in.Rename)), written} {
+		for i, name := range names {
+			switch {
+			case name == "" || strings.Contains(name, "."):
+				return "", invalid("%.100q must be the name of a top-level property; use a handler for nested properties", name)
+			case schema.DroppedOnUpdate(name) || typ.Secret(name):
+				return "", invalid("property %.100q is set by the server and must not be changed", name)
+			case casefold.Contains(names[:i], name):
+				return "", invalid("property %.100q must be changed only once", name)
+			}
+		}
+	}
+	return string(text), nil
+}
+
+// patchFor returns the patch that applies the edits to an entity's properties. A rename also
+// replaces the new property if the old one is missing, so that a value that a client has stored
+// under the new name in advance never takes effect.
+func (e *edits) patchFor(properties []byte) []byte {
+	var patch jsontext.Builder
+	renamed, written := slices.Sorted(maps.Keys(e.Rename)), slices.AppendSeq(slices.Collect(maps.Values(e.Rename)), maps.Keys(e.Set))
+	for _, name := range slices.Concat(renamed, e.Remove) {
+		if !casefold.Contains(written, name) {
+			patch.Name(name).Null()
+		}
+	}
+	for _, name := range renamed {
+		if old, found := jsontext.Find(properties, name); found {
+			patch.Name(e.Rename[name]).Raw(old.Value)
+		} else {
+			patch.Name(e.Rename[name]).Null()
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.Set)) {
+		patch.Name(name).Raw(e.Set[name])
+	}
+	return patch.Finish()
+}
+
+// applyPatch normalizes a patch like a plain write, and applies it to e.JSON. Unlike a write, it
+// stores each changed property with the patch's spelling.
+func applyPatch(typ *schema.Type, e *entity.Entity, patch []byte) error {
+	doc, err := document.Normalize(typ, patch, document.ForCreate, e.Modified)
+	if err == nil {
+		err = doc.CheckNames(typ)
+	}
+	if err == nil {
+		patch, err = doc.JSON(document.ForUpdate)
+	}
+	if err != nil {
+		return err
+	}
+	changes := map[string]jsontext.Member{}
+	for m := range jsontext.Members(patch) {
+		changes[m.Folded()] = m
+	}
+	result := jsontext.BuildObject(make([]byte, 0, len(e.JSON)+len(patch)))
+	add := func(stored jsontext.Member) {
+		name := stored.Folded()
+		m, changed := changes[name]
+		delete(changes, name)
+		if !changed {
+			result.Key(stored.Key).Raw(stored.Value)
+		} else if !jsontext.IsEmpty(m.Value) {
+			result.Key(m.Key).Raw(m.Value)
+		}
+	}
+	for m := range jsontext.Members(e.JSON) {
+		add(m)
+	}
+	for m := range jsontext.Members(patch) {
+		if _, isNew := changes[m.Folded()]; isNew {
+			add(m)
+		}
+	}
+	e.JSON = result.Finish()
+	if len(e.JSON) > command.MaxEntity {
+		return invalid("the result must be at most %d bytes long (got %d)", command.MaxEntity, len(e.JSON))
+	}
+	return nil
+}

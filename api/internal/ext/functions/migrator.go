@@ -1,0 +1,255 @@
+package functions
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/history"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// stepCPU is the CPU time after which a run of a migration takes no further entity.
+const stepCPU = 100 * time.Millisecond
+
+// maxMigrationResult is the maximum size of a handler's result. It exceeds the size of an entity,
+// because JavaScript does not keep the notation of numbers.
+const maxMigrationResult = 2 * command.MaxEntity
+
+// migrationRuntime has more CPU time than a query, because it must process the largest entities.
+var migrationRuntime = runtime{
+	cpu: 10 * time.Second, elapsed: time.Minute, maxResult: len("null"),
+	ops: []map[string]hostOp{{"nextEntity": opNextEntity, "replaceEntity": opReplaceEntity}, callOps, readOps},
+}
+
+// Migrator runs the migrations of a pending deployment. It is not safe for concurrent use.
+type Migrator struct {
+	s          *Service
+	app        *wire.Application
+	bundle     *deployed // nil if the deployment keeps the functions
+	migrations []entity.Function
+	release    func()
+}
+
+// MigrationError reports that the code or the data of a migration has made it fail.
+type MigrationError struct {
+	Index   int // position of the entity in the argument of [Migrator.Migrate]
+	Message string
+}
+
+func (e *MigrationError) Error() string { return e.Message }
+
+// NewMigrator returns the migrator of a deployment. The caller must close it.
+func (s *Service) NewMigrator(ctx context.Context, app *wire.Application, op *command.SubmitDeployment) (*Migrator, error) {
+	bundle, migrations := submitted(op)
+	m := &Migrator{s: s, app: app, migrations: migrations}
+	if bundle == nil {
+		return m, nil
+	}
+	err := s.checkEnabled(ctx, app)
+	if err == nil {
+		m.release, err = s.Reserve(app, (len(bundle.Code)+len(bundle.SourceMap))/2) // It holds two copies.
+	}
+	if err != nil {
+		return nil, err
+	}
+	m.bundle = &deployed{app: app.Number, org: app.Organization, manifest: bundle.Manifest}
+	m.bundle.programs[basicProgram] = s.newProgram(app, func(context.Context) (sandbox.Bundle, error) {
+		return sandbox.Bundle{Code: string(bundle.Code), SourceMap: string(bundle.SourceMap)}, nil
+	})
+	return m, nil
+}
+
+// Close frees the migrator's program.
+func (m *Migrator) Close() {
+	if m.bundle != nil {
+		m.bundle.programs[basicProgram].Close()
+		m.release()
+	}
+}
+
+// PrepareActivation sets the values of op that depend on the time of the activation.
+func (m *Migrator) PrepareActivation(v *storage.View, build *entity.Build, op *command.ActivateDeployment) (err error) {
+	if m.bundle == nil {
+		return nil
+	}
+	op.FirstDue, err = firstDue(v, m.app.Number, &m.bundle.manifest)
+	if err == nil {
+		op.History, err = history.Finish(v, m.app.Number, m.migrations, build)
+	}
+	return err
+}
+
+// CountFinished counts the migrations in the metrics. Call it after the activation.
+func (m *Migrator) CountFinished() {
+	m.s.migrations.WithLabelValues(stateFinished).Add(float64(len(m.migrations)))
+}
+
+// Migrate passes entities through the pending migrations of their collection, and replaces their
+// JSON with the results. It returns the number of leading entities that it has migrated, which is
+// less than all if their results exceed maxBytes, but never 0. It returns a [*MigrationError] if a
+// retry would not help.
+func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity.Entity, maxBytes int) (int, error) {
+	typ, err := m.s.parts.Data.Type(collection)
+	for i := 0; i < len(m.migrations) && err == nil; i++ {
+		f := &m.migrations[i]
+		if f.Collection != collection {
+			continue
+		}
+		step := &migrationStep{typ: typ, entities: list, maxBytes: maxBytes}
+		if f.Args != "" {
+			err = step.edit(f.Args)
+		} else {
+			err = m.runHandler(ctx, f, step)
+		}
+		list = list[:step.done]
+		if failed, ok := errors.AsType[*MigrationError](err); ok {
+			m.s.migrations.WithLabelValues(stateFailed).Inc()
+			failed.Message = fmt.Sprintf("migration %s failed: %s", f.Name, failed.Message)
+		}
+	}
+	m.s.migrated.Add(float64(len(list)))
+	return len(list), err
+}
+
+// migrationStep passes consecutive entities through one migration.
+type migrationStep struct {
+	typ         *schema.Type
+	entities    []entity.Entity
+	done, bytes int // number and size of the results
+	maxBytes    int
+
+	// The following fields are valid during a run.
+	first   int            // value of done when the run started
+	offered *entity.Entity // argument of the running handler, or nil
+	numbers *validation.NumberMap
+	charged int64 // memory of offered and numbers
+}
+
+func (s *migrationStep) isDone() bool { return s.done == len(s.entities) || s.bytes >= s.maxBytes }
+
+// accept applies a patch, which may be nil, to the current entity, and advances to the next.
+func (s *migrationStep) accept(patch []byte) error {
+	e := &s.entities[s.done]
+	if patch != nil {
+		if err := applyPatch(s.typ, e, patch); err != nil {
+			return err
+		}
+	}
+	s.done, s.bytes = s.done+1, s.bytes+len(e.JSON)
+	return nil
+}
+
+// edit runs a declarative migration.
+func (s *migrationStep) edit(declared string) error {
+	var e edits
+	if err := json.Unmarshal([]byte(declared), &e); err != nil {
+		return fault.Wrap(err, fault.Corrupt, "decode declarative migration")
+	}
+	for !s.isDone() {
+		if err := s.accept(e.patchFor(s.entities[s.done].JSON)); err != nil {
+			return &MigrationError{s.done, fault.ClientError(err).Message}
+		}
+	}
+	return nil
+}
+
+// runHandler runs a migration that has a handler. The entities of a run share its limits, so an
+// entity fails only if it is the first of its run.
+func (m *Migrator) runHandler(ctx context.Context, f *entity.Function, step *migrationStep) error {
+	for !step.isDone() {
+		r := m.s.newRun(m.app, m.bundle, f, caller{Cause: entity.Cause{Admin: true}, label: "migration"}, []byte("null"))
+		r.step, step.first, step.offered = step, step.done, nil
+		r.omitRecord = func(rec *logRecord) bool { return rec.Outcome == "ok" && len(rec.Console) == 0 }
+		limited, cancel := context.WithTimeout(ctx, r.runtime.elapsed)
+		_, cause := r.attempt(limited)
+		cancel()
+		if cause == nil && r.result.Rejected {
+			cause = &failure{message: r.result.Reason + ": " + r.result.Message}
+		}
+		if cause == nil && (step.offered != nil || step.done == step.first) {
+			cause = sandbox.ErrMisuse
+		}
+		if isMigrationFault(cause) && step.offered != nil && step.done > step.first {
+			continue
+		}
+		err := r.finish(r.result, cause)
+		if isMigrationFault(cause) {
+			return &MigrationError{min(step.done, len(step.entities)-1), r.record.Error}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isMigrationFault reports whether the code or the data of a migration caused an error.
+func isMigrationFault(err error) bool {
+	return guestFailure(err) != nil || errors.Is(err, sandbox.ErrInternal) || fault.ClientError(err) != nil && !fault.Is(err, fault.TooManyRequests)
+}
+
+// opNextEntity returns the next argument of the handler, or null at the end of the run. It encodes
+// the entity like that of a hook, so that long numbers keep their digits even if they move to
+// another property.
+func opNextEntity(_ context.Context, r *run, _ string) (string, error) {
+	const cpuCheckInterval = 8 // Reading the CPU time takes a system call.
+	s := r.step
+	if s.offered != nil {
+		return "", sandbox.ErrMisuse
+	}
+	if s.isDone() || (s.done-s.first)%cpuCheckInterval == 1 && r.guest.CPU() >= stepCPU {
+		return "null", nil
+	}
+	s.offered = new(s.entities[s.done])
+	s.charged = int64(len(s.offered.JSON) + wire.MembersCost(s.offered.JSON) + validation.NumberMapBytes(s.offered.JSON))
+	if err := r.guest.Charge(s.charged); err != nil {
+		return "", err
+	}
+	s.numbers = validation.NewNumberMap(s.offered.JSON)
+	s.offered.JSON = s.numbers.ToJavaScript(s.offered.JSON)
+	return string(wire.AppendSystem(nil, s.offered, s.typ.Name)), nil
+}
+
+// opReplaceEntity applies the difference between a handler's argument and its result.
+func opReplaceEntity(_ context.Context, r *run, payload string) (string, error) {
+	s, replacement := r.step, []byte(payload)
+	if s.offered == nil {
+		return "", sandbox.ErrMisuse
+	}
+	if len(replacement) > maxMigrationResult {
+		return "", exceeded("the result must be at most %d bytes long (got %d)", command.MaxEntity, len(replacement))
+	}
+	if err := wire.CheckJSON(replacement); err != nil {
+		return "", err
+	}
+	// A handler that returned only its changes would otherwise erase all other properties.
+	if id, _ := jsontext.FindText(replacement, "uuid"); id != s.offered.ID.String() {
+		return "", invalid("a migration must return nothing, or the whole entity with its uuid, as in { ...entity, amount }")
+	}
+	parsing := int64(wire.MembersCost(replacement))
+	if err := r.guest.Charge(parsing); err != nil {
+		return "", err
+	}
+	defer r.guest.Release(parsing)
+	patch, err := validation.MigrationPatch(s.typ, s.offered, s.numbers, replacement)
+	if err == nil {
+		err = s.accept(patch)
+	}
+	if err == nil {
+		r.guest.Release(s.charged)
+		s.offered, s.numbers = nil, nil
+	}
+	return "null", cmp.Or(r.guest.Check(), err)
+}
