@@ -48,7 +48,7 @@ func TestRejectedCommandChangesNothing(t *testing.T) {
 		return &rejectionTest{t: t, app: app, covered: covered, control: newFixture(t, p, 0), subject: newFixture(t, p, 0)}
 	}
 	registryExamples(start(entity.System, entity.Management))
-	for _, examples := range []func(*rejectionTest){entityExamples, modelExamples, accountExamples, fileExamples, backgroundExamples} {
+	for _, examples := range []func(*rejectionTest){entityExamples, modelExamples, deploymentExamples, accountExamples, fileExamples, backgroundExamples} {
 		examples(start(testPartition, entity.FirstApp))
 	}
 	for op := range handlers {
@@ -292,6 +292,28 @@ func accountExamples(r *rejectionTest) {
 	r.check(command.SetTeamMember{Team: team, User: user, Role: entity.TeamAdmin}, command.DeleteTeam{Team: team})
 }
 
+func deploymentExamples(r *rejectionTest) {
+	submit := func(m entity.Model) command.SubmitDeployment {
+		return command.SubmitDeployment{Ops: []command.Op{configureModel("items", m)}, Migrated: []string{"items"}, Digest: idOf(len(m.Keys) + 1)}
+	}
+	r.check(
+		newItem(1, `{"a":1}`),
+		newItem(2, `{"a":2}`),
+		submit(entity.Model{Keys: [][]string{{"b"}}, Sequences: []entity.Sequence{{Property: "b"}}}),
+		command.BuildStep{Deployment: 1, Collection: 1, Scans: true, Items: []command.BuildItem{{Seq: 1, Rev: 1, JSON: []byte(`{"b":1}`)}}},
+		patchOf(idOf(1), []byte(`{"a":3}`)),
+		command.BuildStep{Deployment: 1, Collection: 1, Scans: true, After: 1, Items: []command.BuildItem{{Seq: 2, Rev: 2}}},
+		command.ActivateDeployment{Deployment: 1, Pause: true},
+		command.BuildStep{Deployment: 1, Collection: 1, Items: []command.BuildItem{{Seq: 1, Rev: 4, JSON: []byte(`{"b":3}`)}}},
+		command.ActivateDeployment{Deployment: 1},
+		command.EndDeployment{Deployment: 1, Activated: true},
+		patchOf(idOf(2), []byte(`{"b":4}`)),
+		submit(entity.Model{}),
+		command.BuildStep{Deployment: 2, Collection: 1, Scans: true, Items: []command.BuildItem{{Seq: 1, Rev: 5}}},
+		command.EndDeployment{Deployment: 2, Error: "canceled"},
+	)
+}
+
 func fileExamples(r *rejectionTest) {
 	blob, contents, change := idOf(10), []byte("file"), patchOf(idOf(1), []byte(`{"a":1}`))
 	r.check(
@@ -308,6 +330,8 @@ func fileExamples(r *rejectionTest) {
 		command.DeploySite{Blob: idOf(11), Whole: true, Data: contents, ManifestSize: 1},
 		command.DeploySite{Blob: idOf(12), Whole: true, Data: contents, ManifestSize: 1},
 		command.RollBackSite{},
+		command.DeploySite{Blob: idOf(13), Whole: true, Data: contents, ManifestSize: 1, Staged: true},
+		command.RollBackSite{Release: 3},
 		command.RemoveSite{},
 	)
 }

@@ -33,18 +33,18 @@ var unsearchedKinds = map[string][]command.Kind{
 		command.KindRecordNoOp, command.KindPutToken, command.KindTouchToken, command.KindTakeCode, command.KindRevokeToken, command.KindSetCredential,
 		command.KindPutTask, command.KindFailTask, command.KindCancelTask, command.KindRetryTask, command.KindScheduleTask, command.KindReplaceTaskBody, command.KindNoteJob,
 		command.KindBeginBlob, command.KindPutChunk, command.KindAppendBlob, command.KindMoveBlob, command.KindMarkBlobForDeletion, command.KindDropBlob,
-		command.KindKeepChanges, command.KindFinishDrop, command.KindPurgeApplication, command.KindClearDeliveries,
+		command.KindKeepChanges, command.KindFinishDrop, command.KindPurgeApplication, command.KindClearDeliveries, command.KindEndDeployment,
 	},
 	"it is background work in portions whose size the server chooses": {
 		command.KindExpireTokens, command.KindExpireRecords, command.KindForgetAnswers, command.KindCutChanges, command.KindCountUsage,
 		command.KindRecordUses, command.KindDropEdges, command.KindDropJobs, command.KindDeliver, command.KindQueueDeliveries,
 		command.KindRecordDeliveryResults, command.KindPutJob, command.KindImportData, command.KindImportFeeds, command.KindImportCounters,
-		command.KindDropMemberships, command.KindUnlinkDevices,
+		command.KindDropMemberships, command.KindUnlinkDevices, command.KindBuildStep,
 	},
 	"it is a wrapper or a variant of operations that have a workload": {
 		command.KindStepTask, command.KindTogether, command.KindPutSettings, command.KindReturningBatch, command.KindRestoreSettings,
 		command.KindReviseEntity, command.KindDetachBlob, command.KindCount, command.KindCountEvent, command.KindSeedRoles,
-		command.KindClearSettings, command.KindReindex,
+		command.KindClearSettings, command.KindReindex, command.KindSubmitDeployment, command.KindActivateDeployment, command.KindStageSite,
 	},
 }
 

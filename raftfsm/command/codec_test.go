@@ -278,6 +278,17 @@ func samples() []Command {
 		}},
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Deploy{Manifest: entity.Manifest{Functions: []entity.Function{{Name: "a", Paths: []string{"/*"}}}}}},
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Commit{Progress: &RecordChange{Name: "migration/a", Expect: idOf(1)}}},
+		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: SubmitDeployment{
+			Ops: []Op{RollBackSite{Release: 2}}, Migrated: []string{"a"}, Remaining: []byte("{}"), Digest: idOf(1), By: "b", DryRun: true, AllowDestructive: true,
+		}},
+		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: BuildStep{
+			Deployment: 1, Collection: 2, Scans: true, After: 3, Items: []BuildItem{{Seq: 4, Rev: 300, JSON: []byte("{}"), Violation: "a", Tolerable: true}},
+		}},
+		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: ActivateDeployment{
+			Deployment: 1, Pause: true, FirstDue: []int64{300}, History: ChangeRecords{Changes: []RecordChange{{Name: "migration/a"}}},
+		}},
+		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: EndDeployment{Deployment: 1, Activated: true, Error: "a"}},
+		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: DeploySite{Blob: idOf(1), Files: 1, Size: 2, ManifestSize: 3, Staged: true}},
 	)
 }
 

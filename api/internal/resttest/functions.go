@@ -137,14 +137,40 @@ func (s *Shop) WantCubesTotal(want int) {
 	s.Returns(fmt.Sprint(want), s.Eval("read", "return (await c('cubes').all()).reduce((sum, e) => sum + e.n, 0)"))
 }
 
-// Migrated waits until no migration runs, and checks "name state changed/processed" of each.
+// Deploys returns the administrator's request that deploys a configuration of acme/shop with the
+// given collections, and code unless it is empty.
+func (s *Shop) Deploys(query, collections, code string) apitest.Call {
+	body := apitest.Object{"config": json.RawMessage(`{"version": 1, "access": "open", "collections": ` + collections + `}`)}
+	if code != "" {
+		body["functions"] = apitest.Object{"code": Prelude + code}
+	}
+	return apitest.Call{Method: "POST", Path: ShopManagement + "/deployments?" + query, Token: s.AdminToken, Body: body}
+}
+
+// LastDeployment returns the most recent deployment, or nil.
+func (s *Shop) LastDeployment() apitest.Object {
+	s.T.Helper()
+	d, _ := s.OK(apitest.Call{Path: ShopManagement + "/deployments", Token: s.AdminToken}).Get("data", 0).(apitest.Object)
+	return d
+}
+
+// AwaitDeployment waits until the most recent deployment has ended, and checks its state.
+func (s *Shop) AwaitDeployment(state string) (d apitest.Object) {
+	s.T.Helper()
+	waittest.Until(s.T, "the deployment has ended", func() bool { d = s.LastDeployment(); return d["state"] != "building" }, &d)
+	if d["state"] != state {
+		s.T.Fatalf("got the deployment %v, want the state %s", d, state)
+	}
+	return d
+}
+
+// Migrated checks "name state" of each migration.
 func (s *Shop) Migrated(want string) apitest.Result {
 	s.T.Helper()
-	s.WaitForQueue(0)
 	a := s.OK(s.Manage("GET", "/migrations"))
 	var got []string
 	for i, name := range a.Each("data", "name") {
-		got = append(got, fmt.Sprintf("%s %s %v/%v", name, a.Str("data", i, "state"), a.Get("data", i, "changed"), a.Get("data", i, "processed")))
+		got = append(got, name+" "+a.Str("data", i, "state"))
 	}
 	if strings.Join(got, ", ") != want {
 		s.T.Fatalf("got %s, want %s", a.Text, want)

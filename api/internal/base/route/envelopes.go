@@ -80,6 +80,7 @@ type Error struct {
 	Exception        string `json:"exception,omitempty" doc:"name of the equivalent Usergrid exception"`
 	Reason           string `json:"reason,omitempty" doc:"code with which a function or hook rejected the request"`
 	Property         string `json:"property,omitempty" doc:"dotted path of the duplicate or invalid property"`
+	Data             Object `json:"data,omitempty" doc:"the failed deployment, with its violations"`
 	Operation        int    `json:"operation,omitempty" doc:"index of the batch operation that was rejected"`
 	On               int    `json:"on,omitempty" doc:"index of the live query that was rejected"`
 	Run              string `json:"run,omitempty" doc:"ID of the function run"`

@@ -2,9 +2,11 @@ package functions_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
@@ -21,12 +23,18 @@ func mentions(s *resttest.Shop, a apitest.Result, texts ...string) {
 	}
 }
 
-// newSteppedShop calls before with the number of each step that is about to propose writes.
-func newSteppedShop(t *testing.T, before func(s *resttest.Shop, step int64) error) *resttest.Shop {
+func checkConsistency(s *resttest.Shop) {
+	s.T.Helper()
+	(&apitest.Rest{T: s.T, Server: s.Server}).CheckConsistency()
+}
+
+// newSteppedShop calls before with the number of each command of a kind that is about to be
+// proposed.
+func newSteppedShop(t *testing.T, kind command.Kind, before func(s *resttest.Shop, step int64) error) *resttest.Shop {
 	var steps atomic.Int64
 	var s atomic.Pointer[resttest.Shop]
-	s.Store(newGatedShop(t, 256<<20, resttest.Evaluators, func(_ context.Context, cmd command.Command) error {
-		if commit, ok := cmd.Op.(command.Commit); ok && commit.Progress != nil && len(commit.Ops) > 0 {
+	s.Store(newGatedShop(t, 512<<20, resttest.Evaluators, func(_ context.Context, cmd command.Command) error {
+		if cmd.Kind() == kind {
 			return before(s.Load(), steps.Add(1))
 		}
 		return nil
@@ -38,19 +46,18 @@ func TestMigrationsRunOnceInOrder(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	s.CreateCubes(3)
 	const code = resttest.Evaluators + resttest.DoubleCode + `
-export const add = migration({collection: 'cube'}, (ctx, e) => e.name == 'c0' ? ctx.collection('cubes').delete(e) : {...e, n: e.n + 1})
+export const away = migration({collection: 'cube', rename: {n: 'm'}})
+export const add = migration({collection: 'cubes'}, (ctx, {m, ...e}) => ({...e, n: m + 1}))
+export const idle = migration({collection: 'absent', set: {a: 1}})
 export const hook = before('cubes', () => { throw new Rejection('no') }), trigger = after('cubes', ctx => ctx.collection('notes').create({name: 'x'}))`
 	for range 2 {
 		s.Deploy(code)
-		s.Migrated("double finished 3/3, add finished 3/3")
-		s.WantCubesTotal(6)
+		mentions(s, s.Migrated("double finished, away finished, add finished, idle finished"), `"processed":3,"changed":3`)
+		s.WantCubesTotal(9)
 		wantNotes(s, "[]")
 		s.OK(s.Manage("DELETE", ""))
 	}
 	s.Deploy(code)
-	s.OK(s.Manage("POST", "/migrations/double/rerun"))
-	s.Migrated("add finished 3/3, double finished 2/2")
-	s.WantCubesTotal(12)
 	s.Fails("404 entity_not_found", "no callable", resttest.FunctionCall(s.AdminToken, "double", "{}"))
 	for problem, code := range map[string]string{
 		"renamed migration":   strings.Replace(code, "double", "twice", 1),
@@ -58,133 +65,167 @@ export const hook = before('cubes', () => { throw new Rejection('no') }), trigge
 		"exactly once":        code + "; export const again = double",
 		"option collection":   `export const m = migration({}, () => {})`,
 		"built-in collection": `export const m = migration({collection: 'roles'}, () => {})`,
+		"not both":            `export const m = migration({collection: 'notes', set: {a: 1}}, () => {})`,
+		"rename, remove or":   `export const m = migration({collection: 'notes'})`,
+		"must map names":      `export const m = migration({collection: 'notes', rename: ['a']})`,
+		"top-level property":  `export const m = migration({collection: 'notes', remove: ['a.b']})`,
+		"set by the server":   `export const m = migration({collection: 'notes', rename: {uuid: 'id'}})`,
+		"changed only once":   `export const m = migration({collection: 'notes', rename: {a: 'b'}, set: {B: 1}})`,
 	} {
 		s.Fails("400 illegal_argument", problem, s.Deployment(code))
 	}
+	checkConsistency(s)
 }
 
-func TestOvertakenMigrationStartsAgain(t *testing.T) {
+func TestDeclarativeMigration(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
-	s.CreateCubes(3)
-	const late = `export const late = migration({collection: 'cubes'}, (ctx, e) => {
-		if (e.m) e.n += e.m; else if (e.name == 'c2') throw new Error('no m') })`
-	s.Deploy(resttest.Evaluators + late)
-	s.Migrated("late failed 0/2")
-	s.Deploy(resttest.Evaluators + `export const early = migration({collection: 'cubes'}, (ctx, e) => { e.m = 10 });` + late)
-	s.Migrated("early finished 3/3, late finished 3/3")
-	s.WantCubesTotal(33)
+	s.AsAdmin("POST", "/cubes", `[{"name":"a","Price":9007199254740993,"AMOUNT":7,"x":1,"y":2,"old":true}, {"name":"b","amount":7}, {"name":"c","unit":"m"}]`)
+	etag := s.AsAdmin("GET", "/cubes/c", nil).Header.Get("ETag")
+	s.Deploy(`export const m = migration({collection: 'cubes', rename: {price: 'amount', x: 'y', y: 'x'}, remove: ['old'], set: {unit: 'm'}})`)
+	mentions(s, s.AsAdmin("GET", "/cubes/a", nil), `"name":"a","amount":9007199254740993,"x":2,"y":1,"unit":"m",`)
+	mentions(s, s.AsAdmin("GET", "/cubes/b", nil), `"name":"b","unit":"m",`)
+	mentions(s, s.AsAdmin("GET", "/cubes?ql=x=2", nil), `"name":"a"`)
+	if got := s.AsAdmin("GET", "/cubes/c", nil).Header.Get("ETag"); got != etag || got == "" {
+		t.Errorf("unchanged entity has the ETag %q, want %q", got, etag)
+	}
+	checkConsistency(s)
 }
 
 func TestMigrationKeepsConcurrentWrites(t *testing.T) {
-	s := newSteppedShop(t, func(s *resttest.Shop, step int64) error {
+	s := newSteppedShop(t, command.KindBuildStep, func(s *resttest.Shop, step int64) error {
 		switch step {
-		case 1:
+		case 1: // The step has read the entities.
 			s.AsAdmin("PUT", "/cubes/c5", `{"n": 100}`)
 			s.AsAdmin("DELETE", "/cubes/c6", nil)
 			s.AsAdmin("POST", "/cubes", `{"n": 1000}`)
+		case 2: // The first entities have been copied.
+			s.AsAdmin("PUT", "/cubes/c7", `{"n": 10}`)
+			s.AsAdmin("DELETE", "/cubes/c8", nil)
+			s.AsAdmin("POST", "/cubes/c9/likes/cubes/c10", nil)
+			s.OK(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/cubes/c11", Token: s.AdminToken, Type: "image/png", Body: "pixels"})
+			s.WantCubesTotal(1406)
+			s.Migrated("double running")
 		case 3:
 			return fault.New(fault.Overloaded, "injected")
-		case 4:
-			s.OK(s.Manage("POST", "/migrations/double/cancel"))
 		}
 		return nil
 	})
-	s.CreateCubes(40)
+	s.CreateCubes(300)
 	s.Deploy(resttest.Evaluators + resttest.DoubleCode)
-	s.Migrated("double canceled 5/5")
-	s.Deploy(resttest.Evaluators)
-	s.Migrated("double removed 5/5")
-	s.Deploy(resttest.Evaluators + `export const first = migration({collection: 'notes'}, () => {});` + resttest.DoubleCode)
-	s.Migrated("double canceled 5/5, first pending 0/0")
-	s.OK(s.Manage("POST", "/migrations/double/retry"))
-	s.Migrated("double finished 40/40, first finished 0/0")
-	s.WantCubesTotal(2 * 1138)
+	s.AwaitDeployment("active")
+	s.WantCubesTotal(2 * 1406)
+	mentions(s, s.AsAdmin("GET", "/cubes/c9", nil), `"connections"`)
+	mentions(s, s.OK(apitest.Call{Path: resttest.ShopPath + "/cubes/c11", Token: s.AdminToken, Header: map[string]string{"Accept": "image/png"}}), "pixels")
+	checkConsistency(s)
 }
 
-func TestFailedMigrationResumesAtItsEntity(t *testing.T) {
+func TestBusyEntityDoesNotStarveMigration(t *testing.T) {
+	// The delay lets the clients write between every read of the build and its step.
+	s := newSteppedShop(t, command.KindBuildStep, func(*resttest.Shop, int64) error { time.Sleep(20 * time.Millisecond); return nil })
+	s.CreateCubes(3)
+	increment := resttest.ShopRequest(s.AdminToken, "POST", "/_batch", `{"operations": [{"method": "PUT", "path": "/cubes/c1", "add": {"n": 1}}]}`)
+	writes := repeatDuring(s, increment, func() {
+		s.Deploy(resttest.Evaluators + `export const add = migration({collection: 'cubes'}, (ctx, e) => { e.n += 1000 })`)
+		s.AwaitDeployment("active")
+	})
+	s.WantCubesTotal(3003 + int(writes))
+}
+
+func TestFailedMigrationChangesNothing(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
-	s.CreateCubes(9)
-	s.AsAdmin("PUT", "/cubes/_settings", `{"schema": {"properties": {"n": {"maximum": 10}}}}`)
-	large := s.AsAdmin("PUT", "/cubes/c6", `{"n": 6}`).Str("entities", 0, "uuid")
+	s.CreateCubes(500)
+	s.AsAdmin("PUT", "/cubes/_settings", `{"schema": {"properties": {"n": {"maximum": 10}}}, "unique": [["slug"]]}`)
+	last := s.AsAdmin("GET", "/cubes/c499", nil).Str("entities", 0, "uuid")
 	for statement, problem := range map[string]string{
 		"throw new Error('typo')":                   "typo",
 		"throw new Rejection('odd')":                "odd",
 		"return {n: 2}":                             "whole entity",
 		"return null":                               "whole entity",
-		"return ctx.collection('cubes').create({})": "its own collection",
+		"return ctx.collection('notes').create({})": "can only read",
+		"e.n = 6":        "maximum",
+		"e.slug = 'c0'":  "unique key (slug)",
+		"e.slug = ['a']": "must not be arrays",
 	} {
-		s.Deploy(strings.Replace(resttest.DoubleCode, "e.n *=", "if (e.name == 'c3') "+statement+"; e.n *=", 1))
-		mentions(s, s.Migrated("double failed 3/3"), problem)
+		code := strings.Replace(resttest.DoubleCode, "e.n *=", "e.slug = e.name; if (e.name == 'c499') "+statement+"; e.n *=", 1)
+		mentions(s, s.Fails("409 conflict", problem, s.Deployment(code)), last)
+		s.WantCubesTotal(500)
 	}
-	s.Deploy(resttest.Evaluators + resttest.DoubleCode)
-	mentions(s, s.Migrated("double failed 6/6"), large, "maximum")
-	s.AsAdmin("PUT", "/cubes/c6", `{"n": 1}`)
-	s.OK(s.Manage("POST", "/migrations/double/retry"))
-	s.Migrated("double finished 9/9")
-	s.WantCubesTotal(18)
+	s.Migrated("")
+	mentions(s, s.AsAdmin("GET", "/cubes/_settings", nil), `"state":"failed"`, last)
+	s.Fails("409 conflict", "account", s.Deployment(`export const m = migration({collection: 'users', set: {disabled: true}})`))
+	checkConsistency(s)
 }
 
 func TestMigrationKeepsDigitsFilesAndAccounts(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	const ids = `[9007199254740992,9007199254740993]`
 	s.AsAdmin("PUT", "/cubes/_settings", `{"fields": "none", "stamp": {"owner": "${user}"}, "readOnly": ["ids"]}`)
-	s.AsAdmin("POST", "/cubes", `[{"name": "a", "old": `+ids+`, "text": "`+strings.Repeat("x", 600<<10)+`"}, {"name": "b", "Old": 1}, {"name": "c"}]`)
+	s.AsAdmin("POST", "/cubes", `[{"name": "a", "old": `+ids+`, "text": "`+strings.Repeat("x", 600<<10)+`"}, {"name": "b", "Old": 1, "IDS": 2}, {"name": "c"}]`)
 	s.OK(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/cubes/b", Token: s.AdminToken, Type: "image/png", Body: "pixels"})
 	s.Deploy(`
 export const move = migration({collection: 'cubes'}, async (ctx, {old, ...e}) => ({...e, ids: old, owner: (await ctx.collection('users').get('lee')).uuid, peers: await ctx.collection('cubes').count()}))
 export const greet = migration({collection: 'users'}, (ctx, user) => ({...user, greeting: 'Hi ' + user.username}))`)
-	s.Migrated("move finished 3/3, greet finished 1/1")
+	s.Migrated("move finished, greet finished")
 	mentions(s, s.AsAdmin("GET", "/cubes/a", nil), `"ids":`+ids, `"owner"`)
 	mentions(s, s.AsAdmin("GET", "/cubes/b", nil), `"ids":1`, `"peers":3`, `"content-length":6`)
 	mentions(s, s.OK(apitest.Call{Method: "GET", Path: resttest.ShopPath + "/users/me", Token: s.LeeToken}), "Hi lee")
+	s.UserToken(resttest.ShopPath, "lee", apitest.Password)
+	checkConsistency(s)
 }
 
-func TestMigrationDryRun(t *testing.T) {
+func TestRenamePassesEveryEntityThatAWriteAccepts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("migrates entities of several megabytes")
+	}
+	s := resttest.NewShop(t, resttest.Evaluators)
+	numbers := make([]string, 50_001)
+	for i := range numbers {
+		numbers[i] = fmt.Sprint(1<<62 + i)
+	}
+	values := map[string]string{
+		"text": `"` + strings.Repeat("x", 4_900_000) + `"`, "numbers": "[" + strings.Join(numbers, ",") + "]", "spellings": `[{"a":1,"A":2}]`, "nested": `{"a":1,"A":2}`,
+	}
+	for name, value := range values {
+		s.AsAdmin("POST", "/cubes", `{"name":"`+name+`","price":`+value+`}`)
+	}
+	s.Deploy(`export const first = migration({collection: 'cubes'}, (ctx, {price, ...rest}) => ({...rest, amount: price}))
+export const second = migration({collection: 'cubes', rename: {amount: 'total'}})`)
+	s.AwaitDeployment("active")
+	for _, name := range []string{"text", "numbers"} {
+		if !strings.Contains(s.AsAdmin("GET", "/cubes/"+name, nil).Text, `"total":`+values[name]) {
+			t.Errorf("entity %s has lost its value", name)
+		}
+	}
+}
+
+func TestMigrationResetsLiveQueriesAndKeepsCursors(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	s.CreateCubes(4)
-	s.AsAdmin("PUT", "/cubes/c3", `{"n": 5}`)
-	s.Deploy(resttest.Evaluators + strings.Replace(resttest.DoubleCode, "e.n *=", "if (e.name == 'c2') throw new Error('typo'); e.n *=", 1))
-	s.Migrated("double failed 2/2")
-	c := s.Manage("POST", "/migrations/dry-run")
-	mentions(s, s.OK(c), `"state":"failed"`, "typo")
-	body := apitest.Object{
-		"code":        resttest.Prelude + resttest.DoubleCode + `export const add = migration({collection: 'cubes'}, (ctx, e) => { e.n++ }), idle = migration({collection: 'users'}, () => {})`,
-		"collections": apitest.Object{"cubes": apitest.Object{"schema": apitest.Object{"properties": apitest.Object{"n": apitest.Object{"const": 3}}}}},
+	live := &resttest.LiveClient{Client: &apitest.Rest{T: t, Server: s.Server, Token: s.AdminToken}, Path: resttest.ShopPath + "/cubes/_changes?ql=n=2"}
+	live.CatchUp()
+	const sorted = "/cubes?ql=select+*+order+by+name&limit=2"
+	cursor := s.AsAdmin("GET", sorted, nil).Str("cursor")
+	s.Deploy(`export const m = migration({collection: 'cubes'}, (ctx, e) => ({first: 1, ...e, n: 2}))`)
+	if live.CatchUp(); len(live.Rows) != 4 {
+		t.Errorf("live query has the rows %v, want all 4", live.Rows)
 	}
-	c.Body = body
-	a := s.OK(c)
-	mentions(s, a, `"collection":"cubes","processed":4,"changed":4,"invalid":1,"violations"`)
-	body["cursor"] = a.Str("data", "cursor")
-	mentions(s, s.OK(c), `"collection":"users","processed":1,"changed":0,"invalid":0}`)
-	s.Migrated("double failed 2/2")
-	s.WantCubesTotal(10)
+	if got := s.AsAdmin("GET", sorted+"&cursor="+cursor, nil).Each("entities", "name"); fmt.Sprint(got) != "[c2 c3]" {
+		t.Errorf("got the second page %v, want [c2 c3]", got)
+	}
 }
 
-func TestImportedCopyDoesNotRepeatMigrations(t *testing.T) {
+func TestMigrationIsChargedToQuotas(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
-	s.CreateCubes(3)
-	app := strings.TrimSuffix(resttest.FunctionsPath, "/functions")
-	export := func() string {
-		return s.OK(apitest.Call{Method: "GET", Path: resttest.ShopPath + "/export?format=ndjson", Token: s.AdminToken}).Text
+	if _, err := s.Node.Propose(t.Context(), s.Application().Number, command.Command{Op: command.SetQuota{Bytes: new(int64(1 << 20)), UserBytes: new(int64(1 << 20))}}); err != nil {
+		t.Fatal(err)
 	}
-	old := export()
-	const code = resttest.Evaluators + resttest.DoubleCode + `export const half = migration({collection: 'cubes'}, (ctx, e) => e.name == 'c1' || {...e, n: e.n + 1})`
-	s.Deploy(code)
-	s.Migrated("double finished 3/3, half failed 1/1")
-
-	to := resttest.ShopIn(apitest.NewWorld(t))
-	load := func(file string) apitest.Result {
-		return to.OK(apitest.Call{Method: "POST", Path: app + "/import?part=entities", Token: to.AdminToken, Type: "application/x-ndjson", Body: file})
+	for range 20 {
+		s.OK(resttest.ShopRequest(s.LeeToken, "POST", "/cubes", `{"n": 1}`))
 	}
-	mentions(to, load(export()), "migration half may have processed only some")
-	to.Deploy(code)
-	to.Migrated("double finished 0/0, half failed 0/0")
-	to.Fails("409 conflict", "partly migrated", to.Manage("POST", "/migrations/half/retry"))
-	to.WantCubesTotal(7)
-	mentions(to, load(old), "predates migration double")
-
-	// The original's unfinished migration cannot resume after an import either.
-	to = s
-	load(export())
-	s.Fails("409 conflict", "partly migrated", s.Manage("POST", "/migrations/half/retry"))
+	grow := func(bytes int) apitest.Call {
+		return s.Deployment(fmt.Sprintf(`export const grow = migration({collection: 'cubes'}, (ctx, e) => { e.text = 'x'.repeat(%d) })`, bytes))
+	}
+	s.Fails("409 conflict", "quota", grow(100_000))
+	s.OK(grow(1000))
+	checkConsistency(s) // It recounts the usage of the application and of each user.
 }

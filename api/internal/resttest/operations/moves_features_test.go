@@ -150,7 +150,7 @@ type gatedProposer struct {
 func (p gatedProposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	p.m.pass(ctx, "propose")
 	out, err := p.Proposer.Propose(ctx, app, cmd)
-	if commit, ok := cmd.Op.(command.Commit); ok && commit.Progress != nil {
+	if cmd.Kind() == command.KindBuildStep {
 		p.m.pass(ctx, "migrate")
 	}
 	if p.m.pass(ctx, "respond") && cmd.Kind() == command.KindCommit {
@@ -161,22 +161,20 @@ func (p gatedProposer) Propose(ctx context.Context, app entity.AppID, cmd comman
 
 func TestMigrationContinuesAfterAMove(t *testing.T) {
 	if testing.Short() {
-		t.Skip("migrates 900 entities during a move")
+		t.Skip("migrates 1,800 entities during a move")
 	}
 	withMovingShop(t, func(t *testing.T, m *movingShop) {
 		m.CreateCubes(900)
+		m.AsAdmin("POST", "/cubes", "["+strings.Repeat(`{"n": 1},`, 899)+`{"n": 1}]`)
 		release := m.hold("migrate")
 		m.Deploy(resttest.Evaluators + resttest.DoubleCode)
-		status := func() apitest.Result { return m.OK(m.Manage("GET", "/migrations")) }
-		m.until("the first step", func() bool { return fmt.Sprint(status().Get("data", 0, "processed")) != "0" })
+		m.until("the first step", func() bool { return !strings.Contains(fmt.Sprint(m.LastDeployment()["progress"]), "scanned:0") })
 		m.moveTo("clean up")
-		if a := status(); a.Str("data", 0, "state") != "running" {
-			t.Fatalf("got %s after the move, want a running migration", a.Text)
-		}
+		m.Migrated("double running")
 		release()
-		m.until("the migration finishes", func() bool { return status().Str("data", 0, "state") != "running" })
-		m.Migrated("double finished 900/900")
-		m.WantCubesTotal(1800)
+		m.until("the migration finishes", func() bool { return m.LastDeployment()["state"] != "building" })
+		m.Migrated("double finished")
+		m.WantCubesTotal(3600)
 	})
 }
 
