@@ -294,7 +294,9 @@ func accountExamples(r *rejectionTest) {
 
 func deploymentExamples(r *rejectionTest) {
 	submit := func(m entity.Model) command.SubmitDeployment {
-		return command.SubmitDeployment{Ops: []command.Op{configureModel("items", m)}, Migrated: []string{"items"}, Digest: idOf(len(m.Keys) + 1)}
+		op, id := configureModel("items", m), idOf(100+len(m.Keys))
+		op.Collections[0].Settings.Task = id
+		return command.SubmitDeployment{Ops: []command.Op{op}, Migrated: []string{"items"}, Digest: id}
 	}
 	r.check(
 		newItem(1, `{"a":1}`),

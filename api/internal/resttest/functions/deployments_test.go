@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -12,15 +13,14 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
-// newHeldShop returns a shop whose deployments cannot activate until release is called. The channel
-// is closed when a build has copied everything.
-func newHeldShop(t *testing.T) (_ *resttest.Shop, built <-chan struct{}, release func()) {
-	reached, open := make(chan struct{}), make(chan struct{})
+// newHeldShop returns a shop whose deployments cannot activate until release is called. The function
+// awaitBuilt waits until a build has copied everything.
+func newHeldShop(t *testing.T) (_ *resttest.Shop, awaitBuilt, release func()) {
+	var reached atomic.Bool
+	open := make(chan struct{})
 	release = sync.OnceFunc(func() { close(open) })
-	s := newSteppedShop(t, command.KindActivateDeployment, func(_ *resttest.Shop, step int64) error {
-		if step == 1 {
-			close(reached)
-		}
+	s := newSteppedShop(t, command.KindActivateDeployment, func(_ *resttest.Shop, _ int64) error {
+		reached.Store(true)
 		<-open
 		return nil
 	})
@@ -28,7 +28,7 @@ func newHeldShop(t *testing.T) (_ *resttest.Shop, built <-chan struct{}, release
 	// Requests do not wait for a build of this size.
 	s.CreateCubes(1000)
 	s.AsAdmin("POST", "/cubes", `{"n": 1}`)
-	return s, reached, release
+	return s, func() { waittest.Until(t, "the build has copied everything", reached.Load) }, release
 }
 
 func TestEveryRouteGivesTheSameVerdict(t *testing.T) {
@@ -63,7 +63,7 @@ func TestEveryRouteGivesTheSameVerdict(t *testing.T) {
 }
 
 func TestClientsSeeNothingUntilActivation(t *testing.T) {
-	s, built, release := newHeldShop(t)
+	s, awaitBuilt, release := newHeldShop(t)
 	room := s.AsAdmin("POST", "/rooms", `{"name": "hall"}`).Str("entities", 0, "uuid")
 	s.AsAdmin("POST", "/rooms", `{"name": "empty"}`)
 	s.AsAdmin("PUT", "/cubes/c0", `{"room": "`+room+`", "no": 7}`)
@@ -72,7 +72,7 @@ func TestClientsSeeNothingUntilActivation(t *testing.T) {
 		"references": {"room": {"collection": "rooms"}}}, "tags": {"unique": [["slug"]]}}`
 	const code = `export const version = query(() => 2), rename = migration({collection: 'cubes', rename: {n: 'm'}})`
 	first := s.OK(s.Deploys("", collections, code))
-	<-built
+	awaitBuilt()
 	mentions(s, first, `"state":"building"`, `"total":1001`, `"migrations":[{"name":"rename"`, `"path":"functions.version"`)
 	if again := s.OK(s.Deploys("", collections, code)); again.Get("data", "id") != first.Get("data", "id") {
 		t.Errorf("the same content returned %s, want the pending deployment", again.Text)
@@ -94,7 +94,7 @@ func TestClientsSeeNothingUntilActivation(t *testing.T) {
 	release()
 	waittest.Until(t, "the new code runs", func() bool { return s.Request(resttest.FunctionCall(s.AdminToken, "version", "{}")).Status == 200 })
 	mentions(s, s.AsAdmin("GET", "/cubes/late", nil), `"m":1`)
-	mentions(s, s.AsAdmin("POST", "/cubes", `{}`), `"m":1`, `"no":8`)
+	mentions(s, s.AsAdmin("POST", "/cubes", `{"a": 1}`), `"m":1`, `"no":8`)
 	s.Rejected("409 entity_referenced", resttest.ShopRequest(s.AdminToken, "DELETE", "/rooms/hall", nil))
 	s.Fails("400 duplicate_unique_property_exists", "slug", resttest.ShopRequest(s.AdminToken, "POST", "/tags", `{"slug": "a"}`))
 	checkConsistency(s)
@@ -108,12 +108,12 @@ func TestViolatingWriteSucceedsAndDeploymentFails(t *testing.T) {
 		"matched value":  {"PUT", "/rooms/hall", `{"floor": 2}`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, built, release := newHeldShop(t)
+			s, awaitBuilt, release := newHeldShop(t)
 			room := s.AsAdmin("POST", "/rooms", `{"name": "hall", "floor": 1}`).Str("entities", 0, "uuid")
 			s.AsAdmin("PUT", "/cubes/c0", `{"slug": "a", "floor": 1, "room": "`+room+`"}`)
 			s.OK(s.Deploys("", `{"cubes": {"unique": [["slug"]], "schema": {"properties": {"n": {"type": "number"}}}, "sequences": {"no": {}},
 				"references": {"room": {"collection": "rooms", "match": ["floor"]}}}}`, ""))
-			<-built
+			awaitBuilt()
 			s.AsAdmin("PUT", "/cubes/c2", `{"no": 5}`)
 			s.AsAdmin(write[0], write[1], write[2])
 			release()
@@ -126,30 +126,30 @@ func TestViolatingWriteSucceedsAndDeploymentFails(t *testing.T) {
 }
 
 func TestCancelAndDryRun(t *testing.T) {
-	s, built, release := newHeldShop(t)
+	s, awaitBuilt, release := newHeldShop(t)
 	const key = `{"cubes": {"unique": [["slug"]]}}`
 	manage := func(method string, a apitest.Result) apitest.Call {
 		return apitest.Call{Method: method, Path: fmt.Sprint(resttest.ShopManagement, "/deployments/", a.Get("data", "id")), Token: s.AdminToken}
 	}
 	dryRun := s.OK(s.Deploys("dryRun=true", key, ""))
-	<-built
-	real := s.OK(s.Deploys("", key, ""))
+	awaitBuilt()
+	actual := s.OK(s.Deploys("", key, ""))
 	mentions(s, s.OK(manage("GET", dryRun)), `"state":"failed"`, "canceled by another deployment")
 	s.Fails("409 conflict", "still building", s.Deploys("dryRun=true", key, resttest.DoubleCode))
-	mentions(s, s.OK(manage("DELETE", real)), `"state":"failed"`, "canceled by")
+	mentions(s, s.OK(manage("DELETE", actual)), `"state":"failed"`, "canceled by")
 	checkConsistency(s)
 
 	release()
 	s.OK(s.Deploys("dryRun=true", key, resttest.DoubleCode))
 	s.AwaitDeployment("passed")
 	s.WantCubesTotal(1001)
-	real = s.OK(s.Deploys("", key, ""))
+	actual = s.OK(s.Deploys("", key, ""))
 	s.AwaitDeployment("active")
-	s.Fails("409 conflict", "already been activated", manage("DELETE", real))
+	s.Fails("409 conflict", "already been activated", manage("DELETE", actual))
 	for i := range 20 {
 		s.AsAdmin("PUT", "/others/_settings", fmt.Sprintf(`{"hidden": ["p%d"]}`, i))
 	}
-	s.Fails("404 entity_not_found", "last 20", manage("GET", real))
+	s.Fails("404 entity_not_found", "last 20", manage("GET", actual))
 	checkConsistency(s)
 }
 
@@ -160,7 +160,7 @@ func TestRuleAndRenamedPropertyChangeTogether(t *testing.T) {
 			"rules": {"create": "room not in (select uuid from rooms where ` + property + ` = true)"}}}`
 	}
 	s.OK(s.Deploys("", collections("closed"), ""))
-	s.AsAdmin("POST", "/rooms", "["+strings.Repeat(`{"closed": false},`, 600)+"{}]")
+	s.AsAdmin("POST", "/rooms", "["+strings.Repeat(`{"closed": false},`, 600)+`{"closed": false}]`)
 	closed := s.AsAdmin("POST", "/rooms", `{"closed": true}`).Str("entities", 0, "uuid")
 	deployed := make(chan apitest.Result)
 	go func() {
@@ -201,8 +201,8 @@ func TestSiteActivatesWithTheDeployment(t *testing.T) {
 
 func TestCallOfAMovedTriggerFails(t *testing.T) {
 	s := resttest.NewShop(t, `export const audit = after('orders', () => { throw new Error('not yet') })`)
-	s.AsAdmin("POST", "/orders", `{}`)
-	s.AsAdmin("POST", "/refunds", `{}`)
+	s.AsAdmin("POST", "/orders", `{"a": 1}`)
+	s.AsAdmin("POST", "/refunds", `{"a": 1}`)
 	s.Deploy(`export const audit = after('refunds', () => {})`)
 	for _, call := range s.Queued("state=failed") {
 		s.OK(s.Manage("POST", "/calls/"+call.ID+"/retry"))

@@ -152,7 +152,7 @@ func TestFailedMigrationChangesNothing(t *testing.T) {
 	}
 	s.Migrated("")
 	mentions(s, s.AsAdmin("GET", "/cubes/_settings", nil), `"state":"failed"`, last)
-	s.Fails("409 conflict", "account", s.Deployment(`export const m = migration({collection: 'users', set: {disabled: true}})`))
+	s.Fails("409 conflict", "must not change property disabled", s.Deployment(`export const m = migration({collection: 'users', set: {disabled: true}})`))
 	checkConsistency(s)
 }
 
@@ -160,7 +160,7 @@ func TestMigrationKeepsDigitsFilesAndAccounts(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	const ids = `[9007199254740992,9007199254740993]`
 	s.AsAdmin("PUT", "/cubes/_settings", `{"fields": "none", "stamp": {"owner": "${user}"}, "readOnly": ["ids"]}`)
-	s.AsAdmin("POST", "/cubes", `[{"name": "a", "old": `+ids+`, "text": "`+strings.Repeat("x", 600<<10)+`"}, {"name": "b", "Old": 1, "IDS": 2}, {"name": "c"}]`)
+	s.AsAdmin("POST", "/cubes", `[{"name": "a", "old": `+ids+`, "text": "`+strings.Repeat("x", 600<<10)+`"}, {"name": "b", "Old": 1}, {"name": "c"}]`)
 	s.OK(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/cubes/b", Token: s.AdminToken, Type: "image/png", Body: "pixels"})
 	s.Deploy(`
 export const move = migration({collection: 'cubes'}, async (ctx, {old, ...e}) => ({...e, ids: old, owner: (await ctx.collection('users').get('lee')).uuid, peers: await ctx.collection('cubes').count()}))
@@ -186,7 +186,7 @@ func TestRenamePassesEveryEntityThatAWriteAccepts(t *testing.T) {
 		"text": `"` + strings.Repeat("x", 4_900_000) + `"`, "numbers": "[" + strings.Join(numbers, ",") + "]", "spellings": `[{"a":1,"A":2}]`, "nested": `{"a":1,"A":2}`,
 	}
 	for name, value := range values {
-		s.AsAdmin("POST", "/cubes", `{"name":"`+name+`","price":`+value+`}`)
+		s.AsAdmin("POST", "/cubes", `{"name":"`+name+`","Amount":7,"price":`+value+`}`)
 	}
 	s.Deploy(`export const first = migration({collection: 'cubes'}, (ctx, {price, ...rest}) => ({...rest, amount: price}))
 export const second = migration({collection: 'cubes', rename: {amount: 'total'}})`)
@@ -201,7 +201,9 @@ export const second = migration({collection: 'cubes', rename: {amount: 'total'}}
 func TestMigrationResetsLiveQueriesAndKeepsCursors(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	s.CreateCubes(4)
-	live := &resttest.LiveClient{Client: &apitest.Rest{T: t, Server: s.Server, Token: s.AdminToken}, Path: resttest.ShopPath + "/cubes/_changes?ql=n=2"}
+	inShop := *s.Server
+	inShop.App = resttest.ShopPath
+	live := resttest.Follow(&apitest.Rest{T: t, Server: &inShop, Token: s.AdminToken}, "cubes", "n = 2")
 	live.CatchUp()
 	const sorted = "/cubes?ql=select+*+order+by+name&limit=2"
 	cursor := s.AsAdmin("GET", sorted, nil).Str("cursor")

@@ -174,7 +174,7 @@ func (m *deploymentModel) runWriter(random *rand.Rand, own []string, risky bool,
 
 // takeRisk makes a write that some designs reject.
 func (m *deploymentModel) takeRisk(random *rand.Rand) {
-	p, room := m.newPost(), m.write("POST", "/rooms", "{}")
+	p, room := m.newPost(), m.write("POST", "/rooms", `{"floor": 1}`)
 	switch p["room"] = room; random.IntN(3) {
 	case 0:
 		p["slug"] = "shared"
@@ -345,7 +345,7 @@ func (m *deploymentModel) disturbance(first bool) func(id any) {
 // run makes three deployments, and reports whether a build has activated.
 func (m *deploymentModel) run() (activated bool) {
 	m.OK(m.Deploys("allowDestructive=true", m.active.collections(), m.active.code()))
-	m.room = m.write("POST", "/rooms", "{}")
+	m.room = m.write("POST", "/rooms", `{"floor": 1}`)
 	initial := make([]apitest.Object, 300)
 	for i := range initial {
 		initial[i] = m.newPost()
