@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -135,6 +136,7 @@ type Plan struct {
 	Changes   []Change
 	Unmanaged []string // paths of the objects that the document omits and that are kept
 	Warnings  []string
+	RulePaths []model.RulePath // paths that the resulting rules read
 
 	Configure *command.Configure // nil if nothing changes
 	Remaining []byte             // argument of [Service.ApplyRemaining], or nil

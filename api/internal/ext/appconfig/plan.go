@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -41,7 +42,7 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 		return nil, err
 	}
 	res := &Plan{Unmanaged: t.keepUnmanaged(st, o.Prune)}
-	err = t.reviewPaths(req, st)
+	res.RulePaths, err = t.reviewPaths(req, st)
 	if err != nil {
 		return nil, err
 	}
@@ -68,6 +69,20 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 		res.Configure, op.IfRevision = op, &st.model.Revision
 	}
 	return res, nil
+}
+
+// RulePaths returns the paths that the stored rules of an application read.
+func (s *Service) RulePaths(req *wire.Request, app entity.AppID) (list []model.RulePath, err error) {
+	err = cluster.Read(req.Context(), s.Cluster, app, func(v *storage.View) error {
+		all, err := storage.Collections(v, app)
+		for i := 0; i < len(all) && err == nil; i++ {
+			var settings entity.Settings
+			settings, err = storage.ReadSettings(v.Transient(), app, all[i].ID)
+			list = append(list, model.RulePaths(all[i].Name, &settings, nil)...)
+		}
+		return err
+	})
+	return list, err
 }
 
 // Require returns a PreconditionFailed error unless a condition holds for the stored configuration.

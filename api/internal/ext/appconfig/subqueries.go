@@ -27,8 +27,9 @@ func (t *target) nextSettings(st *state) map[string]*entity.Settings {
 	return next
 }
 
-// reviewPaths adds the [model.PathWarnings] of all collections to t.
-func (t *target) reviewPaths(b compiled.Budget, st *state) error {
+// reviewPaths adds the [model.PathWarnings] of all collections to t. It returns the paths that
+// the rules read.
+func (t *target) reviewPaths(b compiled.Budget, st *state) ([]model.RulePath, error) {
 	next := t.nextSettings(st)
 	var list []model.RulePath
 	err := b.Compute(st.bytes+4*ql.MaxRule*len(next), func() error {
@@ -38,7 +39,7 @@ func (t *target) reviewPaths(b compiled.Budget, st *state) error {
 		return nil
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	byCollection := map[string][]model.RulePath{}
 	for _, p := range list {
@@ -49,12 +50,12 @@ func (t *target) reviewPaths(b compiled.Budget, st *state) error {
 		s := cmp.Or(next[name], new(entity.DefaultSettings()))
 		err := compiled.PathWarnings(b, name, s, byCollection[name], func(_ *model.RulePath, warning string) { warnings = append(warnings, warning) })
 		if err != nil {
-			return err
+			return nil, err
 		}
 		slices.Sort(warnings)
 		t.warn(name, slices.Compact(warnings))
 	}
-	return nil
+	return list, nil
 }
 
 // reviewRules adds the warnings about subqueries to t. It also finds the stored rules that have

@@ -64,12 +64,33 @@ func (s *Service) parseEdits(collection string, e *export) (string, error) {
 	return string(text), nil
 }
 
+// written returns the properties to which the edits give a value.
+func (e *edits) written() []string {
+	return slices.AppendSeq(slices.Collect(maps.Values(e.Rename)), maps.Keys(e.Set))
+}
+
+// Remover returns the name of the declarative migration that takes a top-level property away from
+// all entities of a collection, or "" if there is none or if a later migration may restore it.
+func (p *Plan) Remover(collection, property string) (name string) {
+	for i := range p.Migrations {
+		var e edits
+		switch f := &p.Migrations[i]; {
+		case f.Collection != collection:
+		case json.Unmarshal([]byte(f.Args), &e) != nil || casefold.Contains(e.written(), property): // A handler has no edits.
+			name = ""
+		case casefold.Contains(slices.AppendSeq(e.Remove, maps.Keys(e.Rename)), property):
+			name = f.Name
+		}
+	}
+	return name
+}
+
 // patchFor returns the patch that applies the edits to an entity's properties. A rename also
 // replaces the new property if the old one is missing, so that a value that a client has stored
 // under the new name in advance never takes effect.
 func (e *edits) patchFor(properties []byte) []byte {
 	var patch jsontext.Builder
-	renamed, written := slices.Sorted(maps.Keys(e.Rename)), slices.AppendSeq(slices.Collect(maps.Values(e.Rename)), maps.Keys(e.Set))
+	renamed, written := slices.Sorted(maps.Keys(e.Rename)), e.written()
 	for _, name := range slices.Concat(renamed, e.Remove) {
 		if !casefold.Contains(written, name) {
 			patch.Name(name).Null()

@@ -162,9 +162,12 @@ func TestRuleAndRenamedPropertyChangeTogether(t *testing.T) {
 	s.OK(s.Deploys("", collections("closed"), ""))
 	s.AsAdmin("POST", "/rooms", "["+strings.Repeat(`{"closed": false},`, 600)+`{"closed": false}]`)
 	closed := s.AsAdmin("POST", "/rooms", `{"closed": true}`).Str("entities", 0, "uuid")
+	const rename = `export const m = migration({collection: 'rooms', rename: {closed: 'locked'}})`
+	s.Fails("400 illegal_argument", "create rule of collection posts", s.Deployment(rename))
+	s.Fails("400 illegal_argument", "create rule of collection posts", s.Deploys("", collections("closed"), rename))
 	deployed := make(chan apitest.Result)
 	go func() {
-		a, _ := s.Try(s.Deploys("", collections("locked"), `export const m = migration({collection: 'rooms', rename: {closed: 'locked'}})`))
+		a, _ := s.Try(s.Deploys("", collections("locked"), rename))
 		deployed <- a
 	}()
 	for done := false; !done; {
