@@ -279,7 +279,7 @@ func samples() []Command {
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Deploy{Manifest: entity.Manifest{Functions: []entity.Function{{Name: "a", Paths: []string{"/*"}}}}}},
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Commit{Progress: &RecordChange{Name: "migration/a", Expect: idOf(1)}}},
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: SubmitDeployment{
-			Ops: []Op{RollBackSite{Release: 2}}, Migrated: []string{"a"}, Remaining: []byte("{}"), Digest: idOf(1), By: "b", DryRun: true, AllowDestructive: true,
+			Ops: []Op{RollBackSite{Release: 2}}, Migrated: []string{"a"}, Empty: []string{"c"}, Remaining: []byte("{}"), Digest: idOf(1), By: "b", DryRun: true, AllowDestructive: true,
 		}},
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: BuildStep{
 			Deployment: 1, Collection: 2, Scans: true, After: 3, Items: []BuildItem{{Seq: 4, Rev: 300, JSON: []byte("{}"), Violation: "a", Tolerable: true}},

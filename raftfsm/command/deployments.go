@@ -31,6 +31,9 @@ type SubmitDeployment struct {
 	// stores the migrations as finished.
 	Ops      []Op
 	Migrated []string // collections that have pending migrations
+	// Empty lists the collections whose changes need no confirmation only because they are empty. If
+	// one has entities, the submission or the activation is rejected with ConfirmationRequired.
+	Empty []string
 	// Remaining describes the settings that the build's task must apply after the activation; but see
 	// [entity.Deployment.Incomplete]. The state machine only stores it.
 	Remaining []byte
@@ -48,7 +51,7 @@ func (o SubmitDeployment) fields(c *codec) Op {
 	for i := range record.List(&c.Codec, &o.Ops, 2) {
 		c.nestedOp(&o.Ops[i], func(k Kind) bool { return slices.Contains(allowed, k) })
 	}
-	c.TextList(&o.Migrated)
+	c.TextList(&o.Migrated, &o.Empty)
 	c.Bytes(&o.Remaining)
 	c.Fixed(o.Digest[:])
 	c.Text(&o.By)

@@ -432,7 +432,7 @@ func (b *builder) copyEntity(cp *entity.Copy, active *catalog.Collection, origin
 		return err
 	}
 	writes, err := checkCopied(tx, c, active, &e)
-	if err == nil {
+	if err == nil && cp.IsAhead(e.Seq) {
 		err = b.growComposites(active, original)
 	}
 	if err != nil {
@@ -524,10 +524,10 @@ func checkCopied(tx *Tx, c, active *catalog.Collection, e *entity.Entity) ([]mod
 }
 
 // growComposites estimates the growth of the composite indexes, which matters only under a quota.
-// It counts an entity again if it is copied again.
+// It must be called only during the scan, so that no entity counts twice.
 func (b *builder) growComposites(active *catalog.Collection, original *entity.Entity) error {
 	tx := b.tx
-	if tx.Ledger.Quota(tx.App) == 0 || usage.CompositeGrowth(0, tx.copied.CompositeBytes()) == 0 {
+	if tx.Ledger.Quota(tx.App) == 0 || tx.copied.CompositeBytes() == 0 && len(active.Settings.Plan.Composites)+len(active.Settings.Older) == 0 {
 		return nil
 	}
 	err := buildStoredEntries(tx, active, original)

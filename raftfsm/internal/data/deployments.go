@@ -2,7 +2,6 @@ package data
 
 import (
 	"cmp"
-	"math"
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -115,6 +114,15 @@ func revert(tx *Tx) {
 // tryDeployment applies the operations of a deployment, and determines the copies that they need.
 func tryDeployment(tx *Tx, op *command.SubmitDeployment) (t trial, err error) {
 	tx.deploying.active = true
+	for _, name := range op.Empty {
+		c, err := tx.Peek(name)
+		if err == nil && c.Count > 0 {
+			err = command.Reject(fault.ConfirmationRequired, "collection %s is no longer empty, so the change of its settings is destructive; deploy again", name)
+		}
+		if err = cmp.Or(err, checkBudget(tx)); err != nil {
+			return t, err
+		}
+	}
 	for _, part := range op.Ops {
 		res, err := tx.Apply(part)
 		if err != nil {
@@ -385,18 +393,9 @@ func EndDeployment(tx *Tx, op *command.EndDeployment) (txn.Result, error) {
 func (b *builder) end(state entity.DeploymentState, cause string) error {
 	tx := b.tx
 	for i := range b.Copies {
-		cp := &b.Copies[i]
-		if cp.Storage == 0 {
-			continue
-		}
-		c, err := tx.Peek(cp.Collection)
-		if err != nil {
+		if err := b.discard(&b.Copies[i]); err != nil {
 			return err
 		}
-		deleteStorage(tx, cp.Storage)
-		lower, _ := countersOf(c, c.Settings.Composites+1).Range(tx.Partition) // These are the new sequences.
-		_, upper := countersOf(c, math.MaxUint32).Range(tx.Partition)
-		tx.Batch.DeleteRange(lower, upper)
 	}
 	for _, table := range []*tables.Schema{
 		tables.CopySettings.Schema, tables.CopyPartial.Schema, tables.Marks.Schema, tables.MissingTargets.Schema, tables.UserGrowth.Schema,
@@ -416,6 +415,26 @@ func (b *builder) end(state entity.DeploymentState, cause string) error {
 	tx.builder = nil
 	tx.ForgetDeployed()
 	return cmp.Or(err, tx.RemoveTask(entity.DeployTask(tx.App, b.ID)))
+}
+
+// discard deletes the storage of a copy, and the counters of its new sequences.
+func (b *builder) discard(cp *entity.Copy) error {
+	tx := b.tx
+	if cp.Storage == 0 {
+		return nil
+	}
+	c, err := tx.Peek(cp.Collection)
+	planned, _, settingsErr := tables.CopySettings.In(tx.App).Get(tx.Unmetered, cp.ID)
+	if err = cmp.Or(err, settingsErr); err != nil {
+		return err
+	}
+	deleteStorage(tx, cp.Storage)
+	for _, k := range planned.Plan.Constraints {
+		if active := c.Settings.Plan.Constraint(k.Number); k.Kind == entity.SequenceConstraint && (active == nil || !active.Same(&k)) {
+			tx.Batch.DeleteRange(countersOf(c, k.Number).Range(tx.Partition))
+		}
+	}
+	return nil
 }
 
 func deleteStorage(tx *Tx, s entity.StorageID) {

@@ -136,11 +136,12 @@ type Plan struct {
 	Changes   []Change
 	Unmanaged []string // paths of the objects that the document omits and that are kept
 	Warnings  []string
+	Empty     []string         // collections whose changes would be destructive if they had entities
 	RulePaths []model.RulePath // paths that the resulting rules read
 
 	Configure *command.Configure // nil if nothing changes
 	Remaining []byte             // argument of [Service.ApplyRemaining], or nil
-	Digest    entity.ID          // identifies the resulting configuration
+	Digest    entity.ID          // identifies the submitted configuration
 }
 
 // Options controls how a configuration is applied.

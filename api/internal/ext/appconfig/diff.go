@@ -107,9 +107,17 @@ func (d *differ) isDestructive(path []string, from, to json.RawMessage) bool {
 		return to == nil
 	case slices.Equal(path, []string{"auth", "signIn", "requireMfa"}):
 		return string(from) == "true"
-	case section != "collections" || d.st.counts[path[1]] == 0:
+	case section != "collections" || len(path) < 3 || !d.weakensCollection(path, from, to):
+		return false
+	case d.st.counts[path[1]] == 0:
+		d.target.empty = append(d.target.empty, path[1])
 		return false
 	}
+	return true
+}
+
+// weakensCollection reports whether a change of a collection's setting removes a protection.
+func (d *differ) weakensCollection(path []string, from, to json.RawMessage) bool {
 	switch path[2] {
 	case "rules":
 		return from != nil && string(from) != `"true"` && (to == nil || d.allowsEveryone(path[1], path[3]))

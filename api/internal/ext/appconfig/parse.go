@@ -39,6 +39,7 @@ type target struct {
 	warnings  []string
 	// unresolved lists the collections that must be saved in order to resolve their stored rules.
 	unresolved []string
+	empty      []string // see [Plan.Empty]
 }
 
 // at adds the path of a setting to a client error. The CLI uses the path to find the line.

@@ -41,7 +41,8 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 	if err != nil {
 		return nil, err
 	}
-	res := &Plan{Unmanaged: t.keepUnmanaged(st, o.Prune)}
+	res := &Plan{Digest: entity.HashID(mustMarshal(&t.Document), mustMarshal(o.Prune))}
+	res.Unmanaged = t.keepUnmanaged(st, o.Prune)
 	res.RulePaths, err = t.reviewPaths(req, st)
 	if err != nil {
 		return nil, err
@@ -64,7 +65,7 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 	if err != nil {
 		return nil, err
 	}
-	res.Digest, res.Remaining = entity.HashID(mustMarshal(&t.Document), mustMarshal(slices.Sorted(maps.Keys(t.groupIDs)))), t.remaining(st)
+	res.Empty, res.Remaining = sortedSet(t.empty), t.remaining(st)
 	if res.Remaining != nil || t.changesPartition(op, st) {
 		res.Configure, op.IfRevision = op, &st.model.Revision
 	}

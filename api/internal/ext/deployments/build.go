@@ -60,6 +60,7 @@ type builder struct {
 	backlog    int       // smallest number of marks since the scan
 	pauses     int
 	nextPause  time.Time
+	queued     time.Duration // time for which the current pass has waited for other builds
 }
 
 // runBuild runs the task of a deployment until the deployment has ended, or until this node must
@@ -179,6 +180,7 @@ func (b *builder) load(ctx context.Context) error {
 func (b *builder) catchUp(ctx context.Context) error {
 	const maxListed = 100_000
 	start, backlog := time.Now(), 0
+	b.queued = 0
 	for _, cp := range b.Copies {
 		var marked []entity.Seq
 		err := b.read(ctx, func(v *storage.View) error {
@@ -199,7 +201,7 @@ func (b *builder) catchUp(ctx context.Context) error {
 	if backlog < b.backlog {
 		b.backlog, b.progressed = backlog, time.Now()
 	}
-	pause := time.Since(start) < maxCatchUp && time.Now().After(b.nextPause)
+	pause := time.Since(start)-b.queued < maxCatchUp && time.Now().After(b.nextPause)
 	err := b.activate(ctx, pause)
 	if err == nil && !b.Activated && time.Since(b.progressed) > maxStall {
 		return b.end(ctx, fmt.Sprintf("clients have changed entities faster than the build could copy them for %v", maxStall))
@@ -273,11 +275,12 @@ func (b *builder) count(ctx context.Context) {
 // step migrates, validates and copies the next entities of the scan. If marked is not nil, it takes
 // the leading entities of that list instead, and removes them from it.
 func (b *builder) step(ctx context.Context, cp entity.Copy, marked *[]entity.Seq) error {
-	client := fairshare.ID(b.app.Organization)
+	client, start := fairshare.ID(b.app.Organization), time.Now()
 	if !b.s.steps.Enter(ctx, client, 1) {
 		return context.Cause(ctx)
 	}
 	defer b.s.steps.Leave(client, 1)
+	b.queued += time.Since(start)
 	var stored []entity.Entity
 	err := b.read(ctx, func(v *storage.View) (err error) {
 		if marked == nil {

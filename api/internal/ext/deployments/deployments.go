@@ -53,12 +53,14 @@ type service struct {
 
 // Install adds the routes and the task of deployments, and deploys the settings of collections.
 func Install(h *ext.Host, parts Parts) {
+	slots := max(2, fairshare.NumCPU)
 	s := &service{
 		Parts: parts, cluster: h.Cluster, directory: h.Directory, backoff: h.Backoff, log: h.Log.With("part", "deployments"),
-		steps:  fairshare.NewQueue(max(2, fairshare.NumCPU), math.MaxInt32),
+		steps:  fairshare.NewQueue(slots, math.MaxInt32),
 		builds: metrics.CounterVec(h.Metrics, "trellis_deployments_builds_total", "Builds that this node has completed, by state: active, failed or passed.", "state"),
 		pauses: metrics.Counter(h.Metrics, "trellis_deployments_pauses_total", "Times that a build has paused writes for up to one second in order to activate."),
 	}
+	s.steps.SetClientLimit(slots / 2) // A handler can make a step take seconds.
 	h.AddRoutes(s.routes()...)
 	// A step lasts for the whole build, which ends itself if it makes no progress.
 	h.AddTasks(background.Kind{Name: entity.TaskDeploy, Run: s.runBuild, Timeout: math.MaxInt64 / 2, MaxAttempts: math.MaxInt})

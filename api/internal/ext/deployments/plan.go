@@ -121,6 +121,9 @@ func (p *plan) addConfig(c *route.Call, text []byte) error {
 	p.result.Changes, p.result.Unmanaged, p.result.Warnings = config.Changes, config.Unmanaged, config.Warnings
 	if config.Configure != nil {
 		p.op.Remaining = config.Remaining
+		if !p.op.AllowDestructive {
+			p.op.Empty = config.Empty
+		}
 		p.add(*config.Configure, config.Digest[:])
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/functions"
 	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -159,11 +160,18 @@ func (s *service) deployParts(c *route.Call, action string, parse func(body []by
 	return functions.EscapedResponse(c.Req, action, p.result, p.manifestBytes)
 }
 
+func rejectDryRun(c *route.Call) error {
+	if casefold.Contains(c.Req.QueryNames(), "dryRun") {
+		return invalid("this route has no parameter dryRun; use POST deployments (nothing was changed)")
+	}
+	return nil
+}
+
 func (s *service) putFunctions(c *route.Call) (*wire.Response, error) {
 	p := s.newPlan(c)
 	defer p.close()
 	body, err := c.Req.JSON()
-	if err != nil {
+	if err = cmp.Or(rejectDryRun(c), err); err != nil {
 		return nil, err
 	}
 	manifest, err := p.addFunctions(c, body, true)
@@ -180,6 +188,9 @@ func (s *service) putFunctions(c *route.Call) (*wire.Response, error) {
 func (s *service) putSite(c *route.Call) (*wire.Response, error) {
 	p := s.newPlan(c)
 	defer p.close()
+	if err := rejectDryRun(c); err != nil {
+		return nil, err
+	}
 	warnings, err := s.Sites.Upload(c, func(op command.DeploySite) error {
 		p.add(op, op.Blob[:])
 		return p.submit()

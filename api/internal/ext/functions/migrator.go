@@ -98,7 +98,7 @@ func (m *Migrator) CountFinished() {
 
 // Migrate passes entities through the pending migrations of their collection, and replaces their
 // JSON with the results. It returns the number of leading entities that it has migrated, which is
-// less than all if their results exceed maxBytes, but never 0. It returns a [*MigrationError] if a
+// less than all if their results exceed maxBytes or a handler is slow, but never 0. It returns a [*MigrationError] if a
 // retry would not help.
 func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity.Entity, maxBytes int) (int, error) {
 	typ, err := m.s.parts.Data.Type(collection)
@@ -130,8 +130,6 @@ type migrationStep struct {
 	done, bytes int // number and size of the results
 	maxBytes    int
 
-	// The following fields are valid during a run.
-	first   int            // value of done when the run started
 	offered *entity.Entity // argument of the running handler, or nil
 	numbers *validation.NumberMap
 	charged int64 // memory of offered and numbers
@@ -165,34 +163,29 @@ func (s *migrationStep) edit(declared string) error {
 	return nil
 }
 
-// runHandler runs a migration that has a handler. The entities of a run share its limits, so an
-// entity fails only if it is the first of its run.
+// runHandler passes at least one entity through a migration that has a handler. The entities share
+// the limits of the run, so a failure counts only if it concerns the first.
 func (m *Migrator) runHandler(ctx context.Context, f *entity.Function, step *migrationStep) error {
-	for !step.isDone() {
-		r := m.s.newRun(m.app, m.bundle, f, caller{Cause: entity.Cause{Admin: true}, label: "migration"}, []byte("null"))
-		r.step, step.first, step.offered = step, step.done, nil
-		r.omitRecord = func(rec *logRecord) bool { return rec.Outcome == "ok" && len(rec.Console) == 0 }
-		limited, cancel := context.WithTimeout(ctx, r.runtime.elapsed)
-		_, cause := r.attempt(limited)
-		cancel()
-		if cause == nil && r.result.Rejected {
-			cause = &failure{message: r.result.Reason + ": " + r.result.Message}
-		}
-		if cause == nil && (step.offered != nil || step.done == step.first) {
-			cause = sandbox.ErrMisuse
-		}
-		if isMigrationFault(cause) && step.offered != nil && step.done > step.first {
-			continue
-		}
-		err := r.finish(r.result, cause)
-		if isMigrationFault(cause) {
-			return &MigrationError{min(step.done, len(step.entities)-1), r.record.Error}
-		}
-		if err != nil {
-			return err
-		}
+	r := m.s.newRun(m.app, m.bundle, f, caller{Cause: entity.Cause{Admin: true}, label: "migration"}, []byte("null"))
+	r.step = step
+	r.omitRecord = func(rec *logRecord) bool { return rec.Outcome == "ok" && len(rec.Console) == 0 }
+	ctx, cancel := context.WithTimeout(ctx, r.runtime.elapsed)
+	defer cancel()
+	_, cause := r.attempt(ctx)
+	if cause == nil && r.result.Rejected {
+		cause = &failure{message: r.result.Reason + ": " + r.result.Message}
 	}
-	return nil
+	if cause == nil && (step.offered != nil || step.done == 0) {
+		cause = sandbox.ErrMisuse
+	}
+	if isMigrationFault(cause) && step.offered != nil && step.done > 0 {
+		return nil
+	}
+	err := r.finish(r.result, cause)
+	if isMigrationFault(cause) {
+		return &MigrationError{min(step.done, len(step.entities)-1), r.record.Error}
+	}
+	return err
 }
 
 // isMigrationFault reports whether the code or the data of a migration caused an error.
@@ -209,7 +202,7 @@ func opNextEntity(_ context.Context, r *run, _ string) (string, error) {
 	if s.offered != nil {
 		return "", sandbox.ErrMisuse
 	}
-	if s.isDone() || (s.done-s.first)%cpuCheckInterval == 1 && r.guest.CPU() >= stepCPU {
+	if s.isDone() || s.done%cpuCheckInterval == 1 && r.guest.CPU() >= stepCPU {
 		return "null", nil
 	}
 	s.offered = new(s.entities[s.done])

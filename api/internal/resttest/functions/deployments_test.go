@@ -74,6 +74,7 @@ func TestClientsSeeNothingUntilActivation(t *testing.T) {
 	first := s.OK(s.Deploys("", collections, code))
 	awaitBuilt()
 	mentions(s, first, `"state":"building"`, `"total":1001`, `"migrations":[{"name":"rename"`, `"path":"functions.version"`)
+	s.AsAdmin("POST", "/unrelated", `{"a": 1}`)
 	if again := s.OK(s.Deploys("", collections, code)); again.Get("data", "id") != first.Get("data", "id") {
 		t.Errorf("the same content returned %s, want the pending deployment", again.Text)
 	}
@@ -125,14 +126,32 @@ func TestViolatingWriteSucceedsAndDeploymentFails(t *testing.T) {
 	}
 }
 
+func TestChangeThatBecomesDestructiveFails(t *testing.T) {
+	s, awaitBuilt, release := newHeldShop(t)
+	s.AsAdmin("PUT", "/cards/_settings", `{"hidden": ["pin"]}`)
+	s.OK(s.Deploys("", `{"cards": {}}`, resttest.DoubleCode))
+	awaitBuilt()
+	s.AsAdmin("POST", "/cards", `{"pin": 1234}`)
+	release()
+	if d := s.AwaitDeployment("failed"); !strings.Contains(fmt.Sprint(d["error"]), "no longer empty") {
+		t.Errorf("got %v, want an error about the collection cards", d)
+	}
+}
+
 func TestCancelAndDryRun(t *testing.T) {
 	s, awaitBuilt, release := newHeldShop(t)
 	const key = `{"cubes": {"unique": [["slug"]]}}`
 	manage := func(method string, a apitest.Result) apitest.Call {
 		return apitest.Call{Method: method, Path: fmt.Sprint(resttest.ShopManagement, "/deployments/", a.Get("data", "id")), Token: s.AdminToken}
 	}
-	dryRun := s.OK(s.Deploys("dryRun=true", key, ""))
+	s.AsAdmin("PUT", "/cubes/c0", `{"no": 5}`)
+	s.OK(s.Deploys("dryRun=true", `{"cubes": {"sequences": {"no": {}}}}`, ""))
 	awaitBuilt()
+	s.AsAdmin("PUT", "/cubes/_settings", `{"indexes": [["n", "no"]]}`) // The index takes the number of the sequence.
+	dryRun := s.OK(s.Deploys("dryRun=true", key, ""))
+	put := s.Deployment(resttest.DoubleCode)
+	put.Path += "?dryRun=true"
+	s.Fails("400 illegal_argument", "no parameter dryRun", put)
 	actual := s.OK(s.Deploys("", key, ""))
 	mentions(s, s.OK(manage("GET", dryRun)), `"state":"failed"`, "canceled by another deployment")
 	s.Fails("409 conflict", "still building", s.Deploys("dryRun=true", key, resttest.DoubleCode))
