@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -252,7 +253,7 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	if req.Function && !errors.As(err, new(wire.PreferLeaderError)) {
 		req.AllowLong() // A node without a replica cannot determine whether the function is an action.
 	}
-	if loadsBundle(req.Method(), req.Path()) {
+	if isDeployment(req.Method(), req.Path()) {
 		req.AllowLong()
 	}
 	repeatable, bodyErr := req.Rewind(bulkBytes)
@@ -267,18 +268,21 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	return nil
 }
 
-// loadsBundle reports whether a request deploys functions, checks them or runs their migrations
-// in a dry run.
-func loadsBundle(method, path string) bool {
-	parts := strings.SplitN(strings.Trim(path, "/"), "/", 6)
-	if len(parts) < 6 || parts[0] != "management" {
+// isDeployment reports whether a request may outlast its timeout on the other node, because it
+// loads functions or waits for a build. It may report a false positive.
+func isDeployment(method, path string) bool {
+	if method != "PUT" && method != "POST" {
 		return false
 	}
-	switch method + " " + strings.ToLower(parts[5]) {
-	case "PUT functions", "POST functions/check", "POST functions/migrations/dry-run":
-		return true
+	if decoded, err := url.PathUnescape(path); err == nil {
+		path = decoded
 	}
-	return false
+	path = strings.ToLower(strings.Trim(path, "/"))
+	if !strings.HasPrefix(path, "management/") {
+		return strings.Contains(path, "/_settings")
+	}
+	parts := strings.SplitN(path, "/", 6)
+	return len(parts) == 6 && slices.Contains([]string{"POST deployments", "PUT config", "PUT functions"}, method+" "+parts[5])
 }
 
 // outgoingRequest builds the request for one attempt to forward req, which must have been rewound.

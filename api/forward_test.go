@@ -180,11 +180,25 @@ func testStreamIsRelayed(t *testing.T, path string) {
 	}
 }
 
-func TestChecksOfABundleGetTheTimeOfADeployment(t *testing.T) {
-	const path = "/management/orgs/acme/apps/shop/functions"
-	for suffix, method := range map[string]string{"": "PUT", "/check": "POST", "/migrations/dry-run": "POST"} {
-		if !loadsBundle(method, path+suffix) || loadsBundle("GET", path+suffix) {
-			t.Errorf("only %s must load a bundle at %s", method, path+suffix)
+func TestForwardedDeploymentsGetMoreTime(t *testing.T) {
+	const app = "/management/orgs/acme/apps/shop"
+	for request, want := range map[string]bool{
+		"POST " + app + "/deployments":        true,
+		"POST " + app + "/Deployments/":       true,
+		"PUT " + app + "/config":              true,
+		"PUT " + app + "/functions":           true,
+		"PUT /acme/shop/items/_settings":      true,
+		"POST /acme/shop/items/%5Fsettings":   true,
+		"GET " + app + "/deployments":         false,
+		"DELETE " + app + "/deployments/1":    false,
+		"PUT " + app + "/functions/secrets/a": false,
+		"PUT " + app:                          false,
+		"GET /acme/shop/items/_settings":      false,
+		"PUT /acme/shop/items/config":         false,
+	} {
+		method, path, _ := strings.Cut(request, " ")
+		if got := isDeployment(method, path); got != want {
+			t.Errorf("%s: got %v, want %v", request, got, want)
 		}
 	}
 }
