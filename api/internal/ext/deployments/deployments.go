@@ -59,6 +59,7 @@ func Install(h *ext.Host, parts Parts) {
 		builds: metrics.CounterVec(h.Metrics, "trellis_deployments_builds_total", "Builds that this node has completed, by state: active, failed or passed.", "state"),
 		pauses: metrics.Counter(h.Metrics, "trellis_deployments_pauses_total", "Times that a build has paused writes for up to one second in order to activate."),
 	}
+	s.builds.WithLabelValues(entity.DeploymentFailed.String()) // An alert needs a zero to detect the first failure.
 	h.AddRoutes(s.routes()...)
 	// A step lasts for the whole build, which ends itself if it makes no progress.
 	h.AddTasks(background.Kind{Name: entity.TaskDeploy, Run: s.runBuild, Timeout: math.MaxInt64 / 2, MaxAttempts: math.MaxInt})

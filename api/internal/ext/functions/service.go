@@ -152,6 +152,7 @@ func New(config Config, parts Parts) (*Service, error) {
 	outbound.AllowPrivate = config.AllowPrivate
 	stopping, stopActions := context.WithCancel(context.Background())
 	migrations := metrics.CounterVec(parts.Metrics, "trellis_functions_migrations_total", "Migrations that a build has finished, or whose handler has failed, by outcome: finished or failed.", "outcome")
+	migrations.WithLabelValues(stateFailed) // The alert needs a zero to detect the first failure.
 	return &Service{
 		egress: egress.NewClient(outbound, egress.ClientOptions{Guarded: true, Connections: 256}), stopping: stopping, stopActions: stopActions,
 		fetches: metrics.CounterVec(parts.Metrics, "trellis_functions_fetches_total", "Outbound requests of functions by outcome: ok, failed or blocked.", "outcome"),
