@@ -49,6 +49,7 @@ type showSettingsParams struct {
 }
 
 type changeSettingsParams struct {
+	Strict           bool `json:"strict,omitempty" doc:"reject unknown parameters, and destructive changes unless allowDestructive is true"`
 	ReplaceAll       bool `json:"replace_all,omitempty" doc:"also reset the index settings that the body omits"`
 	AllowDestructive bool `json:"allowDestructive,omitempty" doc:"allow changes that expose data or make entities invalid; true by default, unless the request is strict"`
 }
