@@ -1,6 +1,7 @@
 package data_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/url"
@@ -12,8 +13,12 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const trackerConfig = `{
@@ -262,19 +267,62 @@ func TestNamesAreUniquePerOwner(t *testing.T) {
 	app.CheckConsistency()
 }
 
-func TestUniqueKeyIsBuiltOnline(t *testing.T) {
+// addUncheckedConstraints stores the keys, references and sequences of a settings object as release
+// 0.3 did, even if the stored entities violate them. app is the path of the application.
+func addUncheckedConstraints(t *testing.T, s *apitest.Server, app, collection, settings string) error {
+	org, name, _ := strings.Cut(app[1:], "/")
+	found, findErr := s.Directory.Application(t.Context(), org, name)
+	typ, err := schema.Of(collection)
+	if err = cmp.Or(findErr, err); err != nil {
+		return err
+	}
+	change := command.CollectionChange{Settings: command.PutSettings{Collection: collection, Task: entity.NewID()}}
+	change.Model, change.Changed, err = typ.ParseModel([]byte(settings))
+	if err != nil {
+		return err
+	}
+	change.Changed &= command.ModelKeys | command.ModelReferences | command.ModelSequences
+	_, err = cluster.Do(t.Context(), s.Node, command.Unrestricted(), found.Number, command.Configure{Collections: []command.CollectionChange{change}})
+	return err
+}
+
+// itemsWithDuplicates has two pairs of entities whose property sku is equal in a unique key.
+const itemsWithDuplicates = `[{"sku":"a"},{"sku":"A "},{"sku":1},{"sku":1.0},{"sku":"1"},{"other":1},{"other":2}]`
+
+func TestStoredDuplicatesAreReportedUntilTheyAreRepaired(t *testing.T) {
 	app := resttest.NewModeledApp(apitest.NewRest(t), "shop", "")
-	items := app.OK("POST", "/items", `[{"sku":"a"},{"sku":"A "},{"sku":1},{"sku":1.0},{"sku":"1"},{"other":1},{"other":2}]`).Entities()
+	items := app.OK("POST", "/items", itemsWithDuplicates).Entities()
+	if err := addUncheckedConstraints(t, app.Server, app.App, "items", `{"unique":[["sku"]]}`); err != nil {
+		t.Fatal(err)
+	}
+	app.AwaitStatus("items", "invalid")
 	app.OK("PUT", "/items/_settings", `{"unique":[["sku"]],"fields":"none","rules":{"read":"true"}}`)
-	app.AwaitStatus("items", "duplicates")
+	app.AwaitStatus("items", "invalid")
 	app.CheckConsistency()
 	app.Fails("POST", "/items", `{"sku":"a"}`, 400, "duplicate_unique_property_exists")
-	app.Fails("POST", "/items", `{"sku":["b"]}`, 400, "illegal_argument")
 	app.OK("PUT", "/items/"+items[0]["uuid"].(string), `{"price":1}`)
 	app.OK("PUT", "/items/"+items[1]["uuid"].(string), `{"sku":"b"}`)
-	app.AwaitStatus("items", "duplicates")
+	app.AwaitStatus("items", "invalid")
 	app.OK("DELETE", "/items/"+items[2]["uuid"].(string), "")
 	app.AwaitStatus("items", "ready")
+	app.CheckConsistency()
+}
+
+func TestUniqueKeyAppliesOnlyAfterItsBuild(t *testing.T) {
+	const settings = `{"unique":[["sku"]],"fields":"none","rules":{"read":"true"}}`
+	app := resttest.NewModeledApp(apitest.NewRest(t), "shop", "")
+	items := app.OK("POST", "/items", itemsWithDuplicates).Entities()
+	app.Fails("PUT", "/items/_settings", settings, 409, "conflict")
+	app.AwaitStatus("items", "failed")
+	app.CheckConsistency()
+	app.OK("DELETE", "/items/"+resttest.UUIDOf(app.Rest, "POST", "/items", `{"sku":"a"}`), "")
+	app.OK("PUT", "/items/"+items[1]["uuid"].(string), `{"sku":"b"}`)
+	app.Fails("PUT", "/items/_settings", settings, 409, "conflict")
+	app.OK("DELETE", "/items/"+items[2]["uuid"].(string), "")
+	app.OK("PUT", "/items/_settings", settings)
+	app.AwaitStatus("items", "ready")
+	app.Fails("POST", "/items", `{"sku":"a"}`, 400, "duplicate_unique_property_exists")
+	app.Fails("POST", "/items", `{"sku":["c"]}`, 400, "illegal_argument")
 	app.OK("PUT", "/items/_settings", app.OK("GET", "/items/_settings", "").Body)
 
 	statuses := make([]int, 64)
@@ -342,8 +390,11 @@ func TestReferencesRestrictAndCascade(t *testing.T) {
 func TestSequencesAreGapless(t *testing.T) {
 	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		app := resttest.NewModeledApp(r, "billing", "")
-		app.OK("POST", "/invoices", `[{"number":5},{"number":"x"}]`)
-		app.OK("PUT", "/invoices/_settings", `{"sequences":{"number":{}},"schema":{"required":["total"]}}`)
+		const settings = `{"sequences":{"number":{}},"schema":{"required":["total"]}}`
+		invalid := app.OK("POST", "/invoices", `[{"number":5},{"number":"x"}]`).Entities()[1]["uuid"].(string)
+		app.Fails("PUT", "/invoices/_settings", settings, 409, "conflict")
+		app.OK("PUT", "/invoices/"+invalid, `{"number":null}`)
+		app.OK("PUT", "/invoices/_settings", settings)
 		app.AwaitStatus("invoices", "ready")
 		numbers := make([]int64, 32)
 		var wg sync.WaitGroup
@@ -373,7 +424,7 @@ func TestConfigurationIsDeclarative(t *testing.T) {
 	app.OK("POST", "/memos", `{"a":1}`)
 	pulled := app.Manage("GET", "/config", "", 200)
 	for _, document := range []string{config, resttest.RawData(t, pulled)} {
-		if got := resttest.RawData(t, app.Manage("PUT", "/config", document, 200)); got != `{"changes":[],"unmanaged":[],"warnings":[]}` {
+		if got := resttest.RawData(t, app.Manage("PUT", "/config", document, 200)); got != `{"state":"active","changes":[],"unmanaged":[],"warnings":[]}` {
 			t.Errorf("applying the same configuration again returns %s", got)
 		}
 	}

@@ -167,9 +167,7 @@ func wantUpgradedData(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	apitest.Cleanup(t, func() { _ = s.Close() })
-	if got := s.Node.Protocol(); got != entity.Protocol {
-		t.Errorf("got protocol %d, want %d", got, entity.Protocol)
-	}
+	waittest.Until(t, "the protocol is raised", func() bool { return s.Node.Protocol() == entity.Protocol })
 	w := &apitest.World{T: t, Server: s}
 	w.Login("dana", apitest.Password)
 	w.OK(resttest.PasswordGrant(s.App+"/token", "ann", apitest.Password, ""))

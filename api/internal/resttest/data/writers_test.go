@@ -104,21 +104,30 @@ func (r *writerTrial) try(call apitest.Call) apitest.Result {
 	return a
 }
 
-// trySettings changes settings, unless too many earlier changes are still being indexed.
-func (r *writerTrial) trySettings(collection string, body any) bool {
+// trySettings changes settings, and returns the response. Its status is 409 if too many earlier
+// changes are still being indexed, if another deployment is building, or if the build fails.
+func (r *writerTrial) trySettings(collection string, body any) apitest.Result {
 	a := r.try(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/" + collection + "/_settings", Token: r.AdminToken, Body: body})
 	if a.Status != 200 && a.Status != 409 {
 		r.T.Errorf("change settings of %s to %s: %s", collection, body, a.Text)
 	}
-	return a.Status != 409
+	return a
 }
 
-// configure changes the settings of collections, and waits for their constraints.
+// configure changes the settings of collections, and waits for their constraints. It also adds
+// constraints that the entities violate, because writers must agree on restored data too.
 func (r *writerTrial) configure(s drawnSettings, collections ...string) {
 	for _, c := range collections {
-		waittest.Until(r.T, "the settings are accepted", func() bool { return r.trySettings(c, s.fields) })
-	}
-	for _, c := range collections {
+		var a apitest.Result
+		waittest.Until(r.T, "the settings are accepted", func() bool {
+			a = r.trySettings(c, s.fields)
+			if a.Get("data", "violations") != nil {
+				if err := addUncheckedConstraints(r.T, r.Server, resttest.ShopPath, c, encodeSorted(s.fields)); err != nil {
+					r.T.Logf("failed to add the constraints of %s; retrying: %v", c, err)
+				}
+			}
+			return a.Status != 409
+		}, &a.Text)
 		waittest.Until(r.T, "the constraints are built", func() bool { return !strings.Contains(r.AsAdmin("GET", "/"+c+"/_settings", nil).Text, "building") })
 	}
 }

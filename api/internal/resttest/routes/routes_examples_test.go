@@ -185,6 +185,14 @@ func (f *fixture) startInvalidTask(at time.Time) {
 	f.app["task"] = app.ID.String()
 }
 
+// failDeployment defines {deployment} as a deployment that has failed, because two entities have the
+// same key. Unlike an active deployment, it can be canceled.
+func (f *fixture) failDeployment() {
+	f.do("POST", route.InApp+"/gauges", `[{"n": 1}, {"n": 1}]`)
+	a := f.send("super", exampleRequest{method: "PUT", path: f.expand(route.InApp + "/gauges/_settings"), body: `{"unique": [["n"]]}`})
+	f.app["deployment"] = resttest.Submatch(f.t, a.Body, `deployment (\d+) failed`)
+}
+
 const newAccount = `"username": "{unique}", "email": "{unique}@example.com"`
 
 func adjustManagementExamples() {
@@ -204,6 +212,8 @@ func adjustManagementExamples() {
 	}})
 	adjust("PUT "+app+"/quota", routeExample{set: `"bytes": null`}) // Only the superuser can set it.
 	adjust("PUT "+app+"/config", routeExample{query: "allowDestructive=true"})
+	adjust("POST "+app+"/deployments", routeExample{query: "allowDestructive=true"})
+	adjust("GET,DELETE "+app+"/deployments/{deployment}", routeExample{repeatable: true, before: (*fixture).failDeployment})
 	adjust("DELETE "+app+"/collections/{collection}", routeExample{query: "confirm={collection}"})
 	adjust("GET,DELETE "+app+"/tasks/{task}", routeExample{before: func(f *fixture) { f.startInvalidTask(time.Now().Add(24 * time.Hour)) }})
 
@@ -221,6 +231,7 @@ func adjustManagementExamples() {
 	}}
 	adjust(deploySite, withArchive)
 	adjust("POST "+app+"/site/check", withArchive)
+	adjust("POST "+app+"/site/releases", withArchive)
 	adjust("DELETE "+app+"/site", routeExample{before: running(deploySite)})
 	adjust("POST "+app+"/site/rollback", routeExample{before: running(deploySite, deploySite)})
 
@@ -245,15 +256,6 @@ func adjustManagementExamples() {
 	}}
 	adjust("POST "+app+"/functions/calls/{call}/retry", failedCall)
 	adjust("DELETE "+app+"/functions/calls/{call}", failedCall)
-	adjust("POST "+app+"/functions/migrations/dry-run", routeExample{repeatable: true})
-	for _, action := range []string{"retry", "cancel", "rerun"} {
-		adjust("POST "+app+"/functions/migrations/{migration}/"+action, routeExample{before: func(f *fixture) {
-			f.do("POST", route.InApp+"/gauges", `{"n": 1}`)
-			f.do("PUT", app+"/functions", fmt.Sprintf(`{"code": %q}`, resttest.Prelude+`export const broken = migration({collection: 'gauges'}, () => 1)`))
-			f.await(app+"/functions/calls", `"data":[]`)
-			f.app["migration"] = "broken"
-		}})
-	}
 }
 
 func adjustJobExamples() {

@@ -120,9 +120,11 @@ func TestRulesFailClosedInOwnerApplication(t *testing.T) {
 	}
 	user.Fails("GET", "/notes/a", "", 404, "entity_not_found")
 
-	if a := admin.OK("PUT", "/users/_settings", `{"rules":{"read":"true"}}`); setting(a, "rules") != `{"read":"true"}` || !strings.Contains(a.Body, "the rule update is missing") {
-		t.Errorf("a built-in collection must keep missing rules, with a warning: %s", a.Body)
-	}
+	// A built-in collection is protected by permissions until it has a rule.
+	check(admin.OK("PUT", "/users/_settings", `{"rules":{"read":"true"}}`), "true", "false", "false", "false")
+	user.Fails("PUT", "/users/me", `{"n":1}`, 401, "unauthorized")
+	admin.OK("PUT", "/users/_settings", `{"rules":null}`)
+	user.OK("PUT", "/users/me", `{"n":1}`)
 }
 
 func TestUsersCannotChooseTimesInOwnerApplication(t *testing.T) {
