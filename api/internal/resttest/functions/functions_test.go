@@ -253,3 +253,13 @@ func TestFunctionsSurviveRestart(t *testing.T) {
 	s := &resttest.Shop{World: apitest.NewEmptyWorldWith(t, dir, apitest.Options{Direct: true})}
 	s.Returns(`1`, resttest.FunctionCall(admin, "one", ""))
 }
+
+func TestRoutesWithoutADryRunRejectIt(t *testing.T) {
+	s := resttest.NewShop(t, "export const version = query(() => 1)")
+	for _, path := range []string{"/functions?dryRun=true", "/functions?dryrun=true", "/site?dryRun=true"} {
+		call := s.Deployment("export const version = query(() => 2)")
+		call.Path = resttest.ShopManagement + path
+		s.Fails("400 illegal_argument", "use POST deployments", call)
+	}
+	s.Returns("1", resttest.FunctionCall(s.AdminToken, "version", "null"))
+}
