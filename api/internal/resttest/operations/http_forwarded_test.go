@@ -1,11 +1,13 @@
 package operations_test
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 func TestForwardingAddsNoContentType(t *testing.T) {
@@ -32,4 +34,37 @@ func TestForwardingAddsNoContentType(t *testing.T) {
 	if status != http.StatusNotModified || header.Get("Content-Type") != "" {
 		t.Errorf("a conditional request got status %d and Content-Type %q", status, header.Get("Content-Type"))
 	}
+}
+
+// TestEveryNodeWaitsForASlowBuild verifies that a forwarding node does not time out while the other
+// node waits for a build, which it does for longer than the request timeout.
+func TestEveryNodeWaitsForASlowBuild(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts two simulated clusters")
+	}
+	const settings = `{"unique": [["name", "n"]]}`
+	const config = `{"version": 1, "access": "owner", "collections": {"cubes": ` + settings + `}}`
+	withMovingShop(t, func(t *testing.T, m *movingShop) {
+		m.CreateCubes(2)
+		defer m.hold("migrate")()
+		for _, call := range []apitest.Call{
+			{Method: "PUT", Path: resttest.ShopPath + "/cubes/_settings", Body: settings},
+			{Method: "PUT", Path: resttest.ShopManagement + "/config?allowDestructive=true", Body: config},
+			{Method: "POST", Path: resttest.ShopManagement + "/deployments?allowDestructive=true", Body: `{"config": ` + config + `}`},
+			m.Deployment(resttest.DoubleCode),
+		} {
+			call.Token = m.AdminToken
+			for i, w := range m.nodes {
+				if a := w.OK(call); !strings.Contains(a.Text, `"state":"building"`) {
+					t.Fatalf("%s at node %d: got %s, want a running build", call.Path, i, a.Text)
+				}
+				path := fmt.Sprint(resttest.ShopManagement, "/deployments/", m.LastDeployment()["id"])
+				for _, method := range []string{"DELETE", "GET"} {
+					if a := w.OK(apitest.Call{Method: method, Path: path, Token: m.AdminToken}); a.Str("data", "state") != "failed" {
+						t.Fatalf("%s at node %d: got %s, want a canceled deployment", method, i, a.Text)
+					}
+				}
+			}
+		}
+	})
 }
