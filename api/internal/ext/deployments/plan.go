@@ -286,16 +286,25 @@ func (p *plan) validateSettings() error {
 
 // await returns a deployment when it has ended, or as soon as the request need not wait for it.
 func (p *plan) await(id uint64) (*entity.Deployment, error) {
-	start := time.Now()
-	for polls := 0; ; polls++ {
-		d, err := p.s.read(p.req.Context(), p.app, id)
-		if err != nil || d.State != entity.DeploymentBuilding || d.Total > maxAwaited || time.Since(start) > maxWait {
-			return d, err
-		}
-		if p.park() != nil || !backoff.Sleep(p.req.Context(), backoff.Delay(2*time.Millisecond, 100*time.Millisecond, polls/2)) {
-			return d, nil //nolint:nilerr // The deployment continues, and the client can poll it.
-		}
+	// The first read needs only the request's own write, which it finds even if the application has
+	// since left this node.
+	ctx, start := p.req.Context(), time.Now()
+	d, err := p.s.read(ctx, p.app, id)
+	if err != nil {
+		return nil, err
 	}
+	// If the wait fails, the deployment continues, and the client can poll it.
+	for polls := 0; d.State == entity.DeploymentBuilding && d.Total <= maxAwaited && time.Since(start) <= maxWait; polls++ {
+		if p.park() != nil || !backoff.Sleep(ctx, backoff.Delay(2*time.Millisecond, 100*time.Millisecond, polls/2)) {
+			break
+		}
+		latest, err := p.s.read(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now(), Wrote: true}), p.app, id)
+		if err != nil {
+			break
+		}
+		d = latest
+	}
+	return d, nil
 }
 
 // failure returns the error for p.result, or nil if the deployment has not failed.

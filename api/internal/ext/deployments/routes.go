@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/base/records"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/appconfig"
@@ -251,9 +251,9 @@ func (s *service) named(c *route.Call) (*entity.Deployment, error) {
 	return s.read(c.Req.Context(), c.App.Number, id)
 }
 
-// read returns the current state of a deployment.
+// read returns a deployment, as recent as ctx requires.
 func (s *service) read(ctx context.Context, app entity.AppID, id uint64) (d *entity.Deployment, err error) {
-	err = records.Latest(ctx, s.cluster).Read(app, func(v *storage.View) error {
+	err = cluster.Read(ctx, s.cluster, app, func(v *storage.View) error {
 		all, err := storage.Deployments(v, app)
 		if at := slices.IndexFunc(all, func(d entity.Deployment) bool { return d.ID == id }); at >= 0 {
 			d = &all[at]
