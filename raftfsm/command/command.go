@@ -572,6 +572,7 @@ type Outcome struct {
 	Source      entity.ID // ID of the source entity, for Connect and Disconnect
 	Collections []string  // collection name of each element of Entities, for Connect and Disconnect
 	Handled     int       // number of items processed by a bulk command
+	Deployment  uint64    // ID of the deployment, for SubmitDeployment
 	Steps       []Step    // result of each operation in a Batch
 	// Unvalidated lists the entity versions that have not been validated against the schemas of
 	// their collections; see [Validated]. If it is not empty, the command was rejected. Such an

@@ -89,7 +89,8 @@ const minRecorded = 1 + 1 + 18 + 5
 //	application (uvarint) · [code · message]
 //	entities: count (uvarint), each collection (uvarint) · size (uvarint) · record
 //	item errors: count (uvarint), each index (uvarint) · code · message
-//	[source (16) · collections: count (uvarint), each a string · handled (uvarint)]
+//	[source (16) · collections: count (uvarint), each a string · handled (uvarint) ·
+//	    for SubmitDeployment, the deployment (uvarint)]
 //	[steps: count (uvarint), each action (1) · ID (16) · revision (uvarint) ·
 //	    modified (varint) · sums: count (uvarint), each a string]
 //	[unvalidated: count (uvarint), each collection · schema · JSON]
@@ -101,7 +102,7 @@ const minRecorded = 1 + 1 + 18 + 5
 // property, its code has the form CODE:PROPERTY.
 func (r *Record) Fields(c *record.Codec) {
 	o := &r.Outcome
-	rejected, more := o.Fault != nil, !o.Source.IsZero() || len(o.Collections) > 0 || o.Handled != 0
+	rejected, more := o.Fault != nil, !o.Source.IsZero() || len(o.Collections) > 0 || o.Handled != 0 || o.Deployment != 0
 	hasSteps, unvalidated, stopped := len(o.Steps) > 0, len(o.Unvalidated) > 0, o.Remaining > 0
 	function := o.Function != nil || o.Conflict != nil || len(o.Unhooked) > 0
 	c.Version(recordVersion)
@@ -131,6 +132,9 @@ func (r *Record) Fields(c *record.Codec) {
 		c.Fixed(o.Source[:])
 		c.TextList(&o.Collections)
 		c.Count(&o.Handled)
+		if r.Kind == KindSubmitDeployment {
+			c.Uvarint(&o.Deployment)
+		}
 	}
 	if hasSteps {
 		for i := range record.List(c, &o.Steps, minStep) {

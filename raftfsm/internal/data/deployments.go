@@ -28,6 +28,7 @@ type deploying struct {
 // trial is the result of applying the operations of a deployment.
 type trial struct {
 	bundle, release uint64
+	handled         int      // number of the new bundle or uploaded release
 	configured      []string // collections whose settings or entities change
 	locked          []string // collections that the result depends on
 	copies          []plannedCopy
@@ -48,7 +49,7 @@ func SubmitDeployment(tx *Tx, op *command.SubmitDeployment) (txn.Result, error) 
 		return txn.Result{}, err
 	}
 	if pending.ID != 0 && pending.Digest == op.Digest && pending.DryRun == op.DryRun {
-		return deploymentResult(pending.ID), nil
+		return building(pending.ID), nil
 	}
 	t, err := tryDeployment(tx, op)
 	if err != nil {
@@ -84,7 +85,7 @@ func SubmitDeployment(tx *Tx, op *command.SubmitDeployment) (txn.Result, error) 
 		d.State, d.Finished, d.Bundle, d.Release = entity.DeploymentActive, tx.Time, t.bundle, t.release
 		d.Incomplete = len(op.Remaining) > 0
 		tables.Deployments.In(tx.App).Put(tx.Batch, d.ID, d)
-		return deploymentResult(d.ID), nil
+		return txn.Result{Outcome: command.Outcome{Deployment: d.ID, Handled: t.handled}}, nil
 	}
 	d.State = entity.DeploymentBuilding
 	tx.builder = newBuilder(tx, &entity.Build{Deployment: d, Digest: op.Digest, Parts: parts, Locked: t.locked})
@@ -94,11 +95,11 @@ func SubmitDeployment(tx *Tx, op *command.SubmitDeployment) (txn.Result, error) 
 	}
 	tables.BuildCommand.In(tx.App).Put(tx.Unmetered, command.AppendSubmission(nil, op))
 	task := entity.Task{ID: entity.DeployTask(tx.App, d.ID), Kind: entity.TaskDeploy, App: tx.App, Priority: entity.Normal}
-	return deploymentResult(d.ID), tx.RestartTask(&task)
+	return building(d.ID), tx.RestartTask(&task)
 }
 
-func deploymentResult(id uint64) txn.Result {
-	return txn.Result{Outcome: command.Outcome{Handled: int(id)}} // #nosec G115 -- counts deployments
+func building(id uint64) txn.Result {
+	return txn.Result{Outcome: command.Outcome{Deployment: id, Created: true}}
 }
 
 func errPending(b *entity.Build) error {
@@ -131,8 +132,10 @@ func tryDeployment(tx *Tx, op *command.SubmitDeployment) (t trial, err error) {
 		number := uint64(res.Handled) // #nosec G115 -- not negative
 		switch part := part.(type) {
 		case command.Deploy:
-			t.bundle = number
-		case command.DeploySite, command.RollBackSite:
+			t.bundle, t.handled = number, res.Handled
+		case command.DeploySite:
+			t.release, t.handled = number, res.Handled
+		case command.RollBackSite:
 			t.release = number
 		case command.Configure:
 			for _, change := range part.Collections {

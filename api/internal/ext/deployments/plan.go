@@ -229,23 +229,25 @@ func (p *plan) submit() error {
 	if err := p.checkConfirmed(); err != nil {
 		return err
 	}
-	d := &entity.Deployment{State: entity.DeploymentActive, DryRun: p.op.DryRun}
-	if d.DryRun {
-		d.State = entity.DeploymentPassed
-	}
 	var out command.Outcome
 	var err error
 	if len(p.op.Ops) > 0 {
 		out, err = p.propose(p.op)
 	}
-	switch {
-	case fault.Is(err, fault.NotImplemented):
-		err = p.submitDuringUpgrade(d)
-	case err == nil && out.Handled > 0:
-		d, err = p.await(uint64(out.Handled))
+	if fault.Is(err, fault.NotImplemented) {
+		out, err = p.submitDuringUpgrade()
 	}
 	if err != nil {
 		return err
+	}
+	d := p.withoutBuild(&out)
+	if out.Deployment != 0 {
+		// Later deployments may have displaced the record, which only a build needs.
+		if stored, err := p.await(out.Deployment); err == nil {
+			d = stored
+		} else if out.Created {
+			return err
+		}
 	}
 	if d.Incomplete {
 		app, err := p.s.directory.ApplicationByNumber(p.req.Context(), p.app)
@@ -258,6 +260,27 @@ func (p *plan) submit() error {
 	}
 	p.result.deployment = describe(d)
 	return p.failure()
+}
+
+// withoutBuild returns the deployment that out describes if it needed no build.
+func (p *plan) withoutBuild(out *command.Outcome) *entity.Deployment {
+	if p.op.DryRun {
+		return &entity.Deployment{State: entity.DeploymentPassed, DryRun: true}
+	}
+	d := &entity.Deployment{ID: out.Deployment, State: entity.DeploymentActive, Incomplete: p.op.Remaining != nil}
+	number := uint64(out.Handled) // #nosec G115 -- not negative
+	for _, op := range p.op.Ops {
+		d.Finished = time.Now().UnixMilli()
+		switch op := op.(type) {
+		case command.Deploy:
+			d.Bundle = number
+		case command.DeploySite:
+			d.Release = number
+		case command.RollBackSite:
+			d.Release = op.Release
+		}
+	}
+	return d
 }
 
 // checkConfirmed returns a ConfirmationRequired error if a change is destructive and not allowed.
@@ -289,16 +312,25 @@ func (p *plan) validateSettings() error {
 
 // await returns a deployment when it has ended, or as soon as the request need not wait for it.
 func (p *plan) await(id uint64) (*entity.Deployment, error) {
-	start := time.Now()
-	for polls := 0; ; polls++ {
-		d, err := p.s.read(p.req.Context(), p.app, id)
-		if err != nil || d.State != entity.DeploymentBuilding || d.Total > maxAwaited || time.Since(start) > maxWait {
-			return d, err
-		}
-		if p.park() != nil || !backoff.Sleep(p.req.Context(), backoff.Delay(2*time.Millisecond, 100*time.Millisecond, polls/2)) {
-			return d, nil //nolint:nilerr // The deployment continues, and the client can poll it.
-		}
+	// The first read needs only the request's own write, which it finds even if the application has
+	// since left this node.
+	ctx, start := p.req.Context(), time.Now()
+	d, err := p.s.read(ctx, p.app, id)
+	if err != nil {
+		return nil, err
 	}
+	// If the wait fails, the deployment continues, and the client can poll it.
+	for polls := 0; d.State == entity.DeploymentBuilding && d.Total <= maxAwaited && time.Since(start) <= maxWait; polls++ {
+		if p.park() != nil || !backoff.Sleep(ctx, backoff.Delay(2*time.Millisecond, 100*time.Millisecond, polls/2)) {
+			break
+		}
+		latest, err := p.s.read(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now(), Wrote: true}), p.app, id)
+		if err != nil {
+			break
+		}
+		d = latest
+	}
+	return d, nil
 }
 
 // failure returns the error for p.result, or nil if the deployment has not failed.
@@ -324,29 +356,18 @@ func (p *plan) failure() error {
 	return cmp.Or(err, wire.WithData(data, fault.New(code, "%s", message)))
 }
 
-// submitDuringUpgrade applies a deployment while some nodes support only protocol 12, and completes
-// d. That is possible if the deployment has one operation and needs no build.
-func (p *plan) submitDuringUpgrade(d *entity.Deployment) error {
-	builds, err := p.needsBuild(p.req.Context())
-	if err != nil {
-		return err
+// submitDuringUpgrade applies a deployment while some nodes support only protocol 12. That is
+// possible if the deployment has one operation and needs no build.
+func (p *plan) submitDuringUpgrade() (out command.Outcome, err error) {
+	switch builds, err := p.needsBuild(p.req.Context()); {
+	case err != nil:
+		return out, err
+	case builds || len(p.op.Ops) > 1:
+		return out, fault.New(fault.Overloaded, "a deployment that has several parts or must check entities needs protocol 13; retry when all nodes are upgraded")
+	case p.op.DryRun:
+		return out, p.validateSettings()
 	}
-	if builds || len(p.op.Ops) > 1 {
-		return fault.New(fault.Overloaded, "a deployment that has several parts or must check entities needs protocol 13; retry when all nodes are upgraded")
-	}
-	if d.DryRun {
-		return p.validateSettings()
-	}
-	out, err := p.propose(p.op.Ops[0])
-	number := uint64(out.Handled) // #nosec G115 -- not negative
-	switch p.op.Ops[0].(type) {
-	case command.Deploy:
-		d.Bundle = number
-	case command.DeploySite, command.RollBackSite:
-		d.Release = number
-	}
-	d.Finished, d.Incomplete = time.Now().UnixMilli(), p.op.Remaining != nil
-	return err
+	return p.propose(p.op.Ops[0])
 }
 
 // needsBuild estimates whether new constraints or schemas concern stored entities. From protocol 13,

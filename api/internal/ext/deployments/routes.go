@@ -8,14 +8,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/base/records"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/appconfig"
 	"github.com/trellisdb/trellis/api/internal/ext/functions"
 	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
-	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -90,6 +89,17 @@ func (p *plan) readOptions() (err error) {
 	return err
 }
 
+// rejectOptions returns an error if a request to a route without options has dryRun or prune,
+// because ignoring dryRun would apply the changes.
+func rejectOptions(req *wire.Request) error {
+	for _, name := range req.QueryNames() {
+		if strings.EqualFold(name, "dryRun") || strings.EqualFold(name, "prune") {
+			return invalid("parameter %s is not supported by this route; use POST deployments", name)
+		}
+	}
+	return nil
+}
+
 // parts holds the JSON of the parts of a deployment. Each is nil if it stays as it is.
 type parts struct{ config, functions, site []byte }
 
@@ -160,18 +170,14 @@ func (s *service) deployParts(c *route.Call, action string, parse func(body []by
 	return functions.EscapedResponse(c.Req, action, p.result, p.manifestBytes)
 }
 
-func rejectDryRun(c *route.Call) error {
-	if casefold.Contains(c.Req.QueryNames(), "dryRun") {
-		return invalid("this route has no parameter dryRun; use POST deployments (nothing was changed)")
-	}
-	return nil
-}
-
 func (s *service) putFunctions(c *route.Call) (*wire.Response, error) {
+	if err := rejectOptions(c.Req); err != nil {
+		return nil, err
+	}
 	p := s.newPlan(c)
 	defer p.close()
 	body, err := c.Req.JSON()
-	if err = cmp.Or(rejectDryRun(c), err); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	manifest, err := p.addFunctions(c, body, true)
@@ -186,11 +192,11 @@ func (s *service) putFunctions(c *route.Call) (*wire.Response, error) {
 }
 
 func (s *service) putSite(c *route.Call) (*wire.Response, error) {
-	p := s.newPlan(c)
-	defer p.close()
-	if err := rejectDryRun(c); err != nil {
+	if err := rejectOptions(c.Req); err != nil {
 		return nil, err
 	}
+	p := s.newPlan(c)
+	defer p.close()
 	warnings, err := s.Sites.Upload(c, func(op command.DeploySite) error {
 		p.add(op, op.Blob[:])
 		return p.submit()
@@ -245,9 +251,9 @@ func (s *service) named(c *route.Call) (*entity.Deployment, error) {
 	return s.read(c.Req.Context(), c.App.Number, id)
 }
 
-// read returns the current state of a deployment.
+// read returns a deployment, as recent as ctx requires.
 func (s *service) read(ctx context.Context, app entity.AppID, id uint64) (d *entity.Deployment, err error) {
-	err = records.Latest(ctx, s.cluster).Read(app, func(v *storage.View) error {
+	err = cluster.Read(ctx, s.cluster, app, func(v *storage.View) error {
 		all, err := storage.Deployments(v, app)
 		if at := slices.IndexFunc(all, func(d entity.Deployment) bool { return d.ID == id }); at >= 0 {
 			d = &all[at]
