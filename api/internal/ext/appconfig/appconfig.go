@@ -135,6 +135,7 @@ type Plan struct {
 	Changes   []Change
 	Unmanaged []string // paths of the objects that the document omits and that are kept
 	Warnings  []string
+	Roles     []string // names of the roles in the resulting configuration
 
 	Configure *command.Configure // nil if nothing changes
 	Remaining []byte             // argument of [Service.ApplyRemaining], or nil

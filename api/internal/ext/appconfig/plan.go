@@ -41,6 +41,7 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 		return nil, err
 	}
 	res := &Plan{Unmanaged: t.keepUnmanaged(st, o.Prune)}
+	res.Roles = slices.Collect(maps.Keys(t.Roles))
 	err = t.reviewPaths(req, st)
 	if err != nil {
 		return nil, err

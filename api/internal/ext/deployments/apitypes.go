@@ -90,7 +90,10 @@ func describe(d *entity.Deployment) deployment {
 		out.Progress = &progress{d.Scanned, d.Total}
 	}
 	if d.Violations > 0 {
-		out.Violations = &violations{Count: d.Violations, Tolerable: d.Tolerable}
+		out.Violations = &violations{Count: d.Violations}
+		if d.Error == "" { // A confirmation does not help a build that has failed for another reason.
+			out.Violations.Tolerable = d.Tolerable
+		}
 		for _, v := range d.Examples {
 			out.Violations.First = append(out.Violations.First, violation{v.Collection, v.Entity.String(), v.Reason})
 		}

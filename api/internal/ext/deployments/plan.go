@@ -41,6 +41,7 @@ type plan struct {
 	options appconfig.Options
 
 	op            command.SubmitDeployment
+	config        *appconfig.Plan // nil if the deployment has no configuration
 	result        deploymentResult
 	manifestBytes int // size of the manifests that result.Changes may repeat
 
@@ -115,6 +116,7 @@ func (p *plan) addConfig(c *route.Call, text []byte) error {
 	if err != nil {
 		return err
 	}
+	p.config = config
 	p.result.Changes, p.result.Unmanaged, p.result.Warnings = config.Changes, config.Unmanaged, config.Warnings
 	if config.Configure != nil {
 		p.op.Remaining = config.Remaining
@@ -159,6 +161,10 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 		return nil, err
 	}
 	manifest := &bundle.Deploy.Manifest
+	if err := p.checkBindings(manifest); err != nil {
+		return nil, err
+	}
+	p.checkMigrationOrder(manifest, bundle.Migrations)
 	if bundle.Changed {
 		p.manifestBytes = len(record.Append(record.Append(nil, manifest), &bundle.Previous))
 		p.result.Changes = append(p.result.Changes, compareFunctions(functions.Describe(&bundle.Previous), functions.Describe(manifest))...)

@@ -1,0 +1,59 @@
+package deployments
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// maxFunctionWarnings limits the warnings about a manifest, which can declare many functions.
+const maxFunctionWarnings = 100
+
+func (p *plan) warnAboutFunction(format string, args ...any) {
+	if len(p.result.Warnings) < maxFunctionWarnings {
+		p.result.Warnings = append(p.result.Warnings, fmt.Sprintf(format, args...))
+	}
+}
+
+// checkBindings checks the collections and roles that the functions name against the deployment's
+// configuration, if it has one.
+func (p *plan) checkBindings(manifest *entity.Manifest) error {
+	if p.config == nil {
+		return nil
+	}
+	defined := map[string]bool{"admin": true, "default": true, "guest": true}
+	for _, role := range p.config.Roles {
+		defined[strings.ToLower(role)] = true
+	}
+	for i := range manifest.Functions {
+		f := &manifest.Functions[i]
+		if op := p.config.Configure; op != nil && f.Kind != entity.FunctionMigration && slices.Contains(op.Drop, f.Collection) {
+			return invalid("function %s uses the collection %s, which prune would drop", f.Name, f.Collection)
+		}
+		for _, role := range f.Roles {
+			if !defined[strings.ToLower(role)] {
+				p.warnAboutFunction("function %s allows the role %.100q, which the settings do not define", f.Name, role)
+			}
+		}
+	}
+	return nil
+}
+
+// checkMigrationOrder warns if a pending migration is declared before a finished one of the same
+// collection.
+func (p *plan) checkMigrationOrder(manifest *entity.Manifest, pending []entity.Function) {
+	lastPending := map[string]string{} // by collection
+	for i := range manifest.Functions {
+		f := &manifest.Functions[i]
+		switch earlier := lastPending[f.Collection]; {
+		case f.Kind != entity.FunctionMigration:
+		case slices.ContainsFunc(pending, func(m entity.Function) bool { return m.Name == f.Name }):
+			lastPending[f.Collection] = f.Name
+		case earlier != "":
+			p.warnAboutFunction("migration %s is declared before %s, which has already run, so other environments may run them in the opposite order", earlier, f.Name)
+			delete(lastPending, f.Collection)
+		}
+	}
+}
