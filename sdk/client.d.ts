@@ -1164,6 +1164,11 @@ declare interface UserProperties {
 }
 declare type User = Entity<UserProperties>;
 /**
+ * The names that `collection` accepts: any string, or only the keys of `C` if it has a symbol index
+ * signature. The generated `Collections` has one if `autoCreateCollections` is false.
+ */
+declare type CollectionName<C> = symbol extends keyof C ? keyof C & string : string;
+/**
  * A client for one application, with access to its users and collections.
  *
  * To type each collection, generate a `Collections` interface with `trellis types` and call
@@ -1187,7 +1192,7 @@ declare class App<C extends {
      * collection when its first entity is written.
      */
     collection<N extends keyof C & string>(name: N): Collection<C[N]>;
-    collection<T extends object = Properties>(name: string): Collection<T>;
+    collection<T extends object = Properties>(name: CollectionName<C>): Collection<T>;
     /** The `users` collection. `users.get('me')` returns the signed-in user. */
     get users(): Collection<UserProperties>;
     /** The signed-in user's teams. Requires the application setting `teams`. */
@@ -1540,7 +1545,7 @@ declare class Management extends Client<Admin> {
      */
     configure(organization: string, application: string, collection: string, settings: CollectionSettings): Promise<CollectionSettings>;
 }
-export { App, type User, type UserProperties };
+export { App, type CollectionName, type User, type UserProperties };
 export { Management, type Admin, type ApplyOptions, type ApplyResult, type CollectionSettings, type Config, type ConfigChange, type InefficientQuery, type NewOrganization, type Quota, };
 export { ql, pattern, property, type Ql, type Pattern, type Value };
 export type { Client, Options, Redirect };

@@ -31,6 +31,12 @@ export interface UserProperties {
 export type User = Entity<UserProperties>
 
 /**
+ * The names that `collection` accepts: any string, or only the keys of `C` if it has a symbol index
+ * signature. The generated `Collections` has one if `autoCreateCollections` is false.
+ */
+export type CollectionName<C> = symbol extends keyof C ? keyof C & string : string
+
+/**
  * A client for one application, with access to its users and collections.
  *
  * To type each collection, generate a `Collections` interface with `trellis types` and call
@@ -79,7 +85,7 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
    * collection when its first entity is written.
    */
   collection<N extends keyof C & string>(name: N): Collection<C[N]>
-  collection<T extends object = Properties>(name: string): Collection<T>
+  collection<T extends object = Properties>(name: CollectionName<C>): Collection<T>
   collection<T extends object>(name: string): Collection<T> {
     return new Collection<T>(this, name)
   }

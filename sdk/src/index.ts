@@ -1,4 +1,4 @@
-export { App, type User, type UserProperties } from './app.js'
+export { App, type CollectionName, type User, type UserProperties } from './app.js'
 export {
   Management,
   type Admin,
