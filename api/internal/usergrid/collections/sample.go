@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
@@ -14,8 +13,6 @@ import (
 	"github.com/trellisdb/trellis/api/openapi"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
-	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -116,7 +113,8 @@ func describeCollection(c *entities.Call, v *storage.View, col *storage.Collecti
 		return d, err
 	}
 	mask := c.Viewer().Mask(&settings)
-	modeled := modeledProperties(&settings, mask)
+	modeled := openapi.ModeledProperties(&settings)
+	maps.DeleteFunc(modeled, func(name string, _ openapi.Property) bool { return mask.Hides(casefold.String(name)) })
 	size := len(settings.Model.Defaults)
 	for name, property := range modeled {
 		size += modeledBytes + len(name) + len(property.Target)
@@ -282,36 +280,4 @@ func (s *sample) add(e *entity.Entity) error {
 		}
 		return s.req.Reserve(shapeBytes * (before - s.remaining.shapes))
 	})
-}
-
-// modeledProperties describes the properties that the settings name. It omits the properties that
-// the mask hides.
-func modeledProperties(s *entity.Settings, mask *model.Mask) map[string]openapi.Property {
-	all := map[string]openapi.Property{}
-	for _, name := range s.Model.Public {
-		all[name] = openapi.Property{}
-	}
-	for _, r := range s.Model.References {
-		all[r.Property] = openapi.Property{Type: "string"}
-	}
-	for m := range jsontext.Members([]byte(s.Model.Defaults)) {
-		all[m.Name()] = openapi.Property{Type: all[m.Name()].Type, Default: m.Value}
-	}
-	for _, name := range slices.Concat(s.Model.ReadOnly, s.Model.Hidden) {
-		all[name] = openapi.Property{Type: all[name].Type, Default: all[name].Default, ReadOnly: true}
-	}
-	for _, q := range s.Model.Sequences {
-		all[q.Property] = openapi.Property{Type: "integer", ReadOnly: true}
-	}
-	for m := range jsontext.Members([]byte(s.Stamp)) {
-		if all[m.Name()] = (openapi.Property{ReadOnly: true}); m.Value[0] == '"' {
-			all[m.Name()] = openapi.Property{Type: "string", ReadOnly: true}
-		}
-	}
-	for name, property := range all {
-		property.Target = model.TargetOf(s, name)
-		all[name] = property
-	}
-	maps.DeleteFunc(all, func(name string, _ openapi.Property) bool { return mask.Hides(casefold.String(name)) })
-	return all
 }
