@@ -77,7 +77,7 @@ collections:
 		config + "    unique: [[cost]]\n":       "app.yaml:5: collections.items: hidden property",
 		config + "rolez: {}\n":                  "app.yaml:9: rolez: unknown",
 		config + "groups: [\"${env:UNSET}\"]\n": "app.yaml:9: environment variable UNSET is not set",
-		config + "    unique: [[sku]]\n":        "collection items has duplicates",
+		config + "    unique: [[sku]]\n":        "failed, and nothing was changed",
 	} {
 		if _, err := run("apply", broken); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got error %v, want %q", err, want)

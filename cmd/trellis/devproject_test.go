@@ -83,7 +83,7 @@ export const add = mutation(async ctx => {
 })`)
 	saveFile(t, "public/new.txt", "new file")
 	awaitSite("/new.txt", "new file")
-	await("Deployment 2 ")
+	await("word  action")
 	expectCommand(t, "", "call word", "sesame")
 	expectCommand(t, "", "call add", "")
 	await("added a note")
@@ -97,7 +97,7 @@ export const add = mutation(async ctx => {
 
 	saveFile(t, "functions/index.ts", `import { migration } from 'trellis'
 export const erase = migration({ collection: 'notes' }, (ctx, note) => ({ ...note, text: 'erased' }))`)
-	await("trellis deploy --yes")
+	await(`run "trellis deploy" to migrate`)
 
 	if err := dev.stop(syscall.SIGTERM); err != nil {
 		t.Fatal(err)

@@ -2,10 +2,10 @@ package main
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -23,23 +23,24 @@ func TestProjectIsValidatedBeforeFirstChange(t *testing.T) {
 	f.write("functions/index.ts", helloFunction+"throw new Error('at load')")
 	f.expect(`failed: build the site`, "deploy")
 	f.write("public/_headers", "A: b")
-	f.expect(`failed: missing secrets: STRIPE.*at load`, "deploy")
+	f.expect(`failed: missing secrets: STRIPE`, "deploy")
 	f.request(200, "PUT", deployedApp+"/functions/secrets/STRIPE", `{"value":"x"}`)
-	f.write("functions/index.ts", helloFunction)
-	f.expect(`failed: trellis.yaml:5:`, "deploy")
-	f.writeSchema("{type: object}", more)
 	f.expect(`failed: .*_headers:1`, "deploy")
 	f.write("public/_headers", "")
-	f.expect(`\+ collections.listings.*role "editor".*\+ functions.hello: query\n~ site: 2 added.*Deployment 1 .*Release 1 .*ok$`, "deploy")
+	f.expect(`failed: trellis.yaml:5:`, "deploy")
+	f.writeSchema("{type: object}", more)
+	f.expect(`failed: .*at load`, "deploy")
+	f.write("functions/index.ts", helloFunction)
+	f.expect(`\+ collections.listings.*\+ functions.hello: query\n~ site: 2 added.*role "editor".*Deployment 1 .*hello +query.*Release 1 .*ok$`, "deploy")
 	f.expect(`^(warning: [^\n]*\n)*acme/sandbox is up to date\nok$`, "deploy")
-	f.expect(`^Deployment 1 `, "deploy", "functions")
+	f.expect(`^acme/sandbox is up to date`, "deploy", "functions")
 	f.expect(`^Release 1 `, "deploy", "public", "--site")
 
 	f.write("functions/index.ts", strings.Replace(helloFunction, "['editor']", "'anyone'", 1))
 	f.expect(`~ functions.hello.allow: \["editor"\] -> "anyone"\nfailed`, "diff")
 	f.request(200, "POST", f.App+"/carts", `{}`)
 	f.write("functions/index.ts", "import { before } from 'trellis'\nexport const check = before('carts', () => {})")
-	f.expect(`failed: function check uses the collection carts`, "deploy", "--prune", "--yes")
+	f.expect(`failed: .*function check uses the collection carts`, "deploy", "--prune", "--yes")
 }
 
 func TestProjectIsDeployedOnSave(t *testing.T) {
@@ -66,27 +67,75 @@ func TestProjectIsDeployedOnSave(t *testing.T) {
 	await("/config", "title")
 }
 
-var countedEntities = flag.Int("counted", 110_000, "number of entities in TestInvalidatedCountIsExact")
+func TestViolationsOfAllCollectionsAreCounted(t *testing.T) {
+	f := newDeployFixture(t)
+	f.addListings(1500)
+	f.request(200, "POST", f.App+"/offers", `[{"price":1},{"amount":1}]`)
+	f.writeSchema("{required: [amount]}", "  offers: {schema: {required: [amount]}}")
+	f.expect(`! 1501 of 1502 entities would become invalid\n(    [^\n]*'amount'\n){10}failed: .*not confirmed`, "deploy")
+	f.expect(`ok$`, "deploy", "--yes")
+}
 
-func TestInvalidatedCountIsExact(t *testing.T) {
+// runUntilPoll runs a command, and interrupts it at its first poll of a deployment.
+func (f *deployFixture) runUntilPoll(args ...string) string {
+	ctx, cancel := context.WithCancel(f.t.Context())
+	defer cancel()
+	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == "GET" && strings.Contains(r.URL.Path, "/deployments/") {
+			cancel()
+			panic(http.ErrAbortHandler)
+		}
+		f.proxy.ServeHTTP(w, r)
+	})
+	defer f.intercept.Store(nil)
+	return f.run(ctx, args...)
+}
+
+func TestInterruptedDeploymentCanBeResumedOrCanceled(t *testing.T) {
 	if testing.Short() {
-		t.Skip("writes and validates thousands of entities")
+		t.Skip("runs a slow migration")
 	}
 	f := newDeployFixture(t)
-	const more = "    fields: none\n  offers: {schema: %s}"
-	f.writeSchema("{type: object}", fmt.Sprintf(more, "null"))
-	f.expect(`ok$`, "deploy")
-	f.request(200, "POST", f.App+"/offers", `{"price":1}`)
-	for range *countedEntities / 1000 {
-		f.request(200, "POST", f.App+"/listings", "["+strings.Repeat(`{"price":1},`, 999)+`{"amount":1}]`)
+	f.addListings(1001)
+	f.request(200, "POST", f.App+"/brakes", `{"name":"on"}`)
+	f.writeSchema("{required: [amount]}", "site: {dir: public}")
+	f.write("public/index.html", "home")
+	// The build takes minutes unless the test releases the brake.
+	f.writeMigration(`{ collection: 'listings' }, async (ctx, { price, ...rest }) => {
+  if (await ctx.collection('brakes').get('on')) for (let i = 0; i < 1e6; i++);
+  return { ...rest, amount: price }
+}`)
+	interrupt := func(want string, args ...string) {
+		t.Helper()
+		if out := f.runUntilPoll(args...); !strings.Contains(out, want) {
+			t.Fatalf("trellis %q: want %s, got:\n%s", args, want, out)
+		}
 	}
-	f.writeSchema("{required: [amount]}", fmt.Sprintf(more, "{required: [amount]}"))
-	start := time.Now()
-	f.expect(fmt.Sprintf(`listings: %d of %d entities.*offers: 1 of 1 .*not confirmed`, *countedEntities/1000*999, *countedEntities), "deploy")
-	t.Log("counted in", time.Since(start))
-	f.request(409, "PUT", deployedApp+"/config", `{"version":1,"access":"open","collections":{"listings":{"fields":"none","schema":{"minProperties":1}}}}`)
-	f.writeSchema("{minProperties: 1}", fmt.Sprintf(more, "null"))
-	f.expect(`^[^!]*ok$`, "deploy")
+	f.expect(`failed: no deployment`, "deploy", "--cancel")
+	interrupt("context canceled", "diff")
+	f.expect(`failed: no deployment`, "deploy", "--cancel")
+
+	const advice = ` continues on the server; run the same command again to wait for it, or cancel it with "trellis deploy --cancel --app sandbox"`
+	interrupt("deployment 2"+advice, "deploy")
+	interrupt("deployment 2"+advice, "deploy")
+	interrupt("Waiting for deployment 2 ", "deploy", "--yes")
+	f.expect(`change +listings +running`, "migrations", "list")
+	f.expect(`failed: --cancel can be combined`, "deploy", "--cancel", "--yes")
+	f.expect(`^Canceled deployment 2 `, "deploy", "--cancel")
+	f.expectBody(f.App+"/listings/n7", `"price":7`)
+
+	interrupt("deployment 3"+advice, "deploy")
+	var polls atomic.Int32
+	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/deployments/3") && polls.Add(1) == 1 {
+			f.request(200, "DELETE", f.App+"/brakes/on", "")
+			http.Error(w, "failover", http.StatusBadGateway)
+			return
+		}
+		f.proxy.ServeHTTP(w, r)
+	})
+	f.expect(`changed 1001 of 1001 .*Deployment 3 .*Release 1 .*ok$`, "deploy")
+	f.expectBody(f.App+"/listings/n7", `"amount":7`)
 }
 
 // writeRename writes a project whose listings require the property p<n> instead of p<n-1>.
@@ -95,7 +144,7 @@ func (f *deployFixture) writeRename(n int) {
 	f.write("public/index.html", fmt.Sprint(n))
 	code := "import { migration } from 'trellis'\n"
 	for i := range n + 1 {
-		code += fmt.Sprintf("export const rename%d = migration({ collection: 'listings' }, (ctx, { p%d: old, ...rest }) => ({ p%[1]d: old, ...rest }))\n", i, max(i-1, 0))
+		code += fmt.Sprintf("export const rename%d = migration({ collection: 'listings' }, (ctx, { p%d: old, ...rest }) => ({ ...rest, p%[1]d: old }))\n", i, max(i-1, 0))
 	}
 	f.write("functions/index.ts", code)
 }
@@ -115,7 +164,7 @@ func TestProjectRenameSurvivesInterruptions(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var requests atomic.Int32
 		f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
-			if int(requests.Add(1)) != (n+1)/2 || r.Method == "DELETE" {
+			if int(requests.Add(1)) != (n+1)/2 {
 				f.proxy.ServeHTTP(w, r)
 				return
 			}
@@ -141,31 +190,8 @@ func TestProjectRenameSurvivesInterruptions(t *testing.T) {
 				t.Fatalf("interruption %d: got %s, want %s", n, got, want)
 			}
 		}
-		f.expect(`ok$`, "diff", "trellis.yaml")
+		f.expect(`ok$`, "diff")
 	}
-}
-
-func TestProjectRenameReportsLateWrites(t *testing.T) {
-	f := newDeployFixture(t)
-	f.writeRename(0)
-	f.expect(`ok$`, "deploy")
-	f.request(200, "POST", f.App+"/listings", `{"name":"a","p0":7}`)
-	f.writeRename(1)
-	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
-		switch r.Method + " " + strings.TrimPrefix(r.URL.Path, deployedApp) {
-		case "PUT /functions": // A new client updates an entity that has not been migrated.
-			f.request(200, "PUT", f.App+"/listings/a", `{"p1":8}`)
-			f.request(400, "PUT", f.App+"/listings/a", `{"p1":"text"}`)
-		case "PUT /site": // An old client writes after the migration.
-			f.request(200, "POST", f.App+"/listings", `{"name":"b","p0":7}`)
-		}
-		f.proxy.ServeHTTP(w, r)
-	})
-	f.expect(`Release 2 .*1 of 2 entities.*failed: .*migrations rerun rename1 --app sandbox"`, "deploy")
-	f.request(200, "PUT", f.App+"/listings/b", `{"title":"lamp"}`)
-	f.expect(`ok$`, "migrations", "rerun", "rename1")
-	f.expect(`^[^!]*ok$`, "deploy")
-	f.request(400, "POST", f.App+"/listings", `{"p0":7}`)
 }
 
 func TestMigrationDryRunUsesNewSettings(t *testing.T) {
@@ -177,7 +203,7 @@ func TestMigrationDryRunUsesNewSettings(t *testing.T) {
 	f.writeRename(1)
 	const closed = "{additionalProperties: false, properties: {p1: {}}}"
 	f.writeSchema(closed, strings.Replace(assignedProperties, "owner", "editor", 1))
-	f.expect(`1 of 1 entities would.*properties 'owner' not allowed`, "diff")
+	f.expect(`1 of 1 entities .*properties 'owner' not allowed`, "diff")
 	f.writeSchema(closed, strings.Replace(assignedProperties, "owner", "editor: '${user}', owner", 1))
 	f.expect(`^[^!]*ok$`, "deploy")
 }
@@ -189,14 +215,13 @@ func TestProjectRenameWithTwoMigrations(t *testing.T) {
 	f.request(200, "POST", f.App+"/listings", `{"p0":7}`)
 	f.writeRename(1)
 	f.writeSchema("{required: [p0]}", "") // The stored entity is valid, but not after its migration.
-	f.expect(`even with --yes.*1 of 1 entities would become invalid.*not confirmed`, "deploy")
+	f.expect(`1 of 1 entities .*missing property 'p0'.*nothing was changed`, "deploy", "--yes")
 	f.writeRename(2)
-	f.expect(`^[^!]*! collections.listings: writes are not validated[^!]*not confirmed`, "deploy")
-	f.expect(`Migration rename2 changed 1 .*ok$`, "deploy", "--yes")
+	f.expect(`^[^!]*Migrations changed 1 of 1 entities in listings\nDeployment.*ok$`, "deploy")
 	f.expect(`ok$`, "diff")
 }
 
-func TestProjectRenameKeepsProtections(t *testing.T) {
+func TestProjectRenameMovesProtections(t *testing.T) {
 	f := newDeployFixture(t)
 	const (
 		closed   = "{additionalProperties: false, properties: {name: {}, title: {}, paid0: {}, paid1: {}, sku0: {}, sku1: {}}}"
@@ -212,24 +237,40 @@ func TestProjectRenameKeepsProtections(t *testing.T) {
 	f.writeSchema(closed, strings.ReplaceAll(settings, "0", "1"))
 	f.write("functions/rename.ts", fmt.Sprintf(declare, "rename", "(ctx, e) => Object.fromEntries(Object.entries(e).map(([k, v]) => [k.replace('0', '1'), v]))"))
 	f.write("functions/index.ts", "export * from './rename'\nexport * from './first'")
-	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == "PUT" && r.URL.Path == deployedApp+"/functions" {
-			http.Error(w, "interrupted", http.StatusBadGateway)
-			return
-		}
-		f.proxy.ServeHTTP(w, r)
-	})
-	f.expect(`^[^!]*rename is declared before first[^!]*! collections.listings: the default of cost1[^!]*! collections.listings: the new rules[^!]*interrupted`, "deploy", "--yes")
-	if a, err := f.Do("GET", f.App+"/listings/a", "", ""); err != nil || a.Status != 200 || strings.Contains(a.Body, "cost0") {
+	f.expect(`failed: .*not confirmed.*"trellis diff --app sandbox".*--yes`, "deploy")
+	f.expect(`^[^!]*rename is declared before first[^!]*changed 2 of 2[^!]*ok$`, "deploy", "--yes")
+	if a, err := f.Do("GET", f.App+"/listings/a", "", ""); err != nil || a.Status != 200 || strings.Contains(a.Body, "cost") {
 		t.Errorf("guest read: got %v %s", err, a.Body)
 	}
-	for body, want := range map[string]int{`{"paid0":3}`: 401, `{"by0":"me"}`: 401, `{"title":"lamp"}`: 200} {
+	for body, want := range map[string]int{`{"paid1":3}`: 401, `{"by1":"me"}`: 401, `{"title":"lamp"}`: 200} {
 		if a, err := f.Do("PUT", f.App+"/listings/a", "", body); err != nil || a.Status != want {
 			t.Errorf("guest update %s: got %v %s, want %d", body, err, a.Body, want)
 		}
 	}
-	f.intercept.Store(nil)
-	f.expect(`^[^!]*! collections.listings: the default of cost1[^!]*rename changed 2 of 2[^!]*ok$`, "deploy", "--yes")
 	f.expect(`ok$`, "diff")
 	f.request(400, "POST", f.App+"/listings", `{"sku1":"x"}`)
+}
+
+// TestTypesAreGeneratedBeforeTheSiteIsBuilt uses a build command that, like a type check, fails
+// unless the types have the property that the front end uses.
+func TestTypesAreGeneratedBeforeTheSiteIsBuilt(t *testing.T) {
+	f := newDeployFixture(t)
+	writeProject := func(property string) {
+		f.writeSchema(fmt.Sprintf("{additionalProperties: false, required: [%s], properties: {name: {}, %[1]s: {type: number}}}", property),
+			fmt.Sprintf("site: {dir: public, build: 'grep \"%s: number\" trellis-app.d.ts > public/index.html'}", property))
+	}
+	f.write("public/index.html", "")
+	writeProject("price")
+	f.expect(`ok$`, "deploy")
+	f.addListings(2)
+	writeProject("amount")
+	f.writeMigration(renamePrice)
+	f.expect(`changed 2 of 2.*Release 2 .*ok$`, "deploy")
+	f.expect(`ok$`, "deploy", "functions")
+	if text, err := os.ReadFile("functions/trellis.d.ts"); !strings.Contains(string(text), `import("../trellis-app.js").Collections`) {
+		t.Errorf("the functions do not use the project's types: %v", err)
+	}
+
+	f.write("trellis-app.d.ts", "amount: number")
+	f.expect(`warning: trellis-app.d.ts: file was not generated by Trellis.*ok$`, "deploy")
 }

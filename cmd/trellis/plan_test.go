@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -91,72 +93,148 @@ func (f *deployFixture) expect(pattern string, args ...string) {
 
 func TestDuplicatesStopADeploymentBeforeItsFirstChange(t *testing.T) {
 	f := newDeployFixture(t)
-	// The duplicates are on different pages. Entities without a scalar value are exempt.
-	f.request(200, "POST", f.App+"/listings", `[{"sku":"A1 ","size":1},{"sku":[1],"size":1},{"sku":[1],"size":1}]`)
-	f.request(200, "POST", f.App+"/listings", "["+strings.Repeat("{},", 998)+`{"name":"last","SKU":"a1","size":1.0}]`)
-	f.writeSchema("{}", "    unique: [[Sku, size]]\n  drafts:\n    unique: [[sku]]\n")
-	const failure = `failed: .*key \[sku, size\] of collection listings has duplicates`
+	// The collection is so large that the command must poll. Entities without a value are exempt.
+	f.request(200, "POST", f.App+"/listings", `[{"sku":"A1 ","size":1},{"size":1},{"size":1}]`)
+	f.request(200, "POST", f.App+"/listings", "["+strings.Repeat("{},", 998)+`{"name":"last","sku":"a1","size":1.0}]`)
+	f.writeSchema("{}", "    unique: [[sku, size]]\n  drafts:\n    unique: [[sku]]\n")
+	const failure = `! 1 of 1002 entities .*listings/[\da-f-]{36}: [^\n]*sku.*failed: .*nothing was changed`
 	f.expect(failure, "diff")
 	f.expect(failure, "deploy", "--yes")
 	if config := f.request(200, "GET", deployedApp+"/config", ""); strings.Contains(config, "drafts") {
 		t.Errorf("the rejected deployment changed the settings to %s", config)
 	}
 	f.request(200, "PUT", f.App+"/listings/last", `{"size":2}`)
-	f.expect(`for duplicates.*ok$`, "deploy", "--yes")
-	if out := f.run(t.Context(), "diff"); strings.Contains(out, "duplicates") {
-		t.Errorf("an existing key was checked again: %s", out)
+	f.expect(`^[^!]*ok$`, "deploy")
+	f.expect(`ok$`, "diff")
+}
+
+// writeMigration declares one migration with the given arguments.
+func (f *deployFixture) writeMigration(arguments string) {
+	f.write("functions/index.ts", "import { migration } from 'trellis'\nexport const change = migration("+arguments+")")
+}
+
+const renamePrice = "{ collection: 'listings', rename: { price: 'amount' } }"
+
+// addListings creates n listings whose prices count from 0.
+func (f *deployFixture) addListings(n int) {
+	var list []string
+	for i := range n {
+		list = append(list, fmt.Sprintf(`{"name":"n%d","price":%[1]d}`, i))
+	}
+	for chunk := range slices.Chunk(list, 1000) {
+		f.request(200, "POST", f.App+"/listings", "["+strings.Join(chunk, ",")+"]")
 	}
 }
 
-// writeGuideMigration adds a migration that renames price to amount, as in the guide.
-func (f *deployFixture) writeGuideMigration() {
-	f.write("functions/index.ts", `import { migration } from 'trellis'
-export const rename = migration({ collection: 'listings' }, (ctx, { price, ...rest }) => ({ amount: price, ...rest }))`)
+// expectBody checks that the response to a GET request contains want.
+func (f *deployFixture) expectBody(path, want string) {
+	f.t.Helper()
+	if got := f.request(200, "GET", path, ""); !strings.Contains(got, want) {
+		f.t.Errorf("GET %s: got %.500s, want %s", path, got, want)
+	}
 }
 
-func TestNewDefaultDoesNotReplaceARenamedValue(t *testing.T) {
+func TestDefaultAndSequenceAreRenamedWithTheirProperty(t *testing.T) {
+	for setting, want := range map[string]string{"defaults: {price: 7}": `"amount":7`, "sequences: {price: {}}": `"amount":3`} {
+		t.Run(setting, func(t *testing.T) {
+			f := newDeployFixture(t)
+			f.writeSchema("{additionalProperties: false, properties: {name: {}}}", "    "+setting)
+			f.expect(`ok$`, "deploy")
+			f.request(200, "POST", f.App+"/listings", `[{},{}]`)
+			f.writeSchema("{additionalProperties: false, properties: {name: {}}}", "    "+strings.Replace(setting, "price", "amount", 1))
+			f.writeMigration(renamePrice)
+			f.expect(`^[^!]*\+ migrations.change: listings.*changed 2 of 2 entities in listings.*ok$`, "deploy", "--yes")
+			f.expect(`change +listings +finished +2 +2\n`, "migrations", "list")
+			f.request(200, "POST", f.App+"/listings", `{"name":"third"}`)
+			f.expectBody(f.App+"/listings/third", want)
+		})
+	}
+}
+
+// TestFailedMigrationChangesNothing covers a build that the request awaits, and one that the command
+// must poll.
+func TestFailedMigrationChangesNothing(t *testing.T) {
+	for _, size := range []int{500, 1001} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			f := newDeployFixture(t)
+			f.addListings(size)
+			failure := fmt.Sprintf(`! 1 of %d entities .*listings/[\da-f-]{36}: `, size)
+
+			// The last entity receives the same slug as the first.
+			f.writeSchema("{}", "    unique: [[slug]]\nsite: {dir: public}")
+			f.write("public/index.html", "home")
+			f.writeMigration(fmt.Sprintf("{ collection: 'listings' }, (ctx, e) => ({ ...e, slug: 's' + e.price %% %d })", size-1))
+			f.expect(failure+`.*slug.*failed: the dry run failed`, "diff")
+			f.expect(failure+`.*slug.*failed: deployment \d+ failed, and nothing was changed`, "deploy", "--yes")
+
+			f.writeMigration(fmt.Sprintf("{ collection: 'listings' }, (ctx, e) => { if (e.price === %d) throw new Error('too dear'); e.slug = e.name }", size-1))
+			f.expect(failure+`.*too dear.*failed: deployment \d+ failed`, "deploy", "functions")
+
+			for _, path := range []string{f.App + "/listings?limit=1000", deployedApp + "/config", deployedApp + "/functions/migrations"} {
+				if got := f.request(200, "GET", path, ""); strings.Contains(got, "slug") || strings.Contains(got, `"change"`) {
+					t.Errorf("GET %s: a failed deployment had an effect: %.300s", path, got)
+				}
+			}
+			f.expectBody(deployedApp+"/site", `"releases":[]`)
+		})
+	}
+}
+
+// TestCommandsMakeNoNeedlessRequests checks the requests that cost a build or store a release.
+func TestCommandsMakeNoNeedlessRequests(t *testing.T) {
 	f := newDeployFixture(t)
-	f.writeSchema("{required: [price]}", "    defaults: {price: 0}")
-	f.expect(`ok$`, "deploy")
-	f.request(200, "POST", f.App+"/listings", `{"name":"first"}`)
-	f.writeSchema("{required: [amount]}", "    defaults: {amount: 0}")
-	f.writeGuideMigration()
+	f.addListings(1)
+	f.writeSchema("{required: [amount]}", "site: {dir: public}")
+	f.write("public/index.html", "home")
+	writes := make(chan string, 100)
 	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == "PUT" && r.URL.Path == deployedApp+"/functions" { // The transition has started.
-			f.request(200, "POST", f.App+"/listings", `{"name":"old","price":900}`)
+		if r.Method != "GET" {
+			writes <- strings.TrimPrefix(r.URL.Path, deployedApp) + " " + r.URL.Query().Get("dryRun")
 		}
 		f.proxy.ServeHTTP(w, r)
 	})
-	f.expect(`the default of amount applies only after.*changed 2 of 2.*ok$`, "deploy", "--yes")
-	for name, want := range map[string]string{"old": `"amount":900`, "new": `"amount":0`} {
-		if got := f.request(200, "PUT", f.App+"/listings/"+name, `{"seen":true}`); !strings.Contains(got, want) {
-			t.Errorf("got %s, want %s", got, want)
+	expectWrites := func(want ...string) {
+		t.Helper()
+		var got []string
+		for len(writes) > 0 {
+			got = append(got, <-writes)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("got the requests %q, want %q", got, want)
 		}
 	}
+	f.expect(`~ site: 1 added.*failed`, "diff")
+	expectWrites("/site/check ", "/deployments true")
+	f.expect(`not confirmed`, "deploy")
+	expectWrites("/site/releases ", "/deployments false")
+	f.expect(`Release 1 .*ok$`, "deploy", "--yes")
+	expectWrites("/site/releases ", "/deployments false")
 }
 
-func TestSequenceCannotStartDuringAMigration(t *testing.T) {
+func TestDeployWaitsForIndexes(t *testing.T) {
 	f := newDeployFixture(t)
-	f.writeSchema("{}", "    sequences: {price: {}}")
-	f.expect(`ok$`, "deploy")
-	f.request(200, "POST", f.App+"/listings", `[{},{}]`)
-	f.writeGuideMigration()
-	f.writeSchema("{}", "    sequences: {amount: {}}")
-	f.expect(`failed: .*sequences.* deploy the migration first$`, "deploy", "--yes")
-	f.writeSchema("{}", "")
-	f.expect(`changed 2 of 2.*ok$`, "deploy", "--yes")
-	f.writeSchema("{}", "    sequences: {amount: {}}")
-	f.expect(`ok$`, "deploy")
-	if got := f.request(200, "POST", f.App+"/listings", `{"name":"third"}`); !strings.Contains(got, `"amount":3`) {
-		t.Errorf("got %s, want the number 3", got)
-	}
+	f.addListings(1000)
+	f.writeSchema("{}", "    indexes: [[price, name]]")
+	f.expect(`up to date\nok$`, "deploy")
+	f.expectBody(f.App+"/listings/_settings", `"state":"ready"`)
+}
+
+func TestEnvironmentVariablesTakePrecedence(t *testing.T) {
+	f := newDeployFixture(t)
+	t.Setenv("TITLE", "process")
+	t.Setenv("NOTE", "process")
+	f.writeSchema("{title: '${env:TITLE} ${env:NOTE}'}", "environments:\n  local: {vars: {TITLE: 010}}\n"+
+		"  live: {url: '"+os.Getenv("TRELLIS_URL")+"', org: acme, app: shop, vars: {TITLE: live, NOTE: ''}}")
+	f.expect(`"010 process".*ok$`, "deploy")
+	f.expect(`"010 process" -> "live "`, "diff", "--env", "live")
+	f.expect(`"010 process" -> "live ".*ok$`, "apply", "trellis.yaml", "--env", "live")
 }
 
 func TestInvalidatingSchemaNeedsConfirmation(t *testing.T) {
 	f := newDeployFixture(t)
 	f.request(200, "POST", f.App+"/listings", `[{"name":"a","price":1},{"price":2,"amount":2},{}]`)
 	f.writeSchema("{required: [price]}", "")
-	f.expect(`1 of 3 entities.*ok$`, "deploy", "--yes")
+	f.expect(`ok$`, "deploy", "--yes")
 	// An entity that is already invalid does not count.
 	f.writeSchema("{required: [price], properties: {title: {maxLength: 9}, a: {}, b: {}}}", "")
 	f.expect(`^[^!]*ok$`, "deploy")
@@ -169,7 +247,6 @@ func TestInvalidatingSchemaNeedsConfirmation(t *testing.T) {
 	f.expect(plan+".*--yes", "apply", "trellis.yaml")
 	const config = `{"version":1,"access":"open","collections":{"listings":{"schema":{"required":["amount"]}}}}`
 	f.request(409, "PUT", deployedApp+"/config", config)
-	f.request(400, "PUT", deployedApp+"/config?cursor=0.zebras", config)
 	f.request(200, "PUT", f.App+"/listings/a", `{"title":"lamp"}`)
 }
 
@@ -211,41 +288,4 @@ func TestFirstDeploymentSuggestsNextSteps(t *testing.T) {
 	expectCommand(t, "", "deploy --env live", "!secrets set B --env live")
 	expectCommand(t, "b", "secrets set B --env live --create", "")
 	expectCommand(t, "", "deploy --env live", "is up to date")
-}
-
-func TestDeploymentsDetectConcurrentChanges(t *testing.T) {
-	f := newDeployFixture(t)
-	f.writeSchema("{type: object}", "")
-	const lock = deployedApp + "/deploy-lock?id=other"
-	f.request(200, "PUT", lock, "")
-	var attempts atomic.Int32
-	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/deploy-lock") && attempts.Add(1) == 2 {
-			f.request(200, "DELETE", lock, "")
-		}
-		if r.URL.Query().Has("allowDestructive") {
-			f.request(200, "DELETE", lock, "") // This must not release the command's lock.
-			f.request(409, "PUT", lock, "")
-			f.request(200, "PUT", f.App+"/listings/_settings", `{"hidden":["cost"]}`)
-		}
-		f.proxy.ServeHTTP(w, r)
-	})
-	f.expect(`^Waiting for another deployment.*failed: the settings were changed concurrently`, "deploy")
-	f.request(409, "PUT", lock+"&renew=true", "")
-	f.request(200, "PUT", lock, "")
-}
-
-func TestDeployOnePartWithoutSpace(t *testing.T) {
-	f := newDeployFixture(t)
-	f.writeSchema("{type: object}", "")
-	f.write("public/index.html", "home")
-	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/deploy-lock") {
-			http.Error(w, `{"error":"disk_full"}`, http.StatusServiceUnavailable)
-			return
-		}
-		f.proxy.ServeHTTP(w, r)
-	})
-	f.expect(`without the deployment lock.*ok$`, "apply", "trellis.yaml", "--prune")
-	f.expect(`Release 1 .*ok$`, "deploy", "public", "--site")
 }

@@ -44,3 +44,28 @@ func TestTypesCommandGeneratesEntityTypes(t *testing.T) {
 		}
 	}
 }
+
+func TestProjectTypesNeedNoServer(t *testing.T) {
+	enterProject(t, `version: 1
+autoCreateCollections: false
+branding: {displayName: '${env:UNSET}'}
+collections:
+  Note:
+    stamp: {owner: '${user}'}
+    schema: {$ref: '#/$defs/note', $defs: {note: {additionalProperties: false, required: [text], properties: {text: {type: string}}}}}
+  tags:
+    references: {board: {collection: boards}}
+    schema: {anyOf: [{additionalProperties: false}, {$ref: '#/anyOf/1'}]}
+  drafts:
+`)
+	t.Setenv("TRELLIS_URL", "http://127.0.0.1:1")
+	for _, want := range []string{
+		"  boards: Board;\n", "  notes: Note;\n", "  users: User;\n  /**", "[exhaustive: symbol]: never;",
+		"  readonly owner?: string;\n  text: string;\n  readonly metadata:",
+		"  board?: string;\n  [name: string]: any;\n", "Draft extends Entity {\n  [name: string]: any;\n}",
+	} {
+		expectCommand(t, "", "types", want)
+	}
+	expectCommand(t, "", "types --lang go", "type Note struct")
+	expectCommand(t, "", "types --app other", "!missing credentials")
+}

@@ -155,6 +155,15 @@ func appendJSONString(dst []byte, text string) []byte {
 	return append(dst, encodeValue(text)...)
 }
 
+// encodeValue encodes a value that was decoded from JSON, which cannot fail.
+func encodeValue(value any) json.RawMessage {
+	var b bytes.Buffer
+	encoder := json.NewEncoder(&b)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(value)
+	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
+}
+
 // locate adds the file name and line to an error from the server. The server starts its message
 // with the path of the invalid setting, and quotes an unknown key below that path.
 func (f *configFile) locate(err error) error {
@@ -240,21 +249,42 @@ func yamlString(value string) *yaml.Node {
 	return n
 }
 
-// projectSettings reads the application settings of the project file. If local is true, the local
-// secrets supply the variables that the process's environment lacks.
-func projectSettings(p *client.Project, local bool) (*configFile, error) {
+// variableLookup returns a function that looks up a variable in the vars of a project's environment,
+// then in the process's environment, and then in secrets. p and secrets may be nil.
+func variableLookup(p *client.Project, env string, secrets map[string]string) func(name string) (string, bool) {
+	var vars map[string]string
+	if p != nil {
+		vars = p.Environments[env].Vars
+	}
+	return func(name string) (string, bool) {
+		if value, ok := vars[name]; ok {
+			return value, true
+		}
+		if value, ok := os.LookupEnv(name); ok {
+			return value, true
+		}
+		value, ok := secrets[name]
+		return value, ok
+	}
+}
+
+func readConfigFile(name string, lookup func(variable string) (string, bool)) (*configFile, error) {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
+	}
+	return parseConfigFile(name, text, lookup)
+}
+
+// projectSettings reads the application settings of the project file for the environment env. If
+// local is true, the local secrets also supply variables.
+func projectSettings(p *client.Project, env string, local bool) (_ *configFile, err error) {
 	var secrets map[string]string
-	text, err := os.ReadFile(p.File())
-	if err == nil && local {
+	if local {
 		secrets, err = p.LocalSecrets()
 	}
 	if err != nil {
 		return nil, err
 	}
-	return parseConfigFile(p.File(), text, func(name string) (value string, ok bool) {
-		if value, ok = os.LookupEnv(name); !ok {
-			value, ok = secrets[name]
-		}
-		return value, ok
-	})
+	return readConfigFile(p.File(), variableLookup(p, env, secrets))
 }

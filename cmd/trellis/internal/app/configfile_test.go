@@ -29,10 +29,10 @@ func TestLocalSecrets(t *testing.T) {
 	if got, err := p.LocalSecrets(); !maps.Equal(got, map[string]string{"PLAIN": "a=b#c", "DOUBLE": "a\nb", "SINGLE": `a\n #`}) {
 		t.Errorf("got %q, %v", got, err)
 	}
-	if got, err := projectSettings(p, true); err != nil || string(got.json) != `{"access":"a=b#c","teams":{"site":1}}` {
+	if got, err := projectSettings(p, client.LocalEnvironment, true); err != nil || string(got.json) != `{"access":"a=b#c","teams":{"site":1}}` {
 		t.Errorf("got %v, %v", got, err)
 	}
-	if _, err := projectSettings(p, false); err == nil {
+	if _, err := projectSettings(p, client.LocalEnvironment, false); err == nil {
 		t.Error("a local secret was used for another environment")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,6 +37,17 @@ func isTransient(err error) bool {
 		return failed.Status == http.StatusTooManyRequests || failed.Status >= http.StatusBadGateway
 	}
 	return err != nil
+}
+
+// hasStatus reports whether err is an error response with the given status.
+func hasStatus(err error, status int) bool {
+	rejected, ok := errors.AsType[*client.RequestError](err)
+	return ok && rejected.Status == status
+}
+
+// isUnavailable is like [isTransient], but is false for an error that no request has caused.
+func isUnavailable(err error) bool {
+	return errors.As(err, new(*url.Error)) || errors.As(err, new(*client.RequestError)) && isTransient(err)
 }
 
 // waitFor waits for the duration d. It returns false if ctx is canceled first.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/bundle"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
@@ -47,7 +46,7 @@ nothing. It adds its patterns to an existing .gitignore.`,
 
 func initProject(dir string) error {
 	// Existing directories also conflict, because their files would be deployed with the new ones.
-	for _, name := range []string{client.ProjectFileName, "functions", "public"} {
+	for _, name := range []string{client.ProjectFileName, "functions", "public", appTypesFile} {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
 			return fmt.Errorf(`%s already exists, so nothing was changed; use a new directory, as in "trellis init backend"`, filepath.Join(dir, name))
 		}
@@ -59,7 +58,12 @@ func initProject(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(extendGitignore(filepath.Join(dir, ".gitignore")), bundle.WriteTypes(filepath.Join(dir, "functions")))
+	p := &client.Project{Dir: dir}
+	settings, err := projectSettings(p, client.LocalEnvironment, false)
+	if err != nil {
+		return err
+	}
+	return errors.Join(extendGitignore(p.Path(".gitignore")), writeAppTypes(p, settings), writeFunctionTypes(p, p.FunctionsDir()))
 }
 
 // extendGitignore appends the missing [ignoredFiles] to the file at path, which need not exist.

@@ -19,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/cmd/trellis/internal/bundle"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // deployOptions holds the flags that the commands apply and deploy share.
@@ -32,15 +33,19 @@ func addDeployFlags(cmd *cobra.Command) *deployOptions {
 	return &o
 }
 
-// deployment makes an application match local files. It plans, which validates every part and
-// compares it with the server's state, and then executes the differences. It stores no progress, so
-// a new deployment completes an interrupted one. A value must be used only once.
+// maxDeployAttempts is the number of times that a deployment is submitted if others interfere.
+const maxDeployAttempts = 4
+
+// deployment makes an application match local files. It collects the parts and submits them in one
+// request; the server validates them, builds them and activates them together. A value must be used
+// only once.
 type deployment struct {
 	*functionsClient
 	deployOptions
 	cmd         *cobra.Command
+	confirm     func() bool // asks the user about destructive changes; nil if no user can be asked
 	isProject   bool
-	unattended  bool // never prompt for confirmation
+	unattended  bool // whether a changed file, rather than the user, has started the deployment
 	buildFailed bool // whether the functions could not be bundled
 
 	// Each part is optional.
@@ -50,32 +55,33 @@ type deployment struct {
 	site      string   // directory of the built site
 	hosts     []string // host names to approve for the site
 
-	// The remaining fields hold the plan.
-	differs     bool
-	risky       bool // whether the plan must be confirmed
-	config      *configPlan
-	transition  []byte   // settings that apply while migrations run; nil if none are needed
-	deferred    []string // paths of the settings that have transitional values
-	migrations  []string // names of the unfinished migrations
-	bundle      bundleInfo
-	archive     *os.File
-	release     uint64 // number of the site's active release
-	siteChanged bool
+	archive     *os.File // files of the site
+	upload      siteUpload
+	planPrinted bool
 }
 
 func newDeployment(cmd *cobra.Command, c *functionsClient) *deployment {
 	return &deployment{functionsClient: c, cmd: cmd}
 }
 
-// addProject adds all parts of a project. If build is true, it runs the site's build command.
+// addProject adds all parts of a project, and updates its generated types. If build is true, it
+// then runs the site's build command.
 func (d *deployment) addProject(p *client.Project, build bool) (err error) {
 	if p == nil {
 		return cmp.Or(d.ProjectErr, client.ErrNoProject)
 	}
 	local := d.Env == client.LocalEnvironment && client.IsLoopbackURL(d.URL) // TRELLIS_URL can name any server.
 	d.isProject, d.create, d.secrets, d.site = true, d.create || local, p.Secrets, p.SiteDir()
-	if d.settings, err = projectSettings(p, local); err == nil && p.FunctionsDir() != "" {
-		err = d.addFunctions(p.FunctionsDir())
+	d.settings, err = projectSettings(p, d.Env, local)
+	if err == nil {
+		err = writeAppTypes(p, d.settings)
+	}
+	if errors.Is(err, errNotGenerated) {
+		d.warn(err.Error())
+		err = nil
+	}
+	if err == nil && p.FunctionsDir() != "" {
+		err = d.addFunctions(p, p.FunctionsDir())
 	}
 	if err != nil || !build || p.Site.Build == "" {
 		return err
@@ -94,79 +100,195 @@ func (d *deployment) addProject(p *client.Project, build bool) (err error) {
 	return nil
 }
 
-// report prints a line of the plan. A deployment of only functions or a site prints no plan.
-func (d *deployment) report(format string, args ...any) {
-	if d.differs = true; d.settings != nil {
-		fmt.Fprintln(d.cmd.OutOrStdout(), client.EscapeLine(fmt.Sprintf(format, args...)))
-	}
+func (d *deployment) addConfigFile(name string) (err error) {
+	d.settings, err = readConfigFile(name, variableLookup(d.Project, d.Env, nil))
+	return err
 }
 
-func (d *deployment) warn(warnings ...string) {
-	for _, warning := range warnings {
-		fmt.Fprintln(d.cmd.ErrOrStderr(), "warning:", client.EscapeLines(warning))
+// addFunctions bundles the functions in dir. p is the current project, or nil.
+func (d *deployment) addFunctions(p *client.Project, dir string) error {
+	err := writeFunctionTypes(p, dir)
+	if err == nil {
+		d.functions, err = bundle.Build(dir)
 	}
+	d.buildFailed = err != nil
+	if err == nil {
+		d.warn(d.functions.Warnings...)
+	}
+	return err
 }
 
-// diff prints the plan, and returns client.ErrReported if it is not empty.
+// diff makes a dry run, and returns client.ErrReported if the deployment would change anything. It
+// stores no site release.
 func (d *deployment) diff(ctx context.Context) error {
 	remove, err := d.archiveSite()
 	defer remove()
 	if err != nil {
 		return err
 	}
-	if _, _, err = d.fetchConfig(ctx); d.create && hasStatus(err, http.StatusNotFound) {
-		d.report("+ application %s/%s", d.Org, d.App)
+	_, _, err = d.fetchConfig(ctx)
+	switch missing := hasStatus(err, http.StatusNotFound); {
+	case missing && d.create:
+		d.printf("+ application %s/%s", d.Org, d.App)
 		d.warn("the server has not validated the project, because the application does not exist yet")
 		return client.ErrReported
-	} else if hasStatus(err, http.StatusNotFound) && d.isProject {
+	case missing && d.isProject:
 		return d.explainMissingApplication(err)
-	} else if err != nil {
+	case err == nil:
+		err = d.checkSecrets(ctx)
+	}
+	if err == nil {
+		err = d.uploadSite(ctx, "/check")
+	}
+	if err != nil {
 		return err
 	}
-	if err = d.plan(ctx); err == nil && d.differs {
+	result, err := d.dryRun(ctx)
+	if err == nil && (len(result.Changes)+len(result.Migrations) > 0 || d.upload.hasChanges()) {
 		return client.ErrReported
 	}
 	return err
 }
 
-// run plans the deployment, asks for confirmation if necessary, and executes the plan.
+// run deploys the parts, and prints the result. It first waits for a conflicting deployment.
 func (d *deployment) run(ctx context.Context) error {
 	remove, err := d.archiveSite()
 	defer remove()
 	if err == nil && d.settings != nil {
 		err = d.ensureApplication(ctx)
 	}
+	if err == nil {
+		err = d.checkSecrets(ctx)
+	}
 	if err != nil {
 		return err
 	}
-	return d.withLock(ctx, func(ctx context.Context) error {
-		if err := d.plan(ctx); err != nil {
+	for attempt := 1; ; attempt++ {
+		result, err := d.deploy(ctx)
+		if err == nil {
+			return d.finish(ctx, result)
+		}
+		if attempt == maxDeployAttempts || !mayBeContention(err) {
 			return err
 		}
-		if d.risky && !d.confirmed() {
-			hint := d.confirmationHint()
-			if d.config != nil && slices.ContainsFunc(d.config.Invalidated, func(e invalidatedEntities) bool { return e.Count > 0 }) {
-				hint = "convert the invalid entities with a data migration (see the guides at " + strings.TrimSuffix(d.URL, "/") + "/docs), or " + hint
-			}
-			return fmt.Errorf("destructive changes were not confirmed, so nothing was changed; %s to apply the changes", hint)
+		if err := d.awaitPending(ctx); err != nil {
+			return err
 		}
-		err := d.execute(ctx)
-		if d.isProject && err != nil {
-			return fmt.Errorf("%w\nThe deployment is incomplete. It is safe to deploy again", err)
-		} else if d.isProject {
-			fmt.Fprintf(d.cmd.OutOrStdout(), "%s/%s is up to date\n", d.Org, d.App)
-		}
-		return err
-	})
+	}
 }
 
-func (d *deployment) confirmed() bool { return d.yes || !d.unattended && confirm(d.cmd) }
-
-func (d *deployment) confirmationHint() string {
-	if d.unattended {
-		return `run "trellis deploy --yes` + d.AppFlags + `"`
+// finish prints the result of an active deployment, and waits for its indexes.
+func (d *deployment) finish(ctx context.Context, result *deploymentResult) error {
+	d.printActivated(ctx, result)
+	err := d.awaitAllIndexes(ctx)
+	if err == nil && !d.isSiteOnly() {
+		d.printf("%s/%s is up to date", d.Org, d.App)
 	}
-	return "use --yes"
+	return err
+}
+
+func (d *deployment) isSiteOnly() bool { return d.settings == nil && d.functions == nil }
+
+// deploy uploads the site and submits the deployment. Because a dry run costs as much as a build,
+// it makes one only to show the user what to confirm.
+func (d *deployment) deploy(ctx context.Context) (*deploymentResult, error) {
+	if err := d.uploadSite(ctx, "/releases"); err != nil {
+		return nil, err
+	}
+	// Approve first, so that a caller who is not the superuser activates nothing.
+	for _, host := range d.hosts {
+		if err := d.approveHost(d.cmd, host); err != nil {
+			return nil, err
+		}
+	}
+	if d.confirm != nil && d.settings != nil && !d.yes {
+		return d.deployInteractively(ctx)
+	}
+	if err := d.checkUnattendedMigrations(ctx); err != nil {
+		return nil, err
+	}
+	result, err := d.submit(ctx, submission{allowDestructive: d.yes})
+	switch {
+	case hasCode(err, fault.ConfirmationRequired):
+		return nil, d.unconfirmed(d.reviewAdvice())
+	case err != nil:
+		return nil, err
+	case result.needsConfirmation():
+		return nil, d.unconfirmed(d.migrationAdvice())
+	}
+	return result, result.err()
+}
+
+// deployInteractively submits the deployment, and submits it again if it needs confirmation and the
+// user gives it. The confirmation applies only to the settings that the user has seen.
+func (d *deployment) deployInteractively(ctx context.Context) (*deploymentResult, error) {
+	_, etag, err := d.fetchConfig(ctx)
+	if err != nil {
+		return nil, err
+	}
+	result, err := d.submit(ctx, submission{})
+	if hasCode(err, fault.ConfirmationRequired) { // The server has not examined the entities yet.
+		result, err = d.dryRun(ctx)
+	} else if err == nil && !result.needsConfirmation() {
+		return result, result.err()
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !d.confirm() {
+		if result.needsConfirmation() {
+			return nil, d.unconfirmed(d.migrationAdvice())
+		}
+		return nil, d.unconfirmed("")
+	}
+	result, err = d.submit(ctx, submission{allowDestructive: true, etag: etag})
+	if err != nil {
+		return nil, err
+	}
+	return result, result.err()
+}
+
+// checkUnattendedMigrations returns an error if an unattended deployment would migrate stored
+// entities. An editor can save a half-written migration, which would change them irreversibly.
+func (d *deployment) checkUnattendedMigrations(ctx context.Context) error {
+	// The bundler keeps the names that are imported from "trellis".
+	if !d.unattended || d.functions == nil || !strings.Contains(d.functions.Code, "migration") {
+		return nil
+	}
+	result, err := d.dryRun(ctx)
+	if err != nil || len(result.Migrations) == 0 || result.Progress.Total == 0 {
+		return err
+	}
+	command := "trellis deploy"
+	if !d.isProject {
+		command += " DIR"
+	}
+	return fmt.Errorf(`migrations do not run when a file is saved, so nothing was changed; run "%s%s" to migrate the entities`, command, d.AppFlags)
+}
+
+// unconfirmed returns the error for a deployment that lacks confirmation. advice is empty or the
+// start of the sentence that suggests a remedy.
+func (d *deployment) unconfirmed(advice string) error {
+	remedy := "use --yes"
+	if d.unattended {
+		remedy = `run "trellis deploy --yes` + d.AppFlags + `"`
+	}
+	return fmt.Errorf("destructive changes were not confirmed, so nothing was changed; %s%s to apply the changes", advice, remedy)
+}
+
+func (d *deployment) reviewAdvice() string {
+	command := "trellis diff"
+	if !d.isProject && d.settings != nil {
+		command += " " + d.settings.name
+	}
+	if d.prune {
+		command += " --prune"
+	}
+	return fmt.Sprintf(`review them with "%s%s", and `, command, d.AppFlags)
+}
+
+func (d *deployment) migrationAdvice() string {
+	return "convert the invalid entities with a data migration (see the guides at " + strings.TrimSuffix(d.URL, "/") + "/docs), or "
 }
 
 // ensureApplication checks that the application exists, or creates it if that is allowed.
@@ -199,20 +321,6 @@ func (d *deployment) explainMissingApplication(err error) error {
 	return fmt.Errorf("%w; check the name %s/%s, or %s to create the application", err, d.Org, d.App, remedy)
 }
 
-// plan validates all parts and prints their differences. It changes nothing. Each check requires
-// the same permission as the corresponding change.
-func (d *deployment) plan(ctx context.Context) error {
-	err := errors.Join(d.checkSecrets(ctx), d.checkFunctions(ctx))
-	if err == nil && d.settings != nil {
-		err = d.planSettings(ctx)
-	}
-	if err == nil {
-		d.reportFunctions()
-		err = d.planSite(ctx)
-	}
-	return err
-}
-
 func (d *deployment) checkSecrets(ctx context.Context) error {
 	if len(d.secrets) == 0 {
 		return nil
@@ -227,17 +335,6 @@ func (d *deployment) checkSecrets(ctx context.Context) error {
 			remedy = fmt.Sprintf("add a line such as %s=value to %s", missing[0], client.LocalSecretsFile)
 		}
 		return fmt.Errorf("missing secrets: %s; %s", strings.Join(missing, ", "), remedy)
-	}
-	return nil
-}
-
-// execute deploys each part before the parts that depend on it. The site precedes the final
-// schemas, because it replaces the clients that write entities in the old form.
-func (d *deployment) execute(ctx context.Context) error {
-	for _, step := range []func(context.Context) error{d.deploySettings, d.deployFunctions, d.awaitMigrations, d.deploySite, d.finishTransition} {
-		if err := step(ctx); err != nil {
-			return err
-		}
 	}
 	return nil
 }

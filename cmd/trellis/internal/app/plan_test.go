@@ -1,8 +1,15 @@
 package app
 
 import (
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
@@ -15,6 +22,53 @@ func TestOnlyLoopbackServerIsLocal(t *testing.T) {
 		d.URL, d.Env = address, client.LocalEnvironment
 		if err := d.addProject(&client.Project{Dir: "."}, false); d.create != want || (err == nil) != want {
 			t.Errorf("%s: got create = %t and error %v", address, d.create, err)
+		}
+	}
+}
+
+// TestConfirmation answers the question that the commands ask on a terminal.
+func TestConfirmation(t *testing.T) {
+	s := apitest.Start(t)
+	request := func(method, path, body string) {
+		if a, err := s.Do(method, s.App+path, s.Admin, body); err != nil || a.Status != 200 {
+			t.Fatalf("%s %s: %v %s", method, path, err, a.Body)
+		}
+	}
+	request("POST", "/items", `{"price":1}`)
+	request("PUT", "/items/_settings", `{"hidden":["cost"]}`)
+	yes, no := func() bool { return true }, func() bool { return false }
+	for _, step := range []struct {
+		settings string
+		answer   func() bool
+		dryRuns  int // total number of dry runs that have built
+		want     string
+	}{
+		// The failed build already has everything to show.
+		{"{hidden: [cost], schema: {required: [a]}}", no, 0, `^\+ [^\n]*schema[^\n]*\n! 1 of 1 entities.*\?\n.*not confirmed.*data migration`},
+		{"{hidden: [cost], schema: {required: [price]}}", no, 0, `^[^?]*up to date`},
+		// The server rejects a destructive change before it examines the entities.
+		{"{schema: {required: [a]}}", no, 1, `^[^\n]*hidden[^\n]*destructive.*! 1 of 1 entities.*\?\n.*not confirmed`},
+		{"{}", func() bool { request("PUT", "/items/_settings", `{"hidden":["cost","tax"]}`); return true }, 1, `\?\n.*changed concurrently`},
+		{"{schema: {required: [a]}}", yes, 2, `! 1 of 1 entities.*\?\nDeployment \d+ of acme/sandbox is active`},
+	} {
+		var out strings.Builder
+		cmd := new(cobra.Command)
+		cmd.SetOut(&out)
+		cmd.SetErr(io.Discard)
+		d := newDeployment(cmd, new(functionsClient))
+		d.URL, d.Org, d.App, d.UserToken, d.ContentType = s.URL, "acme", "sandbox", strings.TrimPrefix(s.Admin, "Bearer "), "application/json"
+		d.confirm = func() bool { out.WriteString("?\n"); return step.answer() }
+		var err error
+		d.settings, err = parseConfigFile("app.yaml", []byte("{version: 1, access: open, collections: {items: "+step.settings+"}}"), nil)
+		if err == nil {
+			err = d.run(t.Context())
+		}
+		if got := fmt.Sprint(out.String(), err); !regexp.MustCompile("(?s)" + step.want).MatchString(got) {
+			t.Errorf("%s: want %s, got:\n%s", step.settings, step.want, got)
+		}
+		a, _ := s.Do("GET", d.AppPath("/deployments"), s.Admin, "")
+		if got := strings.Count(a.Body, `"dryRun":true`); got != step.dryRuns {
+			t.Errorf("%s: got %d dry runs, want %d", step.settings, got, step.dryRuns)
 		}
 	}
 }

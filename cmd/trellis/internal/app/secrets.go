@@ -61,7 +61,7 @@ func (c *functionsClient) setSecret(cmd *cobra.Command, name, value string, crea
 		if c.Project == nil {
 			return fmt.Errorf("--create requires a project: %w", cmp.Or(c.ProjectErr, client.ErrNoProject))
 		}
-		if d.settings, err = projectSettings(c.Project, c.IsLocalProject()); err != nil {
+		if d.settings, err = projectSettings(c.Project, c.Env, c.IsLocalProject()); err != nil {
 			return err
 		}
 		if err := d.ensureApplication(cmd.Context()); err != nil {

@@ -28,22 +28,28 @@ type siteState struct {
 	Active   uint64
 	Hosts    []string
 	BaseURL  string
-	Warnings []string
-	// These numbers of files are the result of a check.
-	Added, Changed, Removed int
-	Releases                []struct {
+	Releases []struct {
 		Number, Files, Size uint64
 		Deployed            int64
 	}
 }
+
+// siteUpload is the server's comparison of uploaded files with the active release.
+type siteUpload struct {
+	Release                 uint64 // number of the release with these files; 0 after a check
+	Added, Changed, Removed int
+	Warnings                []string
+}
+
+func (u *siteUpload) hasChanges() bool { return u.Added+u.Changed+u.Removed > 0 }
 
 // sitePath returns the management path of the application's site.
 func (c *functionsClient) sitePath() string {
 	return c.AppPath("/site")
 }
 
-// archiveSite writes the site to a temporary file, so that the files that are deployed are those
-// that were checked. The caller must call remove, even after an error.
+// archiveSite writes the site to a temporary file, so that a retry uploads the same files.
+// The caller must call remove, even after an error.
 func (d *deployment) archiveSite() (remove func(), err error) {
 	if d.site == "" {
 		return func() {}, nil
@@ -58,53 +64,18 @@ func (d *deployment) archiveSite() (remove func(), err error) {
 	return remove, writeSiteArchive(d.archive, d.site, func(name string) { d.warn("skipped hidden " + name) })
 }
 
-func (d *deployment) uploadSite(ctx context.Context, method, suffix string) (site siteState, err error) {
+// uploadSite sends the archive, if there is one, to a route below the site, and sets d.upload.
+func (d *deployment) uploadSite(ctx context.Context, route string) error {
+	if d.archive == nil {
+		return nil
+	}
 	api := d.Client
 	api.ContentType = "application/gzip"
-	err = api.DoWithTimeout(ctx, siteUploadTimeout, method, d.sitePath()+suffix, io.NewSectionReader(d.archive, 0, math.MaxInt64), &site)
-	return site, err
-}
-
-func (d *deployment) planSite(ctx context.Context) error {
-	d.siteChanged = d.site != ""
-	if d.site == "" {
-		return nil
-	}
-	site, err := d.uploadSite(ctx, http.MethodPost, "/check")
+	d.upload = siteUpload{}
+	err := api.DoWithTimeout(ctx, siteUploadTimeout, http.MethodPost, d.sitePath()+route, io.NewSectionReader(d.archive, 0, math.MaxInt64), &d.upload)
 	if err != nil {
-		return fmt.Errorf("check the site: %w", err)
+		return fmt.Errorf("upload the site: %w", err)
 	}
-	d.warn(site.Warnings...)
-	if d.release, d.siteChanged = site.Active, site.Added+site.Changed+site.Removed > 0; d.siteChanged {
-		d.report("~ site: %d added, %d changed, %d removed", site.Added, site.Changed, site.Removed)
-	}
-	return nil
-}
-
-// deploySite approves the host names, and uploads the site if it has changed.
-func (d *deployment) deploySite(ctx context.Context) error {
-	// Approve first, so that a caller who is not the superuser changes nothing.
-	for _, host := range d.hosts {
-		if err := d.approveHost(d.cmd, host); err != nil {
-			return err
-		}
-	}
-	if d.siteChanged {
-		site, err := d.uploadSite(ctx, http.MethodPut, "")
-		if err != nil {
-			return err
-		}
-		d.release = site.Active
-	} else if d.site == "" || d.isProject {
-		return nil
-	}
-	d.printActiveRelease(d.cmd, d.release)
-	var site siteState
-	if err := d.Do(ctx, http.MethodGet, d.sitePath(), &site); err != nil {
-		d.warn("failed to list the site's host names: " + err.Error())
-		return nil
-	}
-	d.printSiteURLs(d.cmd, &site)
 	return nil
 }
 

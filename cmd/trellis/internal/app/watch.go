@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/trellisdb/trellis/cmd/trellis/internal/bundle"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
@@ -63,7 +62,7 @@ func fingerprintFiles(root string) string {
 
 // watchProject deploys the project after every change, until the command is interrupted. It calls
 // before and after, which may be nil, around each attempt.
-func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*client.Project) error, after func(*client.Project, error)) error {
+func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*client.Project) error, after func(*client.Project)) error {
 	p := c.Project
 	if p == nil {
 		return cmp.Or(c.ProjectErr, client.ErrNoProject)
@@ -82,9 +81,9 @@ func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*client.P
 		}
 		_, missing := os.Stat(p.SiteDir())
 		return d.addProject(p, missing != nil)
-	}, func(err error) {
+	}, func() {
 		if after != nil {
-			after(p, err)
+			after(p)
 		}
 	})
 	return nil
@@ -92,13 +91,13 @@ func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*client.P
 
 // watchFunctions deploys the functions in dir after every change, until the command is interrupted.
 func (c *functionsClient) watchFunctions(cmd *cobra.Command, dir string) error {
-	if err := bundle.WriteTypes(dir); err != nil {
+	if err := writeFunctionTypes(c.Project, dir); err != nil {
 		return err
 	}
 	c.watch(cmd, func(d *deployment, files watchedFiles) error {
 		files.add(dir)
-		return d.addFunctions(dir)
-	}, func(error) {})
+		return d.addFunctions(c.Project, dir)
+	}, func() {})
 	return nil
 }
 
@@ -106,7 +105,7 @@ func (c *functionsClient) watchFunctions(cmd *cobra.Command, dir string) error {
 // load must add each file to its second argument before it reads the file. watch also retries while
 // the server is unavailable, and while the functions do not build, because their imports are then
 // unknown.
-func (c *functionsClient) watch(cmd *cobra.Command, load func(*deployment, watchedFiles) error, done func(error)) {
+func (c *functionsClient) watch(cmd *cobra.Command, load func(*deployment, watchedFiles) error, done func()) {
 	ctx := cmd.Context()
 	logs := &logFollower{fetch: c.logFetcher(""), stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}
 	deployErrors, logErrors := errorPrinter{out: cmd.ErrOrStderr()}, errorPrinter{out: cmd.ErrOrStderr()}
@@ -132,7 +131,7 @@ func (c *functionsClient) watch(cmd *cobra.Command, load func(*deployment, watch
 			err = d.run(ctx)
 		}
 		deployErrors.print(ctx, err)
-		done(err)
+		done()
 		retry, attempted = d.buildFailed || isUnavailable(err), time.Now()
 	}
 }

@@ -27,7 +27,7 @@ func TestBuild(t *testing.T) {
 		"node_modules/p/package.json": `{"exports":{"node":"./n.js","worker":"./w.js"}}`,
 		"node_modules/p/w.js":         "export default () => 'worker'",
 	})
-	if err := WriteTypes(dir); err != nil {
+	if err := WriteTypes(dir, ""); err != nil {
 		t.Fatal(err)
 	}
 	b, err := Build(dir)

@@ -113,12 +113,21 @@ declare module 'trellis' {
     sendEmail(email: Email): Promise<void>
   }
 
+  /** In a project, the command line adds the property `collections` from trellis-app.d.ts. */
+  export interface Project {}
+  /** The entity type of each collection in trellis.yaml. */
+  export type Collections = Project extends { collections: infer C } ? C : {}
+  /** Any name, or only a declared one if `autoCreateCollections` is false. */
+  export type CollectionName = import('./trellis-client.js').CollectionName<Collections>
+
   export interface QueryContext extends Caller {
-    collection<T extends object = Properties>(name: string): ReadonlyCollection<T>
+    collection<N extends keyof Collections & string>(name: N): ReadonlyCollection<Collections[N]>
+    collection<T extends object = Properties>(name: CollectionName): ReadonlyCollection<T>
   }
 
   export interface MutationContext extends Caller, Scheduler {
-    collection<T extends object = Properties>(name: string): Collection<T>
+    collection<N extends keyof Collections & string>(name: N): Collection<Collections[N]>
+    collection<T extends object = Properties>(name: CollectionName): Collection<T>
     readonly teams: Teams
   }
 
@@ -133,7 +142,7 @@ declare module 'trellis' {
      * `call` runs only queries and mutations.
      */
     readonly app: Pick<
-      import('./trellis-client.js').App,
+      import('./trellis-client.js').App<Collections>,
       'collection' | 'users' | 'teams' | 'batch' | 'call' | 'request' | 'newUuid'
     >
     /** The same as `app.collection`. */
@@ -153,7 +162,7 @@ declare module 'trellis' {
     client(
       token?: string | null,
     ): Omit<
-      import('./trellis-client.js').App,
+      import('./trellis-client.js').App<Collections>,
       'live' | 'signInWithPasskey' | 'signInWithRedirect' | 'finishSignIn'
     >
   }
@@ -235,7 +244,7 @@ declare module 'trellis' {
    * change `name` or the properties that the server sets.
    */
   export function before<T extends object = Properties>(
-    collection: string,
+    collection: CollectionName,
     hook: (write: Change<T> & Caller) => T | null | void | Promise<T | null | void>,
   ): Definition<'before'>
 
@@ -244,21 +253,46 @@ declare module 'trellis' {
    * guaranteed order. A version above 256 KiB is reduced to `{ uuid, truncated: true }`.
    */
   export function after<T extends object = Properties>(
-    collection: string,
+    collection: CollectionName,
     handler: Handler<MutationContext, Change<T & { readonly truncated?: true }>, unknown>,
   ): Definition<'after'>
+
+  /** The context of a migration. It reads the old form, which trellis.yaml no longer describes. */
+  export interface MigrationContext extends Caller {
+    collection<T extends object = Properties>(name: string): ReadonlyCollection<T>
+  }
 
   /** The next version of a migrated entity. It must keep its `uuid`, as in `{ ...entity }`. */
   export type Migrated = { readonly uuid: string; [property: string]: unknown } | void
 
   /**
-   * Defines a data migration, which takes effect once for each entity of a collection. The handler
-   * returns a replacement, or edits the entity and returns nothing. Migrations start when they are
-   * deployed, run in the order of their declarations, and skip hooks and triggers. Never rename one.
+   * The changes of a migration that has no handler. The names are those of top-level properties,
+   * and all of them refer to the entity before the migration.
+   */
+  export interface MigrationEdits {
+    /** The new name for each old name. An entity that lacks the old property loses the new one. */
+    rename?: Readonly<Record<string, string>>
+    /** JSON values that every entity receives. They replace stored values. */
+    set?: Readonly<Record<string, unknown>>
+    remove?: readonly string[]
+  }
+
+  /**
+   * Defines a data migration, which takes effect once for each entity of a collection. Migrations
+   * are part of a deployment, run in the order of their declarations, and skip hooks and triggers.
+   * Never rename one. This form runs no JavaScript, so it is several times faster than a handler.
+   */
+  export function migration(
+    options: { collection: string } & MigrationEdits,
+  ): Definition<'migration'>
+  /**
+   * Defines a data migration with a handler, which receives an entity in its old form. It returns
+   * a replacement, or edits the entity and returns nothing. It can read the active data but cannot
+   * write or schedule, because it runs again if a client changes the entity during the deployment.
    */
   export function migration<T extends object = Properties>(
     options: { collection: string },
-    handler: Handler<MutationContext, Entity<T>, Migrated | Promise<Migrated>>,
+    handler: Handler<MigrationContext, Entity<T>, Migrated | Promise<Migrated>>,
   ): Definition<'migration'>
 
   /** An expected failure. The caller gets status 400 with the reason and the message. */

@@ -3,8 +3,10 @@ package bundle
 import (
 	"bytes"
 	_ "embed" // for the declarations
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/trellisdb/trellis/sdk"
 )
@@ -16,9 +18,19 @@ var declarations []byte
 // alone, so neither an editor nor a front end that imports the functions' types needs a setting.
 const typesPackage = "/// <reference path=\"../../../trellis.d.ts\" />\n"
 
+// projectDeclarations extends trellis.d.ts with the collections that a module exports.
+const projectDeclarations = `
+declare module 'trellis' {
+  export interface Project {
+    collections: import(%q).Collections
+  }
+}
+`
+
 // WriteTypes writes the declarations of the "trellis" module into dir, which must have an entry
-// point. It does not touch files that are up to date, so that it does not trigger file watchers.
-func WriteTypes(dir string) error {
+// point. appTypes is empty, or the import path, relative to dir, of the project's generated types.
+// WriteTypes does not touch files that are up to date, so that it does not trigger file watchers.
+func WriteTypes(dir, appTypes string) error {
 	if _, err := entryPoint(dir); err != nil {
 		return err
 	}
@@ -26,8 +38,12 @@ func WriteTypes(dir string) error {
 	if err != nil {
 		return err
 	}
+	module := declarations
+	if appTypes != "" {
+		module = fmt.Appendf(slices.Clone(declarations), projectDeclarations, appTypes)
+	}
 	for name, content := range map[string][]byte{
-		"trellis.d.ts":                           declarations,
+		"trellis.d.ts":                           module,
 		"trellis-client.d.ts":                    clientDeclarations,
 		"node_modules/@types/trellis/index.d.ts": []byte(typesPackage),
 	} {

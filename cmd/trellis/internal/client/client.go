@@ -60,10 +60,15 @@ type Client struct {
 	// ServerFlags and AppFlags repeat the user's selection of a target in suggested commands. Each
 	// flag has a leading space. AppFlags includes ServerFlags.
 	ServerFlags, AppFlags string
+	// OverridesEnv is true if --url, --org or --app replaces a value of the selected environment.
+	OverridesEnv bool
 }
 
 // RequestTimeout is the timeout for a request that does not transfer much data.
 const RequestTimeout = 30 * time.Second
+
+// maxResponseBytes is the maximum size of a response body that the client decodes.
+const maxResponseBytes = 64 << 20
 
 // AddFlags adds the flags for the node's URL and the superuser's name. The password is read from
 // the environment, because other users can see command lines. It must not be a flag's default
@@ -100,6 +105,7 @@ func (o *Client) configure(addFlags *pflag.FlagSet) error {
 	}
 	o.password = node["superuser-password"]
 	o.ServerFlags, o.AppFlags = formatFlags(addFlags, "env", "url"), formatFlags(addFlags, "env", "url", "org", "app")
+	o.OverridesEnv = formatFlags(addFlags, "url", "org", "app") != ""
 	target, err := o.selectEnvironment(addFlags)
 	if err != nil {
 		return err
@@ -259,6 +265,8 @@ type RequestError struct {
 	Description string // the error_description field of the response, if any
 	Run         string // ID of the function run that failed, if any
 	Code        string // the error field of the response, if any
+	// Data is the data field of the response, if any. It describes a failed deployment.
+	Data json.RawMessage
 }
 
 // Error implements the error interface.
@@ -305,12 +313,14 @@ func (o *Client) Send(ctx context.Context, method, path string, body io.Reader) 
 	if to := resp.Header.Get("Location"); to != "" && resp.StatusCode/100 == 3 {
 		return nil, &RequestError{Status: resp.StatusCode, Message: fmt.Sprintf("%s redirects to %.200q; credentials are not sent after a redirect, so use the final URL of the server", o.URL, to)}
 	}
-	text, err := io.ReadAll(io.LimitReader(resp.Body, 1<<16))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	var respBody struct {
 		Error       string `json:"error"`
 		Description string `json:"error_description"`
 		Reason      string `json:"reason"` // the code of a function's Rejection
 		Run         string `json:"run"`    // the ID of a function's failed run
+
+		Data json.RawMessage `json:"data"`
 	}
 	if err != nil || json.Unmarshal(text, &respBody) != nil {
 		return nil, &RequestError{Status: resp.StatusCode, Message: fmt.Sprintf("%s returned status %s: %.200q", o.URL, resp.Status, text)}
@@ -330,7 +340,10 @@ func (o *Client) Send(ctx context.Context, method, path string, body io.Reader) 
 	if respBody.Run != "" {
 		respBody.Error += " (run " + respBody.Run + ")"
 	}
-	return nil, &RequestError{resp.StatusCode, fmt.Sprintf("%s returned status %s: %s: %s", o.URL, resp.Status, respBody.Error, respBody.Description), respBody.Description, respBody.Run, code}
+	return nil, &RequestError{
+		Status: resp.StatusCode, Message: fmt.Sprintf("%s returned status %s: %s: %s", o.URL, resp.Status, respBody.Error, respBody.Description),
+		Description: respBody.Description, Run: respBody.Run, Code: code, Data: respBody.Data,
+	}
 }
 
 // WholeBody wraps the data argument of [Client.Do] or [Client.DoWithTimeout], so that Value
@@ -357,7 +370,7 @@ func (o *Client) DoWithTimeout(ctx context.Context, timeout time.Duration, metho
 	if whole, ok := data.(WholeBody); ok {
 		respBody = whole.Value
 	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(respBody); err != nil {
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(respBody); err != nil {
 		return fmt.Errorf("decode response from %s: %w", o.URL, err)
 	}
 	return nil
@@ -386,7 +399,7 @@ func (o *Client) Exchange(ctx context.Context, timeout time.Duration, method, pa
 	if response == nil {
 		response = &struct{}{}
 	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(response); err != nil {
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(response); err != nil {
 		return fmt.Errorf("decode response from %s: %w", o.URL, err)
 	}
 	return nil

@@ -60,7 +60,10 @@ type Project struct {
 }
 
 // Environment is an application to which a project is deployed.
-type Environment struct{ URL, Org, App string }
+type Environment struct {
+	URL, Org, App string
+	Vars          map[string]string // values for ${env:NAME} in the settings
+}
 
 // FindProject loads the project that contains the working directory. It returns nil if there is
 // none. It skips a server's configuration file, which often has the same name.
@@ -136,12 +139,17 @@ func (p *Project) eachKey(n *yaml.Node, name string, visit func(key string, valu
 	return nil
 }
 
-// parseStrings stores the values of the mapping n in fields, and rejects other keys.
-func (p *Project) parseStrings(n *yaml.Node, name string, fields map[string]*string) error {
+// parseFields stores the strings of the mapping n in fields, and passes its remaining values to the
+// parsers in others. It rejects unknown keys.
+func (p *Project) parseFields(n *yaml.Node, name string, fields map[string]*string, others map[string]func(*yaml.Node) error) error {
 	return p.eachKey(n, name, func(key string, value *yaml.Node) error {
 		switch {
+		case others[key] != nil:
+			return others[key](value)
 		case fields[key] == nil:
-			return p.errorAt(value, "%s: unknown key %.100q; must be one of: %s", name, key, strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
+			known := slices.AppendSeq(slices.Collect(maps.Keys(fields)), maps.Keys(others))
+			slices.Sort(known)
+			return p.errorAt(value, "%s: unknown key %.100q; must be one of: %s", name, key, strings.Join(known, ", "))
 		case value.Decode(fields[key]) != nil || *fields[key] == "" || EnvReference.MatchString(*fields[key]):
 			return p.errorAt(value, "%s.%s must be a non-empty string without ${env:NAME}", name, key)
 		}
@@ -162,7 +170,7 @@ func (p *Project) parseKey(key string, n *yaml.Node) error {
 			return p.errorAt(n, "functions must be the relative path of a directory inside the project")
 		}
 	case "site":
-		if err := p.parseStrings(n, key, map[string]*string{"dir": &p.Site.Dir, "build": &p.Site.Build}); err != nil {
+		if err := p.parseFields(n, key, map[string]*string{"dir": &p.Site.Dir, "build": &p.Site.Build}, nil); err != nil {
 			return err
 		}
 		if !filepath.IsLocal(p.Site.Dir) || filepath.Clean(p.Site.Dir) == "." {
@@ -175,7 +183,12 @@ func (p *Project) parseKey(key string, n *yaml.Node) error {
 func (p *Project) parseEnvironment(name string, n *yaml.Node) error {
 	var e Environment
 	path := "environments." + name
-	switch err := p.parseStrings(n, path, map[string]*string{"url": &e.URL, "org": &e.Org, "app": &e.App}); {
+	parseVars := func(vars *yaml.Node) (err error) {
+		e.Vars, err = p.parseVars(vars, path+".vars")
+		return err
+	}
+	fields := map[string]*string{"url": &e.URL, "org": &e.Org, "app": &e.App}
+	switch err := p.parseFields(n, path, fields, map[string]func(*yaml.Node) error{"vars": parseVars}); {
 	case err != nil:
 		return err
 	case name != LocalEnvironment && (e.URL == "" || e.Org == "" || e.App == ""):
@@ -189,6 +202,21 @@ func (p *Project) parseEnvironment(name string, n *yaml.Node) error {
 	}
 	p.Environments[name] = e
 	return nil
+}
+
+// parseVars parses the variables of an environment. A number or a Boolean keeps its spelling.
+func (p *Project) parseVars(n *yaml.Node, path string) (map[string]string, error) {
+	vars := map[string]string{}
+	return vars, p.eachKey(n, path, func(name string, value *yaml.Node) error {
+		switch {
+		case !SecretName.MatchString(name):
+			return p.errorAt(value, "%s: invalid name %.100q; must have 1 to 64 letters, digits and underscores, and must not start with a digit", path, name)
+		case value.Kind != yaml.ScalarNode || value.ShortTag() == "!!null" || EnvReference.MatchString(value.Value):
+			return p.errorAt(value, "%s.%s must be a string without ${env:NAME}", path, name)
+		}
+		vars[name] = value.Value
+		return nil
+	})
 }
 
 // IsLoopbackURL reports whether text is the root URL of a server on this machine.
@@ -205,7 +233,7 @@ func (p *Project) Environment(name string) (Environment, error) {
 	if !ok {
 		return e, fmt.Errorf("unknown environment %q; the environments of %s are: %s", name, p.File(), EscapeLine(strings.Join(slices.Sorted(maps.Keys(all)), ", ")))
 	}
-	return Environment{e.URL, cmp.Or(e.Org, localOrg), cmp.Or(e.App, localApp)}, nil
+	return Environment{e.URL, cmp.Or(e.Org, localOrg), cmp.Or(e.App, localApp), e.Vars}, nil
 }
 
 // isShared reports whether another user of this machine could have created the project's files.

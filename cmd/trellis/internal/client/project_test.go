@@ -17,6 +17,9 @@ var invalidProjects = map[string]string{
 	"environments: {a: {url: 'https://a@b', org: a, app: a}}": "must have the form",
 	"secrets: {A: b}":                                         "list of names",
 	"functions: ../a":                                         "inside the project",
+	"environments: {local: {vars: {A: [b]}}}":                 "vars.A must be a string",
+	"environments: {local: {vars: {A: '${env:B}'}}}":          "without ${env:NAME}",
+	"environments: {local: {vars: {a-b: c}}}":                 "invalid name",
 	"site: {dir: .}":                                          "subdirectory",
 }
 

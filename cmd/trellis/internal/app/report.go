@@ -1,0 +1,190 @@
+package app
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+)
+
+// This file prints the plan and the result of a deployment.
+
+// configChange is one difference between a deployment and the application.
+type configChange struct {
+	Path        string
+	From, To    json.RawMessage
+	Destructive bool
+}
+
+func (c configChange) String() string {
+	line := fmt.Sprintf("~ %s: %s -> %s", c.Path, c.From, c.To)
+	if string(c.From) == "null" {
+		line = fmt.Sprintf("+ %s: %s", c.Path, c.To)
+	} else if string(c.To) == "null" {
+		line = fmt.Sprintf("- %s: %s", c.Path, c.From)
+	}
+	if c.Destructive {
+		line += " (destructive)"
+	}
+	return line
+}
+
+// functionInfo is the server's description of a function.
+type functionInfo struct {
+	Name, Kind, Collection, Cron string
+	Allow, Args                  any
+	Paths                        []string
+}
+
+// printf prints one line, and escapes the characters that could control a terminal.
+func (d *deployment) printf(format string, args ...any) {
+	fmt.Fprintln(d.cmd.OutOrStdout(), client.EscapeLine(fmt.Sprintf(format, args...)))
+}
+
+func (d *deployment) warn(warnings ...string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(d.cmd.ErrOrStderr(), "warning:", client.EscapeLines(warning))
+	}
+}
+
+// printPlan prints the changes and warnings of the first submission. A deployment of only functions
+// or a site prints no changes.
+func (d *deployment) printPlan(result *deploymentResult) {
+	if d.planPrinted {
+		return
+	}
+	d.planPrinted = true
+	defer d.warn(slices.Concat(result.Warnings, d.upload.Warnings)...)
+	if d.settings == nil {
+		return
+	}
+	for _, change := range result.Changes {
+		switch {
+		case change.Path == "site": // The upload has the details.
+		case change.Path == "functions":
+			d.printf("~ functions: code changed")
+		case strings.HasPrefix(change.Path, "functions."):
+			d.printFunctionChange(change)
+		default:
+			d.printf("%s", change)
+		}
+	}
+	for _, m := range result.Migrations {
+		d.printf("+ migrations.%s: %s", m.Name, m.Collection)
+	}
+	if d.upload.hasChanges() {
+		d.printf("~ site: %d added, %d changed, %d removed", d.upload.Added, d.upload.Changed, d.upload.Removed)
+	}
+	for _, path := range result.Unmanaged {
+		fmt.Fprintln(d.cmd.ErrOrStderr(), "unmanaged:", client.EscapeLine(path))
+	}
+}
+
+// printFunctionChange prints a function that is added or removed, or its changed options.
+func (d *deployment) printFunctionChange(change configChange) {
+	var from, to functionInfo
+	switch {
+	case json.Unmarshal(change.From, &from) != nil || json.Unmarshal(change.To, &to) != nil:
+		d.printf("%s", change)
+	case from.Kind == "":
+		d.printf("+ %s: %s", change.Path, to.Kind)
+	case to.Kind == "":
+		d.printf("- %s: %s", change.Path, from.Kind)
+	default:
+		options := func(f functionInfo) []any { return []any{f.Kind, f.Collection, f.Allow, f.Args, f.Cron, f.Paths} }
+		for i, name := range []string{"kind", "collection", "allow", "args", "cron", "path"} {
+			before, after := encodeValue(options(from)[i]), encodeValue(options(to)[i])
+			if !bytes.Equal(before, after) {
+				d.printf("%s", configChange{Path: change.Path + "." + name, From: before, To: after})
+			}
+		}
+	}
+}
+
+// printViolations prints the entities that made a deployment fail.
+func (d *deployment) printViolations(status *deploymentStatus) {
+	v := &status.Violations
+	if v.Count == 0 {
+		return
+	}
+	problem := "cannot be migrated or violate the new settings"
+	if status.needsConfirmation() {
+		problem = "would become invalid"
+	}
+	d.printf("! %d of %d entities %s", v.Count, max(v.Count, status.Progress.Total), problem)
+	for _, e := range v.First {
+		fmt.Fprintln(d.cmd.OutOrStdout(), "   ", client.EscapeLines(fmt.Sprintf("%s/%s: %s", e.Collection, e.UUID, e.Reason)))
+	}
+}
+
+// printActivated describes a successful deployment. A request for details that fails is only a
+// warning, because the deployment is active.
+func (d *deployment) printActivated(ctx context.Context, result *deploymentResult) {
+	if len(result.Migrations) > 0 {
+		d.printMigrated(ctx, result.Migrations)
+	}
+	if result.ID != 0 && !d.isSiteOnly() {
+		d.printf("Deployment %d of %s/%s is active", result.ID, d.Org, d.App)
+	}
+	if result.Bundle != 0 {
+		d.printFunctions(ctx)
+	}
+	if result.Release != 0 || d.isSiteOnly() {
+		d.printSite(ctx)
+	}
+}
+
+// printMigrated prints the number of changed entities for each collection that has been migrated.
+func (d *deployment) printMigrated(ctx context.Context, ran []migrationStatus) {
+	list, err := d.listMigrations(ctx)
+	if err != nil {
+		d.warn("failed to list the migrations: " + err.Error())
+	}
+	printed := map[string]bool{}
+	for _, m := range list {
+		if !printed[m.Collection] && slices.ContainsFunc(ran, func(r migrationStatus) bool { return r.Name == m.Name }) {
+			printed[m.Collection] = true
+			d.printf("Migrations changed %d of %d entities in %s", m.Changed, m.Processed, m.Collection)
+		}
+	}
+}
+
+func (d *deployment) printFunctions(ctx context.Context) {
+	var active struct{ Functions []functionInfo }
+	if err := d.Do(ctx, http.MethodGet, d.functionsPath(""), &active); err != nil {
+		d.warn("failed to list the functions: " + err.Error())
+		return
+	}
+	client.PrintTable(d.cmd.OutOrStdout(), func(add func(...any)) {
+		for _, f := range active.Functions {
+			detail := "allow: administrators"
+			if f.Collection != "" {
+				detail = "collection: " + f.Collection
+			} else if f.Allow != nil {
+				detail = fmt.Sprint("allow: ", f.Allow)
+			}
+			if f.Cron != "" {
+				detail += "; cron: " + f.Cron
+			}
+			if f.Paths != nil {
+				detail += fmt.Sprint("; path: ", f.Paths)
+			}
+			add("  "+client.EscapeLine(f.Name), client.EscapeLine(f.Kind), client.EscapeLine(detail))
+		}
+	})
+}
+
+func (d *deployment) printSite(ctx context.Context) {
+	d.printActiveRelease(d.cmd, d.upload.Release)
+	var site siteState
+	if err := d.Do(ctx, http.MethodGet, d.sitePath(), &site); err != nil {
+		d.warn("failed to list the site's host names: " + err.Error())
+		return
+	}
+	d.printSiteURLs(d.cmd, &site)
+}
