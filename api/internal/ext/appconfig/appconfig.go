@@ -138,6 +138,7 @@ type Plan struct {
 	Warnings  []string
 	Empty     []string         // collections whose changes would be destructive if they had entities
 	RulePaths []model.RulePath // paths that the resulting rules read
+	Roles     []string         // names of the roles in the resulting configuration
 
 	Configure *command.Configure // nil if nothing changes
 	Remaining []byte             // argument of [Service.ApplyRemaining], or nil

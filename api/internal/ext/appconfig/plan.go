@@ -43,6 +43,7 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 	}
 	res := &Plan{Digest: entity.HashID(mustMarshal(&t.Document), mustMarshal(o.Prune))}
 	res.Unmanaged = t.keepUnmanaged(st, o.Prune)
+	res.Roles = slices.Collect(maps.Keys(t.Roles))
 	res.RulePaths, err = t.reviewPaths(req, st)
 	if err != nil {
 		return nil, err

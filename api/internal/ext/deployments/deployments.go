@@ -4,7 +4,7 @@
 // Every route converts its request to one [command.SubmitDeployment]; see plan.go. The state machine
 // applies it immediately, unless the stored entities must first be migrated, validated or indexed.
 // It then starts a build, which the task in build.go advances while clients continue to use the
-// former settings, code and data. docs/guides/deployments.md describes the behavior, and
+// former settings, code and data. docs/guides/deploy-settings.md describes the behavior, and
 // raftfsm/internal/data/deployments.go the replicated part.
 package deployments
 
@@ -60,7 +60,7 @@ func Install(h *ext.Host, parts Parts) {
 		builds: metrics.CounterVec(h.Metrics, "trellis_deployments_builds_total", "Builds that this node has completed, by state: active, failed or passed.", "state"),
 		pauses: metrics.Counter(h.Metrics, "trellis_deployments_pauses_total", "Times that a build has paused writes for up to one second in order to activate."),
 	}
-	s.steps.SetClientLimit(slots / 2) // A handler can make a step take seconds.
+	s.steps.SetClientLimit(slots / 2)                          // A handler can make a step take seconds.
 	s.builds.WithLabelValues(entity.DeploymentFailed.String()) // An alert needs a zero to detect the first failure.
 	h.AddRoutes(s.routes()...)
 	// A step lasts for the whole build, which ends itself if it makes no progress.

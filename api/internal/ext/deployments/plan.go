@@ -42,6 +42,7 @@ type plan struct {
 	options appconfig.Options
 
 	op            command.SubmitDeployment
+	config        *appconfig.Plan // nil if the deployment has no configuration
 	result        deploymentResult
 	config        *appconfig.Plan // nil if the deployment keeps the configuration
 	manifestBytes int             // size of the manifests that result.Changes may repeat
@@ -165,6 +166,10 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 		return nil, err
 	}
 	manifest := &bundle.Deploy.Manifest
+	if err := p.checkBindings(manifest); err != nil {
+		return nil, err
+	}
+	p.checkMigrationOrder(manifest, bundle.Migrations)
 	if bundle.Changed {
 		p.manifestBytes = len(record.Append(record.Append(nil, manifest), &bundle.Previous))
 		p.result.Changes = append(p.result.Changes, compareFunctions(functions.Describe(&bundle.Previous), functions.Describe(manifest))...)
