@@ -34,10 +34,12 @@ declare class DuplicateError extends TrellisError {
 /**
  * The request conflicts with the current state. The code is `last_admin` if a team would lose its
  * last admin, `entity_referenced` if a reference prevents the write, `confirmation_required` if a
- * destructive change lacks `allowDestructive`, and otherwise `conflict`, for example while a build,
- * drop or cascade is in progress. The client does not retry the request.
+ * destructive change lacks `allowDestructive`, and otherwise `conflict`, for example if a deployment
+ * fails, or while a build, drop or cascade is in progress. The client does not retry the request.
  */
 declare class ConflictError extends TrellisError {
+    /** The deployment that has failed, with the entities that violate its settings. */
+    readonly data?: Deployment;
 }
 /** A precondition failed, for example after a concurrent update. Nothing was written. */
 declare class ChangedError extends TrellisError {
@@ -950,7 +952,7 @@ declare type FunctionResult<F, N> = FunctionSignature<F, N>['result'];
 /** The parameters of `App.call` after the name. The arguments are optional if `{}` is valid. */
 declare type CallParameters<F, N> = {} extends FunctionSignature<F, N>['args'] ? [args?: FunctionSignature<F, N>['args'], options?: RequestOptions] : [args: FunctionSignature<F, N>['args'], options?: RequestOptions];
 /** The deployed functions of an application. Times are in milliseconds since the Unix epoch. */
-declare interface Deployment {
+declare interface Bundle {
     number: number;
     deployed: number;
     functions: {
@@ -972,8 +974,8 @@ declare interface FunctionRun {
     node: string;
     function: string;
     /** `unknown` means that a queued call named a function that is not deployed. */
-    kind: Deployment['functions'][number]['kind'] | 'email' | 'unknown';
-    /** `guest`, `admin`, `user:{username}`, `trigger`, `schedule`, `cron`, `migration` or `dry run`. */
+    kind: Bundle['functions'][number]['kind'] | 'email' | 'unknown';
+    /** `guest`, `admin`, `user:{username}`, `trigger`, `schedule`, `cron` or `migration`. */
     caller: string;
     outcome: 'ok' | 'rejected' | 'failed' | 'overloaded';
     durationMs: number;
@@ -994,58 +996,39 @@ declare interface QueuedCall {
     attempts: number;
     lastError?: string;
 }
-/** The progress of a data migration. `removed` means unfinished and no longer deployed. */
+/** A data migration. Times are in milliseconds since the Unix epoch. */
 declare interface Migration {
     name: string;
     collection: string;
-    state: 'pending' | 'running' | 'finished' | 'failed' | 'canceled' | 'removed';
-    processed: number;
-    changed: number;
-    /** An estimate of the final value of `processed`. */
-    total: number;
+    /**
+     * `pending` means that the next deployment of the functions runs the migration, and `failed` that
+     * an earlier release left it half done.
+     */
+    state: 'pending' | 'running' | 'finished' | 'failed';
+    /** The number of entities in the collection when the migration finished. */
+    processed?: number;
+    /** The number of entities that the migrations of its deployment changed. */
+    changed?: number;
     started?: number;
     finished?: number;
     error?: string;
-    /** The UUID of the entity at which the migration failed. */
-    entity?: string;
-}
-/** The result of a dry run for consecutive entities of one collection. */
-declare interface MigrationDryRun {
-    /** The unfinished migrations. One whose handler fails in this page has the state `failed`. */
-    migrations: Migration[];
-    collection?: string;
-    processed: number;
-    changed: number;
-    /** The number of entities that violate the schema after all migrations. */
-    invalid: number;
-    violations?: {
-        uuid: string;
-        reason: string;
-    }[];
-    /** Continues the dry run. The last page has none. */
-    cursor?: string;
 }
 /** Manages the functions of an application. Create one with `Management.functions`. */
 declare class Functions {
     private readonly management;
     private readonly path;
+    private readonly deployments;
     private send;
-    /** Replaces all functions. `code` is one ES module that imports only `trellis`. */
+    /**
+     * Replaces all functions. `code` is one ES module that imports only `trellis`. If it has new
+     * migrations, the method waits for their build like `Deployments.wait`.
+     */
     deploy(bundle: {
         code: string;
         sourceMap?: string;
-    }, options?: RequestOptions): Promise<Deployment>;
-    /** Validates a bundle and compares it with the active deployment, without deploying it. */
-    check(bundle: {
-        code: string;
-        sourceMap?: string;
-    }, options?: RequestOptions): Promise<{
-        changed: boolean;
-        functions: Deployment['functions'];
-        previous: Deployment['functions'];
-    }>;
-    /** Returns the deployment. Throws a `NotFoundError` if there is none. */
-    deployment(options?: RequestOptions): Promise<Deployment & {
+    }, options?: WaitOptions): Promise<Bundle>;
+    /** Returns the deployed functions and their code. Throws a `NotFoundError` if there are none. */
+    deployment(options?: RequestOptions): Promise<Bundle & {
         code: string;
         sourceMap: string;
     }>;
@@ -1078,22 +1061,6 @@ declare class Functions {
     deleteCall(id: string, options?: RequestOptions): Promise<void>;
     /** Returns the data migrations in the order in which they run. */
     migrations(options?: RequestOptions): Promise<Migration[]>;
-    /**
-     * Runs one page of the unfinished migrations without writing. `code` replaces the deployed
-     * functions, and `collections` replaces the settings against which the results are validated.
-     */
-    dryRunMigrations(request?: {
-        code?: string;
-        sourceMap?: string;
-        collections?: Record<string, object>;
-        cursor?: string;
-    }, options?: RequestOptions): Promise<MigrationDryRun>;
-    /** Resumes a failed or canceled migration where it stopped. */
-    retryMigration(name: string, options?: RequestOptions): Promise<void>;
-    /** Stops a migration. Its changes remain, and later migrations wait. */
-    cancelMigration(name: string, options?: RequestOptions): Promise<void>;
-    /** Runs a migration again on all entities, including those already migrated. */
-    rerunMigration(name: string, options?: RequestOptions): Promise<void>;
     /** Returns the names of the secrets. Their values cannot be read. */
     secrets(options?: RequestOptions): Promise<string[]>;
     /** Creates or replaces a secret. */
@@ -1269,6 +1236,14 @@ declare interface SiteStatus {
         size: number;
     }[];
 }
+/** The numbers of files in which an archive differs from the active release. */
+declare interface SiteChanges {
+    added: number;
+    changed: number;
+    removed: number;
+    /** Skipped files, and rules that may not work as intended. */
+    warnings?: string[];
+}
 /** Manages the static site of an application. Obtain an instance from `Management.site`. */
 declare class Site {
     private readonly management;
@@ -1281,13 +1256,15 @@ declare class Site {
     deploy(archive: Blob, options?: RequestOptions & {
         onWarning?: (warning: string) => void;
     }): Promise<number>;
-    /** Validates an archive and counts the files that differ from the active release. */
-    check(archive: Blob, options?: RequestOptions): Promise<{
-        added: number;
-        changed: number;
-        removed: number;
-        warnings?: string[];
+    /**
+     * Uploads an archive as the inactive release, and replaces any earlier one. Pass `release` as the
+     * `site` of a deployment to activate it together with settings and functions.
+     */
+    upload(archive: Blob, options?: RequestOptions): Promise<SiteChanges & {
+        release: number;
     }>;
+    /** Validates an archive and counts the files that differ from the active release. */
+    check(archive: Blob, options?: RequestOptions): Promise<SiteChanges>;
     /** Returns the releases and host names. */
     status(options?: RequestOptions): Promise<SiteStatus>;
     /** Activates a release, by default the one that the active one replaced. Returns its number. */
@@ -1351,9 +1328,15 @@ declare interface CollectionSettings {
     thumbnails?: string[] | null;
     /** The maximum size of a user or device that a guest writes, including its file. */
     guestBytes?: number | null;
-    /** The build state, set by the server. `examples` lists UUIDs of entities with duplicate keys. */
+    /**
+     * Set by the server. `building` and `failed` describe the collection's last deployment, and
+     * `invalid` means that restored or older entities violate a constraint.
+     */
     readonly status?: {
-        readonly state: 'building' | 'duplicates' | 'ready';
+        readonly state: 'building' | 'failed' | 'invalid' | 'ready';
+        /** The ID of the deployment that is building or has failed. */
+        readonly deployment?: number;
+        /** The UUIDs of entities that violate the settings. */
         readonly examples?: string[];
     };
     /** Other settings, such as `rules`, `stamp`, `schema` and `indexes`. */
@@ -1371,51 +1354,6 @@ declare interface Config {
     collections?: Record<string, CollectionSettings>;
     /** Other settings, such as `auth`, `roles` and `webhooks`. */
     [setting: string]: any;
-}
-/** Options for `Management.applyConfig`. */
-declare interface ApplyOptions extends RequestOptions {
-    /** Reports the changes without applying them. */
-    dryRun?: boolean;
-    /** The `cursor` of the previous dry run. */
-    cursor?: string;
-    /** Drops the collections, roles, providers and webhooks that the configuration omits. */
-    prune?: boolean;
-    /**
-     * Permits changes that are destructive or may make entities invalid, which otherwise fail with a
-     * `ConflictError`.
-     */
-    allowDestructive?: boolean;
-    /**
-     * The `etag` from `getConfig`. If the configuration has changed since then, the request fails
-     * with a `ChangedError`.
-     */
-    ifMatch?: string;
-}
-/** One difference between the stored configuration and the submitted configuration. */
-declare interface ConfigChange {
-    path: string;
-    from?: unknown;
-    to?: unknown;
-    destructive: boolean;
-}
-/** The result of `Management.applyConfig`. */
-declare interface ApplyResult {
-    changes: ConfigChange[];
-    /** The resources that the configuration omits and the server keeps. */
-    unmanaged: string[];
-    warnings: string[];
-    /** The number of valid entities that each changed schema would make invalid, with examples. */
-    invalidated?: {
-        collection: string;
-        compared: number;
-        count: number;
-        first: {
-            uuid: string;
-            reason: string;
-        }[];
-    }[];
-    /** Present if more entities must be checked. Repeat the dry run with it, and add up the counts. */
-    cursor?: string;
 }
 /** Totals for the runs of a query that examined many keys per result. */
 declare interface InefficientQuery {
@@ -1499,11 +1437,8 @@ declare class Management extends Client<Admin> {
         config: Config;
         etag: string;
     }>;
-    /**
-     * Applies a configuration to an application and returns the changes. It does not wait for the
-     * server to build new keys, references and sequences; see `CollectionSettings.status`.
-     */
-    applyConfig(organization: string, application: string, config: Config, options?: ApplyOptions): Promise<ApplyResult>;
+    /** Deploys a configuration, waits for its build, and returns the changes. See `Deployments`. */
+    applyConfig(organization: string, application: string, config: Config, options?: DeployOptions & WaitOptions): Promise<DeploymentResult>;
     /**
      * Permanently deletes a collection with its entities, files and settings. Users lose access
      * immediately, and the server deletes the data in the background. Throws a `ConflictError` if a
@@ -1527,7 +1462,9 @@ declare class Management extends Client<Admin> {
     }, options?: RequestOptions): Promise<Quota>;
     /** Returns the bytes that count against the quota of a user, given a name or a UUID. */
     getUserUsage(organization: string, application: string, user: string, options?: RequestOptions): Promise<number>;
-    /** Returns the deployment, logs, queued calls and secrets of an application's functions. */
+    /** Returns the deployments of an application, which change its settings, functions and site. */
+    deployments(organization: string, application: string): Deployments;
+    /** Returns the code, logs, queued calls and secrets of an application's functions. */
     functions(organization: string, application: string): Functions;
     /** Returns the releases of an application's static site. */
     site(organization: string, application: string): Site;
@@ -1537,19 +1474,25 @@ declare class Management extends Client<Admin> {
      * Replaces the given settings of a collection, such as its rules, and returns all settings.
      * `null` removes a setting. In an `owner` application, a missing rule becomes `false`, except
      * that a missing `create` rule copies `update`.
+     *
+     * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits destructive
+     * changes unless `allowDestructive` is false.
      */
-    configure(organization: string, application: string, collection: string, settings: CollectionSettings): Promise<CollectionSettings>;
+    configure(organization: string, application: string, collection: string, settings: CollectionSettings, options?: WaitOptions & {
+        allowDestructive?: boolean;
+    }): Promise<CollectionSettings>;
 }
 export { App, type User, type UserProperties };
-export { Management, type Admin, type ApplyOptions, type ApplyResult, type CollectionSettings, type Config, type ConfigChange, type InefficientQuery, type NewOrganization, type Quota, };
+export { Management, type Admin, type CollectionSettings, type Config, type InefficientQuery, type NewOrganization, type Quota, };
 export { ql, pattern, property, type Ql, type Pattern, type Value };
 export type { Client, Options, Redirect };
 export type { ClientCredentials, Store, TokenSource };
 export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, FileUrlOptions, Id, Input, LiveStatus, New, Page, PendingOptions, PageOptions, Properties, Query, Ref, SignedUrl, SignOptions, };
 export type { Batch, BatchCondition, Increments, Result };
 export type { Invitation, Invitations, Member, Team, TeamProperties, TeamQuery, Teams, };
-export type { Site, SiteStatus };
-export type { Deployment, FunctionArgs, FunctionName, FunctionResult, FunctionRun, Functions, Migration, MigrationDryRun, QueuedCall, };
+export type { ConfigChange, Deployment, DeploymentParts, DeploymentResult, Deployments, DeployOptions, WaitOptions, };
+export type { Site, SiteChanges, SiteStatus };
+export type { Bundle, FunctionArgs, FunctionName, FunctionResult, FunctionRun, Functions, Migration, QueuedCall, };
 export type { Mfa, MfaSetup, MfaStatus, Passkey, Passkeys, Reauthentication, SessionInfo, Sessions, };
 export type { PasskeyAuthenticator, PasskeyPrompt };
 export type { LinkedProvider, Providers, ProviderToken };

@@ -154,6 +154,7 @@ function errorFromBody(body, status, retryAfter = 0) {
     retryAfter
   );
   if (body.property) Object.assign(error, { property: body.property });
+  if (body.data) Object.assign(error, { data: body.data });
   if (error instanceof RejectedError) Object.assign(error, { reason: body.reason });
   if (error instanceof FunctionFailedError) Object.assign(error, { run: body.run });
   if (body.mfa_token) Object.defineProperty(error, "mfaToken", { value: body.mfa_token });
@@ -3255,25 +3256,85 @@ function checkFunctionName(name) {
     throw new TypeError(`Invalid function name "${name}": must be the name of an export`);
 }
 
-// src/functions.ts
-var Functions = class {
+// src/deployments.ts
+var Deployments = class {
   /** @internal */
   constructor(management, path) {
     __publicField(this, "management", management);
     __publicField(this, "path", path);
   }
+  async send(method, path, message) {
+    return (await this.management.send(method, this.path + path, message)).data;
+  }
+  /**
+   * Submits a deployment, which takes effect completely or not at all. The server waits for a build
+   * of at most 1,000 entities, and reports its failure as a `ConflictError` with `data`. A larger
+   * build has the state `building`; pass the result to `wait`.
+   */
+  create(parts, options = {}) {
+    const { dryRun, prune, allowDestructive, ifMatch, ...requestOptions } = options;
+    const flag = (enabled) => enabled ? "true" : void 0;
+    return this.send("POST", "", {
+      ...requestOptions,
+      body: parts,
+      query: { dryRun: flag(dryRun), prune: flag(prune), allowDestructive: flag(allowDestructive) },
+      // Accept the version with or without the quotes of the ETag header.
+      headers: ifMatch === void 0 ? {} : { "If-Match": ifMatchHeader(ifMatch.replace(/"/g, "")) }
+    });
+  }
+  /** Returns one of the last 20 deployments. */
+  get(id, options) {
+    return this.send("GET", "/" + id, options);
+  }
+  /** Returns the last 20 deployments, newest first. */
+  list(options) {
+    return this.send("GET", "", options);
+  }
+  /** Makes a building deployment fail. Throws a `ConflictError` if it is already active. */
+  cancel(id, options) {
+    return this.send("DELETE", "/" + id, options);
+  }
+  /**
+   * Waits until a deployment is no longer building, and returns it with its final state. Like
+   * `create`, it reports a failure as a `ConflictError` with `data`.
+   */
+  async wait(deployment, { onBuild, signal } = {}) {
+    while (deployment.state === "building") {
+      onBuild?.(deployment);
+      await sleep(500, signal);
+      deployment = { ...deployment, ...await this.get(deployment.id, { signal }) };
+    }
+    const { id, error, violations } = deployment;
+    if (!error) return deployment;
+    const tolerable = violations && violations.tolerable === violations.count;
+    const code = tolerable ? "confirmation_required" : "conflict";
+    const failure = new ConflictError(code, `deployment ${id}: ${error}`, 409);
+    throw Object.assign(failure, { data: deployment });
+  }
+};
+
+// src/functions.ts
+var Functions = class {
+  /** @internal */
+  constructor(management, path, deployments) {
+    __publicField(this, "management", management);
+    __publicField(this, "path", path);
+    __publicField(this, "deployments", deployments);
+  }
   send(method, path, options, body) {
     return this.management.send(method, this.path + path, { ...options, body });
   }
-  /** Replaces all functions. `code` is one ES module that imports only `trellis`. */
+  /**
+   * Replaces all functions. `code` is one ES module that imports only `trellis`. If it has new
+   * migrations, the method waits for their build like `Deployments.wait`.
+   */
   async deploy(bundle, options) {
-    return (await this.send("PUT", "", options, { sourceMap: "", ...bundle })).data;
+    const { data } = await this.send("PUT", "", options, { sourceMap: "", ...bundle });
+    if (data.state !== "building") return data;
+    const { bundle: number, finished: deployed, state } = await this.deployments.wait(data, options);
+    return { ...data, number, deployed, state };
   }
-  /** Validates a bundle and compares it with the active deployment, without deploying it. */
-  async check(bundle, options) {
-    return (await this.send("POST", "/check", options, bundle)).data;
-  }
-  /** Returns the deployment. Throws a `NotFoundError` if there is none. */
+  /** Returns the deployed functions and their code. Throws a `NotFoundError` if there are none. */
   async deployment(options) {
     return (await this.send("GET", "", options)).data;
   }
@@ -3305,25 +3366,6 @@ var Functions = class {
   /** Returns the data migrations in the order in which they run. */
   async migrations(options) {
     return (await this.send("GET", "/migrations", options)).data;
-  }
-  /**
-   * Runs one page of the unfinished migrations without writing. `code` replaces the deployed
-   * functions, and `collections` replaces the settings against which the results are validated.
-   */
-  async dryRunMigrations(request = {}, options) {
-    return (await this.send("POST", "/migrations/dry-run", options, request)).data;
-  }
-  /** Resumes a failed or canceled migration where it stopped. */
-  async retryMigration(name, options) {
-    await this.send("POST", `/migrations/${encodeSegment(name)}/retry`, options);
-  }
-  /** Stops a migration. Its changes remain, and later migrations wait. */
-  async cancelMigration(name, options) {
-    await this.send("POST", `/migrations/${encodeSegment(name)}/cancel`, options);
-  }
-  /** Runs a migration again on all entities, including those already migrated. */
-  async rerunMigration(name, options) {
-    await this.send("POST", `/migrations/${encodeSegment(name)}/rerun`, options);
   }
   /** Returns the names of the secrets. Their values cannot be read. */
   async secrets(options) {
@@ -3365,6 +3407,13 @@ var Site = class {
     const { active, warnings = [] } = await this.send("PUT", "", { ...rest, body: archive });
     for (const warning of warnings) onWarning(warning);
     return active;
+  }
+  /**
+   * Uploads an archive as the inactive release, and replaces any earlier one. Pass `release` as the
+   * `site` of a deployment to activate it together with settings and functions.
+   */
+  upload(archive, options) {
+    return this.send("POST", "/releases", { ...options, body: archive });
   }
   /** Validates an archive and counts the files that differ from the active release. */
   check(archive, options) {
@@ -3467,35 +3516,10 @@ var Management = class extends Client {
     const { data, etag } = await this.send("GET", path, options);
     return { config: data, etag };
   }
-  /**
-   * Applies a configuration to an application and returns the changes. It does not wait for the
-   * server to build new keys, references and sequences; see `CollectionSettings.status`.
-   */
-  async applyConfig(organization, application, config, options = {}) {
-    const { dryRun, cursor, prune, allowDestructive, ifMatch, ...requestOptions } = options;
-    const flag = (enabled) => enabled ? "true" : void 0;
-    const { data } = await this.send(
-      "PUT",
-      applicationPath(organization, application) + "/config",
-      {
-        ...requestOptions,
-        body: config,
-        query: {
-          dryRun: flag(dryRun),
-          cursor,
-          prune: flag(prune),
-          allowDestructive: flag(allowDestructive)
-        },
-        // Accept the version with or without the quotes of the ETag header.
-        headers: ifMatch === void 0 ? {} : { "If-Match": ifMatchHeader(ifMatch.replace(/"/g, "")) }
-      }
-    );
-    return {
-      ...data,
-      changes: data.changes ?? [],
-      unmanaged: data.unmanaged ?? [],
-      warnings: data.warnings ?? []
-    };
+  /** Deploys a configuration, waits for its build, and returns the changes. See `Deployments`. */
+  async applyConfig(organization, application, config, options) {
+    const deployments = this.deployments(organization, application);
+    return deployments.wait(await deployments.create({ config }, options), options);
   }
   /**
    * Permanently deletes a collection with its entities, files and settings. Users lose access
@@ -3529,9 +3553,14 @@ var Management = class extends Client {
     const path = `${applicationPath(organization, application)}/quota/users/${encodeURIComponent(user)}`;
     return (await this.send("GET", path, options)).data.used;
   }
-  /** Returns the deployment, logs, queued calls and secrets of an application's functions. */
+  /** Returns the deployments of an application, which change its settings, functions and site. */
+  deployments(organization, application) {
+    return new Deployments(this, applicationPath(organization, application) + "/deployments");
+  }
+  /** Returns the code, logs, queued calls and secrets of an application's functions. */
   functions(organization, application) {
-    return new Functions(this, applicationPath(organization, application) + "/functions");
+    const path = applicationPath(organization, application) + "/functions";
+    return new Functions(this, path, this.deployments(organization, application));
   }
   /** Returns the releases of an application's static site. */
   site(organization, application) {
@@ -3552,13 +3581,20 @@ var Management = class extends Client {
    * Replaces the given settings of a collection, such as its rules, and returns all settings.
    * `null` removes a setting. In an `owner` application, a missing rule becomes `false`, except
    * that a missing `create` rule copies `update`.
+   *
+   * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits destructive
+   * changes unless `allowDestructive` is false.
    */
-  async configure(organization, application, collection, settings) {
-    return (await this.app(organization, application).request(
-      "PUT",
-      `/${encodeURIComponent(collection)}/_settings`,
-      settings
-    )).data;
+  async configure(organization, application, collection, settings, options = {}) {
+    const app = this.app(organization, application);
+    const path = `/${encodeURIComponent(collection)}/_settings`;
+    const query = { allowDestructive: options.allowDestructive?.toString() };
+    const { data } = await app.send("PUT", path, { ...options, query, body: settings });
+    const id = data?.status?.deployment;
+    if (!id) return data;
+    const deployments = this.deployments(organization, application);
+    await deployments.wait(await deployments.get(id, options), options);
+    return (await app.send("GET", path, options)).data;
   }
 };
 function applicationPath(organization, application) {

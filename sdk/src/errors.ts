@@ -1,3 +1,5 @@
+import type { Deployment } from './deployments.js'
+
 /** A machine-readable error code. A server may return codes that are not listed here. */
 export type ErrorCode =
   | 'illegal_argument'
@@ -111,10 +113,13 @@ export class DuplicateError extends TrellisError {}
 /**
  * The request conflicts with the current state. The code is `last_admin` if a team would lose its
  * last admin, `entity_referenced` if a reference prevents the write, `confirmation_required` if a
- * destructive change lacks `allowDestructive`, and otherwise `conflict`, for example while a build,
- * drop or cascade is in progress. The client does not retry the request.
+ * destructive change lacks `allowDestructive`, and otherwise `conflict`, for example if a deployment
+ * fails, or while a build, drop or cascade is in progress. The client does not retry the request.
  */
-export class ConflictError extends TrellisError {}
+export class ConflictError extends TrellisError {
+  /** The deployment that has failed, with the entities that violate its settings. */
+  declare readonly data?: Deployment
+}
 /** A precondition failed, for example after a concurrent update. Nothing was written. */
 export class ChangedError extends TrellisError {}
 /**
@@ -248,6 +253,7 @@ interface ErrorBody {
   property?: string
   run?: string
   mfa_token?: string
+  data?: Deployment
 }
 
 /**
@@ -283,6 +289,7 @@ export function errorFromBody(body: ErrorBody, status: number, retryAfter = 0): 
     retryAfter,
   )
   if (body.property) Object.assign(error, { property: body.property })
+  if (body.data) Object.assign(error, { data: body.data })
   if (error instanceof RejectedError) Object.assign(error, { reason: body.reason })
   if (error instanceof FunctionFailedError) Object.assign(error, { run: body.run })
   if (body.mfa_token) Object.defineProperty(error, 'mfaToken', { value: body.mfa_token })

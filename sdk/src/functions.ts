@@ -1,5 +1,6 @@
 import type { Management } from './management.js'
 import { encodeSegment } from './collection.js'
+import type { Deployments, WaitOptions } from './deployments.js'
 import type { RequestOptions } from './transport.js'
 
 /** The names of the functions of the given kinds that the module `F` exports. */
@@ -29,7 +30,7 @@ export type CallParameters<F, N> = {} extends FunctionSignature<F, N>['args']
   : [args: FunctionSignature<F, N>['args'], options?: RequestOptions]
 
 /** The deployed functions of an application. Times are in milliseconds since the Unix epoch. */
-export interface Deployment {
+export interface Bundle {
   number: number
   deployed: number
   functions: {
@@ -52,8 +53,8 @@ export interface FunctionRun {
   node: string
   function: string
   /** `unknown` means that a queued call named a function that is not deployed. */
-  kind: Deployment['functions'][number]['kind'] | 'email' | 'unknown'
-  /** `guest`, `admin`, `user:{username}`, `trigger`, `schedule`, `cron`, `migration` or `dry run`. */
+  kind: Bundle['functions'][number]['kind'] | 'email' | 'unknown'
+  /** `guest`, `admin`, `user:{username}`, `trigger`, `schedule`, `cron` or `migration`. */
   caller: string
   outcome: 'ok' | 'rejected' | 'failed' | 'overloaded'
   durationMs: number
@@ -73,34 +74,22 @@ export interface QueuedCall {
   lastError?: string
 }
 
-/** The progress of a data migration. `removed` means unfinished and no longer deployed. */
+/** A data migration. Times are in milliseconds since the Unix epoch. */
 export interface Migration {
   name: string
   collection: string
-  state: 'pending' | 'running' | 'finished' | 'failed' | 'canceled' | 'removed'
-  processed: number
-  changed: number
-  /** An estimate of the final value of `processed`. */
-  total: number
+  /**
+   * `pending` means that the next deployment of the functions runs the migration, and `failed` that
+   * an earlier release left it half done.
+   */
+  state: 'pending' | 'running' | 'finished' | 'failed'
+  /** The number of entities in the collection when the migration finished. */
+  processed?: number
+  /** The number of entities that the migrations of its deployment changed. */
+  changed?: number
   started?: number
   finished?: number
   error?: string
-  /** The UUID of the entity at which the migration failed. */
-  entity?: string
-}
-
-/** The result of a dry run for consecutive entities of one collection. */
-export interface MigrationDryRun {
-  /** The unfinished migrations. One whose handler fails in this page has the state `failed`. */
-  migrations: Migration[]
-  collection?: string
-  processed: number
-  changed: number
-  /** The number of entities that violate the schema after all migrations. */
-  invalid: number
-  violations?: { uuid: string; reason: string }[]
-  /** Continues the dry run. The last page has none. */
-  cursor?: string
 }
 
 /** Manages the functions of an application. Create one with `Management.functions`. */
@@ -109,36 +98,31 @@ export class Functions {
   constructor(
     private readonly management: Management,
     private readonly path: string,
+    private readonly deployments: Deployments,
   ) {}
 
   private send(method: string, path: string, options?: object, body?: object): Promise<any> {
     return this.management.send(method, this.path + path, { ...options, body })
   }
 
-  /** Replaces all functions. `code` is one ES module that imports only `trellis`. */
+  /**
+   * Replaces all functions. `code` is one ES module that imports only `trellis`. If it has new
+   * migrations, the method waits for their build like `Deployments.wait`.
+   */
   async deploy(
     bundle: { code: string; sourceMap?: string },
-    options?: RequestOptions,
-  ): Promise<Deployment> {
-    return (await this.send('PUT', '', options, { sourceMap: '', ...bundle })).data
+    options?: WaitOptions,
+  ): Promise<Bundle> {
+    const { data } = await this.send('PUT', '', options, { sourceMap: '', ...bundle })
+    if (data.state !== 'building') return data
+    const { bundle: number, finished: deployed, state } = await this.deployments.wait(data, options)
+    return { ...data, number, deployed, state }
   }
 
-  /** Validates a bundle and compares it with the active deployment, without deploying it. */
-  async check(
-    bundle: { code: string; sourceMap?: string },
-    options?: RequestOptions,
-  ): Promise<{
-    changed: boolean
-    functions: Deployment['functions']
-    previous: Deployment['functions']
-  }> {
-    return (await this.send('POST', '/check', options, bundle)).data
-  }
-
-  /** Returns the deployment. Throws a `NotFoundError` if there is none. */
+  /** Returns the deployed functions and their code. Throws a `NotFoundError` if there are none. */
   async deployment(
     options?: RequestOptions,
-  ): Promise<Deployment & { code: string; sourceMap: string }> {
+  ): Promise<Bundle & { code: string; sourceMap: string }> {
     return (await this.send('GET', '', options)).data
   }
 
@@ -183,37 +167,6 @@ export class Functions {
     return (await this.send('GET', '/migrations', options)).data
   }
 
-  /**
-   * Runs one page of the unfinished migrations without writing. `code` replaces the deployed
-   * functions, and `collections` replaces the settings against which the results are validated.
-   */
-  async dryRunMigrations(
-    request: {
-      code?: string
-      sourceMap?: string
-      collections?: Record<string, object>
-      cursor?: string
-    } = {},
-    options?: RequestOptions,
-  ): Promise<MigrationDryRun> {
-    return (await this.send('POST', '/migrations/dry-run', options, request)).data
-  }
-
-  /** Resumes a failed or canceled migration where it stopped. */
-  async retryMigration(name: string, options?: RequestOptions): Promise<void> {
-    await this.send('POST', `/migrations/${encodeSegment(name)}/retry`, options)
-  }
-
-  /** Stops a migration. Its changes remain, and later migrations wait. */
-  async cancelMigration(name: string, options?: RequestOptions): Promise<void> {
-    await this.send('POST', `/migrations/${encodeSegment(name)}/cancel`, options)
-  }
-
-  /** Runs a migration again on all entities, including those already migrated. */
-  async rerunMigration(name: string, options?: RequestOptions): Promise<void> {
-    await this.send('POST', `/migrations/${encodeSegment(name)}/rerun`, options)
-  }
-
   /** Returns the names of the secrets. Their values cannot be read. */
   async secrets(options?: RequestOptions): Promise<string[]> {
     return (await this.send('GET', '/secrets', options)).data
@@ -230,7 +183,7 @@ export class Functions {
   }
 }
 
-/** Returns the path of a secret. A name such as `..` would otherwise address the deployment. */
+/** Returns the path of a secret. A name such as `..` would otherwise address the functions. */
 function secretPath(name: string): string {
   if (typeof name !== 'string' || !/^[A-Za-z_]\w{0,63}$/.test(name))
     throw new TypeError(

@@ -2,11 +2,8 @@ export { App, type User, type UserProperties } from './app.js'
 export {
   Management,
   type Admin,
-  type ApplyOptions,
-  type ApplyResult,
   type CollectionSettings,
   type Config,
-  type ConfigChange,
   type InefficientQuery,
   type NewOrganization,
   type Quota,
@@ -45,16 +42,24 @@ export type {
   TeamQuery,
   Teams,
 } from './teams.js'
-export type { Site, SiteStatus } from './site.js'
 export type {
+  ConfigChange,
   Deployment,
+  DeploymentParts,
+  DeploymentResult,
+  Deployments,
+  DeployOptions,
+  WaitOptions,
+} from './deployments.js'
+export type { Site, SiteChanges, SiteStatus } from './site.js'
+export type {
+  Bundle,
   FunctionArgs,
   FunctionName,
   FunctionResult,
   FunctionRun,
   Functions,
   Migration,
-  MigrationDryRun,
   QueuedCall,
 } from './functions.js'
 export type {

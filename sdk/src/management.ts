@@ -1,6 +1,12 @@
 import { App } from './app.js'
 import { Client, type Options } from './client.js'
-import { ifMatchHeader, type Properties } from './collection.js'
+import type { Properties } from './collection.js'
+import {
+  Deployments,
+  type DeploymentResult,
+  type DeployOptions,
+  type WaitOptions,
+} from './deployments.js'
 import { Functions } from './functions.js'
 import { Sessions } from './security.js'
 import { memoryStore } from './session.js'
@@ -67,9 +73,15 @@ export interface CollectionSettings {
   thumbnails?: string[] | null
   /** The maximum size of a user or device that a guest writes, including its file. */
   guestBytes?: number | null
-  /** The build state, set by the server. `examples` lists UUIDs of entities with duplicate keys. */
+  /**
+   * Set by the server. `building` and `failed` describe the collection's last deployment, and
+   * `invalid` means that restored or older entities violate a constraint.
+   */
   readonly status?: {
-    readonly state: 'building' | 'duplicates' | 'ready'
+    readonly state: 'building' | 'failed' | 'invalid' | 'ready'
+    /** The ID of the deployment that is building or has failed. */
+    readonly deployment?: number
+    /** The UUIDs of entities that violate the settings. */
     readonly examples?: string[]
   }
   /** Other settings, such as `rules`, `stamp`, `schema` and `indexes`. */
@@ -85,51 +97,6 @@ export interface Config {
   collections?: Record<string, CollectionSettings>
   /** Other settings, such as `auth`, `roles` and `webhooks`. */
   [setting: string]: any
-}
-
-/** Options for `Management.applyConfig`. */
-export interface ApplyOptions extends RequestOptions {
-  /** Reports the changes without applying them. */
-  dryRun?: boolean
-  /** The `cursor` of the previous dry run. */
-  cursor?: string
-  /** Drops the collections, roles, providers and webhooks that the configuration omits. */
-  prune?: boolean
-  /**
-   * Permits changes that are destructive or may make entities invalid, which otherwise fail with a
-   * `ConflictError`.
-   */
-  allowDestructive?: boolean
-  /**
-   * The `etag` from `getConfig`. If the configuration has changed since then, the request fails
-   * with a `ChangedError`.
-   */
-  ifMatch?: string
-}
-
-/** One difference between the stored configuration and the submitted configuration. */
-export interface ConfigChange {
-  path: string
-  from?: unknown
-  to?: unknown
-  destructive: boolean
-}
-
-/** The result of `Management.applyConfig`. */
-export interface ApplyResult {
-  changes: ConfigChange[]
-  /** The resources that the configuration omits and the server keeps. */
-  unmanaged: string[]
-  warnings: string[]
-  /** The number of valid entities that each changed schema would make invalid, with examples. */
-  invalidated?: {
-    collection: string
-    compared: number
-    count: number
-    first: { uuid: string; reason: string }[]
-  }[]
-  /** Present if more entities must be checked. Repeat the dry run with it, and add up the counts. */
-  cursor?: string
 }
 
 /** Totals for the runs of a query that examined many keys per result. */
@@ -284,41 +251,15 @@ export class Management extends Client<Admin> {
     return { config: data, etag }
   }
 
-  /**
-   * Applies a configuration to an application and returns the changes. It does not wait for the
-   * server to build new keys, references and sequences; see `CollectionSettings.status`.
-   */
+  /** Deploys a configuration, waits for its build, and returns the changes. See `Deployments`. */
   async applyConfig(
     organization: string,
     application: string,
     config: Config,
-    options: ApplyOptions = {},
-  ): Promise<ApplyResult> {
-    const { dryRun, cursor, prune, allowDestructive, ifMatch, ...requestOptions } = options
-    const flag = (enabled?: boolean) => (enabled ? 'true' : undefined)
-    const { data } = await this.send(
-      'PUT',
-      applicationPath(organization, application) + '/config',
-      {
-        ...requestOptions,
-        body: config,
-        query: {
-          dryRun: flag(dryRun),
-          cursor,
-          prune: flag(prune),
-          allowDestructive: flag(allowDestructive),
-        },
-        // Accept the version with or without the quotes of the ETag header.
-        headers:
-          ifMatch === undefined ? {} : { 'If-Match': ifMatchHeader(ifMatch.replace(/"/g, '')) },
-      },
-    )
-    return {
-      ...data,
-      changes: data.changes ?? [],
-      unmanaged: data.unmanaged ?? [],
-      warnings: data.warnings ?? [],
-    }
+    options?: DeployOptions & WaitOptions,
+  ): Promise<DeploymentResult> {
+    const deployments = this.deployments(organization, application)
+    return deployments.wait(await deployments.create({ config }, options), options)
   }
 
   /**
@@ -382,9 +323,15 @@ export class Management extends Client<Admin> {
     return (await this.send('GET', path, options)).data.used
   }
 
-  /** Returns the deployment, logs, queued calls and secrets of an application's functions. */
+  /** Returns the deployments of an application, which change its settings, functions and site. */
+  deployments(organization: string, application: string): Deployments {
+    return new Deployments(this, applicationPath(organization, application) + '/deployments')
+  }
+
+  /** Returns the code, logs, queued calls and secrets of an application's functions. */
   functions(organization: string, application: string): Functions {
-    return new Functions(this, applicationPath(organization, application) + '/functions')
+    const path = applicationPath(organization, application) + '/functions'
+    return new Functions(this, path, this.deployments(organization, application))
   }
 
   /** Returns the releases of an application's static site. */
@@ -409,20 +356,26 @@ export class Management extends Client<Admin> {
    * Replaces the given settings of a collection, such as its rules, and returns all settings.
    * `null` removes a setting. In an `owner` application, a missing rule becomes `false`, except
    * that a missing `create` rule copies `update`.
+   *
+   * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits destructive
+   * changes unless `allowDestructive` is false.
    */
   async configure(
     organization: string,
     application: string,
     collection: string,
     settings: CollectionSettings,
+    options: WaitOptions & { allowDestructive?: boolean } = {},
   ): Promise<CollectionSettings> {
-    return (
-      await this.app(organization, application).request(
-        'PUT',
-        `/${encodeURIComponent(collection)}/_settings`,
-        settings,
-      )
-    ).data
+    const app = this.app(organization, application)
+    const path = `/${encodeURIComponent(collection)}/_settings`
+    const query = { allowDestructive: options.allowDestructive?.toString() }
+    const { data } = await app.send('PUT', path, { ...options, query, body: settings })
+    const id = data?.status?.deployment // The build is still running, or has just failed.
+    if (!id) return data
+    const deployments = this.deployments(organization, application)
+    await deployments.wait(await deployments.get(id, options), options)
+    return (await app.send('GET', path, options)).data
   }
 }
 

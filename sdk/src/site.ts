@@ -12,6 +12,15 @@ export interface SiteStatus {
   releases: { number: number; deployed: number; files: number; size: number }[]
 }
 
+/** The numbers of files in which an archive differs from the active release. */
+export interface SiteChanges {
+  added: number
+  changed: number
+  removed: number
+  /** Skipped files, and rules that may not work as intended. */
+  warnings?: string[]
+}
+
 /** Manages the static site of an application. Obtain an instance from `Management.site`. */
 export class Site {
   /** @internal */
@@ -38,11 +47,16 @@ export class Site {
     return active
   }
 
+  /**
+   * Uploads an archive as the inactive release, and replaces any earlier one. Pass `release` as the
+   * `site` of a deployment to activate it together with settings and functions.
+   */
+  upload(archive: Blob, options?: RequestOptions): Promise<SiteChanges & { release: number }> {
+    return this.send('POST', '/releases', { ...options, body: archive })
+  }
+
   /** Validates an archive and counts the files that differ from the active release. */
-  check(
-    archive: Blob,
-    options?: RequestOptions,
-  ): Promise<{ added: number; changed: number; removed: number; warnings?: string[] }> {
+  check(archive: Blob, options?: RequestOptions): Promise<SiteChanges> {
     return this.send('POST', '/check', { ...options, body: archive })
   }
 

@@ -5,7 +5,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { FunctionFailedError, NotAllowedError, NotFoundError, RejectedError } from '../client.js'
+import {
+  ConflictError,
+  FunctionFailedError,
+  NotAllowedError,
+  NotFoundError,
+  RejectedError,
+} from '../client.js'
 import { setUpOrganizationAt } from './organization.js'
 import { start } from './server.js'
 
@@ -71,21 +77,94 @@ test('the client deploys, calls and manages functions', async () => {
     code: `import { migration } from 'trellis'
       export const double = migration({ collection: 'gauges' }, (ctx, e) => ({ ...e, n: 2 * e.n }))`,
   }
-  assert.equal((await functions.dryRunMigrations(migrations)).changed, 1)
-  for (const start of [
-    () => functions.deploy(migrations),
-    () => functions.rerunMigration('double'),
-  ]) {
-    await start()
-    while ((await functions.migrations())[0].state !== 'finished')
-      await new Promise((done) => setTimeout(done, 50))
-  }
-  await functions.retryMigration('double')
-  await assert.rejects(functions.cancelMigration('double'), /has finished/)
-  assert.equal((await admin.collection('gauges').first()).n, 4)
+  await functions.deploy(migrations)
+  assert.equal((await functions.migrations())[0].state, 'finished')
+  assert.equal((await admin.collection('gauges').first()).n, 2)
 
   await functions.undeploy()
   await assert.rejects(admin.call('echo'), NotFoundError)
+})
+
+/** Creates an application with so many seats that a request does not wait for their build. */
+async function createLargeApplication(name) {
+  const seats = (await management.createApplication(org, { name })).collection('seats')
+  for (const first of [0, 600])
+    await seats.create(Array.from({ length: 600 }, (_, i) => ({ row: first + i })))
+  return seats
+}
+
+test('a deployment changes settings, functions and the site together', async (t) => {
+  const seats = await createLargeApplication('hall')
+  const deployments = management.deployments(org, 'hall')
+  const site = management.site(org, 'hall')
+  const dir = temporaryDirectory(t)
+  writeFileSync(join(dir, 'index.html'), 'home')
+  const { release, added } = await site.upload(new Blob([execFileSync('tar', ['-czC', dir, '.'])]))
+  assert.equal(added, 1)
+  const { config } = await management.getConfig(org, 'hall')
+  const parts = {
+    config: { ...config, collections: { seats: { unique: [['position']] } } },
+    functions: {
+      code: `import { migration } from 'trellis'
+        export const rename = migration({ collection: 'seats', rename: { row: 'position' } })`,
+    },
+    site: release,
+  }
+
+  const duplicate = await seats.create({ row: 7 })
+  const error = await deployments.wait(await deployments.create(parts)).catch((e) => e)
+  assert.ok(error instanceof ConflictError)
+  assert.deepEqual([error.code, error.data.state], ['conflict', 'failed'])
+  assert.equal(error.data.violations.first[0].collection, 'seats')
+  assert.equal((await seats.get(duplicate.uuid)).row, 7)
+  assert.equal((await site.status()).active, 0)
+
+  await seats.delete(duplicate)
+  const submitted = await deployments.create(parts)
+  const totals = []
+  const onBuild = ({ progress }) => totals.push(progress.total)
+  const result = await deployments.wait(submitted, { onBuild })
+  if (submitted.state === 'building') assert.equal(totals[0], 1200)
+  assert.deepEqual([result.state, result.changes], ['active', submitted.changes])
+  assert.equal(await seats.find`position = 7`.count(), 1)
+  assert.equal((await site.status()).active, release)
+  const states = (await deployments.list()).map(({ state }) => state)
+  assert.deepEqual(states, ['active', 'failed'])
+  await assert.rejects(deployments.cancel(result.id), ConflictError)
+})
+
+test('methods that deploy one part wait for the build, which can be canceled', async () => {
+  const seats = await createLargeApplication('arena')
+  const configure = (...args) => management.configure(org, 'arena', 'seats', ...args)
+  const schema = { required: ['price'] }
+  const error = await configure({ schema }, { allowDestructive: false }).catch((e) => e)
+  assert.deepEqual([error.code, error.data.violations.tolerable], ['confirmation_required', 1200])
+  assert.equal((await configure({ unique: [['row']] })).status.state, 'ready')
+
+  const functions = management.functions(org, 'arena')
+  const deployments = management.deployments(org, 'arena')
+  const migrate = (rest) => ({
+    code: `import { migration } from 'trellis'
+      export const change = migration({ collection: 'seats', ${rest})`,
+  })
+  const slow = migrate('}, () => { for (let i = 0; i < 1e6; i++); }')
+  let canceled
+  const onBuild = ({ id }) => (canceled ??= deployments.cancel(id))
+  await assert.rejects(functions.deploy(slow, { onBuild }), /canceled by/)
+  assert.equal((await canceled).state, 'failed')
+  assert.equal((await functions.deploy(migrate('set: { price: 5 } }'))).number, 1)
+  assert.equal((await seats.first()).price, 5)
+})
+
+test('the error of a small build lists the violations', async () => {
+  await management
+    .app(org, 'sandbox')
+    .collection('twins')
+    .create([{ n: 1 }, { n: 1 }])
+  await assert.rejects(
+    management.configure(org, 'sandbox', 'twins', { unique: [['n']] }),
+    (error) => error instanceof ConflictError && error.data.violations.count === 1,
+  )
 })
 
 function temporaryDirectory(t) {

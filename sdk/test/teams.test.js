@@ -69,12 +69,6 @@ test(
     assert.notEqual(current.etag, etag)
     assert.deepEqual(current.config.collections.issues.sequences, { number: { per: 'project' } })
 
-    // Creates fail while a sequence is being built.
-    for (const name of ['projects', 'issues']) {
-      while ((await admin.request('GET', `/${name}/_settings`)).data.status?.state === 'building')
-        await new Promise((done) => setTimeout(done, 50))
-    }
-
     const ann = await signUp('ann', 'Ann')
     const bob = await signUp('bob', 'Bob')
     await admin.request('PUT', '/users/' + bob.user.uuid, { proven: true })
