@@ -2,7 +2,7 @@
 
 import { ApiError, managementPath } from './api.js'
 import { equal } from './designmodel.js'
-import { designOf, loadSnapshot, putDesign } from './designsave.js'
+import { deployDesign, designOf, loadSnapshot } from './designsave.js'
 import { MissingNodes } from './operate.js'
 import {
   count,
@@ -60,5 +60,5 @@ async function addIndexes(path, collection, advice) {
     const current = Array.isArray(settings[name]) ? settings[name] : []
     settings[name] = [...current, ...advice[name].filter((a) => !current.some((b) => equal(a, b)))]
   }
-  await putDesign(snapshot, collection, { ...design, settings })
+  await deployDesign(snapshot, collection, { ...design, settings })
 }

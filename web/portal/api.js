@@ -4,13 +4,17 @@
 const root = new URL('..', location.href)
 const storageKey = 'trellis-portal'
 
-/** An error response from the API. The status is 0 if no response was received. */
+/**
+ * An error response from the API. The status is 0 if no response was received. data is the
+ * deployment whose failure the response reports, if any.
+ */
 export class ApiError extends Error {
-  constructor(status, code, message, mfaToken) {
+  constructor(status, code, message, mfaToken, data) {
     super(message)
     this.status = status
     this.code = code
     this.mfaToken = mfaToken
+    this.data = data
   }
 }
 
@@ -265,6 +269,7 @@ export async function request(method, path, options = {}) {
     result.error ?? 'http_' + response.status,
     result.error_description ?? response.statusText,
     result.mfa_token,
+    result.data,
   )
 }
 

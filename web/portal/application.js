@@ -1,4 +1,4 @@
-// The application overview page: usage examples, client credentials and deletion.
+// The application overview page: usage examples, deployments, client credentials and deletion.
 
 import { collectionsOf, isBuiltIn, request, segment, serverURL } from './api.js'
 import {
@@ -20,6 +20,7 @@ import {
   Stat,
   Tabs,
 } from './ui.js'
+import { RecentDeployments } from './deployments.js'
 
 export function Application({ path, org, app }) {
   const management = `/management/orgs/${segment(org)}/apps/${segment(app)}`
@@ -35,6 +36,7 @@ export function Application({ path, org, app }) {
         <b><${Icon} name=${icon} /> ${title}</b><small>${text}</small>
       </a>`,
     )}</div>
+    <${RecentDeployments} path=${path} />
     <${Card} title="Client credentials"><${Credentials} path=${management + '/credentials'} of="application" /><//>
     <${Card} title="Delete this application" actions=${html`<button class="danger" onClick=${() => setDeleting(true)}>Delete ${app} …</button>`} />
     ${

@@ -32,6 +32,7 @@ import {
   Tabs,
 } from './ui.js'
 import { CodeEditor } from './editor.js'
+import { DeploymentStatus, isBuilding, useDeployment } from './deployments.js'
 import { Tiles } from './designfields.js'
 import { BuildStatus, Indexes, SchemaViolations, Thumbnails, useBuild } from './designindexes.js'
 import {
@@ -47,6 +48,7 @@ import { Properties } from './designproperties.js'
 import { OwnerModeNotice, Rules } from './designrules.js'
 import {
   Review,
+  cancelDryRun,
   createCollection,
   designOf,
   loadSnapshot,
@@ -195,19 +197,44 @@ function Designer({ path, org, app, query, collection, snapshot, reload }) {
       select(located.tab)
     }
   }
-  const saved = async () => {
+  const validateWithoutBuild = async () => {
+    const plan = await validate()
+    cancelDryRun(path, plan)
+    return plan
+  }
+  // pending is the {id, design} that this page has submitted. The draft is kept until that
+  // deployment is active, so that a failed build loses no edits.
+  const [pending, setPending] = useState()
+  const { deployment, reload: reloadDeployment } = useDeployment(
+    path,
+    pending?.id ?? build.status?.deployment,
+  )
+  const saved = async (design) => {
     await reload()
-    draft.discard()
+    if (equal(design, drafts.get(url)?.design)) draft.discard()
     setSaveCount(saveCount + 1)
+  }
+  const submitted = async (result) => {
+    if (isBuilding(result)) setPending({ id: result.id, design: draft.design })
+    else await saved(draft.design)
     build.reload()
     // The result and the progress are displayed at the top of the page.
     scrollTo(0, 0)
   }
+  const [finishBuild, , finishError] = useAction(async () => {
+    if (deployment.state === 'active') await saved(pending.design)
+    await build.reload()
+    setPending()
+  })
+  const hasEnded = Boolean(pending && deployment) && !isBuilding(deployment)
+  useEffect(() => void (hasEnded && finishBuild()), [hasEnded])
   return html`<${PageHeader} title=${collection} description="Design the collection’s properties, rules and indexes.">
       <span class="good" role="status">${saveCount > 0 && !draft.dirty && 'Saved.'}</span>
       <a class="button" href=${dataLink}><${Icon} name="table-2" />Browse data</a>
       ${!isBuiltIn(collection) && html`<${Drop} path=${path} collection=${collection} total=${build.total} dropped=${draft.discard} />`}
     <//>
+    <${DeploymentStatus} path=${path} deployment=${deployment} reload=${reloadDeployment} />
+    <${ErrorMessage} error=${finishError} retry=${finishBuild} />
     <${BuildStatus} build=${build} dataLink=${dataLink} />
     ${
       saveCount > 0 &&
@@ -215,12 +242,12 @@ function Designer({ path, org, app, query, collection, snapshot, reload }) {
       html`<${SchemaViolations} key=${stringify(stored.settings.schema)} url=${url} dataLink=${dataLink} />`
     }
     <${Tabs} label="Design" tabs=${tabs} selected=${tab} select=${select} />
-    <${panels[tab]} ...${draft} ...${{ path, org, app, collection, settings, names, sample, build, reload, problem, validate }}
-      config=${snapshot.config} stored=${stored.settings} change=${(settings) => draft.edit({ settings })} />
-    ${draft.dirty && html`<${SaveBar} ...${{ collection, draft, validate, saved, reload }} />`}`
+    <${panels[tab]} ...${draft} ...${{ path, org, app, collection, settings, names, sample, build, reload, problem }}
+      validate=${validateWithoutBuild} config=${snapshot.config} stored=${stored.settings} change=${(settings) => draft.edit({ settings })} />
+    ${draft.dirty && !pending && html`<${SaveBar} ...${{ collection, draft, validate, submitted, reload }} />`}`
 }
 
-function SaveBar({ collection, draft, validate, saved, reload }) {
+function SaveBar({ collection, draft, validate, submitted, reload }) {
   const [plan, setPlan] = useState()
   const replan = async () => setPlan(await validate())
   return html`<div class="design-bar actions">
@@ -232,7 +259,7 @@ function SaveBar({ collection, draft, validate, saved, reload }) {
           : html`<${Button} key=${stringify(draft.design)} class="primary" action=${replan}>Review and save<//>`
       }
     </div>
-    ${plan && html`<${Review} name=${collection} plan=${plan} replan=${replan} saved=${saved} close=${() => setPlan()} />`}`
+    ${plan && html`<${Review} name=${collection} plan=${plan} replan=${replan} submitted=${submitted} close=${() => setPlan()} />`}`
 }
 
 /** Edits all settings of the collection as JSON. */

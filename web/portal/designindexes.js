@@ -12,6 +12,7 @@ import {
   ErrorMessage,
   Icon,
 } from './ui.js'
+import { isBuilding, isTransient } from './deployments.js'
 import { Check, IconButton, Input, Problem, PropertyList, Select } from './designfields.js'
 import { equal, patch, unlessEmpty } from './designmodel.js'
 
@@ -24,9 +25,10 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
   })
   const position = (key, entry) => stored[key]?.findIndex((other) => equal(other, entry)) ?? -1
   // The server reports one state for all keys, so it does not identify the key with duplicates.
-  const isAmbiguous = build.status?.state === 'duplicates' && stored.unique?.length > 1
-  const keyState = (key) =>
-    position('unique', key) < 0 ? 'unsaved' : !isAmbiguous && build.status?.state
+  const isAmbiguous = build.status?.state === 'invalid' && stored.unique?.length > 1
+  // The state of a pending or failed deployment does not concern the saved keys.
+  const savedKeyState = !isAmbiguous && !build.status?.deployment && build.status?.state
+  const keyState = (key) => (position('unique', key) < 0 ? 'unsaved' : savedKeyState)
   const indexState = (index) =>
     position('indexes', index) < 0 ? 'unsaved' : build.indexes?.[position('indexes', index)]?.state
   const uniqueByDefault = config.access === 'open'
@@ -64,7 +66,7 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
     <//>`
 }
 
-const stateTones = { ready: 'good', building: 'warn', duplicates: 'bad' }
+const stateTones = { ready: 'good', building: 'warn', invalid: 'bad' }
 
 /** Edits a list of keys or indexes, each with min to four properties. */
 function KeyCard({
@@ -126,11 +128,12 @@ export function useBuild(path, collection) {
   const running =
     !failed &&
     (['STARTED', 'INPROGRESS'].includes(job.data?.status) ||
-      [status, ...(indexes ?? [])].some((part) => part?.state === 'building'))
+      (isBuilding(status) && !status.deployment) ||
+      indexes?.some(isBuilding))
   const error = settings.error ?? job.error
   const reload = () => Promise.all([settings.reload(), job.reload(), app.reload()])
   // A failed request hides the state of the build, so continue until the server responds again.
-  usePolling(1000, () => (running || error?.status === 0 || error?.status >= 500) && reload())
+  usePolling(1000, () => (running || isBuilding(status) || isTransient(error)) && reload())
   return {
     status,
     indexes,
@@ -151,7 +154,7 @@ export function BuildStatus({ build, dataLink }) {
   return html`<${ErrorMessage} error=${build.error} retry=${build.reload} />
     ${
       build.running &&
-      html`<div class="notice design-progress" role="status">
+      html`<div class="notice build-progress" role="status">
       Building indexes${measured && `: ${count(Math.min(done, total))} of ${count(total)} entities`}. You can leave this page.
       <progress key=${measured} aria-label="Index build" ...${measured && { max: total, value: done }} />
     </div>`
@@ -162,9 +165,9 @@ export function BuildStatus({ build, dataLink }) {
       The index build failed. <${Button} action=${build.restart}>Rebuild<//></div>`
     }
     ${
-      status?.state === 'duplicates' &&
+      status?.state === 'invalid' &&
       html`<div class="problem" role="alert">
-      Stored entities violate a unique key. Change or delete the duplicates, such as:
+      Stored entities violate a unique key or a reference. Change or delete them, starting with:
       <ul>${status.examples?.map((id) => html`<li><a href="${dataLink}/${id}">${id}</a></li>`)}</ul>
     </div>`
     }`

@@ -4,7 +4,15 @@
 // settings that its rules can depend on.
 
 import { managementPath, ApiError, isBuiltIn, request, stringify } from './api.js'
-import { html, useAction, useState, Badge, Dialog, ErrorMessage } from './ui.js'
+import { html, count, useAction, useState, Badge, Dialog, ErrorMessage } from './ui.js'
+import {
+  awaitDeployment,
+  cancelDeployment,
+  isBuilding,
+  useDeployment,
+  BuildProgress,
+  Violations,
+} from './deployments.js'
 import { equal, hasName, isObject, keysOf, merge, toggle } from './designmodel.js'
 
 /** Returns a snapshot of an application: its configuration, version and guest permissions. */
@@ -25,8 +33,8 @@ export const designOf = ({ config, guest }, name) => ({
   guestRead: hasName(guest, readPermission(name)),
 })
 
-/** Stores a design, or fails with status 412 if the snapshot is out of date. */
-export async function putDesign(snapshot, name, { settings, teams, guestRead }, query) {
+/** Submits a design and returns its deployment. The status 412 means that snapshot is outdated. */
+async function putDesign(snapshot, name, { settings, teams, guestRead }, query) {
   const { path, config, etag, guest } = snapshot
   // The server keeps omitted collections, but warns about references to them.
   const targets = Object.values(settings.references ?? {}).map((r) => [
@@ -44,6 +52,11 @@ export async function putDesign(snapshot, name, { settings, teams, guestRead }, 
   return (await request('PUT', managementPath(path) + '/config', { body, query, headers })).data
 }
 
+/** Like putDesign, but waits until the design is active. */
+export async function deployDesign(snapshot, name, design) {
+  await awaitDeployment(managementPath(snapshot.path), await putDesign(snapshot, name, design))
+}
+
 /** Creates a collection from a preset and returns its name, which the server makes plural. */
 export async function createCollection(path, typedName, preset) {
   const lowercase = typedName.toLowerCase()
@@ -57,7 +70,7 @@ export async function createCollection(path, typedName, preset) {
     .find(Boolean)
   if (!name)
     throw new ApiError(0, '', `The collection “${typedName}” already exists. Choose another name.`)
-  await putDesign(snapshot, name, preset.apply(empty))
+  await deployDesign(snapshot, name, preset.apply(empty))
   return name
 }
 
@@ -69,49 +82,62 @@ export async function revokeGuestRead(path, name) {
   })
 }
 
-/** Merges the edits from base to draft into the current configuration, and validates the result. */
+/**
+ * Merges the edits from base to draft into the current configuration, and starts a dry run of the
+ * result. The plan has the properties of that deployment, which may have failed or be building.
+ */
 export async function planSave(path, name, base, draft) {
   const snapshot = await loadSnapshot(path)
   const current = designOf(snapshot, name)
   if (!current.settings) throw new ApiError(0, '', `The collection ${name} has been dropped.`)
   const conflicts = []
   const design = merge(base, draft, current, conflicts)
-  const result = await putDesign(snapshot, name, design, { dryRun: true })
-  // Only this collection changes, so each page has at most one count.
-  const invalid = { compared: 0, count: 0, first: [], ...result.invalidated?.[0] }
-  for (let page = result; page.cursor;) {
-    page = await putDesign(snapshot, name, design, { dryRun: true, cursor: page.cursor })
-    for (const { compared, count, first } of page.invalidated ?? []) {
-      invalid.compared += compared
-      invalid.count += count
-      invalid.first.push(...first)
-    }
-  }
-  return { ...result, invalid, snapshot, design, conflicts, merged: !equal(base, current) }
+  const result = await putDesign(snapshot, name, design, { dryRun: true }).catch((error) => {
+    if (error.data) return error.data
+    throw error
+  })
+  return { ...result, snapshot, design, conflicts, merged: !equal(base, current) }
 }
 
-/** Displays the result of planSave, and applies it after confirmation. */
-export function Review({ name, plan, replan, saved, close }) {
+/** Cancels a dry run that is still building. An error is harmless, because it also ends by itself. */
+export function cancelDryRun(path, dryRun) {
+  if (isBuilding(dryRun)) cancelDeployment(managementPath(path), dryRun.id).catch(() => {})
+}
+
+/**
+ * Displays the result of planSave and the outcome of its dry run. After confirmation, it submits the
+ * design and calls submitted with the deployment.
+ */
+export function Review({ name, plan, replan, submitted, close }) {
+  const { path } = plan.snapshot
   const [outdated, setOutdated] = useState(false)
   const [confirmedPlan, setConfirmedPlan] = useState()
+  const polled = useDeployment(path, isBuilding(plan) && plan.id)
+  const dryRun = polled.deployment ?? plan
+  const { violations } = dryRun
+  const invalidates = Boolean(violations) && violations.tolerable === violations.count
+  const deployable = dryRun.state === 'passed' || invalidates
   const destructive = plan.changes.some((change) => change.destructive)
-  const { invalid } = plan
-  // The server cannot repeat a check that took several requests.
-  const allowDestructive = destructive || invalid.count > 0 || Boolean(plan.cursor)
-  const risky = destructive || invalid.count > 0 || plan.conflicts.length > 0
+  const allowDestructive = destructive || invalidates
+  const risky = allowDestructive || plan.conflicts.length > 0
   const [apply, busy, error] = useAction(async () => {
+    let deployment
     try {
-      await putDesign(plan.snapshot, name, plan.design, { allowDestructive })
+      deployment = await putDesign(plan.snapshot, name, plan.design, { allowDestructive })
     } catch (e) {
-      if (e.status !== 412 && e.code !== 'confirmation_required') throw e
+      if (e.status !== 412 && e.code !== 'confirmation_required' && !e.data?.violations) throw e
       await replan()
       return setOutdated(true)
     }
-    await saved()
+    await submitted(deployment)
   })
+  const dismiss = () => {
+    cancelDryRun(path, dryRun)
+    close()
+  }
   const prefix = `collections.${name}`
   const warnings = plan.warnings.filter((text) => text.startsWith(prefix + ':'))
-  return html`<${Dialog} wide title="Review changes to ${name}" close=${close}>
+  return html`<${Dialog} wide title="Review changes to ${name}" close=${dismiss}>
     ${
       outdated &&
       html`<p class="notice" role="alert">
@@ -132,22 +158,19 @@ export function Review({ name, plan, replan, saved, close }) {
         (change) =>
           html`<${Change} ...${change} title=${titleOf(change.path.replace(prefix + '.', ''))} />`,
       )}
-    ${
-      invalid.count > 0 &&
-      html`<div class="notice" role="alert">
-      ${invalid.count.toLocaleString()} of ${invalid.compared.toLocaleString()} entities would become invalid.
-      <ul>${invalid.first.slice(0, 3).map((e) => html`<li><code>${e.uuid}</code>: ${e.reason}</li>`)}</ul></div>`
-    }
+    <${DryRunStatus} path=${path} dryRun=${dryRun} invalidates=${invalidates} />
+    <${ErrorMessage} error=${polled.error} retry=${polled.reload} />
     ${warnings.map((text) => html`<p class="notice">Warning${text.slice(prefix.length)}</p>`)}
     ${
       risky &&
+      deployable &&
       html`<p><label>
       <input type="checkbox" name="confirmed" checked=${confirmedPlan === plan}
         onChange=${(e) => setConfirmedPlan(e.target.checked && plan)} />
       ${
         destructive
           ? 'I understand that destructive changes can expose or delete data, or remove checks on it.'
-          : invalid.count > 0
+          : invalidates
             ? 'I understand that an update of an invalid entity fails unless it makes the entity valid.'
             : 'Replace the conflicting changes with mine.'
       }
@@ -156,10 +179,23 @@ export function Review({ name, plan, replan, saved, close }) {
     <${ErrorMessage} error=${error} />
     <p class="save">
       <button class=${risky ? 'danger' : 'primary'} onClick=${apply}
-        disabled=${busy || (risky && confirmedPlan !== plan)}>Apply changes</button>
-      <button onClick=${close}>Keep editing</button>
+        disabled=${busy || !deployable || (risky && confirmedPlan !== plan)}>Apply changes</button>
+      <button onClick=${dismiss}>Keep editing</button>
     </p>
   <//>`
+}
+
+/** Displays the progress or the failure of a dry run. invalidates means that it can be confirmed. */
+function DryRunStatus({ path, dryRun, invalidates }) {
+  if (isBuilding(dryRun))
+    return html`<${BuildProgress} title="Checking stored data" deployment=${dryRun} />`
+  if (dryRun.state !== 'failed') return null
+  const summary = invalidates
+    ? `${count(dryRun.violations.count)} of ${count(dryRun.progress.total)} entities would become invalid.`
+    : `These changes cannot be applied: ${dryRun.error}.`
+  return html`<div class=${invalidates ? 'notice' : 'problem'} role="alert">
+    ${summary}<${Violations} path=${path} deployment=${dryRun} />
+  </div>`
 }
 
 /** Splits an added or removed schema by keyword and property. */

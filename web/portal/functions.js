@@ -1,4 +1,4 @@
-// The functions page: the deployment, its schedules, the log and the call queue.
+// The functions page: the deployed bundle, its schedules, the log and the call queue.
 
 import { managementPath, parse, request, stringify } from './api.js'
 import {
@@ -56,7 +56,7 @@ export function Functions({ path, org, app, query }) {
         <${Snippet} code=${example} />
         <${DeployCommand} args="functions" path=${path} org=${org} app=${app} />
       <//>`
-    const View = tab === 'cron' ? Schedules : Deployment
+    const View = tab === 'cron' ? Schedules : Bundle
     const undeploy = () => request('DELETE', url).then(loaded.reload)
     return html`<${Loaded} of=${loaded}>
       ${({ data }) => html`<${View} ...${data} url=${url} actions=${actions} undeploy=${undeploy} />`}
@@ -80,7 +80,7 @@ function callers({ collection, allow, cron, paths }) {
   return cron ? `${who}; cron` : who
 }
 
-function Deployment({ number, deployed, functions, actions, undeploy }) {
+function Bundle({ number, deployed, functions, actions, undeploy }) {
   const columns = [
     ['Name', (fn) => html`<code>${fn.name}</code>`],
     ['Kind', (fn) => html`<${Badge}>${fn.kind}<//>`],
@@ -89,9 +89,9 @@ function Deployment({ number, deployed, functions, actions, undeploy }) {
   ]
   const remove = html`<${Button} class="danger" action=${undeploy}
     confirm="Remove all functions, including the hooks that validate writes?">Undeploy<//>`
-  return html`<${Card} title="Deployment ${number}" description=${html`<${Time} at=${deployed} />`}
+  return html`<${Card} title="Bundle ${number}" description=${html`<${Time} at=${deployed} />`}
     actions=${remove}>
-    <${Table} rows=${functions} columns=${columns} empty="The deployment exports no functions." />
+    <${Table} rows=${functions} columns=${columns} empty="The bundle exports no functions." />
   <//>`
 }
 

@@ -15,6 +15,7 @@ import {
   Loaded,
   Snippet,
 } from './ui.js'
+import { awaitDeployment } from './deployments.js'
 
 /** Splits a list that is separated by commas or white space. */
 export const splitWords = (text) => text.split(/[\s,]+/).filter(Boolean)
@@ -30,11 +31,13 @@ export const splitLines = (text) =>
 export const withoutEmpty = (values) =>
   Object.fromEntries(Object.entries(values).filter(([, value]) => value !== ''))
 
-/** Calls edit with the current configuration, and applies the edited configuration. */
+/** Calls edit with the current configuration, and deploys the edited configuration. */
 export async function editConfig(management, edit) {
   const { data, etag } = await request('GET', management + '/config')
   edit(data)
-  await request('PUT', management + '/config', { body: data, headers: { 'If-Match': `"${etag}"` } })
+  const headers = { 'If-Match': `"${etag}"` }
+  const response = await request('PUT', management + '/config', { body: data, headers })
+  await awaitDeployment(management, response.data)
 }
 
 /** Like useRequest, but also reloads after each write that the portal makes. */

@@ -5,6 +5,7 @@ package browser_test
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -195,13 +196,12 @@ func TestBrowserPortalDesignTracker(t *testing.T) {
 func TestBrowserPortalDesignKeepsSettings(t *testing.T) {
 	s := apitest.Start(t)
 	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
-	admin.OK("POST", "/items", `[{"price":5},{"price":5}]`)
+	admin.OK("POST", "/items", `[{"price":0},{"price":5}]`)
 	admin.OK("PUT", "/items/_settings", `{"hidden":["cost"],"unique":[["price"]],
 		"schema":{"maxProperties":9,"properties":{"price":{"type":["number","null"],"multipleOf":5}}}}`)
 	d := designer{visit(t, s.URL), s}
 	d.signIn("dana", "dana-secret")
 	d.open("#" + s.App + "/design/items")
-	d.see(`//div[@role="alert"][contains(., "violate a unique key")]//a`)
 
 	d.tap(`[title="Edit price"]`)
 	d.fill("dialog [name=minimum]", "10")
@@ -240,7 +240,56 @@ func TestBrowserPortalDesignKeepsSettings(t *testing.T) {
 		"properties":{"name":{"type":"string","maxLength":5},"picture":{}}}}`)
 	admin.OK("POST", "/users", `{"username":"ann","email":"ann@example.org","name":"Ann"}`)
 	for _, complaint := range d.takeComplaints() {
-		if !strings.Contains(complaint, "412") {
+		if !strings.Contains(complaint, "409") && !strings.Contains(complaint, "412") {
+			t.Errorf("browser console error: %s", complaint)
+		}
+	}
+}
+
+// TestBrowserPortalFailingBuild adds a unique key to a collection that is too large for a request
+// to wait for its build.
+func TestBrowserPortalFailingBuild(t *testing.T) {
+	s := apitest.Start(t)
+	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	for range 3 {
+		admin.OK("POST", "/seats", "["+strings.Repeat("{},", 399)+"{}]")
+	}
+	admin.OK("POST", "/seats", `[{"name":"a","row":1},{"name":"b","row":1}]`)
+	d := designer{visit(t, s.URL), s}
+	d.signIn("dana", "dana-secret")
+	d.open("#" + s.App + "/design/seats?tab=json")
+	d.write("Settings", `{"unique":[["row"]]}`)
+	const violation = `//li/a[contains(@href, "/data/seats/")]`
+
+	// The dry run finds the duplicate.
+	d.click("Review and save")
+	d.see(`//dialog[.//button[.="Apply changes"][@disabled]]/div[contains(., "cannot be applied")]` + violation)
+	d.click("Keep editing")
+
+	// A duplicate that is written after the dry run fails the deployment, but the draft remains.
+	admin.OK("PUT", "/seats/b", `{"row":2}`)
+	d.click("Review and save")
+	d.see(`//dialog//button[.="Apply changes"][not(@disabled)]`)
+	admin.OK("PUT", "/seats/b", `{"row":1}`)
+	d.click("Apply changes")
+	d.see(`//main[not(.//dialog)]//div[@role="alert"][contains(., "failed, and nothing was changed")]` + violation)
+	admin.OK("PUT", "/seats/b", `{"row":2}`)
+	d.save()
+	d.expect("seats", `{"unique":[["row"]]}`)
+
+	// This migration would take many minutes.
+	const slow = `{"code": "import { migration } from 'trellis'; export const slow = migration({ collection: 'seats' }, () => { for (let i = 0; i < 1e7; i++); })"}`
+	resp, err := s.Do("PUT", "/management/orgs/acme/apps/sandbox/functions", s.Admin, slow)
+	if err != nil || resp.Status != http.StatusOK {
+		t.Fatalf("deploy functions: %v, %s", err, resp.Body)
+	}
+	d.open("#" + s.App)
+	d.see(`//div[@role="status"][contains(., "of 1,202 entities")]/progress`)
+	d.checkScreen("deployments")
+	d.click("Cancel deployment")
+	d.see(`//tbody[tr[1][contains(., "failed")][contains(., "canceled by")]][tr[2][contains(., "active")]]`)
+	for _, complaint := range d.takeComplaints() {
+		if !strings.Contains(complaint, "409") { // A fast build fails while its request waits.
 			t.Errorf("browser console error: %s", complaint)
 		}
 	}
