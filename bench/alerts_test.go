@@ -58,7 +58,7 @@ func TestAlerts(t *testing.T) {
 	covered = append(covered, "ClusterPaused")
 	// api/internal/resttest tests the metrics of these alerts, and alerts.test.yaml tests their rules.
 	covered = append(covered, "QuotaAlmostReached", "AllowanceAlmostFull", "KeyRotationIncomplete")
-	covered = append(covered, "PartitionSaturated", "MoveStuck", "MoveAborted", "MigrationFailed")
+	covered = append(covered, "PartitionSaturated", "MoveStuck", "MoveAborted")
 	for _, c := range []struct {
 		alerts string
 		// fault causes the failure that should trigger the alerts, and repairs it before returning.

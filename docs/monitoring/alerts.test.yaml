@@ -258,16 +258,3 @@ tests:
         eval_time: 115m
         exp_samples:
           - {labels: '{alertname="TrellisMoveStuck"}', value: 1}
-
-  - name: a failed migration fires for an hour, but a finished one does not
-    interval: 1m
-    input_series:
-      - {series: 'trellis_functions_migrations_total{job="trellis",instance="a",outcome="finished"}', values: 0+1x90}
-      - {series: 'trellis_functions_migrations_total{job="trellis",instance="a",outcome="failed"}', values: 0x20 1x70}
-    promql_expr_test:
-      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 15m, exp_samples: []}
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 25m
-        exp_samples:
-          - {labels: '{alertname="TrellisMigrationFailed"}', value: 1}
-      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 85m, exp_samples: []}

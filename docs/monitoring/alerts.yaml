@@ -268,14 +268,6 @@ groups:
           meaning: The application stays in its old partition, and the move is not retried.
           action: Run `trellis cluster moves`, which shows the reason. See docs/operations/scale-out.md.
 
-      - alert: TrellisMigrationFailed
-        expr: sum by (job) (increase(trellis_functions_migrations_total{outcome="failed"}[1h])) > 0
-        labels: {severity: ticket}
-        annotations:
-          summary: A data migration failed in the last hour.
-          meaning: Its collection may be partly migrated, and the application's later migrations wait until it is retried.
-          action: Run `trellis migrations list` for the recently deployed applications. See docs/guides/data-migrations.md.
-
       - alert: TrellisKeyRotationIncomplete
         expr: max by (job) (trellis_cluster_resealed) == 0 unless min by (job) (trellis_cluster_member_up) == 0
         for: 2h
