@@ -14,16 +14,17 @@ type Functions struct {
 	Authorization string // header of a caller that may manage the organization; see [Basic]
 }
 
+// call sends a request to a path below the application's path in the management API.
 func (f Functions) call(method, suffix string, in, out any) error {
 	conn := NewConn(f.App.Addr, Timeout)
 	defer conn.Close() //nolint:errcheck // there are no pending writes
-	path := "/management/orgs/" + url.PathEscape(f.App.Org) + "/apps/" + url.PathEscape(f.App.App) + "/functions" + suffix
+	path := "/management/orgs/" + url.PathEscape(f.App.Org) + "/apps/" + url.PathEscape(f.App.App) + suffix
 	return Target{Addr: f.App.Addr}.CallWith(conn, method, path, in, out, f.Authorization)
 }
 
 // TryDeploy sends one request that deploys an ES module.
 func (f Functions) TryDeploy(code string) error {
-	return f.call(http.MethodPut, "", map[string]string{"code": code}, nil)
+	return f.call(http.MethodPut, "/functions", map[string]string{"code": code}, nil)
 }
 
 // Deploy deploys an ES module. It retries after transport errors and 503 responses until the time
@@ -47,22 +48,9 @@ func (f Functions) Deploy(ctx context.Context, code string, limit time.Duration)
 func (f Functions) WaitForQueue(ctx context.Context, limit time.Duration) error {
 	return Retry(ctx, limit, func() error {
 		var calls struct{ Data []map[string]any }
-		if err := f.call(http.MethodGet, "/calls?limit=1", nil, &calls); err != nil || len(calls.Data) == 0 {
+		if err := f.call(http.MethodGet, "/functions/calls?limit=1", nil, &calls); err != nil || len(calls.Data) == 0 {
 			return err
 		}
 		return fmt.Errorf("queue of function calls is not empty after %s; first call: %v", limit, calls.Data[0])
 	})
-}
-
-// Migration is the progress of a data migration.
-type Migration struct {
-	State, Error string
-	Processed    int
-}
-
-// Migrations lists the application's data migrations.
-func (f Functions) Migrations() ([]Migration, error) {
-	var list struct{ Data []Migration }
-	err := f.call(http.MethodGet, "/migrations", nil, &list)
-	return list.Data, err
 }

@@ -262,7 +262,10 @@ func (s *upgradeFixture) readAll(ctx context.Context, addr string) (map[string]s
 		if err := json.Unmarshal(body, &resp); err != nil || status != http.StatusOK {
 			return nil, fmt.Errorf("%s %s as %s: unexpected response (status %d): %.300s", q.method, q.path, q.caller, status, body)
 		}
-		removeVolatileFields(resp)
+		removeFields(resp, volatileFields...)
+		if q.path == fixtureMigrations {
+			removeFields(resp, "total") // Only release 0.3 reports it.
+		}
 		text, err := json.Marshal(resp)
 		if err != nil {
 			return nil, err
@@ -287,18 +290,18 @@ func compareFile(app client.Target, path string, want []byte) error {
 // of delivery attempts. The use of allowances depends on recent requests.
 var volatileFields = []string{"allowances", "timestamp", "duration", "uri", "params", "cursor", "position", "deliveries", "failures", "lastError", "nextAttempt", "state", "lastDelivery", "lastUsed"}
 
-func removeVolatileFields(v any) {
+func removeFields(v any, names ...string) {
 	switch v := v.(type) {
 	case map[string]any:
-		for _, name := range volatileFields {
+		for _, name := range names {
 			delete(v, name)
 		}
 		for _, each := range v {
-			removeVolatileFields(each)
+			removeFields(each, names...)
 		}
 	case []any:
 		for _, each := range v {
-			removeVolatileFields(each)
+			removeFields(each, names...)
 		}
 	}
 }

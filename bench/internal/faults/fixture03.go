@@ -11,7 +11,7 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/client"
 )
 
-// fixtureModule03 is the deployment of the application "closed". Its migration is not idempotent,
+// fixtureModule03 is the code of the application "closed". Its migration is not idempotent,
 // so that the fixture changes if it runs again.
 const fixtureModule03 = `import { migration, mutation } from 'trellis'
 export const countRuns = migration({ collection: 'plans' }, (ctx, plan) => ({ ...plan, runs: (plan.runs ?? 0) + 1 }))
@@ -45,10 +45,35 @@ func (s *upgradeFixture) addRelease03(ctx context.Context) error {
 	}
 	s.reads = slices.Concat(s.reads, fixtureReads03)
 	return client.Retry(ctx, time.Minute, func() error {
-		var list struct{ Data [1]client.Migration }
+		var list struct {
+			Data [1]struct{ State, Error string }
+		}
 		err := s.do(ctx, fixtureRequest{"root", "GET", fixtureMigrations, ""}, &list)
 		if err == nil && list.Data[0].State != "finished" {
 			err = fmt.Errorf("migration has not finished: %+v", list.Data[0])
+		}
+		return err
+	})
+}
+
+// fixtureRename extends fixtureModule03 with a declarative migration, which needs protocol 13.
+const fixtureRename = fixtureModule03 + `
+export const renameRuns = migration({ collection: 'plans', rename: { runs: 'migrated' } })`
+
+// verifyMigration migrates entities that the older version has written and migrated. It changes the
+// fixture, so later comparisons must record the responses again.
+func (s *upgradeFixture) verifyMigration(ctx context.Context) error {
+	module, err := json.Marshal(map[string]string{"code": fixtureRename})
+	if err := errors.Join(err, s.do(ctx, fixtureRequest{"root", "PUT", "/management/orgs/{org}/apps/closed/functions", string(module)}, nil)); err != nil {
+		return err
+	}
+	return client.Retry(ctx, time.Minute, func() error {
+		var plans struct {
+			Entities []struct{ Runs, Migrated int }
+		}
+		err := s.do(ctx, fixtureRequest{"tia", "GET", "/{org}/closed/plans?ql=migrated = 1", ""}, &plans)
+		if err == nil && (len(plans.Entities) != 1 || plans.Entities[0].Runs != 0) {
+			err = fmt.Errorf("plans are %+v, want one that has passed through each migration once", plans.Entities)
 		}
 		return err
 	})

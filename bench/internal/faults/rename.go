@@ -27,8 +27,8 @@ const (
 	renameDelay   = 20 * time.Millisecond
 )
 
-// renameWork renames a required property with a data migration, while clients update the entities.
-// It changes the schema in the same stages as "trellis deploy".
+// renameWork renames a required property while clients update the entities. One deployment has both
+// the data migration and the new schema.
 type renameWork struct {
 	client.Application
 	testCluster *harness.TestCluster
@@ -39,13 +39,10 @@ type renameWork struct {
 	milestones chan time.Time
 }
 
-func listingSchema(property string) string {
-	return fmt.Sprintf(`{"required":[%q],"additionalProperties":false,"properties":{%[1]q:{"type":"integer"},"name":{},"stats":{}}}`, property)
-}
-
-func (w *renameWork) setSchema(ctx context.Context, schema string) error {
-	q := w.Caller(0)
-	return errors.Join(q.Call(ctx, "PUT", w.Path("listings", "_settings"), []byte(`{"schema":`+schema+`}`), "", nil), q.Close())
+// listingSettings returns settings whose schema requires the given property for the price.
+func listingSettings(property string) json.RawMessage {
+	return fmt.Appendf(nil, `{"schema":{"required":[%q],"additionalProperties":false,
+		"properties":{%[1]q:{"type":"integer"},"name":{},"stats":{}}}}`, property)
 }
 
 func (w *renameWork) functions(node int) client.Functions {
@@ -60,7 +57,8 @@ func (w *renameWork) prepare(ctx context.Context) error {
 	if err := listings.Fill(ctx, w.Application, w.entities, nil); err != nil {
 		return err
 	}
-	if err := w.setSchema(ctx, `{"anyOf":[`+listingSchema("price")+`,`+listingSchema("amount")+`]}`); err != nil {
+	q := w.Caller(0)
+	if err := errors.Join(q.Call(ctx, "PUT", w.Path("listings", "_settings"), []byte(listingSettings("price")), "", nil), q.Close()); err != nil {
 		return err
 	}
 	// Start the JavaScript engine on all nodes, so that the job does not measure that.
@@ -69,7 +67,7 @@ func (w *renameWork) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	return w.functions(0).Deploy(ctx, renameCode, time.Minute)
+	return nil
 }
 
 func (w *renameWork) run(ctx context.Context) error {
@@ -79,37 +77,41 @@ func (w *renameWork) run(ctx context.Context) error {
 	for number := range errs {
 		writers.Go(func() { errs[number] = w.write(ctx, number, &finished) })
 	}
-	err := w.await(ctx)
-	if err == nil {
-		err = w.setSchema(ctx, listingSchema("amount"))
-	}
+	err := w.deploy(ctx)
 	finished.Store(true)
 	writers.Wait()
 	return errors.Join(append(errs, err)...)
 }
 
-func (w *renameWork) await(ctx context.Context) error {
+// deploy submits the deployment, and waits until it is active.
+func (w *renameWork) deploy(ctx context.Context) error {
+	d, err := client.Deployments(w.functions(0)).Submit(renameCode, map[string]any{"listings": listingSettings("amount")})
+	if err != nil {
+		return err
+	}
 	reported := time.Now()
-	for node, kills := 0, 0; ; node++ {
-		list, err := w.functions(node).Migrations() // The node may be down.
-		if len(list) == 1 && list[0].State == "finished" {
-			return nil
-		}
-		if len(list) == 1 && list[0].State == "failed" {
-			return fmt.Errorf("migration failed: %s", list[0].Error)
-		}
-		if len(list) == 1 && kills < renameKills && list[0].Processed > w.entities*(2*kills+1)/(2*renameKills+1) {
+	for node, kills := 0, 0; d.State == "building"; node++ {
+		if kills < renameKills && d.Progress.Scanned > w.entities*(2*kills+1)/(2*renameKills+1) {
 			w.milestones <- time.Now()
 			kills++
 		}
-		if len(list) == 1 && time.Since(reported) > 10*time.Second {
+		if time.Since(reported) > 10*time.Second {
 			reported = time.Now()
-			fmt.Fprintf(w.testCluster.Out, "rename: %d entities migrated\n", list[0].Processed)
+			fmt.Fprintf(w.testCluster.Out, "rename: %d entities migrated\n", d.Progress.Scanned)
 		}
 		if stopped := client.Sleep(ctx, 500*time.Millisecond); stopped != nil {
 			return errors.Join(stopped, err)
 		}
+		var latest client.Deployment
+		latest, err = client.Deployments(w.functions(node)).Get(d.ID)
+		if err == nil { // The node may be down.
+			d = latest
+		}
 	}
+	if d.State != "active" {
+		return fmt.Errorf("deployment failed: %s", d.Error)
+	}
+	return nil
 }
 
 func (w *renameWork) write(ctx context.Context, number int, finished *atomic.Bool) (err error) {

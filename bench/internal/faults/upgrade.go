@@ -94,6 +94,9 @@ func (u *upgrader) Run(ctx context.Context) error {
 	if err := u.verifyUsage(ctx); err != nil {
 		return fmt.Errorf("count the usage of existing data: %w", err)
 	}
+	if err := u.fixture.verifyMigration(ctx); err != nil {
+		return fmt.Errorf("migrate data after the upgrade: %w", err)
+	}
 	if err := u.verifyPointInTimeRestore(ctx); err != nil {
 		return fmt.Errorf("restore the upgraded cluster to a point in time: %w", err)
 	}

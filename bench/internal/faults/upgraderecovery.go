@@ -45,7 +45,7 @@ func (u *upgrader) verifyPointInTimeRestore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fixture := *u.fixture // Record the responses again, because verifyResume changed the data.
+	fixture := *u.fixture // Record the responses again, because earlier steps changed the data.
 	if fixture.responses, err = fixture.readAll(ctx, u.Cluster.Addr(0)); err != nil {
 		return err
 	}
