@@ -119,6 +119,7 @@ try {
     'providers',
     'app',
     'site',
+    'deployments',
     'management',
   ]) {
     const text = readFileSync(join(types, name + '.d.ts'), 'utf8')

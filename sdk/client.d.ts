@@ -1272,6 +1272,116 @@ declare class Site {
     /** Removes all releases. */
     undeploy(options?: RequestOptions): Promise<void>;
 }
+/** The parts of a deployment. An omitted part stays as it is. */
+declare interface DeploymentParts {
+    config?: Config;
+    /** `code` is one ES module that imports only `trellis`. */
+    functions?: {
+        code: string;
+        sourceMap?: string;
+    };
+    /** The number of a release, from `Site.upload`. */
+    site?: number;
+}
+/** Options for `Deployments.create`. */
+declare interface DeployOptions extends RequestOptions {
+    /** Checks the stored entities and reports the changes, but applies nothing. */
+    dryRun?: boolean;
+    /** Drops the collections, roles, providers and webhooks that the configuration omits. */
+    prune?: boolean;
+    /**
+     * Permits destructive changes, and schemas that stored entities violate. They otherwise fail with
+     * a `ConflictError` whose code is `confirmation_required`.
+     */
+    allowDestructive?: boolean;
+    /**
+     * The `etag` from `getConfig`. If the configuration has changed since then, the request fails
+     * with a `ChangedError`.
+     */
+    ifMatch?: string;
+}
+/** Options for waiting for a deployment. Aborting the wait does not cancel the deployment. */
+declare interface WaitOptions extends RequestOptions {
+    /** Called about twice per second while the deployment is building. */
+    onBuild?: (deployment: Deployment) => void;
+}
+/** A change of settings, functions or the site. Times are in milliseconds since the Unix epoch. */
+declare interface Deployment {
+    /** Absent if nothing changes, and for a dry run that needs no build. */
+    id?: number;
+    /** `passed` is the success of a dry run. A `failed` deployment has changed nothing. */
+    state: 'building' | 'active' | 'failed' | 'passed';
+    dryRun?: boolean;
+    by?: string;
+    created?: number;
+    finished?: number;
+    /** The collections whose settings or entities change. */
+    collections?: string[];
+    /** The number of the activated functions. */
+    bundle?: number;
+    /** The number of the activated site release. */
+    release?: number;
+    /** Absent if no entities had to be checked. */
+    progress?: {
+        scanned: number;
+        total: number;
+    };
+    /** The cause of a failure, or a setting that an active deployment could not apply. */
+    error?: string;
+    violations?: {
+        count: number;
+        /** The number of violations that `allowDestructive` waives. */
+        tolerable: number;
+        /** The first ten violations. */
+        first: {
+            collection: string;
+            uuid: string;
+            reason: string;
+        }[];
+    };
+}
+/** One difference between the application and a deployment. */
+declare interface ConfigChange {
+    path: string;
+    from?: unknown;
+    to?: unknown;
+    destructive: boolean;
+}
+/** A new deployment and its changes. */
+declare interface DeploymentResult extends Deployment {
+    changes: ConfigChange[];
+    /** The migrations that the deployment runs, in order. */
+    migrations?: {
+        name: string;
+        collection: string;
+    }[];
+    /** The resources that the configuration omits and the server keeps. */
+    unmanaged: string[];
+    warnings: string[];
+}
+/** Manages the deployments of an application. Obtain an instance from `Management.deployments`. */
+declare class Deployments {
+    private readonly management;
+    private readonly path;
+    private send;
+    /**
+     * Submits a deployment, which takes effect completely or not at all. The server waits for a build
+     * of at most 1,000 entities, and reports its failure as a `ConflictError` with `data`. A larger
+     * build has the state `building`; pass the result to `wait`.
+     */
+    create(parts: DeploymentParts, options?: DeployOptions): Promise<DeploymentResult>;
+    /** Returns one of the last 20 deployments. */
+    get(id: number, options?: RequestOptions): Promise<Deployment>;
+    /** Returns the last 20 deployments, newest first. */
+    list(options?: RequestOptions): Promise<Deployment[]>;
+    /** Makes a building deployment fail. Throws a `ConflictError` if it is already active. */
+    cancel(id: number, options?: RequestOptions): Promise<Deployment>;
+    /**
+     * Waits until a deployment is no longer building, and returns it with its final state. Like
+     * `create`, it reports a failure as a `ConflictError` with `data`.
+     */
+    wait<D extends Deployment>(deployment: D, { onBuild, signal }?: WaitOptions): Promise<D>;
+}
 /** An administrator account. */
 declare interface Admin {
     uuid: string;
