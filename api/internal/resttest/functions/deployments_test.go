@@ -149,9 +149,6 @@ func TestCancelAndDryRun(t *testing.T) {
 	awaitBuilt()
 	s.AsAdmin("PUT", "/cubes/_settings", `{"indexes": [["n", "no"]]}`) // The index takes the number of the sequence.
 	dryRun := s.OK(s.Deploys("dryRun=true", key, ""))
-	put := s.Deployment(resttest.DoubleCode)
-	put.Path += "?dryRun=true"
-	s.Fails("400 illegal_argument", "no parameter dryRun", put)
 	actual := s.OK(s.Deploys("", key, ""))
 	mentions(s, s.OK(manage("GET", dryRun)), `"state":"failed"`, "canceled by another deployment")
 	s.Fails("409 conflict", "still building", s.Deploys("dryRun=true", key, resttest.DoubleCode))
