@@ -24,6 +24,9 @@ type Scope struct {
 	basis       Basis
 	groups      bool
 	mask        *model.Mask // nil if the viewer can read all properties
+	// The following offsets in fingerprint are for [Scope.LegacyFingerprint].
+	widenedAt   int // end of the condition if [settingsFor] has widened the plan, otherwise 0
+	unindexedAt int // start of the list of unindexed properties
 
 	app    entity.AppID
 	viewer Viewer
@@ -95,15 +98,16 @@ func newScope(v *storage.View, req *Request) (*Scope, *ql.Query, error) {
 		s.keepFields(plan, testedProperties(q))
 	}
 	s.fingerprint = binary.BigEndian.AppendUint32(nil, uint32(from.ID))
-	s.fingerprint = binary.BigEndian.AppendUint32(s.fingerprint, settings.Plan.Generation)
+	// This constant keeps the fingerprints of release 0.3 for collections with the default plan.
+	s.fingerprint = binary.BigEndian.AppendUint32(s.fingerprint, entity.FirstPlan)
 	if from.ID == 0 { // All nonexistent collections have ID 0, so distinguish them by name.
 		s.fingerprint = append(append(s.fingerprint, from.Name...), 0)
 	}
 	if s.condition != nil {
 		s.fingerprint = append(s.fingerprint, ql.Format(s.condition)...)
 	}
-	if s.plan.All != settings.Plan.All { // The same condition could also be evaluated on indexed properties only.
-		s.fingerprint = append(s.fingerprint, 2)
+	if s.plan.All != settings.Plan.All {
+		s.widenedAt = len(s.fingerprint)
 	}
 	if s.mask = viewer.Mask(&settings); s.mask != nil {
 		s.fingerprint = append(append(s.fingerprint, 1), s.mask.Key()...)
@@ -121,7 +125,27 @@ func newScope(v *storage.View, req *Request) (*Scope, *ql.Query, error) {
 	if s.rule == nil && s.dependencies == nil {
 		s.caller = rule.Caller{}
 	}
+	s.appendUnindexed(q)
 	return s, q, nil
+}
+
+// appendUnindexed completes the fingerprint with the only aspect of the index plan that can affect
+// the result: the tested properties that it omits. q may be nil.
+func (s *Scope) appendUnindexed(q *ql.Query) {
+	s.unindexedAt = len(s.fingerprint)
+	if s.plan.All && s.plan.Indexes() {
+		return
+	}
+	names := propertiesOf(nil, s.rule)
+	if q != nil {
+		names = append(names, testedProperties(q)...)
+	}
+	names = slices.DeleteFunc(names, s.plan.Covers)
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		s.fingerprint = append(s.fingerprint, 4, byte(bit(s.plan.None)))
+		s.fingerprint = append(binary.AppendUvarint(s.fingerprint, uint64(len(name))), name...)
+	}
 }
 
 func (s *Scope) loadReadRule(v *storage.View, settings *entity.Settings, plan *entity.IndexPlan) error {
@@ -203,9 +227,21 @@ func (s *Scope) Admit(row *Row) (bool, error) {
 
 // Fingerprint returns a key that identifies the scope. Two scopes have the same fingerprint if and
 // only if they apply the same condition, in the same way, and the same effective read rule to the
-// same collection and index generation. It includes the conditions and read rules of subqueries,
-// but not their values.
+// same collection. It includes the conditions and read rules of subqueries, but not their values.
+// Index settings affect it only if they can affect the result.
 func (s *Scope) Fingerprint() []byte { return s.fingerprint }
+
+// LegacyFingerprint returns the scope's fingerprint in release 0.3, which changed with every index
+// plan. Positions that this release issued are bound to it.
+func (s *Scope) LegacyFingerprint() []byte {
+	const generationAt = 4 // after the collection's ID
+	legacy := slices.Clone(s.fingerprint[:s.unindexedAt])
+	binary.BigEndian.PutUint32(legacy[generationAt:], s.basis.generation)
+	if s.widenedAt > 0 {
+		legacy = slices.Insert(legacy, s.widenedAt, 2)
+	}
+	return legacy
+}
 
 // Size estimates the memory, in bytes, that the scope uses, including its entries in a
 // [ScopeMatcher].

@@ -30,8 +30,13 @@ func (s *querySet) all(yield func(int) bool) {
 	}
 }
 
-// queryHash identifies the text of a query together with the rule and the indexes that apply to it.
+// queryHash identifies the text of a query together with the fingerprint of its scope.
 type queryHash [8]byte
+
+func hashQuery(scopeFingerprint []byte, text string) queryHash {
+	sum := sha256.Sum256(slices.Concat(binary.AppendUvarint(nil, uint64(len(scopeFingerprint))), scopeFingerprint, []byte(text)))
+	return queryHash(sum[:])
+}
 
 // resetsEach reports whether the feed resets its queries individually.
 func (f *feed) resetsEach() bool { return f.strict && f.multiQuery }
@@ -45,8 +50,8 @@ func (f *feed) plainQueries() querySet {
 func (f *feed) rehash() {
 	hashes := make([]queryHash, len(f.scopes))
 	for i, s := range f.scopes {
-		sum := sha256.Sum256(slices.Concat(binary.AppendUvarint(nil, uint64(len(s.Fingerprint()))), s.Fingerprint(), []byte(f.queries[i].text)))
-		if hashes[i] = queryHash(sum[:]); f.hashes != nil && f.hashes[i] != hashes[i] {
+		hashes[i] = hashQuery(s.Fingerprint(), f.queries[i].text)
+		if f.hashes != nil && f.hashes[i] != hashes[i] {
 			f.altered.add(i)
 		}
 	}
@@ -86,9 +91,13 @@ func (f *feed) decodeEach(text string) (at feedPosition, ok bool) {
 		return at, false
 	}
 	at.Change, at.pending = keys.Change{Index: binary.BigEndian.Uint64(b), Number: binary.BigEndian.Uint32(b[8:])}, f.plainQueries()
+	legacy := make([]queryHash, len(f.scopes))
+	for i, s := range f.scopes {
+		legacy[i] = hashQuery(s.LegacyFingerprint(), f.queries[i].text)
+	}
 	for hash := range slices.Chunk(b[eachHeader:], len(queryHash{})) {
 		for i := range at.pending.all {
-			if f.hashes[i] == queryHash(hash) {
+			if f.hashes[i] == queryHash(hash) || legacy[i] == queryHash(hash) {
 				at.pending &^= 1 << i
 				break
 			}

@@ -414,8 +414,9 @@ func (h *Handlers) versions(ctx context.Context, app entity.AppID) (v versions, 
 	return v, err
 }
 
-// computeFingerprint returns the fingerprint of the feed, given its compiled queries.
-func (f *feed) computeFingerprint(scopes []*query.Scope) (p fingerprint) {
+// computeFingerprint returns the fingerprint of the feed, given a function that returns the
+// fingerprint of a scope.
+func (f *feed) computeFingerprint(ofScope func(*query.Scope) []byte) (p fingerprint) {
 	hash := sha256.New()
 	part := func(b []byte) {
 		_, _ = hash.Write(binary.AppendUvarint(nil, uint64(len(b)))) // hash.Write never returns an error.
@@ -426,8 +427,8 @@ func (f *feed) computeFingerprint(scopes []*query.Scope) (p fingerprint) {
 	if f.multiQuery {
 		part([]byte("several"))
 	}
-	for i, s := range scopes {
-		part(s.Fingerprint())
+	for i, s := range f.scopes {
+		part(ofScope(s))
 		if q := &f.queries[i]; q.limit > 0 {
 			part(fmt.Appendf(nil, "%s limit %d", q.query, q.limit))
 		}
@@ -482,6 +483,10 @@ func (f *feed) encodePosition(at *feedPosition) string {
 func (f *feed) decodePosition(text string) (at feedPosition, ok bool) {
 	text, cursor, listing := strings.Cut(text, ".")
 	b, err := f.h.Engine.DecodeCursor(f.fingerprint[:], text)
+	if err != nil && !f.pollsExpansions() { // Such a position must also match the result.
+		legacy := f.computeFingerprint((*query.Scope).LegacyFingerprint)
+		b, err = f.h.Engine.DecodeCursor(legacy[:], text)
+	}
 	if err != nil || len(b) < 12 || listing != (len(b) == 13) {
 		return at, false
 	}

@@ -251,7 +251,8 @@ func (f *feed) bind(w *worker, v *storage.View) error {
 	}
 	f.conditions.Shrink(f.parsed + f.readsSize + size)
 	before := f.fingerprint
-	f.scopes, f.compiled, f.fingerprint = scopes, size, f.computeFingerprint(scopes)
+	f.scopes, f.compiled = scopes, size
+	f.fingerprint = f.computeFingerprint((*query.Scope).Fingerprint)
 	f.sharingKey = f.computeSharingKey()
 	f.rebound = f.rebound || before != f.fingerprint
 	if f.resetsEach() && before != f.fingerprint {
