@@ -116,6 +116,9 @@ type Header struct {
 	Only string `json:"only,omitempty"`
 	// Connections is true if the export of a single collection includes the edges from and to it.
 	Connections bool `json:"connections,omitempty"`
+	// Migrations lists the data migrations that the exported entities have passed through. It is nil,
+	// rather than empty, in the exports of releases before 0.4.
+	Migrations []Migration `json:"migrations,omitzero"`
 }
 
 // Application holds the application-wide settings.

@@ -221,7 +221,7 @@ func (rec *record) header() (*Line, error) {
 	return &Line{Kind: KindHeader, Header: &Header{
 		Kind: rec.Kind, Format: rec.Format, Version: rec.Version, Organization: rec.Organization, Application: rec.Application,
 		UUID: rec.UUID, Exported: rec.Exported, Credentials: string(rec.Credentials) == "true", Only: rec.Only, NoData: rec.NoData,
-		Connections: string(rec.Connections) == "true",
+		Connections: string(rec.Connections) == "true", Migrations: rec.Migrations,
 	}}, nil
 }
 
