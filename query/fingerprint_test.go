@@ -2,8 +2,13 @@ package query
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"testing"
+
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // TestFingerprintsAreStable pins the hashes to which release 0.2 binds its cursors and the
@@ -27,6 +32,31 @@ func TestFingerprintsAreStable(t *testing.T) {
 		}
 		if got := fmt.Sprintf("%x %.8x", (&search{req: req}).fingerprint(), sha256.Sum256(scope.Fingerprint())); got != want {
 			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+// TestLegacyFingerprints pins the fingerprints of release 0.3 for a collection with index settings.
+func TestLegacyFingerprints(t *testing.T) {
+	w := newFixture(t)
+	k := w.addCollection("things", "thing")
+	w.commit(func(b *storage.Batch) { k.setPlan(b, entity.IndexPlan{Fields: []string{"a"}}) })
+	v := w.state.View(testPartition)
+	defer v.Close()
+	for _, tc := range []struct {
+		text        string
+		indexedOnly bool
+		suffix      string
+	}{{"a = 1", false, ""}, {"b = 1", true, ""}, {"b = 1", false, "\x02"}} {
+		q := mustParse(t, tc.text)
+		q.IndexedOnly = tc.indexedOnly
+		scope, err := NewScope(v, testApp, k.source(), q, Unrestricted)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := string(binary.BigEndian.AppendUint32(nil, uint32(k.id))) + "\x00\x00\x00\x02" + ql.Format(q.Where) + tc.suffix
+		if got := string(scope.LegacyFingerprint()); got != want {
+			t.Errorf("%+v: got %q, want %q", tc, got, want)
 		}
 	}
 }

@@ -46,6 +46,24 @@ func TestResultSurvivesBulkChanges(t *testing.T) {
 	})
 }
 
+func TestIndexSettingsResetOnlyAffectedQueries(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.OK("POST", "/things", `{"name":"a","n":1}`)
+	c := resttest.Follow(r, "things", "n > 0")
+	c.CatchUp()
+	for _, step := range []struct {
+		settings string
+		reset    bool
+	}{
+		{`{"indexes":[["n","m"]]}`, false}, {`{"fields":["n","m"]}`, false}, {`{"fields":["m"],"indexes":null}`, true}, {`{"fields":["x"]}`, false},
+	} {
+		r.As(r.Admin).OK("PUT", "/things/_settings", step.settings)
+		if m := c.Poll(0); m.Reset != step.reset {
+			t.Errorf("after %s: reset is %t, want %t", step.settings, m.Reset, step.reset)
+		}
+	}
+}
+
 // TestInvalidPositionsCauseReset verifies that a forged position causes a reset rather than an
 // error.
 func TestInvalidPositionsCauseReset(t *testing.T) {

@@ -236,3 +236,22 @@ func TestInvalidWebhooksAreRejected(t *testing.T) {
 		t.Errorf("webhook over the limit: got %v, %d %s; want 429", err, a.Status, a.Body)
 	}
 }
+
+func TestIndexSettingsDoNotResetWebhook(t *testing.T) {
+	to := resttest.NewReceiver(t)
+	r := resttest.StartForReceiver(t, to)
+	r.OK("POST", "/orders", "["+strings.Repeat(`{"total":1},`, 49)+`{"total":1}]`)
+	to.Create(r, `"collection":"orders","ql":"total > 0"`)
+	var names []string
+	for i, settings := range []string{`{"indexes":[["state","total"]]}`, `{"fields":["state"],"indexes":null}`, `{"fields":"none"}`, `{"fields":"all"}`} {
+		r.As(r.Admin).OK("PUT", "/orders/_settings", settings)
+		names = append(names, fmt.Sprint("new", i))
+		r.OK("POST", "/orders", fmt.Sprintf(`{"name":%q,"total":2}`, names[i]))
+		to.WaitForNames(names...)
+	}
+	to.WithLock(func() {
+		if to.Resets != 0 {
+			t.Errorf("got %d resets, want none", to.Resets)
+		}
+	})
+}
