@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
@@ -72,10 +73,19 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	var check command.Op
+	defer func() {
+		if check != nil { // A failure must not hide the settings, and the next request tries again.
+			_, _ = cluster.Do(c.Req.Context(), h.cluster, command.Unrestricted(), c.Req.App.Number, check)
+		}
+	}()
 	err = c.ReadLatest(func(v *storage.View) error {
 		result, err := settingsResponse(c, v, owned)
 		if err == nil && result != nil {
-			resp.Field("data", result)
+			resp.Field("data", *result)
+		}
+		if err == nil && result != nil && result.Status != nil && result.Status.needsCheck {
+			check, err = checkOp(v, c.Req.App.Number, c.Type.Collection)
 		}
 		if err == nil && warnings != nil {
 			var more []string
@@ -287,7 +297,7 @@ type indexResponse struct {
 // settingsResponse returns a collection's active settings in their API representation, or nil if it
 // has neither settings nor a status. Where an omitted rule would be closed, it reports an unset rule
 // as "true", which is equivalent, so that a client can resubmit the settings.
-func settingsResponse(c *entities.Call, v *storage.View, owned bool) (any, error) {
+func settingsResponse(c *entities.Call, v *storage.View, owned bool) (*settingsObject, error) {
 	app := c.Req.App.Number
 	col, exists, err := storage.ReadCollection(v, app, c.Type.Collection)
 	if err != nil {
@@ -321,7 +331,7 @@ func settingsResponse(c *entities.Call, v *storage.View, owned bool) (any, error
 	for i := range s.Plan.Composites {
 		result.Indexes = append(result.Indexes, describeIndex(&s, &col, &s.Plan.Composites[i]))
 	}
-	return result, nil
+	return &result, nil
 }
 
 func describeIndex(s *entity.Settings, col *storage.Collection, composite *entity.Composite) indexResponse {
@@ -385,6 +395,8 @@ type constraintStatus struct {
 	State      string   `json:"state" enum:"building,failed,invalid,ready"`
 	Deployment uint64   `json:"deployment,omitempty" doc:"ID of the deployment that is building or has failed"`
 	Examples   []string `json:"examples,omitempty" doc:"UUIDs of entities that violate the settings"`
+
+	needsCheck bool // whether the state depends on entities that a task must check
 }
 
 // statusOf returns the status of a collection, or nil if there is nothing to report.
@@ -406,21 +418,31 @@ func statusOf(v *storage.View, app entity.AppID, name string, col entity.Collect
 	if len(s.Plan.Constraints) == 0 || s.Dropping {
 		return nil, nil
 	}
-	if slices.ContainsFunc(s.Plan.Constraints, func(k entity.Constraint) bool { return s.Building(k.Number) }) {
+	if isBeingRestored(s) || slices.ContainsFunc(s.Plan.Constraints, func(k entity.Constraint) bool { return s.Building(k.Number) }) {
 		return &constraintStatus{State: "building"}, nil
 	}
 	for _, k := range s.Plan.Constraints {
 		ids, err := storage.Duplicates(v, app, col, k.Number, entity.MaxViolations)
-		if err != nil {
-			return nil, err
+		if err != nil || len(ids) > 0 {
+			return invalidStatus(ids), err
 		}
-		if len(ids) > 0 {
-			status := &constraintStatus{State: "invalid"}
-			for _, id := range ids {
-				status.Examples = append(status.Examples, id.String())
-			}
-			return status, nil
+	}
+	if col != 0 && len(s.Model.Keys)+len(s.Model.References) > 0 {
+		w, err := scanWindow(v, app, name, col, s)
+		if err != nil || len(w.invalid) > 0 {
+			return invalidStatus(w.invalid), err
+		}
+		if !w.record.Value.All {
+			return &constraintStatus{State: "building", needsCheck: true}, nil
 		}
 	}
 	return &constraintStatus{State: "ready"}, nil
+}
+
+func invalidStatus(examples []entity.ID) *constraintStatus {
+	status := &constraintStatus{State: "invalid"}
+	for _, id := range examples {
+		status.Examples = append(status.Examples, id.String())
+	}
+	return status
 }
