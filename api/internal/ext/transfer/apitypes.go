@@ -46,7 +46,14 @@ type downloadParams struct {
 type importParams struct {
 	credentialsParams
 	Part    string `json:"part,omitempty" doc:"entities or edges; lines of other kinds are skipped"`
-	Replace bool   `json:"replace,omitempty" doc:"replace existing entities"`
+	Replace bool   `json:"replace,omitempty" doc:"replace existing entities and, from an export, the settings"`
+
+	LastMigration int64 `json:"lastMigration,omitempty" doc:"value from the first response of the import; the request fails if the collection of an entity has been migrated since"`
+}
+
+type importSummary struct {
+	transfer.Result
+	LastMigration int64 `json:"lastMigration" doc:"identifies the application's latest migration when the import started"`
 }
 
 type filesParams struct {
@@ -74,6 +81,6 @@ type exportResult struct {
 }
 
 type (
-	importResult  = route.Result[transfer.Result]
+	importResult  = route.Result[importSummary]
 	lineErrorList = entityList[transfer.LineError]
 )

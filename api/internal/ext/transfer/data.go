@@ -10,9 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/document"
-	"github.com/trellisdb/trellis/api/internal/base/records"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/functions/history"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -96,9 +94,6 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	o.applySettings = func(a *transfer.Application, warn func(string)) error {
 		return h.apps.Carry(ctx, app.ID, a, o.export != nil, warn)
 	}
-	o.importMigrations = func(list []transfer.Migration) ([]string, error) {
-		return history.Import(records.Latest(ctx, h.cluster), app.Number, list)
-	}
 	o.target = &restoreTarget{ctx: ctx, h: h, app: app}
 	o.checkRules = func(rules *entity.RowRules) error { return h.dir.CheckGroupRules(ctx, of, app.Number, rules) }
 	o.checkSchema = func(t *schema.Type, text json.RawMessage) (*string, error) {
@@ -111,13 +106,6 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 			return err
 		})
 		return modeled, err
-	}
-	o.isUnused = func(collection string) (unused bool, err error) {
-		err = h.read(ctx, app.Number, func(v *storage.View) (err error) {
-			unused, err = isUnused(v, app.Number, collection)
-			return err
-		})
-		return unused, err
 	}
 	o.closeRoles = func() error { return h.dir.RestrictRoles(ctx, of, app.Number) }
 	o.checkGrant = func(role string, permissions []string) error {

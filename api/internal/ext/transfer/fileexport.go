@@ -31,6 +31,8 @@ type fileExport struct {
 	Phase      exportPhase `json:"Phase"`
 	Cursor     string      `json:"Cursor"`
 	rows.Layout
+
+	LastMigration *int64 `json:"LastMigration,omitempty"` // see checkNotMigrated
 }
 
 type exportPhase byte
@@ -74,6 +76,11 @@ func (h *Handlers) StartFileExport(ctx context.Context, order JobRequest, body j
 	if err != nil {
 		return JobStatus{}, err
 	}
+	latest, err := h.lastMigration(ctx, app.Number)
+	if err != nil {
+		return JobStatus{}, err
+	}
+	ex.LastMigration = &latest
 	job := entity.Job{Kind: entity.JobExport, Target: ex.name(), Collection: ex.Collection, Query: fault.Truncate(ex.Query, entity.MaxJobText)}
 	return h.startWithFile(ctx, order, app, job, command.NewTask{Kind: entity.TaskExportFile}, &ex)
 }
@@ -86,6 +93,9 @@ func (h *Handlers) FileExportStep(ctx context.Context, task *entity.Task, host b
 		if ex.Phase == written {
 			op, err := finishJobOp(file.view, task, nil, true)
 			return background.Step{Finish: true, Effect: op}, err
+		}
+		if err := checkNotMigrated(file.view, task.App, ex.Collection, ex.LastMigration); err != nil {
+			return background.Step{}, err
 		}
 		f, err := h.newResultSet(file.view, task.App, ex.Collection, ex.Query)
 		if err != nil {

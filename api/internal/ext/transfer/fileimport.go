@@ -48,6 +48,8 @@ type fileImport struct {
 	// the import has therefore allowed its names to repeat.
 	Creates bool `json:"Creates,omitempty"`
 	Repeats bool `json:"Repeats,omitempty"`
+
+	LastMigration *int64 `json:"LastMigration,omitempty"` // see checkNotMigrated
 }
 
 // warnExported reports the properties that are dropped from the rows that a server exported.
@@ -100,10 +102,14 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	if err := h.read(ctx, app.Number, func(v *storage.View) error { return checkImportSize(v, app.Number, size) }); err != nil {
 		return JobStatus{}, err
 	}
+	latest, err := h.lastMigration(ctx, app.Number)
+	if err != nil {
+		return JobStatus{}, err
+	}
 	name := fault.Truncate(cmp.Or(text(body, "fileName"), typ.Collection+format.Extension()), maxMetadataString)
 	job := entity.Job{Kind: entity.JobImport, Target: name, Collection: typ.Collection}
 	task := command.NewTask{Kind: entity.TaskImportFile, Total: size, NotBefore: time.Now().Add(uploadIdleTimeout).UnixMilli()}
-	return h.startWithFile(ctx, order, app, job, task, &fileImport{Application: app.ID, Collection: typ.Collection, Format: format, Typed: typed, Dialect: dialect})
+	return h.startWithFile(ctx, order, app, job, task, &fileImport{Application: app.ID, Collection: typ.Collection, Format: format, Typed: typed, Dialect: dialect, LastMigration: &latest})
 }
 
 // checkImportSize returns a QuotaExceeded error if a file is larger than the application's quota.
@@ -192,6 +198,10 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		if f.Size < task.Total {
 			return s, fault.New(fault.IllegalArgument, "upload stopped after %d of %d bytes; nothing was imported", f.Size, task.Total)
 		}
+		err = cmp.Or(checkNotMigrated(f.view, f.app, body.Collection, body.LastMigration), checkNotMigrating(f.view, f.app, body.Collection))
+		if err != nil {
+			return s, err
+		}
 		if body.Format == rows.CSV && !body.Survey.Done {
 			return background.Step{Done: task.Done}, body.Survey.Advance(f, body.Dialect, surveyBytes)
 		}
@@ -210,9 +220,11 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		h.installCallbacks(ctx, App{Number: task.App, ID: body.Application}, p.o)
 		start := body.At
 		if start == (rows.Position{}) && !body.Creates && !typ.Default {
-			if body.Creates, err = isUnused(f.view, f.app, typ.Collection); err != nil {
+			state, err := readCollectionState(f.view, f.app, typ.Collection)
+			if err != nil {
 				return s, err
 			}
+			body.Creates = state.isUnused()
 		}
 		var declared *model.Paths // The initial settings, such as an owner, must not reject a column.
 		if body.Creates {
@@ -237,9 +249,19 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 			}
 		}
 		s.Done = uint64(body.At.Offset) // #nosec G115 -- not negative
-		note := command.JobNote{Job: task.ID, Position: s.Done, Lines: body.At.Line, Rejected: b.rejected}
 		op, ok := b.op.(*command.ImportEntities)
-		if !ok {
+		if ok { // Rows get new UUIDs, so a later row cannot be a missing target.
+			var blocked []blockedItem
+			op.Items, blocked, err = checkReferences(f.view, f.app, op)
+			if err != nil {
+				return s, err
+			}
+			for i := range blocked {
+				b.reject(blocked[i].Line, blocked[i].cause)
+			}
+		}
+		note := command.JobNote{Job: task.ID, Position: s.Done, Lines: body.At.Line, Rejected: b.rejected}
+		if !ok || len(op.Items) == 0 {
 			s.Effect = command.NoteJob{Note: note}
 			return s, nil
 		}

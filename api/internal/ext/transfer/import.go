@@ -2,7 +2,9 @@ package transfer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
@@ -22,13 +24,15 @@ const (
 )
 
 // Import imports the lines in the request body, which is one chunk of a file that the client sends
-// in several requests. It is safe to resend a chunk. A chunk that starts with the header of an
-// export is restored. Import accepts these query parameters:
+// in several requests. It is safe to resend a chunk. Only a chunk that starts with the header of an
+// export can be restored. Import accepts these query parameters:
 //
 //   - part: "entities" or "edges". Lines that belong to the other part, and empty objects, are
 //     skipped. The part "edges" ends with the pass [transfer.Rules].
 //   - replace: if "true", entities in the file replace existing entities, and its settings replace
 //     those of collections that are in use.
+//   - lastMigration: the value from the import's first response. The request fails if its entities
+//     belong to a collection that has been migrated since.
 func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	req, app := c.Req, &c.App.Application
 	credentials, err := includeCredentials(c)
@@ -53,7 +57,16 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	if err := h.dir.SeedRoles(req.Context(), app.Application, app.Number); err != nil {
 		return nil, err
 	}
-	if err = im.runPass(body); err == nil && im.o.part == transfer.Edges {
+	if err := im.readLastMigration(); err != nil {
+		return nil, err
+	}
+	if im.o.part == transfer.Entities {
+		if err := im.adoptMigrations(body); err != nil {
+			return nil, err
+		}
+	}
+	err = im.runPass(body)
+	if err == nil && im.o.part == transfer.Edges {
 		im.o.part = transfer.Rules
 		err = im.runPass(body)
 	}
@@ -67,7 +80,23 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.Management("import").Field("status", "ok").Field("data", im.sum), nil
+	return wire.Management("import").Field("status", "ok").Field("data", importSummary{im.sum, *im.o.lastMigration}), nil
+}
+
+// readLastMigration sets im.o.lastMigration from the request, or to the current value.
+func (im *lineImport) readLastMigration() error {
+	text := im.req.Query("lastMigration")
+	if text == "" {
+		latest, err := im.h.lastMigration(im.req.Context(), im.app.Number)
+		im.o.lastMigration = &latest
+		return err
+	}
+	latest, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return fault.New(fault.IllegalArgument, "parameter \"lastMigration\" must be an integer (got %.40q)", text)
+	}
+	im.o.lastMigration = &latest
+	return nil
 }
 
 // runPass imports the lines of the current part.
@@ -115,8 +144,15 @@ func (im *lineImport) run(b *batch) error {
 		return nil
 	case *transfer.Data:
 		return im.runData(op, b.lines[0])
+	case *command.ImportEntities:
+		return im.runEntities(op, b)
 	case *command.Configure:
 		im.changedSettings = true
+		_, err := im.h.do(im.req.Context(), im.app.Number, *op)
+		if op.IfRevision != nil && fault.Is(err, fault.PreconditionFailed) {
+			return fault.New(fault.Overloaded, "settings of the application were changed during the import; retry the request")
+		}
+		return err
 	case *settings:
 		im.changedSettings = true
 		for _, one := range *op {
@@ -132,16 +168,9 @@ func (im *lineImport) run(b *batch) error {
 	}
 	for _, e := range out.Errors {
 		im.fail(b.lines[e.Index], e.Code, e.Message)
-		delete(b.itemWarnings, e.Index)
-	}
-	for i := range b.lines {
-		im.sum.Add(&transfer.Result{Warnings: b.itemWarnings[i]}, maxErrors)
 	}
 	done := uint64(out.Handled)
 	switch b.op.(type) {
-	case *command.ImportEntities:
-		im.sum.Imported += done
-		im.sum.Existing += uint64(len(b.lines)-len(out.Errors)) - done
 	case *command.ImportEdges:
 		im.sum.Linked += done
 	case *command.ImportFeeds:
@@ -150,6 +179,50 @@ func (im *lineImport) run(b *batch) error {
 		im.sum.Counted += done
 	}
 	return nil
+}
+
+// runEntities applies a batch of entities. An entity whose reference is invalid is tried again for
+// as long as others are imported, because its target may be among them.
+func (im *lineImport) runEntities(op *command.ImportEntities, b *batch) error {
+	for {
+		var blocked []blockedItem
+		// The last check detects a migration that has overtaken the preceding command.
+		err := im.o.target.read(func(v *storage.View) (err error) {
+			op.Items, blocked, err = checkReferences(v, im.app.Number, op)
+			return cmp.Or(err, im.o.checkMigrations(v, op.Rules.Collection))
+		})
+		if err != nil {
+			return err
+		}
+		if len(op.Items) == 0 {
+			for i := range blocked {
+				im.fail(blocked[i].Line, blocked[i].cause.Code, blocked[i].cause.Message)
+			}
+			return nil
+		}
+		out, err := im.h.do(im.req.Context(), im.app.Number, *op)
+		if err != nil {
+			return err
+		}
+		for _, e := range out.Errors {
+			im.fail(op.Items[e.Index].Line, e.Code, e.Message)
+			delete(b.itemWarnings, e.Index)
+		}
+		for i := range op.Items { // Only restores have such warnings, and they take one round.
+			im.sum.Add(&transfer.Result{Warnings: b.itemWarnings[i]}, maxErrors)
+		}
+		im.sum.Imported += uint64(out.Handled)
+		im.sum.Existing += uint64(len(op.Items) - len(out.Errors) - out.Handled)
+		op.Items = nil
+		for i := range blocked {
+			op.Items = append(op.Items, blocked[i].ImportItem)
+		}
+		if op.Restore && out.Handled > 0 {
+			if err := im.o.target.recheck(op.Rules.Collection); err != nil {
+				return err
+			}
+		}
+	}
 }
 
 // objectUploadTimeout is the time limit for writing a file to the object store during an import

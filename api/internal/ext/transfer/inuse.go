@@ -21,66 +21,100 @@ import (
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
-// This file contains the checks that keep an import without "replace" from reopening access to an
-// application that is in use.
+// This file decides which collections an import restores, and keeps the remaining data import from
+// reopening access to an application that is in use.
 
-// skipSettings reports whether a collection keeps its settings because it has entities or settings
-// of its own. It then adds a warning to b that names the imported settings that differ.
+// collectionState is the state of a collection before an import.
+type collectionState struct {
+	settings       entity.Settings
+	hasEntities    bool
+	hasOwnSettings bool
+	revision       uint64 // the application's [entity.AppModel.Revision]
+}
+
+// isUnused reports whether the collection is missing, or is empty and has its initial settings.
+// Declaring a reference creates its target in that state.
+func (c *collectionState) isUnused() bool { return !c.hasEntities && !c.hasOwnSettings }
+
+func readCollectionState(v *storage.View, app entity.AppID, name string) (state collectionState, err error) {
+	c, _, err := storage.ReadCollection(v, app, name)
+	if err != nil {
+		return state, err
+	}
+	stored, _, err := storage.SettingsByName(v, app, name)
+	if err != nil {
+		return state, err
+	}
+	initial, err := storage.InitialSettings(v, app, name)
+	if err != nil {
+		return state, err
+	}
+	// Clearing the settings resets Declared, but keeps the rules, the schema and the model.
+	own := export.Settings(&stored)
+	hasOwnSettings := own != nil && (stored.Declared || len(differingSettings(own, export.Settings(&initial))) > 0)
+	a, _, err := tables.AppModel.In(app).Get(v)
+	return collectionState{settings: stored, hasEntities: c.Count > 0, hasOwnSettings: hasOwnSettings, revision: a.Revision}, err
+}
+
+func (t *restoreTarget) stateOf(collection string) (state collectionState, err error) {
+	err = t.read(func(v *storage.View) (err error) {
+		state, err = readCollectionState(v, t.app.Number, collection)
+		return err
+	})
+	return state, err
+}
+
+// keepsCollection reports whether a collection is in use and the import must not restore it. Only
+// an export can replace settings, because other files may omit those that protect existing data.
+func (o *options) keepsCollection(c *collectionState) bool {
+	return !c.isUnused() && (o.export == nil || !o.replace) && !o.continuesRestore(&c.settings)
+}
+
+// skipSettings reports whether a collection keeps its settings, so that its entities are a data
+// import. It then adds a warning to b that names the imported settings that differ.
 //
 // It returns an error if the file protects its entities, and the collection neither has that
 // protection nor was ever configured. Skipping the settings would then expose the imported data.
-func (p *planner) skipSettings(b *batch, typ *schema.Type, imported *transfer.Settings) (skip bool, err error) {
-	if p.o.replace || p.o.part != transfer.Entities {
-		return false, nil
-	}
-	var (
-		stored          entity.Settings
-		hasEntities     bool
-		hasOwnSettings  bool
-		app, collection = p.o.target.app.Number, typ.Collection
-	)
-	err = p.o.target.read(func(v *storage.View) error {
-		c, _, err := storage.ReadCollection(v, app, collection)
-		if err != nil {
-			return err
-		}
-		hasEntities = c.Count > 0
-		stored, _, err = storage.SettingsByName(v, app, collection)
-		if err != nil {
-			return err
-		}
-		initial, err := storage.InitialSettings(v, app, collection)
-		own := export.Settings(&stored)
-		hasOwnSettings = own != nil && (stored.Declared || len(differingSettings(own, export.Settings(&initial))) > 0)
-		return err
-	})
-	if err == nil && typ.Grantee == schema.Role { // Even a new application has roles.
-		hasEntities, _, err = p.o.keepsSettings()
-	}
-	if err != nil || !hasEntities && !hasOwnSettings || p.continuesRestore(&stored) {
+func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, imported *transfer.Settings) (skip bool, err error) {
+	keeps, owned, err := p.o.keepsSettings()
+	if err != nil {
 		return false, err
 	}
-	current := export.Settings(&stored)
-	names := differingSettings(current, imported)
-	if !hasOwnSettings {
-		if missing := missingProtection(current, imported); len(missing) > 0 {
-			return false, fault.New(fault.PreconditionFailed, "collection %s has entities but lacks the settings that protect the imported ones (%s); "+
-				"save the settings that the collection should have and repeat the import, or import with --replace (replace=true)", collection, strings.Join(missing, ", "))
-		}
+	if typ.Grantee == schema.Role { // Even a new application has roles.
+		c.hasEntities = keeps
 	}
-	if len(names) > 0 && (imported != nil || p.o.export != nil) { // Only an export implies absent settings.
-		b.warnings = append(b.warnings, fmt.Sprintf("collection %s is in use and keeps its settings; skipped without replace: %s",
-			collection, fault.Ellipsize(strings.Join(names, ", "), 500)))
+	current, reason := export.Settings(&c.settings), "is in use and keeps its settings"
+	switch {
+	case p.o.keepsCollection(&c):
+	case c.isUnused() && owned && c.settings.HasRules() && p.lacksRules(imported, keeps):
+		reason = "has no rules in the file, and keeps the default settings of the access mode owner"
+	default:
+		return false, nil
+	}
+	if missing := missingProtection(current, imported); len(missing) > 0 && !c.hasOwnSettings {
+		return false, fault.New(fault.PreconditionFailed, "collection %s lacks the settings that protect the imported ones (%s); "+
+			"save the settings that the collection should have and repeat the import, or restore an export with --replace (replace=true)", typ.Collection, strings.Join(missing, ", "))
+	}
+	names := differingSettings(current, imported)
+	if len(names) > 0 {
+		b.warnings = append(b.warnings, fmt.Sprintf("collection %s %s; skipped: %s", typ.Collection, reason, fault.Ellipsize(strings.Join(names, ", "), 500)))
 	}
 	return true, nil
 }
 
+// lacksRules reports whether imported settings, which may be nil, have no rules and come without the
+// permissions that protected their entities. keeps is the result of p.o.keepsSettings.
+func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
+	isForeign := p.o.export == nil || keeps && p.o.export.UUID != p.o.target.app.ID.String()
+	return isForeign && (imported == nil || jsontext.First(imported.Rules) != '{')
+}
+
 // continuesRestore reports whether a collection is locked by an unfinished restore that this import
 // may finish. An older export must not finish it, because its rules may be outdated.
-func (p *planner) continuesRestore(s *entity.Settings) bool {
+func (o *options) continuesRestore(s *entity.Settings) bool {
 	text, locked := strings.CutPrefix(s.UpdatedBy, lockAuthorPrefix)
 	exported, err := time.Parse(time.RFC3339Nano, text)
-	return locked && err == nil && p.o.export != nil && p.o.export.Exported >= exported.UnixMilli()
+	return locked && err == nil && o.export != nil && o.export.Exported >= exported.UnixMilli()
 }
 
 // settingValues returns the compact JSON values of s by setting name. Each rule is a separate
@@ -157,7 +191,7 @@ func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err e
 	app := p.o.target.app.Number
 	err = p.o.target.read(func(v *storage.View) error {
 		s, _, err := storage.SettingsByName(v, app, "roles")
-		if err != nil || p.continuesRestore(&s) {
+		if err != nil || p.o.continuesRestore(&s) {
 			return err
 		}
 		if _, exists, err := storage.LocateID(v, app, item.ID); err != nil || exists {

@@ -1,8 +1,6 @@
 package transfer
 
 import (
-	"reflect"
-
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/rule"
@@ -50,43 +48,6 @@ func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) 
 	return err
 }
 
-// addCollectionModel adds all settings of a collection to b, if the file or the application uses
-// data modeling. It reports whether it did.
-func (p *planner) addCollectionModel(b *batch, line *transfer.Line, typ *schema.Type, put command.PutSettings) (bool, error) {
-	declared := line.Collection.Settings.Model
-	if modeled, err := p.o.isModeled(); err != nil || !modeled && declared == nil {
-		return false, err
-	}
-	// Apply a change of the access mode first, because the checks of a collection depend on it.
-	if op, ok := b.op.(*command.Configure); ok && (len(op.Collections) == 0 || op.Restore) {
-		return false, errFull
-	}
-	change := command.CollectionChange{Settings: put}
-	var err error
-	if change.Model, change.Changed, err = typ.ParseModel(declared); err != nil {
-		return false, err
-	}
-	// A file that omits a setting must not remove the protection of existing data.
-	keeps, _, err := p.o.keepsSettings()
-	if err != nil {
-		return false, err
-	}
-	// If the file's rules replace the defaults of a new collection, its names must also behave as in
-	// the file, instead of being unique per owner.
-	unused, err := p.o.isUnused(typ.Collection)
-	if err != nil {
-		return false, err
-	}
-	if unused && put.Rules != nil || !keeps && (declared != nil || !p.o.replace) {
-		change.Changed = command.AllModelFields
-	}
-	op, err := extendBatch[command.Configure](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
-	if err == nil {
-		op.Collections = append(op.Collections, change)
-	}
-	return err == nil, err
-}
-
 // unresolvedWarnings returns a warning for each rule of an application that cannot be evaluated.
 func unresolvedWarnings(v *storage.View, app entity.AppID) (warnings []string, err error) {
 	all, err := storage.Collections(v, app)
@@ -103,22 +64,6 @@ func unresolvedWarnings(v *storage.View, app entity.AppID) (warnings []string, e
 		}
 	}
 	return warnings, err
-}
-
-// isUnused reports whether a collection is missing, or is empty and has its initial settings.
-// Declaring a reference creates its target in that state.
-func isUnused(v *storage.View, app entity.AppID, name string) (bool, error) {
-	c, _, err := storage.ReadCollection(v, app, name)
-	if err != nil || c.Count > 0 {
-		return false, err
-	}
-	s, _, err := storage.SettingsByName(v, app, name)
-	if err != nil || s.Declared {
-		return false, err
-	}
-	// Clearing the settings resets Declared, but keeps the stamp and the model.
-	initial, err := storage.InitialSettings(v, app, name)
-	return s.Stamp == initial.Stamp && reflect.DeepEqual(s.Model, initial.Model), err
 }
 
 // addModel adds a team, a team role, a sequence counter or a pending cascade to b.

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -54,9 +53,11 @@ type options struct {
 	replace     bool  // true if entities in the file replace existing entities
 	credentials bool  // true if password hashes are imported
 	now         int64 // current time, in Unix milliseconds
-	// export is the header of the export that is being restored. It is nil for foreign data.
+	// export is the header of the export that is being imported. It is nil for foreign data.
 	export *transfer.Header
 	target *restoreTarget
+	// lastMigration is the result of [history.Latest] when the import started; see [checkNotMigrated].
+	lastMigration *int64
 	// batchSize takes the default maximum number of items per batch and returns the maximum to use;
 	// see [background.Host.BatchSize]. It is nil unless the import runs as a background task.
 	batchSize func(usual int) int
@@ -69,8 +70,6 @@ type options struct {
 	keepsSettings func() (keeps, owned bool, err error)
 	// applySettings applies the imported application settings.
 	applySettings func(a *transfer.Application, warn func(string)) error
-	// importMigrations records the data migrations that the exported entities have passed through.
-	importMigrations func([]transfer.Migration) (warnings []string, err error)
 	// checkRules and checkGrant return an error if the import would let users add themselves to a
 	// group that a row-level rule depends on. checkRules checks imported rules, and checkGrant
 	// checks imported role permissions.
@@ -83,8 +82,6 @@ type options struct {
 	checkSchema func(*schema.Type, json.RawMessage) (*string, error)
 	// isModeled reports whether the application has ever been configured by a command.Configure.
 	isModeled func() (bool, error)
-	// isUnused reports whether a collection has neither entities nor settings of its own.
-	isUnused func(collection string) (bool, error)
 }
 
 // planner groups the lines of an input file into batches.
@@ -97,7 +94,7 @@ type planner struct {
 	afterLine transfer.Position // input position just after p.line
 }
 
-// settings is a list of commands that change collection settings, such as indexes.
+// settings is a list of commands that change the access mode or create collections.
 type settings []command.Op
 
 // batch is a command built from one or more input lines.
@@ -128,8 +125,8 @@ func (p *planner) next() (*batch, error) {
 	if err != nil {
 		return nil, err
 	}
-	if op, ok := b.op.(*command.ImportEntities); ok && op.Restore && op.Replace {
-		err = p.prepareReplace(b, op)
+	if op, ok := b.op.(*command.ImportEntities); ok {
+		err = p.prepareEntities(b, op)
 	}
 	return b, err
 }
@@ -193,11 +190,9 @@ func (b *batch) reject(line uint64, f *fault.Error) {
 	b.rejected = append(b.rejected, entity.JobError{Line: line, Code: f.Code, Message: messageOf(f)})
 }
 
-// operation returns the command of a batch whose op points to one, or nil for any other batch.
+// operation returns the command of a batch of the second pass, or nil for any other batch.
 func (b *batch) operation() command.Op {
 	switch op := b.op.(type) {
-	case *command.ImportEntities:
-		return *op
 	case *command.ImportEdges:
 		return *op
 	case *command.ImportFeeds:
@@ -205,8 +200,6 @@ func (b *batch) operation() command.Op {
 	case *command.ImportCounters:
 		return *op
 	case *command.ImportModel:
-		return *op
-	case *command.Configure:
 		return *op
 	}
 	return nil
@@ -233,14 +226,7 @@ func extendBatch[T any](b *batch, line uint64, size int, maxSize limit) (*T, err
 func (p *planner) add(b *batch, line *transfer.Line) error {
 	switch line.Kind {
 	case transfer.KindApplication:
-		// An invalid setting does not stop the import, so the migrations must still be recorded.
-		settingsErr := p.addAccess(b, line)
-		if _, isLineErr := asLineError(settingsErr); settingsErr != nil && !isLineErr {
-			return settingsErr
-		}
-		warnings, err := p.o.importMigrations(line.Application.Migrations)
-		b.warnings = append(b.warnings, warnings...)
-		return cmp.Or(err, settingsErr)
+		return p.addAccess(b, line)
 	case transfer.KindCollection:
 		return p.addSettings(b, line)
 	case transfer.KindData:
@@ -293,53 +279,6 @@ func (p *planner) addAccess(b *batch, line *transfer.Line) error {
 	})
 }
 
-// addSettings adds the settings of a collection, which must precede its entities.
-func (p *planner) addSettings(b *batch, line *transfer.Line) error {
-	// Apply the pending batch first, because it may contain roles that affect the checks below.
-	switch b.op.(type) {
-	case nil, *settings, *command.Configure:
-	default:
-		return errFull
-	}
-	typ, err := supportedType(line.Collection.Name)
-	if err != nil {
-		return err
-	}
-	if p.o.export != nil {
-		if done, err := p.restoreCollection(b, line, typ); done || err != nil {
-			return err
-		}
-	} else if skip, err := p.skipSettings(b, typ, line.Collection.Settings); skip || err != nil {
-		return err
-	}
-	var op command.Op = command.CreateEntities{Rules: typ.Rules()}
-	if s := line.Collection.Settings; s != nil {
-		put, err := p.parseSettings(typ, s)
-		if err != nil {
-			return err
-		}
-		keeps, _, err := p.o.keepsSettings()
-		if err == nil {
-			err = p.protectGroups(put.Rules, keeps)
-		}
-		if err == nil {
-			put.Stamp, err = p.stampOf(&put, keeps)
-		}
-		if err != nil {
-			return err
-		}
-		if done, err := p.addCollectionModel(b, line, typ, put); done || err != nil {
-			return err
-		}
-		op = put
-	}
-	ops, err := extendBatch[settings](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
-	if err == nil {
-		*ops = append(*ops, op)
-	}
-	return err
-}
-
 // parseSettings returns the command that stores the settings in s, except for the data model. The
 // rules, the stamp and the schema are nil if s omits them.
 func (p *planner) parseSettings(typ *schema.Type, s *transfer.Settings) (put command.PutSettings, err error) {
@@ -376,21 +315,6 @@ func (p *planner) protectGroups(rules *entity.RowRules, keeps bool) error {
 		return p.o.closeRoles()
 	}
 	return err
-}
-
-// stampOf returns the stamp to store for a collection, or nil to keep the current one. keeps is the
-// result of p.o.keepsSettings.
-func (p *planner) stampOf(put *command.PutSettings, keeps bool) (*string, error) {
-	if put.Stamp != nil || put.Rules == nil {
-		return put.Stamp, nil
-	}
-	if keeps {
-		if unused, err := p.o.isUnused(put.Collection); err != nil || !unused {
-			return nil, err
-		}
-	}
-	// The file's rules replace the application's defaults, so the default stamp is also removed.
-	return new(string), nil
 }
 
 // groupByID resolves a group that a row-level rule refers to. It accepts only UUIDs, because rules
@@ -446,17 +370,13 @@ func (p *planner) addEntity(b *batch, line *transfer.Line) error {
 		return err
 	}
 	op.Rules, op.Replace, op.Adopt = typ.Rules(), p.o.replace, typ.Grantee == schema.Role
-	if export := p.o.export; export != nil {
-		op.Restore, op.WithFiles, op.WithCredentials = true, !export.NoData, export.Credentials && p.o.credentials
-		op.Exported = export.Exported
-	}
 	op.Items = append(op.Items, item)
 	return nil
 }
 
-// foreignEntity validates and normalizes an entity that is not restored. A missing creation time is
-// derived from the entity's UUID. Timestamps too far in the future are rejected, because a later
-// update must be able to advance the modification time.
+// foreignEntity validates and normalizes an entity that does not come from an export. A missing
+// creation time is derived from the entity's UUID. Timestamps too far in the future are rejected,
+// because a later update must be able to advance the modification time.
 func (p *planner) foreignEntity(typ *schema.Type, e *transfer.Entity) (item command.NewEntity, err error) {
 	item = command.NewEntity{ID: e.ID, Created: e.Created, Modified: e.Modified}
 	if item.Created <= 0 {

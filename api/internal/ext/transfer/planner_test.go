@@ -27,8 +27,7 @@ func batchesOf(t *testing.T, text string, part transfer.Part) (all []string) {
 	o := &options{part: part, replace: true, now: 1_600_000_000_000, hasData: func(d *transfer.Data) (bool, error) { return d.Blob == (entity.ID{15: 1}), nil },
 		keepsSettings: func() (bool, bool, error) { return false, false, nil },
 		applySettings: func(*transfer.Application, func(string)) error { return nil }, checkRules: func(*entity.RowRules) error { return nil },
-		importMigrations: func([]transfer.Migration) ([]string, error) { return nil, nil },
-		checkGrant:       func(string, []string) error { return nil }, closeRoles: func() error { return nil },
+		checkGrant: func(string, []string) error { return nil }, closeRoles: func() error { return nil },
 		checkSchema: func(typ *schema.Type, text json.RawMessage) (*string, error) {
 			return validation.NewValidator(validation.DefaultConfig(), nil).ParseSchema(t.Context(), typ, text)
 		}}
@@ -41,7 +40,7 @@ func batchesOf(t *testing.T, text string, part transfer.Part) (all []string) {
 		what := fmt.Sprintf("%T", b.operation())
 		switch op := b.op.(type) {
 		case *command.ImportEntities:
-			what += " " + op.Rules.Collection
+			what = "command.ImportEntities " + op.Rules.Collection
 		case *transfer.Data:
 			what = "data"
 		case *settings:

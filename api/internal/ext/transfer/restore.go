@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/backoff"
@@ -65,64 +66,76 @@ func (p *planner) startRestore(header *transfer.Header) {
 	p.o.export = &transfer.Header{
 		UUID: fault.Truncate(header.UUID, 36), Only: fault.Truncate(header.Only, 256), Exported: header.Exported,
 		Credentials: header.Credentials, NoData: header.NoData, Connections: header.Connections,
+		Migrations: header.Migrations, // [history.Compare] bounds the list.
 	}
 }
 
-// restoreCollection adds a command that replaces all settings of a collection to b. It returns
-// false if the exported settings must instead be merged with the initial settings of a new
-// collection, because the application is in use and the import does not replace its settings.
-func (p *planner) restoreCollection(b *batch, line *transfer.Line, typ *schema.Type) (done bool, err error) {
-	if op, ok := b.op.(*command.Configure); b.op != nil && (!ok || !op.Restore || len(op.Collections) == 0) {
-		return false, errFull
+func isLocked(s *entity.Settings) bool {
+	return strings.HasPrefix(s.UpdatedBy, entity.RestoreLockPrefix)
+}
+
+// addSettings adds a command that replaces all settings of a collection to b, unless the collection
+// keeps its settings. They must precede the collection's entities.
+func (p *planner) addSettings(b *batch, line *transfer.Line) error {
+	typ, err := supportedType(line.Collection.Name)
+	if err != nil {
+		return err
 	}
-	stored, err := p.o.target.awaitSettings(typ.Collection, p.o.part == transfer.Entities)
-	if err != nil || p.o.part == transfer.Rules && stored.UpdatedBy != lockedBy(p.o.export) {
-		return true, err
+	isExport, isFirstPass := p.o.export != nil, p.o.part == transfer.Entities
+	if !isExport && line.Collection.Settings == nil { // The line only creates the collection.
+		ops, err := extendBatch[settings](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
+		if err == nil {
+			*ops = append(*ops, command.CreateEntities{Rules: typ.Rules()})
+		}
+		return err
 	}
-	if skip, err := p.skipSettings(b, typ, line.Collection.Settings); skip || err != nil {
-		return true, err
+	// Apply any other batch first, because its roles or access mode affect the checks below.
+	if op, ok := b.op.(*command.Configure); b.op != nil && (!ok || len(op.Collections) == 0) {
+		return errFull
+	}
+	state, err := p.o.target.awaitState(typ.Collection, isExport && isFirstPass)
+	if err != nil || !isFirstPass && state.settings.UpdatedBy != lockedBy(p.o.export) {
+		return err
+	}
+	if skip, err := p.skipSettings(b, typ, state, line.Collection.Settings); skip || err != nil {
+		return err
 	}
 	change, err := p.exportedSettings(typ, line.Collection.Settings)
-	if err != nil {
-		return false, err
+	if err == nil && isFirstPass {
+		err = p.prepareCollection(typ, &change.Settings, isLocked(&state.settings))
 	}
-	if p.o.part == transfer.Entities {
-		locked := strings.HasPrefix(stored.UpdatedBy, entity.RestoreLockPrefix)
-		if exact, err := p.prepareCollection(typ, &change.Settings, locked); err != nil || !exact {
-			return false, err
-		}
+	if err != nil {
+		return err
 	}
 	op, err := extendBatch[command.Configure](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
 	if err == nil {
-		op.Restore, op.Collections = true, append(op.Collections, change)
+		op.Restore, op.Collections = isExport, append(op.Collections, change)
+		op.IfRevision = cmp.Or(op.IfRevision, &state.revision) // Settings that are saved in the meantime must stay.
 	}
-	return true, err
+	return err
 }
 
-// prepareCollection reports whether the first pass replaces all settings of a collection. If the
-// restore also replaces the application's access control, it changes put to lock the collection.
-func (p *planner) prepareCollection(typ *schema.Type, put *command.PutSettings, locked bool) (exact bool, err error) {
+// prepareCollection ensures that the roles do not undermine the rules in put. For an export, it then
+// changes put to lock the collection.
+func (p *planner) prepareCollection(typ *schema.Type, put *command.PutSettings, locked bool) error {
 	keeps, _, err := p.o.keepsSettings()
-	if err != nil {
-		return false, err
-	}
-	if keeps && !locked { // A dropped collection returns to its own application with its settings.
-		unused, err := p.o.isUnused(typ.Collection)
-		if err != nil || !unused || p.o.export.UUID != p.o.target.app.ID.String() {
-			return false, err
-		}
-		return true, p.protectGroups(put.Rules, keeps)
-	}
 	switch {
+	case err != nil:
+	case p.o.export == nil:
+		return p.protectGroups(put.Rules, keeps)
 	case typ.Grantee == schema.Role && !keeps:
 		err = p.o.target.resetRoles()
-	case p.o.export.Only != "":
+	case p.o.export.Only != "" || keeps && !locked:
 		err = p.protectGroups(put.Rules, keeps)
 	}
-	if put.By = lockedBy(p.o.export); !typ.NoRowRules {
+	if err != nil {
+		return err
+	}
+	put.By = lockedBy(p.o.export)
+	if !typ.NoRowRules {
 		put.Rules = lockedRules()
 	}
-	return true, err
+	return nil
 }
 
 // exportedSettings returns the change that sets every setting of a collection, including those that
@@ -203,6 +216,46 @@ func restoredMetadata(value []byte, now int64) []byte {
 	return metadataOf(&transfer.Data{Metadata: value, Size: size}, now)
 }
 
+// prepareEntities completes op, which restores its entities only if the import replaces existing
+// ones or has locked their collection. Otherwise, they must pass the collection's checks.
+func (p *planner) prepareEntities(b *batch, op *command.ImportEntities) error {
+	export := p.o.export
+	if export == nil {
+		return nil
+	}
+	state, err := p.o.target.stateOf(op.Rules.Collection)
+	if err != nil {
+		return err
+	}
+	if !op.Replace && !isLocked(&state.settings) {
+		for i := range op.Items {
+			op.Items[i].JSON = withoutFileMetadata(op.Items[i].JSON)
+		}
+		return nil
+	}
+	op.Restore, op.WithFiles, op.WithCredentials, op.Exported = true, !export.NoData, export.Credentials && p.o.credentials, export.Exported
+	if !op.Replace {
+		return nil
+	}
+	// The memberships must stay if the entities will be rejected.
+	err = p.o.target.read(func(v *storage.View) error { return p.o.checkMigrations(v, op.Rules.Collection) })
+	if err != nil {
+		return err
+	}
+	return p.prepareReplace(b, op)
+}
+
+// withoutFileMetadata removes the description of an entity's file, which the file's chunks provide.
+func withoutFileMetadata(object []byte) []byte {
+	b := jsontext.BuildObject(make([]byte, 0, len(object)))
+	for m := range jsontext.Members(object) {
+		if !m.Is(command.FileMetadata) {
+			b.Key(m.Key).Raw(m.Value)
+		}
+	}
+	return b.Finish()
+}
+
 // prepareReplace removes the memberships of the entities that op replaces, if the second pass will
 // restore them. It also adds a warning to b for each entity that op will rename or delete, and
 // locks the collections that restored roles would expose.
@@ -228,7 +281,7 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 		return err
 	}
 	if err == nil && op.Rules.Collection == schema.User.Type().Collection {
-		err = t.read(func(v *storage.View) error { return t.warnOfLaterTeams(v, b, ids, op.Exported) })
+		err = t.read(func(v *storage.View) error { return t.warnOfLaterGroups(v, b, ids, op.Exported) })
 	}
 	for err == nil && len(ids) > 0 {
 		var out command.Outcome
@@ -283,18 +336,30 @@ func (t *restoreTarget) applyPlan(plan func(*storage.View) ([]command.Op, error)
 	return err
 }
 
-// awaitSettings returns the settings of a collection once they can be changed. If deletions is
+// recheck makes the server check the constraints of a collection that has restored entities.
+func (t *restoreTarget) recheck(collection string) error {
+	return t.applyPlan(func(v *storage.View) ([]command.Op, error) {
+		op, err := collections.RecheckOp(v, t.app.Number, collection)
+		if op == nil {
+			return nil, err
+		}
+		return []command.Op{op}, err
+	})
+}
+
+// awaitState returns the state of a collection once its settings can be changed. If deletions is
 // true, it also waits for the tasks that could delete restored entities.
-func (t *restoreTarget) awaitSettings(collection string, deletions bool) (s entity.Settings, err error) {
+func (t *restoreTarget) awaitState(collection string, deletions bool) (s collectionState, err error) {
 	for attempt := 0; ; attempt++ {
 		var deleting bool
 		err = t.read(func(v *storage.View) (err error) {
-			if s, _, err = storage.SettingsByName(v, t.app.Number, collection); err == nil && deletions {
+			s, err = readCollectionState(v, t.app.Number, collection)
+			if err == nil && deletions {
 				deleting, err = isDeleting(v, t.app.Number, collection)
 			}
 			return err
 		})
-		if err != nil || !s.Dropping && len(s.Older) < entity.MaxPlans && !deleting {
+		if err != nil || !s.settings.Dropping && len(s.settings.Older) < entity.MaxPlans && !deleting {
 			return s, err
 		}
 		if !backoff.Sleep(t.ctx, backoff.Delay(10*time.Millisecond, time.Second, attempt)) {
@@ -389,41 +454,32 @@ func (t *restoreTarget) lockOthers(b *batch, reason string, exposes func(collect
 	})
 }
 
-// warnOfLaterTeams adds a warning to b for each team that was created after the export and has one
-// of the users as a member, and for each of its admins among them. The restore removes these
-// memberships like all others, because a team can grant permissions.
-func (t *restoreTarget) warnOfLaterTeams(v *storage.View, b *batch, users []entity.ID, exported int64) error {
+// warnOfLaterGroups adds a warning to b for each group that was created after the export and has one
+// of the users as a member, and for each admin of a team among them. The restore removes these
+// memberships like all others, because a group can grant permissions.
+func (t *restoreTarget) warnOfLaterGroups(v *storage.View, b *batch, users []entity.ID, exported int64) error {
 	app := t.app.Number
-	if a, _, err := tables.AppModel.In(app).Get(v); err != nil || !a.HasTeams {
-		return err
-	}
-	later := map[entity.End]entity.ID{} // zero for a group that is not a later team
+	teams := map[entity.End]entity.ID{} // the groups seen so far; zero unless the group is a later team
 	for _, user := range users {
 		groups, err := groupsOf(v, app, user)
 		if err != nil {
 			return err
 		}
 		for _, group := range groups {
-			team, seen := later[group]
+			team, seen := teams[group]
 			if !seen {
-				if team, err = teamCreatedSince(v, app, group, exported); err != nil {
-					return err
-				}
-				later[group] = team
+				team, err = warnOfLaterGroup(v, b, app, group, exported)
+				teams[group] = team
 			}
-			if team.IsZero() {
-				continue
+			var role string
+			if err == nil && !team.IsZero() {
+				role, err = storage.RoleIn(v, app, user, team)
 			}
-			if !seen {
-				b.warnings = append(b.warnings, fmt.Sprintf("team %s was created after the export and lost its restored members; add them again or delete the team", team))
-			}
-			if role, err := storage.RoleIn(v, app, user, team); err != nil {
+			if err != nil || len(b.warnings) >= maxErrors {
 				return err
-			} else if role == entity.TeamAdmin {
-				b.warnings = append(b.warnings, fmt.Sprintf("team %s lost its admin %s", team, user))
 			}
-			if len(b.warnings) >= maxErrors {
-				return nil
+			if role == entity.TeamAdmin {
+				b.warnings = append(b.warnings, fmt.Sprintf("team %s lost its admin %s", team, user))
 			}
 		}
 	}
@@ -443,17 +499,21 @@ func groupsOf(v *storage.View, app entity.AppID, user entity.ID) ([]entity.End, 
 	return storage.Edges(v, app, end, keys.Outbound, verb)
 }
 
-// teamCreatedSince returns the ID of a group if it is a team that was created at or after a time in
-// Unix milliseconds. Otherwise it returns zero.
-func teamCreatedSince(v *storage.View, app entity.AppID, group entity.End, since int64) (entity.ID, error) {
+// warnOfLaterGroup adds a warning to b if a group was created at or after a time in Unix
+// milliseconds. It returns the ID of such a group if it is a team, and otherwise zero.
+func warnOfLaterGroup(v *storage.View, b *batch, app entity.AppID, group entity.End, since int64) (team entity.ID, err error) {
 	e, found, err := storage.ReadEntity(v, app, group.Collection, group.Seq)
 	if err != nil || !found || e.Created < since {
-		return entity.ID{}, err
+		return team, err
 	}
-	if _, isTeam, err := tables.Teams.In(app).Get(v, e.ID); err != nil || !isTeam {
-		return entity.ID{}, err
+	_, isTeam, err := tables.Teams.In(app).Get(v, e.ID)
+	path, _ := jsontext.FindText(e.JSON, "path")
+	name := fmt.Sprintf("group %.200s (%s)", path, e.ID)
+	if isTeam {
+		team, name = e.ID, "team "+e.ID.String()
 	}
-	return e.ID, nil
+	b.warnings = append(b.warnings, name+" was created after the export and lost its restored members; add them again or delete it")
+	return team, err
 }
 
 // conflictWarnings returns a warning for each entity that has the ID or a unique value of an item,

@@ -98,8 +98,8 @@ func TestConditionsOfWritesRejectSubqueries(t *testing.T) {
 
 func TestUnresolvedReadRuleReturnsNoEntities(t *testing.T) {
 	w := newRestoreEnv(t)
-	w.run("sandbox", `POST /posts {"name":"p","a":1}`,
-		`POST ~/import?part=entities&replace=true {"kind":"collection","name":"posts","settings":{"stamp":{"by":"${user}"},"rules":{"read":"a = 1 and not by.b = 1"}}}`)
+	w.run("sandbox", `POST ~/import?part=entities {"kind":"collection","name":"posts","settings":{"stamp":{"by":"${user}"},"rules":{"read":"a = 1 and not by.b = 1"}}}`,
+		`POST /posts {"name":"p","a":1}`)
 	guest := &apitest.Rest{T: t, Server: w.Server}
 	for _, path := range []string{"/posts", "/posts/p", "/posts?ql=select+count(*)"} {
 		guest.Fails("GET", path, "", 409, "conflict")

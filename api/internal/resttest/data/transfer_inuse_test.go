@@ -140,3 +140,58 @@ func TestImportDoesNotWidenPublicRoles(t *testing.T) {
 		})
 	}
 }
+
+func TestDataImportChecksEachEntity(t *testing.T) {
+	const list, lost = "10000000-0000-4000-8000-000000000001", "10000000-0000-4000-8000-000000000002"
+	const parent = "10000000-0000-4000-8000-000000000003"
+	w := newRestoreEnv(t)
+	w.run("shop", `POST /items [{"name":"valid","k":1,"list":"`+list+`","shop":"a"},{"name":"child","k":2,"parent":"`+parent+`"}]`,
+		`PUT /items/`+parent+` {"name":"parent","k":3}`, `FILE /items/valid content`,
+		`POST /items [{"name":"schema"},{"name":"duplicate","k":0},{"name":"array","k":[4]},{"name":"dangling","k":5,"list":"`+lost+`"},`+
+			`{"name":"mismatch","k":6,"list":"`+list+`","shop":"b"}]`)
+	file := w.Export("shop", w.Admin, "&collection=items")
+	w.NewApp("copy")
+	w.run("copy", `PUT /lists/`+list+` {"shop":"a"}`, `POST /items {"name":"own","k":0}`, `PUT /items/_settings {"schema":{"required":["k"]},"unique":[["k"]],`+
+		`"references":{"list":{"collection":"lists","match":["shop"]},"parent":{"collection":"items"}}}`)
+	for _, imported := range []int{3, 0} {
+		if sum := w.Load("copy", w.Admin, file, ""); sum.Imported != imported || sum.Existing != 3-imported || sum.Failed != 5 {
+			t.Errorf("got %s, want %d imported entities and 5 failed lines", sum, imported)
+		}
+	}
+	w.run("copy", "GET /items/child", "GET /items/parent")
+	if got := w.send("copy", "GET /items/valid").Body; !strings.Contains(got, `"content-length":7`) {
+		t.Errorf("entity lacks its file: %s", got)
+	}
+
+	job := waitForJob(w.TransferEnv, uploadImport(w.TransferEnv, "/management/orgs/acme/apps/copy", "items", "csv", "k,parent\n7,"+lost+"\n8,"+parent+"\n"))
+	if got := w.send("copy", "GET /items?ql=k%3E6").Entities(); job.State != "FINISHED" || len(got) != 1 || got[0]["parent"] != parent {
+		t.Errorf("the job (%s) imported %v, want only the row whose target exists", job.State, got)
+	}
+}
+
+func TestUnusedCollectionIsRestoredInApplicationInUse(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `POST /books {"name":"dune"}`, `PUT /books/_settings {"schema":{"required":["author"]},"rules":{"read":"a = 1"}}`, `POST /notes {"name":"a"}`)
+	file := w.snapshot("shop")
+	w.NewApp("copy")
+	w.run("copy", `PUT ~/access {"access":"owner"}`, `POST /others {"a":1}`)
+	if report := w.importReport("copy", file); !strings.Contains(report, "collection notes has no rules in the file") {
+		t.Errorf("response does not name the collection that keeps its default rules: %s", report)
+	}
+	w.run("copy", "GET /books/dune", "GET /notes/a")
+	for path, want := range map[string]string{"/books/_settings": `"read":"a = 1"`, "/notes/_settings": `"read":"owner = ${user}"`} {
+		if got := w.send("copy", "GET "+path).Body; !strings.Contains(got, want) {
+			t.Errorf("GET %s lacks %s: %s", path, want, got)
+		}
+	}
+}
+
+func TestForeignDataNeverReplacesSettings(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `POST /items [{"k":1},{"k":1}]`)
+	got := w.send("shop", `POST ~/import?part=entities&replace=true {"kind":"collection","name":"items","settings":{"model":{"unique":[["k"]]}}}`).Body
+	if !strings.Contains(got, "skipped: unique") {
+		t.Errorf("response does not name the skipped key: %s", got)
+	}
+	w.run("shop", `POST /items {"k":1}`)
+}

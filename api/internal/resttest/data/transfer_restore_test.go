@@ -109,6 +109,16 @@ func (w restoreEnv) checkRestores(app string, change func()) {
 	}
 }
 
+// storeUnchecked returns the request that stores entities even if they violate the settings of their
+// collection.
+func storeUnchecked(collection string, entities ...string) string {
+	request := `POST ~/import?part=entities&replace=true {"kind":"header","format":"trellis-export","version":3,"exported":8000000000000}`
+	for _, data := range entities {
+		request += fmt.Sprintf("\n"+`{"kind":"entity","collection":%q,"uuid":%q,"created":1000,"modified":1000,"data":%s}`, collection, entity.NewID(), data)
+	}
+	return request
+}
+
 func TestRestoreIsExact(t *testing.T) {
 	const (
 		one, two = "10000000-0000-4000-8000-000000000001", "10000000-0000-4000-8000-000000000002"
@@ -128,13 +138,13 @@ func TestRestoreIsExact(t *testing.T) {
 			later:  []string{`PUT /books/_settings {"schema":null,"hidden":null}`},
 		},
 		"keys": {
-			before: []string{`POST /items [{"k":[1]},{"name":"a","k":1},{"name":"b","k":1}]`, `PUT /items/_settings {"unique":[["k"]]}`},
+			before: []string{`PUT /items/_settings {"unique":[["k"]]}`, storeUnchecked("items", `{"k":[1]}`, `{"name":"a","k":1}`, `{"name":"b","k":1}`)},
 			later:  []string{`PUT /items/a {"k":2}`},
-			want:   map[string]string{"/items/_settings": `"state":"duplicates"`},
+			want:   map[string]string{"/items/_settings": `"state":"invalid"`},
 		},
 		"defaults-and-references": {
-			before: []string{`POST /items {"name":"a","list":"` + one + `"}`,
-				`PUT /items/_settings {"defaults":{"d":1},"stamp":{"by":"${user}"},"sequences":{"n":{}},"references":{"list":{"collection":"lists"}}}`},
+			before: []string{`PUT /items/_settings {"defaults":{"d":1},"stamp":{"by":"${user}"},"sequences":{"n":{}},"references":{"list":{"collection":"lists"}}}`,
+				storeUnchecked("items", `{"name":"a","list":"`+one+`"}`)},
 			later: []string{`DELETE /items/a`},
 		},
 		"absent-settings": {
@@ -152,10 +162,9 @@ func TestRestoreIsExact(t *testing.T) {
 			want: map[string]string{"/items/" + one: `"name":"C-` + one},
 		},
 		"names-per-owner": {
-			before: []string{owner, `POST /items {"name":"a","n":1}`, `PUT /cats/_settings {"unique":null}`, `POST /cats [{"name":"a"},{"name":"a"}]`,
-				`PUT /cats/_settings {"unique":[["owner","name"]]}`},
-			later: []string{`PUT /items/a {"name":"b"}`, `PUT /items/` + one + ` {"name":"a","later":true}`, `PUT /items/` + one + ` {"n":2}`},
-			want:  map[string]string{"/items/a": `"n":1`, "/items/" + one: `"name":"a-` + one},
+			before: []string{owner, `POST /items {"name":"a","n":1}`, storeUnchecked("cats", `{"name":"a"}`, `{"name":"a"}`)},
+			later:  []string{`PUT /items/a {"name":"b"}`, `PUT /items/` + one + ` {"name":"a","later":true}`, `PUT /items/` + one + ` {"n":2}`},
+			want:   map[string]string{"/items/a": `"n":1`, "/items/" + one: `"name":"a-` + one},
 		},
 		"names-made-ordinary": {
 			before: []string{`POST /items [{"name":"a","n":1},{"name":"b"}]`},
@@ -348,20 +357,20 @@ func TestRestoreStopsWithoutSettings(t *testing.T) {
 	}
 }
 
-// TestOnlyExportsAreRestored verifies that the same lines are validated if they have no header, and
-// that a restore reports the names that it takes from other entities.
+// TestOnlyExportsAreRestored verifies that the same lines are validated if they have no header or do
+// not replace, and that a restore reports the names that it takes from other entities.
 func TestOnlyExportsAreRestored(t *testing.T) {
 	w := newRestoreEnv(t)
 	w.run("shop", `POST /books {"name":"dune"}`, `PUT /books/_settings {"schema":{"required":["author"]}}`)
 	file := w.snapshot("shop")
 	w.run("shop", `DELETE /books/dune`)
-	if sum := w.Load("shop", w.Admin, resttest.WithoutHeaderAndTrailer(file), ""); sum.Failed != 1 {
+	if sum := w.Load("shop", w.Admin, resttest.WithoutHeaderAndTrailer(file), "&replace=true"); sum.Failed != 1 {
 		t.Errorf("foreign data: %s", sum)
 	}
-	w.run("shop", `POST /books {"name":"dune","author":"x"}`)
-	if sum := w.Load("shop", w.Admin, file, ""); sum.Failed != 1 || sum.Errors[0].Error != "duplicate_unique_property_exists" {
-		t.Errorf("restore of a taken name without replace: %s", sum)
+	if sum := w.Load("shop", w.Admin, file, ""); sum.Failed != 1 {
+		t.Errorf("export without replace: %s", sum)
 	}
+	w.run("shop", `POST /books {"name":"dune","author":"x"}`)
 	if got := w.send("shop", "POST ~/import?part=entities&replace=true "+file).Body; !strings.Contains(got, "lost its name") {
 		t.Errorf("response lacks a warning: %s", got)
 	}
@@ -415,6 +424,18 @@ func TestRestoreReportsLaterTeams(t *testing.T) {
 	got := app.Manage("POST", "/import?part=entities&replace=true", file, 200).Body
 	if !strings.Contains(got, later+" was created after") || !strings.Contains(got, "lost its admin "+ana.ID) || strings.Contains(got, old) || strings.Contains(got, bo.ID) {
 		t.Errorf("response must report only the later team and its admin: %s", got)
+	}
+}
+
+func TestRestoreReportsLaterGroups(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `POST /users [{"username":"ann"},{"username":"bob"}]`, `POST /groups {"path":"old","created":1000}`)
+	file := w.snapshot("shop")
+	w.run("shop", `POST /groups [{"path":"staff"},{"path":"guests"}]`, `POST /users {"username":"eve"}`,
+		`POST /groups/staff/users/ann`, `POST /groups/staff/users/bob`, `POST /groups/old/users/ann`, `POST /groups/guests/users/eve`)
+	got := w.send("shop", "POST ~/import?part=entities&replace=true "+file).Body
+	if strings.Count(got, "lost its restored members") != 1 || !strings.Contains(got, "group staff (") {
+		t.Errorf("response must report only the group staff: %s", got)
 	}
 }
 
@@ -490,5 +511,40 @@ func TestRestoreAllowsForLaterReferences(t *testing.T) {
 	w.restore("copy", w.snapshot("shop"), "")
 	if a := w.send("shop", "PUT /others"+refer); a.Status != 400 {
 		t.Errorf("another reference: got %d %s, want 400", a.Status, a.Body)
+	}
+}
+
+func TestRestoredViolationsAreReported(t *testing.T) {
+	w := newRestoreEnv(t)
+	// awaitStatus waits for the given state, and returns the examples.
+	awaitStatus := func(state string) (examples []any) {
+		t.Helper()
+		var status map[string]any
+		waittest.Until(t, "the state is not building", func() bool {
+			data, _ := w.send("shop", "GET /items/_settings").Fields["data"].(map[string]any)
+			status, _ = data["status"].(map[string]any)
+			return status["state"] != "building"
+		}, &status)
+		if status["state"] != state {
+			t.Fatalf("got %v, want the state %s", status, state)
+		}
+		examples, _ = status["examples"].([]any)
+		return examples
+	}
+	w.run("shop", `PUT /items/_settings {"unique":[["k"]],"references":{"list":{"collection":"lists"}}}`)
+	for _, valid := range []int{0, 4500} { // A task checks the larger collection.
+		if valid > 0 {
+			w.run("shop", storeUnchecked("items", slices.Repeat([]string{`{"a":1}`}, valid)...))
+		}
+		awaitStatus("ready")
+		w.run("shop", storeUnchecked("items", `{"k":[1]}`, `{"a":1}`, `{"list":"10000000-0000-4000-8000-000000000001"}`))
+		examples := awaitStatus("invalid")
+		if len(examples) != 2 {
+			t.Fatalf("got the examples %v, want two", examples)
+		}
+		w.run("shop", fmt.Sprint("DELETE /items/", examples[0]))
+		awaitStatus("invalid")
+		w.run("shop", fmt.Sprint("PUT /items/", examples[1], ` {"list":null}`))
+		awaitStatus("ready")
 	}
 }

@@ -75,13 +75,19 @@ func Write(ctx context.Context, v *storage.View, o Options, w *transfer.Writer) 
 		e.EdgeBatchSize = 100_000
 	}
 	o.Header.Only, o.Header.Credentials, o.Header.NoData, o.Header.Connections = o.Only, o.Credentials, o.NoData, o.Connections
-	if modeled, err := usesModel(v, o.App); err != nil {
+	modeled, err := usesModel(v, o.App)
+	if err != nil {
 		return err
-	} else if modeled {
+	}
+	if modeled {
 		o.Header.Version = transfer.Version
 	}
+	o.Header.Migrations, err = history.Export(v, o.App, o.Only)
+	if err != nil {
+		return err
+	}
 	w.Header(o.Header)
-	if err := e.application(); err != nil {
+	if err := e.application(o.Header.Migrations); err != nil {
 		return err
 	}
 	w.End()
@@ -102,7 +108,7 @@ type exporter struct {
 func (e *exporter) quotedName(c entity.CollectionID) []byte { return transfer.MustMarshal(e.names[c]) }
 
 // application writes all lines between the header and the trailer.
-func (e *exporter) application() error {
+func (e *exporter) application(migrations []transfer.Migration) error {
 	collections, err := storage.Collections(e.view, e.App)
 	if err != nil {
 		return err
@@ -137,9 +143,7 @@ func (e *exporter) application() error {
 		if err := e.addAppModel(&line); err != nil {
 			return err
 		}
-		if line.Migrations, err = history.Export(e.view, e.App); err != nil {
-			return err
-		}
+		line.Migrations = migrations // Release 0.3 reads them only here.
 		e.w.Application(line)
 	}
 	for i := range collections {

@@ -1,0 +1,148 @@
+package transfer
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/base/records"
+	"github.com/trellisdb/trellis/api/internal/ext/functions/history"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
+	"github.com/trellisdb/trellis/storage/transfer"
+)
+
+// This file ensures that all entities of a collection have passed through the same migrations.
+
+// lastMigration returns the result of [history.Latest] for the start of an import or export.
+func (h *Handlers) lastMigration(ctx context.Context, app entity.AppID) (latest int64, err error) {
+	err = h.read(ctx, app, func(v *storage.View) (err error) {
+		latest, err = history.Latest(v, app)
+		return err
+	})
+	return latest, err
+}
+
+// checkNotMigrated is like [history.CheckNoneSince], but latest is nil for a job of release 0.3.
+func checkNotMigrated(v *storage.View, app entity.AppID, collection string, latest *int64) error {
+	if latest == nil {
+		return nil
+	}
+	return history.CheckNoneSince(v, app, collection, *latest)
+}
+
+// checkNotMigrating returns a PreconditionFailed error if a deployment is migrating a collection.
+// An import must stop before the activation, because a write that waits for it would be applied
+// after it.
+func checkNotMigrating(v *storage.View, app entity.AppID, collection string) error {
+	build, _, err := tables.Build.In(app).Get(v)
+	migrates := func(c entity.Copy) bool { return c.Migrates && c.Collection == collection }
+	if !build.DryRun && slices.ContainsFunc(build.Copies, migrates) {
+		return fault.New(fault.PreconditionFailed, "cannot import into collection %s while deployment %d is migrating it", collection, build.ID)
+	}
+	return err
+}
+
+// preamble describes the lines that precede the data of an export.
+type preamble struct {
+	header      *transfer.Header     // nil for foreign data
+	migrations  []transfer.Migration // nil if the export does not list them
+	collections []string
+}
+
+// readPreamble reads the start of a request body. It stops at an invalid line, which the planner
+// reports.
+func readPreamble(body []byte) (p preamble) {
+	for r := transfer.NewExcerptReader(bytes.NewReader(body)); ; {
+		line, err := r.Next()
+		switch {
+		case err != nil:
+			return p
+		case line.Kind == transfer.KindBlank:
+		case line.Kind == transfer.KindHeader && p.header == nil:
+			p.header, p.migrations = line.Header, line.Header.Migrations
+		case line.Kind == transfer.KindApplication:
+			if p.migrations == nil { // Release 0.3 lists them here, and only if there are any.
+				p.migrations = line.Application.Migrations
+			}
+		case line.Kind == transfer.KindCollection:
+			if typ, err := supportedType(line.Collection.Name); err == nil {
+				p.collections = append(p.collections, typ.Collection)
+			}
+		default:
+			return p
+		}
+	}
+}
+
+// adoptMigrations records the migrations of the empty collections that a request restores. It runs
+// before the request changes anything else, and rejects the request if the migrations of another of
+// its collections differ from the exported ones.
+func (im *lineImport) adoptMigrations(body []byte) error {
+	start := readPreamble(body)
+	if start.migrations == nil {
+		return nil
+	}
+	o := im.o
+	o.export = start.header
+	if start.header == nil || start.header.Migrations == nil {
+		// The next request will not repeat the list, so it cannot check its collections.
+		for _, m := range start.migrations {
+			start.collections = append(start.collections, m.Collection)
+		}
+	}
+	var comparison *history.Comparison
+	err := im.o.target.read(func(v *storage.View) (err error) {
+		comparison, err = history.Compare(v, im.app.Number, start.migrations)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	var changes []command.RecordChange
+	var warnings []string
+	for _, collection := range slices.Compact(slices.Sorted(slices.Values(start.collections))) {
+		difference := comparison.Check(collection)
+		if difference == nil {
+			continue
+		}
+		state, err := o.target.stateOf(collection)
+		if err != nil {
+			return err
+		}
+		if state.hasEntities || o.keepsCollection(&state) {
+			return difference
+		}
+		more, notes, err := comparison.Adopt(collection)
+		if err != nil {
+			return err
+		}
+		changes, warnings = append(changes, more...), append(warnings, notes...)
+	}
+	for chunk := range slices.Chunk(changes, command.MaxRecordChanges) {
+		if _, err := im.h.do(im.req.Context(), im.app.Number, records.Change(chunk...)); err != nil {
+			return err
+		}
+	}
+	im.sum.Add(&transfer.Result{Warnings: warnings}, maxErrors)
+	return nil
+}
+
+// checkMigrations returns a PreconditionFailed error if the imported entities of a collection may
+// have another form than the stored ones.
+func (o *options) checkMigrations(v *storage.View, collection string) error {
+	app := o.target.app.Number
+	err := cmp.Or(checkNotMigrated(v, app, collection, o.lastMigration), checkNotMigrating(v, app, collection))
+	if err != nil || o.export == nil || o.export.Migrations == nil {
+		return err
+	}
+	comparison, err := history.Compare(v, app, o.export.Migrations)
+	if err != nil {
+		return err
+	}
+	return comparison.Check(collection)
+}
