@@ -231,6 +231,13 @@ func TestImportExposesNoData(t *testing.T) {
 		public, locked := source("posts", "s3cret", "''"), source("posts", "s3cret", "NULL")
 		want("", public)
 		want("", public)
+		// An import that is interrupted before it has deployed the constraints can be resumed.
+		const settings = "/acme/existing/posts/_settings"
+		w.OK(apitest.Call{Method: "PUT", Path: settings, Token: s.Admin, Body: apitest.Object{"unique": nil, "references": nil}})
+		want("", public)
+		if a := w.OK(apitest.Call{Path: settings, Token: s.Admin}); !strings.Contains(a.Text, `"unique":[[`) || !strings.Contains(a.Text, "cascade") {
+			t.Errorf("settings lack the constraints: %s", a.Text)
+		}
 		want("posts (rules)", locked)
 		want("", locked, "--replace")
 		want("posts (rules)", source("post", "other", "''"))

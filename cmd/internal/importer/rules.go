@@ -68,7 +68,7 @@ type Settings struct {
 }
 
 // Restriction holds the settings that protect a collection. They must be set before any data is
-// imported into it.
+// imported into it, except for the unique keys and references.
 type Restriction struct {
 	Collection string        `json:"collection"`
 	Rules      Rules         `json:"rules"`
@@ -101,6 +101,31 @@ func (r Restriction) Settings(current *schema.Model) map[string]any {
 		settings["stamp"], settings["uniqueName"], settings["unique"], settings["references"] = nil, false, m.Unique, m.References
 	}
 	return settings
+}
+
+// HasConstraints reports whether the restriction has unique keys or references.
+func (r Restriction) HasConstraints() bool {
+	return r.Model != nil && len(r.Model.Unique)+len(r.Model.References) > 0
+}
+
+// WithoutNewConstraints returns the restriction without the unique keys and references that the
+// current settings lack.
+func (r Restriction) WithoutNewConstraints(current *schema.Model) Restriction {
+	if !r.HasConstraints() {
+		return r
+	}
+	m := *r.Model
+	m.Unique = slices.DeleteFunc(slices.Clone(m.Unique), func(key []string) bool {
+		return !slices.ContainsFunc(current.Unique, func(other []string) bool {
+			return reflect.DeepEqual(canonical("unique", toJSONValue(key)), canonical("unique", toJSONValue(other)))
+		})
+	})
+	m.References = maps.Clone(m.References)
+	maps.DeleteFunc(m.References, func(name string, reference schema.Reference) bool {
+		return !reflect.DeepEqual(reference, current.References[name])
+	})
+	r.Model = &m
+	return r
 }
 
 // Changes returns the sorted names of the settings that [Restriction.Settings] would change.

@@ -336,6 +336,7 @@ func (s *Spool) eachEntity(guards bool, put LineFunc) error {
 	}
 	for id := range missing {
 		s.Reject(Location{File: id.String()}, errors.New("permissions or password belong to an entity that is missing from the input"))
+		delete(s.extraFields, id) // Another pass must not reject them again.
 	}
 	return nil
 }

@@ -14,11 +14,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/cmd/internal/importer"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/usergrid"
 	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -30,13 +30,17 @@ func newImport() *cobra.Command {
 		Long: `Import files written by "trellis export" into an existing application. Entities
 keep their IDs and timestamps.
 
-Entities are restored as they were stored, even if they violate a schema or a
-unique key. Existing entities, files and counters are left unchanged unless
---replace is set. So are the settings of a collection that has entities or
-settings of its own; the command names the settings that it skips. With
---replace, or when you copy an application into an empty one, the settings,
-permissions and memberships return to their exported state, and users cannot
-access the exported collections until the import has finished.
+An unused collection is restored: it gets its exported settings, and its entities
+are stored even if they violate them. Users cannot access it until the import has
+finished. With --replace, all exported collections are restored, and permissions
+and memberships also return to their exported state.
+
+Any other collection keeps its settings, and the command names those that differ.
+Its existing entities, files and counters are left unchanged, and each new entity
+must satisfy its schema, unique keys and references.
+
+The import fails if the export and a collection have passed through different
+migrations, unless it restores the collection while it is empty.
 
 Activities that are already in a feed are never removed. A line that cannot be
 imported, for example because of a duplicate name, is reported and does not stop
@@ -58,7 +62,8 @@ See docs/guides/migration.md for the data that is and is not imported. Before it
 any data, the command sets row-level rules that grant no more access than the
 source system did. If that would change the settings of a collection that already
 has entities or settings, it stops without changing anything, unless --replace is
-set. It exits with status 1 if any data could not be imported.
+set. Unique keys and references are deployed after the data. The command exits
+with status 1 if any data could not be imported.
 
 ` + client.CredentialsHelp,
 		Args: cobra.MinimumNArgs(1),
@@ -78,7 +83,7 @@ set. It exits with status 1 if any data could not be imported.
 // Limits on the size of an import request.
 const (
 	maxBatchBytes = 1 << 20
-	maxBatchLines = 3000
+	maxBatchLines = 1000 // A response lists at most this many failed lines.
 )
 
 // importCommand implements "trellis import". It sends the input lines to a node in batches.
@@ -92,6 +97,11 @@ type importCommand struct {
 
 	guarding    bool // whether the current batch contains settings and roles
 	unprotected bool // whether a setting or one of the roles guest and default was rejected
+
+	lastMigration string // value from the first response; later requests fail after a migration
+	// deferred holds the entities of the current pass whose reference targets were missing. It is nil
+	// if such entities count as failed.
+	deferred map[importer.Location]bool
 
 	part     transfer.Part
 	header   []byte // first line of the current export; each request repeats it, so that it is restored
@@ -186,6 +196,10 @@ func (im *importCommand) run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	for _, r := range spool.Restrictions() {
+		if failed := im.deployConstraints(ctx, r); failed != nil {
+			im.printf("error: %s; its data was imported, but its new unique keys and references are not enforced", failed)
+			err = client.ErrReported
+		}
 		if r.Rules.NamesGroups() {
 			if failed := im.putSettings(ctx, r); failed != nil {
 				im.printf("error: %s; it remains locked", failed)
@@ -266,25 +280,6 @@ func (im *importCommand) restrict(ctx context.Context, spool *importer.Spool) er
 	return nil
 }
 
-// putSettings applies a restriction to its collection.
-func (im *importCommand) putSettings(ctx context.Context, r importer.Restriction) error {
-	path := fmt.Sprintf("/%s/%s/%s/_settings", url.PathEscape(im.Org), url.PathEscape(im.App), url.PathEscape(r.Collection))
-	var current schema.Model
-	if r.Model != nil {
-		if err := im.requestJSON(ctx, http.MethodGet, path, nil, &current); err != nil {
-			return fmt.Errorf("read the settings of collection %s: %w", r.Collection, err)
-		}
-	}
-	body, err := json.Marshal(r.Settings(&current))
-	if err == nil {
-		err = im.requestJSON(ctx, http.MethodPut, path+"?replace_all=false", body, nil)
-	}
-	if err != nil {
-		return fmt.Errorf("set the rules of collection %s: %w", r.Collection, err)
-	}
-	return nil
-}
-
 // requestJSON sends an idempotent request with a JSON body.
 func (im *importCommand) requestJSON(ctx context.Context, method, path string, body []byte, got any) error {
 	api := im.Client
@@ -316,10 +311,7 @@ func (im *importCommand) send(ctx context.Context, from lineSource) error {
 	}
 	im.guarding = false
 	for _, im.part = range from.Parts() {
-		if err = from.Lines(im.part, put); err == nil {
-			err = im.flush(ctx)
-		}
-		if err != nil {
+		if err := im.sendPart(ctx, from); err != nil {
 			return err
 		}
 	}
@@ -336,6 +328,41 @@ func (im *importCommand) send(ctx context.Context, from lineSource) error {
 	return nil
 }
 
+// maxReferencePasses limits how often the input is read for the entities with missing targets.
+const maxReferencePasses = 20
+
+// sendPart sends the lines of the current part. It sends the entities whose reference targets were
+// missing again for as long as that imports any of them, and then once more to report the rest.
+func (im *importCommand) sendPart(ctx context.Context, from lineSource) error {
+	var pending map[importer.Location]bool // nil selects all lines
+	im.deferred = map[importer.Location]bool{}
+	for pass := 1; ; pass++ {
+		err := from.Lines(im.part, func(at importer.Location, line []byte) error {
+			if pending != nil && !pending[at] && !im.isHeader(at) {
+				return ctx.Err()
+			}
+			return im.put(ctx, at, line)
+		})
+		if err == nil {
+			err = im.flush(ctx)
+		}
+		if err != nil || len(im.deferred) == 0 {
+			return err
+		}
+		stalled := len(im.deferred) == len(pending)
+		pending, im.deferred = im.deferred, map[importer.Location]bool{}
+		im.progress.Total += uint64(len(pending))
+		if stalled || pass+1 == maxReferencePasses {
+			im.deferred = nil
+		}
+	}
+}
+
+// isHeader reports whether a line is the header of an export.
+func (im *importCommand) isHeader(at importer.Location) bool {
+	return im.from == "trellis" && at.Line == 1
+}
+
 func (im *importCommand) printf(format string, args ...any) {
 	im.progress.Clear()
 	fmt.Fprintf(im.stderr, format+"\n", args...)
@@ -349,7 +376,7 @@ type lineBatch struct {
 
 // put appends a line to the current batch, and sends the batch when it is full.
 func (im *importCommand) put(ctx context.Context, at importer.Location, line []byte) error {
-	if im.from == "trellis" && at.Line == 1 {
+	if im.isHeader(at) {
 		im.header = bytes.Clone(line)
 		return im.flush(ctx)
 	}
@@ -394,11 +421,17 @@ func (im *importCommand) flush(ctx context.Context) error {
 	if im.credentials {
 		query.Set("credentials", "true")
 	}
+	if im.lastMigration != "" {
+		query.Set("lastMigration", im.lastMigration)
+	}
 	path := fmt.Sprintf("/management/orgs/%s/apps/%s/import?%s", url.PathEscape(im.Org), url.PathEscape(im.App), query.Encode())
-	var got transfer.Result
-	if err := im.post(ctx, path, p.body.Bytes(), &got); err != nil {
+	var response importResponse
+	if err := im.post(ctx, path, p.body.Bytes(), &response); err != nil {
 		return err
 	}
+	im.lastMigration = response.LastMigration.String()
+	got := response.Result
+	im.deferMissingTargets(&got)
 	im.total.Add(&got, 0)
 	for _, warning := range got.Warnings {
 		if !im.warned[warning] {
@@ -422,6 +455,25 @@ func (im *importCommand) flush(ctx context.Context) error {
 	p.body.Reset()
 	p.locations = p.locations[:0]
 	return nil
+}
+
+// importResponse is the response to a batch.
+type importResponse struct {
+	transfer.Result
+	LastMigration json.Number `json:"lastMigration"`
+}
+
+// deferMissingTargets moves the invalid references of the current batch from got to im.deferred.
+func (im *importCommand) deferMissingTargets(got *transfer.Result) {
+	locations := im.batch.locations
+	got.Errors = slices.DeleteFunc(got.Errors, func(e transfer.LineError) bool {
+		if im.deferred == nil || e.Error != string(fault.InvalidReference) || e.Line == 0 || e.Line > uint64(len(locations)) {
+			return false
+		}
+		im.deferred[locations[e.Line-1]] = true
+		got.Failed--
+		return true
+	})
 }
 
 // onlyCustomRolesFailed reports whether every failed line of a batch is a role other than guest and
@@ -459,7 +511,7 @@ func isRetryable(err error) bool {
 
 // post sends a batch, retrying until the server accepts or permanently rejects it. Importing a
 // batch is idempotent.
-func (im *importCommand) post(ctx context.Context, path string, body []byte, got *transfer.Result) error {
+func (im *importCommand) post(ctx context.Context, path string, body []byte, got *importResponse) error {
 	return im.retry(ctx, &im.Client, http.MethodPost, path, body, got)
 }
 

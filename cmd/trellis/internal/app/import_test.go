@@ -44,7 +44,7 @@ func TestImportRetriesTemporaryErrors(t *testing.T) {
 			fmt.Fprint(w, `{"data":{"imported":3},"error":"code","error_description":"text"}`)
 		}))
 		im := &importCommand{transferClient: transferClient{AppClient: tokenClient(node.URL + "/")}, stderr: t.Output()}
-		var sum transfer.Result
+		var sum importResponse
 		err := im.post(t.Context(), "/import", []byte("{}\n"), &sum)
 		node.Close()
 		if !slices.Equal(got, tc.statuses) || (err == nil) != (tc.wantErr == "") || err != nil && !strings.HasSuffix(err.Error(), tc.wantErr) {

@@ -78,11 +78,20 @@ func (im *importCommand) changedSettings(ctx context.Context, spool *importer.Sp
 	if len(page.Entities) == 0 && stored.LastUpdated == 0 && hasInitialRule {
 		return nil, nil
 	}
-	// An interrupted import leaves a collection locked if its rules name groups.
-	if r.Rules.NamesGroups() && current.Rules == importer.Locked() {
-		if own, err := im.hasOnlyImported(ctx, spool, collection); err != nil || own {
+	// An interrupted import leaves a collection without its constraints, and locked if its rules name
+	// groups.
+	locked := r.Rules.NamesGroups() && current.Rules == importer.Locked()
+	unconstrained := r.WithoutNewConstraints(&current.Model)
+	if locked || !slices.Equal(unconstrained.Changes(&current), r.Changes(&current)) {
+		own, err := im.hasOnlyImported(ctx, spool, collection)
+		if err != nil {
+			return nil, err
+		}
+		if own {
+			r = unconstrained
+		}
+		if own && locked {
 			r.Rules = current.Rules
-			return r.Changes(&current), err
 		}
 	}
 	// The server returns rules with the paths of groups instead of their UUIDs.
