@@ -42,7 +42,6 @@ type plan struct {
 	options appconfig.Options
 
 	op            command.SubmitDeployment
-	config        *appconfig.Plan // nil if the deployment has no configuration
 	result        deploymentResult
 	config        *appconfig.Plan // nil if the deployment keeps the configuration
 	manifestBytes int             // size of the manifests that result.Changes may repeat
