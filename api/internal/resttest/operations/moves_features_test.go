@@ -149,6 +149,9 @@ type gatedProposer struct {
 
 func (p gatedProposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	p.m.pass(ctx, "propose")
+	if cmd.Kind() == command.KindActivateDeployment { // A new leader can take over after the last step.
+		p.m.pass(ctx, "migrate")
+	}
 	out, err := p.Proposer.Propose(ctx, app, cmd)
 	if cmd.Kind() == command.KindBuildStep {
 		p.m.pass(ctx, "migrate")
