@@ -136,7 +136,9 @@ type Plan struct {
 	Changes   []Change
 	Unmanaged []string // paths of the objects that the document omits and that are kept
 	Warnings  []string
-	Empty     []string         // collections whose changes would be destructive if they had entities
+	Empty     []string // collections whose changes would be destructive if they had entities
+	// Settings holds the resulting settings by collection.
+	Settings  map[string]*entity.Settings
 	RulePaths []model.RulePath // paths that the resulting rules read
 	Roles     []string         // names of the roles in the resulting configuration
 

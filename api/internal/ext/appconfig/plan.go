@@ -43,7 +43,7 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 	}
 	res := &Plan{Digest: entity.HashID(mustMarshal(&t.Document), mustMarshal(o.Prune))}
 	res.Unmanaged = t.keepUnmanaged(st, o.Prune)
-	res.Roles = slices.Collect(maps.Keys(t.Roles))
+	res.Roles, res.Settings = slices.Collect(maps.Keys(t.Roles)), t.nextSettings(st)
 	res.RulePaths, err = t.reviewPaths(req, st)
 	if err != nil {
 		return nil, err

@@ -1,10 +1,18 @@
 package deployments
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/ext/functions"
+	"github.com/trellisdb/trellis/internal/casefold"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -56,4 +64,71 @@ func (p *plan) checkMigrationOrder(manifest *entity.Manifest, pending []entity.F
 			delete(lastPending, f.Collection)
 		}
 	}
+}
+
+// checkRules rejects a migration that removes a property that a rule would still read, because the
+// rule could then allow what it used to deny.
+func (p *plan) checkRules(bundle *functions.Plan) (err error) {
+	var paths []model.RulePath
+	if p.config != nil {
+		paths = p.config.RulePaths
+	} else if len(bundle.Migrations) > 0 {
+		paths, err = p.s.Config.RulePaths(p.req, p.app)
+	}
+	for _, read := range paths {
+		property, _, _ := strings.Cut(read.Path, ".")
+		if name := bundle.Remover(read.Collection, property); name != "" {
+			return invalid("migration %s removes property %.100s of collection %s, but the %s rule of collection %s reads it; change the rule in the same deployment",
+				name, property, read.Collection, entity.RuleNames[read.Rule], read.RuleCollection)
+		}
+	}
+	return err
+}
+
+// checkMigrated calls [checkProtections] for each collection that has pending migrations, and warns
+// about those that neither exist nor are declared.
+func (p *plan) checkMigrated(c *route.Call, bundle *functions.Plan) error {
+	return c.Read(p.app, func(v *storage.View) error {
+		for _, name := range slices.Compact(slices.Sorted(slices.Values(p.op.Migrated))) {
+			_, exists, err := storage.ReadCollectionID(v, p.app, name)
+			stored, _, settingsErr := storage.SettingsByName(v.Transient(), p.app, name)
+			next := &stored
+			if p.config != nil && p.config.Settings[name] != nil {
+				next = p.config.Settings[name]
+			} else if !exists {
+				p.warnAboutFunction("collection %s does not exist, so its migrations finish without effect; check its name", name)
+			}
+			if err = cmp.Or(err, settingsErr, checkProtections(bundle, name, next)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// checkProtections rejects a migration that renames a property if the resulting settings protect or
+// constrain it only under its old name.
+func checkProtections(bundle *functions.Plan, collection string, s *entity.Settings) error {
+	m := &s.Model
+	settings := map[string][]string{"hidden": m.Hidden, "readOnly": m.ReadOnly, "immutable": m.Immutable, "unique": slices.Concat(m.Keys...)}
+	for _, r := range m.References {
+		settings["references"] = append(append(settings["references"], r.Property), r.Match...)
+	}
+	for _, q := range m.Sequences {
+		settings["sequences"] = append(settings["sequences"], q.Property)
+	}
+	for member := range jsontext.Members([]byte(s.Stamp)) {
+		settings["stamp"] = append(settings["stamp"], member.Name())
+	}
+	for _, setting := range slices.Sorted(maps.Keys(settings)) {
+		for _, path := range settings[setting] {
+			property, _, _ := strings.Cut(path, ".")
+			migration, to := bundle.Remover(collection, property), bundle.Renamed(collection, property)
+			if migration != "" && to != "" && !casefold.Contains(settings[setting], to+path[len(property):]) {
+				return invalid("migration %s renames property %.100s of collection %s to %.100s, but the setting %s has only the old name; change the setting in the same deployment",
+					migration, property, collection, to, setting)
+			}
+		}
+	}
+	return nil
 }

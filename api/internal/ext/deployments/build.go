@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/background"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/ext/functions"
 	"github.com/trellisdb/trellis/internal/backoff"
@@ -413,5 +414,9 @@ func newSchemaCheck(v *storage.View, app entity.AppID, cp *entity.Copy) (*schema
 	if err = cmp.Or(activeErr, err); err != nil {
 		return nil, err
 	}
-	return &schemaCheck{cp.ID, active, next, model.CompilePaths(cp.Collection, &active), model.CompilePaths(cp.Collection, &next)}, nil
+	// The step holds a slot, and each application has at most one check.
+	budget := compiled.InSlot(func(int64) error { return nil })
+	activePaths, activeErr := compiled.Paths(budget, cp.Collection, &active)
+	nextPaths, err := compiled.Paths(budget, cp.Collection, &next)
+	return &schemaCheck{cp.ID, active, next, activePaths, nextPaths}, cmp.Or(activeErr, err)
 }

@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
@@ -184,26 +183,7 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 		m := &bundle.Migrations[i]
 		p.op.Migrated, p.result.Migrations = append(p.op.Migrated, m.Collection), append(p.result.Migrations, migration{m.Name, m.Collection})
 	}
-	return manifest, p.checkRules(bundle)
-}
-
-// checkRules rejects a migration that removes a property that a rule would still read, because the
-// rule could then allow what it used to deny.
-func (p *plan) checkRules(bundle *functions.Plan) (err error) {
-	var paths []model.RulePath
-	if p.config != nil {
-		paths = p.config.RulePaths
-	} else if len(bundle.Migrations) > 0 {
-		paths, err = p.s.Config.RulePaths(p.req, p.app)
-	}
-	for _, read := range paths {
-		property, _, _ := strings.Cut(read.Path, ".")
-		if name := bundle.Remover(read.Collection, property); name != "" {
-			return invalid("migration %s removes property %.100s of collection %s, but the %s rule of collection %s reads it; change the rule in the same deployment",
-				name, property, read.Collection, entity.RuleNames[read.Rule], read.RuleCollection)
-		}
-	}
-	return err
+	return manifest, cmp.Or(p.checkRules(bundle), p.checkMigrated(c, bundle))
 }
 
 // compareFunctions returns a change for the code, and one for each changed declaration.

@@ -85,10 +85,36 @@ func (p *Plan) Remover(collection, property string) (name string) {
 	return name
 }
 
-// patchFor returns the patch that applies the edits to an entity's properties. A rename also
-// replaces the new property if the old one is missing, so that a value that a client has stored
-// under the new name in advance never takes effect.
-func (e *edits) patchFor(properties []byte) []byte {
+// Renamed returns the name that the declarative migrations of a collection give to the value of a
+// top-level property, or "" if they remove it.
+func (p *Plan) Renamed(collection, property string) string {
+	for i := range p.Migrations {
+		var e edits
+		if f := &p.Migrations[i]; f.Collection != collection || json.Unmarshal([]byte(f.Args), &e) != nil {
+			continue
+		}
+		if to, renamed := e.newName(property); renamed {
+			property = to
+		} else if casefold.Contains(e.Remove, property) {
+			return ""
+		}
+	}
+	return property
+}
+
+func (e *edits) newName(property string) (name string, renamed bool) {
+	for from, to := range e.Rename {
+		if casefold.Equal(from, property) {
+			return to, true
+		}
+	}
+	return "", false
+}
+
+// patchFor returns the patch that applies the edits to an entity's properties. It returns an error
+// if the entity has only the new name of a rename. Keeping that value would let a client choose it in
+// advance, and removing it would lose data if the old name is misspelled.
+func (e *edits) patchFor(properties []byte) ([]byte, error) {
 	var patch jsontext.Builder
 	renamed, written := slices.Sorted(maps.Keys(e.Rename)), e.written()
 	for _, name := range slices.Concat(renamed, e.Remove) {
@@ -97,16 +123,22 @@ func (e *edits) patchFor(properties []byte) []byte {
 		}
 	}
 	for _, name := range renamed {
-		if old, found := jsontext.Find(properties, name); found {
-			patch.Name(e.Rename[name]).Raw(old.Value)
-		} else {
-			patch.Name(e.Rename[name]).Null()
+		to := e.Rename[name]
+		old, found := jsontext.Find(properties, name)
+		_, occupied := jsontext.Find(properties, to)
+		switch {
+		case found:
+			patch.Name(to).Raw(old.Value)
+		case occupied && !casefold.Contains(renamed, to):
+			return nil, invalid("the entity has property %.100s but not %.100s, so the rename would discard a value; check the names, change the entity, or use a handler", to, name)
+		default:
+			patch.Name(to).Null()
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.Set)) {
 		patch.Name(name).Raw(e.Set[name])
 	}
-	return patch.Finish()
+	return patch.Finish(), nil
 }
 
 // applyPatch normalizes a patch like a plain write, and applies it to e.JSON. Unlike a write, it

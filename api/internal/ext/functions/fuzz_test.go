@@ -147,7 +147,11 @@ func FuzzEdits(f *testing.F) {
 		if e == nil {
 			return
 		}
-		before, patch := bytes.Clone(e.JSON), parsed.patchFor(e.JSON)
+		before := bytes.Clone(e.JSON)
+		patch, err := parsed.patchFor(e.JSON)
+		if err != nil {
+			return
+		}
 		if err := wire.CheckJSON(patch); err != nil {
 			t.Fatalf("invalid patch %q: %v", patch, err)
 		}

@@ -156,7 +156,11 @@ func (s *migrationStep) edit(declared string) error {
 		return fault.Wrap(err, fault.Corrupt, "decode declarative migration")
 	}
 	for !s.isDone() {
-		if err := s.accept(e.patchFor(s.entities[s.done].JSON)); err != nil {
+		patch, err := e.patchFor(s.entities[s.done].JSON)
+		if err == nil {
+			err = s.accept(patch)
+		}
+		if err != nil {
 			return &MigrationError{s.done, fault.ClientError(err).Message}
 		}
 	}

@@ -94,6 +94,7 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	o.applySettings = func(a *transfer.Application, warn func(string)) error {
 		return h.apps.Carry(ctx, app.ID, a, o.export != nil, warn)
 	}
+	o.adoptMigrations = func() error { return nil }
 	o.target = &restoreTarget{ctx: ctx, h: h, app: app}
 	o.checkRules = func(rules *entity.RowRules) error { return h.dir.CheckGroupRules(ctx, of, app.Number, rules) }
 	o.checkSchema = func(t *schema.Type, text json.RawMessage) (*string, error) {

@@ -61,11 +61,14 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	if im.o.part == transfer.Entities {
-		if err := im.adoptMigrations(body); err != nil {
+		if err := im.compareMigrations(body); err != nil {
 			return nil, err
 		}
 	}
 	err = im.runPass(body)
+	if err == nil {
+		err = im.o.adoptMigrations()
+	}
 	if err == nil && im.o.part == transfer.Edges {
 		im.o.part = transfer.Rules
 		err = im.runPass(body)

@@ -87,7 +87,7 @@ func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, im
 	switch {
 	case p.o.keepsCollection(&c):
 	case c.isUnused() && owned && c.settings.HasRules() && p.lacksRules(imported, keeps):
-		reason = "has no rules in the file, and keeps the default settings of the access mode owner"
+		reason = "lacks rules in the file, and keeps the default settings of the access mode owner"
 	default:
 		return false, nil
 	}
@@ -102,11 +102,20 @@ func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, im
 	return true, nil
 }
 
-// lacksRules reports whether imported settings, which may be nil, have no rules and come without the
+// lacksRules reports whether imported settings, which may be nil, omit rules and come without the
 // permissions that protected their entities. keeps is the result of p.o.keepsSettings.
 func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
-	isForeign := p.o.export == nil || keeps && p.o.export.UUID != p.o.target.app.ID.String()
-	return isForeign && (imported == nil || jsontext.First(imported.Rules) != '{')
+	if p.o.export != nil && (!keeps || p.o.export.UUID == p.o.target.app.ID.String()) {
+		return false
+	}
+	if imported == nil || jsontext.First(imported.Rules) != '{' {
+		return true
+	}
+	// A restore stores exactly the exported rules, whereas [planner.prepareCollection] completes others.
+	return p.o.export != nil && slices.ContainsFunc(entity.RuleNames[:], func(name string) bool {
+		_, found := jsontext.Find(imported.Rules, name)
+		return !found
+	})
 }
 
 // continuesRestore reports whether a collection is locked by an unfinished restore that this import

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/base/records"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/history"
@@ -79,13 +81,13 @@ func readPreamble(body []byte) (p preamble) {
 	}
 }
 
-// adoptMigrations records the migrations of the empty collections that a request restores. It runs
-// before the request changes anything else, and rejects the request if the migrations of another of
-// its collections differ from the exported ones.
-func (im *lineImport) adoptMigrations(body []byte) error {
+// compareMigrations prepares im.o.adoptMigrations for the empty collections that a request restores.
+// It rejects the request if the migrations of another of its collections differ from the exported
+// ones.
+func (im *lineImport) compareMigrations(body []byte) error {
 	start := readPreamble(body)
 	if start.migrations == nil {
-		return nil
+		return im.warnOfUnlistedMigrations(&start)
 	}
 	o := im.o
 	o.export = start.header
@@ -123,13 +125,34 @@ func (im *lineImport) adoptMigrations(body []byte) error {
 		}
 		changes, warnings = append(changes, more...), append(warnings, notes...)
 	}
-	for chunk := range slices.Chunk(changes, command.MaxRecordChanges) {
-		if _, err := im.h.do(im.req.Context(), im.app.Number, records.Change(chunk...)); err != nil {
-			return err
+	o.adoptMigrations = sync.OnceValue(func() error {
+		for chunk := range slices.Chunk(changes, command.MaxRecordChanges) {
+			if _, err := im.h.do(im.req.Context(), im.app.Number, records.Change(chunk...)); err != nil {
+				return err
+			}
 		}
-	}
-	im.sum.Add(&transfer.Result{Warnings: warnings}, maxErrors)
+		im.sum.Add(&transfer.Result{Warnings: warnings}, maxErrors)
+		return nil
+	})
 	return nil
+}
+
+// warnOfUnlistedMigrations adds a warning for each migrated collection of an export that does not
+// list its migrations.
+func (im *lineImport) warnOfUnlistedMigrations(start *preamble) error {
+	if start.header == nil || len(start.collections) == 0 {
+		return nil
+	}
+	return im.o.target.read(func(v *storage.View) error {
+		all, err := history.Export(v, im.app.Number, "")
+		for _, m := range all {
+			if slices.Contains(start.collections, m.Collection) {
+				warning := fmt.Sprintf("the export does not list its migrations; check that its entities of collection %s have passed through migration %s", m.Collection, m.Name)
+				im.sum.Add(&transfer.Result{Warnings: []string{warning}}, maxErrors)
+			}
+		}
+		return err
+	})
 }
 
 // checkMigrations returns a PreconditionFailed error if the imported entities of a collection may

@@ -58,6 +58,9 @@ type options struct {
 	target *restoreTarget
 	// lastMigration is the result of [history.Latest] when the import started; see [checkNotMigrated].
 	lastMigration *int64
+	// adoptMigrations records the export's migrations, once. It is called after all collections have
+	// been accepted, so that a rejected import leaves the records unchanged.
+	adoptMigrations func() error
 	// batchSize takes the default maximum number of items per batch and returns the maximum to use;
 	// see [background.Host.BatchSize]. It is nil unless the import runs as a background task.
 	batchSize func(usual int) int

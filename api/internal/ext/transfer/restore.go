@@ -102,7 +102,7 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 	}
 	change, err := p.exportedSettings(typ, line.Collection.Settings)
 	if err == nil && isFirstPass {
-		err = p.prepareCollection(typ, &change.Settings, isLocked(&state.settings))
+		err = p.prepareCollection(b, typ, &change.Settings, isLocked(&state.settings))
 	}
 	if err != nil {
 		return err
@@ -117,11 +117,14 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 
 // prepareCollection ensures that the roles do not undermine the rules in put. For an export, it then
 // changes put to lock the collection.
-func (p *planner) prepareCollection(typ *schema.Type, put *command.PutSettings, locked bool) error {
-	keeps, _, err := p.o.keepsSettings()
+func (p *planner) prepareCollection(b *batch, typ *schema.Type, put *command.PutSettings, locked bool) error {
+	keeps, owned, err := p.o.keepsSettings()
 	switch {
 	case err != nil:
 	case p.o.export == nil:
+		if *put.Rules != (entity.RowRules{}) && owned {
+			b.warnings = append(b.warnings, schema.CloseRules(put.Rules)...)
+		}
 		return p.protectGroups(put.Rules, keeps)
 	case typ.Grantee == schema.Role && !keeps:
 		err = p.o.target.resetRoles()
@@ -223,11 +226,14 @@ func (p *planner) prepareEntities(b *batch, op *command.ImportEntities) error {
 	if export == nil {
 		return nil
 	}
+	if err := p.o.adoptMigrations(); err != nil {
+		return err
+	}
 	state, err := p.o.target.stateOf(op.Rules.Collection)
 	if err != nil {
 		return err
 	}
-	if !op.Replace && !isLocked(&state.settings) {
+	if !op.Replace && !p.o.continuesRestore(&state.settings) {
 		for i := range op.Items {
 			op.Items[i].JSON = withoutFileMetadata(op.Items[i].JSON)
 		}
@@ -339,11 +345,7 @@ func (t *restoreTarget) applyPlan(plan func(*storage.View) ([]command.Op, error)
 // recheck makes the server check the constraints of a collection that has restored entities.
 func (t *restoreTarget) recheck(collection string) error {
 	return t.applyPlan(func(v *storage.View) ([]command.Op, error) {
-		op, err := collections.RecheckOp(v, t.app.Number, collection)
-		if op == nil {
-			return nil, err
-		}
-		return []command.Op{op}, err
+		return collections.RecheckOps(v, t.app.Number, collection)
 	})
 }
 

@@ -171,19 +171,32 @@ func TestDataImportChecksEachEntity(t *testing.T) {
 
 func TestUnusedCollectionIsRestoredInApplicationInUse(t *testing.T) {
 	w := newRestoreEnv(t)
-	w.run("shop", `POST /books {"name":"dune"}`, `PUT /books/_settings {"schema":{"required":["author"]},"rules":{"read":"a = 1"}}`, `POST /notes {"name":"a"}`)
+	w.run("shop", `POST /books {"name":"dune"}`, `POST /notes {"name":"a"}`, `PUT /pads/_settings {"rules":{"read":"true"}}`,
+		`PUT /books/_settings {"schema":{"required":["author"]},"rules":{"read":"a = 1","create":"true","update":"false","delete":"false"}}`)
 	file := w.snapshot("shop")
 	w.NewApp("copy")
 	w.run("copy", `PUT ~/access {"access":"owner"}`, `POST /others {"a":1}`)
-	if report := w.importReport("copy", file); !strings.Contains(report, "collection notes has no rules in the file") {
+	if report := w.importReport("copy", file); !strings.Contains(report, "collection notes lacks rules in the file") {
 		t.Errorf("response does not name the collection that keeps its default rules: %s", report)
 	}
 	w.run("copy", "GET /books/dune", "GET /notes/a")
-	for path, want := range map[string]string{"/books/_settings": `"read":"a = 1"`, "/notes/_settings": `"read":"owner = ${user}"`} {
+	for path, want := range map[string]string{
+		"/books/_settings": `"read":"a = 1"`, "/notes/_settings": `"read":"owner = ${user}"`, "/pads/_settings": `"delete":"owner = ${user}"`,
+	} {
 		if got := w.send("copy", "GET "+path).Body; !strings.Contains(got, want) {
 			t.Errorf("GET %s lacks %s: %s", path, want, got)
 		}
 	}
+}
+
+func TestDataImportKeepsMatchedProperties(t *testing.T) {
+	const list = "00000000-0000-4000-8000-000000000001"
+	const load = `POST ~/import?part=entities&replace=true {"kind":"entity","collection":"lists","uuid":"` + list + `","data":`
+	w := newRestoreEnv(t)
+	w.run("shop", `PUT /lists/`+list+` {"shop":"a"}`, `PUT /items/_settings {"references":{"list":{"collection":"lists","match":["shop"]}}}`,
+		`POST /items {"list":"`+list+`","shop":"a"}`)
+	w.wantText("shop", load+`{"shop":"b"}}`, 200, "entity_referenced")
+	w.wantText("shop", load+`{"shop":"a","n":1}}`, 200, `"imported":1`)
 }
 
 func TestForeignDataNeverReplacesSettings(t *testing.T) {

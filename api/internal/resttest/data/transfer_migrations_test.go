@@ -58,6 +58,15 @@ func TestRestoredCollectionIsNotMigratedAgain(t *testing.T) {
 	}
 }
 
+func TestRejectedImportKeepsTheMigrations(t *testing.T) {
+	w := newMigrationEnv(t)
+	w.run("shop", `POST /items {"price":3}`, `PUT /notes/_settings {"hidden":["h"]}`)
+	w.NewApp("copy")
+	w.run("copy", `POST /notes {"a":1}`, deployToCents)
+	w.wantRejection("copy", "POST ~/import?part=entities "+w.snapshot("shop"), "collection notes")
+	w.wantText("copy", "GET ~/functions/migrations", 200, `"state":"finished"`)
+}
+
 func TestImportRejectsOtherMigrations(t *testing.T) {
 	const load, replace = "POST ~/import?part=entities ", "POST ~/import?part=entities&replace=true "
 	w := newMigrationEnv(t)

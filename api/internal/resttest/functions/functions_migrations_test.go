@@ -81,14 +81,32 @@ func TestDeclarativeMigration(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	s.AsAdmin("POST", "/cubes", `[{"name":"a","Price":9007199254740993,"AMOUNT":7,"x":1,"y":2,"old":true}, {"name":"b","amount":7}, {"name":"c","unit":"m"}]`)
 	etag := s.AsAdmin("GET", "/cubes/c", nil).Header.Get("ETag")
-	s.Deploy(`export const m = migration({collection: 'cubes', rename: {price: 'amount', x: 'y', y: 'x'}, remove: ['old'], set: {unit: 'm'}})`)
+	const code = `export const m = migration({collection: 'cubes', rename: {price: 'amount', x: 'y', y: 'x'}, remove: ['old'], set: {unit: 'm'}})`
+	s.Fails("409 conflict", "has property amount but not price", s.Deployment(code))
+	s.AsAdmin("PUT", "/cubes/b", `{"amount":null,"x":3}`)
+	s.Deploy(code)
 	mentions(s, s.AsAdmin("GET", "/cubes/a", nil), `"name":"a","amount":9007199254740993,"x":2,"y":1,"unit":"m",`)
-	mentions(s, s.AsAdmin("GET", "/cubes/b", nil), `"name":"b","unit":"m",`)
+	mentions(s, s.AsAdmin("GET", "/cubes/b", nil), `"name":"b","y":3,"unit":"m",`)
 	mentions(s, s.AsAdmin("GET", "/cubes?ql=x=2", nil), `"name":"a"`)
 	if got := s.AsAdmin("GET", "/cubes/c", nil).Header.Get("ETag"); got != etag || got == "" {
 		t.Errorf("unchanged entity has the ETag %q, want %q", got, etag)
 	}
 	checkConsistency(s)
+}
+
+func TestRenameKeepsProtections(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators)
+	const code = `export const m = migration({collection: 'cubes', rename: {a: 'b'}})`
+	for setting, value := range map[string]string{
+		"hidden": `["A.x"]`, "readOnly": `["a"]`, "immutable": `["a"]`, "unique": `[["a"]]`,
+		"references": `{"a": {"collection": "cubes"}}`, "sequences": `{"a": {}}`, "stamp": `{"a": 1}`,
+	} {
+		s.Fails("400 illegal_argument", "the setting "+setting, s.Deploys("", fmt.Sprintf(`{"cubes": {%q: %s}}`, setting, value), code))
+	}
+	s.AsAdmin("PUT", "/cubes/_settings", `{"hidden": ["a"]}`)
+	s.Fails("400 illegal_argument", "the setting hidden", s.Deployment(code))
+	s.OK(s.Deploys("", `{"cubes": {"hidden": ["a", "b"]}}`, code))
+	mentions(s, s.OK(s.Deploys("", `{}`, code+`; export const typo = migration({collection: 'cbues', remove: ['a']})`)), "collection cbues does not exist")
 }
 
 func TestMigrationKeepsConcurrentWrites(t *testing.T) {

@@ -3,6 +3,7 @@ package collections
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -45,18 +46,31 @@ var checkedRecords = records.Declare[checked]("checked/", records.Unlimited)
 
 func checkedKey(c entity.CollectionID) string { return strconv.FormatUint(uint64(c), 10) }
 
-// RecheckOp returns the operation that makes the server check all entities of a collection again, or
-// nil if none is needed. It must be applied after entities were stored unchecked.
-func RecheckOp(v *storage.View, app entity.AppID, collection string) (command.Op, error) {
-	c, _, err := storage.ReadCollectionID(v, app, collection)
+// RecheckOps returns the operations that make the server check a collection and those that refer to
+// it again. They must be applied after entities were stored unchecked.
+func RecheckOps(v *storage.View, app entity.AppID, collection string) (ops []command.Op, err error) {
+	s, _, err := storage.SettingsByName(v, app, collection)
 	if err != nil {
 		return nil, err
 	}
-	r, err := checkedRecords.Read(v, app, checkedKey(c))
-	if err != nil || !r.Exists() {
-		return nil, err
+	names := []string{collection}
+	for _, r := range s.Referrers {
+		names = append(names, r.Collection)
 	}
-	return records.Change(r.Remove()), nil
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		c, _, err := storage.ReadCollectionID(v, app, name)
+		if err != nil {
+			return nil, err
+		}
+		r, err := checkedRecords.Read(v, app, checkedKey(c))
+		if err != nil {
+			return nil, err
+		}
+		if r.Exists() {
+			ops = append(ops, records.Change(r.Remove()))
+		}
+	}
+	return ops, nil
 }
 
 // A ReferenceChecker checks references in a view. It ignores memberOf, which must hold only when a

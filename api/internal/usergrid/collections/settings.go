@@ -92,7 +92,9 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 			more, err = ruleWarnings(c, v)
 			resp.Field("warnings", append(warnings, more...))
 		}
-		if err == nil && validate {
+		// A report after an update must not describe the schema that the update is about to replace.
+		pending := c.Req.Method() != "GET" && result != nil && result.Status != nil && result.Status.Deployment != 0
+		if err == nil && validate && !pending {
 			err = h.schemas.AddReport(c, v, resp)
 		}
 		if err != nil || stamp == "" {

@@ -130,7 +130,7 @@ func (f *configFile) convertScalar(n *yaml.Node) (err error) {
 			if isCredentialVariable(variable) {
 				err = f.errorAt(n, "environment variable %s is a credential of Trellis, and must not be used in settings", variable)
 			} else if !set {
-				err = f.errorAt(n, "environment variable %s is not set", variable)
+				err = f.errorAt(n, "environment variable %s is not set; set it, or add it to the vars of the project's environment", variable)
 			}
 			return value
 		}))

@@ -161,7 +161,7 @@ func (im *importCommand) run(ctx context.Context, args []string) (err error) {
 			}
 		}
 		if err = im.send(ctx, e); err != nil && !errors.Is(err, client.ErrReported) && !hasStatus(err, http.StatusNotFound) {
-			im.printf("note: collections may be locked for users until this import has been repeated successfully")
+			im.printf("note: if the import has started to restore collections, they stay locked for users until it has been repeated successfully")
 		}
 		return err
 	}

@@ -270,7 +270,7 @@ declare module 'trellis' {
    * and all of them refer to the entity before the migration.
    */
   export interface MigrationEdits {
-    /** The new name for each old name. An entity that lacks the old property loses the new one. */
+    /** The new name for each old name. An entity that has only the new name fails the migration. */
     rename?: Readonly<Record<string, string>>
     /** JSON values that every entity receives. They replace stored values. */
     set?: Readonly<Record<string, unknown>>

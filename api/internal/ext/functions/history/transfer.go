@@ -113,7 +113,7 @@ func (c *Comparison) difference(collection string) (exported []transfer.Migratio
 
 // Check returns a PreconditionFailed error if the migrations of a collection differ.
 func (c *Comparison) Check(collection string) error {
-	const advice = "import it into an empty collection with --replace (replace=true), or into another application, and deploy the functions there"
+	const advice = "import it into a new application, or with --replace (replace=true) after emptying the collection with _clear, and then deploy the project there"
 	switch exported, stored := c.difference(collection); {
 	case len(stored) > 0:
 		return fault.New(fault.PreconditionFailed, "collection %s has passed through migration %s, but the export has not; %s", collection, stored[0].Key, advice)
@@ -132,7 +132,7 @@ func (c *Comparison) Adopt(collection string) (changes []command.RecordChange, w
 		if !slices.ContainsFunc(exported, func(m transfer.Migration) bool { return m.Name == r.Key }) {
 			changes = append(changes, r.Remove())
 			c.count--
-			warnings = append(warnings, fmt.Sprintf("the export of collection %s predates migration %s; deploy the functions to run it on the restored entities", collection, r.Key))
+			warnings = append(warnings, fmt.Sprintf("the export of collection %s predates migration %s; deploy the project to run it on the restored entities", collection, r.Key))
 		}
 	}
 	for _, m := range exported {
