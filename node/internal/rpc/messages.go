@@ -121,9 +121,11 @@ func AppendProposalResults(dst []byte, list []ProposalResult) []byte {
 			dst = appendString(dst, v.Fault.Message)
 		default:
 			dst = append(dst, resultOutcome)
-			outcome := command.AppendRecord(nil, &command.Record{
-				Outcome: v.Outcome, Collections: make([]entity.CollectionID, len(v.Outcome.Entities)),
-			})
+			rec := command.Record{Outcome: v.Outcome, Collections: make([]entity.CollectionID, len(v.Outcome.Entities))}
+			if v.Outcome.Deployment != 0 { // Only this kind has the field.
+				rec.Kind = command.KindSubmitDeployment
+			}
+			outcome := command.AppendRecord(nil, &rec)
 			dst = append(binary.AppendUvarint(dst, uint64(len(outcome))), outcome...)
 		}
 	}

@@ -42,7 +42,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 			case 1:
 				results[i] = ProposalResult{Fault: fault.New(fault.Code(text("code")), "%s", text("message"))}
 			default:
-				results[i].Outcome = command.Outcome{Created: rapid.Bool().Draw(t, "created")}
+				results[i].Outcome = command.Outcome{Created: rapid.Bool().Draw(t, "created"), Deployment: rapid.Uint64().Draw(t, "deployment")}
 				for range count("entities") {
 					results[i].Outcome.Entities = append(results[i].Outcome.Entities, entity.Entity{
 						Created: 5, Modified: 7, Seq: 3, Rev: 9, JSON: []byte(`{"name":"milk"}`),

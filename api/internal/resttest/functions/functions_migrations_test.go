@@ -187,7 +187,7 @@ export const greet = migration({collection: 'users'}, (ctx, user) => ({...user, 
 	mentions(s, s.AsAdmin("GET", "/cubes/a", nil), `"ids":`+ids, `"owner"`)
 	mentions(s, s.AsAdmin("GET", "/cubes/b", nil), `"ids":1`, `"peers":3`, `"content-length":6`)
 	mentions(s, s.OK(apitest.Call{Method: "GET", Path: resttest.ShopPath + "/users/me", Token: s.LeeToken}), "Hi lee")
-	s.UserToken(resttest.ShopPath, "lee", apitest.Password)
+	s.UserToken("acme/shop", "lee", "pw4lee")
 	checkConsistency(s)
 }
 
