@@ -103,8 +103,9 @@ func TestDataModelSurvivesLeaderKills(t *testing.T) {
 
 	must("PUT", app+"/items/_settings", `{"unique":[["sku"]]}`)
 	killLeader()
-	await("/items/_settings", `"state":"duplicates"`)
+	await("/items/_settings", `"state":"failed"`)
 	must("DELETE", app+"/items/"+duplicate, "")
+	must("PUT", app+"/items/_settings", `{"unique":[["sku"]]}`)
 	await("/items/_settings", `"state":"ready"`)
 	must("DELETE", app+"/projects/"+large, "")
 	killLeader()
