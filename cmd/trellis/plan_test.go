@@ -151,8 +151,8 @@ func TestDefaultAndSequenceAreRenamedWithTheirProperty(t *testing.T) {
 	}
 }
 
-// TestFailedMigrationChangesNothing covers a build that the request awaits, and one that the command
-// must poll.
+// TestFailedMigrationChangesNothing covers a build that the request awaits, and one that the
+// command must poll.
 func TestFailedMigrationChangesNothing(t *testing.T) {
 	for _, size := range []int{500, 1001} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {

@@ -20,8 +20,8 @@ func (o *Outcome) IsPaused() bool {
 // SubmitDeployment applies operations that change an application's settings, functions and site.
 // If the stored entities do not yet satisfy the result, it applies none of them, and starts an
 // [entity.Build] instead. Outcome.Deployment is 0 for a dry run that needs no build.
-// Outcome.Created reports whether the deployment has a build. If it has none, Outcome.Handled is that
-// of its Deploy or DeploySite.
+// Outcome.Created reports whether the deployment has a build. If it has none, Outcome.Handled is
+// that of its Deploy or DeploySite.
 //
 // A rejection of an operation rejects the command. The command is rejected with Conflict if another
 // deployment is pending, unless it needs no build and changes nothing that the other has locked. If

@@ -32,7 +32,7 @@ func (o DeploySite) fields(c *codec) Op {
 	return o
 }
 
-// RollBackSite activates a stored or staged release of an application's site. If Release is 0, it selects the
+// RollBackSite activates a stored or staged release of a site. If Release is 0, it selects the
 // release that the deployment of the active one replaced. Outcome.Handled is the number of the
 // selected release. The command is rejected with EntityNotFound if there is no such release.
 type RollBackSite struct{ Release uint64 }

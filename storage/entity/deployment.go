@@ -45,8 +45,8 @@ type Deployment struct {
 	ID     uint64 // consecutive within the application, starting at 1
 	State  DeploymentState
 	DryRun bool
-	// Incomplete reports that the proposer must apply the settings outside the application's partition,
-	// because another deployment was occupying the task.
+	// Incomplete reports that the proposer must apply the settings outside the application's
+	// partition, because another deployment was occupying the task.
 	Incomplete        bool
 	By                string
 	Created, Finished int64    // in Unix milliseconds

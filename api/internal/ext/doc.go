@@ -13,7 +13,7 @@
 //   - thumbnail scales the images that are attached to entities.
 //   - transfer exports and imports applications and CSV files.
 //   - appconfig reads the declarative configuration of an application, and plans its changes.
-//   - deployments changes settings, functions and sites, and builds what stored entities need for that.
+//   - deployments changes settings, functions and sites, and migrates and checks stored entities.
 //
 // Access:
 //

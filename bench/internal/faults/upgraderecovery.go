@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -50,6 +51,18 @@ func (u *upgrader) verifyPointInTimeRestore(ctx context.Context) error {
 		return err
 	}
 	if err := errors.Join(check.runWhile(ctx, func() error { return client.Sleep(ctx, 2*time.Second) }), check.checkpoint(ctx)); err != nil {
+		return err
+	}
+	// The check waits only for the ledgers, which can be in another partition than the migration.
+	err = client.Retry(ctx, archiveTimeout, func() error {
+		export, err := offlineTool(ctx, u.TestCluster, u.to, "export", "--from", check.store, "--at", formatTime(check.checkpoints[0]),
+			"--org", fixture.app.Org, "--app", "closed", "--collection", "plans", "-o", "-")
+		if err == nil && !bytes.Contains(export, []byte(`"migrated"`)) {
+			err = errors.New("the archive lacks the migration")
+		}
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	return check.verify(ctx, rand.New(rand.NewPCG(u.Seed, 0)), 1, func(addr string) error {

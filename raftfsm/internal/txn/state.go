@@ -129,7 +129,7 @@ func (tx *Tx) Peek(name string) (c *catalog.Collection, err error) {
 	return c, err
 }
 
-// maxDeployed limits the cached records of deployments. Each of their list items also counts as one.
+// maxDeployed limits the cached records of deployments. Each of their list items counts as one.
 const maxDeployed = 16384
 
 // deployed holds the records that every write to an application consults.

@@ -1,11 +1,11 @@
 // Package deployments changes an application's settings, functions and site, completely or not at
 // all.
 //
-// Every route converts its request to one [command.SubmitDeployment]; see plan.go. The state machine
-// applies it immediately, unless the stored entities must first be migrated, validated or indexed.
-// It then starts a build, which the task in build.go advances while clients continue to use the
-// former settings, code and data. docs/guides/deploy-settings.md describes the behavior, and
-// raftfsm/internal/data/deployments.go the replicated part.
+// Every route converts its request to one [command.SubmitDeployment]; see plan.go. The state
+// machine applies it immediately, unless the stored entities must first be migrated, validated or
+// indexed. It then starts a build, which the task in build.go advances while clients continue to
+// use the former settings, code and data. docs/guides/deploy-settings.md describes the behavior,
+// and raftfsm/internal/data/deployments.go the replicated part.
 package deployments
 
 import (

@@ -354,8 +354,8 @@ func (p *plan) submitDuringUpgrade() (out command.Outcome, err error) {
 	return p.propose(p.op.Ops[0])
 }
 
-// needsBuild estimates whether new constraints or schemas concern stored entities. From protocol 13,
-// the state machine decides instead.
+// needsBuild estimates whether new constraints or schemas concern stored entities. From protocol
+// 13, the state machine decides instead.
 func (p *plan) needsBuild(ctx context.Context) (builds bool, err error) {
 	op, _ := p.op.Ops[0].(command.Configure)
 	err = cluster.Read(ctx, p.s.cluster, p.app, func(v *storage.View) error {

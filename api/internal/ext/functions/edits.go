@@ -112,8 +112,8 @@ func (e *edits) newName(property string) (name string, renamed bool) {
 }
 
 // patchFor returns the patch that applies the edits to an entity's properties. It returns an error
-// if the entity has only the new name of a rename. Keeping that value would let a client choose it in
-// advance, and removing it would lose data if the old name is misspelled.
+// if the entity has only the new name of a rename. Keeping that value would let a client choose it
+// in advance, and removing it would lose data if the old name is misspelled.
 func (e *edits) patchFor(properties []byte) ([]byte, error) {
 	var patch jsontext.Builder
 	renamed, written := slices.Sorted(maps.Keys(e.Rename)), e.written()

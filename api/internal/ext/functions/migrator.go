@@ -98,8 +98,8 @@ func (m *Migrator) CountFinished() {
 
 // Migrate passes entities through the pending migrations of their collection, and replaces their
 // JSON with the results. It returns the number of leading entities that it has migrated, which is
-// less than all if their results exceed maxBytes or a handler is slow, but never 0. It returns a [*MigrationError] if a
-// retry would not help.
+// less than all if their results exceed maxBytes or a handler is slow, but never 0. It returns a
+// [*MigrationError] if a retry would not help.
 func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity.Entity, maxBytes int) (int, error) {
 	typ, err := m.s.parts.Data.Type(collection)
 	for i := 0; i < len(m.migrations) && err == nil; i++ {

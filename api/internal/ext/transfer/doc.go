@@ -9,8 +9,8 @@
 //
 // An export restores the collections that are unused, or all of them if it replaces existing data
 // (see restore.go). The first pass then locks them and stores their entities unchecked, and a short
-// third pass gives them their rules. Any other import is a data import, which checks each entity and
-// never changes the settings of a collection that is in use (see inuse.go).
+// third pass gives them their rules. Any other import is a data import, which checks each entity
+// and never changes the settings of a collection that is in use (see inuse.go).
 //
 // Attached files are imported in chunks, one command per chunk. If new files are written to an
 // object store, their chunks are staged in the cluster until all have arrived.

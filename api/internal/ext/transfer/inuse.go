@@ -111,7 +111,8 @@ func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
 	if imported == nil || jsontext.First(imported.Rules) != '{' {
 		return true
 	}
-	// A restore stores exactly the exported rules, whereas [planner.prepareCollection] completes others.
+	// A restore stores exactly the exported rules, whereas [planner.prepareCollection] completes
+	// others.
 	return p.o.export != nil && slices.ContainsFunc(entity.RuleNames[:], func(name string) bool {
 		_, found := jsontext.Find(imported.Rules, name)
 		return !found

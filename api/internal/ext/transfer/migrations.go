@@ -81,9 +81,9 @@ func readPreamble(body []byte) (p preamble) {
 	}
 }
 
-// compareMigrations prepares im.o.adoptMigrations for the empty collections that a request restores.
-// It rejects the request if the migrations of another of its collections differ from the exported
-// ones.
+// compareMigrations prepares im.o.adoptMigrations for the empty collections that a request
+// restores. It rejects the request if the migrations of another of its collections differ from the
+// exported ones.
 func (im *lineImport) compareMigrations(body []byte) error {
 	start := readPreamble(body)
 	if start.migrations == nil {

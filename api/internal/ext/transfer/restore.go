@@ -115,8 +115,8 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 	return err
 }
 
-// prepareCollection ensures that the roles do not undermine the rules in put. For an export, it then
-// changes put to lock the collection.
+// prepareCollection ensures that the roles do not undermine the rules in put. For an export, it
+// then changes put to lock the collection.
 func (p *planner) prepareCollection(b *batch, typ *schema.Type, put *command.PutSettings, locked bool) error {
 	keeps, owned, err := p.o.keepsSettings()
 	switch {
@@ -456,8 +456,8 @@ func (t *restoreTarget) lockOthers(b *batch, reason string, exposes func(collect
 	})
 }
 
-// warnOfLaterGroups adds a warning to b for each group that was created after the export and has one
-// of the users as a member, and for each admin of a team among them. The restore removes these
+// warnOfLaterGroups adds a warning to b for each group that was created after the export and has
+// one of the users as a member, and for each admin of a team among them. The restore removes these
 // memberships like all others, because a group can grant permissions.
 func (t *restoreTarget) warnOfLaterGroups(v *storage.View, b *batch, users []entity.ID, exported int64) error {
 	app := t.app.Number

@@ -109,8 +109,8 @@ func (w restoreEnv) checkRestores(app string, change func()) {
 	}
 }
 
-// storeUnchecked returns the request that stores entities even if they violate the settings of their
-// collection.
+// storeUnchecked returns the request that stores entities even if they violate the settings of
+// their collection.
 func storeUnchecked(collection string, entities ...string) string {
 	request := `POST ~/import?part=entities&replace=true {"kind":"header","format":"trellis-export","version":3,"exported":8000000000000}`
 	for _, data := range entities {
@@ -357,8 +357,8 @@ func TestRestoreStopsWithoutSettings(t *testing.T) {
 	}
 }
 
-// TestOnlyExportsAreRestored verifies that the same lines are validated if they have no header or do
-// not replace, and that a restore reports the names that it takes from other entities.
+// TestOnlyExportsAreRestored verifies that the same lines are validated if they have no header or
+// do not replace, and that a restore reports the names that it takes from other entities.
 func TestOnlyExportsAreRestored(t *testing.T) {
 	w := newRestoreEnv(t)
 	w.run("shop", `POST /books {"name":"dune"}`, `PUT /books/_settings {"schema":{"required":["author"]}}`)

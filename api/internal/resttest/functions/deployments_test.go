@@ -13,8 +13,8 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
-// newHeldShop returns a shop whose deployments cannot activate until release is called. The function
-// awaitBuilt waits until a build has copied everything.
+// newHeldShop returns a shop whose deployments cannot activate until release is called. The
+// function awaitBuilt waits until a build has copied everything.
 func newHeldShop(t *testing.T) (_ *resttest.Shop, awaitBuilt, release func()) {
 	var reached atomic.Bool
 	open := make(chan struct{})

@@ -433,7 +433,7 @@ func TestFullDiskFailsTheDeployment(t *testing.T) {
 	s.AsAdmin("POST", "/cubes", `{"n": 1}`)
 	s.Deploy(resttest.Evaluators + resttest.DoubleCode)
 	<-copying
-	setFree(uint64(s.Node.DiskSpace().Reserve)>>20 - 1)
+	setFree(s.Node.DiskSpace().Reserve>>20 - 1)
 	close(full)
 	if d := s.AwaitDeployment("failed"); !strings.Contains(fmt.Sprint(d["error"]), "disk") {
 		t.Errorf("got %v, want an error about the disk", d)

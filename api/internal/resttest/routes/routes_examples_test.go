@@ -185,8 +185,8 @@ func (f *fixture) startInvalidTask(at time.Time) {
 	f.app["task"] = app.ID.String()
 }
 
-// failDeployment defines {deployment} as a deployment that has failed, because two entities have the
-// same key. Unlike an active deployment, it can be canceled.
+// failDeployment defines {deployment} as a deployment that has failed, because two entities have
+// the same key. Unlike an active deployment, it can be canceled.
 func (f *fixture) failDeployment() {
 	f.do("POST", route.InApp+"/gauges", `[{"n": 1}, {"n": 1}]`)
 	a := f.send("super", exampleRequest{method: "PUT", path: f.expand(route.InApp + "/gauges/_settings"), body: `{"unique": [["n"]]}`})

@@ -190,7 +190,8 @@ func hasInvalidKey(s *entity.Settings, object []byte) bool {
 	return false
 }
 
-// isBeingRestored reports whether a restore has locked a collection, and may store further entities.
+// isBeingRestored reports whether a restore has locked a collection, and may store further
+// entities.
 func isBeingRestored(s *entity.Settings) bool {
 	return strings.HasPrefix(s.UpdatedBy, entity.RestoreLockPrefix)
 }

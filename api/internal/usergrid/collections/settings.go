@@ -297,8 +297,8 @@ type indexResponse struct {
 }
 
 // settingsResponse returns a collection's active settings in their API representation, or nil if it
-// has neither settings nor a status. Where an omitted rule would be closed, it reports an unset rule
-// as "true", which is equivalent, so that a client can resubmit the settings.
+// has neither settings nor a status. Where an omitted rule would be closed, it reports an unset
+// rule as "true", which is equivalent, so that a client can resubmit the settings.
 func settingsResponse(c *entities.Call, v *storage.View, owned bool) (*settingsObject, error) {
 	app := c.Req.App.Number
 	col, exists, err := storage.ReadCollection(v, app, c.Type.Collection)
@@ -366,7 +366,8 @@ func serveIndexes(c *entities.Call) (*wire.Response, error) {
 // Deployer applies the settings of collections. An extension implements it.
 type Deployer interface {
 	// DeploySettings applies an update, or starts the build that it needs. Unless allowDestructive is
-	// true, it returns a ConfirmationRequired error for an update that exposes or invalidates entities.
+	// true, it returns a ConfirmationRequired error for an update that exposes or invalidates
+	// entities.
 	DeploySettings(c *entities.Call, change *command.CollectionChange, allowDestructive bool) error
 }
 

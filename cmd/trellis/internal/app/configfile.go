@@ -249,8 +249,8 @@ func yamlString(value string) *yaml.Node {
 	return n
 }
 
-// variableLookup returns a function that looks up a variable in the vars of a project's environment,
-// then in the process's environment, and then in secrets. p and secrets may be nil.
+// variableLookup returns a function that looks up a variable in the vars of a project's
+// environment, then in the process's environment, and then in secrets. p and secrets may be nil.
 func variableLookup(p *client.Project, env string, secrets map[string]string) func(name string) (string, bool) {
 	var vars map[string]string
 	if p != nil {
