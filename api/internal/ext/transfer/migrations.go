@@ -125,7 +125,7 @@ func (im *lineImport) compareMigrations(body []byte) error {
 		}
 		changes, warnings = append(changes, more...), append(warnings, notes...)
 	}
-	o.adoptMigrations = sync.OnceValue(func() error {
+	im.o.adoptMigrations = sync.OnceValue(func() error {
 		for chunk := range slices.Chunk(changes, command.MaxRecordChanges) {
 			if _, err := im.h.do(im.req.Context(), im.app.Number, records.Change(chunk...)); err != nil {
 				return err

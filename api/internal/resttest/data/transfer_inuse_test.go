@@ -171,7 +171,7 @@ func TestDataImportChecksEachEntity(t *testing.T) {
 
 func TestUnusedCollectionIsRestoredInApplicationInUse(t *testing.T) {
 	w := newRestoreEnv(t)
-	w.run("shop", `POST /books {"name":"dune"}`, `POST /notes {"name":"a"}`, `PUT /pads/_settings {"rules":{"read":"true"}}`,
+	w.run("shop", `POST /books {"name":"dune"}`, `POST /notes {"name":"a"}`, `POST /pads {"a":1}`, `PUT /pads/_settings {"rules":{"read":"true"}}`,
 		`PUT /books/_settings {"schema":{"required":["author"]},"rules":{"read":"a = 1","create":"true","update":"false","delete":"false"}}`)
 	file := w.snapshot("shop")
 	w.NewApp("copy")
