@@ -18,7 +18,8 @@ export const emailOnClose = after('issues', async (ctx, { entity: issue, former 
   if (ctx.user) {
     const closer = await users.get(ctx.user.uuid)
     const hour = new Date().toISOString().slice(0, 13)
-    const used = closer?.emailUsage?.hour === hour ? closer.emailUsage.count : 0
+    const usage = closer?.emailUsage as { hour: string; count: number } | undefined
+    const used = usage?.hour === hour ? usage.count : 0
     const count = used + recipients.length
     if (!closer || count > emailsPerUserPerHour) throw new Rejection('email_limit_exceeded')
     await users.update(closer, { emailUsage: { hour, count } })
