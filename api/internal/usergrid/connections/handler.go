@@ -61,16 +61,17 @@ func (h *Handler) prepareDictionary(c *entities.Call, v *storage.View, owners []
 
 // Serve implements [entities.Connections]. It resolves the path in a single view and performs any
 // write after closing that view.
-func (h *Handler) Serve(c *entities.Call) (*wire.Response, error) {
+func (h *Handler) Serve(c *entities.Call) (resp *wire.Response, err error) {
 	every, own, rest := c.Relation()
-	var resp *wire.Response
+	var last *relation
+	defer func() { err = explainNotFound(c, last, err) }()
 	var change func() (*wire.Response, error)
 	resolve := func(v *storage.View) error {
 		owners, err := findSources(c, v, every, own)
 		if err != nil {
 			return err
 		}
-		owners, last, err := walk(c, v, owners, rest)
+		owners, last, err = walk(c, v, owners, rest)
 		if err != nil {
 			return err
 		}

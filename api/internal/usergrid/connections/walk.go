@@ -4,6 +4,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -61,10 +62,21 @@ func walk(c *entities.Call, v *storage.View, owners []Owner, segments []string) 
 		}
 		var err error
 		if owners, err = follow(c, v, owners, r); err != nil {
-			return nil, nil, err
+			return nil, nil, explainNotFound(c, r, err)
 		}
 	}
 	return nil, nil, parseErr
+}
+
+// explainNotFound adds a remedy to the not-found error of a step whose type the caller may not
+// list. The result must not depend on whether the segment after the type is an existing name.
+func explainNotFound(c *entities.Call, r *relation, err error) error {
+	named := r != nil && (r.unmatched || r.target != nil && r.target.ID.IsZero())
+	if !named || !fault.Is(err, fault.ServiceResourceNotFound) || c.Reader().MayList(r.typ) {
+		return err
+	}
+	return fault.New(fault.ServiceResourceNotFound, `%s; to continue from every connected entity, write "all" after the type, as in .../%s/all/VERB`,
+		fault.ClientError(entities.NotFound()).Message, r.typ.Collection)
 }
 
 // findSources returns the entities selected by the first two segments of the path.

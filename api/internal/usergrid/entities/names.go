@@ -82,7 +82,7 @@ func (h *Handlers) CheckUsername(username string) error {
 }
 
 func reservedName(property, name string) error {
-	return fault.New(fault.IllegalArgument, "%s %.100q is reserved, because it has another meaning in a path", property, name).WithProperty(property)
+	return fault.New(fault.IllegalArgument, "%s %.100q is reserved, because it has another meaning in a path; choose another %[1]s, or store this value in another property", property, name).WithProperty(property)
 }
 
 // RejectAmbiguous returns an IllegalArgument error if the request is a write, and a path segment

@@ -21,6 +21,10 @@ func TestConfirmationOfUsers(t *testing.T) {
 	if !strings.HasPrefix(m.Link, w.URL+"/acme/shop/users/"+id+"/_confirm?token=ZW0t") {
 		t.Errorf("%+v", m)
 	}
+	script := apitest.Call{Path: strings.TrimPrefix(m.Link, w.URL), Header: map[string]string{"Accept": "application/json"}}
+	if got := w.Rejected(resttest.IllegalArgument, script); !strings.Contains(got.Text, "send POST") {
+		t.Errorf("error has no remedy: %s", got.Text)
+	}
 	w.Rejected(resttest.InvalidGrant, resttest.SignInUser("kim"))
 	token := resttest.TokenIn(m)
 	w.Rejected("401 auth_invalid", apitest.Call{Path: "/acme/shop/users/me", Token: token})

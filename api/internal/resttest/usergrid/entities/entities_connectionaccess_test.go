@@ -224,7 +224,10 @@ func TestSubcollectionsDoNotRevealNames(t *testing.T) {
 		"/devices/all/users/%s/x": "bo@example.test", "/roles/%s/x": "admin", "/groups/%s/users": "bosses",
 	} {
 		for _, name := range []string{existing, "missing"} {
-			s.ana.Fails("GET", "/users/me"+fmt.Sprintf(path, name), "", 404, "service_resource_not_found")
+			got := s.ana.Fails("GET", "/users/me"+fmt.Sprintf(path, name), "", 404, "service_resource_not_found")
+			if !strings.Contains(got.Body, "/all/VERB") {
+				t.Errorf("%s with %s: error has no remedy: %s", path, name, got.Body)
+			}
 		}
 	}
 	s.ana.OK("GET", "/users/me/devices/all/likes", "")
@@ -239,8 +242,8 @@ func TestSubcollectionsDoNotRevealNames(t *testing.T) {
 	users := "/users/me/devices/" + apitest.UUIDOf(t, s.admin.OK("POST", "/users/ana/devices", `{"name":"phone"}`)) + "/users/"
 	for _, method := range []string{"GET", "POST", "PUT", "DELETE"} {
 		existing, missing := s.ana.Request(method, users+"bo@example.test/x", ""), s.ana.Request(method, users+"missing/x", "")
-		if existing.Status != missing.Status {
-			t.Errorf("%s: got %d for an existing user, and %d for a missing one", method, existing.Status, missing.Status)
+		if existing.Status != missing.Status || existing.Fields["error_description"] != missing.Fields["error_description"] {
+			t.Errorf("%s: got %s for an existing user, and %s for a missing one", method, existing.Body, missing.Body)
 		}
 	}
 }

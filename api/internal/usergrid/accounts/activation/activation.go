@@ -43,6 +43,9 @@ func readLink(c *accounts.Call, l *linkPage) error {
 // requireSubmission returns the form of a valid link if the request opens it or fails the CSRF
 // check. It returns nil if the request may act.
 func requireSubmission(c *accounts.Call, l *linkPage) (*wire.Response, error) {
+	if l.opensForm && !c.WantsPage() && strings.Contains(c.Req.Header("Accept"), "application/json") {
+		return nil, accounts.BadRequest("this link only opens a form, and nothing was changed; send POST with the same token, or remove the underscore from the path")
+	}
 	if l.opensForm {
 		return linkForm(c, l, ""), nil
 	}
