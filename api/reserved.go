@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -118,7 +119,7 @@ func areOpen(routes ...*route.Entry) bool {
 // data collection. isRoute reports whether the path belongs to the application's route table.
 func explainReserved(req *wire.Request, segments []string, isRoute bool, err error) error {
 	f, ok := errors.AsType[*fault.Error](err)
-	if !ok || len(segments) != 1 || strings.HasPrefix(segments[0], "_") || !isRoute && schema.IsData(segments[0]) {
+	if !ok || req.Renamed || len(segments) != 1 || strings.HasPrefix(segments[0], "_") || !isRoute && schema.IsData(segments[0], 0) {
 		return err
 	}
 	typ, invalid := schema.Of(segments[0])
@@ -139,5 +140,6 @@ func explainReserved(req *wire.Request, segments []string, isRoute bool, err err
 	if !explain {
 		return err
 	}
-	return fault.Wrap(err, f.Code, "%s (the name %q is reserved for a built-in collection or route; store your own data under another name)", f.Message, segments[0]).WithProperty(f.Property)
+	remedy := cmp.Or(typ.RenameHint(), "; store your own data under another name")
+	return fault.Wrap(err, f.Code, "%s (the name %q is reserved for a built-in collection or route%s)", f.Message, segments[0], remedy).WithProperty(f.Property)
 }

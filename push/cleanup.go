@@ -12,7 +12,7 @@ import (
 // findReceipts returns the IDs of up to limit receipts of a notification. It relies on the index on
 // notificationUUID, so it misses receipts if the application has disabled that index.
 func findReceipts(v *storage.View, app entity.AppID, notification entity.ID, limit int) (ids []entity.ID, err error) {
-	c, ok, err := storage.ReadCollectionID(v, app, receipts.Collection)
+	c, ok, err := storage.ReadBuiltInID(v, app, receipts.Collection)
 	if err != nil || !ok {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ type storedNotification struct {
 // readNotification reads a notification. It calls find with the ID of the notifications collection
 // to look up the entity. It returns nil if the notification does not exist.
 func readNotification(v storage.Reader, app entity.AppID, find func(c entity.CollectionID) (entity.Entity, bool, error)) (*storedNotification, error) {
-	c, ok, err := storage.ReadCollectionID(v, app, notifications.Collection)
+	c, ok, err := storage.ReadBuiltInID(v, app, notifications.Collection)
 	if err != nil || !ok {
 		return nil, err
 	}

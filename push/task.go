@@ -29,11 +29,12 @@ const (
 // stepper executes one step of a notification's task.
 type stepper struct {
 	*Engine
-	ctx   context.Context
-	task  Task
-	state progress
-	queue *appQueue
-	notif *storedNotification // nil if the notification has been deleted
+	ctx     context.Context
+	task    Task
+	state   progress
+	queue   *appQueue
+	notif   *storedNotification // nil if the notification has been deleted
+	renames entity.Renames      // as of the latest view
 }
 
 // Step runs the next step of a notification's task. It must be called on the leader of the task's
@@ -68,7 +69,11 @@ func (s *stepper) view(f func(v *storage.View) error) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f(v), v.Close())
+	s.renames, err = v.Renames(s.task.App)
+	if err == nil {
+		err = f(v)
+	}
+	return errors.Join(err, v.Close())
 }
 
 func (s *stepper) read() error {
@@ -81,7 +86,7 @@ func (s *stepper) read() error {
 // update applies the patch built by f to the stored notification, and then reloads the
 // notification.
 func (s *stepper) update(f func(n *storedNotification, patch map[string]any)) error {
-	_, err := s.revise(s.queue, notifications, s.state.notification, func(e *entity.Entity) ([]byte, error) {
+	_, err := s.revise(s.queue, notifications.In(s.renames), s.state.notification, func(e *entity.Entity) ([]byte, error) {
 		n, err := parseNotification(e)
 		if err != nil {
 			return nil, err
@@ -174,7 +179,7 @@ func setZeroStatistics(patch map[string]any) {
 }
 
 func (s *stepper) revision(patch []byte) command.Op {
-	return command.ReviseEntity{Rules: notifications, ID: s.notif.id, Rev: s.notif.rev, Patch: patch}
+	return command.ReviseEntity{Rules: notifications.In(s.renames), ID: s.notif.id, Rev: s.notif.rev, Patch: patch}
 }
 
 // resolve queues deliveries for the next page of target devices.
@@ -487,5 +492,5 @@ func (s *stepper) cleanUpDeleted() (Step, error) {
 	if len(ids) == 0 {
 		return Step{Finish: true}, nil
 	}
-	return s.nextStep(command.DeleteEntities{Collection: receipts.Collection, IDs: ids}, 0), nil
+	return s.nextStep(command.DeleteEntities{Collection: s.renames.NameOf(receipts.Collection), IDs: ids}, 0), nil
 }

@@ -124,7 +124,7 @@ func (r *AudienceEdges) Includes(from Reader, eseq entity.Seq, far entity.End) (
 // both bounds are nil.
 func ActivityListRange(r Reader, app entity.AppID, end entity.End) (lower, upper []byte, err error) {
 	for _, name := range [...]string{activities, users, "groups"} {
-		c, found, err := ReadCollectionID(r, app, name)
+		c, found, err := ReadBuiltInID(r, app, name)
 		switch {
 		case err != nil:
 			return nil, nil, err

@@ -17,16 +17,49 @@ import (
 // created now. The Plan.Stamped field is not set.
 func InitialSettings(r Reader, app entity.AppID, collection string) (entity.Settings, error) {
 	s := entity.DefaultSettings()
+	if entity.RenameOf(collection) != 0 {
+		renames, err := r.Renames(app)
+		if err != nil {
+			return s, err
+		}
+		s.Model.Renamed = renames.Affects(collection)
+		s.Modeled = s.Model.Renamed
+	}
 	defaults, _, err := tables.CollectionDefaults.In(app).Get(r)
 	if err != nil || defaults.IsZero() {
 		return s, err
 	}
 	defaults.ApplyTo(collection, &s)
 	a, _, err := tables.AppModel.In(app).Get(r)
-	if a.NameKeys && !entity.IsBuiltIn(collection) {
+	if a.NameKeys && !s.Model.IsBuiltIn(collection) {
 		s.UseNameKey()
 	}
 	return s, err
+}
+
+// Renames implements [Reader].
+func (v *View) Renames(app entity.AppID) (entity.Renames, error) {
+	a, _, err := tables.AppModel.In(app).Get(v)
+	return a.Renames, err
+}
+
+// Renames implements [Reader].
+func (b *Batch) Renames(app entity.AppID) (entity.Renames, error) {
+	a, _, err := tables.AppModel.In(app).Get(b)
+	return a.Renames, err
+}
+
+// ReadBuiltInID is like [ReadCollectionID] for the built-in collection that has the given name in
+// Usergrid, whatever its current name is.
+func ReadBuiltInID(r Reader, app entity.AppID, name string) (entity.CollectionID, bool, error) {
+	if entity.RenameOf(name) == 0 {
+		return ReadCollectionID(r, app, name)
+	}
+	renames, err := r.Renames(app)
+	if err != nil {
+		return 0, false, err
+	}
+	return ReadCollectionID(r, app, renames.NameOf(name))
 }
 
 // SettingsByName returns the settings of the named collection and reports whether the collection

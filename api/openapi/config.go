@@ -33,9 +33,13 @@ func ParseConfig(text []byte) *Config {
 		implied = append(schema.AlwaysListed(), "notifiers", "receipts")
 	}
 	for _, name := range slices.Sorted(maps.Keys(config.Collections)) {
-		typ, err := schema.Of(name)
+		rename := schema.DeclaredRename(name, config.Collections[name])
+		typ, err := schema.Lookup(name, rename)
 		if err != nil {
 			continue
+		}
+		if rename != 0 && !typ.Default {
+			implied = append(implied, rename.NameOf(typ.Collection))
 		}
 		declared := parseDeclaredCollection(typ, config.Collections[name])
 		c.collections[typ.Collection] = declared

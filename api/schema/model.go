@@ -19,6 +19,7 @@ import (
 
 // Model is the JSON form of a collection's data modeling settings.
 type Model struct {
+	BuiltIn    *bool                `json:"builtIn,omitempty" doc:"false permanently makes activities, assets, events, folders, notifications or receipts a data collection, and moves the built-in one to the same name with a leading underscore"`
 	ReadOnly   []string             `json:"readOnly,omitempty" nullable:"true" doc:"properties that users cannot write"`
 	Immutable  []string             `json:"immutable,omitempty" nullable:"true" doc:"properties that users cannot change"`
 	Hidden     []string             `json:"hidden,omitempty" nullable:"true" doc:"properties that users cannot read"`
@@ -77,10 +78,13 @@ type Sequence struct {
 
 // FormatModel returns the JSON form of a model. It omits the settings that have their default
 // values.
-func FormatModel(m *entity.Model) Model {
+func FormatModel(collection string, m *entity.Model) Model {
 	f := Model{ReadOnly: m.ReadOnly, Immutable: m.Immutable, Hidden: m.Hidden, Defaults: json.RawMessage(m.Defaults), Search: m.Search, Thumbnails: m.Thumbnails}
 	for i, properties := range m.AllKeys() {
 		f.Unique = append(f.Unique, UniqueKey{properties, i >= len(m.Keys)})
+	}
+	if m.Renamed {
+		f.BuiltIn = new(m.IsBuiltIn(collection))
 	}
 	if m.HasPublic {
 		public := append([]string{}, m.Public...)
@@ -113,6 +117,7 @@ type modelSetting struct {
 const nameList = "an array of property names"
 
 var modelSettings = []modelSetting{
+	{"builtIn", 0, "true or false", func(m *Model) any { return &m.BuiltIn }},
 	{"readOnly", command.ModelReadOnly, nameList, func(m *Model) any { return &m.ReadOnly }},
 	{"immutable", command.ModelImmutable, nameList, func(m *Model) any { return &m.Immutable }},
 	{"hidden", command.ModelHidden, nameList, func(m *Model) any { return &m.Hidden }},
@@ -154,6 +159,11 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 		changed |= s.field
 	}
 	m = entity.Model{ReadOnly: f.ReadOnly, Immutable: f.Immutable, Hidden: f.Hidden, Search: f.Search, Thumbnails: f.Thumbnails, OrdinaryName: f.UniqueName != nil && !*f.UniqueName}
+	m.Renamed = t.IsRenamed()
+	if f.BuiltIn != nil && *f.BuiltIn != t.Default {
+		return m, 0, fault.New(fault.IllegalArgument, "setting builtIn of collection %s must be %t; "+
+			"it can be changed only once, and only for activities, assets, events, folders, notifications and receipts", t.Collection, t.Default)
+	}
 	for _, key := range f.Unique {
 		if key.Exact {
 			m.ExactKeys = append(m.ExactKeys, key.Properties)
@@ -272,7 +282,7 @@ func parseReferences(declared map[string]Reference) (list []entity.Reference, er
 			return nil, fault.New(fault.IllegalArgument, "onDelete of reference %.100q must be restrict, cascade or clear (got %.40q)", property, r.OnDelete)
 		}
 		target, err := Of(r.Collection)
-		if err != nil || !target.Default && !IsData(r.Collection) {
+		if err != nil || !target.Default && !IsData(r.Collection, 0) {
 			return nil, fault.New(fault.IllegalArgument, "reference %.100q must name a valid collection (got %.100q)", property, r.Collection)
 		}
 		list = append(list, entity.Reference{Property: property, Collection: target.Collection, OnDelete: entity.DeleteAction(action), Match: r.Match, MemberOf: r.MemberOf, List: r.List})

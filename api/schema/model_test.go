@@ -28,7 +28,7 @@ func FuzzModelSettings(f *testing.F) {
 			return
 		}
 		s, err := entity.DefaultSettings(), error(nil)
-		if s.Model, _, err = typ.ParseModel(text); err != nil || model.Complete(nil, typ.Collection, &s, nil) != nil {
+		if s.Model, _, err = typ.ParseModel(text); err != nil || model.Complete(nil, typ.Collection, &s, &entity.AppModel{}) != nil {
 			return
 		}
 		s.Modeled = true
@@ -36,7 +36,7 @@ func FuzzModelSettings(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		formatted, err := json.Marshal(FormatModel(&stored.Model))
+		formatted, err := json.Marshal(FormatModel(typ.Collection, &stored.Model))
 		if err != nil {
 			t.Fatal(err)
 		}

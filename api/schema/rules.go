@@ -31,7 +31,7 @@ func (t *Type) ParseRules(text json.RawMessage, group GroupFinder) (*entity.RowR
 		return rules, nil
 	}
 	if t.NoRowRules {
-		return nil, fault.New(fault.IllegalArgument, "collection %s does not support row-level rules", t.Collection)
+		return nil, fault.New(fault.IllegalArgument, "collection %s does not support row-level rules%s", t.Collection, t.RenameHint())
 	}
 	if text[0] != '{' {
 		return nil, fault.New(fault.IllegalArgument, "rules must be an object with the keys read, create, update and delete")
@@ -55,7 +55,7 @@ func (t *Type) ParseRules(text json.RawMessage, group GroupFinder) (*entity.RowR
 			return nil, err
 		}
 		for _, s := range r.Subqueries() {
-			if inner, err := Of(s.Collection); err != nil || inner.Collection != s.Collection || !inner.Default && !IsData(s.Collection) {
+			if inner, err := Of(s.Collection); err != nil || inner.Collection != s.Collection || !inner.Default && !IsData(s.Collection, 0) {
 				return nil, fault.New(fault.IllegalArgument, "invalid %s rule: subquery must name a collection in the plural (got %.100q)", entity.RuleNames[at], s.Collection)
 			}
 		}
@@ -83,10 +83,14 @@ func CheckRules(collection string, stored *entity.RowRules, next *entity.Setting
 		return others(name)
 	}
 	typesOf := func(name string) model.PropertyTypes {
-		if t, err := Of(name); err == nil {
-			return t
+		t, err := Of(name)
+		switch {
+		case err != nil:
+			return nil
+		case name == collection:
+			return t.In(next.Model.Renames(name))
 		}
-		return nil
+		return t.AsData()
 	}
 	for i, row := range next.Rules {
 		if row.Text == "" {
@@ -124,14 +128,14 @@ func CheckPaths(collection string, stored entity.Settings, change *command.Colle
 
 // FailsClosed reports whether the omitted rules of a collection deny access. They do in an owner
 // application, except in a built-in collection that has no rules and is protected by permissions.
-func FailsClosed(collection string, owned bool, rules *entity.RowRules) bool {
-	return owned && (!entity.IsBuiltIn(collection) || *rules != entity.RowRules{})
+func FailsClosed(builtIn, owned bool, rules *entity.RowRules) bool {
+	return owned && (!builtIn || *rules != entity.RowRules{})
 }
 
 // CompleteRules closes the omitted rules of new settings if [FailsClosed] is true. It returns
 // warnings about the omitted rules.
-func CompleteRules(collection string, owned bool, rules *entity.RowRules) (warnings []string) {
-	if FailsClosed(collection, owned, rules) {
+func CompleteRules(builtIn, owned bool, rules *entity.RowRules) (warnings []string) {
+	if FailsClosed(builtIn, owned, rules) {
 		return CloseRules(rules)
 	}
 	return OpenRuleWarnings(rules)
@@ -184,7 +188,7 @@ func (t *Type) ParseStamp(text json.RawMessage) (*string, error) {
 		return &stamp, nil
 	}
 	if t.NoRowRules {
-		return nil, fault.New(fault.IllegalArgument, "collection %s does not support the \"stamp\" setting", t.Collection)
+		return nil, fault.New(fault.IllegalArgument, "collection %s does not support the \"stamp\" setting%s", t.Collection, t.RenameHint())
 	}
 	if text[0] != '{' {
 		return nil, fault.New(fault.IllegalArgument, "\"stamp\" setting must be an object that maps property names to values")

@@ -162,7 +162,8 @@ func AlwaysListed() []string { return slices.Clone(alwaysListed) }
 // Of returns the type of the collection named by a path segment, which may be singular or plural
 // and in any case. It returns an IllegalArgument error if the segment is not a valid collection
 // name. It does not reject unsupported types, because the caller must check access before reporting
-// that a type is unsupported.
+// that a type is unsupported. Only the names of the result are independent of the application; see
+// [Lookup].
 func Of(segment string) (*Type, error) {
 	collection := inflect.Collection(segment)
 	if t, ok := defaults[collection]; ok {
@@ -171,7 +172,11 @@ func Of(segment string) (*Type, error) {
 	if err := validateName(collection); err != nil {
 		return nil, err
 	}
-	return &Type{Collection: collection, Name: inflect.Type(collection), Aliases: byName, Unique: byName, Supported: true, declared: labeled}, nil
+	return customType(collection), nil
+}
+
+func customType(collection string) *Type {
+	return &Type{Collection: collection, Name: inflect.Type(collection), Aliases: byName, Unique: byName, Supported: true, declared: labeled}
 }
 
 // validateName returns an IllegalArgument error if collection is not a valid collection name.
@@ -209,9 +214,9 @@ func IsCommand(segment string) bool {
 // collection rather than a built-in collection or an API endpoint. It returns false for both the
 // singular and the plural of an endpoint name, because permission checks do not distinguish
 // singular from plural.
-func IsData(segment string) bool {
+func IsData(segment string, renames entity.Renames) bool {
 	collection := inflect.Collection(segment)
-	return defaults[collection] == nil && !IsCommand(collection) && !IsCommand(inflect.Type(segment)) && validateName(collection) == nil
+	return !renames.IsBuiltIn(collection) && !IsCommand(collection) && !IsCommand(inflect.Type(segment)) && validateName(collection) == nil
 }
 
 // Declared returns the names of the properties that the type declares.

@@ -66,7 +66,7 @@ func fanOut(_ context.Context, job *Job) (s Step, err error) {
 
 // existingActivities returns the activities in list that have not been deleted.
 func existingActivities(v *storage.View, app entity.AppID, list []entity.ActivityRef) (kept []entity.ActivityRef, err error) {
-	c, known, err := storage.ReadCollectionID(v, app, "activities")
+	c, known, err := storage.ReadBuiltInID(v, app, "activities")
 	if err != nil || !known {
 		return nil, err
 	}

@@ -108,7 +108,7 @@ func CompilePaths(collection string, s *entity.Settings) *Paths {
 	if n := p.root.children[fileMetadata]; n != nil && (n.segment != fileMetadata || len(n.names) == 0) {
 		p.conflict("the schema must declare the metadata of a file as an object named " + excerpt(fileMetadata))
 	}
-	names, ok := builtInNames[collection]
+	names, ok := builtInNames[s.Model.BuiltInName(collection)]
 	if !ok {
 		names = []string{"name"}
 	}
@@ -119,7 +119,7 @@ func CompilePaths(collection string, s *entity.Settings) *Paths {
 		}
 		n.builtIn = true
 	}
-	if collection == "activities" {
+	if s.Model.BuiltInName(collection) == "activities" {
 		for _, name := range actorNames {
 			p.addSegment(p.root.children["actor"], name, builtInSource)
 		}

@@ -389,6 +389,15 @@ func expandAll(n ql.Node, s *entity.Settings) ql.Node {
 
 func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, error) {
 	builtIn := entity.IsBuiltIn(n.Collection)
+	if entity.RenameOf(n.Collection) != 0 && !r.protocol12 {
+		inner, err := r.lookup(n.Collection)
+		if err != nil {
+			return nil, err
+		}
+		if inner != nil {
+			builtIn = inner.Model.IsBuiltIn(n.Collection)
+		}
+	}
 	switch r.count++; {
 	case r.count > ql.MaxSubqueries || r.level == ql.MaxSubqueryLevels:
 		return nil, illegal("condition must have at most %d subqueries in %d levels, including paths through references", ql.MaxSubqueries, ql.MaxSubqueryLevels)
@@ -441,7 +450,7 @@ func requiredTarget(n *ql.Subquery, inner *entity.Settings) string {
 	if n.Column == "uuid" {
 		return n.Collection
 	}
-	if target := TargetOf(inner, n.Column); !n.Negated && n.Property != "uuid" && !entity.IsBuiltIn(target) {
+	if target := TargetOf(inner, n.Column); !n.Negated && n.Property != "uuid" && target != users && target != groups {
 		return target
 	}
 	return ""

@@ -18,7 +18,7 @@ import (
 // isBuiltInProperty reports whether sign-up, sign-in or the server can set a case-folded property
 // of a user.
 func isBuiltInProperty(name string) bool {
-	return name == "name" || name == "picture" || isReserved(users, "hidden", name, false)
+	return name == "name" || name == "picture" || isReserved(users, "hidden", name, &entity.Model{})
 }
 
 // IsTrusted reports whether rules may use a case-folded property of the caller, given the model of

@@ -25,9 +25,9 @@ func invalid(format string, args ...any) error {
 }
 
 // Complete validates the model of a collection against its other settings and the application's
-// team roles, and sets s.Unvalidated. It returns an IllegalArgument error for invalid settings.
+// settings, and sets s.Unvalidated. It returns an IllegalArgument error for invalid settings.
 // References must also be checked with [ValidateLink].
-func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRoles []string) error {
+func Complete(meter *work.Meter, collection string, s *entity.Settings, app *entity.AppModel) error {
 	if err := ValidateLimits(collection, &s.Model); err != nil {
 		return err
 	}
@@ -41,10 +41,10 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRole
 		return err
 	}
 	m := Compile(s)
-	if err := m.validateConstraints(s); err != nil {
+	if err := m.validateConstraints(s, app.Renames); err != nil {
 		return err
 	}
-	if err := m.validateRoles(collection, &s.Rules, teamRoles); err != nil {
+	if err := m.validateRoles(collection, &s.Rules, app.Teams.Roles); err != nil {
 		return err
 	}
 	return m.completeSchema(meter, collection, s)
@@ -55,8 +55,8 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRole
 func ValidateLimits(collection string, m *entity.Model) error {
 	restricted := *m
 	restricted.Thumbnails = nil // Every collection supports thumbnails.
-	restricted.GuestBytes = 0
-	switch builtIn := entity.IsBuiltIn(collection); {
+	restricted.GuestBytes, restricted.Renamed = 0, false
+	switch builtIn := m.IsBuiltIn(collection); {
 	case m.GuestBytes > 0 && !entity.HasGuestLimit(collection):
 		return invalid("setting guestBytes is allowed only for collections users and devices")
 	case builtIn && collection != users && collection != groups && !restricted.IsZero():
@@ -143,7 +143,7 @@ func validateNames(collection string, m *entity.Model) error {
 				return invalid("%s must name top-level properties (got %.100q)", l.setting, name)
 			case seen[folded]:
 				return invalid("%s lists property %.100q twice", l.setting, name)
-			case isReserved(collection, l.setting, folded, m.OrdinaryName):
+			case isReserved(collection, l.setting, folded, m):
 				return invalid("%s must not list property %.100q of collection %s, because the server depends on it", l.setting, name, collection)
 			}
 			seen[folded] = true
@@ -153,7 +153,7 @@ func validateNames(collection string, m *entity.Model) error {
 }
 
 // isReserved reports whether a setting must not name the property with the given case-folded name.
-func isReserved(collection, setting, name string, ordinaryName bool) bool {
+func isReserved(collection, setting, name string, m *entity.Model) bool {
 	switch name {
 	case "uuid", "type", "created", "modified", "metadata", "membership", "connection", fileMetadata:
 		return setting != "public" || name != fileMetadata
@@ -167,7 +167,7 @@ func isReserved(collection, setting, name string, ordinaryName bool) bool {
 	case "path":
 		return collection == groups && setting != "immutable"
 	case "name":
-		unique := !entity.IsBuiltIn(collection) && !ordinaryName
+		unique := !m.IsBuiltIn(collection) && !m.OrdinaryName
 		return setting == "sequences" || unique && (setting == "hidden" || setting == "defaults")
 	}
 	return false
@@ -175,7 +175,7 @@ func isReserved(collection, setting, name string, ordinaryName bool) bool {
 
 // validateConstraints checks that the keys, references and sequences are consistent with each other
 // and with the protection settings.
-func (m *Model) validateConstraints(s *entity.Settings) error {
+func (m *Model) validateConstraints(s *entity.Settings, renames entity.Renames) error {
 	constraints := Constraints(&s.Model)
 	for i, c := range constraints[:len(constraints)-len(s.Model.Search)] {
 		if slices.ContainsFunc(constraints[:i], func(o entity.Constraint) bool { return o.Same(&c) }) {
@@ -203,7 +203,7 @@ func (m *Model) validateConstraints(s *entity.Settings) error {
 		}
 	}
 	for i := range m.References {
-		if err := m.validateReference(&m.References[i]); err != nil {
+		if err := m.validateReference(&m.References[i], renames); err != nil {
 			return err
 		}
 	}
@@ -238,11 +238,11 @@ func (m *Model) rejectHidden(names []string) error {
 	return nil
 }
 
-func (m *Model) validateReference(r *Reference) error {
+func (m *Model) validateReference(r *Reference, renames entity.Renames) error {
 	switch group := m.referenceOn(r.MemberOf); {
-	case r.Collection == "" || entity.IsBuiltIn(r.Collection) && r.Collection != users && r.Collection != groups:
+	case r.Collection == "" || renames.IsBuiltIn(r.Collection) && r.Collection != users && r.Collection != groups:
 		return invalid("reference %.100q must target a data collection, users or groups", r.Name)
-	case len(r.Match) > 0 && entity.IsBuiltIn(r.Collection):
+	case len(r.Match) > 0 && renames.IsBuiltIn(r.Collection):
 		return invalid("reference %.100q can use match only if it targets a data collection", r.Name)
 	case r.MemberOf != "" && (r.Collection != users || group == nil || group.Collection != groups):
 		return invalid("reference %.100q can use memberOf only if it targets users, and memberOf must name a reference to groups", r.Name)

@@ -535,7 +535,7 @@ func needsProtocol13(op Op) bool {
 		return op.Rules != nil && slices.ContainsFunc(op.Rules[:], isExtended)
 	case Configure:
 		return slices.ContainsFunc(op.Collections, func(c CollectionChange) bool {
-			return needsProtocol13(c.Settings) || c.Model.HasLists() || len(c.Model.ExactKeys) > 0
+			return needsProtocol13(c.Settings) || c.Model.HasLists() || len(c.Model.ExactKeys) > 0 || c.Model.Renamed
 		})
 	}
 	return false

@@ -47,6 +47,12 @@ type CollectionChange struct {
 	Changed  ModelFields // the fields of Model to store; the others keep their current values
 }
 
+// In returns the rules of a built-in collection with the name that it has after the given renames.
+func (r Rules) In(renames entity.Renames) Rules {
+	r.Collection = renames.NameOf(r.Collection)
+	return r
+}
+
 // ModelFields is a set of fields of an [entity.Model].
 type ModelFields uint32
 
@@ -70,6 +76,7 @@ const (
 
 // ApplyTo copies the changed fields of the model to m.
 func (c *CollectionChange) ApplyTo(m *entity.Model) {
+	m.Renamed = m.Renamed || c.Model.Renamed
 	for _, f := range []struct {
 		field ModelFields
 		copy  func()

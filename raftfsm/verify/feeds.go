@@ -20,7 +20,7 @@ func (c *checker) loadLists(app entity.AppID) (err error) {
 	for name, id := range map[string]*entity.CollectionID{
 		"activities": &c.lists.activities, "users": &c.lists.owners[0], "groups": &c.lists.owners[1],
 	} {
-		if *id, _, err = storage.ReadCollectionID(c.view, app, name); err != nil {
+		if *id, _, err = storage.ReadBuiltInID(c.view, app, name); err != nil {
 			return err
 		}
 	}

@@ -20,7 +20,7 @@ func (f *CollectionDefaults) IsZero() bool { return f.Rules == RowRules{} && f.S
 // ApplyTo copies the default Rules and Stamp fields into the settings of a new collection, unless
 // the collection is listed in Except.
 func (f *CollectionDefaults) ApplyTo(collection string, s *Settings) {
-	if !slices.Contains(f.Except, collection) {
+	if slices.Contains(f.Except, collection) == s.Model.Renamed { // A rename exchanges two names.
 		s.Rules, s.Stamp = f.Rules, f.Stamp
 	}
 }

@@ -33,6 +33,10 @@ type Model struct {
 	// GuestBytes limits the size of a user or device that a guest writes, including its file. If it
 	// is 0, the limit is [DefaultGuestBytes] in the access mode "owner", and otherwise there is none.
 	GuestBytes uint64
+
+	// Renamed reports whether the application's [Renames] affect the collection. In a change of the
+	// settings, it declares that rename, and needs protocol 13.
+	Renamed bool
 }
 
 // DefaultGuestBytes is the default of [Model.GuestBytes]. It is part of the replication protocol.
@@ -193,7 +197,7 @@ func (s *Settings) UseNameKey() {
 // IsZero reports whether the model declares nothing.
 func (m *Model) IsZero() bool {
 	return len(m.ReadOnly)+len(m.Immutable)+len(m.Hidden)+len(m.AllKeys())+len(m.References)+len(m.Sequences)+len(m.Search)+len(m.Thumbnails) == 0 &&
-		!m.HasPublic && !m.OrdinaryName && m.Defaults == "" && m.GuestBytes == 0
+		!m.HasPublic && !m.OrdinaryName && m.Defaults == "" && m.GuestBytes == 0 && !m.Renamed
 }
 
 // AllKeys returns Keys followed by ExactKeys. The caller must not modify the result.
@@ -204,13 +208,13 @@ func (m *Model) HasLists() bool {
 	return slices.ContainsFunc(m.References, func(r Reference) bool { return r.List })
 }
 
-// Fields encodes or decodes the model: a flags byte (HasPublic, OrdinaryName and the presence of
-// each optional part); the string lists ReadOnly, Immutable, Hidden, Public and Search; Defaults;
-// the lists of keys, references and sequences; and the optional parts.
+// Fields encodes or decodes the model: a flags byte (HasPublic, OrdinaryName, the presence of each
+// optional part, and Renamed); the string lists ReadOnly, Immutable, Hidden, Public and Search;
+// Defaults; the lists of keys, references and sequences; and the optional parts.
 func (m *Model) Fields(c *record.Codec) {
 	hasThumbnails, hasGuestBytes := len(m.Thumbnails) > 0, m.GuestBytes > 0
 	hasLists, hasExactKeys := m.HasLists(), len(m.ExactKeys) > 0
-	c.Flags(&m.HasPublic, &m.OrdinaryName, &hasThumbnails, &hasGuestBytes, &hasLists, &hasExactKeys)
+	c.Flags(&m.HasPublic, &m.OrdinaryName, &hasThumbnails, &hasGuestBytes, &hasLists, &hasExactKeys, &m.Renamed)
 	c.TextList(&m.ReadOnly, &m.Immutable, &m.Hidden, &m.Public, &m.Search)
 	c.Text(&m.Defaults)
 	for i := range record.List(c, &m.Keys, 1) {
@@ -275,9 +279,9 @@ func (k *Constraint) fields(c *record.Codec) {
 	c.Check(k.Kind >= KeyConstraint && k.Kind <= LookupConstraint && len(k.Properties) > 0)
 }
 
-// IsBuiltIn reports whether every application has a collection with the given canonical name. All
-// other collections are data collections. The result affects the outcome of commands, so adding a
-// name requires a new protocol version.
+// IsBuiltIn reports whether a canonical name refers to a built-in collection in an application
+// without [Renames]. All other collections are data collections. The result affects the outcome of
+// commands, so adding a name requires a new protocol version.
 func IsBuiltIn(collection string) bool {
 	switch collection {
 	case "activities", "assets", "counters", "devices", "events", "folders", "groups", "notifications", "notifiers", "queues", "receipts", "roles", "users":
@@ -308,6 +312,7 @@ type AppModel struct {
 	NameKeys     bool
 	NoAutoCreate bool // whether users are forbidden to create collections
 	Teams        TeamSettings
+	Renames      Renames
 	HasTeams     bool   // whether a team has ever been created
 	Dropped      uint64 // number of dropped collections that have not been created again
 	Queued       uint64 // number of deleted entities whose dependents are being deleted or cleared
@@ -319,14 +324,19 @@ type AppModel struct {
 }
 
 // Fields encodes or decodes the record: a version byte; a flags byte (NameKeys, NoAutoCreate,
-// HasTeams); Revision, Dropped, Queued and Invitations as uvarints; InvitationHour (varint); and
-// the team settings.
+// HasTeams, the presence of Renames); Revision, Dropped, Queued and Invitations as uvarints;
+// InvitationHour (varint); the team settings; and Renames (a byte).
 func (a *AppModel) Fields(c *record.Codec) {
 	c.Version(1)
-	c.Flags(&a.NameKeys, &a.NoAutoCreate, &a.HasTeams)
+	hasRenames := a.Renames != 0
+	c.Flags(&a.NameKeys, &a.NoAutoCreate, &a.HasTeams, &hasRenames)
 	c.Uvarint(&a.Revision, &a.Dropped, &a.Queued, &a.Invitations)
 	c.Varint(&a.InvitationHour)
 	a.Teams.Fields(c)
+	if hasRenames {
+		c.Byte((*byte)(&a.Renames))
+		c.Check(a.Renames != 0)
+	}
 }
 
 // CascadeTask returns the ID of the task that processes an application's cascade queue.

@@ -158,14 +158,18 @@ export const serverURL = root.href.replace(/\/$/, '')
 const builtInCollections =
   /^(activities|assets|counters|devices|events|folders|groups|notifications|notifiers|queues|receipts|roles|users)$/
 
+// The current application's collections by name, as last passed to collectionsOf.
+let listed = {}
+
 /** Reports whether the server defines the collection with the given name. */
-export const isBuiltIn = (name) => builtInCollections.test(name)
+export const isBuiltIn = (name) => listed[name]?.builtIn ?? builtInCollections.test(name)
 
 /** Returns the collections in a response to GET /{org}/{app}, sorted by name. */
-export const collectionsOf = (response) =>
-  Object.values(response?.entities[0]?.metadata.collections ?? {}).sort((a, b) =>
-    a.name < b.name ? -1 : 1,
-  )
+export function collectionsOf(response) {
+  if (!response) return []
+  listed = response.entities[0]?.metadata.collections ?? {}
+  return Object.values(listed).sort((a, b) => (a.name < b.name ? -1 : 1))
+}
 
 /** The current page's requests, oldest first. The portal displays them as curl commands. */
 export let requestLog = []

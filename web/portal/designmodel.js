@@ -17,7 +17,7 @@ const maps = ['references', 'sequences', 'stamp', 'defaults']
 
 /** Reports whether a collection can have rules and stamps. */
 export const supportsRules = (name) =>
-  !/^(roles|events|notifications|notifiers|receipts)$/.test(name)
+  !isBuiltIn(name) || !/^_?(roles|events|notifications|notifiers|receipts)$/.test(name)
 
 /** Reports whether a collection's schema can describe a property. The server manages account status. */
 export const supportsType = (collection, name = '') =>

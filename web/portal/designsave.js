@@ -60,10 +60,11 @@ export async function deployDesign(snapshot, name, design) {
 /** Creates a collection from a preset and returns its name, which the server makes plural. */
 export async function createCollection(path, typedName, preset) {
   const lowercase = typedName.toLowerCase()
-  if (isBuiltIn(lowercase) || isBuiltIn(lowercase.replace(/y$/, 'ie') + 's'))
+  const takesName = /^(activity|activities|(asset|event|folder|notification|receipt)s?)$/.test(lowercase)
+  if (!takesName && (isBuiltIn(lowercase) || isBuiltIn(lowercase + 's')))
     throw new ApiError(0, '', `The name “${typedName}” is reserved. Choose another name.`)
   const snapshot = await loadSnapshot(path)
-  const empty = { ...designOf(snapshot, typedName), settings: {} }
+  const empty = { ...designOf(snapshot, typedName), settings: takesName ? { builtIn: false } : {} }
   const { changes } = await putDesign(snapshot, typedName, empty, { dryRun: true })
   const name = changes
     .map((change) => /^collections\.([^.]+)$/.exec(change.path)?.[1])

@@ -30,7 +30,10 @@ const summarize = (n) => html`<div><${Value} of=${Object.values(n.payloads ?? {}
 
 export function Push({ path }) {
   const notifiers = useRequest(path + '/notifiers', { limit: 100 })
-  const sent = useRequest(path + '/notifications', { limit: 20 })
+  // The application may use the name "notifications" for its own data.
+  const settings = useRequest(path + '/notifications/_settings')
+  const builtIn = path + (settings.data?.data?.builtIn === false ? '/_notifications' : '/notifications')
+  const sent = useRequest(!settings.busy && builtIn, { limit: 20 })
   const [selected, setSelected] = useState()
   usePolling(3000, () => sent.data?.entities.some((n) => !isFinished(n)) && sent.reload())
   const send = async ({ notifier, to, who, text }, form) => {
@@ -90,17 +93,17 @@ export function Push({ path }) {
             !isFinished(n) &&
             !n.canceled &&
             html`<${Button} class="plain" action=${async () => {
-              await request('PUT', `${path}/notifications/${n.uuid}`, { body: { canceled: true } })
+              await request('PUT', `${builtIn}/${n.uuid}`, { body: { canceled: true } })
               sent.reload()
             }}>Cancel<//>`,
           'end',
         ],
       ]} />`}<//><//>
-    ${selected && html`<${Receipts} key=${selected.uuid} path=${path} notification=${selected} close=${() => setSelected()} />`}`
+    ${selected && html`<${Receipts} key=${selected.uuid} path=${builtIn} notification=${selected} close=${() => setSelected()} />`}`
 }
 
 function Receipts({ path, notification, close }) {
-  const loaded = useRequest(`${path}/notifications/${notification.uuid}/receipts`, { limit: 100 })
+  const loaded = useRequest(`${path}/${notification.uuid}/receipts`, { limit: 100 })
   usePolling(2000, loaded.reload)
   return html`<${Dialog} wide title="Receipts" close=${close}>
     <${Loaded} of=${loaded}>${({ entities }) =>

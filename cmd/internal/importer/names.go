@@ -22,7 +22,7 @@ import (
 // events, or that an earlier call has used: Post and posts would otherwise share their rules.
 func (s *Spool) NewCollection(source string) (string, error) {
 	name := source
-	if !schema.IsData(name) {
+	if !schema.IsData(name, 0) {
 		name = "app-" + name
 	}
 	for ; ; name = "app-" + name {

@@ -104,7 +104,7 @@ func (r Restriction) Settings(current *Settings) map[string]any {
 	if m.Defaults != nil {
 		settings["defaults"] = m.Defaults
 	}
-	if schema.IsData(r.Collection) {
+	if schema.IsData(r.Collection, 0) {
 		// In the source systems, name and owner are ordinary fields.
 		settings["stamp"], settings["uniqueName"], settings["unique"], settings["references"] = nil, false, m.Unique, m.References
 	}

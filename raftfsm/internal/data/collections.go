@@ -98,7 +98,7 @@ func CreateCollections(tx *Tx, op *command.CreateCollections) (txn.Result, error
 // forbids users to create collections.
 func checkKnown(tx *Tx, c *catalog.Collection) error {
 	a, err := appModel(tx)
-	if err == nil && a.NoAutoCreate && !entity.IsBuiltIn(c.Name) {
+	if err == nil && a.NoAutoCreate && !c.Settings.Model.IsBuiltIn(c.Name) {
 		err = command.Reject(fault.CollectionNotFound, "collection %s not found", command.Excerpt(c.Name))
 	}
 	return err

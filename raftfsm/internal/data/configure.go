@@ -37,6 +37,11 @@ func Configure(tx *Tx, op *command.Configure) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	tx.restoring = op.Restore
+	for i := range op.Collections { // Renames come first, because references depend on them.
+		if err := renameBuiltIn(tx, &op.Collections[i]); err != nil {
+			return txn.Result{}, err
+		}
+	}
 	var saved []savedRules
 	for i := range op.Collections {
 		if err := configureCollection(tx, &op.Collections[i], &saved); err != nil {
@@ -172,7 +177,7 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 	if tx.restoring {
 		a.Teams.Roles = comparedRoles(&next.Rules)
 	}
-	if err = model.Complete(&tx.Meter, c.Name, next, a.Teams.Roles); fault.Is(err, fault.IllegalArgument) {
+	if err = model.Complete(&tx.Meter, c.Name, next, &a); fault.Is(err, fault.IllegalArgument) {
 		// The prefix is the path of the collection in a configuration file.
 		return command.Reject(fault.IllegalArgument, "collections.%s: %s", c.Name, fault.ClientError(err))
 	}
@@ -261,7 +266,11 @@ func checkNotDropping(c *catalog.Collection) error {
 // index plan is kept, because the entries of the entities must still be found. It adds the
 // collection to saved.
 func startDrop(tx *Tx, name string, saved *[]savedRules) error {
-	if entity.IsBuiltIn(name) {
+	renames, err := tx.Batch.Renames(tx.App)
+	if err != nil {
+		return err
+	}
+	if renames.IsBuiltIn(name) {
 		return command.Reject(fault.IllegalArgument, "built-in collection %s cannot be dropped", name)
 	}
 	c, err := Open(tx, name, nil)
@@ -277,7 +286,7 @@ func startDrop(tx *Tx, name string, saved *[]savedRules) error {
 	s, never := c.Settings, rule.Never()
 	s.Dropping, s.Rules = true, entity.RowRules{never, never, never, never}
 	// Keep the hidden properties, because responses to earlier writes may still be pending.
-	s.Model, s.Schema, s.Unvalidated = entity.Model{Hidden: s.Model.Hidden}, "", nil
+	s.Model, s.Schema, s.Unvalidated = entity.Model{Hidden: s.Model.Hidden, Renamed: s.Model.Renamed}, "", nil
 	c.SetSettings(s, c.Older)
 	tx.Notify(c.ID)
 	t := entity.Task{

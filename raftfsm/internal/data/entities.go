@@ -153,6 +153,9 @@ func addCopy(tx *Tx, res *txn.Result, c *catalog.Collection, e entity.Entity) {
 // checkNew validates item and fills d with the entity to be created. It rejects the command if the
 // item cannot be created.
 func checkNew(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, item *command.NewEntity, seq entity.Seq) error {
+	if err := checkType(c, rules); err != nil {
+		return err
+	}
 	if err := checkIDUnused(tx, c, rules, item.ID); isNotFound(err) {
 		return rejectHidden(tx, c, rules, item, nil)
 	} else if err != nil {
@@ -773,7 +776,7 @@ func entityAt(tx *Tx, dst []byte, c entity.CollectionID, seq entity.Seq) (entity
 // countEntity reports a change of an entity to the usage counters. old is nil for a creation, and
 // next is nil for a deletion.
 func countEntity(tx *Tx, c *catalog.Collection, old, next *entity.Entity) {
-	change := usage.EntityChange{App: c.App, Collection: c.Name, Storage: c.Storage, Seq: cmp.Or(old, next).Seq, Old: old, New: next}
+	change := usage.EntityChange{App: c.App, BuiltIn: c.Settings.Model.BuiltInName(c.Name), Storage: c.Storage, Seq: cmp.Or(old, next).Seq, Old: old, New: next}
 	switch {
 	case tx.caller.subjectToRules:
 		change.Creator = tx.caller.identity.User

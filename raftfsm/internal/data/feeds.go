@@ -58,8 +58,11 @@ func Post(tx *Tx, op *command.Post) (txn.Result, error) {
 }
 
 func checkPost(tx *Tx, op *command.Post) error {
+	renames, err := tx.Batch.Renames(tx.App)
 	switch {
-	case op.Create.Rules.Collection != activities:
+	case err != nil:
+		return err
+	case op.Create.Rules.Collection != renames.NameOf(activities):
 		return command.Reject(fault.IllegalArgument, "only activities can be posted to a feed")
 	case len(op.Create.Items) > entity.MaxFanOutActivities:
 		return command.Reject(fault.IllegalArgument, "too many activities: %d (maximum %d)", len(op.Create.Items), entity.MaxFanOutActivities)
@@ -142,7 +145,7 @@ func postedActivities(tx *Tx, op *command.Post) (txn.Result, error) {
 			return work.Of(len(op.Create.Items[i].JSON), txn.PriceFindByte)
 		})
 	}
-	c, e, err := findExisting(tx, activities, nil, op.Link)
+	c, e, err := findExisting(tx, op.Create.Rules.Collection, nil, op.Link)
 	if err == nil {
 		err = checkRead(tx, c, &e)
 	}
@@ -283,7 +286,7 @@ func Deliver(tx *Tx, op *command.Deliver) (txn.Result, error) {
 // examined. It always examines the first activity, and stops early if the work meter reaches its
 // limit.
 func existingActivities(tx *Tx, all []entity.ActivityRef) (list []entity.ActivityRef, examined int, err error) {
-	c, err := Open(tx, activities, nil)
+	c, err := openActivities(tx)
 	if err != nil || !c.Exists {
 		return nil, len(all), err
 	}
@@ -319,7 +322,7 @@ func Unlist(tx *Tx, op *command.Unlist) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	end := owner.end()
-	c, err := Open(tx, activities, nil)
+	c, err := openActivities(tx)
 	if err != nil {
 		return txn.Result{}, err
 	}

@@ -49,7 +49,7 @@ func backfillFeed(tx *Tx, e *edge) error {
 	if err != nil || !more {
 		return err
 	}
-	posts, err := Open(tx, activities, nil)
+	posts, err := openActivities(tx)
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func backfillFeed(tx *Tx, e *edge) error {
 // usesActivityLists reports whether entities of a collection can own activity lists or appear in
 // them.
 func usesActivityLists(c *catalog.Collection) bool {
-	return c.Name == activities || c.Name == "users" || c.Name == "groups"
+	return c.Settings.Model.BuiltInName(c.Name) == activities || c.Name == "users" || c.Name == "groups"
 }
 
 // dropListEntries removes a deleted activity from all activity lists, or removes the lists of a

@@ -204,7 +204,7 @@ func importFeed(tx *Tx, part *command.FeedPart) (listed int, err error) {
 		return 0, err
 	}
 	end := owner.end()
-	c, err := Open(tx, activities, nil)
+	c, err := openActivities(tx)
 	if err != nil {
 		return 0, err
 	}

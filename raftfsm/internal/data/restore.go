@@ -155,7 +155,7 @@ func rename(tx *Tx, c *catalog.Collection, e *entity.Entity, property string) (e
 	}
 	encoded := jsontext.AppendString(nil, value)
 	if len(e.JSON)-len(old.Value)+len(encoded) > command.MaxEntity {
-		if entity.IsBuiltIn(c.Name) {
+		if c.Settings.Model.IsBuiltIn(c.Name) {
 			return command.Reject(fault.EntityTooLarge, "entity %s has a conflicting %s and is too large to be renamed; shrink or delete it and repeat the import", e.ID, property)
 		}
 		encoded = []byte("null")

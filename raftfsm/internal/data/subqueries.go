@@ -71,7 +71,7 @@ func (tx *Tx) probe(c *rule.Caller, s *rule.Subquery, value entity.ID) (bool, er
 // subquery may follow, which would grant access to the entities that still refer to it. These
 // callers cannot choose the UUID of a user or group.
 func checkNoOrphans(tx *Tx, c *catalog.Collection, id entity.ID) error {
-	if len(c.Settings.Referrers) == 0 || !tx.caller.subjectToRules || entity.IsBuiltIn(c.Name) {
+	if len(c.Settings.Referrers) == 0 || !tx.caller.subjectToRules || c.Settings.Model.IsBuiltIn(c.Name) {
 		return nil
 	}
 	return eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {

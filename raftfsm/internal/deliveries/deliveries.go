@@ -20,8 +20,9 @@ const deliveryBytes = 64
 // deliveryUpdate holds a notification's delivery statistics while a command modifies its
 // deliveries.
 type deliveryUpdate struct {
-	number entity.Seq
-	stats  entity.Deliveries
+	number  entity.Seq
+	stats   entity.Deliveries
+	renames entity.Renames // apply to the collections that the command names
 }
 
 func startDeliveryUpdate(tx *data.Tx, number entity.Seq, items int) (deliveryUpdate, error) {
@@ -31,8 +32,11 @@ func startDeliveryUpdate(tx *data.Tx, number entity.Seq, items int) (deliveryUpd
 	if err := tx.CheckNotPurged(tx.App); err != nil {
 		return deliveryUpdate{}, err
 	}
-	d := deliveryUpdate{number: number}
-	var err error
+	renames, err := tx.Batch.Renames(tx.App)
+	if err != nil {
+		return deliveryUpdate{}, err
+	}
+	d := deliveryUpdate{number: number, renames: renames}
 	d.stats, _, err = tables.DeliveryStats.In(tx.App).Get(tx.Batch, number)
 	return d, err
 }
@@ -70,7 +74,7 @@ func writeDeliveryStats(tx *data.Tx, d *deliveryUpdate, rules *command.Rules, id
 	if id.IsZero() {
 		return nil
 	}
-	_, err := data.UpdateEntity(tx, &command.UpdateEntity{Rules: *rules, Target: command.Target{ID: id}, Patch: patch})
+	_, err := data.UpdateEntity(tx, &command.UpdateEntity{Rules: rules.In(d.renames), Target: command.Target{ID: id}, Patch: patch})
 	if command.RejectionCause(err) != nil {
 		// Ignore the rejection, which means that the notification entity was deleted or is too
 		// large to update. The statistics are also kept in a separate record, which has already
@@ -122,7 +126,7 @@ func RecordResults(tx *data.Tx, op *command.RecordDeliveryResults) (txn.Result, 
 		// Record the delivery's result even if its receipt is rejected or exceeds the quota.
 		if v.Receipt != nil && tx.Ledger.Fits(tx.App, int64(len(v.Receipt.JSON))+entity.EntityOverhead) {
 			tx.Ledger.Waive(func() {
-				_, err = data.CreateEntities(tx, &command.CreateEntities{Rules: op.Receipts, Items: []command.NewEntity{*v.Receipt}})
+				_, err = data.CreateEntities(tx, &command.CreateEntities{Rules: op.Receipts.In(d.renames), Items: []command.NewEntity{*v.Receipt}})
 			})
 			if err != nil && command.RejectionCause(err) == nil || tx.StopsAt(i, err) {
 				return err

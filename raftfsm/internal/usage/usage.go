@@ -208,12 +208,12 @@ func (l *Ledger) WaiveAccount(write func()) {
 
 // EntityChange describes the creation, update or deletion of an entity.
 type EntityChange struct {
-	App        entity.AppID
-	Collection string
-	Storage    entity.StorageID
-	Seq        entity.Seq
-	Old, New   *entity.Entity // Old is nil for a creation, and New is nil for a deletion
-	Creator    entity.ID      // application user who creates the entity, if any
+	App      entity.AppID
+	BuiltIn  string // see [entity.Model.BuiltInName]
+	Storage  entity.StorageID
+	Seq      entity.Seq
+	Old, New *entity.Entity // Old is nil for a creation, and New is nil for a deletion
+	Creator  entity.ID      // application user who creates the entity, if any
 }
 
 // ChangeEntity reports a change of an entity. A deletion must be reported after the removal of the
@@ -232,10 +232,10 @@ func (l *Ledger) ChangeEntity(c *EntityChange) {
 	}
 	growth := delta
 	if u.Enforced() {
-		growth -= statusSize(c.Collection, c.New) - statusSize(c.Collection, c.Old)
+		growth -= statusSize(c.BuiltIn, c.New) - statusSize(c.BuiltIn, c.Old)
 	}
 	l.growth += growth
-	if l.overdrawn && c.Collection == "users" { // See [Ledger.WaiveAccount].
+	if l.overdrawn && c.BuiltIn == "users" { // See [Ledger.WaiveAccount].
 		l.growth += max(0, propertySize(c.Old, userNames)-propertySize(c.New, userNames))
 	}
 	if delta == 0 {

@@ -3,7 +3,9 @@ package auth
 import (
 	"strings"
 
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // UnitBytes is the approximate maximum memory of parsed permissions per unit of [Size].
@@ -52,7 +54,30 @@ func CheckSize(permissions []string) error {
 // budget tracks the work that one request spends on matching permissions, up to maxSteps. Once the
 // budget is exhausted, no pattern matches. A nil budget is unlimited. A budget is not safe for
 // concurrent use.
-type budget struct{ spent int }
+type budget struct {
+	spent   int
+	renames entity.Renames // determine the collections that ${data} matches
+}
+
+// isData reports whether ${data} matches the first segment of a path. b may be nil.
+func (b *budget) isData(segment string) bool {
+	if b == nil {
+		return schema.IsData(segment, 0)
+	}
+	return schema.IsData(segment, b.renames)
+}
+
+// SetRenames sets the application's renames in a result of [Principal.Permissions].
+func (a *Access) SetRenames(r entity.Renames) { a.caller.budget.renames = r }
+
+// Renames returns the renames with which permissions are matched. It returns false if the caller has
+// full access or none.
+func (a *Access) Renames() (entity.Renames, bool) {
+	if a.caller.budget == nil {
+		return 0, false
+	}
+	return a.caller.budget.renames, true
+}
 
 // charge deducts n steps from the budget and reports whether they are within the limit. Call it
 // before doing the work.

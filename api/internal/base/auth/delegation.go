@@ -3,8 +3,6 @@ package auth
 import (
 	"iter"
 	"math/bits"
-
-	"github.com/trellisdb/trellis/api/schema"
 )
 
 // CanGrant reports whether the caller may grant the permission p. The caller must already have all
@@ -127,7 +125,7 @@ func (c *cover) segment(held, given *segment, first bool) bool {
 	case given.deep:
 		return false
 	case held.data:
-		return first && (given.data || given.literal != "" && schema.IsData(given.literal))
+		return first && (given.data || given.literal != "" && c.budget.isData(given.literal))
 	case held.literal != "" && first:
 		return held.canonical == given.canonical
 	case held.literal != "":

@@ -384,7 +384,7 @@ func (s *segment) matches(text string, first bool, user string, b *budget) bool 
 		return false
 	}
 	if s.data {
-		return first && schema.IsData(text)
+		return first && b.isData(text)
 	}
 	switch {
 	case text == Selected:

@@ -166,6 +166,15 @@ func Read(ctx context.Context, v Viewer, app entity.AppID, f func(*storage.View)
 	return WithView(view, f)
 }
 
+// Renames reads an application's renames.
+func Renames(ctx context.Context, v Viewer, app entity.AppID) (renames entity.Renames, err error) {
+	err = Read(ctx, v, app, func(v *storage.View) (err error) {
+		renames, err = v.Renames(app)
+		return err
+	})
+	return renames, err
+}
+
 // WithView calls f with view and then closes the view, even if f panics. A leaked view would block
 // compaction indefinitely.
 func WithView(view *storage.View, f func(*storage.View) error) (err error) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -124,7 +125,25 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 		}
 		sets = append(sets, g.set)
 	}
-	return p.Permissions(sets), nil
+	renames, err := d.renamesAt(ctx, number, version)
+	if err != nil {
+		return auth.Access{}, err
+	}
+	access = p.Permissions(sets)
+	access.SetRenames(renames)
+	return access, nil
+}
+
+// renamesAt returns an application's renames, which are cached like its permissions.
+func (d *Directory) renamesAt(ctx context.Context, app entity.AppID, version entity.Version) (entity.Renames, error) {
+	if renames, at, ok := d.renames.get(app); ok && at == version.Grants {
+		return renames, nil
+	}
+	renames, err := cluster.Renames(ctx, d.cluster, app)
+	if err == nil {
+		d.renames.put(app, renames, version.Grants)
+	}
+	return renames, err
 }
 
 // freePermissions is the total [auth.Size] of the permissions that a request holds without charge.

@@ -37,7 +37,7 @@ func IsServerProperty(property string) bool {
 // collections with their exact entity counts. Standard collections are included even if they have
 // never been used. Administrator-only properties are omitted unless administrator is true. Counts
 // are omitted for the collections named in uncounted.
-func AppendApplicationEntity(dst []byte, app *wire.Application, record *entity.Entity, collections []storage.Collection, administrator bool, uncounted ...string) ([]byte, error) {
+func AppendApplicationEntity(dst []byte, app *wire.Application, record *entity.Entity, collections []storage.Collection, renames entity.Renames, administrator bool, uncounted ...string) ([]byte, error) {
 	b := jsontext.BuildObject(dst)
 	b.Name("uuid").Quoted(app.ID.AppendText)
 	b.Name("type").Text("application")
@@ -66,6 +66,9 @@ func AppendApplicationEntity(dst []byte, app *wire.Application, record *entity.E
 		}
 		b.Name("name").Text(c.Name)
 		b.Name("type").Text(typeOf(c.Name))
+		if renames.Affects(c.Name) {
+			b.Name("builtIn").Bool(renames.IsBuiltIn(c.Name))
+		}
 		b.EndObject()
 	}
 	b.EndObject()

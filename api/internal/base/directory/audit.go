@@ -55,8 +55,12 @@ func (d *Directory) AuditRules(ctx context.Context, app entity.AppID) (names, wa
 		if err != nil {
 			return wrapRead("read collections", err)
 		}
+		renames, err := v.Renames(app)
+		if err != nil {
+			return wrapRead("read renames", err)
+		}
 		for i := range all {
-			if schema.Default(all[i].Name) != nil {
+			if renames.IsBuiltIn(all[i].Name) {
 				continue
 			}
 			s, err := storage.ReadSettings(v, app, all[i].ID)

@@ -68,6 +68,7 @@ type Directory struct {
 	clients       cache[[32]byte, *auth.Principal]
 	grantees      cache[callerIn, granteeList]
 	grants        cache[grantee, granteePermissions]
+	renames       cache[entity.AppID, entity.Renames]
 	seeded        cache[entity.AppID, struct{}]
 	warned        cache[entity.AppID, struct{}]
 	usages        cache[[32]byte, *tokenUsage]
@@ -94,6 +95,7 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 		numbers:       newCache[entity.AppID, entity.ID](cfg.CacheEntries),
 		tokens:        newCache[[32]byte, session](cfg.CacheEntries),
 		clients:       newCache[[32]byte, *auth.Principal](cfg.CacheEntries),
+		renames:       newCache[entity.AppID, entity.Renames](cfg.CacheEntries),
 		grantees:      newCache[callerIn, granteeList](cfg.CacheEntries),
 		grants:        newCache[grantee, granteePermissions](cfg.CacheEntries),
 		seeded:        newCache[entity.AppID, struct{}](cfg.CacheEntries),

@@ -60,7 +60,7 @@ func (r Reader) InnerSource(name string) (query.Collection, bool, error) {
 	if err != nil {
 		return query.Collection{}, false, err
 	}
-	return query.Collection{Name: typ.Collection, Type: typ.Name, Properties: typ}, r.MayList(typ), nil
+	return query.Collection{Name: typ.Collection, Type: typ.Name, Properties: typ.AsData()}, r.MayList(typ), nil
 }
 
 // May reports whether the caller has the permission for an operation on an entity's own path.

@@ -87,7 +87,8 @@ type Request struct {
 	// Organization is the organization of App. It is set only if the body is read before App is.
 	Organization entity.ID
 	// Access holds the caller's permissions in App.
-	Access auth.Access
+	Access  auth.Access
+	Renamed bool // whether the path starts with a name that the application has redefined
 	// Timings is the latency recorder of the route that the request matched, or nil if no route
 	// matched. Route is that route's pattern.
 	Timings *Timings

@@ -141,6 +141,7 @@ type Plan struct {
 	Settings  map[string]*entity.Settings
 	RulePaths []model.RulePath // paths that the resulting rules read
 	Roles     []string         // names of the roles in the resulting configuration
+	Renames   entity.Renames   // renames of the resulting configuration
 
 	Configure *command.Configure // nil if nothing changes
 	Remaining []byte             // argument of [Service.ApplyRemaining], or nil

@@ -32,6 +32,7 @@ type target struct {
 	Document // in canonical form
 
 	teams     entity.TeamSettings
+	renames   entity.Renames                       // includes the stored ones
 	branding  directory.Fields                     // patch for the application's record; nil if the branding is unchanged
 	changes   map[string]*command.CollectionChange // complete settings, by collection name
 	newGroups []command.NewEntity
@@ -101,6 +102,10 @@ func (s *Service) parse(st *state, text []byte) (*target, error) {
 	})
 	if err != nil {
 		return nil, err
+	}
+	t.renames = st.model.Renames
+	for name, settings := range collections {
+		t.renames |= schema.DeclaredRename(name, settings)
 	}
 	autoCreate := t.AutoCreate == nil || *t.AutoCreate
 	if t.teams, err = t.Teams.Settings(); err != nil {
@@ -233,8 +238,8 @@ func (s *Service) parseWebhooks(ctx context.Context, st *state, t *target) error
 		} else if !exists || !equal(stored, w) {
 			change := w.change()
 			change.Name = &name
-			err = s.Webhooks.Validate(ctx, &st.app.Application, st.hooks[name], change)
-		} else if f := fault.ClientError(s.Webhooks.CheckCondition(ctx, &st.app.Application, w.Collection, w.Condition)); f != nil {
+			err = s.Webhooks.Validate(ctx, &st.app.Application, t.renames, st.hooks[name], change)
+		} else if f := fault.ClientError(s.Webhooks.CheckCondition(ctx, &st.app.Application, t.renames, w.Collection, w.Condition)); f != nil {
 			t.warnings = append(t.warnings, "webhooks."+name+": the stored condition still applies, but should be corrected: "+f.Message)
 		}
 		if err != nil {
@@ -315,14 +320,16 @@ func (t *target) addGroup(st *state, path string) error {
 
 // parseCollection parses the settings of one collection and gives each omitted setting its default.
 func (t *target) parseCollection(name string, text json.RawMessage, find schema.GroupFinder) error {
-	typ, err := schema.Of(name)
+	typ, err := schema.Lookup(name, t.renames)
 	switch {
 	case err != nil:
 		return err
-	case !typ.Supported || !typ.Default && !schema.IsData(name) || strings.ContainsRune(name, 0):
+	case !typ.Supported || !typ.Default && !schema.IsData(name, t.renames) || strings.ContainsRune(name, 0):
 		return invalid("collection name is reserved")
 	case t.changes[typ.Collection] != nil:
 		return invalid("collection %s is listed twice", typ.Collection)
+	case typ.IsRenamed() && !typ.Default && schema.DeclaredRename(name, text) == 0:
+		return invalid("setting builtIn must stay false, because the built-in collection has permanently moved to _%s", typ.Collection)
 	case string(text) == "null":
 		text = []byte("{}")
 	}
@@ -336,7 +343,7 @@ func (t *target) parseCollection(name string, text json.RawMessage, find schema.
 	}
 	op := &change.Settings
 	op.Replace, op.Task, op.Rules, op.Stamp = true, entity.NewID(), cmp.Or(op.Rules, new(entity.RowRules)), cmp.Or(op.Stamp, new(string))
-	warnings := schema.CompleteRules(typ.Collection, t.Access == accessOwner, op.Rules)
+	warnings := schema.CompleteRules(typ.Default, t.Access == accessOwner, op.Rules)
 	if t.Access == accessOwner && !typ.Default {
 		change.Model.OrdinaryName = change.Model.OrdinaryName || given&command.ModelUniqueName == 0
 	} else {
@@ -356,7 +363,7 @@ func (t *target) warn(collection string, warnings []string) {
 // canonical form of the collections.
 func (s *Service) parseSchemas(ctx context.Context, st *state, t *target, collections map[string]json.RawMessage) error {
 	for _, name := range slices.Sorted(maps.Keys(collections)) {
-		typ, err := schema.Of(name)
+		typ, err := schema.Lookup(name, t.renames)
 		if err != nil {
 			return err
 		}
@@ -373,7 +380,7 @@ func (s *Service) parseSchemas(ctx context.Context, st *state, t *target, collec
 		settings := settingsOf(change)
 		t.warn(typ.Collection, keyWarnings(&settings))
 		for _, r := range change.Model.References {
-			if t.changes[r.Collection] == nil && !entity.IsBuiltIn(r.Collection) {
+			if t.changes[r.Collection] == nil && !t.renames.IsBuiltIn(r.Collection) {
 				t.warn(typ.Collection, []string{fmt.Sprintf("reference %s targets collection %s, which the configuration does not list; "+
 					"that collection is created with default settings if it is missing, and is never pruned", r.Property, r.Collection)})
 			}

@@ -41,7 +41,7 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 	if err != nil {
 		return nil, err
 	}
-	res := &Plan{Digest: entity.HashID(mustMarshal(&t.Document), mustMarshal(o.Prune))}
+	res := &Plan{Renames: t.renames, Digest: entity.HashID(mustMarshal(&t.Document), mustMarshal(o.Prune))}
 	res.Unmanaged = t.keepUnmanaged(st, o.Prune)
 	res.Roles, res.Settings = slices.Collect(maps.Keys(t.Roles)), t.nextSettings(st)
 	res.RulePaths, err = t.reviewPaths(req, st)
@@ -162,7 +162,7 @@ func keep[T any](declared *map[string]T, stored map[string]T, section string, un
 func (t *target) keepUnmanaged(st *state, prune bool) []string {
 	unmanaged, pruned := []string{}, func(string) bool { return prune }
 	keep(&t.Auth.Providers, st.Auth.Providers, "auth.providers", &unmanaged, pruned)
-	keep(&t.Collections, st.Collections, "collections", &unmanaged, func(name string) bool { return prune && !entity.IsBuiltIn(name) && !t.targets(name) })
+	keep(&t.Collections, st.Collections, "collections", &unmanaged, func(name string) bool { return prune && !t.renames.IsBuiltIn(name) && !t.targets(name) })
 	keep(&t.Roles, st.Roles, "roles", &unmanaged, pruned)
 	keep(&t.Webhooks, st.Webhooks, "webhooks", &unmanaged, pruned)
 	return unmanaged
@@ -182,7 +182,7 @@ func (t *target) targets(collection string) bool {
 // diff returns the changes from the stored configuration to the target.
 func (t *target) diff(st *state) ([]Change, error) {
 	for name := range t.Collections {
-		if entity.IsBuiltIn(name) && st.Collections[name] == nil { // Built-in collections always exist.
+		if t.renames.IsBuiltIn(name) && st.Collections[name] == nil { // Built-in collections always exist.
 			st.Collections[name] = &Collection{}
 		}
 	}

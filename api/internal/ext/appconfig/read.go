@@ -147,7 +147,7 @@ func (st *state) readCollection(v *storage.View, col *storage.Collection) error 
 	}
 	st.settings[col.Name], st.counts[col.Name] = s, col.Count
 	c, err := formatCollection(col.Name, &s, st.Access, st.groupPaths)
-	if err != nil || entity.IsBuiltIn(col.Name) && c.isEmpty() {
+	if err != nil || s.Model.IsBuiltIn(col.Name) && c.isEmpty() {
 		return err
 	}
 	st.Collections[col.Name] = c
@@ -268,20 +268,23 @@ func (s *Service) readWebhooks(ctx context.Context, st *state) error {
 func formatCollection(name string, s *entity.Settings, access string, groupPaths map[entity.ID]string) (*Collection, error) {
 	c := &Collection{
 		Indexes: transfer.SettingsOf(s).Indexes, QueueIndex: s.QueueIndex, IndexConsistency: s.IndexConsistency, Rules: map[string]string{},
-		Stamp: json.RawMessage(s.Stamp), Schema: json.RawMessage(s.Schema), Model: schema.FormatModel(&s.Model),
+		Stamp: json.RawMessage(s.Stamp), Schema: json.RawMessage(s.Schema), Model: schema.FormatModel(name, &s.Model),
 	}
 	if s.Plan.None {
 		c.Fields = "none"
 	} else if !s.Plan.All {
 		c.Fields = append([]string{}, s.Plan.Fields...)
 	}
-	isData := !entity.IsBuiltIn(name)
+	isData := !s.Model.IsBuiltIn(name)
+	if !isData {
+		c.BuiltIn = nil // The data collection declares the rename.
+	}
 	if unique := !s.Model.OrdinaryName; isData {
 		c.UniqueName = &unique
 	}
 	for i, r := range s.Rules {
 		if r.Tree == "" {
-			if schema.FailsClosed(name, access == accessOwner, &s.Rules) {
+			if schema.FailsClosed(!isData, access == accessOwner, &s.Rules) {
 				c.Rules[entity.RuleNames[i]] = "true"
 			}
 			continue

@@ -1,6 +1,7 @@
 package appconfig
 
 import (
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
@@ -38,7 +39,11 @@ func (s *Service) dropCollection(c *route.Call) (*wire.Response, error) {
 	if c.Req.Query("confirm") != name {
 		return nil, invalid("parameter confirm must repeat the name of the collection; nothing was changed")
 	}
-	typ, err := schema.Of(name)
+	renames, err := cluster.Renames(c.Req.Context(), s.Cluster, c.App.Number)
+	if err != nil {
+		return nil, err
+	}
+	typ, err := schema.Lookup(name, renames)
 	if err == nil {
 		err = s.Drop(c.Req.Context(), c.App, typ, c.Apply)
 	}

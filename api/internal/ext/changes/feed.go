@@ -52,6 +52,7 @@ func (q *collectionQuery) hasReadSet() bool { return q.function != nil || q.expa
 type feed struct {
 	h          *Handlers
 	app        *wire.Application
+	renames    entity.Renames // as of the start of the feed
 	queries    []collectionQuery
 	multiQuery bool       // true if each change is labeled with the index of its query
 	internal   bool       // true if the server itself is the subscriber, so no authorization is needed
@@ -191,9 +192,13 @@ func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 			return nil, fault.New(fault.IllegalArgument, "parameter %q is not supported for live queries", name)
 		}
 	}
+	renames, err := h.Data.NewCall(req).Renames()
+	if err != nil {
+		return nil, err
+	}
 	user, _ := req.User()
 	f := &feed{
-		h: h, app: req.App, address: req.Address(), principal: req.Principal, viewer: visible.ViewerOf(user, &req.Access),
+		h: h, app: req.App, renames: renames, address: req.Address(), principal: req.Principal, viewer: visible.ViewerOf(user, &req.Access),
 		credentials: directory.Credentials{
 			AccessToken: req.Query("access_token"), Authorization: req.Header("Authorization"), ClientID: req.Query("client_id"), ClientSecret: req.Query("client_secret"),
 		},
@@ -205,7 +210,6 @@ func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 		f.parsed += auth.UnitBytes * key.Size
 	}
 	f.streaming = req.WantsEvents()
-	var err error
 	if segments := req.Segments(); len(segments) == 2 {
 		err = f.addOne(req, segments[0])
 	} else {
@@ -317,11 +321,13 @@ func (f *feed) inQuery(i int, err error) error {
 // add adds a query. If limits is not empty, the query is a window.
 func (f *feed) add(collection string, q *ql.Query, limits []string) error {
 	typ, err := f.h.types.Of(collection)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	typ = typ.In(f.renames)
+	switch {
 	case !entities.HasStoredForm(typ):
-		return fault.New(fault.IllegalArgument, "collection %q does not support live queries", typ.Collection)
+		return fault.New(fault.IllegalArgument, "collection %q does not support live queries%s", typ.Collection, typ.RenameHint())
 	case q.Direct != nil:
 		return fault.New(fault.IllegalArgument, "live queries must not list entities by name")
 	}

@@ -23,13 +23,13 @@ type Listener struct {
 
 // Listen returns a listener for the entities of a collection that match a condition. It returns the
 // same errors as the equivalent HTTP request. The caller must close the listener.
-func (h *Handlers) Listen(app *wire.Application, collection, condition string) (*Listener, error) {
+func (h *Handlers) Listen(app *wire.Application, renames entity.Renames, collection, condition string) (*Listener, error) {
 	q, err := entities.ParseStoredQuery(condition)
 	if err != nil {
 		return nil, err
 	}
 	q.Literal = true // A later change of the settings must not change the result.
-	f := &feed{h: h, app: app, internal: true, parsed: len(condition), viewer: query.Unrestricted, waiter: waiter{inbox: make(chan *message, 1)}}
+	f := &feed{h: h, app: app, renames: renames, internal: true, parsed: len(condition), viewer: query.Unrestricted, waiter: waiter{inbox: make(chan *message, 1)}}
 	f.principal = &auth.Principal{Kind: auth.AppClient, ID: app.ID, App: app.ID}
 	f.setClient(fairshare.ID(app.Organization), auth.Identity{})
 	return &Listener{f}, f.add(collection, q, nil)

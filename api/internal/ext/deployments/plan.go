@@ -159,7 +159,14 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 	if err := cmp.Or(c.InitializeApp(), p.park()); err != nil {
 		return nil, err
 	}
-	bundle, err := p.s.Functions.Plan(p.req.Context(), &c.App.Application, source)
+	renames, err := cluster.Renames(p.req.Context(), p.s.cluster, p.app)
+	if err != nil {
+		return nil, err
+	}
+	if p.config != nil {
+		renames |= p.config.Renames
+	}
+	bundle, err := p.s.Functions.Plan(p.req.Context(), &c.App.Application, source, renames)
 	if err != nil {
 		return nil, err
 	}

@@ -92,7 +92,7 @@ func (s *Service) Reserve(app *wire.Application, bytes int) (release func(), err
 // Plan validates a bundle, which is the JSON form of a [Source], and compares it with the active
 // one. It can outlast the timeout of a request, so the request must be parked, and must have called
 // [Service.Reserve].
-func (s *Service) Plan(ctx context.Context, app *wire.Application, source []byte) (*Plan, error) {
+func (s *Service) Plan(ctx context.Context, app *wire.Application, source []byte, renames entity.Renames) (*Plan, error) {
 	if err := s.checkEnabled(ctx, app); err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (s *Service) Plan(ctx context.Context, app *wire.Application, source []byte
 	}
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
-	manifest, err := s.loadManifest(ctx, app, sandbox.Bundle(in))
+	manifest, err := s.loadManifest(ctx, app, sandbox.Bundle(in), renames)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func (s *Service) newProgram(app *wire.Application, bundle func(context.Context)
 }
 
 // loadManifest validates a bundle and returns its manifest.
-func (s *Service) loadManifest(ctx context.Context, app *wire.Application, b sandbox.Bundle) (entity.Manifest, error) {
+func (s *Service) loadManifest(ctx context.Context, app *wire.Application, b sandbox.Bundle, renames entity.Renames) (entity.Manifest, error) {
 	program := s.newProgram(app, func(context.Context) (sandbox.Bundle, error) { return b, nil })
 	defer program.Close()
 	exports, err := s.listExports(ctx, app, program)
@@ -169,7 +169,7 @@ func (s *Service) loadManifest(ctx context.Context, app *wire.Application, b san
 		return entity.Manifest{}, errNoMemory()
 	}
 	defer s.engine.Release(app.Organization, size)
-	return s.parseManifest(ctx, exports)
+	return s.parseManifest(ctx, exports, renames)
 }
 
 // listExports loads a program and returns its unvalidated list of definitions.

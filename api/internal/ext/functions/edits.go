@@ -27,7 +27,7 @@ type edits struct {
 
 // parseEdits validates the options of a migration, and returns its [edits] as JSON, or "" if it has
 // a handler.
-func (s *Service) parseEdits(collection string, e *export) (string, error) {
+func (s *Service) parseEdits(collection string, renames entity.Renames, e *export) (string, error) {
 	options := maps.Clone(e.Options)
 	delete(options, "collection")
 	if !e.Declarative {
@@ -44,7 +44,7 @@ func (s *Service) parseEdits(collection string, e *export) (string, error) {
 	if n := max(len(in.Rename), len(in.Remove), len(in.Set)); n == 0 || n > maxEdits {
 		return "", invalid("a migration without a handler must rename, remove or set 1 to %d properties", maxEdits)
 	}
-	typ, err := s.parts.Data.Type(collection)
+	typ, err := s.parts.Data.Type(collection, renames)
 	if err != nil {
 		return "", err
 	}

@@ -235,7 +235,7 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 	if f == nil || f.Kind != entity.FunctionBefore {
 		return fmt.Errorf("deployment %d has no hook %s", d.number, call.Function)
 	}
-	typ, err := s.parts.Data.Type(call.Collection)
+	typ, err := s.parts.Data.Type(call.Collection, 0) // Only the name is needed.
 	if err != nil {
 		return err
 	}

@@ -183,7 +183,7 @@ func TestPanicOfAQueuedCallIsContained(t *testing.T) {
 }
 
 func TestLargeExportsAreNotDecoded(t *testing.T) {
-	_, err := new(Service).parseManifest(t.Context(), "["+strings.Repeat("0,", maxExportsBytes/2)+"0]")
+	_, err := new(Service).parseManifest(t.Context(), "["+strings.Repeat("0,", maxExportsBytes/2)+"0]", 0)
 	if err == nil || !strings.Contains(err.Error(), "at most") {
 		t.Errorf("got %v, want an error about the size", err)
 	}

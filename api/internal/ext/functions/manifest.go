@@ -51,7 +51,7 @@ type export struct {
 }
 
 // parseManifest validates the exports that a bundle reported.
-func (s *Service) parseManifest(ctx context.Context, text string) (m entity.Manifest, err error) {
+func (s *Service) parseManifest(ctx context.Context, text string, renames entity.Renames) (m entity.Manifest, err error) {
 	if len(text) > maxExportsBytes {
 		return m, invalid("the definitions of a bundle's functions must be at most %d bytes long", maxExportsBytes)
 	}
@@ -63,7 +63,7 @@ func (s *Service) parseManifest(ctx context.Context, text string) (m entity.Mani
 		return m, invalid("a bundle must export 1 to %d functions (got %d)", entity.MaxFunctions, len(exports))
 	}
 	for i := range exports {
-		f, err := s.parseExport(ctx, &exports[i])
+		f, err := s.parseExport(ctx, &exports[i], renames)
 		if problem := fault.ClientError(err); problem != nil {
 			return m, invalid("function %.128q: %s", exports[i].Name, problem.Message)
 		} else if err != nil {
@@ -82,7 +82,7 @@ func (s *Service) parseManifest(ctx context.Context, text string) (m entity.Mani
 	return m, checkPaths(&m)
 }
 
-func (s *Service) parseExport(ctx context.Context, e *export) (f entity.Function, err error) {
+func (s *Service) parseExport(ctx context.Context, e *export, renames entity.Renames) (f entity.Function, err error) {
 	kind := slices.Index(kindNames, e.Kind)
 	switch {
 	case !validName.MatchString(e.Name) || e.Name == "default":
@@ -112,10 +112,10 @@ func (s *Service) parseExport(ctx context.Context, e *export) (f entity.Function
 		}
 	}
 	if slices.Contains(kindOptions[f.Kind], "collection") {
-		f.Collection, err = s.parseCollection(f.Kind, e.Options["collection"])
+		f.Collection, err = s.parseCollection(f.Kind, e.Options["collection"], renames)
 	}
 	if err == nil && isMigration(&f) {
-		f.Args, err = s.parseEdits(f.Collection, e)
+		f.Args, err = s.parseEdits(f.Collection, renames, e)
 	}
 	return f, err
 }
@@ -146,7 +146,7 @@ func (s *Service) parseArgs(ctx context.Context, value []byte) (string, error) {
 }
 
 // parseCollection returns the canonical name of the collection that a function declares.
-func (s *Service) parseCollection(kind entity.FunctionKind, value []byte) (string, error) {
+func (s *Service) parseCollection(kind entity.FunctionKind, value []byte, renames entity.Renames) (string, error) {
 	var name string
 	if json.Unmarshal(value, &name) != nil {
 		if kind == entity.FunctionMigration {
@@ -154,16 +154,16 @@ func (s *Service) parseCollection(kind entity.FunctionKind, value []byte) (strin
 		}
 		return "", invalid("the first argument must be the name of a collection")
 	}
-	typ, err := s.parts.Data.Type(name)
+	typ, err := s.parts.Data.Type(name, renames)
 	switch {
 	case err != nil:
 		return "", err
-	case kind == entity.FunctionBefore && !schema.IsData(typ.Collection) && typ.Grantee != schema.User:
-		return "", invalid("built-in collection %s cannot have a hook", typ.Collection)
-	case kind == entity.FunctionMigration && !schema.IsData(typ.Collection) && typ.Grantee != schema.User:
-		return "", invalid("built-in collection %s cannot have a migration", typ.Collection)
+	case kind == entity.FunctionBefore && !schema.IsData(typ.Collection, renames) && typ.Grantee != schema.User:
+		return "", invalid("built-in collection %s cannot have a hook%s", typ.Collection, typ.RenameHint())
+	case kind == entity.FunctionMigration && !schema.IsData(typ.Collection, renames) && typ.Grantee != schema.User:
+		return "", invalid("built-in collection %s cannot have a migration%s", typ.Collection, typ.RenameHint())
 	case !entities.HasStoredForm(typ):
-		return "", invalid("collection %s has no change feed, so it cannot have a trigger", typ.Collection)
+		return "", invalid("collection %s has no change feed, so it cannot have a trigger%s", typ.Collection, typ.RenameHint())
 	}
 	return typ.Collection, nil
 }

@@ -101,7 +101,11 @@ func (m *Migrator) CountFinished() {
 // less than all if their results exceed maxBytes or a handler is slow, but never 0. It returns a
 // [*MigrationError] if a retry would not help.
 func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity.Entity, maxBytes int) (int, error) {
-	typ, err := m.s.parts.Data.Type(collection)
+	typ, err := schema.Of(collection)
+	if err != nil {
+		return 0, err
+	}
+	typ = typ.AsData()
 	for i := 0; i < len(m.migrations) && err == nil; i++ {
 		f := &m.migrations[i]
 		if f.Collection != collection {

@@ -230,7 +230,7 @@ func (s *Service) callArgs(call *entity.Call, f *entity.Function) ([]byte, error
 		}
 		return call.Args, nil
 	}
-	typ, err := s.parts.Data.Type(f.Collection)
+	typ, err := s.parts.Data.Type(f.Collection, 0) // Only the name is needed.
 	if err != nil {
 		return nil, err
 	}

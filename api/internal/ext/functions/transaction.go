@@ -164,7 +164,7 @@ func onCollection(fixed string, op func(*transaction, context.Context, *collecti
 }
 
 func (tx *transaction) collection(name string) (*collection, error) {
-	typ, err := tx.run.s.parts.Data.Type(name)
+	typ, err := tx.data.Type(name)
 	if err != nil {
 		return nil, err
 	}

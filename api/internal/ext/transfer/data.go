@@ -122,7 +122,7 @@ const minChunkBytes = 4 << 10
 // propose next, or nil if there is none. It is idempotent. Uploads to the object store use
 // uploadCtx instead of ctx.
 func (h *Handlers) importChunk(ctx, uploadCtx context.Context, app App, d *transfer.Data, o *options) (*command.ImportData, error) {
-	typ, err := supportedType(d.Collection)
+	typ, err := supportedType(d.Collection, o.renames)
 	if err != nil {
 		return nil, err
 	}

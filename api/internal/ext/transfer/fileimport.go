@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/background"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
@@ -70,12 +71,16 @@ var sideEffectCollections = []string{"events", "activities", "notifications", "n
 // StartFileImport creates a job that imports each row of a file as a new entity. The job waits
 // until the file has been sent with [Handlers.Upload].
 func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body jsontext.Value, app *wire.Application) (JobStatus, error) {
-	typ, err := supportedType(text(body, "collection"))
+	renames, err := cluster.Renames(ctx, h.cluster, app.Number)
 	if err != nil {
 		return JobStatus{}, err
 	}
-	if slices.Contains(sideEffectCollections, typ.Collection) {
-		return JobStatus{}, fault.New(fault.IllegalArgument, "%s cannot be imported from a file; post them through the API instead", typ.Collection)
+	typ, err := supportedType(text(body, "collection"), renames)
+	if err != nil {
+		return JobStatus{}, err
+	}
+	if slices.Contains(sideEffectCollections, typ.BuiltInName()) {
+		return JobStatus{}, fault.New(fault.IllegalArgument, "%s cannot be imported from a file; post them through the API instead%s", typ.Collection, typ.RenameHint())
 	}
 	format, err := parseFormat(body)
 	if err != nil {
@@ -205,7 +210,11 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		if body.Format == rows.CSV && !body.Survey.Done {
 			return background.Step{Done: task.Done}, body.Survey.Advance(f, body.Dialect, surveyBytes)
 		}
-		typ, err := supportedType(body.Collection)
+		renames, err := f.view.Renames(f.app)
+		if err != nil {
+			return s, err
+		}
+		typ, err := supportedType(body.Collection, renames)
 		if err != nil {
 			return s, err
 		}

@@ -47,6 +47,9 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	im.o = options{
 		part: transfer.Part(req.Query("part")), replace: req.Query("replace") == "true", credentials: credentials, now: req.Time().UnixMilli(),
 	}
+	if im.o.renames, err = cluster.Renames(req.Context(), h.cluster, app.Number); err != nil {
+		return nil, err
+	}
 	h.installCallbacks(req.Context(), im.app, &im.o)
 	if im.o.part != transfer.Entities && im.o.part != transfer.Edges {
 		return nil, fault.New(fault.IllegalArgument, "parameter \"part\" must be entities or edges (got %.40q)", im.o.part)

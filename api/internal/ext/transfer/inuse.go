@@ -50,8 +50,8 @@ func readCollectionState(v *storage.View, app entity.AppID, name string) (state 
 		return state, err
 	}
 	// Clearing the settings resets Declared, but keeps the rules, the schema and the model.
-	own := export.Settings(&stored)
-	hasOwnSettings := own != nil && (stored.Declared || len(differingSettings(own, export.Settings(&initial))) > 0)
+	own := export.Settings(name, &stored)
+	hasOwnSettings := own != nil && (stored.Declared || len(differingSettings(own, export.Settings(name, &initial))) > 0)
 	a, _, err := tables.AppModel.In(app).Get(v)
 	return collectionState{settings: stored, hasEntities: c.Count > 0, hasOwnSettings: hasOwnSettings, revision: a.Revision}, err
 }
@@ -83,7 +83,7 @@ func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, im
 	if typ.Grantee == schema.Role { // Even a new application has roles.
 		c.hasEntities = keeps
 	}
-	current, reason := export.Settings(&c.settings), "is in use and keeps its settings"
+	current, reason := export.Settings(typ.Collection, &c.settings), "is in use and keeps its settings"
 	switch {
 	case p.o.keepsCollection(&c):
 	case c.isUnused() && owned && c.settings.HasRules() && p.lacksRules(imported, keeps):

@@ -72,7 +72,7 @@ func readPreamble(body []byte) (p preamble) {
 				p.migrations = line.Application.Migrations
 			}
 		case line.Kind == transfer.KindCollection:
-			if typ, err := supportedType(line.Collection.Name); err == nil {
+			if typ, err := supportedType(line.Collection.Name, 0); err == nil {
 				p.collections = append(p.collections, typ.Collection)
 			}
 		default:

@@ -1,6 +1,8 @@
 package transfer
 
 import (
+	"cmp"
+
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/model"
@@ -49,6 +51,52 @@ func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) 
 	return err
 }
 
+// declareRenames applies the renames that a collection's imported settings declare or that its
+// references need. They precede the settings, because they determine the collection's defaults.
+func (p *planner) declareRenames(b *batch, name string, s *transfer.Settings) error {
+	text := cmp.Or(s, &transfer.Settings{}).Model
+	declared := schema.DeclaredRename(name, text)
+	typ, err := supportedType(name, p.o.renames|declared)
+	if err != nil {
+		return err
+	}
+	if p.o.export != nil && typ.IsRenamed() && declared == 0 {
+		return fault.New(fault.PreconditionFailed, "its setting builtIn differs from that of the application; import the file into a new application")
+	}
+	m, _, err := typ.ParseModel(text)
+	if err != nil {
+		return err
+	}
+	var names []string
+	if declared != 0 {
+		names = append(names, typ.Collection)
+	}
+	for _, r := range m.References {
+		if p.o.export != nil && entity.IsBuiltIn(r.Collection) {
+			names = append(names, r.Collection)
+		}
+	}
+	for _, name := range names {
+		if entity.RenameOf(name)&^p.o.renames == 0 {
+			continue
+		}
+		if b.op != nil {
+			return errFull
+		}
+		change := command.CollectionChange{Settings: command.PutSettings{Collection: name, Task: entity.NewID()}, Model: entity.Model{Renamed: true}}
+		t := p.o.target
+		_, err := t.h.do(t.ctx, t.app.Number, command.Configure{Restore: true, Collections: []command.CollectionChange{change}})
+		if fault.Is(err, fault.Conflict) { // The entities must not be imported into the built-in collection.
+			return fault.New(fault.PreconditionFailed, "%s", fault.ClientError(err).Message)
+		}
+		if err != nil {
+			return err
+		}
+		p.o.renames |= entity.RenameOf(name)
+	}
+	return nil
+}
+
 // unresolvedWarnings returns a warning for each rule of an application that cannot be evaluated.
 func unresolvedWarnings(v *storage.View, app entity.AppID) (warnings []string, err error) {
 	all, err := storage.Collections(v, app)
@@ -90,7 +138,7 @@ func (p *planner) addModel(b *batch, line *transfer.Line) error {
 		if (m.Name == "") != (m.Kind == "cascade") {
 			return fault.New(fault.IllegalArgument, "a sequence line must have a name, and a cascade line must not")
 		}
-		typ, err := supportedType(m.Collection)
+		typ, err := supportedType(m.Collection, p.o.renames)
 		if err != nil {
 			return err
 		}

@@ -54,8 +54,9 @@ type options struct {
 	credentials bool  // true if password hashes are imported
 	now         int64 // current time, in Unix milliseconds
 	// export is the header of the export that is being imported. It is nil for foreign data.
-	export *transfer.Header
-	target *restoreTarget
+	export  *transfer.Header
+	target  *restoreTarget
+	renames entity.Renames // those of the application, including the imported ones
 	// lastMigration is the result of [history.Latest] when the import started; see [checkNotMigrated].
 	lastMigration *int64
 	// adoptMigrations records the export's migrations, once. It is called after all collections have
@@ -332,11 +333,11 @@ func groupByID(name string) (entity.ID, error) {
 
 // supportedType returns the type of the named collection, or an error if this version does not
 // support the collection.
-func supportedType(name string) (*schema.Type, error) {
+func supportedType(name string, renames entity.Renames) (*schema.Type, error) {
 	if strings.ContainsRune(name, 0) { // Such a collection could not be addressed by any URL path.
 		return nil, fault.New(fault.IllegalArgument, "collection name must not contain a NUL character")
 	}
-	typ, err := schema.Of(name)
+	typ, err := schema.Lookup(name, renames)
 	if err == nil && !typ.Supported {
 		err = fault.New(fault.NotImplemented, "collection %s is not supported by this version", typ.Collection)
 	}
@@ -344,7 +345,7 @@ func supportedType(name string) (*schema.Type, error) {
 }
 
 func (p *planner) addEntity(b *batch, line *transfer.Line) error {
-	typ, err := supportedType(line.Entity.Collection)
+	typ, err := supportedType(line.Entity.Collection, p.o.renames)
 	if err != nil {
 		return err
 	}
@@ -548,10 +549,10 @@ const maxHash = 1 << 10
 func (p *planner) addEdge(b *batch, e *transfer.Edge, line uint64) error {
 	edge := command.ImportEdge{Verb: e.Verb, Line: line}
 	var err error
-	if edge.Source, err = refOf(&e.Source); err != nil {
+	if edge.Source, err = p.refOf(&e.Source); err != nil {
 		return err
 	}
-	if edge.Target, err = refOf(&e.Target); err != nil {
+	if edge.Target, err = p.refOf(&e.Target); err != nil {
 		return err
 	}
 	if e.Member {
@@ -572,11 +573,11 @@ func (p *planner) addEdge(b *batch, e *transfer.Edge, line uint64) error {
 }
 
 // refOf returns a reference to the source or target entity of an edge.
-func refOf(end *transfer.EdgeEnd) (command.Ref, error) {
+func (p *planner) refOf(end *transfer.EdgeEnd) (command.Ref, error) {
 	if end.Collection == "" {
 		return command.Ref{Any: true, Target: command.Target{ID: end.ID}}, nil
 	}
-	typ, err := schema.Of(end.Collection)
+	typ, err := schema.Lookup(end.Collection, p.o.renames)
 	if err != nil {
 		return command.Ref{}, err
 	}

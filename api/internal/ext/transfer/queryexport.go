@@ -67,7 +67,11 @@ type resultSet struct {
 }
 
 func (h *Handlers) newResultSet(view *storage.View, app entity.AppID, collection, text string) (*resultSet, error) {
-	typ, err := schema.Of(collection)
+	renames, err := view.Renames(app)
+	if err != nil {
+		return nil, err
+	}
+	typ, err := schema.Lookup(collection, renames)
 	if err != nil {
 		return nil, err
 	}

@@ -77,7 +77,10 @@ func isLocked(s *entity.Settings) bool {
 // addSettings adds a command that replaces all settings of a collection to b, unless the collection
 // keeps its settings. They must precede the collection's entities.
 func (p *planner) addSettings(b *batch, line *transfer.Line) error {
-	typ, err := supportedType(line.Collection.Name)
+	if err := p.declareRenames(b, line.Collection.Name, line.Collection.Settings); err != nil {
+		return err
+	}
+	typ, err := supportedType(line.Collection.Name, p.o.renames)
 	if err != nil {
 		return err
 	}
@@ -306,7 +309,7 @@ func (p *planner) lockUnprotected(b *batch) error {
 		return err
 	}
 	return p.o.target.lockOthers(b, "the restored access mode is owner", func(collection string, rules *entity.RowRules) (bool, error) {
-		if entity.IsBuiltIn(collection) || rules[entity.RuleRead].Tree != "" {
+		if p.o.renames.IsBuiltIn(collection) || rules[entity.RuleRead].Tree != "" {
 			return false, nil
 		}
 		if owned && *rules == (entity.RowRules{}) {

@@ -52,6 +52,7 @@ func HookPatch(collection string, v *command.HookVersion, replacement []byte) ([
 	if err != nil {
 		return nil, err
 	}
+	t = t.AsData()
 	numbers, complete := hookNumbers(v)
 	seen := *v
 	seen.Entity = numbers.ToJavaScript(v.Entity)

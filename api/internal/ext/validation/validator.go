@@ -434,7 +434,7 @@ func (v *Validator) ParseSchema(ctx context.Context, t *schema.Type, text json.R
 	case len(text) > entity.MaxSchema:
 		return nil, fault.New(fault.IllegalArgument, "schema must be at most %d bytes long (got %d)", entity.MaxSchema, len(text))
 	case t.Default && t.Grantee != schema.User:
-		return nil, fault.New(fault.IllegalArgument, "built-in collection %s cannot have a schema", t.Collection)
+		return nil, fault.New(fault.IllegalArgument, "built-in collection %s cannot have a schema%s", t.Collection, t.RenameHint())
 	}
 	var b bytes.Buffer
 	if err := json.Compact(&b, text); err != nil {

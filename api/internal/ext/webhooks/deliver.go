@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/background"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/ext/changes"
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fairshare"
@@ -74,7 +75,12 @@ func (s *Service) deliver(ctx context.Context, t *entity.Task, host background.H
 		return background.Step{Idle: true, NotBefore: now.Add(busyDelay)}, nil
 	}
 	defer s.delivering.Release(owner, 1)
-	listener, err := s.Feeds.Listen(app.Detached, h.Collection, h.Condition)
+	// The listener reads with the same freshness, so both share one read index.
+	renames, err := cluster.Renames(entity.WithFreshness(ctx, entity.Freshness{Since: now}), s.Cluster, app.Number)
+	if err != nil {
+		return background.Step{}, err
+	}
+	listener, err := s.Feeds.Listen(app.Detached, renames, h.Collection, h.Condition)
 	if err != nil {
 		return background.Step{}, err
 	}

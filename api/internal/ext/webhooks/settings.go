@@ -220,7 +220,11 @@ func (s *Service) apply(ctx context.Context, app *wire.Application, id entity.ID
 	default:
 		return nil
 	}
-	listener, err := s.listen(ctx, app, h.Collection, h.Condition, h.Collection != before.Collection || h.Condition != before.Condition)
+	renames, err := cluster.Renames(ctx, s.Cluster, app.Number)
+	if err != nil {
+		return err
+	}
+	listener, err := s.listen(ctx, app, renames, h.Collection, h.Condition, h.Collection != before.Collection || h.Condition != before.Condition)
 	if err != nil {
 		return err
 	}
@@ -321,7 +325,7 @@ func (s *Service) Remove(ctx context.Context, app *wire.Application, id string, 
 // Validate returns a client error unless c is valid for the stored webhook, which is nil if c
 // describes a new webhook. The name, URL, collection and condition in c must be set. Validate
 // changes nothing.
-func (s *Service) Validate(ctx context.Context, app *wire.Application, stored *Webhook, c Change) error {
+func (s *Service) Validate(ctx context.Context, app *wire.Application, renames entity.Renames, stored *Webhook, c Change) error {
 	if max(len(*c.Name), len(*c.URL), len(*c.Collection), len(*c.Condition)) > maxFieldBytes {
 		return fault.New(fault.IllegalArgument, "name, url, collection and ql must each be at most %d bytes long", maxFieldBytes)
 	}
@@ -337,7 +341,7 @@ func (s *Service) Validate(ctx context.Context, app *wire.Application, stored *W
 		}
 	}
 	isNew := stored == nil || stored.Collection != *c.Collection || stored.Condition != *c.Condition
-	listener, err := s.listen(ctx, app, *c.Collection, *c.Condition, isNew)
+	listener, err := s.listen(ctx, app, renames, *c.Collection, *c.Condition, isNew)
 	if err == nil {
 		listener.Close()
 	}
@@ -345,19 +349,19 @@ func (s *Service) Validate(ctx context.Context, app *wire.Application, stored *W
 }
 
 // listen returns a listener for a webhook. It checks only a new condition.
-func (s *Service) listen(ctx context.Context, app *wire.Application, collection, condition string, isNew bool) (*changes.Listener, error) {
+func (s *Service) listen(ctx context.Context, app *wire.Application, renames entity.Renames, collection, condition string, isNew bool) (*changes.Listener, error) {
 	if isNew {
-		if err := s.CheckCondition(ctx, app, collection, condition); err != nil {
+		if err := s.CheckCondition(ctx, app, renames, collection, condition); err != nil {
 			return nil, err
 		}
 	}
-	return s.Feeds.Listen(app, collection, condition)
+	return s.Feeds.Listen(app, renames, collection, condition)
 }
 
 // CheckCondition returns an error if a new webhook cannot have a condition.
-func (s *Service) CheckCondition(ctx context.Context, app *wire.Application, collection, condition string) error {
+func (s *Service) CheckCondition(ctx context.Context, app *wire.Application, renames entity.Renames, collection, condition string) error {
 	q, err := entities.ParseStrictQuery(condition)
-	typ, nameErr := schema.Of(collection)
+	typ, nameErr := schema.Lookup(collection, renames)
 	if err != nil || nameErr != nil { // Listen reports an invalid name.
 		return err
 	}

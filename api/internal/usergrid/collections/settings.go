@@ -168,6 +168,7 @@ func (h *Handlers) parseSettingsUpdate(c *entities.Call) (change command.Collect
 		return change, err
 	}
 	text = unwrapSettings(text)
+	c.Type = c.Type.In(schema.DeclaredRename(c.Type.Collection, text))
 	err = c.ReadLatest(func(v *storage.View) error {
 		groups, err := groupFinder(c, v)
 		if err == nil {
@@ -248,7 +249,7 @@ func completeRules(c *entities.Call, rules *entity.RowRules) ([]string, error) {
 		return []string{}, nil
 	}
 	owned, err := c.IsOwnerApplication()
-	return append([]string{}, schema.CompleteRules(c.Type.Collection, owned, rules)...), err
+	return append([]string{}, schema.CompleteRules(c.Type.Default, owned, rules)...), err
 }
 
 // droppedStampWarnings returns a warning for each property that the server would no longer assign
@@ -304,8 +305,8 @@ func settingsResponse(c *entities.Call, v *storage.View, owned bool) (*settingsO
 		return nil, err
 	}
 	status, err := statusOf(v, app, c.Type.Collection, col.ID, &s)
-	allRules := schema.FailsClosed(c.Type.Collection, owned, &s.Rules)
-	hasSettings := exists && !col.Dropped && (allRules || s.Declared || s.HasRules() || s.Schema != "")
+	allRules := schema.FailsClosed(c.Type.Default, owned, &s.Rules)
+	hasSettings := exists && !col.Dropped && (allRules || s.Model.Renamed || s.Declared || s.HasRules() || s.Schema != "")
 	if err != nil || !hasSettings && (status == nil || status.Deployment == 0) {
 		return nil, err
 	}
@@ -322,7 +323,7 @@ func settingsResponse(c *entities.Call, v *storage.View, owned bool) (*settingsO
 	result := settingsObject{
 		LastUpdated: s.Updated, LastUpdateBy: s.UpdatedBy, LastReindexed: s.Reindexed,
 		Fields: fields, QueueIndex: s.QueueIndex, IndexConsistency: s.IndexConsistency,
-		Rules: rules, Stamp: json.RawMessage(s.Stamp), Schema: json.RawMessage(s.Schema), Model: schema.FormatModel(&s.Model), Status: status,
+		Rules: rules, Stamp: json.RawMessage(s.Stamp), Schema: json.RawMessage(s.Schema), Model: schema.FormatModel(c.Type.Collection, &s.Model), Status: status,
 	}
 	for i := range s.Plan.Composites {
 		result.Indexes = append(result.Indexes, describeIndex(&s, &col, &s.Plan.Composites[i]))

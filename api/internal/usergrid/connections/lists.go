@@ -28,7 +28,7 @@ func listOf(kind *entities.Kind, word string) *entities.List {
 // which must be a UUID or a query.
 func parseListStep(c *entities.Call, r *relation, list *entities.List, segments []string) (rest []string, err error) {
 	r.list, r.displayPath, r.itemPath, r.typed = list, list.Word, list.Word, list.Word == list.Collection
-	if r.typ, err = c.TypeNamed(list.Collection); err != nil || len(segments) == 0 {
+	if r.typ, err = c.BuiltInType(list.Collection); err != nil || len(segments) == 0 {
 		return nil, err
 	}
 	if len(segments) == 1 && segments[0] == "indexes" {

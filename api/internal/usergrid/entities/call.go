@@ -63,7 +63,42 @@ func (c *Call) derive(typ *schema.Type, req *wire.Request, segments []string, pa
 }
 
 // TypeNamed returns the type of the collection with the given singular or plural name.
-func (c *Call) TypeNamed(name string) (*schema.Type, error) { return c.h.types.Of(name) }
+func (c *Call) TypeNamed(name string) (*schema.Type, error) {
+	typ, err := c.h.types.Of(name)
+	if err != nil || entity.RenameOf(typ.Collection) == 0 {
+		return typ, err
+	}
+	renames, err := c.Renames()
+	return typ.In(renames), err
+}
+
+// BuiltInType returns the built-in type whose collection has the given name in Usergrid.
+func (c *Call) BuiltInType(name string) (*schema.Type, error) {
+	if entity.RenameOf(name) == 0 {
+		return schema.Default(name), nil
+	}
+	renames, err := c.Renames()
+	return schema.Default(name).Moved(renames), err
+}
+
+// Renames returns the application's renames. For a caller with full access, they are read on first
+// use, because most of that caller's writes need no read.
+func (c *Call) Renames() (renames entity.Renames, err error) {
+	if renames, known := c.Req.Access.Renames(); known {
+		return renames, nil
+	}
+	if c.renames != nil {
+		return *c.renames, nil
+	}
+	err = c.Read(func(v *storage.View) (err error) {
+		renames, err = v.Renames(c.Req.App.Number)
+		return err
+	})
+	if err == nil {
+		c.renames = &renames
+	}
+	return renames, err
+}
 
 // KindOf returns the [Kind] that defines the behavior of entities of the given type. The result is
 // never nil, and must not be modified.
@@ -90,7 +125,8 @@ type requestState struct {
 	sentPatch     *document.Document // argument of SetSentPatch
 	authorizedGet bool               // whether the request is a GET whose path the caller has permission for
 
-	ownerMode *bool // cached result of IsOwnerApplication
+	ownerMode *bool           // cached result of IsOwnerApplication
+	renames   *entity.Renames // cached result of Renames
 
 	direct *storage.View // view of a [Direct]; if it is set, path segments are literal names
 	// directCtx is the context of the queries of a call without an HTTP request. Unlike the context

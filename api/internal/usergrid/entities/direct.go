@@ -53,15 +53,34 @@ func (h *Handlers) ListCall(ctx context.Context, app *wire.Application, p *auth.
 }
 
 // Type returns the type of the collection with the given singular or plural name.
-func (h *Handlers) Type(name string) (*schema.Type, error) {
+func (h *Handlers) Type(name string, renames entity.Renames) (*schema.Type, error) {
 	if schema.IsCommand(name) || strings.HasPrefix(strings.ToLower(name), "_function") && len(name) <= len("_functions") || strings.ContainsAny(name, ";/") {
 		return nil, fault.New(fault.IllegalArgument, "%.100q is not a valid collection name", name)
 	}
-	typ, err := h.types.Of(h.canonical([]string{name})[0])
-	if err == nil && !h.offered(typ) {
-		err = fault.New(fault.IllegalArgument, "collection %s is not supported", typ.Collection)
+	if kind := h.aliased(name); kind != nil {
+		name = renames.NameOf(kind.Collection)
 	}
-	return typ, err
+	typ, err := h.types.Of(name)
+	if err != nil {
+		return nil, err
+	}
+	if !h.offered(typ) {
+		return nil, fault.New(fault.IllegalArgument, "collection %s is not supported", typ.Collection)
+	}
+	return typ.In(renames), nil
+}
+
+// Type is like [Handlers.Type] for the application of d.
+func (d Direct) Type(name string) (*schema.Type, error) {
+	typ, err := d.call.h.Type(name, 0)
+	if err != nil || entity.RenameOf(typ.Collection) == 0 {
+		return typ, err
+	}
+	renames, err := d.call.Renames()
+	if err != nil {
+		return nil, err
+	}
+	return d.call.h.Type(name, renames)
 }
 
 // Call returns a call for a collection and the names that follow it in a path.
@@ -76,7 +95,7 @@ func (d Direct) Call(typ *schema.Type, method string, names ...string) *Call {
 func (d Direct) Build(typ *schema.Type, op *Operation) (command.Op, error) {
 	c := d.Call(typ, op.Method, op.Segments...)
 	if !isBatchable(c) {
-		return nil, fault.New(fault.IllegalArgument, "a mutation cannot make this change to the built-in collection %s; use an action", typ.Collection)
+		return nil, fault.New(fault.IllegalArgument, "a mutation cannot make this change to the built-in collection %s; use an action%s", typ.Collection, typ.RenameHint())
 	}
 	p, _, err := prepareOperation(c, op)
 	if len(c.extraOps) > 0 {

@@ -36,7 +36,7 @@ const (
 // representation of the others depends on the time or on the caller, so they support neither live
 // queries nor expand.
 func HasStoredForm(typ *schema.Type) bool {
-	return typ.Supported && !slices.Contains([]string{"roles", "events", "notifications", "notifiers", "receipts"}, typ.Collection)
+	return typ.Supported && !slices.Contains([]string{"roles", "events", "notifications", "notifiers", "receipts"}, typ.BuiltInName())
 }
 
 // expander loads and encodes the related entities of one response.
@@ -139,7 +139,7 @@ func (x *expander) targetOf(step *expandStep, source *schema.Type) (*schema.Type
 	}
 	typ, err := x.c.TypeNamed(name)
 	if err == nil && !HasStoredForm(typ) {
-		err = errExpand("collection %s cannot be expanded", typ.Collection)
+		err = errExpand("collection %s cannot be expanded%s", typ.Collection, typ.RenameHint())
 	}
 	if err == nil {
 		err = x.recordCollection(typ)

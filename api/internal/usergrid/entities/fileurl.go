@@ -1,6 +1,7 @@
 package entities
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
@@ -14,7 +15,7 @@ import (
 const FileWord = "_file"
 
 // cutFileURL splits a file URL into the path of the entity and the optional file name.
-func (h *Handlers) cutFileURL(segments []string) (path []string, name string, ok bool) {
+func (c *Call) cutFileURL(segments []string) (path []string, name string, ok bool) {
 	if len(segments) < 3 {
 		return nil, "", false
 	}
@@ -23,7 +24,7 @@ func (h *Handlers) cutFileURL(segments []string) (path []string, name string, ok
 		return nil, "", false
 	}
 	if at > 2 { // Only some collections have names that span several segments.
-		if typ, err := h.types.Of(h.canonical(segments[:1])[0]); err != nil || h.kindOf(typ).Paths == nil {
+		if typ, err := c.TypeNamed(segments[0]); err != nil || cmp.Or(c.h.aliased(segments[0]), c.h.kindOf(typ)).Paths == nil {
 			return nil, "", false
 		}
 	}
@@ -36,7 +37,7 @@ func (h *Handlers) cutFileURL(segments []string) (path []string, name string, ok
 // serveFileURL handles a file URL. The call's path becomes the path of the entity, so that
 // permissions apply exactly as they do to a request for the entity.
 func serveFileURL(c *Call, path []string, name string) (*wire.Response, error) {
-	if err := parsePath(c, c.h.canonical(path)); err != nil {
+	if err := parsePath(c, path); err != nil {
 		return nil, err
 	}
 	if c.Req.Method() != "GET" {

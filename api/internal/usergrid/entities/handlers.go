@@ -93,16 +93,17 @@ func (h *Handlers) Handle(req *wire.Request) (*wire.Response, error) {
 		}
 		return serveCommand(c)
 	}
-	if path, name, ok := h.cutFileURL(segments); ok {
+	if path, name, ok := c.cutFileURL(segments); ok {
 		return serveFileURL(c, path, name)
 	}
 	if err := findCollection(c); err != nil {
 		return nil, err
 	}
-	if err := parsePath(c, h.canonical(req.Segments())); err != nil {
+	if err := parsePath(c, req.Segments()); err != nil {
 		return nil, err
 	}
 	cutData(c)
+	req.Renamed = c.Type.IsRenamed()
 	req.Audit.Action = auditAction(c)
 	resp, err := serve(c)
 	if err != nil && req.Audit.Action != "" {

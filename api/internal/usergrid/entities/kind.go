@@ -113,7 +113,7 @@ func (h *Handlers) Kinds() []*Kind { return h.order }
 // kindOf returns the kind of type t. It returns defaultKind if t is nil or has no registered kind.
 func (h *Handlers) kindOf(t *schema.Type) *Kind {
 	if t != nil {
-		if k := h.kinds[t.Collection]; k != nil {
+		if k := h.kinds[t.BuiltInName()]; k != nil {
 			return k
 		}
 	}
@@ -146,5 +146,5 @@ type Posting struct {
 // offered reports whether this server supports a type. A built-in type is supported only if a kind
 // is registered for it.
 func (h *Handlers) offered(t *schema.Type) bool {
-	return t.Supported && (!t.Default || h.kinds[t.Collection] != nil)
+	return t.Supported && (!t.Default || h.kinds[t.BuiltInName()] != nil)
 }

@@ -78,7 +78,7 @@ func (c *Call) TypeOf(v *storage.View, id entity.CollectionID) (*schema.Type, er
 	if err != nil || !ok {
 		return nil, err
 	}
-	return c.h.types.Of(name)
+	return c.TypeNamed(name)
 }
 
 // WritePage adds the result of a query on the call's collection to a response. If memory is low, it
@@ -110,5 +110,5 @@ func AnyInnerSource(name string) (query.Collection, bool, error) {
 	if err != nil {
 		return query.Collection{}, false, err
 	}
-	return SourceOf(0, typ), true, nil
+	return SourceOf(0, typ.AsData()), true, nil
 }

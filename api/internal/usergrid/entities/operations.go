@@ -53,7 +53,7 @@ func (o *Operations) Add(op *Operation) (created entity.ID, err error) {
 	if len(op.Segments) == 0 || schema.IsCommand(op.Segments[0]) {
 		return created, invalidOperationError()
 	}
-	if err := parsePath(c, c.h.canonical(op.Segments)); err != nil {
+	if err := parsePath(c, op.Segments); err != nil {
 		return created, err
 	}
 	if !isBatchable(c) {
@@ -289,7 +289,7 @@ func connectOperation(c *Call) (command.Op, error) {
 	if !c.isPlainSegment(verb) || !c.h.parts.Connections.IsCustomVerb(c, verb) {
 		return nil, fault.New(fault.IllegalArgument, "%.100s is not a valid connection verb for a batch operation", c.Segments()[2])
 	}
-	typ, err := c.h.types.Of(c.Segments()[3])
+	typ, err := c.TypeNamed(c.Segments()[3])
 	if err != nil {
 		return nil, err
 	}

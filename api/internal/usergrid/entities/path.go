@@ -82,8 +82,11 @@ type resource struct {
 
 // parsePath sets the collection and path of a new Call from a non-empty list of segments.
 func parsePath(c *Call, segments []string) (err error) {
+	if segments, err = c.canonical(segments); err != nil {
+		return err
+	}
 	first, params := CutParams(segments[0])
-	if c.Type, err = c.h.types.Of(first); err != nil {
+	if c.Type, err = c.TypeNamed(first); err != nil {
 		if denied := c.Req.Access.Check(auth.OpOf(c.Req.Method()), segments); denied != nil {
 			return denied
 		}
@@ -199,18 +202,28 @@ func resolveEntityPath(c *Call) error {
 // canonical returns segments with a collection's alias replaced by the collection's name. An alias
 // is recognized in the first segment, and in the last segment if the path has at least three
 // segments.
-func (h *Handlers) canonical(segments []string) []string {
-	last := len(segments) - 1
+func (c *Call) canonical(segments []string) ([]string, error) {
+	at, kind := 0, c.h.aliased(segments[0])
+	if last := len(segments) - 1; kind == nil && last > 1 {
+		at, kind = last, c.h.aliased(segments[last])
+	}
+	if kind == nil {
+		return segments, nil
+	}
+	typ, err := c.BuiltInType(kind.Collection)
+	segments = slices.Clone(segments)
+	segments[at] = typ.Collection
+	return segments, err
+}
+
+// aliased returns the kind that has the given alias, or nil.
+func (h *Handlers) aliased(segment string) *Kind {
 	for _, k := range h.order {
-		switch {
-		case k.Alias == "":
-		case strings.EqualFold(segments[0], k.Alias):
-			return append([]string{k.Collection}, segments[1:]...)
-		case last > 1 && strings.EqualFold(segments[last], k.Alias):
-			return append(append([]string(nil), segments[:last]...), k.Collection)
+		if k.Alias != "" && strings.EqualFold(segment, k.Alias) {
+			return k
 		}
 	}
-	return segments
+	return nil
 }
 
 // findCollection handles a path that starts with an entity's UUID instead of a collection name,
@@ -236,20 +249,20 @@ func findCollection(c *Call) error {
 		return nil
 	}
 	for _, name := range candidates {
-		typ, err := c.h.types.Of(name)
+		typ, err := c.BuiltInType(name)
 		if err != nil {
 			return err
 		}
 		if _, found, err := c.ForType(typ).Lookup(&command.Target{ID: id}); err != nil {
 			return err
 		} else if found {
-			c.Req.SetSegments([]string{name, segments[0], last})
+			c.Req.SetSegments([]string{typ.Collection, segments[0], last})
 			return nil
 		}
 	}
 	// Authorize the request before returning not-found, so that an unauthorized caller cannot learn
 	// whether the entity exists.
-	typ, err := c.h.types.Of(candidates[0])
+	typ, err := c.BuiltInType(candidates[0])
 	if err != nil {
 		return err
 	}

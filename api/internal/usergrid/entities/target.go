@@ -165,7 +165,7 @@ func (c *Call) LocateRow(v *storage.View, typ *schema.Type, t *command.Target) (
 		if err != nil || !found {
 			return row, false, false, err
 		}
-		if typ, err = c.h.types.Of(name); err != nil {
+		if typ, err = c.TypeNamed(name); err != nil {
 			return row, false, false, err
 		}
 	}

@@ -120,7 +120,7 @@ func (h *Handlers) createApplication(c *route.Call) (*wire.Response, error) {
 	}
 	// Build the response without reading the application's data. A new application has no
 	// collections to list, and this node may not host a replica of the application.
-	rendered, err := directory.AppendApplicationEntity(nil, &c.App.Application, &c.App.Record, nil, true)
+	rendered, err := directory.AppendApplicationEntity(nil, &c.App.Application, &c.App.Record, nil, 0, true)
 	if err != nil {
 		return nil, err
 	}

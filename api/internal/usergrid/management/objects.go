@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // credentialsObject is the response body of the credentials endpoints.
@@ -19,8 +20,12 @@ type credentialsObject struct {
 // applicationEntity returns the JSON representation of an application.
 func applicationEntity(c *route.Call, a *directory.Application) (json.RawMessage, error) {
 	var collections []storage.Collection
+	var renames entity.Renames
 	err := c.Read(a.Number, func(v *storage.View) (err error) {
 		collections, err = storage.Collections(v, a.Number)
+		if err == nil {
+			renames, err = v.Renames(a.Number)
+		}
 		return err
 	})
 	if err != nil {
@@ -30,7 +35,7 @@ func applicationEntity(c *route.Call, a *directory.Application) (json.RawMessage
 	if err := c.Req.ReserveResponse(size); err != nil {
 		return nil, err
 	}
-	return directory.AppendApplicationEntity(make([]byte, 0, size), &a.Application, &a.Record, collections, true)
+	return directory.AppendApplicationEntity(make([]byte, 0, size), &a.Application, &a.Record, collections, renames, true)
 }
 
 func illegalArgument(format string, args ...any) error {

@@ -200,6 +200,12 @@ func (c *call) forCollection(collection string) *call {
 	return &call{c.ForType(schema.Default(collection)), c.Config, c.Recipients}
 }
 
+// forBuiltIn is like [call.forCollection] for a collection that the application may have renamed.
+func (c *call) forBuiltIn(collection string) (*call, error) {
+	typ, err := c.BuiltInType(collection)
+	return &call{c.ForType(typ), c.Config, c.Recipients}, err
+}
+
 // serveRecipientNotifications handles a path that names recipients and ends in /notifications.
 func (c *call) serveRecipientNotifications() (*wire.Response, bool, error) {
 	switch c.Req.Method() {

@@ -308,7 +308,11 @@ func (c *call) dropReceipts(id entity.ID, step entities.Step) error {
 		return err
 	}
 	step.Phase = entities.PhaseOwned
-	_, err = c.ProposeInternal(command.DeleteEntities{Collection: receiptCollection, IDs: ids}, step)
+	receipts, err := c.BuiltInType(receiptCollection)
+	if err != nil {
+		return err
+	}
+	_, err = c.ProposeInternal(command.DeleteEntities{Collection: receipts.Collection, IDs: ids}, step)
 	return err
 }
 

@@ -317,7 +317,10 @@ func anyOf(property string, ids []entity.ID) ql.Node {
 // the caller already knows that nothing can match, and listWhere responds with an empty list
 // without running the query.
 func (c *call) listWhere(v *storage.View, name, path string, cond ql.Node, none bool) (*wire.Response, error) {
-	of := c.forCollection(name)
+	of, err := c.forBuiltIn(name)
+	if err != nil {
+		return nil, err
+	}
 	queryReq, err := of.BuildQuery(&entities.Params{URLQuery: c.Req}, entities.DefaultLimit)
 	if err != nil {
 		return nil, err

@@ -235,7 +235,10 @@ func (c *call) notify(target []pathToken, path string) (*wire.Response, error) {
 	if err := c.validateQueries(target); err != nil {
 		return nil, err
 	}
-	of := c.forCollection(notificationCollection)
+	of, err := c.forBuiltIn(notificationCollection)
+	if err != nil {
+		return nil, err
+	}
 	bodies, err := of.notificationBodies()
 	if err != nil {
 		return nil, err

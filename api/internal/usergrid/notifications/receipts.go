@@ -17,7 +17,7 @@ import (
 // interceptReceipts rejects POST and PUT requests for receipts, which only the server may write.
 func (c *call) interceptReceipts() (*wire.Response, bool, error) {
 	_, rest, err := c.SelectFromPath()
-	if method := c.Req.Method(); err != nil || len(rest) > 0 || method != "POST" && method != "PUT" {
+	if method := c.Req.Method(); err != nil || len(rest) > 0 || c.Form() == entities.FormSubresource || method != "POST" && method != "PUT" {
 		return nil, false, err
 	}
 	return nil, true, fault.New(fault.UnsupportedAction, "receipts cannot be created or updated by clients")
@@ -108,7 +108,10 @@ const maxReceiptScan = 1000
 // notificationsWithReceipts lists the notifications that have receipts. It may return a short page
 // even if more results follow.
 func (c *call) notificationsWithReceipts(v *storage.View, path string) (*wire.Response, error) {
-	of := c.forCollection(notificationCollection)
+	of, err := c.forBuiltIn(notificationCollection)
+	if err != nil {
+		return nil, err
+	}
 	queryReq, err := of.BuildQuery(&entities.Params{URLQuery: c.Req}, entities.DefaultLimit)
 	if err != nil {
 		return nil, err

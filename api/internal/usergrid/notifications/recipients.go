@@ -454,7 +454,11 @@ func (r Recipients) Receipts(ctx context.Context, v *storage.View, app entity.Ap
 }
 
 func (r Recipients) receiptsBy(ctx context.Context, v *storage.View, app entity.AppID, cond ql.Node, limit int) ([]query.Row, error) {
-	typ := schema.Default(receiptCollection)
+	renames, err := v.Renames(app)
+	if err != nil {
+		return nil, err
+	}
+	typ := schema.Default(receiptCollection).Moved(renames)
 	col, ok, err := storage.ReadCollectionID(v, app, typ.Collection)
 	if err != nil || !ok {
 		return nil, err

@@ -290,7 +290,7 @@ func (r *reader) inspect(at importer.Location, e *transfer.Entity) {
 func (r *reader) recordName(e *transfer.Entity) {
 	t, err := schema.Of(e.Collection)
 	m, named := jsontext.Find(e.JSON, "name")
-	if err != nil || !named || jsontext.IsEmpty(m.Value) || !schema.IsData(t.Collection) || slices.Contains(r.spool.RepeatedNames, t.Collection) {
+	if err != nil || !named || jsontext.IsEmpty(m.Value) || !schema.IsData(t.Collection, 0) || slices.Contains(r.spool.RepeatedNames, t.Collection) {
 		return
 	}
 	name, isString := m.Text()

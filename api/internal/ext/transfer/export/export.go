@@ -221,19 +221,19 @@ func (e *exporter) collection(c *storage.Collection) error {
 	if err != nil {
 		return err
 	}
-	line.Settings = Settings(&s)
+	line.Settings = Settings(c.Name, &s)
 	e.w.Collection(line)
 	return e.w.Err()
 }
 
 // Settings returns the exported form of a collection's settings, or nil if it has none.
-func Settings(s *entity.Settings) *transfer.Settings {
+func Settings(collection string, s *entity.Settings) *transfer.Settings {
 	if !s.Declared && !s.HasRules() && s.Schema == "" && !needsModel(s) { // Clearing the settings resets only Declared.
 		return nil
 	}
 	exported := transfer.SettingsOf(s)
 	if needsModel(s) {
-		exported.Model = transfer.MustMarshal(schema.FormatModel(&s.Model))
+		exported.Model = transfer.MustMarshal(schema.FormatModel(collection, &s.Model))
 	}
 	return exported
 }

@@ -13,7 +13,7 @@ const maxActivitiesPerLine = 500
 // feeds writes the activity feeds of groups and users, preserving the order of each feed. It skips
 // deleted activities that have not yet been removed from the feeds.
 func (e *exporter) feeds() error {
-	activities, _, err := storage.ReadCollectionID(e.view, e.App, "activities")
+	activities, _, err := storage.ReadBuiltInID(e.view, e.App, "activities")
 	if err != nil {
 		return err
 	}

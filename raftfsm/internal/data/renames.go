@@ -1,0 +1,104 @@
+package data
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// renameBuiltIn adds the rename that a change declares, if any, to the application's
+// [entity.Renames]. Both collections then exist and have their initial settings.
+func renameBuiltIn(tx *Tx, change *command.CollectionChange) error {
+	name, added := strings.TrimPrefix(change.Settings.Collection, "_"), change.Model.Renames(change.Settings.Collection)
+	a, err := appModel(tx)
+	switch {
+	case err != nil:
+		return err
+	case a.Renames.Affects(change.Settings.Collection) && added == 0:
+		return errRenamed(name)
+	case added&^a.Renames == 0:
+		return nil
+	}
+	if err := cmp.Or(checkRenameable(tx, name), tx.Charge(2*txn.PriceNewCollection)); err != nil {
+		return err
+	}
+	a.Renames |= added
+	putAppModel(tx, &a)
+	tx.TouchGrants() // The permission ${data} now matches other paths.
+	var next entity.Seq
+	for _, name := range []string{name, a.Renames.NameOf(name)} {
+		c, err := Open(tx, name, nil)
+		if err == nil && c.Live() {
+			err = c.Drop()
+		}
+		if err != nil {
+			return err
+		}
+		// Tasks may still refer to deleted activities and notifications by their numbers.
+		next = max(next, c.Next)
+		c.Next, c.Settings.Unique = next, nil
+		if err := cmp.Or(c.Prepare(nil), c.Register()); err != nil {
+			return err
+		}
+		tx.Notify(c.ID)
+	}
+	return nil
+}
+
+// checkRenameable rejects a rename that would hide entities or discard their protection.
+func checkRenameable(tx *Tx, name string) error {
+	c, err := tx.Peek(name)
+	target, targetErr := tx.Peek("_" + name)
+	if err = cmp.Or(err, targetErr); err != nil {
+		return err
+	}
+	listed := false
+	if name == activities {
+		lower, _ := keys.ListedInRange(tx.Partition, tx.App, 0)
+		_, upper := keys.ListedInRange(tx.Partition, tx.App, math.MaxInt64)
+		err = tx.Batch.Scan(lower, upper, func(_, _ []byte) bool { listed = true; return false })
+	}
+	switch {
+	case err != nil:
+		return err
+	case c.Count > 0:
+		return command.Reject(fault.Conflict, "builtIn can be set to false only while the built-in collection %s is empty; delete its entities first", name)
+	case listed:
+		return command.Reject(fault.Conflict, "deleted activities are still being removed from feeds; retry later")
+	case c.Settings.HasRules():
+		return command.Reject(fault.Conflict, "the rules and the stamp of the built-in collection %s would not move to %s; set both to null first", name, target.Name)
+	case target.Live():
+		return command.Reject(fault.Conflict, "the built-in collection %s needs the name %s; drop that collection first", name, target.Name)
+	}
+	return nil
+}
+
+func errRenamed(name string) error {
+	return command.Reject(fault.Conflict, "the setting builtIn of collection %s changed during the request; retry", name)
+}
+
+// checkType rejects a write that was prepared before its collection was renamed. It recognizes the
+// rules of a data collection by their unique name.
+func checkType(c *catalog.Collection, rules *command.Rules) error {
+	if m := &c.Settings.Model; m.Renamed && m.IsBuiltIn(c.Name) == slices.Contains(rules.Unique, "name") {
+		return errRenamed(c.Name)
+	}
+	return nil
+}
+
+// openActivities opens the built-in collection of activities under its current name.
+func openActivities(tx *Tx) (*catalog.Collection, error) {
+	renames, err := tx.Batch.Renames(tx.App)
+	if err != nil {
+		return nil, err
+	}
+	return Open(tx, renames.NameOf(activities), nil)
+}
