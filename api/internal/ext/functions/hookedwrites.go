@@ -73,10 +73,14 @@ func (tx *transaction) runHook(ctx context.Context, c *collection, f *entity.Fun
 		return nil, err
 	}
 	defer func() { r.guest.Release(held) }()
+	var unassigned []entity.Sequence
+	if former == nil || c.unnumbered[v.ID] {
+		unassigned = c.settings.Model.Sequences
+	}
 	var result validation.HookResult
 	var cause error
 	if err := r.guest.Block(func() {
-		if result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v); cause == nil {
+		if result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v, unassigned); cause == nil {
 			if cause = r.guest.Charge(int64(len(result.Patch))); cause != nil {
 				result.Patch = nil
 			}

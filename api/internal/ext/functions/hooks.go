@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -45,11 +46,11 @@ type hookRunner struct {
 
 // run runs the hook f on one version. If it fails, cause is the original error and err is the error
 // for the client. If the deployment has been replaced, both are errReplaced. The caller must charge
-// for the patch before it waits for anything.
-func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion) (result validation.HookResult, cause, err error) {
+// for the patch before it waits for anything. unassigned lists the numbers that v has yet to get.
+func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion, unassigned []entity.Sequence) (result validation.HookResult, cause, err error) {
 	limits := &runtime{cpu: min(hookCPU, requestHookCPU-h.cpu), maxResult: command.MaxEntity + 64<<10, ops: []map[string]hostOp{callOps}}
 	defer h.release()
-	args, err := h.convert(ctx, len(v.Entity)+len(v.Former), func() ([]byte, error) { return hookArgs(typ, v) })
+	args, err := h.convert(ctx, len(v.Entity)+len(v.Former), func() ([]byte, error) { return hookArgs(typ, v, unassigned) })
 	if err != nil {
 		return result, err, err
 	}
@@ -183,7 +184,7 @@ func (h *hookRunner) convert(ctx context.Context, size int, f func() ([]byte, er
 }
 
 // hookArgs returns the two versions that a hook sees.
-func hookArgs(typ string, v *command.HookVersion) ([]byte, error) {
+func hookArgs(typ string, v *command.HookVersion, unassigned []entity.Sequence) ([]byte, error) {
 	next, former, err := validation.HookVersions(v)
 	if err != nil {
 		return nil, err
@@ -192,7 +193,7 @@ func hookArgs(typ string, v *command.HookVersion) ([]byte, error) {
 		if len(properties) == 0 {
 			return []byte("null")
 		}
-		return wire.AppendSystem(nil, &entity.Entity{ID: v.ID, Created: v.Created, Modified: v.Modified, JSON: properties}, typ)
+		return withUnassigned(wire.AppendSystem(nil, &entity.Entity{ID: v.ID, Created: v.Created, Modified: v.Modified, JSON: properties}, typ), unassigned)
 	}
 	return fmt.Appendf(nil, `{"entity":%s,"former":%s}`, render(next), render(former)), nil
 }
@@ -227,7 +228,7 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 	if err := h.identify(ctx, call.By); err != nil {
 		return err
 	}
-	d, err := h.deployment(ctx, call.Deployment)
+	d, sequences, err := h.deployment(ctx, call.Deployment, call.Collection)
 	if err != nil {
 		return err
 	}
@@ -240,7 +241,11 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 		return err
 	}
 	for i := range call.Versions {
-		result, _, err := h.runner.run(ctx, d, f, typ.Name, &call.Versions[i])
+		var unassigned []entity.Sequence
+		if len(call.Versions[i].Former) == 0 {
+			unassigned = sequences
+		}
+		result, _, err := h.runner.run(ctx, d, f, typ.Name, &call.Versions[i], unassigned)
 		if errors.Is(err, errReplaced) {
 			return validation.ErrDeploymentChanged
 		}
@@ -271,10 +276,18 @@ func (h *hookSession) identify(ctx context.Context, by command.Caller) error {
 	return nil
 }
 
-// deployment returns the deployment with the given number, which the leader has already applied.
-func (h *hookSession) deployment(ctx context.Context, number uint64) (d *deployed, err error) {
+// deployment returns the deployment with the given number, which the leader has already applied,
+// and the sequences of a collection.
+func (h *hookSession) deployment(ctx context.Context, number uint64, collection string) (d *deployed, sequences []entity.Sequence, err error) {
 	s := h.runner.s
-	read := func(v *storage.View) (err error) {
+	read := func(v *storage.View) error {
+		settings, err := rule.ViewSource(v, h.number).Settings(collection)
+		if err != nil {
+			return err
+		}
+		if settings != nil {
+			sequences = settings.Model.Sequences
+		}
 		d, err = s.programs.get(v, h.runner.app)
 		return err
 	}
@@ -285,5 +298,5 @@ func (h *hookSession) deployment(ctx context.Context, number uint64) (d *deploye
 	if err == nil && d.number != number {
 		err = validation.ErrDeploymentChanged
 	}
-	return d, err
+	return d, sequences, err
 }

@@ -353,15 +353,23 @@ func (c *collection) render(v *version) []byte {
 	return c.markUnassigned(wire.AppendSystem(nil, &v.Entity, c.Name), v.ID)
 }
 
-// markUnassigned returns the encoding of an entity unchanged, unless the entity still lacks its
-// sequence numbers. It then returns an array of the entity and their names, for "received" in
-// js/collection.js.
+// markUnassigned applies [withUnassigned] to an entity that the transaction has created.
 func (c *collection) markUnassigned(text []byte, id entity.ID) []byte {
 	if !c.unnumbered[id] {
 		return text
 	}
+	return withUnassigned(text, c.settings.Model.Sequences)
+}
+
+// withUnassigned returns the encoding of an entity unchanged, unless the entity still lacks
+// sequence numbers. It then returns an array of the entity and their names, for "unnumbered" in
+// js/entity.js.
+func withUnassigned(text []byte, sequences []entity.Sequence) []byte {
+	if len(sequences) == 0 {
+		return text
+	}
 	text = append([]byte{'['}, text...)
-	for _, q := range c.settings.Model.Sequences {
+	for _, q := range sequences {
 		text = jsontext.AppendString(append(text, ','), q.Property)
 	}
 	return append(text, ']')

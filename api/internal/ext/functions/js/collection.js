@@ -1,6 +1,6 @@
 // The collections of queries and mutations. The host enforces which operations a kind may use.
 import { encode, send } from 'trellis:core'
-import { toEntity } from 'trellis:entity'
+import { toEntity, unnumbered } from 'trellis:entity'
 import { Aggregate, Ql, Query, entityBody as checkedBody, ql } from 'trellis:sdk'
 
 const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata']
@@ -40,23 +40,10 @@ function expanded(value) {
 
 // Returns an entity from the host, which may be null.
 export function received(entity) {
-  if (Array.isArray(entity)) entity = unnumbered(...entity)
+  entity = unnumbered(entity)
   const steps = entity?.metadata?.expand
   if (steps) for (const name of Object.keys(steps)) steps[name] = expanded(steps[name])
   return toEntity(entity)
-}
-
-// Returns an entity that the run has created, on which reading a sequence number throws.
-function unnumbered(entity, ...names) {
-  for (const name of names)
-    Object.defineProperty(entity, name, {
-      get() {
-        throw new TypeError(
-          `Sequence number "${name}" is assigned when the mutation commits: read it in a trigger or a scheduled function`,
-        )
-      },
-    })
-  return entity
 }
 
 // Replaces the SDK's HTTP client. The path of a query is an object that identifies its source.

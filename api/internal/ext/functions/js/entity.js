@@ -12,7 +12,7 @@ const fold = (name) =>
 const trap = (operation) => (target, name) => {
   if (!(name in target) && typeof name === 'string' && name !== 'then' && name !== 'toJSON') {
     const matches = (key) => key.length === name.length && fold(key) === fold(name)
-    const spelling = Object.keys(target).find(matches)
+    const spelling = Object.getOwnPropertyNames(target).find(matches)
     if (spelling !== undefined) {
       target[name] = target[spelling]
       delete target[spelling]
@@ -53,11 +53,27 @@ const getOwn = trap((entity, name) => (Object.hasOwn(entity, name) ? entity[name
 // because only a missing name reaches the proxy.
 export const toBulkEntity = (properties) => Object.setPrototypeOf(properties, respelling)
 
+// The host sends an entity that still lacks sequence numbers as an array of the entity and their
+// names. Returns the entity, on which reading such a number throws.
+export function unnumbered(value) {
+  if (!Array.isArray(value)) return value
+  const [entity, ...names] = value
+  for (const name of names.filter((name) => !Object.hasOwn(entity, name)))
+    Object.defineProperty(entity, name, {
+      get() {
+        throw new TypeError(
+          `Sequence number "${name}" is assigned when the new entity is committed: read it in a trigger or a scheduled function`,
+        )
+      },
+    })
+  return entity
+}
+
 // Returns the argument of a hook or a trigger.
 export const toChange = (change) => ({
   ...change,
-  entity: toEntity(change.entity),
-  former: toEntity(change.former),
+  entity: toEntity(unnumbered(change.entity)),
+  former: toEntity(unnumbered(change.former)),
 })
 
 // Returns the arguments of a call, which can be any JSON value. An object ignores case like an
