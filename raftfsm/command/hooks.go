@@ -51,7 +51,7 @@ type HookVersion struct {
 	ID      entity.ID
 	Created int64
 	// Modified is the modification time of the stored version. For a new entity, it is the time that
-	// the entity will be stored with.
+	// the entity will be stored with. All writes of a command to one entity have the same value.
 	Modified int64
 	Former   []byte // stored properties; empty for a new entity
 	// Entity holds the new properties, including defaults and stamps, but not the sequence numbers

@@ -612,6 +612,9 @@ func upsert(tx *Tx, op *command.UpdateEntity, c *catalog.Collection) (txn.Result
 	if op.Create == nil {
 		return txn.Result{}, errNoSuchEntity(op.Rules.Collection)
 	}
+	if tx.validation.hooks.awaitsName(c, &op.Target) {
+		return txn.Result{}, errUnhooked
+	}
 	d := draftAt(tx, 0)
 	if err := checkNew(tx, d, c, &op.Rules, op.Create, c.Next); err != nil {
 		return txn.Result{}, err

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
@@ -36,15 +37,66 @@ type hookState struct {
 	verdicts map[[32]byte]*command.HookVerdict
 	skip     bool // whether the command is a Commit, whose function has already run the hooks
 
-	operation int               // number of operations dispatched so far
-	checks    int               // number of writes to hooked collections attempted so far
-	writers   map[entity.ID]int // operation that writes each entity
+	operation int // number of operations dispatched so far
+	checks    int // number of writes to hooked collections attempted so far
+	writers   map[entity.ID]*hookedEntity
 	replaced  map[entity.ID]replacement
 	account   entity.ID // user of the latest write that changed only account state
 
 	missing []command.Unhooked
-	bytes   int  // size of missing
-	full    bool // whether a version was omitted from missing because of its size
+	names   map[[2]string]bool // collection and case-folded name of each version that lacks a verdict
+	bytes   int                // size of missing
+	full    bool               // whether a version was omitted from missing because of its size
+}
+
+// hookedEntity tracks the writes of one command to an entity.
+type hookedEntity struct {
+	operation int // latest operation that writes the entity
+	repeats   int // number of such operations after the first
+	// modified is the [command.HookVersion.Modified] of the first write. The later writes reuse it,
+	// because the time of the command differs in each attempt.
+	modified int64
+	waiting  bool // whether a write lacks its verdict
+}
+
+// maxHookedWrites limits the writes of a command to one hooked entity, because each of them needs
+// another attempt.
+const maxHookedWrites = 100
+
+// trackHooked records a write to a hooked entity. It returns errUnhooked if v is unknown, because
+// an earlier write to the entity lacks its verdict.
+func trackHooked(tx *Tx, c *catalog.Collection, v *command.HookVersion) error {
+	h := &tx.validation.hooks
+	if h.writers == nil {
+		h.writers, h.replaced, h.names = map[entity.ID]*hookedEntity{}, map[entity.ID]replacement{}, map[[2]string]bool{}
+	}
+	w := h.writers[v.ID]
+	if w == nil {
+		h.writers[v.ID] = &hookedEntity{operation: h.operation, modified: v.Modified}
+		return nil
+	}
+	if w.operation != h.operation {
+		w.operation = h.operation
+		w.repeats++
+	}
+	switch {
+	case w.repeats == 0:
+		return nil
+	case w.repeats >= maxHookedWrites:
+		return command.Reject(fault.IllegalArgument, "request must write the same entity at most %d times, because collection %s has a hook", maxHookedWrites, c.Name)
+	case w.waiting:
+		return errUnhooked
+	}
+	v.Modified = w.modified
+	if earlier, ok := h.replaced[v.ID]; ok {
+		h.replaced[v.ID] = replacement{mask: earlier.mask}
+	}
+	return nil
+}
+
+// awaitsName reports whether a write that lacks its verdict would give an entity the name in t.
+func (h *hookState) awaitsName(c *catalog.Collection, t *command.Target) bool {
+	return len(h.names) > 0 && len(t.Aliases) > 0 && h.names[[2]string{c.Name, casefold.String(t.Aliases[0].Value)}]
 }
 
 // replacement describes how a hook changed an entity.
@@ -77,16 +129,15 @@ func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) (patc
 	h := &tx.validation.hooks
 	h.checks++
 	v := command.NewHookVersion(former, next)
-	if operation, written := h.writers[v.ID]; written && operation != h.operation {
+	if w := h.writers[v.ID]; w != nil && w.operation != h.operation && tx.Protocol < 13 {
 		return nil, command.Reject(fault.IllegalArgument, "request must not write the same entity twice, because collection %s has a hook", c.Name)
 	}
 	if err := tx.Charge(priceVerdict + work.Of(len(v.Former)+len(v.Entity), txn.PriceHashByte)); err != nil {
 		return nil, err
 	}
-	if h.writers == nil {
-		h.writers, h.replaced = map[entity.ID]int{}, map[entity.ID]replacement{}
+	if err := trackHooked(tx, c, &v); err != nil {
+		return nil, err
 	}
-	h.writers[v.ID] = h.operation
 	v.Sum = v.Hash(deployment, c.Name, command.Caller{SubjectToRules: tx.caller.subjectToRules, User: tx.caller.identity.User})
 	verdict := h.verdicts[v.Sum]
 	if verdict == nil {
@@ -109,6 +160,12 @@ func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) (patc
 // always fits, so that every attempt makes progress.
 func reportUnhooked(tx *Tx, c *catalog.Collection, function string, deployment uint64, v *command.HookVersion) error {
 	h := &tx.validation.hooks
+	h.writers[v.ID].waiting = true
+	if inBatch := tx.dropQuota != nil; inBatch && tx.Protocol >= 13 {
+		tx.Meter.Add(work.Of(len(v.Entity), txn.PriceFindByte))
+		name, _ := jsontext.FindText(v.Entity, "name")
+		h.names[[2]string{c.Name, casefold.String(name)}] = true
+	}
 	size := len(v.Former) + len(v.Entity)
 	at := slices.IndexFunc(h.missing, func(u command.Unhooked) bool { return u.Collection == c.Name })
 	if at < 0 {

@@ -107,14 +107,27 @@ func (r *requestHooks) remember(c *checked) {
 	r.bytes += c.size()
 }
 
-// commandHooks holds the verdicts of one command. It keeps only the latest verdict for each entity,
-// so that conflicts do not enlarge the command.
+// commandHooks holds the verdicts of one command. It keeps only those for the latest stored version
+// of each entity, so that conflicts do not enlarge the command.
 type commandHooks struct {
 	request  *requestHooks
-	list     []*checked
+	list     []entityVerdicts
 	position map[entity.ID]int // index into list
 	bytes    int
 	memory   storage.Budget // charged for the patches; nil while they are small
+}
+
+// entityVerdicts holds the verdicts for the consecutive writes of a command to one entity.
+type entityVerdicts struct {
+	deployment uint64
+	modified   int64 // see [command.HookVersion.Modified]
+	list       []*checked
+	bytes      int
+}
+
+// precede reports whether the verdicts are for the writes that lead to v.
+func (e *entityVerdicts) precede(u *command.Unhooked, v *command.HookVersion) bool {
+	return e.deployment == u.Deployment && e.modified == v.Modified
 }
 
 // reservePatches charges the patches that the request has cached, and a command with patches of the
@@ -137,7 +150,8 @@ func (p *Proposer) reservePatches(ctx context.Context, h *commandHooks, size int
 func (h *commandHooks) conflicts(missing []command.Unhooked) bool {
 	for i := range missing {
 		for k := range missing[i].Versions {
-			if _, ran := h.position[missing[i].Versions[k].ID]; ran {
+			v := &missing[i].Versions[k]
+			if at, ran := h.position[v.ID]; ran && !h.list[at].precede(&missing[i], v) {
 				return true
 			}
 		}
@@ -146,22 +160,25 @@ func (h *commandHooks) conflicts(missing []command.Unhooked) bool {
 }
 
 // add adds a verdict and reports whether the command had space for it.
-func (h *commandHooks) add(id entity.ID, c *checked) bool {
-	at, known := h.position[id]
-	size := h.bytes + c.size()
-	if known {
-		size -= h.list[at].size()
+func (h *commandHooks) add(u *command.Unhooked, v *command.HookVersion, c *checked) bool {
+	at, known := h.position[v.ID]
+	size, e := h.bytes+c.size(), entityVerdicts{deployment: u.Deployment, modified: v.Modified}
+	if known && h.list[at].precede(u, v) {
+		e = h.list[at]
+	} else if known {
+		size -= h.list[at].bytes
 	}
+	e.list, e.bytes = append(e.list, c), e.bytes+c.size()
 	switch {
 	case size > maxVerdictBytes:
 		return false
 	case known:
-		h.list[at] = c
+		h.list[at] = e
 	default:
 		if h.position == nil {
 			h.position = map[entity.ID]int{}
 		}
-		h.position[id], h.list = len(h.list), append(h.list, c)
+		h.position[v.ID], h.list = len(h.list), append(h.list, e)
 	}
 	h.bytes = size
 	return true
@@ -174,8 +191,10 @@ func (h *commandHooks) validated(results []command.ValidationResult) *command.Va
 		return nil
 	}
 	with := &command.Validated{Results: results[:len(results):len(results)]}
-	for _, c := range h.list {
-		with.Results, with.Verdicts = append(with.Results, c.schema...), append(with.Verdicts, c.verdict)
+	for _, e := range h.list {
+		for _, c := range e.list {
+			with.Results, with.Verdicts = append(with.Results, c.schema...), append(with.Verdicts, c.verdict)
+		}
 	}
 	return with
 }
@@ -217,7 +236,7 @@ func (p *Proposer) runHook(ctx context.Context, by command.Caller, h *commandHoo
 		switch c := h.request.cache[u.Versions[i].Sum]; {
 		case c == nil:
 			call.Versions = append(call.Versions, u.Versions[i])
-		case !h.add(u.Versions[i].ID, c):
+		case !h.add(u, &u.Versions[i], c):
 			return added, nil
 		default:
 			added++
@@ -254,7 +273,7 @@ func (p *Proposer) runHook(ctx context.Context, by command.Caller, h *commandHoo
 			return added, err
 		}
 		h.request.remember(c)
-		if fits = fits && h.add(call.Versions[i].ID, c); fits {
+		if fits = fits && h.add(u, &call.Versions[i], c); fits {
 			added++
 		}
 	}

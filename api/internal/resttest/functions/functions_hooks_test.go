@@ -2,6 +2,7 @@ package functions_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -208,4 +209,46 @@ func TestHooksIgnoreTheCaseOfPropertyNames(t *testing.T) {
 		created := s.OK(create("if (former?.isOk) throw new Rejection('denied')"))
 		s.Fails(resttest.Rejected, "denied", resttest.ShopRequest(s.LeeToken, "PUT", "/things/"+created.Str("entities", 0, "uuid"), `{"n":1}`))
 	}
+}
+
+func TestBatchWritesAHookedEntityRepeatedly(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators+`
+		export const track = before('items', ({ entity, former }) => {
+			if (entity?.n < 0) throw new Rejection('sold_out')
+			if (entity) return { ...entity, title: entity.title.trim(), seen: [...(former?.seen ?? []), entity.n] }
+		})`)
+	s.AsAdmin("PUT", "/items/_settings", `{"schema":{"required":["seen"]},"sequences":{"no":{}}}`)
+	const (
+		create = `{"method":"POST","path":"/items","body":{"name":"a","title":"A","n":5}}`
+		take   = `{"method":"PUT","path":"/items/a","add":{"n":-1}}`
+		remove = `{"method":"DELETE","path":"/items/a"}`
+	)
+	batch := func(ops ...string) apitest.Call {
+		return resttest.ShopRequest(s.Acme.Owner, "POST", "/_batch", `{"operations":[`+strings.Join(ops, ",")+`]}`)
+	}
+	seen := s.Eval("read", `return (await c('items').get('a')).seen`)
+	s.OK(batch(create, take, take))
+	s.Returns(`[5,4,3]`, seen)
+	s.Rejected(resttest.IllegalArgument, batch(slices.Repeat([]string{`{"method":"PUT","path":"/items/a","body":{"n":1}}`}, 101)...))
+	s.OK(batch(take, remove, create))
+	if got := callConcurrently(s, 6, func(int) apitest.Call { return batch(take, take) }); got[200] != 2 {
+		t.Errorf("statuses: %v", got)
+	}
+	s.Returns(`[5,4,3,2,1]`, seen)
+}
+
+func TestHookCannotReadAnUnassignedNumber(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators+`
+		export const label = before('invoices', ({ entity }) => ({ ...entity, label: entity.sent && 'INV-' + entity.no }))`)
+	s.AsAdmin("PUT", "/invoices/_settings", `{"sequences":{"no":{}}}`)
+	for _, c := range []apitest.Call{
+		resttest.ShopRequest(s.Acme.Owner, "POST", "/invoices", `{"sent":true}`),
+		s.Eval("write", `await c('invoices').create({sent: true})`),
+		s.Eval("write", `await c('invoices').update(await c('invoices').create({}), {sent: true})`),
+	} {
+		s.Fails(resttest.FunctionFailed, "when the new entity is committed", c)
+	}
+	s.AsAdmin("POST", "/_batch", `{"operations":[{"method":"POST","path":"/invoices","body":{"name":"a"}},{"method":"PUT","path":"/invoices/a","body":{"sent":true}}]}`)
+	s.OK(s.Eval("write", `await c('invoices').create({no: 7, sent: true})`))
+	s.Returns(`["INV-1","INV-7"]`, s.Eval("read", `return (await c('invoices').all()).map(e => e.label).sort()`))
 }
