@@ -35,6 +35,7 @@ type collectionState struct {
 	rule     ql.Node   // readRule with the viewer's user ID and groups substituted
 	readable *superset // superset of the readable entities, computed from indexes; nil until first used
 
+	hidesOrphans   bool           // see [rule.Rule.DeniesOrphans]
 	usesProperties bool           // whether the read rule has a ${user.PROPERTY}
 	usesGroups     bool           // whether the read rule depends on the viewer's groups
 	hasSubqueries  bool           // whether the condition or the read rule has subqueries
@@ -100,8 +101,15 @@ func (s *search) loadReadRule(p *collectionState) error {
 		return err
 	}
 	p.rule, p.usesGroups, p.usesProperties = r.Condition(&s.caller.Caller), r.UsesGroups(), r.UsesCallerProperties()
-	if p.rule == nil {
-		return nil
+	if r.DeniesOrphans(settings) {
+		p.hidesOrphans, err = isCascading(s.view, s.req.App)
+	}
+	if p.hidesOrphans { // No index proves this test, so every plan passes its entities to admit.
+		p.rule = conjunction(p.rule, &ql.Exists{Property: "uuid", Stored: true})
+		s.enableProbes(nil)
+	}
+	if p.rule == nil || err != nil {
+		return err
 	}
 	if p.readRule = r; s.readsProfiles() && !s.req.For.User.IsZero() { // Users can always see themselves.
 		p.rule = ql.Any(p.rule, equalsID("uuid", s.req.For.User))
@@ -226,6 +234,10 @@ func (s *search) admit(c entity.CollectionID, e *entity.Entity) bool {
 		if readable, err = p.readRule.Matches(&s.caller.Caller, e, rule.Stored); s.fail(err) {
 			return false
 		}
+	}
+	if readable && p.hidesOrphans && !isSelf && !s.admitsOrphans {
+		orphan, err := isOrphan(s.prober.source, p.settings, e)
+		readable = !s.fail(err) && !orphan
 	}
 	if readable {
 		return !s.fail(p.invalid) && !s.fail(s.meter.read(size))

@@ -17,7 +17,7 @@ import (
 )
 
 // A Dependency describes the inner entities that can affect a result through one subquery, or
-// the scope's own entities if its read rule uses ${now}.
+// the scope's own entities if its read rule uses ${now} or denies orphans.
 type Dependency struct {
 	From Collection // has ID 0 if the collection does not exist, and no Type for a rule's subquery
 	// Where and Rule are true for each of these entities. They come from the inner condition and read
@@ -40,8 +40,11 @@ type Referrers struct {
 	Where      ql.Node // like [Dependency.Where]
 }
 
-// IsTimeOnly reports whether the dependency describes the scope's own entities, not a subquery.
-func (d *Dependency) IsTimeOnly() bool { return d.subquery == nil }
+// IsOwn reports whether the dependency describes the scope's own entities, not a subquery.
+func (d *Dependency) IsOwn() bool { return d.subquery == nil }
+
+// IsTimeOnly reports whether only the clock can affect the result through the dependency.
+func (d *Dependency) IsTimeOnly() bool { return d.IsOwn() && d.Times != nil }
 
 // Dependencies returns the request's query with resolved subqueries, and the result of
 // [Scope.Dependencies] for its collection. It validates the query as [Engine.Run] does.
@@ -133,7 +136,7 @@ func (s *Scope) addDependencies(outer *search) {
 // innerSource implements [InnerSource] for the collections that were authorized when the scope was
 // created.
 func (s *Scope) innerSource(name string) (Collection, bool, error) {
-	if i := slices.IndexFunc(s.dependencies, func(d Dependency) bool { return d.From.Name == name && !d.IsTimeOnly() && !d.subquery.Stored }); i >= 0 {
+	if i := slices.IndexFunc(s.dependencies, func(d Dependency) bool { return d.From.Name == name && !d.IsOwn() && !d.subquery.Stored }); i >= 0 {
 		return s.dependencies[i].From, true, nil
 	}
 	return Collection{Name: name}, false, nil
@@ -148,6 +151,7 @@ func (s *Scope) newSearch(v *storage.View) *search {
 	x.caller = caller{Caller: s.caller, viewer: s.viewer, groupsLoaded: s.groups}
 	x.parts = map[entity.CollectionID]*collectionState{s.From.ID: {
 		from: s.From, settings: &entity.Settings{Plan: s.plan, Model: entity.Model{References: s.references}}, condition: s.condition, readRule: s.readRule, rule: s.rule, hasSubqueries: true,
+		hidesOrphans: s.hidesOrphans,
 	}}
 	x.enableProbes(new(probeCache))
 	return x
@@ -223,6 +227,9 @@ func (s *Scope) Confirm(e *entity.Entity) (bool, error) {
 // i. It returns "" if e is nil, is hidden or does not match, or if the query fixes another value. A
 // change cannot affect the scope if all versions have the same contribution. The scope must be a
 // result of [Scope.On].
+//
+// An entity becomes an orphan without a journal entry, so a subscriber may or may not have received
+// it. Orphans therefore still contribute, and their deletion restarts the query.
 func (s *Scope) Contribution(i int, e *entity.Entity) (string, error) {
 	if s.search == nil {
 		return "", errCannotProbe
@@ -230,7 +237,12 @@ func (s *Scope) Contribution(i int, e *entity.Entity) (string, error) {
 	if e == nil {
 		return "", nil
 	}
+	s.search.admitsOrphans = true
+	defer func() { s.search.admitsOrphans = false }()
 	d := &s.dependencies[i]
+	if d.IsOwn() {
+		return s.orphanContribution(e)
+	}
 	var values []byte
 	for _, id := range rule.Contribution(d.subquery, e) {
 		if d.fixed == nil || d.fixed.Value.String == id.String() {
@@ -249,4 +261,21 @@ func (s *Scope) Contribution(i int, e *entity.Entity) (string, error) {
 		return "", err
 	}
 	return string(values), nil
+}
+
+// orphanContribution returns the UUID of one of the scope's own entities if an ancestor is missing.
+// It does not consult the cascade queue, because the cascade may have finished.
+func (s *Scope) orphanContribution(e *entity.Entity) (string, error) {
+	if ok, err := s.Confirm(e); !ok {
+		return "", err
+	}
+	src := s.search.prober.source
+	orphan, err := assumeAncestor(src.HasAncestor(s.search.parts[s.From.ID].settings, e, func(_ entity.CollectionID, id entity.ID) (bool, error) {
+		_, exists, err := storage.LocateID(src.Reader, s.app, id)
+		return !exists, err
+	}))
+	if !orphan || err != nil {
+		return "", err
+	}
+	return e.ID.String(), nil
 }

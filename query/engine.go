@@ -292,6 +292,8 @@ type execution struct {
 	meter  meter
 	caller caller  // the viewer's identity and groups, for evaluating read rules
 	prober *prober // nil unless there are subqueries
+	// admitsOrphans suspends [collectionState.hidesOrphans]; see [Scope.Contribution].
+	admitsOrphans bool
 }
 
 // search holds the execution state of one request. The first error is stored in err and makes all

@@ -35,10 +35,11 @@ type Scope struct {
 	viewer Viewer
 	caller rule.Caller
 
-	// The following fields are set only if there are subqueries or the rule uses ${now}.
+	// The following fields are set only if the scope has dependencies.
 	query        *ql.Query // as requested
 	dependencies []Dependency
 	references   []entity.Reference
+	hidesOrphans bool    // see [rule.Rule.DeniesOrphans]
 	candidates   ql.Node // condition without subqueries that is true for all entities in the scope
 	search       *search // set only by [Scope.On]
 	unbound      *Scope  // scope from which [Scope.On] created this one
@@ -126,12 +127,15 @@ func newScope(place model.Place, v *storage.View, req *Request) (*Scope, *ql.Que
 	if viewer.RestrictedBy(&settings) {
 		err = s.loadReadRule(v, &settings, plan)
 	}
-	if err == nil && (q != req.Query || ql.HasSubquery(s.rule) || timePaths(s.rule) != nil) {
+	if err == nil && (q != req.Query || ql.HasSubquery(s.rule) || timePaths(s.rule) != nil || s.hidesOrphans) {
 		s.query, s.references = req.Query, settings.Model.References
 		err = s.findDependencies(v, req, q)
 	}
 	if err != nil {
 		return nil, nil, err
+	}
+	if s.hidesOrphans && place == model.InLiveQuery {
+		s.dependencies = append(s.dependencies, Dependency{From: from})
 	}
 	if s.rule == nil && s.dependencies == nil {
 		s.caller = rule.Caller{}
@@ -166,7 +170,11 @@ func (s *Scope) loadReadRule(v *storage.View, settings *entity.Settings, plan *e
 		return err
 	}
 	s.groups, s.properties, s.caller = r.UsesGroups(), r.UsesCallerProperties(), caller.Caller
-	if s.rule = r.Condition(&caller.Caller); s.rule != nil {
+	s.rule, s.hidesOrphans = r.Condition(&caller.Caller), r.DeniesOrphans(settings)
+	if s.rule == nil && s.hidesOrphans { // The scope must differ from an administrator's.
+		s.rule = &ql.Exists{Property: "uuid", Stored: true}
+	}
+	if s.rule != nil {
 		if s.readRule = r; len(r.Subqueries()) > 0 && !ql.HasSubquery(s.rule) {
 			// For this viewer, each subquery is empty or cannot affect the verdict.
 			s.caller.Probe = func(*rule.Caller, *rule.Subquery, entity.ID) (bool, error) { return false, nil }

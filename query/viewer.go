@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Viewer identifies the caller on whose behalf a query runs. Results exclude the entities that read
@@ -68,7 +69,35 @@ func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID
 		return false, err
 	}
 	caller.probeOn(v, app, r)
-	return caller.matches(r, e)
+	ok, err := caller.matches(r, e)
+	if !ok || err != nil || !r.DeniesOrphans(settings) {
+		return ok, err
+	}
+	orphan, err := isOrphan(rule.ViewSource(v.Transient().Streaming(), app), settings, e)
+	return !orphan, err
+}
+
+// isCascading reports whether an application has a pending cascade.
+func isCascading(r storage.Reader, app entity.AppID) (bool, error) {
+	a, _, err := tables.AppModel.In(app).Get(r)
+	return a.Queued > 0, err
+}
+
+// isOrphan reports whether a pending cascade may delete an entity.
+func isOrphan(src *rule.Source, settings *entity.Settings, e *entity.Entity) (bool, error) {
+	if cascading, err := isCascading(src.Reader, src.App); !cascading {
+		return false, err
+	}
+	return assumeAncestor(src.HasAncestor(settings, e, src.IsQueued))
+}
+
+// assumeAncestor makes [rule.Source.HasAncestor] true at its limit, so that one entity cannot fail
+// the queries of all users.
+func assumeAncestor(found bool, err error) (bool, error) {
+	if errors.Is(err, rule.ErrTooManyAncestors) {
+		return true, nil
+	}
+	return found, err
 }
 
 // RuleMatcher returns a function that reports whether a stored entity satisfies a row-level rule

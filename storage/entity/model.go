@@ -204,6 +204,11 @@ func (m *Model) HasLists() bool {
 	return slices.ContainsFunc(m.References, func(r Reference) bool { return r.List })
 }
 
+// HasAction reports whether the model has a reference with the given delete action.
+func (m *Model) HasAction(action DeleteAction) bool {
+	return slices.ContainsFunc(m.References, func(r Reference) bool { return r.OnDelete == action })
+}
+
 // Fields encodes or decodes the model: a flags byte (HasPublic, OrdinaryName and the presence of
 // each optional part); the string lists ReadOnly, Immutable, Hidden, Public and Search; Defaults;
 // the lists of keys, references and sequences; and the optional parts.

@@ -26,6 +26,12 @@ func checkDeleteActions(tx *Tx, c *catalog.Collection, next *entity.Settings) er
 		same := func(o model.Reference) bool { return o.Number == r.Number && o.OnDelete == r.OnDelete }
 		if !slices.ContainsFunc(after, same) || !tx.deploying.active && !slices.ContainsFunc(before, same) {
 			targets = append(targets, r.Collection)
+		} else if !slices.ContainsFunc(before, same) && c.Count > 0 {
+			above, err := uncheckedParents(tx, c, &r)
+			if err != nil {
+				return err
+			}
+			targets = append(targets, above...)
 		}
 	}
 	if len(targets) == 0 {
@@ -38,6 +44,29 @@ func checkDeleteActions(tx *Tx, c *catalog.Collection, next *entity.Settings) er
 		err = command.Reject(fault.Conflict, "cannot change the references of collection %s while a deletion in collection %s is being completed; retry later", c.Name, pending)
 	}
 	return err
+}
+
+// uncheckedParents returns the collections whose pending deletions a new reference of c could have
+// restricted. A build cannot verify that, because the targets of the reference still exist.
+func uncheckedParents(tx *Tx, c *catalog.Collection, r *model.Reference) (names []string, err error) {
+	if r.OnDelete == entity.Clear || r.OnDelete == entity.Cascade && len(c.Settings.Referrers) == 0 {
+		return nil, nil
+	}
+	target, err := tx.Peek(r.Collection)
+	if err != nil {
+		return nil, err
+	}
+	return cascadeParents(target), nil
+}
+
+// cascadeParents returns the targets of a collection's cascading references.
+func cascadeParents(c *catalog.Collection) (names []string) {
+	for _, r := range c.Settings.Model.References {
+		if r.OnDelete == entity.Cascade {
+			names = append(names, r.Collection)
+		}
+	}
+	return names
 }
 
 // pendingDeletion returns the name of a collection with an unfinished deletion that can affect the
@@ -71,11 +100,7 @@ func pendingDeletion(tx *Tx, names []string) (string, error) {
 		if err != nil || pending {
 			return c.Name, err
 		}
-		for _, r := range c.Settings.Model.References {
-			if r.OnDelete == entity.Cascade {
-				names = append(names, r.Collection)
-			}
-		}
+		names = append(names, cascadeParents(c)...)
 		if err := tx.Charge(0); err != nil {
 			return "", err
 		}

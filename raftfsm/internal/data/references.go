@@ -3,6 +3,7 @@ package data
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/trellisdb/trellis/index"
@@ -42,6 +43,9 @@ func (r *referenceCache) forget(id entity.ID) { delete(r.targets, id) }
 // references to it.
 func checkRevision(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error {
 	if err := checkReferences(tx, c, old, e); err != nil {
+		return err
+	}
+	if err := checkStaysInCascade(tx, c, old, e); err != nil {
 		return err
 	}
 	if len(c.Settings.Model.Sequences) > 0 {
@@ -105,6 +109,11 @@ func checkReferences(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error
 		}
 		for k := 0; k < len(ids) && changed && valid && err == nil; k++ {
 			valid, err = isValidReference(tx, r, ids[k], values)
+			if target := tx.referenced.targets[ids[k]]; valid && err == nil {
+				var orphan bool
+				orphan, err = isOrphan(tx, target.collection, &target.Entity)
+				valid = !orphan
+			}
 		}
 		if err != nil {
 			return err
@@ -144,7 +153,7 @@ func checkMove(tx *Tx, c *catalog.Collection, old, e *entity.Entity, r *model.Re
 			ids = added
 		}
 	}
-	if err == nil && moves && r.OnDelete == entity.Cascade {
+	if err == nil && moves && r.OnDelete == entity.Cascade && old.ID != tx.caller.team {
 		err = checkRules(tx, c, old, entity.RuleDelete)
 	}
 	return ids, true, err
@@ -272,14 +281,21 @@ func eachReferrer(tx *Tx, c *catalog.Collection, visit func(source *catalog.Coll
 // sequence number except, if source is e's own collection. It rejects the command while the
 // reference is being built.
 func hasDependent(tx *Tx, c *catalog.Collection, e *entity.Entity, source *catalog.Collection, r *model.Reference, except entity.Seq) (bool, error) {
-	if source.Settings.Building(r.Number) {
-		return false, command.Reject(fault.Conflict, "reference %s of collection %s is being built; retry later", r.Name, source.Name)
+	if err := checkBuilt(source, r); err != nil {
+		return false, err
 	}
 	if source != c {
 		except = 0
 	}
 	seqs, err := otherEntities(tx, source, r.Number, e.ID[:], except, 1)
 	return len(seqs) > 0, err
+}
+
+func checkBuilt(source *catalog.Collection, r *model.Reference) error {
+	if source.Settings.Building(r.Number) {
+		return command.Reject(fault.Conflict, "reference %s of collection %s is being built; retry later", r.Name, source.Name)
+	}
+	return nil
 }
 
 // checkDependents rejects the deletion of an entity that a restricting reference refers to. It
@@ -296,14 +312,18 @@ func checkDependents(tx *Tx, c *catalog.Collection, e *entity.Entity) (dependent
 			return nil
 		}
 		found, err := hasDependent(tx, c, e, source, r, e.Seq)
-		if found && r.OnDelete == entity.Restrict && !tx.cascading && restricted == nil {
-			restricted = command.Reject(fault.EntityReferenced, "cannot delete an entity that collection %s refers to", source.Name)
+		remains := tx.Protocol < 13 || !source.Settings.Model.HasAction(entity.Cascade)
+		if found && r.OnDelete == entity.Restrict && remains && !tx.cascading && restricted == nil {
+			restricted = errReferenced(source)
 		}
 		dependents = dependents || found
 		return cmp.Or(err, checkBudget(tx))
 	})
 	if err == nil {
 		err = restricted
+	}
+	if err == nil && dependents && !tx.cascading && tx.Protocol >= 13 {
+		err = checkRestricted(tx, c, e)
 	}
 	return dependents, err
 }
@@ -439,7 +459,7 @@ func cascadePart(tx *Tx, part *command.CascadePart, progressed bool) error {
 		return err
 	}
 	r := c.Model().Reference(part.Referrer.Number)
-	if r == nil || r.OnDelete == entity.Restrict {
+	if r == nil || r.OnDelete == entity.Restrict && tx.Protocol < 13 {
 		return nil
 	}
 	position := entity.CascadePosition{Referrer: part.Referrer}
@@ -474,6 +494,10 @@ func cascadePart(tx *Tx, part *command.CascadePart, progressed bool) error {
 
 // cascadeTo deletes or clears one dependent, if it still refers to the deleted entity. It appends
 // the dependent to connected if its edges must be removed.
+//
+// An orphan is always deleted, because clearing its reference could grant access to it. A
+// restricting dependent that is not an orphan has bypassed [checkRestricted], for example in a
+// restore, and is cleared.
 func cascadeTo(tx *Tx, c *catalog.Collection, r *model.Reference, deleted entity.ID, seq entity.Seq, connected *[]entity.End) error {
 	e, found, err := entityAt(tx, nil, c.ID, seq)
 	if err != nil || !found {
@@ -487,14 +511,22 @@ func cascadeTo(tx *Tx, c *catalog.Collection, r *model.Reference, deleted entity
 	if !slices.Contains(ids, deleted) {
 		return err
 	}
-	if r.OnDelete == entity.Cascade {
+	deletes := r.OnDelete == entity.Cascade
+	if !deletes {
+		deletes, err = isOrphan(tx, c, &e)
+	}
+	if err != nil && command.RejectionCause(err) != errTooManyAncestors.Fault {
+		return err
+	}
+	touch(tx, c.Name)
+	if deletes {
 		if err := Remove(tx, c, &e); err != nil {
 			return err
 		}
 		if mayHaveEdges(c, &e) {
 			*connected = append(*connected, entity.End{Collection: c.ID, Seq: e.Seq})
 		}
-		return nil
+		return removeGranteeData(tx, c, &e)
 	}
 	d := draftAt(tx, 0)
 	d.entity = e
@@ -507,6 +539,23 @@ func cascadeTo(tx *Tx, c *catalog.Collection, r *model.Reference, deleted entity
 		return err
 	}
 	return replace(tx, c, &e, d)
+}
+
+// removeGranteeData removes the credentials, permissions and roles of a user or group that a
+// cascade has deleted.
+func removeGranteeData(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
+	if !hasPermissions(c.Name) {
+		return nil
+	}
+	tx.Meter.Limit = 0 // The step must not stop halfway through an entity.
+	if err := RemoveAccessData(tx, c, e.ID); err != nil || c.Name != groups || !e.HasOut {
+		return err
+	}
+	cascade := entity.CascadeTask(c.App)
+	return tx.RestartTask(&entity.Task{
+		ID: entity.HashID([]byte(entity.TaskClear), cascade[:]), Kind: entity.TaskClear, App: c.App, Priority: entity.Normal,
+		Body: entity.AppendWalk(nil, &entity.Walk{Collection: "roles", Next: 1, Until: math.MaxUint64, Generation: entity.WalkOrphans}),
+	})
 }
 
 // withoutTarget returns the value that clears a target from the value of a reference.

@@ -170,6 +170,16 @@ func matchesRule(tx *Tx, r *rule.Rule, e *entity.Entity, v rule.Version) (bool, 
 	return ok, evaluationError(err)
 }
 
+// allows is like [matchesRule] for a rule of collection c, but applies [rule.Rule.DeniesOrphans].
+func allows(tx *Tx, c *catalog.Collection, r *rule.Rule, e *entity.Entity, v rule.Version) (bool, error) {
+	ok, err := matchesRule(tx, r, e, v)
+	if !ok || err != nil || r == nil || v == rule.Written || !r.DeniesOrphans(&c.Settings) {
+		return ok, err
+	}
+	orphan, err := isOrphan(tx, c, e)
+	return !orphan && err == nil, err
+}
+
 // evaluationError converts the error of a rule or condition to a rejection. The evaluation depends
 // only on the entity's JSON, so halting would stop every replica, and again after each restart.
 func evaluationError(err error) error {
@@ -269,7 +279,7 @@ func checkRules(tx *Tx, c *catalog.Collection, e *entity.Entity, which int) erro
 		return err
 	}
 	if c.Name != users || e.ID != tx.caller.identity.User {
-		readable, err := matchesRule(tx, rules.Rows[entity.RuleRead], e, rule.Stored)
+		readable, err := allows(tx, c, rules.Rows[entity.RuleRead], e, rule.Stored)
 		if err == nil && !readable {
 			err = errNoSuchEntity(c.Name)
 		}
@@ -287,7 +297,7 @@ func checkRules(tx *Tx, c *catalog.Collection, e *entity.Entity, which int) erro
 // that the entity exists, so checkRule must be used only for an entity that the caller may read or
 // is writing.
 func checkRule(tx *Tx, c *catalog.Collection, rules *catalog.Rules, which int, e *entity.Entity, v rule.Version) error {
-	ok, err := matchesRule(tx, rules.Rows[which], e, v)
+	ok, err := allows(tx, c, rules.Rows[which], e, v)
 	if err == nil && !ok {
 		err = command.Reject(fault.Unauthorized, "access denied by the %q rule of collection %s", entity.RuleNames[which], c.Name)
 	}

@@ -181,7 +181,7 @@ func (f *feed) watchScopes(v *storage.View) error {
 			add(ownEntities, s.From.Name, s.Candidates())
 		}
 		for n, d := range s.Dependencies() {
-			if d.IsTimeOnly() {
+			if d.IsOwn() {
 				d.Where, d.Rule = s.Candidates(), nil
 			}
 			x := add(n, d.From.Name, d.Where, d.Rule)
