@@ -91,3 +91,42 @@ func TestCanceledCascadeDoesNotBlockReferences(t *testing.T) {
 	f.do(command.CancelTask{ID: ids[0]}, "")
 	f.refer("", "issues")
 }
+
+func TestCascadeDeletesAnOrphanInsteadOfClearingIt(t *testing.T) {
+	for protocol, remaining := range map[uint32]uint64{12: 1, 13: 0} {
+		f := chainFixture{newFixture(t, 3, 0)}
+		f.protocol = protocol
+		f.refer("", "issues", entity.Reference{Property: "lock", Collection: "projects", OnDelete: entity.Clear}, referenceTo("projects", entity.Cascade))
+		for i, collection := range []string{"projects", "issues"} {
+			properties := fmt.Sprintf(`{"lock":"%[1]s","parent":"%[1]s"}`, idOf(i))
+			f.do(command.CreateEntities{Rules: command.Rules{Collection: collection}, Items: []command.NewEntity{{ID: idOf(i + 1), JSON: []byte(properties)}}}, "")
+		}
+		f.deleteProject()
+		f.cascade("projects", idOf(1))
+		if got := f.peek("issues").Count; got != remaining {
+			t.Errorf("protocol %d: got %d issues, want %d", protocol, got, remaining)
+		}
+	}
+}
+
+func TestProtocol12RejectsNewCombinations(t *testing.T) {
+	f := newChainFixture(t, entity.Cascade)
+	f.protocol = 12
+	f.refer(fault.IllegalArgument, "notes", referenceTo("issues", entity.Restrict))
+	f.refer(fault.IllegalArgument, "users", referenceTo("issues", entity.Clear))
+}
+
+func TestCheckOfRestrictingReferencesIsBounded(t *testing.T) {
+	f := newChainFixture(t, entity.Cascade)
+	f.refer("", "notes", referenceTo("issues", entity.Restrict))
+	create := command.CreateEntities{Rules: command.Rules{Collection: "issues"}}
+	for i := range 200 {
+		create.Items = append(create.Items, command.NewEntity{ID: idOf(100 + i), JSON: fmt.Appendf(nil, `{"parent":"%s"}`, idOf(1))})
+	}
+	f.do(create, "")
+	op := command.DeleteEntity{Collection: "projects", Target: command.Target{ID: idOf(1)}}
+	if out := f.apply(command.Command{App: 16, Budget: command.DefaultBudget / 100, Op: op})[0]; !fault.Is(out.Fault, fault.EntityReferenced) {
+		t.Errorf("got %v with a small budget, want entity_referenced", out.Fault)
+	}
+	f.deleteProject()
+}

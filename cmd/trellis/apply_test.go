@@ -74,7 +74,7 @@ collections:
 	}
 	for broken, want := range map[string]string{
 		config + "    hiden: [a]\n":             "app.yaml:9: collections.items: ",
-		config + "    unique: [[cost]]\n":       "app.yaml:5: collections.items: hidden property",
+		config + "    sequences: {cost: {}}\n":  "app.yaml:5: collections.items: hidden property",
 		config + "rolez: {}\n":                  "app.yaml:9: rolez: unknown",
 		config + "groups: [\"${env:UNSET}\"]\n": "app.yaml:9: environment variable UNSET is not set",
 		config + "    unique: [[sku]]\n":        "failed, and nothing was changed",

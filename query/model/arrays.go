@@ -91,7 +91,7 @@ func (n *arrayNode) checkMember(meter *work.Meter, name string, value []byte) er
 
 func (n *arrayNode) errArray() error {
 	remedy, collection := "send one value", n.rule.Collection
-	if collection == users || !entity.IsBuiltIn(collection) {
+	if collection == users || collection == groups || !entity.IsBuiltIn(collection) {
 		remedy += `, or, only if the rule should accept any matching element, declare "type": "array" in the schema of ` + collection
 	}
 	err := invalid("%.100s: must not be an array, because any one element could satisfy %s; %s", n.path, n.rule.source(), remedy)

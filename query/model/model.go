@@ -50,6 +50,7 @@ type Model struct {
 
 	protected map[string]protection // by case-folded name
 	stamped   []string
+	public    []string
 	defaults  []byte
 }
 
@@ -70,7 +71,7 @@ type Sequence struct {
 // Compile returns the compiled model of a collection. The constraints in the current index plan
 // must match the model; see [Constraints].
 func Compile(s *entity.Settings) *Model {
-	m := &Model{protected: map[string]protection{}, stamped: s.Plan.Stamped, defaults: []byte(s.Model.Defaults)}
+	m := &Model{protected: map[string]protection{}, stamped: s.Plan.Stamped, public: s.Model.Public, defaults: []byte(s.Model.Defaults)}
 	protect := func(level protection, names ...string) {
 		for _, name := range names {
 			name = casefold.String(name)

@@ -27,8 +27,8 @@ func invalid(format string, args ...any) error {
 // Complete validates the model of a collection against its other settings and the application's
 // team roles, and sets s.Unvalidated. It returns an IllegalArgument error for invalid settings.
 // References must also be checked with [ValidateLink].
-func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRoles []string) error {
-	if err := ValidateLimits(collection, &s.Model); err != nil {
+func Complete(meter *work.Meter, protocol uint32, collection string, s *entity.Settings, teamRoles []string) error {
+	if err := ValidateLimits(protocol, collection, &s.Model); err != nil {
 		return err
 	}
 	if err := validateNames(collection, &s.Model); err != nil {
@@ -41,7 +41,7 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRole
 		return err
 	}
 	m := Compile(s)
-	if err := m.validateConstraints(s); err != nil {
+	if err := m.validateConstraints(protocol, s); err != nil {
 		return err
 	}
 	if err := m.validateRoles(collection, &s.Rules, teamRoles); err != nil {
@@ -52,7 +52,7 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRole
 
 // ValidateLimits checks that the collection supports the model's settings and that no list is too
 // long.
-func ValidateLimits(collection string, m *entity.Model) error {
+func ValidateLimits(protocol uint32, collection string, m *entity.Model) error {
 	restricted := *m
 	restricted.Thumbnails = nil // Every collection supports thumbnails.
 	restricted.GuestBytes = 0
@@ -61,8 +61,10 @@ func ValidateLimits(collection string, m *entity.Model) error {
 		return invalid("setting guestBytes is allowed only for collections users and devices")
 	case builtIn && collection != users && collection != groups && !restricted.IsZero():
 		return invalid("built-in collection %s does not support property protection, keys, references or sequences", collection)
-	case builtIn && (m.OrdinaryName || len(m.AllKeys())+len(m.References)+len(m.Sequences) > 0):
+	case builtIn && protocol < 13 && (m.OrdinaryName || len(m.AllKeys())+len(m.References)+len(m.Sequences) > 0):
 		return invalid("built-in collection %s does not support unique, uniqueName, references or sequences", collection)
+	case builtIn && m.OrdinaryName:
+		return invalid("built-in collection %s does not support uniqueName; use unique instead", collection)
 	case m.HasPublic && collection != users:
 		return invalid("setting public is allowed only for collection users")
 	case max(len(m.ReadOnly), len(m.Immutable), len(m.Hidden), len(m.Public)) > entity.MaxProtected:
@@ -162,8 +164,8 @@ func isReserved(collection, setting, name string, ordinaryName bool) bool {
 	case "password", "pin", "oldpassword", "newpassword", "credentials", "credentialshistory":
 		return collection == users
 	case "username", "email":
-		// The error for a duplicate would reveal the value.
-		return collection == users && (setting == "hidden" || setting == "defaults")
+		// The error for a duplicate would reveal a hidden value, and a recovery must be able to set any.
+		return collection == users && slices.Contains([]string{"hidden", "defaults", "references", "sequences", "match"}, setting)
 	case "path":
 		return collection == groups && setting != "immutable"
 	case "name":
@@ -175,7 +177,7 @@ func isReserved(collection, setting, name string, ordinaryName bool) bool {
 
 // validateConstraints checks that the keys, references and sequences are consistent with each other
 // and with the protection settings.
-func (m *Model) validateConstraints(s *entity.Settings) error {
+func (m *Model) validateConstraints(protocol uint32, s *entity.Settings) error {
 	constraints := Constraints(&s.Model)
 	for i, c := range constraints[:len(constraints)-len(s.Model.Search)] {
 		if slices.ContainsFunc(constraints[:i], func(o entity.Constraint) bool { return o.Same(&c) }) {
@@ -185,7 +187,11 @@ func (m *Model) validateConstraints(s *entity.Settings) error {
 		if owner := m.referenceOn("owner"); c.NameKey && owner != nil && owner.OnDelete == entity.Clear {
 			return invalid("onDelete of reference owner must not be clear, because names are unique per owner")
 		}
-		if err := m.rejectHidden(c.Properties); err != nil {
+		err := m.rejectHidden(c.Properties)
+		if err != nil && c.Kind == entity.KeyConstraint && !c.NameKey && protocol >= 13 {
+			err = m.validateHiddenKey(s, c.Properties)
+		}
+		if err != nil {
 			return err
 		}
 		if c.Kind != entity.ReferenceConstraint {
@@ -203,7 +209,7 @@ func (m *Model) validateConstraints(s *entity.Settings) error {
 		}
 	}
 	for i := range m.References {
-		if err := m.validateReference(&m.References[i]); err != nil {
+		if err := m.validateReference(protocol, &m.References[i]); err != nil {
 			return err
 		}
 	}
@@ -238,14 +244,32 @@ func (m *Model) rejectHidden(names []string) error {
 	return nil
 }
 
-func (m *Model) validateReference(r *Reference) error {
+// validateHiddenKey checks a unique key that has a hidden property. Users must not be able to try
+// values in it, because a duplicate error would reveal the hidden value of another entity.
+func (m *Model) validateHiddenKey(s *entity.Settings, names []string) error {
+	for _, name := range names {
+		_, hasDefault := jsontext.Find(m.defaults, name)
+		stamped := slices.Contains(m.stamped, name)
+		switch {
+		case m.protected[name] == unprotected && !stamped:
+			return invalid("property %.100q must be immutable, readOnly or stamped, because it shares a unique key with a hidden property", name)
+		case m.protected[name] == hidden && (hasDefault || stamped && TargetOf(s, name) != users):
+			return invalid("hidden property %.100q of a unique key must not have a default value or a constant stamp, because errors would reveal its value", name)
+		}
+	}
+	return nil
+}
+
+func (m *Model) validateReference(protocol uint32, r *Reference) error {
 	switch group := m.referenceOn(r.MemberOf); {
 	case r.Collection == "" || entity.IsBuiltIn(r.Collection) && r.Collection != users && r.Collection != groups:
 		return invalid("reference %.100q must target a data collection, users or groups", r.Name)
-	case len(r.Match) > 0 && entity.IsBuiltIn(r.Collection):
+	case len(r.Match) > 0 && entity.IsBuiltIn(r.Collection) && protocol < 13:
 		return invalid("reference %.100q can use match only if it targets a data collection", r.Name)
 	case r.MemberOf != "" && (r.Collection != users || group == nil || group.Collection != groups):
 		return invalid("reference %.100q can use memberOf only if it targets users, and memberOf must name a reference to groups", r.Name)
+	case r.MemberOf != "" && len(r.Match) > 0:
+		return invalid("reference %.100q must not use both match and memberOf", r.Name)
 	}
 	return cmp.Or(m.rejectLists("memberOf", r.MemberOf), m.validateMatched(r))
 }
@@ -263,9 +287,14 @@ func (m *Model) validateMatched(r *Reference) error {
 
 // ValidateLink checks a reference of the named collection against the model of the collection that
 // it targets. It returns an IllegalArgument error if they are incompatible.
-func ValidateLink(collection string, r *Reference, target *Model) error {
-	if r.OnDelete == entity.Restrict && slices.ContainsFunc(target.References, func(o Reference) bool { return o.OnDelete == entity.Cascade }) {
+func ValidateLink(protocol uint32, collection string, r *Reference, target *Model) error {
+	if protocol < 13 && r.OnDelete == entity.Restrict && slices.ContainsFunc(target.References, func(o Reference) bool { return o.OnDelete == entity.Cascade }) {
 		return invalid("reference %.100q of collection %s must not use restrict, because a cascade can delete entities of %s", r.Name, collection, r.Collection)
+	}
+	for _, name := range r.Match {
+		if r.Collection == users && (IsAccountState(name) || !casefold.Contains(target.public, name)) {
+			return invalid("reference %.100q of collection %s can match only public properties of users that are not part of the account's state (got %.100q)", r.Name, collection, name)
+		}
 	}
 	return target.validateMatched(r)
 }
@@ -348,6 +377,9 @@ func (m *Model) completeSchema(meter *work.Meter, collection string, s *entity.S
 		}
 		removed, assigned = append(removed, accountStatus...), append(assigned, accountIdentifiers...)
 	}
+	if collection == groups {
+		assigned = append(assigned, "path", "name")
+	}
 	for member := range jsontext.Members(m.defaults) {
 		assigned = append(assigned, member.Folded())
 	}
@@ -364,14 +396,16 @@ func (m *Model) completeSchema(meter *work.Meter, collection string, s *entity.S
 
 // KeyWarnings returns a warning for each unique key that lets users detect entities that they
 // cannot read. That is the case if the read rule depends on the caller and shares no property with
-// the key.
+// the key, and users can write the key.
 func KeyWarnings(s *entity.Settings) (warnings []string) {
 	read, err := rule.Decode(s.Rules[entity.RuleRead].Tree)
 	if err != nil || !read.UsesCaller() { // An empty tree does not decode.
 		return nil
 	}
 	for _, key := range s.Model.AllKeys() {
-		if !slices.ContainsFunc(key, func(name string) bool { return casefold.Contains(read.Properties(), name) }) {
+		if !slices.ContainsFunc(key, func(name string) bool {
+			return casefold.Contains(read.Properties(), name) || casefold.Contains(s.Model.Hidden, name)
+		}) {
 			warnings = append(warnings, "the unique key ("+strings.Join(key, ", ")+") shares no property with the read rule, so its errors reveal values of entities that a user cannot read")
 		}
 	}

@@ -532,7 +532,8 @@ func needsProtocol13(op Op) bool {
 	case When:
 		return isExtended(entity.RowRule{Tree: op.If})
 	case PutSettings:
-		return op.Rules != nil && slices.ContainsFunc(op.Rules[:], isExtended)
+		hasGroupSchema := op.Collection == "groups" && op.Schema != nil && *op.Schema != ""
+		return hasGroupSchema || op.Rules != nil && slices.ContainsFunc(op.Rules[:], isExtended)
 	case Configure:
 		return slices.ContainsFunc(op.Collections, func(c CollectionChange) bool {
 			return needsProtocol13(c.Settings) || c.Model.HasLists() || len(c.Model.ExactKeys) > 0

@@ -41,6 +41,7 @@ import {
   locateProblem,
   presets,
   propertyNames,
+  supportsModel,
   supportsRules,
   systemProperties,
 } from './designmodel.js'
@@ -147,7 +148,7 @@ function useSample(url) {
 }
 
 const tabsOf = (collection) => ({
-  ...((!isBuiltIn(collection) || /^(users|groups)$/.test(collection)) && {
+  ...(supportsModel(collection) && {
     properties: 'Properties',
   }),
   ...(supportsRules(collection) && { rules: 'Rules' }),

@@ -15,7 +15,7 @@ import {
 import { keyProperties } from './datamodel.js'
 import { isBuilding, isTransient } from './deployments.js'
 import { Check, IconButton, Input, Problem, PropertyList, Select } from './designfields.js'
-import { equal, patch, unlessEmpty } from './designmodel.js'
+import { equal, patch, supportsModel, unlessEmpty } from './designmodel.js'
 
 /** Edits the unique keys and indexes. names lists the properties to offer. */
 export function Indexes({ collection, config, settings, stored, names, build, change, problem }) {
@@ -36,14 +36,17 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
   const selective = Array.isArray(settings.fields)
   return html`
     ${
-      !isBuiltIn(collection) &&
+      supportsModel(collection) &&
       html`<${KeyCard} title="Unique keys" noun="unique key" min=${1} canBeExact
       description="No two entities can have the same values in all properties of a key, such as team and name."
       names=${names} problem=${problem} stateOf=${keyState} ...${bind('unique')}>
-      <${Check} label="The property “name” is unique in the whole collection" name="uniqueName"
+      ${
+        !isBuiltIn(collection) &&
+        html`<${Check} label="The property “name” is unique in the whole collection" name="uniqueName"
         hint="Clients can then use a name instead of a UUID. You can turn this on only while the collection is empty."
         checked=${settings.uniqueName ?? uniqueByDefault}
-        change=${(unique) => set({ uniqueName: unique === uniqueByDefault ? undefined : unique })} />
+        change=${(unique) => set({ uniqueName: unique === uniqueByDefault ? undefined : unique })} />`
+      }
     <//>`
     }
     <${KeyCard} title="Composite indexes" noun="index" min=${2} sorted

@@ -19,11 +19,14 @@ const maps = ['references', 'sequences', 'stamp', 'defaults']
 export const supportsRules = (name) =>
   !/^(roles|events|notifications|notifiers|receipts)$/.test(name)
 
+/** Reports whether a collection can have a schema, keys, references and sequences. */
+export const supportsModel = (name) => !isBuiltIn(name) || /^(users|groups)$/.test(name)
+
 /** Reports whether a collection's schema can describe a property. The server manages account status. */
 export const supportsType = (collection, name = '') =>
   collection === 'users'
     ? !/^(activated|confirmed|deactivated|disabled|proven)$/i.test(name.trim())
-    : !isBuiltIn(collection)
+    : supportsModel(collection)
 
 export const isObject = (value) =>
   !!value && typeof value === 'object' && !Array.isArray(value) && !JSON.isRawJSON?.(value)

@@ -46,9 +46,7 @@ export function PropertyForm({ collection, config, settings, initial, isSaved, c
   const typed = supportsType(collection, property.name) && !property.hidden
   const isNameFixed = isSaved || (exists && usesOf(settings, initial.name).length > 0)
   const isFile = type === 'file'
-  let offered = isBuiltIn(collection)
-    ? patch(types, { reference: undefined, sequence: undefined, file: undefined })
-    : types
+  let offered = isBuiltIn(collection) ? patch(types, { file: undefined }) : types
   // A file has a fixed name, so changing the type to or from a file renames the property.
   if (isNameFixed) offered = isFile ? { file: types.file } : patch(offered, { file: undefined })
   const nameFor = (next) =>
@@ -294,15 +292,14 @@ function Reference({ config, settings, value, change }) {
       : propertyNames(settings).filter((name) =>
           hasName(propertyNames(config.collections[target]), name),
         )
-  // The server rejects "restrict" if a cascade can delete the target.
-  const canRestrict = (target) =>
-    !Object.values(config.collections[target]?.references ?? {}).some(
+  const cascades = (target) =>
+    Object.values(config.collections[target]?.references ?? {}).some(
       (r) => r.onDelete === 'cascade',
     )
   const setTarget = (collection) => {
     const team = teams.find((name) => hasName(shared(collection), name))
     const onDelete =
-      collection === 'users' ? 'clear' : canRestrict(collection) ? 'restrict' : 'cascade'
+      collection === 'users' ? 'clear' : cascades(collection) ? 'cascade' : 'restrict'
     change(patch({}, { collection, list: value.list, onDelete, match: team && [team] }))
   }
   const targets = {
@@ -312,7 +309,7 @@ function Reference({ config, settings, value, change }) {
     groups: 'groups (teams)',
   }
   const actions = {
-    restrict: canRestrict(value.collection) && 'Prevent the deletion (restrict)',
+    restrict: 'Prevent the deletion (restrict)',
     cascade: 'Also delete this entity (cascade)',
     clear: value.list ? 'Remove it from the list (clear)' : 'Remove this property (clear)',
   }

@@ -741,6 +741,9 @@ func createAll(tx *Tx, c *catalog.Collection, op *command.CreateEntities, extraC
 		}
 		res.Add(c, d.entity)
 	}
+	if tx.Protocol >= 13 {
+		touch(tx, c.Name)
+	}
 	return res, nil
 }
 

@@ -61,7 +61,7 @@ func validationOf(cmd *command.Command) (f schemaValidation) {
 // validated against that schema. For the one exception, see schemaValidation.speculate.
 func checkSchema(tx *Tx, c *catalog.Collection, json []byte) error {
 	schema := c.Settings.Schema
-	if schema == "" || tx.restoring {
+	if schema == "" || tx.restoring || tx.deploying.active { // A deployment creates only empty groups.
 		return nil
 	}
 	json, err := model.ForSchema(&tx.Meter, &c.Settings, json)

@@ -10,6 +10,6 @@
 // before performing it, and yield the CPU. [Validator] shares CPU and memory fairly between
 // clients. See docs/decisions/0071-bound-tenant-input.md.
 //
-// Built-in types other than users cannot have a schema, because the server also modifies their
-// entities. The server's writes to accounts bypass the schema; see package revision.
+// Built-in types other than users and groups cannot have a schema, because the server also modifies
+// their entities. The server's writes to accounts bypass the schema; see package revision.
 package validation

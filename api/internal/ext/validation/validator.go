@@ -433,7 +433,7 @@ func (v *Validator) ParseSchema(ctx context.Context, t *schema.Type, text json.R
 		return nil, fault.New(fault.IllegalArgument, "schema must be an object, or null to remove it")
 	case len(text) > entity.MaxSchema:
 		return nil, fault.New(fault.IllegalArgument, "schema must be at most %d bytes long (got %d)", entity.MaxSchema, len(text))
-	case t.Default && t.Grantee != schema.User:
+	case t.Default && t.Grantee != schema.User && t.Grantee != schema.Group:
 		return nil, fault.New(fault.IllegalArgument, "built-in collection %s cannot have a schema", t.Collection)
 	}
 	var b bytes.Buffer

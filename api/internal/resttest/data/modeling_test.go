@@ -368,7 +368,6 @@ func TestReferencesRestrictAndCascade(t *testing.T) {
 		t.Errorf("deleted the customers in %q, want only the unreferenced one", got)
 	}
 	app.Manage("DELETE", "/collections/customers?confirm=customers", "", 409)
-	app.Fails("PUT", "/orders/_settings", `{"references":{"node":{"collection":"nodes"}}}`, 400, "illegal_argument")
 
 	// Delete a cycle that has more dependents than one step removes, while clients add more.
 	root := resttest.UUIDOf(app.Rest, "POST", "/nodes", `{"a":1}`)

@@ -69,7 +69,9 @@ func TestUpgradeChecksProfileLikeSignUp(t *testing.T) {
 	session := w.OK(apitest.Call{Method: "POST", Path: resttest.ShopToken, Body: apitest.Object{"grant_type": "anonymous"}})
 	token, user := session.Str("access_token"), "/users/"+session.Str("user", "uuid")
 	admin("PUT", user, apitest.Object{"credits": 0, "region": "eu"})
-	admin("PUT", "/users/_settings", apitest.Object{"schema": apitest.Object{"required": []string{"age"}}})
+	admin("PUT", "/users/_settings", apitest.Object{"schema": apitest.Object{"required": []string{"age"}}, "unique": [][]string{{"phone"}}})
+	admin("POST", "/users", apitest.Object{"username": "bo", "age": 40, "phone": "1"})
+	w.Rejected("400 duplicate_unique_property_exists", resttest.UpgradeWithProfile(token, apitest.Object{"age": 30, "phone": "1"}))
 
 	w.Rejected(resttest.IllegalArgument, resttest.UpgradeWithProfile(token, "text"))
 	w.Rejected(resttest.IllegalArgument, resttest.UpgradeWithProfile(token, apitest.Object{"name": "Ana"}))

@@ -132,7 +132,7 @@ func (t *dryRun) parseDraft(c *entities.Call, text []byte) error {
 		t.draft.Model, _, err = c.Type.ParseModel(text)
 	}
 	if err == nil {
-		err = model.ValidateLimits(c.Type.Collection, &t.draft.Model)
+		err = model.ValidateLimits(entity.Protocol, c.Type.Collection, &t.draft.Model)
 	}
 	if err != nil {
 		return err

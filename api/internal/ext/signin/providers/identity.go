@@ -21,6 +21,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/emailaddress"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -84,6 +85,9 @@ func findOrCreateExternalUser(c *accounts.Call, p *ExternalIdentity) (*directory
 			email = "" // Keep the accounts apart.
 		}
 		u, err = createExternalUser(c, p, profile, email, release, attempt > 0)
+		if f := fault.ClientError(err); f != nil && f.Property != "" && !model.IsAccountState(f.Property) {
+			return nil, nil, err // Another attempt would violate the same unique key.
+		}
 		if code := fault.CodeOf(err); code != fault.Duplicate && code != fault.Conflict && code != fault.UnexpectedEntityType {
 			return u, nil, err
 		}

@@ -14,7 +14,8 @@ import (
 // data modeling settings.
 func needsModel(s *entity.Settings) bool {
 	return !s.Model.IsZero() || len(s.Unvalidated) > 0 && s.Stamp != "" ||
-		slices.Contains(s.Unvalidated, "activated") // The schema of users does not see the status.
+		slices.Contains(s.Unvalidated, "activated") || // The schema of users does not see the status.
+		slices.Contains(s.Unvalidated, "path") || slices.Contains(s.Unvalidated, "name") // The server sets these in groups.
 }
 
 // usesModel reports whether the export of an application needs [transfer.Version].
