@@ -208,6 +208,11 @@ func (m *Model) HasLists() bool {
 	return slices.ContainsFunc(m.References, func(r Reference) bool { return r.List })
 }
 
+// HasAction reports whether the model has a reference with the given delete action.
+func (m *Model) HasAction(action DeleteAction) bool {
+	return slices.ContainsFunc(m.References, func(r Reference) bool { return r.OnDelete == action })
+}
+
 // Fields encodes or decodes the model: a flags byte (HasPublic, OrdinaryName, the presence of each
 // optional part, and Renamed); the string lists ReadOnly, Immutable, Hidden, Public and Search;
 // Defaults; the lists of keys, references and sequences; and the optional parts.

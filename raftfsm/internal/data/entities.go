@@ -615,6 +615,9 @@ func upsert(tx *Tx, op *command.UpdateEntity, c *catalog.Collection) (txn.Result
 	if op.Create == nil {
 		return txn.Result{}, errNoSuchEntity(op.Rules.Collection)
 	}
+	if tx.validation.hooks.awaitsName(c, &op.Target) {
+		return txn.Result{}, errUnhooked
+	}
 	d := draftAt(tx, 0)
 	if err := checkNew(tx, d, c, &op.Rules, op.Create, c.Next); err != nil {
 		return txn.Result{}, err
@@ -740,6 +743,9 @@ func createAll(tx *Tx, c *catalog.Collection, op *command.CreateEntities, extraC
 			return txn.Result{}, err
 		}
 		res.Add(c, d.entity)
+	}
+	if tx.Protocol >= 13 {
+		touch(tx, c.Name)
 	}
 	return res, nil
 }
