@@ -13,10 +13,13 @@ const (
 	markerBaseline    = 0xc0
 	markerExtended    = 0xc1
 	markerProgressive = 0xc2
+	markerHuffman     = 0xc4
 	markerRestart0    = 0xd0
 	markerRestart7    = 0xd7
 	markerEnd         = 0xd9
 	markerScan        = 0xda
+	markerQuantizers  = 0xdb
+	markerInterval    = 0xdd
 	markerJFIF        = 0xe0 // the first application segment
 	markerEXIF        = 0xe1
 	markerProfile     = 0xe2
@@ -28,18 +31,25 @@ const (
 const profilePrefix = "ICC_PROFILE\x00"
 
 // inspectJPEG reads the marker segments of a JPEG image, and empties the metadata segments in the
-// decoder's input.
+// decoder's input. That input ends after the last scan, because some cameras omit the end marker,
+// and phones append videos, further images and their own data.
 func (s *Source) inspectJPEG(data []byte) error {
 	s.decode, s.isPhoto, s.parts = jpeg.Decode, true, nil
-	var hasEXIF, isRGB, hasScan bool
+	var hasEXIF, isRGB, hasScan, inScan bool
 	var profileSegments [][]byte
-	kept := 0 // start of the data that has been neither added to s.parts nor skipped
+	kept := 0       // start of the data that has been neither added to s.parts nor skipped
+	imageParts := 0 // number of parts up to the end of the latest scan
 	for at, segments := 2, 0; ; segments++ {
-		if at = nextMarker(data, at); at+2 <= len(data) && data[at+1] == markerEnd {
-			s.parts = append(s.parts, data[kept:at+2])
+		at = nextMarker(data, at)
+		if inScan {
+			s.parts, kept = append(s.parts, data[kept:at]), at
+			imageParts = len(s.parts)
+		}
+		if hasScan && !continuesImage(data[at:]) {
+			s.parts = append(s.parts[:imageParts], []byte{0xff, markerEnd})
 			break
 		}
-		if at+4 > len(data) {
+		if at+4 > len(data) || data[at+1] == markerEnd {
 			return malformed("JPEG is truncated")
 		}
 		marker, end := data[at+1], at+2+int(binary.BigEndian.Uint16(data[at+2:]))
@@ -58,7 +68,7 @@ func (s *Source) inspectJPEG(data []byte) error {
 		case marker == markerAdobe: // The decoder needs this segment and the JFIF segment for the color space.
 			isRGB = isRGB || len(body) >= 12 && body[11] == 0
 		case marker > markerJFIF && marker <= markerComment:
-			if marker == markerEXIF && !hasEXIF && hasPrefix(body, exifPrefix) {
+			if marker == markerEXIF && !hasEXIF && !hasScan && hasPrefix(body, exifPrefix) {
 				s.orientation, hasEXIF = parseOrientation(body), true
 			}
 			if marker == markerProfile && !hasScan && hasPrefix(body, profilePrefix) && len(body) >= len(profilePrefix)+2 {
@@ -68,7 +78,7 @@ func (s *Source) inspectJPEG(data []byte) error {
 			// byte after it, and the decoder would see a marker that has not been inspected.
 			s.parts, kept = append(s.parts, data[kept:at+2], []byte{0, 2}), end
 		}
-		at = end
+		at, inScan = end, marker == markerScan
 	}
 	if s.width == 0 {
 		return malformed("JPEG has no baseline or progressive frame")
@@ -97,6 +107,21 @@ func (s *Source) inspectJPEG(data []byte) error {
 	return nil
 }
 
+// continuesImage reports whether data starts with a complete segment that can follow a scan.
+func continuesImage(data []byte) bool {
+	if len(data) < 5 {
+		return false
+	}
+	marker, size := data[1], int(binary.BigEndian.Uint16(data[2:]))
+	switch {
+	case size < 2 || 2+size > len(data):
+		return false
+	case marker == markerScan:
+		return size == 6+2*int(data[4]) // Each component has two bytes.
+	}
+	return marker == markerHuffman || marker == markerQuantizers || marker == markerInterval || marker >= markerJFIF
+}
+
 // orderProfileSegments returns the parts of a profile in order, or nil if their numbers are
 // inconsistent. Each segment starts with its number and the total.
 func orderProfileSegments(segments [][]byte) [][]byte {
@@ -112,13 +137,15 @@ func orderProfileSegments(segments [][]byte) [][]byte {
 }
 
 // nextMarker returns the position of the first marker at or after a position, or len(data). It
-// skips compressed data, fill bytes and restart markers.
+// skips compressed data, fill bytes and restart markers. Like the decoder, it treats a zero after a
+// fill byte as a marker.
 func nextMarker(data []byte, at int) int {
-	for ; at+1 < len(data); at++ {
+	for start := at; at+1 < len(data); at++ {
 		if data[at] != 0xff {
 			continue
 		}
-		if b := data[at+1]; b != 0 && b != 0xff && (b < markerRestart0 || b > markerRestart7) {
+		isFilled := at > start && data[at-1] == 0xff
+		if b := data[at+1]; (b != 0 || isFilled) && b != 0xff && (b < markerRestart0 || b > markerRestart7) {
 			return at
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"image/jpeg"
 	"image/png"
 	"io"
+	"math/rand/v2"
 	"os"
 	"runtime"
 	"slices"
@@ -157,6 +158,29 @@ func TestFormatsKeepColorsAndTransparency(t *testing.T) {
 		"animated WebP":    {fixture(t, "animated.webp"), "png", "RGB-"},
 	} {
 		t.Run(name, func(t *testing.T) { check(t, tc.data, "48x48f", tc.format, 48, 24, tc.colors) })
+	}
+}
+
+func TestJPEGNeedsNoEndMarkerAndMayHaveATrailer(t *testing.T) {
+	second := withSegment(encode(t, "jpeg", quadrants(8, 8, "BBBB")), markerEXIF, append([]byte(exifPrefix), exif(binary.BigEndian, 6)...))
+	trailers := []string{
+		"", "\xff", "\x00\x00\x00", "\xff\xff\xff", string(second),
+		"\x00\x00\x00\x18ftypmp42\x00\x18\xff\xff\x00\x00\x00\x20avcC" + strings.Repeat("\xff\xda\x00\x02", 2*maxScans),
+		"\x00\x00\x01\x0aImage_UTC_Data\xff\xc4\x00\x04SEFH\xff\xc0\x00\x02SEFT",
+	}
+	for seed := range byte(100) {
+		video := make([]byte, 100_000)
+		rand.NewChaCha8([32]byte{seed}).Read(video)
+		trailers = append(trailers, string(video))
+	}
+	for _, data := range [][]byte{encode(t, "jpeg", quadrants(64, 32, "RGBW")), fixture(t, "progressive.jpg")} {
+		for _, trailer := range trailers {
+			check(t, slices.Concat(data, []byte(trailer)), "48x48f", "jpeg", 48, 24, "RGBW")
+			check(t, slices.Concat(data[:len(data)-2], []byte(trailer)), "48x48f", "jpeg", 48, 24, "RGBW")
+		}
+		if _, err := create(data[:len(data)-3], "48x48f"); !fault.Is(err, fault.IllegalArgument) {
+			t.Errorf("incomplete scan: got %v", err)
+		}
 	}
 }
 
