@@ -7,6 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/gabriel-vasile/mimetype"
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -168,4 +169,21 @@ func typeOf(name string) (fileType, bool) {
 		return t, true
 	}
 	return fileType{media: binaryType}, false
+}
+
+// detectType returns the media type for the first bytes of a file whose name has no known type. A
+// file with an extension is only recognized as an image, because many formats build on text or zip.
+// The result is never HTML, because caching and routing identify pages by their names.
+func detectType(name string, head []byte) string {
+	found := mimetype.Detect(head)
+	t, _ := typeOf(found.Extension())
+	switch {
+	case strings.HasPrefix(t.media, "image/"):
+		return t.media
+	case path.Ext(name) != "", isPage(found.Extension()):
+		return binaryType
+	case strings.HasPrefix(t.media, "text/") && !isUTF8Chunk(head):
+		return binaryType
+	}
+	return t.media
 }

@@ -3,6 +3,7 @@ package sites
 import (
 	"fmt"
 	"io"
+	"sync/atomic"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -24,6 +25,8 @@ type file struct {
 	gzipSize int64    // size of the compressed copy that follows the contents; 0 if there is none
 	sum      [16]byte // start of the SHA-256 hash of the contents
 	offset   int64    // position of the contents in the blob; not stored
+
+	detected atomic.Value // media type, once [Service.mediaOf] has derived it from the contents
 }
 
 // fileList is the stored form of a manifest. The files are in the order of their contents.
@@ -40,7 +43,8 @@ func (l *fileList) Fields(c *record.Codec) {
 	}
 }
 
-// manifest holds the files of a release by their paths, and its rules. It is immutable.
+// manifest holds the files of a release by their paths, and its rules. It is safe for concurrent
+// use.
 type manifest struct {
 	rules
 	files  map[string]*file

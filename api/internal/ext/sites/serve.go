@@ -174,7 +174,8 @@ func (s *Service) servePath(req *wire.Request, path string, active, previous *re
 	return s.send(req, active, &res)
 }
 
-// responseHeaders returns the content type and the other headers for the resolved file.
+// responseHeaders returns the content type and the other headers for the resolved file. The type is
+// empty if neither a rule nor the name of the file determines it.
 func (res *resolution) responseHeaders() (media string, headers [][2]string) {
 	if _, ok := res.headers["Cache-Control"]; !ok && res.isImmutable {
 		headers = append(headers, [2]string{"Cache-Control", "public, max-age=31536000, immutable"})
@@ -192,8 +193,25 @@ func (res *resolution) responseHeaders() (media string, headers [][2]string) {
 			headers = append(headers, [2]string{name, strings.Join(values, ", ")})
 		}
 	}
-	t, _ := typeOf(res.file.path)
-	return cmp.Or(res.headers.Get("Content-Type"), t.media), headers
+	if t, known := typeOf(res.file.path); known {
+		media = t.media
+	}
+	return cmp.Or(res.headers.Get("Content-Type"), media), headers
+}
+
+// mediaOf derives the media type of a file from its contents, and caches it with the manifest.
+func (s *Service) mediaOf(req *wire.Request, r *release, f *file) (string, error) {
+	const headBytes = 4 << 10 // If it gets less, the detector assumes that it has the whole file.
+	if media, ok := f.detected.Load().(string); ok {
+		return media, nil
+	}
+	head, err := s.readBlob(req, r, f.offset, min(f.size, headBytes))
+	if err != nil {
+		return "", err
+	}
+	media := detectType(f.path, head)
+	f.detected.Store(media)
+	return media, nil
 }
 
 // send responds with a file. If the status is 200, it honors the conditional and Range headers.
@@ -201,6 +219,13 @@ func (s *Service) send(req *wire.Request, r *release, res *resolution) (*wire.Re
 	f, status := res.file, res.status
 	part, tag := assets.Range{Offset: f.offset, Size: f.size}, hex.EncodeToString(f.sum[:])
 	media, headers := res.responseHeaders()
+	if media == "" {
+		var err error
+		media, err = s.mediaOf(req, r, f)
+		if err != nil {
+			return nil, err
+		}
+	}
 	if len(res.headers) > 0 {
 		// A 304 response cannot remove a cached header, so different headers need a different tag.
 		sum := crc32.NewIEEE()

@@ -19,6 +19,32 @@ func TestOpenTabSurvivesADeployment(t *testing.T) {
 	wantFromSite(c, "GET /sw.js", 200, "console.warn", "Service-Worker: script")
 }
 
+func TestSiteFilesWithoutAKnownExtensionGetTheTypeOfTheirContents(t *testing.T) {
+	const png, binary = "\x89PNG\r\n\x1a\n", "application/octet-stream"
+	files := []struct{ name, content, want string }{
+		{"blog/opengraph-image", png, "image/png"},
+		{"og/v1.2", "\xff\xd8\xff\xe0", "image/jpeg"},
+		{"icon", `<svg xmlns="http://www.w3.org/2000/svg"/>`, "image/svg+xml"},
+		{"api/items", "[" + strings.Repeat(`{"a":1},`, 1000) + "{}]", "application/json"},
+		{"feed", `<?xml version="1.0"?><rss version="2.0"></rss>`, "application/rss+xml"},
+		{"LICENSE", "text", "text/plain; charset=utf-8"},
+		{"page", "<!doctype html><html></html>", binary},
+		{"a.unknown", "text", binary},
+		{"a.bin", png, binary},
+		{"declared", png, "image/apng"},
+	}
+	site := []string{"index.html", "home", "_headers", "/declared\nContent-Type: image/apng"}
+	for _, f := range files {
+		site = append(site, f.name, f.content)
+	}
+	c := openSiteClient(t, apitest.Options{Forward: true})
+	deploySite(c, 200, site...)
+	for _, f := range files {
+		wantSiteHeaders(c, wantFromSite(c, "GET /"+f.name, 206, f.content[1:], "Range: bytes=1-"), "Content-Type", f.want)
+		wantSiteHeaders(c, wantFromSite(c, "HEAD /"+f.name, 200, ""), "Content-Type", f.want)
+	}
+}
+
 func TestSiteRulesApplyOnlyToTheSite(t *testing.T) {
 	c := openSiteClient(t, apitest.Options{Forward: true})
 	policy := "script-src" + strings.Repeat(" a.example.org", 500)
