@@ -5,8 +5,8 @@
 // returns the content, and the Proposer validates it and retries. Every written entity therefore
 // conforms to the schema in effect when its command is applied.
 //
-// The third-party jsonschema library compiles schemas and checks formats. This package evaluates
-// the compiled schemas itself, because evaluation must stop at the first error, account for work
+// The third-party jsonschema library compiles schemas and checks some formats. This package
+// evaluates the schemas itself, because evaluation must stop at the first error, account for work
 // before performing it, and yield the CPU. [Validator] shares CPU and memory fairly between
 // clients. See docs/decisions/0071-bound-tenant-input.md.
 //

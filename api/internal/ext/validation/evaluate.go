@@ -359,14 +359,16 @@ func (e *evaluator) checkFormat(f *jsonschema.Format, text []byte) bool {
 	if len(text) > maxFormatted && !isURI {
 		return e.halt(errTooCostly)
 	}
-	if !e.charge(100 + 2*len(text)) {
+	perByte := 2
+	if strings.HasPrefix(f.Name, "idn-") || f.Name == "uri-template" {
+		perByte = 20
+	}
+	if !e.charge(100 + perByte*len(text)) {
 		return false
 	}
 	var err error
-	if f.Name == "duration" {
-		err = f.Validate(withoutFraction(string(text)))
-	} else if f.Name != "regex" {
-		err = f.Validate(string(text))
+	if f.Name != "regex" {
+		err = validateFormat(f, string(text))
 	} else if _, err = regex.Parse(string(text), e.meter); errors.Is(err, regex.ErrTooComplex) {
 		return e.halt(errTooCostly)
 	}

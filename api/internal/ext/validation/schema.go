@@ -226,7 +226,7 @@ func (s *Session) compile(d *document) *compiled {
 	patterns := &patternCompiler{session: s, patterns: map[string]*pattern{}}
 	compileAt := func(base string) (*jsonschema.Schema, error) {
 		library := jsonschema.NewCompiler()
-		library.AssertFormat()
+		registerFormats(library)
 		library.UseLoader(noLoader{})
 		library.UseRegexpEngine(patterns.compile)
 		if err := library.AddResource(base, d.root); err != nil {

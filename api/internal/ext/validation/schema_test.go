@@ -352,7 +352,7 @@ func compareWithLibrary(t *testing.T, v *Validator, text, entity string) bool {
 	var doc any
 	json.Unmarshal([]byte(text), &doc)
 	library := jsonschema.NewCompiler()
-	library.AssertFormat()
+	registerFormats(library)
 	library.UseRegexpEngine(func(text string) (jsonschema.Regexp, error) {
 		_, err := regex.Parse(text, unlimited)
 		return unmeteredPattern(text), err
