@@ -119,6 +119,12 @@ function CSVOptions() {
     </details>`
 }
 
+/** The form field that selects an array within a JSON object. */
+function JSONOptions() {
+  return html`<${Field} label="Records (the path of an array in a JSON object, such as data.items)">
+    <input name="records" placeholder="Detect" /><//>`
+}
+
 /** The import dialog. While it is closed, the collection's running imports are listed instead. */
 export function Import({ path, collection, open, changed, close }) {
   const [csv, setCSV] = useState(false)
@@ -148,6 +154,7 @@ export function Import({ path, collection, open, changed, close }) {
       encoding: elements.encoding?.value || undefined,
       separator: elements.separator?.value || undefined,
       decimal: elements.decimal?.value || undefined,
+      records: elements.records?.value || undefined,
     })
     // Reset the form so that a second click does not import the file again.
     form.reset()
@@ -164,9 +171,9 @@ export function Import({ path, collection, open, changed, close }) {
       run(e.target)
     }}>
       <p>Each line becomes a new entity. Lines with a duplicate name are skipped and listed here. Columns with reserved names, such as <code>type</code> and <code>created</code>, are renamed to <code>original_type</code> and so on. After the upload completes, you can leave this page; the import continues in the background.</p>
-      <${Field} label="File (CSV, JSON Lines or a JSON array)">
-        <input type="file" name="file" required accept=".csv,.tsv,.txt,.json,.jsonl,.ndjson" onChange=${(e) => setCSV(/\.([ct]sv|txt)$/i.test(e.target.value))} /><//>
-      ${csv && html`<${CSVOptions} />`}
+      <${Field} label="File (CSV, JSON, JSON Lines or GeoJSON)">
+        <input type="file" name="file" required accept=".csv,.tsv,.txt,.json,.jsonl,.ndjson,.geojson" onChange=${(e) => setCSV(/\.([ct]sv|txt)$/i.test(e.target.value))} /><//>
+      <${csv ? CSVOptions : JSONOptions} />
       <${ErrorMessage} error=${error} />
       <p><button class="primary" disabled=${busy}>Import</button></p>
     </form>

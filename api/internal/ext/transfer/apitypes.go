@@ -20,6 +20,7 @@ type importRequest struct {
 	Size       int64  `json:"size,omitempty" doc:"size of that file, in bytes"`
 	FileName   string `json:"fileName,omitempty" doc:"name of that file"`
 	Typed      bool   `json:"typed,omitempty" doc:"if false, import all CSV cells as strings"`
+	Records    string `json:"records,omitempty" doc:"path of the array to import from a JSON object, such as data.items, or a dot to import the object itself"`
 }
 
 type exportRequest struct {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"path"
 	"strings"
 	"time"
 
@@ -55,6 +56,34 @@ func (h *Handlers) parseDialect(format rows.Format, body jsontext.Value) (d rows
 		}
 	}
 	return d, checkDialect(format, d)
+}
+
+// parseRecords returns the [rows.Outline.Records] that a request body specifies or implies.
+func (h *Handlers) parseRecords(format rows.Format, body jsontext.Value) (string, error) {
+	field, extension := body.Get("records"), strings.ToLower(path.Ext(text(body, "fileName")))
+	records, _ := field.Text()
+	switch {
+	case field == nil && (extension == ".jsonl" || extension == ".ndjson"):
+		return rows.TopLevel, nil
+	case field == nil:
+		return "", nil
+	case format != rows.JSON:
+		return "", fault.New(fault.IllegalArgument, `field "records" applies only to the format json`)
+	case records == "" || len(records) > rows.MaxPathBytes:
+		return "", fault.New(fault.IllegalArgument, `field "records" must be "." or a path of up to %d bytes, such as "data.items"`, rows.MaxPathBytes)
+	case records == rows.TopLevel:
+		return records, nil
+	}
+	return records, h.checkReadsDocuments()
+}
+
+// checkReadsDocuments returns an error while a node of release 0.3 could continue an import,
+// because it would read the rest of a JSON object as JSON Lines.
+func (h *Handlers) checkReadsDocuments() error {
+	if h.cluster.Protocol() < 13 {
+		return fault.New(fault.IllegalArgument, "file must be a JSON array or have one record per line until all nodes are upgraded")
+	}
+	return nil
 }
 
 func checkDialect(format rows.Format, d rows.Dialect) error {

@@ -50,6 +50,8 @@ type fileImport struct {
 	Repeats bool `json:"Repeats,omitempty"`
 
 	LastMigration *int64 `json:"LastMigration,omitempty"` // see checkNotMigrated
+
+	Outline rows.Outline `json:"Outline,omitzero"` // first pass over a JSON file
 }
 
 // warnExported reports the properties that are dropped from the rows that a server exported.
@@ -60,7 +62,7 @@ const (
 	warnRepeats = "the values of the column name are not unique strings, so the collection has uniqueName false and its entities are addressed by UUID"
 )
 
-// surveyBytes is the number of bytes of a CSV file that one task step surveys.
+// surveyBytes is the number of bytes of a file that one task step surveys.
 const surveyBytes = 4 << 20
 
 // sideEffectCollections lists the collections in which creating an entity has side effects. They
@@ -96,6 +98,10 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	if err != nil {
 		return JobStatus{}, err
 	}
+	records, err := h.parseRecords(format, body)
+	if err != nil {
+		return JobStatus{}, err
+	}
 	if err := h.dir.SeedRoles(ctx, app.Application, app.Number); err != nil {
 		return JobStatus{}, err
 	}
@@ -109,7 +115,10 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	name := fault.Truncate(cmp.Or(text(body, "fileName"), typ.Collection+format.Extension()), maxMetadataString)
 	job := entity.Job{Kind: entity.JobImport, Target: name, Collection: typ.Collection}
 	task := command.NewTask{Kind: entity.TaskImportFile, Total: size, NotBefore: time.Now().Add(uploadIdleTimeout).UnixMilli()}
-	return h.startWithFile(ctx, order, app, job, task, &fileImport{Application: app.ID, Collection: typ.Collection, Format: format, Typed: typed, Dialect: dialect, LastMigration: &latest})
+	return h.startWithFile(ctx, order, app, job, task, &fileImport{
+		Application: app.ID, Collection: typ.Collection, Format: format, Typed: typed, Dialect: dialect, LastMigration: &latest,
+		Outline: rows.Outline{Records: records},
+	})
 }
 
 // checkImportSize returns a QuotaExceeded error if a file is larger than the application's quota.
@@ -205,14 +214,22 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		if body.Format == rows.CSV && !body.Survey.Done {
 			return background.Step{Done: task.Done}, body.Survey.Advance(f, body.Dialect, surveyBytes)
 		}
+		if body.Format == rows.JSON && body.At == (rows.Position{}) {
+			if err := body.Outline.Advance(f, surveyBytes); err != nil || !body.Outline.Done {
+				return background.Step{Done: task.Done}, err
+			}
+		}
 		typ, err := supportedType(body.Collection)
 		if err != nil {
 			return s, err
 		}
 		r, err := rows.NewReader(f, body.Format, &rows.Config{
-			Dialect: body.Dialect, Survey: body.Survey, Typed: body.Typed,
+			Outline: body.Outline, Dialect: body.Dialect, Survey: body.Survey, Typed: body.Typed,
 			Declare: func(columns []rows.Column) error { return h.declareColumns(ctx, f, typ, columns) },
 		}, body.At)
+		if err == nil && r.IsDocument() {
+			err = h.checkReadsDocuments()
+		}
 		if err != nil {
 			return s, err
 		}

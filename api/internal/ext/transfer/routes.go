@@ -46,7 +46,8 @@ func (h *Handlers) Routes() []route.Route {
 		Allow: route.Members | route.APIKeys, Audit: "import.create",
 		Doc: "Creates an import that waits for a file upload and then runs in the background. It requires `collection`, `format` " +
 			"(csv or json) and `size`. For CSV, `encoding`, `separator` and `decimal` override the detected format, and " +
-			"`\"typed\": false` disables type inference. Imports from S3 are not supported.",
+			"`\"typed\": false` disables type inference. For a JSON object, `records` selects the array to import. " +
+			"Imports from S3 are not supported.",
 		Request: importRequest{}, Response: entityList[JobStatus]{},
 		Example: `{"collection": "items", "format": "csv", "size": 1024}`,
 	}, {

@@ -136,6 +136,43 @@ func TestFileRoundTrip(t *testing.T) {
 	wantFailure(w, 200, `"count":0`, "GET", resttest.ShopManagement+"/tasks", "")
 }
 
+func TestImportFindsWrappedRecords(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	const (
+		imports = resttest.ShopManagement + "/imports"
+		feature = `{"type":"Feature","geometry":{"type":"Point","coordinates":[5.32,60.39]},"properties":{"name":"harbor"}}`
+		order   = `{"name":"x","lines":[{"n":1},{"n":1}],"tax":{"rates":[{"n":2}]}}`
+	)
+	// This file is larger than a row may be, and each pass needs several steps.
+	large := `{"results":[` + strings.Repeat(`{"n":1},`+strings.Repeat(" ", 1<<20), 11) + `{"n":1}],"next":null}`
+	for i, tc := range []struct {
+		options, file, query string
+		matches              int
+		status               string
+	}{
+		{"", "{\n\"type\": \"FeatureCollection\",\n\"bbox\": [5,60,6,61],\n\"features\": [\n" + feature + ",\n" + feature + "\n]\n}", "properties.name = 'harbor'", 2, "FINISHED"},
+		{"", large, "n = 1", 12, "only the elements"},
+		{"", order, "", 0, `\"lines\", \"tax.rates\"`},
+		{`,"records":"rates"`, order, "", 0, `\"lines\", \"tax.rates\"`},
+		{`,"records":"lines"`, order + "\n" + order, "", 0, "one complete JSON object"},
+		{`,"records":"tax.rates"`, order, "n = 2", 1, "FINISHED"},
+		{`,"records":"."`, order, "lines.n = 1", 1, "FINISHED"},
+		{`,"fileName":"orders.jsonl"`, order, "lines.n = 1", 1, "FINISHED"},
+	} {
+		collection := fmt.Sprintf("case%ditems", i)
+		path := startJob(w, imports, fmt.Sprintf(`{"collection":%q,"format":"json","size":%d%s}`, collection, len(tc.file), tc.options))
+		w.Must("PUT", path+"/data", w.Admin, tc.file)
+		job := waitForJob(w, path)
+		wantFailure(w, 200, tc.status, "GET", path, "")
+		if int(job.File.Imported) != tc.matches || tc.matches > 0 && strings.Count(exportQuery(w, "json", collection, tc.query), "\n") != tc.matches {
+			t.Errorf("case %d: got %+v, want %d entities with %s", i, job.File, tc.matches, tc.query)
+		}
+	}
+	wantFailure(w, 400, "only to the format json", "POST", imports, `{"collection":"items","format":"csv","size":1,"records":"a"}`)
+	wantFailure(w, 400, "or a path", "POST", imports, `{"collection":"items","format":"json","size":1,"records":1}`)
+}
+
 // TestReservedColumnsAreRenamed verifies that columns named after server-managed properties are
 // imported under another name, unless the file was exported by a server.
 func TestReservedColumnsAreRenamed(t *testing.T) {

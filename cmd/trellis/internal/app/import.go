@@ -558,7 +558,7 @@ func readExports(files []importer.File) (*exportFiles, error) {
 		}
 		header, seen, err := transfer.Verify(in)
 		if err = errors.Join(err, in.Close()); err == nil && header == nil {
-			err = errors.New("not a Trellis export; use --from to specify the source system")
+			err = errors.New("not a Trellis export; use --from to specify the source system, or import CSV, JSON and GeoJSON files in the portal or with POST /imports")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("verify %s: %w", f.Name, err)

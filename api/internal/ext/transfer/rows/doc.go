@@ -14,8 +14,8 @@ package rows
 // Format identifies a file format.
 type Format string
 
-// Supported formats. The JSON format writes JSON Lines, and reads either JSON Lines or a JSON
-// array.
+// Supported formats. The JSON format writes JSON Lines, and also reads an array, or an object that
+// wraps one; see [Outline].
 const (
 	JSON Format = "json"
 	CSV  Format = "csv"

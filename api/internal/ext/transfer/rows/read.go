@@ -59,6 +59,9 @@ type Reader struct {
 	rowStart int64  // byte offset at which the current row starts
 	next     func() (Row, error)
 	text     []byte
+	warnings map[string][]string // affected columns by warning
+
+	isDocument bool // see [Reader.IsDocument]
 
 	// The remaining fields are used only for CSV.
 	dialect         Dialect
@@ -66,14 +69,15 @@ type Reader struct {
 	decoder         *encoding.Decoder // nil if the source yields UTF-8
 	detectsEncoding bool              // whether neither the file nor the dialect specifies an encoding
 	columns         []Column
-	warnings        map[string][]string // affected columns by warning
-	cells           []string            // cells of the current row, not yet decoded
-	width           int                 // number of cells in the current row, including trailing empty cells
-	misquoted       bool                // whether the current row has text after a closing quotation mark
+	cells           []string // cells of the current row, not yet decoded
+	width           int      // number of cells in the current row, including trailing empty cells
+	misquoted       bool     // whether the current row has text after a closing quotation mark
 }
 
-// Config specifies how the cells of a CSV file are converted. It is ignored for JSON.
+// Config specifies how a file is read.
 type Config struct {
+	Outline Outline // completed outline of a JSON file; the other fields apply only to CSV
+
 	Dialect Dialect
 	Survey  Survey // completed survey of the file, made with the same dialect
 	Typed   bool   // true to infer the types of undeclared columns; false to import them as strings
@@ -84,9 +88,9 @@ type Config struct {
 
 // NewReader returns a Reader that starts at the given position. The first line of a CSV file
 // contains the property names. NewReader returns an IllegalArgument error if the file is not text,
-// its header is invalid, or its separator or encoding cannot be determined.
+// its header is invalid, or its separator, encoding or records cannot be determined.
 func NewReader(file io.ReaderAt, format Format, cfg *Config, at Position) (*Reader, error) {
-	r, err := open(file, format, cfg.Dialect)
+	r, err := open(file, format, cfg)
 	if err == nil && format == CSV {
 		err = r.configure(cfg)
 	}
@@ -99,7 +103,7 @@ func NewReader(file io.ReaderAt, format Format, cfg *Config, at Position) (*Read
 
 // open returns a Reader that has consumed everything before the first row. For CSV, r.cells holds
 // the header.
-func open(file io.ReaderAt, format Format, d Dialect) (*Reader, error) {
+func open(file io.ReaderAt, format Format, cfg *Config) (*Reader, error) {
 	src, err := newSource(file)
 	if err != nil {
 		return nil, err
@@ -108,10 +112,22 @@ func open(file io.ReaderAt, format Format, d Dialect) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{source: src, dialect: d}
+	r := &Reader{source: src, dialect: cfg.Dialect, warnings: map[string][]string{}}
+	if format == CSV {
+		r.next = r.record
+		return r, r.readHeader(sample)
+	}
+	offset, warning, err := cfg.Outline.locate()
+	if warning != "" {
+		r.warnings[warning] = nil
+	}
 	switch {
-	case format == CSV:
-		r.next, err = r.record, r.readHeader(sample)
+	case err != nil:
+	case offset > 0:
+		r.next, r.isDocument = r.element, true
+		r.seek(offset)
+	case cfg.Outline.IsSingle:
+		r.next, r.isDocument = r.line, cfg.Outline.IsMultiline
 	case jsontext.First(sample) == '[':
 		r.next, err = r.element, r.advance(bytes.IndexByte(sample, '[')+1)
 	default:
@@ -119,7 +135,7 @@ func open(file io.ReaderAt, format Format, d Dialect) (*Reader, error) {
 		// Some lines of an indented document are valid objects, but they are not its records.
 		first, _, complete := bytes.Cut(bytes.TrimLeft(sample, blank), []byte{'\n'})
 		if first = bytes.TrimRight(first, blank); complete && (bytes.HasSuffix(first, []byte{'{'}) || bytes.HasSuffix(first, []byte{'['})) {
-			err = fault.New(fault.IllegalArgument, "file must be a JSON array of objects or have one object per line, but its first object spans several lines")
+			err = fault.New(fault.IllegalArgument, "file must be a JSON array of objects or have one object per line, or be one complete object; its first object spans several lines, but is incomplete or followed by more data")
 		}
 	}
 	return r, err
@@ -172,7 +188,6 @@ func (r *Reader) configure(cfg *Config) error {
 	if !cfg.Survey.Done || len(cfg.Survey.Columns) != len(r.cells) {
 		return errors.New("CSV survey is incomplete or belongs to another file")
 	}
-	r.warnings = map[string][]string{}
 	if r.detectsEncoding && cfg.Survey.isLegacy() {
 		if cfg.Survey.Foreign {
 			return fault.New(fault.IllegalArgument, `file is neither UTF-8 nor Windows-1252; save it as UTF-8, or specify "encoding", such as windows-1251`)
@@ -212,6 +227,9 @@ func (r *Reader) Position() Position {
 	return Position{Offset: r.offset, Line: r.lines, Closed: r.closed}
 }
 
+// IsDocument reports whether the file is one JSON object that is not read as JSON Lines.
+func (r *Reader) IsDocument() bool { return r.isDocument }
+
 // Next returns the next row, or io.EOF after the last row. It returns an IllegalArgument error if
 // the end of a row cannot be determined. The Reader must not be used after an error.
 func (r *Reader) Next() (Row, error) {
@@ -228,12 +246,12 @@ func (r *Reader) read(line uint64) (byte, error) {
 	return r.readByte()
 }
 
-// line reads one row of a JSON Lines file.
+// line reads one row of a JSON Lines file, or the whole of a document.
 func (r *Reader) line() (Row, error) {
 	for r.text = r.text[:0]; ; {
 		c, err := r.read(r.lines + 1)
 		switch {
-		case errors.Is(err, io.EOF) && len(r.text) > 0, err == nil && c == '\n':
+		case errors.Is(err, io.EOF) && len(r.text) > 0, err == nil && c == '\n' && !r.isDocument:
 			if r.lines++; len(r.text) > 0 {
 				return Row{Line: r.lines, JSON: r.text}, nil
 			}
@@ -258,6 +276,8 @@ func (r *Reader) element() (Row, error) {
 	for r.text = r.text[:0]; ; {
 		c, err := r.read(r.lines + 1)
 		switch {
+		case r.closed && r.isDocument:
+			return Row{}, io.EOF
 		case errors.Is(err, io.EOF) && !r.closed:
 			return Row{}, fault.New(fault.IllegalArgument, "unexpected end of file in array element %d", r.lines+1)
 		case err != nil:

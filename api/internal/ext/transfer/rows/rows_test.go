@@ -39,6 +39,14 @@ func read(t *testing.T, file string, format rows.Format, d rows.Dialect, resume 
 	if format == rows.CSV {
 		cfg.Survey, err = survey(file, d, map[bool]int64{true: 1, false: 1 << 30}[resume])
 	}
+	for format == rows.JSON && !cfg.Outline.Done && err == nil {
+		err = cfg.Outline.Advance(strings.NewReader(file), map[bool]int64{true: 1, false: 1 << 30}[resume])
+		state, _ := json.Marshal(cfg.Outline)
+		cfg.Outline = rows.Outline{}
+		if json.Unmarshal(state, &cfg.Outline) != nil || len(state) > 48<<10 {
+			t.Fatalf("outline is invalid or too large for a task: %.100s", state)
+		}
+	}
 	if err == nil {
 		r, err = rows.NewReader(strings.NewReader(file), format, cfg, rows.Position{})
 	}
@@ -134,10 +142,27 @@ var files = []struct {
 	{rows.JSON, "\ufeff{\"a\":1}\r\n \n{x\n7", `1 {"a":1} | 3 {x | 4 7`},
 	{rows.JSON, " []\n", ""},
 	{rows.JSON, encodeUTF16(binary.LittleEndian, "\ufeff [{\"ä\":1},{}]"), `1 {"ä":1} | 2 {}`},
-	{rows.JSON, "{\"results\": [\n{\"a\":1}\n]}", "file must be a JSON array of objects or have one object per line…"},
+	{rows.JSON, "{\"results\": [\n{\"a\":1}\n]}\n{}", "file must be a JSON array of objects or have one object per line…"},
 	{rows.JSON, `[{"a":[1,"]\\"],"b":"\",}"},` + "\n 7 ]\n", `1 {"a":[1,"]\\"],"b":"\",}"} | 2 7`},
 	{rows.JSON, `[{},{"a"`, "1 {} | unexpected end of file in array element 2"},
 	{rows.JSON, `[{}][{}]`, "1 {} | unexpected data after the end of the array (1 elements)"},
+
+	// Single objects
+	{rows.JSON, "{\"name\":\"x\",\"results\": [\n{\"a\":1}\n]}", `1 {"a":1} | only the elements of the array "results"…`},
+	{rows.JSON, `{"s":"[{\"","data":{"ids":[1],"\u0061":[null,{"b":[{}]}]},"next":{}}`, `1 null | 2 {"b":[{}]} | …array "data.a"…`},
+	{rows.JSON, encodeUTF16(binary.BigEndian, `{"ä":[{"😀":1}]}`), `1 {"😀":1} | …array "ä"…`},
+	{rows.JSON, `{"results":[ ]}`, `…array "results"…`},
+	{rows.JSON, `{"name":"x",` + strings.Repeat(`"links":[{}],`, 20) + `"features":[{"id":1}],"type":"FeatureCollection"}`, `1 {"id":1}`},
+	{rows.JSON, "{\n\"type\":\"Feature\",\"links\":[{}]\n}\n", `1 {…"links":[{}]…}`},
+	{rows.JSON, `{"results":[],"errors":[{}]}`, `cannot determine the records…: "results", "errors"`},
+	{rows.JSON, `{"name":"x","lines":[{}]}` + "\n", `cannot determine the records…: "lines"`},
+	{rows.JSON, `{"title":"x","tags":[]}`, `cannot determine the records…: "tags"`},
+	{rows.JSON, `{"name":"x","tags":[]}`, `1 {"name":"x","tags":[]} | …read as one entity…`},
+	{rows.JSON, `{"uuid":"x","lines":[{}]}`, `1 {"uuid":"x","lines":[{}]} | …read as one entity…`},
+	{rows.JSON, `{"tags":["a"]}`, `1 {"tags":["a"]} | …read as one entity…`},
+	{rows.JSON, "{\"a\":[{}]}\n{\"a\":[]}", `1 {"a":[{}]} | 2 {"a":[]}`},
+	{rows.JSON, "{\"a\":[{}\n{}", `1 {"a":[{} | 2 {}`},
+	{rows.JSON, "{\"a\": [\n{}\n", "…is incomplete…"},
 }
 
 func TestRead(t *testing.T) {

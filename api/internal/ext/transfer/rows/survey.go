@@ -102,7 +102,7 @@ type Survey struct {
 // Advance examines about the next maxBytes bytes of a CSV file, and sets s.Done at the end of the
 // file. It returns an IllegalArgument error if the header is invalid.
 func (s *Survey) Advance(file io.ReaderAt, d Dialect, maxBytes int64) error {
-	r, err := open(file, CSV, d)
+	r, err := open(file, CSV, &Config{Dialect: d})
 	if err != nil {
 		return err
 	}
