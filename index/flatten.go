@@ -39,6 +39,12 @@ type Visitor interface {
 	Point(path []byte, lat, lng float64)
 }
 
+// A NestedVisitor is a [Visitor] that also receives the paths of arrays within arrays, if
+// [Selection.Below] is set.
+type NestedVisitor interface {
+	NestedArray(path []byte)
+}
+
 // Flatten passes every searchable value in an entity's JSON to v, in document order. A value's path
 // consists of case-folded object keys joined by dots. Array elements share the path of their array.
 //
@@ -244,6 +250,11 @@ func (f *flattener) any(depth int, element bool) bool {
 			// Traverse the array instead of skipping it, because it may contain objects whose
 			// members must be visited.
 			return f.charge(work.Of(max(size, 0), 2*priceByte)) && f.array(depth)
+		}
+		if f.below && element && f.validPath() {
+			if v, ok := f.visitor.(NestedVisitor); ok {
+				v.NestedArray(f.path)
+			}
 		}
 		f.at += max(size, 0)
 		return size > 0 && f.charge(work.Of(size, priceByte))

@@ -69,6 +69,8 @@ func allAtoms(d *doc) []atom {
 				for _, below := range v {
 					walk(path, below, true)
 				}
+			} else { // A nested array counts only for "is null".
+				list = append(list, atom{path, struct{}{}})
 			}
 		case string:
 			if v != "" {
