@@ -343,8 +343,8 @@ function valuesAt(object, path, deep = false, prefix = "") {
     const isFound = deep ? isWithin(at, path) : at === path;
     if (!isFound && !isWithin(path, at)) continue;
     for (const value of Array.isArray(member) ? member : [member]) {
-      if ((value ?? "") === "" || Array.isArray(value)) continue;
-      const isLeaf = typeof value !== "object" || isPoint(value);
+      if ((value ?? "") === "" || Array.isArray(value) && !deep) continue;
+      const isLeaf = typeof value !== "object" || Array.isArray(value) || isPoint(value);
       if (isFound && (isLeaf || !deep)) values.push(value);
       else if (!isLeaf)
         for (const inner of valuesAt(value, path, deep, at + ".")) values.push(inner);
@@ -551,6 +551,7 @@ function parameterOf(link, name) {
 
 // src/transport.ts
 var failoverTimeout = 8e3;
+var maxTransferRestarts = 3;
 var Transport = class {
   constructor(nodes, retryTimeout, customFetch) {
     __publicField(this, "nodes", nodes);
@@ -600,10 +601,12 @@ var Transport = class {
       if (/[^ -~]/.test(value)) throw new TypeError(`Invalid ${name}: must be printable ASCII`);
     const query = queryString(Object.entries(message.query ?? {}));
     const target = path + (query && (path.includes("?") ? "&" : "?") + query);
-    const deadline = Date.now() + this.retryTimeout;
+    let deadline = Date.now() + this.retryTimeout;
+    let restarts = content instanceof Blob || as === "file" ? maxTransferRestarts : 0;
     for (let attempt = 1; ; attempt++) {
       throwIfAborted(signal);
       message.onAttempt?.();
+      const started = Date.now();
       const node = this.currentNode;
       const controller = this.hasOwnTimeout ? void 0 : new AbortController();
       const onAbort = () => controller?.abort(signal?.reason);
@@ -676,6 +679,11 @@ var Transport = class {
         error.retryAfter * 1e3,
         Math.min(2e3, 50 * 2 ** attempt) * (0.5 + Math.random() / 2)
       );
+      const wasLong = Date.now() - started > this.retryTimeout / 2 && !controller?.signal.aborted;
+      if (wasLong && restarts > 0) {
+        restarts--;
+        deadline = Date.now() + this.retryTimeout;
+      }
       if (Date.now() + delay > deadline) throw error;
       await sleep(delay, signal);
     }

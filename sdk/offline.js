@@ -112,8 +112,8 @@ function valuesAt(object, path, deep = false, prefix = "") {
     const isFound = deep ? isWithin(at, path) : at === path;
     if (!isFound && !isWithin(path, at)) continue;
     for (const value of Array.isArray(member) ? member : [member]) {
-      if ((value ?? "") === "" || Array.isArray(value)) continue;
-      const isLeaf = typeof value !== "object" || isPoint(value);
+      if ((value ?? "") === "" || Array.isArray(value) && !deep) continue;
+      const isLeaf = typeof value !== "object" || Array.isArray(value) || isPoint(value);
       if (isFound && (isLeaf || !deep)) values.push(value);
       else if (!isLeaf)
         for (const inner of valuesAt(value, path, deep, at + ".")) values.push(inner);

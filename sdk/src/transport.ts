@@ -56,6 +56,9 @@ export interface Message extends RequestOptions {
 /** The time to wait for a response before failing over to the next node, in milliseconds. */
 const failoverTimeout = 8000
 
+/** The number of times that a long file transfer gets a new retry timeout after it fails. */
+const maxTransferRestarts = 3
+
 /**
  * Sends HTTP requests. After a network error or a transient server error, it fails over to the next
  * node and retries with exponential backoff.
@@ -123,11 +126,13 @@ export class Transport {
       if (/[^ -~]/.test(value)) throw new TypeError(`Invalid ${name}: must be printable ASCII`)
     const query = queryString(Object.entries(message.query ?? {}))
     const target = path + (query && (path.includes('?') ? '&' : '?') + query)
-    const deadline = Date.now() + this.retryTimeout
+    let deadline = Date.now() + this.retryTimeout
+    let restarts = content instanceof Blob || as === 'file' ? maxTransferRestarts : 0
 
     for (let attempt = 1; ; attempt++) {
       throwIfAborted(signal)
       message.onAttempt?.()
+      const started = Date.now()
       const node = this.currentNode
       const controller = this.hasOwnTimeout ? undefined : new AbortController()
       const onAbort = () => controller?.abort(signal?.reason)
@@ -212,6 +217,12 @@ export class Transport {
             error.retryAfter * 1000,
             Math.min(2000, 50 * 2 ** attempt) * (0.5 + Math.random() / 2),
           )
+      // A transfer can take longer than the retry timeout, which would leave no time for a retry.
+      const wasLong = Date.now() - started > this.retryTimeout / 2 && !controller?.signal.aborted
+      if (wasLong && restarts > 0) {
+        restarts--
+        deadline = Date.now() + this.retryTimeout
+      }
       if (Date.now() + delay > deadline) throw error
       await sleep(delay, signal)
     }

@@ -77,3 +77,23 @@ test('ql nests subqueries, and accepts entities as values', () => {
   assert.equal(ql`a = ${{ uuid: '*' }}`.text, "a in ('*')")
   assert.throws(() => ql`a = ${{ text: '1 or true' }}`, TypeError)
 })
+
+test('a long transfer is retried a limited number of times', async (t) => {
+  let now = Date.now()
+  t.mock.method(Date, 'now', () => now)
+  for (const [request, expected] of [
+    [(pets) => pets.upload('cat', new Blob(['meow'])), 4],
+    [(pets) => pets.download('cat'), 4],
+    [(pets) => pets.create({ name: 'cat' }), 1],
+  ]) {
+    const keys = []
+    const fetch = async (_, { headers }) => {
+      keys.push(headers['Idempotency-Key'])
+      now += 22_000
+      throw new TypeError('connection lost')
+    }
+    const pets = new App('http://localhost/acme/sandbox', { fetch }).collection('pets')
+    await assert.rejects(request(pets), { code: 'no_answer' })
+    assert.deepEqual(keys, Array(expected).fill(keys[0]))
+  }
+})
