@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/isotime"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/cond"
 	"github.com/trellisdb/trellis/query/model"
@@ -57,7 +58,7 @@ type Aggregation struct {
 // cell is a value in a row. The zero value is null.
 type cell struct {
 	entity.Value
-	spelling string // JSON encoding of a string as an entity has it; Value.String is case-folded
+	spelling string // JSON encoding of a string as an entity has it, or of a sum beyond int64
 }
 
 // compare orders two values as "order by" does: by class, and within a class by value. Null is
@@ -357,6 +358,9 @@ func (a *Aggregation) cellOf(g *group, output int) cell {
 		if number, ok := from.sum.result(f == ql.Avg); ok {
 			from.best.Value = entity.Value{Class: entity.NumberClass, Number: number}
 		}
+		if f == ql.Sum {
+			from.best.spelling = from.sum.digits()
+		}
 	}
 	return from.best
 }
@@ -414,7 +418,7 @@ func (a *Aggregation) RowsSize(limit int) int {
 
 func (c *cell) appendJSON(dst []byte) []byte {
 	switch n, isInt := c.Number.Int(); {
-	case c.Class == entity.StringClass:
+	case c.spelling != "":
 		return append(dst, c.spelling...)
 	case c.Class == entity.BoolClass:
 		return strconv.AppendBool(dst, c.Bool)
@@ -631,27 +635,24 @@ func eachString(text []byte, path string, visit func(text []byte)) int {
 }
 
 // periodStart returns the start of the period that contains a time, in Unix milliseconds. The value
-// is a number of milliseconds, an RFC 3339 timestamp, or a date in the given zone.
+// is a number of milliseconds, or a string that [isotime.Parse] accepts.
 func periodStart(period ql.Func, value *entity.Value, zone *time.Location) (int64, bool) {
-	const maxMillis, maxText = 8.64e15, 64 // The range is that of a JavaScript Date.
+	const maxMillis = 8.64e15 // The range is that of a JavaScript Date.
 	var t time.Time
-	var err error
-	switch {
-	case value.Class == entity.NumberClass && math.Abs(value.Number.Float) <= maxMillis:
-		t = time.UnixMilli(int64(math.Floor(value.Number.Float)))
-	case len(value.String) == len(time.DateOnly):
-		t, err = time.Parse(time.DateOnly, value.String)
-		t = startOfDay(t.Year(), t.Month(), t.Day(), zone)
-	case value.String != "" && len(value.String) <= maxText:
-		t, err = time.Parse(time.RFC3339, strings.ToUpper(value.String))
-	default:
+	var ok bool
+	if value.Class == entity.NumberClass {
+		t, ok = time.UnixMilli(int64(math.Floor(value.Number.Float))), math.Abs(value.Number.Float) <= maxMillis
+	} else {
+		t, ok = isotime.Parse(value.String, zone)
+	}
+	if !ok {
 		return 0, false
 	}
 	t = t.In(zone)
 	year, month, day := t.Date()
 	switch period {
 	case ql.Hour:
-		return (t.Unix() - int64(60*t.Minute()+t.Second())) * 1000, err == nil
+		return (t.Unix() - int64(60*t.Minute()+t.Second())) * 1000, true
 	case ql.Week:
 		day -= (int(t.Weekday()) + 6) % 7
 	case ql.Month:
@@ -659,14 +660,5 @@ func periodStart(period ql.Func, value *entity.Value, zone *time.Location) (int6
 	case ql.Year:
 		month, day = time.January, 1
 	}
-	return startOfDay(year, month, day, zone).UnixMilli(), err == nil
-}
-
-// startOfDay returns the first instant of a day, which is not midnight if the clocks skip it.
-func startOfDay(year int, month time.Month, day int, zone *time.Location) time.Time {
-	t := time.Date(year, month, day, 0, 0, 0, 0, zone)
-	if t.Hour() > 12 { // Midnight does not exist, and t is still on the previous day.
-		_, t = t.ZoneBounds()
-	}
-	return t
+	return isotime.InZone(time.Date(year, month, day, 0, 0, 0, 0, time.UTC), zone).UnixMilli(), true
 }

@@ -87,6 +87,27 @@ func (s *exactSum) merge(o *exactSum, sign int64) (growth int) {
 	return largeSumSize * bit(wasSmall && s.large != nil)
 }
 
+// digits returns a sum of integers that may exceed int64, and "" for any other sum.
+func (s *exactSum) digits() string {
+	if s.large == nil || s.fractions != 0 {
+		return ""
+	}
+	return s.total().Text('f', 0)
+}
+
+// total returns the exact sum.
+func (s *exactSum) total() *big.Float {
+	// With 128 further bits, rounding the quotient cannot affect its later rounding to a float64.
+	total := new(big.Float).SetPrec(sumPrecision + 128).SetInt64(s.small)
+	for _, x := range s.pair {
+		total.Add(total, big.NewFloat(x))
+	}
+	if s.large != nil {
+		total.Add(total, s.large)
+	}
+	return total
+}
+
 // result returns the sum or the average, rounded once to the nearest float64. A sum of integers
 // within int64 is not rounded. It returns false if the result is out of range, and for the average
 // of no numbers.
@@ -97,14 +118,7 @@ func (s *exactSum) result(average bool) (entity.Number, bool) {
 	case !average && s.large == nil && s.fractions == 0:
 		return entity.Int(s.small), true
 	}
-	// With 128 further bits, rounding the quotient cannot affect its later rounding to a float64.
-	total := new(big.Float).SetPrec(sumPrecision + 128).SetInt64(s.small)
-	for _, x := range s.pair {
-		total.Add(total, big.NewFloat(x))
-	}
-	if s.large != nil {
-		total.Add(total, s.large)
-	}
+	total := s.total()
 	if average {
 		total.Quo(total, new(big.Float).SetInt64(s.count))
 	} else if i, accuracy := total.Int64(); s.fractions == 0 && accuracy == big.Exact {

@@ -62,10 +62,10 @@ func withSystemProperties(e *entity.Entity, typ string) []byte {
 
 // addJoined adds an entity to an aggregation, with the targets of the joins. It returns
 // false if the search has failed.
-func (s *search) addJoined(a *Aggregation, joins []*ql.Subquery, e *entity.Entity, typ string, age uint64) bool {
+func (s *search) addJoined(a *Aggregation, joins []*ql.Subquery, e *entity.Entity, typ string) bool {
 	if joins == nil {
-		return !s.fail(a.add(e, typ, age))
+		return !s.fail(a.add(e, typ, uint64(e.Seq)))
 	}
 	joined, err := s.join(joins, *e)
-	return !s.fail(err) && !s.fail(a.add(&joined, typ, age))
+	return !s.fail(err) && !s.fail(a.add(&joined, typ, uint64(e.Seq)))
 }

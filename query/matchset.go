@@ -164,7 +164,7 @@ func (s *search) aggregate() {
 	})
 	addIfMatches := func(c entity.CollectionID, e *entity.Entity) bool {
 		part := s.collectionState(c)
-		return s.matches(c, e) && s.addJoined(a, part.joins, e, part.from.Type, uint64(e.Created)) || s.err == nil
+		return s.matches(c, e) && s.addJoined(a, part.joins, e, part.from.Type) || s.err == nil
 	}
 	switch {
 	case s.req.Limit == 0:
@@ -225,7 +225,7 @@ func (p *planner) addEntity(a *Aggregation, e *entity.Entity, proven bool) bool 
 			return ok
 		}
 	}
-	return s.addJoined(a, p.l.joins, e, s.req.From.Type, uint64(e.Seq))
+	return s.addJoined(a, p.l.joins, e, s.req.From.Type)
 }
 
 // aggregateAll aggregates the matches in a collection that hides nothing from the viewer.

@@ -141,7 +141,7 @@ func (s *search) eachSeparateMatch(visit func(*entity.Entity)) {
 // aggregateSeparate adds the separate matches to an aggregation.
 func (s *search) aggregateSeparate(a *Aggregation) {
 	s.eachSeparateMatch(func(e *entity.Entity) {
-		s.addJoined(a, s.collectionState(s.req.From.ID).joins, e, s.req.From.Type, uint64(e.Seq))
+		s.addJoined(a, s.collectionState(s.req.From.ID).joins, e, s.req.From.Type)
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/internal/isotime"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -146,16 +147,13 @@ func (c *class) checkPointers(field string, value any, depth int) any {
 	return value
 }
 
-// parseMillis converts a timestamp to Unix milliseconds. It accepts an RFC 3339 string, a number
+// parseMillis converts a timestamp to Unix milliseconds. It accepts an ISO 8601 string, a number
 // and a Parse Date.
 func parseMillis(value any) (int64, bool) {
 	switch v := value.(type) {
 	case string:
-		// Old versions of mongoexport write the time zone without a colon.
-		for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700"} {
-			if t, err := time.Parse(layout, v); err == nil {
-				return t.UnixMilli(), true
-			}
+		if t, ok := isotime.Parse(v, time.UTC); ok {
+			return t.UnixMilli(), true
 		}
 	case json.Number:
 		n, err := v.Int64()

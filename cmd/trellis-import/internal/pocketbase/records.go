@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/cmd/internal/importer"
+	"github.com/trellisdb/trellis/internal/isotime"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -303,11 +304,8 @@ func parseMillis(stored any) (int64, bool) {
 		return t.UnixMilli(), true
 	}
 	text, _ := stored.(string)
-	// Before PocketBase 0.8, timestamps had no time zone.
-	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", time.DateTime, time.RFC3339} {
-		if t, err := time.Parse(layout, text); err == nil {
-			return t.UnixMilli(), true
-		}
+	if t, ok := isotime.Parse(text, time.UTC); ok {
+		return t.UnixMilli(), true
 	}
 	return 0, false
 }
