@@ -375,3 +375,24 @@ func IsTooDeep(b []byte) bool {
 	}
 	return false
 }
+
+// Numbers yields the offset and text of each number in a JSON value, without its sign.
+func Numbers(value []byte) iter.Seq2[int, []byte] {
+	return func(yield func(int, []byte) bool) {
+		for i := 0; i < len(value); {
+			size := 1
+			if c := value[i]; c == '"' {
+				size = StringEnd(value[i:])
+			} else if c >= '0' && c <= '9' {
+				size = len(value) - i - len(bytes.TrimLeft(value[i:], "0123456789.eE+-"))
+				if !yield(i, value[i:i+size]) {
+					return
+				}
+			}
+			if size < 0 {
+				return
+			}
+			i += size
+		}
+	}
+}

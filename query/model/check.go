@@ -61,7 +61,7 @@ func Check(place Place, q *ql.Query, s *entity.Settings, types PropertyTypes) er
 		return illegal("%s identifies its entities by uuid; choose another label", place.name)
 	}
 	if !q.Exact {
-		return nil
+		return q.Misleading
 	}
 	for _, path := range q.Properties() {
 		switch root, _, nested := strings.Cut(path, "."); {

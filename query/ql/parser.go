@@ -526,6 +526,10 @@ func (p *parser) value() (entity.Value, error) {
 		if !ok {
 			return entity.Value{}, tokenError(p.tok, fault.QueryParse, "is too large a number")
 		}
+		if entity.IsAmbiguousInteger(p.tok.text) {
+			p.misleading = tokenError(p.tok, fault.IllegalArgument, "must be between -2^63 and 2^63-1 to be compared exactly; "+
+				"store such integers as strings, or append .0 to compare approximately")
+		}
 		p.take()
 		return entity.Value{Class: entity.NumberClass, Number: n}, nil
 	}

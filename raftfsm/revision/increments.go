@@ -145,6 +145,10 @@ func (w *Writer) exactSum(value []byte, a *command.Addend) (string, error) {
 	if _, finite := entity.ParseNumber(sum); !finite {
 		return "", errCannotIncrement(a, "the result is out of range")
 	}
+	// A decimal amount gives a decimal sum, to which the range of integers does not apply.
+	if !w.AnyIntegers && strings.ContainsAny(a.Amount, ".eE") && entity.IsAmbiguousInteger(sum) {
+		sum += ".0"
+	}
 	return sum, charge(w.Meter, work.Of(len(sum), priceDigit))
 }
 

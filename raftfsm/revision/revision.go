@@ -74,6 +74,8 @@ type Writer struct {
 	// Upgrade reports whether an update turns an anonymous user into a full user. It is a sign-up, so
 	// it must satisfy the create rule, and can set the immutable properties that have no value.
 	Upgrade bool
+	// AnyIntegers disables [Writer.checkIntegers], for a restore or a command of protocol 12.
+	AnyIntegers bool
 }
 
 // New returns a Writer that works within the budget of one command. It is for callers outside the
@@ -189,6 +191,9 @@ func (w *Writer) approve(which int, former, next *entity.Entity) error {
 	changed, err := w.Host.RunHook(w, former, next)
 	if changed && err == nil {
 		err = CheckSize(next.JSON)
+	}
+	if err == nil {
+		err = w.checkIntegers(former, next)
 	}
 	if err != nil {
 		return err

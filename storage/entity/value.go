@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"strconv"
+	"strings"
 
 	"github.com/trellisdb/trellis/storage/record"
 )
@@ -59,6 +60,24 @@ func ParseNumber(text string) (Number, bool) {
 	}
 	return Float(f), true
 }
+
+// IsAmbiguousInteger reports whether text is an integer that [ParseNumber] would confuse with
+// another one. Beyond int64, each float64 represents only the integer that is its shortest decimal
+// form. That is how JavaScript writes a number such as 1e20.
+func IsAmbiguousInteger(text string) bool {
+	digits := strings.TrimLeft(text, "+-0")
+	if len(digits) < Int64Digits || strings.ContainsAny(digits, ".eE") {
+		return false
+	}
+	if _, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return false
+	}
+	f, _ := ParseFloat(text) // An overflow results in infinity.
+	return f == math.MinInt64 || strconv.FormatFloat(math.Abs(f), 'f', -1, 64) != digits
+}
+
+// Int64Digits is the number of decimal digits of the largest int64.
+const Int64Digits = 19
 
 // Int returns n as an int64. It returns false if n is not an integer or is out of range.
 func (n Number) Int() (int64, bool) {

@@ -39,6 +39,7 @@ func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 		return nil, err
 	}
 	w.Paths = paths
+	w.AnyIntegers = tx.restoring || tx.Protocol < 13
 	if !tx.validation.hooks.skip {
 		return w, nil
 	}

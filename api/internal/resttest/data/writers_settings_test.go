@@ -118,7 +118,7 @@ var (
 		`"target":"$TARGET"`, `"target":"00000000-0000-7000-8000-000000000001"`, `"target":7`, `"id":"ABCDEFAB-0000-7000-8000-000000000001"`,
 	}
 	// exactValues do not survive JavaScript.
-	exactValues = []string{`"big":12345678901234567890`, `"big":[9007199254740993,9007199254740992]`, `"ratio":1.50e1`}
+	exactValues = []string{`"big":1234567890123456789`, `"big":[9007199254740993,9007199254740992]`, `"ratio":1.50e1`}
 )
 
 // members draws the members of a body. No name is repeated exactly.

@@ -313,7 +313,7 @@ func ParseStoredQuery(text string) (*ql.Query, error) {
 		q, err = ParseQuery(text)
 	}
 	if err == nil {
-		q.Exact, q.IndexedOnly = false, false
+		q.Exact, q.IndexedOnly, q.Misleading = false, false, nil
 	}
 	return q, err
 }

@@ -2,6 +2,7 @@ package entities
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/document"
@@ -113,7 +114,8 @@ func redactError(c *Call, rejection error) error {
 
 // authorizeBlindAdd checks whether the caller may increment properties of an entity without being
 // able to read it. The increments are rejected if a schema or rule could depend on the result,
-// because the caller could then determine the stored number by binary search.
+// because the caller could then determine the stored number by binary search. For the same reason,
+// it converts the amounts to decimals, whose sums may exceed int64.
 func authorizeBlindAdd(c *Call, add []command.Addend) error {
 	settings, err := c.CurrentSettings()
 	if err != nil {
@@ -136,6 +138,11 @@ func authorizeBlindAdd(c *Call, add []command.Addend) error {
 	}
 	if constrained {
 		return fault.New(fault.Unauthorized, "incrementing a property that is constrained by a schema or rule requires the get permission")
+	}
+	for i := range add {
+		if !strings.ContainsAny(add[i].Amount, ".eE") {
+			add[i].Amount += ".0"
+		}
 	}
 	return nil
 }

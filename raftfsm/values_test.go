@@ -1,0 +1,16 @@
+package raftfsm
+
+import (
+	"testing"
+
+	"github.com/trellisdb/trellis/internal/fault"
+)
+
+func TestIntegersOfProtocol12RemainWritable(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	f.protocol = 12
+	f.must(newItem(1, `{"name":"a","n":9223372036854775809}`))
+	f.protocol = 13
+	f.must(changeItem("a", `{"n":9223372036854775809,"seen":true}`))
+	f.wantRejected(16, fault.IllegalArgument, changeItem("a", `{"n":9223372036854775810}`))
+}
