@@ -17,6 +17,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/internal/egress"
 	"github.com/trellisdb/trellis/internal/panics"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -114,6 +115,22 @@ func (o *outgoing) request(appPath string) (*http.Request, error) {
 	return req, nil
 }
 
+// restoreIntegers restores the digits in the query and the JSON body of a request of ctx.app.
+func (o *outgoing) restoreIntegers(received validation.Integers) (err error) {
+	if !o.App || !o.Text || len(received) == 0 || len(o.URL) > maxHeaderBytes {
+		return nil
+	}
+	path, query, _ := strings.Cut(o.URL, "?")
+	if params, malformed := url.ParseQuery(query); malformed == nil && params.Has("ql") {
+		params["ql"][0], err = received.RestoreInQuery(params.Get("ql"))
+		o.URL = path + "?" + params.Encode()
+	}
+	if err == nil && json.Valid(o.Body) {
+		o.Body, err = received.Restore(o.Body)
+	}
+	return err
+}
+
 // opFetch starts a request and returns its number. An event delivers the response.
 func opFetch(_ context.Context, r *run, payload string) (string, error) {
 	var out outgoing
@@ -128,6 +145,9 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 	}
 	if l.fetches > maxFetches || l.appRequests > maxAppRequests {
 		return "", exceeded("a run may make at most %d fetches and %d requests to ctx.app", maxFetches, maxAppRequests)
+	}
+	if err := out.restoreIntegers(r.integers); err != nil {
+		return "", &failure{message: err.Error()} // The SDK would retry after an exception.
 	}
 	req, err := out.request("/apps/" + r.app.ID.String())
 	if err == nil && out.App && isClientRequest(req) {
@@ -220,6 +240,9 @@ func (t *transfer) deliver(in *incoming, asText bool, err error) error {
 		text, in.Body = in.Body, nil
 	}
 	event, err := json.Marshal(in)
+	if err == nil {
+		err = r.guest.Charge(r.integers.Add(text))
+	}
 	if err != nil {
 		return err
 	}

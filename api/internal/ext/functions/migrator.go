@@ -214,6 +214,8 @@ func opNextEntity(_ context.Context, r *run, _ string) (string, error) {
 	if err := r.guest.Charge(s.charged); err != nil {
 		return "", err
 	}
+	clear(r.integers)
+	r.integers.Add(s.offered.JSON)
 	s.numbers = validation.NewNumberMap(s.offered.JSON)
 	s.offered.JSON = s.numbers.ToJavaScript(s.offered.JSON)
 	return string(wire.AppendSystem(nil, s.offered, s.typ.Name)), nil
@@ -241,6 +243,9 @@ func opReplaceEntity(_ context.Context, r *run, payload string) (string, error) 
 	}
 	defer r.guest.Release(parsing)
 	patch, err := validation.MigrationPatch(s.typ, s.offered, s.numbers, replacement)
+	if patch != nil {
+		patch, _ = r.integers.Restore(patch) // s.numbers has resolved the entity's own ambiguities.
+	}
 	if err == nil {
 		err = s.accept(patch)
 	}

@@ -124,7 +124,11 @@ func (tx *transaction) readEntity(c *collection, in *request) ([]byte, error) {
 
 // buildQuery returns the query and the paging options of a request.
 func (tx *transaction) buildQuery(in *request) (*query.Request, error) {
-	q, err := ql.ParseStrict(cmp.Or(in.QL, "select *"))
+	text, err := tx.run.integers.RestoreInQuery(cmp.Or(in.QL, "select *"))
+	if err != nil {
+		return nil, err
+	}
+	q, err := ql.ParseStrict(text)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -97,6 +98,7 @@ type run struct {
 	// The following fields are valid during an attempt.
 	guest     *sandbox.Run
 	tx        *transaction
+	integers  validation.Integers
 	result    *command.FunctionResult
 	loop      *eventLoop        // only for actions and endpoints
 	secrets   map[string]string // nil until they are needed
@@ -143,6 +145,7 @@ func (r *run) refresh(ctx context.Context, v *storage.View) error {
 func (r *run) start(ctx context.Context) error {
 	r.record.Attempts++
 	r.record.Console, r.result, r.unhandled = nil, nil, ""
+	r.integers = validation.Integers{}
 	program, err := r.s.program(r.deployment, r.runtime)
 	if err != nil {
 		return err
@@ -193,7 +196,7 @@ func (r *run) host(ctx context.Context, guest *sandbox.Run, op, payload string) 
 		if err := guest.Charge(scratch); err != nil {
 			return "", err
 		}
-		result, err := serve(ctx, r, payload)
+		result, err := r.serveExactly(ctx, serve, op, payload)
 		guest.Release(scratch)
 		if f := fault.ClientError(err); f != nil && !errors.As(err, new(callError)) {
 			err = sandbox.ThrowError(f.Message)
@@ -204,6 +207,27 @@ func (r *run) host(ctx context.Context, guest *sandbox.Run, op, payload string) 
 		return "", sandbox.ThrowError("a migration can only read and return its entity, because it can run several times; use a mutation")
 	}
 	return "", sandbox.ThrowError(fmt.Sprintf("%.40s is not available in a %s; use an action", op, kindNames[r.function.Kind]))
+}
+
+// serveExactly serves an operation so that large integers keep their digits on their way through
+// JavaScript.
+func (r *run) serveExactly(ctx context.Context, serve hostOp, op, payload string) (string, error) {
+	if r.function.Kind == entity.FunctionBefore || op == "nextEntity" { // These use a NumberMap.
+		return serve(ctx, r, payload)
+	}
+	// An update restores its own digits, because the stored entity can resolve an ambiguity.
+	if len(r.integers) > 0 && slices.Contains([]string{"create", "createTeam", "add", "schedule", "return"}, op) {
+		restored, err := r.integers.Restore([]byte(payload))
+		if err != nil && op != "return" { // One user's entity must not make a list fail for all.
+			return "", err
+		}
+		payload = string(restored)
+	}
+	result, err := serve(ctx, r, payload)
+	if err != nil {
+		return result, err
+	}
+	return result, r.guest.Charge(r.integers.Add([]byte(result)))
 }
 
 // callError is a client error that aborts the run instead of being thrown in the guest.
@@ -373,7 +397,8 @@ func (r *run) finish(result *command.FunctionResult, err error) error {
 		rec.Outcome = "ok"
 	}
 	// Masking can wait, so drop the values that are no longer charged.
-	if r.args = nil; err != nil {
+	r.args, r.integers = nil, nil
+	if err != nil {
 		r.result, r.loop = nil, nil
 	}
 	r.s.maskRecord(r.app, rec, r.secrets)

@@ -157,7 +157,7 @@ func (tx *transaction) change(ctx context.Context, c *collection, former *versio
 	if err := checkBody(c, body, true); err != nil {
 		return nil, err
 	}
-	body, err := validation.RestoreDigits(former.JSON, body)
+	body, err := validation.RestoreDigits(former.JSON, body, tx.run.integers)
 	if err != nil {
 		return nil, err
 	}
@@ -217,7 +217,11 @@ func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) (
 	if err := checkBody(c, in.Body, false); err != nil {
 		return nil, err
 	}
-	op, err := tx.data.Build(c.Type, &entities.Operation{Method: "PUT", Segments: []string{in.ID}, Body: in.Body})
+	body, err := tx.run.integers.Restore(in.Body)
+	if err != nil {
+		return nil, err
+	}
+	op, err := tx.data.Build(c.Type, &entities.Operation{Method: "PUT", Segments: []string{in.ID}, Body: body})
 	if err != nil {
 		return nil, err
 	}

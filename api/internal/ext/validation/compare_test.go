@@ -32,7 +32,7 @@ func FuzzEqualInJavaScript(f *testing.F) {
 func TestRestoreDigitsBuildsNoTree(t *testing.T) {
 	stored := []byte(`{"a":[` + strings.Repeat(`{"":{"":0}},`, 10_000) + `0]}`)
 	allocations := testing.AllocsPerRun(1, func() {
-		if _, err := RestoreDigits(stored, []byte(`{"a":[1e20]}`)); err != nil {
+		if _, err := RestoreDigits(stored, []byte(`{"a":[1e20]}`), nil); err != nil {
 			t.Error(err)
 		}
 	})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/ext/validation/regex"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Size limits for validation error messages.
@@ -189,7 +190,7 @@ var typeMasks, integerMask = func() (masks [tagObject + 1]jsonschema.Types, inte
 // checkAnyType checks the "type", "const" and "enum" keywords, which apply to values of any type.
 func (e *evaluator) checkAnyType(s *jsonschema.Schema, v value) bool {
 	if t := s.Types; t != nil && *t&typeMasks[v[0]] == 0 {
-		if *t&integerMask == 0 || v[0] != tagNumber || v.number() != math.Trunc(v.number()) {
+		if *t&integerMask == 0 || v[0] != tagNumber || v.number().Float != math.Trunc(v.number().Float) {
 			return e.fail(func() jsonschema.ErrorKind { return &kind.Type{Got: v.typeName(), Want: t.ToStrings()} })
 		}
 	}
@@ -292,42 +293,45 @@ func (e *evaluator) checkUnevaluated(s *jsonschema.Schema, v value, seen marks) 
 	return true
 }
 
-// decimal returns the shortest decimal number that rounds to f. Comparing these decimals instead of
+// decimal returns the shortest decimal number that rounds to n. Comparing these decimals instead of
 // floats makes 0.3 an exact multiple of 0.1, as users expect.
-func decimal(f float64) *big.Rat {
-	r, _ := new(big.Rat).SetString(strconv.FormatFloat(f, 'g', -1, 64)) // SetString cannot fail, because f is finite.
+func decimal(n entity.Number) *big.Rat {
+	if i, ok := n.Int(); ok {
+		return big.NewRat(i, 1)
+	}
+	r, _ := new(big.Rat).SetString(strconv.FormatFloat(n.Float, 'g', -1, 64)) // SetString cannot fail, because n is finite.
 	return r
 }
 
-func (e *evaluator) checkNumber(s *jsonschema.Schema, f float64) bool {
+func (e *evaluator) checkNumber(s *jsonschema.Schema, n entity.Number) bool {
 	if !hasNumericKeyword(s) {
 		return true
 	}
 	switch operands := e.schema.operands[s]; {
-	case s.Minimum != nil && f < operands.minimum:
-		return e.fail(func() jsonschema.ErrorKind { return &kind.Minimum{Got: decimal(f), Want: s.Minimum} })
-	case s.Maximum != nil && f > operands.maximum:
-		return e.fail(func() jsonschema.ErrorKind { return &kind.Maximum{Got: decimal(f), Want: s.Maximum} })
-	case s.ExclusiveMinimum != nil && f <= operands.exclusiveMinimum:
-		return e.fail(func() jsonschema.ErrorKind { return &kind.ExclusiveMinimum{Got: decimal(f), Want: s.ExclusiveMinimum} })
-	case s.ExclusiveMaximum != nil && f >= operands.exclusiveMaximum:
-		return e.fail(func() jsonschema.ErrorKind { return &kind.ExclusiveMaximum{Got: decimal(f), Want: s.ExclusiveMaximum} })
-	case s.MultipleOf != nil && !e.isMultiple(f, operands.multipleOf, s.MultipleOf):
-		return e.fail(func() jsonschema.ErrorKind { return &kind.MultipleOf{Got: decimal(f), Want: s.MultipleOf} })
+	case s.Minimum != nil && n.Compare(operands.minimum) < 0:
+		return e.fail(func() jsonschema.ErrorKind { return &kind.Minimum{Got: decimal(n), Want: s.Minimum} })
+	case s.Maximum != nil && n.Compare(operands.maximum) > 0:
+		return e.fail(func() jsonschema.ErrorKind { return &kind.Maximum{Got: decimal(n), Want: s.Maximum} })
+	case s.ExclusiveMinimum != nil && n.Compare(operands.exclusiveMinimum) <= 0:
+		return e.fail(func() jsonschema.ErrorKind { return &kind.ExclusiveMinimum{Got: decimal(n), Want: s.ExclusiveMinimum} })
+	case s.ExclusiveMaximum != nil && n.Compare(operands.exclusiveMaximum) >= 0:
+		return e.fail(func() jsonschema.ErrorKind { return &kind.ExclusiveMaximum{Got: decimal(n), Want: s.ExclusiveMaximum} })
+	case s.MultipleOf != nil && !e.isMultiple(n, operands.multipleOf, s.MultipleOf):
+		return e.fail(func() jsonschema.ErrorKind { return &kind.MultipleOf{Got: decimal(n), Want: s.MultipleOf} })
 	}
 	return true
 }
 
-// isMultiple reports whether f is a multiple of divisor. The caller passes the divisor twice: as a
-// float64 and as an exact rational number.
-func (e *evaluator) isMultiple(f, divisor float64, exact *big.Rat) bool {
-	const maxExact = 1 << 53
-	if f == math.Trunc(f) && math.Abs(f) < maxExact && exact.IsInt() && divisor >= 1 && divisor < maxExact {
-		return int64(f)%int64(divisor) == 0
+// isMultiple reports whether n is a multiple of divisor. The caller passes the divisor twice: as a
+// number and as an exact rational number.
+func (e *evaluator) isMultiple(n, divisor entity.Number, exact *big.Rat) bool {
+	i, isInt := n.Int()
+	if d, ok := divisor.Int(); ok && isInt && d > 0 {
+		return i%d == 0
 	}
-	_, a := math.Frexp(f)
-	_, b := math.Frexp(divisor)
-	return e.charge(200+2*(max(a, -a)+max(b, -b))) && new(big.Rat).Quo(decimal(f), exact).IsInt()
+	_, a := math.Frexp(n.Float)
+	_, b := math.Frexp(divisor.Float)
+	return e.charge(200+2*(max(a, -a)+max(b, -b))) && new(big.Rat).Quo(decimal(n), exact).IsInt()
 }
 
 func (e *evaluator) checkString(s *jsonschema.Schema, text []byte) bool {

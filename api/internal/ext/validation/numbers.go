@@ -3,7 +3,6 @@ package validation
 import (
 	"bytes"
 	"cmp"
-	"iter"
 	"math"
 	"slices"
 	"strconv"
@@ -54,7 +53,7 @@ var errDigitsTooLong = fault.New(fault.EntityTooLarge, "value exceeds %d bytes w
 
 // hasLongNumbers reports whether a document has more than limit long numbers.
 func hasLongNumbers(document []byte, limit int) bool {
-	for _, text := range numbersIn(document) {
+	for _, text := range jsontext.Numbers(document) {
 		if _, long := parseLong(text); long {
 			if limit--; limit < 0 {
 				return true
@@ -89,7 +88,7 @@ func hookNumbers(v *command.HookVersion) (_ *NumberMap, complete bool) {
 // NumberMapBytes estimates the memory that [NewNumberMap] needs for a document.
 func NumberMapBytes(document []byte) (size int) {
 	const perNumber = 160
-	for _, text := range numbersIn(document) {
+	for _, text := range jsontext.Numbers(document) {
 		if _, long := parseLong(text); long {
 			size += perNumber
 		}
@@ -101,7 +100,7 @@ func NumberMapBytes(document []byte) (size int) {
 func NewNumberMap(documents ...[]byte) *NumberMap {
 	var all []longNumber
 	for _, document := range documents {
-		for _, text := range numbersIn(document) {
+		for _, text := range jsontext.Numbers(document) {
 			if nearest, ok := parseLong(text); ok {
 				all = append(all, longNumber{string(text), significantDigits(string(text)), nearest})
 			}
@@ -177,7 +176,7 @@ func (n *NumberMap) fromJavaScript(value []byte) []byte {
 // RestoreDigits returns a mutation's patch with the digits that JavaScript dropped when it read the
 // stored entity. Unlike a hook, a mutation reads the nearest float64 of every number, so
 // RestoreDigits returns an IllegalArgument error if it cannot determine which number is meant.
-func RestoreDigits(stored, patch []byte) ([]byte, error) {
+func RestoreDigits(stored, patch []byte, received Integers) ([]byte, error) {
 	if !hasLongNumbers(patch, 0) {
 		return patch, nil
 	}
@@ -187,6 +186,7 @@ func RestoreDigits(stored, patch []byte) ([]byte, error) {
 		value := current[m.Folded()].Value
 		switch {
 		case value != nil && isSameValue(value, m.Value):
+			value, _ = received.Restore(value) // An ambiguous integer keeps its stored digits.
 		case !hasLongNumbers(m.Value, 0):
 			value = m.Value
 		case hasLongNumbers(value, maxLongNumbers):
@@ -199,6 +199,11 @@ func RestoreDigits(stored, patch []byte) ([]byte, error) {
 			value = numbers.fromJavaScript(m.Value)
 			if grown += len(value) - len(m.Value); value == nil || grown > command.MaxEntity {
 				return nil, errDigitsTooLong
+			}
+			var err error
+			value, err = received.restore(value, numbers.stored)
+			if err != nil {
+				return nil, err
 			}
 		}
 		restored.Key(m.Key).Raw(value)
@@ -219,32 +224,11 @@ func isSameValue(stored, returned []byte) bool {
 	return EqualInJavaScript(stored, returned)
 }
 
-// numbersIn yields the offset and text of each number in a JSON value, without its sign.
-func numbersIn(value []byte) iter.Seq2[int, []byte] {
-	return func(yield func(int, []byte) bool) {
-		for i := 0; i < len(value); {
-			size := 1
-			if c := value[i]; c == '"' {
-				size = jsontext.StringEnd(value[i:])
-			} else if c >= '0' && c <= '9' {
-				size = len(value) - i - len(bytes.TrimLeft(value[i:], "0123456789.eE+-"))
-				if !yield(i, value[i:i+size]) {
-					return
-				}
-			}
-			if size < 0 {
-				return
-			}
-			i += size
-		}
-	}
-}
-
 // replaceNumbers returns a copy of a JSON value in which each number is replaced with the result of
 // replace, unless that result is empty.
 func replaceNumbers(value []byte, replace func(text []byte) string) []byte {
 	result, copied := make([]byte, 0, len(value)), 0
-	for at, text := range numbersIn(value) {
+	for at, text := range jsontext.Numbers(value) {
 		if replacement := replace(text); replacement != "" {
 			result = append(append(result, value[copied:at]...), replacement...)
 			copied = at + len(text)

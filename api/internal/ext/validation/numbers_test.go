@@ -49,16 +49,16 @@ func TestLongNumbersInHooksAreLimited(t *testing.T) {
 	if _, err := HookPatch("items", &command.HookVersion{Entity: numbers(0), Former: excess}, numbers(1)); err == nil {
 		t.Error("accepted a number whose digits may be lost")
 	}
-	if _, err := RestoreDigits(excess, numbers(1)); !fault.Is(err, fault.EntityTooLarge) {
+	if _, err := RestoreDigits(excess, numbers(1), nil); !fault.Is(err, fault.EntityTooLarge) {
 		t.Errorf("too many stored numbers: %v", err)
 	}
 	for _, patch := range []string{string(excess), `{"a":[1],"b":1e16}`} {
-		if got, err := RestoreDigits(excess, []byte(patch)); string(got) != patch {
+		if got, err := RestoreDigits(excess, []byte(patch), nil); string(got) != patch {
 			t.Errorf("%.20s: got %.20s (%v)", patch, got, err)
 		}
 	}
 	long := []byte(`{"a":10000000000000000.` + strings.Repeat("0", 80) + "1}")
-	if _, err := RestoreDigits(long, numbers(100_000)); !fault.Is(err, fault.EntityTooLarge) {
+	if _, err := RestoreDigits(long, numbers(100_000), nil); !fault.Is(err, fault.EntityTooLarge) {
 		t.Errorf("repeated long number: %v", err)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Limits on a schema, in addition to the size limit [entity.MaxSchema].
@@ -63,7 +64,7 @@ type operands struct {
 	constant string          // encoded value of the const keyword
 	enum     map[string]bool // encoded values of the enum keyword
 
-	minimum, maximum, exclusiveMinimum, exclusiveMaximum, multipleOf float64
+	minimum, maximum, exclusiveMinimum, exclusiveMaximum, multipleOf entity.Number
 }
 
 func invalidSchema(err error) *compiled {
@@ -90,7 +91,11 @@ type document struct {
 
 func decodeDocument(text string) (*document, error) {
 	d := &document{text: text, targets: map[string]bool{}, arrays: map[string]bool{"allOf": true, "anyOf": true}} // The metaschemas have these arrays.
-	if err := json.Unmarshal([]byte(text), &d.root); err != nil {
+	root, err := jsonschema.UnmarshalJSON(strings.NewReader(text))
+	if err == nil {
+		d.root, err = roundNumbers(root)
+	}
+	if err != nil {
 		return nil, err
 	}
 	d.measure(d.root, "", "", 0, 0, 0)
@@ -103,6 +108,34 @@ func decodeDocument(text string) (*document, error) {
 		}
 	}
 	return d, nil
+}
+
+// roundNumbers converts the numbers of a decoded value to float64, except for the large integers
+// within int64. The cost of the library's exact arithmetic would otherwise be unbounded.
+func roundNumbers(v any) (_ any, err error) {
+	switch v := v.(type) {
+	case json.Number:
+		n, ok := entity.ParseNumber(string(v))
+		if !ok {
+			return nil, fmt.Errorf("number %.40s is out of range", v)
+		}
+		if i, ok := n.Int(); ok && isLargeInteger(n.Float) {
+			return json.Number(strconv.FormatInt(i, 10)), nil
+		}
+		return n.Float, nil
+	case []any:
+		for i := 0; i < len(v) && err == nil; i++ {
+			v[i], err = roundNumbers(v[i])
+		}
+	case map[string]any:
+		for name, member := range v {
+			v[name], err = roundNumbers(member)
+			if err != nil {
+				break
+			}
+		}
+	}
+	return v, err
 }
 
 var pointerEscaper = strings.NewReplacer("~", "~0", "/", "~1")
@@ -363,11 +396,15 @@ func hasNumericKeyword(s *jsonschema.Schema) bool {
 }
 
 func (c *compiled) operandsOf(session *Session, s *jsonschema.Schema) (o *operands, err error) {
-	float := func(r *big.Rat) (f float64) {
-		if r != nil {
-			f, _ = r.Float64() // No precision is lost, because the schema's numbers were originally parsed as float64.
+	number := func(r *big.Rat) entity.Number {
+		switch {
+		case r == nil:
+			return entity.Number{}
+		case r.IsInt() && r.Num().IsInt64():
+			return entity.Int(r.Num().Int64())
 		}
-		return f
+		f, _ := r.Float64() // No precision is lost; see roundNumbers.
+		return entity.Float(f)
 	}
 	encode := func(v any) string {
 		text, failed := json.Marshal(v)
@@ -379,8 +416,8 @@ func (c *compiled) operandsOf(session *Session, s *jsonschema.Schema) (o *operan
 		return string(e.out)
 	}
 	o = &operands{
-		minimum: float(s.Minimum), maximum: float(s.Maximum), multipleOf: float(s.MultipleOf),
-		exclusiveMinimum: float(s.ExclusiveMinimum), exclusiveMaximum: float(s.ExclusiveMaximum),
+		minimum: number(s.Minimum), maximum: number(s.Maximum), multipleOf: number(s.MultipleOf),
+		exclusiveMinimum: number(s.ExclusiveMinimum), exclusiveMaximum: number(s.ExclusiveMaximum),
 	}
 	if s.Const != nil {
 		o.constant = encode(*s.Const)

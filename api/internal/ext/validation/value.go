@@ -11,13 +11,14 @@ import (
 
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // value is a JSON value in a canonical binary encoding: two values are equal in the sense of JSON
 // Schema if and only if their bytes are equal. It needs far less memory than a tree of maps.
 //
 //	null, true, false   tag
-//	number              tag, float64
+//	number              tag, float64, int16 (see [entity.Number])
 //	string              tag, uint32 size, unescaped bytes
 //	array               tag, uint32 size, uint32 count, elements
 //	object              tag, uint32 size, uint32 count, names and values, sorted by name
@@ -42,7 +43,7 @@ func split(b []byte) (first value, rest []byte) {
 	n := 1
 	switch b[0] {
 	case tagNumber:
-		n = 9
+		n = 11
 	case tagString, tagArray, tagObject:
 		n = 5 + int(binary.LittleEndian.Uint32(b[1:]))
 	}
@@ -57,7 +58,11 @@ func splitMember(b []byte) (name, v value, rest []byte) {
 	return name, v, rest
 }
 
-func (v value) number() float64  { return math.Float64frombits(binary.LittleEndian.Uint64(v[1:])) }
+func (v value) number() entity.Number {
+	rest := int16(binary.LittleEndian.Uint16(v[9:])) // #nosec G115 -- the bits are those of an int16
+	return entity.Number{Float: math.Float64frombits(binary.LittleEndian.Uint64(v[1:])), Rest: rest}
+}
+
 func (v value) text() []byte     { return v[5:] }
 func (v value) count() int       { return int(binary.LittleEndian.Uint32(v[5:])) }
 func (v value) children() []byte { return v[9:] }
@@ -153,12 +158,19 @@ func (e *encoder) encodeNumber(text []byte) bool {
 		e.problem = "entity contains a number that is too large for schema validation"
 		return false
 	}
+	n := entity.Number{Float: f}
 	if f == 0 {
-		f = 0 // Normalize -0 to 0.
+		n.Float = 0 // Normalize -0 to 0.
+	} else if isLargeInteger(f) {
+		n, _ = entity.ParseNumber(string(text))
 	}
-	e.out = binary.LittleEndian.AppendUint64(append(e.out, tagNumber), math.Float64bits(f))
+	e.out = binary.LittleEndian.AppendUint64(append(e.out, tagNumber), math.Float64bits(n.Float))
+	e.out = binary.LittleEndian.AppendUint16(e.out, uint16(n.Rest)) // #nosec G115 -- only the bits matter
 	return true
 }
+
+// isLargeInteger reports whether f can be the result of rounding an int64.
+func isLargeInteger(f float64) bool { return math.Abs(f) >= 1<<53 && math.Abs(f) <= 1<<63 }
 
 func (e *encoder) encodeObject(text []byte, depth int) bool {
 	outer := len(e.members)

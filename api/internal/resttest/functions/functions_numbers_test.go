@@ -49,3 +49,27 @@ func TestFunctionsKeepTheDigitsOfStoredNumbers(t *testing.T) {
 	s.OK(update(`o: {...e.o, n: 1}`))
 	check("mutation", "/items/"+id, `"o":{"id":-A,"d":D,"n":1}`)
 }
+
+func TestLargeIntegersPassThroughFunctions(t *testing.T) {
+	const id = "1234567890123456789"
+	const code = resttest.Actor + `export const set = mutation((ctx, {n}) => ctx.collection('items').upsert('a', {n}));`
+	s := resttest.NewShop(t, code)
+	for _, n := range []string{"1234567890123456790", id} {
+		s.OK(resttest.FunctionCall(s.AdminToken, "set", `{"n":`+n+`}`))
+		mentions(s, s.AsAdmin("GET", "/items/a", nil), `"n":`+n)
+	}
+	s.AsAdmin("POST", "/items", `{"name":"alike","n":[9007199254740992,9007199254740993]}`)
+	for function, items := range map[string]string{"write": "c('items')", "act": "ctx.app.collection('items')"} {
+		copyOf := func(name string) apitest.Call {
+			return s.Eval(function, fmt.Sprintf("const items = %s, {n} = await items.get(%q); await items.create({name: %q, copy: n});"+
+				"return (await items.find`copy = ${n} and name != 'a b'`.first()).copy", items, name, function+name))
+		}
+		mentions(s, s.OK(copyOf("a")), `"data":`+id)
+		mentions(s, s.AsAdmin("GET", "/items/"+function+"a", nil), `"copy":`+id)
+		s.Fails("500 function_failed", "cannot distinguish", copyOf("alike"))
+	}
+	s.CreateCubes(1)
+	s.Deploy(code + `export const fill = migration({collection: 'cubes'}, async (ctx, e) => { e.n = (await ctx.collection('items').get('a')).n });`)
+	s.AwaitDeployment("active")
+	mentions(s, s.AsAdmin("GET", "/cubes/c0", nil), `"n":`+id)
+}
