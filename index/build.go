@@ -85,6 +85,7 @@ func (b *builder) build() error {
 		limits = &defaultLimits
 	}
 	b.omitted, b.flat.meter, b.flat.stopped = b.omitted[:0], b.c.Meter, false
+	b.flat.geoJSON = b.plan.GeoJSON
 	if len(b.e.JSON) > limits.SurveyThreshold && b.survey.run(&b.flat, b.plan, b.e.JSON, limits) {
 		b.omitted = b.survey.appendOmitted(b.omitted)
 		b.markOmittedRequired()

@@ -126,6 +126,7 @@ func (s *Set) Reset() {
 	}
 	clear(s.entries) // The old entries may reference larger buffers that should be garbage collected.
 	s.arena, s.entries, s.uses, s.hasOmissions = s.arena[:0], s.entries[:0], s.uses[:0], false
+	s.builder.flat.hasCoordinates = false
 	s.omittedRequired, s.invalidKey, s.compositeBytes = "", nil, 0
 	s.skipped = skippedValues{hashes: s.skipped.hashes[:0]} // The indexing limits bound the capacity.
 }

@@ -39,24 +39,30 @@ type Visitor interface {
 	Point(path []byte, lat, lng float64)
 }
 
+// A NestedArrayVisitor is a [Visitor] that also receives the path of each array within an array.
+type NestedArrayVisitor interface {
+	NestedArray(path []byte)
+}
+
 // Flatten passes every searchable value in an entity's JSON to v, in document order. A value's path
 // consists of case-folded object keys joined by dots. Array elements share the path of their array.
 //
 // An object with exactly one latitude ("latitude" or "lat") and one longitude ("longitude", "lon"
 // or "lng") is a location; the names are case-insensitive. If the object has additional members,
-// all of its members are also passed as ordinary values. Flatten skips null, empty strings, nested
-// arrays, and values whose path is empty or longer than [MaxPath] bytes.
+// all of its members are also passed as ordinary values. The same applies to a GeoJSON point.
+// Flatten skips null, empty strings, nested arrays, and values whose path is empty or longer than
+// [MaxPath] bytes.
 //
 // The input must be valid, compact JSON, as all stored entities are. Otherwise Flatten returns an
 // error, possibly after it has visited some values.
 func Flatten(json []byte, v Visitor) error {
-	f := flattener{visitor: v}
+	f := flattener{visitor: v, geoJSON: true}
 	return f.run(json)
 }
 
 // FlattenPaths is like [Flatten], but skips object members that cannot contain any of the given
 // case-folded paths. Skipped members are not validated. It charges its work to meter, which may be
-// nil, and returns [work.ErrExceeded] if the meter reaches its limit.
+// nil, and returns [work.ErrExceeded] if the meter reaches its limit. It ignores GeoJSON.
 func FlattenPaths(json []byte, paths []string, v Visitor, meter *work.Meter) error {
 	f := flattener{visitor: v, only: paths, meter: meter}
 	return f.run(json)
@@ -73,10 +79,12 @@ type Selection struct {
 	Meter *work.Meter
 }
 
-// Flatten is like [FlattenPaths].
+// Flatten is like [FlattenPaths]. It recognizes GeoJSON points unless it has a meter, because the
+// conditions of commands cannot test locations, and their prices must not change.
 func (p *Flattener) Flatten(json []byte, s Selection, v Visitor) error {
 	f := &p.f
 	f.visitor, f.only, f.below, f.meter = v, s.Paths, s.Below, s.Meter
+	f.geoJSON = s.Meter == nil
 	err := f.run(json)
 	f.visitor, f.meter = nil, nil
 	if f.stopped && s.Meter == nil {
@@ -111,6 +119,9 @@ type flattener struct {
 	value   entity.Value
 	json    []byte
 	at      int
+
+	geoJSON        bool // whether GeoJSON points are locations
+	hasCoordinates bool // see [Set.HasCoordinates]
 
 	// intercept, if it is not nil, receives each scalar as JSON. If it returns true, the scalar is
 	// neither decoded nor visited.
@@ -160,6 +171,7 @@ func (f *flattener) object(depth int) bool {
 	}
 	parent := len(f.path)
 	var coords coordinates
+	var shape geometry
 	f.at++
 	for first := true; ; first = false {
 		if f.at >= len(f.json) {
@@ -168,6 +180,9 @@ func (f *flattener) object(depth int) bool {
 		switch c := f.json[f.at]; {
 		case c == '}':
 			f.at++
+			if f.geoJSON && shape.isPoint && !coords.complete() {
+				coords = f.position(shape.position)
+			}
 			if coords.complete() && depth > 0 && f.validPath() {
 				f.visitor.Point(f.path, coords.lat, coords.lng)
 			}
@@ -208,6 +223,8 @@ func (f *flattener) object(depth int) bool {
 		if which := coordinateOf(key[1 : len(key)-1]); which != 0 {
 			f.addCoordinate(&coords, which, f.json[from:f.at])
 		}
+		shape.add(f.path[parent:], f.json[from:f.at])
+		f.hasCoordinates = f.hasCoordinates || bytes.HasSuffix(f.path, []byte(CoordinatesSuffix))
 		f.path = f.path[:parent]
 	}
 }
@@ -244,6 +261,9 @@ func (f *flattener) any(depth int, element bool) bool {
 			// Traverse the array instead of skipping it, because it may contain objects whose
 			// members must be visited.
 			return f.charge(work.Of(max(size, 0), 2*priceByte)) && f.array(depth)
+		}
+		if v, ok := f.visitor.(NestedArrayVisitor); ok && element && f.shouldVisit() {
+			v.NestedArray(f.path)
 		}
 		f.at += max(size, 0)
 		return size > 0 && f.charge(work.Of(size, priceByte))

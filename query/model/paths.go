@@ -28,6 +28,12 @@ var builtInNames = map[string][]string{
 	"users":         {"username", "email", "name", "picture", "activated", "confirmed", "disabled", "deactivated"},
 }
 
+// IsAlwaysIndexed reports whether a collection's type declares a case-folded property, so that
+// every list of indexed fields includes it.
+func IsAlwaysIndexed(collection, property string) bool {
+	return property == "name" || property != "actor" && casefold.Contains(builtInNames[collection], property)
+}
+
 // actorNames lists the members that the server adds to the actor of an activity. They are declared
 // only if a setting names them, and then in this spelling.
 var actorNames = []string{"uuid", "email", "username", "displayName", "picture", "image", "entityType", "objectType"}

@@ -155,6 +155,9 @@ type IndexPlan struct {
 	// MarksRepeats reports whether an index entry is marked if the entity has its number more than
 	// once. Sums can be computed only from such indexes.
 	MarksRepeats bool
+	// GeoJSON reports whether GeoJSON points have geo entries. A collection gets such a plan when a
+	// command of protocol 13 writes its first nested property named "coordinates".
+	GeoJSON bool
 }
 
 // FieldsSetting returns the value of the collection setting "fields" for encoding as JSON: "all",

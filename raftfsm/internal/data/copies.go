@@ -77,6 +77,7 @@ func planCopy(tx *Tx, before, c *catalog.Collection, migrates, allowInvalid bool
 		return cp, nil
 	}
 	s.Older, s.Unique, s.HasPartialEntities, s.Plan.Required, s.Plan.MarksRepeats = nil, nil, false, required, true
+	s.Plan.GeoJSON = true // A migration can create points.
 	cp.settings, cp.Storage, cp.Fixed = s, c.Storage.Other(), []string{command.FileMetadata}
 	for _, r := range s.Model.References {
 		cp.Targets = append(cp.Targets, r.Collection)

@@ -95,21 +95,31 @@ func trackRuleIndexes(tx *Tx, d *draft, c *catalog.Collection) {
 	if d.amendsPlan {
 		c.AmendPlans(d.required)
 	}
-	markIfOutdated(tx, c, d.required)
+	lacksPoints := tx.Protocol >= 13 && !c.Settings.Plan.GeoJSON && d.entries.HasCoordinates()
+	if lacksPoints || planOutdated(tx, c, d.required) {
+		markOutdated(tx, c)
+	}
 }
 
-// markIfOutdated makes [ReplanOutdated] replace a collection's plan if that is necessary.
-func markIfOutdated(tx *Tx, c *catalog.Collection, required []string) {
-	if planOutdated(c, required) && !slices.Contains(tx.indexing.outdated, c.Name) {
+// markOutdated makes [ReplanOutdated] replace a collection's plan.
+func markOutdated(tx *Tx, c *catalog.Collection) {
+	if !slices.Contains(tx.indexing.outdated, c.Name) {
 		tx.indexing.outdated = append(tx.indexing.outdated, c.Name)
 	}
 }
 
 // planOutdated reports whether a collection must be reindexed to cover the properties that its read
-// rule requires.
-func planOutdated(c *catalog.Collection, required []string) bool {
+// rule requires, and no others.
+func planOutdated(tx *Tx, c *catalog.Collection, required []string) bool {
 	plan := &c.Settings.Plan
-	return c.PartiallyIndexed > 0 && !slices.Equal(required, plan.Required) || slices.ContainsFunc(required, plan.Lacks)
+	return c.PartiallyIndexed > 0 && !slices.Equal(required, plan.Required) || slices.ContainsFunc(required, plan.Lacks) ||
+		slices.ContainsFunc(plan.Declared, func(path string) bool { return isObsolete(tx, c, required, path) })
+}
+
+// isObsolete reports whether a path is in [entity.IndexPlan.Declared] only because of a former
+// rule. It must be removed, because the result of a lenient query depends on what is indexed.
+func isObsolete(tx *Tx, c *catalog.Collection, required []string, path string) bool {
+	return tx.Protocol >= 13 && !slices.Contains(required, path) && !model.IsAlwaysIndexed(c.Name, path)
 }
 
 // reindexNeedsPlan reports whether a requested reindex must create a new index plan. It returns
@@ -120,7 +130,7 @@ func reindexNeedsPlan(tx *Tx, c *catalog.Collection) (bool, error) {
 		return false, nil
 	}
 	required, err := c.ReadRuleProperties()
-	return planOutdated(c, required), err
+	return planOutdated(tx, c, required), err
 }
 
 // ReplanOutdated replaces the index plans that a successful command found to be outdated. It runs
@@ -135,7 +145,9 @@ func ReplanOutdated(tx *Tx) error {
 		// Check the task and plan limits first. applySettings also checks them, but only after an
 		// expensive comparison of the plans.
 		if err == nil && len(c.Settings.Older) < entity.MaxPlans {
-			err = applySettings(tx, c, c.Settings, replanTaskID(c))
+			next := c.Settings
+			next.Plan.GeoJSON = tx.Protocol >= 13
+			err = applySettings(tx, c, next, replanTaskID(c))
 		}
 		// Ignore a rejection, which means that too many index plans or tasks are pending. The
 		// command has already been applied and must not fail. The next write to the collection
@@ -173,6 +185,7 @@ func planRuleIndexes(tx *Tx, c *catalog.Collection, next *entity.Settings) error
 	if c.PartiallyIndexed > 0 {
 		plan.Required = properties
 	}
+	plan.Declared = slices.DeleteFunc(slices.Clone(plan.Declared), func(path string) bool { return isObsolete(tx, c, properties, path) })
 	for _, property := range properties {
 		if plan.Lacks(property) {
 			plan.Declared = append(slices.Clip(plan.Declared), property)

@@ -226,6 +226,7 @@ func applySettings(tx *Tx, c *catalog.Collection, next entity.Settings, task ent
 	if err := planRuleIndexes(tx, c, &next); err != nil {
 		return err
 	}
+	next.Plan.GeoJSON = next.Plan.GeoJSON || c.Settings.Plan.GeoJSON
 	changes := numberComposites(&next, &c.Settings.Plan) || !samePlan(&next.Plan, &c.Settings.Plan)
 	current := c.Count
 	for _, o := range c.Older {
@@ -276,7 +277,7 @@ func samePlan(a, b *entity.IndexPlan) bool {
 	if a.OrdinaryName != b.OrdinaryName || !slices.EqualFunc(a.Constraints, b.Constraints, func(x, y entity.Constraint) bool { return x.Number == y.Number }) {
 		return false
 	}
-	return a.None == b.None && a.All == b.All && slices.Equal(a.Stamped, b.Stamped) && slices.Equal(a.Required, b.Required) &&
+	return a.None == b.None && a.All == b.All && a.GeoJSON == b.GeoJSON && slices.Equal(a.Stamped, b.Stamped) && slices.Equal(a.Required, b.Required) &&
 		(a.All || covers(a, b) && covers(b, a))
 }
 

@@ -294,8 +294,8 @@ func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) err
 	s.Dependents = list
 	c.SetSettings(s, c.Older)
 	required, err := c.ReadRuleProperties()
-	if err == nil && !s.Dropping {
-		markIfOutdated(tx, c, required)
+	if err == nil && !s.Dropping && planOutdated(tx, c, required) {
+		markOutdated(tx, c)
 	}
 	return err
 }
