@@ -215,6 +215,8 @@ func (s *search) hint() string {
 		return "use the cursor of the previous page instead of a large offset"
 	case s.order.search != nil:
 		return "search for longer or rarer words, or add a condition that an index can narrow down"
+	case s.lacksPoints:
+		return "the GeoJSON points are not indexed yet; update one entity that has a point, and wait for the reindex that this starts"
 	case s.order.near != nil:
 		return "use a smaller radius"
 	}

@@ -243,7 +243,13 @@ func (s *search) execute() (page *Page, err error) {
 	if s.isRestricted() {
 		s.meter.restrict(s.started.Add(s.cfg.MaxTime), s.canHide())
 	}
-	if s.run(); s.err == nil {
+	s.run()
+	if s.err == nil && s.prober != nil {
+		for _, inner := range s.prober.searches {
+			s.fail(inner.checkColumn())
+		}
+	}
+	if s.err == nil {
 		page, s.err = s.page()
 	}
 	if s.err != nil {
@@ -321,6 +327,8 @@ type search struct {
 	omissions []omission // properties that the query uses but that were left unindexed in some entities
 	separate  separateSet
 	merged    mergedMatches
+
+	lacksPoints bool // whether [catalog.lacksPoints] has prevented the use of a geo index
 
 	waste waste
 	runs  int // total number of index key ranges that the search's filters have opened

@@ -339,6 +339,11 @@ func (c *catalog) within(n *ql.Within) *term {
 	if cond.IsSystem(n.Property) {
 		return constant(false)
 	}
+	if c.lacksPoints(n.Property) {
+		c.s.lacksPoints = true
+		return &term{kind: opaque}
+	}
+	c.checkShapes(n.Property)
 	p, fallback := c.usable(n.Property)
 	if fallback != nil {
 		return fallback

@@ -22,7 +22,7 @@ import (
 // atom is a single value at a property path.
 type atom struct {
 	path string
-	at   any // json.Number, string, bool or geoPoint
+	at   any // json.Number, string, bool, geoPoint, or nil for an array within an array
 }
 
 type geoPoint struct{ lat, lng float64 }
@@ -69,6 +69,8 @@ func allAtoms(d *doc) []atom {
 				for _, below := range v {
 					walk(path, below, true)
 				}
+			} else {
+				list = append(list, atom{path, nil})
 			}
 		case string:
 			if v != "" {

@@ -262,6 +262,34 @@ func (s *search) inner(n *ql.Subquery) (_ *search, err error) {
 	return inner, nil
 }
 
+// columnSamples is the maximum number of entities that [search.checkColumn] reads.
+const columnSamples = 16
+
+// checkColumn returns an IllegalArgument error if the column of a query's inner search has values,
+// but no UUID. The subquery would then be empty, and "not in" would match everything. It samples
+// the oldest entities, so that a later write cannot make the queries of all users fail.
+func (s *search) checkColumn() error {
+	n, from := s.subquery, s.req.From.ID
+	if n.Stored || n.Column == "uuid" || from == 0 || model.TargetOf(s.parts[from].settings, n.Column) != "" {
+		return nil
+	}
+	var hasValue, hasID bool
+	all := s.scan(keys.EntityRange(s.view.Partition(), s.req.App, s.storageOf(from)))
+	for i, ok := 0, all.last(); ok && i < columnSamples && !hasID; i, ok = i+1, all.prev() {
+		e, exists := s.getUncharged(entity.End{Collection: from, Seq: keys.Tail(all.key())})
+		if exists && s.admit(from, &e) {
+			_ = cond.EachID(nil, &e, n.Column, func(_ entity.ID, isID bool) bool { // Without a meter, EachID cannot fail.
+				hasValue, hasID = true, isID
+				return !isID
+			})
+		}
+	}
+	if hasValue && !hasID {
+		s.fail(fault.New(fault.IllegalArgument, "column %.100q of a subquery must hold UUIDs; relate the entities by UUID, or list the values with in (…)", n.Column))
+	}
+	return s.takeError()
+}
+
 // withoutTrue returns nil for the constant true, and otherwise n.
 func withoutTrue(n ql.Node) ql.Node {
 	if truth, ok := n.(*ql.Truth); ok && truth.Value {

@@ -343,8 +343,8 @@ function valuesAt(object, path, deep = false, prefix = "") {
     const isFound = deep ? isWithin(at, path) : at === path;
     if (!isFound && !isWithin(path, at)) continue;
     for (const value of Array.isArray(member) ? member : [member]) {
-      if ((value ?? "") === "" || Array.isArray(value)) continue;
-      const isLeaf = typeof value !== "object" || isPoint(value);
+      if ((value ?? "") === "" || Array.isArray(value) && !deep) continue;
+      const isLeaf = typeof value !== "object" || Array.isArray(value) || isPoint(value);
       if (isFound && (isLeaf || !deep)) values.push(value);
       else if (!isLeaf)
         for (const inner of valuesAt(value, path, deep, at + ".")) values.push(inner);
@@ -369,10 +369,14 @@ function sortValue(value) {
   return bytes.length > maxSortBytes ? bytes.slice(0, maxSortBytes) + "\0" : bytes;
 }
 function distance(location2, lat, lng) {
+  const [type] = valuesAt(location2, "type");
+  const position = typeof type === "string" && fold(type) === "point" ? valuesAt(location2, "coordinates") : [];
   const [y, x] = [
     ["latitude", "lat"],
     ["longitude", "lon", "lng"]
-  ].map((names) => Number(names.flatMap((name) => valuesAt(location2, name))[0]));
+  ].map(
+    (names, i) => Number(names.flatMap((name) => valuesAt(location2, name))[0] ?? position[1 - i])
+  );
   const radians = Math.PI / 180;
   const haversine = (degrees) => Math.sin(degrees * radians / 2) ** 2;
   const result = haversine(y - lat) + Math.cos(y * radians) * Math.cos(lat * radians) * haversine(x - lng);
@@ -2046,7 +2050,7 @@ var Client = class {
   }
 };
 
-// node_modules/eventsource-parser/dist/errors.js
+// ../../we/sdk/node_modules/eventsource-parser/dist/errors.js
 var ParseError = class extends Error {
   constructor(message, options) {
     super(message);
@@ -2058,7 +2062,7 @@ var ParseError = class extends Error {
   }
 };
 
-// node_modules/eventsource-parser/dist/parse.js
+// ../../we/sdk/node_modules/eventsource-parser/dist/parse.js
 var LF = 10;
 var CR = 13;
 var SPACE = 32;

@@ -112,8 +112,8 @@ function valuesAt(object, path, deep = false, prefix = "") {
     const isFound = deep ? isWithin(at, path) : at === path;
     if (!isFound && !isWithin(path, at)) continue;
     for (const value of Array.isArray(member) ? member : [member]) {
-      if ((value ?? "") === "" || Array.isArray(value)) continue;
-      const isLeaf = typeof value !== "object" || isPoint(value);
+      if ((value ?? "") === "" || Array.isArray(value) && !deep) continue;
+      const isLeaf = typeof value !== "object" || Array.isArray(value) || isPoint(value);
       if (isFound && (isLeaf || !deep)) values.push(value);
       else if (!isLeaf)
         for (const inner of valuesAt(value, path, deep, at + ".")) values.push(inner);
@@ -138,10 +138,14 @@ function sortValue(value) {
   return bytes.length > maxSortBytes ? bytes.slice(0, maxSortBytes) + "\0" : bytes;
 }
 function distance(location, lat, lng) {
+  const [type] = valuesAt(location, "type");
+  const position = typeof type === "string" && fold(type) === "point" ? valuesAt(location, "coordinates") : [];
   const [y, x] = [
     ["latitude", "lat"],
     ["longitude", "lon", "lng"]
-  ].map((names) => Number(names.flatMap((name) => valuesAt(location, name))[0]));
+  ].map(
+    (names, i) => Number(names.flatMap((name) => valuesAt(location, name))[0] ?? position[1 - i])
+  );
   const radians = Math.PI / 180;
   const haversine = (degrees) => Math.sin(degrees * radians / 2) ** 2;
   const result = haversine(y - lat) + Math.cos(y * radians) * Math.cos(lat * radians) * haversine(x - lng);
@@ -371,7 +375,7 @@ function compilePattern(pattern) {
   };
 }
 
-// node_modules/idb/build/index.js
+// ../../we/sdk/node_modules/idb/build/index.js
 var instanceOfAny = (object, constructors) => constructors.some((c) => object instanceof c);
 var idbProxyableTypes;
 var cursorAdvanceMethods;

@@ -246,6 +246,13 @@ func (m *Matcher) Point(path []byte, lat, lng float64) {
 	}
 }
 
+// NestedArray implements [index.NestedArrayVisitor]. Such an array satisfies no comparison, but it
+// is not null.
+func (m *Matcher) NestedArray(path []byte) {
+	m.notePresent(path)
+	m.Pace(1)
+}
+
 // notePresent records that there is a value at a path, and therefore below each of its prefixes.
 func (m *Matcher) notePresent(path []byte) {
 	for end := len(path); m.c.selection.Below && end > 0; end = bytes.LastIndexByte(path[:end], '.') {

@@ -22,10 +22,15 @@ function sortValue(value: any): any {
 
 /** Returns a number that increases with the distance between a location and a point. */
 function distance(location: object, lat: number, lng: number): number | undefined {
+  const [type] = valuesAt(location, 'type')
+  const position =
+    typeof type === 'string' && fold(type) === 'point' ? valuesAt(location, 'coordinates') : []
   const [y, x] = [
     ['latitude', 'lat'],
     ['longitude', 'lon', 'lng'],
-  ].map((names) => Number(names.flatMap((name) => valuesAt(location, name))[0]))
+  ].map((names, i) =>
+    Number(names.flatMap((name) => valuesAt(location, name))[0] ?? position[1 - i]),
+  )
   const radians = Math.PI / 180
   const haversine = (degrees: number) => Math.sin((degrees * radians) / 2) ** 2
   const result =

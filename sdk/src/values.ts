@@ -45,7 +45,7 @@ export const isWithin = (path: string, parent: string) =>
 
 /**
  * Returns the values at a folded path, including array elements. If `deep` is true, it returns the
- * values inside of objects instead of the objects.
+ * values inside of objects instead of the objects, and also arrays within arrays.
  */
 export function valuesAt(object: object, path: string, deep = false, prefix = ''): any[] {
   const values = []
@@ -54,8 +54,8 @@ export function valuesAt(object: object, path: string, deep = false, prefix = ''
     const isFound = deep ? isWithin(at, path) : at === path
     if (!isFound && !isWithin(path, at)) continue
     for (const value of Array.isArray(member) ? member : [member]) {
-      if ((value ?? '') === '' || Array.isArray(value)) continue
-      const isLeaf = typeof value !== 'object' || isPoint(value)
+      if ((value ?? '') === '' || (Array.isArray(value) && !deep)) continue
+      const isLeaf = typeof value !== 'object' || Array.isArray(value) || isPoint(value)
       if (isFound && (isLeaf || !deep)) values.push(value)
       else if (!isLeaf)
         for (const inner of valuesAt(value, path, deep, at + '.')) values.push(inner)

@@ -98,7 +98,11 @@ test('sorts a live query as the server does', async (t) => {
   const mixed = app.collection('mixed')
   const values = [2, 'b', true, undefined, [9, 1, 'z'], 'A', false, 2, { x: 1 }]
   await mixed.create(
-    values.map((Value, i) => ({ title: `t${i}`, Value, at: { lat: (i * 7) % 9, lng: 0 } })),
+    values.map((Value, i) => {
+      const lat = (i * 7) % 9
+      const at = i % 2 ? { lat, lng: 0 } : { type: 'Point', coordinates: [0, lat] }
+      return { title: `t${i}`, Value, at }
+    }),
   )
   for (const query of [
     mixed.find`order by value`,

@@ -85,6 +85,8 @@ func valuesAt(value any, at, path string, below bool) (found []any) {
 		for _, element := range v {
 			if _, nested := element.([]any); !nested {
 				found = append(found, valuesAt(element, at, path, below)...)
+			} else if below { // An array within an array is not null.
+				found = append(found, valuesAt(true, at, path, below)...)
 			}
 		}
 	default:
