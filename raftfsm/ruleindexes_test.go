@@ -198,11 +198,11 @@ func TestFieldsSettingCannotOmitReadRuleProperties(t *testing.T) {
 	}
 }
 
-func TestImportAcceptsOversizedRuleProperty(t *testing.T) {
+func TestRestoreAcceptsOversizedRuleProperty(t *testing.T) {
 	f := newRuleFixture(t)
 	f.expect("", f.readRule(sharingRule))
 	items := []command.ImportItem{{NewEntity: newOne("notes", 1, oversizedNote()).Items[0]}, {NewEntity: newOne("notes", 2, wideNote()).Items[0]}}
-	if out := f.expect("", command.ImportEntities{Rules: typeOf("notes"), Items: items}); len(out.Errors) > 0 {
+	if out := f.expect("", command.ImportEntities{Rules: typeOf("notes"), Items: items, Restore: true}); len(out.Errors) > 0 {
 		t.Fatal(out.Errors)
 	}
 	f.wantProtected(1)

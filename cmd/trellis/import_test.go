@@ -56,7 +56,9 @@ func TestDataImportRetriesMissingTargets(t *testing.T) {
 	t.Setenv("TRELLIS_URL", s.URL)
 	r := &apitest.Rest{T: t, Server: s, Token: s.Admin}
 	// The export lists each collection before the target of its reference.
-	target := r.OK("POST", "/cats", `{"name":"a"}`).Entity()["uuid"]
+	keeper, zoo := r.OK("POST", "/users", `{"username":"ana"}`).Entity()["uuid"], r.OK("POST", "/groups", `{"path":"zoo"}`).Entity()["uuid"]
+	r.OK("POST", "/groups/zoo/users/ana", "")
+	target := r.OK("POST", "/cats", fmt.Sprintf(`{"name":"a","keeper":%q,"zoo":%q}`, keeper, zoo)).Entity()["uuid"]
 	for _, collection := range []string{"/bats", "/ants"} {
 		target = r.OK("POST", collection, fmt.Sprintf(`{"name":"a","prey":%q}`, target)).Entity()["uuid"]
 	}
@@ -65,9 +67,10 @@ func TestDataImportRetriesMissingTargets(t *testing.T) {
 	if err := os.WriteFile(file, []byte(r.Request("GET", "/export?format=ndjson", "").Body), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range []string{"/ants/dangling", "/ants/a", "/bats/a", "/cats/a"} {
+	for _, path := range []string{"/ants/dangling", "/ants/a", "/bats/a", "/cats/a", "/groups/zoo/users/ana"} {
 		r.OK("DELETE", path, "")
 	}
+	r.OK("PUT", "/cats/_settings", `{"references":{"zoo":{"collection":"groups"},"keeper":{"collection":"users","memberOf":"zoo"}}}`)
 	r.OK("PUT", "/ants/_settings", `{"references":{"prey":{"collection":"bats"}}}`)
 	r.OK("PUT", "/bats/_settings", `{"references":{"prey":{"collection":"cats"}}}`)
 

@@ -76,7 +76,7 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 		return r.fail(ctx, p, t, kind, err)
 	}
 	op := command.StepTask{
-		ID: t.ID, Revision: t.Revision, Effect: s.Effect, Validated: s.Validated, Finish: s.Finish,
+		ID: t.ID, Revision: t.Revision, Effect: s.Effect, Finish: s.Finish,
 		Done: s.Done, Total: s.Total, Body: s.Body, NotBefore: time.Now().UnixMilli(),
 	}
 	if !s.NotBefore.IsZero() {
@@ -89,7 +89,12 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 		name += strconv.Itoa(halvings)
 	}
 	cmd := command.Command{Request: requestID(name, t.ID, t.Created, t.Revision), App: t.App, Op: op}
-	out, err := r.host.ProposeIn(ctx, p, cmd)
+	var out command.Outcome
+	if s.Propose == nil {
+		out, err = r.host.ProposeIn(ctx, p, cmd)
+	} else {
+		out, err = s.Propose(ctx, cmd)
+	}
 	// A step without an effect has done its work elsewhere, for example by sending an email. Repeat
 	// only the proposal, so that a full disk does not cause that work to be repeated indefinitely.
 	for s.Effect == nil && fault.Is(err, fault.DiskFull) {
@@ -103,7 +108,7 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 		// Delay only this task, because other tasks of the partition may be deleting data.
 		*idle = time.Now().Add(diskFullDelay)
 		return true
-	case err != nil:
+	case err != nil && out.Fault == nil:
 		return r.postpone(ctx, p, "propose step", err)
 	case out.IsMoved():
 		return true // The partition that serves the application next repeats the step.

@@ -122,17 +122,19 @@ func (j *Job) Keep() Step {
 // Step is the result of a [Handler]. It contains the change to apply to the task's partition and
 // the task's new state.
 type Step struct {
-	Effect    command.Op         // operation to apply to the task's application atomically with the step; may be nil
-	Validated *command.Validated // schema validation results for Effect; may be nil
-	Finish    bool               // whether the task is complete
-	NotBefore time.Time          // earliest time of the next step; zero means immediately
-	Done      uint64             // number of items processed so far
-	Total     uint64             // total number of items; 0 if unknown
-	Body      []byte             // handler state for the next step, at most entity.MaxTaskBody bytes
+	Effect    command.Op // operation to apply to the task's application atomically with the step; may be nil
+	Finish    bool       // whether the task is complete
+	NotBefore time.Time  // earliest time of the next step; zero means immediately
+	Done      uint64     // number of items processed so far
+	Total     uint64     // total number of items; 0 if unknown
+	Body      []byte     // handler state for the next step, at most entity.MaxTaskBody bytes
 	// Idle reports that the task had no work to do. All other fields except NotBefore are then
 	// ignored, and nothing is written. The task remains due: this node runs it again at NotBefore
 	// or after [Runner.WakeTask], and a new leader runs it immediately.
 	Idle bool
+	// Propose, if not nil, proposes the step's command. An Effect that writes entities needs it to
+	// pass through schemas and hooks. An outcome with a Fault counts as a failure of the step.
+	Propose func(context.Context, command.Command) (command.Outcome, error)
 }
 
 // Permanent wraps err to indicate that retrying cannot succeed. A task whose handler returns such

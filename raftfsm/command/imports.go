@@ -15,7 +15,8 @@ type ImportItem struct {
 // ImportEntities adds entities to one collection. A rejected item does not affect the other items.
 // An existing entity with the same ID is left unchanged unless Replace is set. A replaced entity
 // receives the item's properties, timestamps, credentials and permissions, but keeps its
-// connections and its attached file.
+// connections and its attached file. Unless Restore is set, each item passes through the write
+// sequence as an administrator's input. No triggers are queued.
 //
 // If Adopt is set, an item also replaces an entity that has the same value for a unique property,
 // provided that the entity has no connections or members. This lets an import replace the default
@@ -30,7 +31,10 @@ type ImportEntities struct {
 	Items   []ImportItem
 	Replace bool
 	Adopt   bool
-	Note    JobNote
+	// Hooked specifies that the collection's hook must accept each item. It requires protocol 13, and
+	// must not be combined with Restore.
+	Hooked bool
+	Note   JobNote
 
 	// Restore specifies that the items are stored entities from an export, and not new input. They
 	// are exempt from schemas and unique keys.
@@ -58,7 +62,10 @@ func (o ImportEntities) kind() Kind {
 
 func (o ImportEntities) fields(c *codec) Op {
 	o.Rules.fields(c)
-	if c.Bool(&o.Replace, &o.Adopt); o.Restore {
+	c.Bool(&o.Replace)
+	c.Flags(&o.Adopt, &o.Hooked)
+	if o.Restore {
+		c.Check(!o.Hooked)
 		c.Flags(&o.WithFiles, &o.WithCredentials)
 		c.Varint(&o.Exported)
 	}

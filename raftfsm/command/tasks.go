@@ -48,7 +48,7 @@ type StepTask struct {
 	// Effect, if not nil, is applied to the task's application. It must satisfy [Kind.MayBeEffect];
 	// otherwise the log entry cannot be decoded.
 	Effect    Op
-	Validated *Validated // schema validation results for Effect, or nil; it must have no Verdicts
+	Validated *Validated // validation results for Effect, or nil; Verdicts require protocol 13
 	Finish    bool       // whether the task is complete and should be removed
 	// The following fields are the task's new state. They are ignored if Finish is set.
 	NotBefore   int64
@@ -67,7 +67,6 @@ func (o StepTask) fields(c *codec) Op {
 	c.Bytes(&o.Body)
 	kind := o.Validated.wireKind(o.Effect)
 	if c.Byte((*byte)(&kind)); kind != 0 {
-		c.Check(kind != KindHooked)
 		c.validatedOp(&o.Validated, &o.Effect, kind, Kind.MayBeEffect)
 	}
 	return o

@@ -19,8 +19,8 @@ import (
 //
 // Hooks work in the same way: a write to a hooked collection needs an element of Verdicts, and
 // [Outcome.Unhooked] lists the versions that lack one. The schema applies to the hook's result. A
-// command must not write the same entity of a hooked collection in two operations. Imports,
-// [ClearStep], [ReindexStep], [Cascade] and [Commit] need no verdicts.
+// command must not write the same entity of a hooked collection in two operations. [ClearStep],
+// [ReindexStep], [Cascade], [Commit] and imports without [ImportEntities.Hooked] need no verdicts.
 type Validated struct {
 	Results  []ValidationResult
 	Verdicts []HookVerdict

@@ -46,7 +46,7 @@ type Source byte
 const (
 	// Client input passes through every step.
 	Client Source = iota
-	// Imported rows get no default values.
+	// Imported rows of protocol 12 get no default values.
 	Imported
 	// Final properties get no default values and keep their spelling, because they are the result of
 	// an earlier run of the sequence.

@@ -19,7 +19,8 @@ import { lines, withRetry } from './files.js'
 import { Jobs } from './jobs.js'
 
 // Limits for each import request.
-const maxBatchLines = 3000,
+const maxBatchLines = 1000, // A response lists at most this many failed lines.
+  maxReferencePasses = 20,
   maxBatchBytes = 1 << 20
 // Maximum number of failed lines to display.
 const maxErrors = 100
@@ -76,28 +77,41 @@ function Import({ path }) {
     let done = 0
     // Each request starts with the export's header, so that the server restores its lines.
     let header,
+      lastMigration,
+      deferred, // numbers of the lines to retry, or undefined if their failures are final
+      sendingAhead = false, // whether the lines will be sent again, and counted then
       batch = [], // pairs of a line number and a line
       length = 0
+    const addResults = (data) => {
+      for (const name of ['imported', 'existing', 'linked', 'failed'])
+        totals[name] = (totals[name] ?? 0) + data[name]
+      done += batch.length
+      for (const e of data.errors) {
+        const number = batch[e.line - 2]?.[0] ?? 1
+        if (deferred && e.error === 'invalid_reference') {
+          deferred.add(number)
+          totals.failed--
+          done--
+        } else if (totals.errors.length < maxErrors)
+          totals.errors.push([number, e.error_description])
+      }
+    }
     const flush = async (part) => {
       if (!batch.length) return
       const { data } = await withRetry(() =>
         request('POST', path, {
-          query: { part, replace },
+          query: { part, replace, lastMigration },
           body: new Blob([[header, ...batch.map(([, line]) => line)].join('\n')]),
           headers: { 'Content-Type': 'application/x-ndjson' },
           quiet: done > 0,
         }),
       )
-      for (const name of ['imported', 'existing', 'linked', 'failed'])
-        totals[name] = (totals[name] ?? 0) + data[name]
-      for (const e of data.errors)
-        if (totals.errors.length < maxErrors)
-          totals.errors.push([batch[e.line - 2]?.[0] ?? 1, e.error_description])
+      lastMigration = data.lastMigration
+      if (!sendingAhead) addResults(data)
       totals.warnings = [...new Set([...totals.warnings, ...(data.warnings ?? [])])].slice(
         0,
         maxErrors,
       )
-      done += batch.length
       batch = []
       length = 0
       show({ done, total })
@@ -107,22 +121,32 @@ function Import({ path }) {
       batch.push([number, line])
       length += line.length
     }
-    // Import entities first, because a connection requires both of its entities to exist. Send the
-    // collections last with the edges, because that unlocks them for users.
-    const collections = []
-    for (const part of ['entities', 'edges']) {
+    const send = async (part, selects) => {
       let number = 0
       for await (const line of lines(file)) {
         if (stopped.current) return
         if (++number === 1) header = line
-        else if (part === 'edges' && line.startsWith('{"kind":"collection"'))
-          collections.push([number, line])
-        else await add(part, number, line)
+        else if (selects(line, number)) await add(part, number, line)
       }
       await flush(part)
     }
-    for (const [number, line] of collections) await add('edges', number, line)
-    await flush('edges')
+    // Import entities first, because a connection requires both of its entities to exist.
+    deferred = new Set()
+    await send('entities', () => true)
+    // Retry the entities whose references need later entities or memberships.
+    for (let pass = 2, pending; deferred?.size; pass++) {
+      const isLast = deferred.size === pending?.size || pass === maxReferencePasses
+      pending = deferred
+      deferred = isLast ? undefined : new Set()
+      sendingAhead = true
+      await send('edges', (line) => line.startsWith('{"kind":"membership"'))
+      sendingAhead = false
+      await send('entities', (_, number) => pending.has(number))
+    }
+    // Send the collections last, because that unlocks them for users.
+    const isCollection = (line) => line.startsWith('{"kind":"collection"')
+    await send('edges', (line) => !isCollection(line))
+    await send('edges', isCollection)
     show({ finished: true })
   })
   return html`<form onSubmit=${(e) => {

@@ -279,7 +279,7 @@ func finishWrite(tx *Tx, id entity.ID) error {
 }
 
 // isReserved reports whether a name is the proven address of an account other than id, although the
-// index of unique values does not contain it. Imports are exempt, because their order is arbitrary.
+// index of unique values does not contain it. Restores are exempt, because their order varies.
 func isReserved(tx *Tx, c *catalog.Collection, name string, id entity.ID) (bool, error) {
 	if !holdsAccounts(tx, c) || tx.indexing.importing || tx.restoring {
 		return false, nil

@@ -56,7 +56,8 @@ type replacement struct {
 // hookOf returns the hook that must approve the current command's writes to a collection, or "" if
 // there is none, and the number of the deployment.
 func hookOf(tx *Tx, c *catalog.Collection) (function string, deployment uint64, err error) {
-	if tx.noTriggers || tx.cascading || tx.validation.hooks.skip {
+	isHookedImport := tx.imported != nil && tx.imported.Hooked
+	if tx.noTriggers && !isHookedImport || tx.cascading || tx.validation.hooks.skip {
 		return "", 0, nil
 	}
 	d, err := tx.Bundle(c.App)

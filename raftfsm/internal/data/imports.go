@@ -2,10 +2,12 @@ package data
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -30,10 +32,11 @@ func ImportEntities(tx *Tx, op *command.ImportEntities) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	tx.Ledger.AccountCeiling = usage.BackgroundCeiling
-	tx.indexing.importing, tx.restoring = true, op.Restore
-	defer func() { tx.indexing.importing, tx.restoring = false, false }()
+	tx.indexing.importing, tx.restoring = op.Restore || tx.Protocol < 13, op.Restore
+	tx.imported = op
+	defer func() { tx.indexing.importing, tx.restoring, tx.imported = false, false, nil }()
 	validated := len(op.Items)
-	if c.Settings.Schema != "" && !op.Restore {
+	if c.Settings.Schema != "" && !op.Restore || op.Hooked {
 		items := make([]command.NewEntity, len(op.Items))
 		for i := range op.Items {
 			items[i] = op.Items[i].NewEntity
@@ -171,8 +174,12 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 	}
 	old.JSON = bytes.Clone(old.JSON) // Copy the JSON because the next call to Find overwrites its buffer.
 	var imported []byte
-	replacement := entity.Entity{ID: item.ID, JSON: item.JSON}
+	modified := max(item.Created, item.Modified)
+	replacement := entity.Entity{ID: item.ID, Created: item.Created, Modified: modified, JSON: item.JSON}
 	err := completeNew(tx, c, &replacement)
+	if err == nil && !tx.indexing.importing {
+		err = checkReplacement(tx, c, old, &replacement)
+	}
 	if err != nil {
 		return false, err
 	}
@@ -193,7 +200,6 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 	if err != nil {
 		return false, err
 	}
-	modified := max(item.Created, item.Modified)
 	regrants := len(held) != len(item.Permissions) || slices.ContainsFunc(item.Permissions, func(permission string) bool { _, has := held[permission]; return !has })
 	// A restored entity must claim its name before a reindex gives the name to another entity.
 	reindexes := op.Restore && old.Generation != c.Settings.Plan.Generation
@@ -220,6 +226,11 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 			return false, err
 		}
 	}
+	if !tx.indexing.importing {
+		if err := cmp.Or(checkRuleIndexed(tx, d, c), stepWrite(tx, c, old, &d.entity)); err != nil {
+			return false, err
+		}
+	}
 	if err := replace(tx, c, old, d); err != nil {
 		return false, err
 	}
@@ -242,6 +253,26 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 		grant(tx, old.ID, item.Permissions)
 	}
 	return true, nil
+}
+
+// checkReplacement checks the references and sequences of an imported entity that replaces old. The
+// entity keeps the numbers that it omits, so that repeating an import changes nothing.
+func checkReplacement(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error {
+	for i := range c.Model().Sequences {
+		s := &c.Model().Sequences[i]
+		before, oldErr := numberingOf(tx, old, s)
+		after, err := numberingOf(tx, e, s)
+		if err := cmp.Or(oldErr, err); err != nil {
+			return err
+		}
+		if after.value == nil && before.value != nil && after.per == before.per {
+			e.JSON = model.With(e.JSON, s.Name, before.value)
+		}
+	}
+	if err := assignNumbers(tx, c, e); err != nil {
+		return err
+	}
+	return checkRevision(tx, c, old, e)
 }
 
 // evictConflicting removes the entity that has the same unique value as item, provided that the

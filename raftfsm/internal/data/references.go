@@ -104,6 +104,9 @@ func checkReferences(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error
 			ids, changed, err = checkMove(tx, c, old, e, r, names, ids)
 		}
 		for k := 0; k < len(ids) && changed && valid && err == nil; k++ {
+			if tx.imported != nil && ids[k] == e.ID && r.Collection == c.Name && r.MemberOf == "" {
+				continue // An imported entity can be its own target, although it is not stored yet.
+			}
 			valid, err = isValidReference(tx, r, ids[k], values)
 		}
 		if err != nil {

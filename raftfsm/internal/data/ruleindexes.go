@@ -27,9 +27,8 @@ import (
 type ruleIndexing struct {
 	plan     entity.IndexPlan // scratch space for buildEntries
 	outdated []string         // names of the collections that need a new plan after the command
-	// importing is set while entities are imported. It disables checkRuleIndexed, so that data
-	// exported by earlier releases can still be imported.
-	// It also disables defaults, reference checks and the assignment of sequence numbers.
+	// importing is set while entities are restored, or imported under protocol 12. It disables
+	// checkRuleIndexed, defaults, reference checks and the assignment of sequence numbers.
 	importing bool
 }
 

@@ -33,6 +33,8 @@ type Tx struct {
 	noTriggers bool // whether the command bypasses hooks and triggers
 	restoring  bool // whether the current operation restores an export; see command.ImportEntities.Restore
 	cascading  bool // whether the current operation is a command.Cascade
+	// imported is the current operation if it imports entities, and otherwise nil.
+	imported *command.ImportEntities
 	// dropQuota limits how many more edges of deleted entities the operations of the current Batch
 	// may remove in total. It is nil outside a Batch.
 	dropQuota *dropQuota

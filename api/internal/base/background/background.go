@@ -46,12 +46,14 @@ type Host interface {
 
 // Step is the result of running one step of a task.
 type Step struct {
-	Effect    command.Op         // operation to apply atomically with the step; may be nil
-	Validated *command.Validated // schema validation results for Effect; may be nil
-	Finish    bool               // whether the task is complete
-	NotBefore time.Time          // earliest time of the next step; zero means immediately
-	Done      uint64             // number of items processed so far
-	Total     uint64             // total number of items; it never decreases
-	Body      []byte             // state for the next step
-	Idle      bool               // whether there is nothing to store; only NotBefore is then used
+	Effect    command.Op // operation to apply atomically with the step; may be nil
+	Finish    bool       // whether the task is complete
+	NotBefore time.Time  // earliest time of the next step; zero means immediately
+	Done      uint64     // number of items processed so far
+	Total     uint64     // total number of items; it never decreases
+	Body      []byte     // state for the next step
+	Idle      bool       // whether there is nothing to store; only NotBefore is then used
+	// Propose, if not nil, proposes the step's command. An Effect that writes entities needs it to
+	// pass through schemas and hooks. An outcome with a Fault counts as a failure of the step.
+	Propose func(context.Context, command.Command) (command.Outcome, error)
 }

@@ -84,12 +84,12 @@ func (h *Handlers) keepsSettings(ctx context.Context, app entity.AppID, replace 
 // application's state.
 func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	of := auth.Application{ID: app.ID}
+	o.protocol = h.cluster.Protocol()
 	o.hasData = h.hasData(ctx, app.Number, o.replace)
 	o.keepsSettings = func() (keeps, owned bool, err error) {
 		keeps, owned, err = h.keepsSettings(ctx, app.Number, o.replace)()
 		// An application that imports its own export is not a new copy, even if it has been emptied.
-		isOwnExport := o.export != nil && o.export.UUID == app.ID.String()
-		return keeps || isOwnExport && !o.replace, owned, err
+		return keeps || o.isOwnExport() && !o.replace, owned, err
 	}
 	o.applySettings = func(a *transfer.Application, warn func(string)) error {
 		return h.apps.Carry(ctx, app.ID, a, o.export != nil, warn)

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -28,11 +29,12 @@ func isPermanent(task *entity.Task, err error) bool {
 	return task.Attempts+1 >= maxStepAttempts || fault.ClientError(err) != nil && code != fault.TooManyRequests && code != fault.Conflict
 }
 
-// quotaError returns a QuotaExceeded error if the effect of the task's last step was rejected by a
-// quota. The job then fails, because retries would only end in a task that needs an operator.
-func quotaError(task *entity.Task) error {
-	if message, ok := strings.CutPrefix(task.LastError, string(fault.QuotaExceeded)+": "); ok {
-		return fault.New(fault.QuotaExceeded, "%s", message)
+// effectError returns an error if a quota or a failing hook rejected the effect of the task's last
+// step. The job then fails, because retries would only end in a task that needs an operator.
+func effectError(task *entity.Task) error {
+	code, message, _ := strings.Cut(task.LastError, ": ")
+	if slices.Contains([]fault.Code{fault.QuotaExceeded, fault.FunctionFailed, fault.FunctionsDisabled}, fault.Code(code)) {
+		return fault.New(fault.PreconditionFailed, "%s", message)
 	}
 	return nil
 }

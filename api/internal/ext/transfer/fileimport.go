@@ -25,6 +25,8 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -234,7 +236,11 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		}
 		b, err := body.next(r, typ, declared, p, &h.largeRow)
 		if errors.Is(err, io.EOF) {
-			warnings := slices.Concat(body.warnings(), r.Warnings())
+			skipped, err := p.o.skippedFunctions(f.view, typ.Collection)
+			if err != nil {
+				return s, err
+			}
+			warnings := slices.Concat(body.warnings(), r.Warnings(), skipped)
 			s.Finish = true
 			s.Effect, err = finishJobOp(f.view, task, nil, false, warnings...)
 			return s, err
@@ -250,16 +256,6 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		}
 		s.Done = uint64(body.At.Offset) // #nosec G115 -- not negative
 		op, ok := b.op.(*command.ImportEntities)
-		if ok { // Rows get new UUIDs, so a later row cannot be a missing target.
-			var blocked []blockedItem
-			op.Items, blocked, err = checkReferences(f.view, f.app, op)
-			if err != nil {
-				return s, err
-			}
-			for i := range blocked {
-				b.reject(blocked[i].Line, blocked[i].cause)
-			}
-		}
 		note := command.JobNote{Job: task.ID, Position: s.Done, Lines: body.At.Line, Rejected: b.rejected}
 		if !ok || len(op.Items) == 0 {
 			s.Effect = command.NoteJob{Note: note}
@@ -267,27 +263,13 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		}
 		op.Note = note
 		s.Effect = *op
-		s.Validated, err = h.validateImport(ctx, task.App, host, op)
-		return s, err
-	})
-}
-
-// validateImport validates the entities in op against their collection's schema, if there is
-// one, and returns the results.
-func (h *Handlers) validateImport(ctx context.Context, app entity.AppID, host background.Host, op *command.ImportEntities) (*command.Validated, error) {
-	var settings entity.Settings
-	err := withTaskView(host, func(v *storage.View) error {
-		col, ok, err := storage.ReadCollectionID(v, app, op.Rules.Collection)
-		if err != nil || !ok {
-			return err
+		s.Propose = func(ctx context.Context, cmd command.Command) (command.Outcome, error) {
+			ctx, cancel := context.WithTimeout(validation.ChargeTo(ctx, host.Organization()), jobTimeout)
+			defer cancel()
+			return h.cluster.Propose(ctx, task.App, cmd)
 		}
-		settings, err = storage.ReadSettings(v, app, col)
-		return err
+		return s, nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return h.schemas.Import(ctx, host.Organization(), &settings, op)
 }
 
 // warnings returns the changes that the import has made in order to keep the rows.
@@ -461,11 +443,19 @@ func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *m
 	// Do not let the row replace an existing role with the same name, because the file format cannot
 	// represent a role's permissions.
 	op.Adopt = false
+	item := &op.Items[len(op.Items)-1]
+	if typ.Grantee == schema.User { // As in a POST, the administrator assigns the user's names.
+		signUp := account.Event{Kind: account.SignUp, Evidence: account.Administrator, Profile: stored.ProfileOf(entity.FirstApp, item.JSON)}
+		next, _, err := account.Step(account.State{}, account.Policy{}, signUp)
+		if err != nil {
+			return err
+		}
+		item.Credentials = stored.Credentials(entity.FirstApp, &account.State{}, &next)
+	}
 	// A timestamp that is not positive means the current time in a request, but is data in a table.
 	if m, ok := jsontext.Find(row.JSON, "timestamp"); ok && isNumber(m.Value) {
 		var patch jsontext.Builder
 		patch.Key(m.Key).Raw(m.Value)
-		item := &op.Items[len(op.Items)-1]
 		item.JSON, err = new(jsontext.Merger).Merge(item.JSON, patch.Finish(), nil)
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -112,11 +113,20 @@ func (im *lineImport) runPass(body []byte) error {
 			return err
 		}
 		b, err := p.next()
+		if err == nil && im.o.isOwnExport() && !im.o.replace {
+			err = im.o.target.read(func(v *storage.View) error { return b.noteRegainedAccess(v, im.app.Number) })
+		}
 		if err == nil {
 			err = im.run(b)
 		}
-		if err != nil || b.end {
+		if err != nil {
 			return err
+		}
+		for _, line := range b.lines {
+			im.warn(b.itemWarnings[line])
+		}
+		if b.end {
+			return nil
 		}
 	}
 }
@@ -171,6 +181,7 @@ func (im *lineImport) run(b *batch) error {
 	}
 	for _, e := range out.Errors {
 		im.fail(b.lines[e.Index], e.Code, e.Message)
+		delete(b.itemWarnings, b.lines[e.Index])
 	}
 	done := uint64(out.Handled)
 	switch b.op.(type) {
@@ -187,43 +198,50 @@ func (im *lineImport) run(b *batch) error {
 // runEntities applies a batch of entities. An entity whose reference is invalid is tried again for
 // as long as others are imported, because its target may be among them.
 func (im *lineImport) runEntities(op *command.ImportEntities, b *batch) error {
+	var skipped []string
+	check := func(v *storage.View) (err error) {
+		skipped, err = im.o.skippedFunctions(v, op.Rules.Collection)
+		return cmp.Or(err, im.o.checkMigrations(v, op.Rules.Collection))
+	}
 	for {
-		var blocked []blockedItem
 		// The last check detects a migration that has overtaken the preceding command.
-		err := im.o.target.read(func(v *storage.View) (err error) {
-			op.Items, blocked, err = checkReferences(v, im.app.Number, op)
-			return cmp.Or(err, im.o.checkMigrations(v, op.Rules.Collection))
-		})
-		if err != nil {
+		if err := im.o.target.read(check); err != nil || len(op.Items) == 0 {
 			return err
-		}
-		if len(op.Items) == 0 {
-			for i := range blocked {
-				im.fail(blocked[i].Line, blocked[i].cause.Code, blocked[i].cause.Message)
-			}
-			return nil
 		}
 		out, err := im.h.do(im.req.Context(), im.app.Number, *op)
 		if err != nil {
 			return err
 		}
+		var blocked []command.ImportItem
 		for _, e := range out.Errors {
-			im.fail(op.Items[e.Index].Line, e.Code, e.Message)
-			delete(b.itemWarnings, e.Index)
-		}
-		for i := range op.Items { // Only restores have such warnings, and they take one round.
-			im.sum.Add(&transfer.Result{Warnings: b.itemWarnings[i]}, maxErrors)
+			item := op.Items[e.Index]
+			if e.Code == fault.InvalidReference && out.Handled > 0 {
+				blocked = append(blocked, item)
+				continue
+			}
+			im.fail(item.Line, e.Code, e.Message)
+			delete(b.itemWarnings, item.Line)
 		}
 		im.sum.Imported += uint64(out.Handled)
 		im.sum.Existing += uint64(len(op.Items) - len(out.Errors) - out.Handled)
-		op.Items = nil
-		for i := range blocked {
-			op.Items = append(op.Items, blocked[i].ImportItem)
-		}
-		if op.Restore && out.Handled > 0 {
+		op.Items = blocked
+		switch {
+		case out.Handled == 0:
+		case op.Restore:
 			if err := im.o.target.recheck(op.Rules.Collection); err != nil {
 				return err
 			}
+		default:
+			im.warn(skipped)
+		}
+	}
+}
+
+// warn adds the warnings that the response does not have yet.
+func (im *lineImport) warn(warnings []string) {
+	for _, warning := range warnings {
+		if len(im.sum.Warnings) < maxErrors && !slices.Contains(im.sum.Warnings, warning) {
+			im.sum.Warnings = append(im.sum.Warnings, warning)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -105,7 +106,7 @@ func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, im
 // lacksRules reports whether imported settings, which may be nil, omit rules and come without the
 // permissions that protected their entities. keeps is the result of p.o.keepsSettings.
 func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
-	if p.o.export != nil && (!keeps || p.o.export.UUID == p.o.target.app.ID.String()) {
+	if p.o.export != nil && (!keeps || p.o.isOwnExport()) {
 		return false
 	}
 	if imported == nil || jsontext.First(imported.Rules) != '{' {
@@ -245,4 +246,57 @@ func permissionsBeyond(permissions, held []string) []string {
 		isHeld[permission] = true
 	}
 	return slices.DeleteFunc(slices.Clone(permissions), func(permission string) bool { return isHeld[permission] })
+}
+
+// isOwnExport reports whether the input is an export of the application that imports it.
+func (o *options) isOwnExport() bool {
+	return o.export != nil && o.export.UUID == o.target.app.ID.String()
+}
+
+// noteRegainedAccess adds a warning for each item that returns access which was removed after the
+// export, because the import cannot tell an accidental deletion from a deliberate one.
+func (b *batch) noteRegainedAccess(v *storage.View, app entity.AppID) (err error) {
+	for i, line := range b.lines {
+		unchanged, warning := true, ""
+		switch op := b.op.(type) {
+		case *command.ImportEntities:
+			if item := &op.Items[i]; len(item.Permissions) > 0 || op.Rules.Collection == schema.User.Type().Collection {
+				_, unchanged, err = storage.LocateID(v, app, item.ID)
+				warning = fmt.Sprintf("the deleted %s %s exists again, with %d permissions", op.Rules.Type, item.ID, len(item.Permissions))
+			}
+		case *command.ImportEdges:
+			if e := &op.Edges[i]; entity.ReservedVerb(e.Verb) {
+				unchanged, err = hasEdge(v, app, e)
+				warning = fmt.Sprintf("the removed membership of %s/%s in %s/%s exists again", e.Source.Collection, e.Source.Target.ID, e.Target.Collection, e.Target.Target.ID)
+			}
+		case *command.ImportModel:
+			if item := &op.Items[i]; !item.User.IsZero() {
+				var role string
+				role, err = storage.RoleIn(v, app, item.User, item.Target)
+				if role != "" && role != entity.TeamMember { // Keep a later role, which may be the last admin's.
+					item.Role = role
+				}
+				unchanged, warning = role == item.Role, fmt.Sprintf("user %s has the role %s in team %s again", item.User, item.Role, item.Target)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if !unchanged {
+			b.itemWarnings[line] = append(b.itemWarnings[line], warning)
+		}
+	}
+	return nil
+}
+
+// hasEdge reports whether an exported edge is already stored.
+func hasEdge(v *storage.View, app entity.AppID, e *command.ImportEdge) (bool, error) {
+	source, hasSource, sourceErr := storage.LocateID(v, app, e.Source.Target.ID)
+	target, hasTarget, targetErr := storage.LocateID(v, app, e.Target.Target.ID)
+	verb, hasVerb, err := storage.VerbID(v, app, e.Verb)
+	if err := cmp.Or(sourceErr, targetErr, err); err != nil || !hasSource || !hasTarget || !hasVerb {
+		return false, err
+	}
+	_, connected, err := storage.Connected(v, app, source, verb, target)
+	return connected, err
 }

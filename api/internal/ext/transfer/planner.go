@@ -20,8 +20,10 @@ import (
 	"github.com/trellisdb/trellis/internal/notifier"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -53,6 +55,7 @@ type options struct {
 	replace     bool  // true if entities in the file replace existing entities
 	credentials bool  // true if password hashes are imported
 	now         int64 // current time, in Unix milliseconds
+	protocol    uint32
 	// export is the header of the export that is being imported. It is nil for foreign data.
 	export *transfer.Header
 	target *restoreTarget
@@ -87,6 +90,23 @@ type options struct {
 	isModeled func() (bool, error)
 }
 
+// runsHooks reports whether the entities are new input. Those of an export have already passed
+// through their hook, whose changes must not be applied twice.
+func (o *options) runsHooks() bool { return o.export == nil && o.protocol >= 13 }
+
+// skippedFunctions returns a warning for each function that a POST to a collection would run, but
+// the import does not.
+func (o *options) skippedFunctions(v *storage.View, collection string) (warnings []string, err error) {
+	bundle, _, err := tables.Bundle.In(o.target.app.Number).Get(v)
+	if hook := bundle.Bound(collection, entity.FunctionBefore); hook != "" && !o.runsHooks() {
+		warnings = append(warnings, "the hook "+hook+" did not run for the imported entities")
+	}
+	if trigger := bundle.Bound(collection, entity.FunctionAfter); trigger != "" {
+		warnings = append(warnings, "the trigger "+trigger+" did not run for the imported entities")
+	}
+	return warnings, err
+}
+
 // planner groups the lines of an input file into batches.
 type planner struct {
 	r         *transfer.Reader
@@ -110,8 +130,8 @@ type batch struct {
 	hadData  uint64            // number of entities that already had an attached file, which the import kept
 	rejected []entity.JobError // errors of the rejected lines
 	warnings []string
-	// itemWarnings holds the warnings that apply only if an item of op succeeds, by item index.
-	itemWarnings map[int][]string
+	// itemWarnings holds the warnings that apply only if an item of op succeeds, by line number.
+	itemWarnings map[uint64][]string
 	end          bool // true if the end of the file was reached
 	// scale, if not nil, takes the default maximum number of items per batch and returns the
 	// maximum to use, which may be lower.
@@ -139,7 +159,7 @@ func (p *planner) lineBytes() int { return int(p.afterLine.Offset - p.at.Offset)
 
 // fill adds lines to a new batch until it is full.
 func (p *planner) fill() (*batch, error) {
-	b := &batch{}
+	b := &batch{itemWarnings: map[uint64][]string{}}
 	start := p.at.Offset
 	for n := 0; n < readLines && p.at.Offset-start < readBytes && !b.isFull(); n++ {
 		if p.line == nil && p.invalid == nil {
@@ -373,6 +393,7 @@ func (p *planner) addEntity(b *batch, line *transfer.Line) error {
 		return err
 	}
 	op.Rules, op.Replace, op.Adopt = typ.Rules(), p.o.replace, typ.Grantee == schema.Role
+	op.Hooked = p.o.runsHooks()
 	op.Items = append(op.Items, item)
 	return nil
 }

@@ -271,11 +271,10 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 		ids[i] = op.Items[i].ID
 	}
 	t := p.o.target
-	b.itemWarnings = map[int][]string{}
 	err := t.read(func(v *storage.View) error {
 		s, _, err := storage.SettingsByName(v, t.app.Number, op.Rules.Collection)
 		for i := 0; i < len(ids) && err == nil; i++ {
-			b.itemWarnings[i], err = t.conflictWarnings(v, &s, op, &op.Items[i], ids)
+			b.itemWarnings[op.Items[i].Line], err = t.conflictWarnings(v, &s, op, &op.Items[i], ids)
 		}
 		return err
 	})

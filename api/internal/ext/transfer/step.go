@@ -46,7 +46,7 @@ func fileStep[Body any](ctx context.Context, h *Handlers, task *entity.Task, hos
 		return background.Step{}, err
 	}
 	var s background.Step
-	err := quotaError(task)
+	err := effectError(task)
 	if err == nil {
 		err = withTaskView(host, func(v *storage.View) error {
 			f, err := openFile(v, task.App, task.ID)

@@ -74,6 +74,10 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 	}()
 	for attempt := range maxAttempts {
 		cmd.Validated = hooks.validated(verdicts)
+		if step, ok := op.(command.StepTask); ok { // A step encodes the results with its effect.
+			step.Validated = cmd.Validated
+			cmd.Op, cmd.Validated = step, nil
+		}
 		start := time.Now()
 		out, err := p.inner.Propose(ctx, app, cmd)
 		if err != nil || len(out.Unvalidated)+len(out.Unhooked) == 0 {

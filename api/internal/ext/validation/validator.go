@@ -153,7 +153,11 @@ type Session struct {
 // Start returns a session for the [fairshare.Site] in ctx. All work without an address counts as a
 // single client. The session stops when ctx is canceled.
 func (v *Validator) Start(ctx context.Context) *Session {
-	return &Session{validator: v, ctx: ctx, client: fairshare.Site(auth.AddressOf(ctx)), sliceEnd: freeSteps}
+	client, ok := ctx.Value(clientKey{}).(fairshare.Client)
+	if !ok {
+		client = fairshare.Site(auth.AddressOf(ctx))
+	}
+	return &Session{validator: v, ctx: ctx, client: client, sliceEnd: freeSteps}
 }
 
 // Close releases the session's memory and CPU slot.
@@ -480,23 +484,10 @@ func (s *Session) verdict(settings *entity.Settings, properties, patch []byte) (
 	return command.ValidationResult{Sum: command.ValidationSum(settings.Schema, input), Violation: reason, Property: s.invalidProperty}, nil
 }
 
-// Import validates the entities of an import against their collection's schema and returns the
-// results, or nil if there is no schema or the entities are restored.
-// Background tasks must call Import because their commands bypass [Proposer]. The work is charged
-// to the organization org.
-func (v *Validator) Import(ctx context.Context, org entity.ID, settings *entity.Settings, op *command.ImportEntities) (*command.Validated, error) {
-	if settings.Schema == "" || op.Restore {
-		return nil, nil
-	}
-	s := v.Start(ctx)
-	s.client = fairshare.ID(org)
-	defer s.Close()
-	verdicts := make([]command.ValidationResult, len(op.Items))
-	for i := range op.Items {
-		var err error
-		if verdicts[i], err = s.verdict(settings, op.Items[i].JSON, nil); err != nil {
-			return nil, err
-		}
-	}
-	return &command.Validated{Results: verdicts}, nil
+type clientKey struct{}
+
+// ChargeTo returns a context whose validations are charged to an organization. It is for background
+// tasks, which have no client address.
+func ChargeTo(ctx context.Context, org entity.ID) context.Context {
+	return context.WithValue(ctx, clientKey{}, fairshare.ID(org))
 }

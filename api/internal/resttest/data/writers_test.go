@@ -450,11 +450,9 @@ func (r *writerTrial) checkRestore(later func()) {
 	}
 }
 
-// checkImport compares an import of foreign data with plain requests. It uses no defaults and no
-// hook, because imports skip them.
+// checkImport compares an import of foreign data with plain requests.
 func (r *writerTrial) checkImport() {
 	s, env := r.settings(true), r.transfers()
-	s.fields["defaults"] = nil
 	r.configure(s, "posts", "imports")
 	for i := range testscale.Pick(8, 20) {
 		// Every name is used twice, so the second line replaces the first.

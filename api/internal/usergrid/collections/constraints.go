@@ -73,19 +73,18 @@ func RecheckOps(v *storage.View, app entity.AppID, collection string) (ops []com
 	return ops, nil
 }
 
-// A ReferenceChecker checks references in a view. It ignores memberOf, which must hold only when a
+// A referenceChecker checks references in a view. It ignores memberOf, which must hold only when a
 // client writes the reference.
-type ReferenceChecker struct {
+type referenceChecker struct {
 	View *storage.View
 	App  entity.AppID
 
-	allowsCascades bool // whether a deleted target is valid until its cascade has finished
-	bytes          int  // total size of the targets that were read
+	bytes int // total size of the targets that were read
 }
 
-// FirstInvalid returns the first reference of an entity in a collection whose target is missing or
+// firstInvalid returns the first reference of an entity in a collection whose target is missing or
 // does not match, or nil if there is none.
-func (c *ReferenceChecker) FirstInvalid(collection string, references []entity.Reference, id entity.ID, object []byte) (*entity.Reference, error) {
+func (c *referenceChecker) firstInvalid(collection string, references []entity.Reference, id entity.ID, object []byte) (*entity.Reference, error) {
 	for i := range references {
 		r := &references[i]
 		names := []string{casefold.String(r.Property)}
@@ -112,7 +111,7 @@ func (c *ReferenceChecker) FirstInvalid(collection string, references []entity.R
 }
 
 // isValidTarget reports whether a collection has an entity with the given ID and property values.
-func (c *ReferenceChecker) isValidTarget(collection string, id entity.ID, names []string, values [][]byte) (bool, error) {
+func (c *referenceChecker) isValidTarget(collection string, id entity.ID, names []string, values [][]byte) (bool, error) {
 	col, exists, err := storage.ReadCollectionID(c.View, c.App, collection)
 	if err != nil || !exists {
 		return false, err
@@ -122,8 +121,8 @@ func (c *ReferenceChecker) isValidTarget(collection string, id entity.ID, names 
 	case err != nil:
 		return false, err
 	case !found || end.Collection != col:
-		queued, err := tables.Cascades.In(c.App).Of(col).Has(c.View, id)
-		return queued && c.allowsCascades, err
+		// A deleted target is valid until its cascade has finished.
+		return tables.Cascades.In(c.App).Of(col).Has(c.View, id)
 	case len(names) == 0:
 		return true, nil
 	}
@@ -158,7 +157,7 @@ func scanWindow(v *storage.View, app entity.AppID, name string, col entity.Colle
 		return w, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	references := ReferenceChecker{View: v.Transient(), App: app, allowsCascades: true}
+	references := referenceChecker{View: v.Transient(), App: app}
 	for n, bytes, more := 0, 0, it.Last(); more; n, more = n+1, it.Prev() {
 		if n == windowEntities || bytes+references.bytes > windowBytes || len(w.invalid) == entity.MaxViolations {
 			return w, nil
@@ -168,7 +167,7 @@ func scanWindow(v *storage.View, app entity.AppID, name string, col entity.Colle
 			return w, err
 		}
 		bytes += len(e.JSON) * len(s.Plan.Constraints) // Each constraint scans the entity.
-		r, err := references.FirstInvalid(name, s.Model.References, e.ID, e.JSON)
+		r, err := references.firstInvalid(name, s.Model.References, e.ID, e.JSON)
 		switch {
 		case err != nil:
 			return w, err

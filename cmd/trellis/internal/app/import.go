@@ -101,7 +101,8 @@ type importCommand struct {
 	lastMigration string // value from the first response; later requests fail after a migration
 	// deferred holds the entities of the current pass whose reference targets were missing. It is nil
 	// if such entities count as failed.
-	deferred map[importer.Location]bool
+	deferred     map[importer.Location]bool
+	sendingAhead bool // whether sendMemberships is running
 
 	part     transfer.Part
 	header   []byte // first line of the current export; each request repeats it, so that it is restored
@@ -336,6 +337,7 @@ const maxReferencePasses = 20
 func (im *importCommand) sendPart(ctx context.Context, from lineSource) error {
 	var pending map[importer.Location]bool // nil selects all lines
 	im.deferred = map[importer.Location]bool{}
+	sentMemberships := false
 	for pass := 1; ; pass++ {
 		err := from.Lines(im.part, func(at importer.Location, line []byte) error {
 			if pending != nil && !pending[at] && !im.isHeader(at) {
@@ -350,12 +352,36 @@ func (im *importCommand) sendPart(ctx context.Context, from lineSource) error {
 			return err
 		}
 		stalled := len(im.deferred) == len(pending)
+		if stalled && !sentMemberships {
+			if err := im.sendMemberships(ctx, from); err != nil {
+				return err
+			}
+			stalled, sentMemberships = false, true
+		}
 		pending, im.deferred = im.deferred, map[importer.Location]bool{}
 		im.progress.Total += uint64(len(pending))
 		if stalled || pass+1 == maxReferencePasses {
 			im.deferred = nil
 		}
 	}
+}
+
+// sendMemberships sends the memberships ahead of their part, because references with memberOf need
+// them. Their part sends them again, and then counts them and reports their errors.
+func (im *importCommand) sendMemberships(ctx context.Context, from lineSource) error {
+	im.part, im.sendingAhead = transfer.Edges, true
+	defer func() { im.part, im.sendingAhead = transfer.Entities, false }()
+	err := from.Lines(im.part, func(at importer.Location, line []byte) error {
+		if !im.isHeader(at) && !bytes.HasPrefix(line, []byte(`{"kind":"membership"`)) {
+			return ctx.Err()
+		}
+		im.progress.Total++
+		return im.put(ctx, at, line)
+	})
+	if err != nil {
+		return err
+	}
+	return im.flush(ctx)
 }
 
 // isHeader reports whether a line is the header of an export.
@@ -431,6 +457,9 @@ func (im *importCommand) flush(ctx context.Context) error {
 	}
 	im.lastMigration = response.LastMigration.String()
 	got := response.Result
+	if im.sendingAhead {
+		got = transfer.Result{Warnings: got.Warnings}
+	}
 	im.deferMissingTargets(&got)
 	im.total.Add(&got, 0)
 	for _, warning := range got.Warnings {
