@@ -238,6 +238,9 @@ func (m *Model) CheckPatch(meter *work.Meter, stored, patch []byte, mask *Mask) 
 	return m.check(meter, patch, stored, immutable, mask, false)
 }
 
+// IsProtected reports whether users cannot change a top-level property. name must be case-folded.
+func (m *Model) IsProtected(name string) bool { return m.protected[name] != unprotected }
+
 // CheckUpgrade is like [Model.CheckPatch] for the upgrade of an anonymous user. The patch may set
 // an immutable property that has no value yet or is part of the account's state.
 func (m *Model) CheckUpgrade(meter *work.Meter, stored, patch []byte) ([]byte, error) {

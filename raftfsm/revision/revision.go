@@ -74,6 +74,8 @@ type Writer struct {
 	// Upgrade reports whether an update turns an anonymous user into a full user. It is a sign-up, so
 	// it must satisfy the create rule, and can set the immutable properties that have no value.
 	Upgrade bool
+	// Protocol12 selects the rules of protocol 12.
+	Protocol12 bool
 }
 
 // New returns a Writer that works within the budget of one command. It is for callers outside the
@@ -154,7 +156,11 @@ func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []strin
 			return err
 		}
 	}
-	if next.JSON, err = w.Merger.MergeSpellings(old.JSON, WithGroupName(w.Collection, old.JSON, patch), required, w.respell(w.Strict)); err != nil {
+	// A property that the server derives from another keeps its own protection.
+	if !w.By.SubjectToRules || !w.Model.IsProtected("name") || w.Protocol12 {
+		patch = WithGroupName(w.Collection, old.JSON, patch)
+	}
+	if next.JSON, err = w.Merger.MergeSpellings(old.JSON, patch, required, w.respell(w.Strict)); err != nil {
 		return rejection(err)
 	}
 	if next.JSON, err = w.resetConfirmed(old.JSON, patch, next.JSON); err != nil {

@@ -25,7 +25,7 @@ type writerHost struct {
 func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 	tx.host = writerHost{tx, c}
 	tx.writer = revision.Writer{
-		Host: &tx.host, Meter: &tx.Meter, Merger: &tx.merger,
+		Host: &tx.host, Meter: &tx.Meter, Merger: &tx.merger, Protocol12: tx.Protocol < 13,
 		App: c.App, Collection: c.Name, Settings: &c.Settings, Model: c.Model(), By: tx.By, Strict: tx.strict,
 	}
 	w := &tx.writer

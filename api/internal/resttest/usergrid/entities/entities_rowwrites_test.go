@@ -190,12 +190,18 @@ func TestDeniedUpdateOfAListedActivityFails(t *testing.T) {
 	}
 }
 
-func TestGroupNameFollowsItsPathUnlessThePathIsProtected(t *testing.T) {
+func TestProtectedGroupNameDoesNotFollowItsPath(t *testing.T) {
 	s := newRulesFixture(t, ownNotes)
-	s.admin.OK("PUT", "/groups/_settings", `{"immutable":["name"]}`)
 	s.admin.OK("POST", "/groups", `{"path":"staff","name":"staff"}`)
-	if body := s.ana.OK("PUT", "/groups/staff", `{"path":"crew"}`).Body; !strings.Contains(body, `"name":"crew"`) {
-		t.Errorf("got %s, want the name crew", body)
+	for _, settings := range []string{`{"readOnly":["name"]}`, `{"readOnly":[],"immutable":["name"]}`} {
+		s.admin.OK("PUT", "/groups/_settings", settings)
+		if got := s.ana.OK("PUT", "/groups/staff", `{"path":"crew"}`).Entity()["name"]; got != "staff" {
+			t.Errorf("with %s, a user changed the name to %v", settings, got)
+		}
+		s.ana.OK("PUT", "/groups/crew", `{"path":"staff"}`)
+	}
+	if got := s.admin.OK("PUT", "/groups/staff", `{"path":"crew"}`).Entity()["name"]; got != "crew" {
+		t.Errorf("after an administrator's change, the name is %v, want crew", got)
 	}
 	s.admin.OK("PUT", "/groups/_settings", `{"immutable":["name","path"]}`)
 	s.ana.Fails("PUT", "/groups/crew", `{"path":"other"}`, 401, "unauthorized")
