@@ -194,7 +194,7 @@ func (s *Server) openAccounts(proposer cluster.Proposer, checker *password.Check
 		proposer = s.cfg.AccountProposer(proposer)
 	}
 	return accounts.New(s.cfg.Accounts, accounts.Parts{
-		Cluster: dataNode{s.Node, proposer}, Key: s.Node.Cluster().Key, SigningKeys: signing,
+		Cluster: dataNode{s.Node, proposer}, Key: s.Node.Cluster().Key, SigningKeys: signing, Protocol: s.Node.Protocol,
 		Directory: s.Directory, Passwords: checker, Mailer: mailer{s.Directory}, Pages: site,
 		Log: s.cfg.Log, Metrics: s.registry, BaseURL: s.cfg.API.BaseURL,
 		// s.Data is created later, because it depends on the accounts.

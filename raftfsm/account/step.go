@@ -100,7 +100,7 @@ func (t *transition) apply() error {
 				n.Email = ""
 			}
 		}
-		// A pending account must still follow its confirmation link, which requests the approval.
+		// Only activate confirms a pending account, because it also requests the approval.
 		n.Confirmed = n.Confirmed || n.Activated && Same(n.Email, t.Address)
 	case Add, Remove:
 		if t.Access == Factor {
@@ -128,7 +128,7 @@ func (t *transition) edit() {
 
 func (t *transition) activate() {
 	n := &t.next
-	n.Confirmed = n.Confirmed || t.Kind == Confirm
+	n.Confirmed = n.Confirmed || t.Kind != Approve
 	n.Activated = n.Activated || t.Kind == Approve || !t.policy.Approve
 	switch {
 	case *n == t.old: // The link was already used.
@@ -211,6 +211,11 @@ func onlyProofReserves(t *transition) error {
 			// organization, which must not keep the owner out.
 			p := t.policy
 			n.Activated = n.Activated || usable && p.Admins && !p.Confirm && !p.Approve
+		}
+		// The owner has shown the mailbox, which is all that the confirmation link requires.
+		pending := t.policy.Confirm && !n.Activated && !n.Confirmed
+		if pending && usable && Same(n.Email, t.Address) && !t.policy.Protocol12 {
+			t.activate()
 		}
 	case Release:
 		if !t.Evidence.Has(Mailbox) || !t.old.Releases(t.Address) {

@@ -109,6 +109,7 @@ func applyEvent(tx *Tx, op *command.ChangeAccount) error {
 	if op.Event.Kind == account.Edit {
 		op.Event.Profile, op.Event.Revision = a.Profile, a.Revision
 	}
+	op.Policy.Protocol12 = tx.Protocol < 13
 	next, revoked, err := stepAccount(&a, op)
 	if err != nil {
 		return err

@@ -92,3 +92,28 @@ func TestUnsupportedSuspensionIsRejected(t *testing.T) {
 		w.OK(apitest.Call{Method: "PUT", Path: path, Token: w.Super, Body: apitest.Object{"activated": true}})
 	}
 }
+
+func TestResetConfirmsAccountThatStrangerRegistered(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	const password = "the-owners-password"
+	for name, tc := range map[string]struct{ needsApproval, suspended bool }{"ana": {}, "bo": {needsApproval: true}, "cy": {suspended: true}} {
+		resttest.SetShopProperties(w, apitest.Object{"registration_requires_email_confirmation": true, "registration_requires_admin_approval": tc.needsApproval})
+		resttest.RegisterUser(w, name)
+		if tc.suspended {
+			w.OK(apitest.Call{Method: "POST", Path: resttest.ShopUsers + "/" + name + "/deactivate", Token: w.Acme.Owner})
+		}
+		resetPassword(w, name+"@example.org", password)
+		owner := resttest.PasswordGrant(resttest.ShopToken, name, password, "")
+		if tc.needsApproval || tc.suspended {
+			w.Rejected(resttest.InvalidGrant, owner)
+		}
+		if tc.needsApproval {
+			w.OK(apitest.Call{Path: resttest.PathOf(w, w.Emails.Take(t, "admin-user-activation", "acme@example.org").Link)})
+		}
+		if !tc.suspended {
+			w.OK(owner)
+		}
+		w.Rejected(resttest.InvalidGrant, resttest.SignInUser(name))
+	}
+}

@@ -147,12 +147,22 @@ func InvalidEmail(email string) error {
 	return fault.New(fault.IllegalArgument, "invalid email address %q", fault.Truncate(email, directory.MaxName)).WithProperty("email")
 }
 
-// NewAdmin builds the entity for a new admin user and sets a.ID to its UUID. If secret is blank,
-// the account gets a random password that is never revealed.
-func (s *Accounts) NewAdmin(ctx context.Context, a *directory.Account, secret string, properties map[string]json.RawMessage) (*command.NewEntity, error) {
+// NewAdmin builds the entity for a new admin user and sets the UUID and the status of a. The user
+// is activated only if both a.Activated and the rules allow it. If secret is blank, the account
+// gets a random password that is never revealed.
+func (s *Accounts) NewAdmin(ctx context.Context, a *directory.Account, t SignUpRules, secret string, properties map[string]json.RawMessage) (*command.NewEntity, error) {
 	if len(a.Name) > directory.MaxName {
 		return nil, fault.New(fault.IllegalArgument, "name must be at most %d bytes long (got %d)", directory.MaxName, len(a.Name)).WithProperty("name")
 	}
+	e := account.Event{Kind: account.SignUp, Profile: account.Profile{Username: a.Username, Email: a.Email}}
+	if a.Proven {
+		e.Evidence, e.Address = account.Mailbox, a.Email
+	}
+	next, _, err := account.Step(account.State{}, account.Policy{Admins: true, Confirm: t.Confirm, Approve: t.Approve}, e)
+	if err != nil {
+		return nil, err
+	}
+	a.Activated, a.Confirmed = a.Activated && next.Activated, next.Confirmed || !t.Confirm
 	record := directory.Fields{}
 	for key, value := range map[string]any{
 		"username": a.Username, "name": a.Name, "email": a.Email, "activated": a.Activated, "confirmed": a.Confirmed, "disabled": false,
@@ -168,14 +178,11 @@ func (s *Accounts) NewAdmin(ctx context.Context, a *directory.Account, secret st
 	}
 	a.ID = item.ID
 	if strings.TrimSpace(secret) == "" {
-		var err error
 		if secret, err = password.Random(); err != nil {
 			return nil, err
 		}
 	}
-	if email := strings.TrimSpace(a.Email); auth.IsPlausibleEmail(email) {
-		item.Credentials = stored.Credentials(entity.Management, &account.State{}, &account.State{Address: email})
-	}
+	item.Credentials = stored.Credentials(entity.Management, &account.State{}, &next)
 	return &item, s.PrepareAccount(ctx, &item, &Applicant{App: entity.Management, username: a.Username, Email: a.Email, Password: secret})
 }
 

@@ -161,7 +161,7 @@ func (h *Handlers) createOrganization(c *route.Call) (*wire.Response, error) {
 		}
 	} else {
 		r := &h.Accounts.Config.Registration
-		n.op.Owner, owner, err = adminusers.Applicant(h.Accounts.NewCall(c), email, password, r.AdminsOpen() && r.OrganizationsOpen(), "organization", "properties")
+		n.op.Owner, owner, err = adminusers.Applicant(h.Accounts.NewCall(c), email, password, r.OrganizationsOpen(), "organization", "properties")
 	}
 	if err != nil {
 		return nil, err

@@ -126,8 +126,8 @@ func (h *Handlers) createTestOrganization(ctx context.Context, t *TestAccount) e
 		return err
 	}
 	org.Credentials = []command.Credential{secret}
-	admin := &directory.Account{App: entity.Management, Username: t.Username, Name: t.Name, Email: t.Email, Activated: true, Confirmed: true}
-	owner, err := h.Accounts.NewAdmin(ctx, admin, t.Password, nil)
+	admin := &directory.Account{App: entity.Management, Username: t.Username, Name: t.Name, Email: t.Email, Activated: true}
+	owner, err := h.Accounts.NewAdmin(ctx, admin, accounts.SignUpRules{}, t.Password, nil)
 	if err != nil {
 		return err
 	}

@@ -74,7 +74,7 @@ func serveCreateAdmin(c *accounts.Call) (*wire.Response, error) {
 // and responds with the new user. addOps can add more commands and emails to the same atomic
 // change.
 func registerAdmin(c *accounts.Call, email, password string, addOps func(*accounts.Outbox, *accounts.MailSubject)) (*wire.Response, error) {
-	item, admin, err := Applicant(c, email, password, c.Accounts.Config.Registration.AdminsOpen())
+	item, admin, err := Applicant(c, email, password, true)
 	if err != nil {
 		return nil, err
 	}
@@ -110,12 +110,12 @@ var adminFields = []string{"username", "name", "email", "activated", "confirmed"
 
 // Applicant builds a new admin user from the request parameters. It returns the entity to create
 // and the corresponding account. JSON fields that are neither built in nor listed in exclude become
-// custom properties.
+// custom properties. active is false if the user must also wait for an organization.
 func Applicant(c *accounts.Call, email, password string, active bool, exclude ...string) (*command.NewEntity, *directory.Account, error) {
 	a := wire.Args{Req: c.Req}
 	admin := &directory.Account{
 		App: entity.Management, Username: accounts.FirstNonBlank(a.Get("username"), email), Name: accounts.FirstNonBlank(a.Get("name"), email), Email: email, DeliveryEmail: email,
-		Activated: active, Confirmed: !c.Accounts.Config.Registration.ConfirmAdmins,
+		Activated: active,
 	}
 	if a.Err != nil {
 		return nil, nil, a.Err
@@ -130,7 +130,11 @@ func Applicant(c *accounts.Call, email, password string, active bool, exclude ..
 	if err != nil {
 		return nil, nil, err
 	}
-	item, err := c.Accounts.NewAdmin(c.Req.Context(), admin, password, properties)
+	t, err := c.SignUpRules()
+	if err != nil {
+		return nil, nil, err
+	}
+	item, err := c.Accounts.NewAdmin(c.Req.Context(), admin, t, password, properties)
 	return item, admin, err
 }
 

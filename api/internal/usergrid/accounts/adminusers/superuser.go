@@ -99,8 +99,8 @@ func ensureSuperuser(ctx context.Context, s *accounts.Accounts, secret string, o
 	}
 	name := s.Config.SuperuserName
 	item, err := s.NewAdmin(ctx, &directory.Account{
-		ID: entity.SuperuserID, Username: name, Name: "Super User", Email: superuserAddress(name), Activated: true, Confirmed: true,
-	}, secret, nil)
+		ID: entity.SuperuserID, Username: name, Name: "Super User", Email: superuserAddress(name), Activated: true,
+	}, accounts.SignUpRules{}, secret, nil)
 	if err != nil {
 		return false, err
 	}
@@ -188,8 +188,8 @@ func applyPasswordSetting(ctx context.Context, s *accounts.Accounts, a *director
 		s.Log.Warn("superuser-password setting not applied: it differs from the password at the time of the upgrade", "advice", advice)
 		return false, record(hash)
 	}
-	change := accounts.RevokeAll(entity.Management, a.ID)
-	if change.Credential, err = s.Hash(ctx, entity.Management, setting); err != nil {
+	hash, err := s.Hash(ctx, entity.Management, setting)
+	if err != nil {
 		return false, err
 	}
 	var revoke stored.Writes
@@ -201,7 +201,7 @@ func applyPasswordSetting(ctx context.Context, s *accounts.Accounts, a *director
 	if err != nil {
 		return false, err
 	}
-	ops := []command.Op{accounts.RevokeAllSessions(a.ID), change, records.Change(revoke.Records...)}
+	ops := []command.Op{accounts.SetSecret(a.App, a.ID, hash), records.Change(revoke.Records...)}
 	var resetsFactor bool
 	if s.Config.ResetSuperuserMFA {
 		factor, err := accounts.FactorRecords.Get(records.Latest(ctx, s.Cluster), a.App, a.ID.String())
@@ -213,7 +213,9 @@ func applyPasswordSetting(ctx context.Context, s *accounts.Accounts, a *director
 			ops = append(ops, records.Change(factor.Remove()))
 		}
 	}
-	if err := record(change.Credential.Value, ops...); err != nil {
+	e := account.Event{Kind: account.Add, Access: account.Password, Evidence: account.Administrator}
+	change := command.ChangeAccount{Rules: accounts.AdminRealm.Rules, ID: a.ID, Policy: account.Policy{Admins: true}, Event: e, Ops: ops}
+	if err := record(hash.Value, change); err != nil {
 		return false, err
 	}
 	if resetsFactor && s.AuditMFAReset != nil {

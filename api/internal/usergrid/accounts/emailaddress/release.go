@@ -231,13 +231,12 @@ func releaseToNewAdmin(c *accounts.Call, token string, link *accounts.TokenRecor
 		return true, err
 	}
 	admin := &directory.Account{
-		App: entity.Management, Username: address, Name: address, Email: address, DeliveryEmail: address, Activated: !t.Approve, Confirmed: true,
+		App: entity.Management, Username: address, Name: address, Email: address, DeliveryEmail: address, Activated: true, Proven: true,
 	}
-	item, err := c.Accounts.NewAdmin(c.Req.Context(), admin, password, nil)
+	item, err := c.Accounts.NewAdmin(c.Req.Context(), admin, t, password, nil)
 	if err != nil {
 		return true, err
 	}
-	item.Credentials = append(item.Credentials, command.Credential{Kind: entity.CredentialVerifiedEmail, Value: []byte(address)})
 	t.Confirm = false
 	return retryRelease(c, token, true, func(ch *accounts.Change) error {
 		ch.Add(command.CreateEntities{Rules: accounts.AdminRealm.Rules, Items: []command.NewEntity{*item}})
