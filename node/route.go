@@ -59,6 +59,9 @@ func (n *Node) encodeAndPropose(ctx context.Context, p entity.Partition, cmd com
 	if cmd.MinProtocol() > cmd.Protocol {
 		return command.Outcome{}, fault.New(fault.NotImplemented, "operation not supported until all nodes are upgraded")
 	}
+	if !cmd.By.SubjectToRules && cmd.OnBehalfOf.Kind == 0 {
+		cmd.OnBehalfOf.Kind = command.ActorServer
+	}
 	if cmd.Time == 0 {
 		cmd.Time = time.Now().UnixMilli()
 	}

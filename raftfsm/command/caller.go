@@ -1,6 +1,10 @@
 package command
 
-import "github.com/trellisdb/trellis/storage/entity"
+import (
+	"cmp"
+
+	"github.com/trellisdb/trellis/storage/entity"
+)
 
 // Caller identifies the issuer of a command for the purpose of row-level rules. It carries only the
 // identity. The rules and the caller's group memberships are read from the state when the command
@@ -13,6 +17,36 @@ type Caller struct {
 // Unrestricted returns a caller that is exempt from row-level rules, such as an administrator or
 // the server itself.
 func Unrestricted() Caller { return Caller{} }
+
+// ActorKind is the type of an [Actor].
+type ActorKind byte
+
+// Kinds of actor. The values are stored in the log.
+const (
+	ActorServer ActorKind = iota + 1 // work that no request has caused
+	ActorGuest
+	ActorUser
+	ActorAdmin // a caller with full access
+)
+
+// Actor identifies who has caused a command, for hooks and triggers. Unlike a [Caller], it grants
+// nothing. For example, a guest is the actor of a password reset, to which no rules apply.
+type Actor struct {
+	Kind ActorKind
+	User entity.ID // zero unless Kind is ActorUser
+}
+
+// Actor returns the actor of the command. A command of protocol 12 has none, so it counts as an
+// administrator's unless rules apply to it.
+func (c *Command) Actor() Actor {
+	switch {
+	case !c.By.SubjectToRules:
+		return cmp.Or(c.OnBehalfOf, Actor{Kind: ActorAdmin})
+	case c.By.User.IsZero():
+		return Actor{Kind: ActorGuest}
+	}
+	return Actor{Kind: ActorUser, User: c.By.User}
+}
 
 // subjectToRulesBit is set in a command's kind byte if row-level rules apply to the caller. A
 // [Kind] that has this bit does not fit into the kind byte. It is stored in the next byte, and the
@@ -48,7 +82,8 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		// Throttle sets the first flag at a fixed byte offset, so its position must not change.
 		strict, session := cmd.Strict && versioned, cmd.Session != [32]byte{} && versioned
 		source := cmd.Source != 0 && versioned
-		c.Flags(&cmd.Throttled, &versioned, &strict, &session, &source)
+		actor := cmd.OnBehalfOf.Kind != 0 && cmd.Protocol >= 13
+		c.Flags(&cmd.Throttled, &versioned, &strict, &session, &source, &actor)
 		if c.Check(versioned || !strict && !session && !source); c.Reading() {
 			cmd.Strict = strict
 		}
@@ -65,6 +100,13 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		if source {
 			c.Uvarint32(&cmd.Source)
 			c.Check(cmd.Source != 0)
+		}
+		if actor {
+			c.Byte((*byte)(&cmd.OnBehalfOf.Kind))
+			c.Check(cmd.Protocol >= 13 && cmd.OnBehalfOf.Kind >= ActorServer && cmd.OnBehalfOf.Kind <= ActorAdmin)
+			if cmd.OnBehalfOf.Kind == ActorUser {
+				c.Fixed(cmd.OnBehalfOf.User[:])
+			}
 		}
 		c.Byte(&first)
 	} else {

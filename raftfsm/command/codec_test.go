@@ -287,6 +287,7 @@ func samples() []Command {
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: ActivateDeployment{
 			Deployment: 1, Pause: true, FirstDue: []int64{300}, History: ChangeRecords{Changes: []RecordChange{{Name: "migration/a"}}},
 		}},
+		Command{App: 16, Protocol: 13, Budget: DefaultBudget, OnBehalfOf: Actor{Kind: ActorUser, User: idOf(9)}, Op: ImportEntities{Rules: rules, Hooked: true}},
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: EndDeployment{Deployment: 1, Activated: true, Error: "a"}},
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: DeploySite{Blob: idOf(1), Files: 1, Size: 2, ManifestSize: 3, Staged: true}},
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
@@ -424,6 +425,15 @@ func TestIdempotencyRecordRoundTrip(t *testing.T) {
 	}
 }
 
+func TestProtocol12OmitsTheActor(t *testing.T) {
+	cmd := Command{Protocol: 12, Budget: DefaultBudget, Op: RemoveSite{}}
+	want := AppendCommand(nil, &cmd)
+	cmd.OnBehalfOf.Kind = ActorGuest
+	if got := AppendCommand(nil, &cmd); !bytes.Equal(got, want) {
+		t.Errorf("got %x, want %x", got, want)
+	}
+}
+
 // TestSamplesSetEveryField ensures that the golden file covers the encoding of every field.
 func TestSamplesSetEveryField(t *testing.T) {
 	set := map[string]bool{}
@@ -450,6 +460,7 @@ func TestSamplesSetEveryField(t *testing.T) {
 	visit(reflect.ValueOf(sampleRecords()))
 	delete(set, "fault.Error.Cause") // The cause is local to a node and is never encoded.
 	delete(set, "command.Command.FirstPartition")
+	delete(set, "account.Policy.Protocol12")
 	delete(set, "command.Outcome.Work")
 	delete(set, "command.Outcome.Deferred")
 	for _, path := range slices.Sorted(maps.Keys(set)) {

@@ -28,6 +28,9 @@ type Command struct {
 	Time    int64 // time at which the command was proposed, in milliseconds since the epoch
 	App     entity.AppID
 	By      Caller
+	// OnBehalfOf is the actor if By is exempt from rules; see [Command.Actor]. The proposing node
+	// replaces the zero value with the server. It is not encoded before protocol 13.
+	OnBehalfOf Actor
 	// Protocol is the protocol version whose rules apply to the command. The proposing node sets it
 	// to the version that the cluster uses. Nodes learn of a new version at different times, so a
 	// command can follow one of a newer version in the log.

@@ -32,6 +32,7 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 	if err := checkCommit(tx, op); err != nil {
 		return txn.Result{}, err
 	}
+	tx.Calls.Privileged = false
 	tx.Calls.Cause, tx.validation.hooks.skip = op.Cause, op.Progress == nil // A migration runs no hooks at all.
 	var call entity.Call
 	if op.Completes != nil {

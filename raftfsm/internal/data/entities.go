@@ -777,7 +777,7 @@ func countEntity(tx *Tx, c *catalog.Collection, old, next *entity.Entity) {
 	switch {
 	case tx.caller.subjectToRules:
 		change.Creator = tx.caller.identity.User
-	case !tx.Calls.Background: // A function that a user has called writes on that user's behalf.
+	case !tx.Calls.Background && !tx.Calls.Privileged: // A function writes on behalf of its caller.
 		change.Creator = tx.Calls.Cause.User
 	}
 	tx.Ledger.ChangeEntity(&change)

@@ -48,7 +48,7 @@ func QueueCalls(tx *txn.Tx, op *command.QueueCalls) (txn.Result, error) {
 	if err := tx.CheckNotPurged(tx.App); err != nil {
 		return txn.Result{}, err
 	}
-	tx.Calls.Cause, tx.Calls.Background = op.Cause, op.Background
+	tx.Calls.Cause, tx.Calls.Background, tx.Calls.Privileged = op.Cause, op.Background, false
 	return txn.Result{}, Enqueue(tx, op.Calls)
 }
 

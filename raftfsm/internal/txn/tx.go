@@ -51,6 +51,9 @@ type CallContext struct {
 	Cause      entity.Cause
 	Background bool // whether the command belongs to a queued call, and may use the whole queue
 	Admitted   bool // whether the queue has already accepted the command's calls
+	// Privileged reports whether the command has an administrator's quotas regardless of its Cause,
+	// as a sign-in does. It is false for the commands of functions.
+	Privileged bool
 }
 
 // New returns a Tx for the commands of partition p, whose [State.Apply] is the given function.
@@ -76,13 +79,14 @@ func New(state *storage.State, p entity.Partition, apply func(command.Op) (Resul
 func (tx *Tx) Begin(cmd *command.Command) {
 	protocol := max(cmd.Protocol, entity.OldestProtocol)
 	isTaskStep := cmd.Kind() == command.KindStepTask
-	byAdmin := !cmd.By.SubjectToRules && !isTaskStep
+	actor := cmd.Actor()
+	cause := entity.Cause{User: actor.User, Admin: actor.Kind == command.ActorAdmin && !isTaskStep}
 	*tx = Tx{
 		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol, IsTaskStep: isTaskStep,
 		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget}, Slice: command.Slice(cmd.Budget),
 		Unversioned: cmd.Protocol == 0,
 		MayStop:     command.MayStop(cmd.Op),
-		Calls:       CallContext{Cause: entity.Cause{User: cmd.By.User, Admin: byAdmin}},
+		Calls:       CallContext{Cause: cause, Privileged: !cmd.By.SubjectToRules && !isTaskStep},
 	}
 	tx.Catalog.StartCommand()
 }
@@ -91,7 +95,7 @@ func (tx *Tx) Begin(cmd *command.Command) {
 // rather than on tx.By, because mutations are exempt from rules regardless of their caller.
 func (tx *Tx) ceiling() usage.Ceiling {
 	switch {
-	case tx.Calls.Cause.Admin:
+	case tx.Calls.Cause.Admin || tx.Calls.Privileged:
 		return usage.AdminCeiling
 	case tx.Calls.Background || tx.IsTaskStep:
 		return usage.BackgroundCeiling

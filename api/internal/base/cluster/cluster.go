@@ -10,7 +10,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/readbudget"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/tracing"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -52,7 +54,7 @@ type Node interface {
 // Do runs an operation in an application. If the operation is rejected, Do returns the rejection as
 // an error. The by argument identifies the caller, who is subject to row-level rules. Pass
 // command.Unrestricted to bypass the rules, but only for administrators and for the server's own
-// work.
+// work. Hooks and triggers then still see the caller of the request to which ctx belongs.
 func Do(ctx context.Context, p Proposer, by command.Caller, app entity.AppID, op command.Op) (command.Outcome, error) {
 	return Run(ctx, p, by, command.Command{App: app, Op: op})
 }
@@ -62,6 +64,9 @@ func Do(ctx context.Context, p Proposer, by command.Caller, app entity.AppID, op
 // [command.Complete].
 func Run(ctx context.Context, p Proposer, by command.Caller, cmd command.Command) (command.Outcome, error) {
 	cmd.By = by
+	if !by.SubjectToRules {
+		cmd.OnBehalfOf = actorOf(wire.RequestIn(ctx))
+	}
 	// Record the write in ctx even if it returns an error, because the command may still take
 	// effect.
 	defer entity.Wrote(ctx)
@@ -79,6 +84,22 @@ func Run(ctx context.Context, p Proposer, by command.Caller, cmd command.Command
 	}
 	end(err)
 	return out, err
+}
+
+// actorOf returns the actor of the commands that a request causes. req is nil for background work.
+func actorOf(req *wire.Request) command.Actor {
+	if req == nil || req.Principal == nil {
+		return command.Actor{Kind: command.ActorServer}
+	}
+	// Management routes admit only the administrators of the application that they change.
+	manages := req.App == nil && req.Principal.Kind != auth.Anonymous && req.Principal.Kind != auth.AppUser
+	if manages || req.Access.Everything() {
+		return command.Actor{Kind: command.ActorAdmin}
+	}
+	if user, ok := req.User(); ok {
+		return command.Actor{Kind: command.ActorUser, User: user}
+	}
+	return command.Actor{Kind: command.ActorGuest}
 }
 
 // Succeeded reports whether an earlier attempt of the request with the given idempotency key and

@@ -56,7 +56,7 @@ type SignIn struct {
 // AuditOf returns the [Audit] of the request to which ctx belongs. If there is no such request,
 // changes to the result are discarded. Only the request's goroutine may use the result.
 func AuditOf(ctx context.Context) *Audit {
-	if r, _ := ctx.Value(requestKey{}).(*Request); r != nil {
+	if r := RequestIn(ctx); r != nil {
 		return &r.Audit
 	}
 	return new(Audit)

@@ -374,7 +374,7 @@ func (r *Request) reserveMore(n int) error {
 // intended for code that has a context but no [Request], and must be called from the handler's
 // goroutine. It does nothing if ctx has no request, as in a background task.
 func ReserveIn(ctx context.Context, n int) error {
-	if r, _ := ctx.Value(requestKey{}).(*Request); r != nil {
+	if r := RequestIn(ctx); r != nil {
 		return r.reserveMore(n)
 	}
 	return nil
@@ -390,7 +390,7 @@ func (r *Request) KeepPage(bytes int) { r.budget.pages += bytes }
 // PagesIn returns the page budget of the request associated with ctx, or nil if there is no
 // request. The budget must be used from the handler's goroutine.
 func PagesIn(ctx context.Context) query.PageBudget {
-	if r, _ := ctx.Value(requestKey{}).(*Request); r != nil {
+	if r := RequestIn(ctx); r != nil {
 		return r
 	}
 	return nil
@@ -400,7 +400,7 @@ func PagesIn(ctx context.Context) query.PageBudget {
 // there is no request. The client includes the request's organization. ClientIn must be called from
 // the handler's goroutine.
 func ClientIn(ctx context.Context) fairshare.Client {
-	if r, _ := ctx.Value(requestKey{}).(*Request); r != nil {
+	if r := RequestIn(ctx); r != nil {
 		return r.client().For(r.organization())
 	}
 	return fairshare.Client{}

@@ -40,6 +40,12 @@ func newDeadlineContext(parent context.Context, start, deadline time.Time) *dead
 // requestKey is the context key for the *Request.
 type requestKey struct{}
 
+// RequestIn returns the unfinished request to which ctx belongs, or nil if there is none.
+func RequestIn(ctx context.Context) *Request {
+	r, _ := ctx.Value(requestKey{}).(*Request)
+	return r
+}
+
 // Value implements [context.Context]. It provides the required read freshness, the client's
 // address, the account for reads and the request.
 func (c *deadlineContext) Value(key any) any {

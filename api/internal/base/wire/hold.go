@@ -24,7 +24,7 @@ type heldCharge struct {
 // Concurrent requests share one charge, which the first one pays. Hold does nothing if ctx has no
 // request, and returns an Overloaded error if the memory is not available.
 func Hold(ctx context.Context, value any, size int) error {
-	r, _ := ctx.Value(requestKey{}).(*Request)
+	r := RequestIn(ctx)
 	if r == nil {
 		return nil
 	}

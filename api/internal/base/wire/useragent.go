@@ -12,7 +12,7 @@ import (
 // none. The result has only printable characters and at most [entity.MaxUserAgent] bytes. It must
 // be called from the request's handler.
 func UserAgentOf(ctx context.Context) string {
-	r, _ := ctx.Value(requestKey{}).(*Request)
+	r := RequestIn(ctx)
 	if r == nil {
 		return ""
 	}

@@ -252,9 +252,9 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 }
 
 // identify sets the caller that the hooks see.
-func (h *hookSession) identify(ctx context.Context, by command.Caller) error {
+func (h *hookSession) identify(ctx context.Context, by command.Actor) error {
 	switch c := &h.runner.caller; {
-	case !by.SubjectToRules:
+	case by.Kind == command.ActorAdmin:
 		*c = adminCaller()
 	case by.User.IsZero():
 		*c = guestCaller()

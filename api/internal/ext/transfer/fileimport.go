@@ -266,6 +266,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		s.Propose = func(ctx context.Context, cmd command.Command) (command.Outcome, error) {
 			ctx, cancel := context.WithTimeout(validation.ChargeTo(ctx, host.Organization()), jobTimeout)
 			defer cancel()
+			cmd.OnBehalfOf.Kind = command.ActorAdmin
 			return h.cluster.Propose(ctx, task.App, cmd)
 		}
 		return s, nil

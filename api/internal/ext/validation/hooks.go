@@ -47,7 +47,7 @@ type HookCall struct {
 	Deployment uint64
 	Collection string
 	Function   string
-	By         command.Caller // an administrator unless By.SubjectToRules is set
+	By         command.Actor
 	Versions   []command.HookVersion
 }
 
@@ -182,7 +182,7 @@ func (h *commandHooks) validated(results []command.ValidationResult) *command.Va
 
 // runHooks adds verdicts for the missing versions to h, in order, as long as they fit. A bulk
 // command writes the entities that have verdicts, and leaves the others for its next command.
-func (p *Proposer) runHooks(ctx context.Context, app entity.AppID, by command.Caller, h *commandHooks, missing []command.Unhooked) error {
+func (p *Proposer) runHooks(ctx context.Context, app entity.AppID, by command.Actor, h *commandHooks, missing []command.Unhooked) error {
 	if p.hooks == nil {
 		return fault.New(fault.FunctionsDisabled, "collection %s has a hook, but this node cannot run functions", missing[0].Collection)
 	}
@@ -211,7 +211,7 @@ func (p *Proposer) runHooks(ctx context.Context, app entity.AppID, by command.Ca
 }
 
 // runHook is like runHooks for one collection. It returns the number of verdicts added.
-func (p *Proposer) runHook(ctx context.Context, by command.Caller, h *commandHooks, u *command.Unhooked) (added int, err error) {
+func (p *Proposer) runHook(ctx context.Context, by command.Actor, h *commandHooks, u *command.Unhooked) (added int, err error) {
 	call := HookCall{Deployment: u.Deployment, Collection: u.Collection, Function: u.Function, By: by}
 	for i := range u.Versions {
 		switch c := h.request.cache[u.Versions[i].Sum]; {

@@ -118,7 +118,7 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 			continue // The versions may have changed during the wait, so do not run hooks on them.
 		}
 		if len(out.Unhooked) > 0 {
-			if err := p.runHooks(ctx, app, cmd.By, &hooks, out.Unhooked); err != nil {
+			if err := p.runHooks(ctx, app, cmd.Actor(), &hooks, out.Unhooked); err != nil {
 				return notWritten(err)
 			}
 		}
