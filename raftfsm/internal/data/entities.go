@@ -696,7 +696,7 @@ func Remove(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 	}
 	tx.Batch.NoteDeletedEntity(c.App, len(e.JSON)+entityDiskOverhead)
 	journal(tx, c, e.Seq, e)
-	if err := cmp.Or(queueTrigger(tx, c, e, nil), trackChange(tx, c, e, nil)); err != nil {
+	if err := cmp.Or(queueTrigger(tx, c, e, nil), trackChange(tx, c, e, nil), markDeletedActor(tx, c, e)); err != nil {
 		return err
 	}
 	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.Storage, e.Seq)

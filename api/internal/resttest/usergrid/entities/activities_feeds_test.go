@@ -414,7 +414,7 @@ func testDeleteActivity(t *testing.T, r *activityClient) {
 	r.user("cy")
 	r.OK("POST", "/users/cy/following/users/ana", "")
 	r.OK("DELETE", "/users/ana", "")
-	r.wantList("/users/cy/feed", "a5 a1 a0")
+	r.wantList("/users/cy/feed", "")
 	r.wantList("/activities", "a5 a4 a1 a0")
 	r.as(r.Admin).OK("POST", "/groups", `{"path":"g"}`)
 	r.postActivity("/groups/g/activities", "ours")
