@@ -254,7 +254,8 @@ func (o *options) isOwnExport() bool {
 }
 
 // noteRegainedAccess adds a warning for each item that returns access which was removed after the
-// export, because the import cannot tell an accidental deletion from a deliberate one.
+// export, because the import cannot tell an accidental deletion from a deliberate one. It
+// also keeps the items from replacing a team role that was assigned later.
 func (b *batch) noteRegainedAccess(v *storage.View, app entity.AppID) (err error) {
 	for i, line := range b.lines {
 		unchanged, warning := true, ""
