@@ -46,7 +46,7 @@ type Source byte
 const (
 	// Client input passes through every step.
 	Client Source = iota
-	// Imported rows get no default values.
+	// Imported rows of protocol 12 get no default values.
 	Imported
 	// Final properties get no default values and keep their spelling, because they are the result of
 	// an earlier run of the sequence.
@@ -76,6 +76,8 @@ type Writer struct {
 	Upgrade bool
 	// AnyIntegers disables [Writer.checkIntegers], for a restore or a command of protocol 12.
 	AnyIntegers bool
+	// Protocol12 selects the rules of protocol 12.
+	Protocol12 bool
 }
 
 // New returns a Writer that works within the budget of one command. It is for callers outside the
@@ -156,7 +158,11 @@ func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []strin
 			return err
 		}
 	}
-	if next.JSON, err = w.Merger.MergeSpellings(old.JSON, WithGroupName(w.Collection, old.JSON, patch), required, w.respell(w.Strict)); err != nil {
+	// A property that the server derives from another keeps its own protection.
+	if !w.By.SubjectToRules || !w.Model.IsProtected("name") || w.Protocol12 {
+		patch = WithGroupName(w.Collection, old.JSON, patch)
+	}
+	if next.JSON, err = w.Merger.MergeSpellings(old.JSON, patch, required, w.respell(w.Strict)); err != nil {
 		return rejection(err)
 	}
 	if next.JSON, err = w.resetConfirmed(old.JSON, patch, next.JSON); err != nil {
