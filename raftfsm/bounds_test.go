@@ -133,10 +133,12 @@ func TestTaskLimitRejectsANotificationButNotItsDeletion(t *testing.T) {
 	f.ok(command.CreateEntities{Rules: rules, Items: []command.NewEntity{{ID: idOf(200), JSON: []byte(`{}`)}}})
 	f.machine.tx.TaskCounts = map[entity.AppID]txn.TaskCount{16: {Others: entity.MaxTasks}}
 	update := command.UpdateEntity{Rules: rules, Target: command.Target{ID: idOf(200)}, Patch: []byte(`{"n":1}`)}
-	task := command.PutTask{Task: command.NewTask{ID: idOf(201), Kind: entity.TaskPush}}
+	id := idOf(200)
+	task := command.PutTask{Task: command.NewTask{ID: idOf(201), Kind: entity.TaskPush, Body: id[:]}}
 	f.want(fault.TooManyRequests, entity.ID{}, command.Together{First: update, Then: []command.Op{task}})
 	f.ok(command.Together{First: update, Then: []command.Op{command.DeleteEntities{Collection: rules.Collection, IDs: []entity.ID{idOf(200)}}, task}})
 	f.want(fault.ServiceResourceNotFound, entity.ID{}, update)
+	f.ok(command.CancelTask{ID: task.Task.ID})
 }
 
 func TestFailedEmailsDoNotBlockEmails(t *testing.T) {

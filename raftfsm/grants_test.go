@@ -139,8 +139,14 @@ func TestTogetherIsAtomic(t *testing.T) {
 	token := command.PutToken{Hash: [32]byte{1}, Token: entity.Token{Kind: entity.PrincipalAppUser, Principal: idOf(1), Purpose: entity.TokenConfirm}}
 	task := command.PutTask{Task: command.NewTask{ID: idOf(50), Kind: "mail", Body: []byte("b")}}
 	bad := command.PutTask{Task: command.NewTask{ID: idOf(51), Kind: "not a kind"}}
-	request := requestOf(1)
-	both := command.Command{App: grantsApp, Time: 9, Request: request, Op: command.Together{First: create(1, "ann"), Then: []command.Op{bad, token, task}}}
+	invalid := command.Together{First: create(3, "bo"), Then: []command.Op{bad}}
+	f.wantRejected(grantsApp, fault.IllegalArgument, invalid)
+	if out := f.apply(command.Command{App: grantsApp, Time: 9, Protocol: 12, Budget: command.DefaultBudget, Op: invalid})[0]; out.Fault != nil {
+		t.Fatalf("protocol 12 must skip the follow-up, got %v", out.Fault)
+	}
+	absent := command.Ref{Collection: "users", Target: command.Target{ID: idOf(99)}}
+	then := []command.Op{command.CancelTask{ID: idOf(52)}, command.Disconnect{Source: absent, Verb: entity.VerbDevices, Targets: []command.Ref{absent}}, token, task}
+	both := command.Command{App: grantsApp, Time: 9, Request: requestOf(1), Op: command.Together{First: create(1, "ann"), Then: then}}
 	out := f.apply(both)[0]
 	if out.Fault != nil || len(out.Entities) != 1 || out.Entities[0].ID != idOf(1) {
 		t.Fatalf("outcome %+v", out)

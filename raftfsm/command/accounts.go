@@ -9,7 +9,7 @@ import (
 const (
 	MaxPermission  = 1024 // maximum length of a permission, in bytes
 	MaxPermissions = 1000 // maximum number of permissions per user, group or role
-	MaxThen        = 64   // maximum number of operations in [Together.Then]; a log entry with more cannot be decoded
+	MaxThen        = 64   // maximum number of operations in [ChangeAccount.Ops], and in [Together.Then] before protocol 13
 
 	MaxInvitations  = 1000 // maximum number of open invitations per organization
 	maxInviteeLabel = 1024 // maximum length of [SetInvitation.Label], in bytes
@@ -17,10 +17,7 @@ const (
 
 // Together applies First and then, unless First is rejected, the follow-up operations in Then. All
 // effects become visible atomically, and the command returns the outcome of First. A rejected
-// follow-up is skipped, except for a [ChangeRecords] or a follow-up of [InviteToTeam]. The whole
-// command is also rejected if the follow-up exceeds the budget, finds the call queue full, writes
-// to a hooked collection or has already written, changes an account, or sends an email or a
-// notification.
+// follow-up rejects the whole command, but protocol 12 skips most of them.
 //
 // First must satisfy [Kind.MayLead] and each follow-up must satisfy [Kind.MayFollow]; otherwise the
 // log entry cannot be decoded.
@@ -36,7 +33,7 @@ func (o Together) fields(c *codec) Op {
 	for i := range record.List(&c.Codec, &o.Then, 2) {
 		c.nestedOp(&o.Then[i], Kind.MayFollow)
 	}
-	c.Check(len(o.Then) <= MaxThen)
+	c.Check(len(o.Then) <= MaxMany)
 	return o
 }
 

@@ -524,11 +524,12 @@ func (c *Command) MinProtocol() (version uint32) {
 	return version
 }
 
-// needsProtocol13 reports whether op itself has a rule, a condition or a model that needs protocol
-// 13.
+// needsProtocol13 reports whether the fields of op itself need protocol 13.
 func needsProtocol13(op Op) bool {
 	isExtended := func(r entity.RowRule) bool { return r.Tree != "" && r.Tree[0] == entity.ExtendedRuleVersion }
 	switch op := op.(type) {
+	case Together:
+		return len(op.Then) > MaxThen
 	case When:
 		return isExtended(entity.RowRule{Tree: op.If})
 	case PutSettings:

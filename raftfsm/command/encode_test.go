@@ -31,7 +31,7 @@ func TestEncodeRejectsExactlyWhatDecodeRejects(t *testing.T) {
 	job := entity.Job{Kind: entity.JobImport, State: entity.JobCreated}
 	longJob := job
 	longJob.Target = long
-	then := slices.Repeat([]Op{RevokeToken{}}, MaxThen+1)
+	then := slices.Repeat([]Op{RevokeToken{}}, MaxMany+1)
 	ops := []Op{
 		Together{First: RevokeToken{}, Then: then},
 		Together{First: RevokeToken{}, Then: then[1:]},

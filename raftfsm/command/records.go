@@ -13,8 +13,7 @@ const MaxRecordChanges = 256
 //
 // It is rejected with Conflict if a record does not have the expected revision, with
 // ServiceResourceNotFound if an owner does not exist, and with IllegalArgument if a record is
-// invalid or an owner would have more than [entity.MaxOwnedRecords] records. If it is rejected as a
-// follow-up, the whole [Together] is rejected, unlike with other follow-ups.
+// invalid or an owner would have more than [entity.MaxOwnedRecords] records.
 type ChangeRecords struct {
 	Changes []RecordChange
 	// Invalidate makes all nodes discard the principals that they have cached for the application.

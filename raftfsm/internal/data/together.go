@@ -10,14 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Together applies an operation and then its follow-up operations. A rejected follow-up is skipped,
-// but in the following cases the whole command is rejected instead:
-//   - The operations exceed the budget, or a follow-up finds the call queue full.
-//   - The follow-up writes to a hooked collection, changes records or follows an invitation.
-//   - The follow-up has already written, because it cannot be reverted by itself.
-//   - The follow-up changes an account or sends an email.
-//   - The follow-up queues a notification that the command does not delete.
-//   - The follow-up adds an invalid membership; see [checkGroupLimit].
+// Together applies a [command.Together].
 func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 	if txn.IsIrreversible(op.First) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "operation of type %T cannot be combined with other operations", op.First)
@@ -35,18 +28,13 @@ func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 		exemptFromRules(tx, op.First, &res)
 	}
 
-	// Only the email contains an invitation's token.
-	_, invites := op.First.(command.InviteToTeam)
 	for _, then := range op.Then {
-		_, changesRecords := then.(command.ChangeRecords)
-		checks, writes := tx.validation.hooks.checks, tx.Batch.Writes()
-		_, err := tx.Apply(then)
-		f, hooked := command.RejectionCause(err), tx.validation.hooks.checks > checks
-		essential := invites || hooked || changesRecords || f == functions.ErrQueueFull.Fault
-		if err != nil && (f == nil || essential) {
-			return txn.Result{}, err
+		if tx.Protocol < 13 {
+			err = applyOrSkipFollowUp(tx, op, then)
+		} else {
+			err = applyFollowUp(tx, then)
 		}
-		if err != nil && (tx.Batch.Writes() > writes || concernsAccount(then) || isInvalidMembership(then, f) || queuesDelivery(op, then)) {
+		if err != nil {
 			return txn.Result{}, err
 		}
 		if tx.Meter.Exceeded {
@@ -57,6 +45,49 @@ func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 		return txn.Result{}, txn.ErrOverBudget
 	}
 	return res, nil
+}
+
+// applyFollowUp applies a follow-up. The removal of a task or link succeeds if that is already
+// absent, because the proposer cannot rule out a concurrent removal.
+func applyFollowUp(tx *Tx, then command.Op) error {
+	var absent fault.Code
+	switch then := then.(type) {
+	case command.CancelTask:
+		absent = fault.EntityNotFound
+	case command.Disconnect:
+		absent = fault.ServiceResourceNotFound
+		if then.Verb == entity.VerbDevices { // A device leaves its former user regardless of rules.
+			restricted := tx.caller
+			tx.caller = caller{}
+			defer func() { tx.caller = restricted }()
+		}
+	}
+	_, err := tx.Apply(then)
+	if f := command.RejectionCause(err); f != nil && f.Code == absent {
+		return nil
+	}
+	return err
+}
+
+// applyOrSkipFollowUp applies a follow-up of protocol 12. It ignores a rejection, unless the
+// follow-up:
+//   - finds the call queue full, or has already written;
+//   - writes to a hooked collection, changes records or follows an invitation;
+//   - changes an account or sends an email;
+//   - queues a notification that the command does not delete; or
+//   - adds an invalid membership; see [checkGroupLimit].
+func applyOrSkipFollowUp(tx *Tx, op *command.Together, then command.Op) error {
+	checks, writes := tx.validation.hooks.checks, tx.Batch.Writes()
+	_, err := tx.Apply(then)
+	_, invites := op.First.(command.InviteToTeam)
+	_, changesRecords := then.(command.ChangeRecords)
+	switch f := command.RejectionCause(err); {
+	case f == nil, f == functions.ErrQueueFull.Fault, tx.Batch.Writes() > writes,
+		tx.validation.hooks.checks > checks, changesRecords, invites,
+		concernsAccount(then), queuesDelivery(op, then), isInvalidMembership(then, f):
+		return err
+	}
+	return nil
 }
 
 func isInvalidMembership(op command.Op, rejection *fault.Error) bool {

@@ -62,7 +62,7 @@ func (tx *Tx) PutTask(t *entity.Task) error {
 	case t.Kind == entity.TaskEmail:
 		err = tx.admitEmail(t.Priority)
 	default:
-		err = tx.CheckTaskLimit()
+		err = tx.admitTask(t)
 	}
 	if err != nil {
 		return err
@@ -73,6 +73,25 @@ func (tx *Tx) PutTask(t *entity.Task) error {
 	tx.Ledger.ChargeTask(t, 1)
 	tx.adjustTaskCount(taskChange{t.App, t.Kind == entity.TaskEmail, 1})
 	return nil
+}
+
+// admitTask applies the task limit to a new task, unless the task removes the roles of deleted
+// groups or the receipts of a deleted notification.
+func (tx *Tx) admitTask(t *entity.Task) error {
+	rejection := tx.CheckTaskLimit()
+	switch {
+	case command.RejectionCause(rejection) == nil, tx.Protocol < 13:
+	case t.Kind == entity.TaskClear:
+		if walk, err := entity.DecodeWalk(t.Body); err == nil && walk.Orphans() {
+			return nil
+		}
+	case t.Kind == entity.TaskPush && len(t.Body) == len(entity.ID{}):
+		_, exists, err := tx.Get(keys.AppendUUID(nil, tx.Partition, tx.App, entity.ID(t.Body)))
+		if err != nil || !exists {
+			return err
+		}
+	}
+	return rejection
 }
 
 // RemoveTask removes a task if it exists.

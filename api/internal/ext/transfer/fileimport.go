@@ -156,11 +156,16 @@ func (h *Handlers) Upload(req *wire.Request, app *wire.Application, job string) 
 		if next == u.size {
 			op.Then = []command.Op{command.ScheduleTask{ID: u.job}, progressOp(u.job, entity.JobImport)}
 		}
+		offset := u.stored
 		u.stored = next
 		if _, err = h.do(req.Context(), app.Number, op); fault.Is(err, fault.Conflict) || fault.Is(err, fault.EntityNotFound) {
 			// An earlier attempt of this request may already have stored these bytes, so reload the
 			// upload's state.
+			rejection := err
 			u, err = h.readUploadState(req.Context(), app, job)
+			if err == nil && u.stored == offset { // The task of the import has failed.
+				err = rejection
+			}
 		}
 	}
 	return err

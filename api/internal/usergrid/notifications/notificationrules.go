@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 func stateError(state string, what string) error {
@@ -34,7 +35,7 @@ func (c *call) planRevision(v *storage.View, e *entity.Entity, f entity.Notifica
 	case a.restart:
 		return c.restart(e, f, state)
 	case state == entity.NotificationStarted:
-		return c.reviseStarted(e, f, a, cancels)
+		return c.reviseStarted(v, e, f, a, cancels)
 	case state == entity.NotificationFinished, state == entity.NotificationFailed, state == entity.NotificationCanceled:
 		return revision{}, stateError(state, "cannot be changed")
 	}
@@ -57,13 +58,13 @@ func (a *notificationInput) changesContent() bool {
 
 // reviseStarted returns the change to a notification that is being sent. Such a notification can
 // only be canceled or given an earlier expiration time.
-func (c *call) reviseStarted(e *entity.Entity, f entity.NotificationProperties, a *notificationInput, cancels bool) (revision, error) {
+func (c *call) reviseStarted(v *storage.View, e *entity.Entity, f entity.NotificationProperties, a *notificationInput, cancels bool) (revision, error) {
 	earlier := a.expire != nil && *a.expire != 0 && (f.Expire == 0 || *a.expire <= f.Expire)
 	if a.changesContent() || !cancels && !earlier || a.expire != nil && !earlier {
 		return revision{}, stateError(entity.NotificationStarted, "can only be canceled or given an earlier expiration time")
 	}
 	f.Canceled = cancels
-	return c.revise(e, f, a.doc, c.Now())
+	return c.revise(v, e, f, a.doc, c.Now())
 }
 
 // revisePending returns the change to a notification whose delivery has not started.
@@ -100,21 +101,38 @@ func (c *call) revisePending(v *storage.View, e *entity.Entity, f entity.Notific
 		}
 	}
 	f.Canceled = cancels
-	return c.revise(e, f, a.doc, taskDueTime(f, c.Now()))
+	return c.revise(v, e, f, a.doc, taskDueTime(f, c.Now()))
 }
 
 // revise builds a patch that contains the properties in doc and the notification's new state. The
 // result also includes the commands that schedule the notification's delivery task to run at the
 // given due time.
-func (c *call) revise(e *entity.Entity, f entity.NotificationProperties, doc *document.Document, due int64) (r revision, err error) {
+func (c *call) revise(v *storage.View, e *entity.Entity, f entity.NotificationProperties, doc *document.Document, due int64) (r revision, err error) {
 	if f.Canceled {
 		doc.SetAs("canceled", []byte("true"))
 	}
 	doc.SetAs("state", jsontext.AppendString(nil, entity.NotificationState(f, c.Now())))
-	task := c.pushTask(e.ID, due)
-	r.then = []command.Op{task, command.ScheduleTask{ID: task.Task.ID, NotBefore: task.Task.NotBefore}}
+	r.then, err = c.scheduleOps(v, e.ID, f, due)
+	if err != nil {
+		return r, err
+	}
 	r.patch, err = doc.JSON(document.ForUpdate)
 	return r, err
+}
+
+// scheduleOps returns the commands that make the task of a notification run at the given time. A
+// task that has failed during the delivery is left for an operator to retry, because it holds the
+// progress.
+func (c *call) scheduleOps(v *storage.View, id entity.ID, f entity.NotificationProperties, due int64) ([]command.Op, error) {
+	put := c.pushTask(id, due)
+	task, found, err := tables.Tasks.Get(v, put.Task.ID)
+	switch {
+	case !found || task.State != entity.TaskDead:
+		return []command.Op{put, command.ScheduleTask{ID: put.Task.ID, NotBefore: put.Task.NotBefore}}, err
+	case f.Started == 0:
+		return []command.Op{command.CancelTask{ID: task.ID}, put}, err
+	}
+	return nil, err
 }
 
 // restart returns the change that resets a notification and sends it again.

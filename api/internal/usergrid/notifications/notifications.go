@@ -259,6 +259,7 @@ func (c *call) deleteNotification(t command.Target) (*wire.Response, error) {
 func (c *call) deleteByID(id entity.ID, step entities.Step) (entity.Entity, error) {
 	for attempt := range maxUpdateAttempts {
 		var e entity.Entity
+		var cleanup []command.Op
 		err := c.ReadLatest(func(v *storage.View) error {
 			if err := c.Recheck(v, id); err != nil {
 				return err
@@ -268,19 +269,18 @@ func (c *call) deleteByID(id entity.ID, step entities.Step) (entity.Entity, erro
 			if e, f, err = c.readNotification(v, id); err == nil {
 				err = checkDeletable(f, c.Now())
 			}
+			if err == nil {
+				cleanup, err = c.scheduleOps(v, id, f, c.Now())
+			}
 			return err
 		})
 		if err != nil {
 			return e, err
 		}
-		task := c.pushTask(id, c.Now())
 		step.Attempt = attempt
 		out, err := c.ProposeStep(command.Together{
 			First: command.ReviseEntity{Rules: c.Type.Rules(), ID: id, Rev: e.Rev, Patch: []byte("{}")},
-			Then: []command.Op{
-				command.DeleteEntities{Collection: c.Type.Collection, IDs: []entity.ID{id}},
-				task, command.ScheduleTask{ID: task.Task.ID, NotBefore: task.Task.NotBefore},
-			},
+			Then:  append([]command.Op{command.DeleteEntities{Collection: c.Type.Collection, IDs: []entity.ID{id}}}, cleanup...),
 		}, step)
 		if fault.Is(err, fault.Conflict) {
 			continue

@@ -23,7 +23,8 @@ const (
 	secondsThreshold     = 100_000_000_000 // Timestamps below this value are interpreted as seconds rather than milliseconds.
 	lateToleranceMillis  = 500             // A delivery time at most this far in the past is treated as now.
 	earlyToleranceMillis = 250             // A delivery time less than this far in the future is treated as now.
-	createBatchSize      = 50              // maximum number of notifications created by one command
+	createBatchSize      = 50              // number of notifications per command, if an array needs several
+	maxAtomicBytes       = 1 << 20         // maximum stored size of an array that one command creates
 	maxPayloads          = 1000            // maximum number of payloads, one per notifier, in a notification
 )
 
@@ -386,10 +387,16 @@ func (c *call) pushTask(id entity.ID, due int64) command.PutTask {
 // store creates the notifications together with their tasks, and returns a response that lists
 // them.
 func (c *call) store(items []newNotification, path string) (*wire.Response, error) {
+	batchSize, bytes, members := createBatchSize, 0, 0
+	for i := range items {
+		bytes, members = bytes+len(items[i].item.JSON), members+command.Members(items[i].item.JSON)
+	}
+	if bytes <= maxAtomicBytes && members <= command.MaxMembers && c.Protocol() >= 13 {
+		batchSize = len(items)
+	}
 	var created []entity.Entity
 	for step := (entities.Step{}); len(items) > 0; step.Item++ {
-		batch := items[:min(createBatchSize, len(items))]
-		items = items[len(batch):]
+		batch := items[:min(batchSize, len(items))]
 		create := command.CreateEntities{Rules: c.Type.Rules()}
 		var tasks []command.Op
 		for i := range batch {
@@ -400,7 +407,8 @@ func (c *call) store(items []newNotification, path string) (*wire.Response, erro
 		if err != nil {
 			return nil, err
 		}
-		created = append(created, out.Entities...)
+		// A replayed outcome can have another size, if the protocol has changed since the first attempt.
+		created, items = append(created, out.Entities...), items[min(len(out.Entities), len(items)):]
 	}
 	list, err := c.Written(created)
 	if err != nil {

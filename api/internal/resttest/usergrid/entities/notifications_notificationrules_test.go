@@ -454,8 +454,10 @@ func TestNotificationsAreRejectedAtTheTaskLimit(t *testing.T) {
 	r.OK("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
 	r.OK("POST", "/users", `{"username":"ana"}`)
 	array := "[" + strings.Repeat(scheduled+",", perRequest-1) + scheduled + "]"
-	for range entity.MaxTasks / perRequest {
+	for range entity.MaxTasks/perRequest - 1 {
 		r.OK("POST", "/users/ana/notifications", array)
 	}
+	r.Fails("POST", "/users/ana/notifications", "["+strings.Repeat(scheduled+",", 999)+scheduled+"]", 429, "too_many_requests")
+	r.OK("POST", "/users/ana/notifications", array) // The rejected array has used no capacity.
 	r.Fails("POST", "/users/ana/notifications", scheduled, 429, "too_many_requests")
 }
