@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -12,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // These constants limit one step of a task that iterates over the entities of a collection.
@@ -29,7 +33,7 @@ func Reindex() Kind { return walkKind(entity.TaskReindex, reindex) }
 // ClearCollection returns the task kind that clears a collection. It deletes the entities that
 // existed when the task was created and were last modified before the task's cutoff time. Clearing
 // the groups collection also deletes the roles scoped to the deleted groups. Progress is measured
-// in scanned entities.
+// in scanned entities. The task fails if references keep it from deleting all of them.
 func ClearCollection() Kind { return walkKind(entity.TaskClear, clearCollection) }
 
 func reindex(ctx context.Context, job *Job, view *storage.View, c *storage.Collection, w *entity.Walk) (s Step, err error) {
@@ -78,22 +82,100 @@ func clearCollection(ctx context.Context, job *Job, view *storage.View, c *stora
 	if w.Orphans() {
 		before, match = 0, func(e *entity.Entity) (bool, error) { return isOrphanedRole(view, job.Task.App, e) }
 	}
+	if w.IsRepeated() && job.Task.LastError != "" { // The references may have changed since the failure.
+		w.Next, w.Previous, w.Found = w.Until, math.MaxUint64, 0
+	}
 	found, err := advance(ctx, view, job, c.ID, w, match)
 	if err != nil {
 		return Step{}, err
 	}
 	s = job.Keep()
-	if !w.Orphans() {
+	if w.IsRepeated() {
+		if w.Found == 0 && len(found.seqs) > 0 {
+			if waits, err := awaitsReferrers(view, job.Task.App, c.Name); err != nil || waits {
+				return Step{Idle: true, NotBefore: job.Now.Add(time.Second)}, err
+			}
+		}
+		w.Found += uint64(len(found.seqs))
+	} else if !w.Orphans() {
 		s.Done += found.scanned
 	}
 	if len(found.seqs) > 0 {
 		s.Effect = command.ClearStep{Collection: w.Collection, Seqs: found.seqs, Before: before}
 	}
-	if s.Finish = found.end; found.end && w.Collection == groupsName {
-		s.Finish, err = startOrphanWalk(view, job.Task.App, w)
+	if found.end {
+		s.Finish, err = endClearPass(ctx, job, view, w)
 	}
 	s.Body = entity.AppendWalk(nil, w)
 	return s, err
+}
+
+// endClearPass reports whether the task is finished, and otherwise resets w for the next pass.
+func endClearPass(ctx context.Context, job *Job, view *storage.View, w *entity.Walk) (finished bool, err error) {
+	settings, _, err := storage.SettingsByName(view, job.Task.App, w.Collection)
+	switch {
+	case err != nil:
+		return false, err
+	case !w.IsRepeated() && len(settings.Referrers) > 0 && job.protocol >= 13:
+		w.Next, w.Previous = w.Until, math.MaxUint64
+	case w.Found == 0 && w.Collection == groupsName:
+		return startOrphanWalk(view, job.Task.App, w)
+	case w.Found == 0:
+		return true, nil
+	case w.Found < w.Previous:
+		w.Next, w.Previous, w.Found = w.Until, w.Found, 0
+	default:
+		if w.Collection == groupsName {
+			if err := job.Propose(ctx, job.Task.App, command.ClearOrphanedRoles(entity.NewID())); err != nil {
+				return false, err
+			}
+		}
+		return false, Permanent(fault.New(fault.EntityReferenced,
+			"%d entities remain in collection %s because other entities refer to them; remove those references and clear it again", w.Found, w.Collection))
+	}
+	return false, nil
+}
+
+// awaitsReferrers reports whether another task may still delete entities that refer to a
+// collection. Tasks whose collections refer to each other wait only for each other's first pass.
+func awaitsReferrers(view *storage.View, app entity.AppID, collection string) (bool, error) {
+	cascade, cascading, err := tables.Tasks.Get(view, entity.CascadeTask(app))
+	if err != nil || cascading && cascade.State == entity.TaskReady {
+		return true, err
+	}
+	referrers, err := withReferrers(view, app, collection)
+	if err != nil {
+		return false, err
+	}
+	clears, err := storage.TasksOfKind(view, app, entity.TaskClear)
+	for i := range clears {
+		other, malformed := entity.DecodeWalk(clears[i].Body)
+		if malformed != nil || clears[i].State != entity.TaskReady || !slices.Contains(referrers[1:], other.Collection) {
+			continue
+		}
+		theirs, err := withReferrers(view, app, other.Collection)
+		if err != nil || !other.IsRepeated() || !slices.Contains(theirs, collection) {
+			return true, err
+		}
+	}
+	return false, err
+}
+
+// withReferrers returns a collection, followed by those that refer to it directly or indirectly.
+func withReferrers(view *storage.View, app entity.AppID, collection string) ([]string, error) {
+	names := []string{collection}
+	for i := 0; i < len(names); i++ {
+		settings, _, err := storage.SettingsByName(view.Transient(), app, names[i])
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range settings.Referrers {
+			if !slices.Contains(names, r.Collection) {
+				names = append(names, r.Collection)
+			}
+		}
+	}
+	return names, nil
 }
 
 // Names of the groups and roles collections. A role that is scoped to a group is deleted with the
@@ -158,17 +240,22 @@ type walkResult struct {
 	end     bool // whether the walk is complete
 }
 
-// advance scans the next batch of entities in a collection, oldest first, and moves w past them. It
-// returns the entities for which match returns true.
+// advance scans the next batch of entities in a collection, and moves w past them. It returns the
+// entities for which match returns true.
 func advance(ctx context.Context, view *storage.View, job *Job, c entity.CollectionID, w *entity.Walk, match func(e *entity.Entity) (bool, error)) (found walkResult, err error) {
-	app := job.Task.App
-	it, err := storage.ScanEntities(view, app, c, max(w.Next, 1)-1, 0)
+	after, before := max(w.Next, 1)-1, entity.Seq(0)
+	first, next := (*storage.Iterator).Last, (*storage.Iterator).Prev
+	if w.IsRepeated() {
+		after, before = 0, w.Next
+		first, next = (*storage.Iterator).First, (*storage.Iterator).Next
+	}
+	it, err := storage.ScanEntities(view, job.Task.App, c, after, before)
 	if err != nil {
 		return found, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	size := 0
-	for ok := it.Last(); ok; ok = it.Prev() {
+	for ok := first(it); ok; ok = next(it) {
 		if found.scanned%1024 == 0 && ctx.Err() != nil {
 			return found, ctx.Err()
 		}
@@ -192,6 +279,9 @@ func advance(ctx context.Context, view *storage.View, job *Job, c entity.Collect
 		}
 		found.scanned++
 		w.Next = seq + 1
+		if w.IsRepeated() {
+			w.Next = seq
+		}
 		if len(found.seqs) == job.BatchSize(walkBatchSize) || found.scanned == walkScanLimit {
 			return found, nil
 		}

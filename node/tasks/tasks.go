@@ -67,6 +67,7 @@ type Job struct {
 	Partition entity.Partition
 	Now       time.Time
 	Paused    bool // whether the cluster is paused; see [Config.Paused]
+	protocol  uint32
 	host      Host
 	release   func()
 	halvings  int // number of times that the batch size has been halved; see BatchSize

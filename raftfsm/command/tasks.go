@@ -183,3 +183,9 @@ type TokenRef struct {
 	App  entity.AppID
 	Hash [32]byte
 }
+
+// ClearOrphanedRoles returns the operation whose task deletes the roles of deleted groups.
+func ClearOrphanedRoles(task entity.ID) PutTask {
+	walk := entity.Walk{Collection: "roles", Next: 1, Until: ^entity.Seq(0), Generation: entity.WalkOrphans}
+	return PutTask{Task: NewTask{ID: task, Kind: entity.TaskClear, Priority: entity.Normal, Body: entity.AppendWalk(nil, &walk)}}
+}

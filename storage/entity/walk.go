@@ -17,7 +17,15 @@ type Walk struct {
 	// index plan generation that every entity must have when the task completes. For [TaskClear],
 	// it is 0 or [WalkOrphans].
 	Generation uint32
+	// A [TaskClear] task repeats its walk, newest first, for the entities that references have
+	// restricted. Next is then an exclusive upper bound. Previous is the number of entities that the
+	// previous pass has found, or 0 in the first pass, and Found counts those of this pass. Repeated
+	// passes need protocol 13.
+	Previous, Found uint64
 }
+
+// IsRepeated reports whether the first pass has ended.
+func (w *Walk) IsRepeated() bool { return w.Previous > 0 }
 
 // WalkOrphans is a special value of [Walk.Generation] for a [TaskClear] task. Clearing the "groups"
 // collection takes two phases: the task first deletes the groups and then the roles that belonged
@@ -29,12 +37,20 @@ const WalkOrphans = 1
 func (w *Walk) Orphans() bool { return w.Generation == WalkOrphans }
 
 // Fields encodes or decodes the task body: a version byte; Next, Until and Generation as uvarints;
-// Time (varint); and Collection (the remaining bytes).
+// Time (varint); in version 2, Previous and Found (uvarints); and Collection (the remaining bytes).
 func (w *Walk) Fields(c *record.Codec) {
-	c.Version(1)
+	version := byte(1)
+	if w.IsRepeated() {
+		version = 2
+	}
+	c.Byte(&version)
 	c.Uvarint((*uint64)(&w.Next), (*uint64)(&w.Until))
 	c.Uvarint32(&w.Generation)
 	c.Varint(&w.Time)
+	if version == 2 {
+		c.Uvarint(&w.Previous, &w.Found)
+	}
+	c.Check(version == 1 || w.IsRepeated())
 	c.RestText(&w.Collection)
 }
 

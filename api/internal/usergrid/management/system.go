@@ -215,11 +215,12 @@ func clearApplication(c *route.Call) (*wire.Response, error) {
 	for i := range collections {
 		count += collections[i].Count
 	}
-	id := entity.NewJobID(count)
+	// A task waits for those that clear the referring collections, so all should exist when it starts.
+	id, due := entity.NewJobID(count), c.Now()+1000
 	for i := range collections {
 		col := &collections[i]
 		_, err := c.ProposeIn(app.Number, 0, command.PutTask{Task: command.NewTask{
-			ID: clearTaskID(id, col.Name), Kind: entity.TaskClear, Priority: entity.Normal, NotBefore: c.Now(), Total: col.Count,
+			ID: clearTaskID(id, col.Name), Kind: entity.TaskClear, Priority: entity.Normal, NotBefore: due, Total: col.Count,
 			Body: entity.AppendWalk(nil, &entity.Walk{Collection: col.Name, Next: 1, Until: max(col.NextSeq, 1)}),
 		}})
 		if err != nil {

@@ -1,8 +1,6 @@
 package roles
 
 import (
-	"math"
-
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -43,7 +41,7 @@ func removeGroup(c *entities.Call, t command.Target, step entities.Step) ([]enti
 		then = append(then, command.DeleteEntities{Collection: schema.Role.Type().Collection, IDs: own})
 	}
 	if !all {
-		then = append(then, clearOrphans(c))
+		then = append(then, command.ClearOrphanedRoles(entity.NewID()))
 	}
 	var op command.Op = command.DeleteEntity{Collection: c.Type.Collection, Target: command.Target{ID: e.ID}}
 	if c.HasQueryCondition() {
@@ -58,16 +56,8 @@ func removeGroup(c *entities.Call, t command.Target, step entities.Step) ([]enti
 	if remaining, _, err := ownRoles(c, e.ID); err != nil || len(remaining) == 0 {
 		return out.Entities, err
 	}
-	_, err = c.ProposeInternal(clearOrphans(c), entities.Step{Phase: entities.PhaseOwned, Item: step.Item})
+	_, err = c.ProposeInternal(command.ClearOrphanedRoles(entity.NewID()), entities.Step{Phase: entities.PhaseOwned, Item: step.Item})
 	return out.Entities, err
-}
-
-// clearOrphans returns a command that starts a task to delete the roles of deleted groups.
-func clearOrphans(c *entities.Call) command.Op {
-	return command.PutTask{Task: command.NewTask{
-		ID: entity.NewID(), Kind: entity.TaskClear, Priority: entity.Normal, NotBefore: c.Now(),
-		Body: entity.AppendWalk(nil, &entity.Walk{Collection: schema.Role.Type().Collection, Next: 1, Until: math.MaxUint64, Generation: entity.WalkOrphans}),
-	}}
 }
 
 // OwnRoleRemovals returns the commands that delete the roles of a group. They must be applied
@@ -77,5 +67,5 @@ func OwnRoleRemovals(c *entities.Call, group entity.ID) ([]command.Op, error) {
 	if err != nil || len(own) == 0 {
 		return nil, err
 	}
-	return []command.Op{clearOrphans(c)}, nil
+	return []command.Op{command.ClearOrphanedRoles(entity.NewID())}, nil
 }
