@@ -155,8 +155,9 @@ const MaxContinuations = 64
 //
 // The request IDs of the additional commands are derived from the original ID, so a repeated call
 // with the same ID applies each item at most once. If one of the commands fails, Complete returns
-// that error or rejection, and the effects of the earlier commands remain. Entities that have not
-// been created after [MaxContinuations] commands are reported in [Outcome.Errors].
+// that error or rejection with the entities and errors of the earlier commands, whose effects
+// remain. Entities that have not been created after [MaxContinuations] commands are reported in
+// [Outcome.Errors].
 func Complete(cmd Command, propose func(Command) (Outcome, error)) (Outcome, error) {
 	all, err := propose(cmd)
 	if err != nil || all.Remaining == 0 {
@@ -189,6 +190,7 @@ func Complete(cmd Command, propose func(Command) (Outcome, error)) (Outcome, err
 		}
 		out, err := propose(cmd)
 		if err != nil || out.Fault != nil {
+			out.Entities, out.Errors = all.Entities, all.Errors
 			return out, err
 		}
 		if last = end - done - out.Remaining; last < 1 {

@@ -590,7 +590,7 @@ type Outcome struct {
 	Fault    *fault.Error
 	Entities []entity.Entity
 	Created  bool        // whether UpdateEntity or Connect created its target entity
-	Errors   []ItemError // items that were skipped by CreateEntities with Partial set
+	Errors   []ItemError // items that were skipped by a bulk command
 
 	Source      entity.ID // ID of the source entity, for Connect and Disconnect
 	Collections []string  // collection name of each element of Entities, for Connect and Disconnect

@@ -88,6 +88,12 @@ export type ErrorCode =
 export class TrellisError extends Error {
   /** The dotted path of the duplicate or invalid property, such as `email` or `tags.0`. */
   declare readonly property?: string
+  /** The entities that a bulk write changed before it failed. They remain changed. */
+  declare readonly entities?: { uuid: string }[]
+  /** One error for each item that a bulk write did not write. */
+  declare readonly errors?: TrellisError[]
+  /** The entity that an element of `errors` refers to, in a write by query. */
+  declare readonly uuid?: string
 
   constructor(
     readonly code: ErrorCode,
@@ -254,6 +260,9 @@ interface ErrorBody {
   run?: string
   mfa_token?: string
   data?: Deployment
+  uuid?: string
+  entities?: { uuid: string }[]
+  errors?: ErrorBody[]
 }
 
 /**
@@ -288,8 +297,10 @@ export function errorFromBody(body: ErrorBody, status: number, retryAfter = 0): 
     body.operation ?? body.on ?? body.index,
     retryAfter,
   )
-  if (body.property) Object.assign(error, { property: body.property })
-  if (body.data) Object.assign(error, { data: body.data })
+  for (const name of ['property', 'data', 'uuid', 'entities'] as const)
+    if (body[name]) Object.assign(error, { [name]: body[name] })
+  if (Array.isArray(body.errors))
+    Object.assign(error, { errors: body.errors.map((item) => errorFromBody(item, status)) })
   if (error instanceof RejectedError) Object.assign(error, { reason: body.reason })
   if (error instanceof FunctionFailedError) Object.assign(error, { run: body.run })
   if (body.mfa_token) Object.defineProperty(error, 'mfaToken', { value: body.mfa_token })

@@ -9,12 +9,13 @@ const storageKey = 'trellis-portal'
  * deployment whose failure the response reports, if any.
  */
 export class ApiError extends Error {
-  constructor(status, code, message, mfaToken, data) {
+  constructor(status, code, message, mfaToken, data, entities) {
     super(message)
     this.status = status
     this.code = code
     this.mfaToken = mfaToken
     this.data = data
+    this.entities = entities
   }
 }
 
@@ -270,6 +271,7 @@ export async function request(method, path, options = {}) {
     result.error_description ?? response.statusText,
     result.mfa_token,
     result.data,
+    result.entities,
   )
 }
 

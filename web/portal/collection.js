@@ -333,9 +333,11 @@ function BulkEdit({ collectionPath, ql, close }) {
       throw new ApiError(0, '', 'Enter at least one property to set, such as {"price": 3}.')
     if (!confirm(`${method === 'PUT' ? 'Update' : 'Delete'} ${matching} entities?`)) return
     let cursor,
+      response,
+      firstSkipped,
+      skipped = 0,
       total = 0
     do {
-      let response
       try {
         response = await request(method, collectionPath, {
           query: { ql: ql || 'select *', limit: 1000, cursor, strict: true },
@@ -344,12 +346,18 @@ function BulkEdit({ collectionPath, ql, close }) {
         })
       } catch (e) {
         if (e.status === 404 && total) break
+        setDone(total + (e.entities?.length ?? 0))
         throw e
       }
       setDone((total += response.entities.length))
-      cursor = response.cursor
-      if (method === 'DELETE' && !response.entities.length) break
-    } while (!stopped.current && cursor)
+      skipped += response.errors?.length ?? 0
+      firstSkipped ??= response.errors?.[0]
+      cursor = response.cursor ?? cursor
+    } while (!stopped.current && response.more)
+    if (skipped) {
+      const example = `${firstSkipped.uuid}: ${firstSkipped.error_description}`
+      throw new ApiError(0, '', `Skipped ${count(skipped)} of the entities, such as ${example}`)
+    }
     if (!stopped.current) close()
   })
   return html`<${Dialog} title="Bulk edit" close=${close}>

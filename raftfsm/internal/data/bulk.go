@@ -25,14 +25,17 @@ func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
 	res := txn.NewResult(len(op.IDs))
 	res.Handled, err = tx.EachItem(len(op.IDs), func(i int) error {
 		e, found, err := Find(tx, c, &command.Target{ID: op.IDs[i]})
-		if err != nil || !found {
+		if err != nil {
 			return err
+		}
+		if !found {
+			return skipEntity(tx, &res, i, errNoSuchEntity(c.Name))
 		}
 		if err := checkDelete(tx, c, &e); err != nil {
 			if isDeniedByRules(err) {
-				return nil
+				return skipEntity(tx, &res, i, err)
 			}
-			return deferRejection(tx, err, len(res.Entities) > 0 || unhooked != nil)
+			return deferRejection(tx, err, len(res.Entities)+len(res.Errors) > 0 || unhooked != nil)
 		}
 		if bytesLeft -= len(e.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
 			return txn.ErrFull
@@ -40,11 +43,11 @@ func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
 		e.JSON = bytes.Clone(e.JSON)
 		switch err := Remove(tx, c, &e); {
 		case isRestricted(err):
-			return nil
+			return skipEntity(tx, &res, i, err)
 		case isUnhooked(err):
 			return deferUnhooked(tx, len(res.Entities), &unhooked)
 		case err != nil:
-			return deferRejection(tx, err, len(res.Entities) > 0 || unhooked != nil)
+			return deferRejection(tx, err, len(res.Entities)+len(res.Errors) > 0 || unhooked != nil)
 		}
 		if mayHaveEdges(c, &e) {
 			connected = append(connected, entity.End{Collection: c.ID, Seq: e.Seq})
@@ -64,8 +67,8 @@ func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
 // deferRejection returns the result for [txn.Tx.EachItem] after an item of a bulk write has failed.
 // The command keeps its earlier writes, and leaves the item for the next command. The effect of a
 // failed request then does not depend on how it is divided into commands.
-func deferRejection(tx *Tx, err error, hasEarlierWrites bool) error {
-	if tx.MayStop && hasEarlierWrites && command.RejectionCause(err) != nil {
+func deferRejection(tx *Tx, err error, hasEarlierResults bool) error {
+	if tx.MayStop && hasEarlierResults && command.RejectionCause(err) != nil {
 		return txn.ErrFull
 	}
 	return err
@@ -87,21 +90,24 @@ func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 	res := txn.NewResult(len(op.IDs))
 	res.Handled, err = tx.EachItem(len(op.IDs), func(i int) error {
 		old, found, err := Find(tx, c, &command.Target{ID: op.IDs[i]})
-		if err != nil || !found || seen[old.ID] {
+		if err == nil && !found {
+			return skipEntity(tx, &res, i, errNoSuchEntity(c.Name))
+		}
+		if err != nil || seen[old.ID] {
 			return err
 		}
 		seen[old.ID] = true
 		d := draftAt(tx, 0)
 		switch err := revise(tx, d, c, &op.Rules, &old, op.Patch); {
 		case isDeniedByRules(err):
-			return nil
+			return skipEntity(tx, &res, i, err)
 		case isUnhooked(err):
 			return deferUnhooked(tx, len(res.Entities), &unvalidated)
 		case isUnvalidated(err): // Continue, so that all entities that need schema validation are reported together.
 			unvalidated = err
 			return nil
 		case err != nil:
-			return deferRejection(tx, err, len(res.Entities) > 0 || unvalidated != nil)
+			return deferRejection(tx, err, len(res.Entities)+len(res.Errors) > 0 || unvalidated != nil)
 		}
 		if bytesLeft -= len(d.entity.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
 			return txn.ErrFull
@@ -116,6 +122,15 @@ func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 		touch(tx, c.Name)
 	}
 	return res, cmp.Or(err, unvalidated)
+}
+
+// skipEntity is [skipItem] for an update or a deletion, whose outcome lacks the skipped items in
+// protocol 12.
+func skipEntity(tx *Tx, res *txn.Result, i int, rejection error) error {
+	if tx.Protocol < 13 {
+		return nil
+	}
+	return skipItem(tx, res, i, rejection)
 }
 
 // skipItem records the rejection of item i in res and returns nil, so that the operation continues

@@ -72,8 +72,30 @@ type Metadata struct {
 	Truncated   bool              `json:"truncated,omitempty" doc:"whether the properties of a written entity were omitted, for lack of memory, because the application has moved or because a retry no longer has them"`
 }
 
+// ItemError describes an array element or a selected entity that a bulk write has not written.
+type ItemError struct {
+	Index       *int   `json:"index,omitempty" doc:"zero-based position in the array"`
+	UUID        string `json:"uuid,omitempty" doc:"entity that the query selected"`
+	Error       string `json:"error" doc:"error code, or aborted if the request failed before this item"`
+	Description string `json:"error_description"`
+	Reason      string `json:"reason,omitempty" doc:"code of a hook's rejection"`
+	Property    string `json:"property,omitempty" doc:"dotted path of the duplicate or invalid property"`
+}
+
+// EntityID identifies an entity.
+type EntityID struct {
+	UUID string `json:"uuid"`
+}
+
+// PartialResult is the result of a bulk write that has failed.
+type PartialResult struct {
+	Entities []EntityID  `json:"entities,omitempty" doc:"entities that a bulk write changed before it failed"`
+	Errors   []ItemError `json:"errors,omitempty" doc:"items that a bulk write did not write"`
+}
+
 // Error describes the response to a request that failed.
 type Error struct {
+	PartialResult
 	Error            string `json:"error" doc:"machine-readable error code"`
 	ErrorDescription string `json:"error_description,omitempty" doc:"explanation for developers"`
 	ErrorID          string `json:"error_id,omitempty" doc:"identifies the error in the server's log"`

@@ -202,16 +202,23 @@ func (e runError) Unwrap() error { return e.error }
 // InRun wraps err so that its response includes the ID of the function run that failed.
 func InRun(run string, err error) error { return runError{err, run} }
 
-// dataError attaches a JSON value to an error.
+// dataError attaches fields to an error.
 type dataError struct {
 	error
-	data []byte
+	object []byte
 }
 
 func (e dataError) Unwrap() error { return e.error }
 
+// WithFields wraps err so that its response includes the members of a JSON object.
+func WithFields(object []byte, err error) error { return dataError{err, object} }
+
 // WithData wraps err so that its response includes a JSON value in the field "data".
-func WithData(data []byte, err error) error { return dataError{err, data} }
+func WithData(data []byte, err error) error {
+	var b jsontext.Builder
+	b.Name("data").Raw(data)
+	return WithFields(b.Finish(), err)
+}
 
 // problem holds the contents of an error response.
 type problem struct {
@@ -289,8 +296,8 @@ func appendProblem(dst []byte, p *problem, start, duration int64) []byte {
 	if p.property != "" {
 		b.Name("property").Text(p.property)
 	}
-	if p.detail.data != nil {
-		b.Name("data").Raw(p.detail.data)
+	for m := range jsontext.Members(p.detail.object) {
+		b.Key(m.Key).Raw(m.Value)
 	}
 	if !p.id.IsZero() {
 		b.Name("error_id").Quoted(p.id.AppendText)

@@ -72,7 +72,7 @@ func publisher(p *entities.Posting) (by command.Publisher) {
 func post(c *entities.Call, p *entities.Posting, by command.Publisher) (*wire.Response, error) {
 	op := command.Post{By: by, Create: command.CreateEntities{Rules: p.Items.Type.Rules()}, Link: p.Linked}
 	if !p.Linked.IsZero() {
-		return propose(c, p, op, nil)
+		return propose(c, p, op)
 	}
 	text, err := c.Req.JSON()
 	if err != nil {
@@ -88,21 +88,21 @@ func post(c *entities.Call, p *entities.Posting, by command.Publisher) (*wire.Re
 			return nil, err
 		}
 		op.Create.Items = []command.NewEntity{item}
-		return propose(c, p, op, nil)
+		return propose(c, p, op)
 	case '[':
-		b, err := p.Items.NewArray(text)
+		create, err := p.Items.NewArray(text)
 		if err != nil {
 			return nil, err
 		}
-		op.Create = b.Create
-		return propose(c, p, op, b)
+		op.Create = *create
+		return propose(c, p, op)
 	}
 	return nil, fault.New(fault.JSONMapping, "body must be a JSON object")
 }
 
 // propose submits a Post command and returns a response that contains the posted activities. If the
 // request has sync=true, it also waits until they have been delivered to all feeds.
-func propose(c *entities.Call, p *entities.Posting, op command.Post, b *entities.Array) (*wire.Response, error) {
+func propose(c *entities.Call, p *entities.Posting, op command.Post) (*wire.Response, error) {
 	var err error
 	if op.Task, err = c.Req.NewID(); err != nil {
 		return nil, err
@@ -114,9 +114,6 @@ func propose(c *entities.Call, p *entities.Posting, op command.Post, b *entities
 	resp, err := p.Respond(out.Entities)
 	if err != nil {
 		return nil, err
-	}
-	if b != nil {
-		b.Report(&out, resp)
 	}
 	if (&entities.Params{URLQuery: c.Req}).Is("sync", "true") {
 		return resp, waitForTasks(c, op.Tasks())

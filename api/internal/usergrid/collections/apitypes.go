@@ -78,4 +78,6 @@ type jobResult struct {
 	LastUpdatedEpoch         int64  `json:"lastUpdatedEpoch" doc:"time, in Unix milliseconds"`
 	NumberQueued             uint64 `json:"numberQueued,omitempty" doc:"number of entities processed"`
 	NumberCheckedForDeletion uint64 `json:"numberCheckedForDeletion,omitempty" doc:"number of entities examined"`
+
+	Errors []route.ItemError `json:"errors,omitempty" doc:"up to 1000 entities that a FAILED job could not delete"`
 }

@@ -1,9 +1,14 @@
 package collections
 
 import (
+	"fmt"
+
+	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -14,8 +19,9 @@ import (
 type job struct {
 	id     entity.ID
 	status string
-	since  int64  // timestamp in Unix milliseconds, supplied by the client to limit which entities the job processes
-	count  uint64 // number of entities queued or processed
+	since  int64        // timestamp in Unix milliseconds, supplied by the client to limit which entities the job processes
+	count  uint64       // number of entities queued or processed
+	failed *entity.Task // nil unless the job has failed
 }
 
 // serveReindex handles /{collection}/_reindex, which starts a reindex job or returns its status.
@@ -80,7 +86,7 @@ func readProgress(c *entities.Call, v *storage.View, j *job, kind string) error 
 	case task.Kind != kind || task.App != c.Req.App.Number:
 		j.status = "UNKNOWN"
 	case task.State == entity.TaskDead:
-		j.status = "FAILED"
+		j.status, j.failed = "FAILED", &task
 	case task.Step == 0:
 		j.status = "STARTED"
 	default:
@@ -111,9 +117,41 @@ func serveClear(c *entities.Call) (*wire.Response, error) {
 		}
 		j := job{id: id}
 		err := c.Read(func(v *storage.View) error { return readProgress(c, v, &j, entity.TaskClear) })
-		return respond(j, "numberCheckedForDeletion"), err
+		resp := respond(j, "numberCheckedForDeletion")
+		if err == nil && j.failed != nil {
+			err = reportRemaining(c, j.failed, resp)
+		}
+		return resp, err
 	}
 	return nil, fault.New(fault.UnsupportedAction, "unsupported method; use POST _clear or GET _clear/{job}")
+}
+
+// reportRemaining adds the oldest entities that references have kept a failed task from deleting.
+func reportRemaining(c *entities.Call, task *entity.Task, resp *wire.Response) error {
+	walk, err := entity.DecodeWalk(task.Body)
+	if err != nil || !walk.IsRepeated() || walk.Collection != c.Type.Collection {
+		return err
+	}
+	q := &ql.Query{}
+	if walk.Time != 0 {
+		q, err = entities.ParseAnyQuery(fmt.Sprint("modified < ", walk.Time), true)
+		if err != nil {
+			return err
+		}
+	}
+	page, err := c.QueryLatest(&query.Request{App: task.App, Query: q, OldestFirst: true, Limit: entities.MaxLimit})
+	if err != nil {
+		return err
+	}
+	remaining := []route.ItemError{}
+	for i := range page.Rows {
+		if e := &page.Rows[i].Entity; e.Seq < walk.Until {
+			remaining = append(remaining, route.ItemError{UUID: e.ID.String(), Error: string(fault.EntityReferenced),
+				Description: "another entity refers to this entity; remove the reference and clear the collection again"})
+		}
+	}
+	resp.Field("errors", remaining)
+	return nil
 }
 
 func startClear(c *entities.Call) (j job, err error) {

@@ -345,16 +345,14 @@ func leaveMany(c *entities.Call, v *storage.View, o *Owner, r *relation) (func()
 		if c.HasQueryCondition() {
 			return disconnectMatching(c, o, r, rows, types)
 		}
-		var removed []entity.Entity
-		for i := range rows {
-			err := leave(c, o, r, rows[i].Entity.ID, entities.Nth(i))
-			if fault.Is(err, fault.ServiceResourceNotFound) {
-				continue // The membership was removed concurrently.
-			}
-			if err != nil {
+		removed, err := c.WriteEach(entities.IDsOf(rows), func(i int, step entities.Step) ([]entity.Entity, error) {
+			if err := leave(c, o, r, rows[i].Entity.ID, step); err != nil {
 				return nil, err
 			}
-			removed = append(removed, rows[i].Entity)
+			return []entity.Entity{rows[i].Entity}, nil
+		})
+		if err != nil {
+			return nil, err
 		}
 		return respondWithReadable(c, o, r, removed, repeated(r.typ.Collection, len(removed)))
 	}, nil

@@ -419,6 +419,7 @@ func disconnect(c *entities.Call, o *Owner, r *relation, targets []command.Ref, 
 		if out.Handled < 1 {
 			return nil, fault.New(fault.Uncaught, "bulk command made no progress on %d connections", len(targets))
 		}
+		c.RecordChanged(out.Entities...)
 		items, names = append(items, out.Entities...), append(names, out.Collections...)
 		targets = targets[min(out.Handled, len(targets)):]
 	}

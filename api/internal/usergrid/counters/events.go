@@ -1,9 +1,7 @@
 package counters
 
 import (
-	"cmp"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -116,50 +114,42 @@ func (c *call) createManyEvents(text []byte) (*wire.Response, error) {
 	b.reset()
 	for i, element := range elements {
 		item, delta, err := c.newEvent(element)
-		f := fault.ClientError(err)
-		switch {
-		case f != nil:
-			b.errs = append(b.errs, entities.Skipped{Index: i, Error: string(f.Code), Description: f.Message, Property: f.Property})
-			continue
-		case err != nil:
-			return nil, err
+		if err != nil {
+			err = c.RejectElement(i, err)
+		} else {
+			err = b.add(item, delta)
 		}
-		if err := b.add(i, item, delta); err != nil {
+		if err != nil {
 			return nil, err
 		}
 	}
-	if err := b.flush(); err != nil {
-		return nil, err
+	if len(b.op.Deltas) > 0 || len(elements) == 0 { // An empty array creates the collection.
+		if err := b.flush(); err != nil {
+			return nil, err
+		}
 	}
-	resp, err := c.respondWithEvents(b.created)
-	if err == nil && len(b.errs) > 0 {
-		slices.SortFunc(b.errs, func(x, y entities.Skipped) int { return cmp.Compare(x.Index, y.Index) })
-		resp.Field("errors", b.errs)
-	}
-	return resp, err
+	return c.respondWithEvents(b.created)
 }
 
 // eventBatch groups events into consecutive commands that stay within the command size limits.
 type eventBatch struct {
 	*call
 	op      command.CreateEvents
-	indexes []int // for each event in op, its index in the request's JSON array
 	work    int
 	size    int // total size of the items in op, in bytes
 	members int // total number of JSON object fields in the items in op
 	step    int
 	created []entity.Entity
-	errs    []entities.Skipped
 }
 
 func (b *eventBatch) reset() {
 	b.op = command.CreateEvents{Create: command.CreateEntities{Rules: b.Type.Rules(), Partial: true}}
-	b.indexes, b.work, b.size, b.members = nil, 0, 0, 0
+	b.work, b.size, b.members = 0, 0, 0
 }
 
-func (b *eventBatch) add(index int, item command.NewEntity, delta command.CounterDelta) error {
+func (b *eventBatch) add(item command.NewEntity, delta command.CounterDelta) error {
 	work, size, members := delta.Work(), len(item.JSON), command.Members(item.JSON)
-	if len(b.indexes) > 0 && (b.work+work > command.MaxCounted || b.size+size > command.MaxManyBytes || b.members+members > command.MaxMembers) {
+	if len(b.op.Deltas) > 0 && (b.work+work > command.MaxCounted || b.size+size > command.MaxManyBytes || b.members+members > command.MaxMembers) {
 		if b.step == 0 {
 			b.ExpectMoreCommands()
 		}
@@ -169,28 +159,17 @@ func (b *eventBatch) add(index int, item command.NewEntity, delta command.Counte
 	}
 	b.work, b.size, b.members = b.work+work, b.size+size, b.members+members
 	b.op.Create.Items, b.op.Deltas = append(b.op.Create.Items, item), append(b.op.Deltas, delta)
-	b.indexes = append(b.indexes, index)
 	return nil
 }
 
-// flush proposes a command that creates the pending events. An empty batch is also proposed, so
-// that posting an empty array creates the collection, unless some of the request's events were
-// rejected as invalid.
+// flush proposes a command that creates the pending events.
 func (b *eventBatch) flush() error {
-	if len(b.indexes) == 0 && len(b.errs) > 0 {
-		return nil
-	}
 	out, err := b.ProposeStep(b.op, entities.Nth(b.step))
 	if err != nil {
 		return err
 	}
 	b.step++
 	b.created = append(b.created, out.Entities...)
-	for _, e := range out.Errors {
-		if e.Index >= 0 && e.Index < len(b.indexes) {
-			b.errs = append(b.errs, entities.Skipped{Index: b.indexes[e.Index], Error: string(e.Code), Description: e.Message, Property: e.Property})
-		}
-	}
 	b.reset()
 	return nil
 }

@@ -68,7 +68,7 @@ type PageResponse struct {
 	route.Entities
 	Total    int64          `json:"total,omitempty" doc:"number of matching entities"`
 	Rows     []route.Object `json:"rows,omitempty" doc:"results of an aggregate query"`
-	More     bool           `json:"more,omitempty" doc:"whether there are more rows, or more entities to delete"`
+	More     bool           `json:"more,omitempty" doc:"whether there are more rows"`
 	List     []route.Any    `json:"list,omitempty" doc:"selected values of each entity, if the query selects properties"`
 	Plan     query.Plan     `json:"plan,omitzero"`
 	Metadata queryAnalysis  `json:"metadata,omitzero"`
@@ -78,11 +78,19 @@ type queryAnalysis struct {
 	QueryWarnings []warning `json:"queryWarnings"`
 }
 
+// BulkResponse describes the response to a write by query.
+type BulkResponse struct {
+	route.Entities
+	Errors        []route.ItemError `json:"errors,omitempty" doc:"selected entities that were skipped"`
+	More          bool              `json:"more,omitempty" doc:"whether more entities may match"`
+	IgnoredParams []string          `json:"ignoredParams,omitempty" doc:"unknown query parameters"`
+}
+
 // CreatedResponse describes the response to a request that can create entities.
 type CreatedResponse struct {
 	route.Entities
-	Errors             []Skipped `json:"errors,omitempty" doc:"rejected elements of an array"`
-	ActivationRequired bool      `json:"activationRequired,omitempty" doc:"whether a new user must be activated to sign in"`
+	Errors             []route.ItemError `json:"errors,omitempty" doc:"rejected elements of an array"`
+	ActivationRequired bool              `json:"activationRequired,omitempty" doc:"whether a new user must be activated to sign in"`
 }
 
 // IndexesResponse describes the result of [Call.WriteIndexNames].

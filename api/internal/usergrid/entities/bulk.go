@@ -1,6 +1,8 @@
 package entities
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -71,19 +73,14 @@ func updateMany(c *Call, p *Params) (*wire.Response, error) {
 	case unique != "" && len(page.Rows) > 1:
 		return nil, fault.New(fault.IllegalArgument, "cannot set unique property %q on the %d entities that match the query", unique, len(page.Rows)).WithProperty(unique)
 	}
-	cursor := page.Cursor // Copy the cursor so that the page's rows can be freed during the write.
 	changed, err := c.UpdateSelected(page.Rows, patch)
-	if fault.Is(err, fault.ServiceResourceNotFound) && (cursor != "" || queryReq.Cursor != "") {
+	if fault.Is(err, fault.ServiceResourceNotFound) && (c.bulk.cursor != "" || queryReq.Cursor != "") {
 		err = nil // Other pages may have matches.
 	}
 	if err != nil {
 		return nil, err
 	}
-	resp, err := c.Respond(changed)
-	if err != nil {
-		return nil, err
-	}
-	return resp.Cursor(cursor), nil
+	return c.Respond(changed)
 }
 
 // UpdateSelected applies a patch to the selected entities of the call's collection that still match
@@ -123,19 +120,11 @@ func deleteMany(c *Call, p *Params) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	selected, cursor := len(page.Rows), page.Cursor
 	deleted, err := deleteSelected(c, page.Rows)
 	if err != nil {
 		return nil, err
 	}
-	if len(deleted) < selected {
-		c.selected.cursor = cursor // Repeating the request would select the skipped entities again.
-	}
-	resp, err := c.Respond(deleted)
-	if err == nil && cursor != "" {
-		resp.Field("more", true)
-	}
-	return resp, err
+	return c.Respond(deleted)
 }
 
 func deleteSelected(c *Call, rows []query.Row) ([]entity.Entity, error) {
@@ -153,23 +142,40 @@ func deleteSelected(c *Call, rows []query.Row) ([]entity.Entity, error) {
 
 // deleteEach deletes each entity with a separate command.
 func deleteEach(c *Call, hook Deleter, ids []entity.ID) ([]entity.Entity, error) {
-	var all []entity.Entity
-	for i, id := range ids {
-		step := Nth(i)
-		deleted, err := hook.Delete(c, command.Target{ID: id}, step)
-		for fault.Is(err, fault.PreconditionFailed) {
-			if step.Attempt++; step.Attempt == maxConflicts {
-				return nil, errContended()
+	return c.WriteEach(ids, func(i int, step Step) ([]entity.Entity, error) {
+		for ; step.Attempt < maxConflicts; step.Attempt++ {
+			deleted, err := hook.Delete(c, command.Target{ID: ids[i]}, step)
+			if !fault.Is(err, fault.PreconditionFailed) {
+				return deleted, err
 			}
-			deleted, err = hook.Delete(c, command.Target{ID: id}, step)
 		}
-		if fault.Is(err, fault.ServiceResourceNotFound) || fault.Is(err, fault.Unauthorized) || fault.Is(err, fault.EntityReferenced) {
-			continue // The entity no longer matches, or a rule or a reference prevents the deletion.
+		return nil, errContended()
+	}, fault.Unauthorized, fault.EntityReferenced)
+}
+
+// WriteEach calls write with the index of each selected entity, and returns the written entities.
+// It skips an entity that is not found or is rejected with one of the given codes, and stops at any
+// other error. If write fails after it has changed its entity, it must also return the entity.
+func (c *Call) WriteEach(ids []entity.ID, write func(i int, step Step) ([]entity.Entity, error), skips ...fault.Code) (all []entity.Entity, _ error) {
+	for i, id := range ids {
+		written, err := write(i, Nth(i))
+		missing := fault.Is(err, fault.ServiceResourceNotFound)
+		if missing { // An earlier attempt of the request may have deleted the entity.
+			done, err := c.StepCompleted(Nth(i))
+			if err != nil {
+				return nil, err
+			}
+			if done {
+				written = []entity.Entity{{ID: id}}
+				written[0].Truncate()
+			}
 		}
-		if err != nil {
+		c.RecordChanged(written...)
+		c.bulk.reject(id, err)
+		if err != nil && !missing && !slices.Contains(skips, fault.CodeOf(err)) {
 			return nil, err
 		}
-		all = append(all, deleted...)
+		all = append(all, written...)
 	}
 	return all, nil
 }
@@ -207,7 +213,14 @@ func (c *Call) ProposeInSteps(ids []entity.ID, op func([]entity.ID) command.Op) 
 			break // The remaining entities were removed concurrently.
 		}
 		if err != nil {
+			c.bulk.reject(ids[0], err) // A command stops before any later entity that would fail.
 			return nil, err
+		}
+		c.RecordChanged(out.Entities...)
+		for _, e := range out.Errors {
+			if e.Index < len(ids) {
+				c.bulk.reject(ids[e.Index], faultOf(e))
+			}
 		}
 		if out.Handled < 1 {
 			return nil, fault.New(fault.Uncaught, "bulk command made no progress on %d entities", len(ids))

@@ -82,6 +82,7 @@ type requestState struct {
 	afterSuccess []func() error // functions that run after the request succeeds
 	extraOps     []command.Op   // additional commands to apply atomically with the request's main command
 	selected     selected       // entities selected by a bulk write
+	bulk         bulkResult
 	// undo holds the cleanup functions of [CreationEffects] and [Call.AddCommands]. They run if the
 	// next proposed command is rejected.
 	undo []func()

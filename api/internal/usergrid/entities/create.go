@@ -111,43 +111,23 @@ func createCommand(c *Call, text []byte) (*command.CreateEntities, error) {
 	return &command.CreateEntities{Rules: c.Type.Rules(), Items: []command.NewEntity{item}}, nil
 }
 
-// Skipped describes an array element that could not be created.
-type Skipped struct {
-	Index       int    `json:"index"`
-	Error       string `json:"error"`
-	Description string `json:"error_description"`
-	Reason      string `json:"reason,omitempty" doc:"code of a hook's rejection"`
-	Property    string `json:"property,omitempty" doc:"dotted path of the duplicate or invalid property"`
-}
-
 // createMany creates an entity for each element of a JSON array. Elements that fail are skipped and
 // reported in the response.
 func createMany(c *Call, text []byte) (*wire.Response, error) {
-	b, err := c.NewArray(text)
+	op, err := c.NewArray(text)
 	if err != nil {
 		return nil, err
 	}
-	out, err := createItems(c, &b.Create)
+	created, err := createItems(c, op)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := c.Respond(out.Entities)
-	if err == nil {
-		b.Report(&out, resp)
-	}
-	return resp, err
-}
-
-// Array contains the entities to create from a JSON array, and the errors of its invalid elements.
-type Array struct {
-	Create  command.CreateEntities
-	errs    []*Skipped // error for each array element, or nil
-	indexes []int      // array index of each item in Create
+	return c.Respond(created)
 }
 
 // NewArray parses a JSON array of new entities, skips the invalid elements, and reserves memory for
 // the response.
-func (c *Call) NewArray(text []byte) (b *Array, err error) {
+func (c *Call) NewArray(text []byte) (op *command.CreateEntities, err error) {
 	elements, err := c.Elements(text)
 	if err != nil {
 		return nil, err
@@ -158,37 +138,32 @@ func (c *Call) NewArray(text []byte) (b *Array, err error) {
 		return newArray(c, elements, len(text))
 	}
 	err = c.Req.Compute(len(text), func() (err error) {
-		b, err = newArray(c, elements, len(text))
+		op, err = newArray(c, elements, len(text))
 		return err
 	})
-	return b, err
+	return op, err
 }
 
-func newArray(c *Call, elements [][]byte, size int) (*Array, error) {
-	b := &Array{
-		Create: command.CreateEntities{Rules: c.Type.Rules(), Partial: true}, errs: make([]*Skipped, len(elements)), indexes: make([]int, 0, len(elements)),
-	}
+func newArray(c *Call, elements [][]byte, size int) (*command.CreateEntities, error) {
+	op := &command.CreateEntities{Rules: c.Type.Rules(), Partial: true}
 	grown := 0
 	for i, element := range elements {
 		if err := c.Req.Context().Err(); err != nil {
 			return nil, fault.Wrap(err, fault.Overloaded, "array was not processed in time; retry later")
 		}
 		item, err := c.NewItem(element)
-		f := fault.ClientError(err)
-		switch {
-		case f != nil:
-			b.errs[i] = &Skipped{i, string(f.Code), f.Message, f.Reason, f.Property}
-		case err != nil:
-			return nil, err
-		default:
+		if err != nil {
+			err = c.RejectElement(i, err)
+		} else {
+			op.Items = append(op.Items, item)
 			grown += max(0, len(item.JSON)-len(element))
-			if err := CheckGrowth(grown); err != nil {
-				return nil, err
-			}
-			b.Create.Items, b.indexes = append(b.Create.Items, item), append(b.indexes, i)
+			err = CheckGrowth(grown)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
-	return b, c.reserveCreated(len(elements), size+grown)
+	return op, c.reserveCreated(len(elements), size+grown)
 }
 
 // reserveCreated reserves memory for a response with n new entities of the given total size.
@@ -197,7 +172,8 @@ func (c *Call) reserveCreated(n, size int) error {
 }
 
 // Elements splits a JSON array of new entities into its objects, and reserves memory for a response
-// that contains those entities.
+// that contains those entities. The caller must pass each element to [Call.RejectElement], or
+// propose it in the order of the array.
 func (c *Call) Elements(text []byte) (elements [][]byte, err error) {
 	err = c.Req.Compute(len(text), func() (err error) {
 		elements, err = splitArray(text)
@@ -206,6 +182,7 @@ func (c *Call) Elements(text []byte) (elements [][]byte, err error) {
 	if err != nil {
 		return nil, err
 	}
+	c.bulk.isArray, c.bulk.items = true, make([]bulkItem, len(elements))
 	return elements, c.reserveCreated(len(elements), len(text))
 }
 
@@ -220,25 +197,6 @@ func splitArray(text []byte) (elements [][]byte, err error) {
 		elements = append(elements, value)
 	}
 	return elements, nil
-}
-
-// Report adds the errors of the skipped elements to a response.
-func (b *Array) Report(out *command.Outcome, resp *wire.Response) {
-	for _, e := range out.Errors {
-		if e.Index >= 0 && e.Index < len(b.indexes) {
-			i := b.indexes[e.Index]
-			b.errs[i] = &Skipped{i, string(e.Code), e.Message, e.Reason, e.Property}
-		}
-	}
-	var skipped []*Skipped
-	for _, s := range b.errs {
-		if s != nil {
-			skipped = append(skipped, s)
-		}
-	}
-	if len(skipped) > 0 {
-		resp.Field("errors", skipped)
-	}
 }
 
 // NewItem parses a JSON object and returns the entity to create, with a new UUID. It reserves
@@ -277,7 +235,7 @@ func CheckGrowth(added int) error {
 // createInChunks proposes the items of an array in as few commands as the state machine's
 // per-command limits allow. Each command is applied only once, even if the client retries the
 // request.
-func createInChunks(c *Call, op *command.CreateEntities) (all command.Outcome, err error) {
+func createInChunks(c *Call, op *command.CreateEntities) (all []entity.Entity, err error) {
 	part := *op
 	for at := 0; at == 0 || at < len(op.Items); at += len(part.Items) {
 		n, size, members := 0, 0, 0
@@ -299,20 +257,16 @@ func createInChunks(c *Call, op *command.CreateEntities) (all command.Outcome, e
 			out, err = c.ProposeStep(part, Nth(at))
 		}
 		if err != nil || n == len(op.Items) {
-			return out, err
+			return out.Entities, err
 		}
-		all.Entities = append(all.Entities, out.Entities...)
-		for _, e := range out.Errors {
-			e.Index += at
-			all.Errors = append(all.Errors, e)
-		}
+		all = append(all, out.Entities...)
 	}
 	return all, nil
 }
 
 // createItems proposes the items of an array. If [CreationEffects] requires it, each item is
 // proposed separately, together with its additional commands.
-func createItems(c *Call, op *command.CreateEntities) (all command.Outcome, err error) {
+func createItems(c *Call, op *command.CreateEntities) (all []entity.Entity, err error) {
 	separately := false
 	if hook, ok := c.Kind.Hooks.(CreationEffects); ok && len(op.Items) > 0 {
 		if separately, err = hook.CreatesSeparately(c); err != nil {
@@ -346,11 +300,11 @@ func createItems(c *Call, op *command.CreateEntities) (all command.Outcome, err 
 		// Report the error for this item only, except that a reused idempotency key fails the whole
 		// request.
 		case f != nil && f.Code != fault.KeyReused:
-			all.Errors = append(all.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message, Reason: f.Reason, Property: f.Property})
+			c.bulk.recordElements(nil, []command.ItemError{{Code: f.Code, Message: f.Message, Reason: f.Reason, Property: f.Property}})
 		case err != nil:
 			return all, err
 		default:
-			all.Entities = append(all.Entities, out.Entities...)
+			all = append(all, out.Entities...)
 		}
 	}
 	return all, nil

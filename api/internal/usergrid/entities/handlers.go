@@ -113,10 +113,11 @@ func (h *Handlers) Handle(req *wire.Request) (*wire.Response, error) {
 			err = step()
 		}
 	}
-	if err == nil && c.selected.cursor != "" {
-		resp.Cursor(c.selected.cursor)
+	if err != nil {
+		return resp, c.bulk.attachTo(err)
 	}
-	return resp, err
+	reportBulk(c, resp)
+	return resp, nil
 }
 
 // serve validates and authorizes a request whose path starts with a collection, and passes the

@@ -151,7 +151,7 @@ func (c *Call) RejectIgnoredParams(own []Param) error {
 
 // rejectSplitQuery returns an IllegalArgument error if a write would run on only a part of its
 // condition, because an unencoded "&" has divided the condition into several parameters, or because
-// the request has a second query.
+// the request has a second query. It records other unknown parameters for the response.
 func (c *Call) rejectSplitQuery(p *Params) error {
 	if !p.Selects() {
 		return nil
@@ -162,8 +162,14 @@ func (c *Call) rejectSplitQuery(p *Params) error {
 			return fault.New(fault.IllegalArgument, `query string of a write must not contain "&&"; %s`, remedy)
 		}
 		for _, name := range c.Req.QueryNames() {
-			if p.HasQuery() && !p.Neutral(name) && !slices.Contains(selectionParams, name) && resemblesCondition(name, c.Req.Query(name)) {
+			if !p.HasQuery() || p.Neutral(name) || slices.Contains(selectionParams, name) {
+				continue
+			}
+			if resemblesCondition(name, c.Req.Query(name)) {
 				return fault.New(fault.IllegalArgument, "unknown parameter %.100q appears to be a part of the query; %s", name, remedy)
+			}
+			if c.Req.Method() != "POST" && !slices.Contains(c.bulk.ignored, name) {
+				c.bulk.ignored = append(c.bulk.ignored, name)
 			}
 		}
 	}

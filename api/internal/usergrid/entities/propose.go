@@ -44,11 +44,9 @@ func Nth(i int) Step { return Step{Item: i + 1} }
 // the data, repeating the query could select different entities. The first command therefore stores
 // the result, so that every retry applies to the same entities in the same order.
 type selected struct {
-	next    []byte // encoded command.Selection to attach to the first command
-	resumed bool   // whether the selection was recorded by an earlier attempt
-	// cursor is the position from which the client can continue if the query stopped early for lack
-	// of memory, or if a DELETE skipped entities.
-	cursor string
+	next         []byte // encoded command.Selection to attach to the first command
+	resumed      bool   // whether the selection was recorded by an earlier attempt
+	stoppedEarly bool   // whether the query selected fewer entities than its limit, as for lack of memory
 	// condition is the query's condition, which each entity must still satisfy when it is written.
 	// It is nil if the query selects entities regardless of their properties.
 	condition ql.Node
@@ -60,8 +58,12 @@ type selected struct {
 func selectOnce(c *Call, queryReq *query.Request, run func() (*query.Page, error)) (page *query.Page, err error) {
 	c.selected.condition = queryReq.Query.Where
 	defer func() {
-		if err == nil && len(page.Rows) < queryReq.Limit {
-			c.selected.cursor = page.Cursor
+		if err != nil {
+			return
+		}
+		c.bulk.cursor, c.selected.stoppedEarly = page.Cursor, len(page.Rows) < queryReq.Limit
+		for i := 0; i < len(page.Rows) && !c.IsResumed(); i++ {
+			c.bulk.items = append(c.bulk.items, bulkItem{id: page.Rows[i].Entity.ID})
 		}
 	}()
 	idem, ok, err := c.Req.IdempotencyKey(Step{}.number())
@@ -109,6 +111,14 @@ func reloadSelection(c *Call, all *command.Selection) (*query.Page, error) {
 				return err
 			}
 			page.Rows[i] = query.Row{Collection: s.Collection, Entity: e, Distance: query.NoDistance}
+			readable := !found
+			if found {
+				readable, err = c.Viewer().Admit(v, c.Req.App.Number, new(page.Rows[i]))
+				if err != nil {
+					return err
+				}
+			}
+			c.bulk.items = append(c.bulk.items, bulkItem{id: s.ID, hidden: !readable})
 		}
 		return nil
 	})
@@ -171,6 +181,9 @@ func (c *Call) ProposeStep(op command.Op, step Step) (command.Outcome, error) {
 		return command.Outcome{}, err
 	}
 	out, err := c.ProposeIn(c.Req.App.Number, caller(c), op, step)
+	if c.bulk.isArray {
+		c.bulk.recordElements(out.Entities, out.Errors)
+	}
 	switch {
 	case out.Fault != nil:
 		err = redactError(c, err)

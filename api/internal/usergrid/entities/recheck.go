@@ -1,6 +1,7 @@
 package entities
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
@@ -241,11 +242,11 @@ func (w *conditionalWriter) handleRejection(i int, rejection error) error {
 			w.Denied = rejection
 		}
 	}
-	if failure == nil {
-		w.skip(i)
-	} else if i > 0 {
+	if failure != nil && i > 0 {
 		return nil // Apply the earlier changes before the request fails.
 	}
+	w.c.bulk.reject(ch.Entity.ID, cmp.Or(failure, rejection))
+	w.skip(i)
 	return failure
 }
 
@@ -328,13 +329,16 @@ func (w *conditionalWriter) refresh(v *storage.View) error {
 			ch.Entity, ch.matched = e, true
 			err = w.c.ForType(ch.Type).Recheck(v, e.ID)
 		}
+		reason := NotFound()
 		if err == nil && keep && w.Denied != nil {
 			keep, err = w.ruleAllows(v, ch, rules)
+			reason = w.Denied
 		}
 		switch {
 		case err == nil && keep:
 			n, bytes = n+1, bytes+len(ch.Entity.JSON)+len(ch.Patch)
 		case err == nil, fault.Is(err, fault.ServiceResourceNotFound):
+			w.c.bulk.reject(ch.Entity.ID, reason)
 			w.skip(n)
 		default:
 			return err
@@ -353,6 +357,7 @@ func (w *conditionalWriter) collect(out *command.Outcome, replayed bool) error {
 			written = append(written, entity.Entity{ID: step.ID, Rev: step.ETag.Rev, Modified: step.ETag.Modified})
 		}
 	}
+	w.c.RecordChanged(written...)
 	return w.c.ReadLatest(func(v *storage.View) (err error) {
 		for _, e := range written {
 			i := slices.IndexFunc(w.pending, func(ch Change) bool { return ch.Entity.ID == e.ID })
@@ -380,6 +385,9 @@ func (w *conditionalWriter) collect(out *command.Outcome, replayed bool) error {
 				w.wasted += max(0, len(ch.Patch)-len(e.JSON))
 			}
 			w.Entities, w.Collections = append(w.Entities, e), append(w.Collections, ch.Type.Collection)
+			for k := range i { // An earlier attempt has skipped these.
+				w.c.bulk.reject(w.pending[k].Entity.ID, errNoLongerMatches)
+			}
 			clear(w.pending[:i+1]) // Free the selected versions.
 			w.pending, w.conflicts = w.pending[i+1:], 0
 		}

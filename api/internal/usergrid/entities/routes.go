@@ -60,12 +60,12 @@ func entityOperations() []route.Route {
 	}, {
 		Pattern: "PUT " + CollectionPath,
 		Doc:     "Merges the body into each entity that matches the query when it is written, up to 1000 entities. Also requires the get permission.",
-		Params:  QueryParams{}, Request: route.Object{}, Response: PageResponse{}, Example: `{"price": 3}`,
+		Params:  QueryParams{}, Request: route.Object{}, Response: BulkResponse{}, Example: `{"price": 3}`,
 	}, {
 		Pattern: "DELETE " + CollectionPath,
 		Doc: "Deletes one page of the entities that match the query. If `more` is true, repeat it with the last `cursor`, if any. Also " +
 			"requires the get permission.",
-		Params: QueryParams{}, Response: PageResponse{},
+		Params: QueryParams{}, Response: BulkResponse{},
 	}, {
 		Pattern: "GET " + EntityPath,
 		Doc: "Returns an entity by UUID or name. `me` refers to the authenticated user. Send a header such as `Accept: image/*` to " +

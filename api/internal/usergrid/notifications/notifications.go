@@ -165,16 +165,15 @@ func (c *call) changeNotifications(p *entities.Params) (*wire.Response, error) {
 	if len(ids) == 0 {
 		return nil, entities.NotFound()
 	}
-	var changed []entity.Entity
-	for i, id := range ids {
-		e, err := c.applyUpdateOnce(id, text, entities.Nth(i))
-		if fault.Is(err, fault.ServiceResourceNotFound) {
-			continue // The notification was deleted or no longer matches.
-		}
+	changed, err := c.WriteEach(ids, func(i int, step entities.Step) ([]entity.Entity, error) {
+		e, err := c.applyUpdateOnce(ids[i], text, step)
 		if err != nil {
 			return nil, err
 		}
-		changed = append(changed, e)
+		return []entity.Entity{e}, nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	if len(changed) == 0 {
 		return nil, entities.NotFound()
@@ -247,16 +246,16 @@ func (c *call) deleteNotification(t command.Target) (*wire.Response, error) {
 	if t.ID.IsZero() {
 		return nil, entities.NotFound()
 	}
-	e, err := c.deleteByID(t.ID, entities.Step{})
+	deleted, err := c.deleteByID(t.ID, entities.Step{})
 	if err != nil {
 		return nil, err
 	}
-	return c.Respond([]entity.Entity{e})
+	return c.Respond(deleted)
 }
 
 // deleteByID deletes a notification and returns it. It fails if the notification is being sent. The
 // notification's task later removes the remaining receipts and pending deliveries.
-func (c *call) deleteByID(id entity.ID, step entities.Step) (entity.Entity, error) {
+func (c *call) deleteByID(id entity.ID, step entities.Step) ([]entity.Entity, error) {
 	for attempt := range maxUpdateAttempts {
 		var e entity.Entity
 		var cleanup []command.Op
@@ -275,7 +274,7 @@ func (c *call) deleteByID(id entity.ID, step entities.Step) (entity.Entity, erro
 			return err
 		})
 		if err != nil {
-			return e, err
+			return nil, err
 		}
 		step.Attempt = attempt
 		out, err := c.ProposeStep(command.Together{
@@ -288,12 +287,12 @@ func (c *call) deleteByID(id entity.ID, step entities.Step) (entity.Entity, erro
 		if len(out.Entities) > 0 && out.Entities[0].Truncated {
 			e.Truncate() // The response has no memory for the notification.
 		}
-		if err == nil {
-			err = c.dropReceipts(id, step)
+		if err != nil {
+			return nil, err
 		}
-		return e, err
+		return []entity.Entity{e}, c.dropReceipts(id, step)
 	}
-	return entity.Entity{}, fault.New(fault.Conflict, "notification is being modified concurrently; retry later")
+	return nil, fault.New(fault.Conflict, "notification is being modified concurrently; retry later")
 }
 
 // dropReceipts deletes the first page of receipts of a deleted notification. The notification's
@@ -321,16 +320,9 @@ func (c *call) deleteNotifications(p *entities.Params) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	var removed []entity.Entity
-	for i, id := range ids {
-		e, err := c.deleteByID(id, entities.Nth(i))
-		if fault.Is(err, fault.ServiceResourceNotFound) {
-			continue // The notification was deleted or no longer matches.
-		}
-		if err != nil {
-			return nil, err
-		}
-		removed = append(removed, e)
+	removed, err := c.WriteEach(ids, func(i int, step entities.Step) ([]entity.Entity, error) { return c.deleteByID(ids[i], step) })
+	if err != nil {
+		return nil, err
 	}
 	return c.Respond(removed)
 }

@@ -24,7 +24,6 @@ const (
 	lateToleranceMillis  = 500             // A delivery time at most this far in the past is treated as now.
 	earlyToleranceMillis = 250             // A delivery time less than this far in the future is treated as now.
 	createBatchSize      = 50              // number of notifications per command, if an array needs several
-	maxAtomicBytes       = 1 << 20         // maximum stored size of an array that one command creates
 	maxPayloads          = 1000            // maximum number of payloads, one per notifier, in a notification
 )
 
@@ -387,11 +386,11 @@ func (c *call) pushTask(id entity.ID, due int64) command.PutTask {
 // store creates the notifications together with their tasks, and returns a response that lists
 // them.
 func (c *call) store(items []newNotification, path string) (*wire.Response, error) {
-	batchSize, bytes, members := createBatchSize, 0, 0
+	batchSize, size := createBatchSize, 0
 	for i := range items {
-		bytes, members = bytes+len(items[i].item.JSON), members+command.Members(items[i].item.JSON)
+		size += len(items[i].item.JSON)
 	}
-	if bytes <= maxAtomicBytes && members <= command.MaxMembers && c.Protocol() >= 13 {
+	if size <= command.MaxManyBytes && c.Protocol() >= 13 {
 		batchSize = len(items)
 	}
 	var created []entity.Entity
