@@ -122,6 +122,17 @@ test('create reports the rejected elements of an array', async () => {
   assert.deepEqual(await names.create([]), [])
 })
 
+test('the error of a bulk write names its entities', async () => {
+  const seats = app.collection('numberedseats')
+  const [first, second] = await seats.create([{ n: 1 }, { n: 2, X: 1 }])
+  const message = { query: { ql: 'order by n', strict: 'true' }, body: { x: 2 } }
+  await assert.rejects(app.send('PUT', seats.path, message), (error) => {
+    assert.deepEqual(error.entities, [{ uuid: first.uuid }])
+    assert.equal(error.errors[0].uuid, second.uuid)
+    return true
+  })
+})
+
 test('writes reject input that would be dropped', async () => {
   const notes = app.collection('notes')
   const note = await notes.create({ name: 'note', n: 1, empty: '', nested: { empty: '' } })
