@@ -41,6 +41,11 @@ type Document struct {
 	hasMembers bool           // whether the body had any fields, including ignored ones
 	system     []Property     // the "uuid", "created" and "modified" properties, as sent by the client
 	secrets    []Property     // user credentials, as sent by the client
+
+	// Ignored lists the members of a strict body that the write does not store as they were sent. The
+	// names of system properties are lowercase.
+	Ignored []Property
+	strict  bool
 }
 
 // Normalize converts a JSON object to a document of type t. The input must have passed
@@ -56,7 +61,8 @@ func Normalize(t *schema.Type, text []byte, p Purpose, now int64) (*Document, er
 // NormalizeStrict is like [Normalize], but keeps locations unchanged. It returns an IllegalArgument
 // error if an object at any depth has two names that are equal when case is ignored. Otherwise, a
 // caller's arguments could override a property that a function sets, as in
-// { ...args, admin: false }. It also rejects other spellings of the system properties.
+// { ...args, admin: false }. It also rejects other spellings of the system properties, and
+// credentials that no write uses. It replaces a timestamp only if the type declares it.
 func NormalizeStrict(t *schema.Type, text []byte, p Purpose, now int64) (*Document, error) {
 	return normalize(t, text, p, now, true)
 }
@@ -69,7 +75,7 @@ func normalize(t *schema.Type, text []byte, p Purpose, now int64, strict bool) (
 		}
 		text = compact.Bytes()
 	}
-	d := &Document{}
+	d := &Document{strict: strict}
 	if len(text) > presizeFrom {
 		d.presize(text)
 	}
@@ -78,6 +84,10 @@ func normalize(t *schema.Type, text []byte, p Purpose, now int64, strict bool) (
 		d.hasMembers = true
 		if err := d.checkName(t, name, m.Value, strict); err != nil {
 			return nil, err
+		}
+		dropped := schema.Dropped(name) || p == ForUpdate && schema.DroppedOnUpdate(name)
+		if dropped {
+			d.Ignore(name, m.Value)
 		}
 		switch {
 		case casefold.Equal(name, "created"), casefold.Equal(name, "modified"):
@@ -88,10 +98,10 @@ func normalize(t *schema.Type, text []byte, p Purpose, now int64, strict bool) (
 		case casefold.Equal(name, "uuid"):
 			d.system = replace(d.system, "uuid", m.Value)
 			continue
-		case schema.Dropped(name), p == ForUpdate && schema.DroppedOnUpdate(name):
+		case dropped:
 			continue
 		case t.Secret(name):
-			if c := m.Value[0]; c == '"' || c == '-' || c >= '0' && c <= '9' {
+			if isStringOrNumber(m.Value) {
 				d.secrets = replace(d.secrets, casefold.String(name), m.Value)
 			}
 			continue
@@ -117,8 +127,20 @@ func (d *Document) checkName(t *schema.Type, name string, value []byte, strict b
 		return fault.New(fault.IllegalArgument, "property %.100q is set by the server and cannot be written; use another name", name).WithProperty(name)
 	case d.find(name) >= 0, t.Secret(name) && slices.ContainsFunc(d.secrets, func(s Property) bool { return casefold.Equal(s.Key, name) }):
 		return DuplicateNameError(name)
+	case slices.ContainsFunc(d.Ignored, func(p Property) bool { return casefold.Equal(p.Key, name) }):
+		return DuplicateNameError(name)
+	case !t.Secret(name) || jsontext.IsEmpty(value):
+	case !casefold.Equal(name, "password") && !casefold.Equal(name, "pin"):
+		return fault.New(fault.IllegalArgument, "property %q cannot be written; to change a password, use PUT /users/{user}/password", name).WithProperty(name)
+	case !isStringOrNumber(value):
+		return fault.New(fault.IllegalArgument, "property %q must be a string", name).WithProperty(name)
 	}
 	return nil
+}
+
+func isStringOrNumber(value []byte) bool {
+	c := value[0]
+	return c == '"' || c == '-' || c >= '0' && c <= '9'
 }
 
 // ErrDuplicateName is the cause of the errors that [DuplicateNameError] returns.
@@ -181,7 +203,7 @@ func topValue(t *schema.Type, name string, sent []byte, now int64, strict bool) 
 			return append(id.AppendText([]byte{'"'}), '"'), nil
 		}
 	default:
-		if casefold.Equal(name, "timestamp") {
+		if casefold.Equal(name, "timestamp") && (!strict || t.Class(name) == schema.Integer) {
 			if f, err := strconv.ParseFloat(string(value), 64); err == nil && f <= 0 {
 				return strconv.AppendInt(nil, now, 10), nil
 			}
@@ -280,8 +302,21 @@ func (d *Document) SetAs(key string, value []byte) {
 	d.Properties[i].Key, d.Properties[i].quote = key, jsontext.AppendString(nil, key)
 }
 
-// Remove removes a property, as if the body had not contained it.
+// Ignore adds a member of the body to [Document.Ignored], unless value is nil.
+func (d *Document) Ignore(key string, value []byte) {
+	if d.strict && value != nil {
+		d.Ignored = append(d.Ignored, Property{Key: key, Value: value, Empty: jsontext.IsEmpty(value)})
+	}
+}
+
+// Remove removes a property that the write does not honor; see [Document.Ignored].
 func (d *Document) Remove(key string) {
+	d.Ignore(key, d.Value(key))
+	d.Consume(key)
+}
+
+// Consume removes a property that the write honors in another way than by storing it.
+func (d *Document) Consume(key string) {
 	if i := d.find(key); i >= 0 {
 		d.Properties[i].Value = nil
 	}

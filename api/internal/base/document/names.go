@@ -62,6 +62,6 @@ func (d *Document) checkPath(t *schema.Type) error {
 // entity.
 func (d *Document) DropSealed(t *schema.Type) {
 	for _, name := range t.Sealed {
-		d.Remove(name)
+		d.Consume(name)
 	}
 }

@@ -50,7 +50,14 @@ func parseTeam(c *entities.Call, text []byte, id entity.ID, purpose document.Pur
 	if err != nil {
 		return nil, err
 	}
-	doc.Remove("path")
+	doc.Consume("path")
+	target := &command.Target{ID: id}
+	if purpose == document.ForCreate {
+		target = nil
+	}
+	if err := c.CheckIgnored(doc, target); err != nil {
+		return nil, err
+	}
 	if _, sent := jsontext.Find(text, "name"); sent || purpose == document.ForCreate {
 		name, _ := doc.Text("name")
 		if strings.TrimSpace(name) == "" || utf8.RuneCountInString(name) > maxName || strings.ContainsFunc(name, unicode.IsControl) {

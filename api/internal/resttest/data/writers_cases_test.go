@@ -132,7 +132,9 @@ func TestStrictWriteHonorsOrRejectsEachParameter(t *testing.T) {
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		body := map[string]string{"/_batch?ql=n=0": `{"operations":[{"method":"DELETE","path":"/items/a"}]}`, "/roles/guest/permissions?ql=n=0": `{"permission":"get:/a"}`}[path]
-		body = cmp.Or(body, `{"fields":"all"}`)
+		if method != "DELETE" {
+			body = cmp.Or(body, `{"fields":"all"}`)
+		}
 		if a := r.Fails(method, path+"&strict=true", body, 400, "illegal_argument"); !strings.Contains(a.Body, "parameter") {
 			t.Errorf("%s: %s", request, a.Body)
 		}

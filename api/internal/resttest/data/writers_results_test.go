@@ -83,11 +83,17 @@ func TestClearDeletesAChainOrFails(t *testing.T) {
 	}
 }
 
+func newShopWithTeams(t *testing.T) *resttest.Shop {
+	s := resttest.ShopIn(apitest.NewWorld(t))
+	s.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/config?allowDestructive=true", Token: s.AdminToken, Body: `{"version":1,"access":"owner","teams":{}}`})
+	return s
+}
+
 func TestTeamLosesItsRolesAtTheTaskLimit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("schedules as many notifications as an application can have tasks")
 	}
-	s := resttest.ShopIn(apitest.NewWorld(t))
+	s := newShopWithTeams(t)
 	team := s.AsAdmin("POST", "/_teams", `{"name":"t"}`).Str("entities", 0, "uuid")
 	role := s.AsAdmin("POST", "/groups/"+team+"/roles", `{"name":"editor"}`).Str("entities", 0, "uuid")
 	s.AsAdmin("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
@@ -108,4 +114,66 @@ func TestTeamLosesItsRolesAtTheTaskLimit(t *testing.T) {
 	waittest.Until(t, "the role is deleted", func() bool {
 		return s.Request(resttest.ShopRequest(s.AdminToken, "GET", "/roles/"+role, nil)).Status == 404
 	})
+}
+
+func TestStrictWriteHonorsOrRejectsEachProperty(t *testing.T) {
+	s := newShopWithTeams(t)
+	s.AsAdmin("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
+	rejects := func(call apitest.Call, member string) {
+		t.Helper()
+		if a := s.Request(call); a.Status != 400 || !strings.Contains(a.Str("error_description"), strings.Split(member, `"`)[1]) {
+			t.Errorf("%s %s with %s: %s", call.Method, call.Path, member, a.Text)
+		}
+	}
+	strict := func(method, path, members string) apitest.Call {
+		return resttest.ShopRequest(s.AdminToken, method, path+"?strict=true", "{"+members+"}")
+	}
+	const system = `"type":"t" "uuid":"10000000-0000-4000-8000-000000000001" "created":5 "modified":5 "metadata":{"a":1} "file-metadata":{"a":1} `
+	for _, tt := range []struct{ collection, valid, never, onlyNew string }{
+		{"/items", `"name":"a","connection":1`, "", `"connection":2 "membership":1`},
+		{"/users", `"username":"u"`, `"oldpassword":"a" "newpassword":"b" "credentials":{} "password":[1] "proven":"yes"`, `"password":"another"`},
+		{"/groups", `"path":"g"`, "", ""},
+		{"/_teams", `"name":"t"`, "", ""},
+		{"/roles", `"name":"R"`, `"group":"g" "rolename":"other"`, `"name":"other" "title":null`},
+		{"/devices", `"name":"d"`, "", ""},
+		{"/assets", `"path":"/a","owner":"10000000-0000-4000-8000-000000000001"`, "", ""},
+		{"/activities", `"verb":"post","actor":{"displayName":"A"},"content":"a"`, "", `"content":"b" "verb":null`},
+		{"/events", `"timestamp":0,"message":"a"`, "", `"message":"b"`},
+		{"/notifiers", `"name":"n","provider":"noop"`, `"projectId":"p"`, ""},
+		{"/notifications", `"payloads":{"fake":"x"},"deliver":4000000000000`, `"state":"FINISHED" "priority":"urgent"`, `"debug":true,"restart":true`},
+	} {
+		for member := range strings.FieldsSeq(system + tt.never) {
+			rejects(strict("POST", tt.collection, tt.valid+","+member), member)
+		}
+		path := tt.collection + "/" + s.OK(strict("POST", tt.collection, tt.valid)).Str("entities", 0, "uuid")
+		for member := range strings.FieldsSeq(system + tt.never + " " + tt.onlyNew) {
+			rejects(strict("PUT", path, member), member)
+		}
+		fetched := s.AsAdmin("GET", path, nil).Get("entities", 0)
+		for range 2 { // The second write has an outdated copy.
+			s.AsAdmin("PUT", path+"?strict=true", fetched)
+		}
+	}
+	for _, call := range []apitest.Call{
+		formWithFile(strict("PUT", "/items/a", `"type":"t"`), "image/png"),
+		strict("POST", "/_batch", `"operations":[{"method":"PUT","path":"/items/a","body":{"type":"t"}}]`),
+		strict("PUT", "/items;ql=name='a'", `"type":"t"`), strict("PUT", "/items/new", `"type":"t"`), strict("POST", "/items/a/has/items", `"type":"t"`),
+		strict("POST", "/items/a", `"type":"t"`), strict("DELETE", "/items/a", `"type":"t"`), strict("POST", "/items/a/has/devices/d", `"type":"t"`),
+	} {
+		rejects(call, `"type"`)
+	}
+	rejects(strict("PUT", "/items/new", `"name":"other"`), `"name"`)
+	rejects(strict("POST", "/users", `"username":"v","activated":false`), `"activated"`)
+	if a := s.OK(strict("PUT", "/items/a", `"timestamp":-1`)); a.Get("entities", 0, "timestamp") != -1.0 {
+		t.Errorf("the timestamp was replaced: %s", a.Text)
+	}
+
+	me := s.OK(resttest.ShopRequest(s.LeeToken, "GET", "/users/me", nil)).Get("entities", 0)
+	s.OK(resttest.ShopRequest(s.LeeToken, "PUT", "/users/me?strict=true", me))
+	rejects(resttest.ShopRequest(s.LeeToken, "PUT", "/users/me?strict=true", `{"confirmed":true}`), `"confirmed"`)
+	// The correct guess of a value that the caller cannot read is rejected like any other.
+	s.AsAdmin("DELETE", "/roles/default", nil)
+	s.AsAdmin("PUT", "/items/_settings", `{"rules":{"read":"true","update":"true"},"stamp":null,"unique":null,"uniqueName":true}`)
+	s.AsAdmin("POST", "/users/lee/permissions", `{"permission":"put:/items/*"}`)
+	rejects(resttest.ShopRequest(s.LeeToken, "PUT", "/items/a?strict=true", `{"connection":1}`), `"connection"`)
 }

@@ -139,7 +139,7 @@ func selectListed(c *entities.Call, v *storage.View, o *Owner, r *relation, p *e
 // putListed applies the request body as a patch to the given activities.
 func putListed(c *entities.Call, o *Owner, r *relation, rows []query.Row) (*wire.Response, error) {
 	of := c.ForType(r.typ)
-	patch, _, err := of.Patch(nil)
+	patch, _, err := of.Patch(r.target)
 	if err != nil {
 		return nil, err
 	}

@@ -199,15 +199,19 @@ func (c *call) putEvent(t command.Target) (*wire.Response, error) {
 	}
 	validationErr := doc.RequireAll(c.Type)
 	if validationErr == nil {
-		item, err := c.NewEntity(doc, t.ID)
+		item, err := c.NewEntityAt(doc, t.ID, &t)
 		if err != nil {
 			return nil, err
 		}
-		item.ID = t.ID
-		if err := c.SetTimes(&item, doc); err != nil {
-			return nil, err
-		}
 		op.Create = &item
+	}
+	for _, p := range doc.Properties { // An existing event uses only the counters and their dimensions.
+		if !casefold.Contains([]string{countersProperty, "timestamp", "category", "user", "group"}, p.Key) {
+			doc.Ignore(p.Key, p.Value)
+		}
+	}
+	if err := c.CheckIgnored(doc, &t); err != nil {
+		return nil, err
 	}
 	out, err := c.Propose(op)
 	if validationErr != nil && fault.Is(err, fault.ServiceResourceNotFound) {

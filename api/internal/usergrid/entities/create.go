@@ -355,12 +355,12 @@ func authorizeChosenID(c *Call, id entity.ID) error {
 // NewEntity applies [Call.BeforeCreate] or [WriteHooks.BeforeCreate] to a document, checks the
 // name and the required properties, and returns the entity to create.
 func (c *Call) NewEntity(doc *document.Document, id entity.ID) (command.NewEntity, error) {
-	return c.newEntityAt(doc, id, nil)
+	return c.NewEntityAt(doc, id, nil)
 }
 
-// newEntityAt implements [Call.NewEntity]. For an upsert, t is the entity that may already exist.
+// NewEntityAt is like [Call.NewEntity]. For an upsert, t is the entity that may already exist.
 // If t has a UUID, the client chose it, and it must equal id.
-func (c *Call) newEntityAt(doc *document.Document, id entity.ID, t *command.Target) (command.NewEntity, error) {
+func (c *Call) NewEntityAt(doc *document.Document, id entity.ID, t *command.Target) (command.NewEntity, error) {
 	item := command.NewEntity{ID: id}
 	item.Created, _ = id.Time()
 	item.Modified = item.Created
@@ -384,7 +384,10 @@ func (c *Call) newEntityAt(doc *document.Document, id entity.ID, t *command.Targ
 		return item, err
 	}
 	item.JSON, err = doc.JSON(document.ForCreate)
-	return item, err
+	if err != nil {
+		return item, err
+	}
+	return item, c.CheckIgnoredInNew(doc, &item)
 }
 
 // SetTimes sets the creation and modification times of a new entity whose UUID the client chose.
@@ -441,7 +444,7 @@ func (c *Call) NewFromBody(text []byte, chosen entity.ID) (*command.NewEntity, e
 	if !chosen.IsZero() {
 		id, t = chosen, &command.Target{ID: chosen}
 	}
-	item, err := c.newEntityAt(doc, id, t)
+	item, err := c.NewEntityAt(doc, id, t)
 	if err != nil {
 		return nil, err
 	}

@@ -46,6 +46,9 @@ func ServeGet(c *Call, t command.Target) (*wire.Response, error) {
 // ServeTouch handles a POST to a single entity, such as POST /items/milk, by returning the entity
 // unchanged.
 func ServeTouch(c *Call, t command.Target) (*wire.Response, error) {
+	if err := c.RejectStrictBody(); err != nil {
+		return nil, err
+	}
 	if c.Req.Conditional() {
 		out, err := c.Propose(command.UpdateEntity{Rules: c.Type.Rules(), Target: t})
 		if err != nil {

@@ -201,6 +201,11 @@ func checkSelection(c *Call) error {
 // checkStrictWrite calls [Call.CheckStrictSingle] for writes that create entities or name one.
 func checkStrictWrite(c *Call) error {
 	method, form := c.Req.Method(), c.resource.form
+	if method == "DELETE" && (form == FormEntity || form == FormCollection) {
+		if err := c.RejectStrictBody(); err != nil {
+			return err
+		}
+	}
 	if method != "GET" && (form == FormEntity || form == FormCollection && (method == "POST" || !c.Params().Selects())) {
 		return c.CheckStrictSingle()
 	}

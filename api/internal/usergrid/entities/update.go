@@ -90,7 +90,12 @@ func (c *Call) PreparePatch(doc *document.Document, t *command.Target) error {
 			}
 		}
 	}
-	return nil
+	err := c.CheckIgnored(doc, t)
+	if err != nil {
+		runAll(c.undo)
+		c.undo = nil
+	}
+	return err
 }
 
 // Upsert returns the entity to create when the target t of a PUT request does not exist.
@@ -119,7 +124,7 @@ func (c *Call) Upsert(t command.Target, text []byte) (*command.NewEntity, error)
 	if !t.ID.IsZero() {
 		id = t.ID
 	}
-	item, err := c.newEntityAt(doc, id, &t)
+	item, err := c.NewEntityAt(doc, id, &t)
 	if err != nil {
 		return nil, err
 	}
@@ -137,6 +142,7 @@ func (c *Call) SetNameFromPath(doc *document.Document, t command.Target) error {
 	if ok && (strings.EqualFold(strings.TrimSpace(sent), alias.Value) || hooked && namer.KeepsName(sent, alias.Value)) {
 		return nil
 	}
+	doc.Remove(alias.Property)
 	doc.SetString(alias.Property, alias.Value)
 	return nil
 }

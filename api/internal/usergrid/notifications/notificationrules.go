@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -21,6 +22,14 @@ func stateError(state string, what string) error {
 func (c *call) planRevision(v *storage.View, e *entity.Entity, f entity.NotificationProperties, text []byte) (revision, error) {
 	a, err := c.parseInput(text, document.ForUpdate)
 	if err != nil {
+		return revision{}, err
+	}
+	for m := range jsontext.Members(text) {
+		if a.restart && !m.Is("restart") && !schema.Dropped(m.Name()) { // A restart changes nothing else.
+			a.doc.Ignore(m.Name(), m.Value)
+		}
+	}
+	if err := c.CheckIgnored(a.doc, &command.Target{ID: e.ID}); err != nil {
 		return revision{}, err
 	}
 	cancels := false

@@ -72,11 +72,15 @@ func (c *call) putNotifier(t command.Target) (*wire.Response, error) {
 		if err != nil {
 			return nil, err
 		}
+		doc, err := c.notifierDocument(&in, properties)
+		if err != nil {
+			return nil, err
+		}
 		var resp *wire.Response
 		if found {
-			resp, err = c.reviseNotifier(&e, properties, secrets)
+			resp, err = c.reviseNotifier(&e, doc, secrets)
 		} else {
-			resp, err = c.createNotifier(t, properties, secrets)
+			resp, err = c.createNotifier(t, doc, secrets)
 		}
 		if !found || !fault.Is(err, fault.Conflict) {
 			return resp, err
@@ -111,24 +115,25 @@ func (c *call) storedNotifier(t *command.Target, in *NotifierInput) (e entity.En
 }
 
 // notifierDocument returns the stored form of a notifier's properties.
-func (c *call) notifierDocument(properties []byte, now int64) (*document.Document, error) {
+func (c *call) notifierDocument(in *NotifierInput, properties []byte) (*document.Document, error) {
 	if err := wire.CheckJSON(properties); err != nil {
 		return nil, err
 	}
-	doc, err := c.Normalize(properties, document.ForCreate, now)
+	doc, err := c.Normalize(properties, document.ForCreate, c.Now())
 	if err != nil {
 		return nil, err
 	}
 	doc.DropSealed(c.Type)
+	for _, m := range in.Members {
+		if m.Name == "projectId" || m.Name == "verified" || m.Name == "verifyMessage" { // The provider derives these.
+			doc.Ignore(m.Name, m.Value)
+		}
+	}
 	return doc, nil
 }
 
-func (c *call) createNotifier(t command.Target, properties, secrets []byte) (*wire.Response, error) {
+func (c *call) createNotifier(t command.Target, doc *document.Document, secrets []byte) (_ *wire.Response, err error) {
 	id, now := entities.NewID()
-	doc, err := c.notifierDocument(properties, now)
-	if err != nil {
-		return nil, err
-	}
 	switch {
 	case !t.ID.IsZero():
 		id = t.ID
@@ -147,6 +152,9 @@ func (c *call) createNotifier(t command.Target, properties, secrets []byte) (*wi
 		}
 	}
 	if item.JSON, err = doc.JSON(document.ForCreate); err != nil {
+		return nil, err
+	}
+	if err := c.CheckIgnoredInNew(doc, &item); err != nil {
 		return nil, err
 	}
 	sealed, err := c.sealNotifier(id, secrets)
@@ -171,9 +179,8 @@ func (c *call) sealNotifier(id entity.ID, secrets []byte) (command.Credential, e
 
 // reviseNotifier writes the validated properties of a notifier. It returns a Conflict error if the
 // notifier has changed since it was read.
-func (c *call) reviseNotifier(e *entity.Entity, properties, secrets []byte) (*wire.Response, error) {
-	doc, err := c.notifierDocument(properties, c.Now())
-	if err != nil {
+func (c *call) reviseNotifier(e *entity.Entity, doc *document.Document, secrets []byte) (*wire.Response, error) {
+	if err := c.CheckIgnored(doc, &command.Target{ID: e.ID}); err != nil {
 		return nil, err
 	}
 	var removed []string

@@ -28,7 +28,7 @@ const (
 )
 
 // serverManagedProperties lists the notification properties that the server sets. Values supplied
-// by clients are ignored.
+// by clients are ignored; see [document.Document.Ignored].
 var serverManagedProperties = []string{
 	"queued", "started", "finished", "state", "statistics", "errorMessage", "processingFinished", "deviceProcessedCount",
 	"expectedCount", "scheduled", "pathQuery", "restart", "priorityGiven",
@@ -57,7 +57,7 @@ type notificationInput struct {
 // parseInput parses the properties of a notification from a request body.
 func (c *call) parseInput(text []byte, p document.Purpose) (*notificationInput, error) {
 	a := &notificationInput{}
-	var rest jsontext.Builder
+	var rest, managed jsontext.Builder
 	var err error
 	for m := range jsontext.Members(text) {
 		key := m.Name()
@@ -70,7 +70,11 @@ func (c *call) parseInput(text []byte, p document.Purpose) (*notificationInput, 
 			a.canceled = m.Value
 		case name == "restart":
 			a.restart = m.Value[0] == 't' || m.Value[0] == '"' && strings.EqualFold(jsontext.Unquote(m.Value), "restart")
+			if !a.restart || p == document.ForCreate {
+				managed.Key(m.Key).Raw(m.Value)
+			}
 		case casefold.Contains(serverManagedProperties, key):
+			managed.Key(m.Key).Raw(m.Value)
 		case name == "deliver":
 			a.deliver, err = parseTimestamp("deliver", m.Value)
 		case name == "expire" || name == "expired":
@@ -84,6 +88,9 @@ func (c *call) parseInput(text []byte, p document.Purpose) (*notificationInput, 
 	}
 	if a.doc, err = c.Normalize(rest.Finish(), p, c.Now()); err != nil {
 		return nil, err
+	}
+	for m := range jsontext.Members(managed.Finish()) {
+		a.doc.Ignore(m.Name(), m.Value)
 	}
 	if err := a.normalize(p); err != nil {
 		return nil, err
@@ -135,6 +142,9 @@ func (a *notificationInput) normalizePriority() {
 		given = "true"
 	case "high":
 	default:
+		if a.doc.Has("priority") {
+			a.doc.Remove("priority")
+		}
 		text = "normal"
 	}
 	a.doc.SetAs("priority", jsontext.AppendString(nil, text))
@@ -330,7 +340,10 @@ func (c *call) newNotification(v *storage.View, text []byte, id entity.ID, targe
 	}
 	n.due = taskDueTime(facts, now)
 	n.item.JSON, err = a.doc.JSON(document.ForCreate)
-	return n, err
+	if err != nil {
+		return n, err
+	}
+	return n, c.CheckIgnoredInNew(a.doc, &n.item)
 }
 
 // setDefaults sets the server-managed and default properties of a new notification.

@@ -26,6 +26,7 @@ func prepareNewRole(group entity.ID, doc *document.Document) error {
 	for _, property := range roleNameProperties {
 		if text, ok := doc.Text(property); ok && name == "" {
 			name = strings.TrimSpace(text)
+			doc.Consume(property)
 		}
 		doc.Remove(property)
 	}

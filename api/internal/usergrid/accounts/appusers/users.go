@@ -142,7 +142,11 @@ func newUser(s *accounts.Accounts, c *entities.Call, doc *document.Document, ite
 	}
 	stripStatusProperties(c, doc)
 	proves := c.Req.Access.Everything() && string(doc.Value("proven")) == "true"
+	if proves {
+		doc.Consume("proven")
+	}
 	doc.Remove("proven")
+	doc.Remove("activated")
 	next, _, err := stepNewUser(s, c, t, email, proves)
 	if err != nil {
 		return err
@@ -253,6 +257,9 @@ func updateUser(s *accounts.Accounts, c *entities.Call, doc *document.Document, 
 func recordSuspension(s *accounts.Accounts, c *entities.Call, doc *document.Document, t *command.Target) error {
 	switch activated := doc.Value("activated"); {
 	case string(activated) == "true":
+		if doc.Has("deactivated") {
+			doc.Remove("deactivated")
+		}
 		doc.SetAs("deactivated", []byte("null"))
 	case activated != nil && !doc.Has("deactivated"):
 		// A client that sends back the whole entity of an inactive user does not change its status.

@@ -121,9 +121,12 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 	admin := c.Req.Access.Everything()
 	verifies := admin && string(doc.Value("proven")) == "true"
 	explicit, byAction := admin && doc.Value("email") != nil && string(doc.Value("proven")) == "false", !c.Req.ActionOf.IsZero()
+	if verifies || explicit {
+		doc.Consume("proven")
+	}
 	doc.Remove("proven")
 	code, _ := doc.Text(accounts.MFACodeParam)
-	doc.Remove(accounts.MFACodeParam)
+	doc.Consume(accounts.MFACodeParam)
 	if verifies && t == nil {
 		return accounts.BadRequest(`cannot set property "proven" in an update by query; update one user per request`)
 	}
