@@ -12,6 +12,14 @@ declare class TrellisError extends Error {
     readonly retryAfter: number;
     /** The dotted path of the duplicate or invalid property, such as `email` or `tags.0`. */
     readonly property?: string;
+    /** The entities that a bulk write changed before it failed. They remain changed. */
+    readonly entities?: {
+        uuid: string;
+    }[];
+    /** One error for each item that a bulk write did not write. */
+    readonly errors?: TrellisError[];
+    /** The entity that an element of `errors` refers to, in a write by query. */
+    readonly uuid?: string;
     constructor(code: ErrorCode, message: string, 
     /** The HTTP status code, or 0 if no response was received. */
     status?: number, 

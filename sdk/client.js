@@ -153,8 +153,10 @@ function errorFromBody(body, status, retryAfter = 0) {
     body.operation ?? body.on ?? body.index,
     retryAfter
   );
-  if (body.property) Object.assign(error, { property: body.property });
-  if (body.data) Object.assign(error, { data: body.data });
+  for (const name of ["property", "data", "uuid", "entities"])
+    if (body[name]) Object.assign(error, { [name]: body[name] });
+  if (Array.isArray(body.errors))
+    Object.assign(error, { errors: body.errors.map((item) => errorFromBody(item, status)) });
   if (error instanceof RejectedError) Object.assign(error, { reason: body.reason });
   if (error instanceof FunctionFailedError) Object.assign(error, { run: body.run });
   if (body.mfa_token) Object.defineProperty(error, "mfaToken", { value: body.mfa_token });

@@ -174,7 +174,7 @@ export class PartialWriteError<E = any> extends TrellisError {
     /** The entities that were created, in the order of the array. The list may be empty. */
     readonly created: E[],
     /** One error for each rejected element. Its `operation` is the element's zero-based index. */
-    readonly errors: TrellisError[],
+    override readonly errors: TrellisError[],
   ) {
     super(
       'partial_write',
