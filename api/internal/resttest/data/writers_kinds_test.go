@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -93,11 +95,44 @@ func (c *writerClient) request(call apitest.Call) apitest.Result {
 			delete(call.Header, "If-Match")
 		}
 	}
+	before := c.versions()
 	a := c.try(call)
+	if before != nil {
+		c.checkNamed(call, a, before)
+	}
 	if c.key {
 		c.sent = append(c.sent, sentWrite{call, a})
 	}
 	return a
+}
+
+// versions returns the ETags of the writer's entities by UUID, or nil if it shares its collection
+// with concurrent writers.
+func (c *writerClient) versions() map[string]string {
+	if c.collection == "races" {
+		return nil
+	}
+	all := map[string]string{}
+	a := c.try(resttest.ShopRequest(c.AdminToken, "GET", "/"+c.collection+"?limit=1000", ""))
+	for i, id := range a.Each("entities", "uuid") {
+		if a.Str("entities", i, "name") != "noise" {
+			all[id] = a.Str("entities", i, "metadata", "etag")
+		}
+	}
+	return all
+}
+
+// checkNamed checks that a response of any status names exactly the entities that have changed.
+func (c *writerClient) checkNamed(call apitest.Call, a apitest.Result, before map[string]string) {
+	after := c.versions()
+	changed := slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))
+	changed = slices.DeleteFunc(changed, func(id string) bool { return before[id] == after[id] })
+	named := append(a.Each("entities", "uuid"), a.Each("data", "uuid")...)
+	slices.Sort(changed)
+	slices.Sort(named)
+	if !slices.Equal(slices.Compact(changed), named) {
+		c.T.Errorf("%s %s %v changed %q, but returned %s", call.Method, call.Path, call.Body, changed, a.Text)
+	}
 }
 
 func (c *writerClient) class(call apitest.Call) string { return classOf(c.request(call).Str("error")) }
@@ -198,7 +233,14 @@ func (c *writerClient) byQuery(w logicalWrite, byCondition bool) string {
 	}
 	call := c.single(logicalWrite{Op: op, Body: w.Body})
 	call.Path, call.Header = "/"+c.collection+"?limit=1000&ql="+url.QueryEscape(query), nil
+	selected := c.try(resttest.ShopRequest(c.token, "GET", call.Path+"&strict=true", "")).Each("entities", "uuid")
 	a := c.request(call)
+	listed := append(a.Each("entities", "uuid"), a.Each("errors", "uuid")...)
+	slices.Sort(selected)
+	slices.Sort(listed)
+	if (a.Status == 200 || listed != nil) && !slices.Equal(listed, selected) {
+		c.T.Errorf("%s %s selected %q, but returned %s", call.Method, call.Path, selected, a.Text)
+	}
 	if a.Status == 404 || a.Status == 200 && a.Get("entities", 0) == nil {
 		return skipped
 	}

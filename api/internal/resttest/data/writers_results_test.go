@@ -139,7 +139,7 @@ func TestStrictWriteHonorsOrRejectsEachProperty(t *testing.T) {
 		{"/assets", `"path":"/a","owner":"10000000-0000-4000-8000-000000000001"`, "", ""},
 		{"/activities", `"verb":"post","actor":{"displayName":"A"},"content":"a"`, "", `"content":"b" "verb":null`},
 		{"/events", `"timestamp":0,"message":"a"`, "", `"message":"b"`},
-		{"/notifiers", `"name":"n","provider":"noop"`, `"projectId":"p"`, ""},
+		{"/notifiers", `"name":"n","provider":"noop"`, "", ""},
 		{"/notifications", `"payloads":{"fake":"x"},"deliver":4000000000000`, `"state":"FINISHED" "priority":"urgent"`, `"debug":true,"restart":true`},
 	} {
 		for member := range strings.FieldsSeq(system + tt.never) {

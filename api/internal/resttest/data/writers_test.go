@@ -32,7 +32,8 @@ var (
 // TestWritersAgree sends the same random writes through every writer, each to its own collection.
 // The collections have the same random settings and hooks, but different indexes. The errors,
 // stored entities and triggers must be equal, also while other clients write and change settings.
-// Further checks find the defects that all writers could share.
+// Each response must name the entities that it has changed. Further checks cover the server's own
+// writes, and find the defects that all writers could share.
 func TestWritersAgree(t *testing.T) {
 	if testing.Short() {
 		t.Skip("sends random writes through every kind of writer")
@@ -47,6 +48,9 @@ func TestWritersAgree(t *testing.T) {
 			r.checkRestore(func() { r.agree(2) })
 			r.race()
 			r.checkImport()
+			r.checkCSV()
+			r.checkCascades()
+			r.checkAccounts()
 		})
 	}
 }
@@ -72,7 +76,7 @@ func newWriterTrial(t *testing.T, seed uint64) *writerTrial {
 	// Consecutive seeds cover the combinations of callers and hooks.
 	r.token, r.strict = [...]string{r.AdminToken, r.LeeToken, r.AdminToken, r.LeeToken}[seed%4], seed%4 == 0 || seed%4 == 3
 	r.hook = writerHooks[(seed+1)%uint64(len(writerHooks))]
-	code, collections := writerFunctions, slices.Clone(raceCollections)
+	code, collections := writerFunctions, append([]string{"rows", "requests"}, raceCollections...)
 	for _, kind := range writerKinds {
 		if !kind.isFunction || r.usesFunctions() {
 			r.kinds, collections = append(r.kinds, kind), append(collections, kind.collection)
@@ -88,6 +92,9 @@ func newWriterTrial(t *testing.T, seed uint64) *writerTrial {
 		if code += fmt.Sprintf("export const after_%s = after(%[1]q, log(%[1]q))\n", c); r.hook != "" {
 			code += fmt.Sprintf("export const before_%s = before(%[1]q, ({ entity, former }) => { %s })\n", c, r.hook)
 		}
+	}
+	for _, c := range cascadeCollections { // A cascade runs triggers, but no hooks.
+		code += fmt.Sprintf("export const after_%s = after(%[1]q, log(%[1]q))\n", c)
 	}
 	r.Deploy(code)
 	return r
