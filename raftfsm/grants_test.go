@@ -141,9 +141,9 @@ func TestTogetherIsAtomic(t *testing.T) {
 	bad := command.PutTask{Task: command.NewTask{ID: idOf(51), Kind: "not a kind"}}
 	invalid := command.Together{First: create(3, "bo"), Then: []command.Op{bad}}
 	f.wantRejected(grantsApp, fault.IllegalArgument, invalid)
-	if out := f.apply(command.Command{App: grantsApp, Time: 9, Protocol: 12, Budget: command.DefaultBudget, Op: invalid})[0]; out.Fault != nil {
-		t.Fatalf("protocol 12 must skip the follow-up, got %v", out.Fault)
-	}
+	f.protocol = 12 // This protocol skips the follow-up.
+	f.mustApply(grantsApp, invalid)
+	f.protocol = entity.Protocol
 	absent := command.Ref{Collection: "users", Target: command.Target{ID: idOf(99)}}
 	then := []command.Op{command.CancelTask{ID: idOf(52)}, command.Disconnect{Source: absent, Verb: entity.VerbDevices, Targets: []command.Ref{absent}}, token, task}
 	both := command.Command{App: grantsApp, Time: 9, Request: requestOf(1), Op: command.Together{First: create(1, "ann"), Then: then}}

@@ -276,6 +276,9 @@ func (c *writerClient) inFunction(function string, w logicalWrite) string {
 	if strings.HasSuffix(w.Op, "Group") || w.Op == "add" && function == "act" {
 		return unsupported
 	}
+	if c.collection == "users" && function == "mutate" && bytes.Contains(w.Body, []byte(`"email"`)) { // This needs an action.
+		return unsupported
+	}
 	args, _ := json.Marshal(w)
 	args = bytes.Replace(args, []byte("{"), fmt.Appendf(nil, `{"collection":%q,`, c.collection), 1)
 	a := c.try(resttest.FunctionCall(c.AdminToken, function, string(args)))

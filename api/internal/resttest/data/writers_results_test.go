@@ -128,7 +128,7 @@ func TestStrictWriteHonorsOrRejectsEachProperty(t *testing.T) {
 	strict := func(method, path, members string) apitest.Call {
 		return resttest.ShopRequest(s.AdminToken, method, path+"?strict=true", "{"+members+"}")
 	}
-	const system = `"type":"t" "uuid":"10000000-0000-4000-8000-000000000001" "created":5 "modified":5 "metadata":{"a":1} "file-metadata":{"a":1} `
+	const system = `"type":"t" "uuid":"10000000-0000-4000-8000-000000000001" "created":-5 "modified":5 "metadata":{"a":1} "file-metadata":{"a":1} `
 	for _, tt := range []struct{ collection, valid, never, onlyNew string }{
 		{"/items", `"name":"a","connection":1`, "", `"connection":2 "membership":1`},
 		{"/users", `"username":"u"`, `"oldpassword":"a" "newpassword":"b" "credentials":{} "password":[1] "proven":"yes"`, `"password":"another"`},
@@ -163,6 +163,7 @@ func TestStrictWriteHonorsOrRejectsEachProperty(t *testing.T) {
 		rejects(call, `"type"`)
 	}
 	rejects(strict("PUT", "/items/new", `"name":"other"`), `"name"`)
+	rejects(strict("PUT", "/items/a", `"created":5`), `"created"`)
 	rejects(strict("POST", "/users", `"username":"v","activated":false`), `"activated"`)
 	if a := s.OK(strict("PUT", "/items/a", `"timestamp":-1`)); a.Get("entities", 0, "timestamp") != -1.0 {
 		t.Errorf("the timestamp was replaced: %s", a.Text)
@@ -173,7 +174,8 @@ func TestStrictWriteHonorsOrRejectsEachProperty(t *testing.T) {
 	rejects(resttest.ShopRequest(s.LeeToken, "PUT", "/users/me?strict=true", `{"confirmed":true}`), `"confirmed"`)
 	// The correct guess of a value that the caller cannot read is rejected like any other.
 	s.AsAdmin("DELETE", "/roles/default", nil)
-	s.AsAdmin("PUT", "/items/_settings", `{"rules":{"read":"true","update":"true"},"stamp":null,"unique":null,"uniqueName":true}`)
+	s.AsAdmin("PUT", "/items/_settings", `{"rules":{"read":"true","update":"true"}}`)
 	s.AsAdmin("POST", "/users/lee/permissions", `{"permission":"put:/items/*"}`)
-	rejects(resttest.ShopRequest(s.LeeToken, "PUT", "/items/a?strict=true", `{"connection":1}`), `"connection"`)
+	item := s.AsAdmin("GET", "/items/a", nil).Str("entities", 0, "uuid")
+	rejects(resttest.ShopRequest(s.LeeToken, "PUT", "/items/"+item+"?strict=true", `{"connection":1}`), `"connection"`)
 }

@@ -83,7 +83,7 @@ func TestStrictWriteRejectsEmptyQuery(t *testing.T) {
 		r.Fails("DELETE", path+"strict=true", "", 400, "illegal_argument")
 	}
 	for _, request := range [][2]string{{"GET", "ql=&strict=true"}, {"PUT", "ql="}, {"PUT", "ql=&filter=x=1&strict=true"}, {"DELETE", "ql=select+*&strict=true"}} {
-		if got := apitest.Names(r.OK(request[0], "/things?"+request[1], `{"x":1}`)); got != "a" {
+		if got := apitest.Names(r.OK(request[0], "/things?"+request[1], map[string]string{"PUT": `{"x":1}`}[request[0]])); got != "a" {
 			t.Errorf("%v selects %q, want all entities", request, got)
 		}
 	}
