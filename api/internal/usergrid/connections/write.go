@@ -34,6 +34,11 @@ func changeConnections(c *entities.Call, v *storage.View, owners []Owner, r *rel
 			return nil, err
 		}
 	}
+	if c.Req.Method() == "DELETE" || c.Req.Method() == "POST" && r.target != nil {
+		if err := c.RejectStrictBody(); err != nil {
+			return nil, err
+		}
+	}
 	o := &owners[0]
 	switch {
 	case r.list != nil:
@@ -419,6 +424,7 @@ func disconnect(c *entities.Call, o *Owner, r *relation, targets []command.Ref, 
 		if out.Handled < 1 {
 			return nil, fault.New(fault.Uncaught, "bulk command made no progress on %d connections", len(targets))
 		}
+		c.RecordChanged(out.Entities...)
 		items, names = append(items, out.Entities...), append(names, out.Collections...)
 		targets = targets[min(out.Handled, len(targets)):]
 	}
