@@ -1462,6 +1462,8 @@ declare interface CollectionSettings {
     thumbnails?: string[] | null;
     /** The maximum size of a user or device that a guest writes, including its file. */
     guestBytes?: number | null;
+    /** False permanently makes a name such as `events` a data collection. The built-in one moves to `_events`. */
+    builtIn?: boolean;
     /**
      * Set by the server. `building` and `failed` describe the collection's last deployment, and
      * `invalid` means that restored or older entities violate a constraint.

@@ -2060,7 +2060,7 @@ var Client = class {
   }
 };
 
-// ../../we/sdk/node_modules/eventsource-parser/dist/errors.js
+// node_modules/eventsource-parser/dist/errors.js
 var ParseError = class extends Error {
   constructor(message, options) {
     super(message);
@@ -2072,7 +2072,7 @@ var ParseError = class extends Error {
   }
 };
 
-// ../../we/sdk/node_modules/eventsource-parser/dist/parse.js
+// node_modules/eventsource-parser/dist/parse.js
 var LF = 10;
 var CR = 13;
 var SPACE = 32;

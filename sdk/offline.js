@@ -375,7 +375,7 @@ function compilePattern(pattern) {
   };
 }
 
-// ../../we/sdk/node_modules/idb/build/index.js
+// node_modules/idb/build/index.js
 var instanceOfAny = (object, constructors) => constructors.some((c) => object instanceof c);
 var idbProxyableTypes;
 var cursorAdvanceMethods;

@@ -74,7 +74,7 @@ type Writer struct {
 	// Upgrade reports whether an update turns an anonymous user into a full user. It is a sign-up, so
 	// it must satisfy the create rule, and can set the immutable properties that have no value.
 	Upgrade bool
-	// AnyIntegers disables [Writer.checkIntegers], for a restore or a command of protocol 12.
+	// AnyIntegers disables [Writer.checkIntegers], for a plain write, a restore or protocol 12.
 	AnyIntegers bool
 	// Protocol12 selects the rules of protocol 12.
 	Protocol12 bool

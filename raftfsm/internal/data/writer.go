@@ -39,7 +39,10 @@ func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 		return nil, err
 	}
 	w.Paths = paths
-	w.AnyIntegers = tx.restoring || tx.Protocol < 13
+	// Usergrid accepts any integer, but it has no batches and no settings that compare values.
+	s, inBatch := &c.Settings, tx.dropQuota != nil
+	isPlain := !tx.strict && !inBatch && s.Schema == "" && !s.HasRules() && len(s.Referrers) == 0 && s.Model.IsZero()
+	w.AnyIntegers = isPlain || tx.restoring || tx.Protocol < 13
 	if !tx.validation.hooks.skip {
 		return w, nil
 	}

@@ -219,7 +219,7 @@ func TestRestoreIsExact(t *testing.T) {
 			later:  []string{`FILE /items/a second`, `FILE /items/b new`, `DELETE /items/c/data`},
 		},
 		"spellings": {
-			before: []string{`POST /items {"name":"a","a.b":1,"Owner":"X","o":{"k":1,"K":2},"big":12345678901234567890123.0,"f":1.50,"s":"<\u00e9>","location":{"lat":1,"lon":2}}`,
+			before: []string{`POST /items {"name":"a","a.b":1,"Owner":"X","o":{"k":1,"K":2},"big":12345678901234567890123,"f":1.50,"s":"<\u00e9>","location":{"lat":1,"lon":2}}`,
 				`PUT /items/` + two + ` {"created":0,"modified":8000000000000000}`,
 				`PUT /items/_settings {"rules":{"read":"owner = ${user} or a.b = 1 or o.k = 1"}}`},
 			later: []string{`DELETE /items/a`, `PUT /items/` + two + ` {"a":1}`},

@@ -23,10 +23,14 @@ func TestIntegersAreExactOrRejected(t *testing.T) {
 	r = r.As(r.Admin)
 	const illegal = "illegal_argument"
 	r.OK("POST", "/items", `[{"name":"a","n":9223372036854775807},{"name":"b","n":2,"x":[-9223372036854775808,100000000000000000000,"9223372036854775809"]}]`)
+	r.OK("PUT", "/cards/_settings", `{"unique":[["n"]]}`)
 	wantInOrder(r, "/items", "x = 100000000000000000000", "b")
 	for _, n := range []string{"9223372036854775808", "9223372036854775809", "-9223372036854775809", "-9223372036854776000", "100000000000000000001"} {
-		r.Fails("POST", "/items", `{"n":`+n+`}`, 400, illegal)
-		r.Fails("PUT", "/items/a", `{"o":[{"n":`+n+`}]}`, 400, illegal)
+		if got := r.OK("POST", "/plains", `{"n":`+n+`}`); !strings.Contains(got.Body, n) { // as in Usergrid
+			t.Errorf("got %s, want the digits %s", got.Body, n)
+		}
+		r.Fails("POST", "/cards", `{"n":`+n+`}`, 400, illegal)
+		r.Fails("PUT", "/items/a?strict=true", `{"o":[{"n":`+n+`}]}`, 400, illegal)
 		r.Fails("GET", "/items?ql=n="+n, "", 400, illegal)
 		r.Fails("DELETE", "/items?ql=n="+n, "", 400, illegal)
 		r.Fails("PUT", "/items/_settings", `{"rules":{"read":"n = `+n+`"}}`, 400, illegal)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
@@ -45,11 +46,13 @@ func TestBuiltInNameBecomesDataCollection(t *testing.T) {
 }
 
 func TestRenamedBuiltInsWorkAndAreExported(t *testing.T) {
-	w := resttest.NewTransferEnv(t)
+	withPushEngine := func(c *server.Config) { c.CheckPush = nil }
+	w := &resttest.TransferEnv{T: t, Server: apitest.StartWith(t, apitest.Options{Config: withPushEngine})}
+	w.NewApp("shop")
 	in := func(app string) *apitest.Rest {
-		server := *w.Server
-		server.App = "/acme/" + app
-		return &apitest.Rest{T: t, Server: &server, Token: w.Admin}
+		s := *w.Server
+		s.App = "/acme/" + app
+		return &apitest.Rest{T: t, Server: &s, Token: w.Admin}
 	}
 	r := in("shop")
 	r.OK("POST", "/_events", `{"name":"old"}`)
