@@ -84,7 +84,8 @@ func TestUpgradeChecksProfileLikeSignUp(t *testing.T) {
 		w.Rejected(resttest.IllegalArgument, c)
 	}
 
-	w.OK(resttest.UpgradeWithProfile(token, apitest.Object{"age": 30, "username": "ana", "Email": "stray@example.org", "CONFIRMED": true, "password": "stray"}))
+	w.Rejected(resttest.IllegalArgument, resttest.UpgradeWithProfile(token, apitest.Object{"age": 30, "CONFIRMED": true}))
+	w.OK(resttest.UpgradeWithProfile(token, apitest.Object{"age": 30, "username": "ana"}))
 	a := admin("GET", user, nil)
 	if a.Get("entities", 0, "age") != 30.0 || a.Get("entities", 0, "confirmed") != false || strings.Contains(a.Text, "stray") {
 		t.Error(a.Text)

@@ -39,7 +39,10 @@ func TestReleaseCreatesAccountWithRequiredProfile(t *testing.T) {
 	w.Rejected(resttest.IllegalArgument, release("text"))
 	w.Rejected(resttest.IllegalArgument, release(apitest.Object{"age": 30}))
 	w.Rejected(resttest.Unauthorized, release(apitest.Object{"age": 7, "zip": "1"}))
-	w.OK(release(apitest.Object{"age": 30, "zip": "1", "username": "ana", "ACTIVATED": true, "Email": "stray@example.org", "password": "stray"}))
+	for name, value := range (apitest.Object{"ACTIVATED": true, "Email": "stray@example.org", "password": "stray", "type": "stray"}) {
+		w.Rejected(resttest.IllegalArgument, release(apitest.Object{"age": 30, "zip": "1", name: value}))
+	}
+	w.OK(release(apitest.Object{"age": 30, "zip": "1", "username": "ana"}))
 	a := w.OK(apitest.Call{Path: resttest.ShopUsers + "/ana", Token: w.Acme.Owner})
 	if a.Str("entities", 0, "email") != resttest.AnasAddress || a.Get("entities", 0, "activated") != false || strings.Contains(a.Text, "stray") {
 		t.Error(a.Text)

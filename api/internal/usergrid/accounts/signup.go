@@ -89,7 +89,14 @@ func (c *Call) ParseProfile(text []byte) (fields directory.Fields, username stri
 	if err := wire.CheckJSON(text); err != nil {
 		return nil, "", err
 	}
-	doc, err := document.Normalize(schema.User.Type(), text, document.ForCreate, c.Now())
+	for m := range jsontext.Members(text) {
+		name := m.Folded()
+		reserved := schema.Dropped(name) || schema.User.Type().Secret(name) || model.IsAccountState(name) && name != "username"
+		if reserved && !jsontext.IsEmpty(m.Value) {
+			return nil, "", BadRequest("profile must not contain %q, because it is a system property, a credential or account state", name)
+		}
+	}
+	doc, err := document.NormalizeStrict(schema.User.Type(), text, document.ForCreate, c.Now())
 	if err != nil {
 		return nil, "", err
 	}
