@@ -484,6 +484,7 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 		res, err := tx.Apply(op)
+		err = tx.CheckHookNumbers(err)
 		if err == nil {
 			err = data.ReplanOutdated(tx)
 		}

@@ -281,6 +281,9 @@ func samples() []Command {
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: SubmitDeployment{
 			Ops: []Op{RollBackSite{Release: 2}}, Migrated: []string{"a"}, Empty: []string{"c"}, Remaining: []byte("{}"), Digest: idOf(1), By: "b", DryRun: true, AllowDestructive: true,
 		}},
+		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: Commit{Reads: []Read{{Kind: ReadCounter, Sequence: 2, ID: idOf(1), Count: 7}}}, Validated: &Validated{
+			Verdicts: []HookVerdict{{Action: HookAccept, Numbers: []SequenceNumber{{Property: "no", Per: idOf(1), Value: 8}}}},
+		}},
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: BuildStep{
 			Deployment: 1, Collection: 2, Scans: true, After: 3, Items: []BuildItem{{Seq: 4, Rev: 300, JSON: []byte("{}"), Violation: "a", Tolerable: true}},
 		}},
@@ -363,6 +366,9 @@ func sampleRecords() []Record {
 		{App: 17, Kind: KindUpdateEntity, Outcome: Outcome{Fault: fault.New(fault.Conflict, "no"), Unhooked: []Unhooked{{
 			Deployment: 2, Collection: "items", Function: "check", Schema: "{}", Unvalidated: []string{"a"}, Hidden: []string{"A"},
 			Versions: []HookVersion{{Sum: [32]byte{1}, ID: idOf(1), Created: 5, Modified: 300, Former: []byte("{}"), Entity: []byte(`{"a":1}`)}},
+		}}}},
+		{App: 17, Kind: KindUpdateEntity, Outcome: Outcome{Fault: fault.New(fault.Conflict, "no"), Unhooked: []Unhooked{{
+			Versions: []HookVersion{{Numbers: []SequenceNumber{{Property: "no", Per: idOf(1), Value: 8}}}},
 		}}}},
 		{App: 17, Kind: KindUpdateEntity, Outcome: Outcome{Entities: []entity.Entity{{ID: idOf(1), Truncated: true, JSON: []byte("{}")}}}, Collections: []entity.CollectionID{0}},
 		{Kind: KindCreateEntities, App: 16, Outcome: Outcome{

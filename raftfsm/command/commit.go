@@ -100,6 +100,7 @@ const (
 	ReadQuery                        // No entity of the collection has started to match Condition.
 	ReadSettings                     // The collection's settings have the fingerprint State.
 	ReadMatches                      // No version of a changed entity matches Condition.
+	ReadCounter                      // The counter of Sequence for ID is at Count. It needs protocol 13.
 )
 
 // Read is an observation that must still be true when a [Commit] is applied. Package readset
@@ -121,6 +122,8 @@ type Read struct {
 	State     [16]byte   // see [Fingerprint]; for a query, zero if the collection is absent
 	Next      entity.Seq // next sequence number of the collection
 	Condition string     // widened condition, in the encoding of package rule
+
+	Sequence uint32 // constraint number
 }
 
 func (r *Read) fields(c *codec) {
@@ -143,6 +146,10 @@ func (r *Read) fields(c *codec) {
 		if r.Kind == ReadMatches {
 			c.Uvarint(&r.Count)
 		}
+	case ReadCounter:
+		c.Uvarint32(&r.Sequence)
+		c.Fixed(r.ID[:])
+		c.Uvarint(&r.Count)
 	case ReadSettings:
 		c.Fixed(r.State[:])
 	default:

@@ -3,6 +3,7 @@ package command
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
@@ -25,6 +26,30 @@ const (
 	HookInvalid                       // The replacement is unusable; the write fails with IllegalArgument and Message.
 )
 
+// numberedAction marks the encoded action of a verdict that has Numbers.
+const numberedAction = 0x80
+
+// SequenceNumber is the number that a new entity is expected to get. It needs protocol 13.
+type SequenceNumber struct {
+	Property string    // in its declared spelling
+	Per      entity.ID // entity that the counter belongs to; zero for a collection-wide counter
+	Value    uint64    // 0 if the entity lacks the sequence's reference
+}
+
+func codeNumbers(c *record.Codec, numbers *[]SequenceNumber) {
+	for i := range record.List(c, numbers, 16+2) {
+		n := &(*numbers)[i]
+		c.Text(&n.Property)
+		c.Fixed(n.Per[:])
+		c.Uvarint(&n.Value)
+	}
+}
+
+// HasNumbers reports whether numbers contains every element of read.
+func HasNumbers(numbers, read []SequenceNumber) bool {
+	return !slices.ContainsFunc(read, func(n SequenceNumber) bool { return !slices.Contains(numbers, n) })
+}
+
 // HookVerdict is the result of running a collection's hook on one [HookVersion].
 type HookVerdict struct {
 	Sum    [32]byte // copy of [HookVersion.Sum]
@@ -34,11 +59,25 @@ type HookVerdict struct {
 	Patch           []byte
 	Reason, Message string
 	Property        string // see [fault.Error.Property]
+	// Numbers holds the elements of [HookVersion.Numbers] that the hook has read. The verdict is
+	// valid only if the entity gets them.
+	Numbers []SequenceNumber
 }
 
 func (v *HookVerdict) fields(c *record.Codec) {
 	c.Fixed(v.Sum[:])
-	c.Byte((*byte)(&v.Action))
+	action := v.Action
+	if len(v.Numbers) > 0 {
+		action |= numberedAction
+	}
+	c.Byte((*byte)(&action))
+	if c.Reading() {
+		v.Action = action &^ numberedAction
+	}
+	if action&numberedAction != 0 {
+		codeNumbers(c, &v.Numbers)
+		c.Check(len(v.Numbers) > 0)
+	}
 	c.Bytes(&v.Patch)
 	c.Text(&v.Reason, &v.Message)
 }
@@ -57,6 +96,10 @@ type HookVersion struct {
 	// Entity holds the new properties, including defaults and stamps, but not the sequence numbers
 	// that a new entity is about to get. It is empty for a deletion.
 	Entity []byte
+	// Numbers holds those sequence numbers. Sum excludes them, so that concurrent creates conflict
+	// only if the hook reads one. For a later write of the same command, it holds the assigned numbers,
+	// so that the proposer can lock their counters.
+	Numbers []SequenceNumber
 }
 
 // NewHookVersion describes a write without its Sum. former is nil for a new entity, and next is nil
@@ -99,7 +142,28 @@ type Unhooked struct {
 	Versions            []HookVersion
 }
 
-func (u *Unhooked) fields(c *record.Codec) {
+func isNumbered(u Unhooked) bool {
+	return slices.ContainsFunc(u.Versions, func(v HookVersion) bool { return len(v.Numbers) > 0 })
+}
+
+// codeUnhooked encodes or decodes a list that is not empty. If its versions have Numbers, an empty
+// list precedes it.
+func codeUnhooked(c *record.Codec, list *[]Unhooked) {
+	numbered := slices.ContainsFunc(*list, isNumbered)
+	if numbered {
+		c.Count(new(int))
+	}
+	if len(record.List(c, list, 7)) == 0 {
+		numbered = true
+		record.List(c, list, 7)
+	}
+	for i := range *list {
+		(*list)[i].fields(c, numbered)
+	}
+	c.Check(numbered == slices.ContainsFunc(*list, isNumbered))
+}
+
+func (u *Unhooked) fields(c *record.Codec, numbered bool) {
 	c.Uvarint(&u.Deployment)
 	c.Text(&u.Collection, &u.Function, &u.Schema)
 	c.TextList(&u.Unvalidated, &u.Hidden)
@@ -108,5 +172,8 @@ func (u *Unhooked) fields(c *record.Codec) {
 		c.Fixed(v.Sum[:], v.ID[:])
 		c.Varint(&v.Created, &v.Modified)
 		c.Bytes(&v.Former, &v.Entity)
+		if numbered {
+			codeNumbers(c, &v.Numbers)
+		}
 	}
 }

@@ -161,10 +161,7 @@ func (r *Record) Fields(c *record.Codec) {
 			c.Count(&conflict.Read)
 		}
 		if o.Function == nil && o.Conflict == nil {
-			for i := range record.List(c, &o.Unhooked, 7) {
-				o.Unhooked[i].fields(c)
-			}
-			c.Check(len(o.Unhooked) > 0)
+			codeUnhooked(c, &o.Unhooked)
 		}
 	}
 }

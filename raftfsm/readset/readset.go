@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Get returns the read for a lookup by UUID or name. found is nil if there was no such entity.
@@ -32,6 +33,18 @@ func Settings(v *storage.View, app entity.AppID, collection string) (command.Rea
 	s, _, err := storage.SettingsByName(v, app, collection)
 	r := command.Read{Kind: command.ReadSettings, Collection: collection}
 	r.State, _ = command.Fingerprint(s, nil)
+	return r, err
+}
+
+// Counter returns the read for the last number of a sequence.
+func Counter(v *storage.View, app entity.AppID, collection string, sequence uint32, per entity.ID) (command.Read, error) {
+	r := command.Read{Kind: command.ReadCounter, Collection: collection, Sequence: sequence, ID: per}
+	id, exists, err := storage.ReadCollectionID(v, app, collection)
+	if err != nil || !exists {
+		return r, err
+	}
+	last, _, err := tables.Sequences.In(app).Of(tables.Constraint{Collection: id, Number: sequence}).Get(v, per)
+	r.Count = uint64(last)
 	return r, err
 }
 

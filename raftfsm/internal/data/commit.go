@@ -135,6 +135,9 @@ func (v *readValidator) validate(r *command.Read) (command.ConflictCause, error)
 		return conflictUnless(v.sameEntity(c, r))
 	case r.Kind == command.ReadSettings:
 		return conflictUnless(v.sameSettings(c, r))
+	case r.Kind == command.ReadCounter:
+		last, _, err := countersOf(c, r.Sequence).Get(v.tx.Batch, r.ID)
+		return conflictUnless(uint64(last) == r.Count, err)
 	}
 	return v.validateQuery(c, r)
 }

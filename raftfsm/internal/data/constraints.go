@@ -147,6 +147,9 @@ func checkKeys(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, be
 	if tx.restoring { // A key may have been declared over entities that violate it.
 		return nil
 	}
+	if d.violated != nil && mayBeStale(tx, d.entity.ID, d.violated.Properties) {
+		return nil
+	}
 	invalid := d.entries.InvalidKey()
 	if before != nil && before.InvalidKey() != nil {
 		invalid = nil
@@ -261,6 +264,9 @@ func assignNumbers(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 			return command.Reject(fault.Conflict, "sequence %s has reached its largest number", s.Name)
 		}
 		e.JSON = model.With(e.JSON, s.Name, strconv.AppendUint(nil, uint64(last)+1, 10))
+		if w := tx.validation.hooks.writers[e.ID]; w != nil {
+			w.assigned = append(w.assigned, command.SequenceNumber{Property: s.Name, Per: n.per, Value: uint64(last) + 1})
+		}
 	}
 	return revision.CheckSize(e.JSON)
 }

@@ -42,6 +42,7 @@ type hookState struct {
 	writers   map[entity.ID]*hookedEntity
 	replaced  map[entity.ID]replacement
 	account   entity.ID // user of the latest write that changed only account state
+	numbers   hookNumbers
 
 	missing []command.Unhooked
 	names   map[[2]string]bool // collection and case-folded name of each version that lacks a verdict
@@ -57,6 +58,7 @@ type hookedEntity struct {
 	// because the time of the command differs in each attempt.
 	modified int64
 	waiting  bool // whether a write lacks its verdict
+	assigned []command.SequenceNumber
 }
 
 // maxHookedWrites limits the writes of a command to one hooked entity, because each of them needs
@@ -141,17 +143,39 @@ func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) (patc
 	v.Sum = v.Hash(deployment, c.Name, command.Caller{SubjectToRules: tx.caller.subjectToRules, User: tx.caller.identity.User})
 	verdict := h.verdicts[v.Sum]
 	if verdict == nil {
-		return nil, reportUnhooked(tx, c, function, deployment, &v)
+		if v.Numbers, err = expectedNumbers(tx, c, &v, nil); err != nil {
+			return nil, err
+		}
+		err = reportUnhooked(tx, c, function, deployment, &v)
+		if isUnhooked(err) && former == nil {
+			h.numbers.reserve(c, v.Numbers)
+		}
+		return nil, err
+	}
+	if verdict.Action == command.HookReplace && next != nil {
+		patch = verdict.Patch
+		if err := checkPatchSyntax(tx, c, patch); err != nil {
+			return nil, err
+		}
+	}
+	if len(verdict.Numbers) > 0 && !h.numbers.prechecking {
+		if v.Numbers, err = expectedNumbers(tx, c, &v, patch); err != nil {
+			return nil, err
+		}
+		if !command.HasNumbers(v.Numbers, verdict.Numbers) {
+			if err := reportUnhooked(tx, c, function, deployment, &v); !isUnhooked(err) {
+				return nil, err
+			}
+			h.numbers.stale = true
+		}
 	}
 	message := fault.Truncate(verdict.Message, command.MaxHookMessage)
 	switch {
-	case verdict.Action == command.HookAccept:
-		return nil, nil
+	case verdict.Action == command.HookAccept, patch != nil:
+		return patch, nil
 	case verdict.Action == command.HookReject:
 		f := &fault.Error{Code: fault.Rejected, Message: message, Reason: fault.Truncate(verdict.Reason, command.MaxHookReason)}
 		return nil, command.Rejection{Fault: f.WithProperty(verdict.Property)}
-	case verdict.Action == command.HookReplace && next != nil:
-		return verdict.Patch, checkPatchSyntax(tx, c, verdict.Patch)
 	}
 	return nil, command.RejectProperty(verdict.Property, fault.IllegalArgument, "hook of collection %s returned an invalid result: %s", c.Name, message)
 }

@@ -172,7 +172,9 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 	old.JSON = bytes.Clone(old.JSON) // Copy the JSON because the next call to Find overwrites its buffer.
 	var imported []byte
 	replacement := entity.Entity{ID: item.ID, JSON: item.JSON}
+	tx.validation.hooks.numbers.replaced = old
 	err := completeNew(tx, c, &replacement)
+	tx.validation.hooks.numbers.replaced = nil
 	if err != nil {
 		return false, err
 	}

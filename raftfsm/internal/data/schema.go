@@ -108,6 +108,9 @@ func precheckSchema(tx *Tx, c *catalog.Collection, items []command.NewEntity, pa
 		return len(items), err
 	}
 	defer func(limit work.Units) { tx.Meter.Limit = limit }(tx.Meter.Limit)
+	numbers := &tx.validation.hooks.numbers
+	numbers.prechecking = true
+	defer func() { numbers.prechecking = false }()
 	var unvalidated error
 	for i := range items {
 		if i > 0 && partial && tx.MayStop {
@@ -121,6 +124,7 @@ func precheckSchema(tx *Tx, c *catalog.Collection, items []command.NewEntity, pa
 		}
 		switch err := completeNew(tx, c, &e); {
 		case isUnhooked(err) && unvalidated == nil && len(tx.validation.hooks.verdicts) > 0 && i > 0 && partial && tx.MayStop:
+			numbers.reserved = nil
 			return i, nil // Create the items that have verdicts, so that the verdicts of one command stay bounded.
 		case isUnhooked(err) && tx.validation.hooks.full:
 			return i, err

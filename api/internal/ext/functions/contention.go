@@ -69,6 +69,10 @@ func describeRead(r *command.Read) string {
 		return "a query on collection " + r.Collection
 	case r.Kind == command.ReadSettings:
 		return "the settings of collection " + r.Collection
+	case r.Kind == command.ReadCounter && r.ID.IsZero():
+		return "a sequence of collection " + r.Collection
+	case r.Kind == command.ReadCounter:
+		return "a sequence of collection " + r.Collection + " for entity " + r.ID.String()
 	case r.Kind == command.ReadEdges:
 		return fmt.Sprintf("the connections %q of entity number %d in collection %s", r.Verb, r.Source.Seq, r.Collection)
 	case r.ID.IsZero() && len(r.Target.Aliases) > 0:

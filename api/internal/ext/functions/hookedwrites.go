@@ -61,43 +61,38 @@ func (tx *transaction) hookOf(c *collection) *entity.Function {
 	return nil
 }
 
-// runHook returns the changes that a hook makes to a write, or nil if there are none.
-func (tx *transaction) runHook(ctx context.Context, c *collection, f *entity.Function, former, next *entity.Entity) ([]byte, error) {
-	r, v := tx.run, new(command.NewHookVersion(former, next))
+// runHook runs a hook on a write. It returns the hook's rejection as an error, but with the result.
+func (tx *transaction) runHook(ctx context.Context, c *collection, f *entity.Function, v *command.HookVersion) (result validation.HookResult, err error) {
+	r := tx.run
 	if tx.hooks == nil {
 		tx.hooks = &hookRunner{s: r.s, app: r.app, caller: r.caller}
 	}
 	// The suspended write keeps the new version and the patch that led to it.
 	held := 2 * int64(len(v.Entity))
 	if err := r.guest.Charge(held); err != nil {
-		return nil, err
+		return result, err
 	}
 	defer func() { r.guest.Release(held) }()
-	var unassigned []entity.Sequence
-	if former == nil || c.unnumbered[v.ID] {
-		unassigned = c.settings.Model.Sequences
-	}
-	var result validation.HookResult
 	var cause error
 	if err := r.guest.Block(func() {
-		if result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v, unassigned); cause == nil {
+		if result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v); cause == nil {
 			if cause = r.guest.Charge(int64(len(result.Patch))); cause != nil {
 				result.Patch = nil
 			}
 			held += int64(len(result.Patch))
 		}
 	}); err != nil {
-		return nil, err
+		return result, err
 	}
 	switch failed := guestFailure(cause); {
 	case failed != nil:
-		return nil, &failure{"hook " + f.Name + " failed: " + failed.message, failed.stack}
+		return result, &failure{"hook " + f.Name + " failed: " + failed.message, failed.stack}
 	case cause != nil:
-		return nil, cause
+		return result, cause
 	case result.Rejected:
-		return nil, &hookRejection{result.Reason, result.Message, result.Property}
+		return result, &hookRejection{result.Reason, result.Message, result.Property}
 	case result.Invalid != nil:
-		return nil, result.Invalid
+		return result, result.Invalid
 	}
-	return result.Patch, nil
+	return result, nil
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
-	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -46,11 +45,12 @@ type hookRunner struct {
 
 // run runs the hook f on one version. If it fails, cause is the original error and err is the error
 // for the client. If the deployment has been replaced, both are errReplaced. The caller must charge
-// for the patch before it waits for anything. unassigned lists the numbers that v has yet to get.
-func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion, unassigned []entity.Sequence) (result validation.HookResult, cause, err error) {
-	limits := &runtime{cpu: min(hookCPU, requestHookCPU-h.cpu), maxResult: command.MaxEntity + 64<<10, ops: []map[string]hostOp{callOps}}
+// for the patch before it waits for anything.
+func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion) (result validation.HookResult, cause, err error) {
+	numbers := hookNumbers{offered: v.Numbers}
+	limits := &runtime{cpu: min(hookCPU, requestHookCPU-h.cpu), maxResult: command.MaxEntity + 64<<10, ops: []map[string]hostOp{callOps, {"number": numbers.serve}}}
 	defer h.release()
-	args, err := h.convert(ctx, len(v.Entity)+len(v.Former), func() ([]byte, error) { return hookArgs(typ, v, unassigned) })
+	args, err := h.convert(ctx, len(v.Entity)+len(v.Former), func() ([]byte, error) { return hookArgs(typ, v) })
 	if err != nil {
 		return result, err, err
 	}
@@ -78,10 +78,11 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	case r.result.Rejected:
 		result = validation.HookResult{Rejected: true, Reason: r.result.Reason, Message: r.result.Message, Property: r.result.Property}
 	default:
-		result, cause = h.resultOf(ctx, f.Collection, v, r.result.JSON)
+		result, cause = h.resultOf(ctx, f.Collection, v, r.result.JSON, numbers.read...)
 		r.result.JSON = nil
 	}
 	if err = r.finish(r.result, cause); cause == nil {
+		result.Numbers = numbers.read
 		return result, nil, nil
 	}
 	if fault.Is(err, fault.Overloaded) {
@@ -115,8 +116,9 @@ func errHooksBusy() error {
 
 // resultOf converts the list of at most one replacement that a hook returned. It returns a failure
 // if the replacement is invalid regardless of the collection's settings. A repeated name only
-// rejects the write, because the caller chooses the spellings of its input.
-func (h *hookRunner) resultOf(ctx context.Context, collection string, v *command.HookVersion, list []byte) (result validation.HookResult, err error) {
+// rejects the write, because the caller chooses the spellings of its input. The replacement may
+// repeat the sequence numbers that the hook has read.
+func (h *hookRunner) resultOf(ctx context.Context, collection string, v *command.HookVersion, list []byte, read ...command.SequenceNumber) (result validation.HookResult, err error) {
 	if jsontext.First(list) != '[' {
 		return result, sandbox.ErrMisuse
 	}
@@ -132,6 +134,7 @@ func (h *hookRunner) resultOf(ctx context.Context, collection string, v *command
 	}
 	result.Patch, err = h.convert(ctx, len(v.Entity)+len(v.Former)+len(replacement), func() ([]byte, error) {
 		patch, err := validation.HookPatch(collection, v, replacement)
+		patch = withoutNumbers(patch, read)
 		if err == nil && patch != nil {
 			err = model.CheckHookPatch(nil, collection, &entity.Settings{}, patch, false)
 		}
@@ -184,16 +187,20 @@ func (h *hookRunner) convert(ctx context.Context, size int, f func() ([]byte, er
 }
 
 // hookArgs returns the two versions that a hook sees.
-func hookArgs(typ string, v *command.HookVersion, unassigned []entity.Sequence) ([]byte, error) {
+func hookArgs(typ string, v *command.HookVersion) ([]byte, error) {
 	next, former, err := validation.HookVersions(v)
 	if err != nil {
 		return nil, err
+	}
+	handles := map[string]int{}
+	for i, n := range v.Numbers {
+		handles[n.Property] = i
 	}
 	render := func(properties []byte) []byte {
 		if len(properties) == 0 {
 			return []byte("null")
 		}
-		return withUnassigned(wire.AppendSystem(nil, &entity.Entity{ID: v.ID, Created: v.Created, Modified: v.Modified, JSON: properties}, typ), unassigned)
+		return withNumbers(wire.AppendSystem(nil, &entity.Entity{ID: v.ID, Created: v.Created, Modified: v.Modified, JSON: properties}, typ), handles)
 	}
 	return fmt.Appendf(nil, `{"entity":%s,"former":%s}`, render(next), render(former)), nil
 }
@@ -228,7 +235,7 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 	if err := h.identify(ctx, call.By); err != nil {
 		return err
 	}
-	d, sequences, err := h.deployment(ctx, call.Deployment, call.Collection)
+	d, err := h.deployment(ctx, call.Deployment)
 	if err != nil {
 		return err
 	}
@@ -241,11 +248,11 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 		return err
 	}
 	for i := range call.Versions {
-		var unassigned []entity.Sequence
-		if len(call.Versions[i].Former) == 0 {
-			unassigned = sequences
+		v := call.Versions[i]
+		if len(v.Former) > 0 {
+			v.Numbers = nil // They are already properties of the entity.
 		}
-		result, _, err := h.runner.run(ctx, d, f, typ.Name, &call.Versions[i], unassigned)
+		result, _, err := h.runner.run(ctx, d, f, typ.Name, &v)
 		if errors.Is(err, errReplaced) {
 			return validation.ErrDeploymentChanged
 		}
@@ -276,18 +283,10 @@ func (h *hookSession) identify(ctx context.Context, by command.Caller) error {
 	return nil
 }
 
-// deployment returns the deployment with the given number, which the leader has already applied,
-// and the sequences of a collection.
-func (h *hookSession) deployment(ctx context.Context, number uint64, collection string) (d *deployed, sequences []entity.Sequence, err error) {
+// deployment returns the deployment with the given number, which the leader has already applied.
+func (h *hookSession) deployment(ctx context.Context, number uint64) (d *deployed, err error) {
 	s := h.runner.s
-	read := func(v *storage.View) error {
-		settings, err := rule.ViewSource(v, h.number).Settings(collection)
-		if err != nil {
-			return err
-		}
-		if settings != nil {
-			sequences = settings.Model.Sequences
-		}
+	read := func(v *storage.View) (err error) {
 		d, err = s.programs.get(v, h.runner.app)
 		return err
 	}
@@ -298,5 +297,5 @@ func (h *hookSession) deployment(ctx context.Context, number uint64, collection 
 	if err == nil && d.number != number {
 		err = validation.ErrDeploymentChanged
 	}
-	return d, sequences, err
+	return d, err
 }

@@ -60,7 +60,7 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 		result.Entities = result.Entities[:min(len(result.Entities), req.Limit)]
 	}
 	for i, e := range result.Entities {
-		result.Entities[i].JSON = c.markUnassigned(e.JSON, e.ID)
+		result.Entities[i].JSON = withNumbers(e.JSON, c.unnumbered[e.ID])
 	}
 	return encodePage(&result), nil
 }
@@ -88,7 +88,7 @@ func (tx *transaction) addPending(c *collection, req *query.Request) error {
 		e := v.Entity
 		e.Seq, e.Rev = cmp.Or(e.Seq, counters.NextSeq+v.firstWrite), counters.NextSeq+v.lastWrite
 		pending.Entities = append(pending.Entities, e)
-		if c.unnumbered[v.ID] && pending.Unassigned == nil {
+		if c.unnumbered[v.ID] != nil && pending.Unassigned == nil {
 			for _, sequence := range c.settings.Model.Sequences {
 				pending.Unassigned = append(pending.Unassigned, sequence.Property)
 			}
@@ -119,7 +119,7 @@ func (tx *transaction) readEntity(c *collection, in *request) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.markUnassigned(result.Entities[0].JSON, v.ID), nil
+	return withNumbers(result.Entities[0].JSON, c.unnumbered[v.ID]), nil
 }
 
 // buildQuery returns the query and the paging options of a request.

@@ -54,7 +54,7 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 		if hook == nil || skipUnchanged && bytes.Equal(former.JSON, next.JSON) {
 			return false, nil
 		}
-		patch, err := tx.runHook(ctx, c, hook, former, next)
+		patch, err := tx.runNumberedHook(ctx, c, hook, former, next)
 		if err != nil || patch == nil {
 			return false, err
 		}
@@ -68,11 +68,8 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 	if skipUnchanged && bytes.Equal(former.JSON, next.JSON) {
 		return &checkedWrite{next: former}, nil
 	}
-	if former == nil && len(c.settings.Model.Sequences) > 0 {
-		if c.unnumbered == nil {
-			c.unnumbered = map[entity.ID]bool{}
-		}
-		c.unnumbered[next.ID] = true
+	if err := tx.advanceCounters(c, former, next); err != nil {
+		return nil, err
 	}
 	next.JSON = document.Shrink(next.JSON)
 	w := &checkedWrite{ops: []command.Op{op}, next: next}

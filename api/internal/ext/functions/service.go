@@ -71,6 +71,8 @@ type Parts struct {
 	// ClockJump returns the time to which the clock has recently jumped ahead, or the zero time. Calls
 	// that are due before that time must wait. The queues are woken when the result changes.
 	ClockJump func() time.Time
+	// Protocol returns the protocol of the cluster.
+	Protocol func() uint32
 	// LowMemory reports whether the heap is almost full.
 	LowMemory func() bool
 	// ServeAction serves a request of ctx.app in process, as the client of the application. If app is

@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/readset"
 	"github.com/trellisdb/trellis/raftfsm/revision"
@@ -36,6 +35,8 @@ type transaction struct {
 	data entities.Direct
 
 	hooks *hookRunner // nil until a write needs a hook
+
+	numbers []counterChange // in the order of the writes
 
 	commit      command.Commit
 	size        int             // upper bound on the encoded size of commit
@@ -63,8 +64,9 @@ type collection struct {
 	versions  []*version
 	replaced  []entity.Seq // stored entities that the transaction has updated or deleted
 	revisions entity.Seq   // number of buffered creates and updates
-	// unnumbered holds the new entities that get sequence numbers at commit.
-	unnumbered map[entity.ID]bool
+	// unnumbered maps each new entity that gets sequence numbers at commit to their indexes in
+	// transaction.numbers, by property.
+	unnumbered map[entity.ID]map[string]int
 }
 
 // version is an entity as the transaction's own writes have left it.
@@ -190,7 +192,7 @@ func isReadOnly(f *entity.Function) bool { return f.Kind == entity.FunctionQuery
 
 // countRecorded applies the limits to one more entry of a read set that has n entries.
 func (tx *transaction) countRecorded(kind command.ReadKind, n int) error {
-	if kind != command.ReadEntity && kind != command.ReadSettings {
+	if kind != command.ReadEntity && kind != command.ReadSettings && kind != command.ReadCounter {
 		if tx.conditions++; tx.conditions > command.MaxQueries {
 			return errQueryLimit()
 		}
@@ -342,7 +344,7 @@ func subjectOf(read *command.Read) writtenKey {
 		key.name = read.Verb
 	} else if read.Kind == command.ReadEntity && !read.ID.IsZero() {
 		key.name = read.ID.String()
-	} else if read.Kind == command.ReadEntity || read.Kind == command.ReadMatches {
+	} else if read.Kind == command.ReadEntity || read.Kind == command.ReadMatches || read.Kind == command.ReadCounter {
 		key.kind = command.ReadQuery // Any write to the collection may create a match.
 	}
 	return key
@@ -350,27 +352,5 @@ func subjectOf(read *command.Read) writtenKey {
 
 // render returns an entity for the guest.
 func (c *collection) render(v *version) []byte {
-	return c.markUnassigned(wire.AppendSystem(nil, &v.Entity, c.Name), v.ID)
-}
-
-// markUnassigned applies [withUnassigned] to an entity that the transaction has created.
-func (c *collection) markUnassigned(text []byte, id entity.ID) []byte {
-	if !c.unnumbered[id] {
-		return text
-	}
-	return withUnassigned(text, c.settings.Model.Sequences)
-}
-
-// withUnassigned returns the encoding of an entity unchanged, unless the entity still lacks
-// sequence numbers. It then returns an array of the entity and their names, for "unnumbered" in
-// js/entity.js.
-func withUnassigned(text []byte, sequences []entity.Sequence) []byte {
-	if len(sequences) == 0 {
-		return text
-	}
-	text = append([]byte{'['}, text...)
-	for _, q := range sequences {
-		text = jsontext.AppendString(append(text, ','), q.Property)
-	}
-	return append(text, ']')
+	return withNumbers(wire.AppendSystem(nil, &v.Entity, c.Name), c.unnumbered[v.ID])
 }

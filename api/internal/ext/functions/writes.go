@@ -29,6 +29,7 @@ var writeOps = map[string]hostOp{
 	"disconnect": onCollection("", link("DELETE")),
 	"createTeam": onCollection("groups", (*transaction).createTeam),
 	"setMember":  onCollection("groups", (*transaction).setMember),
+	"number":     opNumber,
 }
 
 // countWrite applies the limits to one more operation or queued call of the given size.
@@ -111,7 +112,12 @@ func checkBody(c *collection, body []byte, isUpdate bool) error {
 }
 
 // create buffers either all entities of a list or none.
-func (tx *transaction) create(ctx context.Context, c *collection, in *request) ([]byte, error) {
+func (tx *transaction) create(ctx context.Context, c *collection, in *request) (_ []byte, err error) {
+	defer func(n int) {
+		if err != nil {
+			tx.numbers = tx.numbers[:n]
+		}
+	}(len(tx.numbers))
 	if len(in.Bodies) > command.MaxBatch {
 		return nil, exceeded("a mutation can make at most %d writes", command.MaxBatch)
 	}
@@ -237,10 +243,11 @@ func (tx *transaction) delete(ctx context.Context, c *collection, in *request) (
 		return nil, err
 	}
 	if hook := tx.hookOf(c); hook != nil && model.HookSeesDeletions(c.Collection) {
-		if _, err := tx.runHook(ctx, c, hook, &former.Entity, nil); err != nil {
+		if _, err := tx.runNumberedHook(ctx, c, hook, &former.Entity, nil); err != nil {
 			return nil, err
 		}
 	}
+	tx.numbers = append(tx.numbers, counterChange{deleted: former.ID})
 	return nil, tx.bufferChecked(c, &checkedWrite{ops: []command.Op{op}, next: &version{Entity: entity.Entity{ID: former.ID, Seq: former.Seq}, deleted: true}})
 }
 

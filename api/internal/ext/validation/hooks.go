@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/base/readbudget"
@@ -58,6 +59,8 @@ type HookResult struct {
 	Rejected        bool
 	Reason, Message string // code and message of a rejection
 	Property        string // property that a rejection names
+
+	Numbers []command.SequenceNumber // see [command.HookVerdict.Numbers]
 }
 
 // SetHooks sets the implementation of hooks. It must be called before the first command. Without
@@ -72,10 +75,18 @@ type checked struct {
 
 func (c *checked) size() int {
 	n := 128 + len(c.verdict.Patch) + len(c.verdict.Reason) + len(c.verdict.Message) + len(c.verdict.Property)
+	for _, number := range c.verdict.Numbers {
+		n += 32 + len(number.Property)
+	}
 	for i := range c.schema {
 		n += len(c.schema[i].Violation) + len(c.schema[i].Property)
 	}
 	return n
+}
+
+// isStale reports whether the hook has run on v, but has read a sequence number that has changed.
+func (c *checked) isStale(v *command.HookVersion) bool {
+	return c.verdict.Sum == v.Sum && !command.HasNumbers(v.Numbers, c.verdict.Numbers)
 }
 
 // requestHooks is the state that the commands of one request share. A bulk command can stop before
@@ -120,14 +131,16 @@ type commandHooks struct {
 // entityVerdicts holds the verdicts for the consecutive writes of a command to one entity.
 type entityVerdicts struct {
 	deployment uint64
-	modified   int64 // see [command.HookVersion.Modified]
+	modified   int64                    // see [command.HookVersion.Modified]
+	numbers    []command.SequenceNumber // from the latest write
 	list       []*checked
 	bytes      int
 }
 
 // precede reports whether the verdicts are for the writes that lead to v.
 func (e *entityVerdicts) precede(u *command.Unhooked, v *command.HookVersion) bool {
-	return e.deployment == u.Deployment && e.modified == v.Modified
+	return e.deployment == u.Deployment && e.modified == v.Modified &&
+		!slices.ContainsFunc(e.list, func(c *checked) bool { return c.isStale(v) })
 }
 
 // reservePatches charges the patches that the request has cached, and a command with patches of the
@@ -146,12 +159,13 @@ func (p *Proposer) reservePatches(ctx context.Context, h *commandHooks, size int
 	return fault.New(fault.Overloaded, "not enough memory for the changes that hooks made; retry later")
 }
 
-// conflicts reports whether an entity or the deployment has changed since the hook ran.
+// conflicts reports whether an entity, its numbers or the deployment changed after the hook ran.
 func (h *commandHooks) conflicts(missing []command.Unhooked) bool {
 	for i := range missing {
 		for k := range missing[i].Versions {
 			v := &missing[i].Versions[k]
-			if at, ran := h.position[v.ID]; ran && !h.list[at].precede(&missing[i], v) {
+			at, ran := h.position[v.ID]
+			if ran && !(h.list[at].precede(&missing[i], v) && slices.Equal(h.list[at].numbers, v.Numbers)) {
 				return true
 			}
 		}
@@ -168,7 +182,7 @@ func (h *commandHooks) add(u *command.Unhooked, v *command.HookVersion, c *check
 	} else if known {
 		size -= h.list[at].bytes
 	}
-	e.list, e.bytes = append(e.list, c), e.bytes+c.size()
+	e.list, e.bytes, e.numbers = append(e.list, c), e.bytes+c.size(), v.Numbers
 	switch {
 	case size > maxVerdictBytes:
 		return false
@@ -234,7 +248,7 @@ func (p *Proposer) runHook(ctx context.Context, by command.Caller, h *commandHoo
 	call := HookCall{Deployment: u.Deployment, Collection: u.Collection, Function: u.Function, By: by}
 	for i := range u.Versions {
 		switch c := h.request.cache[u.Versions[i].Sum]; {
-		case c == nil:
+		case c == nil, c.isStale(&u.Versions[i]):
 			call.Versions = append(call.Versions, u.Versions[i])
 		case !h.add(u, &u.Versions[i], c):
 			return added, nil

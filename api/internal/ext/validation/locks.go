@@ -133,10 +133,18 @@ func (w *writeSet) add(op command.Op) {
 	}
 }
 
-// writeSetOf returns the write set of a command. Its keys are unique.
-func (l *entityLocks) writeSetOf(app entity.AppID, op command.Op) writeSet {
+// writeSetOf returns the write set of a command. It includes the counters that number the missing
+// versions. Its keys are unique.
+func (l *entityLocks) writeSetOf(app entity.AppID, op command.Op, missing ...command.Unhooked) writeSet {
 	w := writeSet{seed: l.seed, app: app}
 	w.add(op)
+	for _, u := range missing {
+		for _, v := range u.Versions {
+			for _, n := range v.Numbers {
+				w.addTarget(u.Collection+"/"+n.Property, &command.Target{ID: n.Per})
+			}
+		}
+	}
 	slices.Sort(w.keys)
 	w.keys = slices.Compact(w.keys)
 	return w
@@ -166,16 +174,16 @@ func (l *entityLocks) join(ctx context.Context, app entity.AppID, op command.Op)
 }
 
 // isContended reports whether any entity that a command updates currently has a lock.
-func (l *entityLocks) isContended(app entity.AppID, op command.Op) bool {
+func (l *entityLocks) isContended(app entity.AppID, op command.Op, missing ...command.Unhooked) bool {
 	if l.table.Len() == 0 {
 		return false
 	}
-	return slices.ContainsFunc(l.writeSetOf(app, op).keys, l.table.InUse)
+	return slices.ContainsFunc(l.writeSetOf(app, op, missing...).keys, l.table.InUse)
 }
 
 // acquire waits for the locks of all entities that a command updates.
-func (l *entityLocks) acquire(ctx context.Context, app entity.AppID, op command.Op) (*lease, error) {
-	return l.lock(ctx, l.writeSetOf(app, op).keys)
+func (l *entityLocks) acquire(ctx context.Context, app entity.AppID, op command.Op, missing ...command.Unhooked) (*lease, error) {
+	return l.lock(ctx, l.writeSetOf(app, op, missing...).keys)
 }
 
 // lock acquires a set of locks, blocking until they are available. On success, the caller must

@@ -105,10 +105,10 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 		}
 		// A hook sees the stored version, so it conflicts with every other write to the entity.
 		// A command whose lease has expired queues again, so that competing commands do not pile up.
-		if !held.isActive() && (conflict || len(out.Unhooked) > 0 && p.locks.isContended(app, op)) {
+		if !held.isActive() && (conflict || len(out.Unhooked) > 0 && p.locks.isContended(app, op, out.Unhooked...)) {
 			held.release()
 			lockedFrom = attempt + 1
-			if held, err = p.locks.acquire(ctx, app, op); err != nil {
+			if held, err = p.locks.acquire(ctx, app, op, out.Unhooked...); err != nil {
 				return notWritten(err)
 			}
 			continue // The versions may have changed during the wait, so do not run hooks on them.

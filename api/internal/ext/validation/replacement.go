@@ -17,7 +17,7 @@ import (
 
 // verdictOf converts the result of a hook to the form that the state machine accepts.
 func verdictOf(v *command.HookVersion, result *HookResult) command.HookVerdict {
-	verdict := command.HookVerdict{Sum: v.Sum, Action: command.HookAccept}
+	verdict := command.HookVerdict{Sum: v.Sum, Action: command.HookAccept, Numbers: result.Numbers}
 	switch {
 	case result.Rejected:
 		verdict.Action, verdict.Property = command.HookReject, result.Property

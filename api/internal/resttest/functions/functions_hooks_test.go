@@ -237,18 +237,70 @@ func TestBatchWritesAHookedEntityRepeatedly(t *testing.T) {
 	s.Returns(`[5,4,3,2,1]`, seen)
 }
 
-func TestHookCannotReadAnUnassignedNumber(t *testing.T) {
+// newInvoices returns a shop whose hook labels each invoice that is not a draft with its number.
+func newInvoices(t *testing.T, settings string) *resttest.Shop {
 	s := resttest.NewShop(t, resttest.Evaluators+`
-		export const label = before('invoices', ({ entity }) => ({ ...entity, label: entity.sent && 'INV-' + entity.no }))`)
-	s.AsAdmin("PUT", "/invoices/_settings", `{"sequences":{"no":{}}}`)
-	for _, c := range []apitest.Call{
-		resttest.ShopRequest(s.Acme.Owner, "POST", "/invoices", `{"sent":true}`),
-		s.Eval("write", `await c('invoices').create({sent: true})`),
-		s.Eval("write", `await c('invoices').update(await c('invoices').create({}), {sent: true})`),
-	} {
-		s.Fails(resttest.FunctionFailed, "when the new entity is committed", c)
+		export const label = before('invoices', ({ entity }) => {
+			if (!entity || entity.draft) return entity && { ...entity }
+			const { no, bad, project, moveTo } = entity
+			if (bad) throw new Rejection('bad')
+			return { ...entity, no, label: 'INV-' + no, project: moveTo ?? project }
+		})`)
+	s.AsAdmin("POST", "/projects", `[{"name":"p"},{"name":"q"}]`)
+	s.AsAdmin("PUT", "/invoices/_settings", settings)
+	return s
+}
+
+// checkLabels returns the number of invoices and those that have an incorrect label.
+const checkLabels = `const all = await c('invoices').all(); return [all.length, ...all.filter(e => !e.draft && e.label !== 'INV-' + e.no)]`
+
+func TestHookReadsTheNumberOfANewEntity(t *testing.T) {
+	s := newInvoices(t, `{"sequences":{"no":{}},"unique":[["label"]],"schema":{"properties":{"n":{"type":"number"}}}}`)
+	writers := func(i int) []apitest.Call {
+		named := strings.NewReplacer("#", fmt.Sprint(i)).Replace
+		rest := func(method, path, body string) apitest.Call {
+			return resttest.ShopRequest(s.Acme.Owner, method, named(path), named(body))
+		}
+		return []apitest.Call{
+			s.Eval("write", `await c('invoices').update(await c('invoices').create({draft: true}), {draft: false})`),
+			s.Eval("write", `await c('invoices').create([{}, {bad: true}]).catch(() => {}); await c('invoices').delete(await c('invoices').create({})); await c('invoices').create([{}, {}])`),
+			rest("POST", "/invoices", `{"n":1}`),
+			rest("POST", "/invoices", `{"draft":true}`),
+			rest("PUT", "/invoices/u#", `{"n":1}`),
+			rest("POST", "/invoices", `[{"name":"a#"},{"name":"a#"},{"bad":true},{"n":1},{"n":"x"},{"n":2}]`),
+			rest("POST", "/_batch", `{"operations":[{"method":"POST","path":"/invoices","body":{"name":"b#","draft":true}},
+				{"method":"PUT","path":"/invoices/b#","body":{"draft":false}},{"method":"POST","path":"/invoices","body":{"n":1}}]}`),
+		}
 	}
-	s.AsAdmin("POST", "/_batch", `{"operations":[{"method":"POST","path":"/invoices","body":{"name":"a"}},{"method":"PUT","path":"/invoices/a","body":{"sent":true}}]}`)
-	s.OK(s.Eval("write", `await c('invoices').create({no: 7, sent: true})`))
-	s.Returns(`["INV-1","INV-7"]`, s.Eval("read", `return (await c('invoices').all()).map(e => e.label).sort()`))
+	for _, call := range writers(-1) {
+		s.OK(call)
+	}
+	s.Returns(`[11]`, s.Eval("read", checkLabels))
+	if got := callConcurrently(s, 35, func(i int) apitest.Call { return writers(i)[i%7] }); got[200] != 35 {
+		t.Errorf("statuses: %v", got)
+	}
+	s.Returns(`[73,100,101]`, s.Eval("write", `return (await c('invoices').create([{}, {no: 100}, {}])).map(e => e.no)`))
+	s.Returns(`[69]`, s.Eval("read", checkLabels))
+}
+
+func TestHookReadsANumberPerReference(t *testing.T) {
+	s := newInvoices(t, `{"sequences":{"no":{"per":"project"}},"references":{"project":{"collection":"projects"}},"immutable":["project"]}`)
+	list := s.OK(s.Eval("read", `const [p, q] = (await c('projects').all()).map(e => e.uuid)
+		return JSON.stringify([{project: p}, {project: p}, {project: q}, {moveTo: p}, {project: p, moveTo: q}])`)).Str("data")
+	s.AsAdmin("POST", "/invoices", list)
+	s.Returns(`[4,5,3,6,4]`, s.Eval("write", `return (await c('invoices').create(`+list+`)).map(e => e.no)`))
+	s.Returns(`[10]`, s.Eval("read", checkLabels))
+}
+
+func TestUnreadNumbersCauseNoConflicts(t *testing.T) {
+	s := newInvoices(t, `{"sequences":{"no":{}}}`)
+	calls := []apitest.Call{
+		s.Eval("write", `return { ...await c('invoices').create({draft: true}) }`),
+		resttest.ShopRequest(s.Acme.Owner, "POST", "/invoices", `{"draft":true}`),
+	}
+	callConcurrently(s, 20, func(i int) apitest.Call { return calls[i%2] })
+	if runs := strings.Count(functionLogs(s, "label").Text, `"outcome"`); runs != 20 {
+		t.Errorf("the hook ran %d times, want 20", runs)
+	}
+	s.Returns(`[20]`, s.Eval("read", checkLabels))
 }

@@ -31,10 +31,7 @@ func TestUncaughtRejectionReachesTheCaller(t *testing.T) {
 
 func TestCommonMistakesAreExplained(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Actor)
-	s.AsAdmin("PUT", "/orders/_settings", `{"sequences":{"number":{}}}`)
 	for _, c := range [][3]string{
-		{"write", `return (await c('orders').create({})).number`, "when the new entity is committed"},
-		{"write", `await c('orders').upsert('a', {}); return (await c('orders').get('a')).number`, "when the new entity is committed"},
 		{"read", "return {list: await c('things').find`n > 0`}", "was not run"},
 		{"act", "return ctx.app.collection('things').find`n > 0`", "was not run"},
 		{"act", "return c('things').aggregate`select count(*)`", "was not run"},

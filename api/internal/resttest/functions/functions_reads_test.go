@@ -130,7 +130,7 @@ func TestQueriesAfterWritesUseOtherFeatures(t *testing.T) {
 	s.AsAdmin("PUT", "/bills/_settings", `{"sequences":{"Number":{}}}`)
 	const create = `await c('bills').create({n: 1}); return `
 	s.Returns(`1`, s.Eval("write", create+`(await c('bills').first()).n`))
-	s.Fails(resttest.FunctionFailed, "commit", s.Eval("write", create+`(await c('bills').first()).Number`))
+	s.Returns(`2`, s.Eval("write", create+`(await c('bills').first()).number`))
 	s.Fails(resttest.FunctionFailed, "assigned at commit", s.Eval("write", create+js(`c('bills').find~number > 0~.count()`)))
 }
 

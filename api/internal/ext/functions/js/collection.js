@@ -1,6 +1,6 @@
 // The collections of queries and mutations. The host enforces which operations a kind may use.
 import { encode, send } from 'trellis:core'
-import { toEntity, unnumbered } from 'trellis:entity'
+import { toEntity, numbered } from 'trellis:entity'
 import { Aggregate, Ql, Query, entityBody as checkedBody, ql } from 'trellis:sdk'
 
 const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata']
@@ -40,7 +40,7 @@ function expanded(value) {
 
 // Returns an entity from the host, which may be null.
 export function received(entity) {
-  entity = unnumbered(entity)
+  entity = numbered(entity)
   const steps = entity?.metadata?.expand
   if (steps) for (const name of Object.keys(steps)) steps[name] = expanded(steps[name])
   return toEntity(entity)

@@ -1,4 +1,4 @@
-import { proxyTargets } from 'trellis:core'
+import { proxyTargets, send } from 'trellis:core'
 
 // Like keys.Fold in the server, which maps each letter to one letter regardless of its context.
 const fold = (name) =>
@@ -14,7 +14,7 @@ const trap = (operation) => (target, name) => {
     const matches = (key) => key.length === name.length && fold(key) === fold(name)
     const spelling = Object.getOwnPropertyNames(target).find(matches)
     if (spelling !== undefined) {
-      target[name] = target[spelling]
+      Object.defineProperty(target, name, Object.getOwnPropertyDescriptor(target, spelling))
       delete target[spelling]
     }
   }
@@ -54,16 +54,17 @@ const getOwn = trap((entity, name) => (Object.hasOwn(entity, name) ? entity[name
 export const toBulkEntity = (properties) => Object.setPrototypeOf(properties, respelling)
 
 // The host sends an entity that still lacks sequence numbers as an array of the entity and their
-// names. Returns the entity, on which reading such a number throws.
-export function unnumbered(value) {
+// names and handles. Returns the entity. The numbers are not enumerable, because reading one makes
+// the write conflict with concurrent creates.
+export function numbered(value) {
   if (!Array.isArray(value)) return value
-  const [entity, ...names] = value
-  for (const name of names.filter((name) => !Object.hasOwn(entity, name)))
+  const [entity, ...numbers] = value
+  for (const [name, handle] of numbers.filter(([name]) => !Object.hasOwn(entity, name)))
     Object.defineProperty(entity, name, {
-      get() {
-        throw new TypeError(
-          `Sequence number "${name}" is assigned when the new entity is committed: read it in a trigger or a scheduled function`,
-        )
+      configurable: true,
+      get: () => send('number', handle) || undefined,
+      set(value) {
+        Object.defineProperty(entity, name, { value, writable: true, enumerable: true })
       },
     })
   return entity
@@ -72,8 +73,8 @@ export function unnumbered(value) {
 // Returns the argument of a hook or a trigger.
 export const toChange = (change) => ({
   ...change,
-  entity: toEntity(unnumbered(change.entity)),
-  former: toEntity(unnumbered(change.former)),
+  entity: toEntity(numbered(change.entity)),
+  former: toEntity(numbered(change.former)),
 })
 
 // Returns the arguments of a call, which can be any JSON value. An object ignores case like an
