@@ -22,7 +22,7 @@ import (
 // atom is a single value at a property path.
 type atom struct {
 	path string
-	at   any // json.Number, string, bool or geoPoint
+	at   any // json.Number, string, bool, geoPoint, or nil for an array within an array
 }
 
 type geoPoint struct{ lat, lng float64 }

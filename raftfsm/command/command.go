@@ -28,6 +28,9 @@ type Command struct {
 	Time    int64 // time at which the command was proposed, in milliseconds since the epoch
 	App     entity.AppID
 	By      Caller
+	// OnBehalfOf is the actor if By is exempt from rules; see [Command.Actor]. The proposing node
+	// replaces the zero value with the server. It is not encoded before protocol 13.
+	OnBehalfOf Actor
 	// Protocol is the protocol version whose rules apply to the command. The proposing node sets it
 	// to the version that the cluster uses. Nodes learn of a new version at different times, so a
 	// command can follow one of a newer version in the log.
@@ -524,11 +527,12 @@ func (c *Command) MinProtocol() (version uint32) {
 	return version
 }
 
-// needsProtocol13 reports whether op itself has a rule, a condition or a model that needs protocol
-// 13.
+// needsProtocol13 reports whether op itself has a field whose value needs protocol 13.
 func needsProtocol13(op Op) bool {
 	isExtended := func(r entity.RowRule) bool { return r.Tree != "" && r.Tree[0] == entity.ExtendedRuleVersion }
 	switch op := op.(type) {
+	case ImportEntities:
+		return op.Hooked
 	case When:
 		return isExtended(entity.RowRule{Tree: op.If})
 	case PutSettings:
