@@ -19,7 +19,7 @@ func TestImportedRowsPassThroughTheWriteSequence(t *testing.T) {
 export const check = before('invoices', ({ entity, admin }) => {
   if (entity.name === 'rejected') throw new Rejection('no', 'no')
   if (entity.name === 'throws') throw new Error('broken')
-  return { ...entity, label: entity.status + admin }
+  return { ...entity, label: entity.status + admin, code: 'INV-' + entity.no }
 })
 export const send = after('invoices', () => {})`)
 	s.Admin = s.AdminToken

@@ -280,7 +280,8 @@ func TestHookReadsTheNumberOfANewEntity(t *testing.T) {
 		t.Errorf("statuses: %v", got)
 	}
 	s.Returns(`[73,100,101]`, s.Eval("write", `return (await c('invoices').create([{}, {no: 100}, {}])).map(e => e.no)`))
-	s.Returns(`[69]`, s.Eval("read", checkLabels))
+	s.AsAdmin("POST", "/invoices", "["+strings.Repeat(`{"n":1},{"bad":true},`, 50)+`{"n":1}]`)
+	s.Returns(`[120]`, s.Eval("read", checkLabels))
 }
 
 func TestHookReadsANumberPerReference(t *testing.T) {

@@ -31,6 +31,7 @@ func TestUncaughtRejectionReachesTheCaller(t *testing.T) {
 
 func TestCommonMistakesAreExplained(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Actor)
+	s.AsAdmin("PUT", "/orders/_settings", `{"sequences":{"number":{}}}`)
 	for _, c := range [][3]string{
 		{"read", "return {list: await c('things').find`n > 0`}", "was not run"},
 		{"act", "return ctx.app.collection('things').find`n > 0`", "was not run"},
