@@ -114,10 +114,11 @@ func (h *Handlers) Handle(req *wire.Request) (*wire.Response, error) {
 			err = step()
 		}
 	}
-	if err == nil && c.selected.cursor != "" {
-		resp.Cursor(c.selected.cursor)
+	if err != nil {
+		return resp, c.bulk.attachTo(err)
 	}
-	return resp, err
+	reportBulk(c, resp)
+	return resp, nil
 }
 
 // serve validates and authorizes a request whose path starts with a collection, and passes the
@@ -201,6 +202,11 @@ func checkSelection(c *Call) error {
 // checkStrictWrite calls [Call.CheckStrictSingle] for writes that create entities or name one.
 func checkStrictWrite(c *Call) error {
 	method, form := c.Req.Method(), c.resource.form
+	if method == "DELETE" && (form == FormEntity || form == FormCollection) {
+		if err := c.RejectStrictBody(); err != nil {
+			return err
+		}
+	}
 	if method != "GET" && (form == FormEntity || form == FormCollection && (method == "POST" || !c.Params().Selects())) {
 		return c.CheckStrictSingle()
 	}

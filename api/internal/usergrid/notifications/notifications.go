@@ -165,16 +165,15 @@ func (c *call) changeNotifications(p *entities.Params) (*wire.Response, error) {
 	if len(ids) == 0 {
 		return nil, entities.NotFound()
 	}
-	var changed []entity.Entity
-	for i, id := range ids {
-		e, err := c.applyUpdateOnce(id, text, entities.Nth(i))
-		if fault.Is(err, fault.ServiceResourceNotFound) {
-			continue // The notification was deleted or no longer matches.
-		}
+	changed, err := c.WriteEach(ids, func(i int, step entities.Step) ([]entity.Entity, error) {
+		e, err := c.applyUpdateOnce(ids[i], text, step)
 		if err != nil {
 			return nil, err
 		}
-		changed = append(changed, e)
+		return []entity.Entity{e}, nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	if len(changed) == 0 {
 		return nil, entities.NotFound()
@@ -247,18 +246,19 @@ func (c *call) deleteNotification(t command.Target) (*wire.Response, error) {
 	if t.ID.IsZero() {
 		return nil, entities.NotFound()
 	}
-	e, err := c.deleteByID(t.ID, entities.Step{})
+	deleted, err := c.deleteByID(t.ID, entities.Step{})
 	if err != nil {
 		return nil, err
 	}
-	return c.Respond([]entity.Entity{e})
+	return c.Respond(deleted)
 }
 
 // deleteByID deletes a notification and returns it. It fails if the notification is being sent. The
 // notification's task later removes the remaining receipts and pending deliveries.
-func (c *call) deleteByID(id entity.ID, step entities.Step) (entity.Entity, error) {
+func (c *call) deleteByID(id entity.ID, step entities.Step) ([]entity.Entity, error) {
 	for attempt := range maxUpdateAttempts {
 		var e entity.Entity
+		var cleanup []command.Op
 		err := c.ReadLatest(func(v *storage.View) error {
 			if err := c.Recheck(v, id); err != nil {
 				return err
@@ -268,19 +268,18 @@ func (c *call) deleteByID(id entity.ID, step entities.Step) (entity.Entity, erro
 			if e, f, err = c.readNotification(v, id); err == nil {
 				err = checkDeletable(f, c.Now())
 			}
+			if err == nil {
+				cleanup, err = c.scheduleOps(v, id, f, c.Now())
+			}
 			return err
 		})
 		if err != nil {
-			return e, err
+			return nil, err
 		}
-		task := c.pushTask(id, c.Now())
 		step.Attempt = attempt
 		out, err := c.ProposeStep(command.Together{
 			First: command.ReviseEntity{Rules: c.Type.Rules(), ID: id, Rev: e.Rev, Patch: []byte("{}")},
-			Then: []command.Op{
-				command.DeleteEntities{Collection: c.Type.Collection, IDs: []entity.ID{id}},
-				task, command.ScheduleTask{ID: task.Task.ID, NotBefore: task.Task.NotBefore},
-			},
+			Then:  append([]command.Op{command.DeleteEntities{Collection: c.Type.Collection, IDs: []entity.ID{id}}}, cleanup...),
 		}, step)
 		if fault.Is(err, fault.Conflict) {
 			continue
@@ -288,12 +287,12 @@ func (c *call) deleteByID(id entity.ID, step entities.Step) (entity.Entity, erro
 		if len(out.Entities) > 0 && out.Entities[0].Truncated {
 			e.Truncate() // The response has no memory for the notification.
 		}
-		if err == nil {
-			err = c.dropReceipts(id, step)
+		if err != nil {
+			return nil, err
 		}
-		return e, err
+		return []entity.Entity{e}, c.dropReceipts(id, step)
 	}
-	return entity.Entity{}, fault.New(fault.Conflict, "notification is being modified concurrently; retry later")
+	return nil, fault.New(fault.Conflict, "notification is being modified concurrently; retry later")
 }
 
 // dropReceipts deletes the first page of receipts of a deleted notification. The notification's
@@ -325,16 +324,9 @@ func (c *call) deleteNotifications(p *entities.Params) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	var removed []entity.Entity
-	for i, id := range ids {
-		e, err := c.deleteByID(id, entities.Nth(i))
-		if fault.Is(err, fault.ServiceResourceNotFound) {
-			continue // The notification was deleted or no longer matches.
-		}
-		if err != nil {
-			return nil, err
-		}
-		removed = append(removed, e)
+	removed, err := c.WriteEach(ids, func(i int, step entities.Step) ([]entity.Entity, error) { return c.deleteByID(ids[i], step) })
+	if err != nil {
+		return nil, err
 	}
 	return c.Respond(removed)
 }

@@ -23,12 +23,12 @@ const (
 	secondsThreshold     = 100_000_000_000 // Timestamps below this value are interpreted as seconds rather than milliseconds.
 	lateToleranceMillis  = 500             // A delivery time at most this far in the past is treated as now.
 	earlyToleranceMillis = 250             // A delivery time less than this far in the future is treated as now.
-	createBatchSize      = 50              // maximum number of notifications created by one command
+	createBatchSize      = 50              // number of notifications per command, if an array needs several
 	maxPayloads          = 1000            // maximum number of payloads, one per notifier, in a notification
 )
 
 // serverManagedProperties lists the notification properties that the server sets. Values supplied
-// by clients are ignored.
+// by clients are ignored; see [document.Document.Ignored].
 var serverManagedProperties = []string{
 	"queued", "started", "finished", "state", "statistics", "errorMessage", "processingFinished", "deviceProcessedCount",
 	"expectedCount", "scheduled", "pathQuery", "restart", "priorityGiven",
@@ -57,7 +57,7 @@ type notificationInput struct {
 // parseInput parses the properties of a notification from a request body.
 func (c *call) parseInput(text []byte, p document.Purpose) (*notificationInput, error) {
 	a := &notificationInput{}
-	var rest jsontext.Builder
+	var rest, managed jsontext.Builder
 	var err error
 	for m := range jsontext.Members(text) {
 		key := m.Name()
@@ -70,7 +70,11 @@ func (c *call) parseInput(text []byte, p document.Purpose) (*notificationInput, 
 			a.canceled = m.Value
 		case name == "restart":
 			a.restart = m.Value[0] == 't' || m.Value[0] == '"' && strings.EqualFold(jsontext.Unquote(m.Value), "restart")
+			if !a.restart || p == document.ForCreate {
+				managed.Key(m.Key).Raw(m.Value)
+			}
 		case casefold.Contains(serverManagedProperties, key):
+			managed.Key(m.Key).Raw(m.Value)
 		case name == "deliver":
 			a.deliver, err = parseTimestamp("deliver", m.Value)
 		case name == "expire" || name == "expired":
@@ -84,6 +88,9 @@ func (c *call) parseInput(text []byte, p document.Purpose) (*notificationInput, 
 	}
 	if a.doc, err = c.Normalize(rest.Finish(), p, c.Now()); err != nil {
 		return nil, err
+	}
+	for m := range jsontext.Members(managed.Finish()) {
+		a.doc.Ignore(m.Name(), m.Value)
 	}
 	if err := a.normalize(p); err != nil {
 		return nil, err
@@ -135,6 +142,9 @@ func (a *notificationInput) normalizePriority() {
 		given = "true"
 	case "high":
 	default:
+		if a.doc.Has("priority") {
+			a.doc.Remove("priority")
+		}
 		text = "normal"
 	}
 	a.doc.SetAs("priority", jsontext.AppendString(nil, text))
@@ -333,7 +343,10 @@ func (c *call) newNotification(v *storage.View, text []byte, id entity.ID, targe
 	}
 	n.due = taskDueTime(facts, now)
 	n.item.JSON, err = a.doc.JSON(document.ForCreate)
-	return n, err
+	if err != nil {
+		return n, err
+	}
+	return n, c.CheckIgnoredInNew(a.doc, &n.item)
 }
 
 // setDefaults sets the server-managed and default properties of a new notification.
@@ -389,10 +402,16 @@ func (c *call) pushTask(id entity.ID, due int64) command.PutTask {
 // store creates the notifications together with their tasks, and returns a response that lists
 // them.
 func (c *call) store(items []newNotification, path string) (*wire.Response, error) {
+	batchSize, size := createBatchSize, 0
+	for i := range items {
+		size += len(items[i].item.JSON)
+	}
+	if size <= command.MaxManyBytes && c.Protocol() >= 13 {
+		batchSize = len(items)
+	}
 	var created []entity.Entity
 	for step := (entities.Step{}); len(items) > 0; step.Item++ {
-		batch := items[:min(createBatchSize, len(items))]
-		items = items[len(batch):]
+		batch := items[:min(batchSize, len(items))]
 		create := command.CreateEntities{Rules: c.Type.Rules()}
 		var tasks []command.Op
 		for i := range batch {
@@ -403,7 +422,8 @@ func (c *call) store(items []newNotification, path string) (*wire.Response, erro
 		if err != nil {
 			return nil, err
 		}
-		created = append(created, out.Entities...)
+		// A replayed outcome can have another size, if the protocol has changed since the first attempt.
+		created, items = append(created, out.Entities...), items[min(len(out.Entities), len(items)):]
 	}
 	list, err := c.Written(created)
 	if err != nil {
