@@ -43,7 +43,7 @@ export const send = after('invoices', () => {})`)
 	w.wantText("shop", line+`{"name":"c"}}`, 200, `"existing":1`)
 	w.wantText("shop", line+`{"name":"c","clerk":"`+importedBo+`"}}`, 200, "invalid_reference")
 	for i, name := range []string{"a", "b", "c"} {
-		w.wantText("shop", "GET /invoices/"+name, 200, fmt.Sprintf(`"label":"opentrue","no":%d`, i+1))
+		w.wantText("shop", "GET /invoices/"+name, 200, fmt.Sprintf(`"label":"opentrue","code":"INV-%d","no":%[1]d`, i+1))
 	}
 }
 
