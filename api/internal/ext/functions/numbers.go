@@ -168,8 +168,8 @@ func (tx *transaction) advanceCounters(c *collection, former, next *version) err
 	return nil
 }
 
-// offerNumbers sets v.Numbers to the numbers that the entity gets after a hook's patch, which may be
-// nil. It returns their counters in the same order.
+// offerNumbers sets v.Numbers to the numbers that the entity gets after a hook's patch, which may
+// be nil. It returns their counters in the same order.
 func (tx *transaction) offerNumbers(c *collection, v *command.HookVersion, patch []byte) (counters []command.Read, err error) {
 	if c.writer == nil || !tx.canReadCounters() {
 		return nil, nil
