@@ -176,7 +176,9 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 	var imported []byte
 	modified := max(item.Created, item.Modified)
 	replacement := entity.Entity{ID: item.ID, Created: item.Created, Modified: modified, JSON: item.JSON}
+	tx.validation.hooks.numbers.replaced = old
 	err := completeNew(tx, c, &replacement)
+	tx.validation.hooks.numbers.replaced = nil
 	if err == nil && !tx.indexing.importing {
 		err = checkReplacement(tx, c, old, &replacement)
 	}

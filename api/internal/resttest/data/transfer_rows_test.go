@@ -19,7 +19,7 @@ func TestImportedRowsPassThroughTheWriteSequence(t *testing.T) {
 export const check = before('invoices', ({ entity, admin }) => {
   if (entity.name === 'rejected') throw new Rejection('no', 'no')
   if (entity.name === 'throws') throw new Error('broken')
-  return { ...entity, label: entity.status + admin }
+  return { ...entity, label: entity.status + admin, code: 'INV-' + entity.no }
 })
 export const send = after('invoices', () => {})`)
 	s.Admin = s.AdminToken
@@ -43,7 +43,7 @@ export const send = after('invoices', () => {})`)
 	w.wantText("shop", line+`{"name":"c"}}`, 200, `"existing":1`)
 	w.wantText("shop", line+`{"name":"c","clerk":"`+importedBo+`"}}`, 200, "invalid_reference")
 	for i, name := range []string{"a", "b", "c"} {
-		w.wantText("shop", "GET /invoices/"+name, 200, fmt.Sprintf(`"label":"opentrue","no":%d`, i+1))
+		w.wantText("shop", "GET /invoices/"+name, 200, fmt.Sprintf(`"label":"opentrue","code":"INV-%d","no":%[1]d`, i+1))
 	}
 }
 
