@@ -294,7 +294,7 @@ func samples() []Command {
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: EndDeployment{Deployment: 1, Activated: true, Error: "a"}},
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: DeploySite{Blob: idOf(1), Files: 1, Size: 2, ManifestSize: 3, Staged: true}},
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
-			Model: entity.Model{ExactKeys: [][]string{{"code"}}, References: []entity.Reference{{Property: "tags", Collection: "tags", List: true}}},
+			Model: entity.Model{Renamed: true, ExactKeys: [][]string{{"code"}}, References: []entity.Reference{{Property: "tags", Collection: "tags", List: true}}},
 		}}}},
 	)
 }

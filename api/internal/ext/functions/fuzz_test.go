@@ -123,7 +123,7 @@ func FuzzEdits(f *testing.F) {
 	f.Add([]byte(`{"rename":{"a":"b"},"remove":["B"]}`), []byte(`{}`))
 	f.Add([]byte(`{"set":{"a.b":1,"uuid":1}}`), []byte(`{}`))
 	s := &Service{parts: Parts{Data: entities.New(entities.Parts{})}}
-	typ, err := s.parts.Data.Type("items")
+	typ, err := s.parts.Data.Type("items", 0)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -132,7 +132,7 @@ func FuzzEdits(f *testing.F) {
 		if json.Unmarshal(options, &declared.Options) != nil {
 			return
 		}
-		text, err := s.parseEdits(typ.Collection, &declared)
+		text, err := s.parseEdits(typ.Collection, 0, &declared)
 		if err != nil {
 			if fault.ClientError(err) == nil {
 				t.Errorf("got %v, want a client error", err)
