@@ -372,11 +372,11 @@ func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts 
 			// connection.
 			case !repeatable:
 				wire.CloseUnread(fh)
-				return clientErrorOr(err, notHereErr)
+				return clientErrorOr(err, errInterrupted())
 			case errors.Is(err, errDeclined):
 				declined = true
 			case req.Method() != "GET": // The write may have been applied, so it must not be retried.
-				return notHereErr
+				return errInterrupted()
 			}
 			if req.Context().Err() != nil {
 				return notHereErr
@@ -392,6 +392,11 @@ func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts 
 		}
 		parts.SyncRoutes(req.Context())
 	}
+}
+
+// errInterrupted replaces a NoReplica error, which would imply that the request had no effect.
+func errInterrupted() error {
+	return fault.New(fault.NoQuorum, "the node that received the request did not respond, so it may or may not have been applied")
 }
 
 // clientErrorOr returns err if it reports that the request body was malformed, incomplete or timed

@@ -123,6 +123,21 @@ func TestDeclinedRequestKeepsItsConnection(t *testing.T) {
 	}
 }
 
+func TestWriteWithoutResponseHasUnknownResult(t *testing.T) {
+	crashing := fasthttputil.NewInmemoryListener()
+	defer crashing.Close()
+	go func() {
+		if conn, err := crashing.Accept(); err == nil {
+			_, _ = conn.Read(make([]byte, 1))
+			_ = conn.Close()
+		}
+	}()
+	origin := testPeers{"crashing": crashing}.origin(t, alwaysNotHere, "crashing")
+	if a := origin.send(t, "DELETE", "/acme/shop/items?ql=a=1", "", ""); a.fields["error"] != string(fault.NoQuorum) {
+		t.Errorf("got %s, want %s", a.body, fault.NoQuorum)
+	}
+}
+
 func TestRequestThatWroteIsNotForwarded(t *testing.T) {
 	var calls atomic.Int32
 	wrote := func(req *wire.Request) (*wire.Response, error) {
