@@ -249,7 +249,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		if err != nil {
 			return s, err
 		}
-		p := &planner{o: &options{now: time.Now().UnixMilli(), batchSize: host.BatchSize}}
+		p := &planner{o: &options{now: time.Now().UnixMilli(), batchSize: host.BatchSize, renames: renames}}
 		h.installCallbacks(ctx, App{Number: task.App, ID: body.Application}, p.o)
 		start := body.At
 		if start == (rows.Position{}) && !body.Creates && !typ.Default {

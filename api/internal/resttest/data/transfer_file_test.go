@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -72,6 +73,15 @@ func table(rows int) string {
 		fmt.Fprintf(&b, "%d;\"%s\nü\"\r\n", i, strings.Repeat("x", 600))
 	}
 	return b.String()
+}
+
+func TestImportIntoDataCollectionWithBuiltInName(t *testing.T) {
+	w := resttest.NewTransferEnv(t)
+	w.Must("PUT", "/acme/shop/events/_settings", w.Admin, `{"builtIn":false}`)
+	job := waitForJob(w, uploadImport(w, "shop", "events", "csv", "name,timestamp\nparty,noon\n"))
+	if got := apitest.Names(w.Must("GET", "/acme/shop/events", w.Admin, "")); got != "party" {
+		t.Errorf("got %q after %+v, want party", got, job)
+	}
 }
 
 func TestExportWithSubquery(t *testing.T) {
