@@ -608,6 +608,7 @@ var Transport = class {
     const query = queryString(Object.entries(message.query ?? {}));
     const target = path + (query && (path.includes("?") ? "&" : "?") + query);
     let deadline = Date.now() + this.retryTimeout;
+    let partial;
     let restarts = content instanceof Blob || as === "file" ? maxTransferRestarts : 0;
     for (let attempt = 1; ; attempt++) {
       throwIfAborted(signal);
@@ -673,6 +674,8 @@ var Transport = class {
         clearTimeout(timer);
         if (!streaming) signal?.removeEventListener("abort", onAbort);
       }
+      if (error.entities) partial = error;
+      else if (partial) Object.assign(error, { entities: partial.entities, errors: partial.errors });
       message.onFailure?.(error);
       if (error instanceof UnavailableError && attempt >= this.nodes.length)
         this.onReachable?.(false, error.status);

@@ -102,11 +102,11 @@ const (
 
 	// Server errors.
 	NoQuorum   Code = "no_quorum"  // there is no leader or no quorum; the outcome of a write may be unknown
-	Overloaded Code = "overloaded" // a bounded queue is full; the request had no effect
-	DiskFull   Code = "disk_full"  // there is not enough disk space for writes; the request had no effect
+	Overloaded Code = "overloaded" // a bounded queue is full; the attempt changed only the entities that it lists
+	DiskFull   Code = "disk_full"  // there is not enough disk space for writes; the attempt changed only the entities that it lists
 	Timeout    Code = "timeout"    // the deadline expired; the outcome of a write is unknown
 	NoReplica  Code = "not_here"   // this node has no replica of the partition; the request had no effect
-	Stopping   Code = "stopping"   // the node is shutting down; the request had no effect
+	Stopping   Code = "stopping"   // the node is shutting down; the attempt changed only the entities that it lists
 	Corrupt    Code = "corrupt"    // stored data is corrupt
 	Uncaught   Code = "uncaught"   // an unexpected error that has no code of its own
 )

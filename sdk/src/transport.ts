@@ -127,6 +127,7 @@ export class Transport {
     const query = queryString(Object.entries(message.query ?? {}))
     const target = path + (query && (path.includes('?') ? '&' : '?') + query)
     let deadline = Date.now() + this.retryTimeout
+    let partial: TrellisError | undefined
     let restarts = content instanceof Blob || as === 'file' ? maxTransferRestarts : 0
 
     for (let attempt = 1; ; attempt++) {
@@ -202,6 +203,9 @@ export class Transport {
         if (!streaming) signal?.removeEventListener('abort', onAbort)
       }
 
+      // A retry can fail before it replays the items that an earlier attempt has written.
+      if (error.entities) partial = error
+      else if (partial) Object.assign(error, { entities: partial.entities, errors: partial.errors })
       message.onFailure?.(error)
       if (error instanceof UnavailableError && attempt >= this.nodes.length)
         this.onReachable?.(false, error.status)

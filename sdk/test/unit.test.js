@@ -97,3 +97,16 @@ test('a long transfer is retried a limited number of times', async (t) => {
     assert.deepEqual(keys, Array(expected).fill(keys[0]))
   }
 })
+
+test('a failed retry keeps the result of an earlier attempt', async (t) => {
+  let now = Date.now()
+  t.mock.method(Date, 'now', () => now)
+  const results = [{ entities: [{ uuid: 'a' }] }, {}]
+  const fetch = async () => {
+    now += 15_000
+    return Response.json({ error: 'disk_full', ...results.shift() }, { status: 503 })
+  }
+  const pets = new App('http://localhost/acme/sandbox', { fetch }).collection('pets')
+  await assert.rejects(pets.create([{ n: 1 }, { n: 2 }]), { entities: [{ uuid: 'a' }] })
+  assert.equal(results.length, 0)
+})

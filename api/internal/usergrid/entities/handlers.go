@@ -115,7 +115,7 @@ func (h *Handlers) Handle(req *wire.Request) (*wire.Response, error) {
 		}
 	}
 	if err != nil {
-		return resp, c.bulk.attachTo(err)
+		return resp, c.bulk.attachTo(err, req.Header("Idempotency-Key") != "")
 	}
 	reportBulk(c, resp)
 	return resp, nil

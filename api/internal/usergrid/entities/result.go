@@ -138,12 +138,14 @@ func reportBulk(c *Call, resp *wire.Response) {
 }
 
 // attachTo adds the result to the error of a request, unless it failed before its first item.
-func (b *bulkResult) attachTo(failure error) error {
+// mayBeRetry specifies that an earlier attempt may have written further items.
+func (b *bulkResult) attachTo(failure error, mayBeRetry bool) error {
 	if !slices.ContainsFunc(b.items, bulkItem.isDecided) {
 		return failure
 	}
 	undecided := errAborted
-	if fault.ClientError(failure) == nil && !fault.Is(failure, fault.FunctionFailed) {
+	wasRejected := fault.Is(failure, fault.FunctionFailed) || fault.Is(failure, fault.DiskFull) && !mayBeRetry
+	if fault.ClientError(failure) == nil && !wasRejected {
 		undecided = errUnknownResult
 	}
 	result := route.PartialResult{Errors: b.itemErrors(undecided)}
