@@ -71,8 +71,9 @@ func walk(c *entities.Call, v *storage.View, owners []Owner, segments []string) 
 // explainNotFound adds a remedy to the not-found error of a step whose type the caller may not
 // list. The result must not depend on whether the segment after the type is an existing name.
 func explainNotFound(c *entities.Call, r *relation, err error) error {
-	named := r != nil && (r.unmatched || r.target != nil && r.target.ID.IsZero())
-	if !named || !fault.Is(err, fault.ServiceResourceNotFound) || c.Reader().MayList(r.typ) {
+	// The final segment of a path is never taken for a verb.
+	ambiguous := r != nil && (r.unmatched || r.target != nil && r.target.ID.IsZero() && (!r.last() || r.width > 1))
+	if !ambiguous || !fault.Is(err, fault.ServiceResourceNotFound) || c.Reader().MayList(r.typ) {
 		return err
 	}
 	return fault.New(fault.ServiceResourceNotFound, `%s; to continue from every connected entity, write "all" after the type, as in .../%s/all/VERB`,
@@ -142,8 +143,12 @@ func follow(c *entities.Call, v *storage.View, owners []Owner, r *relation) ([]O
 		}
 		// A permission for the relation does not suffice, because names are looked up in the whole
 		// collection.
-		if !may || r.unmatched && !c.Reader().MayList(r.typ) {
+		if r.unmatched && (!may || !c.Reader().MayList(r.typ)) {
 			return nil, entities.NotFound()
+		}
+		if !may {
+			return nil, fault.New(fault.ServiceResourceNotFound, "%s; name one entity, or obtain a permission that covers all %s or names the connection",
+				fault.ClientError(entities.NotFound()).Message, r.typ.Collection)
 		}
 	}
 	reader, step := c, r

@@ -216,6 +216,22 @@ func TestDisconnectIsIdempotent(t *testing.T) {
 	}
 }
 
+func TestRemediesOfAMultiHopPathWork(t *testing.T) {
+	s := newRestrictedApp(t)
+	s.grant("get:/users/${user}/**")
+	s.admin.OK("POST", "/users/ana/reads/papers", `{"name":"a"}`)
+	s.admin.OK("POST", "/papers/a/cites/papers", `{"name":"b"}`)
+	for path, want := range map[string]string{"a": `not found"`, "cites/papers": "/all/VERB", "all/cites/papers": "names the connection"} {
+		if got := s.ana.Fails("GET", "/users/me/reads/papers/"+path, "", 404, "service_resource_not_found"); !strings.Contains(got.Body, want) {
+			t.Errorf("%s: got %s, want %s", path, got.Body, want)
+		}
+	}
+	s.grant("get:/users/${user}/reads/**/cites/**")
+	if got := apitest.Names(s.ana.OK("GET", "/users/me/reads/papers/all/cites/papers", "")); got != "b" {
+		t.Errorf("got %q, want b", got)
+	}
+}
+
 func TestSubcollectionsDoNotRevealNames(t *testing.T) {
 	s := newRestrictedApp(t)
 	s.grant("get:/users/${user}/**")
