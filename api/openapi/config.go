@@ -42,6 +42,7 @@ func ParseConfig(text []byte) *Config {
 			implied = append(implied, rename.NameOf(typ.Collection))
 		}
 		declared := parseDeclaredCollection(typ, config.Collections[name])
+		declared.Rename = rename
 		c.collections[typ.Collection] = declared
 		for _, property := range declared.Modeled {
 			implied = append(implied, property.Target)

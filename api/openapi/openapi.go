@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 type object = map[string]any
@@ -45,6 +46,7 @@ func (a *API) Document() []byte {
 // Collection describes one collection of an application.
 type Collection struct {
 	Name, Type string
+	Rename     entity.Renames // the rename that affects the collection, or 0
 	// Properties is the JSON Schema of the collection's entities, excluding system properties. It
 	// is nil if the schema is unknown. The Declared field is true if the server enforces this
 	// schema.
@@ -111,15 +113,24 @@ func (a *API) Application(name, base string, collections []Collection) []byte {
 	doc := a.document(r, name, "The API of application "+name+", including its collections.", base)
 	maps.Copy(doc["components"].(object)["parameters"].(object), a.template.parameters)
 	paths := doc["paths"].(object)
+	var renames entity.Renames
+	for i := range collections {
+		renames |= collections[i].Rename
+	}
 	for _, e := range a.Routes {
 		if op, ok := a.template.operations[e]; ok {
-			addOperation(paths, e, "/"+strings.Join(e.Segments, "/"), maps.Clone(op))
+			path := strings.Join(e.Segments, "/")
+			first, _, _ := strings.Cut(path, "/")
+			addOperation(paths, e, "/"+renames.NameOf(first)+path[len(first):], maps.Clone(op))
 		}
 	}
 	// Name the entities first, so that a derived name never takes the name of an entity.
 	entities := make([]string, len(collections))
-	for i := range collections {
-		entities[i] = r.names.add("type." + componentName(collections[i].Type))
+	for i, c := range collections {
+		if renames.Affects(c.Name) && renames.IsBuiltIn(c.Name) {
+			c.Type = "builtIn" + c.Type // Generators drop the underscore of "_event".
+		}
+		entities[i] = r.names.add("type." + componentName(c.Type))
 	}
 	remaining := limits{schemas: maxBundledBytes, inputs: maxInputBytes}
 	for i := range collections {

@@ -72,3 +72,10 @@ func TestRecursiveTypesAreNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestDataCollectionTakesTheBuiltInTypeName(t *testing.T) {
+	ts, err := openapi.ParseConfig([]byte(`{"collections":{"events":{"builtIn":false}}}`)).TypeScript()
+	if err != nil || !strings.Contains(ts, "interface BuiltInEvent ") || !strings.Contains(ts, "interface Event ") {
+		t.Errorf("got %s and error %v, want Event and BuiltInEvent", ts, err)
+	}
+}

@@ -71,6 +71,8 @@ export async function createCollection(path, typedName, preset) {
     .find(Boolean)
   if (!name)
     throw new ApiError(0, '', `The collection “${typedName}” already exists. Choose another name.`)
+  if (takesName && !confirm(`Permanently move the built-in collection ${name} to _${name}?`))
+    throw new ApiError(0, '', `The name “${typedName}” is built in. Choose another name.`)
   await deployDesign(snapshot, name, preset.apply(empty))
   return name
 }

@@ -1,6 +1,6 @@
 // The entity drawer: properties (as a form or as JSON), referrers, connections and the file.
 
-import { request, segment } from './api.js'
+import { isBuiltIn, request, segment } from './api.js'
 import { own, titleOf } from './datamodel.js'
 import { EntityForm } from './entityform.js'
 import { Referrers } from './entityreferrers.js'
@@ -35,8 +35,9 @@ const builtinFields = {
 
 /** Returns the draft of a new entity. Without a schema, it has the properties of other entities. */
 function blankEntity(collection, { settings, fields, example }) {
-  const draft = { ...own(builtinFields, collection) }
-  if (!own(builtinFields, collection) && !settings.schema?.properties) {
+  const builtIn = isBuiltIn(collection) && own(builtinFields, collection.replace(/^_/, ''))
+  const draft = { ...builtIn }
+  if (!builtIn && !settings.schema?.properties) {
     const names = Object.keys(example).slice(0, 50)
     for (const name of names.length ? names : ['name']) draft[name] = undefined
   }

@@ -53,7 +53,7 @@ func renameBuiltIn(tx *Tx, change *command.CollectionChange) error {
 	return nil
 }
 
-// checkRenameable rejects a rename that would hide entities or discard their protection.
+// checkRenameable rejects a rename that would hide entities or discard settings.
 func checkRenameable(tx *Tx, name string) error {
 	c, err := tx.Peek(name)
 	target, targetErr := tx.Peek("_" + name)
@@ -70,11 +70,13 @@ func checkRenameable(tx *Tx, name string) error {
 	case err != nil:
 		return err
 	case c.Count > 0:
-		return command.Reject(fault.Conflict, "builtIn can be set to false only while the built-in collection %s is empty; delete its entities first", name)
+		return command.Reject(fault.Conflict, "builtIn can be set to false only while the built-in collection %s is empty; delete its entities with POST /%[1]s/_clear first", name)
 	case listed:
 		return command.Reject(fault.Conflict, "deleted activities are still being removed from feeds; retry later")
 	case c.Settings.HasRules():
 		return command.Reject(fault.Conflict, "the rules and the stamp of the built-in collection %s would not move to %s; set both to null first", name, target.Name)
+	case !c.Settings.Plan.All || len(c.Settings.Plan.Composites)+len(c.Settings.Model.Thumbnails) > 0:
+		return command.Reject(fault.Conflict, "the settings fields, indexes and thumbnails of the built-in collection %s would not move to %s; reset them first", name, target.Name)
 	case target.Live():
 		return command.Reject(fault.Conflict, "the built-in collection %s needs the name %s; drop that collection first", name, target.Name)
 	}

@@ -65,7 +65,12 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	if im.o.part == transfer.Entities {
-		if err := im.compareMigrations(body); err != nil {
+		// Check before any collection is locked, because no retry could unlock it.
+		start := readPreamble(body)
+		if start.header != nil && start.undeclared&im.o.renames != 0 {
+			return nil, errUndeclaredRename()
+		}
+		if err := im.compareMigrations(start); err != nil {
 			return nil, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/records"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/history"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -54,6 +55,7 @@ type preamble struct {
 	header      *transfer.Header     // nil for foreign data
 	migrations  []transfer.Migration // nil if the export does not list them
 	collections []string
+	undeclared  entity.Renames // renames that would change the meaning of one of the collections
 }
 
 // readPreamble reads the start of a request body. It stops at an invalid line, which the planner
@@ -74,6 +76,8 @@ func readPreamble(body []byte) (p preamble) {
 		case line.Kind == transfer.KindCollection:
 			if typ, err := supportedType(line.Collection.Name, 0); err == nil {
 				p.collections = append(p.collections, typ.Collection)
+				model := cmp.Or(line.Collection.Settings, &transfer.Settings{}).Model
+				p.undeclared |= entity.RenameOf(typ.Collection) &^ schema.DeclaredRename(typ.Collection, model)
 			}
 		default:
 			return p
@@ -84,8 +88,7 @@ func readPreamble(body []byte) (p preamble) {
 // compareMigrations prepares im.o.adoptMigrations for the empty collections that a request
 // restores. It rejects the request if the migrations of another of its collections differ from the
 // exported ones.
-func (im *lineImport) compareMigrations(body []byte) error {
-	start := readPreamble(body)
+func (im *lineImport) compareMigrations(start preamble) error {
 	if start.migrations == nil {
 		return im.warnOfUnlistedMigrations(&start)
 	}

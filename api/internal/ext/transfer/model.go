@@ -61,7 +61,7 @@ func (p *planner) declareRenames(b *batch, name string, s *transfer.Settings) er
 		return err
 	}
 	if p.o.export != nil && typ.IsRenamed() && declared == 0 {
-		return fault.New(fault.PreconditionFailed, "its setting builtIn differs from that of the application; import the file into a new application")
+		return errUndeclaredRename()
 	}
 	m, _, err := typ.ParseModel(text)
 	if err != nil {
@@ -95,6 +95,10 @@ func (p *planner) declareRenames(b *batch, name string, s *transfer.Settings) er
 		p.o.renames |= entity.RenameOf(name)
 	}
 	return nil
+}
+
+func errUndeclaredRename() error {
+	return fault.New(fault.PreconditionFailed, "the setting builtIn of an exported collection differs from that in the application; import the file into a new application")
 }
 
 // unresolvedWarnings returns a warning for each rule of an application that cannot be evaluated.

@@ -20,6 +20,11 @@ func TestBuiltInNameBecomesDataCollection(t *testing.T) {
 	asset := resttest.UUIDOf(app.Rest, "POST", "/assets", `{"path":"p","owner":%q}`, ana.ID)
 	app.Fails("PUT", "/assets/_settings", `{"builtIn":false}`, 409, "conflict")
 	app.OK("DELETE", "/assets/"+asset, "")
+	for _, setting := range []string{`"thumbnails":["8x8"]`, `"fields":["a"]`, `"fields":"none"`} {
+		app.OK("PUT", "/assets/_settings", "{"+setting+"}")
+		app.Fails("PUT", "/assets/_settings", `{"builtIn":false}`, 409, "conflict")
+		app.OK("PUT", "/assets/_settings", `{"thumbnails":null,"fields":"all"}`)
+	}
 	app.Fails("PUT", "/devices/_settings", `{"builtIn":false}`, 400, "illegal_argument")
 	for _, name := range builtInNames {
 		path := "/" + name
@@ -56,12 +61,22 @@ func TestRenamedBuiltInsWorkAndAreExported(t *testing.T) {
 	}
 	r := in("shop")
 	r.OK("POST", "/_events", `{"name":"old"}`)
+	for i := range 70 { // An import locks these collections in several commands.
+		r.OK("POST", fmt.Sprintf("/%dcats", i), `{}`)
+	}
+	earlier := w.Export("shop", w.Admin, "")
 	r.Fails("PUT", "/events/_settings", `{"builtIn":false}`, 409, "conflict")
 	w.Must("DELETE", resttest.ShopManagement+"/collections/_events?confirm=_events", w.Admin, "")
 	waittest.Until(t, "_events is dropped", func() bool { return r.OK("GET", "/_events/_settings", "").Fields["data"] == nil })
 	for _, name := range builtInNames {
 		r.OK("PUT", "/"+name+"/_settings", `{"builtIn":false}`)
 		r.OK("POST", "/"+name, `{"name":"own"}`)
+	}
+	if got, err := w.Do("POST", resttest.ShopManagement+"/import?part=entities&replace=true", w.Admin, earlier); err != nil || got.Status != 412 {
+		t.Errorf("import of an earlier export: got %s and error %v, want 412", got.Body, err)
+	}
+	if got := r.OK("GET", "/0cats/_settings", ""); got.Fields["data"] != nil {
+		t.Errorf("rejected import changed settings: %s", got.Body)
 	}
 	r.OK("PUT", "/2seats/_settings", `{"references":{"event":{"collection":"events"}}}`)
 	ana := resttest.UUIDOf(r, "POST", "/users", `{"username":"ana"}`)
@@ -75,6 +90,9 @@ func TestRenamedBuiltInsWorkAndAreExported(t *testing.T) {
 	sent := "/_notifications/" + resttest.UUIDOf(r, "POST", "/devices/phone/notifications", `{"payloads":{"test":"hi"},"debug":true}`)
 	waittest.Until(t, "the notification is sent", func() bool { return apitest.Field(r.OK("GET", sent, ""), "state") == "FINISHED" })
 
+	if !strings.Contains(w.Must("GET", r.App+"/openapi.json", w.Admin, "").Body, `"/_notifications/{entity}/receipts"`) {
+		t.Error("the API description lacks the moved routes")
+	}
 	w.NewApp("copy")
 	if totals := w.Load("copy", w.Admin, w.Export("shop", w.Admin, ""), ""); totals.Failed > 0 {
 		t.Errorf("import: %v", totals)
@@ -102,7 +120,7 @@ func TestOneDeploymentDeclaresAndUsesBuiltInName(t *testing.T) {
 	const collections = `{
 		"attendees": {"references": {"event": {"collection": "events", "onDelete": "cascade"}}, "rules": {"read": "event.timestamp = 'noon'"}},
 		"events": {%s "schema": {"required": ["title"]}, "sequences": {"no": {}}}}`
-	const code = resttest.Evaluators + `export const fill = before('events', (ctx, {entity}) => entity && {...entity, timestamp: 'noon'});
+	const code = resttest.Evaluators + `export const fill = before('events', ({entity}) => entity && {...entity, timestamp: 'noon'});
 		export const note = after('events', () => {})`
 	declared, omitted := fmt.Sprintf(collections, `"builtIn": false,`), fmt.Sprintf(collections, "")
 	_ = s.OK(s.Deploys("dryRun=true", declared, code))

@@ -112,6 +112,7 @@ func describeCollection(c *entities.Call, v *storage.View, col *storage.Collecti
 	if err != nil {
 		return d, err
 	}
+	d.Rename = settings.Model.Renames(col.Name)
 	mask := c.Viewer().Mask(&settings)
 	modeled := openapi.ModeledProperties(&settings)
 	maps.DeleteFunc(modeled, func(name string, _ openapi.Property) bool { return mask.Hides(casefold.String(name)) })

@@ -50,7 +50,7 @@ func (h eventHooks) Intercept(c *entities.Call) (*wire.Response, bool, error) {
 // DenyCreate rejects events that are created through a connection, because they would not be
 // counted.
 func (eventHooks) DenyCreate() error {
-	return fault.New(fault.UnsupportedAction, "cannot create an event through a connection; use POST /events")
+	return fault.New(fault.UnsupportedAction, "cannot create an event through a connection; use POST /events, or /_events if the built-in collection has moved")
 }
 
 func (eventHooks) DenyUpdate() error { return immutableEventError() }
