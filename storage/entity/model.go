@@ -354,12 +354,21 @@ func CascadeTask(app AppID) ID {
 type CascadePosition struct {
 	Referrer Referrer
 	Seq      Seq
+	Depth    uint32 // [Cause.Depth] of the deletion; zero before protocol 13
 }
 
-// Fields encodes or decodes the position: a version byte, the collection, the constraint number and
-// the sequence number.
+// Fields encodes or decodes the position: a version byte, the depth in version 2, the collection,
+// the constraint number and the sequence number.
 func (p *CascadePosition) Fields(c *record.Codec) {
-	c.Version(1)
+	version := byte(1)
+	if p.Depth > 0 {
+		version = 2
+	}
+	c.Byte(&version)
+	if version == 2 {
+		c.Uvarint32(&p.Depth)
+	}
+	c.Check(version == 1 || version == 2 && p.Depth > 0)
 	c.Text(&p.Referrer.Collection)
 	c.Uvarint32(&p.Referrer.Number)
 	c.Uvarint((*uint64)(&p.Seq))

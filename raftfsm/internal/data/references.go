@@ -392,7 +392,12 @@ func queueCascade(tx *Tx, c *catalog.Collection, id entity.ID) error {
 		return err
 	}
 	wasEmpty := a.Queued == 0
-	if queue.Put(tx.Batch, id, entity.CascadePosition{}); !queued {
+	var start entity.CascadePosition
+	if tx.Protocol >= 13 {
+		start.Depth = tx.Calls.Cause.Depth
+	}
+	queue.Put(tx.Batch, id, start)
+	if !queued {
 		a.Queued++
 		putAppModel(tx, &a)
 	}
@@ -465,7 +470,13 @@ func cascadePart(tx *Tx, part *command.CascadePart, progressed bool) error {
 	if r == nil || r.OnDelete == entity.Restrict && tx.Protocol < 13 {
 		return nil
 	}
-	position := entity.CascadePosition{Referrer: part.Referrer}
+	// The read bypasses the meter, because protocol 12 fixes the price of a cascade.
+	queued, _, err := tables.Cascades.In(tx.App).Of(part.Collection).Get(tx.Unmetered, part.Deleted)
+	if err != nil {
+		return err
+	}
+	tx.Calls.Cause.Depth = queued.Depth // The dependents continue the deletion's chain of triggers.
+	position := entity.CascadePosition{Referrer: part.Referrer, Depth: queued.Depth}
 	var connected []entity.End
 	for _, seq := range part.Seqs {
 		// The first dependent has no work limit, so that the task always makes progress. Deleting it
