@@ -17,17 +17,17 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/background"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/compiled"
+	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
+	"github.com/trellisdb/trellis/api/internal/usergrid/roles"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
-	"github.com/trellisdb/trellis/raftfsm/account"
-	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -461,10 +461,16 @@ func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *m
 		}
 		var renamed bool
 		row.JSON, renamed = keepOriginals(row.JSON, declared)
-		if im.Renamed = im.Renamed || renamed; typ.Grantee == schema.User {
-			if row.JSON, err = newUser(typ, row.JSON); err != nil {
-				return err
-			}
+		im.Renamed = im.Renamed || renamed
+		switch typ.Grantee {
+		case schema.User:
+			row.JSON, err = newUser(typ, row.JSON)
+		case schema.Role:
+			row.JSON, err = newRole(typ, row.JSON)
+		default:
+		}
+		if err != nil {
+			return err
 		}
 	}
 	e := &transfer.Entity{ID: entity.NewID(), Collection: typ.Collection, JSON: row.JSON}
@@ -477,12 +483,10 @@ func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *m
 	op.Adopt = false
 	item := &op.Items[len(op.Items)-1]
 	if typ.Grantee == schema.User { // As in a POST, the administrator assigns the user's names.
-		signUp := account.Event{Kind: account.SignUp, Evidence: account.Administrator, Profile: stored.ProfileOf(entity.FirstApp, item.JSON)}
-		next, _, err := account.Step(account.State{}, account.Policy{}, signUp)
+		item.Credentials, err = signUpCredentials(item.JSON, true)
 		if err != nil {
 			return err
 		}
-		item.Credentials = stored.Credentials(entity.FirstApp, &account.State{}, &next)
 	}
 	// A timestamp that is not positive means the current time in a request, but is data in a table.
 	if m, ok := jsontext.Find(row.JSON, "timestamp"); ok && isNumber(m.Value) {
@@ -527,6 +531,19 @@ func checkLossless(typ *schema.Type, object []byte) error {
 		}
 	}
 	return nil
+}
+
+// newRole adds the default properties of a role to a row.
+func newRole(typ *schema.Type, object []byte) ([]byte, error) {
+	doc, err := document.NormalizeStrict(typ, object, document.ForCreate, 0)
+	if err != nil {
+		return nil, err
+	}
+	name, _ := doc.Text("name")
+	if err := roles.Complete(doc, name); err != nil {
+		return nil, err
+	}
+	return doc.JSON(document.ForCreate)
 }
 
 // newUser marks an imported user as activated unless the row sets "activated" itself. It rejects a

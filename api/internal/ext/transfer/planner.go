@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/notifier"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -543,10 +544,20 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 		}
 		list = append(list, command.Credential{Kind: kind, Value: []byte(c.Value)})
 	}
-	if email, _ := jsontext.FindText(properties, "email"); !hasEmail && p.o.export == nil && auth.IsPlausibleEmail(email) {
-		list = append(list, command.Credential{Kind: entity.CredentialUnverifiedEmail, Value: []byte(email)})
+	if hasEmail || p.o.export != nil {
+		return list, nil
 	}
-	return list, nil
+	initial, err := signUpCredentials(properties, false)
+	return append(list, initial...), err
+}
+
+// signUpCredentials returns the credentials that store the state of a new user. Unless assigned is
+// set, the account's origin is unknown, because anyone may have registered it in another system.
+func signUpCredentials(properties []byte, assigned bool) ([]command.Credential, error) {
+	signUp := account.Event{Kind: account.SignUp, Evidence: account.Administrator, Profile: stored.ProfileOf(entity.FirstApp, properties)}
+	next, _, err := account.Step(account.State{}, account.Policy{}, signUp)
+	next.Assigned = assigned
+	return stored.Credentials(entity.FirstApp, &account.State{}, &next), err
 }
 
 // importedRecord returns the value of the [entity.ImportedRecord] for a link or a marker, or ""

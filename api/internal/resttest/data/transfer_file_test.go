@@ -291,6 +291,9 @@ func TestRowsAreValidated(t *testing.T) {
 	if job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "roles", "csv", "name\nguest\nnew")); job.File.Imported != 1 || job.File.Failed != 1 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
+	if body := w.Must("GET", "/acme/shop/roles/new", w.Admin, "").Body; !strings.Contains(body, `"roleName":"new","title":"new","inactivity":0`) {
+		t.Errorf("the imported role lacks its default properties: %s", body)
+	}
 	if job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "users", "csv", "username,password\nlee,\nkim,kims-secret")); job.File.Imported != 1 || job.File.Failed != 1 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}

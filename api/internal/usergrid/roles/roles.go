@@ -34,14 +34,21 @@ func prepareNewRole(group entity.ID, doc *document.Document) error {
 	if name == "" {
 		return fault.New(fault.RequiredProperty, "Entity role requires a property named name").WithProperty("name")
 	}
-	own := name[strings.LastIndexByte(name, ':')+1:]
 	stored := name
 	if !group.IsZero() {
 		stored = scopedName(group, name)
 		doc.SetString("group", group.String())
 	}
 	doc.SetString("name", stored)
-	doc.SetAs("roleName", jsontext.AppendString(nil, strings.ToLower(own)))
+	return Complete(doc, name)
+}
+
+// Complete adds the missing default properties to a new role, and validates its inactivity.
+func Complete(doc *document.Document, name string) error {
+	if !doc.Has("roleName") {
+		own := name[strings.LastIndexByte(name, ':')+1:]
+		doc.SetAs("roleName", jsontext.AppendString(nil, strings.ToLower(own)))
+	}
 	if !doc.Has("title") {
 		doc.SetString("title", name)
 	}
