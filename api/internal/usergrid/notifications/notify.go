@@ -419,6 +419,10 @@ func (c *call) store(items []newNotification, path string) (*wire.Response, erro
 			tasks = append(tasks, c.pushTask(batch[i].item.ID, batch[i].due))
 		}
 		out, err := c.ProposeStep(command.Together{First: create, Then: tasks}, step)
+		if fault.Is(err, fault.RequestTooLarge) && len(batch) > createBatchSize {
+			batchSize = createBatchSize
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
