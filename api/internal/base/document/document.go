@@ -101,6 +101,9 @@ func normalize(t *schema.Type, text []byte, p Purpose, now int64, strict bool) (
 		case dropped:
 			continue
 		case t.Secret(name):
+			if strict && p == ForUpdate && string(m.Value) == "null" {
+				return nil, fault.New(fault.IllegalArgument, "property %q cannot be removed; omit it", name).WithProperty(name)
+			}
 			if isStringOrNumber(m.Value) {
 				d.secrets = replace(d.secrets, casefold.String(name), m.Value)
 			}

@@ -2,6 +2,7 @@ package data_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -116,6 +117,22 @@ func TestTeamLosesItsRolesAtTheTaskLimit(t *testing.T) {
 	})
 }
 
+func TestNotificationsBeyondTheWorkLimitAreStoredOnce(t *testing.T) {
+	s := resttest.ShopIn(apitest.NewWorld(t))
+	s.AsAdmin("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
+	ids := make([]int, 1000)
+	for i := range ids {
+		ids[i] = i
+	}
+	one := apitest.Object{"payloads": apitest.Object{"fake": "x"}, "deliver": 4e12, "ids": ids}
+	call := resttest.ShopRequest(s.AdminToken, "POST", "/notifications", slices.Repeat([]any{one}, 150))
+	call.Header = map[string]string{"Idempotency-Key": "large-array"}
+	first, second := s.OK(call).Each("entities", "uuid"), s.OK(call).Each("entities", "uuid")
+	if len(first) != 150 || !slices.Equal(first, second) {
+		t.Errorf("want the same 150 notifications twice, got %v and %v", first, second)
+	}
+}
+
 func TestStrictWriteHonorsOrRejectsEachProperty(t *testing.T) {
 	s := newShopWithTeams(t)
 	s.AsAdmin("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
@@ -128,10 +145,10 @@ func TestStrictWriteHonorsOrRejectsEachProperty(t *testing.T) {
 	strict := func(method, path, members string) apitest.Call {
 		return resttest.ShopRequest(s.AdminToken, method, path+"?strict=true", "{"+members+"}")
 	}
-	const system = `"type":"t" "uuid":"10000000-0000-4000-8000-000000000001" "created":-5 "modified":5 "metadata":{"a":1} "file-metadata":{"a":1} `
+	const system = `"type":"t" "type":false "uuid":"10000000-0000-4000-8000-000000000001" "created":-5 "modified":5 "metadata":{"a":1} "file-metadata":{"a":1} `
 	for _, tt := range []struct{ collection, valid, never, onlyNew string }{
-		{"/items", `"name":"a","connection":1`, "", `"connection":2 "membership":1`},
-		{"/users", `"username":"u"`, `"oldpassword":"a" "newpassword":"b" "credentials":{} "password":[1] "proven":"yes"`, `"password":"another"`},
+		{"/items", `"name":"a","connection":1`, "", `"connection":2 "membership":1 "membership":false`},
+		{"/users", `"username":"u"`, `"oldpassword":"a" "newpassword":"b" "credentials":{} "password":[1] "proven":"yes"`, `"password":"another" "pin":null`},
 		{"/groups", `"path":"g"`, "", ""},
 		{"/_teams", `"name":"t"`, "", ""},
 		{"/roles", `"name":"R"`, `"group":"g" "rolename":"other"`, `"name":"other" "title":null`},
@@ -162,6 +179,19 @@ func TestStrictWriteHonorsOrRejectsEachProperty(t *testing.T) {
 	} {
 		rejects(call, `"type"`)
 	}
+	for command, valid := range map[string]string{
+		"password": `"newpassword":"another long password"`, "setpin": `"pin":"1234"`, "deactivate": `"password":""`,
+		"permissions": `"permission":"get:/a"`, "rolenames": `"name":"R"`,
+	} {
+		rejects(strict("POST", "/users/u/"+command, valid+`,"city":"Lugo"`), `"city"`)
+		s.OK(strict("POST", "/users/u/"+command, valid))
+	}
+	copied := s.AsAdmin("GET", "/users/u", nil).Get("entities", 0).(map[string]any)
+	s.AsAdmin("POST", "/archives?strict=true", copied)
+	copied["username"] = "w"
+	rejects(resttest.ShopRequest(s.AdminToken, "POST", "/users?strict=true", copied), `"activated"`)
+	copied["type"], copied["modified"] = "t", 1
+	rejects(resttest.ShopRequest(s.AdminToken, "PUT", "/users/u?strict=true", copied), `"type"`)
 	rejects(strict("PUT", "/items/new", `"name":"other"`), `"name"`)
 	rejects(strict("PUT", "/items/a", `"created":5`), `"created"`)
 	rejects(strict("POST", "/users", `"username":"v","activated":false`), `"activated"`)

@@ -93,6 +93,18 @@ func isCopy(doc *document.Document) bool {
 		slices.ContainsFunc(doc.Ignored, func(p document.Property) bool { return p.Key == "metadata" && hasAnyMember(p.Value, "etag") })
 }
 
+// isCopyFromCollection reports whether a body's metadata has a path in the call's collection.
+func (c *Call) isCopyFromCollection(doc *document.Document) bool {
+	id, _ := doc.UUID()
+	return slices.ContainsFunc(doc.Ignored, func(p document.Property) bool {
+		if p.Key != "metadata" || p.Value[0] != '{' {
+			return false
+		}
+		path, _ := jsontext.FindText(p.Value, "path")
+		return path == "/"+c.Type.Collection+"/"+id.String()
+	})
+}
+
 // hasAnyMember reports whether a JSON value is an object with one of the given members.
 func hasAnyMember(value []byte, names ...string) bool {
 	return value[0] == '{' && slices.ContainsFunc(names, func(name string) bool {
@@ -108,13 +120,15 @@ func (c *Call) requireUnchanged(doc *document.Document, ignored []document.Prope
 	}
 	id, _ := doc.UUID()
 	modified, _ := doc.Time("modified")
-	// A copy of another entity or version has that one's type and account status.
+	// A copy can have the type of another collection, or an earlier status of the same account.
 	isOtherVersion := isCopy(doc) && (id != e.ID || modified != e.Modified)
 	meter := &work.Meter{Limit: command.DefaultBudget}
 	for _, p := range ignored {
 		same := false
 		switch {
-		case isOtherVersion && (p.Key == "type" || c.Type.Grantee == schema.User && model.IsAccountState(casefold.String(p.Key))):
+		case p.Key == "type":
+			same = isOtherVersion && !c.isCopyFromCollection(doc)
+		case isOtherVersion && id == e.ID && c.Type.Grantee == schema.User && model.IsAccountState(casefold.String(p.Key)):
 			same = true
 		case p.Key == "uuid":
 			same = id == e.ID && !id.IsZero()
@@ -126,7 +140,8 @@ func (c *Call) requireUnchanged(doc *document.Document, ignored []document.Prope
 			err := c.Req.Compute(len(e.JSON)+len(p.Value), func() error {
 				stored, found := jsontext.Find(e.JSON, p.Key)
 				equal, tooLarge := model.Equal(meter, stored.Value, p.Value)
-				same = e.JSON != nil && (equal && tooLarge == nil || !found && string(p.Value) == "false")
+				isUnsetFlag := !found && string(p.Value) == "false" && !schema.DroppedOnUpdate(p.Key)
+				same = e.JSON != nil && (equal && tooLarge == nil || isUnsetFlag)
 				return nil
 			})
 			if err != nil {
@@ -141,13 +156,19 @@ func (c *Call) requireUnchanged(doc *document.Document, ignored []document.Prope
 	return nil
 }
 
-// RejectStrictBody returns an IllegalArgument error if a strict request has a body with any fields.
-// It is for writes that do not read their body.
-func (c *Call) RejectStrictBody() error {
+// CheckStrictFields returns an IllegalArgument error if the body of a strict request has a field
+// that is not listed in known. It is for writes whose body is not an entity.
+func (c *Call) CheckStrictFields(known ...string) error {
 	if !c.strict {
 		return nil
 	}
-	err := c.Req.CheckBodyFields()
+	return c.Req.CheckBodyFields(known...)
+}
+
+// RejectStrictBody returns an IllegalArgument error if a strict request has a body with any fields.
+// It is for writes that do not read their body.
+func (c *Call) RejectStrictBody() error {
+	err := c.CheckStrictFields()
 	if f := fault.ClientError(err); f != nil && f.Code == fault.IllegalArgument {
 		return fault.New(f.Code, "%s; this request does not use its body, so change properties with PUT and select entities with ql", f.Message)
 	}

@@ -159,6 +159,9 @@ func sentPermissions(c *entities.Call) ([]string, error) {
 	if err := c.Req.LimitBody(entities.MaxSettingsBody); err != nil {
 		return nil, err
 	}
+	if err := c.CheckStrictFields("permission", "permissions", "data"); err != nil {
+		return nil, err
+	}
 	kind, err := c.Req.Kind()
 	if err != nil {
 		return nil, err

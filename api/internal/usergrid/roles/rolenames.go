@@ -26,8 +26,9 @@ func prepareRoleNames(c *entities.Call, v *storage.View, o *connections.Owner, r
 		return func() (*wire.Response, error) { return c.Req.Entities("").Field("data", all), nil }, err
 	case method == "DELETE" && role != "":
 	case (method == "PUT" || method == "POST") && role == "":
-		var err error
-		for _, name := range []string{"name", "roleName", "rolename"} {
+		fields := []string{"name", "roleName", "rolename"}
+		err := c.CheckStrictFields(fields...)
+		for _, name := range fields {
 			if role == "" && err == nil {
 				role, err = c.Req.Param(name)
 			}

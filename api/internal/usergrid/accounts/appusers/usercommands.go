@@ -91,6 +91,9 @@ func userID(c *entities.Call) (entity.ID, error) {
 
 // deactivate atomically deactivates a user and revokes all of the user's tokens.
 func deactivate(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) {
+	if err := c.CheckStrictFields("password"); err != nil {
+		return nil, err
+	}
 	id, err := userID(c)
 	if err != nil {
 		return nil, err
@@ -150,7 +153,7 @@ func deactivationEvidence(s *accounts.Accounts, c *entities.Call, id entity.ID) 
 // setPin sets the PIN that a user can sign in with. The caller must be an administrator, or must be
 // that user and supply the password.
 func setPin(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) {
-	a := wire.Args{Req: c.Req}
+	a := wire.Args{Req: c.Req, Err: c.CheckStrictFields("pin", "password")}
 	pin, password := a.Exact("pin"), a.Exact("password")
 	if a.Err != nil {
 		return nil, a.Err
@@ -191,6 +194,9 @@ func setPin(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) {
 
 // sendPin emails a user's PIN to the user. Only that user or an administrator may request it.
 func sendPin(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) {
+	if err := c.CheckStrictFields(); err != nil {
+		return nil, err
+	}
 	id, err := userID(c)
 	if !c.Req.Access.Everything() && !c.Reader().IsCaller(schema.User.Type(), id) && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
 		err = c.Req.Access.DenialError()
@@ -279,6 +285,9 @@ func setDisabled(user entity.ID) command.UpdateEntity {
 }
 
 func putCredentials(s *accounts.Accounts, c *entities.Call, user entity.ID) (*wire.Response, error) {
+	if err := c.CheckStrictFields("credentials"); err != nil {
+		return nil, err
+	}
 	text, err := c.ObjectBody()
 	if err != nil {
 		return nil, err

@@ -338,6 +338,9 @@ func aliases(c *entities.Call, name string) []command.Alias {
 // servePassword handles PUT and POST requests that change an application user's password. All
 // callers except administrators must supply the old password.
 func servePassword(s *accounts.Accounts, c *entities.Call, segment string) (*wire.Response, error) {
+	if err := c.CheckStrictFields("oldpassword", "password", "newpassword"); err != nil {
+		return nil, err
+	}
 	old, sent, err := c.Req.LookupParam("oldpassword")
 	if err == nil && !sent {
 		old, sent, err = c.Req.LookupParam("password")
