@@ -330,7 +330,7 @@ type search struct {
 	separate  separateSet
 	merged    mergedMatches
 
-	lacksPoints bool // whether [catalog.lacksPoints] has prevented the use of a geo index
+	lacksPoints bool // whether [catalog.unindexedPoints] has found any
 
 	waste waste
 	runs  int // total number of index key ranges that the search's filters have opened

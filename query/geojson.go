@@ -5,25 +5,49 @@ import (
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// lacksPoints reports whether a property may have GeoJSON points that are not in its geo index; see
-// [entity.IndexPlan.GeoJSON]. Every plan indexes the members of a point as ordinary values.
-func (c *catalog) lacksPoints(name string) bool {
+// unindexedPoints returns a term for the entities that may have GeoJSON points outside a property's
+// geo index, or nil if there are none; see [entity.IndexPlan.GeoJSON]. Every plan indexes the type
+// of a point as an ordinary value.
+func (c *catalog) unindexedPoints(name string) *term {
 	if c.settings.Plan.GeoJSON && !slices.ContainsFunc(c.settings.Older, func(p entity.IndexPlan) bool { return !p.GeoJSON }) {
-		return false
+		return nil
 	}
-	return c.mayHaveValues(name+index.CoordinatesSuffix) && c.mayHaveValues(name+index.TypeSuffix)
+	switch {
+	case !c.hasValues(name+index.CoordinatesSuffix) && !c.omitsEntities(name+index.CoordinatesSuffix):
+		return nil
+	case c.omitsEntities(name + index.TypeSuffix):
+		return &term{kind: opaque}
+	case !c.hasValues(name+index.TypeSuffix) || !c.hasShape(name, "point"):
+		return nil
+	}
+	points := c.compare(&ql.Compare{Property: name + index.TypeSuffix, Op: ql.Equal, Value: entity.Value{Class: entity.StringClass, String: "point"}})
+	return &term{kind: allOf, parts: []*term{points, {kind: opaque}}}
 }
 
-// mayHaveValues reports whether the ordered index of a path has entries, or omits large entities.
-func (c *catalog) mayHaveValues(path string) bool {
+// hasShape reports whether the index of a property's GeoJSON type, which must have values, contains
+// a case-folded type.
+func (c *catalog) hasShape(name, shape string) bool {
+	types := keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.storage, c.property(name+index.TypeSuffix).id)
+	return c.hasKey(keys.AppendValue(types, &entity.Value{Class: entity.StringClass, String: shape}))
+}
+
+// hasKey reports whether any key starts with prefix.
+func (c *catalog) hasKey(prefix []byte) bool {
+	k := &collector{c: c}
+	return k.scan(keyRange{lower: prefix, upper: keys.Successor(prefix)}).first()
+}
+
+// omitsEntities reports whether the ordered index of a path omits large entities.
+func (c *catalog) omitsEntities(path string) bool {
 	b := filterBuilder{catalog: c}
 	omitted := b.omitted([]string{path}, false)
-	_, isOmitted := omitted.seek(0)
-	return isOmitted || c.hasValues(path)
+	_, found := omitted.seek(0)
+	return found
 }
 
 // hasValues reports whether the ordered index of a path is usable and has entries.
@@ -44,17 +68,12 @@ func (c *catalog) checkShapes(name string) {
 	if s.req.Query == nil || !s.req.Query.Exact || s.meter.canHide || len(s.req.Pending.Entities) > 0 || !c.hasValues(name+index.TypeSuffix) {
 		return
 	}
-	k := &collector{c: c}
-	exists := func(prefix []byte) bool {
-		return k.scan(keyRange{lower: prefix, upper: keys.Successor(prefix)}).first()
-	}
 	p := c.property(name)
-	if !p.usable || p.hasID && exists(keys.AppendGeo(nil, s.view.Partition(), s.req.App, c.storage, p.id)) {
+	if !p.usable || p.hasID && c.hasKey(keys.AppendGeo(nil, s.view.Partition(), s.req.App, c.storage, p.id)) {
 		return
 	}
 	for _, shape := range otherShapes {
-		types := keys.AppendOrdered(nil, s.view.Partition(), s.req.App, c.storage, c.property(name+index.TypeSuffix).id)
-		if exists(keys.AppendValue(types, &entity.Value{Class: entity.StringClass, String: shape})) {
+		if c.hasShape(name, shape) {
 			s.fail(fault.New(fault.IllegalArgument, "within needs points, but property %.100q has only other GeoJSON types, such as %s; "+
 				"store a Point, such as the center, and search its property", name, shape))
 		}

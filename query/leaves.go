@@ -339,11 +339,23 @@ func (c *catalog) within(n *ql.Within) *term {
 	if cond.IsSystem(n.Property) {
 		return constant(false)
 	}
-	if c.lacksPoints(n.Property) {
-		c.s.lacksPoints = true
-		return &term{kind: opaque}
+	points, indexed := c.unindexedPoints(n.Property), c.withinIndex(n)
+	if points == nil {
+		c.checkShapes(n.Property)
+		return indexed
 	}
-	c.checkShapes(n.Property)
+	c.s.lacksPoints = true
+	switch {
+	case points.kind == opaque || indexed.kind == opaque:
+		return &term{kind: opaque}
+	case indexed.kind == nothing:
+		return points
+	}
+	return &term{kind: anyOf, parts: []*term{indexed, points}}
+}
+
+// withinIndex returns the term for the matching locations in a property's geo index.
+func (c *catalog) withinIndex(n *ql.Within) *term {
 	p, fallback := c.usable(n.Property)
 	if fallback != nil {
 		return fallback
