@@ -88,10 +88,13 @@ func (s *search) collectionState(c entity.CollectionID) *collectionState {
 // loadReadRule stores the collection's read rule in p if the rule can hide entities from the
 // viewer.
 func (s *search) loadReadRule(p *collectionState) error {
-	if s.req.For.unrestricted {
+	if s.req.For.unrestricted && !s.req.HideOrphans {
 		return nil
 	}
 	settings, err := s.settings(p)
+	if err == nil && s.req.HideOrphans {
+		err = s.hideOrphans(p)
+	}
 	if err != nil || !s.req.For.RestrictedBy(settings) {
 		return err
 	}
@@ -102,11 +105,7 @@ func (s *search) loadReadRule(p *collectionState) error {
 	}
 	p.rule, p.usesGroups, p.usesProperties = r.Condition(&s.caller.Caller), r.UsesGroups(), r.UsesCallerProperties()
 	if r.DeniesOrphans(settings) {
-		p.hidesOrphans, err = isCascading(s.view, s.req.App)
-	}
-	if p.hidesOrphans { // No index proves this test, so every plan passes its entities to admit.
-		p.rule = conjunction(p.rule, &ql.Exists{Property: "uuid", Stored: true})
-		s.enableProbes(nil)
+		err = s.hideOrphans(p)
 	}
 	if p.rule == nil || err != nil {
 		return err
@@ -121,6 +120,16 @@ func (s *search) loadReadRule(p *collectionState) error {
 		}
 	}
 	return s.cache(p, conditionSize(p.rule))
+}
+
+// hideOrphans makes [search.admit] reject the orphans of p if a cascade is pending.
+func (s *search) hideOrphans(p *collectionState) (err error) {
+	p.hidesOrphans, err = isCascading(s.view, s.req.App)
+	if p.hidesOrphans { // No index proves this test, so every plan passes its entities to admit.
+		p.rule = conjunction(p.rule, &ql.Exists{Property: "uuid", Stored: true})
+		s.enableProbes(nil)
+	}
+	return err
 }
 
 // cache accounts for data that was loaded into p. An error also fails the search.
@@ -192,7 +201,7 @@ func (s *search) isRestricted() bool {
 		if only := s.req.Edges.Only; only != 0 {
 			s.collectionState(only) // Reject a query on a hidden property even if there are no connections.
 		}
-		return !s.req.For.unrestricted
+		return !s.req.For.unrestricted || s.req.HideOrphans
 	}
 	if s.req.From.ID == 0 && !ql.HasSubquery(conditionOf(s.req.Query)) {
 		return false

@@ -27,6 +27,8 @@ type Request struct {
 	// Pending holds uncommitted writes to From, which the result includes. Subqueries do not see
 	// them. It must be empty for connections, lists of activities and direct queries.
 	Pending Pending
+	// HideOrphans omits the entities for which [IsOrphan] is true. For must be [Unrestricted].
+	HideOrphans bool
 
 	Query       *ql.Query // parsed query; nil selects all entities
 	OldestFirst bool      // reverses the default order; ignored if the query specifies another order

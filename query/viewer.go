@@ -73,8 +73,17 @@ func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID
 	if !ok || err != nil || !r.DeniesOrphans(settings) {
 		return ok, err
 	}
-	orphan, err := isOrphan(rule.ViewSource(v.Transient().Streaming(), app), settings, e)
+	orphan, err := IsOrphan(v, app, c, e)
 	return !orphan, err
+}
+
+// IsOrphan reports whether a pending cascade may delete an entity of collection c.
+func IsOrphan(v *storage.View, app entity.AppID, c entity.CollectionID, e *entity.Entity) (bool, error) {
+	settings, _, err := storage.SharedSettings(v, app, c)
+	if err != nil || !settings.Model.HasAction(entity.Cascade) {
+		return false, err
+	}
+	return isOrphan(rule.ViewSource(v.Transient().Streaming(), app), settings, e)
 }
 
 // isCascading reports whether an application has a pending cascade.
@@ -83,7 +92,7 @@ func isCascading(r storage.Reader, app entity.AppID) (bool, error) {
 	return a.Queued > 0, err
 }
 
-// isOrphan reports whether a pending cascade may delete an entity.
+// isOrphan implements [IsOrphan].
 func isOrphan(src *rule.Source, settings *entity.Settings, e *entity.Entity) (bool, error) {
 	if cascading, err := isCascading(src.Reader, src.App); !cascading {
 		return false, err

@@ -270,6 +270,23 @@ func stepWrite(tx *Tx, c *catalog.Collection, old, next *entity.Entity) error {
 	return err
 }
 
+// checkAccountMove restricts a user who gives the cascading reference r of an account a new target.
+// Deleting that target would bypass the path permission and the second factor of the account.
+func checkAccountMove(tx *Tx, c *catalog.Collection, e *entity.Entity, r *model.Reference) error {
+	if c.Name != users || !tx.caller.subjectToRules || e.ID == tx.caller.upgrading {
+		return nil
+	}
+	if err := tx.ChargeFind(e.JSON, 2); err != nil {
+		return err
+	}
+	a, err := stored.Load(tx.Batch, c.App, e)
+	if err == nil && (e.ID != tx.caller.identity.User || a.HasFactor) {
+		return command.RejectProperty(r.Name, fault.Unauthorized,
+			"users can change the cascading reference %s only in their own account, and only if it has no second factor; use a mutation", r.Name)
+	}
+	return err
+}
+
 // finishWrite applies the writes that [stepWrite] has computed for an entity, if any.
 func finishWrite(tx *Tx, id entity.ID) error {
 	if tx.accounts.drafted != id {

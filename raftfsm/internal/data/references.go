@@ -157,7 +157,7 @@ func checkMove(tx *Tx, c *catalog.Collection, old, e *entity.Entity, r *model.Re
 		}
 	}
 	if err == nil && moves && r.OnDelete == entity.Cascade && old.ID != tx.caller.team {
-		err = checkRules(tx, c, old, entity.RuleDelete)
+		err = cmp.Or(checkRules(tx, c, old, entity.RuleDelete), checkAccountMove(tx, c, old, r))
 	}
 	return ids, true, err
 }

@@ -114,6 +114,10 @@ func (in *request) parsingCost() int64 {
 
 func newTransaction(r *run, v *storage.View, data entities.Direct) (*transaction, error) {
 	index, err := storage.AppIndex(v, r.app.Number)
+	// A cascade may already have deleted the entity, such as a ban, that the function checks.
+	if err == nil && !r.caller.Admin && r.function.Kind != entity.FunctionAfter {
+		err = data.HideOrphans()
+	}
 	return &transaction{
 		run: r, app: r.app.Number, view: v, data: data, size: 1024,
 		commit:   command.Commit{Deployment: r.deployment.number, Index: index, Cause: r.caller.Cause},
@@ -293,6 +297,9 @@ func (tx *transaction) resolve(c *collection, name string) (found *version, read
 	reads = []command.Read{readset.Get(c.Collection, target, &e)}
 	if slices.ContainsFunc(c.versions, func(v *version) bool { return v.ID == e.ID }) {
 		return nil, reads, nil // The transaction has renamed or deleted the entity.
+	}
+	if orphan, err := call.IsHiddenOrphan(&e); err != nil || orphan {
+		return nil, reads, err
 	}
 	return &version{Entity: e}, reads, nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -215,4 +216,49 @@ func TestHiddenKeyCannotBeProbed(t *testing.T) {
 	for _, settings := range []string{`{"immutable":[]}`, `{"defaults":{"billingId":"taken"}}`, `{"stamp":{"billingId":"taken"}}`} {
 		app.Fails("PUT", "/plans/_settings", settings, 400, "illegal_argument")
 	}
+}
+
+func TestCascadeGrantsNoAccessThroughFunctions(t *testing.T) {
+	if err := resttest.CompileEngine(); err != nil {
+		t.Fatal(err)
+	}
+	r, withoutTasks := startPausable(t)
+	app := resttest.NewModeledApp(r, "chat", `{"version":1,"access":"owner","collections":{"rooms":{},
+		"posts":{"references":{"room":`+cascadeFrom("rooms")+`,"quote":{"collection":"posts","onDelete":"clear"}}}}}`)
+	bundle := resttest.Prelude + strings.ReplaceAll(resttest.Evaluators, "(run)", "({allow: 'users'}, run)")
+	app.Manage("PUT", "/functions", fmt.Sprintf(`{"code":%q}`, bundle), 200)
+	eve, room := app.SignUp("eve"), resttest.UUIDOf(app.Rest, "POST", "/rooms", `{"n":1}`)
+	kept := resttest.UUIDOf(app.Rest, "POST", "/posts", `{"text":"visible"}`)
+	orphan := resttest.UUIDOf(app.Rest, "POST", "/posts", `{"text":"secret","room":%q,"quote":%q}`, room, kept)
+	app.OK("PUT", "/posts/"+kept, `{"quote":"`+orphan+`"}`)
+	app.OK("POST", "/posts/"+kept+"/likes/"+kept, "")
+	app.OK("POST", "/posts/"+kept+"/likes/"+orphan, "")
+	withoutTasks(func() {
+		app.OK("DELETE", "/rooms/"+room, "")
+		for _, read := range []string{
+			"posts.get(orphan) ?? await posts.get(kept)", "posts.all()", "posts.find`order by text`.first()",
+			"posts.find`text = 'visible'`.expand('quote', 'posts:quote').all()", "posts.connected(kept, 'likes').all()",
+		} {
+			code := fmt.Sprintf("const posts = c('posts'), kept = %q, orphan = %q, found = await %s;", kept, orphan, read)
+			for function, write := range map[string]string{"read": "", "write": "await c('rooms').create({n: 2});"} {
+				body := eve.Request("POST", "/_functions/"+function, strconv.Quote(code+write+"return found")).Body
+				if !strings.Contains(body, "visible") || strings.Contains(body, "secret") {
+					t.Errorf("%s: %s returns %s", function, read, body)
+				}
+			}
+		}
+	})
+}
+
+func TestUserCannotDeleteAProtectedAccountByCascade(t *testing.T) {
+	w := apitest.NewWorld(t)
+	s := resttest.ShopIn(w)
+	move := `{"firm":"` + s.AsAdmin("POST", "/firms", `{"n":1}`).Str("entities", 0, "uuid") + `"}`
+	s.AsAdmin("PUT", "/users/_settings", `{"references":{"firm":`+cascadeFrom("firms")+`}}`)
+	s.AsAdmin("POST", "/users", `{"username":"bo"}`)
+	s.AsAdmin("POST", "/users/lee/permissions", `{"permission":"put:/users/*"}`)
+	s.Fails(resttest.Unauthorized, "cascading reference", resttest.ShopRequest(s.LeeToken, "PUT", "/users/bo", move))
+	_, enrolled := resttest.Enroll(w, resttest.MyFactor, s.LeeToken, "pw4lee")
+	s.Fails(resttest.Unauthorized, "cascading reference", resttest.ShopRequest(enrolled.Str("access_token"), "PUT", "/users/me", move))
+	s.AsAdmin("PUT", "/users/lee", move)
 }

@@ -133,6 +133,8 @@ type requestState struct {
 	// directCtx is the context of the queries of a call without an HTTP request. Unlike the context
 	// of Req, it identifies the client to the query scheduler.
 	directCtx context.Context
+
+	hidesOrphans bool // see [Direct.HideOrphans]
 }
 
 // AfterSuccess schedules a function to run after the request succeeds. The function is passed its

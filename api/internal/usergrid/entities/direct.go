@@ -1,6 +1,7 @@
 package entities
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -11,10 +12,12 @@ import (
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Direct resolves names and builds batch operations without an HTTP request. It has the rights of
@@ -31,6 +34,27 @@ func (h *Handlers) Direct(ctx context.Context, app *wire.Application, v *storage
 	}
 	d.call, done = h.directCall(ctx, app, client, access, v)
 	return d, done, nil
+}
+
+// HideOrphans makes queries and expansions omit the entities that a pending cascade will delete.
+// Aggregates still include them, because they would otherwise have to read every entity.
+func (d Direct) HideOrphans() error {
+	a, _, err := tables.AppModel.In(d.call.Req.App.Number).Get(d.call.direct)
+	d.call.hidesOrphans = a.Queued > 0
+	return err
+}
+
+// IsHiddenOrphan reports whether [Direct.HideOrphans] applies to an entity. It is false for an
+// entity that is not stored yet.
+func (c *Call) IsHiddenOrphan(e *entity.Entity) (bool, error) {
+	if !c.hidesOrphans {
+		return false, nil
+	}
+	end, stored, err := storage.LocateID(c.direct, c.Req.App.Number, e.ID)
+	if err := cmp.Or(err, c.directCtx.Err()); err != nil || !stored {
+		return false, err
+	}
+	return query.IsOrphan(c.direct, c.Req.App.Number, end.Collection, e)
 }
 
 func (h *Handlers) directCall(ctx context.Context, app *wire.Application, p *auth.Principal, access auth.Access, v *storage.View) (c *Call, done func()) {

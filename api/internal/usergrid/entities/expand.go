@@ -282,8 +282,11 @@ func (x *expander) appendTarget(dst []byte, step *expandStep, typ *schema.Type, 
 	if err == nil && !slices.Contains(x.unreadable, typ.Collection) && x.isUnrecorded(typ, id) {
 		x.set.addLookup(typ.Collection, id, &e)
 	}
-	text := dst
+	text, orphan := dst, false
 	if err == nil && exists {
+		orphan, err = x.c.IsHiddenOrphan(&e)
+	}
+	if err == nil && exists && !orphan {
 		text, err = x.appendRow(dst, step, &query.Row{Collection: col, Entity: e, Distance: query.NoDistance}, (*visible.Filter).Referenced)
 	}
 	if err == nil && len(text) == len(dst) {

@@ -101,7 +101,15 @@ func (c *Call) Run(v *storage.View, queryReq *query.Request) (*query.Page, error
 	if ctx == nil {
 		ctx = c.Req.Context()
 	}
-	return c.h.parts.Engine.Run(ctx, v, queryReq)
+	page, err := c.h.parts.Engine.Run(ctx, v, queryReq)
+	// A query that hides orphans is slower, so run it only if the page contains one.
+	for i := 0; err == nil && c.hidesOrphans && i < len(page.Rows); i++ {
+		queryReq.HideOrphans, err = c.IsHiddenOrphan(&page.Rows[i].Entity)
+		if err == nil && queryReq.HideOrphans {
+			return c.h.parts.Engine.Run(ctx, v, queryReq)
+		}
+	}
+	return page, err
 }
 
 // AnyInnerSource implements [query.InnerSource] for a query whose permissions have been checked.
