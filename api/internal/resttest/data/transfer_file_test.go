@@ -78,7 +78,7 @@ func table(rows int) string {
 func TestImportIntoDataCollectionWithBuiltInName(t *testing.T) {
 	w := resttest.NewTransferEnv(t)
 	w.Must("PUT", "/acme/shop/events/_settings", w.Admin, `{"builtIn":false}`)
-	job := waitForJob(w, uploadImport(w, "shop", "events", "csv", "name,timestamp\nparty,noon\n"))
+	job := waitForJob(w, uploadImport(w, resttest.ShopManagement, "events", "csv", "name,timestamp\nparty,noon\n"))
 	if got := apitest.Names(w.Must("GET", "/acme/shop/events", w.Admin, "")); got != "party" {
 		t.Errorf("got %q after %+v, want party", got, job)
 	}
