@@ -245,7 +245,7 @@ func (s *search) admit(c entity.CollectionID, e *entity.Entity) bool {
 		}
 	}
 	if readable && p.hidesOrphans && !isSelf && !s.admitsOrphans {
-		orphan, err := isOrphan(s.prober.source, p.settings, e)
+		orphan, err := isOrphan(s.prober.source, p.settings, e, !s.req.HideOrphans)
 		readable = !s.fail(err) && !orphan
 	}
 	if readable {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"math"
 	"slices"
 	"time"
@@ -270,11 +271,11 @@ func (s *Scope) orphanContribution(e *entity.Entity) (string, error) {
 		return "", err
 	}
 	src := s.search.prober.source
-	orphan, err := assumeAncestor(src.HasAncestor(s.search.parts[s.From.ID].settings, e, func(_ entity.CollectionID, id entity.ID) (bool, error) {
+	orphan, err := src.HasAncestor(s.search.parts[s.From.ID].settings, e, func(_ entity.CollectionID, id entity.ID) (bool, error) {
 		_, exists, err := storage.LocateID(src.Reader, s.app, id)
 		return !exists, err
-	}))
-	if !orphan || err != nil {
+	})
+	if !errors.Is(err, rule.ErrTooManyAncestors) && (!orphan || err != nil) {
 		return "", err
 	}
 	return e.ID.String(), nil

@@ -73,17 +73,18 @@ func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID
 	if !ok || err != nil || !r.DeniesOrphans(settings) {
 		return ok, err
 	}
-	orphan, err := IsOrphan(v, app, c, e)
+	orphan, err := isOrphan(rule.ViewSource(v.Transient().Streaming(), app), settings, e, true)
 	return !orphan, err
 }
 
-// IsOrphan reports whether a pending cascade may delete an entity of collection c.
+// IsOrphan reports whether a pending cascade will delete an entity of collection c. It is false for
+// an entity with too many ancestors, because hiding a ban from a function would grant access.
 func IsOrphan(v *storage.View, app entity.AppID, c entity.CollectionID, e *entity.Entity) (bool, error) {
 	settings, _, err := storage.SharedSettings(v, app, c)
 	if err != nil || !settings.Model.HasAction(entity.Cascade) {
 		return false, err
 	}
-	return isOrphan(rule.ViewSource(v.Transient().Streaming(), app), settings, e)
+	return isOrphan(rule.ViewSource(v.Transient().Streaming(), app), settings, e, false)
 }
 
 // isCascading reports whether an application has a pending cascade.
@@ -92,19 +93,14 @@ func isCascading(r storage.Reader, app entity.AppID) (bool, error) {
 	return a.Queued > 0, err
 }
 
-// isOrphan implements [IsOrphan].
-func isOrphan(src *rule.Source, settings *entity.Settings, e *entity.Entity) (bool, error) {
+// isOrphan implements [IsOrphan]. It returns ifUnknown for an entity with too many ancestors.
+func isOrphan(src *rule.Source, settings *entity.Settings, e *entity.Entity, ifUnknown bool) (bool, error) {
 	if cascading, err := isCascading(src.Reader, src.App); !cascading {
 		return false, err
 	}
-	return assumeAncestor(src.HasAncestor(settings, e, src.IsQueued))
-}
-
-// assumeAncestor makes [rule.Source.HasAncestor] true at its limit, so that one entity cannot fail
-// the queries of all users.
-func assumeAncestor(found bool, err error) (bool, error) {
-	if errors.Is(err, rule.ErrTooManyAncestors) {
-		return true, nil
+	found, err := src.HasAncestor(settings, e, src.IsQueued)
+	if errors.Is(err, rule.ErrTooManyAncestors) { // One entity must not fail the queries of all users.
+		return ifUnknown, nil
 	}
 	return found, err
 }

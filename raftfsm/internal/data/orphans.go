@@ -76,9 +76,12 @@ func cascadeReaches(tx *Tx, c *catalog.Collection, match func(*catalog.Collectio
 	return false, nil
 }
 
-// checkStaysInCascade rejects a change of an orphan's cascading references if it could save an
-// entity that has a restricting reference.
+// checkStaysInCascade rejects a change of an orphan's cascading references if it has a restricting
+// reference, or could save dependents that readers already treat as deleted.
 func checkStaysInCascade(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error {
+	if len(c.Settings.Referrers) == 0 && !c.Settings.Model.HasAction(entity.Restrict) {
+		return nil
+	}
 	if possible, err := mayHaveOrphans(tx, c); !possible {
 		return err
 	}
@@ -94,11 +97,7 @@ func checkStaysInCascade(tx *Tx, c *catalog.Collection, old, e *entity.Entity) e
 	if orphan, err := isOrphan(tx, c, old); !orphan {
 		return err
 	}
-	restricts, err := cascadeReaches(tx, c, func(c *catalog.Collection) (bool, error) { return c.Settings.Model.HasAction(entity.Restrict), nil })
-	if restricts {
-		return command.Reject(fault.Conflict, "cannot move an entity that a cascade is deleting; move entities before you delete their target")
-	}
-	return err
+	return command.Reject(fault.Conflict, "cannot move an entity that a cascade is deleting; move entities before you delete their target")
 }
 
 func errReferenced(source *catalog.Collection) error {

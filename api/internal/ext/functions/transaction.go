@@ -63,6 +63,7 @@ type collection struct {
 	writer    *revision.Writer // nil until the first write
 	versions  []*version
 	replaced  []entity.Seq // stored entities that the transaction has updated or deleted
+	orphan    string       // name or UUID that resolve has last found to identify a hidden orphan
 	revisions entity.Seq   // number of buffered creates and updates
 	// unnumbered maps each new entity that gets sequence numbers at commit to their indexes in
 	// transaction.numbers, by property.
@@ -301,9 +302,19 @@ func (tx *transaction) resolve(c *collection, name string) (found *version, read
 		return nil, reads, nil // The transaction has renamed or deleted the entity.
 	}
 	if orphan, err := call.IsHiddenOrphan(&e); err != nil || orphan {
+		c.orphan = name
 		return nil, reads, err
 	}
 	return &version{Entity: e}, reads, nil
+}
+
+// checkCreatable rejects an upsert of a name that resolve has just reported as missing, if the
+// commit would update a hidden orphan instead.
+func (c *collection) checkCreatable(name string) error {
+	if c.orphan == name && name != "" {
+		return fault.New(fault.Conflict, "a cascade is still deleting entity %.100q of collection %s; retry later", name, c.Collection)
+	}
+	return nil
 }
 
 // lookup is like resolve, but records the reads and applies the read limits.

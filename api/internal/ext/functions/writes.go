@@ -220,7 +220,7 @@ func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) (
 	if former != nil {
 		return tx.change(ctx, c, former, in.Body)
 	}
-	if err := checkBody(c, in.Body, false); err != nil {
+	if err := cmp.Or(c.checkCreatable(in.ID), checkBody(c, in.Body, false)); err != nil {
 		return nil, err
 	}
 	body, err := tx.run.integers.Restore(in.Body)
@@ -271,6 +271,9 @@ func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]b
 		return nil, err
 	}
 	former, reads, err := tx.resolve(c, in.ID)
+	if err == nil && former == nil {
+		err = c.checkCreatable(in.ID)
+	}
 	if err != nil {
 		return nil, err
 	}

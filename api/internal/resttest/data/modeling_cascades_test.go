@@ -235,6 +235,13 @@ func TestCascadeGrantsNoAccessThroughFunctions(t *testing.T) {
 	app.OK("POST", "/posts/"+kept+"/likes/"+orphan, "")
 	withoutTasks(func() {
 		app.OK("DELETE", "/rooms/"+room, "")
+		app.Fails("PUT", "/posts/"+orphan, `{"room":null}`, 409, "conflict")
+		for _, method := range []string{"upsert", "add"} {
+			code := fmt.Sprintf("try { await c('posts').%s(%q, {n: 1}) } catch (e) { return e.message }", method, orphan)
+			if body := eve.Request("POST", "/_functions/write", strconv.Quote(code)).Body; !strings.Contains(body, "still deleting") {
+				t.Errorf("%s of an orphan returns %s", method, body)
+			}
+		}
 		for _, read := range []string{
 			"posts.get(orphan) ?? await posts.get(kept)", "posts.all()", "posts.find`order by text`.first()",
 			"posts.find`text = 'visible'`.expand('quote', 'posts:quote').all()", "posts.connected(kept, 'likes').all()",
