@@ -33,7 +33,7 @@ const numberedAction = 0x80
 type SequenceNumber struct {
 	Property string    // in its declared spelling
 	Per      entity.ID // entity that the counter belongs to; zero for a collection-wide counter
-	Value    uint64    // 0 if the entity lacks the sequence's reference
+	Value    uint64    // 1 if the entity lacks the sequence's reference, which the hook may supply
 }
 
 func codeNumbers(c *record.Codec, numbers *[]SequenceNumber) {

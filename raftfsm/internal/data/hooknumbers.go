@@ -1,8 +1,10 @@
 package data
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
+	"strconv"
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/model"
@@ -75,7 +77,7 @@ func expectedNumbers(tx *Tx, c *catalog.Collection, v *command.HookVersion, patc
 func expectedNumber(tx *Tx, c *catalog.Collection, s *model.Sequence, n *numbering) (uint64, error) {
 	h := &tx.validation.hooks.numbers
 	if !n.hasPer {
-		return 0, nil
+		return 1, nil
 	}
 	if h.replaced != nil {
 		old, err := numberingOf(tx, h.replaced, s)
@@ -88,14 +90,36 @@ func expectedNumber(tx *Tx, c *catalog.Collection, s *model.Sequence, n *numberi
 }
 
 // mayBeStale reports whether a hook may have derived one of an entity's properties from a stale
-// number. A duplicate value then does not mean that the next attempt will reject the entity.
+// number. A duplicate value then does not mean that the next attempt will reject the entity. The
+// result is a guess, which affects only the number of attempts.
 func mayBeStale(tx *Tx, id entity.ID, properties []string) bool {
 	h := &tx.validation.hooks
 	if !h.numbers.stale || h.replaced[id].patch == nil {
 		return false
 	}
 	values, err := index.Values(&tx.Meter, h.replaced[id].patch, properties...)
-	return err == nil && slices.ContainsFunc(values, func(value []byte) bool { return value != nil })
+	text := bytes.Join(values, nil)
+	return err == nil && slices.ContainsFunc(h.writers[id].read, func(n command.SequenceNumber) bool {
+		return bytes.Contains(text, strconv.AppendUint(nil, n.Value, 10))
+	})
+}
+
+// checkCountersReadable rejects a user's write whose hook has read the counter of an inaccessible
+// target, because the hook's verdict could reveal that counter.
+func checkCountersReadable(tx *Tx, c *catalog.Collection, read []command.SequenceNumber) error {
+	for _, s := range c.Model().Sequences {
+		i := slices.IndexFunc(read, func(n command.SequenceNumber) bool { return n.Property == s.Name && !n.Per.IsZero() })
+		k := slices.IndexFunc(c.Model().References, func(r model.Reference) bool { return r.Property == s.Per })
+		if i < 0 || k < 0 || !tx.caller.subjectToRules {
+			continue
+		}
+		r := &c.Model().References[k]
+		target, err := readReferenced(tx, r.Collection, read[i].Per)
+		if err != nil || target == nil || !target.readable {
+			return cmp.Or(err, errInvalidReference(r))
+		}
+	}
+	return nil
 }
 
 // CheckHookNumbers returns the error of the command's handler, which may be nil, or a rejection if

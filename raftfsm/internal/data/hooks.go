@@ -59,6 +59,7 @@ type hookedEntity struct {
 	modified int64
 	waiting  bool // whether a write lacks its verdict
 	assigned []command.SequenceNumber
+	read     []command.SequenceNumber // numbers that the hook has read
 }
 
 // maxHookedWrites limits the writes of a command to one hooked entity, because each of them needs
@@ -159,7 +160,11 @@ func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) (patc
 			return nil, err
 		}
 	}
+	if err := checkCountersReadable(tx, c, verdict.Numbers); err != nil {
+		return nil, err
+	}
 	if len(verdict.Numbers) > 0 && !h.numbers.prechecking {
+		h.writers[v.ID].read = verdict.Numbers
 		if v.Numbers, err = expectedNumbers(tx, c, &v, patch); err != nil {
 			return nil, err
 		}

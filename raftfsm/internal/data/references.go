@@ -121,12 +121,17 @@ func checkReferences(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error
 		if err != nil {
 			return err
 		}
-		if changed && !valid { // One error covers all causes, so that it reveals nothing about the target.
-			return command.RejectProperty(r.Name, fault.InvalidReference, "property %s must be %s of a matching, accessible entity in collection %s",
-				r.Name, model.ExpectedValue(&r.Reference), r.Collection)
+		if changed && !valid {
+			return errInvalidReference(r)
 		}
 	}
 	return nil
+}
+
+// errInvalidReference covers all causes, so that it reveals nothing about the target.
+func errInvalidReference(r *model.Reference) error {
+	return command.RejectProperty(r.Name, fault.InvalidReference, "property %s must be %s of a matching, accessible entity in collection %s",
+		r.Name, model.ExpectedValue(&r.Reference), r.Collection)
 }
 
 // targetsOf returns the UUIDs in the value of a reference; see [index.Targets].

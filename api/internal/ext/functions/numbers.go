@@ -117,7 +117,7 @@ func (tx *transaction) nextNumber(c *collection, s *model.Sequence, objects ...[
 		}
 	}
 	n.stored, err = readset.Counter(tx.view, tx.app, c.Collection, s.Number, n.Per)
-	if err != nil || s.Per != "" && n.Per.IsZero() {
+	if err != nil {
 		return n, err
 	}
 	last := n.stored.Count

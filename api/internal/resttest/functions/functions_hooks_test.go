@@ -293,6 +293,33 @@ func TestHookReadsANumberPerReference(t *testing.T) {
 	s.Returns(`[10]`, s.Eval("read", checkLabels))
 }
 
+func TestHookRevealsNoCounterOfAHiddenTarget(t *testing.T) {
+	s := resttest.NewShop(t, `export const tell = before('invoices', ({entity}) => { throw new Rejection('bad', 'no ' + entity.no.toFixed()) })`)
+	s.AsAdmin("PUT", "/invoices/_settings", `{"sequences":{"no":{"per":"project"}},"references":{"project":{"collection":"projects"}},"immutable":["project"]}`)
+	s.AsAdmin("PUT", "/projects/_settings", `{"rules":{"read":"false"}}`)
+	hidden := `{"project":"` + s.AsAdmin("POST", "/projects", `{"n":1}`).Str("entities", 0, "uuid") + `"}`
+	for body, want := range map[string]string{hidden: "invalid_reference", `{"n":1}`: "no 1"} {
+		if got := s.Request(resttest.ShopRequest(s.LeeToken, "POST", "/invoices", body)).Text; !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", body, got, want)
+		}
+	}
+}
+
+func TestDuplicatesDoNotRerunANumberedHookForEachElement(t *testing.T) {
+	s := resttest.NewShop(t, `export const label = before('invoices', ({entity: e}) => ({...e, k: e.k.toLowerCase(), label: 'INV-' + e.no}))`)
+	s.AsAdmin("PUT", "/invoices/_settings", `{"sequences":{"no":{}},"unique":[["k"],["label"]]}`)
+	var list []apitest.Object
+	for i := range 16 {
+		list = append(list, apitest.Object{"k": strings.Repeat("K", 1+i/2)})
+	}
+	if got := s.AsAdmin("POST", "/invoices", list); got.Str("entities", 7, "label") != "INV-8" {
+		t.Errorf("got %s, want 8 consecutive labels", got.Text)
+	}
+	if runs := strings.Count(functionLogs(s, "label").Text, `"outcome"`); runs > 2*len(list) {
+		t.Errorf("the hook ran %d times for %d elements", runs, len(list))
+	}
+}
+
 func TestUnreadNumbersCauseNoConflicts(t *testing.T) {
 	s := newInvoices(t, `{"sequences":{"no":{}}}`)
 	calls := []apitest.Call{

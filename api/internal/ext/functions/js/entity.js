@@ -62,7 +62,7 @@ export function numbered(value) {
   for (const [name, handle] of numbers.filter(([name]) => !Object.hasOwn(entity, name)))
     Object.defineProperty(entity, name, {
       configurable: true,
-      get: () => send('number', handle) || undefined,
+      get: () => send('number', handle),
       set(value) {
         Object.defineProperty(entity, name, { value, writable: true, enumerable: true })
       },
