@@ -85,7 +85,7 @@ var libraryUsers = map[string][]string{
 	"github.com/evanw/esbuild":        {"cmd/trellis/internal/bundle"},
 	"github.com/yuin/goldmark":        {"api/internal/ext/docsite"},
 	"golang.org/x/image":              {"api/internal/ext/thumbnail"},
-	"github.com/gabriel-vasile":       {"api/internal/usergrid/assets"},
+	"github.com/gabriel-vasile":       {"api/internal/usergrid/assets", "api/internal/ext/sites"},
 	"go.mongodb.org/mongo-driver":     {"cmd/trellis-import/internal/parse"},
 	"modernc.org/sqlite":              {"cmd/trellis-import/internal/pocketbase"},
 	"github.com/ganigeorgiev/fexpr":   {"cmd/trellis-import/internal/pocketbase"},

@@ -13,9 +13,12 @@ import (
 // scanLink opens an emailed link in every way that a mail scanner might.
 func scanLink(w *apitest.World, link string) {
 	w.T.Helper()
-	for _, accept := range []string{"", "*/*", "application/json", "text/html"} {
+	for accept, want := range map[string]int{"": 200, "*/*": 200, "application/json": 400, "text/html": 200} {
 		for _, method := range []string{"HEAD", "GET"} {
-			w.OK(apitest.Call{Method: method, Path: strings.TrimPrefix(link, w.URL), Header: map[string]string{"Accept": accept}})
+			got := w.Request(apitest.Call{Method: method, Path: strings.TrimPrefix(link, w.URL), Header: map[string]string{"Accept": accept}})
+			if got.Status != want {
+				w.T.Errorf("%s with Accept %q: got status %d, want %d", method, accept, got.Status, want)
+			}
 		}
 	}
 	w.Request(apitest.Call{Method: "HEAD", Path: resttest.PathOf(w, link)})

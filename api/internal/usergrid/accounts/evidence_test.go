@@ -21,6 +21,7 @@ func TestOnlyVerifiersAddEvidence(t *testing.T) {
 		"usergrid/accounts/gate.go":                 1,
 		"usergrid/accounts/passwords/change.go":     1,
 		"usergrid/accounts/reauth.go":               3,
+		"usergrid/accounts/register.go":             1,
 		"usergrid/accounts/totp.go":                 1,
 	}
 	assignment, got, root := regexp.MustCompile(`\w\.Evidence(, [\w.]+)* [|+^]?= `), map[string]int{}, os.DirFS("../..")

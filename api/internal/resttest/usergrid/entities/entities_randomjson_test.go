@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 var numRandomEntities = flag.Int("anything", testscale.Pick(20, 60), "number of random entities to store and query")
@@ -129,8 +130,12 @@ func scalarConditions(dst, names []string, v any) []string {
 			dst = append(dst, path+" = '"+strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(v)+"'")
 		}
 	default:
+		literal := fmt.Sprint(v)
+		if entity.IsAmbiguousInteger(literal) { // It can be compared only approximately.
+			literal += ".0"
+		}
 		if isQueryablePath(path) {
-			dst = append(dst, fmt.Sprint(path, " = ", v))
+			dst = append(dst, path+" = "+literal)
 		}
 	}
 	return dst
