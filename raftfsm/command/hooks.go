@@ -97,8 +97,8 @@ type HookVersion struct {
 	// that a new entity is about to get. It is empty for a deletion.
 	Entity []byte
 	// Numbers holds those sequence numbers. Sum excludes them, so that concurrent creates conflict
-	// only if the hook reads one. For a later write of the same command, it holds the assigned numbers,
-	// so that the proposer can lock their counters.
+	// only if the hook reads one. For a later write of the same command, it holds the assigned
+	// numbers, so that the proposer can lock their counters.
 	Numbers []SequenceNumber
 }
 

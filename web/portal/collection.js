@@ -51,7 +51,9 @@ export function Collection({ path, collection, entity, query: { search = '', ql:
   const page = usePage(ready && url, ql, { explain, expand: !isAggregate && expansionOf(model) })
   const { data, rows, position } = page
   // The server cannot count events, which the total and the snippets require.
-  const isEvents = collection === (model.settings.builtIn ? '_events' : 'events') && model.settings.builtIn !== false
+  const isEvents =
+    collection === (model.settings.builtIn ? '_events' : 'events') &&
+    model.settings.builtIn !== false
   const isCountable = !isAggregate && !isEvents
   // Count separately, so that a slow or rejected count does not delay the page.
   const counted = useTotal(ready && isCountable && url, filter)

@@ -60,7 +60,9 @@ export async function deployDesign(snapshot, name, design) {
 /** Creates a collection from a preset and returns its name, which the server makes plural. */
 export async function createCollection(path, typedName, preset) {
   const lowercase = typedName.toLowerCase()
-  const takesName = /^(activity|activities|(asset|event|folder|notification|receipt)s?)$/.test(lowercase)
+  const takesName = /^(activity|activities|(asset|event|folder|notification|receipt)s?)$/.test(
+    lowercase,
+  )
   if (!takesName && (isBuiltIn(lowercase) || isBuiltIn(lowercase + 's')))
     throw new ApiError(0, '', `The name “${typedName}” is reserved. Choose another name.`)
   const snapshot = await loadSnapshot(path)

@@ -32,7 +32,8 @@ export function Push({ path }) {
   const notifiers = useRequest(path + '/notifiers', { limit: 100 })
   // The application may use the name "notifications" for its own data.
   const settings = useRequest(path + '/notifications/_settings')
-  const builtIn = path + (settings.data?.data?.builtIn === false ? '/_notifications' : '/notifications')
+  const builtIn =
+    path + (settings.data?.data?.builtIn === false ? '/_notifications' : '/notifications')
   const sent = useRequest(!settings.busy && builtIn, { limit: 20 })
   const [selected, setSelected] = useState()
   usePolling(3000, () => sent.data?.entities.some((n) => !isFinished(n)) && sent.reload())

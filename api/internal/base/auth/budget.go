@@ -70,8 +70,8 @@ func (b *budget) isData(segment string) bool {
 // SetRenames sets the application's renames in a result of [Principal.Permissions].
 func (a *Access) SetRenames(r entity.Renames) { a.caller.budget.renames = r }
 
-// Renames returns the renames with which permissions are matched. It returns false if the caller has
-// full access or none.
+// Renames returns the renames with which permissions are matched. It returns false if the caller
+// has full access or none.
 func (a *Access) Renames() (entity.Renames, bool) {
 	if a.caller.budget == nil {
 		return 0, false
