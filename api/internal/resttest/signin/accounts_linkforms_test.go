@@ -13,7 +13,11 @@ import (
 // scanLink opens an emailed link in every way that a mail scanner might.
 func scanLink(w *apitest.World, link string) {
 	w.T.Helper()
-	for accept, want := range map[string]int{"": 200, "*/*": 200, "application/json": 400, "text/html": 200} {
+	scriptStatus := 200
+	if strings.Contains(link, "/_confirm?") || strings.Contains(link, "/_activate?") {
+		scriptStatus = 400 // A script for Usergrid expects these links to act.
+	}
+	for accept, want := range map[string]int{"": 200, "*/*": 200, "application/json": scriptStatus, "text/html": 200} {
 		for _, method := range []string{"HEAD", "GET"} {
 			got := w.Request(apitest.Call{Method: method, Path: strings.TrimPrefix(link, w.URL), Header: map[string]string{"Accept": accept}})
 			if got.Status != want {
