@@ -22,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/objects"
 	"github.com/trellisdb/trellis/internal/objects/objectstest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -116,7 +117,13 @@ func adjustSystemExamples() {
 	ownServer := func(*testing.T, *server.Config) {}
 	adjust("PUT /system/cluster/settings", routeExample{config: ownServer, repeatable: true})
 	adjust("POST /system/cluster/moves", routeExample{config: ownServer, changesServer: true, set: `"application": "{org}/{app}", "to": "new"`})
-	adjust("DELETE /system/cluster/moves/{id}", routeExample{path: "/system/cluster/moves/1", changesServer: true, before: running("POST /system/cluster/moves"),
+	adjust("DELETE /system/cluster/moves/{id}", routeExample{path: "/system/cluster/moves/1", changesServer: true,
+		before: func(f *fixture) {
+			f.run("POST /system/cluster/moves")
+			waittest.Until(f.t, "the move is suspended", func() bool {
+				return strings.Contains(f.run("GET /system/cluster/moves").Text, `"attempts":1`)
+			})
+		},
 		config: func(_ *testing.T, c *server.Config) { resttest.SuspendFirstMove(c) }})
 	adjust("POST /system/cluster/resolve/{partition}", routeExample{path: "/system/cluster/resolve/1", query: "keep=kept", repeatable: true,
 		config: func(_ *testing.T, c *server.Config) { c.Node.Name = "kept" }})
