@@ -153,6 +153,7 @@ func (p *Parts) application(req *wire.Request, segments []string) (*wire.Respons
 		return nil, err
 	}
 	req.App = app
+	req.Identify()
 	req.SetSegments(rest)
 	access, err := p.Access(req.Context(), req.Principal, app)
 	if demote(req, err) {

@@ -31,10 +31,6 @@ import (
 // system call and one or two packets.
 const writeBuffer = 16 << 10
 
-// handlersPerCPUSlot makes the slots for large requests follow the memory budget, like
-// [Config.Handlers]. A small container can have many CPUs.
-const handlersPerCPUSlot = 32
-
 // Server is the HTTP server of the API. Create one with [New] or [NewStarting]. It is safe for
 // concurrent use.
 type Server struct {
@@ -95,6 +91,9 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	if cfg.Resources == nil {
+		cfg.Resources = fairshare.NewResources(fairshare.DefaultMemory, cfg.LowMemory)
+	}
 	s := &Server{cfg: cfg, log: log.With("part", "api"), started: time.Now(), metrics: newServerMetrics(cfg.Metrics)}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.open, s.forwarding = fairshare.NewPool(int64(cfg.Connections)), fairshare.NewPool(maxForwarded)
@@ -108,14 +107,10 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 		GzipFrom:          cfg.GzipFrom,
 		ChunkWriteTimeout: cfg.WriteTimeout,
 		ChunkReadTimeout:  cfg.BodyTimeout,
-		Bodies:            fairshare.NewPoolWithMinShare(cfg.BodiesBytes, wire.MinBodyShare),
-		Responses:         fairshare.NewPoolWithMinShare(cfg.ResponsesBytes, wire.MaxResponseBytes),
+		Resources:         cfg.Resources,
 		Streams:           fairshare.NewPool(int64(cfg.Streams)),
 		Running:           fairshare.NewAdmission(cfg.Handlers, s.lowMemory),
-		CPU:               wire.NewCPUQueue(cfg.Handlers/handlersPerCPUSlot, 2*cfg.Connections).AddSpareSlots(cfg.Metrics, "requests"),
 	}
-	s.limits.CPU.GiveWayTo(cfg.Urgent)
-	s.limits.SetWorkingMemory(cfg.WorkingBytes, 2*cfg.Connections)
 	s.http = &fasthttp.Server{
 		Handler:        s.serve,
 		ErrorHandler:   s.handleReadError,

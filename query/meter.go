@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/cond"
 	"github.com/trellisdb/trellis/query/ql"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // These constants determine how often a search yields to other queries; see package cond.
@@ -30,8 +29,7 @@ const (
 const (
 	// freeMemory is the working memory that a search may use without a reservation.
 	freeMemory = 64 << 10
-	// MaxMemory is the working memory limit of one search. [Config.Memory] must be able to grant
-	// it.
+	// MaxMemory is the working memory limit of one search.
 	MaxMemory = 64 << 20
 	// EntityCopies is the number of copies of an entity that are in memory while it is evaluated:
 	// the stored record, a case-folded string and the copy in the result.
@@ -56,7 +54,7 @@ const (
 // replaced by an error with query-specific advice before it reaches the client.
 var errTooCostly = errors.New("too many keys examined")
 
-// errNoMemory stops a search that must wait for memory and then restart.
+// errNoMemory stops an optional plan for which there is no memory.
 var errNoMemory = errors.New("not enough memory for query")
 
 // Meter is the interface through which a caller can interrupt an evaluation.
@@ -66,9 +64,8 @@ type Meter = cond.Meter
 // search at its deadline or at a limit. It implements [Meter].
 type meter struct {
 	ctx       context.Context
-	app       entity.AppID
-	scheduler Scheduler // shares CPU time between queries; may be nil
-	memory    Memory    // shares working memory between queries; may be nil
+	budget    Budget // may be nil
+	optional  bool   // whether the search stops instead of waiting for memory
 	examined  int
 	limit     int
 	check     int           // number of examined keys at which the search next yields to other queries
@@ -77,8 +74,8 @@ type meter struct {
 	resumed   time.Time     // time of the last yield, or of the first call of add
 	yieldTime time.Duration // see [tuning]
 
-	// caller, if it is not nil, provides the CPU time and memory instead of scheduler and memory. It
-	// is set during the update of a live aggregate, which runs in the caller's CPU slot.
+	// caller, if it is not nil, provides the CPU time and memory instead of budget. It is set
+	// during the update of a live aggregate, which runs in the caller's CPU slot.
 	caller    Meter
 	callerErr error // error with which caller.Pause has stopped the update
 
@@ -113,6 +110,15 @@ func (m *meter) restrict(deadline time.Time, canHide bool) {
 	}
 }
 
+// compute calls f, which runs a query whose parsed form has the given size. A small query takes a
+// CPU slot only when it first yields.
+func (m *meter) compute(size int, f func() error) error {
+	if m.budget == nil {
+		return f()
+	}
+	return m.budget.Compute(m.ctx, size, f)
+}
+
 // read accounts for reading an entity of the given size.
 func (m *meter) read(bytes int) error {
 	m.entity = max(m.entity, EntityCopies*bytes)
@@ -134,8 +140,8 @@ func (m *meter) yield() error {
 		m.callerErr = m.caller.Pause(0)
 		return m.callerErr
 	}
-	if m.scheduler != nil {
-		m.scheduler.Yield(m.ctx, m.app)
+	if m.budget != nil {
+		_ = m.budget.Yield(m.ctx) // It fails only after the deadline, which checkpoint reports.
 	}
 	runtime.Gosched()
 	err := m.checkpoint()
@@ -230,10 +236,10 @@ func (m *meter) holdRows(bytes int) error {
 // borrow tries to reserve memory for an optional optimization and reports whether it succeeded.
 // Unlike the other methods, it never makes the search fail or wait.
 func (m *meter) borrow(bytes int) bool {
-	if m.memory == nil {
+	if m.budget == nil {
 		return true
 	}
-	if !m.memory.Take(m.ctx, m.app, bytes) {
+	if !m.budget.TryCharge(bytes) {
 		return false
 	}
 	m.borrowed += bytes
@@ -243,7 +249,7 @@ func (m *meter) borrow(bytes int) bool {
 // release returns all reserved memory to the pool.
 func (m *meter) release() {
 	if total := m.reserved + m.borrowed; total > 0 {
-		m.memory.Give(m.ctx, m.app, total)
+		m.budget.Release(total)
 	}
 	m.reserved, m.borrowed = 0, 0
 }
@@ -263,14 +269,13 @@ func (m *meter) needed() int {
 	return n
 }
 
-// reserve extends the reservation to the needed amount. It does not block, because searches that
-// wait while they hold memory could deadlock.
+// reserve extends the reservation to the needed amount. It may block.
 func (m *meter) reserve() error {
 	more := m.needed() - m.reserved
 	switch {
 	case m.caller != nil && m.scratch > freeMemory: // The caller itself charges for entities and groups.
 		return m.caller.Scratch(m.scratch - freeMemory)
-	case m.memory == nil:
+	case m.budget == nil:
 		return nil
 	case m.needed() > MaxMemory, m.restricted && m.retained > MaxMemory/2:
 		return errTooCostly
@@ -278,8 +283,12 @@ func (m *meter) reserve() error {
 		return nil
 	}
 	more += freeMemory // Reserve more than is needed now, so that small increases do not each have to lock the memory pool.
-	if !m.memory.Take(m.ctx, m.app, more) {
-		return errNoMemory
+	if m.optional {
+		if !m.budget.TryCharge(more) {
+			return errNoMemory
+		}
+	} else if err := m.budget.Charge(m.ctx, more); err != nil {
+		return err
 	}
 	m.reserved += more
 	return nil

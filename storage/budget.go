@@ -2,130 +2,96 @@ package storage
 
 import (
 	"errors"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// FreeValueBytes is the size of the largest value or [List] that a view reads without charging its
-// [Budget].
+// FreeValueBytes is the size of the largest value that a view does not charge by itself. Smaller
+// values are charged together, in steps of this size.
 const FreeValueBytes = 64 << 10
 
-// freeListsBytes is the total size of a view's short lists above which they are charged as one
-// list. The charge does not grow, because most readers drop such lists, but it limits the number of
-// these readers.
-const freeListsBytes = 3 * FreeValueBytes
-
-// itemBytes is the estimated memory for an item of a list, in addition to its stored size.
+// itemBytes is the estimated memory for a small value, in addition to its stored size.
 const itemBytes = 32
 
 // movesPerCheck is the number of moves of an iterator between calls of [Budget.Err].
 const movesPerCheck = 64
 
-// A Budget accounts for the large values and lists that are read through one view, and can stop the
-// view's reads. It must be safe for concurrent use.
-//
-// A value with a key is charged for as long as the reader may keep it. A nil key denotes a
-// transient value, which the reader drops before it reads the next one, so only the largest such
-// value is charged.
+// A Budget accounts for the data that is read through one view, and can stop the view's reads. It
+// must be safe for concurrent use. Methods that return an error, except for Err, may block.
 type Budget interface {
-	// Reserve charges a value without blocking, and reports whether it succeeded.
-	Reserve(key []byte, size int) bool
-	// Wait is called after Reserve has failed. It may block, and returns an error if the value must
-	// not be read.
-	Wait(key []byte, size int) error
+	// Charge charges a large value for as long as the reader may keep it, once for each key. A nil
+	// key denotes a transient value, which the reader drops before it reads the next one, so only the
+	// largest such value is charged.
+	Charge(key []byte, size int) error
+	// TryCharge is like Charge, but does not block, and reports whether it succeeded.
+	TryCharge(key []byte, size int) bool
 	// Share returns an immutable copy of a value that has been charged.
 	Share(key, value []byte) []byte
-	// Collect charges the list with the given name, which has grown to size bytes. It may block,
-	// and returns an error if the list must be abandoned.
-	Collect(name []byte, size int) error
+	// Collect charges a small value or an item of a scan.
+	Collect(size int) error
+	// Keep charges a large result, such as a query's page, for as long as the reader may keep it.
+	Keep(size int) error
 	// Err returns an error if the reader must stop. It is called before each read from the database
-	// and during each scan, and must not block.
+	// and during each scan.
 	Err() error
-	// Close is called when the view is closed. It returns the first error of Wait, Collect or Err.
+	// Close is called when the view is closed. It returns the first error of the other methods.
 	Close() error
 }
 
 // SetBudget makes the view charge b. It must be called before the view is used.
-func (v *View) SetBudget(b Budget) { v.budget, v.uncharged = b, new(atomic.Int64) }
+func (v *View) SetBudget(b Budget) { v.budget = b }
 
-// Transient returns an alias of v whose charges do not add up, and end when v is closed. Use it for
-// values that are dropped, or reserved elsewhere, before the next read. Lists are still charged.
-// The alias must not be closed.
+// Transient returns an alias of v in which large values and query pages do not add up: only the
+// largest is charged, until v is closed. Use it in a loop that drops each one. The alias must not
+// be closed.
 func (v *View) Transient() *View {
 	alias := *v
 	alias.transient = true
 	return &alias
 }
 
-// Streaming returns an alias of v whose scans are not charged as lists. Use it for a scan that
-// drops each item, or reserves memory for it elsewhere. The alias must not be closed.
+// Streaming is like [View.Transient], but small values are free, and the deadline does not stop
+// reads. It is for readers that charge what they keep and check their own deadline.
 func (v *View) Streaming() *View {
 	alias := *v
-	alias.streaming = true
+	alias.transient, alias.streaming = true, true
 	return &alias
 }
 
-// A List charges a view's budget for items that a reader collects. Every iterator has one, so only
-// a reader that collects the results of point reads needs its own. It is not safe for concurrent
-// use.
-type List struct {
-	budget        Budget // nil if the list is free
-	name          []byte
-	size, charged int
-	uncharged     *atomic.Int64 // shared by the lists of a view
-}
-
-// List returns an empty list. A request pays only for the largest of its lists with the same name.
-func (v *View) List(name []byte) List {
-	if v.streaming {
-		return List{}
+// Keep charges a result of the given size as if the view had read it. It may block.
+func (v *View) Keep(size int) error {
+	switch {
+	case size <= FreeValueBytes || v.budget == nil:
+		return v.collect(size)
+	case v.transient:
+		return v.budget.Charge(nil, size)
 	}
-	return List{budget: v.budget, name: name, uncharged: v.uncharged}
+	return v.budget.Keep(size)
 }
 
-// Add charges an item of the given size. It may block. After an error, the caller must drop the
-// list.
-func (l *List) Add(size int) error {
-	size += itemBytes
-	switch l.size += size; {
-	case l.budget == nil:
-	case l.size-l.charged > FreeValueBytes:
-		l.charged = l.size
-		return l.budget.Collect(l.name, l.size)
-	case l.charged == 0:
-		if total := l.uncharged.Add(int64(size)); total > freeListsBytes && total-int64(size) <= freeListsBytes {
-			return l.budget.Collect([]byte("short lists"), FreeValueBytes)
-		}
+// collects reports whether the view charges small values and checks the deadline.
+func (v *View) collects() bool { return v.budget != nil && !v.streaming }
+
+func (v *View) collect(size int) error {
+	if !v.collects() {
+		return nil
 	}
-	return nil
+	return v.budget.Collect(size + itemBytes)
 }
 
-// Prepaid returns an alias of v that charges nothing and never waits for memory. It is for readers
-// that reserve their working memory in a pool of their own, and check their own deadline. The alias
-// must not be closed.
-func (v *View) Prepaid() *View {
-	alias := *v
-	alias.budget = nil
-	return &alias
+// stopped returns the error of a budget that has stopped the view's reads.
+func (v *View) stopped() error {
+	if !v.collects() {
+		return nil
+	}
+	return v.budget.Err()
 }
-
-// Reserve charges a transient value of the given size without blocking. If it returns false, the
-// caller must drop the value and call [View.Wait] before reading it again.
-func (v *View) Reserve(size int) bool {
-	return size <= FreeValueBytes || v.budget == nil || v.budget.Reserve(nil, size)
-}
-
-// Wait blocks until a value that [View.Reserve] has denied may be read, or returns an error.
-func (v *View) Wait(size int) error { return v.budget.Wait(nil, size) }
 
 // load reads key from Pebble, and charges a large value before it appends the value to dst. If
 // shared is true, dst must be empty, and the caller must not modify the result.
 func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
-	if v.budget != nil {
-		if err := v.budget.Err(); err != nil {
-			return dst, false, err
-		}
+	if err := v.stopped(); err != nil {
+		return dst, false, err
 	}
 	charged := key
 	if v.transient {
@@ -141,7 +107,7 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 		}
 		size := len(value)
 		free := size <= FreeValueBytes || v.budget == nil
-		granted := free || waited || v.budget.Reserve(charged, size)
+		granted := free || waited || v.budget.TryCharge(charged, size)
 		if granted && shared && !free {
 			dst = v.budget.Share(charged, value)
 		} else if granted {
@@ -151,32 +117,35 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 		if err := closer.Close(); err != nil {
 			return dst, false, v.state.store.stateError(v.p, err)
 		}
+		if free {
+			return dst, true, v.collect(size)
+		}
 		if granted {
 			return dst, true, nil
 		}
-		if err := v.budget.Wait(charged, size); err != nil {
+		if err := v.budget.Charge(charged, size); err != nil {
 			return dst, false, err
 		}
 	}
 }
 
-// collect releases the previous value, and adds the item to which the iterator has moved, if any,
-// to its list. It reports whether the item may be read, which is false once the budget has stopped
-// the scan.
+// collect releases the previous value, and charges the item to which the iterator has moved, if
+// any. It reports whether the item may be read, which is false once the budget has denied it.
 func (i *Iterator) collect(moved bool) bool {
 	i.releaseValue()
 	if !moved && i.valueErr == nil {
 		i.valueErr = i.it.Error()
 	}
-	if i.moves++; i.budget == nil {
+	i.moves++
+	if !i.collects {
 		return moved && i.valueErr == nil
 	}
 	if i.moves%movesPerCheck == 0 && i.valueErr == nil {
 		i.valueErr = i.budget.Err()
 	}
-	if moved && i.list.budget != nil && i.valueErr == nil {
+	if moved && i.valueErr == nil {
 		lazy := pebbleIterator(i.it).LazyValue()
-		i.valueErr = i.list.Add(len(i.it.Key()) + lazy.Len())
+		i.valueErr = i.budget.Collect(len(i.it.Key()) + lazy.Len() + itemBytes)
 	}
 	return moved && i.valueErr == nil
 }
@@ -184,8 +153,8 @@ func (i *Iterator) collect(moved bool) bool {
 // charge charges the iterator's current value before Pebble loads it from a blob file.
 func (i *Iterator) charge() error {
 	lazy := pebbleIterator(i.it).LazyValue()
-	if size := lazy.Len(); size > FreeValueBytes && !i.budget.Reserve(nil, size) {
-		return i.budget.Wait(nil, size)
+	if size := lazy.Len(); size > FreeValueBytes {
+		return i.budget.Charge(nil, size)
 	}
 	return nil
 }

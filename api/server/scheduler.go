@@ -12,69 +12,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// queryScheduler shares CPU time for queries fairly between client addresses and applications. It
-// implements query.Scheduler.
-type queryScheduler struct{ queue *fairshare.Queue }
-
-// newQueryScheduler returns a scheduler that runs one query per CPU, because running more would
-// delay short requests. Its argument is the maximum number of connections and streams whose queries
-// may be waiting to run.
-func newQueryScheduler(clients int) queryScheduler {
-	queue := fairshare.NewQueue(max(2, fairshare.NumCPU), 2*clients)
-	queue.AddShortSlots(2)
-	return queryScheduler{queue}
-}
-
-// clientOf returns the key used for fair scheduling, which combines the caller's IP address and the
-// application.
-func clientOf(ctx context.Context, app entity.AppID) fairshare.Client {
-	return fairshare.Address(auth.AddressOf(ctx)).In(uint32(app))
-}
-
-// Enter implements query.Scheduler.
-func (t queryScheduler) Enter(ctx context.Context, app entity.AppID) error {
-	if !t.queue.Enter(ctx, clientOf(ctx, app), 1) {
-		return fault.Wrap(ctx.Err(), fault.Overloaded, "too many concurrent queries; retry later")
-	}
-	return nil
-}
-
-// Yield implements query.Scheduler.
-func (t queryScheduler) Yield(ctx context.Context, app entity.AppID) {
-	t.queue.Yield(ctx, clientOf(ctx, app))
-}
-
-// Leave implements query.Scheduler.
-func (t queryScheduler) Leave(ctx context.Context, app entity.AppID) {
-	t.queue.Leave(clientOf(ctx, app), 1)
-}
-
-// minQueryShare is the query memory that one client can reserve, in bytes. It exceeds the limit of
-// one query, so that the largest query does not have to wait until no other query is running.
-const minQueryShare = 80 << 20
-
-// queryMemory shares query working memory fairly between client addresses and applications. It
-// implements query.Memory.
-type queryMemory struct{ pool *fairshare.Pool }
-
-// Take implements query.Memory.
-func (m queryMemory) Take(ctx context.Context, app entity.AppID, bytes int) bool {
-	return m.pool.Take(clientOf(ctx, app), int64(bytes))
-}
-
-// Wait implements query.Memory.
-func (m queryMemory) Wait(ctx context.Context, app entity.AppID, bytes int) error {
-	if !m.pool.Wait(ctx, clientOf(ctx, app), int64(bytes)) {
-		return fault.Wrap(ctx.Err(), fault.Overloaded, "not enough memory available for the query; retry later")
-	}
-	return nil
-}
-
-// Give implements query.Memory.
-func (m queryMemory) Give(ctx context.Context, app entity.AppID, bytes int) {
-	m.pool.Release(clientOf(ctx, app), int64(bytes))
-}
-
 // writeScheduler limits the writes that this node has in flight for each application, and shares
 // that capacity fairly between client addresses. It implements node.WriteScheduler.
 //
@@ -93,7 +30,7 @@ type writeScheduler struct {
 }
 
 type writeQueue struct {
-	*fairshare.Queue
+	*fairshare.OldQueue
 	users int
 }
 
@@ -134,7 +71,7 @@ func (t *writeScheduler) acquire(app entity.AppID) *writeQueue {
 	defer t.mu.Unlock()
 	queue := t.queues[app]
 	if queue == nil {
-		queue = &writeQueue{Queue: fairshare.NewQueue(2*t.slots, t.waiting)}
+		queue = &writeQueue{OldQueue: fairshare.NewOldQueue(2*t.slots, t.waiting)}
 		queue.SetClientLimit(t.slots)
 		t.queues[app] = queue
 	}

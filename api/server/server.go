@@ -65,8 +65,7 @@ type Server struct {
 	AuditLog *audit.Log
 	Sites    *sites.Service
 
-	QueryMemory *fairshare.Pool  // working memory of queries, in bytes
-	ReadMemory  *readbudget.Pool // memory for large stored values
+	Resources *fairshare.Resources
 
 	cfg             Config
 	host            ext.Host
@@ -154,17 +153,19 @@ func (s *Server) start(ctx context.Context) error {
 func (s *Server) startNode(ctx context.Context) (err error) {
 	cfg, reg := &s.cfg, s.registry
 	cfg.API.Metrics, cfg.Node.Metrics, cfg.RequestCounter.Metrics, cfg.Query.Metrics, cfg.Push.Metrics = reg, reg, reg, reg, reg
-	var started atomic.Pointer[node.Node]
-	var overload fairshare.Overload
-	cfg.API.Urgent = func() bool {
-		n := started.Load()
-		return n != nil && n.LongApplyRunning() || overload.Active()
-	}
 	if files := storage.OpenFileLimit(); cfg.API.LimitToFiles(files) {
 		s.log.Warn("limit on open files is low; accepting fewer clients", "files", files, "connections", cfg.API.Connections, "streams", cfg.API.Streams)
 	}
 	if cfg.API.LowMemory == nil {
 		cfg.API.LowMemory = fairshare.NewMemoryPressure(ProcessMemory().Bytes).Active
+	}
+	s.Resources = fairshare.NewResources(cfg.MemoryBytes, cfg.API.LowMemory)
+	cfg.API.Resources = s.Resources
+	var started atomic.Pointer[node.Node]
+	var overload fairshare.Overload
+	s.Resources.Urgent = func() bool {
+		n := started.Load()
+		return n != nil && n.LongApplyRunning() || overload.Active()
 	}
 	cfg.Node.Tasks.LowMemory, cfg.Push.LowMemory = cfg.API.LowMemory, cfg.API.LowMemory
 	s.newHTTPS()
@@ -176,10 +177,7 @@ func (s *Server) startNode(ctx context.Context) (err error) {
 	}
 
 	cfg.Node.HTTPAddr, cfg.Node.Log = s.Addr().String(), cfg.Log
-	s.ReadMemory = readbudget.NewPool(cfg.ReadBytes)
-	s.ReadMemory.SuspendWhile(cfg.API.LowMemory)
-	s.ReadMemory.Export(reg)
-	cfg.Node.ReadBudgets, cfg.Node.RequestOf = s.ReadMemory, requestOf
+	cfg.Node.ReadBudgets, cfg.Node.RequestOf = readbudget.Source{Resources: s.Resources}, requestOf
 	cfg.Node.WriteScheduler = newWriteScheduler(&cfg.Node, cfg.API.Connections)
 	if s.Node, err = node.Start(ctx, cfg.Node); err != nil {
 		return err

@@ -59,7 +59,7 @@ func TestPoolLimitsAddressesAndApplications(t *testing.T) {
 // serve queues one job for each of the given clients and returns the clients in the order in which
 // they were served.
 func serve(t *testing.T, work []fairshare.Client) (order []fairshare.Client) {
-	q := fairshare.NewQueue(1, 10*len(work))
+	q := fairshare.NewOldQueue(1, 10*len(work))
 	q.Enter(t.Context(), fairshare.Client{}, 1)
 	for _, h := range work {
 		go func() {
@@ -104,7 +104,7 @@ func TestQueueStarvesNoClient(t *testing.T) {
 
 func TestYieldReturnsAtDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q, a, b := fairshare.NewQueue(1, 10), appClient(0, 0), appClient(1, 1)
+		q, a, b := fairshare.NewOldQueue(1, 10), appClient(0, 0), appClient(1, 1)
 		q.Enter(t.Context(), a, 1)
 		go q.Enter(t.Context(), b, 1)
 		synctest.Wait()
@@ -147,7 +147,7 @@ func TestReservation(t *testing.T) {
 
 func TestStrictLimitsLeaveSlotsForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := fairshare.NewQueue(8, 10)
+		q := fairshare.NewOldQueue(8, 10)
 		q.SetStrictLimits(4, 6)
 		enters := func(h fairshare.Client, slots int) bool {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -22,7 +22,7 @@ type overruns struct {
 	holders  map[Client]holder // keyed by Client.site; nil if the queue has no spare slots
 	slots    int               // number of slots that overrunning addresses hold
 	count    int64             // number of overruns so far
-	watching bool              // whether a call of Queue.checkOverruns is scheduled
+	watching bool              // whether a call of OldQueue.checkOverruns is scheduled
 }
 
 // holder describes an address from the time that it takes a slot until it holds none.
@@ -40,7 +40,7 @@ type holder struct {
 //
 // AddSpareSlots counts overruns in reg, which may be nil, and returns q. Call it before the queue
 // is used, and not for a queue whose slots represent memory.
-func (q *Queue) AddSpareSlots(reg prometheus.Registerer, name string) *Queue {
+func (q *OldQueue) AddSpareSlots(reg prometheus.Registerer, name string) *OldQueue {
 	q.overruns.holders = map[Client]holder{}
 	metrics.OnScrape(reg, func(out metrics.Scrape) {
 		q.mu.Lock()
@@ -72,7 +72,7 @@ func (o *overruns) take(h Client, slots int) {
 }
 
 // watchOverruns starts an interval, unless one is in progress. The caller must hold q.mu.
-func (q *Queue) watchOverruns() {
+func (q *OldQueue) watchOverruns() {
 	o := &q.overruns
 	if o.holders == nil || o.watching {
 		return
@@ -86,12 +86,12 @@ func (q *Queue) watchOverruns() {
 }
 
 // checkOverruns ends an interval, and starts the next one if any client is still waiting.
-func (q *Queue) checkOverruns() {
+func (q *OldQueue) checkOverruns() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	o := &q.overruns
-	isWaiting := func(l *clientQueue) bool { return len(l.waiters) > 0 }
-	isExcluded := func(l *clientQueue) bool { return isWaiting(l) && o.holders[l.client.site()].slots == 0 }
+	isWaiting := func(l *oldClientQueue) bool { return len(l.waiters) > 0 }
+	isExcluded := func(l *oldClientQueue) bool { return isWaiting(l) && o.holders[l.client.site()].slots == 0 }
 	if slices.ContainsFunc(q.scheduled, isExcluded) {
 		for site, held := range o.holders {
 			if held.seen && !held.overrunning {

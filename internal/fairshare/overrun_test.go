@@ -13,7 +13,7 @@ import (
 )
 
 // entersSoon reports whether a client gets a slot within a second.
-func entersSoon(t *testing.T, q *fairshare.Queue, h fairshare.Client) bool {
+func entersSoon(t *testing.T, q *fairshare.OldQueue, h fairshare.Client) bool {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	return q.Enter(ctx, h, 1)
@@ -27,7 +27,7 @@ func TestOverrunDelaysOnlyItsOwnAddress(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			reg, victim := prometheus.NewRegistry(), appClient(1, 0)
-			q := fairshare.NewQueue(3, 100).AddSpareSlots(reg, "test")
+			q := fairshare.NewOldQueue(3, 100).AddSpareSlots(reg, "test")
 			for i := range 3 {
 				q.Enter(t.Context(), attacker(i), 1)
 			}
@@ -55,7 +55,7 @@ func TestOverrunDelaysOnlyItsOwnAddress(t *testing.T) {
 
 func TestSpareSlotsAreBoundedAndTemporary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := fairshare.NewQueue(1, 100).AddSpareSlots(nil, "test")
+		q := fairshare.NewOldQueue(1, 100).AddSpareSlots(nil, "test")
 		for range 2 {
 			for i, want := range []bool{true, true, true, false} {
 				if got := entersSoon(t, q, appClient(i, i)); got != want {
@@ -77,7 +77,7 @@ func TestSpareSlotsAreBoundedAndTemporary(t *testing.T) {
 func TestOverrunDoesNotBlockLongJobs(t *testing.T) {
 	for _, perApp := range []int{1, 2} {
 		synctest.Test(t, func(t *testing.T) {
-			q, victim := fairshare.NewQueue(2, 100), appClient(1, 9)
+			q, victim := fairshare.NewOldQueue(2, 100), appClient(1, 9)
 			q.AddShortSlots(2)
 			q.AddSpareSlots(nil, "test")
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)

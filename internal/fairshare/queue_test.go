@@ -19,7 +19,7 @@ import (
 func TestYieldingJobsStartInSmallGroups(t *testing.T) {
 	for _, urgency := range []float64{0, 0.2, 0.9} {
 		synctest.Test(t, func(t *testing.T) {
-			q, client := fairshare.NewQueue(2, 1000), fairshare.Client{}
+			q, client := fairshare.NewOldQueue(2, 1000), fairshare.Client{}
 			q.GiveWayTo(func() bool { return rand.Float64() < urgency })
 			var started atomic.Int32
 			var jobs sync.WaitGroup
@@ -44,7 +44,7 @@ func TestYieldingJobsStartInSmallGroups(t *testing.T) {
 
 func TestLongJobsLeaveShortSlotsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := fairshare.NewQueue(2, 1000)
+		q := fairshare.NewOldQueue(2, 1000)
 		q.AddShortSlots(1)
 		var jobs sync.WaitGroup
 		for range 5 {
@@ -71,7 +71,7 @@ func TestLongJobsLeaveShortSlotsFree(t *testing.T) {
 
 func TestNetworksOfOneSiteShareTheirTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := fairshare.NewQueue(1, 1000)
+		q := fairshare.NewOldQueue(1, 1000)
 		q.Enter(t.Context(), fairshare.Client{}, 1)
 		var served atomic.Int32
 		var jobs sync.WaitGroup
@@ -101,7 +101,7 @@ func TestNetworksOfOneSiteShareTheirTurns(t *testing.T) {
 // TestLargeJobIsNotOvertaken keeps an organization at its limit with the small jobs of two sites.
 func TestLargeJobIsNotOvertaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q, org := fairshare.NewQueue(48, 1000), fairshare.UUID{1}
+		q, org := fairshare.NewOldQueue(48, 1000), fairshare.UUID{1}
 		q.SetStrictLimits(23, 23)
 		q.SetOrganizationLimit(24)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

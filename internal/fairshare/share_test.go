@@ -94,7 +94,7 @@ func TestPoolAccounting(t *testing.T) {
 // each other client.
 func TestQueueServesClientsRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := fairshare.NewQueue(1, 100)
+		q := fairshare.NewOldQueue(1, 100)
 		var order strings.Builder
 		enter := func(ctx context.Context, name string, h fairshare.Client) {
 			go func() {
@@ -133,7 +133,7 @@ func TestQueueServesClientsRoundRobin(t *testing.T) {
 // can still wait.
 func TestQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := fairshare.NewQueue(1, 10)
+		q := fairshare.NewOldQueue(1, 10)
 		rejected := map[string]int{}
 		ctx, cancel := context.WithCancel(t.Context())
 		for _, who := range strings.Split(strings.Repeat("192.0.2.1 ", 20)+"192.0.2.2", " ") {
@@ -160,7 +160,7 @@ func TestQueueIsBounded(t *testing.T) {
 // slots than the queue has.
 func TestLargeJobOccupiesSeveralSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := fairshare.NewQueue(3, 100)
+		q := fairshare.NewOldQueue(3, 100)
 		var entered atomic.Int32
 		for i, slots := range []int{2, 100, 1, 1, 2, 1} {
 			go func() {
@@ -186,7 +186,7 @@ func TestLargeJobOccupiesSeveralSlots(t *testing.T) {
 // clients.
 func TestQueueClientLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := fairshare.NewQueue(2, 100)
+		q := fairshare.NewOldQueue(2, 100)
 		q.SetClientLimit(1)
 		many, one := address("192.0.2.1"), address("192.0.2.2")
 		var entered atomic.Int32
@@ -218,7 +218,7 @@ func TestQueueClientLimit(t *testing.T) {
 // served.
 func TestLongWorkYields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := fairshare.NewQueue(1, 100)
+		q := fairshare.NewOldQueue(1, 100)
 		long, short := address("192.0.2.1"), address("192.0.2.2")
 		var order strings.Builder
 		if !q.Enter(t.Context(), long, 1) {
@@ -249,7 +249,7 @@ func TestLongWorkYields(t *testing.T) {
 func TestLongWorkGivesWayToUrgentWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var urgent, resumed atomic.Bool
-		q := fairshare.NewQueue(1, 10)
+		q := fairshare.NewOldQueue(1, 10)
 		q.GiveWayTo(urgent.Load)
 		long, short := fairshare.Address(netip.MustParseAddr("192.0.2.1")), fairshare.Address(netip.MustParseAddr("192.0.2.2"))
 		q.Enter(t.Context(), long, 1)

@@ -281,17 +281,12 @@ func userGrantees(v *storage.View, app entity.AppID, user entity.ID, wasAnonymou
 		}
 	}
 	add(groups)
-	collected := v.List([]byte("grantees"))
 	for _, end := range append([]member{{end: self}}, groups...) {
 		roles, err := members(v, app, end.end, entity.VerbRoles)
 		if err != nil {
 			return h, err
 		}
-		before := len(h.ids)
 		add(roles)
-		if err := collected.Add((len(h.ids) - before) * len(entity.ID{})); err != nil {
-			return h, err
-		}
 	}
 	return h, nil
 }

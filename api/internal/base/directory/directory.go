@@ -58,8 +58,8 @@ type Directory struct {
 	passwords *password.Checker
 	hmacKey   [32]byte // per-process random key used to derive credential cache keys
 	ring      *seal.Ring
-	patching  *fairshare.Queue // ensures that only one update of each record is in progress on this node; see AdmitPatch
-	compiling *fairshare.Queue // limits how many large sets of permissions are compiled at a time
+	patching  *fairshare.OldQueue // ensures that only one update of each record is in progress on this node; see AdmitPatch
+	compiling *fairshare.OldQueue // limits how many large sets of permissions are compiled at a time
 
 	organizations cache[string, *Organization]
 	applications  cache[route, *Application]
@@ -88,8 +88,8 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 		cfg: cfg, cluster: node, tokenKey: auth.DeriveKey(key, "token"), passwords: passwords,
 		// The queues need no length limit, because the server's connection limit already bounds the
 		// number of waiting requests.
-		patching:      fairshare.NewQueue(math.MaxInt32, math.MaxInt32),
-		compiling:     fairshare.NewQueue(2, math.MaxInt32),
+		patching:      fairshare.NewOldQueue(math.MaxInt32, math.MaxInt32),
+		compiling:     fairshare.NewOldQueue(2, math.MaxInt32),
 		organizations: newCache[string, *Organization](cfg.CacheEntries),
 		applications:  newCache[route, *Application](cfg.CacheEntries),
 		numbers:       newCache[entity.AppID, entity.ID](cfg.CacheEntries),

@@ -25,7 +25,7 @@ type Checker struct {
 	*throttle.Throttle // counts wrong passwords
 
 	cost  int
-	slots *fairshare.Queue
+	slots *fairshare.OldQueue
 	dummy []byte             // hash of a random password, used to equalize timing for unknown accounts
 	PINs  *throttle.Throttle // separate, so that PINs do not affect the limits for passwords
 
@@ -49,7 +49,7 @@ func New(cfg Config) (*Checker, error) {
 		return nil, fmt.Errorf("bcrypt cost must be between %d and %d (got %d)", bcrypt.MinCost, bcrypt.MaxCost, cfg.BcryptCost)
 	}
 	p := &Checker{
-		cost: cfg.BcryptCost, size: cfg.PasswordSlots, overloaded: cfg.Overloaded, slots: fairshare.NewQueue(cfg.PasswordSlots, cfg.PasswordQueue),
+		cost: cfg.BcryptCost, size: cfg.PasswordSlots, overloaded: cfg.Overloaded, slots: fairshare.NewOldQueue(cfg.PasswordSlots, cfg.PasswordQueue),
 		Throttle: throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
 		PINs:     throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
 	}

@@ -56,7 +56,7 @@ func TestViewsChargeTheirReader(t *testing.T) {
 		{"Shared", shared, 5, 5, true},
 		{"one key", func(v *storage.View, _ int) error { return shared(v, 0) }, 1, 1, false},
 		{"Transient", func(v *storage.View, i int) error { return shared(v.Transient(), i) }, 1, 0, false},
-		{"Prepaid", func(v *storage.View, i int) error { return shared(v.Prepaid(), i) }, 0, 0, false},
+		{"Prepaid", func(v *storage.View, i int) error { return shared(v.Streaming(), i) }, 0, 0, false},
 		{"scan", scan, 1, 0, false},
 		{"scan without memory", func(v *storage.View, i int) error {
 			if i < 5 {

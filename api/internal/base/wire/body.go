@@ -447,12 +447,10 @@ func (r *Request) readBody() ([]byte, error) {
 	case "gzip", "x-gzip":
 		// Read the whole body before decompressing it, so that a slow client cannot hold a CPU
 		// slot.
-		before := r.budget.body
 		compressed, err := r.readAll(stream, firstSize(length), length)
 		if err != nil {
 			return nil, err
 		}
-		defer r.unreserve(r.budget.body - before)
 		return r.gunzip(compressed)
 	default:
 		return nil, fault.New(fault.NotSupported, "unsupported Content-Encoding: must be gzip or identity")
@@ -489,9 +487,7 @@ func (r *Request) gunzip(compressed []byte) (raw []byte, err error) {
 	if n := len(compressed); n >= 4 {
 		size = int(min(int64(binary.LittleEndian.Uint32(compressed[n-4:])), int64(maxDeflateRatio*n), int64(r.body.limit)))
 	}
-	before := r.budget.body
 	if err = read(size, size); err == nil && len(raw) > size {
-		r.unreserve(r.budget.body - before)
 		err = read(firstChunk, r.body.limit)
 	}
 	return raw, err
@@ -527,8 +523,8 @@ func (y *yieldingReader) Read(b []byte) (int, error) {
 // each allocation. The expect argument is the likely length, or negative if it is unknown.
 func (r *Request) readAll(src io.Reader, size, expect int) ([]byte, error) {
 	limit := r.body.limit
-	if size > 2*firstChunk+1 {
-		if err := r.Reserve(size); err != nil {
+	if expect > 2*firstChunk { // Admit the whole body, so that it does not wait when it is half read.
+		if err := r.chargeBody(expect, 0); err != nil {
 			return nil, err
 		}
 	}
@@ -553,7 +549,7 @@ func (r *Request) readAll(src io.Reader, size, expect int) ([]byte, error) {
 			if expect >= len(buf) && next >= expect {
 				next = expect + 1
 			}
-			if err := r.Reserve(next - cap(buf)); err != nil {
+			if err := r.chargeBody(next-1, 0); err != nil {
 				return nil, err
 			}
 			buf = append(make([]byte, 0, next), buf...)

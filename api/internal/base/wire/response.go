@@ -84,13 +84,18 @@ func (r *Request) Root() *Response {
 // caller can return a shorter list instead. The response must have been created by
 // [Request.Entities].
 func (p *Response) Reserve(n int) error {
-	return p.req.ReserveResponse(len(p.entities) + len(p.fields) + n + p.req.envelopeSize())
+	return p.req.ReserveResponse(p.length() + n)
 }
+
+// TryReserve is like [Response.Reserve], but does not block, and reports whether it succeeded.
+func (p *Response) TryReserve(n int) bool { return p.req.tryResponse(p.length() + n) }
+
+func (p *Response) length() int { return len(p.entities) + len(p.fields) + p.req.envelopeSize() }
 
 // Grow preallocates space for n more bytes of entities, to avoid repeatedly copying a large
 // response as it grows. It does nothing if the memory cannot be reserved.
 func (p *Response) Grow(n int) {
-	if n <= cap(p.entities)-len(p.entities) || p.Reserve(n) != nil {
+	if n <= cap(p.entities)-len(p.entities) || !p.TryReserve(n) {
 		return
 	}
 	size := len(p.entities) + n + entityExtra

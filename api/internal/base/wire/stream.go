@@ -37,11 +37,10 @@ func Download(status int, contentType string, body io.ReadCloser, size int64) *R
 // Relay streams body to the client as the response body. size is its length, or -1 if unknown. If
 // no memory is available for the buffer, Relay closes body and returns an Overloaded error.
 func (r *Request) Relay(body io.ReadCloser, size int) error {
-	p, err := r.streamBody(body, downloadChunkBytes)
-	if err != nil {
-		return err
+	if err := r.Budget().Charge(r.ctx, downloadChunkBytes-r.Budget().Used()); err != nil {
+		return errors.Join(err, body.Close())
 	}
-	r.fh.Response.SetBodyStream(p, size)
+	r.fh.Response.SetBodyStream(r.streamBody(body, downloadChunkBytes), size)
 	return nil
 }
 
@@ -52,18 +51,20 @@ func (r *Request) RelayBytes(body []byte) {
 		r.fh.Response.SetBodyRaw(body)
 		return
 	}
-	r.sendBuffers(new(buffer), net.Buffers{body}, len(body))
+	r.sendBuffers(net.Buffers{body}, len(body))
 }
 
-// streamBody reserves a buffer of size bytes for streaming body to the client. If no memory is
-// available, it closes body and returns an Overloaded error.
-func (r *Request) streamBody(body io.ReadCloser, size int64) (*streamBody, error) {
-	p := &streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: size}
-	var ok bool
-	if p.release, ok = r.detachReservation(size); !ok {
-		return nil, errors.Join(errResponseMemory(), body.Close())
+// streamBody returns a body that is sent in chunks of the given size, and keeps one chunk charged.
+func (r *Request) streamBody(body io.ReadCloser, size int) *streamBody {
+	return &streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: int64(size), release: r.retain(size)}
+}
+
+// chunkBytes returns the size of the chunks of a streamed response.
+func (p *Response) chunkBytes() int {
+	if p.sized {
+		return downloadChunkBytes
 	}
-	return p, nil
+	return streamChunkBytes
 }
 
 // bufferedBody is an in-memory response body that is larger than smallResponseBytes.

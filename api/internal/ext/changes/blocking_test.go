@@ -59,7 +59,7 @@ func (c slowCluster) WaitApplied(ctx context.Context, _ entity.AppID, _ uint64) 
 
 func TestWaitingForTheStateMachineHoldsNoSlot(t *testing.T) {
 	t.Parallel()
-	queue, errFree := fairshare.NewQueue(1, 0), errors.New("the slot is free")
+	queue, errFree := fairshare.NewOldQueue(1, 0), errors.New("the slot is free")
 	c := slowCluster{state: storagetest.Open(t, storagetest.NewDisk()).State(), wait: func() error {
 		if queue.Enter(t.Context(), fairshare.Client{}, 1) {
 			return errFree

@@ -84,7 +84,7 @@ type Parts struct {
 	Engine    *query.Engine
 	Data      *entities.Handlers
 	Functions Functions
-	Queue     *fairshare.Queue // CPU scheduler that live queries share with ordinary queries
+	Queue     *fairshare.OldQueue // CPU scheduler that live queries share with ordinary queries
 	Log       *slog.Logger
 
 	// Metrics is the registry for the package's metrics. It may be nil.
@@ -98,10 +98,10 @@ type Handlers struct {
 	types schema.Cache
 	// catchUpQueue schedules CPU time for streams that have fallen behind the log. Up-to-date
 	// streams use Parts.Queue.
-	catchUpQueue *fairshare.Queue
+	catchUpQueue *fairshare.OldQueue
 	counts       counts
 
-	authorizing *fairshare.Queue // limits how many streams can recheck their caller's permissions at the same time
+	authorizing *fairshare.OldQueue // limits how many streams can recheck their caller's permissions at the same time
 
 	messages, conditions *fairshare.Pool
 
@@ -165,7 +165,7 @@ func New(cfg Config, parts Parts) *Handlers {
 		Parts: parts, cfg: cfg,
 		messages:     fairshare.NewPoolWithMinShare(cfg.MessageBytes, MinMessageShare),
 		conditions:   fairshare.NewPoolWithMinShare(cfg.ConditionBytes, MinConditionShare),
-		catchUpQueue: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32).AddSpareSlots(parts.Metrics, "catch_up"),
+		catchUpQueue: fairshare.NewOldQueue(fairshare.NumCPU, math.MaxInt32).AddSpareSlots(parts.Metrics, "catch_up"),
 		authorizing:  newAuthorizationQueue(),
 		counts:       newCounts(parts.Metrics),
 	}
@@ -185,9 +185,9 @@ func New(cfg Config, parts Parts) *Handlers {
 // newAuthorizationQueue returns the queue for [feed.reauthorize]. A subscriber with a password
 // keeps its slot while it waits behind its site's other password checks, so one site gets only a
 // quarter of the slots.
-func newAuthorizationQueue() *fairshare.Queue {
+func newAuthorizationQueue() *fairshare.OldQueue {
 	perSite := max(1, fairshare.NumCPU/2)
-	q := fairshare.NewQueue(max(4, 2*fairshare.NumCPU), math.MaxInt32)
+	q := fairshare.NewOldQueue(max(4, 2*fairshare.NumCPU), math.MaxInt32)
 	q.SetStrictLimits(perSite, perSite)
 	return q
 }

@@ -100,7 +100,7 @@ func TestReadSetsAreAlwaysCharged(t *testing.T) {
 	defer v.Close()
 	subscribe(t, f, v, "a = 1")
 	f.h.Cluster, f.queries[0].expand = unchangingCluster{}, []string{"room@rooms"}
-	for _, r := range []*fairshare.Reservation{&f.conditions, &f.message, &f.results.shared.memory} {
+	for _, r := range []*fairshare.OldReservation{&f.conditions, &f.message, &f.results.shared.memory} {
 		*r = f.h.messages.Reserve(f.client, 0)
 	}
 	w, u := f.newWorker(t.Context(), false), &update{watches: &watchSet{}}
@@ -136,7 +136,7 @@ func TestAppliedChangesAreCharged(t *testing.T) {
 		b.Set(keys.AppendEntity(nil, 1, f.app.Number, 1, e.Seq), entity.AppendRecord(nil, e))
 		must(errors.Join(b.Commit(), b.Close()))
 		v, w, shared := state.View(1), f.newWorker(t.Context(), false), f.results.shared
-		w.queue, shared.memory = fairshare.NewQueue(1, 1), f.h.messages.Reserve(f.client, 0)
+		w.queue, shared.memory = fairshare.NewOldQueue(1, 1), f.h.messages.Reserve(f.client, 0)
 		w.memory = new(f.h.messages.Reserve(f.client, 0))
 		_, err := f.refresh(w, v, 0, subscribe(t, f, v, tc.query), &update{}, func(int) error { return nil })
 		must(errors.Join(err, f.applyChange(w, v, 1, &entity.JournalEntry{Seq: e.Seq}, []int{0}), v.Close()))

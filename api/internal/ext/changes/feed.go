@@ -95,11 +95,11 @@ type feed struct {
 	// have one quota per application and IP address. Webhooks have one per application and
 	// organization.
 	client     fairshare.Client
-	message    fairshare.Reservation // memory reserved for the message that is being built or sent
-	conditions fairshare.Reservation // memory reserved for the parsed and compiled queries
-	parsed     int                   // size of the parsed request, in bytes; included in the conditions reservation
-	compiled   int                   // size of the scopes, in bytes; also included
-	readsSize  int                   // size of the read sets of the last results, in bytes; also included
+	message    fairshare.OldReservation // memory reserved for the message that is being built or sent
+	conditions fairshare.OldReservation // memory reserved for the parsed and compiled queries
+	parsed     int                      // size of the parsed request, in bytes; included in the conditions reservation
+	compiled   int                      // size of the scopes, in bytes; also included
+	readsSize  int                      // size of the read sets of the last results, in bytes; also included
 
 	strict    bool        // true if the request has strict=true
 	streaming bool        // true if the messages are sent as server-sent events

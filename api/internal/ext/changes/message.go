@@ -180,7 +180,7 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 		return nil, err
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
-		v = v.Prepaid() // The worker reserves memory, and must not wait for it in a CPU slot.
+		v = v.Streaming() // The worker reserves memory, and must not wait for it in a CPU slot.
 		applied, err := storage.AppIndex(v, f.app.Number)
 		if err != nil {
 			return err

@@ -59,7 +59,7 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 // reservedBody is a response body that keeps its memory reserved until the client has read it.
 type reservedBody struct {
 	bytes.Reader
-	memory fairshare.Reservation
+	memory fairshare.OldReservation
 }
 
 // Close implements io.Closer.

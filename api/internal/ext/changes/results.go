@@ -82,7 +82,7 @@ type sharedResults struct {
 	live      [maxQueries]*query.LiveResult
 	last      *update // nil if there are no results yet
 	notBefore time.Time
-	memory    fairshare.Reservation
+	memory    fairshare.OldReservation
 	kept      int // part of memory that the results use while changes are applied, in bytes
 }
 

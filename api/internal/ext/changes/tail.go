@@ -79,8 +79,8 @@ type tailer struct {
 	watches     watchIndex
 	upToDate    time.Time
 	worker      worker
-	memory      fairshare.Reservation // memory reserved for the current round, until its messages are delivered
-	cache       fairshare.Reservation // memory reserved for the cached last message of each group
+	memory      fairshare.OldReservation // memory reserved for the current round, until its messages are delivered
+	cache       fairshare.OldReservation // memory reserved for the cached last message of each group
 
 	mu struct {
 		sync.Mutex

@@ -27,7 +27,7 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		return nil, err
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
-		v = v.Prepaid()                // The worker reserves memory, and must not wait for it in a CPU slot.
+		v = v.Streaming()              // The worker reserves memory, and must not wait for it in a CPU slot.
 		if v.Partition() != t.polled { // The application may have moved.
 			stop, err := t.h.Cluster.PollCommitIndex(ctx, t.app)
 			if err != nil {

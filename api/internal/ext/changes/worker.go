@@ -67,7 +67,7 @@ var (
 // time slices on a fair queue. It implements query.Meter and is not safe for concurrent use.
 type worker struct {
 	ctx    context.Context // stored because the methods of query.Meter take no context
-	queue  *fairshare.Queue
+	queue  *fairshare.OldQueue
 	client fairshare.Client
 	paced  bool // true if the CPU slot is kept idle briefly after each time slice, to leave CPU time for writes
 	shared bool // true if the work is done on behalf of all streams of an application
@@ -81,7 +81,7 @@ type worker struct {
 	read       int           // total bytes read
 	slice      int           // bytes read in the current slice
 
-	memory *fairshare.Reservation
+	memory *fairshare.OldReservation
 	inUse  int // size of the current memory reservation, in bytes
 	needed int // size of the most recently denied reservation, in bytes
 }

@@ -185,7 +185,7 @@ func (b *builder) catchUp(ctx context.Context) error {
 	for _, cp := range b.Copies {
 		var marked []entity.Seq
 		err := b.read(ctx, func(v *storage.View) error {
-			return tables.Each(v.Streaming(), tables.Marks.In(b.task.App).Of(cp.ID), func(seq entity.Seq, _ struct{}) {
+			return tables.Each(v, tables.Marks.In(b.task.App).Of(cp.ID), func(seq entity.Seq, _ struct{}) {
 				backlog++
 				if len(marked) < maxListed {
 					marked = append(marked, seq)
@@ -325,7 +325,7 @@ func (b *builder) reportFailure(ctx context.Context, op command.BuildStep, list 
 // readUnscanned returns the entities for the next step of a scan. The last step ends with the
 // sequence number cp.Last, which has only a placeholder if no entity has it.
 func readUnscanned(v *storage.View, app entity.AppID, cp *entity.Copy) (list []entity.Entity, err error) {
-	it, err := storage.ScanEntities(v.Streaming(), app, cp.ID, cp.Cursor, cp.Last+1)
+	it, err := storage.ScanEntities(v, app, cp.ID, cp.Cursor, cp.Last+1)
 	if err != nil {
 		return nil, err
 	}

@@ -45,7 +45,7 @@ type service struct {
 	backoff   time.Duration // delay before a build repeats a failed step
 	log       *slog.Logger
 	// steps limits the concurrent steps of all builds, and therefore their memory.
-	steps *fairshare.Queue
+	steps *fairshare.OldQueue
 
 	builds *prometheus.CounterVec
 	pauses prometheus.Counter
@@ -56,7 +56,7 @@ func Install(h *ext.Host, parts Parts) {
 	slots := max(2, fairshare.NumCPU)
 	s := &service{
 		Parts: parts, cluster: h.Cluster, directory: h.Directory, backoff: h.Backoff, log: h.Log.With("part", "deployments"),
-		steps:  fairshare.NewQueue(slots, math.MaxInt32),
+		steps:  fairshare.NewOldQueue(slots, math.MaxInt32),
 		builds: metrics.CounterVec(h.Metrics, "trellis_deployments_builds_total", "Builds that this node has completed, by state: active, failed or passed.", "state"),
 		pauses: metrics.Counter(h.Metrics, "trellis_deployments_pauses_total", "Times that a build has paused writes for up to one second in order to activate."),
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
 	"github.com/trellisdb/trellis/internal/backoff"
@@ -63,7 +62,6 @@ func (e contentionError) Unwrap() error { return e.error }
 // attempt runs the function once on a new view, and returns the transaction and sets r.result. It
 // holds neither the view nor an instance afterward.
 func (r *run) attempt(ctx context.Context) (tx *transaction, err error) {
-	ctx = readbudget.NoWait(ctx) // Other readers may be waiting for the run's instance or locks.
 	for range maxReloads {
 		if r.record.Attempts > 0 {
 			ctx = entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})

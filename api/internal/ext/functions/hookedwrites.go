@@ -32,7 +32,7 @@ func (r *run) reserveHookTurn(ctx context.Context) (release func(), err error) {
 		return func() {}, nil
 	}
 	d.hookTurnsOnce.Do(func() {
-		d.hookTurns = fairshare.NewQueue(int(max(2, r.s.config.Memory/memoryPerHookedRun)), maxHookedWaiters)
+		d.hookTurns = fairshare.NewOldQueue(int(max(2, r.s.config.Memory/memoryPerHookedRun)), maxHookedWaiters)
 	})
 	client := fairshare.Address(auth.AddressOf(ctx))
 	if !d.hookTurns.Enter(ctx, client, 1) {

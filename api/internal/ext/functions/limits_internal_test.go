@@ -26,7 +26,7 @@ func TestMaskingDoesNotCopySecretsForEachLine(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer engine.Close()
-	s, secrets := &Service{engine: engine, masking: fairshare.NewQueue(1, 1)}, map[string]string{}
+	s, secrets := &Service{engine: engine, masking: fairshare.NewOldQueue(1, 1)}, map[string]string{}
 	mask := func(text string) string {
 		rec := logRecord{Error: text}
 		s.maskRecord(&wire.Application{}, &rec, secrets)
@@ -165,7 +165,7 @@ func TestSitesNeedNoMemoryForFunctions(t *testing.T) {
 
 func TestOutputIsWithheldWithoutAMaskingSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, rec := &Service{masking: fairshare.NewQueue(1, 1)}, logRecord{Error: "text"}
+		s, rec := &Service{masking: fairshare.NewOldQueue(1, 1)}, logRecord{Error: "text"}
 		s.masking.Enter(t.Context(), fairshare.Client{}, 1)
 		if s.maskRecord(&wire.Application{}, &rec, map[string]string{}); rec.Error != withheldText {
 			t.Errorf("got %q", rec.Error)
@@ -190,7 +190,7 @@ func TestLargeExportsAreNotDecoded(t *testing.T) {
 }
 
 func TestValuesOfHooksNeedMemory(t *testing.T) {
-	s := &Service{hookValues: fairshare.NewPool(1 << 20), converting: fairshare.NewQueue(1, 1)}
+	s := &Service{hookValues: fairshare.NewPool(1 << 20), converting: fairshare.NewOldQueue(1, 1)}
 	h := hookRunner{s: s, app: new(wire.Application)}
 	large := `{"a":"` + strings.Repeat("x", 1<<20) + `"}`
 	if _, _, err := h.run(t.Context(), nil, nil, "item", &command.HookVersion{Entity: []byte(large)}); !fault.Is(err, fault.Overloaded) {

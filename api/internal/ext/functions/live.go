@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/storage"
@@ -32,7 +31,7 @@ func (s *Service) RunQuery(ctx context.Context, v *storage.View, app *wire.Appli
 	}
 	r := s.newRun(app, d, f, by, args)
 	r.watched = &entities.ReadSet{Deployment: d.number}
-	_, err = r.attemptOn(readbudget.NoWait(ctx), v)
+	_, err = r.attemptOn(ctx, v)
 	if err = r.finish(r.result, err); err != nil {
 		return nil, nil, err
 	}

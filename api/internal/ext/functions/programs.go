@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
 	"github.com/trellisdb/trellis/internal/fairshare"
@@ -40,7 +39,7 @@ type deployed struct {
 	size     int64 // bytes reserved for the manifest
 
 	hookTurnsOnce sync.Once
-	hookTurns     *fairshare.Queue // see [run.reserveHookTurn]
+	hookTurns     *fairshare.OldQueue // see [run.reserveHookTurn]
 
 	// The following fields are guarded by programs.mu.
 	programs [programKinds]*sandbox.Program // each is nil until its first run
@@ -159,7 +158,7 @@ func (s *Service) program(d *deployed, rt *runtime) (*sandbox.Program, error) {
 		return program, nil
 	}
 	d.programs[kind] = s.engine.NewProgram(sandbox.Source{Org: d.org, Library: s.libraries[kind], Bundle: func(ctx context.Context) (b sandbox.Bundle, err error) {
-		err = cluster.Read(readbudget.NoWait(ctx), s.parts.Cluster, d.app, func(v *storage.View) error {
+		err = cluster.Read(ctx, s.parts.Cluster, d.app, func(v *storage.View) error {
 			header, _, err := tables.Bundle.In(d.app).Get(v)
 			if err != nil || header.Number != d.number {
 				return cmp.Or(err, errReplaced)

@@ -93,10 +93,10 @@ type Service struct {
 	queues    queues
 	runner    *runner
 
-	actionArgs  *fairshare.Pool  // bytes of arguments of the actions that requests have called
-	masking     *fairshare.Queue // limits how many log records are masked at a time
-	hookValues  *fairshare.Pool  // bytes of the large arguments and results of hooks
-	converting  *fairshare.Queue // limits how many large values of hooks are converted at a time
+	actionArgs  *fairshare.Pool     // bytes of arguments of the actions that requests have called
+	masking     *fairshare.OldQueue // limits how many log records are masked at a time
+	hookValues  *fairshare.Pool     // bytes of the large arguments and results of hooks
+	converting  *fairshare.OldQueue // limits how many large values of hooks are converted at a time
 	egress      *egress.Client
 	stopping    context.Context // canceled by StopActions
 	stopActions context.CancelFunc
@@ -164,8 +164,8 @@ func New(config Config, parts Parts) (*Service, error) {
 		programs:   programs{engine: engine, limit: config.Memory / 8, byApp: map[entity.AppID]*deployed{}},
 		logs:       logs{engine: engine, limit: config.Memory / 4, orgLimit: config.Memory / 16, orgs: map[entity.ID]*orgLog{}},
 		hookValues: fairshare.NewPool(max(hookValueBytes, config.Memory/4)).Export(parts.Metrics, "hook_value_bytes"),
-		converting: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32),
-		masking:    fairshare.NewQueue(maskingSlots, math.MaxInt32),
+		converting: fairshare.NewOldQueue(fairshare.NumCPU, math.MaxInt32),
+		masking:    fairshare.NewOldQueue(maskingSlots, math.MaxInt32),
 		runner:     newRunner(parts.Metrics),
 		runs:       metrics.CounterVec(parts.Metrics, "trellis_functions_runs_total", "Function runs by kind and outcome.", "kind", "outcome"),
 		durations:  metrics.Durations(parts.Metrics, "trellis_functions_run_duration_seconds", "Duration of function runs, including all attempts.", "kind"),

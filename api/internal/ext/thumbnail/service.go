@@ -39,15 +39,15 @@ const (
 // memoryQueue grants memory to waiting clients in round-robin order. Thumbnails do not use
 // [wire.Request.Reserve], because one decoded photo exceeds a client's share of that pool.
 type memoryQueue struct {
-	queue  *fairshare.Queue
+	queue  *fairshare.OldQueue
 	maxJob int64 // largest reservation, in bytes
 }
 
-// newMemoryQueue returns a queue that grants at most total bytes. A [fairshare.Queue] admits a job
+// newMemoryQueue returns a queue that grants at most total bytes. A [fairshare.OldQueue] admits a job
 // of any size while a slot is free, so the queue has only half as many slots, plus one that keeps
 // it open to other clients while the largest job runs.
 func newMemoryQueue(total int) memoryQueue {
-	q := fairshare.NewQueue(total/2+1, maxQueuedThumbnails)
+	q := fairshare.NewOldQueue(total/2+1, maxQueuedThumbnails)
 	q.SetStrictLimits(total/8, total/4)
 	return memoryQueue{q, int64(total / 2)}
 }

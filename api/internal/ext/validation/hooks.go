@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -151,9 +150,9 @@ func (p *Proposer) reservePatches(ctx context.Context, h *commandHooks, size int
 		return nil
 	}
 	if h.memory == nil {
-		h.memory = p.memory.ForContext(readbudget.NoWait(ctx), h.request.app)
+		h.memory = p.memory.ForContext(ctx, h.request.app)
 	}
-	if h.memory.Reserve([]byte("patches"), size) {
+	if h.memory.TryCharge([]byte("patches"), size) {
 		return nil
 	}
 	return fault.New(fault.Overloaded, "not enough memory for the changes that hooks made; retry later")

@@ -2,6 +2,7 @@ package validation
 
 import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/ext"
 )
 
@@ -15,7 +16,7 @@ func Install(h *ext.Host, cfg Config) (*Validator, *Proposer) {
 
 	var p *Proposer
 	h.Writes.Wrap(func(next cluster.Proposer) cluster.Proposer {
-		p = NewProposer(next, v, h.ReadMemory, h.Node.LivePeers)
+		p = NewProposer(next, v, readbudget.Source{Resources: h.Resources}, h.Node.LivePeers)
 		return &protocol12Check{Proposer: p, views: h.Node, protocol: h.Node.Protocol, validator: v}
 	})
 	return v, p

@@ -24,7 +24,7 @@ const (
 // Proposer proposes commands and ensures that the entities they write conform to their collections'
 // schemas and hooks. It is safe for concurrent use.
 type Proposer struct {
-	memory    *readbudget.Pool
+	memory    readbudget.Source
 	inner     cluster.Proposer
 	validator *Validator
 	declared  *lru.Cache[collectionKey, string] // most recently seen schema of each collection
@@ -39,7 +39,7 @@ type collectionKey struct {
 
 // NewProposer returns a Proposer that passes commands to inner. The function passed as others must
 // return all live nodes in the cluster except this node.
-func NewProposer(inner cluster.Proposer, validator *Validator, memory *readbudget.Pool, others func() []string) *Proposer {
+func NewProposer(inner cluster.Proposer, validator *Validator, memory readbudget.Source, others func() []string) *Proposer {
 	declared, _ := lru.New[collectionKey, string](maxCollections) // lru.New fails only if the size is less than 1.
 	return &Proposer{inner: inner, validator: validator, memory: memory, declared: declared, locks: newEntityLocks(others)}
 }
@@ -86,10 +86,10 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 		}
 		if size := pendingBytes(&out); size > storage.FreeValueBytes {
 			if versions == nil { // Waiting would not help, because the versions are already in memory.
-				versions = p.memory.ForContext(readbudget.NoWait(ctx), app)
+				versions = p.memory.ForContext(ctx, app)
 			}
-			if !versions.Reserve(nil, size) {
-				if err := versions.Wait(nil, size); err != nil {
+			if !versions.TryCharge(nil, size) {
+				if err := versions.Charge(nil, size); err != nil {
 					return notWritten(err)
 				}
 			}

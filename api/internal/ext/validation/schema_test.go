@@ -272,8 +272,8 @@ func from(ctx context.Context, client byte) context.Context {
 // if they yield to another client and stop when they are canceled.
 func TestSlowValidationsYieldAndCancel(t *testing.T) {
 	v := NewValidator(DefaultConfig(), nil)
-	v.short, v.long = fairshare.NewQueue(1, maxWaiting), fairshare.NewQueue(1, maxWaiting)
-	v.cpu, v.entitySteps = fairshare.NewQueue(1, maxWaiting), 1<<60
+	v.short, v.long = fairshare.NewOldQueue(1, maxWaiting), fairshare.NewOldQueue(1, maxWaiting)
+	v.cpu, v.entitySteps = fairshare.NewOldQueue(1, maxWaiting), 1<<60
 	text := fanOut("allOf", 10, `{"pattern":"[ab]{400}c|a$"}`)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)

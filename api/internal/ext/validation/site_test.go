@@ -32,7 +32,7 @@ func TestTwoSitesCannotCloseAQueue(t *testing.T) {
 	for _, size := range []int{shortMemory, 200 << 20} {
 		synctest.Test(t, func(t *testing.T) {
 			v := NewValidator(Config{WorkingBytes: 64 << 20, CacheBytes: 1}, nil)
-			v.cpu = fairshare.NewQueue(100, 100)
+			v.cpu = fairshare.NewOldQueue(100, 100)
 			reserve := func(host byte, n int) error {
 				from := netip.AddrFrom4([4]byte{192, 0, 2, host})
 				ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), auth.AddressKey{}, from), time.Minute)

@@ -83,9 +83,9 @@ type Validator struct {
 	// starts a long schema compilation. Short-running and long-running sessions wait for memory in
 	// separate queues, so that short sessions are not delayed by long ones, which hold their memory
 	// for seconds.
-	short, long *fairshare.Queue // memory queues, in units of memoryUnit
-	cpu         *fairshare.Queue // CPU slots, each held for one time slice
-	compiling   *fairshare.Queue // allows only one long compilation at a time
+	short, long *fairshare.OldQueue // memory queues, in units of memoryUnit
+	cpu         *fairshare.OldQueue // CPU slots, each held for one time slice
+	compiling   *fairshare.OldQueue // allows only one long compilation at a time
 
 	// shortShare and longShare are the units that one site may hold in each queue. A larger session
 	// is charged only that much and runs as the site's only one, so two sites cannot close a queue.
@@ -109,10 +109,10 @@ func (v *Validator) GiveWayTo(urgent func() bool) { v.cpu.GiveWayTo(urgent) }
 func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
 	shortTotal, longTotal := cfg.WorkingBytes/4, cfg.WorkingBytes/4*3
 	v := &Validator{
-		short:       fairshare.NewQueue(shortTotal/memoryUnit, maxWaiting).Export(reg, "schema_short_bytes", memoryUnit),
-		long:        fairshare.NewQueue(longTotal/memoryUnit, maxWaiting).Export(reg, "schema_long_bytes", memoryUnit),
-		cpu:         fairshare.NewQueue(max(1, fairshare.NumCPU/2), maxWaiting).AddSpareSlots(reg, "schemas"),
-		compiling:   fairshare.NewQueue(1, maxWaiting),
+		short:       fairshare.NewOldQueue(shortTotal/memoryUnit, maxWaiting).Export(reg, "schema_short_bytes", memoryUnit),
+		long:        fairshare.NewOldQueue(longTotal/memoryUnit, maxWaiting).Export(reg, "schema_long_bytes", memoryUnit),
+		cpu:         fairshare.NewOldQueue(max(1, fairshare.NumCPU/2), maxWaiting).AddSpareSlots(reg, "schemas"),
+		compiling:   fairshare.NewOldQueue(1, maxWaiting),
 		entitySteps: maxEntitySteps,
 		lowMemory:   cfg.LowMemory,
 		schemas:     bytecache.New[string, *compiled](cfg.CacheBytes),
@@ -137,9 +137,9 @@ type Session struct {
 	ctx       context.Context
 	client    fairshare.Client
 
-	memory   *fairshare.Queue // queue from which the session's memory is reserved
-	units    int              // slots held in memory
-	reserved int              // bytes that the session may use, which can exceed its units
+	memory   *fairshare.OldQueue // queue from which the session's memory is reserved
+	units    int                 // slots held in memory
+	reserved int                 // bytes that the session may use, which can exceed its units
 	hasCPU   bool
 
 	spent    int   // number of steps used so far
@@ -177,7 +177,7 @@ func (s *Session) release() {
 }
 
 // enter waits for slots in a queue.
-func (s *Session) enter(q *fairshare.Queue, slots int) error {
+func (s *Session) enter(q *fairshare.OldQueue, slots int) error {
 	if s.ctx.Err() != nil || !q.Enter(s.ctx, s.client, slots) {
 		return fault.Wrap(context.Cause(s.ctx), fault.Overloaded, "schema validation did not finish in time; retry later")
 	}

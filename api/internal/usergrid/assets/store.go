@@ -84,7 +84,7 @@ type Store struct {
 	spool   *Spool
 	objects Objects // nil if no object store is configured
 	remote  bool    // true if new files are written to the object store
-	slots   *fairshare.Queue
+	slots   *fairshare.OldQueue
 
 	uploadedBytes, downloadedBytes, failed prometheus.Counter
 	served, stored, missing                prometheus.Counter
@@ -96,7 +96,7 @@ type Store struct {
 func New(cluster Cluster, spool *Spool, reg prometheus.Registerer) *Store {
 	metrics.GaugeFunc(reg, "trellis_uploads_spooled_bytes", "Bytes of uploads that are being received or waiting to be stored. Near the --uploads-mb limit, further uploads are rejected with status 503.", spool.Used)
 	spool.capacity.Export(reg, "upload_spool_bytes")
-	slots := fairshare.NewQueue(storing, maxQueuedUploads)
+	slots := fairshare.NewOldQueue(storing, maxQueuedUploads)
 	slots.SetClientLimit(storingPerSite)
 	return &Store{
 		cluster: cluster, spool: spool, slots: slots,

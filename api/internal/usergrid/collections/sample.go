@@ -204,7 +204,7 @@ func (s *sample) read() error {
 }
 
 func (s *sample) addNewest() (err error) {
-	it, err := storage.ScanEntities(s.v.Streaming(), s.app, s.c, 0, 0)
+	it, err := storage.ScanEntities(s.v, s.app, s.c, 0, 0)
 	if err != nil {
 		return err
 	}
@@ -232,7 +232,7 @@ func (s *sample) addByProperty(name string) (err error) {
 		return err
 	}
 	lower := keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id)
-	it, err := s.v.Streaming().Scan(lower, keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id+1))
+	it, err := s.v.Scan(lower, keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id+1))
 	if err != nil {
 		return err
 	}

@@ -265,7 +265,7 @@ func writeMerged(c *entities.Call, v *storage.View, owners []Owner, r *relation,
 	end := offset + queryReq.Limit
 	// Reserve memory for each entity as it is loaded, because the loaded entities are kept until
 	// the response is complete.
-	queryReq.HasCapacity = func(_, bytes int) bool { return resp.Reserve(bytes) == nil }
+	queryReq.HasCapacity = func(_, bytes int) bool { return resp.TryReserve(bytes) }
 	for i := range owners {
 		if i > 0 && len(seen) == end {
 			break

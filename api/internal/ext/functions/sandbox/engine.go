@@ -41,7 +41,7 @@ type Config struct {
 type Engine struct {
 	config    Config
 	pool      *fairshare.Pool
-	slots     *fairshare.Queue // rotates among organizations
+	slots     *fairshare.OldQueue // rotates among organizations
 	instances atomic.Int64
 	closed    atomic.Bool
 	compiling sync.Once
@@ -56,7 +56,7 @@ type Engine struct {
 
 // organization is the state that the open runs of one organization share.
 type organization struct {
-	slots      *fairshare.Queue // rotates among client addresses
+	slots      *fairshare.OldQueue // rotates among client addresses
 	runs       int
 	background int64 // memory held by background runs
 }
@@ -69,7 +69,7 @@ func New(config Config) (*Engine, error) {
 	if config.Log == nil {
 		config.Log = slog.Default()
 	}
-	e := &Engine{config: config, pool: fairshare.NewPool(config.Memory), slots: fairshare.NewQueue(config.Slots, maxWaiters), orgs: map[entity.ID]*organization{}}
+	e := &Engine{config: config, pool: fairshare.NewPool(config.Memory), slots: fairshare.NewOldQueue(config.Slots, maxWaiters), orgs: map[entity.ID]*organization{}}
 	e.compiled = make(chan struct{})
 	if config.Metrics == nil {
 		return e, nil

@@ -148,7 +148,7 @@ func (p *Program) newRun(options Options) *Run {
 	defer e.mu.Unlock()
 	org := e.orgs[p.source.Org]
 	if org == nil {
-		org = &organization{slots: fairshare.NewQueue(e.config.Slots, maxWaiters)}
+		org = &organization{slots: fairshare.NewOldQueue(e.config.Slots, maxWaiters)}
 		e.orgs[p.source.Org] = org
 	}
 	org.runs++

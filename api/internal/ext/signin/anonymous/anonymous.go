@@ -45,12 +45,12 @@ type anonymousMarker struct {
 
 // creator limits and serializes the creation of anonymous users.
 type creator struct {
-	limit *throttle.Window // counts the users created per IP address
-	locks *fairshare.Queue // has one slot for each application
+	limit *throttle.Window    // counts the users created per IP address
+	locks *fairshare.OldQueue // has one slot for each application
 }
 
 func newCreator(maxTracked int) *creator {
-	cr := &creator{limit: throttle.NewWindow(anonymousPerHour, time.Hour, maxTracked), locks: fairshare.NewQueue(math.MaxInt32, math.MaxInt32)}
+	cr := &creator{limit: throttle.NewWindow(anonymousPerHour, time.Hour, maxTracked), locks: fairshare.NewOldQueue(math.MaxInt32, math.MaxInt32)}
 	cr.locks.SetClientLimit(1)
 	return cr
 }

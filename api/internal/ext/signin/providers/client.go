@@ -17,7 +17,7 @@ import (
 
 // NewClient returns a value for [Config.Client] that contacts providers through all.
 func NewClient(all *idp.Tenants, log *slog.Logger) Client {
-	calls := fairshare.NewQueue(maxProviderCalls, maxProviderWaiters)
+	calls := fairshare.NewOldQueue(maxProviderCalls, maxProviderWaiters)
 	calls.SetStrictLimits(maxProviderCalls/4, maxProviderCalls/4)
 	calls.SetOrganizationLimit(maxProviderCalls / 2) // An organization chooses its providers, which can be slow.
 	return &tenants{all, log, calls}
@@ -34,7 +34,7 @@ const (
 type tenants struct {
 	all   *idp.Tenants
 	log   *slog.Logger
-	calls *fairshare.Queue
+	calls *fairshare.OldQueue
 }
 
 // enter waits until the request may call a provider. The caller must call leave afterward.
