@@ -146,7 +146,7 @@ func (s *Scope) innerSource(name string) (Collection, bool, error) {
 // newSearch returns a search that can evaluate the scope for given entities. It uses the group
 // memberships with which the scope was created.
 func (s *Scope) newSearch(v *storage.View) *search {
-	x := &search{execution: new(execution), tune: new(defaultTuning()), view: v.Streaming(), order: &order{maxStringLen: keys.MaxValue}}
+	x := &search{execution: new(execution), tune: new(defaultTuning()), view: v.Prepaid(nil), order: &order{maxStringLen: keys.MaxValue}}
 	x.req = &Request{App: s.app, From: s.From, For: s.viewer, Inner: s.innerSource}
 	x.meter = meter{ctx: context.Background(), limit: math.MaxInt}
 	x.caller = caller{Caller: s.caller, viewer: s.viewer, groupsLoaded: s.groups}
@@ -166,15 +166,15 @@ func (e *Engine) NewScope(ctx context.Context, v *storage.View, req *Request) (*
 	if err != nil || s.dependencies == nil {
 		return s, err
 	}
-	x := s.newSearch(v)
-	x.cfg, x.tune, x.meter = &e.cfg, &e.tune, e.newMeter(ctx, req)
-	defer x.meter.release()
-	err = x.meter.compute(ParsedSize(req.Query), func() error {
+	err = e.withMeter(ctx, req, func(m meter) (int, error) {
+		x := s.newSearch(v)
+		x.cfg, x.tune, x.meter = &e.cfg, &e.tune, m
+		defer x.meter.release()
 		x.meter.restrict(time.Now().Add(e.cfg.MaxTime), true)
 		p := x.parts[s.From.ID]
 		x.substitute(p)
 		s.setCandidates(p.rule, p.condition)
-		return cmp.Or(x.clientError(), x.close())
+		return x.meter.needed(), cmp.Or(x.clientError(), x.close())
 	})
 	if err != nil {
 		return nil, err

@@ -46,6 +46,8 @@ type Config struct {
 
 // A Budget provides the CPU time and the working memory of a query. See [fairshare.Budget].
 type Budget interface {
+	Begin()
+	End()
 	Compute(ctx context.Context, size int, f func() error) error
 	Yield(ctx context.Context) error
 	Charge(ctx context.Context, bytes int) error
@@ -98,28 +100,82 @@ func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page,
 	return page, nil
 }
 
-func (e *Engine) newMeter(ctx context.Context, req *Request) meter {
+// withMeter calls attempt until it has enough memory. An attempt that lacks memory is abandoned,
+// because it has already loaded the entity that it cannot pay for. The next one waits for a larger
+// charge before it starts. A small query takes a CPU slot only when it first yields.
+func (e *Engine) withMeter(ctx context.Context, req *Request, attempt func(meter) (needed int, err error)) error {
 	m := meter{ctx: ctx, limit: e.cfg.MaxKeys - req.Spent, yieldTime: e.tune.yieldTime}
-	if e.cfg.Budget != nil {
-		m.budget = e.cfg.Budget(ctx, req.App)
+	if e.cfg.Budget == nil {
+		_, err := attempt(m)
+		return err
 	}
-	return m
+	m.budget = e.cfg.Budget(ctx, req.App)
+	m.budget.Begin()
+	defer m.budget.End()
+	if err := m.process(ParsedSize(req.Query)); err != nil {
+		return err
+	}
+	for {
+		needed, err := attempt(m)
+		if !errors.Is(err, errNoMemory) {
+			return err
+		}
+		m.reserved = min(max(needed+needed/4, 2*m.reserved), MaxMemory)
+		if err := m.budget.Charge(ctx, m.reserved); err != nil {
+			return err
+		}
+	}
 }
 
 // run executes one search.
 func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (page *Page, err error) {
-	reqCopy := *req
-	s := &search{cfg: &e.cfg, tune: &e.tune, view: v.Streaming(), req: &reqCopy}
-	s.execution = &execution{meter: e.newMeter(ctx, req)}
-	defer s.meter.release()
+	err = e.withMeter(ctx, req, func(m meter) (int, error) {
+		s := &search{cfg: &e.cfg, tune: &e.tune, req: new(*req), execution: &execution{meter: m}}
+		s.view = v.Prepaid(s.meter.process)
+		defer s.meter.release()
+		page, err = e.attempt(s)
+		if err == nil {
+			err = page.keep(v, req)
+		}
+		return s.meter.needed(), err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return page, nil
+}
+
+// keep charges the page to the view's reader, before the search releases its memory.
+func (p *Page) keep(v *storage.View, req *Request) error {
+	rows := p.Rows
+	switch {
+	case req.OmitJSON:
+		p.dropJSON()
+		return nil
+	case req.HasCapacity != nil: // A page has its first row even if the caller has no capacity.
+		rows, v = rows[:min(1, len(rows))], v.Streaming()
+	case req.Transient:
+		v = v.Transient()
+	}
+	size := 0
+	for i := range rows {
+		size += len(rows[i].Entity.JSON)
+	}
+	return v.Keep(size)
+}
+
+// attempt runs the search once.
+func (e *Engine) attempt(s *search) (page *Page, err error) {
 	s.started = time.Now()
 	defer func() {
 		if closed := s.close(); err == nil && closed != nil {
 			page, err = nil, closed
 		}
-		e.counts.count(s, errors.Is(s.err, errTooCostly))
-		e.logSlow(s)
-		e.recordInefficient(s)
+		if !errors.Is(err, errNoMemory) {
+			e.counts.count(s, errors.Is(s.err, errTooCostly))
+			e.logSlow(s)
+			e.recordInefficient(s)
+		}
 		// The page refers to the search after its reservation ends, so keep only the fields that
 		// Page.Truncate needs.
 		s.caller, s.prober = caller{}, nil
@@ -128,28 +184,7 @@ func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (page *
 			clear(s.order.collators)
 		}
 	}()
-	err = s.meter.compute(ParsedSize(req.Query), func() (err error) {
-		page, err = s.execute()
-		return err
-	})
-	switch {
-	case err != nil:
-		return nil, err
-	case req.OmitJSON:
-		page.dropJSON()
-	case req.HasCapacity == nil:
-		if req.Transient {
-			v = v.Transient()
-		}
-		size := 0
-		for i := range page.Rows {
-			size += len(page.Rows[i].Entity.JSON)
-		}
-		if err := v.Keep(size); err != nil {
-			return nil, err
-		}
-	}
-	return page, nil
+	return s.execute()
 }
 
 // execute validates the request, runs the search and builds the page.

@@ -54,7 +54,7 @@ const (
 // replaced by an error with query-specific advice before it reaches the client.
 var errTooCostly = errors.New("too many keys examined")
 
-// errNoMemory stops an optional plan for which there is no memory.
+// errNoMemory stops a search that must wait for memory and then restart.
 var errNoMemory = errors.New("not enough memory for query")
 
 // Meter is the interface through which a caller can interrupt an evaluation.
@@ -65,7 +65,6 @@ type Meter = cond.Meter
 type meter struct {
 	ctx       context.Context
 	budget    Budget // may be nil
-	optional  bool   // whether the search stops instead of waiting for memory
 	examined  int
 	limit     int
 	check     int           // number of examined keys at which the search next yields to other queries
@@ -110,13 +109,13 @@ func (m *meter) restrict(deadline time.Time, canHide bool) {
 	}
 }
 
-// compute calls f, which runs a query whose parsed form has the given size. A small query takes a
-// CPU slot only when it first yields.
-func (m *meter) compute(size int, f func() error) error {
+// process takes a CPU slot for the rest of the query before it handles much data. The slots limit
+// the number of large entities that are loaded but not yet charged.
+func (m *meter) process(bytes int) error {
 	if m.budget == nil {
-		return f()
+		return nil
 	}
-	return m.budget.Compute(m.ctx, size, f)
+	return m.budget.Compute(m.ctx, bytes, func() error { return nil })
 }
 
 // read accounts for reading an entity of the given size.
@@ -269,7 +268,7 @@ func (m *meter) needed() int {
 	return n
 }
 
-// reserve extends the reservation to the needed amount. It may block.
+// reserve extends the reservation to the needed amount. It does not block; see [Engine.withMeter].
 func (m *meter) reserve() error {
 	more := m.needed() - m.reserved
 	switch {
@@ -283,12 +282,8 @@ func (m *meter) reserve() error {
 		return nil
 	}
 	more += freeMemory // Reserve more than is needed now, so that small increases do not each have to lock the memory pool.
-	if m.optional {
-		if !m.budget.TryCharge(more) {
-			return errNoMemory
-		}
-	} else if err := m.budget.Charge(m.ctx, more); err != nil {
-		return err
+	if !m.budget.TryCharge(more) {
+		return errNoMemory
 	}
 	m.reserved += more
 	return nil

@@ -693,7 +693,7 @@ func TestSearchWithSubquery(t *testing.T) {
 func TestHiddenInnerEntitiesHaveNoEffect(t *testing.T) {
 	c := busyChat(t, 50)
 	c.memberships.setRule("member = ${user} and not n > 0")
-	c.engine.cfg.Memory, c.engine.cfg.MaxKeys, c.engine.tune.maxValues = exhaustedMemory{}, 1, 5
+	c.engine.cfg.Budget, c.engine.cfg.MaxKeys, c.engine.tune.maxValues = exhaustedBudget().get, 1, 5
 	req := c.request(inFive, roomsOf(inFive))
 	observe := func() (*Scope, string) {
 		v := c.state.View(testPartition)

@@ -58,6 +58,15 @@ func (v *View) Streaming() *View {
 	return &alias
 }
 
+// Prepaid returns an alias of v that charges nothing. It is for queries, which charge an entity
+// only if the caller may read it, because a denied charge would reveal the entity. Iterators
+// call onLarge, unless it is nil, before they load a large value. The alias must not be closed.
+func (v *View) Prepaid(onLarge func(size int) error) *View {
+	alias := *v
+	alias.budget, alias.onLarge = nil, onLarge
+	return &alias
+}
+
 // Keep charges a result of the given size as if the view had read it. It may block.
 func (v *View) Keep(size int) error {
 	switch {
@@ -153,8 +162,12 @@ func (i *Iterator) collect(moved bool) bool {
 // charge charges the iterator's current value before Pebble loads it from a blob file.
 func (i *Iterator) charge() error {
 	lazy := pebbleIterator(i.it).LazyValue()
-	if size := lazy.Len(); size > FreeValueBytes {
+	switch size := lazy.Len(); {
+	case size <= FreeValueBytes:
+	case i.budget != nil:
 		return i.budget.Charge(nil, size)
+	default:
+		return i.onLarge(size)
 	}
 	return nil
 }

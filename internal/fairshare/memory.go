@@ -69,10 +69,12 @@ func (p *Pool) grant(c *claim, lowMemory bool) bool {
 // that role. It reports whether the claim then fits.
 func (p *Pool) mayFinish(c *claim) bool {
 	b, large := c.budget, p.size/8
-	if c.isNew && (c.bytes <= large || p.usage.byClient[b.client] > large) {
-		return false // New work needs this share only if it might never fit in its own.
-	}
 	t := b.client.tenant()
+	// New work gets this share only if it might otherwise never start.
+	isFirstLarge := c.bytes > large && p.usage.byClient[b.client] <= large
+	if c.isNew && !isFirstLarge && p.usage.byTenant[t] > large/4 {
+		return false
+	}
 	f, taken := p.finishers[t]
 	if taken && f.budget != b && !p.fits(f.budget.client, 0, admitShare, p.wasLow) {
 		return false

@@ -53,6 +53,7 @@ func (q *Queue) Enter(ctx context.Context, h Client) bool { return q.enter(ctx, 
 
 // enter is like Enter, but waits behind at most position other jobs of the client.
 func (q *Queue) enter(ctx context.Context, h Client, position int) bool {
+	h = h.origin() // More accounts or applications must not give more turns.
 	q.mu.Lock()
 	if q.allows(h) { // This overtakes no waiter, because a slot stays free only if none may take it.
 		q.running.add(h, 1)
@@ -89,7 +90,7 @@ func (q *Queue) enter(ctx context.Context, h Client, position int) bool {
 func (q *Queue) Leave(h Client) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.leave(h)
+	q.leave(h.origin())
 }
 
 func (q *Queue) leave(h Client) {

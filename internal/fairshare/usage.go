@@ -25,13 +25,13 @@ func (u *usage) add(h Client, n int64) {
 }
 
 // weights determines a client's load. Each field is the weight, in eighths, of the units that the
-// client, its origin or its group holds. The group is the client's tenant or half of its site,
-// whichever holds more.
+// client, its origin or its group holds. The group is the client's tenant or its site, whichever
+// holds more.
 type weights struct{ client, origin, group int64 }
 
 // load returns eight times the weighted usage of h after it has taken n more units.
 func (u *usage) load(h Client, n int64, w weights) int64 {
-	group := max(u.byTenant[h.tenant()], u.bySite[h.address().site()]/2)
+	group := max(u.byTenant[h.tenant()], u.bySite[h.address().site()])
 	return w.client*(u.byClient[h]+n) + w.origin*(u.byOrigin[h.origin()]+n) + w.group*(group+n)
 }
 

@@ -524,7 +524,7 @@ func (y *yieldingReader) Read(b []byte) (int, error) {
 func (r *Request) readAll(src io.Reader, size, expect int) ([]byte, error) {
 	limit := r.body.limit
 	if expect > 2*firstChunk { // Admit the whole body, so that it does not wait when it is half read.
-		if err := r.chargeBody(expect, 0); err != nil {
+		if err := r.chargeBody(expect, expect/typicalMemberSize); err != nil {
 			return nil, err
 		}
 	}

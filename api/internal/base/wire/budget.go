@@ -24,6 +24,8 @@ const (
 	bodyCopies = 5
 	// memberBytes is the memory needed for each property of a parsed JSON document.
 	memberBytes = 128
+	// typicalMemberSize estimates the members of a body that has yet to be read.
+	typicalMemberSize = 24
 	// responseCopies allows for a response and for the entities from which it is built.
 	responseCopies = 2
 
@@ -165,6 +167,7 @@ func (r *Request) admit(content []byte) error {
 			return err
 		}
 	}
+	r.budget.body.Shrink(bodyCopies*len(content) + memberBytes*members)
 	return r.chargeBody(len(content), members)
 }
 
