@@ -494,6 +494,9 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 		if err == nil {
 			err = data.CheckCollectionList(tx)
 		}
+		if err == nil && reversible && tx.Protocol >= 13 {
+			err = tx.Catalog.FreeNames()
+		}
 		// Only the net effect of the whole command counts toward a quota, so a batch can delete data
 		// to free space for its other operations.
 		if err == nil && hasQuota && reversible {
