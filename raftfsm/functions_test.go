@@ -284,7 +284,7 @@ func TestFullQueueRejectsBeforeWriting(t *testing.T) {
 	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
 	f.do(deployOf(itemsTrigger))
 	b := f.state.NewBatch(3)
-	tables.CallQueue.In(16).Put(b, entity.CallQueue{Calls: entity.MaxCalls / 2})
+	tables.CallQueue.In(16).Put(b, entity.CallQueue{Calls: entity.MaxCalls*3/4 + 1})
 	if err := b.Commit(); err != nil {
 		t.Fatal(err)
 	}
@@ -295,7 +295,7 @@ func TestFullQueueRejectsBeforeWriting(t *testing.T) {
 		t.Errorf("import: %+v", out)
 	}
 	if out := f.do(command.QueueCalls{Calls: []command.NewCall{{ID: idOf(1)}}, Background: true}); out.Fault != nil {
-		t.Errorf("queued calls cannot use the second half: %v", out.Fault)
+		t.Errorf("queued calls cannot use the last quarter: %v", out.Fault)
 	}
 }
 

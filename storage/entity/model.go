@@ -295,7 +295,7 @@ func IsBuiltIn(collection string) bool {
 	return false
 }
 
-// MaxUserCollections is the number of collections at which users can no longer create collections
+// MaxUserCollections is the number of collections above which each user can create only a few more
 // in an application that has [AppModel.NameKeys] set.
 const MaxUserCollections = 200
 

@@ -222,6 +222,8 @@ var (
 	Creators = perApp(table[entity.End, entity.ID]("vc", "creator"))
 	// AllowanceUsage holds the bytes that are charged to each [Allowance] while there is a quota.
 	AllowanceUsage = perApp(table[byte, int64]("vb", "allowance usage"))
+	// Shares holds, for each resource, the amount that each user has taken above its limit.
+	Shares = perApp(groups[byte, entity.ID, int64]("vs", "share"))
 	// CollectionListSize holds the size of the list of collections, once there are enough of them
 	// to reach [entity.MaxCollectionListBytes].
 	CollectionListSize = perApp(row[int64]("vl", "collection list size"))

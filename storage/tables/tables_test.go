@@ -98,6 +98,7 @@ func sampleKeys() map[string][]byte {
 		"UserUsage":           UserUsage.In(app).Key(p, a),
 		"Reservations":        Reservations.In(app).Key(p, a),
 		"AllowanceUsage":      AllowanceUsage.In(app).Key(p, byte(TokenBytes)),
+		"Shares":              Shares.In(app).Of(byte(NameBytes)).Key(p, a),
 		"CollectionListSize":  CollectionListSize.In(app).Key(p),
 		"JournalSizes":        JournalSizes.In(app).Key(p, 1),
 		"ExtraTokens":         ExtraTokens.In(app).Of(entity.ID{1}).Key(p, 3),

@@ -21,18 +21,19 @@ type Tx struct {
 	*txn.Tx
 	*buffers
 
-	caller     caller
-	accounts   accountEvidence
-	validation schemaValidation
-	indexing   ruleIndexing
-	referenced referenceCache
-	batchUsage batchUsage
-	builder    *builder // nil unless the command changes the pending deployment
-	deploying  deploying
-	strict     bool // see command.Command.Strict
-	noTriggers bool // whether the command bypasses hooks and triggers
-	restoring  bool // whether the current operation restores an export; see command.ImportEntities.Restore
-	cascading  bool // whether the current operation is a command.Cascade
+	caller         caller
+	accounts       accountEvidence
+	validation     schemaValidation
+	indexing       ruleIndexing
+	referenced     referenceCache
+	batchUsage     batchUsage
+	builder        *builder // nil unless the command changes the pending deployment
+	deploying      deploying
+	strict         bool // see command.Command.Strict
+	noTriggers     bool // whether the command bypasses hooks and triggers
+	restoring      bool // whether the current operation restores an export; see command.ImportEntities.Restore
+	cascading      bool // whether the current operation is a command.Cascade
+	addsCollection bool // whether the command may create a collection that counts toward a share
 	// imported is the current operation if it imports entities, and otherwise nil.
 	imported *command.ImportEntities
 	// dropQuota limits how many more edges of deleted entities the operations of the current Batch

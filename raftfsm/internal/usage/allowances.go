@@ -208,7 +208,11 @@ func (l *Ledger) ChargeTask(t *entity.Task, sign int64) {
 	if t.Kind == entity.TaskEmail {
 		allowance = tables.EmailBytes
 	}
-	l.Charge(t.App, allowance, sign*int64(taskOverhead+len(t.Body)+len(t.LastError)))
+	delta := sign * int64(taskOverhead+len(t.Body)+len(t.LastError))
+	l.Charge(t.App, allowance, delta)
+	if t.User != nil {
+		l.ChargeShare(l.Level(t.App, allowance), *t.User, delta)
+	}
 	if t.Kind != entity.TaskFanOut || l.Quota(t.App) == 0 {
 		return
 	}
@@ -220,10 +224,18 @@ func (l *Ledger) ChargeTask(t *entity.Task, sign int64) {
 }
 
 // CheckAllowances returns a rejection if the current command has grown data that cannot be evicted
-// beyond its ceiling.
-func (l *Ledger) CheckAllowances(app entity.AppID, ceiling Ceiling) error {
+// beyond its ceiling. If user is not nil, it charges and checks that user's shares instead.
+func (l *Ledger) CheckAllowances(app entity.AppID, ceiling Ceiling, user *entity.ID) error {
 	for a := tables.OutcomeBytes; a <= tables.LastAllowance; a++ {
 		grown := l.HasGrown(a) && a.Rejects()
+		if user != nil && l.charged[a] != 0 && hasShares(a) {
+			level := l.Level(app, a)
+			l.ChargeShare(level, *user, l.charged[a])
+			if grown && l.ExceedsShare(level, *user, ceiling) {
+				return command.Reject(fault.QuotaExceeded, "write exceeds the caller's share of the space that the application's storage quota allows for %s; delete data or raise the quota", a.String())
+			}
+			grown = false
+		}
 		if !grown && !l.required[a] {
 			continue
 		}
