@@ -46,11 +46,11 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 		if err != nil || !out.IsPaused() || !backoff.Sleep(ctx, backoff.Delay(minRetryDelay, maxMoveDelay, retries)) {
 			return out, err
 		}
-		cmd.Time = 0 // The pause of a deployment expires by the times of the commands.
+		cmd.Time = 0 // A pause expires by the times of the commands.
 	}
 }
 
-// encodeAndPropose is like [Node.proposeIn], but does not wait while a deployment pauses writes.
+// encodeAndPropose is like [Node.proposeIn], but does not wait while writes are paused.
 func (n *Node) encodeAndPropose(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error) {
 	if n.stopping.Load() {
 		return command.Outcome{}, replica.Stopping()

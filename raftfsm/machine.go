@@ -489,6 +489,9 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 			err = data.ReplanOutdated(tx)
 		}
 		if err == nil {
+			err = tx.PauseError()
+		}
+		if err == nil {
 			err = data.UpdateBuild(tx, op)
 		}
 		if err == nil {

@@ -281,7 +281,7 @@ func samples() []Command {
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: SubmitDeployment{
 			Ops: []Op{RollBackSite{Release: 2}}, Migrated: []string{"a"}, Empty: []string{"c"}, Remaining: []byte("{}"), Digest: idOf(1), By: "b", DryRun: true, AllowDestructive: true,
 		}},
-		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: Commit{Reads: []Read{{Kind: ReadCounter, Sequence: 2, ID: idOf(1), Count: 7}}}, Validated: &Validated{
+		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: Commit{PauseMillis: 300, Reads: []Read{{Kind: ReadCounter, Sequence: 2, ID: idOf(1), Count: 7}}}, Validated: &Validated{
 			Verdicts: []HookVerdict{{Action: HookAccept, Numbers: []SequenceNumber{{Property: "no", Per: idOf(1), Value: 8}}}},
 		}},
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: BuildStep{

@@ -533,6 +533,8 @@ func needsProtocol13(op Op) bool {
 	switch op := op.(type) {
 	case ImportEntities:
 		return op.Hooked
+	case Commit:
+		return op.PauseMillis != 0
 	case Together:
 		return len(op.Then) > MaxThen
 	case When:

@@ -176,6 +176,8 @@ var (
 var (
 	// Bundle holds the header of the functions, if the application has ever had any.
 	Bundle = perApp(row[entity.Bundle]("ud", "bundle"))
+	// WritePause holds the most recent pause that a mutation has started.
+	WritePause = perApp(row[entity.WritePause]("uw", "write pause"))
 	// Manifest describes the deployed functions.
 	Manifest = perApp(row[entity.Manifest]("um", "manifest"))
 	// Code holds the source text of the deployed bundle.

@@ -74,6 +74,7 @@ func sampleKeys() map[string][]byte {
 		"LastDeployment":      LastDeployment.In(app).Key(p),
 		"Deployments":         Deployments.In(app).Key(p, 300),
 		"Build":               Build.In(app).Key(p),
+		"WritePause":          WritePause.In(app).Key(p),
 		"BuildCommand":        BuildCommand.In(app).Key(p),
 		"CopySettings":        CopySettings.In(app).Key(p, 300),
 		"CopyPartial":         CopyPartial.In(app).Key(p, 300),

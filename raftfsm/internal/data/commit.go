@@ -60,9 +60,11 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 		if cause != 0 {
-			return conflict(cause, i), nil
+			cause, err = pauseAfterConflict(tx, op, cause)
+			return conflict(cause, i), err
 		}
 	}
+	checkPause(tx) // End the commit's own pause, even if it writes nothing.
 	if op.Progress != nil {
 		err := changeRecord(tx, op.Progress)
 		if f := command.RejectionCause(err); f != nil && f.Code == fault.Conflict {

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/revision"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Tx extends [txn.Tx] with the private state that is needed to write entities.
@@ -21,6 +22,8 @@ type Tx struct {
 	*txn.Tx
 	*buffers
 
+	request    entity.ID
+	pauseErr   error // see [Tx.PauseError]
 	caller     caller
 	accounts   accountEvidence
 	validation schemaValidation
@@ -60,7 +63,7 @@ func NewTx(base *txn.Tx) *Tx { return &Tx{Tx: base, buffers: new(buffers)} }
 func (tx *Tx) Begin(cmd *command.Command) {
 	tx.Tx.Begin(cmd)
 	*tx = Tx{
-		Tx: tx.Tx, buffers: tx.buffers, accounts: accountEvidence{op: cmd.Op, session: cmd.Session},
+		Tx: tx.Tx, buffers: tx.buffers, request: entity.ID(cmd.Request), accounts: accountEvidence{op: cmd.Op, session: cmd.Session},
 		caller: callerOf(cmd.By), validation: validationOf(cmd), strict: cmd.Strict, noTriggers: skipsTriggers(cmd.Op),
 	}
 	tx.merger.Bounded = true

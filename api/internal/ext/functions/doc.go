@@ -17,10 +17,11 @@
 //
 // A mutation reads one view, records its reads and buffers its writes, and then proposes both in
 // one command. If the state machine finds that a read has changed, the mutation waits in a
-// contention queue and runs again. It reserves the subject of the failed read after 2 conflicts,
-// backs off instead after 10, and fails after 100 or shortly before its deadline. The contention
-// queues are in memory, so package api forwards mutations to the leader where possible. If
-// forwarding fails, the mutation runs on the node that received it.
+// contention queue and runs again. From the third conflict, the state machine briefly pauses other
+// writes to the data that it has read. It backs off after 10 conflicts, and fails after 100 or
+// shortly before its deadline. The contention queues are in memory, so package api forwards
+// mutations to the leader where possible. If forwarding fails, the mutation runs on the node that
+// received it.
 //
 // # Invariants
 //
@@ -31,8 +32,7 @@
 //     that it does not hold a CPU slot.
 //   - All attempts of a mutation, on all nodes, commit with the same request ID, so at most one is
 //     applied. If an attempt may have committed, no error may claim that nothing was written.
-//   - Contention queues and reservations only reduce conflicts. Correctness does not depend on
-//     them, and they never delay a write that does not come from a mutation.
+//   - Contention queues and pauses only reduce conflicts. Correctness does not depend on them.
 //   - A queued mutation completes its call in its own commit, so it takes effect exactly once. A
 //     queued action or email can be attempted again after it has taken effect.
 //   - A migration has no effect but its result, because a build runs it again after each write.
