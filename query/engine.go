@@ -22,8 +22,8 @@ import (
 // Config contains the limits and dependencies of an [Engine].
 type Config struct {
 	CursorKey cursor.Key // key that authenticates cursors, derived from the cluster key
-	// MaxKeys is the maximum number of keys that a query may examine. It does not apply to a query
-	// that can encounter entities hidden from the viewer.
+	// MaxKeys is the maximum number of keys that a query may examine. A query that can encounter
+	// entities hidden from the viewer may exceed it by a random margin.
 	MaxKeys   int
 	MaxSet    int       // maximum number of entities in one in-memory set
 	PageBytes int       // page size limit, in bytes of entity data; a page that exceeds it ends early with a cursor
@@ -242,6 +242,9 @@ func (s *search) execute() (page *Page, err error) {
 	s.prepareSkipping()
 	if s.isRestricted() {
 		s.meter.restrict(s.started.Add(s.cfg.MaxTime), s.canHide())
+	}
+	if s.meter.canHide {
+		s.meter.limit -= req.SpentRestricted
 	}
 	s.run()
 	if s.err == nil && s.prober != nil {

@@ -319,8 +319,7 @@ func (m *countedMemory) Take(_ context.Context, _ entity.AppID, n int) bool {
 }
 
 // TestRestrictedSearchHasTimeLimit verifies that a search is limited in time if a read rule applies
-// to it. Without the time limit, such a search could run indefinitely: it is exempt from the limit
-// on examined keys, and streams and background tasks have no request deadline.
+// to it, because streams and background tasks have no request deadline.
 func TestRestrictedSearchHasTimeLimit(t *testing.T) {
 	k := notes(t, checkEvery, nil, func(int) string { return `"shared":true` })
 	k.w.engine.cfg.MaxTime = -1
@@ -344,6 +343,22 @@ func TestScopeMatcherAppliesPatternsOnlyToReadableEntities(t *testing.T) {
 		m := &stoppingMeter{}
 		if _, err := NewScopeMatcher([]*Scope{scope}, m).Match(&d.Entity); err != nil || (m.pauses > 1) != (i == 0) {
 			t.Errorf("entity %d: error %v after %d pauses", i, err, m.pauses)
+		}
+	}
+}
+
+// TestRestrictedSearchHasRandomKeyLimit verifies that the same query sometimes exceeds the limit
+// and sometimes does not, so that a failure does not identify a hidden key.
+func TestRestrictedSearchHasRandomKeyLimit(t *testing.T) {
+	k := notes(t, 10, nil, func(int) string { return `"shared":true` })
+	for margin, want := range map[int]string{0: "map[false:true]", maxKeyMargin / 2: "map[false:true true:true]", maxKeyMargin: "map[true:true]"} {
+		rejected := map[bool]bool{}
+		for range 50 {
+			_, err := k.w.page(&Request{From: k.source(), Limit: 10, SpentRestricted: k.w.engine.cfg.MaxKeys + margin})
+			rejected[fault.Is(err, fault.QueryTooCostly)] = true
+		}
+		if got := fmt.Sprint(rejected); got != want {
+			t.Errorf("%d keys above the limit: got the rejections %s, want %s", margin, got, want)
 		}
 	}
 }

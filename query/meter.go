@@ -3,7 +3,6 @@ package query
 import (
 	"context"
 	"errors"
-	"math"
 	"math/rand/v2"
 	"runtime"
 	"time"
@@ -84,7 +83,7 @@ type meter struct {
 
 	restricted bool // whether the search uses the plans in restricted.go, and has a deadline
 	// canHide is set if the search can encounter hidden entities. Errors must not reveal them, so such
-	// a search has no key limit.
+	// a search has a random key limit.
 	canHide  bool
 	deadline time.Time
 	// switchPlan, if it is not nil, is called whenever the search yields, so that competing query
@@ -103,13 +102,22 @@ type meter struct {
 	borrowed int // bytes reserved for optional optimizations; see borrow
 }
 
-// restrict sets a deadline, which replaces the limit on examined keys if canHide is true. Ordinary
-// requests time out before this deadline, so it affects only streaming requests and background
-// tasks.
+// maxKeyMargin is the upper bound of the random number of keys that [meter.restrict] adds.
+const maxKeyMargin = 1_000_000
+
+// restrict sets a deadline. Ordinary requests time out before this deadline, so it affects only
+// streaming requests and background tasks.
+//
+// If canHide is true, restrict raises the key limit by a random margin. With a fixed limit, a
+// caller could pad a query so that the key of one hidden entity decides whether it fails. The
+// margin is a sum, so that its distribution has no edge at which one key would stand out.
 func (m *meter) restrict(deadline time.Time, canHide bool) {
 	m.restricted, m.canHide, m.deadline = true, canHide, deadline
 	if canHide {
-		m.limit = math.MaxInt
+		const terms = 4
+		for range terms {
+			m.limit += rand.IntN(maxKeyMargin / terms)
+		}
 	}
 }
 

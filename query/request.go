@@ -63,6 +63,9 @@ type Request struct {
 	// Spent is the number of keys that earlier queries of the same HTTP request have examined. They
 	// count toward [Config.MaxKeys].
 	Spent int
+	// SpentRestricted is like Spent for the keys of pages that were [Page.Restricted]. They count only
+	// toward the random limit of another such query, because an exact limit would reveal them.
+	SpentRestricted int
 }
 
 // Pending describes writes to a collection that the view does not contain.

@@ -52,6 +52,7 @@ type expander struct {
 	entities, bytes int  // totals for the page
 	rowBytes        int  // size of the expansions that are not yet part of the response
 	keys            int  // number of keys examined, excluding those that depend on hidden entities
+	restrictedKeys  int  // number of the other keys examined
 	full            bool // whether the page has reached a limit
 }
 
@@ -169,7 +170,11 @@ func (x *expander) readTarget(step *expandStep, source *schema.Type) error {
 }
 
 // count adds the keys that a query has examined to the request's total.
-func (x *expander) count(page *query.Page) { x.keys += x.c.examined(page) }
+func (x *expander) count(page *query.Page) {
+	known := x.c.examined(page)
+	x.keys += known
+	x.restrictedKeys += page.Examined - known
+}
 
 // startRow accounts for an entity of the page itself, whose expansions follow.
 func (x *expander) startRow(size int) { x.bytes, x.rowBytes = x.bytes+size, 0 }
@@ -338,7 +343,7 @@ func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type,
 		return nil, err
 	}
 	var tooLarge error
-	queryReq := &query.Request{App: x.c.Req.App.Number, Query: step.query, Limit: step.limit + 1, MaxGroups: MaxGroups, Spent: x.keys}
+	queryReq := &query.Request{App: x.c.Req.App.Number, Query: step.query, Limit: step.limit + 1, MaxGroups: MaxGroups, Spent: x.keys, SpentRestricted: x.restrictedKeys}
 	queryReq.HasCapacity = func(entities, bytes int) bool {
 		if entities <= step.limit { // The last entity only shows that there are more.
 			tooLarge = x.fits(entities, bytes)
