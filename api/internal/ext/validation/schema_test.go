@@ -237,12 +237,39 @@ func TestValidationIsBounded(t *testing.T) {
 	}
 }
 
-func TestSmallEntityHasASmallWorkLimit(t *testing.T) {
-	s := NewValidator(DefaultConfig(), nil).Start(t.Context())
-	defer s.Close()
-	reason, err := s.Validate(`{"properties":{"a":{"pattern":"^(a*)*\\1b$"}}}`, []byte(`{"a":"`+strings.Repeat("a", 60)+`"}`))
-	if reason != errTooCostly.Error() || err != nil || s.spent > 20_000_000 {
-		t.Errorf("got %q, %v after %d steps; want a rejection within 20 million steps", reason, err, s.spent)
+func TestPatternWorkIsLimitedForAWholeWrite(t *testing.T) {
+	const tooCostly, mismatch = "simplify the pattern", "does not match"
+	long := strings.Repeat("a", 15_000)
+	for _, c := range []struct {
+		pattern, text     string
+		strings, entities int
+		want              string // part of the reason for the last entity
+	}{
+		{`(?=.*\d)`, long, 1, 1, mismatch},
+		{`(?=.*\d)`, strings.Repeat(long, 17), 1, 1, mismatch},
+		{`(?=.*\d)(?=.*[A-Z])`, long + "\nA1", 3, 3, ""},
+		{`^(?=.*\d)(?=.*[A-Z]).{8,20000}$`, long + "A1", 3, 3, ""},
+		{`^(?!.*(\w)\1{3})`, strings.Repeat("ab", 7_500), 3, 3, ""},
+		{`.{1,5000}b`, long, 1, 1, tooCostly},
+		{`(?=.{0,5000}\d)`, long, 1, 1, tooCostly},
+		{`(.*)\1b`, long, 1, 1, tooCostly},
+		{`(.*)\1` + strings.Repeat("b", 200), long, 1, 1, tooCostly},
+		{`^(a*)*\1b$`, long[:60], 1, 1000, tooCostly},
+		{`^(a*)*\1b|a`, long[:12], 1, 1, ""},
+		{`^(a*)*\1b|a`, long[:12], 1000, 1, tooCostly},
+		{`^(a*)*\1b|a`, long[:12], 1, 1000, tooCostly},
+	} {
+		s := NewValidator(DefaultConfig(), nil).Start(t.Context())
+		schema := fmt.Sprintf(`{"properties":{"a":{"items":{"pattern":%q}}}}`, c.pattern)
+		var reason string
+		var err error
+		for range c.entities {
+			reason, err = s.Validate(schema, []byte(`{"a":[`+list(c.strings, fmt.Sprintf("%q", c.text))+`]}`))
+		}
+		s.Close()
+		if err != nil || (reason == "") != (c.want == "") || !strings.Contains(reason, c.want) || s.spent > 9_000_000 {
+			t.Errorf("%s: got %q, %v after %d steps; want %q", c.pattern, reason, err, s.spent, c.want)
+		}
 	}
 }
 
@@ -274,7 +301,7 @@ func TestSlowValidationsYieldAndCancel(t *testing.T) {
 	v := NewValidator(DefaultConfig(), nil)
 	v.short, v.long = fairshare.NewQueue(1, maxWaiting), fairshare.NewQueue(1, maxWaiting)
 	v.cpu, v.entitySteps = fairshare.NewQueue(1, maxWaiting), 1<<60
-	text := fanOut("allOf", 10, `{"pattern":"[ab]{400}c|a$"}`)
+	text := fanOut("allOf", 10, `{"pattern":"[ab]{4}c|a$"}`)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	for range 3 {

@@ -148,6 +148,7 @@ type Session struct {
 	stopped  error // error that stopped work on the current entity or schema
 
 	invalidProperty string
+	excessSteps     int // see maxExcessSteps
 }
 
 // Start returns a session for the [fairshare.Site] in ctx. All work without an address counts as a
@@ -261,7 +262,9 @@ func (s *Session) validate(settings *entity.Settings, properties, patch []byte) 
 		x = extent{x.bytes + added.bytes, x.values + added.values, x.members + added.members, max(x.depth, added.depth)}
 		copies = 2*x.bytes + 128*added.members
 	}
+	excessSteps := s.excessSteps
 	for {
+		s.excessSteps = excessSteps // An attempt that was restarted does not count.
 		c, err := s.load(settings.Schema)
 		if err != nil {
 			return nil, "", err
@@ -280,7 +283,7 @@ func (s *Session) validate(settings *entity.Settings, properties, patch []byte) 
 			switch reason := s.evaluate(c, len(settings.Schema), input, x); {
 			case errors.Is(s.stopped, errTooCostly):
 				s.validator.tooCostly.Inc()
-				return input, errTooCostly.Error(), nil
+				return input, s.stopped.Error(), nil
 			case !errors.Is(s.stopped, errMustQueue):
 				return input, reason, s.stopped
 			}
@@ -305,6 +308,7 @@ func schemaInput(settings *entity.Settings, properties, patch []byte) (_ []byte,
 // have a schema. It also checks the spelling of the collection's declared paths.
 func (s *Session) ValidateStored(settings *entity.Settings, paths *model.Paths, properties []byte) (reason string, err error) {
 	if settings.Schema != "" {
+		s.excessSteps = 0 // The result must not depend on other stored entities.
 		if _, reason, err = s.validate(settings, properties, nil); err != nil || reason != "" {
 			return reason, err
 		}
@@ -340,6 +344,7 @@ func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent)
 	}
 	scanSteps := s.spent - before // cost of scanning each level of the entity
 	e := evaluator{Session: s, schema: c, scratch: c.scratchFor(x), nesting: c.nestingFor(x), maxResults: c.resultsFor(x), meter: s.charge}
+	e.matchMeter = e.chargeMatch
 	if valid := e.check(c.root, encoder.out, nil); !valid && s.stopped == nil {
 		s.invalidProperty = e.failedProperty()
 		return e.reason()
