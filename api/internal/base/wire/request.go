@@ -108,6 +108,8 @@ type Request struct {
 	Deferred error
 	// ActionOf is the application whose action made the request through ctx.app, or zero.
 	ActionOf entity.ID
+	// RateMeter enforces the rate limits of App.
+	RateMeter *fairshare.Meter
 	// Audit describes the request for the audit log.
 	Audit Audit
 

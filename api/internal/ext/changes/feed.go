@@ -106,6 +106,7 @@ type feed struct {
 	hashes    []queryHash // identify the compiled queries; set only if resetsEach is true
 	altered   querySet    // queries whose hashes have changed since the last message
 	results   feedResults
+	runs      runQuota
 }
 
 // setClient sets the client and the caller that are charged for the feed's CPU time and
@@ -203,7 +204,9 @@ func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 			AccessToken: req.Query("access_token"), Authorization: req.Header("Authorization"), ClientID: req.Query("client_id"), ClientSecret: req.Query("client_secret"),
 		},
 		fresh: req.Time(), waiter: waiter{inbox: make(chan *message, 1)},
+		runs: runQuota{meter: req.RateMeter, paid: 1}, // The request has been counted.
 	}
+	f.setRateLimits(req.App)
 	f.setClient(fairshare.Address(f.address), req.Principal.Identity())
 	f.parsed = 2*req.TargetSize() + len(f.credentials.Authorization)
 	if key := req.Principal.Key; key != nil { // A stream keeps its principal after the request ends.
@@ -387,6 +390,7 @@ func (f *feed) reauthorize(ctx context.Context) (rebind bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	f.setRateLimits(&app.Application)
 	access, err := dir.Access(ctx, f.principal, &app.Application.Application, f.app.Number)
 	if err == nil {
 		err = f.checkAccess(&access)

@@ -101,6 +101,7 @@ func (f *feed) next(ctx context.Context, late bool) (*message, error) {
 	// Add the subscriber's IP address to the context, so that the query engine charges its CPU time
 	// to that address.
 	ctx = context.WithValue(ctx, auth.AddressKey{}, f.address)
+	f.runs.wait(ctx)
 	for {
 		w := f.newWorker(ctx, late)
 		build := f.buildNext

@@ -234,17 +234,15 @@ func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, flo
 		r.sent, r.resetDue = [maxQueries]*summary{}, true
 	}
 	if !r.locked || r.shared.key != f.sharingKey || d.more || len(d.resets) > 0 || reset && d.count() > 0 {
-		r.behind = true
-		// Postpone the reset if there is nothing to send with it.
-		if reset = r.resetDue && (d.count() > 0 || d.at.listing); reset {
-			r.resetDue = false
-		}
-		return f.newMessage(d.at, reset, d.more || f.streaming, &d.changeSet), nil
+		return f.withoutResults(d), nil
 	}
 	u := &update{from: max(d.from, d.checkedFrom), at: d.at.Index, clock: d.at.clock, changes: d.changeSet, watches: f.watches}
 	started := time.Now()
 	err := panics.Catch(f.h.Log, "live results", func() error { return f.refreshResults(w, v, floors, u) })
 	r.shared.notBefore = time.Now().Add(delayFactor * time.Since(started))
+	if errors.Is(err, errNoQuota) {
+		return f.withoutResults(d), nil
+	}
 	if err != nil { // Some results may be ahead of the others.
 		r.shared.last, r.shared.live = nil, [maxQueries]*query.LiveResult{}
 		r.shared.memory.Release()
@@ -252,6 +250,15 @@ func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, flo
 	}
 	r.shared.last = u
 	return f.messageOf(w, u)
+}
+
+// withoutResults completes a draft, and leaves the results for a later message.
+func (f *feed) withoutResults(d *draft) *message {
+	r := &f.results
+	// Postpone the reset if there is nothing to send with it.
+	reset := r.resetDue && (d.count() > 0 || d.at.listing)
+	r.behind, r.resetDue = true, r.resetDue && !reset
+	return f.newMessage(d.at, reset, d.more || f.streaming, &d.changeSet)
 }
 
 // refreshResults brings the shared results up to date with a view, and stores them in u.
@@ -307,11 +314,11 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 }
 
 // applyJournals passes the changes since the last update to the shared results, and sets
-// u.outdated.
+// u.outdated. It first admits the runs of the outdated functions.
 func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64, u *update) error {
 	shared := f.results.shared
 	if shared.last == nil {
-		return nil
+		return f.admitRuns(f.results.queries)
 	}
 	shared.kept = shared.memory.Size()
 	defer func() { shared.memory.Shrink(shared.kept) }()
@@ -329,6 +336,9 @@ func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64, u *upd
 		reads = append(reads, shared.last.results[i].reads...)
 	}
 	if u.outdated, err = f.affectedQueries(w, v, reads, since, nil); err != nil {
+		return err
+	}
+	if err := f.admitRuns(u.outdated); err != nil {
 		return err
 	}
 	byCollection := map[entity.CollectionID][]int{}
