@@ -34,6 +34,7 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 	}
 	tx.Calls.Privileged = false
 	tx.Calls.Cause, tx.validation.hooks.skip = op.Cause, op.Progress == nil // A migration runs no hooks at all.
+	tx.FromUser = !op.Cause.Admin && op.Completes == nil
 	var call entity.Call
 	if op.Completes != nil {
 		var found bool

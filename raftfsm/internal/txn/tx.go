@@ -33,6 +33,8 @@ type Tx struct {
 	Protocol uint32
 	// Unversioned reports that the header has no version; see [command.Command.IsSupported].
 	Unversioned bool
+	// FromUser reports that a user or guest has requested the command, even if no rules apply to it.
+	FromUser bool
 
 	Budget work.Units // limit on the work; zero only for a TermStart
 	Meter  work.Meter // work performed so far
@@ -85,6 +87,7 @@ func (tx *Tx) Begin(cmd *command.Command) {
 		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol, IsTaskStep: isTaskStep,
 		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget}, Slice: command.Slice(cmd.Budget),
 		Unversioned: cmd.Protocol == 0,
+		FromUser:    actor.Kind == command.ActorUser || actor.Kind == command.ActorGuest,
 		MayStop:     command.MayStop(cmd.Op),
 		Calls:       CallContext{Cause: cause, Privileged: !cmd.By.SubjectToRules && !isTaskStep},
 	}
