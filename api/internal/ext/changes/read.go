@@ -43,8 +43,8 @@ func (f *feed) fetch(w *worker, v *storage.View, i int, r *entities.Read) (entit
 		return entities.Result{}, err
 	}
 	defer done()
-	if r.Expand != nil { // Lookups run outside the engine, so wait for a turn after each slice.
-		r.Count = func(bytes int) error {
+	if r.Complete { // Lookups and truncation run outside the engine, so wait for a turn after each slice.
+		r.Count = func(bytes, _ int) error {
 			if w.slice += recordBytes + bytes; w.slice < sliceBytes {
 				return nil
 			}
@@ -74,7 +74,7 @@ func (f *feed) refresh(w *worker, v *storage.View, i int, live *query.LiveResult
 	}
 	read := &entities.Read{
 		Request: f.request(i), Set: &entities.ReadSet{},
-		Run:     func() (*query.Page, error) { return live.Page, nil },
+		First: live.Page, Complete: true, Truncator: &entities.Truncator{},
 		Reserve: func(bytes int) error { return reserve(kept + bytes) },
 	}
 	page, err := f.fetch(w, v, i, read)

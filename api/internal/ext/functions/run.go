@@ -192,7 +192,10 @@ func (r *run) host(ctx context.Context, guest *sandbox.Run, op, payload string) 
 		if serve == nil {
 			continue
 		}
-		scratch := 4 * int64(len(payload)) // for decoding
+		scratch := 4 * int64(len(payload))          // for decoding
+		if op == "return" && len(r.integers) == 0 { // The result is only copied, and opReturn charges the copy.
+			scratch = 0
+		}
 		if err := guest.Charge(scratch); err != nil {
 			return "", err
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
@@ -22,7 +23,7 @@ import (
 // Limits on one attempt.
 const (
 	maxEntities  = 2000
-	maxReadBytes = 8 << 20
+	maxReadBytes = entities.MaxResultBytes
 	maxKeys      = 1_000_000
 	maxName      = 4 << 10 // length of a name or a verb in a request
 )
@@ -33,6 +34,9 @@ type transaction struct {
 	app  entity.AppID
 	view *storage.View
 	data entities.Direct
+
+	truncator   entities.Truncator
+	bytesLoaded int // size of the entities before projection and truncation
 
 	hooks *hookRunner // nil until a write needs a hook
 
@@ -123,8 +127,10 @@ func newTransaction(r *run, v *storage.View, data entities.Direct) (*transaction
 	}
 	return &transaction{
 		run: r, app: r.app.Number, view: v, data: data, size: 1024,
-		commit:   command.Commit{Deployment: r.deployment.number, Index: index, Cause: r.caller.Cause},
-		recorded: map[string]bool{}, collections: map[string]*collection{}, written: map[writtenKey]bool{},
+		// A function that writes could store an incomplete copy.
+		truncator: entities.Truncator{ForScript: true, Disabled: r.function.Kind != entity.FunctionQuery},
+		commit:    command.Commit{Deployment: r.deployment.number, Index: index, Cause: r.caller.Cause},
+		recorded:  map[string]bool{}, collections: map[string]*collection{}, written: map[writtenKey]bool{},
 	}, err
 }
 
@@ -243,14 +249,26 @@ func (tx *transaction) record(reads ...command.Read) error {
 // countRead applies the read limits to one entity, or to a lookup that found nothing.
 func (tx *transaction) countRead(size int) error {
 	tx.entitiesRead++
-	if tx.bytesRead += size; tx.entitiesRead > maxEntities || tx.bytesRead > maxReadBytes {
-		return errReadLimit()
-	}
-	return tx.run.guest.Charge(int64(size))
+	return tx.countBytes(size)
 }
 
-func errReadLimit() error {
-	return exceeded("a function can read at most %d entities and %d bytes; use take() or a narrower query", maxEntities, maxReadBytes)
+// extendCPU gives a query function time for an entity of the given size. Returning a user's largest
+// entity takes most of a second if it consists of small values.
+func (tx *transaction) extendCPU(size int) {
+	const maxExtraSeconds = 4
+	if tx.run.function.Kind == entity.FunctionQuery {
+		tx.bytesLoaded = min(tx.bytesLoaded+size, maxExtraSeconds*entity.DefaultEntityBytes)
+		tx.run.guest.SetCPULimit(tx.run.runtime.cpu + time.Duration(tx.bytesLoaded)*time.Second/entity.DefaultEntityBytes)
+	}
+}
+
+// countBytes applies the read limits to JSON that enters JavaScript.
+func (tx *transaction) countBytes(size int) error {
+	tx.bytesRead += size
+	if tx.entitiesRead > maxEntities || tx.bytesRead > maxReadBytes {
+		return exceeded("a function can read at most %d entities and %d bytes; use take(), or select fewer properties", maxEntities, maxReadBytes)
+	}
+	return tx.run.guest.Charge(int64(size))
 }
 
 // settingsOf returns a collection's settings, which must be unchanged at commit.

@@ -88,8 +88,8 @@ func TestReadAndLogLimits(t *testing.T) {
 		s := newSimulatedShop(t, "", nil)
 		s.AsAdmin("POST", "/things", apitest.Object{"name": "large", "list": []string{strings.Repeat("x", 1<<20)}})
 		s.Fails(resttest.FunctionFailed, "2000 entities", s.Eval("read", `try { for (let i = 0; i < 2001; i++) await c('things').get('') } catch {}`))
-		s.Fails(resttest.FunctionFailed, "8388608 bytes", s.Eval("read", `try { for (let i = 0; i < 8; i++) await c('things').get('large') } catch {}`))
-		s.Fails(resttest.FunctionFailed, "8388608 bytes", s.Eval("read", `try { for (let i = 0; i < 8; i++) await c('things').all() } catch {}`))
+		s.Fails(resttest.FunctionFailed, "16777216 bytes", s.Eval("read", `try { for (let i = 0; i < 16; i++) (await c('things').get('large')).list } catch {}`))
+		s.Fails(resttest.FunctionFailed, "16777216 bytes", s.Eval("read", `try { for (let i = 0; i < 16; i++) (await c('things').all())[0].list } catch {}`))
 		var last string
 		for range 80 {
 			last = s.OK(s.Eval("write", `for (let i = 0; i < 20; i++) console.log('x'.repeat(1000))`)).Header.Get("X-Trellis-Run-Id")

@@ -225,7 +225,7 @@ func (s *PageWriter) aggregate(page *query.Page) error {
 	}
 	if s.collected != nil {
 		s.collected.Rows, s.collected.More = rows, more
-		return s.collected.count(len(rows))
+		return s.collected.count(len(rows), len(rows))
 	}
 	if page.Plan != nil {
 		s.resp.Field("plan", page.Plan)

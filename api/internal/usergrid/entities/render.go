@@ -107,6 +107,7 @@ type PageWriter struct {
 	steps    []*expandStep          // steps to apply to each entity
 
 	collected *collector // replaces resp for a [Read] without a Response
+	truncator *Truncator // nil for a response without expansions
 }
 
 // NewPageWriter returns a writer that adds the results of a query to resp. Given an entity type,
@@ -176,6 +177,10 @@ func (s *PageWriter) shape(id entity.CollectionID) (collectionFormat, error) {
 	return shape, nil
 }
 
+// actionPageBytes is the size of the entities at which a page for an action ends early. An action
+// accepts responses of 8 MiB, and a select list returns each value twice.
+const actionPageBytes = 3 << 20
+
 // page writes a page of results. If memory is low, the page of a response ends early.
 func (s *PageWriter) page(page *query.Page) error {
 	if page.Aggregation != nil {
@@ -185,7 +190,7 @@ func (s *PageWriter) page(page *query.Page) error {
 		s.expander.count(page)
 	}
 	if s.collected != nil {
-		s.collected.Entities = make([]Encoded, 0, len(page.Rows))
+		s.collected.Entities = slices.Grow(s.collected.Entities, len(page.Rows))
 	} else if s.project == nil && len(page.Rows) > 0 {
 		shape, err := s.shape(page.Rows[0].Collection)
 		if err != nil {
@@ -197,7 +202,19 @@ func (s *PageWriter) page(page *query.Page) error {
 		}
 		s.resp.Grow(size)
 	}
-	for i := 0; i < len(page.Rows); i++ {
+	for i, size := 0, 0; i < len(page.Rows); i++ {
+		if s.expander != nil {
+			size = s.expander.bytes
+		}
+		size += len(page.Rows[i].Entity.JSON)
+		if size > actionPageBytes && i > 0 && s.collected == nil && !s.c.Req.ActionOf.IsZero() {
+			if err := truncate(s.c, page, i, nil); err != nil {
+				return err
+			}
+			if len(page.Rows) == i { // A direct query cannot end early.
+				break
+			}
+		}
 		err := s.Row(&page.Rows[i])
 		if s.denied && s.collected == nil {
 			err = truncate(s.c, page, i, err)
@@ -215,7 +232,7 @@ func (s *PageWriter) page(page *query.Page) error {
 // reserve reserves memory for n more bytes in the response.
 func (s *PageWriter) reserve(n int) error {
 	if s.collected != nil {
-		return s.collected.reserve(s.collected.size + n)
+		return s.collected.reserve(s.collected.loaded + s.collected.size + n)
 	}
 	err := s.resp.Reserve(n)
 	s.denied = err != nil
@@ -274,7 +291,10 @@ func (s *PageWriter) RowWith(row *query.Row, check Check) error {
 		return err
 	}
 	if s.collected != nil {
-		return s.collected.add(&e, shape.Shape, details)
+		if err := s.fit(row.Collection, &e, &d, s.truncator.capacity()); err != nil {
+			return err
+		}
+		return s.collected.add(&e, shape.Shape, &d)
 	}
 	s.resp.Append(&e, shape.Shape, details)
 	return nil

@@ -28,12 +28,26 @@ const ignoreCase = {
   getOwnPropertyDescriptor: trap(Reflect.getOwnPropertyDescriptor),
 }
 
+// Like ignoreCase, but loads the omitted properties of a truncated entity when they are first used.
+export function loadOnUse(truncated) {
+  const used = new Set(['then', 'tojson'])
+  const loading = (kind) => (target, name) => {
+    if (typeof name === 'string' && !used.has(fold(name))) {
+      used.add(fold(name))
+      if (kind !== 'deleteProperty' && !ignoreCase.has(target, name))
+        for (const value of send('property', { truncated, name })) target[name] = value
+    }
+    return ignoreCase[kind](target, name)
+  }
+  return Object.fromEntries(Object.keys(ignoreCase).map((kind) => [kind, loading(kind)]))
+}
+
 // Returns the form in which hooks, triggers and reads receive an entity, which may be null. The
 // server ignores the case of top-level property names, so code that checks entity.approved must also
 // see "Approved".
-export function toEntity(properties) {
+export function toEntity(properties, traps = ignoreCase) {
   if (!properties) return properties
-  const entity = new Proxy(properties, ignoreCase)
+  const entity = new Proxy(properties, traps)
   proxyTargets.set(entity, properties)
   return entity
 }

@@ -273,6 +273,9 @@ func (r *Run) addBackground(n int64) bool {
 	return true
 }
 
+// SetCPULimit replaces [Options.CPU].
+func (r *Run) SetCPULimit(limit time.Duration) { r.options.CPU = limit }
+
 // MapStack maps the stack frames in text to the original source and removes trusted frames. It
 // truncates text to [MaxConsoleBytes].
 func (r *Run) MapStack(text string) string {
