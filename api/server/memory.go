@@ -122,8 +122,6 @@ func (b MemoryBudget) ScalePools(sc *Config) {
 	// These queues admit an operation of any size, but it then delays or displaces others.
 	sc.API.WorkingBytes = int(b.scale(int64(sc.API.WorkingBytes), 2))
 	sc.Validation.WorkingBytes = int(b.scale(int64(sc.Validation.WorkingBytes), 2))
-	// The write queue only shrinks, because a longer one would add latency but no throughput.
-	sc.Node.QueueBytes = min(sc.Node.QueueBytes, int(b.scale(int64(sc.Node.QueueBytes), 2)))
 
 	// Requests and applies use memory that no pool counts, so their number follows the whole budget.
 	sc.API.Handlers = max(int(int64(sc.API.Handlers)*min(b.Bytes, maxBudget)/referenceBudget), sc.API.Handlers/4)

@@ -82,14 +82,14 @@ func TestSizesFollowTheMemoryBudget(t *testing.T) {
 
 func TestInternalLimitsFollowTheMemoryBudget(t *testing.T) {
 	for budgetMB, want := range map[int64][]int{
-		384:  {110, 66, 32, 48, 64, 16, 8, 32, 2500, 1},
-		1536: {160, 96, 128, 96, 128, 64, 32, 64, 10_000, 3},
-		6144: {220, 132, 176, 132, 176, 88, 44, 64, 13_750, 12},
+		384:  {110, 66, 32, 48, 64, 16, 8, 2500, 1},
+		1536: {160, 96, 128, 96, 128, 64, 32, 10_000, 3},
+		6144: {220, 132, 176, 132, 176, 88, 44, 13_750, 12},
 	} {
 		c, _ := configFor(t, nil, budgetMB)
 		got := []int{int(c.Changes.MessageBytes >> 20), int(c.Changes.ConditionBytes >> 20), int(c.API.WindowsBytes >> 20),
 			c.API.WorkingBytes >> 20, c.Validation.WorkingBytes >> 20, c.Validation.CacheBytes >> 20,
-			int(c.Sites.CacheBytes >> 20), c.Node.QueueBytes >> 20, c.Directory.CacheEntries, c.Node.LargeSlots}
+			int(c.Sites.CacheBytes >> 20), c.Directory.CacheEntries, c.Node.LargeSlots}
 		if !slices.Equal(got, want) {
 			t.Errorf("budget of %d MiB: got %v, want %v", budgetMB, got, want)
 		}

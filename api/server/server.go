@@ -180,7 +180,7 @@ func (s *Server) startNode(ctx context.Context) (err error) {
 	s.ReadMemory.SuspendWhile(cfg.API.LowMemory)
 	s.ReadMemory.Export(reg)
 	cfg.Node.ReadBudgets, cfg.Node.RequestOf = s.ReadMemory, requestOf
-	cfg.Node.WriteScheduler = newWriteScheduler(&cfg.Node, cfg.API.Connections)
+	cfg.Node.SourceOf = newSourceHash()
 	if s.Node, err = node.Start(ctx, cfg.Node); err != nil {
 		return err
 	}
