@@ -566,30 +566,6 @@ func (c *Command) KeepsVersion() bool {
 	return true
 }
 
-// Writes estimates the cost of the command as an equivalent number of single-entity writes.
-func (c *Command) Writes() int {
-	n := 0
-	for op := range All(c.Op) {
-		switch op := op.(type) {
-		case Commit:
-			n += len(op.Calls)
-		case QueueCalls:
-			n += len(op.Calls)
-		case CreateEntities:
-			n += len(op.Items)
-		case UpdateEntities:
-			n += len(op.IDs)
-		case DeleteEntities:
-			n += len(op.IDs)
-		default:
-			if !HasNested(op) {
-				n++
-			}
-		}
-	}
-	return max(1, n)
-}
-
 // Outcome is the result of applying a command, and is the same on all replicas. If Fault is not
 // nil, the command was rejected and changed nothing.
 type Outcome struct {
