@@ -75,7 +75,6 @@ func (s *Server) startQueries() {
 // startAccounts creates the services for organizations, applications and accounts.
 func (s *Server) startAccounts(signing auth.SigningKeys) error {
 	cfg, h := &s.cfg, &s.host
-	cfg.Accounts.Overloaded = s.Resources.Urgent
 	checker, err := password.New(cfg.Accounts.Config)
 	if err != nil {
 		return err
