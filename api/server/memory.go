@@ -113,8 +113,6 @@ func (b MemoryBudget) ScalePools(sc *Config) {
 	sc.API.Handlers = max(int(int64(sc.API.Handlers)*min(b.Bytes, maxBudget)/referenceBudget), sc.API.Handlers/4)
 	sc.Node.LargeSlots = max(int(int64(sc.Node.LargeSlots)*min(b.Bytes, maxBudget)/referenceBudget), 1)
 
-	sc.Transfer.MaxSteps = int(b.scale(int64(sc.Transfer.MaxSteps), 2))
-	sc.API.WindowsBytes = b.scale(sc.API.WindowsBytes, 4)
 	sc.Validation.CacheBytes = int(b.scale(int64(sc.Validation.CacheBytes), 4))
 	sc.Sites.CacheBytes = b.scale(sc.Sites.CacheBytes, 4)
 	sc.Directory.CacheEntries = int(b.scale(int64(sc.Directory.CacheEntries), 4))

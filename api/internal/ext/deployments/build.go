@@ -276,11 +276,12 @@ func (b *builder) count(ctx context.Context) {
 // step migrates, validates and copies the next entities of the scan. If marked is not nil, it takes
 // the leading entities of that list instead, and removes them from it.
 func (b *builder) step(ctx context.Context, cp entity.Copy, marked *[]entity.Seq) error {
-	client, start := fairshare.ID(b.app.Organization), time.Now()
-	if !b.s.steps.Enter(ctx, client, 1) {
+	start := time.Now()
+	ticket := b.s.steps.Acquire(ctx, fairshare.Client{}, []entity.ID{b.app.Organization})
+	if ticket == nil {
 		return context.Cause(ctx)
 	}
-	defer b.s.steps.Leave(client, 1)
+	defer ticket.Release()
 	b.queued += time.Since(start)
 	var stored []entity.Entity
 	err := b.read(ctx, func(v *storage.View) (err error) {
@@ -349,7 +350,7 @@ func readUnscanned(v *storage.View, app entity.AppID, cp *entity.Copy) (list []e
 func readListed(v *storage.View, app entity.AppID, c entity.CollectionID, seqs []entity.Seq) (list []entity.Entity, err error) {
 	for size := 0; len(list) < min(len(seqs), stepEntities) && size < stepBytes && err == nil; {
 		var e entity.Entity
-		e, _, err = storage.ReadEntity(v.Transient(), app, c, seqs[len(list)])
+		e, _, err = storage.ReadEntity(v, app, c, seqs[len(list)])
 		e.Seq = seqs[len(list)]
 		list, size = append(list, e), size+len(e.JSON)
 	}
