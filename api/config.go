@@ -21,10 +21,9 @@ type Config struct {
 	Portal         bool     `key:"portal" default:"true" help:"serve the web portal at /portal/; if false, serve only the API"`
 	LogRequests    bool     `key:"log-requests" help:"log the ID, path, caller, status and duration of every request, but not its query string"`
 
-	HeaderBytes  int   // maximum size of the request line and headers; also the size of each connection's read buffer
-	URIBytes     int   // maximum size of the path and query string
-	BodyBytes    int   // maximum size of one request body, after decompression
-	WindowsBytes int64 // total memory for HTTP/2 flow control windows, divided among clients
+	HeaderBytes int // maximum size of the request line and headers; also the size of each connection's read buffer
+	URIBytes    int // maximum size of the path and query string
+	BodyBytes   int // maximum size of one request body, after decompression
 	// Resources is the node's memory and CPU time. If it is nil, the server creates its own.
 	Resources *fairshare.Resources
 	// LowMemory, which may be nil, reports whether the heap is almost full. While it returns true,
@@ -80,7 +79,6 @@ func DefaultConfig() Config {
 		HeaderBytes:    16 << 10,
 		URIBytes:       12 << 10,
 		BodyBytes:      16 << 20,
-		WindowsBytes:   128 << 20,
 		Connections:    4096,
 		Handlers:       128,
 		Streams:        12_800, // One application can use at most 4/5 of the streams.
@@ -103,7 +101,6 @@ func (c *Config) validate() error {
 		{"header bytes", int64(c.HeaderBytes), 1 << 10},
 		{"URI bytes", int64(c.URIBytes), 256},
 		{"body bytes", int64(c.BodyBytes), 1 << 10},
-		{"total HTTP/2 window bytes", c.WindowsBytes, 2 * connWindow},
 		{"connections", int64(c.Connections), 1},
 		{"handlers", int64(c.Handlers), 1},
 		{"streams", int64(c.Streams), 1},

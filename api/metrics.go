@@ -70,19 +70,13 @@ func (s *Server) exportPools(reg prometheus.Registerer) {
 	s.cfg.Resources.Memory.Export(reg, "memory_bytes")
 	s.cfg.Resources.CPU.Export(reg, "cpu")
 	s.open.Export(reg, "connections")
-	s.forwarding.Export(reg, "forwarded_requests")
-	s.heads.Export(reg, "request_head_bytes")
-	s.http2.windows.Export(reg, "http2_window_bytes")
-	s.http2.backlogs.Export(reg, "http2_backlog")
-	s.http2.rejected.Export(reg, "http2_rejected_streams")
 	s.limits.Streams.Export(reg, "streams")
 }
 
 // collect reports the metrics that are read from the server's state at each scrape.
 func (s *Server) collect(out metrics.Scrape) {
-	out.Gauge("trellis_http_connections", "Open API connections. An HTTP/2 connection with several requests in progress counts once for each.", float64(s.open.Used()))
+	out.Gauge("trellis_http_connections", "Open API connections. An HTTP/2 connection with several requests in progress counts once for each. Forwarded requests, large headers and HTTP/2 request bodies count additionally.", float64(s.open.Used()))
 	out.Gauge("trellis_http2_connections", "Open HTTP/2 connections.", float64(s.http2.conns.Load()))
-	out.Gauge("trellis_http2_window_bytes", "Memory reserved for the flow control windows of HTTP/2 request bodies.", float64(s.http2.windows.Used()))
 	out.Gauge("trellis_http_streams", "Change streams and long polls that the node serves or relays. Streams are not counted as open connections.", float64(s.limits.Streams.Used()))
 	requests := s.limits.Running.Stats()
 	out.Gauge("trellis_http_running_requests", "Requests whose handlers are running, except for those that await a body, an action or a change.", float64(requests.Running))

@@ -77,7 +77,7 @@ type Request struct {
 	Principal *auth.Principal
 	// App is the application named in the path, or nil if the request is not for an application.
 	App *Application
-	// Organization is the organization of App. It is set only if the body is read before App is.
+	// Organization is the organization of App. It may be set before App is.
 	Organization entity.ID
 	// Access holds the caller's permissions in App.
 	Access  auth.Access

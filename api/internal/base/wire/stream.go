@@ -2,7 +2,6 @@ package wire
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net"
 	"sync"
@@ -34,18 +33,14 @@ func Download(status int, contentType string, body io.ReadCloser, size int64) *R
 	return &Response{kind: streamResponse, status: status, content: contentType, stream: body, size: size, sized: true}
 }
 
-// Relay streams body to the client as the response body. size is its length, or -1 if unknown. If
-// no memory is available for the buffer, Relay closes body and returns an Overloaded error.
-func (r *Request) Relay(body io.ReadCloser, size int) error {
-	if err := r.Budget().Charge(r.ctx, downloadChunkBytes-r.Budget().Used()); err != nil {
-		return errors.Join(err, body.Close())
-	}
-	r.fh.Response.SetBodyStream(r.streamBody(body, downloadChunkBytes), size)
-	return nil
+// Relay streams body to the client as the response body. size is its length, or -1 if unknown. The
+// buffer is not charged, so the caller must limit the number of such responses.
+func (r *Request) Relay(body io.ReadCloser, size int) {
+	r.fh.Response.SetBodyStream(&streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: downloadChunkBytes}, size)
 }
 
-// RelayBytes sets the response body to the given bytes. The caller must have reserved memory for
-// them with [Request.ReserveResponse].
+// RelayBytes sets the response body to the given bytes. The caller must have charged a large body
+// to [Request.Budget].
 func (r *Request) RelayBytes(body []byte) {
 	if len(body) <= smallResponseBytes {
 		r.fh.Response.SetBodyRaw(body)
