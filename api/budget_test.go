@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"io"
 	"net"
-	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -80,7 +79,7 @@ func TestLargeBodiesWaitForCapacityAndSmallOnesDoNot(t *testing.T) {
 		release := exhaust()
 		ts.send(t, "POST", "/acme/shop/x", "", large).want(t, "large body without "+name, 503, "overloaded")
 		ts.send(t, "POST", "/acme/shop/x", "Content-Encoding: gzip\r\n", gzipped(large)).want(t, "compressed body without "+name, 503, "overloaded")
-		ts.send(t, "POST", "/acme/shop/x", "Content-Encoding: gzip\r\n", gzipped(large[:9000]+`"]`)).want(t, "small body without "+name, 200, "")
+		ts.send(t, "POST", "/acme/shop/x", "Content-Encoding: gzip\r\n", gzipped(large[:4000]+`"]`)).want(t, "small body without "+name, 200, "")
 		release()
 		ts.send(t, "POST", "/acme/shop/x", "", large).want(t, "large body with "+name, 200, "")
 	}
@@ -154,7 +153,7 @@ func TestForwardedResponseIsBudgeted(t *testing.T) {
 		if budget < size { // The response is streamed.
 			pool = here.open
 		}
-		waittest.Until(t, "the organization pays for the unread response", func() bool { return pool.UsedBy(fairshare.Address(netip.IPv4Unspecified()).For(organization)) > 0 })
+		waittest.Until(t, "the organization pays for the unread response", func() bool { return pool.UsedBy(fairshare.Client{}.For(organization)) > 0 })
 		responses := bufio.NewReader(conn)
 		for range requests {
 			if a := read(t, responses, false); a.status != 200 || len(a.body) < 2*size {

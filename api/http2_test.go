@@ -447,7 +447,7 @@ func TestHTTP2AttackersLeaveSlotsForOthers(t *testing.T) {
 	}
 	for len(attackers) > 0 { // Each opens streams until one is rejected.
 		attackers = slices.DeleteFunc(attackers, func(c *frameClient) bool {
-			r := c.streams[c.post(1<<20, "expect", "100-continue")]
+			r := c.streams[c.openBlock(headerBlock("POST", "/acme/shop/items", "expect", "100-continue"), false)]
 			c.readUntil(func() bool { return r.status != 0 || r.reset })
 			return r.status != 100
 		})
