@@ -1,17 +1,13 @@
 package data_test
 
 import (
-	"context"
 	"fmt"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -124,37 +120,30 @@ func TestImportFailsAfterMigration(t *testing.T) {
 
 // TestExportJobFailsAfterMigration delays the job until the migration has finished.
 func TestExportJobFailsAfterMigration(t *testing.T) {
-	t.Parallel()
 	if err := resttest.CompileEngine(); err != nil {
 		t.Fatal(err)
 	}
-	delay := func(c *server.Config) {
-		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return jobDelayer{p} }
-	}
-	w := restoreEnv{&resttest.TransferEnv{Server: apitest.StartWith(t, apitest.Options{Direct: true, Config: delay}), T: t}}
+	r, withoutTasks := startPausable(t)
+	w := restoreEnv{&resttest.TransferEnv{Server: r.Server, T: t}}
 	w.run("sandbox", `POST /items {"name":"tea","price":3}`)
-	job := startJob(w.TransferEnv, "/management/orgs/acme/apps/sandbox/exports", `{"collection":"items","format":"json"}`)
+	var job string
+	schedule := func(at time.Time) {
+		id, _ := entity.ParseID(job[strings.LastIndex(job, "/")+1:])
+		app, err := w.Directory.Application(t.Context(), "acme", "sandbox")
+		if err == nil {
+			_, err = w.Node.Propose(t.Context(), app.Number, command.Command{Op: command.ScheduleTask{ID: id, NotBefore: at.UnixMilli()}})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	withoutTasks(func() {
+		job = startJob(w.TransferEnv, "/management/orgs/acme/apps/sandbox/exports", `{"collection":"items","format":"json"}`)
+		schedule(time.Now().Add(time.Hour))
+	})
 	w.run("sandbox", deployToCents)
-	id, _ := entity.ParseID(job[strings.LastIndex(job, "/")+1:])
-	app, err := w.Directory.Application(t.Context(), "acme", "sandbox")
-	if err == nil {
-		_, err = w.Node.Propose(t.Context(), app.Number, command.Command{Op: command.ScheduleTask{ID: id}})
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	schedule(time.Now())
 	if status := waitForJob(w.TransferEnv, job); status.State != "FAILED" || !strings.Contains(w.Must("GET", job, w.Admin, "").Body, "toCents") {
 		t.Errorf("job: %+v, want a failure that names the migration", status)
 	}
-}
-
-// jobDelayer postpones the task of each new job by an hour.
-type jobDelayer struct{ cluster.Proposer }
-
-func (d jobDelayer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
-	op, _ := cmd.Op.(command.Together)
-	if put, ok := op.First.(command.PutJob); ok && put.Task != nil {
-		put.Task.NotBefore = time.Now().Add(time.Hour).UnixMilli()
-	}
-	return d.Proposer.Propose(ctx, app, cmd)
 }
