@@ -496,6 +496,34 @@ func TestRequestsThatAwaitBodiesHoldNoSlot(t *testing.T) {
 	c.awaitStatus(c.get("/acme/shop/a"), 200)
 }
 
+// TestHTTP2BodiesDoNotBlockEachOther sends more bodies than the pool can process at a time. If they
+// waited unread, they would fill the connection's window.
+func TestHTTP2BodiesDoNotBlockEachOther(t *testing.T) {
+	ts := startTLS(t, func(c *Config, p *stubs) {
+		c.Resources = fairshare.NewResources(64<<20, nil)
+		setData(p, func(req *wire.Request) (*wire.Response, error) {
+			_ = req.LimitBody(1 << 20) // Body returns the same error.
+			_, err := req.Body()
+			return wire.Management("read"), err
+		})
+	})
+	conn, err := new(http2.Transport).NewClientConn(ts.dialTLS(1, "h2"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var requests sync.WaitGroup
+	for range 16 {
+		requests.Go(func() {
+			req := httptest.NewRequestWithContext(t.Context(), "POST", "https://localhost/acme/shop/items", bytes.NewReader(make([]byte, 1<<20)))
+			resp, err := conn.RoundTrip(req)
+			if err != nil || resp.Body.Close() != nil || resp.StatusCode != 200 {
+				t.Errorf("got %v and the error %v", resp, err)
+			}
+		})
+	}
+	requests.Wait()
+}
+
 func TestHTTP2Timeouts(t *testing.T) {
 	t.Parallel()
 	const short = 50 * time.Millisecond

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"compress/gzip"
+	"context"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -519,12 +520,27 @@ func (y *yieldingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// noWait is a canceled context, with which a charge fails instead of waiting.
+var noWait = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
 // readAll reads src until EOF into a buffer with the given initial size, and reserves memory before
 // each allocation. The expect argument is the likely length, or negative if it is unknown.
 func (r *Request) readAll(src io.Reader, size, expect int) ([]byte, error) {
 	limit := r.body.limit
-	if expect > 2*firstChunk { // Admit the whole body, so that it does not wait when it is half read.
-		if err := r.chargeBody(expect, expect/typicalMemberSize); err != nil {
+	charge := func(size int) error {
+		// An unread HTTP/2 body must not wait, because it blocks the other bodies of its connection.
+		if _, http2 := r.fh.Conn().(MultiplexedConn); http2 && src == &r.body.stream {
+			return r.budget.body.Grow(noWait, size)
+		}
+		size = max(size, expect) // Admit the whole body, so that it does not wait when it is half read.
+		return r.chargeBody(size, size/typicalMemberSize)
+	}
+	if size > 2*firstChunk+1 {
+		if err := charge(size); err != nil {
 			return nil, err
 		}
 	}
@@ -549,7 +565,7 @@ func (r *Request) readAll(src io.Reader, size, expect int) ([]byte, error) {
 			if expect >= len(buf) && next >= expect {
 				next = expect + 1
 			}
-			if err := r.chargeBody(next-1, 0); err != nil {
+			if err := charge(next - 1); err != nil {
 				return nil, err
 			}
 			buf = append(make([]byte, 0, next), buf...)
