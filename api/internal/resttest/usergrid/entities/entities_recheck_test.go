@@ -182,7 +182,7 @@ func TestWriteByQueryPaysForEntitiesThatGrow(t *testing.T) {
 	t.Parallel()
 	var before atomic.Pointer[func()]
 	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
-		c.API.ResponsesBytes = 1 << 20
+		c.MemoryBytes = 2 << 20
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return racingProposer{p, &before} }
 	}})
 	r := restFor(t, s, s.Admin)
