@@ -390,7 +390,10 @@ func (d *Directory) Members(ctx context.Context, org entity.ID) ([]*Account, err
 // response, including the copies made during decoding and encoding. It reports whether it
 // succeeded. If it fails, the caller should omit the properties instead of failing the request, so
 // that one client's large properties cannot break another client's listing.
-func reserveRecord(ctx context.Context, size int) bool { return wire.ReserveIn(ctx, 3*size) == nil }
+func reserveRecord(ctx context.Context, size int) bool {
+	req := wire.RequestIn(ctx)
+	return req == nil || req.Keep(3*size, size)
+}
 
 // listedOrganization decodes an organization for a listing, without its settings. If there is not
 // enough memory to include the organization's custom properties in the response, it drops all of
@@ -411,12 +414,8 @@ func listedOrganization(ctx context.Context, e entity.Entity) (*Organization, er
 	return o, nil
 }
 
-// listedBytes is the approximate size of an organization or administrator in a response, without
-// its names and custom properties.
-const listedBytes = 384
-
-// listing charges a request for the organizations, applications and members that it collects for
-// one organization or administrator.
+// listing measures the work of listing the organizations, applications and members of one
+// organization or administrator.
 type listing struct {
 	cost int
 }

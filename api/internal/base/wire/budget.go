@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/visible"
 	"github.com/trellisdb/trellis/internal/fairshare"
@@ -29,6 +30,8 @@ const (
 
 	// freeWork is the number of bytes that a body, and a handler, may each use without a charge.
 	freeWork = 64 << 10
+	// maxUncharged is the size of the largest result that a request holds while it waits for memory.
+	maxUncharged = 1 << 20
 )
 
 // charges records the parts of a request's budget, except for the data that its views have read.
@@ -41,10 +44,9 @@ type charges struct {
 	held     map[any]bool // values charged by Hold
 	retained bool         // whether the budget outlives the request, for an unread response
 
-	wrote   bool // whether a command was proposed
-	results int  // number of entities passed to ReserveResults
-	kept    int  // total size of the entities passed to Retain
-	pages   int
+	wrote  bool // whether a command was proposed
+	kept   int  // sum of the sizes that Request.Keep has accepted
+	denied bool // whether Request.Keep has failed
 }
 
 // useBudget makes the request and its views charge b.
@@ -110,12 +112,21 @@ func (r *Request) chargeUnread(p *Response) error {
 	switch {
 	case p.kind == streamResponse:
 		size = p.chunkBytes()
-	case p.shared || size <= smallResponseBytes:
+	case p.shared, size <= smallResponseBytes, p.req != nil: // The last kind charges as it grows.
 		return nil
 	case size > MaxResponseBytes:
 		return errResponseSize()
 	}
-	return r.Budget().Charge(r.ctx, size-r.Budget().Used())
+	return r.responseError(r.Budget().Charge(r.ctx, size-r.Budget().Used()))
+}
+
+// responseError replaces the error of a response's charge if the request may have written, because
+// its code would tell the client that the request had no effect.
+func (r *Request) responseError(err error) error {
+	if err != nil && r.MayHaveWritten() {
+		return fault.New(fault.Timeout, "not enough memory for the response; the request may have taken effect")
+	}
+	return err
 }
 
 // Reserve charges n bytes until the request finishes. A handler calls it before it allocates much
@@ -180,15 +191,6 @@ func (r *Request) organization() entity.ID {
 	return r.Organization
 }
 
-// ReserveMembers reserves the memory for parsing the members of a JSON document that is not the
-// request's body, such as a part of a form. It returns the same errors as [Request.Reserve].
-func (r *Request) ReserveMembers(document []byte) error {
-	if cost := MembersCost(document); cost > freeWork {
-		return r.Reserve(cost)
-	}
-	return nil
-}
-
 // MembersCost estimates the memory for parsing the members of a JSON document, in bytes.
 func MembersCost(document []byte) int { return memberBytes * countMembers(document) }
 
@@ -231,22 +233,16 @@ func (r *Request) Yield() error { return r.Budget().Yield(r.ctx) }
 // entityExtra is the approximate size of an entity's system properties and metadata.
 const entityExtra = 256
 
-// TryReserve reserves memory for a response that contains a list of entities, and reports whether
-// it succeeded. The arguments are the number of entities and the total size of their properties in
-// bytes. Repeated calls do not add up: the request holds the largest amount reserved so far.
-func (r *Request) TryReserve(entities, bytes int) bool {
-	return r.tryResponse(bytes + entities*entityExtra)
-}
-
 // responseCost returns the charge for a response of n bytes. It is rounded up, so that most
 // entities can be added to a list without locking the memory pool.
 func responseCost(n int) int {
 	return responseCopies * smallResponseBytes * ((n + smallResponseBytes - 1) / smallResponseBytes)
 }
 
-// tryResponse is like [Request.ReserveResponse], but does not block.
-func (r *Request) tryResponse(n int) bool {
-	return n <= MaxResponseBytes && r.budget.response.TryGrow(responseCost(n))
+// MaxPageBytes returns the size at which a response should end if it can, so that half of the
+// budget remains for the request's body and reads.
+func (r *Request) MaxPageBytes() int {
+	return min(MaxResponseBytes, r.Budget().Limit()/2/responseCopies)
 }
 
 // ReserveResponse charges a response of n bytes in total. Repeated calls do not add up. It returns
@@ -258,56 +254,10 @@ func (r *Request) ReserveResponse(n int) error {
 	return r.budget.response.Grow(r.ctx, responseCost(n))
 }
 
-// ReserveResults reserves memory for a write's response before the write is performed. Its
-// arguments are the number of entities that the response will contain and their total size
-// according to [Shape.Size]. It returns the same errors as [Request.ReserveResponse].
-func (r *Request) ReserveResults(entities, bytes int) error {
-	if err := r.ReserveResponse(bytes + r.envelopeSize()); err != nil {
-		return err
-	}
-	r.budget.results = entities
-	return nil
-}
-
 // envelopeSize estimates the size of a response, excluding its entities and extra fields. The
 // estimate allows for the request's path, which appears twice in the response, and its query
 // string, which appears once.
 func (r *Request) envelopeSize() int { return envelopeBytes + 4*len(r.path) + 2*len(r.rawQuery) }
-
-// ReserveLoaded adds the size of an entity to the response reservation. It is intended for handlers
-// that collect entities one at a time, and returns the same errors as [Request.ReserveResponse].
-func (r *Request) ReserveLoaded(e *entity.Entity) error { return r.reserveMore(len(e.JSON)) }
-
-func (r *Request) reserveMore(n int) error {
-	err := r.ReserveResponse(r.budget.kept + n)
-	if err == nil {
-		r.budget.kept += n
-	}
-	return err
-}
-
-// ReserveIn adds n bytes to the response reservation of the request associated with ctx. It is
-// intended for code that has a context but no [Request], and must be called from the handler's
-// goroutine. It does nothing if ctx has no request, as in a background task.
-func ReserveIn(ctx context.Context, n int) error {
-	if r := RequestIn(ctx); r != nil {
-		return r.reserveMore(n)
-	}
-	return nil
-}
-
-// ReservePage implements [query.PageBudget]. Pages share the response's reservation, because most
-// of them become the response. It returns the same errors as [Request.ReserveResponse].
-func (r *Request) ReservePage(bytes int) error { return r.ReserveResponse(r.budget.pages + bytes) }
-
-// KeepPage implements [query.PageBudget].
-func (r *Request) KeepPage(bytes int) { r.budget.pages += bytes }
-
-// PagesIn returns the page budget of the request associated with ctx, or nil if there is no
-// request. The budget must be used from the handler's goroutine.
-func PagesIn(ctx context.Context) *Request {
-	return RequestIn(ctx)
-}
 
 // ClientIn returns the client that pays for the request associated with ctx, or the zero client if
 // there is no request. The client includes the request's organization. ClientIn must be called from
@@ -319,19 +269,23 @@ func ClientIn(ctx context.Context) fairshare.Client {
 	return fairshare.Client{}
 }
 
-// Retain reserves response memory for the entities that a write command has returned.
-//
-// The entities can be larger than expected, because other clients may have modified them
-// concurrently. The write has already been applied, so the request must not fail if memory runs
-// out. Instead, Retain drops the properties of each entity that does not fit, and [Response.Append]
-// marks that entity as truncated.
+// Retain calls [Request.Keep] for the entities that a write command has returned. It drops the
+// properties of each entity that does not fit, and [Response.Append] marks it as truncated.
 func (r *Request) Retain(entities []entity.Entity) {
+	held := 0
 	for i := range entities {
-		if e := &entities[i]; !r.tryKeep(len(e.JSON)) {
-			e.Truncate()
-		} else if n := len(e.JSON); cap(e.JSON) > n+n/4+1024 { // A merge or a mask keeps the former capacity.
+		e := &entities[i]
+		if n := len(e.JSON); cap(e.JSON) > n+n/4+1024 { // A merge or a mask keeps the former capacity.
 			e.JSON = bytes.Clone(e.JSON)
 		}
+		held += len(e.JSON)
+	}
+	for i := range entities {
+		size := len(entities[i].JSON)
+		if !r.Keep(size, held) {
+			entities[i].Truncate()
+		}
+		held -= size
 	}
 }
 
@@ -339,19 +293,34 @@ func (r *Request) Retain(entities []entity.Entity) {
 // already taken effect. If there is no memory for the entity, it omits the properties and sets
 // metadata.truncated.
 func (r *Request) EncodeOrTruncate(v *visible.Entity, s *Shape) []byte {
-	if e := v.Content(); !v.IsZero() && !r.tryKeep(len(e.JSON)) {
+	if e := v.Content(); !v.IsZero() && !r.Keep(len(e.JSON), 0) {
 		r.limits.Stats.Truncated.Add(1)
 		return appendTruncated(nil, e, s)
 	}
 	return AppendEntity(nil, v, s, nil)
 }
 
-// tryKeep adds n bytes of loaded entities to the response's charge without blocking.
-func (r *Request) tryKeep(n int) bool {
-	if !r.tryResponse(r.budget.kept + n) {
-		return false
+// Keep charges n more bytes of a response that must omit them instead of failing, and reports
+// whether it succeeded. uncharged is the memory that the caller holds without a charge. Unless that
+// is large, Keep waits for up to half of the request's remaining time.
+func (r *Request) Keep(n, uncharged int) bool {
+	b := r.budget
+	if cost := responseCost(b.kept + n); cost > b.response.Size() {
+		if b.kept+n > r.MaxPageBytes() {
+			return false
+		}
+		var timeout time.Duration
+		if deadline, _ := r.ctx.Deadline(); uncharged <= maxUncharged && !b.denied {
+			timeout = time.Until(deadline) / 2
+		}
+		ctx, cancel := context.WithTimeout(r.ctx, timeout)
+		defer cancel()
+		if b.response.Grow(ctx, cost) != nil {
+			b.denied = true
+			return false
+		}
 	}
-	r.budget.kept += n
+	b.kept += n
 	return true
 }
 

@@ -209,9 +209,6 @@ func appendTruncated(dst []byte, e *entity.Entity, s *Shape) []byte {
 	return append(dst, `","truncated":true}}`...)
 }
 
-// truncatedSize returns an upper bound on the size of an entity that appendTruncated appends.
-func (s *Shape) truncatedSize() int { return 192 + quotedSize(s.Type) }
-
 // appendVerbs appends a JSON object that maps each connection verb to its path.
 func (s *Shape) appendVerbs(dst []byte, opening, under string, id []byte, verbs []string) []byte {
 	if len(verbs) == 0 {

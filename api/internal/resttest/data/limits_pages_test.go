@@ -24,7 +24,7 @@ func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
 	r := (&apitest.Rest{T: t, Server: s}).As(s.Admin)
 	large := strings.Repeat("-", 160<<10)
 	for i := range 8 {
-		r.OK("POST", "/users", fmt.Sprintf(`{"username":"u%d","large":%q}`, i, large))
+		r.OK("POST", "/users", fmt.Sprintf(`{"username":"u%d","large":%q}`, i, large[:len(large)>>i]))
 		r.OK("POST", "/hubs", fmt.Sprintf(`{"name":"h%d"}`, i))
 		r.OK("POST", fmt.Sprintf("/hubs/h%d/has/parts", i), resttest.LargeBody(len(large)))
 		r.OK("POST", fmt.Sprintf("/hubs/h%d/likes/users/u0", i), "")
@@ -51,9 +51,9 @@ func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
 		r.OK("POST", fmt.Sprintf("/users/u%d/devices", i), resttest.LargeBody(len(large)))
 	}
 	r.Fails("GET", "/users/*/devices/*/receipts", "", http.StatusBadRequest, "query_too_costly")
-	for i := range 2 {
+	for i := range 3 {
 		r.OK("GET", "/users/u0/rolenames", "")
-		r.OK("POST", "/users/u0/roles", fmt.Sprintf(`{"name":"r%d","title":%q}`, i, large[:80<<10]))
+		r.OK("POST", "/users/u0/roles", fmt.Sprintf(`{"name":"r%d","title":%q}`, i, large[:150<<10]))
 	}
 	r.Fails("GET", "/users/u0/rolenames", "", http.StatusBadRequest, "query_too_costly")
 	r.Fails("GET", "/rolenames", "", http.StatusBadRequest, "query_too_costly")

@@ -43,7 +43,7 @@ func TestLargeStoredData(t *testing.T) {
 		t.Fatalf("only %d of the routes %q exist", len(routes), sample)
 	}
 	opts := apitest.Options{Direct: true, Config: func(c *server.Config) {
-		c.MemoryBytes, c.API.RequestTimeout = 192<<20, time.Minute
+		c.MemoryBytes, c.API.RequestTimeout = 128<<20, time.Minute
 	}}
 	access := readAccessMatrix(t)
 	forEachRoute(t, routes, opts, func(rt *routeTest) {

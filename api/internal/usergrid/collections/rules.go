@@ -25,6 +25,7 @@ func groupFinder(c *entities.Call, v *storage.View) (schema.GroupFinder, error) 
 		return nil, err
 	}
 	referenced, err := referencedGroups(c, v)
+	v = v.Transient()
 	return func(name string) (entity.ID, error) {
 		id, isID := entity.ParseID(name)
 		if isID && slices.Contains(referenced, id) {
@@ -33,9 +34,9 @@ func groupFinder(c *entities.Call, v *storage.View) (schema.GroupFinder, error) 
 		if hasGroups {
 			e, found, err := entity.Entity{}, false, error(nil)
 			if isID {
-				e, found, err = storage.ReadEntityByID(v.Transient(), app, groups, id)
+				e, found, err = storage.ReadEntityByID(v, app, groups, id)
 			} else {
-				e, found, err = storage.ReadEntityByAlias(v.Transient(), app, groups, "path", document.CleanPath(name))
+				e, found, err = storage.ReadEntityByAlias(v, app, groups, "path", document.CleanPath(name))
 			}
 			if err != nil || found {
 				return e.ID, err

@@ -35,7 +35,7 @@ func (c *Call) Respond(entities []entity.Entity) (*wire.Response, error) {
 		for i := range list {
 			size += shape.Size(list[i].Content(), nil) + 1
 		}
-		resp.Grow(size)
+		resp.Preallocate(size)
 	}
 	if c.Req.Method() == "DELETE" || !slices.ContainsFunc(list, isConnected) {
 		shape := c.Shape()
@@ -111,11 +111,15 @@ type PageWriter struct {
 
 // NewPageWriter returns a writer that adds the results of a query to resp. Given an entity type,
 // the path function returns the prefix of the "metadata.path" field for entities of that type, such
-// as "/items".
+// as "/items". It makes later pages of the query end early with a cursor if resp lacks memory. A
+// direct query has no cursor, so it waits instead.
 func (c *Call) NewPageWriter(v *storage.View, queryReq *query.Request, resp *wire.Response, path func(*schema.Type) string) *PageWriter {
 	s := &PageWriter{c: c, v: v, resp: resp, path: path, shapes: map[entity.CollectionID]collectionFormat{}, project: projection.Of(queryReq.Query), limit: queryReq.Limit}
 	s.out, s.in = connectionDirections(c)
 	s.near = len(queryReq.Query.Near()) > 0
+	if resp != nil && queryReq.Query.Direct == nil {
+		queryReq.HasCapacity = resp.HasCapacity
+	}
 	return s
 }
 
@@ -195,7 +199,7 @@ func (s *PageWriter) page(page *query.Page) error {
 		for i := range page.Rows {
 			size += shape.Size(&page.Rows[i].Entity, nil)
 		}
-		s.resp.Grow(size)
+		s.resp.Preallocate(size)
 	}
 	for i := 0; i < len(page.Rows); i++ {
 		err := s.Row(&page.Rows[i])
