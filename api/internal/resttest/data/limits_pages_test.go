@@ -24,7 +24,7 @@ func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
 	r := (&apitest.Rest{T: t, Server: s}).As(s.Admin)
 	large := strings.Repeat("-", 160<<10)
 	for i := range 8 {
-		r.OK("POST", "/users", fmt.Sprintf(`{"username":"u%d","large":%q}`, i, large[:len(large)>>i]))
+		r.OK("POST", "/users", fmt.Sprintf(`{"username":"u%d","large":%q}`, i, large[:70<<10]))
 		r.OK("POST", "/hubs", fmt.Sprintf(`{"name":"h%d"}`, i))
 		r.OK("POST", fmt.Sprintf("/hubs/h%d/has/parts", i), resttest.LargeBody(len(large)))
 		r.OK("POST", fmt.Sprintf("/hubs/h%d/likes/users/u0", i), "")

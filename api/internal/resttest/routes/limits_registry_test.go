@@ -70,7 +70,7 @@ func TestRegistryKeepsNewestActivities(t *testing.T) {
 
 func TestRegistryListingsAreCharged(t *testing.T) {
 	t.Parallel()
-	r := registryClient(t, func(c *server.Config) { c.MemoryBytes = 512 << 10 })
+	r := registryClient(t, func(c *server.Config) { c.MemoryBytes = 256 << 10 })
 	for i := range 360 {
 		registryOK(r, "POST", "/users/dana/orgs", fmt.Sprintf(`{"organization":"org%d"}`, i))
 	}
