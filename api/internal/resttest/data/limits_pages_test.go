@@ -48,12 +48,13 @@ func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
 
 	// Each page fits, but the collected data does not.
 	for i := range 8 {
-		r.OK("POST", fmt.Sprintf("/users/u%d/devices", i), resttest.LargeBody(len(large)))
+		device := apitest.UUIDOf(t, r.OK("POST", "/devices", resttest.LargeBody(len(large))))
+		r.OK("POST", fmt.Sprintf("/users/u%d/devices/%s", i, device), "")
 	}
 	r.Fails("GET", "/users/*/devices/*/receipts", "", http.StatusBadRequest, "query_too_costly")
-	for i := range 3 {
+	for i := range 4 {
 		r.OK("GET", "/users/u0/rolenames", "")
-		r.OK("POST", "/users/u0/roles", fmt.Sprintf(`{"name":"r%d","title":%q}`, i, large[:150<<10]))
+		r.OK("POST", "/users/u0/roles", fmt.Sprintf(`{"name":"r%d","title":%q}`, i, large[:100<<10]))
 	}
 	r.Fails("GET", "/users/u0/rolenames", "", http.StatusBadRequest, "query_too_costly")
 	r.Fails("GET", "/rolenames", "", http.StatusBadRequest, "query_too_costly")
