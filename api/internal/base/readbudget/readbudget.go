@@ -27,6 +27,8 @@ const (
 	// maxItemBytes is the most that a request pays for such items, because a request that reads more
 	// of them drops most.
 	maxItemBytes = 32 << 20
+	// maxOverdraft is the budget up to which a request that has written may overdraw the pool.
+	maxOverdraft = 8 << 20
 )
 
 // Source creates the budgets of a node's views. It implements node.ReadBudgets.
@@ -60,8 +62,8 @@ func (s Source) ForTask() storage.Budget {
 // AccountKey is the context key for an *[Account].
 type AccountKey struct{}
 
-// Wrote records that the request of ctx may have changed data. Its later reads, except those of
-// long lists, are never denied, because an error would hide the change from the client.
+// Wrote records that the request of ctx may have changed data. Its later reads of a few values
+// are never denied, because an error would hide the change from the client.
 func Wrote(ctx context.Context) {
 	if a, ok := ctx.Value(AccountKey{}).(*Account); ok {
 		a.wrote.Store(true)
@@ -202,7 +204,7 @@ func (r *reader) wait(n int, mayOverdraw bool) error {
 	switch {
 	case err == nil:
 		return nil
-	case wrote && mayOverdraw && n <= r.budget.Limit()-r.budget.Used():
+	case wrote && mayOverdraw && r.budget.Used()+n <= min(r.budget.Limit(), maxOverdraft):
 		r.budget.Overdraw(n)
 		return nil
 	case wrote: // The other codes would tell the client that the request had no effect.
