@@ -104,8 +104,6 @@ func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
 func (b MemoryBudget) ScalePools(sc *Config) {
 	sc.MemoryBytes = b.scale(sc.MemoryBytes, 3)
 
-	// These queues admit an operation of any size, but it then delays or displaces others.
-	sc.Validation.WorkingBytes = int(b.scale(int64(sc.Validation.WorkingBytes), 2))
 	// The write queue only shrinks, because a longer one would add latency but no throughput.
 	sc.Node.QueueBytes = min(sc.Node.QueueBytes, int(b.scale(int64(sc.Node.QueueBytes), 2)))
 

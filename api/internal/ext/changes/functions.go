@@ -40,7 +40,7 @@ func (f *feed) addFunction(name, args string) error {
 }
 
 // refreshFunction is like [feed.refresh], for a query function.
-func (f *feed) refreshFunction(w *worker, v *storage.View, i int, u *update, reserve func(bytes int) error) (*result, error) {
+func (f *feed) refreshFunction(w *worker, v *storage.View, i int, u *update) (*result, error) {
 	call, previous := f.queries[i].function, u.results[i]
 	unchanged := previous != nil && !u.outdated.has(i)
 	if unchanged && f.samePermissions(previous.readAt, u.seen) {
@@ -57,9 +57,6 @@ func (f *feed) refreshFunction(w *worker, v *storage.View, i int, u *update, res
 	}
 	f.h.counts.reruns.Inc()
 	value, set, err := f.h.Functions.RunQuery(w.ctx, v, f.app, f.principal, access, call.name, []byte(call.args))
-	if err == nil {
-		err = reserve(3*len(value) + set.Size())
-	}
 	if err != nil {
 		return nil, err
 	}

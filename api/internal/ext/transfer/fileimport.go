@@ -295,7 +295,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		op.Note = note
 		s.Effect = *op
 		s.Propose = func(ctx context.Context, cmd command.Command) (command.Outcome, error) {
-			ctx, cancel := context.WithTimeout(validation.ChargeTo(ctx, host.Organization()), jobTimeout)
+			ctx, cancel := context.WithTimeout(ctx, jobTimeout)
 			defer cancel()
 			cmd.OnBehalfOf.Kind = command.ActorAdmin
 			return h.cluster.Propose(ctx, task.App, cmd)

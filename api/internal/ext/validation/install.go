@@ -2,21 +2,19 @@ package validation
 
 import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/ext"
 )
 
 // Install validates every write of an entity or an account against the schema of its collection,
 // and lets collections declare schemas.
 func Install(h *ext.Host, cfg Config) (*Validator, *Proposer) {
-	cfg.LowMemory = h.LowMemory
+	cfg.Resources = h.Resources
 	v := NewValidator(cfg, h.Metrics)
-	v.GiveWayTo(h.Urgent)
 	h.Collections.UseSchemas(v)
 
 	var p *Proposer
 	h.Writes.Wrap(func(next cluster.Proposer) cluster.Proposer {
-		p = NewProposer(next, v, readbudget.Source{Resources: h.Resources}, h.Node.LivePeers)
+		p = NewProposer(next, v, h.Node.LivePeers)
 		return &protocol12Check{Proposer: p, views: h.Node, protocol: h.Node.Protocol, validator: v}
 	})
 	return v, p

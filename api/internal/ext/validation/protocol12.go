@@ -63,7 +63,7 @@ func (c *protocol12Check) check(ctx context.Context, meter *work.Meter, app enti
 	}
 	session := c.validator.Start(ctx)
 	defer session.Close()
-	err = session.reserve(len(s.Schema))
+	err = session.nextSlice()
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
@@ -269,11 +269,11 @@ func from(ctx context.Context, client byte) context.Context {
 }
 
 // TestSlowValidationsYieldAndCancel runs validations that never finish on their own. It passes only
-// if they yield to another client and stop when they are canceled.
+// if they yield to another session and stop when they are canceled.
 func TestSlowValidationsYieldAndCancel(t *testing.T) {
 	v := NewValidator(DefaultConfig(), nil)
-	v.short, v.long = fairshare.NewOldQueue(1, maxWaiting), fairshare.NewOldQueue(1, maxWaiting)
-	v.cpu, v.entitySteps = fairshare.NewOldQueue(1, maxWaiting), 1<<60
+	v.resources = fairshare.NewResources(fairshare.DefaultMemory, nil)
+	v.resources.CPU, v.entitySteps = fairshare.NewQueue(1), 1<<60
 	text := fanOut("allOf", 10, `{"pattern":"[ab]{400}c|a$"}`)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
@@ -285,12 +285,8 @@ func TestSlowValidationsYieldAndCancel(t *testing.T) {
 			done <- err
 		}()
 	}
-	// Wait until a slow validation has moved to the queue for long-running sessions.
-	canceled, stop := context.WithCancel(t.Context())
-	for stop(); v.long.Enter(canceled, fairshare.Client{}, 1); time.Sleep(time.Millisecond) {
-		v.long.Leave(fairshare.Client{}, 1)
-	}
-	s := v.Start(from(t.Context(), 2))
+	waittest.Until(t, "a slow validation runs", func() bool { return v.schemas.Bytes() > 0 })
+	s := v.Start(from(t.Context(), 1))
 	reason, err := s.Validate(`{"required":["a"]}`, []byte(`{"a":[`+list(50_000, "0")+`]}`))
 	if s.Close(); reason != "" || err != nil {
 		t.Errorf("got %q, %v", reason, err)
@@ -308,15 +304,19 @@ func TestOnlyLargeValidationsWaitForMemory(t *testing.T) {
 		const text = `{"required":["a"]}`
 		v := NewValidator(DefaultConfig(), nil)
 		validate(t, v, text, `{}`)
-		v.short.Enter(t.Context(), fairshare.Client{}, DefaultConfig().WorkingBytes/4/memoryUnit)
+		v.resources = fairshare.NewResources(1<<20, nil)
+		others := v.resources.NewBudget(fairshare.Client{})
+		others.Overdraw(1 << 20)
 		validate(t, v, text, `{"a":1}`)
 		done := make(chan string, 1)
 		go func() { done <- validate(t, v, text, `{"a":"`+strings.Repeat("x", freeMemory)+`"}`) }()
 		if synctest.Wait(); len(done) > 0 {
 			t.Error("a large entity was validated without a reservation")
 		}
-		v.short.Leave(fairshare.Client{}, DefaultConfig().WorkingBytes/4/memoryUnit)
-		<-done
+		others.Close()
+		if reason := <-done; reason != "" || v.resources.Memory.Used() != 0 {
+			t.Errorf("got %q, and %d bytes remain charged", reason, v.resources.Memory.Used())
+		}
 	})
 }
 
