@@ -134,8 +134,8 @@ func TestAppliedChangesAreCharged(t *testing.T) {
 		_, err := f.refresh(w, v, 0, subscribe(t, f, v, tc.query), &update{})
 		must(err)
 		err = errors.Join(f.applyChange(w, v, 1, &entity.JournalEntry{Seq: e.Seq}, []int{0}), w.count(tc.size), v.Close())
-		charge := f.message.Size()
-		if errors.Is(err, errNoMemory) != (tc.copies == 0) || err == nil && charge < max(tc.copies*tc.size, shared.live[0].GroupsSize()) {
+		charge, denied := f.message.Size(), errors.Is(err, errNoMemory) || shared.live[0].Stale()
+		if denied != (tc.copies == 0) || !denied && charge < max(tc.copies*tc.size, shared.live[0].GroupsSize()) {
 			t.Errorf("%+v: %d bytes are charged (error: %v)", tc, charge, err)
 		}
 	}

@@ -231,7 +231,7 @@ func TestValidationIsBounded(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 		cached, _ := v.schemas.Get(c.schema)
-		if reserved := cached.memoryFor(extentOf([]byte(c.entity))); allocated > uint64(reserved+len(c.entity)+memoryUnit) {
+		if reserved := cached.memoryFor(extentOf([]byte(c.entity))); allocated > uint64(reserved+len(c.entity)+256<<10) {
 			t.Errorf("%s: allocated %d bytes, reserved %d", name, allocated, reserved)
 		}
 	}

@@ -17,11 +17,14 @@ import (
 // administrator.
 func otherTenant(r *apitest.Rest) *apitest.Rest {
 	r.Helper()
-	s, err := r.NewOrganization()
-	if err != nil {
-		r.Fatal(err)
+	for _, step := range [][2]string{{"/management/users/me/orgs", `{"organization":"other"}`}, {"/management/orgs/other/apps", `{"name":"app"}`}} {
+		if a, err := r.Do("POST", step[0], r.Admin, step[1]); err != nil || a.Status != 200 {
+			r.Fatal(err, a.Body)
+		}
 	}
-	return &apitest.Rest{T: r.T, Server: s, Token: s.Admin}
+	s := *r.Server
+	s.App = "/other/app"
+	return &apitest.Rest{T: r.T, Server: &s, Token: r.Admin}
 }
 
 // dial sends a GET request without reading the response. It connects from the address 127.0.0.x,
