@@ -100,6 +100,7 @@ func (u journalNeededError) Error() string {
 // On success, the feed's budget covers two copies of the message until [feed.releaseMessage].
 func (f *feed) next(ctx context.Context) (*message, error) {
 	ctx = context.WithValue(ctx, auth.AddressKey{}, f.address)
+	f.runs.wait(ctx)
 	for {
 		w := f.newWorker(ctx)
 		build := f.buildNext

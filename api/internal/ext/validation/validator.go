@@ -101,6 +101,7 @@ type Session struct {
 	stopped  error // error that stopped work on the current entity or schema
 
 	invalidProperty string
+	excessSteps     int // see maxExcessSteps
 }
 
 // budgetFor returns the budget of ctx, or a new one for its address.
@@ -233,6 +234,7 @@ func schemaInput(settings *entity.Settings, properties, patch []byte) (_ []byte,
 // have a schema. It also checks the spelling of the collection's declared paths.
 func (s *Session) ValidateStored(settings *entity.Settings, paths *model.Paths, properties []byte) (reason string, err error) {
 	if settings.Schema != "" {
+		s.excessSteps = 0 // The result must not depend on other stored entities.
 		if _, reason, err = s.validate(settings, properties, nil); err != nil || reason != "" {
 			return reason, err
 		}
@@ -267,6 +269,7 @@ func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent)
 	}
 	scanSteps := s.spent - before // cost of scanning each level of the entity
 	e := evaluator{Session: s, schema: c, scratch: c.scratchFor(x), nesting: c.nestingFor(x), maxResults: c.resultsFor(x), meter: s.charge}
+	e.matchMeter = e.chargeMatch
 	if valid := e.check(c.root, encoder.out, nil); !valid && s.stopped == nil {
 		s.invalidProperty = e.failedProperty()
 		return e.reason()
