@@ -331,9 +331,9 @@ func TestOnlyLargeValidationsWaitForMemory(t *testing.T) {
 		const text = `{"required":["a"]}`
 		v := NewValidator(DefaultConfig(), nil)
 		validate(t, v, text, `{}`)
-		v.resources = fairshare.NewResources(1<<20, nil)
+		v.resources = fairshare.NewResources(2<<20, nil)
 		others := v.resources.NewBudget(fairshare.Client{})
-		others.Overdraw(1 << 20)
+		others.Overdraw(2 << 20)
 		validate(t, v, text, `{"a":1}`)
 		done := make(chan string, 1)
 		go func() { done <- validate(t, v, text, `{"a":"`+strings.Repeat("x", freeMemory)+`"}`) }()

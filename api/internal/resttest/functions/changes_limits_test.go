@@ -111,8 +111,8 @@ func TestConditionsOfIdleStreamsAreBounded(t *testing.T) {
 	if open == 0 || open == 20 {
 		t.Errorf("%d streams with large conditions were accepted", open)
 	}
+	r.OK("PUT", "/others/a", `{"text":"`+strings.Repeat("x", 80<<10)+`"}`) // The streams leave memory for requests.
 	if !accepted(r, 1, "/things/_changes?ql=p=1") || !accepted(otherTenant(r), 1, path) {
 		t.Error("a small condition or another tenant was rejected")
 	}
-	r.OK("PUT", "/others/a", `{"text":"`+strings.Repeat("x", 80<<10)+`"}`) // The streams leave memory for requests.
 }
