@@ -171,7 +171,7 @@ func (f *feed) admit(ctx context.Context) error {
 // buildNext opens a view and builds the next message from it.
 func (f *feed) buildNext(w *worker) (m *message, err error) {
 	defer w.leave()
-	ctx := forWorker(w.ctx)
+	ctx := w.ctx
 	if f.internal {
 		w.base += deliveryBytes
 	} else if f.tail != nil {
@@ -204,7 +204,7 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 		return nil, err
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
-		v = v.Streaming()
+		v = v.Prepaid(nil) // The worker pays for the visible data.
 		applied, err := storage.AppIndex(v, f.app.Number)
 		if err != nil {
 			return err

@@ -22,12 +22,12 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 	if err != nil {
 		return nil, err
 	}
-	v, _, err := t.h.Cluster.StaleView(forWorker(ctx), t.app)
+	v, _, err := t.h.Cluster.StaleView(ctx, t.app)
 	if err != nil {
 		return nil, err
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
-		v = v.Streaming()
+		v = v.Prepaid(nil)
 		if v.Partition() != t.polled { // The application may have moved.
 			stop, err := t.h.Cluster.PollCommitIndex(ctx, t.app)
 			if err != nil {

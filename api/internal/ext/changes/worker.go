@@ -202,12 +202,6 @@ func (w *worker) skipDeadline() time.Time {
 // budget holds the given total. The caller must then release the worker's charge.
 func keep(b *fairshare.Budget, bytes int) { b.Overdraw(max(0, bytes) - b.Used()) }
 
-// forWorker returns a context whose views neither charge nor wait, because a worker pays for the
-// data that it reads.
-func forWorker(ctx context.Context) context.Context { return fairshare.WithBudget(ctx, &unlimited) }
-
-var unlimited fairshare.Budget
-
 // entityOverhead returns an upper bound for the bytes that [wire.AppendEntity] adds to the stored
 // JSON of an entity.
 func entityOverhead(shape *wire.Shape) int { return 256 + 6*(len(shape.Type)+len(shape.Path)) }
