@@ -97,8 +97,8 @@ func TestSlowReceiversDoNotBlockOtherOrganizations(t *testing.T) {
 	const slots, apps, ofApp = 100, 7, 20
 	other := resttest.NewReceiver(t)
 	r := resttest.StartForReceiver(t, other)
-	// Leave enough memory for twice as many deliveries, each of which needs 256 KiB.
-	r.Resources.NewBudget(fairshare.Client{}).Overdraw(int(r.Resources.Memory.Size()) - 2*slots<<18)
+	// Leave enough memory for twice as many deliveries, each of which is charged at least 248 KiB.
+	r.Resources.NewBudget(fairshare.Client{}).Overdraw(int(r.Resources.Memory.Size()) - 2*slots*248<<10)
 	var slow []*resttest.Receiver
 	for range ofApp {
 		slow = append(slow, resttest.NewReceiver(t))
