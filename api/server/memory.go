@@ -104,15 +104,10 @@ func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
 func (b MemoryBudget) ScalePools(sc *Config) {
 	sc.MemoryBytes = b.scale(sc.MemoryBytes, 3)
 
-	// The write queue only shrinks, because a longer one would add latency but no throughput.
-	sc.Node.QueueBytes = min(sc.Node.QueueBytes, int(b.scale(int64(sc.Node.QueueBytes), 2)))
-
 	// Requests and applies use memory that no pool counts, so their number follows the whole budget.
 	sc.API.Handlers = max(int(int64(sc.API.Handlers)*min(b.Bytes, maxBudget)/referenceBudget), sc.API.Handlers/4)
 	sc.Node.LargeSlots = max(int(int64(sc.Node.LargeSlots)*min(b.Bytes, maxBudget)/referenceBudget), 1)
 
-	sc.Transfer.MaxSteps = int(b.scale(int64(sc.Transfer.MaxSteps), 2))
-	sc.API.WindowsBytes = b.scale(sc.API.WindowsBytes, 4)
 	sc.Validation.CacheBytes = int(b.scale(int64(sc.Validation.CacheBytes), 4))
 	sc.Sites.CacheBytes = b.scale(sc.Sites.CacheBytes, 4)
 	sc.Directory.CacheEntries = int(b.scale(int64(sc.Directory.CacheEntries), 4))

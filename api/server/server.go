@@ -18,6 +18,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"log/slog"
 	"net"
 	"sync"
@@ -27,6 +28,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api"
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/readbudget"
@@ -167,7 +169,7 @@ func (s *Server) startNode(ctx context.Context) (err error) {
 		n := started.Load()
 		return n != nil && n.LongApplyRunning() || overload.Active()
 	}
-	cfg.Node.Tasks.LowMemory, cfg.Push.LowMemory = cfg.API.LowMemory, cfg.API.LowMemory
+	cfg.Node.Tasks.LowMemory, cfg.Node.Tasks.Resources, cfg.Push.Resources = cfg.API.LowMemory, s.Resources, s.Resources
 	s.newHTTPS()
 	if err := s.listen(ctx); err != nil {
 		return explainListenError(err)
@@ -178,7 +180,7 @@ func (s *Server) startNode(ctx context.Context) (err error) {
 
 	cfg.Node.HTTPAddr, cfg.Node.Log = s.Addr().String(), cfg.Log
 	cfg.Node.ReadBudgets, cfg.Node.RequestOf = readbudget.Source{Resources: s.Resources}, requestOf
-	cfg.Node.WriteScheduler = newWriteScheduler(&cfg.Node, cfg.API.Connections)
+	cfg.Node.SourceOf, cfg.Node.Memory = newSourceHash(), s.Resources.Memory
 	if s.Node, err = node.Start(ctx, cfg.Node); err != nil {
 		return err
 	}
@@ -368,5 +370,19 @@ func (s *Server) flushRequestCounts(ctx context.Context) {
 	defer cancel()
 	if err := s.requests.Close(ctx); err != nil {
 		s.log.Warn("failed to flush request counters; some requests are not counted", "error", err)
+	}
+}
+
+// newSourceHash returns a function for node.Config.SourceOf. The hash has a random key, so the log
+// does not reveal the client's address.
+func newSourceHash() func(context.Context) uint32 {
+	seed := maphash.MakeSeed()
+	return func(ctx context.Context) uint32 {
+		address := auth.AddressOf(ctx)
+		if !address.IsValid() {
+			return 0
+		}
+		const sources = 1<<28 - 1 // The value is encoded in at most four bytes.
+		return 1 + uint32(maphash.Comparable(seed, fairshare.Site(address))%sources)
 	}
 }
