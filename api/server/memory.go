@@ -104,9 +104,6 @@ func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
 func (b MemoryBudget) ScalePools(sc *Config) {
 	sc.MemoryBytes = b.scale(sc.MemoryBytes, 3)
 
-	// These queues admit an operation of any size, but it then delays or displaces others.
-	sc.Validation.WorkingBytes = int(b.scale(int64(sc.Validation.WorkingBytes), 2))
-
 	// Requests and applies use memory that no pool counts, so their number follows the whole budget.
 	sc.API.Handlers = max(int(int64(sc.API.Handlers)*min(b.Bytes, maxBudget)/referenceBudget), sc.API.Handlers/4)
 	sc.Node.LargeSlots = max(int(int64(sc.Node.LargeSlots)*min(b.Bytes, maxBudget)/referenceBudget), 1)
