@@ -83,11 +83,6 @@ func (r *run) attemptOn(ctx context.Context, v *storage.View) (*transaction, err
 	if err := r.refresh(ctx, v); err != nil {
 		return nil, err
 	}
-	release, err := r.reserveHookTurn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
 	data, done, err := r.s.parts.Data.Direct(ctx, r.app, v)
 	if err != nil {
 		return nil, err
@@ -156,7 +151,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		wanted := tx.rewritten()
 		var failed *command.Read
 		if busy := position.busy(wanted); !first || !writes || busy == nil {
-			out, err := r.propose(ctx, request, &commit, tx.size+tx.decoded, o, func() { position.yield(ctx, tx.written) })
+			out, err := r.propose(ctx, request, &commit, o, func() { position.yield(ctx, tx.written) })
 			if out.Conflict == nil {
 				return resultOf(&out, err)
 			}
@@ -184,6 +179,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		}
 		names := queueNames(wanted...)
 		r.result = nil // Retain nothing of the attempt while waiting.
+		r.release()
 		if !position.enter(ctx, names) {
 			return nil, contended()
 		}
@@ -224,11 +220,7 @@ func (r *run) resolveConflict(ctx context.Context, commit *command.Commit, c *co
 
 // propose proposes a Commit. After a timeout, it proposes the same command again. It calls wait
 // after it has reserved the memory of the command.
-func (r *run) propose(ctx context.Context, request command.RequestID, commit *command.Commit, size int, o commitOptions, wait func()) (out command.Outcome, err error) {
-	if !r.s.engine.Reserve(r.app.Organization, int64(size)) {
-		return out, errNoMemory()
-	}
-	defer r.s.engine.Release(r.app.Organization, int64(size))
+func (r *run) propose(ctx context.Context, request command.RequestID, commit *command.Commit, o commitOptions, wait func()) (out command.Outcome, err error) {
 	wait()
 	if o.prepare != nil {
 		if err := o.prepare(); err != nil {

@@ -18,7 +18,7 @@ import (
 // It returns an Overloaded error if the deployment in v has been replaced, in which case the caller
 // should retry on a newer view. A Rejection is also returned as an error.
 func (s *Service) RunQuery(ctx context.Context, v *storage.View, app *wire.Application, p *auth.Principal, access auth.Access, name string, args []byte) ([]byte, *entities.ReadSet, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryRuntime.elapsed)
+	ctx, cancel := context.WithTimeout(s.withBudget(ctx, app), queryRuntime.elapsed)
 	defer cancel()
 	d, f, by, err := s.liveFunction(ctx, v, app, p, access, name)
 	if err != nil {

@@ -83,7 +83,7 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 		item.JSON = next.JSON
 		w.ops[0] = command.CreateEntities{Rules: change.Rules, Items: []command.NewEntity{item}}
 	}
-	return w, nil
+	return w, tx.run.guest.Charge(w.next.footprint())
 }
 
 // writerOf returns the writer for one write to a collection.

@@ -82,6 +82,9 @@ type version struct {
 	unread []command.Read
 }
 
+// footprint returns the memory of a written version and its operation, in bytes.
+func (v *version) footprint() int64 { return 2 * int64(len(v.JSON)) }
+
 // rawJSON is like json.RawMessage, but does not reuse its buffer if a member is repeated. A short
 // value could otherwise retain the memory of a long one.
 type rawJSON []byte
@@ -178,9 +181,9 @@ func (tx *transaction) collection(name string) (*collection, error) {
 	c := tx.collections[typ.Collection]
 	if c == nil {
 		c = &collection{Type: typ}
-		tx.collections[typ.Collection], err = c, tx.run.guest.Charge(int64(1024+4*len(name)))
+		tx.collections[typ.Collection] = c
 	}
-	return c, err
+	return c, nil
 }
 
 // grow accounts for n more bytes in the command.
@@ -188,7 +191,7 @@ func (tx *transaction) grow(n int) error {
 	if tx.size += n; tx.size > maxCommand-command.MaxResult {
 		return exceeded("the reads and writes of a mutation must fit in a command of %d bytes", maxCommand)
 	}
-	return tx.run.guest.Charge(int64(n))
+	return nil
 }
 
 func (tx *transaction) isMutation() bool { return !isReadOnly(tx.run.function) }
@@ -246,7 +249,7 @@ func (tx *transaction) countRead(size int) error {
 	if tx.bytesRead += size; tx.entitiesRead > maxEntities || tx.bytesRead > maxReadBytes {
 		return errReadLimit()
 	}
-	return tx.run.guest.Charge(int64(size))
+	return nil
 }
 
 func errReadLimit() error {
