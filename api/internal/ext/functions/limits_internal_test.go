@@ -20,9 +20,9 @@ import (
 func TestMaskingDoesNotCopySecretsForEachLine(t *testing.T) {
 	secrets := map[string]string{}
 	mask := func(text string) string {
-		r := run{s: new(Service), app: new(wire.Application), secrets: secrets, record: logRecord{Error: text}}
-		r.maskRecord()
-		return r.record.Error
+		rec := logRecord{Error: text}
+		new(Service).maskRecord(&wire.Application{}, &rec, secrets, nil)
+		return rec.Error
 	}
 	for i := range 100 {
 		secrets[fmt.Sprint("S", i)] = fmt.Sprint(i, strings.Repeat("\x01", 8000))
@@ -117,10 +117,10 @@ func TestManifestsAreLimited(t *testing.T) {
 func TestOutputIsWithheldWithoutACPUSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Service{parts: Parts{Resources: &fairshare.Resources{CPU: fairshare.NewQueue(0)}}}
-		r := run{s: s, app: new(wire.Application), record: logRecord{Error: "text"}}
-		r.maskRecord()
-		if r.record.Error != withheldText {
-			t.Errorf("got %q", r.record.Error)
+		rec := logRecord{Error: "text"}
+		s.maskRecord(&wire.Application{}, &rec, map[string]string{}, nil)
+		if rec.Error != withheldText {
+			t.Errorf("got %q", rec.Error)
 		}
 	})
 }

@@ -418,7 +418,7 @@ func (r *run) finish(result *command.FunctionResult, err error) error {
 	if err != nil {
 		r.result, r.loop = nil, nil
 	}
-	r.maskRecord()
+	r.s.maskRecord(r.app, rec, r.secrets, r.budget)
 	if f != nil && r.caller.Admin {
 		masked := failure{rec.Error, rec.Stack}
 		err = fault.New(fault.FunctionFailed, "%s", masked.describe())

@@ -112,9 +112,9 @@ func (s *Service) localSecrets(app *wire.Application) (secrets map[string]string
 const maxMaskingWait = 10 * time.Second
 
 // maskRecord hides secrets in a log record that contains output. It applies to all kinds of
-// functions, because an action can pass a secret to a mutation.
-func (r *run) maskRecord() {
-	rec := &r.record
+// functions, because an action can pass a secret to a mutation. If secrets is nil, it reads those
+// of the application. It pauses the budget of the caller, which may be nil.
+func (s *Service) maskRecord(app *wire.Application, rec *logRecord, secrets map[string]string, caller *fairshare.Budget) {
 	fields := []*string{&rec.Error, &rec.Stack}
 	for i := range rec.Console {
 		fields = append(fields, &rec.Console[i].Text)
@@ -126,10 +126,10 @@ func (r *run) maskRecord() {
 	defer cancel()
 	// Masking can need 10 MB, so it takes a CPU slot. It is a separate client, because the error of an
 	// overloaded caller must not wait behind that caller's other runs.
-	masking := r.s.parts.Resources.NewBudget(fairshare.ID(r.app.ID).For(r.app.Organization))
+	masking := s.parts.Resources.NewBudget(fairshare.ID(app.ID).For(app.Organization))
 	// A caller that does not get its own slot back acquires one when it next yields.
-	_ = cmp.Or(r.budget, masking).Pause(ctx, func() {
-		if masking.Compute(ctx, fairshare.FreeCompute+1, func() error { return r.mask(fields) }) != nil {
+	_ = cmp.Or(caller, masking).Pause(ctx, func() {
+		if masking.Compute(ctx, fairshare.FreeCompute+1, func() error { return s.maskFields(app, fields, secrets) }) != nil {
 			for _, field := range fields {
 				*field = withheldText
 			}
@@ -137,11 +137,9 @@ func (r *run) maskRecord() {
 	})
 }
 
-// mask hides the secrets of the run, or otherwise those of the application, in each string.
-func (r *run) mask(fields []*string) (err error) {
-	secrets := r.secrets
+func (s *Service) maskFields(app *wire.Application, fields []*string, secrets map[string]string) (err error) {
 	if secrets == nil {
-		secrets, err = r.s.localSecrets(r.app)
+		secrets, err = s.localSecrets(app)
 	}
 	longest := slices.MaxFunc(fields, func(a, b *string) int { return len(*a) - len(*b) })
 	forms := secretForms(secrets, len(*longest))

@@ -22,11 +22,12 @@ const memoryGauge = `trellis_pool_used{pool="memory_bytes"}`
 // assistant has a snapshot of the size of the npm packages ai and openai. Its action needs most of
 // its memory only after the model has responded.
 const assistant = `
-const table = new Uint8Array(12 << 20).fill(1)
+const table = new Uint8Array(12 << 20)
+const change = mb => { for (let i = 0; i < mb << 20; i += 4096) table[i] = 1 }
 export const answer = action(async ctx => {
-  table.set(table.subarray(0, 1 << 20), 1)
+  change(2)
   await fetch(model)
-  table.copyWithin(1, 0, 6 << 20)
+  change(6)
   await ctx.app.collection('reviews').create({text: 'answer'})
 })`
 

@@ -42,7 +42,7 @@ func TestWaitingRunIsChargedForItsChangedPages(t *testing.T) {
 	for _, step := range []struct {
 		code     string
 		min, max int // MiB
-	}{{`table.indexOf(2)`, 1, 4}, {`void table.fill(2, 4 << 20)`, 8, 10}, {`void (globalThis.more = table.slice())`, 20, 22}} {
+	}{{`table.indexOf(2)`, 1, 4}, {`void table.fill(1)`, 1, 4}, {`void table.fill(2, 4 << 20)`, 8, 10}, {`void (globalThis.more = table.slice())`, 20, 22}} {
 		err := r.Call(t.Context(), "", step.code)
 		if got := budget.Used() >> 20; err != nil || got < step.min || got > step.max {
 			t.Errorf("%s: got %d MiB and error %v; want %d to %d MiB", step.code, got, err, step.min, step.max)

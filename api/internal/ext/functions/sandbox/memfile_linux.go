@@ -3,7 +3,6 @@ package sandbox
 import (
 	"encoding/binary"
 	"os"
-	"slices"
 	"sync"
 	"unsafe"
 
@@ -27,23 +26,21 @@ func newMemoryFile(data []byte) *os.File {
 // openPageMap returns a file that has an entry for each page of the process. It stays open.
 var openPageMap = sync.OnceValues(func() (*os.File, error) { return os.Open("/proc/self/pagemap") })
 
-// privateBytes returns the size of the pages of a mapping that have their own physical memory, or
-// the size of the mapping if the system does not report it. See proc_pid_pagemap(5).
-func privateBytes(memory []byte) (n int) {
+// privatePages returns the offsets of the pages of a mapping that have their own physical memory.
+// See proc_pid_pagemap(5).
+func privatePages(memory []byte) (offsets []int, err error) {
 	const entryBytes, present, swapped, fileBacked = 8, 1 << 63, 1 << 62, 1 << 61
 	file, err := openPageMap()
 	if err != nil {
-		return len(memory)
+		return nil, err
 	}
 	page := os.Getpagesize()
 	entries := make([]byte, len(memory)/page*entryBytes)
-	if _, err := file.ReadAt(entries, int64(uintptr(unsafe.Pointer(&memory[0])))/int64(page)*entryBytes); err != nil {
-		return len(memory)
-	}
-	for entry := range slices.Chunk(entries, entryBytes) {
-		if flags := binary.NativeEndian.Uint64(entry); flags&(present|swapped) != 0 && flags&fileBacked == 0 {
-			n += page
+	_, err = file.ReadAt(entries, int64(uintptr(unsafe.Pointer(&memory[0])))/int64(page)*entryBytes)
+	for i := range len(memory) / page {
+		if flags := binary.NativeEndian.Uint64(entries[i*entryBytes:]); flags&(present|swapped) != 0 && flags&fileBacked == 0 {
+			offsets = append(offsets, i*page)
 		}
 	}
-	return n
+	return offsets, err
 }

@@ -12,4 +12,4 @@ func newMemoryFile([]byte) *os.File { return nil }
 
 func openPageMap() (*os.File, error) { return nil, errors.ErrUnsupported }
 
-func privateBytes(memory []byte) int { return len(memory) }
+func privatePages([]byte) ([]int, error) { return nil, errors.ErrUnsupported }

@@ -1,7 +1,9 @@
 package sandbox
 
 import (
+	"bytes"
 	"context"
+	"os"
 
 	"golang.org/x/sys/unix"
 
@@ -19,10 +21,11 @@ const (
 
 // runMemory records the memory of a run, in bytes.
 type runMemory struct {
-	held    fairshare.Reservation
-	linear  int // linear memory, or its private part while the run waits
-	scratch int // for the current call of the host
-	charged int // see Run.Charge
+	held     fairshare.Reservation
+	linear   int // linear memory, or its private part while the run waits
+	scratch  int // for the current call of the host
+	charged  int // see Run.Charge
+	compared int // private memory after the last comparison with the snapshot
 }
 
 func (r *Run) retained() int {
@@ -84,7 +87,32 @@ func (r *Run) park() {
 	heap := memory[stackBytes:]
 	r.memory.linear = len(heap)
 	if r.image.file != nil {
-		r.memory.linear = max(privateBytes(heap), len(heap)/headroomDivisor)
+		r.memory.linear = max(r.changedBytes(heap), len(heap)/headroomDivisor)
 	}
 	r.memory.held.Shrink(r.neededBytes())
+}
+
+// changedBytes returns the size of the pages that heap does not share with the mapped snapshot.
+// Reference counting writes many pages without changing them, so whenever that size has grown by a
+// quarter, changedBytes shares such pages again.
+func (r *Run) changedBytes(heap []byte) int {
+	offsets, err := privatePages(heap)
+	if err != nil {
+		return len(heap)
+	}
+	size := len(offsets) * os.Getpagesize()
+	if size <= max(r.memory.compared/4*5, len(heap)/headroomDivisor) {
+		return size
+	}
+	original := make([]byte, os.Getpagesize())
+	for _, offset := range offsets {
+		if _, err := r.image.file.ReadAt(original, int64(offset)); err != nil {
+			break // The heap has grown beyond the snapshot.
+		}
+		if page := heap[offset:][:len(original)]; bytes.Equal(page, original) && unix.Madvise(page, unix.MADV_DONTNEED) == nil {
+			size -= len(page)
+		}
+	}
+	r.memory.compared = size
+	return size
 }

@@ -167,8 +167,6 @@ func (r *Run) enter(ctx context.Context, f func()) (err error) {
 		if p := recover(); p != nil {
 			r.err = r.classify(p)
 		}
-		r.stopClock()
-		r.options.Budget.End()
 		if r.nativeStack > 0 {
 			clear(r.in.functions) // Each function retains the native stack that it has grown.
 			r.nativeStack = 0
@@ -176,6 +174,8 @@ func (r *Run) enter(ctx context.Context, f func()) (err error) {
 		if r.options.Background && r.err == nil {
 			r.park()
 		}
+		r.stopClock()
+		r.options.Budget.End()
 		r.entered, err = false, r.err
 	}()
 	r.fail(ctx, r.options.Budget.Acquire(ctx))
