@@ -23,6 +23,23 @@ func chargeNow(t *testing.T, b *fairshare.Budget, n int) error {
 	return b.Charge(ctx, n)
 }
 
+func TestIdleWorkDoesNotDelayStartedWork(t *testing.T) {
+	r := fairshare.NewResources(poolSize, nil)
+	var started []*fairshare.Budget
+	for range 10 {
+		b := r.NewBudget(fairshare.Client{}.In(1))
+		b.Overdraw(poolSize / 30)
+		started = append(started, b)
+	}
+	r.NewBudget(fairshare.Client{}.In(2)).Overdraw(poolSize / 4)
+	for i, b := range started {
+		if err := chargeNow(t, b, 100); err != nil {
+			t.Fatalf("budget %d: %v", i, err)
+		}
+		b.Idle()
+	}
+}
+
 // TestAdmittedWorkFinishes starts far more jobs than the pool can hold. Each grows in random steps
 // to at most an eighth of the pool, in a CPU slot.
 func TestAdmittedWorkFinishes(t *testing.T) {

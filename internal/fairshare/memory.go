@@ -88,6 +88,23 @@ func (p *Pool) mayFinish(c *claim) bool {
 	return true
 }
 
+// Idle reports that the budget's work is about to wait for another system. If the budget is its
+// tenant's finisher only because other clients have reduced its share, it gives up that role, so
+// that the tenant's other started work does not have to wait as long.
+func (b *Budget) Idle() {
+	if b.resources == nil {
+		return
+	}
+	p, _ := b.lock()
+	defer p.mu.Unlock()
+	t, held := b.client.tenant(), p.usage.byClient[b.client]
+	fitsAlone := held*(growShare.client+growShare.origin+growShare.group) <= 8*(p.size-held)
+	if p.finishers[t].budget == b && fitsAlone && p.fits(b.client, p.size/16, finishShare, false) {
+		delete(p.finishers, t)
+		p.dispatchSoon()
+	}
+}
+
 // resize adds n bytes, which may be negative, to a budget.
 func (p *Pool) resize(b *Budget, n int64) {
 	p.add(b.client, n)

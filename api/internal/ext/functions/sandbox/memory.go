@@ -90,6 +90,7 @@ func (r *Run) park() {
 		r.memory.linear = max(r.changedBytes(heap), len(heap)/headroomDivisor)
 	}
 	r.memory.held.Shrink(r.neededBytes())
+	r.options.Budget.Idle()
 }
 
 // changedBytes returns the size of the pages that heap does not share with the mapped snapshot.

@@ -116,8 +116,8 @@ func FuzzCodecs(f *testing.F) {
 		_, _ = r.convert(decompress, parameter, payload)
 		_, _ = r.transcode(parameter, payload)
 		_, _ = r.parseMultipart(parameter + "\n" + payload)
-		if r.charged != 0 {
-			t.Errorf("%d bytes are still charged", r.charged)
+		if int64(r.neededBytes()) != 0 {
+			t.Errorf("%d bytes are still charged", int64(r.neededBytes()))
 		}
 	})
 }
