@@ -207,6 +207,9 @@ func (r *Run) classify(p any) error {
 	return fmt.Errorf("%w: %v", ErrInternal, p)
 }
 
+// SetCPULimit replaces [Options.CPU].
+func (r *Run) SetCPULimit(limit time.Duration) { r.options.CPU = limit }
+
 // MapStack maps the stack frames in text to the original source and removes trusted frames. It
 // truncates text to [MaxConsoleBytes].
 func (r *Run) MapStack(text string) string {
