@@ -40,8 +40,8 @@ type hookRunner struct {
 }
 
 // run runs the hook f on one version. If it fails, cause is the original error and err is the error
-// for the client. If the deployment has been replaced, both are errReplaced. The context must have a
-// budget, to which the caller must charge the patch.
+// for the client. If the deployment has been replaced, both are errReplaced. The context must have
+// a budget, to which the caller must charge the patch.
 func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion) (result validation.HookResult, cause, err error) {
 	numbers := hookNumbers{offered: v.Numbers}
 	limits := &runtime{cpu: min(hookCPU, requestHookCPU-h.cpu), maxResult: command.MaxEntity + 64<<10, ops: []map[string]hostOp{callOps, {"number": numbers.serve}}}
