@@ -84,11 +84,6 @@ func (r *run) attemptOn(ctx context.Context, v *storage.View) (*transaction, err
 	if err := r.refresh(ctx, v); err != nil {
 		return nil, err
 	}
-	release, err := r.reserveHookTurn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
 	data, done, err := r.s.parts.Data.Direct(ctx, r.app, v)
 	if err != nil {
 		return nil, err
@@ -160,7 +155,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		}
 		wanted := tx.rewritten()
 		if busy := position.busy(wanted); !first || !writes || busy == nil {
-			out, err := r.propose(ctx, request, &commit, tx.size+tx.decoded, o)
+			out, err := r.propose(ctx, request, &commit, o)
 			if out.Conflict == nil {
 				return resultOf(&out, err)
 			}
@@ -189,6 +184,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		}
 		names := queueNames(wanted...)
 		r.result = nil // Retain nothing of the attempt while waiting.
+		r.release()
 		if !position.enter(ctx, names) {
 			return nil, contended()
 		}
@@ -223,11 +219,7 @@ func (r *run) resolveConflict(ctx context.Context, commit *command.Commit, c *co
 }
 
 // propose proposes a Commit. After a timeout, it proposes the same command again.
-func (r *run) propose(ctx context.Context, request command.RequestID, commit *command.Commit, size int, o commitOptions) (out command.Outcome, err error) {
-	if !r.s.engine.Reserve(r.app.Organization, int64(size)) {
-		return out, errNoMemory()
-	}
-	defer r.s.engine.Release(r.app.Organization, int64(size))
+func (r *run) propose(ctx context.Context, request command.RequestID, commit *command.Commit, o commitOptions) (out command.Outcome, err error) {
 	if o.prepare != nil {
 		if err := o.prepare(); err != nil {
 			return out, err

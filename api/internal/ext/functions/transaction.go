@@ -86,6 +86,9 @@ type version struct {
 	unread []command.Read
 }
 
+// footprint returns the memory of a written version and its operation, in bytes.
+func (v *version) footprint() int64 { return 2 * int64(len(v.JSON)) }
+
 // rawJSON is like json.RawMessage, but does not reuse its buffer if a member is repeated. A short
 // value could otherwise retain the memory of a long one.
 type rawJSON []byte
@@ -184,9 +187,9 @@ func (tx *transaction) collection(name string) (*collection, error) {
 	c := tx.collections[typ.Collection]
 	if c == nil {
 		c = &collection{Type: typ}
-		tx.collections[typ.Collection], err = c, tx.run.guest.Charge(int64(1024+4*len(name)))
+		tx.collections[typ.Collection] = c
 	}
-	return c, err
+	return c, nil
 }
 
 // grow accounts for n more bytes in the command.
@@ -194,7 +197,7 @@ func (tx *transaction) grow(n int) error {
 	if tx.size += n; tx.size > maxCommand-command.MaxResult {
 		return exceeded("the reads and writes of a mutation must fit in a command of %d bytes", maxCommand)
 	}
-	return tx.run.guest.Charge(int64(n))
+	return nil
 }
 
 func (tx *transaction) isMutation() bool { return !isReadOnly(tx.run.function) }
@@ -268,7 +271,7 @@ func (tx *transaction) countBytes(size int) error {
 	if tx.entitiesRead > maxEntities || tx.bytesRead > maxReadBytes {
 		return exceeded("a function can read at most %d entities and %d bytes; use take(), or select fewer properties", maxEntities, maxReadBytes)
 	}
-	return tx.run.guest.Charge(int64(size))
+	return nil
 }
 
 // settingsOf returns a collection's settings, which must be unchanged at commit.
