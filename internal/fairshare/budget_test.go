@@ -100,6 +100,20 @@ func TestGreedyClientsLeaveMemoryForOthers(t *testing.T) {
 	})
 }
 
+func TestIdleMemoryDoesNotStarveNewWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := fairshare.NewResources(poolSize, nil)
+		for i := range 1000 {
+			r.NewBudget(appClient(i, 0)).TryCharge(100)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := r.NewBudget(appClient(0, 0)).Admit(ctx, poolSize/20); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestBudgetAccounting(t *testing.T) {
 	r := fairshare.NewResources(poolSize, nil)
 	b := r.NewBudget(appClient(0, 0))

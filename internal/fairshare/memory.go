@@ -20,6 +20,8 @@ var (
 const (
 	// lowMemoryDivisor determines the part of the pool that counts as free while the heap is full.
 	lowMemoryDivisor = 16
+	// starvationTime is the wait after which the new work of a light client may use finishShare.
+	starvationTime = 3 * time.Second
 	// dispatchDelay is the time for which releases are collected before the waiters are checked.
 	dispatchDelay = 4 * time.Millisecond
 	// dispatchInterval is the longest time between two checks. The heap can shrink without a release.
@@ -34,6 +36,7 @@ type claim struct {
 	budget *Budget
 	bytes  int64
 	isNew  bool      // whether the work has yet to be admitted
+	queued time.Time // zero until the claim waits
 	done   chan bool // receives whether a waiting claim was granted; has a buffer of one
 }
 
@@ -71,8 +74,9 @@ func (p *Pool) mayFinish(c *claim) bool {
 	b, large := c.budget, p.size/8
 	t := b.client.tenant()
 	// New work gets this share only if it might otherwise never start.
-	isFirstLarge := c.bytes > large && p.usage.byClient[b.client] <= large
-	if c.isNew && !isFirstLarge && p.usage.byTenant[t] > large/4 {
+	isOverdue := !c.queued.IsZero() && time.Since(c.queued) > starvationTime
+	isStarved := (c.bytes > large || isOverdue) && p.usage.byClient[b.client] <= large
+	if c.isNew && !isStarved && p.usage.byTenant[t] > large/4 {
 		return false
 	}
 	f, taken := p.finishers[t]
@@ -115,7 +119,7 @@ func (p *Pool) resize(b *Budget, n int64) {
 }
 
 func (p *Pool) enqueue(c *claim) {
-	c.done = make(chan bool, 1)
+	c.queued, c.done = time.Now(), make(chan bool, 1)
 	i := sort.Search(len(p.claims), func(i int) bool {
 		other := p.claims[i]
 		if other.isNew != c.isNew {

@@ -13,17 +13,6 @@ func (p *Pool) Export(reg prometheus.Registerer, name string) *Pool {
 	return p
 }
 
-// Export is like [Pool.Export], for a queue that grants memory in slots of slotBytes each.
-func (q *OldQueue) Export(reg prometheus.Registerer, name string, slotBytes int64) *OldQueue {
-	metrics.OnScrape(reg, func(out metrics.Scrape) {
-		q.mu.Lock()
-		size, used := int64(q.size), int64(q.size-q.free)
-		q.mu.Unlock()
-		report(out, name, size*slotBytes, used*slotBytes, q.denials.Load())
-	})
-	return q
-}
-
 // Export is like [Pool.Export].
 func (q *Queue) Export(reg prometheus.Registerer, name string) *Queue {
 	metrics.OnScrape(reg, func(out metrics.Scrape) {
