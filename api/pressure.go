@@ -14,7 +14,7 @@ import (
 const (
 	// lightLoad is the number of connections and HTTP/2 requests that a client may have while memory
 	// is low. Libraries hold memory for each of them that no budget covers.
-	lightLoad = 256
+	lightLoad = 1024
 	// shedInterval is the time between checks for low memory.
 	shedInterval = 250 * time.Millisecond
 )
@@ -117,7 +117,7 @@ func (s *Server) lowMemory() bool {
 	switch {
 	case s.wasLowMemory.Load() == low || s.wasLowMemory.Swap(low) == low:
 	case low:
-		s.log.Warn("live heap is near the memory limit; limiting requests and closing streams")
+		s.log.Warn("live heap is near the memory limit; limiting requests")
 	default:
 		s.log.Info("live heap is below the memory limit again")
 	}

@@ -38,9 +38,9 @@ func TestLowMemoryLimitsConnections(t *testing.T) {
 	_, _ = io.WriteString(incomplete, openHead)
 	_, _ = io.WriteString(stream, "GET /acme/shop/open HTTP/1.1\r\nHost: a\r\n\r\n")
 	heavy := []net.Conn{incomplete, stream, ts.dialTCP(1), ts.dialHTTP2(1, 0).conn}
-	for range 4 {
+	for range 16 {
 		c := ts.dialHTTP2(1, 0)
-		for range lightLoad / 4 {
+		for range lightLoad / 16 {
 			c.awaitStatus(c.get("a"), 200) // The body cannot be sent.
 		}
 		heavy = append(heavy, c.conn)

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -134,6 +135,7 @@ func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (page *
 		s.view = v.Prepaid(s.meter.process)
 		defer s.meter.release()
 		page, err = e.attempt(s)
+		err = cmp.Or(s.meter.denied, err) // A value that was not loaded looks corrupt.
 		if err == nil {
 			err = page.keep(v, req)
 		}

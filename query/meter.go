@@ -1,6 +1,7 @@
 package query
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -64,6 +65,7 @@ type Meter = cond.Meter
 type meter struct {
 	ctx       context.Context
 	budget    Budget // may be nil
+	denied    error  // first error of process
 	examined  int
 	limit     int
 	check     int           // number of examined keys at which the search next yields to other queries
@@ -123,7 +125,8 @@ func (m *meter) process(bytes int) error {
 	if m.budget == nil {
 		return nil
 	}
-	return m.budget.Compute(m.ctx, bytes, func() error { return nil })
+	m.denied = cmp.Or(m.denied, m.budget.Compute(m.ctx, bytes, func() error { return nil }))
+	return m.denied
 }
 
 // read accounts for reading an entity of the given size.

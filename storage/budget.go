@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -12,6 +13,13 @@ const FreeValueBytes = 64 << 10
 
 // itemBytes is the estimated memory for a small value, in addition to its stored size.
 const itemBytes = 32
+
+// Pebble's Get loads a value before its size is known. For hugeValueMillis after a partition has
+// served a value above hugeValueBytes, its views therefore look up each size first.
+const (
+	hugeValueBytes  = 1 << 20
+	hugeValueMillis = 30_000
+)
 
 // movesPerCheck is the number of moves of an iterator between calls of [Budget.Err].
 const movesPerCheck = 64
@@ -25,6 +33,8 @@ type Budget interface {
 	Charge(key []byte, size int) error
 	// TryCharge is like Charge, but does not block, and reports whether it succeeded.
 	TryCharge(key []byte, size int) bool
+	// Compute calls load, which reads a value of the given size, once the reader may use a CPU.
+	Compute(size int, load func() error) error
 	// Share returns an immutable copy of a value that has been charged.
 	Share(key, value []byte) []byte
 	// Collect charges a small value or an item of a scan.
@@ -106,6 +116,44 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 	if v.transient {
 		charged = nil
 	}
+	size := v.peekSize(key)
+	if size <= hugeValueBytes {
+		return v.copyValue(dst, key, charged, shared)
+	}
+	if err := v.budget.Charge(charged, size); err != nil {
+		return dst, false, err
+	}
+	var value []byte
+	var exists bool
+	err := v.budget.Compute(size, func() (err error) {
+		value, exists, err = v.copyValue(nil, key, charged, shared)
+		return err
+	})
+	if len(dst) > 0 { // Using dst in the closure would move the buffers of all callers to the heap.
+		value = append(slices.Clone(dst), value...)
+	}
+	return value, exists, err
+}
+
+// peekSize returns the size of a value without loading it, or 0 if the view need not know it.
+func (v *View) peekSize(key []byte) int {
+	if v.budget == nil || v.now-v.part.hugeReadAt.Load() > hugeValueMillis {
+		return 0
+	}
+	it, err := pebbleSnapshot(v.snapshot.snap).NewIter(nil)
+	if err != nil {
+		return 0
+	}
+	defer it.Close() //nolint:errcheck // the read of the value reports errors
+	if !it.SeekPrefixGE(key) {
+		return 0
+	}
+	lazy := it.LazyValue()
+	return lazy.Len()
+}
+
+// copyValue implements [View.load]. charged is the key for [Budget.Charge].
+func (v *View) copyValue(dst, key, charged []byte, shared bool) ([]byte, bool, error) {
 	for waited := false; ; waited = true {
 		value, closer, err := lookUp(pebbleSnapshot(v.snapshot.snap), key)
 		if errors.Is(err, pebble.ErrNotFound) {
@@ -115,6 +163,9 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 			return dst, false, v.state.store.stateError(v.p, readError(key, err))
 		}
 		size := len(value)
+		if size > hugeValueBytes {
+			v.part.hugeReadAt.Store(v.now)
+		}
 		free := size <= FreeValueBytes || v.budget == nil
 		granted := free || waited || v.budget.TryCharge(charged, size)
 		if granted && shared && !free {

@@ -56,12 +56,12 @@ func configFor(t *testing.T, values map[string]any, budgetMB int64) (Config, str
 func TestSizesFollowTheMemoryBudget(t *testing.T) {
 	type sizes struct{ cache, memtable, rows, pool, functions, thumbnails int64 }
 	for budgetMB, want := range map[int64]sizes{
-		0:       {8, 16, 4, 66, 88, 110, 48, 128},
-		384:     {32, 16, 4, 66, 88, 110, 48, 128},
-		1536:    {128, 64, 16, 96, 128, 160, 192, 512},
-		6144:    {1049, 64, 22, 132, 176, 220, 264, 704},
-		24576:   {4736, 64, 46, 276, 368, 460, 552, 1472},
-		1 << 40: {52249, 64, 355, 2132, 2842, 3553, 4264, 11370},
+		0:       {8, 16, 4, 256, 48, 128},
+		384:     {32, 16, 4, 256, 48, 128},
+		1536:    {128, 64, 16, 768, 192, 512},
+		6144:    {1049, 64, 22, 1056, 264, 704},
+		24576:   {4736, 64, 46, 2208, 552, 1472},
+		1 << 40: {52249, 64, 355, 17056, 4264, 11370},
 	} {
 		cfg, _ := configFor(t, nil, budgetMB)
 		store := cfg.Node.Storage

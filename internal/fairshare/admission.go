@@ -10,7 +10,7 @@ const (
 	// pausedPerSlot is the number of paused requests of all clients for each slot of one client.
 	pausedPerSlot = 8
 	// lowMemoryRunning is the number of requests that a client may run while memory is low.
-	lowMemoryRunning = 4
+	lowMemoryRunning = 16
 )
 
 // Admission limits the number of running requests, and thereby the memory that no pool accounts

@@ -74,7 +74,7 @@ func TestLowMemoryDelaysOnlyNewRequests(t *testing.T) {
 		a := fairshare.NewAdmission(32, low.Load)
 		started := startJobs(t, a, 32)
 		low.Store(true)
-		wantRunning(t, startJobs(t, a, 32), 4)
+		wantRunning(t, startJobs(t, a, 32), 16)
 		wantRunning(t, started, 32)
 	})
 }

@@ -170,6 +170,14 @@ func (r *reader) Collect(size int) error {
 	return r.record([]byte{}, cost, func(more int) error { return r.wait(more, cost <= 1<<20) })
 }
 
+// Compute implements [storage.Budget].
+func (r *reader) Compute(size int, load func() error) error {
+	if r.task || r.account != nil && r.account.wrote.Load() {
+		return load()
+	}
+	return r.budget.Compute(r.ctx, size, load)
+}
+
 // Keep implements [storage.Budget].
 func (r *reader) Keep(size int) error {
 	a := r.account

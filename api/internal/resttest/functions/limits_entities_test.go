@@ -146,10 +146,13 @@ type loadCounter struct {
 	loads int
 }
 
-func (c *loadCounter) Reserve([]byte, int) bool   { c.loads++; return true }
-func (*loadCounter) Share(_, value []byte) []byte { return bytes.Clone(value) }
-func (*loadCounter) Err() error                   { return nil }
-func (*loadCounter) Close() error                 { return nil }
+func (c *loadCounter) TryCharge([]byte, int) bool           { c.loads++; return true }
+func (*loadCounter) Charge([]byte, int) error               { return nil }
+func (*loadCounter) Collect(int) error                      { return nil }
+func (*loadCounter) Compute(_ int, load func() error) error { return load() }
+func (*loadCounter) Share(_, value []byte) []byte           { return bytes.Clone(value) }
+func (*loadCounter) Err() error                             { return nil }
+func (*loadCounter) Close() error                           { return nil }
 
 func TestExpansionLoadsATargetOnce(t *testing.T) {
 	t.Parallel()
