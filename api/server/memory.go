@@ -102,7 +102,9 @@ func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
 
 // ScalePools adjusts the pools and caches that have no setting to the budget.
 func (b MemoryBudget) ScalePools(sc *Config) {
-	sc.MemoryBytes = b.scale(sc.MemoryBytes, 3)
+	// The pool shrinks faster than the budget, because connections and the runtime do not shrink.
+	shortfall := max(0, referenceBudget-b.Bytes)
+	sc.MemoryBytes = max(b.scale(sc.MemoryBytes, 3)-shortfall/8, sc.MemoryBytes/3)
 
 	// Requests and applies use memory that no pool counts, so their number follows the whole budget.
 	sc.API.Handlers = max(int(int64(sc.API.Handlers)*min(b.Bytes, maxBudget)/referenceBudget), sc.API.Handlers/4)

@@ -17,8 +17,9 @@ const (
 	activeTime = 5 * time.Second
 	// expensiveWork is the work from which a command is expensive.
 	expensiveWork = 5 * work.Millisecond
-	// maxPause limits the pause of a flow after an expensive command.
-	maxPause = 2 * time.Second
+	// After an expensive command, a flow pauses for pauseFactor times as long, up to maxPause.
+	pauseFactor = 4
+	maxPause    = 2 * time.Second
 	// maxSharedWait is the time for which the command of a busy source may stay pending while other
 	// clients wait for the same call; see [Replica.Enqueue].
 	maxSharedWait = time.Second
@@ -336,11 +337,11 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 	return true
 }
 
-// pause holds back the highest flow of p that has an active sibling, for as long as the entry of p
-// took. Fair queuing alone would keep the leader busy, so a slower follower would fall behind until
-// its reads time out, and each command of a sequence would wait for an expensive one.
+// pause holds back the highest flow of p that has an active sibling. Fair queuing alone would keep
+// the leader busy, so a slower follower would fall behind until its reads time out, and each
+// command of a sequence would wait for an expensive one.
 func (s *scheduler) pause(p *Proposal, sent, now time.Time) {
-	end := now.Add(min(now.Sub(sent), maxPause))
+	end := now.Add(min(pauseFactor*now.Sub(sent), maxPause))
 	s.expensiveTime += min(end.Sub(sent), end.Sub(s.expensiveEnd)) // Overlapping periods count once.
 	s.expensiveEnd = end
 	for _, f := range p.flows {
