@@ -23,6 +23,23 @@ func chargeNow(t *testing.T, b *fairshare.Budget, n int) error {
 	return b.Charge(ctx, n)
 }
 
+func TestFullShareDoesNotBlockLargeWorkOfOthers(t *testing.T) {
+	for _, c := range []struct {
+		address, app, percent int
+		granted               bool
+	}{{1, 1, 18, true}, {1, 1, 20, false}, {1, 0, 18, false}, {0, 1, 18, false}} {
+		synctest.Test(t, func(t *testing.T) {
+			r := fairshare.NewResources(poolSize, nil)
+			r.NewBudget(appClient(0, 0)).Overdraw(poolSize * 3 / 4)
+			ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+			defer cancel()
+			if err := r.NewBudget(appClient(c.address, c.app)).Admit(ctx, poolSize*c.percent/100); (err == nil) != c.granted {
+				t.Errorf("%+v: got %v", c, err)
+			}
+		})
+	}
+}
+
 func TestIdleWorkDoesNotDelayStartedWork(t *testing.T) {
 	r := fairshare.NewResources(poolSize, nil)
 	var started []*fairshare.Budget

@@ -83,7 +83,10 @@ func (p *Pool) mayFinish(c *claim) bool {
 	if taken && f.budget != b && !p.fits(f.budget.client, 0, admitShare, p.wasLow) {
 		return false
 	}
-	if !p.fits(b.client, c.bytes, finishShare, false) {
+	// Otherwise one tenant's full share would block the large requests of all others indefinitely.
+	isAlone := p.usage.group(b.client)-b.used.Load() <= large/4
+	mayExceed := isAlone && (isOverdue || f.budget == b) && p.size-p.usage.total-c.bytes >= large/2
+	if !mayExceed && !p.fits(b.client, c.bytes, finishShare, false) {
 		return false
 	}
 	if f.budget != b {

@@ -31,8 +31,11 @@ type weights struct{ client, origin, group int64 }
 
 // load returns eight times the weighted usage of h after it has taken n more units.
 func (u *usage) load(h Client, n int64, w weights) int64 {
-	group := max(u.byTenant[h.tenant()], u.bySite[h.address().site()])
-	return w.client*(u.byClient[h]+n) + w.origin*(u.byOrigin[h.origin()]+n) + w.group*(group+n)
+	return w.client*(u.byClient[h]+n) + w.origin*(u.byOrigin[h.origin()]+n) + w.group*(u.group(h)+n)
+}
+
+func (u *usage) group(h Client) int64 {
+	return max(u.byTenant[h.tenant()], u.bySite[h.address().site()])
 }
 
 // addTo adds n to totals[key] and returns the result. It deletes the entry if the result is zero.
