@@ -69,8 +69,9 @@ func (v *View) Streaming() *View {
 }
 
 // Prepaid returns an alias of v that charges nothing. It is for queries, which charge an entity
-// only if the caller may read it, because a denied charge would reveal the entity. Iterators
-// call onLarge, unless it is nil, before they load a large value. The alias must not be closed.
+// only if the caller may read it, because a denied charge would reveal the entity. Unless onLarge
+// is nil, it is called before an iterator loads a large value, and before a read of one key loads a
+// huge value. The alias must not be closed.
 func (v *View) Prepaid(onLarge func(size int) error) *View {
 	alias := *v
 	alias.budget, alias.onLarge = nil, onLarge
@@ -120,6 +121,12 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 	if size <= hugeValueBytes {
 		return v.copyValue(dst, key, charged, shared)
 	}
+	if v.budget == nil {
+		if err := v.onLarge(size); err != nil {
+			return dst, false, err
+		}
+		return v.copyValue(dst, key, charged, shared)
+	}
 	if err := v.budget.Charge(charged, size); err != nil {
 		return dst, false, err
 	}
@@ -137,7 +144,7 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 
 // peekSize returns the size of a value without loading it, or 0 if the view need not know it.
 func (v *View) peekSize(key []byte) int {
-	if v.budget == nil || v.now-v.part.hugeReadAt.Load() > hugeValueMillis {
+	if v.budget == nil && v.onLarge == nil || v.now-v.part.hugeReadAt.Load() > hugeValueMillis {
 		return 0
 	}
 	it, err := pebbleSnapshot(v.snapshot.snap).NewIter(nil)

@@ -88,6 +88,21 @@ func TestViewsChargeTheirReader(t *testing.T) {
 	}
 }
 
+func TestPrepaidViewAsksBeforeLoadingHugeValue(t *testing.T) {
+	state := storagetest.Open(t, storagetest.NewDisk()).State()
+	batch := state.NewBatch(1)
+	batch.Set(key(0), make([]byte, 2<<20))
+	if err := batch.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	view := state.View(1)
+	_, _, first := view.Shared(key(0)) // This makes the partition expect huge values.
+	_, _, second := view.Prepaid(func(int) error { return fairshare.ErrNoCPU }).Shared(key(0))
+	if err := view.Close(); err != nil || first != nil || !fault.Is(second, fault.Overloaded) {
+		t.Errorf("the reads returned %v and %v, and Close returned %v", first, second, err)
+	}
+}
+
 // expiringContext is a context whose deadline passes when the test sets err.
 type expiringContext struct {
 	context.Context
