@@ -80,6 +80,21 @@ func TestBurstOfBodiesSucceeds(t *testing.T) {
 	}
 }
 
+func TestParkedRequestsStayWithinTheirShare(t *testing.T) {
+	l := testLimits()
+	l.Streams = fairshare.NewPool(1000)
+	memory, parked := l.Resources.Memory, int64(0)
+	size := memory.Size() / 50
+	for range 100 {
+		if _, err := requestFrom(t.Context(), l, 1).Park(int(size)); err == nil {
+			parked++
+		}
+	}
+	if parked == 0 || parked > 25 || memory.Used() != parked*size || l.Streams.Used() != parked {
+		t.Errorf("%d parked requests hold %d slots and %d of %d bytes", parked, l.Streams.Used(), memory.Used(), memory.Size())
+	}
+}
+
 func TestFieldIsMeasuredBeforeItIsEncoded(t *testing.T) {
 	type row struct{ Name any }
 	// Encoding would fail at the first row, with another error.

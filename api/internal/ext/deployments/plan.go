@@ -70,7 +70,7 @@ func (p *plan) park() error {
 	if p.parked {
 		return nil
 	}
-	release, err := p.req.Park()
+	release, err := p.req.Park(p.req.BodyMemory())
 	if err == nil {
 		p.parked, p.release = true, append(p.release, release)
 	}

@@ -196,15 +196,13 @@ func (s *Service) serveAction(req *wire.Request, r *run) (*command.FunctionResul
 	if _, _, err := req.PrepareCommand(0); err != nil {
 		return nil, err
 	}
-	release, err := req.Park()
+	r.inputBytes = req.BodyMemory()
+	size := len(r.args) + r.inputBytes // The caller pays until the action is admitted.
+	release, err := req.Park(size)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	// Park has released the larger charge for the body. The caller pays until the action is admitted.
-	r.inputBytes = req.BodyMemory()
-	size := len(r.args) + r.inputBytes
-	req.Budget().Overdraw(size)
 	r.onStart = func() { req.Budget().Release(size) }
 	// Other goroutines use the context, so it must not refer to the request.
 	result, err := r.act(req.StreamContext(), id.String())
