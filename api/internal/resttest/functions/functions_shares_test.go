@@ -49,9 +49,12 @@ func TestOneUserCannotExhaustAnApplication(t *testing.T) {
 
 	app.Manage("PUT", "/functions", fmt.Sprintf(`{"code":%q}`, resttest.Prelude+`
 export const log = after('notes', () => {}), remind = mutation(() => {})
+export const open = mutation({allow: 'users'}, (ctx, {name}) => ctx.collection(name).create({a: 1}))
 export const later = mutation({allow: 'users'}, async (ctx, {n}) => {
   while (n--) await ctx.schedule(remind, {text: 'x'.repeat(50000)}, {at: Date.now() + 3600e3})
 })`), 200)
+	eve.Fails("POST", "/_functions/open", `{"name":"rooms"}`, 400, "illegal_argument")
+	ana.OK("POST", "/_functions/open", `{"name":"rooms"}`)
 	eve.Fails("POST", "/_functions/later", `{"n":35}`, 429, "too_many_requests")
 	eve.OK("POST", "/_functions/later", `{"n":22}`)
 	eve.Fails("POST", "/_functions/later", `{"n":1}`, 429, "too_many_requests")
