@@ -25,19 +25,43 @@ const maxQueryText = 64 << 10
 // readOps are the host operations that read data.
 var readOps = map[string]hostOp{"read": onCollection("", (*transaction).read), "property": opProperty}
 
-// opProperty returns an array with a property of a truncated entity, or an empty array.
+// opProperty returns an array with a property of a truncated entity, or an empty array. With All,
+// it returns the result of [listProperties].
 func opProperty(_ context.Context, r *run, payload string) (string, error) {
 	var in struct {
 		Truncated int
 		Name      string
+		All       bool
 	}
 	if decode([]byte(payload), &in) != nil {
 		return "", sandbox.ErrMisuse
 	}
 	memory := readMemory{guest: r.guest}
 	defer memory.release()
-	value, err := r.tx.truncator.Property(in.Truncated, casefold.String(in.Name), memory.reserve)
+	properties, err := r.tx.truncator.Properties(in.Truncated, memory.reserve)
+	m, _ := jsontext.Find(properties, casefold.String(in.Name))
+	value := m.Value
+	if in.All {
+		value = listProperties(properties)
+	}
 	return "[" + string(value) + "]", cmp.Or(err, r.tx.countBytes(len(value)), r.guest.Check())
+}
+
+// listProperties returns a comma-separated array for each member of an object, with its name and,
+// unless it is large, its value.
+func listProperties(object []byte) (list []byte) {
+	const maxValueBytes = 256
+	for m := range jsontext.Members(object) {
+		if list != nil {
+			list = append(list, ',')
+		}
+		list = append(append(list, '['), m.Key...)
+		if len(m.Value) <= maxValueBytes {
+			list = append(append(list, ','), m.Value...)
+		}
+		list = append(list, ']')
+	}
+	return list
 }
 
 // readMemory charges a run for the peak memory of one read.

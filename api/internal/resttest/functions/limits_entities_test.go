@@ -97,6 +97,10 @@ func TestLargeEntitiesDoNotBreakReaders(t *testing.T) {
 	for _, c := range [][3]string{
 		{"read", `return (await c('posts').take(20)).some(p => p.metadata)`, `false`},
 		{"read", posts + `return [all.length, last.n, last.metadata.truncated, last.LARGE.length, 'none' in last]`, `[70,0,true,260000,false]`},
+		{"read", posts + `return all.every(p => Object.keys(p).includes('large'))`, `true`},
+		{"read", posts + `delete last.n; const seen = {}; for (const k in last) seen[k] = 1; return [seen.large, 'n' in seen]`, `[1,false]`},
+		{"read", posts + `return [Object.values(last).join(), JSON.stringify(all.at(-2))].map(s => s.length > 260000)`, `[true,true]`},
+		{"read", posts + `return [{...last}.n, last.Large.length, {...last}.Large.length]`, `[0,260000,260000]`},
 		{"read", posts + `delete last.n; delete last.large; return ['n' in last, 'large' in last]`, `[false,false]`},
 		{"read", "const last = (await c('posts').find`select {text: large}`.all()).at(-1); return [last.text.length, 'n' in last]", `[260000,false]`},
 		{"read", posts + `let n = 0; for (const p of all.slice(0, 5)) n += (await c('topics').get(p.topic)).title.length; return n`, `15`},
@@ -108,12 +112,16 @@ func TestLargeEntitiesDoNotBreakReaders(t *testing.T) {
 		s.Returns(c[2], s.Eval(c[0], c[1]))
 	}
 	s.Fails(resttest.FunctionFailed, "can read at most", s.Eval("write", posts))
+	for _, use := range []string{`{...last}.large.length`, `{text: {...last}.large}`, `JSON.stringify({...last})`} {
+		s.Fails(resttest.FunctionFailed, "original entity", s.Eval("read", posts+"return "+use))
+	}
 
 	for _, c := range []struct {
 		call            apitest.Call
 		uuids, complete int
 	}{
 		{s.Eval("read", `return c('topics').take(20)`), 1, 1},
+		{s.Eval("read", posts+`return all.map(p => ({...p, extra: 1}))`), count, 24},
 		{s.Eval("read", `return c('posts').expand('topic@topics').take(100)`), 2 * count, 6},
 		{resttest.ShopRequest(s.AdminToken, "GET", "/topics?expand="+url.QueryEscape("posts:topic(limit 100)"), nil), 1 + count, 25},
 		{resttest.ShopRequest(s.AdminToken, "GET", "/posts/_changes?ql=limit+100&expand=topic@topics", nil), 2 * count, 6},

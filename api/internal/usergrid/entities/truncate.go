@@ -28,7 +28,7 @@ const (
 // A Truncator bounds a result that cannot end early, so that large entities cannot make it fail. It
 // omits the large properties of the entities that do not fit.
 type Truncator struct {
-	// ForScript also counts the number of values, and enables [Truncator.Property].
+	// ForScript also counts the number of values, and enables [Truncator.Properties].
 	ForScript bool
 	// Disabled keeps all properties, for a reader that must fail instead.
 	Disabled bool
@@ -128,10 +128,10 @@ func (s *PageWriter) fit(col entity.CollectionID, e *visible.Entity, d *wire.Det
 	return s.collected.count(loaded, len(propertiesOf(e, d)))
 }
 
-// Property returns the value of a top-level property that an entity had before it was truncated, or
-// nil if it had none. number is the entity's [wire.Details.Truncated]. The view must still be open.
+// Properties returns the JSON object that an entity had before it was truncated.
+// number is the entity's [wire.Details.Truncated]. The view must still be open.
 // The function reserve is like [Read.Reserve].
-func (t *Truncator) Property(number int, name string, reserve func(bytes int) error) ([]byte, error) {
+func (t *Truncator) Properties(number int, reserve func(bytes int) error) ([]byte, error) {
 	if number < 1 || number > len(t.sources) {
 		return nil, fault.New(fault.IllegalArgument, "unknown truncated entity %d", number)
 	}
@@ -147,6 +147,5 @@ func (t *Truncator) Property(number int, name string, reserve func(bytes int) er
 	if err == nil && s.project != nil {
 		err = s.reduce(&e, shape.Shape, &d)
 	}
-	m, _ := jsontext.Find(propertiesOf(&e, &d), name)
-	return m.Value, err
+	return propertiesOf(&e, &d), err
 }
