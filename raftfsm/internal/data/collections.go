@@ -109,7 +109,8 @@ func checkKnown(tx *Tx, c *catalog.Collection) error {
 // the number of other collections that the command is about to create. From protocol 13, it leaves
 // the decision to [checkCollectionShare].
 func checkCollectionLimit(tx *Tx, c *catalog.Collection, pending uint64) error {
-	limited := tx.caller.subjectToRules || tx.FromUser && tx.ShareUser() != nil // includes mutations
+	// No rules apply to a mutation, but it uses the share of its caller.
+	limited := tx.caller.subjectToRules || tx.FromUser && tx.ShareUser() != nil
 	if !limited || c.Live() || !c.Settings.Modeled { // Only entity.AppModel.NameKeys makes a new collection modeled.
 		return nil
 	}
