@@ -237,35 +237,25 @@ func (x *expander) capacity() int {
 	return t.capacity()
 }
 
-// fits returns an error, and marks the page as full, unless the page has capacity for the given
-// number of additional entities and bytes.
-func (x *expander) fits(entities, bytes int) (err error) {
+// take adds entities and bytes to the page. If they do not fit, it returns an error and marks the
+// page as full.
+func (x *expander) take(entities, bytes int) error {
 	if max(x.entities+entities, len(x.recorded)) > maxExpandedEntities || x.bytes+bytes > MaxResultBytes {
 		unit := "entity"
 		if x.root.collected != nil { // The page cannot end early.
 			unit = "result"
 		}
-		err = fault.New(fault.QueryTooCostly, "expansions of one %s must have at most %d entities and %d bytes", unit, maxExpandedEntities, MaxResultBytes)
-	} else {
-		err = x.reserve(expandedCopies * bytes)
+		x.full = true
+		return fault.New(fault.QueryTooCostly, "expansions of one %s must have at most %d entities and %d bytes", unit, maxExpandedEntities, MaxResultBytes)
 	}
-	x.full = err != nil
-	return err
+	x.entities, x.bytes, x.rowBytes = x.entities+entities, x.bytes+bytes, x.rowBytes+bytes
+	return x.reserve(0)
 }
 
 // reserve reserves the expander's memory and n more bytes, or marks the page as full.
 func (x *expander) reserve(n int) error {
 	err := x.root.reserve(expandedCopies*x.rowBytes + dependencyBytes*len(x.recorded) + x.targetBytes + x.encodingBytes + x.held + n)
 	x.full = err != nil
-	return err
-}
-
-// take is like fits, but also consumes the capacity.
-func (x *expander) take(entities, bytes int) error {
-	err := x.fits(entities, bytes)
-	if err == nil {
-		x.entities, x.bytes, x.rowBytes = x.entities+entities, x.bytes+bytes, x.rowBytes+bytes
-	}
 	return err
 }
 
@@ -404,7 +394,7 @@ func (x *expander) load(step *expandStep, typ *schema.Type, id entity.ID) (*expa
 		x.targets[key] = target
 		x.targetBytes += size
 	}
-	return target, x.reserve(0)
+	return target, nil
 }
 
 // filter returns the visible part of a row, or nil if the check hides it. The limits must not
@@ -428,10 +418,7 @@ func (x *expander) appendRow(dst []byte, step *expandStep, target *expandTarget)
 	var d wire.Details
 	if err == nil && w.project != nil {
 		mark := w.project.Mark()
-		err = x.c.Req.Compute(size, func() (err error) {
-			d.Properties, err = w.project.Reduce(&e, shape.Type, x.reserve)
-			return err
-		})
+		err = w.reduce(&e, shape.Type, &d, x.reserve)
 		w.project.Reset(mark)
 	}
 	if err == nil {
@@ -547,13 +534,14 @@ func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row
 }
 
 func (x *expander) appendAggregate(dst []byte, a *query.Aggregation, limit int) ([]byte, error) {
-	rows, more, err := x.c.aggregateRows(a, limit, func(bytes int) error {
-		err := cmp.Or(x.fits(0, bytes), x.reserve(expandedCopies*bytes+a.Size()))
-		x.full = err != nil
-		return err
-	})
+	estimate := a.RowsSize(limit)
+	x.held += a.Size() // The caller restores it.
+	if err := x.take(0, estimate); err != nil {
+		return nil, err
+	}
+	rows, more, err := x.c.aggregateRows(a, limit)
 	if err == nil {
-		err = x.take(0, len(rows))
+		err = x.take(0, len(rows)-estimate)
 	}
 	b := jsontext.BuildObject(dst)
 	b.Name("rows").Raw(rows)

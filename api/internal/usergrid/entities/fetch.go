@@ -168,12 +168,8 @@ func (o *collector) count(loaded, returned int) error {
 	return o.onRead(loaded, returned)
 }
 
-func (o *collector) add(e *visible.Entity, shape *wire.Shape, d *wire.Details) error {
+func (o *collector) add(e *visible.Entity, shape *wire.Shape, d *wire.Details) {
 	size := shape.Size(e.Content(), d)
-	if err := o.reserve(o.loaded + o.size + size); err != nil {
-		return err
-	}
 	o.size += size
 	o.Entities = append(o.Entities, Encoded{e.Content().ID, wire.AppendEntity(make([]byte, 0, size), e, shape, d)})
-	return nil
 }

@@ -283,24 +283,33 @@ func (s *PageWriter) RowWith(row *query.Row, check Check) error {
 	if !detailed && s.project == nil {
 		details = nil
 	}
-	switch {
-	case s.project != nil:
-		err = s.reduce(&e, shape.Shape, details)
-	// Only a GET reserves memory here. A write request reserves it before modifying any data, so
-	// that it cannot run out of memory afterward.
-	case s.collected == nil && s.c.Req.Method() == "GET":
-		err = s.reserve(shape.Size(e.Content(), details))
+	listSize := 0
+	if s.project != nil {
+		mark := s.project.Mark()
+		defer func() {
+			if err != nil || s.collected != nil { // Only a response has the list of selected values.
+				s.project.Reset(mark)
+			}
+		}()
+		err = s.reduce(&e, shape.Type, &d, s.reserve)
+		listSize = s.project.Size()
+	}
+	if err == nil && s.collected != nil {
+		details, err = &d, s.fit(row.Collection, &e, &d, s.truncator.capacity())
+	}
+	// A write reserves the memory for whole entities before it modifies any data, so that it cannot
+	// run out of memory afterward.
+	if err == nil && (s.collected != nil || s.project != nil || s.c.Req.Method() == "GET") {
+		err = s.reserve(shape.Size(e.Content(), details) + listSize)
 	}
 	if err != nil {
 		return err
 	}
 	if s.collected != nil {
-		if err := s.fit(row.Collection, &e, &d, s.truncator.capacity()); err != nil {
-			return err
-		}
-		return s.collected.add(&e, shape.Shape, &d)
+		s.collected.add(&e, shape.Shape, details)
+	} else {
+		s.resp.Append(&e, shape.Shape, details)
 	}
-	s.resp.Append(&e, shape.Shape, details)
 	return nil
 }
 
@@ -323,21 +332,12 @@ func (s *PageWriter) describe(d *wire.Details, typ *schema.Type, row *query.Row,
 	return detailed || d.Expand != nil, err
 }
 
-// reduce removes from an entity all properties that the query does not select, and reserves memory
-// for the result.
-func (s *PageWriter) reduce(e *visible.Entity, shape *wire.Shape, d *wire.Details) error {
-	mark := s.project.Mark()
-	err := s.c.Req.Compute(len(e.Content().JSON), func() (err error) {
-		d.Properties, err = s.project.Reduce(e, shape.Type, s.reserve)
+// reduce stores the properties that the query selects from an entity in d.
+func (s *PageWriter) reduce(e *visible.Entity, typ string, d *wire.Details, reserve func(n int) error) error {
+	return s.c.Req.Compute(len(e.Content().JSON), func() (err error) {
+		d.Properties, err = s.project.Reduce(e, typ, reserve)
 		return err
 	})
-	if err == nil {
-		err = s.reserve(shape.Size(e.Content(), d) + s.project.Size())
-	}
-	if err != nil || s.collected != nil { // Only a response has the list of selected values.
-		s.project.Reset(mark)
-	}
-	return err
 }
 
 // verbs adds the verbs of an entity's connections to its metadata, and reports

@@ -140,12 +140,13 @@ func (t *Truncator) Property(number int, name string, reserve func(bytes int) er
 	if err != nil {
 		return nil, err
 	}
-	s.collected = &collector{reserve: reserve}
+	s.collected = &collector{}
 	s.path, s.shapes = collectionPath, map[entity.CollectionID]collectionFormat{}
 	e, shape, err := s.filterRow(&query.Row{Collection: end.Collection, Entity: stored}, (*visible.Filter).Read)
 	var d wire.Details
 	if err == nil && s.project != nil {
-		err = s.reduce(&e, shape.Shape, &d)
+		defer s.project.Reset(s.project.Mark())
+		err = s.reduce(&e, shape.Type, &d, reserve)
 	}
 	m, _ := jsontext.Find(propertiesOf(&e, &d), name)
 	return m.Value, err
