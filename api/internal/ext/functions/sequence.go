@@ -83,7 +83,8 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 		item.JSON = next.JSON
 		w.ops[0] = command.CreateEntities{Rules: change.Rules, Items: []command.NewEntity{item}}
 	}
-	return w, tx.run.guest.Charge(w.next.footprint())
+	tx.decoded += next.footprint()
+	return w, nil
 }
 
 // writerOf returns the writer for one write to a collection.

@@ -44,7 +44,7 @@ type transaction struct {
 
 	commit      command.Commit
 	size        int             // upper bound on the encoded size of commit
-	decoded     int             // memory of commit's increments beyond their encoded size
+	decoded     int             // memory of the settings, versions and increments, beyond size
 	recorded    map[string]bool // lookups and settings in the read set
 	collections map[string]*collection
 	// written holds the names of the written collections, the descriptions of the written entities
@@ -87,7 +87,7 @@ type version struct {
 }
 
 // footprint returns the memory of a written version and its operation, in bytes.
-func (v *version) footprint() int64 { return 2 * int64(len(v.JSON)) }
+func (v *version) footprint() int { return 2 * len(v.JSON) }
 
 // rawJSON is like json.RawMessage, but does not reuse its buffer if a member is repeated. A short
 // value could otherwise retain the memory of a long one.
@@ -289,7 +289,8 @@ func (tx *transaction) settingsOf(c *collection) (*entity.Settings, error) {
 	}
 	c.settings = &s
 	const copies = 4 // allows for decoding and for the compiled model
-	return c.settings, cmp.Or(tx.record(read), tx.run.guest.Charge(copies*int64(len(record.Append(nil, &s)))))
+	tx.decoded += copies * len(record.Append(nil, &s))
+	return c.settings, tx.record(read)
 }
 
 // resolve returns the entity that a name or a UUID identifies after the transaction's own writes,

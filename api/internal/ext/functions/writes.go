@@ -76,7 +76,7 @@ func (tx *transaction) bufferChecked(c *collection, w *checkedWrite) error {
 		c.revisions++
 	}
 	if at := slices.IndexFunc(c.versions, func(v *version) bool { return v.ID == next.ID }); at >= 0 {
-		tx.run.guest.Release(c.versions[at].footprint())
+		tx.decoded -= c.versions[at].footprint()
 		if !c.versions[at].deleted {
 			next.firstWrite = c.versions[at].firstWrite
 		}
