@@ -118,7 +118,11 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 	}
 	size := v.peekSize(key)
 	if size <= hugeValueBytes {
-		return v.copyValue(dst, key, charged, shared)
+		value, exists, denied, err := v.copyValue(dst, key, charged, shared, false)
+		if denied == 0 {
+			return value, exists, err
+		}
+		size = denied
 	}
 	if err := v.budget.Charge(charged, size); err != nil {
 		return dst, false, err
@@ -126,7 +130,7 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 	var value []byte
 	var exists bool
 	err := v.budget.Compute(size, func() (err error) {
-		value, exists, err = v.copyValue(nil, key, charged, shared)
+		value, exists, _, err = v.copyValue(nil, key, charged, shared, true)
 		return err
 	})
 	if len(dst) > 0 { // Using dst in the closure would move the buffers of all callers to the heap.
@@ -152,41 +156,36 @@ func (v *View) peekSize(key []byte) int {
 	return lazy.Len()
 }
 
-// copyValue implements [View.load]. charged is the key for [Budget.Charge].
-func (v *View) copyValue(dst, key, charged []byte, shared bool) ([]byte, bool, error) {
-	for waited := false; ; waited = true {
-		value, closer, err := lookUp(pebbleSnapshot(v.snapshot.snap), key)
-		if errors.Is(err, pebble.ErrNotFound) {
-			return dst, false, nil
-		}
-		if err != nil {
-			return dst, false, v.state.store.stateError(v.p, readError(key, err))
-		}
-		size := len(value)
-		if size > hugeValueBytes {
-			v.part.hugeReadAt.Store(v.now)
-		}
-		free := size <= FreeValueBytes || v.budget == nil
-		granted := free || waited || v.budget.TryCharge(charged, size)
-		if granted && shared && !free {
-			dst = v.budget.Share(charged, value)
-		} else if granted {
-			dst = append(dst, value...)
-		}
-		// Close before waiting, because the closer pins the value's block in memory.
-		if err := closer.Close(); err != nil {
-			return dst, false, v.state.store.stateError(v.p, err)
-		}
-		if free {
-			return dst, true, v.collect(size)
-		}
-		if granted {
-			return dst, true, nil
-		}
-		if err := v.budget.Charge(charged, size); err != nil {
-			return dst, false, err
-		}
+// copyValue implements [View.load]. charged is the key for [Budget.Charge]. If a large value is not
+// paid for and its charge would wait, copyValue returns only its size, so that no block is pinned.
+func (v *View) copyValue(dst, key, charged []byte, shared, paid bool) (_ []byte, exists bool, denied int, err error) {
+	value, closer, err := lookUp(pebbleSnapshot(v.snapshot.snap), key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return dst, false, 0, nil
 	}
+	if err != nil {
+		return dst, false, 0, v.state.store.stateError(v.p, readError(key, err))
+	}
+	size := len(value)
+	if size > hugeValueBytes {
+		v.part.hugeReadAt.Store(v.now)
+	}
+	free := size <= FreeValueBytes || v.budget == nil
+	switch {
+	case !free && !paid && !v.budget.TryCharge(charged, size):
+		denied = size
+	case !free && shared:
+		dst = v.budget.Share(charged, value)
+	default:
+		dst = append(dst, value...)
+	}
+	if err := closer.Close(); err != nil {
+		return dst, false, 0, v.state.store.stateError(v.p, err)
+	}
+	if free {
+		err = v.collect(size)
+	}
+	return dst, true, denied, err
 }
 
 // collect releases the previous value, and charges the item to which the iterator has moved, if

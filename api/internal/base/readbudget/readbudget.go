@@ -75,13 +75,17 @@ func Wrote(ctx context.Context) {
 type Account struct {
 	Budget *fairshare.Budget
 
-	wrote atomic.Bool
-	items atomic.Int64 // total size of the small values and scanned items
+	wrote   atomic.Bool
+	items   atomic.Int64 // total size of the small values and scanned items
+	results atomic.Int64 // total size passed to Keep
 
 	mu      sync.Mutex // acquired after the mutex of a reader
 	charged int
-	kept    map[string]keptValue // by storage key; the key "" represents the items
+	kept    map[string]keptValue // by storage key, itemsKey or resultsKey
 }
+
+// These keys of Account.kept are shorter than any storage key.
+const itemsKey, resultsKey = "i", "r"
 
 type keptValue struct {
 	size int    // bytes charged
@@ -95,6 +99,7 @@ func (a *Account) Release() {
 	a.Budget.Release(a.charged)
 	a.charged, a.kept = 0, nil
 	a.items.Store(0)
+	a.results.Store(0)
 }
 
 // reader implements [storage.Budget] for one view.
@@ -167,7 +172,7 @@ func (r *reader) Collect(size int) error {
 	}
 	cost := min(itemCopies*total, maxItemBytes, r.budget.Limit()/4)
 	// A long list must not overdraw the pool, because any number of requests can write first.
-	return r.record([]byte{}, cost, func(more int) error { return r.wait(more, cost <= 1<<20) })
+	return r.record([]byte(itemsKey), cost, func(more int) error { return r.wait(more, cost <= 1<<20) })
 }
 
 // Compute implements [storage.Budget].
@@ -180,19 +185,10 @@ func (r *reader) Compute(size int, load func() error) error {
 
 // Keep implements [storage.Budget].
 func (r *reader) Keep(size int) error {
-	a := r.account
-	if a == nil {
-		return r.Charge(nil, size)
+	if r.account != nil {
+		size = int(r.account.results.Add(int64(size)))
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if err := r.wait(size, false); err != nil {
-		return err
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.charged += size
-	return nil
+	return r.record([]byte(resultsKey), size, func(more int) error { return r.wait(more, false) })
 }
 
 // wait charges n bytes. The caller must hold r.mu.
