@@ -315,20 +315,20 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 	return results
 }
 
-// smallCallBytes is the memory up to which forwarded proposals are never rejected. The senders
+// smallCallBytes is the memory up to which forwarded proposals are not charged. The senders
 // limit the number of their calls.
 const smallCallBytes = 32 << 10
 
 // reserveCall reserves the memory for the proposals of one call, which belong to one application
 // and share a buffer. It reports whether the memory is available, and always returns a function.
 func (n *Node) reserveCall(list []rpc.Proposal) (release func(), ok bool) {
-	if len(list) == 0 {
-		return func() {}, true
-	}
 	const overhead = 1 << 10 // queue entry and result of a proposal, in bytes
 	var size int64
 	for i := range list {
 		size += 2*int64(len(list[i].Data)) + overhead // The RPC server keeps a second copy.
+	}
+	if size <= smallCallBytes {
+		return func() {}, true
 	}
 	origin := command.OriginOf(list[0].Data)
 	var source fairshare.UUID
@@ -337,9 +337,7 @@ func (n *Node) reserveCall(list []rpc.Proposal) (release func(), ok bool) {
 		binary.BigEndian.PutUint32(source[:], origin.Source)
 	}
 	client := fairshare.ID(source).In(uint32(origin.App)).For(n.Organization(origin.App))
-	if size <= smallCallBytes {
-		n.cfg.Memory.Overdraw(client, size)
-	} else if !n.cfg.Memory.Take(client, size) {
+	if !n.cfg.Memory.Take(client, size) {
 		return func() {}, false
 	}
 	return func() { n.cfg.Memory.Release(client, size) }, true
