@@ -140,12 +140,13 @@ func (t *Truncator) Properties(number int, reserve func(bytes int) error) ([]byt
 	if err != nil {
 		return nil, err
 	}
-	s.collected = &collector{reserve: reserve}
+	s.collected = &collector{}
 	s.path, s.shapes = collectionPath, map[entity.CollectionID]collectionFormat{}
 	e, shape, err := s.filterRow(&query.Row{Collection: end.Collection, Entity: stored}, (*visible.Filter).Read)
 	var d wire.Details
 	if err == nil && s.project != nil {
-		err = s.reduce(&e, shape.Shape, &d)
+		defer s.project.Reset(s.project.Mark())
+		err = s.reduce(&e, shape.Type, &d, reserve)
 	}
 	return propertiesOf(&e, &d), err
 }
