@@ -64,7 +64,7 @@ func TestLowMemoryDelaysNewRequests(t *testing.T) {
 	var low atomic.Bool
 	entered, finish := make(chan struct{}), make(chan struct{})
 	ts := start(t, func(c *Config, p *stubs) {
-		c.LowMemory, c.Handlers, c.RequestTimeout = low.Load, 10, time.Hour
+		c.LowMemory, c.Handlers, c.RequestTimeout = low.Load, 32, time.Hour
 		setData(p, func(req *wire.Request) (*wire.Response, error) {
 			if req.Segments()[0] == "held" {
 				entered <- struct{}{}
@@ -78,7 +78,7 @@ func TestLowMemoryDelaysNewRequests(t *testing.T) {
 		})
 	})
 	var kept sync.WaitGroup
-	for range 4 {
+	for range 16 {
 		kept.Go(func() { ts.send(t, "GET", "/acme/shop/held", "", "").want(t, "old request", 200, "") })
 		<-entered
 	}

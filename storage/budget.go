@@ -129,7 +129,8 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 		if err := v.onLarge(size); err != nil {
 			return dst, false, err
 		}
-		return v.copyValue(dst, key, charged, shared)
+		value, exists, _, err := v.copyValue(dst, key, charged, shared, true)
+		return value, exists, err
 	}
 	if err := v.budget.Charge(charged, size); err != nil {
 		return dst, false, err

@@ -143,7 +143,7 @@ func (p *Permit) Leave() {
 // share returns the number of running requests below which a client may start another one.
 func (a *Admission) share() int {
 	if a.low {
-		return lowMemoryRunning
+		return min(lowMemoryRunning, a.slots)
 	}
 	return a.slots
 }

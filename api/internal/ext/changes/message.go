@@ -172,7 +172,7 @@ func (f *feed) admit(ctx context.Context) error {
 func (f *feed) buildNext(w *worker) (m *message, err error) {
 	defer w.leave()
 	ctx := w.ctx
-	if f.internal {
+	if f.internal && wire.RequestIn(ctx) == nil { // A request only determines the first position.
 		w.base += deliveryBytes
 	} else if f.tail != nil {
 		w.base += buildBytes

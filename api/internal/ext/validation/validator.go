@@ -130,7 +130,10 @@ func (s *Session) Close() {
 func (s *Session) covers(n int) bool { return s.chargeFor(n) <= s.memory.Size() }
 
 // chargeFor caps an estimate for the worst case, so that it fits in a budget with a large body.
-func (s *Session) chargeFor(n int) int { return min(n, s.budget.Limit()/4) }
+func (s *Session) chargeFor(n int) int {
+	others := s.budget.Used() - (s.memory.Size() - freeMemory)
+	return min(n, s.budget.Limit()/4, (s.budget.Limit()-others)/2)
+}
 
 // reserve waits for n bytes of memory, and then for a time slice.
 func (s *Session) reserve(n int) error {

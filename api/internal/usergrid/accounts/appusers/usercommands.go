@@ -79,7 +79,7 @@ func userID(c *entities.Call) (entity.ID, error) {
 	var e entity.Entity
 	var found bool
 	err = c.ReadLatest(func(v *storage.View) error {
-		e, found, err = c.Find(v, &t)
+		e, found, err = c.Find(v.Transient(), &t) // The request must not keep a large profile.
 		return err
 	})
 	if err == nil && !found {
