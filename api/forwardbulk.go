@@ -166,8 +166,7 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, out *fa
 		_ = relayed.Close() // The response has been read completely.
 		return nil
 	}
-	req.Relay(relayed, max(size, -1))
-	return nil
+	return req.Relay(relayed, max(size, -1))
 }
 
 // mayBeLargeFile reports whether a path on a site may name a file that takes long to download, as

@@ -10,6 +10,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/tracing"
 )
@@ -63,15 +64,12 @@ func (s *Server) forwardToLeader(fh *fasthttp.RequestCtx, req *wire.Request, spa
 			return false
 		}
 	}
-	if repeatable, err := req.Rewind(bulkBytes); err != nil || !repeatable {
-		return false
-	}
-	release, ok := s.takePeerSlot(req)
-	if !ok {
+	from := fairshare.Address(req.Address())
+	if repeatable, err := req.Rewind(bulkBytes); err != nil || !repeatable || !s.forwarding.Take(from, 1) {
 		return false
 	}
 	out := parts.outgoingRequest(fh, req, span, true)
-	resp := &peerResponse{newPeerResponse(), release}
+	resp := &peerResponse{newPeerResponse(), func() { s.forwarding.Release(from, 1) }}
 	err := doWhile(req.Context(), s.peers.client(node, parts.DialAPI), out, resp, func() bool {
 		return leader.IsRemote() && slices.Index(parts.ForwardTargets(leader.Err), node) == 0
 	})

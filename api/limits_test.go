@@ -12,11 +12,9 @@ import (
 	"net"
 	"runtime"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/metrics/metricstest"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
@@ -137,7 +135,7 @@ func TestLimits(t *testing.T) {
 		want(t, "chunked over the limit", 413, "request_too_large")
 	ts.raw(t, "POST /acme/shop/x HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Type: application/json\r\nContent-Length: 1000000\r\n\r\n").
 		want(t, "expecting over the limit", 413, "request_too_large")
-	if used := ts.cfg.Resources.Memory.Used(); used != 0 {
+	if used := ts.limits.Bodies.Used(); used != 0 {
 		t.Errorf("leaked %d bytes of the request body budget", used)
 	}
 }
@@ -239,10 +237,11 @@ func TestDeclaredLengthDoesNotAllocateMemory(t *testing.T) {
 	}
 }
 
-// TestBodyBudget verifies that a large body is not rejected because of other bodies in flight, and
-// that abandoned bodies return their memory.
+// TestBodyBudget verifies that a large body is rejected while other bodies in flight exhaust the
+// memory budget, and is accepted after they finish.
 func TestBodyBudget(t *testing.T) {
-	ts := start(t, func(c *Config, _ *stubs) { c.Resources = fairshare.NewResources(6<<20, nil) })
+	// One client may use 2 MiB, which is half of the total budget.
+	ts := start(t, func(c *Config, _ *stubs) { c.BodyBytes, c.BodiesBytes = 1<<20, 4<<20 })
 	var held []net.Conn
 	for range 2 {
 		conn := ts.dial(t)
@@ -251,19 +250,20 @@ func TestBodyBudget(t *testing.T) {
 		}
 		held = append(held, conn)
 	}
-	waittest.Until(t, "most of the bodies has arrived", func() bool { return ts.cfg.Resources.Memory.Used() > 1_800_000 })
-	var waiting sync.WaitGroup
-	waiting.Go(func() {
-		ts.send(t, "POST", "/acme/shop/x", "", `["`+strings.Repeat("x", 500_000)+`"]`).want(t, "large body", 200, "")
-	})
+	waittest.Until(t, "most of the bodies has arrived", func() bool { return ts.limits.Bodies.Used() > 1_800_000 })
+	a := ts.send(t, "POST", "/acme/shop/x", "", `["`+strings.Repeat("x", 500_000)+`"]`)
+	a.want(t, "while other bodies are held", 503, "overloaded")
+	if a.header.Get("Retry-After") == "" {
+		t.Error("no Retry-After")
+	}
 	ts.send(t, "POST", "/acme/shop/x", "", `["x"]`).want(t, "concurrent small body", 200, "")
 	for _, conn := range held {
 		if err := conn.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	waiting.Wait()
-	waittest.Until(t, "the memory is given back", func() bool { return ts.cfg.Resources.Memory.Used() == 0 })
+	waittest.Until(t, "the memory is given back", func() bool { return ts.limits.Bodies.Used() == 0 })
+	ts.send(t, "POST", "/acme/shop/x", "", `["`+strings.Repeat("x", 500_000)+`"]`).want(t, "afterwards", 200, "")
 }
 
 func TestConnectionLimit(t *testing.T) {
@@ -345,6 +345,7 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 func TestConfig(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"no body":        func(c *Config) { c.BodyBytes = 0 },
+		"small budget":   func(c *Config) { c.BodiesBytes = 1 },
 		"no timeout":     func(c *Config) { c.HeadTimeout = 0 },
 		"no connections": func(c *Config) { c.Connections = 0 },
 		"slash":          func(c *Config) { c.BaseURL = "http://x/" },

@@ -12,11 +12,15 @@ import (
 )
 
 const (
-	// lightLoad is the number of connections and HTTP/2 requests that a client may have while memory
-	// is low. Libraries hold memory for each of them that no budget covers.
-	lightLoad = 1024
+	// lowMemoryConns is the number of connections that a client may have while memory is low.
+	lowMemoryConns = 32
+	// lightLoad is the load up to which a client keeps its connections when memory becomes low.
+	lightLoad = 256
 	// shedInterval is the time between checks for low memory.
 	shedInterval = 250 * time.Millisecond
+	// shedDecay lowers the tolerated load at each check. It halves in about six seconds, which
+	// leaves time for a garbage collection to show the effect of closing connections.
+	shedDecay = 0.97
 )
 
 // socket is a client's connection below TLS. It is in a [socketTable] until it is closed.
@@ -72,39 +76,47 @@ type socketTable struct {
 	watch sync.Once // starts Server.watchMemory
 }
 
-// shed closes all sockets of the clients that exceed lightLoad, and returns their number.
-func (t *socketTable) shed() (closed uint64) {
-	loads := map[fairshare.Client]int64{}
+// shed closes all sockets of the clients with the highest load, which is the number of sockets plus
+// HTTP/2 requests. It takes and returns the tolerated load, which falls only gradually, so that a
+// light client is not next as soon as the heavy ones are disconnected.
+func (t *socketTable) shed(tolerated float64) (next float64, closed uint64) {
+	next = max(tolerated*shedDecay, lowMemoryConns)
+	loads := map[fairshare.Client]float64{}
 	for key := range t.open.Range {
 		c := key.(*socket)
-		loads[c.client] += 1 + c.requests.Load()
+		loads[c.client] += float64(1 + c.requests.Load())
+		next = max(next, loads[c.client]*3/4)
 	}
 	for key := range t.open.Range {
-		if c := key.(*socket); loads[c.client] > lightLoad {
+		if c := key.(*socket); loads[c.client] > next {
 			_ = c.Close() // It fails if a canceled handshake closes the connection first.
 			closed++
 		}
 	}
-	return closed
+	return next, closed
 }
 
 // watchMemory closes connections while memory is low, until the server shuts down.
 func (s *Server) watchMemory() {
-	for {
+	for tolerated := float64(lightLoad); ; {
 		select {
 		case <-s.ctx.Done():
 			return
 		case <-time.After(shedInterval):
 		}
-		if s.lowMemory() {
-			s.shedConns.Add(s.sockets.shed())
+		if !s.lowMemory() {
+			tolerated = lightLoad
+			continue
 		}
+		var closed uint64
+		tolerated, closed = s.sockets.shed(tolerated)
+		s.shedConns.Add(closed)
 	}
 }
 
 // admitConn takes a slot in s.open for a new connection, and reports whether it succeeded.
 func (s *Server) admitConn(client fairshare.Client) bool {
-	if s.lowMemory() && client != (fairshare.Client{}) && s.open.UsedBy(client) >= lightLoad {
+	if s.lowMemory() && client != (fairshare.Client{}) && s.open.UsedBy(client) >= lowMemoryConns {
 		s.shedConns.Add(1)
 		return false
 	}
@@ -117,7 +129,7 @@ func (s *Server) lowMemory() bool {
 	switch {
 	case s.wasLowMemory.Load() == low || s.wasLowMemory.Swap(low) == low:
 	case low:
-		s.log.Warn("live heap is near the memory limit; limiting requests")
+		s.log.Warn("live heap is near the memory limit; limiting requests and closing streams")
 	default:
 		s.log.Info("live heap is below the memory limit again")
 	}

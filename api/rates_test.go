@@ -1,8 +1,9 @@
 package api
 
 import (
-	"net/netip"
 	"testing"
+
+	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
@@ -14,15 +15,18 @@ func TestCallersWithTheSameUUIDHaveSeparateRateLimits(t *testing.T) {
 	t.Parallel()
 	app := &wire.Application{Rates: wire.Rates{User: 1}, OrganizationRates: wire.Rates{User: 1}}
 	app.ID, app.Organization = entity.NewID(), entity.NewID()
+	req := wire.NewSiteRequest(t.Context(), new(fasthttp.RequestCtx), new(wire.Limits))
+	defer req.Abandon()
 	seen := map[fairshare.Limit]bool{}
 	for i, caller := range []*auth.Principal{
 		{Kind: auth.AppClient, ID: app.ID, App: app.ID},
 		{Kind: auth.AppUser, ID: app.ID, App: app.ID},
 		{Kind: auth.AppUser, ID: app.ID, App: entity.NewID()},
 	} {
-		for _, p := range app.RatePolicies(caller, netip.Addr{}) {
+		req.Principal = caller
+		for _, p := range policies(req, app) {
 			if seen[p.Limit] {
-				t.Errorf("caller %d shares the limit %q with another caller", i, p.Name)
+				t.Errorf("caller %d shares the limit %q with another caller", i, p.name)
 			}
 			seen[p.Limit] = true
 		}

@@ -1,7 +1,6 @@
 package push
 
 import (
-	"context"
 	"log/slog"
 	"testing"
 
@@ -9,10 +8,10 @@ import (
 )
 
 func TestPanicsAreContained(t *testing.T) {
-	e := &Engine{log: slog.New(slog.DiscardHandler), host: &fakeNode{}}
+	e := &Engine{log: slog.New(slog.DiscardHandler), host: &fakeNode{}, reads: newBudget(1)}
 	l := &appQueue{e: e}
-	if err := l.limitRead(t.Context(), func(context.Context) error { panic("scan") }); err == nil {
-		t.Error("the scan returned no error")
+	if err := l.limitRead(t.Context(), func() error { panic("scan") }); err == nil || e.reads.used() > 0 {
+		t.Errorf("scan returned %v, or kept a slot", err)
 	}
 	e.closeSender(struct{ provider.Sender }{})
 	e.done.Wait()

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -25,8 +24,8 @@ type appQueue struct {
 
 	mu struct {
 		sync.Mutex
-		pools        map[entity.Seq]*pool // keyed by notifier
-		memoryDenied time.Time            // last time at which a pool or a claim was denied
+		pools      map[entity.Seq]*pool // keyed by notifier
+		poolDenied time.Time            // last time at which a pool could not be started
 		// The following maps are keyed by notification. When a notification finishes or restarts,
 		// its task removes it from the maps by calling forget.
 		halted  map[entity.Seq]bool // notifications for which sending has been stopped
@@ -89,10 +88,9 @@ func newAppQueue(e *Engine, p entity.Partition, app entity.AppID, b *claimSet) *
 	return l
 }
 
-// newBudget returns an empty budget for the queue's application.
-func (l *appQueue) newBudget() *fairshare.Budget {
-	return l.e.cfg.Resources.NewBudget(fairshare.Client{}.In(uint32(l.app)).For(l.e.host.Organization(l.app)))
-}
+// tenant returns the tenant to charge for the queue's work. The caller must use the same value for
+// the refund, because the organization may become known in the meantime.
+func (l *appQueue) tenant() tenant { return tenant{l.e.host.Organization(l.app), l.app} }
 
 // isLeader reports whether the queue is running and the node leads the partition in which the
 // application is active, so that new work may start.
@@ -127,7 +125,7 @@ func (l *appQueue) wake(notifier, notification entity.Seq) {
 	if p == nil {
 		p = newPool(l, notifier)
 		if l.ctx.Err() != nil || !l.e.startPool(p) {
-			l.mu.memoryDenied = time.Now()
+			l.mu.poolDenied = time.Now()
 			return
 		}
 		l.mu.pools[notifier] = p
@@ -135,19 +133,12 @@ func (l *appQueue) wake(notifier, notification entity.Seq) {
 	p.requestScan(notification)
 }
 
-// noteShortage records that the application was denied memory.
-func (l *appQueue) noteShortage() {
+// shortOfPools reports whether the application has used up its share of the pools, or did so
+// recently enough that some of its idle pools may not have noticed.
+func (l *appQueue) shortOfPools(t tenant, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.memoryDenied = time.Now()
-}
-
-// shortOfMemory reports whether the application was denied memory so recently that some of its idle
-// pools may not have noticed.
-func (l *appQueue) shortOfMemory(now time.Time) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return now.Sub(l.mu.memoryDenied) < 2*rescanInterval
+	return now.Sub(l.mu.poolDenied) < 2*rescanInterval || l.e.pools.room(t) <= 0
 }
 
 func (l *appQueue) wakeAll() {

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -435,7 +434,7 @@ func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempoten
 	}
 	res, err := m.applyCommand(cmd)
 	// Clients retry a 429 with the same key, so recording a full queue would fail every retry.
-	if err != nil || !res.IsFinal() || res.Fault == functions.ErrQueueFull.Fault || res.Fault == functions.ErrShareFull.Fault {
+	if err != nil || !res.IsFinal() || res.Fault == functions.ErrQueueFull.Fault {
 		return res.Outcome, err
 	}
 	// The proposer repeats a compare-and-swap with the same request ID until it succeeds.
@@ -490,16 +489,10 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 			err = data.ReplanOutdated(tx)
 		}
 		if err == nil {
-			err = tx.PauseError()
-		}
-		if err == nil {
 			err = data.UpdateBuild(tx, op)
 		}
 		if err == nil {
-			err = cmp.Or(data.CheckCollectionList(tx), functions.CheckShare(tx.Tx))
-		}
-		if err == nil && reversible && tx.Protocol >= 13 {
-			err = tx.Catalog.FreeNames()
+			err = data.CheckCollectionList(tx)
 		}
 		// Only the net effect of the whole command counts toward a quota, so a batch can delete data
 		// to free space for its other operations.

@@ -13,13 +13,13 @@ func (p *Pool) Export(reg prometheus.Registerer, name string) *Pool {
 	return p
 }
 
-// Export is like [Pool.Export].
-func (q *Queue) Export(reg prometheus.Registerer, name string) *Queue {
+// Export is like [Pool.Export], for a queue that grants memory in slots of slotBytes each.
+func (q *Queue) Export(reg prometheus.Registerer, name string, slotBytes int64) *Queue {
 	metrics.OnScrape(reg, func(out metrics.Scrape) {
 		q.mu.Lock()
-		used, denials := q.running.total, q.denials
+		size, used := int64(q.size), int64(q.size-q.free)
 		q.mu.Unlock()
-		report(out, name, q.size, used, denials)
+		report(out, name, size*slotBytes, used*slotBytes, q.denials.Load())
 	})
 	return q
 }

@@ -14,10 +14,11 @@ func TestMemoryPressureFollowsLiveHeap(t *testing.T) {
 	const limit = 128 << 20
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
 	synctest.Test(t, func(t *testing.T) {
-		pressure := fairshare.NewMemoryPressure(limit)
+		pool := fairshare.NewPool(100)
+		pool.SuspendWhile(fairshare.NewMemoryPressure(limit).Active)
 		expect := func(state string, want bool) {
 			time.Sleep(time.Minute)
-			if got := pressure.Active(); got != want {
+			if got := !pool.Wait(t.Context(), fairshare.Client{}, 1); got != want {
 				t.Errorf("%s: got %v, want %v", state, got, want)
 			}
 		}

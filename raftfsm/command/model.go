@@ -70,9 +70,8 @@ const (
 	ModelSearch
 	ModelThumbnails
 	ModelGuestBytes
-	ModelEntityBytes
 
-	AllModelFields = ModelEntityBytes<<1 - 1
+	AllModelFields = ModelGuestBytes<<1 - 1
 )
 
 // ApplyTo copies the changed fields of the model to m.
@@ -94,7 +93,6 @@ func (c *CollectionChange) ApplyTo(m *entity.Model) {
 		{ModelSearch, func() { m.Search = c.Model.Search }},
 		{ModelThumbnails, func() { m.Thumbnails = c.Model.Thumbnails }},
 		{ModelGuestBytes, func() { m.GuestBytes = c.Model.GuestBytes }},
-		{ModelEntityBytes, func() { m.EntityBytes = c.Model.EntityBytes }},
 	} {
 		if c.Changed&f.field != 0 {
 			f.copy()
@@ -138,18 +136,10 @@ func (o Configure) fields(c *codec) Op {
 	return o
 }
 
-// modelFields encodes or decodes a set of fields. Protocol 12 lacks [ModelEntityBytes], so it omits
-// a reset of that field.
+// modelFields encodes or decodes a set of fields.
 func (c *codec) modelFields(fields *ModelFields) {
-	known := AllModelFields
-	if c.protocol == 12 {
-		known &^= ModelEntityBytes
-	}
-	if !c.Reading() {
-		fields = new(*fields & known)
-	}
 	c.Uvarint32((*uint32)(fields))
-	c.Check(*fields <= known)
+	c.Check(*fields <= AllModelFields)
 }
 
 // FinishDrop removes the settings of a collection that is being dropped. It is the last step of an

@@ -239,7 +239,6 @@ const titles = {
   search: 'Search index',
   fields: 'Automatic indexes',
   thumbnails: 'Thumbnail sizes',
-  entityBytes: 'Size limit for users',
   guestBytes: 'Size limit for guests',
   teams: 'Teams',
   'teams.roles': 'Team roles',

@@ -111,8 +111,7 @@ function merge(
     const { uuid, modified } = row
     const { expand, distance, ...metadata } = row.metadata
     const stored = data.entities[uuid]
-    // A truncated entity must not replace a whole copy of the same version.
-    if (!(isOld || metadata.truncated) || !stored || stored.entity.modified < modified)
+    if (!isOld || !stored || stored.entity.modified < modified)
       data.entities[uuid] = {
         entity: { ...row, metadata } as Entity,
         through: Math.max(through, stored?.entity.modified === modified ? stored.through : 0),

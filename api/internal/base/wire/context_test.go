@@ -17,7 +17,8 @@ func TestDerivedContextsSurviveNewDeadlines(t *testing.T) {
 	}
 	child, cancel := context.WithCancel(c)
 	defer cancel()
-	c.reset(time.Now(), 0)
+	c.Expire()
+	c.reset(time.Now(), time.Hour)
 	<-child.Done()
 	if <-c.Done(); !errors.Is(child.Err(), context.DeadlineExceeded) {
 		t.Errorf("got %v, want an exceeded deadline", child.Err())

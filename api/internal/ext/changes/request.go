@@ -2,6 +2,8 @@ package changes
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"strconv"
 	"time"
 
@@ -28,7 +30,7 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 			return nil, fault.New(fault.IllegalArgument, "parameter \"wait\" must be an integer between 0 and %d seconds (got %.40q)", maxWait, text)
 		}
 	}
-	f.since, f.subscribes = c.Req.Query("since"), f.streaming || wait > 0
+	f.since = c.Req.Query("since")
 	if last := c.Req.Header("Last-Event-ID"); last != "" {
 		f.since = last
 	}
@@ -36,7 +38,7 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 		return f.serveStream(c.Req)
 	}
 	defer f.release()
-	m, err := f.next(c.Req.Context())
+	m, err := f.firstMessage(c.Req)
 	if err == nil && wait > 0 && m.isEmpty() {
 		m, err = f.longPoll(c.Req, time.Duration(wait)*time.Second, m)
 	}
@@ -47,22 +49,30 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 	if m.size <= chunkBytes {
 		return wire.Raw(200, "application/json", m.json()), nil
 	}
-	body := &reservedBody{budget: f.budget}
+	body := &reservedBody{}
 	body.Reset(m.json())
-	f.budget.Retain(body.Len())
+	body.memory = f.message.Move()
+	body.memory.Shrink(body.Len())
 	return wire.Download(200, "application/json", body, body.Size()), nil
 }
 
 // reservedBody is a response body that keeps its memory reserved until the client has read it.
 type reservedBody struct {
 	bytes.Reader
-	budget *fairshare.Budget
+	memory fairshare.Reservation
 }
 
 // Close implements io.Closer.
 func (b *reservedBody) Close() error {
-	b.budget.Close()
+	b.memory.Release()
 	return nil
+}
+
+func (f *feed) firstMessage(req *wire.Request) (*message, error) {
+	if err := f.reserveConditions(0); err != nil {
+		return nil, err
+	}
+	return f.next(req.Context(), false)
 }
 
 // serveStream starts an event stream. It acquires a stream slot first, so that no work is wasted on
@@ -81,7 +91,7 @@ func (f *feed) serveStream(req *wire.Request) (resp *wire.Response, err error) {
 			release()
 		}
 	}()
-	m, err := f.next(req.Context())
+	m, err := f.firstMessage(req)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +100,7 @@ func (f *feed) serveStream(req *wire.Request) (resp *wire.Response, err error) {
 
 // acquireSlot reserves one of the node's stream slots for the caller.
 func (f *feed) acquireSlot(req *wire.Request) (free func(), err error) {
-	pool, client := req.Streams(), f.budget.Client()
+	pool, client := req.Streams(), f.client.As(req.Principal.Identity().Key())
 	if !pool.Take(client, 1) {
 		return nil, fault.New(fault.Overloaded, "too many streams and long-poll requests are open; retry later")
 	}
@@ -121,7 +131,7 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 	defer timer.Stop()
 	ctx := entity.WithFreshness(req.Context(), entity.Freshness{Stale: true})
 	for expired := false; m.isEmpty() && !expired; {
-		f.releaseMessage()
+		f.message.Release()
 		if !m.more && t.join(f, false) {
 			select {
 			// The tailer's message only signals that something has changed. Discard it, because
@@ -130,7 +140,10 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 				f.at = f.waiter.position()
 				// If this node is stopping or can no longer serve the application, return the empty message.
 			// The client's next request will be forwarded to another node or fail.
-			case <-t.ctx.Done():
+			case <-f.subscription.Done():
+				if err := context.Cause(f.subscription); errors.Is(err, errLowMemory) {
+					return nil, err // After an empty message, the client would poll again immediately.
+				}
 				return m, nil
 			case <-req.Abandoned():
 				return m, nil
@@ -141,7 +154,7 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 				expired = true // The position of m would reveal whether a hidden change woke the request.
 			}
 		}
-		next, err := f.next(ctx)
+		next, err := f.next(ctx, false)
 		if fault.Is(err, fault.NoReplica) { // Forwarding would lose the position of a poll since "now".
 			return m, nil
 		} else if err != nil {

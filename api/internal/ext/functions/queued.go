@@ -10,7 +10,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/backoff"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/panics"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -63,7 +62,7 @@ func (c *storedCall) ref() (ref command.CallRef, err error) {
 }
 
 // runCall attempts a queued call once. If it cannot record an outcome, the call stays due, so
-// runCall waits before it returns. The budget of ctx must hold [maxCallBytes].
+// runCall waits before it returns.
 func (s *Service) runCall(ctx context.Context, app *wire.Application, id entity.ID) {
 	if err := panics.Catch(s.parts.Log, "queued call", func() error { return s.attemptCall(ctx, app, id) }); err != nil {
 		s.warnUnlessTransient(ctx, "failed to run queued call; retrying", app.Number, err)
@@ -86,7 +85,11 @@ func (s *Service) attemptCall(ctx context.Context, app *wire.Application, id ent
 	if err != nil || d == nil {
 		return err
 	}
-	fairshare.BudgetOf(ctx).Release(max(0, maxCallBytes-2*int(call.Size())))
+	size := 2 * int64(call.Size()) // the record and the arguments
+	if !s.engine.Reserve(app.Organization, size) {
+		return errNoMemory()
+	}
+	defer s.engine.Release(app.Organization, size)
 	var change command.ChangeCall
 	switch {
 	case call.Kind == entity.CallEmail:

@@ -6,14 +6,16 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/visible"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// maxLiveEntries limits a live list, which is sent in full after every change.
-const maxLiveEntries = 1000
+// Limits on a live list, which is sent in full after every change.
+const (
+	maxLiveEntries = 1000
+	maxLiveBytes   = 16 << 20 // total size of the stored entities
+)
 
 // LiveList identifies a list that a user can subscribe to: the user's teams, or the members or the
 // invitations of one team. Every write that changes a list also changes the application's
@@ -45,24 +47,23 @@ func (l *LiveList) Read(v *storage.View, app entity.AppID, user entity.ID, charg
 	if user.IsZero() { // A reader without a user would be unrestricted.
 		return nil, fault.New(fault.Unauthorized, "live team lists require a signed-in user")
 	}
-	array, entries := jsonArray{text: []byte("[")}, 0
+	array, entries, total := jsonArray("["), 0, 0
 	scan := func(v *storage.View, lower, upper []byte, visit visitor) error {
 		return v.While(lower, upper, func(key, value []byte) (bool, error) {
 			size, err := visit(key, value)
 			if err != nil {
 				return false, err
 			}
-			entries++
-			if entries > maxLiveEntries {
-				return false, fault.New(fault.IllegalArgument, "live team list exceeds %d entries; read it in pages instead", maxLiveEntries)
+			if entries, total = entries+1, total+size; entries > maxLiveEntries || total > maxLiveBytes {
+				return false, fault.New(fault.IllegalArgument, "live team list exceeds %d entries or %d bytes; read it in pages instead", maxLiveEntries, maxLiveBytes)
 			}
-			return true, charge(size, len(array.text))
+			return true, charge(size, len(array))
 		})
 	}
 	if err := l.write(v, newReader(visible.User(app, user)), listWriter{array.add, array.addJSON, scan}); err != nil {
 		return nil, err
 	}
-	return append(array.text, ']'), nil
+	return append(array, ']'), nil
 }
 
 // write authorizes the caller and lists the entries in the same view.
@@ -88,22 +89,17 @@ func (l *LiveList) write(v *storage.View, c *reader, out listWriter) error {
 }
 
 // jsonArray is a JSON array without its closing bracket.
-type jsonArray struct {
-	text      []byte
-	truncator entities.Truncator
-}
+type jsonArray []byte
 
 func (a *jsonArray) add(e *visible.Entity, shape *wire.Shape, role string) {
 	if !e.IsZero() {
-		d := &wire.Details{Role: role}
-		a.truncator.Apply(e, d)
-		a.addJSON(wire.AppendEntity(nil, e, shape, d))
+		a.addJSON(wire.AppendEntity(nil, e, shape, &wire.Details{Role: role}))
 	}
 }
 
 func (a *jsonArray) addJSON(text []byte) {
-	if len(a.text) > 1 {
-		a.text = append(a.text, ',')
+	if len(*a) > 1 {
+		*a = append(*a, ',')
 	}
-	a.text = append(a.text, text...)
+	*a = append(*a, text...)
 }

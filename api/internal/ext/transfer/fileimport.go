@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/background"
@@ -24,7 +25,6 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/casefold"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
@@ -64,9 +64,6 @@ const (
 	warnRenamed = "columns were renamed because their names are reserved or repeated, for example to original_type or price_2"
 	warnRepeats = "the values of the column name are not unique strings, so the collection has uniqueName false and its entities are addressed by UUID"
 )
-
-// maxRowMemory is the memory for converting a row with the maximum size and number of properties.
-const maxRowMemory = 64 << 20
 
 // surveyBytes is the number of bytes of a file that one task step surveys.
 const surveyBytes = 4 << 20
@@ -268,7 +265,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 				return s, err
 			}
 		}
-		b, err := body.next(ctx, r, typ, declared, p)
+		b, err := body.next(r, typ, declared, p, &h.largeRow)
 		if errors.Is(err, io.EOF) {
 			skipped, err := p.o.skippedFunctions(f.view, typ.Collection)
 			if err != nil {
@@ -298,7 +295,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		op.Note = note
 		s.Effect = *op
 		s.Propose = func(ctx context.Context, cmd command.Command) (command.Outcome, error) {
-			ctx, cancel := context.WithTimeout(ctx, jobTimeout)
+			ctx, cancel := context.WithTimeout(validation.ChargeTo(ctx, host.Organization()), jobTimeout)
 			defer cancel()
 			cmd.OnBehalfOf.Kind = command.ActorAdmin
 			return h.cluster.Propose(ctx, task.App, cmd)
@@ -414,7 +411,7 @@ var (
 
 // next builds a batch from the next rows of the uploaded file. It returns io.EOF if no rows remain.
 // See [keepOriginals] for declared.
-func (im *fileImport) next(ctx context.Context, r *rows.Reader, typ *schema.Type, declared *model.Paths, p *planner) (*batch, error) {
+func (im *fileImport) next(r *rows.Reader, typ *schema.Type, declared *model.Paths, p *planner, largeRow *sync.Mutex) (*batch, error) {
 	b := &batch{scale: p.o.batchSize}
 	for start, jsonBytes := im.At, 0; !b.isFull() && max(im.At.Offset-start.Offset, int64(jsonBytes)) < batchBytes; im.At = r.Position() {
 		row, err := r.Next()
@@ -425,13 +422,14 @@ func (im *fileImport) next(ctx context.Context, r *rows.Reader, typ *schema.Type
 			break
 		}
 		jsonBytes += len(row.JSON)
-		memory := fairshare.BudgetOf(ctx).Reservation(workingBytes / 2)
-		if err := memory.Grow(ctx, min(decodedGrowth*len(row.JSON), maxRowMemory)); err != nil {
-			return nil, err
+		add := func() error {
+			if len(row.JSON) > batchBytes {
+				largeRow.Lock()
+				defer largeRow.Unlock()
+			}
+			return im.addRow(p, b, typ, declared, row)
 		}
-		err = im.addRow(p, b, typ, declared, row)
-		memory.Release()
-		if errors.Is(err, errFull) {
+		if err = add(); errors.Is(err, errFull) {
 			break
 		}
 		if lineErr, isLineErr := asLineError(err); isLineErr {

@@ -98,9 +98,7 @@ func (w *writeSet) add(op command.Op) {
 	case command.Together:
 		w.add(op.First)
 	case command.Commit:
-		if op.PauseMillis == 0 { // Otherwise, the holders of the locks may be waiting for this commit.
-			w.add(command.Batch{Ops: op.Ops})
-		}
+		w.add(command.Batch{Ops: op.Ops})
 	case command.Batch:
 		for _, one := range op.Ops {
 			w.add(one)

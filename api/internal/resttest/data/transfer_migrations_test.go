@@ -5,11 +5,10 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/api/server"
 )
 
 // deployToCents deploys a migration that must run exactly once for each entity.
@@ -118,32 +117,34 @@ func TestImportFailsAfterMigration(t *testing.T) {
 	w.run("shop", "POST ~/import?part=entities"+fmt.Sprintf(line, "items", 2))
 }
 
-// TestExportJobFailsAfterMigration delays the job until the migration has finished.
+// TestExportJobFailsAfterMigration delays the job with a server that cannot run its steps.
 func TestExportJobFailsAfterMigration(t *testing.T) {
+	t.Parallel()
 	if err := resttest.CompileEngine(); err != nil {
 		t.Fatal(err)
 	}
-	r, withoutTasks := startPausable(t)
-	w := restoreEnv{&resttest.TransferEnv{Server: r.Server, T: t}}
-	w.run("sandbox", `POST /items {"name":"tea","price":3}`)
-	var job string
-	schedule := func(at time.Time) {
-		id, _ := entity.ParseID(job[strings.LastIndex(job, "/")+1:])
-		app, err := w.Directory.Application(t.Context(), "acme", "sandbox")
-		if err == nil {
-			_, err = w.Node.Propose(t.Context(), app.Number, command.Command{Op: command.ScheduleTask{ID: id, NotBefore: at.UnixMilli()}})
-		}
+	dir := t.TempDir()
+	run := func(maxSteps int, use func(restoreEnv)) {
+		s, err := apitest.OpenWith(dir, apitest.Options{Direct: true, Config: func(c *server.Config) { c.Transfer.MaxSteps = maxSteps }})
 		if err != nil {
 			t.Fatal(err)
 		}
+		defer func() {
+			if err := s.Close(); err != nil {
+				t.Error(err)
+			}
+		}()
+		use(restoreEnv{&resttest.TransferEnv{Server: s, T: t}})
 	}
-	withoutTasks(func() {
+	var job string
+	run(0, func(w restoreEnv) {
+		w.run("sandbox", `POST /items {"name":"tea","price":3}`)
 		job = startJob(w.TransferEnv, "/management/orgs/acme/apps/sandbox/exports", `{"collection":"items","format":"json"}`)
-		schedule(time.Now().Add(time.Hour))
+		w.run("sandbox", deployToCents)
 	})
-	w.run("sandbox", deployToCents)
-	schedule(time.Now())
-	if status := waitForJob(w.TransferEnv, job); status.State != "FAILED" || !strings.Contains(w.Must("GET", job, w.Admin, "").Body, "toCents") {
-		t.Errorf("job: %+v, want a failure that names the migration", status)
-	}
+	run(8, func(w restoreEnv) {
+		if status := waitForJob(w.TransferEnv, job); status.State != "FAILED" || !strings.Contains(w.Must("GET", job, w.Admin, "").Body, "toCents") {
+			t.Errorf("job: %+v, want a failure that names the migration", status)
+		}
+	})
 }

@@ -262,8 +262,9 @@ func (c *call) notify(target []pathToken, path string) (*wire.Response, error) {
 			if err != nil {
 				return err
 			}
-			grown += max(0, len(n.item.JSON)-len(text))
-			if err := cmp.Or(entities.CheckGrowth(grown), c.Req.ReserveResponse(2*grown)); err != nil {
+			added := max(0, len(n.item.JSON)-len(text))
+			grown += added
+			if err := cmp.Or(entities.CheckGrowth(grown), c.ReserveGrowth(added)); err != nil {
 				return err
 			}
 			items = append(items, n)

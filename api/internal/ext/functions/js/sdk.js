@@ -274,8 +274,7 @@ var Query = class _Query {
       const page = await this.page({
         limit: Math.min(left, 100),
         cursor,
-        hidesStatus: true,
-        once: true
+        hidesStatus: true
       });
       yield* page.entities;
       left -= page.entities.length;
@@ -319,7 +318,7 @@ var Query = class _Query {
       page.cursor = response.cursor;
       page.total ??= response.total;
       Object.assign(page, response.local);
-    } while (!options.once && page.cursor && page.entities.length < limit);
+    } while (page.cursor && page.entities.length < limit);
     return page;
   }
   /** Returns the number of matching entities that the caller can read, up to the query's limit. */

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -547,11 +548,12 @@ func TestLoginThrottle(t *testing.T) {
 	w.Usable(w.Acme.User, "/acme/shop/users/me")
 }
 
-// TestSignInsWaitForASlot verifies that a burst of sign-ins from one address is not rejected.
-func TestSignInsWaitForASlot(t *testing.T) {
+// TestSignInsAreBounded verifies that sign-ins fail instead of blocking when the hashing queue is
+// full.
+func TestSignInsAreBounded(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewEmptyWorld(t, t.TempDir(), func(c *accounts.Config) {
-		c.BcryptCost, c.PasswordSlots = 6, 1
+		c.BcryptCost, c.PasswordSlots, c.PasswordQueue = 10, 1, 1
 	})
 	var wg sync.WaitGroup
 	results := make([]string, 24)
@@ -566,8 +568,11 @@ func TestSignInsWaitForASlot(t *testing.T) {
 		})
 	}
 	wg.Wait()
+	if !slices.Contains(results, "503 overloaded") || !slices.Contains(results, "400 invalid_grant") {
+		t.Errorf("%v", results)
+	}
 	for _, r := range results {
-		if r != "400 invalid_grant" {
+		if r != "503 overloaded" && r != "400 invalid_grant" {
 			t.Errorf("%v", results)
 		}
 	}
